@@ -8,30 +8,30 @@ pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 
 add_library(cluster STATIC
-  blocks.c
-  body.c
-  caution.c
-  config.c
-  config_fields.c
-  config_print.c
-  config_reading.c
-  config_source.c
-  config_value.c
-  hash.c
-  host.c
-  impair.c
-  json_text.c
-  memory.c
-  message.c
-  recorder.c
-  schedule.c
-  step.c
-  stop.c
-  text.c
-  token.c
-  token_file.c
-  tree.c
-  wire.c)
+  proto/blocks.c
+  proto/body.c
+  runtime/caution.c
+  config/config.c
+  config/config_fields.c
+  config/config_print.c
+  config/config_reading.c
+  config/config_source.c
+  config/config_value.c
+  util/hash.c
+  runtime/host.c
+  runtime/impair.c
+  util/json_text.c
+  util/memory.c
+  proto/message.c
+  runtime/recorder.c
+  schedule/schedule.c
+  runtime/step.c
+  runtime/stop.c
+  util/text.c
+  proto/token.c
+  proto/token_file.c
+  schedule/tree.c
+  runtime/wire.c)
 target_include_directories(cluster PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(cluster PRIVATE gradwire_options Threads::Threads
   PkgConfig::JANSSON PkgConfig::SODIUM PkgConfig::XXHASH)

@@ -3,7 +3,7 @@
 # gradwire_test(NAME test_x SOURCES a.c... LIBS lib... [ARGS a...] [LABELS l...] [TIMEOUT seconds])
 #
 # Builds one Check program and registers it with ctest.  The program may include any
-# header of the tree by its path from the root ("rdt/core/rtt.h").  Exit 77 means skipped.
+# header of the tree by its path from the root ("rdt/core/recovery/rtt.h").  Exit 77 means skipped.
 # In its environment: GRADWIRE_BIN, the directory of the programs; GRADWIRE_SOURCE, the
 # root of the tree.
 

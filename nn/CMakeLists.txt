@@ -22,46 +22,46 @@ pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 find_package(ZLIB REQUIRED)
 
 add_library(nn STATIC
-  src/array.c
-  src/augment.c
-  src/best.c
-  src/conv.c
-  src/cpu.c
-  src/csv.c
-  src/dataset.c
-  src/dense.c
-  src/dropout.c
-  src/elementary.c
-  src/fail.c
-  src/file.c
-  src/finite.c
-  src/fingerprint.c
-  src/gemm.c
-  src/graph.c
-  src/hash.c
-  src/idx.c
-  src/init.c
-  src/join.c
-  src/leaf.c
-  src/loss.c
-  src/memory.c
-  src/model.c
-  src/norm.c
-  src/npy.c
-  src/npyhead.c
-  src/optim.c
-  src/order.c
-  src/philox.c
-  src/plan.c
-  src/pointwise.c
-  src/pool.c
-  src/product.c
-  src/safetensors.c
-  src/softmax.c
-  src/source.c
-  src/spec.c
-  src/table.c
-  src/thread.c)
+  src/io/array.c
+  src/data/augment.c
+  src/kernels/best.c
+  src/ops/conv.c
+  src/base/cpu.c
+  src/data/csv.c
+  src/data/dataset.c
+  src/ops/dense.c
+  src/ops/dropout.c
+  src/base/elementary.c
+  src/base/fail.c
+  src/io/file.c
+  src/ops/finite.c
+  src/model/fingerprint.c
+  src/blas/gemm.c
+  src/graph/graph.c
+  src/io/hash.c
+  src/io/idx.c
+  src/model/init.c
+  src/ops/join.c
+  src/model/leaf.c
+  src/ops/loss.c
+  src/base/memory.c
+  src/model/model.c
+  src/ops/norm.c
+  src/io/npy.c
+  src/io/npyhead.c
+  src/model/optim.c
+  src/data/order.c
+  src/base/philox.c
+  src/model/plan.c
+  src/ops/pointwise.c
+  src/ops/pool.c
+  src/blas/product.c
+  src/io/safetensors.c
+  src/ops/softmax.c
+  src/data/source.c
+  src/graph/spec.c
+  src/io/table.c
+  src/base/thread.c)
 
 target_include_directories(nn PUBLIC
   $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>
@@ -83,7 +83,7 @@ elseif(GRADWIRE_SANITIZE)
   set(NN_LOOPS_OPTIONS)
 endif()
 function(nn_loops table file)
-  add_library(nn_${table} OBJECT src/${file}.c)
+  add_library(nn_${table} OBJECT src/kernels/${file}.c)
   target_include_directories(nn_${table} PRIVATE include)
   string(TOUPPER ${file} macro)
   target_compile_definitions(nn_${table} PRIVATE ${macro}=${table})

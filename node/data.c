@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/data.h>
 
-#include <cluster/text.h>
+#include <cluster/util/text.h>
 
 #include <string.h>
 

@@ -8,7 +8,7 @@
  * wrong file is never used.  Else an empty set is made, to be filled by SAMPLES.
  */
 
-#include <cluster/body.h>
+#include <cluster/proto/body.h>
 #include <nn/nn.h>
 
 enum { DATA_STORE_MAX = 4 };

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/job.h>
 
-#include <cluster/memory.h>
-#include <cluster/text.h>
+#include <cluster/util/memory.h>
+#include <cluster/util/text.h>
 
 #include <assert.h>
 #include <stdlib.h>

@@ -7,7 +7,7 @@
  * worker.c fills it in and reads it, job_run does it.
  */
 
-#include <cluster/body.h>
+#include <cluster/proto/body.h>
 #include <node/data.h>
 #include <node/leaves.h>
 #include <node/matrix.h>

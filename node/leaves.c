@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/leaves.h>
 
-#include <cluster/text.h>
+#include <cluster/util/text.h>
 #include <node/compute.h>
 #include <node/rounds.h>
 

@@ -10,9 +10,9 @@
  * One caller at a time.  Nothing is allocated after leaves_open.
  */
 
-#include <cluster/body.h>
-#include <cluster/schedule.h>
-#include <cluster/tree.h>
+#include <cluster/proto/body.h>
+#include <cluster/schedule/schedule.h>
+#include <cluster/schedule/tree.h>
 #include <nn/nn.h>
 
 struct leaves_config {

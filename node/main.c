@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* gradwire-node: joins a coordinator and computes what it is given. */
-#include <cluster/host.h>
-#include <cluster/text.h>
+#include <cluster/runtime/host.h>
+#include <cluster/util/text.h>
 #include <node/worker.h>
 
 #include <errno.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/matrix.h>
 
-#include <cluster/text.h>
+#include <cluster/util/text.h>
 #include <node/state.h>
 
 #include <assert.h>

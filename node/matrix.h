@@ -8,7 +8,7 @@
  * their rows of C go back.  Private to node/.
  */
 
-#include <cluster/blocks.h>
+#include <cluster/proto/blocks.h>
 #include <nn/nn.h>
 #include <node/compute.h>
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#include <cluster/memory.h>
-#include <cluster/message.h>
+#include <cluster/proto/message.h>
+#include <cluster/util/memory.h>
 #include <node/matrix.h>
 
 #include <assert.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <cluster/bytes.h>
+#include <cluster/util/bytes.h>
 #include <node/state.h>
 
 #include <assert.h>

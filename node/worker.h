@@ -3,15 +3,15 @@
 #define NODE_WORKER_H
 
 /*
- * A node as a step function: inputs in, actions out (cluster/step.h).  No clock, socket, file or
- * thread; reading data and computing happen in jobs.
+ * A node as a step function: inputs in, actions out (cluster/runtime/step.h).  No clock, socket,
+ * file or thread; reading data and computing happen in jobs.
  *
  *     idle -> connecting -> (with a token: greeting ->) joining -> preparing -> ready -> (the run
  * is over: exit)
  *       ^---------------------- connection lost -----------'
  */
 
-#include <cluster/step.h>
+#include <cluster/runtime/step.h>
 #include <node/job.h>
 
 enum { WORKER_PEERS_MAX = 8 };

@@ -57,9 +57,21 @@ endfunction()
 # ---------- the core ----------
 
 set(core
-  ack acker addr cc cc_bbr cc_bounds cc_cubic cc_cut cc_fixed cc_growth cc_lan cc_model cc_noise cc_probe complaint config conn conn_desk conn_draft conn_rx conn_timer conn_trace conn_tx cookie copy credit ecn
-  endpoint endpoint_calls endpoint_handshake endpoint_lend endpoint_open endpoint_peers endpoint_train error events extents frame granter handshake inbox inbox_bounded inbox_end inbox_grants inbox_landing inlane keyed lender link link_parse
-  loss message mtu outbox outbox_bounded outbox_fate pacer path pool posts prng promises ranges rate replies reset rtt segments sent timers)
+  util/addr util/complaint util/copy util/error util/extents util/keyed util/pool util/prng
+  util/ranges util/timers
+  wire/ack wire/cookie wire/ecn wire/frame wire/handshake wire/message wire/reset
+  recovery/acker recovery/loss recovery/rate recovery/rtt recovery/sent
+  cc/cc cc/cc_bbr cc/cc_bounds cc/cc_cubic cc/cc_cut cc/cc_fixed cc/cc_growth cc/cc_lan
+  cc/cc_model cc/cc_noise cc/cc_probe cc/pacer
+  flow/credit flow/granter flow/promises
+  msg/events msg/inbox msg/inbox_bounded msg/inbox_end msg/inbox_grants msg/inbox_landing
+  msg/inlane msg/outbox msg/outbox_bounded msg/outbox_fate msg/posts msg/segments
+  conn/conn conn/conn_desk conn/conn_draft conn/conn_rx conn/conn_timer conn/conn_trace
+  conn/conn_tx conn/lender conn/mtu conn/path
+  endpoint/config endpoint/endpoint endpoint/endpoint_calls endpoint/endpoint_handshake
+  endpoint/endpoint_lend endpoint/endpoint_open endpoint/endpoint_peers endpoint/endpoint_train
+  endpoint/replies
+  sim/link sim/link_parse)
 set(core_sources ${core})
 list(TRANSFORM core_sources REPLACE "(.+)" "core/\\1.c")
 add_library(rdt_core_objects OBJECT ${core_sources})
@@ -73,7 +85,7 @@ if(CMAKE_SYSTEM_PROCESSOR MATCHES "^(x86_64|AMD64|amd64)$" AND CMAKE_SIZEOF_VOID
   if(RDT_HAS_AVX2 AND RDT_HAS_AVX512)
     target_compile_definitions(rdt_core_objects PRIVATE FRAME_HASH_X86)
     foreach(set avx2 avx512)
-      add_library(rdt_hash_${set} OBJECT core/frame.c)
+      add_library(rdt_hash_${set} OBJECT core/wire/frame.c)
       rdt_compile(rdt_hash_${set})
       target_compile_definitions(rdt_hash_${set} PRIVATE
         FRAME_HASH_VARIANT=frame_hash_${set} FRAME_HASH_PARTS=frame_hash_parts_${set})

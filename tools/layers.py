@@ -28,22 +28,22 @@ LAYERS = {
     "rdt/uring/":           ({"rdt/include/"},               ANY),
     "rdt/trace/":           ({"rdt/include/"},               FILES),
     "rdt/examples/":        ({"rdt/include/"},               ANY),
-    "rdt/core/copy.c":      ({"rdt/core/", "rdt/include/"}, PURE | {"emmintrin.h"}),
+    "rdt/core/util/copy.c":      ({"rdt/core/", "rdt/include/"}, PURE | {"emmintrin.h"}),
     "nn/include/":          (set(),                          FILES),
     "nn/src/":              ({"nn/include/"},                TEXT),
-    "nn/src/csv.c":         ({"nn/src/", "nn/include/"},     TEXT | {"locale.h"}),
-    "nn/src/file.c":        ({"nn/src/", "nn/include/"},     TEXT | {"fcntl.h", "sys/mman.h", "sys/stat.h", "unistd.h"}),
-    "nn/src/gemm.c":        ({"nn/src/", "nn/include/"},     TEXT | {"sys/mman.h"}),
+    "nn/src/data/csv.c":         ({"nn/src/", "nn/include/"},     TEXT | {"locale.h"}),
+    "nn/src/io/file.c":        ({"nn/src/", "nn/include/"},     TEXT | {"fcntl.h", "sys/mman.h", "sys/stat.h", "unistd.h"}),
+    "nn/src/blas/gemm.c":        ({"nn/src/", "nn/include/"},     TEXT | {"sys/mman.h"}),
     "cluster/":             ({"rdt/include/"},               TEXT),
-    "cluster/host.c":       ({"cluster/", "rdt/include/"},   ANY),
-    "cluster/config_value.c": ({"cluster/"},                 TEXT | {"sys/stat.h"}),
-    "cluster/memory.c":     ({"cluster/"},                   TEXT | {"unistd.h"}),
-    "cluster/stop.c":       ({"cluster/"},                   ANY),
-    "cluster/token_file.c": ({"cluster/"},                   TEXT | {"fcntl.h", "sys/stat.h", "unistd.h"}),
-    "coordinator/":         ({"cluster/"} | PUBLIC,          ANY),
+    "cluster/runtime/host.c":       ({"cluster/", "rdt/include/"},   ANY),
+    "cluster/config/config_value.c": ({"cluster/"},                 TEXT | {"sys/stat.h"}),
+    "cluster/util/memory.c":     ({"cluster/"},                   TEXT | {"unistd.h"}),
+    "cluster/runtime/stop.c":       ({"cluster/"},                   ANY),
+    "cluster/proto/token_file.c": ({"cluster/"},                   TEXT | {"fcntl.h", "sys/stat.h", "unistd.h"}),
+    "coordinator/":         ({"coordinator/", "cluster/"} | PUBLIC,          ANY),
     # In one process the coordinator computes with the threads of a node itself.
-    "coordinator/matmul_local.c": ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
-    "coordinator/local.c":  ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
+    "coordinator/run/matmul_local.c": ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
+    "coordinator/run/local.c":  ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
     "node/":                ({"cluster/"} | PUBLIC,          ANY),
     "examples/":            ({"nn/include/"},                ANY),
     "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "node/", "tools/"}, ANY),
@@ -52,28 +52,27 @@ LAYERS = {
     "tools/":               ({"cluster/"} | PUBLIC,          ANY),
 }
 # The step functions: no clock, socket, file or thread.
-for stem in ("assign", "best", "commit", "coord", "guest", "members", "patience", "product", "product_check", "product_members",
-             "product_deal", "quorum", "reduce", "saving", "stuck"):
-    LAYERS[f"coordinator/{stem}.c"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
+for folder in ("membership", "train", "matmul"):
+    LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
 for stem in ("buffers", "matrix", "work", "worker"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "cluster/"} | PUBLIC, PURE)
 
 # One door per outside thing: the header, and the only files that may include it.
 DOORS = {
     "liburing.h":  ("rdt/uring/", "tools/bench/transport/peer_uring.c", "tests/"),
-    "xxhash.h":    ("rdt/core/frame.c", "nn/src/hash.c", "cluster/hash.c", "tests/"),
-    "sodium.h":    ("rdt/core/keyed.c", "cluster/token.c", "tests/"),
-    "cblas.h":     ("nn/src/gemm.c", "tests/"),
-    "dlfcn.h":     ("nn/src/gemm.c", "tests/"),
-    "cpuid.h":     ("nn/src/cpu.c",),
-    "immintrin.h": ("nn/src/lanes.h",),
-    "zlib.h":      ("nn/src/file.c", "tests/"),
-    "jansson.h":   ("cluster/config", "nn/src/spec.c", "nn/src/table.c", "nn/src/safetensors.c",
+    "xxhash.h":    ("rdt/core/wire/frame.c", "nn/src/io/hash.c", "cluster/util/hash.c", "tests/"),
+    "sodium.h":    ("rdt/core/util/keyed.c", "cluster/proto/token.c", "tests/"),
+    "cblas.h":     ("nn/src/blas/gemm.c", "tests/"),
+    "dlfcn.h":     ("nn/src/blas/gemm.c", "tests/"),
+    "cpuid.h":     ("nn/src/base/cpu.c",),
+    "immintrin.h": ("nn/src/kernels/lanes.h",),
+    "zlib.h":      ("nn/src/io/file.c", "tests/"),
+    "jansson.h":   ("cluster/config", "nn/src/graph/spec.c", "nn/src/io/table.c", "nn/src/io/safetensors.c",
                     "examples/", "tests/"),
     "check.h":     ("tests/",),
-    "pthread.h":   ("cluster/host.c", "node/compute.c", "tools/bench/", "tests/"),
+    "pthread.h":   ("cluster/runtime/host.c", "node/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),
-    "rdt/uring.h": ("rdt/uring/", "rdt/examples/", "cluster/host.c", "tools/", "tests/"),
+    "rdt/uring.h": ("rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "tools/", "tests/"),
 }
 
 # Where an #include "name" is looked for, after the directory of the file itself.

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: MIT
 """docs/configuration.md has every key there is, in order, with its default and its range, and no other.
 
-The truth is the table in cluster/config_fields.c and set_defaults in cluster/config.c.
+The truth is the table in cluster/config/config_fields.c and set_defaults in cluster/config/config.c.
 """
 import pathlib
 import re
@@ -16,7 +16,7 @@ OPTIONS = ["kernel", "stride", "pad", "groups", "bias", "init"]
 KIND = re.compile(r"^\| `(\w+)` \|[^|]*\|[^|]*\|$", re.M)  # layers, losses, options
 NAMED = {"SCHEDULE_LEAF_MAX": 65536, "SEED_MAX": 9223372036854775807}
 CHOICES = dict(re.findall(r'#define (CONFIG_\w+) +"([^"]+)"',
-                          (ROOT / "cluster/config.h").read_text()))
+                          (ROOT / "cluster/config/config.h").read_text()))
 # These go by the optimizer.
 VARYING = [f"train.optimizer.{name}" for name in ("lr", "beta2", "weight_decay")]
 MODEL = ["model.input", "model.layers", "model.loss"]
@@ -50,7 +50,7 @@ def allowed(kind, rest):
 
 def defaults():
     """By name within the structure; what is not there is 0."""
-    text = (ROOT / "cluster/config.c").read_text()
+    text = (ROOT / "cluster/config/config.c").read_text()
     text = re.search(r"static void set_defaults\(.*?\n\}", text, re.S)[0]
     return {name: value.strip('"')
             for name, value in re.findall(r"\.(\w+) = ([^{},]+)", text)}
@@ -58,13 +58,13 @@ def defaults():
 
 def kinds():
     """Layers and losses, as a description names them."""
-    layers = (ROOT / "nn/src/graph.c").read_text().split("names[NN_KINDS] = {")[1].split("}")[0]
-    losses = (ROOT / "nn/src/spec.c").read_text().split("loss_names[NN_LOSSES] = {")[1]
+    layers = (ROOT / "nn/src/graph/graph.c").read_text().split("names[NN_KINDS] = {")[1].split("}")[0]
+    losses = (ROOT / "nn/src/graph/spec.c").read_text().split("loss_names[NN_LOSSES] = {")[1]
     return re.findall(r'"(\w+)"', layers + losses.split("}")[0])
 
 
 def main():
-    fields = FIELD.findall((ROOT / "cluster/config_fields.c").read_text())
+    fields = FIELD.findall((ROOT / "cluster/config/config_fields.c").read_text())
     rows = {key: columns for key, *columns in ROW.findall((ROOT / PAGE).read_text())}
     keys = MODEL + [field[0] for field in fields]
     start = defaults()

@@ -71,31 +71,31 @@ def layers(root):
     command = ["tools/layers.py"]
     if not expect_pass("layers", root, command):
         return
-    core = "rdt/core/" + sorted(p.name for p in (root / "rdt/core").glob("*.c"))[0]
+    core = "rdt/core/wire/ack.c"
     uring = "rdt/uring/" + sorted(p.name for p in (root / "rdt/uring").glob("*.c"))[0]
     for file, include, message in (
             (core, "#include <sys/socket.h>", "rdt/core/ is not allowed <sys/socket.h>"),
             (core, "#include <time.h>", "rdt/core/ is not allowed <time.h>"),
             (core, "#include <stdio.h>", "rdt/core/ is not allowed <stdio.h>"),
             (core, "#include <rdt/uring.h>", "<rdt/uring.h> may only be included by"),
-            (core, '#include "cluster/host.h"', "rdt/core/ must not depend on cluster/"),
-            (uring, '#include "../core/frame.h"', "rdt/uring/ must not depend on rdt/core/"),
-            ("nn/src/plan.c", "#include <rdt/rdt.h>", "nn/src/ must not depend on rdt/include/"),
-            ("nn/src/plan.c", "#include <pthread.h>", "<pthread.h> may only be included by"),
-            ("nn/src/plan.c", "#include <netdb.h>", "<netdb.h>"),
-            ("cluster/host.c", "#include <nn/nn.h>", "must not depend on nn/include/"),
-            ("cluster/host.c", "#include <liburing.h>", "<liburing.h> may only be included by"),
-            ("cluster/host.c", '#include "coordinator/coord.h"', "must not depend on coordinator/"),
-            ("coordinator/coord.c", "#include <pthread.h>", "<pthread.h> may only be included by"),
-            ("coordinator/coord.c", "#include <time.h>", "is not allowed <time.h>"),
-            ("coordinator/quorum.c", "#include <time.h>", "is not allowed <time.h>"),
-            ("coordinator/stuck.c", "#include <time.h>", "is not allowed <time.h>"),
-            ("coordinator/main.c", "#include <xxhash.h>", "<xxhash.h> may only be included by"),
-            ("coordinator/main.c", "#include <jansson.h>", "<jansson.h> may only be included by"),
-            ("coordinator/main.c", '#include "node/worker.h"', "must not depend on node/"),
+            (core, '#include "cluster/runtime/host.h"', "rdt/core/ must not depend on cluster/"),
+            (uring, '#include "../core/wire/frame.h"', "rdt/uring/ must not depend on rdt/core/"),
+            ("nn/src/model/plan.c", "#include <rdt/rdt.h>", "nn/src/ must not depend on rdt/include/"),
+            ("nn/src/model/plan.c", "#include <pthread.h>", "<pthread.h> may only be included by"),
+            ("nn/src/model/plan.c", "#include <netdb.h>", "<netdb.h>"),
+            ("cluster/runtime/host.c", "#include <nn/nn.h>", "must not depend on nn/include/"),
+            ("cluster/runtime/host.c", "#include <liburing.h>", "<liburing.h> may only be included by"),
+            ("cluster/runtime/host.c", '#include "coordinator/train/coord.h"', "must not depend on coordinator/"),
+            ("coordinator/train/coord.c", "#include <pthread.h>", "<pthread.h> may only be included by"),
+            ("coordinator/train/coord.c", "#include <time.h>", "is not allowed <time.h>"),
+            ("coordinator/train/quorum.c", "#include <time.h>", "is not allowed <time.h>"),
+            ("coordinator/train/stuck.c", "#include <time.h>", "is not allowed <time.h>"),
+            ("coordinator/cmd/main.c", "#include <xxhash.h>", "<xxhash.h> may only be included by"),
+            ("coordinator/cmd/main.c", "#include <jansson.h>", "<jansson.h> may only be included by"),
+            ("coordinator/cmd/main.c", '#include "node/worker.h"', "must not depend on node/"),
             ("node/worker.c", "#include <unistd.h>", "is not allowed <unistd.h>"),
             ("node/worker.c", "#include <stdio.h>", "is not allowed <stdio.h>"),
-            ("node/main.c", '#include "rdt/core/frame.h"', "must not depend on rdt/core/")):
+            ("node/main.c", '#include "rdt/core/wire/frame.h"', "must not depend on rdt/core/")):
         path = root / file
         with planted(path, with_include(path, include)):
             expect_fault(f"{include} in {file}", root, command, message)

@@ -2,7 +2,7 @@
 /* The blocks of a product and the body that describes it. */
 #include "tests/cluster/random.h"
 
-#include <cluster/blocks.h>
+#include <cluster/proto/blocks.h>
 
 #include <check.h>
 #include <math.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "random.h"
 
-#include <cluster/body.h>
+#include <cluster/proto/body.h>
 
 #include <check.h>
 #include <math.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* What is said about the driver's counters, and how often. */
 #include <check.h>
-#include <cluster/caution.h>
+#include <cluster/runtime/caution.h>
 #include <errno.h>
 #include <string.h>
 

@@ -3,9 +3,9 @@
 
 #include "bad_configs.h"
 
-#include <cluster/body.h>
-#include <cluster/config.h>
-#include <cluster/json_text.h>
+#include <cluster/config/config.h>
+#include <cluster/proto/body.h>
+#include <cluster/util/json_text.h>
 
 #include <check.h>
 #include <ftw.h>

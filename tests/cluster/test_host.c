@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #define _GNU_SOURCE
 
-#include <cluster/host.h>
+#include <cluster/runtime/host.h>
 
 #include <arpa/inet.h>
 #include <check.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <cluster/impair.h>
+#include <cluster/runtime/impair.h>
 
 #include <check.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "random.h"
 
-#include <cluster/schedule.h>
+#include <cluster/schedule/schedule.h>
 
 #include <check.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#include <cluster/hash.h>
-#include <cluster/text.h>
+#include <cluster/util/hash.h>
+#include <cluster/util/text.h>
 
 #include <check.h>
 #include <math.h>

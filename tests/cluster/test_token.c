@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #define _GNU_SOURCE /* mkdtemp */
 
-#include <cluster/token.h>
+#include <cluster/proto/token.h>
 
 #include <check.h>
 #include <stdio.h>

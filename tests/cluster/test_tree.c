@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "random.h"
 
-#include <cluster/tree.h>
+#include <cluster/schedule/tree.h>
 
 #include <check.h>
 #include <stdlib.h>

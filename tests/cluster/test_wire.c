@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <cluster/wire.h>
+#include <cluster/runtime/wire.h>
 
 #include <check.h>
 #include <stdlib.h>

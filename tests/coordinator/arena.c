@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "arena_state.h"
 
-#include <cluster/message.h>
-#include <cluster/text.h>
+#include <cluster/proto/message.h>
+#include <cluster/util/text.h>
 
 #include <assert.h>
 #include <check.h>

@@ -9,7 +9,7 @@
  * is pooled, a large one waits.
  */
 
-#include <coordinator/coord.h>
+#include <coordinator/train/coord.h>
 #include <node/worker.h>
 
 enum { ARENA_NODES_MAX = 8, ARENA_EVENTS_MAX = 64, ARENA_FAULTS_MAX = 4 };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "arena_state.h"
 
-#include <cluster/text.h>
+#include <cluster/util/text.h>
 
 #include <check.h>
 #include <stdlib.h>

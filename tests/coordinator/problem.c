@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "problem.h"
 
-#include <cluster/text.h>
-#include <coordinator/commit.h>
+#include <cluster/util/text.h>
+#include <coordinator/train/commit.h>
 #include <node/leaves.h>
 
 #include <check.h>

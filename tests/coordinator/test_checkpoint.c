@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "disk_calls.h"
 
-#include <coordinator/checkpoint.h>
+#include <coordinator/store/checkpoint.h>
 
 #include <check.h>
 #include <math.h>

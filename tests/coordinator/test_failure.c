@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "bench.h"
 
-#include <coordinator/patience.h>
+#include <coordinator/membership/patience.h>
 
 #include <check.h>
 #include <math.h>

@@ -2,8 +2,8 @@
 /* The coordinator of a product against members that say what they like. */
 #include "tests/cluster/random.h"
 
-#include <cluster/text.h>
-#include <coordinator/product.h>
+#include <cluster/util/text.h>
+#include <coordinator/matmul/product.h>
 
 #include <check.h>
 #include <stdlib.h>

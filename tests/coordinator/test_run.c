@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/args.h>
-#include <coordinator/commit.h>
-#include <coordinator/rundir.h>
+#include <coordinator/run/args.h>
+#include <coordinator/store/rundir.h>
+#include <coordinator/train/commit.h>
 
 #include <check.h>
 #include <sched.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "bench.h"
 
-#include <coordinator/save.h>
+#include <coordinator/train/save.h>
 
 #include <check.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 
 #include "tests/cluster/random.h"
 
-#include <cluster/text.h>
+#include <cluster/util/text.h>
 #include <node/worker.h>
 
 #include <check.h>

@@ -8,7 +8,7 @@
  * as rdt's do: a bulk message lands where it was posted, a small one is pooled, a large one waits.
  */
 
-#include <coordinator/product.h>
+#include <coordinator/matmul/product.h>
 
 struct plan {
     uint64_t seed;

@@ -6,7 +6,7 @@
  */
 #include "fuzz.h"
 
-#include <cluster/config.h>
+#include <cluster/config/config.h>
 #include <nn/nn.h>
 
 #include <assert.h>

@@ -7,9 +7,9 @@
  */
 #include "fuzz.h"
 
-#include <cluster/body.h>
-#include <cluster/hash.h>
-#include <coordinator/coord.h>
+#include <cluster/proto/body.h>
+#include <cluster/util/hash.h>
+#include <coordinator/train/coord.h>
 #include <nn/nn.h>
 
 #include <assert.h>

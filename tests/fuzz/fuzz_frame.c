@@ -5,9 +5,9 @@
  */
 #include "fuzz.h"
 
-#include <rdt/core/ack.h>
-#include <rdt/core/frame.h>
-#include <rdt/core/message.h>
+#include <rdt/core/wire/ack.h>
+#include <rdt/core/wire/frame.h>
+#include <rdt/core/wire/message.h>
 
 #include <assert.h>
 #include <stdlib.h>

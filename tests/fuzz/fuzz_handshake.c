@@ -6,7 +6,7 @@
  */
 #include "fuzz.h"
 
-#include <rdt/core/endpoint.h>
+#include <rdt/core/endpoint/endpoint.h>
 
 #include <assert.h>
 #include <stdlib.h>

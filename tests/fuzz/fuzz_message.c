@@ -5,8 +5,8 @@
  */
 #include "fuzz.h"
 
-#include <cluster/body.h>
-#include <cluster/message.h>
+#include <cluster/proto/body.h>
+#include <cluster/proto/message.h>
 
 #include <assert.h>
 #include <stdlib.h>

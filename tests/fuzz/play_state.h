@@ -11,7 +11,7 @@
 
 #include "play.h"
 
-#include <rdt/core/endpoint.h>
+#include <rdt/core/endpoint/endpoint.h>
 
 enum {
     PLAY_CONNS = 4,

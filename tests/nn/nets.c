@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "nets.h"
 
-#include "nn/src/graph.h"
+#include "nn/src/graph/graph.h"
 #include "reference.h"
 
 #include <assert.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #define _POSIX_C_SOURCE 200809L /* setenv */
 
-#include "nn/src/gemm.h"
+#include "nn/src/blas/gemm.h"
 
 #include "suite.h"
 

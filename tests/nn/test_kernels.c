@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: MIT */
-#include "nn/src/kernels.h"
+#include "nn/src/kernels/kernels.h"
 
 #include "nn/nn.h"
-#include "nn/src/cpu.h"
-#include "nn/src/elementary.h"
+#include "nn/src/base/cpu.h"
+#include "nn/src/base/elementary.h"
 #include "suite.h"
 
 #include <float.h>

@@ -5,7 +5,7 @@
  * often, in whatever scratch. */
 #include "nn/nn.h"
 
-#include "nn/src/cpu.h"
+#include "nn/src/base/cpu.h"
 #include "suite.h"
 
 #include <pthread.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "nn/nn.h"
 
-#include "nn/src/model.h"
+#include "nn/src/model/model.h"
 #include "suite.h"
 
 #include <math.h>

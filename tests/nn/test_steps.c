@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
-#include "nn/src/steps.h"
+#include "nn/src/kernels/steps.h"
 
-#include "nn/src/cpu.h"
+#include "nn/src/base/cpu.h"
 #include "suite.h"
 
 #include <math.h>

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 /* Every build of the tiles against plain loops of fmaf: the same bits, or nothing is. */
-#include "nn/src/tiles.h"
+#include "nn/src/kernels/tiles.h"
 
 #include "nn/nn.h"
-#include "nn/src/approx.h"
-#include "nn/src/cpu.h"
+#include "nn/src/base/approx.h"
+#include "nn/src/base/cpu.h"
 #include "suite.h"
 
 #include <math.h>

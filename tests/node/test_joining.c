@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "bench.h"
 
-#include <cluster/memory.h>
+#include <cluster/util/memory.h>
 
 #include <check.h>
 #include <stdio.h>

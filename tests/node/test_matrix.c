@@ -2,8 +2,8 @@
 /* A node in a product, alone with a coordinator that says what it likes. */
 #include "tests/cluster/random.h"
 
-#include <cluster/blocks.h>
-#include <cluster/text.h>
+#include <cluster/proto/blocks.h>
+#include <cluster/util/text.h>
 #include <node/worker.h>
 
 #include <check.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "tests/coordinator/problem.h"
 
-#include <coordinator/commit.h>
+#include <coordinator/train/commit.h>
 #include <node/leaves.h>
 
 #include <check.h>

@@ -3,7 +3,7 @@
  * the same weights.  The linker sends every call of the allocator through here. */
 #include "tests/coordinator/problem.h"
 
-#include <coordinator/commit.h>
+#include <coordinator/train/commit.h>
 #include <node/leaves.h>
 
 #include <assert.h>

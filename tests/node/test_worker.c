@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "bench.h"
 
-#include <cluster/hash.h>
+#include <cluster/util/hash.h>
 
 #include <check.h>
 #include <stdlib.h>

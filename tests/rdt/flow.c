@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 #include "flow.h"
 
-#include "rdt/core/ack.h"
-#include "rdt/core/loss.h"
-#include "rdt/core/pacer.h"
-#include "rdt/core/prng.h"
-#include "rdt/core/rate.h"
+#include "rdt/core/cc/pacer.h"
+#include "rdt/core/recovery/loss.h"
+#include "rdt/core/recovery/rate.h"
+#include "rdt/core/util/prng.h"
+#include "rdt/core/wire/ack.h"
 
 #include <check.h>
 #include <stdlib.h>

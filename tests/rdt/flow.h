@@ -10,7 +10,7 @@
 
 #include <rdt/link.h>
 
-#include "rdt/core/cc.h"
+#include "rdt/core/cc/cc.h"
 
 struct flow_config {
     const char *forward; /* impairments, as rdt_link_parse reads them */

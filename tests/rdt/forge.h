@@ -7,7 +7,7 @@
  * keeps to nothing.
  */
 
-#include "rdt/core/endpoint.h"
+#include "rdt/core/endpoint/endpoint.h"
 #include "sim_bulk.h"
 
 enum {

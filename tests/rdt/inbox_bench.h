@@ -5,7 +5,7 @@
 /* An inbox by itself, in memory that begins as 0xCC, and bytes to put into it: none of them is 0.
  */
 
-#include "rdt/core/inbox.h"
+#include "rdt/core/msg/inbox.h"
 #include "suite.h"
 
 enum {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/ack.h"
+#include "rdt/core/wire/ack.h"
 
-#include "rdt/core/prng.h"
+#include "rdt/core/util/prng.h"
 #include "suite.h"
 
 static struct ack make_random(uint64_t *random)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/acker.h"
+#include "rdt/core/recovery/acker.h"
 #include "suite.h"
 
 static const struct news_step step = {.credit = 100, .messages = 10};

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/prng.h"
+#include "rdt/core/util/prng.h"
 #include "suite.h"
 
 #include <rdt/rdt.h>

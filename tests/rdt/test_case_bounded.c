@@ -3,7 +3,7 @@
  * Messages that may arrive with bytes missing: never more than their sender allows, and the
  * receiver is told which.
  */
-#include "rdt/core/prng.h"
+#include "rdt/core/util/prng.h"
 #include "sim_pair.h"
 #include "suite.h"
 

@@ -3,7 +3,7 @@
  * More connections than may have packets in flight, rdt_config.busy_max, or than the receiver has
  * room for, rdt_config.pool_bytes.
  */
-#include "rdt/core/endpoint.h"
+#include "rdt/core/endpoint/endpoint.h"
 
 #include <rdt/link.h>
 

@@ -3,7 +3,7 @@
  * Cases about how connections begin and end when not all goes well: restarts, replays; named
  * after the promise they keep.
  */
-#include "rdt/core/endpoint.h"
+#include "rdt/core/endpoint/endpoint.h"
 #include "suite.h"
 #include "town.h"
 

@@ -2,9 +2,9 @@
 /*
  * Cases about what a bad path does to a connection; named after the promise they keep.
  */
-#include "rdt/core/ack.h"
-#include "rdt/core/frame.h"
-#include "rdt/core/message.h"
+#include "rdt/core/wire/ack.h"
+#include "rdt/core/wire/frame.h"
+#include "rdt/core/wire/message.h"
 #include "sim_bulk.h"
 #include "suite.h"
 

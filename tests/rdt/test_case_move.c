@@ -2,7 +2,7 @@
 /*
  * Cases about peers that move to another address; named after the promise they keep.
  */
-#include "rdt/core/endpoint.h"
+#include "rdt/core/endpoint/endpoint.h"
 #include "suite.h"
 #include "town.h"
 

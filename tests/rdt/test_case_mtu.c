@@ -3,7 +3,7 @@
  * What size of datagrams two endpoints come to, and that neither loss nor a path that changes keeps
  * them from delivering.
  */
-#include "rdt/core/frame.h"
+#include "rdt/core/wire/frame.h"
 #include "sim_bulk.h"
 #include "suite.h"
 

@@ -4,7 +4,7 @@
  * promise they keep.
  */
 #include "forge.h"
-#include "rdt/core/prng.h"
+#include "rdt/core/util/prng.h"
 #include "suite.h"
 
 enum {

@@ -3,7 +3,7 @@
  * Cases about what an endpoint owes to those that it does not know yet: cookies and versions; named
  * after the promise they keep.
  */
-#include "rdt/core/endpoint.h"
+#include "rdt/core/endpoint/endpoint.h"
 #include "suite.h"
 #include "town.h"
 

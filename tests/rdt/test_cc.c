@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/cc.h"
+#include "rdt/core/cc/cc.h"
 
 #include "flow.h"
 #include "suite.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/cookie.h"
-#include "rdt/core/reset.h"
+#include "rdt/core/wire/cookie.h"
+#include "rdt/core/wire/reset.h"
 #include "suite.h"
 
 static const struct keyed secret = {.key = "what only this endpoint knows ."};

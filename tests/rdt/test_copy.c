@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/copy.h"
+#include "rdt/core/util/copy.h"
 
 #include "suite.h"
 

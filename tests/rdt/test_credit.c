@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/credit.h"
+#include "rdt/core/flow/credit.h"
 #include "suite.h"
 
 static void spend(struct credit *credit, uint64_t cost)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/ecn.h"
+#include "rdt/core/wire/ecn.h"
 
 #include "suite.h"
 

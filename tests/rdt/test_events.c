@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/events.h"
+#include "rdt/core/msg/events.h"
 #include "suite.h"
 
 START_TEST(events__first_in_first_out_around_the_ring)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/extents.h"
+#include "rdt/core/util/extents.h"
 #include "suite.h"
 
 enum {

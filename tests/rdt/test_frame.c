@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/frame.h"
+#include "rdt/core/wire/frame.h"
 
-#include "rdt/core/bytes.h"
-#include "rdt/core/prng.h"
+#include "rdt/core/util/bytes.h"
+#include "rdt/core/util/prng.h"
 #include "suite.h"
 
 #include <rdt/rdt.h>

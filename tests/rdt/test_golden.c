@@ -4,13 +4,13 @@
  * One whole datagram of each TYPE, byte for byte as docs/protocol.md prints it.  A change here is a
  * change of the protocol: both files move together, and the version with them.
  */
-#include "rdt/core/ack.h"
-#include "rdt/core/frame.h"
-#include "rdt/core/handshake.h"
-#include "rdt/core/message.h"
-#include "rdt/core/path.h"
-#include "rdt/core/promises.h"
-#include "rdt/core/reset.h"
+#include "rdt/core/conn/path.h"
+#include "rdt/core/flow/promises.h"
+#include "rdt/core/wire/ack.h"
+#include "rdt/core/wire/frame.h"
+#include "rdt/core/wire/handshake.h"
+#include "rdt/core/wire/message.h"
+#include "rdt/core/wire/reset.h"
 #include "suite.h"
 
 enum { CAP = 2048 };

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/granter.h"
+#include "rdt/core/flow/granter.h"
 #include "suite.h"
 
 enum {

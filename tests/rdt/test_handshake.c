@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/handshake.h"
+#include "rdt/core/wire/handshake.h"
 #include "suite.h"
 
 static uint8_t bytes[HANDSHAKE_PAD];

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/keyed.h"
+#include "rdt/core/util/keyed.h"
 #include "suite.h"
 
 static struct keyed counting_key(void)

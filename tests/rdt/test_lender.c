@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/lender.h"
+#include "rdt/core/conn/lender.h"
 
 #include "suite.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <rdt/link.h>
 
-#include "rdt/core/bytes.h"
+#include "rdt/core/util/bytes.h"
 #include "suite.h"
 
 static const uint64_t ms = 1000000;

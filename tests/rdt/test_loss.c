@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/loss.h"
+#include "rdt/core/recovery/loss.h"
 
 #include "suite.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/message.h"
+#include "rdt/core/wire/message.h"
 #include "suite.h"
 
 static uint8_t bytes[100];

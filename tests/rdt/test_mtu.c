@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/mtu.h"
+#include "rdt/core/conn/mtu.h"
 
 #include "suite.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/cc_noise.h"
+#include "rdt/core/cc/cc_noise.h"
 
 #include "suite.h"
 

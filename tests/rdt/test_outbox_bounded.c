@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/outbox.h"
+#include "rdt/core/msg/outbox.h"
 #include "suite.h"
 
 enum {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/pacer.h"
+#include "rdt/core/cc/pacer.h"
 
 #include "suite.h"
 

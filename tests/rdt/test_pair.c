@@ -13,7 +13,7 @@
 #include <string.h>
 
 #include "luck.h"
-#include "rdt/core/endpoint.h"
+#include "rdt/core/endpoint/endpoint.h"
 #include "sim_pair.h"
 #include "usual.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/pool.h"
+#include "rdt/core/util/pool.h"
 #include "suite.h"
 
 enum {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/posts.h"
+#include "rdt/core/msg/posts.h"
 #include "suite.h"
 
 enum {

@@ -3,9 +3,9 @@
  * A large message whose place is known before it begins does not wait for a grant; and nothing is
  * the worse for a promise that is lost, forgotten or not kept.
  */
-#include "rdt/core/promises.h"
+#include "rdt/core/flow/promises.h"
 
-#include "rdt/core/message.h"
+#include "rdt/core/wire/message.h"
 #include "sim_pair.h"
 #include "suite.h"
 

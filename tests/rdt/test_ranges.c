@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/ranges.h"
+#include "rdt/core/util/ranges.h"
 
-#include "rdt/core/prng.h"
+#include "rdt/core/util/prng.h"
 #include "suite.h"
 
 /* With bits in which anything lay. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/rate.h"
+#include "rdt/core/recovery/rate.h"
 
 #include "suite.h"
 

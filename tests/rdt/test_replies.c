@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/replies.h"
+#include "rdt/core/endpoint/replies.h"
 #include "suite.h"
 
 enum {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/rtt.h"
+#include "rdt/core/recovery/rtt.h"
 
 #include "suite.h"
 

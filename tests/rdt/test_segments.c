@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/segments.h"
+#include "rdt/core/msg/segments.h"
 #include "suite.h"
 
 static struct segment ring[SEGMENTS_MAX];

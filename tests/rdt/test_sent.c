@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/sent.h"
+#include "rdt/core/recovery/sent.h"
 
-#include "rdt/core/prng.h"
+#include "rdt/core/util/prng.h"
 #include "suite.h"
 
 enum { CAPACITY = 1024 };

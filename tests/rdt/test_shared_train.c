@@ -2,7 +2,7 @@
 /*
  * Connections with the same peer that have little to say share trains.
  */
-#include "rdt/core/endpoint.h"
+#include "rdt/core/endpoint/endpoint.h"
 #include "suite.h"
 
 enum {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "rdt/core/timers.h"
+#include "rdt/core/util/timers.h"
 #include "suite.h"
 
 enum {

@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "rdt/core/frame.h"
+#include "rdt/core/wire/frame.h"
 #include "sim_bulk.h"
 #include "suite.h"
 

@@ -6,7 +6,7 @@
 
 #include "usual.h"
 
-#include "rdt/core/handshake.h"
+#include "rdt/core/wire/handshake.h"
 
 #include <check.h>
 #include <stdlib.h>

@@ -10,8 +10,8 @@
 
 #include "watch.h"
 
-#include <cluster/host.h>
-#include <cluster/wire.h>
+#include <cluster/runtime/host.h>
+#include <cluster/runtime/wire.h>
 
 enum { MEMBER_JOBS_MAX = 16 };
 

@@ -3,7 +3,7 @@
 
 #include "plan.h"
 
-#include <coordinator/commit.h>
+#include <coordinator/train/commit.h>
 #include <node/leaves.h>
 
 #include <assert.h>

@@ -7,8 +7,8 @@
  * here by one thread without coordinator, node or network.  One of them stops early.
  */
 
-#include <cluster/body.h>
-#include <coordinator/coord.h>
+#include <cluster/proto/body.h>
+#include <coordinator/train/coord.h>
 
 enum {
     PROBLEMS = 8,

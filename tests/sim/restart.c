@@ -5,7 +5,7 @@
 
 #include "state.h"
 
-#include <coordinator/save.h>
+#include <coordinator/train/save.h>
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "sweep.h"
 
-#include <rdt/core/handshake.h>
+#include <rdt/core/wire/handshake.h>
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 #include "watch.h"
 
-#include <cluster/hash.h>
-#include <rdt/core/bytes.h>
-#include <rdt/core/endpoint.h>
+#include <cluster/util/hash.h>
+#include <rdt/core/endpoint/endpoint.h>
+#include <rdt/core/util/bytes.h>
 
 static const uint64_t dead_ns = 2500000000; /* rdt's default */
 

@@ -11,7 +11,7 @@
  *   - when all connections are over, all memory of the pool is free.
  */
 
-#include <cluster/step.h>
+#include <cluster/runtime/step.h>
 
 struct rdt_endpoint;
 

@@ -7,7 +7,7 @@
  */
 #include "meter.h"
 
-#include "rdt/core/frame.h"
+#include "rdt/core/wire/frame.h"
 
 #include <getopt.h>
 #include <inttypes.h>

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-if(NOT EXISTS ${PROJECT_SOURCE_DIR}/rdt/core/endpoint.c)
+if(NOT EXISTS ${PROJECT_SOURCE_DIR}/rdt/core/endpoint/endpoint.c)
   return()
 endif()
 #

@@ -1,0 +1,382 @@
+/* SPDX-License-Identifier: MIT */
+#include <cluster/config/config.h>
+#include <cluster/config/config_reading.h>
+#include <cluster/proto/body.h>
+#include <cluster/schedule/tree.h>
+#include <cluster/util/json_text.h>
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* ---------- sections ---------- */
+
+static int take_model(const struct config_reading *r, const json_t *model)
+{
+    if (!json_is_object(model))
+        return config_fail(r, "model", "is %s (allowed: an object with input, layers and loss)",
+                           config_kind_of(model));
+    r->config->model = json_dumps(model, JSON_COMPACT);
+    if (!r->config->model)
+        return config_fail(r, "model", "out of memory");
+    r->config->model_len = strlen(r->config->model);
+    if (r->config->model_len > BODY_MODEL_MAX)
+        return config_fail(r, "model", "takes %zu bytes (allowed: at most %d)",
+                           r->config->model_len, BODY_MODEL_MAX);
+    return 0;
+}
+
+/* An object of sections and fields; nested at most as deep as the table. */
+static int take_section(const struct config_reading *r, const char *prefix, json_t *object)
+{
+    for (void *it = json_object_iter(object); it; it = json_object_iter_next(object, it)) {
+        const char *name = json_object_iter_key(it);
+        json_t *value = json_object_iter_value(it);
+        char path[CONFIG_KEY_MAX];
+        char below[CONFIG_KEY_MAX + 1];
+        char problem[CONFIG_PROBLEM_MAX];
+        const struct config_field *field;
+        bool section;
+        int err;
+
+        snprintf(path, sizeof path, "%s%s", prefix, name);
+        field = config_field_find(path, &section);
+        if (strcmp(path, "model") == 0) {
+            err = take_model(r, value);
+        } else if ((!field && !section) || strchr(name, '.') || *name == '\0') {
+            config_field_unknown(prefix, name, problem);
+            err = config_fail(r, path, "%s", problem);
+        } else if (field) {
+            err = config_take(r, field, value);
+        } else if (!json_is_object(value)) {
+            err = config_fail(r, path, "is %s (allowed: an object)", config_kind_of(value));
+        } else {
+            snprintf(below, sizeof below, "%s.", path);
+            err = take_section(r, below, value);
+        }
+        if (err)
+            return err;
+    }
+    return 0;
+}
+
+/* ---------- the whole ---------- */
+
+static void set_defaults(struct config *config)
+{
+    *config = (struct config){
+        .data = {.deviation = 1},
+        .train = {.strategy = "sync",
+                  .reduce = "star",
+                  .sync_every = 10,
+                  .workers = 4,
+                  .optimizer = "sgd",
+                  .schedule = "constant",
+                  .step_epochs = 10,
+                  .step_factor = 0.1,
+                  .stop_metric = "none",
+                  .stop_patience = 5,
+                  .epochs = 1,
+                  .batch = 64,
+                  .seed = 1,
+                  .checkpoint_keep = 2,
+                  .momentum = 0.9,
+                  .beta1 = 0.9,
+                  .beta2 = 0.999,
+                  .epsilon = 1e-8},
+        .cluster = {.nodes = 1, .min_nodes = 1, .wait_s = 60, .dead_ms = 2500, .stuck_s = 60},
+    };
+}
+
+static const json_t *lookup(const json_t *root, const char *key)
+{
+    while (root && *key != '\0') {
+        char part[CONFIG_KEY_MAX];
+        size_t len = strcspn(key, ".");
+
+        snprintf(part, sizeof part, "%.*s", (int)len, key);
+        root = json_object_get(root, part);
+        key += len + (key[len] == '.');
+    }
+    return root;
+}
+
+/* Images and what they have, or a table and perhaps which of its columns that is. */
+static int check_files(const struct config_reading *r, const json_t *root, const char *section)
+{
+#define COLUMN  "is a column, and there is no table (allowed: with table)"
+#define ALLOWED "(allowed: images and labels, or a table)"
+    static const struct {
+        const char *name, *other;
+        bool together; /* it wants the other one, or cannot stand beside it */
+        const char *says;
+    } rules[] = {
+        {"label", "table", true, COLUMN},
+        {"target", "table", true, COLUMN},
+        {"images", "table", false, "stands beside a table, which has it " ALLOWED},
+        {"labels", "table", false, "stands beside a table, which has it " ALLOWED},
+        {"targets", "table", false, "stands beside a table, which has it " ALLOWED},
+        {"targets", "labels", false, "stands beside labels (allowed: one of the two)"},
+        {"target", "label", false, "stands beside label (allowed: one of the two)"},
+    };
+    const json_t *files = lookup(root, section);
+    const char *missing = NULL;
+    char key[CONFIG_KEY_MAX];
+
+    for (size_t i = 0; i < sizeof rules / sizeof *rules; i++) {
+        snprintf(key, sizeof key, "%s.%s", section, rules[i].name);
+        if (lookup(files, rules[i].name) &&
+            (lookup(files, rules[i].other) != NULL) != rules[i].together)
+            return config_fail(r, key, "%s", rules[i].says);
+    }
+    if (lookup(files, "table"))
+        return 0;
+    if (!lookup(files, "images"))
+        missing = "images";
+    else if (!lookup(files, "labels") && !lookup(files, "targets"))
+        missing = "labels";
+    snprintf(key, sizeof key, "%s.%s", section, missing ? missing : "");
+    return missing ? config_fail(r, key, "is missing " ALLOWED) : 0;
+}
+
+/* The columns of a table that says nothing of them; like: the training set, for the test set. */
+static void fill_columns(struct config_files *files, const struct config_files *like)
+{
+    const char *columns = config_columns(like);
+
+    if (files->table[0] && !config_columns(files)[0])
+        snprintf(config_has_targets(like) ? files->target : files->label, CONFIG_TEXT_MAX, "%s",
+                 columns[0] ? columns : "last");
+}
+
+static int check_missing(const struct config_reading *r, const json_t *root)
+{
+    static const char *const required[] = {"model", "data", "data.train"};
+    struct config_files *train = &r->config->data.train, *test = &r->config->data.test;
+    int err;
+
+    for (size_t i = 0; i < sizeof required / sizeof *required; i++) {
+        if (!lookup(root, required[i]))
+            return config_fail(r, required[i], "is missing (allowed: it must be given)");
+    }
+    err = check_files(r, root, "data.train");
+    if (!err && lookup(root, "data.test"))
+        err = check_files(r, root, "data.test");
+    if (err)
+        return err;
+    fill_columns(train, train);
+    fill_columns(test, train);
+    if (config_samples(test)[0] && config_has_targets(test) != config_has_targets(train))
+        return config_fail(r, "data.test", "has %s and data.train %s (allowed: the same in both)",
+                           config_has_targets(test) ? "targets" : "labels",
+                           config_has_targets(train) ? "targets" : "labels");
+    return 0;
+}
+
+/* Keys that the run would not read, since another one has another value.  To be synchronous after
+ * every batch is what sync does anyway. */
+static int check_meaning(const struct config_reading *r, const json_t *root)
+{
+    const struct config_train *train = &r->config->train;
+
+    for (size_t i = 0; i < CONFIG_FIELDS; i++) {
+        const struct config_field *field = &config_fields[i];
+        const bool every = field->offset == offsetof(struct config, train.sync_every);
+        const struct config_field *by;
+        bool section;
+
+        if (config_field_is_read(field, r->config) || !lookup(root, field->key) ||
+            (every && train->sync_every == 1))
+            continue;
+        by = config_field_find(field->by, &section);
+        assert(by);
+        if (every) {
+            return config_fail(r, field->key,
+                               "is %" PRIu32
+                               ", but %s applies every batch at once (allowed: 1, or with "
+                               "train.strategy %s)",
+                               train->sync_every, train->strategy, field->with);
+        }
+        return config_fail(r, field->key, "has no meaning for %s %s (allowed: with %s)", by->key,
+                           (const char *)r->config + by->offset, field->with);
+    }
+    return 0;
+}
+
+/* Defaults that go by the optimizer. */
+static void fill_optimizer(struct config_train *train, const json_t *root)
+{
+    const bool scaled = config_choice("adam adamw rmsprop", train->optimizer) >= 0;
+
+    if (!lookup(root, "train.optimizer.lr"))
+        train->lr = scaled ? 0.001 : 0.1;
+    if (!lookup(root, "train.optimizer.beta2") && strcmp(train->optimizer, "rmsprop") == 0)
+        train->beta2 = 0.99;
+    if (!lookup(root, "train.optimizer.weight_decay") && strcmp(train->optimizer, "adamw") == 0)
+        train->weight_decay = 0.01;
+}
+
+/* The rounds of a run that averages; of one that does not: none. */
+static int check_rounds(const struct config_reading *r, const json_t *root)
+{
+    struct config_train *train = &r->config->train;
+
+    if (strcmp(train->strategy, "local") != 0) {
+        train->sync_every = 1;
+        train->workers = 0;
+        return 0;
+    }
+    if (train->workers > train->batch && !lookup(root, "train.workers"))
+        train->workers = train->batch;
+    if (train->workers > train->batch) {
+        return config_fail(r, "train.workers",
+                           "%" PRIu32 " share a batch of %" PRIu32
+                           " (allowed: at most train.batch)",
+                           train->workers, train->batch);
+    }
+    if ((uint64_t)train->sync_every * train->batch > UINT32_MAX) {
+        return config_fail(r, "train.sync_every",
+                           "a round of %" PRIu32 " batches of %" PRIu32
+                           " (allowed: fewer than 2^32 samples)",
+                           train->sync_every, train->batch);
+    }
+    return 0;
+}
+
+/* The sides of a sample, which has to be an image when it is to be moved. */
+static int check_augment(const struct config_reading *r, const json_t *root)
+{
+    struct body_augment *augment = &r->config->data.augment;
+    const json_t *input = lookup(root, "model.input");
+    size_t rank = json_array_size(input);
+    json_int_t sides[3] = {1, 0, 0};
+
+    if (augment->shift == 0 && augment->flip <= 0)
+        return 0;
+    for (size_t i = 0; i < rank && (rank == 2 || rank == 3); i++)
+        sides[3 - rank + i] = json_integer_value(json_array_get(input, i));
+    for (size_t i = 0; i < 3; i++) {
+        if (sides[i] < 1 || sides[i] > UINT32_MAX || (i > 0 && sides[i] <= augment->shift))
+            return config_fail(r, "data.augment",
+                               "moves images (allowed: with model.input [height, width] or "
+                               "[channels, height, width], and a shift of less than the image)");
+    }
+    augment->channels = (uint32_t)sides[0];
+    augment->height = (uint32_t)sides[1];
+    augment->width = (uint32_t)sides[2];
+    return 0;
+}
+
+/* What one key says of another. */
+static int check_together(const struct config_reading *r, const json_t *root)
+{
+    struct config_train *train = &r->config->train;
+    uint32_t batch; /* what one gradient is of */
+    uint64_t leaves;
+
+    if (check_meaning(r, root) || check_augment(r, root) || check_rounds(r, root))
+        return -1;
+    if (strcmp(train->stop_metric, "none") != 0 && !lookup(root, "data.test"))
+        return config_fail(r, "train.stop.metric",
+                           "%s is not known without data.test (allowed: none)", train->stop_metric);
+    batch =
+        train->workers > 0 ? (train->batch + train->workers - 1) / train->workers : train->batch;
+    fill_optimizer(train, root);
+    if (train->leaf == 0)
+        train->leaf = batch < 256 ? 32 : 64;
+    leaves = ((uint64_t)batch + train->leaf - 1) / train->leaf;
+    if (leaves > TREE_LEAVES_MAX) {
+        return config_fail(r, lookup(root, "train.leaf") ? "train.leaf" : "train.batch",
+                           "a batch of %" PRIu32 " in leaves of %" PRIu32 " makes %" PRIu64
+                           " leaves (allowed: at most %d)",
+                           batch, train->leaf, leaves, TREE_LEAVES_MAX);
+    }
+    if (r->config->cluster.min_nodes > r->config->cluster.nodes)
+        return config_fail(r, "cluster.min_nodes",
+                           "is more than cluster.nodes (allowed: at most %" PRIu32 ")",
+                           r->config->cluster.nodes);
+    return 0;
+}
+
+/* Keys and values of a stranger's file end up in the line. */
+static void make_one_line(char *why)
+{
+    for (; *why != '\0'; why++) {
+        if ((unsigned char)*why < ' ' || *why == 0x7f)
+            *why = '?';
+    }
+}
+
+int config_read(struct config *out, const char *path, const char *const *sets, size_t sets_count,
+                const char *needed, char why[CONFIG_WHY_MAX])
+{
+    struct config config;
+    struct config_reading r = {
+        .path = path, .sets = sets, .needed = needed, .config = &config, .why = why};
+    json_t *root = NULL;
+    int err;
+
+    set_defaults(&config);
+    err = config_load_text(&r);
+    if (!err) {
+        root = config_parse(&r);
+        err = root ? 0 : -1;
+    }
+    for (size_t i = 0; !err && i < sets_count; i++) {
+        r.sets_count = i + 1;
+        err = config_apply_set(&r, root, sets[i]);
+    }
+    if (!err)
+        err = take_section(&r, "", root);
+    if (!err)
+        err = check_missing(&r, root);
+    if (!err)
+        err = check_together(&r, root);
+    json_decref(root);
+    free(r.text);
+    if (err) {
+        make_one_line(why);
+        config_free(&config);
+    } else {
+        *out = config;
+    }
+    return err;
+}
+
+void config_free(struct config *config)
+{
+    free(config->model);
+    config->model = NULL;
+}
+
+const char *config_samples(const struct config_files *files)
+{
+    return files->table[0] ? files->table : files->images;
+}
+
+const char *config_answers(const struct config_files *files)
+{
+    return files->targets[0] ? files->targets : files->labels;
+}
+
+const char *config_columns(const struct config_files *files)
+{
+    return files->target[0] ? files->target : files->label;
+}
+
+bool config_has_targets(const struct config_files *files)
+{
+    return files->targets[0] || files->target[0];
+}
+
+unsigned config_line(const char *path, const char *key)
+{
+    char why[CONFIG_WHY_MAX];
+    struct config_reading r = {.path = path, .why = why};
+    unsigned line = config_load_text(&r) ? 0 : json_text_line(r.text, r.len, key);
+
+    free(r.text);
+    return line;
+}

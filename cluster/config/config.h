@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_CONFIG_H
+#define CLUSTER_CONFIG_H
+
+/*
+ * A run's configuration: JSON with // and block comments, sections model, data, train, cluster.
+ * Unknown keys, wrong types and values out of range are errors that name file, line, key, what is
+ * allowed and the nearest valid key.  The `model` section is opaque here: nn reads it.
+ */
+
+#include <cluster/proto/body.h>
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+enum { CONFIG_PATH_MAX = 1024, CONFIG_NAME_MAX = 64, CONFIG_TEXT_MAX = 256, CONFIG_WHY_MAX = 1280 };
+
+/* Where a set of samples is: images, and labels or targets, or a table that has both.  What is not
+ * given is "", but that a table has labels, if nothing else is said.  Relative paths are taken from
+ * the config file's folder; what comes out is absolute, and could be read.  A test set that is
+ * absent has empty paths. */
+struct config_files {
+    char images[CONFIG_PATH_MAX];
+    char labels[CONFIG_PATH_MAX];
+    char targets[CONFIG_PATH_MAX];
+    char table[CONFIG_PATH_MAX];
+    char label[CONFIG_TEXT_MAX];  /* the table's column of labels: "first", "last" or its name */
+    char target[CONFIG_TEXT_MAX]; /* its columns of targets: likewise, names with commas between */
+};
+
+/* In the order of nn's enums. */
+#define CONFIG_OPTIMIZERS "sgd momentum adam nesterov adamw rmsprop"
+#define CONFIG_SCHEDULES  "constant linear cosine step"
+#define CONFIG_METRICS    "none test_loss test_accuracy" /* enum best_metric */
+
+/* The place of a word among choices ("a b c"), from 0; negative: it is none of them. */
+int config_choice(const char *choices, const char *word);
+
+struct config_train {
+    char strategy[CONFIG_NAME_MAX]; /* "sync", or "local": averages weights in rounds */
+    uint32_t sync_every;            /* batches of a round; sync: 1, local: 10 */
+    uint32_t workers;               /* virtual ones of a round; sync: 0, local: 4, at most batch */
+    double outer_momentum;          /* of the averages, local: 0 */
+    char reduce[CONFIG_NAME_MAX];   /* "star" */
+    uint32_t epochs;                /* 1 */
+    uint32_t batch;                 /* 64 */
+    uint32_t leaf;                  /* 0 in the file or absent: 32 below batch 256, else 64 */
+    uint64_t seed;                  /* 1 */
+    bool drop_last;                 /* false */
+    char init[CONFIG_PATH_MAX]; /* the first weights; "": new ones.  Nothing looks for it here */
+    uint32_t checkpoint_every;  /* steps; 0: only when the run stops before its end */
+    uint32_t checkpoint_keep;   /* the newest so many checkpoints; 2 */
+    char optimizer[CONFIG_NAME_MAX];   /* "sgd" */
+    double lr;                         /* 0.1; adam, adamw, rmsprop: 0.001 */
+    double momentum;                   /* 0.9 */
+    double beta1, beta2, epsilon;      /* 0.9, 0.999 (rmsprop: 0.99), 1e-8 */
+    double weight_decay;               /* 0; adamw: 0.01 */
+    double clip;                       /* norm of a gradient at most; 0: any */
+    char schedule[CONFIG_NAME_MAX];    /* of lr: "constant" */
+    uint32_t warmup;                   /* steps in which lr climbs; 0 */
+    uint32_t step_epochs;              /* schedule "step": lr times step_factor (0.1) ... */
+    double step_factor;                /* ... after every so many epochs (10) */
+    char stop_metric[CONFIG_NAME_MAX]; /* "none", "test_loss", "test_accuracy" */
+    uint32_t stop_patience;            /* epochs without a better one; 5 */
+    double stop_min_delta;             /* by so much at least; 0 */
+};
+
+struct config_data {
+    struct config_files train, test;
+    uint64_t train_limit, test_limit; /* 0: all */
+    double scale, mean, deviation;    /* 0: 1/255 for bytes, else 1; 0, 1 */
+    struct body_augment augment;      /* none */
+};
+
+struct config_cluster {
+    uint32_t nodes;               /* how many to wait for; 1 */
+    uint32_t min_nodes;           /* go on with at least so many; 1 */
+    uint32_t wait_s;              /* 60 */
+    uint32_t dead_ms;             /* 2500; for nodes, which wait 2.5 s for us in any case */
+    uint32_t stuck_s;             /* 60; 0: nobody is ever taken for stuck */
+    char kernel[CONFIG_NAME_MAX]; /* BLAS kernel; "": the coordinator's choice */
+};
+
+struct config {
+    char *model; /* the section's JSON text, owned */
+    size_t model_len;
+    struct config_data data;
+    struct config_train train;
+    struct config_cluster cluster;
+};
+
+/* Reads the file, applies the `sets` ("train.optimizer.lr=0.1", from --set) and checks everything,
+ * also that the data can be read whose keys begin with `needed`: "data.", "data.test."; NULL: none.
+ * Negative: `why` is one line "FILE:LINE: key: problem (allowed: ...)", with "--set" in the place
+ * of FILE:LINE when the value came from there; nothing is owned then. */
+int config_read(struct config *out, const char *path, const char *const *sets, size_t sets_count,
+                const char *needed, char why[CONFIG_WHY_MAX]);
+void config_free(struct config *config);
+
+/* The file that has the samples; that of their labels or targets, and the columns, or "". */
+const char *config_samples(const struct config_files *files);
+const char *config_answers(const struct config_files *files);
+const char *config_columns(const struct config_files *files);
+
+/* Is it targets that they have? */
+bool config_has_targets(const struct config_files *files);
+
+/* The line of a key path ("model.layers[2].dense") in the file, or of its deepest part that is
+ * there, for errors found by others; 0: none. */
+unsigned config_line(const char *path, const char *key);
+
+/* Likewise: the last of these settings that gave this key, or something above or below it; NULL:
+ * none did. */
+const char *config_set_of(const char *const *sets, size_t count, const char *key);
+
+/* Everything with defaults filled in, as JSON text for the run directory; free() it. */
+char *config_print(const struct config *config);
+
+#endif

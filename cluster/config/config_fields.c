@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: MIT */
+#include <cluster/config/config_fields.h>
+#include <cluster/schedule/schedule.h>
+#include <cluster/util/json_text.h>
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#define FIELD(name, kind, member)                                                                  \
+    .key = (name), .type = (kind), .offset = offsetof(struct config, member)
+#define BY(key, choices) .by = (key), .with = (choices)
+#define SEED_MAX         9223372036854775807.0 /* JSON's whole numbers are signed */
+
+const struct config_field config_fields[CONFIG_FIELDS] = {
+    {FIELD("data.train.images", FIELD_PATH, data.train.images)},
+    {FIELD("data.train.labels", FIELD_PATH, data.train.labels)},
+    {FIELD("data.train.targets", FIELD_PATH, data.train.targets)},
+    {FIELD("data.train.table", FIELD_PATH, data.train.table)},
+    {FIELD("data.train.label", FIELD_TEXT, data.train.label)},
+    {FIELD("data.train.target", FIELD_TEXT, data.train.target)},
+    {FIELD("data.test.images", FIELD_PATH, data.test.images)},
+    {FIELD("data.test.labels", FIELD_PATH, data.test.labels)},
+    {FIELD("data.test.targets", FIELD_PATH, data.test.targets)},
+    {FIELD("data.test.table", FIELD_PATH, data.test.table)},
+    {FIELD("data.test.label", FIELD_TEXT, data.test.label)},
+    {FIELD("data.test.target", FIELD_TEXT, data.test.target)},
+    {FIELD("data.train_limit", FIELD_U64, data.train_limit), .high = 1e15},
+    {FIELD("data.test_limit", FIELD_U64, data.test_limit), .high = 1e15},
+    {FIELD("data.normalize.scale", FIELD_REAL, data.scale), .high = 1e9},
+    {FIELD("data.normalize.mean", FIELD_REAL, data.mean), .low = -1e9, .high = 1e9},
+    {FIELD("data.normalize.deviation", FIELD_REAL, data.deviation), .high = 1e9, .low_open = true},
+    {FIELD("data.augment.shift", FIELD_U32, data.augment.shift), .high = 1000},
+    {FIELD("data.augment.flip", FIELD_REAL, data.augment.flip), .high = 1},
+    {FIELD("train.strategy", FIELD_ONE, train.strategy), .choices = "sync local"},
+    {FIELD("train.reduce", FIELD_ONE, train.reduce), .choices = "star"},
+    {FIELD("train.epochs", FIELD_U32, train.epochs), .low = 1, .high = 1e6},
+    {FIELD("train.batch", FIELD_U32, train.batch), .low = 1, .high = 1048576},
+    {FIELD("train.leaf", FIELD_U32, train.leaf), .high = SCHEDULE_LEAF_MAX},
+    {FIELD("train.seed", FIELD_U64, train.seed), .high = SEED_MAX},
+    {FIELD("train.init", FIELD_PATH, train.init)},
+    {FIELD("train.drop_last", FIELD_BOOL, train.drop_last)},
+    {FIELD("train.checkpoint_every", FIELD_U32, train.checkpoint_every), .high = 1e9},
+    {FIELD("train.checkpoint_keep", FIELD_U32, train.checkpoint_keep), .low = 1, .high = 1000},
+    {FIELD("train.optimizer.name", FIELD_ONE, train.optimizer), .choices = CONFIG_OPTIMIZERS},
+    {FIELD("train.optimizer.lr", FIELD_REAL, train.lr), .high = 1000, .low_open = true},
+    {FIELD("train.optimizer.momentum", FIELD_REAL, train.momentum), .high = 1, .high_open = true,
+     BY("train.optimizer.name", "momentum nesterov")},
+    {FIELD("train.optimizer.beta1", FIELD_REAL, train.beta1), .high = 1, .high_open = true,
+     BY("train.optimizer.name", "adam adamw")},
+    {FIELD("train.optimizer.beta2", FIELD_REAL, train.beta2), .high = 1, .low_open = true,
+     .high_open = true, BY("train.optimizer.name", "adam adamw rmsprop")},
+    {FIELD("train.optimizer.epsilon", FIELD_REAL, train.epsilon), .high = 1, .low_open = true,
+     BY("train.optimizer.name", "adam adamw rmsprop")},
+    {FIELD("train.optimizer.weight_decay", FIELD_REAL, train.weight_decay), .high = 1},
+    {FIELD("train.optimizer.clip", FIELD_REAL, train.clip), .high = 1e9},
+    {FIELD("train.optimizer.schedule", FIELD_ONE, train.schedule), .choices = CONFIG_SCHEDULES},
+    {FIELD("train.optimizer.warmup", FIELD_U32, train.warmup), .high = 1e9},
+    {FIELD("train.optimizer.step_epochs", FIELD_U32, train.step_epochs), .low = 1, .high = 1e6,
+     BY("train.optimizer.schedule", "step")},
+    {FIELD("train.optimizer.step_factor", FIELD_REAL, train.step_factor), .high = 1,
+     .low_open = true, BY("train.optimizer.schedule", "step")},
+    {FIELD("train.stop.metric", FIELD_ONE, train.stop_metric), .choices = CONFIG_METRICS},
+    {FIELD("train.stop.patience", FIELD_U32, train.stop_patience), .low = 1, .high = 1e6,
+     BY("train.stop.metric", "test_loss test_accuracy")},
+    {FIELD("train.stop.min_delta", FIELD_REAL, train.stop_min_delta), .high = 1000,
+     BY("train.stop.metric", "test_loss test_accuracy")},
+    {FIELD("train.sync_every", FIELD_U32, train.sync_every), .low = 1, .high = 1e6,
+     BY("train.strategy", "local")},
+    {FIELD("train.workers", FIELD_U32, train.workers), .low = 1, .high = 4096,
+     BY("train.strategy", "local")},
+    {FIELD("train.outer.momentum", FIELD_REAL, train.outer_momentum), .high = 1, .high_open = true,
+     BY("train.strategy", "local")},
+    {FIELD("cluster.nodes", FIELD_U32, cluster.nodes), .low = 1, .high = 64},
+    {FIELD("cluster.min_nodes", FIELD_U32, cluster.min_nodes), .low = 1, .high = 64},
+    {FIELD("cluster.wait_s", FIELD_U32, cluster.wait_s), .low = 1, .high = 86400},
+    {FIELD("cluster.dead_ms", FIELD_U32, cluster.dead_ms), .low = 100, .high = 600000},
+    {FIELD("cluster.stuck_s", FIELD_U32, cluster.stuck_s), .high = 86400},
+    {FIELD("cluster.kernel", FIELD_NAME, cluster.kernel)},
+};
+
+const struct config_field *config_field_find(const char *key, bool *section)
+{
+    size_t len = strlen(key);
+
+    *section = false;
+    for (size_t i = 0; i < CONFIG_FIELDS; i++) {
+        if (strcmp(config_fields[i].key, key) == 0)
+            return &config_fields[i];
+        if (strncmp(config_fields[i].key, key, len) == 0 && config_fields[i].key[len] == '.')
+            *section = true;
+    }
+    return NULL;
+}
+
+bool config_field_is_read(const struct config_field *field, const struct config *config)
+{
+    const struct config_field *by;
+    bool section;
+
+    if (!field->by)
+        return true;
+    by = config_field_find(field->by, &section);
+    assert(by);
+    return config_choice(field->with, (const char *)config + by->offset) >= 0;
+}
+
+void config_field_allowed(const struct config_field *field, char out[CONFIG_KEY_MAX])
+{
+    switch (field->type) {
+    case FIELD_U32:
+    case FIELD_U64:
+        /* SEED_MAX as a real is one more than it says. */
+        snprintf(out, CONFIG_KEY_MAX, "a whole number from %.0f to %" PRId64, field->low,
+                 field->high >= SEED_MAX ? INT64_MAX : (int64_t)field->high);
+        return;
+    case FIELD_REAL:
+        snprintf(out, CONFIG_KEY_MAX, "a number %s %g and %s %g",
+                 field->low_open ? "above" : "from", field->low,
+                 field->high_open ? "below" : "at most", field->high);
+        return;
+    case FIELD_BOOL:
+        snprintf(out, CONFIG_KEY_MAX, "true or false");
+        return;
+    case FIELD_NAME:
+        snprintf(out, CONFIG_KEY_MAX, "a text of up to %d letters, digits, dots and dashes",
+                 CONFIG_NAME_MAX - 1);
+        return;
+    case FIELD_TEXT:
+        snprintf(out, CONFIG_KEY_MAX, "a text of up to %d bytes on one line", CONFIG_TEXT_MAX - 1);
+        return;
+    case FIELD_PATH:
+        snprintf(out, CONFIG_KEY_MAX, "the path of a file, at most %d bytes", CONFIG_PATH_MAX - 1);
+        return;
+    case FIELD_ONE:
+        snprintf(out, CONFIG_KEY_MAX, "%s%s", strchr(field->choices, ' ') ? "one of " : "",
+                 field->choices);
+        return;
+    }
+}
+
+/* The component of a table key that follows `prefix` ("train."), or NULL when it is elsewhere. */
+static const char *component(const char *key, const char *prefix, char out[CONFIG_KEY_MAX])
+{
+    size_t len = strlen(prefix);
+
+    if (strncmp(key, prefix, len) != 0)
+        return NULL;
+    snprintf(out, CONFIG_KEY_MAX, "%.*s", (int)strcspn(key + len, "."), key + len);
+    return out;
+}
+
+void config_field_unknown(const char *prefix, const char *name, char out[CONFIG_PROBLEM_MAX])
+{
+    char allowed[512] = "";
+    char nearest[CONFIG_KEY_MAX] = "";
+    char last[CONFIG_KEY_MAX] = "";
+    unsigned best = UINT32_MAX;
+
+    if (*prefix == '\0')
+        snprintf(allowed, sizeof allowed, "model");
+    for (size_t i = 0; i < CONFIG_FIELDS; i++) {
+        char part[CONFIG_KEY_MAX];
+        const char *leaf = strrchr(config_fields[i].key, '.') + 1;
+        bool here = component(config_fields[i].key, prefix, part) != NULL;
+        unsigned distance = here ? json_text_distance(name, part) : UINT32_MAX;
+
+        if (distance < best) {
+            best = distance;
+            snprintf(nearest, sizeof nearest, "%s%s", prefix, part);
+        }
+        /* The same name elsewhere is what was meant. */
+        if (best > 0 && strcmp(name, leaf) == 0) {
+            best = 0;
+            snprintf(nearest, sizeof nearest, "%s", config_fields[i].key);
+        }
+        if (here && strcmp(part, last) != 0) {
+            size_t at = strlen(allowed);
+
+            snprintf(allowed + at, sizeof allowed - at, "%s%s", at ? ", " : "", part);
+            snprintf(last, sizeof last, "%s", part);
+        }
+    }
+    if (*prefix == '\0' && json_text_distance(name, "model") < best)
+        snprintf(nearest, sizeof nearest, "model");
+    snprintf(out, CONFIG_PROBLEM_MAX, "unknown key, the nearest is %s (allowed: %s)", nearest,
+             allowed);
+}

@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: MIT */
+#include <cluster/config/config_reading.h>
+
+#include <stdio.h>
+#include <string.h>
+
+static json_t *value_of(const struct config_field *field, const struct config *config)
+{
+    const void *at = (const char *)config + field->offset;
+
+    switch (field->type) {
+    case FIELD_U32:
+        return json_integer((json_int_t) * (const uint32_t *)at);
+    case FIELD_U64:
+        return json_integer((json_int_t) * (const uint64_t *)at);
+    case FIELD_BOOL:
+        return json_boolean(*(const bool *)at);
+    case FIELD_REAL:
+        return json_real(*(const double *)at);
+    case FIELD_NAME:
+    case FIELD_TEXT:
+    case FIELD_PATH:
+    case FIELD_ONE:
+        return json_string(at);
+    }
+    return NULL;
+}
+
+/* Is this field part of what must be read back? */
+static bool is_printed(const struct config_field *field, const struct config *config)
+{
+    if ((field->type == FIELD_PATH || field->type == FIELD_TEXT) &&
+        *((const char *)config + field->offset) == '\0')
+        return false;
+    return config_field_is_read(field, config);
+}
+
+static int put(json_t *object, const char *key, json_t *value)
+{
+    size_t len = strcspn(key, ".");
+    char part[CONFIG_KEY_MAX];
+    json_t *below;
+
+    snprintf(part, sizeof part, "%.*s", (int)len, key);
+    if (key[len] == '\0')
+        return json_object_set_new(object, part, value);
+    below = json_object_get(object, part);
+    if (!below) {
+        below = json_object();
+        if (json_object_set_new(object, part, below)) {
+            json_decref(value);
+            return -1;
+        }
+    }
+    return put(below, key + len + 1, value);
+}
+
+char *config_print(const struct config *config)
+{
+    json_t *root = json_object();
+    char *text = NULL;
+    int err;
+
+    err = json_object_set_new(root, "model", json_loadb(config->model, config->model_len, 0, NULL));
+    for (size_t i = 0; i < CONFIG_FIELDS && !err; i++) {
+        if (is_printed(&config_fields[i], config))
+            err = put(root, config_fields[i].key, value_of(&config_fields[i], config));
+    }
+    if (!err)
+        text = json_dumps(root, JSON_INDENT(2));
+    json_decref(root);
+    return text;
+}

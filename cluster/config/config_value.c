@@ -1,0 +1,201 @@
+/* SPDX-License-Identifier: MIT */
+
+/* For realpath: a run must find its data again from another folder. */
+#define _XOPEN_SOURCE 700
+
+#include <cluster/config/config_reading.h>
+#include <cluster/proto/body.h>
+
+#include <errno.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+static int fail_value(const struct config_reading *r, const struct config_field *field,
+                      const json_t *value)
+{
+    char allowed[CONFIG_KEY_MAX];
+    char *text = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(6));
+    int err;
+
+    config_field_allowed(field, allowed);
+    if (text && strlen(text) <= 40)
+        err = config_fail(r, field->key, "%s is not allowed (allowed: %s)", text, allowed);
+    else
+        err = config_fail(r, field->key, "is %s (allowed: %s)", config_kind_of(value), allowed);
+    free(text);
+    return err;
+}
+
+static int take_number(const struct config_reading *r, const struct config_field *field,
+                       const json_t *value, void *out)
+{
+    double number = json_number_value(value);
+    bool whole = field->type == FIELD_U32 || field->type == FIELD_U64;
+
+    if (!json_is_number(value) || (whole && !json_is_integer(value)) || !isfinite(number))
+        return fail_value(r, field, value);
+    if (number < field->low || number > field->high)
+        return fail_value(r, field, value);
+    if ((field->low_open && number <= field->low) || (field->high_open && number >= field->high))
+        return fail_value(r, field, value);
+    if (field->type == FIELD_U32)
+        *(uint32_t *)out = (uint32_t)json_integer_value(value);
+    else if (field->type == FIELD_U64)
+        *(uint64_t *)out = (uint64_t)json_integer_value(value);
+    else
+        *(double *)out = number;
+    return 0;
+}
+
+static int take_name(const struct config_reading *r, const struct config_field *field,
+                     const json_t *value, char *out)
+{
+    const char *text = json_string_value(value);
+
+    if (!text || strlen(text) != json_string_length(value))
+        return fail_value(r, field, value);
+    if (*text != '\0' && !body_name_ok(text))
+        return fail_value(r, field, value);
+    snprintf(out, CONFIG_NAME_MAX, "%s", text);
+    return 0;
+}
+
+/* Anything that stands on one line, and not nothing. */
+static int take_text(const struct config_reading *r, const struct config_field *field,
+                     const json_t *value, char *out)
+{
+    const char *text = json_string_value(value);
+    size_t len = 0;
+
+    while (text && (unsigned char)text[len] >= ' ' && text[len] != 0x7f)
+        len++;
+    if (len == 0 || len != json_string_length(value) || len >= CONFIG_TEXT_MAX)
+        return fail_value(r, field, value);
+    memcpy(out, text, len + 1);
+    return 0;
+}
+
+int config_choice(const char *choices, const char *word)
+{
+    int idx = 0;
+
+    for (const char *at = choices; *at != '\0'; idx++) {
+        size_t len = strcspn(at, " ");
+
+        if (strlen(word) == len && memcmp(word, at, len) == 0)
+            return idx;
+        at += len + (at[len] == ' ');
+    }
+    return -1;
+}
+
+static int take_one(const struct config_reading *r, const struct config_field *field,
+                    const json_t *value, char *out)
+{
+    const char *text = json_string_value(value);
+
+    if (!text || config_choice(field->choices, text) < 0)
+        return fail_value(r, field, value);
+    snprintf(out, CONFIG_NAME_MAX, "%s", text);
+    return 0;
+}
+
+/* Is it a file with something in it?  NULL, or why not. */
+static const char *unreadable(const char *path)
+{
+    const char *why = NULL;
+    struct stat status;
+    FILE *file;
+
+    if (stat(path, &status) < 0)
+        return strerror(errno);
+    if (!S_ISREG(status.st_mode)) /* to open a FIFO would wait for its writer */
+        return "not a regular file";
+    file = fopen(path, "rb");
+    if (!file)
+        return strerror(errno);
+    errno = 0;
+    if (fgetc(file) == EOF)
+        why = errno ? strerror(errno) : "the file is empty";
+    fclose(file);
+    return why;
+}
+
+/* JSON, and with it config.json, has no other texts. */
+static bool is_utf8(const char *text)
+{
+    json_t *value = json_string(text);
+    bool good = value != NULL;
+
+    json_decref(value);
+    return good;
+}
+
+static int take_path(const struct config_reading *r, const struct config_field *field,
+                     const json_t *value, char *out)
+{
+    const char *text = json_string_value(value);
+    const char *slash = strrchr(r->path, '/');
+    char joined[2 * CONFIG_PATH_MAX];
+    const char *why;
+    char *real;
+    int err = 0;
+
+    if (!text || *text == '\0' || strlen(text) != json_string_length(value) ||
+        strlen(text) >= CONFIG_PATH_MAX)
+        return fail_value(r, field, value);
+    if (*text == '/' || !slash)
+        snprintf(joined, sizeof joined, "%s", text);
+    else
+        snprintf(joined, sizeof joined, "%.*s/%s", (int)(slash - r->path), r->path, text);
+    if (!r->needed || strncmp(field->key, r->needed, strlen(r->needed)) != 0) {
+        snprintf(out, CONFIG_PATH_MAX, "%.*s", CONFIG_PATH_MAX - 1, joined);
+        return 0;
+    }
+    why = unreadable(joined);
+    if (why)
+        return config_fail(r, field->key, "cannot read %s: %s (allowed: the path of a file)%s",
+                           joined, why,
+                           strstr(joined, "data/mnist/") ? "; tools/datasets fetches it" : "");
+    real = realpath(joined, NULL);
+    if (!real)
+        return config_fail(r, field->key, "cannot read %s: %s", joined, strerror(errno));
+    if (strlen(real) >= CONFIG_PATH_MAX)
+        err = fail_value(r, field, value);
+    else if (!is_utf8(real))
+        err = config_fail(r, field->key, "%s is not UTF-8 (allowed: a path that is)", real);
+    else
+        snprintf(out, CONFIG_PATH_MAX, "%s", real);
+    free(real);
+    return err;
+}
+
+int config_take(const struct config_reading *r, const struct config_field *field,
+                const json_t *value)
+{
+    void *out = (char *)r->config + field->offset;
+
+    switch (field->type) {
+    case FIELD_U32:
+    case FIELD_U64:
+    case FIELD_REAL:
+        return take_number(r, field, value, out);
+    case FIELD_BOOL:
+        if (!json_is_boolean(value))
+            return fail_value(r, field, value);
+        *(bool *)out = json_is_true(value);
+        return 0;
+    case FIELD_NAME:
+        return take_name(r, field, value, out);
+    case FIELD_TEXT:
+        return take_text(r, field, value, out);
+    case FIELD_PATH:
+        return take_path(r, field, value, out);
+    case FIELD_ONE:
+        return take_one(r, field, value, out);
+    }
+    return -1;
+}

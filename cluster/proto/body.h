@@ -1,0 +1,216 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_BODY_H
+#define CLUSTER_BODY_H
+
+/*
+ * Bodies of messages.  Layouts: docs/protocol.md, "Cluster".
+ *
+ * body_x_encode asserts its room and returns the length.  body_x_decode believes nothing: false
+ * when a length, a count or a value is out of its documented range, or bytes are left over.  Texts
+ * come out terminated and printable; spans ("model") are borrowed from the message.
+ */
+
+#include <cluster/proto/token.h>
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+enum {
+    BODY_NAME_MAX = 64, /* with the NUL, as all of these */
+    BODY_PATH_MAX = 1024,
+    BODY_COLUMN_MAX = 256,
+    BODY_TEXT_MAX = 240,
+    BODY_MODEL_MAX = 48 * 1024,
+    BODY_DIGEST = 16,
+    /* Every body but those of WEIGHTS, PARTIAL and what later issues define fits. */
+    BODY_MAX = 65536 - 64,
+};
+
+/* A label for logs: 1 to 63 of A-Z a-z 0-9 . _ - */
+bool body_name_ok(const char *name);
+
+struct body_join {
+    uint64_t instance; /* random: the identity of this process */
+    uint32_t threads;  /* 1 ... 4096 */
+    char name[BODY_NAME_MAX];
+    const uint8_t *proof; /* decoded: borrowed, TOKEN_PROOF bytes at the body's end; NULL: none */
+};
+
+/* Without a proof: that is made of these bytes, and follows them. */
+size_t body_join_encode(const struct body_join *join, uint8_t out[BODY_MAX]);
+bool body_join_decode(struct body_join *out, const uint8_t *body, size_t len);
+
+/* ---------- HELLO and CHALLENGE: where a token is asked for ---------- */
+
+enum { BODY_HELLO = TOKEN_NONCE, BODY_CHALLENGE = TOKEN_NONCE + TOKEN_PROOF };
+
+struct body_challenge {
+    uint8_t nonce[TOKEN_NONCE];
+    uint8_t proof[TOKEN_PROOF];
+};
+
+void body_hello_encode(const uint8_t nonce[TOKEN_NONCE], uint8_t out[BODY_HELLO]);
+bool body_hello_decode(uint8_t nonce[TOKEN_NONCE], const uint8_t *body, size_t len);
+void body_challenge_encode(const struct body_challenge *challenge, uint8_t out[BODY_CHALLENGE]);
+bool body_challenge_decode(struct body_challenge *out, const uint8_t *body, size_t len);
+
+/* Where a set of samples is and how to know it.  count 0: there is no such set. */
+struct body_set {
+    uint8_t digest[BODY_DIGEST];
+    uint64_t count;        /* samples, after the limit */
+    uint32_t sample_bytes; /* label or targets included */
+    uint8_t element;       /* of a sample's values: 0 bytes, 1 f32 */
+    uint32_t targets;      /* numbers that a sample has instead of a label; 0: it has one */
+    char images[BODY_PATH_MAX];
+    char labels[BODY_PATH_MAX];   /* or targets */
+    char column[BODY_COLUMN_MAX]; /* "", or images is a table, and these its columns of them */
+};
+
+/* How a run averages: rounds of virtual workers (cluster/schedule/schedule.h), and what they step
+ * with. */
+struct body_rounds {
+    uint32_t workers;    /* 0: it does not, and nothing of this is on the wire */
+    uint32_t sync_every; /* >= 1; times the batch below 2^32 */
+    uint8_t optimizer;   /* 0 sgd, 1 momentum, 2 adam, 3 nesterov, 4 adamw, 5 rmsprop */
+    uint8_t rate;        /* of lr: 0 constant, 1 linear, 2 cosine, 3 step */
+    double lr, momentum, beta1, beta2, epsilon, weight_decay, clip, rate_factor; /* finite */
+    uint64_t warmup;                                                             /* local steps */
+    uint64_t rate_every; /* >= 1 with step */
+};
+
+enum { BODY_WORKERS_MAX = 4096, BODY_OPTIMIZER_MAX = 5, BODY_RATE_MAX = 3 };
+
+/* What happens to the images of a step: struct nn_augment, without the run's seed. */
+struct body_augment {
+    uint32_t channels, height, width; /* 0: nothing happens */
+    uint32_t shift;
+    double flip; /* 0 to 1 */
+};
+
+struct body_welcome {
+    uint64_t parameters; /* floats in the vector: the model's own count must agree */
+    uint64_t seed;
+    uint32_t epochs;
+    uint32_t batch;     /* samples in a step; >= 1 */
+    uint32_t leaf;      /* samples in a leaf of training; >= 1 */
+    uint32_t eval_leaf; /* samples in a leaf of evaluation; >= 1 */
+    bool drop_last;
+    double scale, mean, deviation; /* finite; deviation is not 0 */
+    struct body_augment augment;
+    struct body_set train, test;
+    char kernel[BODY_NAME_MAX]; /* of BLAS */
+    const char *model;          /* JSON, not terminated */
+    uint32_t model_len;         /* <= BODY_MODEL_MAX */
+    struct body_rounds rounds;
+};
+
+size_t body_welcome_encode(const struct body_welcome *welcome, uint8_t out[BODY_MAX]);
+bool body_welcome_decode(struct body_welcome *out, const uint8_t *body, size_t len);
+
+/* ---------- WELCOME of a run whose purpose is a product: C = op(A, B), in blocks of rows
+ * ---------- */
+
+enum {
+    BODY_PRODUCT_BYTES = 256, /* enough for any */
+    BODY_DEPTH_MAX = 32,
+    BODY_PIECE_FLOATS = 1 << 20, /* B goes out in pieces of so many floats, the last shorter */
+};
+
+enum body_op {
+    BODY_MULTIPLY = 0, /* C = A B */
+    BODY_COMBINE = 1   /* C = x A + y B, element by element */
+};
+
+struct body_product {
+    enum body_op op;
+    uint64_t rows, inner, cols; /* A (rows, inner), B (inner, cols), C (rows, cols); COMBINE: all
+                                   three matrices are (rows, cols), and inner is cols */
+    uint64_t block_rows;        /* of every block but the last, which may be shorter */
+    uint32_t depth;             /* blocks under way to this node: it posts for so many */
+    double x, y;                /* COMBINE */
+    char kernel[BODY_NAME_MAX]; /* of BLAS */
+};
+
+size_t body_product_encode(const struct body_product *product, uint8_t out[BODY_PRODUCT_BYTES]);
+bool body_product_decode(struct body_product *out, const uint8_t *body, size_t len);
+
+/* Do the numbers make sense, and does every message of it fit rdt's 4 GiB? */
+bool body_product_ok(const struct body_product *product);
+
+/* REFUSE: one line for a person.  Too long a text is cut, control characters become '?'. */
+enum { BODY_REFUSE_MAX = 2 + BODY_TEXT_MAX };
+
+size_t body_refuse_encode(const char *text, uint8_t out[BODY_REFUSE_MAX]);
+bool body_refuse_decode(char out[BODY_TEXT_MAX], const uint8_t *body, size_t len);
+
+struct body_ready {
+    uint64_t fingerprint;
+    bool has_train; /* all samples of the set are here */
+    bool has_test;
+};
+
+size_t body_ready_encode(const struct body_ready *ready, uint8_t out[BODY_MAX]);
+bool body_ready_decode(struct body_ready *out, const uint8_t *body, size_t len);
+
+/* ---------- SAMPLES: header, ids, raw samples; as many as fit a message ---------- */
+
+enum body_which { BODY_TRAIN = 0, BODY_TEST = 1 };
+
+struct body_samples {
+    enum body_which which;
+    uint32_t count;
+    uint32_t sample_bytes;
+    const uint8_t *ids; /* borrowed, as the next; read them by the functions below */
+    const uint8_t *samples;
+};
+
+enum { BODY_SAMPLE_MAX = BODY_MAX - 20 }; /* bytes of a single one */
+
+/* The most samples of this size in one body; 0: not even one. */
+uint32_t body_samples_max(uint32_t sample_bytes);
+size_t body_samples_len(uint32_t count, uint32_t sample_bytes);
+
+/* Writes the header; the `count` samples follow, each to the place that put gives, idx < count. */
+void body_samples_start(uint8_t *out, enum body_which which, uint32_t count, uint32_t sample_bytes);
+uint8_t *body_samples_put(uint8_t *out, uint32_t idx, uint64_t id);
+
+/* count >= 1, sample_bytes >= 1; ids are anything: check them against the set. */
+bool body_samples_decode(struct body_samples *out, const uint8_t *body, size_t len);
+uint64_t body_samples_id(const struct body_samples *samples, uint32_t idx);
+const uint8_t *body_samples_at(const struct body_samples *samples, uint32_t idx);
+
+/* ---------- PARTIAL: the floats, then this trailer (the floats stay aligned) ---------- */
+
+enum { BODY_TRAILER = 16 };
+
+struct body_trailer {
+    double loss;      /* sum over the samples of the subtree, in tree order */
+    uint32_t correct; /* samples whose label came first */
+    bool finite;      /* loss and gradient are */
+};
+
+size_t body_partial_len(uint64_t parameters);
+void body_trailer_encode(const struct body_trailer *trailer, uint8_t out[BODY_TRAILER]);
+
+/* `body` is the whole one; its length must be that of `parameters` floats and the trailer. */
+bool body_partial_decode(struct body_trailer *out, uint64_t parameters, const uint8_t *body,
+                         size_t len);
+
+/* ---------- EVALUATED: one result for each of the head's leaves ---------- */
+
+struct body_result {
+    double loss;
+    uint32_t correct;
+};
+
+enum { BODY_RESULT = 12, BODY_RESULTS_MAX = BODY_MAX / BODY_RESULT };
+
+size_t body_evaluated_len(uint32_t count);
+void body_evaluated_put(uint8_t *out, uint32_t idx, const struct body_result *result);
+
+/* Is this a body of `count` results? */
+bool body_evaluated_ok(uint32_t count, size_t len);
+struct body_result body_evaluated_get(const uint8_t *body, uint32_t idx);
+
+#endif

@@ -1,0 +1,588 @@
+/* SPDX-License-Identifier: MIT */
+
+/* For pthread_sigmask, getaddrinfo and getrandom. */
+#define _GNU_SOURCE
+
+#include <cluster/runtime/caution.h>
+#include <cluster/runtime/host.h>
+#include <cluster/runtime/impair.h>
+#include <cluster/runtime/stop.h>
+#include <cluster/runtime/wire.h>
+
+#include <rdt/uring.h>
+
+#include <assert.h>
+#include <errno.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+enum {
+    JOBS_MAX = 64,           /* jobs handed out and not yet back */
+    INPUTS_PER_TURN = 1024,  /* so that datagrams keep flowing while a step function is busy */
+    DATAGRAMS_MAX = 65507,   /* bytes of the largest train */
+    TURN_INTERVAL_MS = 250,  /* of on_turn */
+    FLUSH_MS = 2000,         /* for what is under way when the step function is done */
+    ABSENCE_MS = 10,         /* so long without a look at the socket, and it may be full */
+    ABSENCE_BYTES = 8 << 20, /* all that a socket may hold, */
+    ABSENCE_WAITS = 1024,    /* taken in so many looks */
+    NS_PER_MS = 1000000,
+    DATAGRAM_IMPAIRED = 1452, /* through a simulated link: those of a real one */
+};
+
+/* Jobs on their way to the compute thread and back.  Under the mutex but for `wake`. */
+struct mailbox {
+    pthread_mutex_t mutex;
+    pthread_cond_t filled;
+    void *todo[JOBS_MAX];
+    void *done[JOBS_MAX];
+    size_t todo_first, todo_count;
+    size_t done_first, done_count;
+    bool quit;
+};
+
+struct host {
+    struct host_config config;
+    struct host_client client;
+    struct rdt_uring *uring;
+    struct rdt_endpoint *ep;
+    struct wire *wire;
+    struct impair *impair; /* NULL: datagrams pass */
+    struct mailbox mailbox;
+    pthread_t thread;
+    bool has_thread;
+    bool exiting;
+    int stops_seen;
+    int code;
+    uint64_t next_turn_ns;
+    uint64_t looked_ns; /* when what had arrived was taken last; 0: never */
+    struct caution caution;
+    char text[ACTION_TEXT_MAX];
+    struct actions actions;
+    uint8_t train[DATAGRAMS_MAX]; /* what the endpoint wrote, before it is impaired */
+};
+
+/* ---------- compute thread ---------- */
+
+static void *compute(void *arg)
+{
+    struct host *host = arg;
+    struct mailbox *box = &host->mailbox;
+
+    pthread_mutex_lock(&box->mutex);
+    for (;;) {
+        void *job;
+
+        while (box->todo_count == 0 && !box->quit)
+            pthread_cond_wait(&box->filled, &box->mutex);
+        if (box->quit)
+            break;
+        job = box->todo[box->todo_first];
+        box->todo_first = (box->todo_first + 1) % JOBS_MAX;
+        box->todo_count--;
+        pthread_mutex_unlock(&box->mutex);
+        host->client.run(host->client.state, job);
+        pthread_mutex_lock(&box->mutex);
+        box->done[(box->done_first + box->done_count) % JOBS_MAX] = job;
+        box->done_count++;
+        rdt_uring_wake(host->uring);
+    }
+    pthread_mutex_unlock(&box->mutex);
+    return NULL;
+}
+
+static void hand_out(struct mailbox *box, void *job)
+{
+    pthread_mutex_lock(&box->mutex);
+    assert(box->todo_count + box->done_count < JOBS_MAX - 1);
+    box->todo[(box->todo_first + box->todo_count) % JOBS_MAX] = job;
+    box->todo_count++;
+    pthread_cond_signal(&box->filled);
+    pthread_mutex_unlock(&box->mutex);
+}
+
+/* A job that came back, or NULL. */
+static void *take_back(struct mailbox *box)
+{
+    void *job = NULL;
+
+    pthread_mutex_lock(&box->mutex);
+    if (box->done_count > 0) {
+        job = box->done[box->done_first];
+        box->done_first = (box->done_first + 1) % JOBS_MAX;
+        box->done_count--;
+    }
+    pthread_mutex_unlock(&box->mutex);
+    return job;
+}
+
+/* Signals go to the loop's thread: a compute thread that is interrupted would only be slower.  Not
+ * SIGBUS, which is the answer to what this very thread reads. */
+static int start_thread(struct host *host)
+{
+    sigset_t all, before;
+    int err;
+
+    pthread_mutex_init(&host->mailbox.mutex, NULL);
+    pthread_cond_init(&host->mailbox.filled, NULL);
+    sigfillset(&all);
+    sigdelset(&all, SIGBUS);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    err = pthread_create(&host->thread, NULL, compute, host);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    host->has_thread = err == 0;
+    errno = err;
+    return err ? RDT_ESYS : 0;
+}
+
+static void stop_thread(struct host *host)
+{
+    if (!host->has_thread)
+        return;
+    pthread_mutex_lock(&host->mailbox.mutex);
+    host->mailbox.quit = true;
+    pthread_cond_signal(&host->mailbox.filled);
+    pthread_mutex_unlock(&host->mailbox.mutex);
+    pthread_join(host->thread, NULL);
+    pthread_mutex_destroy(&host->mailbox.mutex);
+    pthread_cond_destroy(&host->mailbox.filled);
+    host->has_thread = false;
+}
+
+/* ---------- open and free ---------- */
+
+static uint32_t datagram_max(const struct host_config *config)
+{
+    if (config->datagram_max || !config->impaired)
+        return config->datagram_max;
+    return DATAGRAM_IMPAIRED;
+}
+
+static int open_endpoint(struct host *host)
+{
+    struct rdt_config config = {
+        .size = sizeof config,
+        .listen = host->config.listen,
+        .connections_max = host->config.connections_max,
+        .datagram_max = datagram_max(&host->config),
+        .dead_ns = host->config.dead_ns,
+        .handshake_ns = host->config.handshake_ns,
+        .receive_buffer_bytes = rdt_uring_receive_buffer(host->uring),
+    };
+
+    recorder_attach(host->config.recorder, &config);
+    if (host->config.reset_key)
+        memcpy(config.reset_key, host->config.reset_key, sizeof config.reset_key);
+    host->config.reset_key = NULL;
+    if (getrandom(config.entropy, sizeof config.entropy, 0) != (ssize_t)sizeof config.entropy)
+        return RDT_ESYS;
+    return rdt_open(&host->ep, &config);
+}
+
+static int open_parts(struct host *host)
+{
+    struct rdt_uring_config uring = {
+        .size = sizeof uring,
+        .bind = host->config.bind,
+        .why = host->config.why,
+        .why_cap = host->config.why_cap,
+    };
+    int err = rdt_uring_open(&host->uring, &uring);
+
+    if (err == 0)
+        err = open_endpoint(host);
+    if (err == 0)
+        err = wire_open(&host->wire, host->ep);
+    if (err == 0 && host->config.impaired)
+        err = impair_open(&host->impair, &host->config.impair);
+    if (err == 0)
+        err = start_thread(host);
+    return err;
+}
+
+static void wake(void *uring)
+{
+    rdt_uring_wake(uring);
+}
+
+int host_open(struct host **out, const struct host_config *config, const struct host_client *client)
+{
+    struct host *host = calloc(1, sizeof *host);
+    int err;
+
+    if (config->why)
+        snprintf(config->why, config->why_cap, "%s", rdt_strerror(RDT_ENOMEM));
+    if (!host)
+        return RDT_ENOMEM;
+    assert(client->step && client->deadline && client->run);
+    assert(config->connections_max <= WIRE_SLOTS);
+    host->config = *config;
+    host->client = *client;
+    err = open_parts(host);
+    if (err) {
+        int saved = errno;
+
+        if (config->why && host->uring) /* else the driver has said it */
+            snprintf(config->why, config->why_cap, "%s",
+                     err == RDT_ESYS ? strerror(saved) : rdt_strerror(err));
+        host_free(host);
+        errno = saved;
+        return err;
+    }
+    stop_wakes(wake, host->uring);
+    stop_catch();
+    *out = host;
+    return 0;
+}
+
+void host_free(struct host *host)
+{
+    if (!host)
+        return;
+    stop_thread(host);
+    stop_forget();
+    impair_free(host->impair);
+    wire_free(host->wire);
+    rdt_free(host->ep);
+    rdt_uring_free(host->uring);
+    free(host);
+}
+
+struct rdt_addr host_local(const struct host *host)
+{
+    return rdt_uring_local(host->uring);
+}
+
+uint64_t host_now(const struct host *host)
+{
+    return rdt_uring_now(host->uring);
+}
+
+struct rdt_endpoint *host_endpoint(struct host *host)
+{
+    return host->ep;
+}
+
+uint64_t host_garbage(const struct host *host)
+{
+    return wire_stats(host->wire).garbage;
+}
+
+/* ---------- steps ---------- */
+
+static void perform(struct host *host, const struct action *action, uint64_t now)
+{
+    const struct host_client *client = &host->client;
+
+    switch (action->kind) {
+    case ACT_COMPUTE:
+        hand_out(&host->mailbox, action->job);
+        break;
+    case ACT_EVENT:
+        if (client->on_event)
+            client->on_event(client->state, action->text, now);
+        break;
+    case ACT_RECORD:
+        if (client->on_record)
+            client->on_record(client->state, action->record, now);
+        break;
+    case ACT_EXIT:
+        host->exiting = true;
+        host->code = action->code;
+        memcpy(host->text, action->text, sizeof host->text);
+        break;
+    case ACT_CONNECT:
+    case ACT_CLOSE:
+    case ACT_ABORT:
+    case ACT_SEND:
+    case ACT_POST:
+    case ACT_UNPOST:
+        wire_perform(host->wire, action, now);
+        break;
+    }
+}
+
+static void step(struct host *host, const struct input *input, uint64_t now)
+{
+    if (host->exiting)
+        return;
+    host->actions.count = 0;
+    host->client.step(host->client.state, input, now, &host->actions);
+    for (size_t i = 0; i < host->actions.count; i++)
+        perform(host, &host->actions.items[i], now);
+}
+
+/* Everything that has happened, in turn.  true: there may be more. */
+static bool step_all(struct host *host, uint64_t now)
+{
+    struct input input;
+    void *job;
+
+    if (stop_count() != host->stops_seen) {
+        host->stops_seen = stop_count();
+        step(host, &(struct input){.kind = IN_STOP}, now);
+    }
+    while ((job = take_back(&host->mailbox)))
+        step(host, &(struct input){.kind = IN_COMPUTED, .job = job}, now);
+    if (now >= host->client.deadline(host->client.state))
+        step(host, &(struct input){.kind = IN_TIME}, now);
+    for (int i = 0; i < INPUTS_PER_TURN; i++) {
+        if (!wire_next(host->wire, &input, now))
+            return false;
+        step(host, &input, now);
+    }
+    return true;
+}
+
+/* ---------- datagrams ---------- */
+
+/* How many bytes there were. */
+static size_t take_arrivals(struct host *host)
+{
+    uint64_t now = rdt_uring_now(host->uring);
+    struct rdt_arrival arrival;
+    struct rdt_addr peer;
+    uint32_t datagram_bytes;
+    size_t bytes = 0;
+
+    host->looked_ns = now;
+    while (rdt_uring_next_narrow(host->uring, &peer, &datagram_bytes))
+        rdt_route_limit(host->ep, &peer, datagram_bytes);
+    while (rdt_uring_next_arrival(host->uring, &arrival)) {
+        bytes += arrival.len;
+        recorder_on_arrival(host->config.recorder, &arrival, now);
+        if (host->impair)
+            impair_in(host->impair, &arrival, now);
+        else
+            rdt_input(host->ep, &arrival, now);
+    }
+    while (host->impair && impair_next_in(host->impair, now, &arrival))
+        rdt_input(host->ep, &arrival, now);
+    return bytes;
+}
+
+/* After an absence - a step function that took long, a machine that let others run - the answers
+ * of the peers wait in the socket: they are taken before anybody is called dead.  There may be more
+ * behind what is of no use, an empty datagram. */
+static int take_what_waits(struct host *host)
+{
+    uint64_t completions = UINT64_MAX;
+    size_t bytes = 0;
+
+    for (int i = 0; i < ABSENCE_WAITS && bytes < ABSENCE_BYTES; i++) {
+        struct rdt_uring_stats stats = {.size = sizeof stats};
+
+        if (rdt_uring_wait(host->uring, 0) < 0)
+            return RDT_ESYS;
+        bytes += take_arrivals(host);
+        rdt_uring_stats(host->uring, &stats);
+        if (stats.receive_completions == completions)
+            break;
+        completions = stats.receive_completions;
+    }
+    return 0;
+}
+
+/* false: every train buffer of the driver is under way. */
+static bool send_trains(struct host *host, uint64_t now)
+{
+    const struct rdt_addr local = rdt_uring_local(host->uring);
+    struct rdt_train train;
+
+    while (host->impair && rdt_next_train(host->ep, now, host->train, sizeof host->train, &train))
+        impair_out(host->impair, &train, host->train, now);
+    for (;;) {
+        size_t cap;
+        void *buf = rdt_uring_train_buffer(host->uring, &cap);
+
+        if (!buf)
+            return false;
+        if (host->impair ? !impair_next_train(host->impair, now, buf, cap, &train)
+                         : !rdt_next_train(host->ep, now, buf, cap, &train))
+            return true;
+        recorder_on_train(host->config.recorder, &train, buf, &local, now);
+        rdt_uring_send_train(host->uring, &train);
+    }
+}
+
+static uint64_t earlier(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* All is said: who left first would leave the peer waiting when its CLOSE, said once, is lost. */
+static bool is_silent(const struct host *host)
+{
+    return wire_connections(host->wire) == 0 && rdt_deadline(host->ep) == UINT64_MAX;
+}
+
+static void warn(struct host *host, uint64_t now)
+{
+    struct rdt_uring_stats stats = {.size = sizeof stats};
+    struct caution_facts facts;
+    char text[ACTION_TEXT_MAX];
+
+    rdt_uring_stats(host->uring, &stats);
+    facts = (struct caution_facts){
+        .asked_bytes = stats.buffer_asked,
+        .receive_bytes = stats.receive_buffer_granted,
+        .send_bytes = stats.send_buffer_granted,
+        .send_error = stats.last_send_error,
+        .io_uring_refused = stats.io_uring_refused,
+    };
+    while (caution_next(&host->caution, &facts, text, sizeof text))
+        if (host->client.on_event)
+            host->client.on_event(host->client.state, text, now);
+}
+
+/* What is looked at a few times a second. */
+static void tick(struct host *host, uint64_t now)
+{
+    if (now < host->next_turn_ns || host->exiting)
+        return;
+    warn(host, now);
+    if (host->client.on_turn)
+        host->client.on_turn(host->client.state, now);
+    host->next_turn_ns = now + (uint64_t)TURN_INTERVAL_MS * NS_PER_MS;
+}
+
+/* One turn; `until` bounds its sleep.  The one that is told to exit does not sleep, nor does
+ * the one after which nothing is left to be said. */
+static int turn(struct host *host, uint64_t until)
+{
+    uint64_t now = rdt_uring_now(host->uring);
+    bool was_exiting = host->exiting, more;
+
+    if (now >= rdt_deadline(host->ep)) {
+        if (host->looked_ns && now - host->looked_ns > (uint64_t)ABSENCE_MS * NS_PER_MS) {
+            if (take_what_waits(host) < 0)
+                return RDT_ESYS;
+            now = host->looked_ns;
+        }
+        rdt_on_timeout(host->ep, now);
+    }
+    more = step_all(host, now);
+    if (host->exiting && !was_exiting)
+        until = 0;
+    tick(host, now);
+    if (host->client.on_turn)
+        until = earlier(until, host->next_turn_ns);
+    if (!host->exiting)
+        until = earlier(until, host->client.deadline(host->client.state));
+    now = rdt_uring_now(host->uring);
+    if (send_trains(host, now)) {
+        until = earlier(until, rdt_deadline(host->ep));
+        if (host->impair)
+            until = earlier(until, impair_deadline(host->impair));
+    } else {
+        /* The kernel gives buffers back within the wait; it need not be asked more often. */
+        until = earlier(until, now + NS_PER_MS);
+    }
+    if (more || (host->exiting && is_silent(host)))
+        until = 0;
+    if (rdt_uring_wait(host->uring, until) < 0)
+        return RDT_ESYS;
+    take_arrivals(host);
+    return 0;
+}
+
+int host_run(struct host *host, char *text)
+{
+    uint64_t end;
+    int err = 0;
+
+    while (!host->exiting && err == 0)
+        err = turn(host, UINT64_MAX);
+    if (err == 0) {
+        end = rdt_uring_now(host->uring) + (uint64_t)FLUSH_MS * NS_PER_MS;
+        wire_close_all(host->wire, (uint64_t)FLUSH_MS * NS_PER_MS, rdt_uring_now(host->uring));
+        while (err == 0 && !is_silent(host) && rdt_uring_now(host->uring) < end)
+            err = turn(host, end);
+    } else {
+        host->code = HOST_EXIT_FAILED;
+        snprintf(host->text, sizeof host->text, "the I/O ring failed: %s", strerror(errno));
+    }
+    memcpy(text, host->text, sizeof host->text);
+    return host->code;
+}
+
+/* ---------- names ---------- */
+
+static void to_rdt_addr(struct rdt_addr *out, const struct sockaddr *from, uint16_t port)
+{
+    *out = (struct rdt_addr){.port = port};
+    if (from->sa_family == AF_INET) {
+        const struct sockaddr_in *v4 = (const void *)from;
+
+        out->ip[10] = out->ip[11] = 0xff;
+        memcpy(out->ip + 12, &v4->sin_addr, 4);
+    } else {
+        const struct sockaddr_in6 *v6 = (const void *)from;
+
+        memcpy(out->ip, &v6->sin6_addr, 16);
+        out->scope_id = v6->sin6_scope_id;
+    }
+}
+
+/* "name:port" or "[name]:port" into its parts. */
+static bool split(const char *text, char *name, size_t cap, uint16_t *port)
+{
+    const char *colon = strrchr(text, ':');
+    size_t len = colon ? (size_t)(colon - text) : 0;
+    unsigned long number;
+    char *end;
+
+    if (!colon || len >= cap || colon[1] < '0' || colon[1] > '9')
+        return false;
+    errno = 0;
+    number = strtoul(colon + 1, &end, 10);
+    if (errno || *end != '\0' || number > UINT16_MAX)
+        return false;
+    *port = (uint16_t)number;
+    if (len >= 2 && text[0] == '[' && text[len - 1] == ']') {
+        text++;
+        len -= 2;
+    } else if (memchr(text, ':', len)) {
+        return false; /* an IPv6 address without brackets: where does the port begin? */
+    }
+    memcpy(name, text, len);
+    name[len] = '\0';
+    return true;
+}
+
+int host_resolve(struct rdt_addr *out, size_t cap, const char *text, char *why, size_t why_cap)
+{
+    struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_DGRAM};
+    struct addrinfo *found;
+    char name[256];
+    uint16_t port;
+    int err, count = 0;
+
+    assert(cap > 0);
+    if (rdt_addr_parse(out, text) == 0)
+        return 1;
+    if (!split(text, name, sizeof name, &port)) {
+        snprintf(why, why_cap, "%s: not an address (allowed: HOST:PORT or [IPV6]:PORT)", text);
+        return RDT_EINVAL;
+    }
+    if (name[0] == '\0') {
+        *out = (struct rdt_addr){.port = port};
+        return 1;
+    }
+    err = getaddrinfo(name, NULL, &hints, &found);
+    if (err) {
+        snprintf(why, why_cap, "%s: cannot resolve %s: %s", text, name,
+                 err == EAI_SYSTEM ? strerror(errno) : gai_strerror(err));
+        return RDT_ESYS;
+    }
+    for (const struct addrinfo *at = found; at && (size_t)count < cap; at = at->ai_next)
+        to_rdt_addr(&out[count++], at->ai_addr, port);
+    freeaddrinfo(found);
+    return count;
+}

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_HOST_H
+#define CLUSTER_HOST_H
+
+/*
+ * The loop of every process: one thread owns rdt and all state, a compute thread owns a job while
+ * it has it and hands it back through a mailbox, waking the ring.  Compute never runs on the loop's
+ * thread: a node that multiplies still acks.
+ *
+ * One turn: arrivals -> (--impair) -> rdt_input; timeout if due; rdt events through wire into the
+ * step function; its actions; trains -> (--impair) -> the driver; submit once and sleep until the
+ * deadline.
+ */
+
+#include <cluster/runtime/recorder.h>
+#include <cluster/runtime/step.h>
+#include <rdt/link.h>
+
+/* The step function with its state, and how to run one of its jobs.  */
+struct host_client {
+    void *state;
+    void (*step)(void *state, const struct input *input, uint64_t now_ns, struct actions *out);
+    uint64_t (*deadline)(const void *state); /* when IN_TIME is wanted; UINT64_MAX: never */
+    void (*run)(void *state, void *job);     /* on the compute thread; touches only the job */
+    void (*on_event)(void *state, const char *text, uint64_t now_ns); /* a line for events.log, and
+                                                  for the person if it begins with "warning: " */
+    void (*on_record)(void *state, const void *record, uint64_t now_ns);
+    void (*on_turn)(void *state, uint64_t now_ns); /* progress; at most a few times a second */
+};
+
+struct host_config {
+    struct rdt_addr bind;
+    bool listen;
+    bool impaired; /* pass every datagram through `impair`, one link per peer and way */
+    struct rdt_link_config impair; /* its seed is varied by peer and direction */
+    uint64_t dead_ns;              /* 0: rdt's default, as for the next three */
+    uint64_t handshake_ns;         /* how long a peer has for its first answer */
+    uint32_t connections_max;
+    struct recorder
+        *recorder;            /* of the socket's datagrams; NULL: none.  Borrowed until host_free */
+    const uint8_t *reset_key; /* 32 bytes, as in rdt.h; read by host_open; NULL: none */
+    uint32_t datagram_max; /* bytes of UDP payload, at most; 0: what the path carries, but 1452 when
+                              impaired: larger ones would be lost more at once */
+    char *why; /* NULL, or where host_open says why it failed: a line of up to HOST_WHY_MAX bytes */
+    size_t why_cap;
+};
+
+/* Call it first: streams that the caller has closed become /dev/null, or what is printed would go
+ * into the first file or socket that is opened; writing to them fails.  A pipe whose reader goes
+ * ends no process, nor does a file that reaches the limit of ulimit -f.  A data file that becomes
+ * shorter while it is mapped ends it with a line on stderr and HOST_EXIT_DATA. */
+void host_keep_stdio(void);
+
+/* SIGINT, SIGTERM and SIGHUP wait for host_run from here on, the first one with `notice` (borrowed
+ * for good; NULL: nothing) on stderr; one that comes a second later or more ends the process with
+ * HOST_EXIT_CUT.  For programs that have much to do before host_open, which does it, too; again
+ * with NULL when what the notice says is over. */
+void host_catch_signals(const char *notice);
+bool host_stop_asked(void);
+
+/* Until then: the first one ends the process with `last` (borrowed likewise) on stderr and
+ * HOST_EXIT_STOPPED.  For work that leaves nothing behind and does not look for signals. */
+void host_end_on_signals(const char *last);
+
+struct host; /* opaque */
+
+enum {
+    HOST_EXIT_FAILED = 1,
+    HOST_EXIT_DATA = 2,
+    HOST_EXIT_STOPPED = 4,
+    HOST_EXIT_CUT = 7,
+    HOST_WHY_MAX = 256
+};
+
+/* Opens ring, socket, endpoint and compute thread.  Negative rdt_err, errno for RDT_ESYS. on_event,
+ * on_record and on_turn may be NULL. */
+int host_open(struct host **out, const struct host_config *config,
+              const struct host_client *client);
+
+/* Runs until ACT_EXIT; returns its code when connections are flushed and closed (2 s at most).
+ * SIGINT, SIGTERM and SIGHUP become IN_STOP, as above.  `text` gets the reason (ACTION_TEXT_MAX
+ * bytes).  One host runs at a time: signals belong to the process. */
+int host_run(struct host *host, char *text);
+
+void host_free(struct host *host);
+struct rdt_addr host_local(const struct host *host);
+uint64_t host_now(const struct host *host);
+struct rdt_endpoint *host_endpoint(struct host *host); /* for statistics */
+uint64_t host_garbage(const struct host *host);        /* messages dropped because they were none */
+
+/* "HOST:PORT" with a name or a numeric address, "[v6]:PORT", or ":PORT" for any address, resolved.
+ * A name may have several addresses, and nobody may listen at the first: returns how many of them
+ * are in `out` (1 to cap), or negative with one line in `why`. */
+int host_resolve(struct rdt_addr *out, size_t cap, const char *text, char *why, size_t why_cap);
+
+#endif

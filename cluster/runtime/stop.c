@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: MIT */
+
+/* For sigaction and program_invocation_short_name. */
+#define _GNU_SOURCE
+
+#include <cluster/runtime/host.h>
+#include <cluster/runtime/stop.h>
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+/* Long enough for what sends a signal twice (timeout(1), a terminal and a script at once), and
+ * short for a person who means it. */
+static const uint64_t again_ns = 1000000000;
+
+static _Atomic(uint64_t) first_ns; /* of the first signal; 0: none yet */
+static atomic_int stops;
+static _Atomic(const char *) answer;
+static atomic_bool ends;                  /* the first one ends the process */
+static _Atomic(void *) wake_arg;          /* NULL: nobody is to be woken */
+static void (*_Atomic wake_loop)(void *); /* set before wake_arg */
+
+static uint64_t now_ns(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
+}
+
+static void on_signal(int number)
+{
+    void *arg = atomic_load(&wake_arg);
+    const char *line = atomic_load(&answer);
+    uint64_t now = now_ns(), first = 0;
+    int saved = errno;
+
+    (void)number;
+    if (!atomic_compare_exchange_strong(&first_ns, &first, now)) {
+        /* Another thread's may have begun later than this one, and be first. */
+        if (now > first && now - first >= again_ns)
+            _exit(HOST_EXIT_CUT);
+        return;
+    }
+    if (line && write(STDERR_FILENO, line, strlen(line)) < 0)
+        errno = 0; /* who does not listen is not told */
+    if (atomic_load(&ends))
+        _exit(HOST_EXIT_STOPPED);
+    atomic_store(&stops, 1);
+    if (arg)
+        atomic_load (&wake_loop)(arg);
+    errno = saved;
+}
+
+void stop_catch(void)
+{
+    struct sigaction action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
+
+    sigemptyset(&action.sa_mask);
+    sigaction(SIGINT, &action, NULL);
+    sigaction(SIGTERM, &action, NULL);
+    sigaction(SIGHUP, &action, NULL); /* the terminal has gone */
+}
+
+void stop_says(const char *line)
+{
+    atomic_store(&ends, false);
+    atomic_store(&answer, line);
+}
+
+void stop_ends(const char *line)
+{
+    atomic_store(&answer, line);
+    atomic_store(&ends, true);
+}
+
+void stop_wakes(void (*wake)(void *arg), void *arg)
+{
+    atomic_store(&wake_loop, wake);
+    atomic_store(&wake_arg, arg);
+}
+
+int stop_count(void)
+{
+    return atomic_load(&stops);
+}
+
+void stop_forget(void)
+{
+    atomic_store(&wake_arg, NULL);
+    atomic_store(&stops, 0);
+    atomic_store(&first_ns, 0);
+}
+
+/* ---------- the programs' side of it ---------- */
+
+void host_catch_signals(const char *notice)
+{
+    stop_says(notice);
+    stop_catch();
+}
+
+void host_end_on_signals(const char *last)
+{
+    stop_ends(last);
+    stop_catch();
+}
+
+bool host_stop_asked(void)
+{
+    return stop_count() > 0;
+}
+
+/* ---------- what else would end the process without a word ---------- */
+
+static char lost_data[160]; /* said by a handler: made before */
+
+/* Files of samples are mapped: where one has no bytes any more, reading them is this signal. */
+static void on_bus_error(int number, siginfo_t *info, void *context)
+{
+    (void)context;
+    if (info->si_code != BUS_ADRERR) {
+        signal(number, SIG_DFL); /* our fault, or the memory's, or somebody's wish */
+        raise(number);
+        return;
+    }
+    if (write(STDERR_FILENO, lost_data, strlen(lost_data)) < 0)
+        errno = 0;
+    _exit(HOST_EXIT_DATA);
+}
+
+static void catch_lost_data(void)
+{
+    struct sigaction action = {.sa_sigaction = on_bus_error, .sa_flags = SA_SIGINFO};
+
+    /* A progress line may be open on a terminal. */
+    snprintf(lost_data, sizeof lost_data,
+             "%s%s: a data file became shorter while it was in use, or cannot be read any more\n",
+             isatty(STDERR_FILENO) ? "\n" : "", program_invocation_short_name);
+    sigemptyset(&action.sa_mask);
+    sigaction(SIGBUS, &action, NULL);
+}
+
+void host_keep_stdio(void)
+{
+    int fd;
+
+    do
+        fd = open("/dev/null", O_RDONLY); /* who must be heard notices that nobody can */
+    while (fd >= 0 && fd <= STDERR_FILENO);
+    if (fd >= 0)
+        close(fd);
+    /* Who reads may go at any time: what is then said is lost, not the run. */
+    signal(SIGPIPE, SIG_IGN);
+    signal(SIGXFSZ, SIG_IGN); /* under ulimit -f: write() says EFBIG, and we which file */
+    catch_lost_data();
+}

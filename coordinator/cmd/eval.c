@@ -1,0 +1,239 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/cmd/eval.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/cmd/eval_targets.h>
+#include <coordinator/run/local.h>
+#include <coordinator/store/room.h>
+#include <coordinator/train/coord.h>
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    TOP = 5,              /* of more classes: how often the label is among the first so many */
+    MATRIX_SHOWN = 20,    /* classes whose matrix a terminal has room for */
+    MATRIX_COUNTED = 1000 /* and memory and JSON */
+};
+
+struct score {
+    double loss; /* mean */
+    size_t classes;
+    uint64_t samples, correct;
+    uint64_t top;     /* the label is among the first TOP */
+    uint64_t *counts; /* (classes): samples of each */
+    uint64_t *right;  /* (classes): of these, taken for what they are */
+    uint64_t *matrix; /* (classes, classes): label, taken for; NULL: too many classes */
+};
+
+static int score_open(struct score *score, size_t classes)
+{
+    score->classes = classes;
+    score->counts = calloc(classes, sizeof *score->counts);
+    score->right = calloc(classes, sizeof *score->right);
+    if (classes <= MATRIX_COUNTED)
+        score->matrix = calloc(classes * classes, sizeof *score->matrix);
+    return score->counts && score->right && (score->matrix || classes > MATRIX_COUNTED) ? 0 : -1;
+}
+
+static void score_close(struct score *score)
+{
+    free(score->counts);
+    free(score->right);
+    free(score->matrix);
+}
+
+/* Does class a come before class b?  Of equals the first does, as in nn. */
+static bool is_before(const float *outputs, size_t a, size_t b)
+{
+    return outputs[a] > outputs[b] || (a < b && !(outputs[a] < outputs[b]));
+}
+
+static void score_add(struct score *score, const float *outputs, uint32_t label)
+{
+    size_t rank = 0;
+    size_t first = 0;
+
+    for (size_t i = 0; i < score->classes; i++) {
+        rank += i != label && is_before(outputs, i, label);
+        if (is_before(outputs, i, first))
+            first = i;
+    }
+    score->samples++;
+    score->counts[label]++;
+    score->top += rank < TOP;
+    score->correct += first == label;
+    score->right[label] += first == label;
+    if (score->matrix)
+        score->matrix[label * score->classes + first]++;
+}
+
+static double share(uint64_t part, uint64_t all)
+{
+    return (double)part / (double)all;
+}
+
+static void print_json(const struct score *score)
+{
+    char number[TEXT_NUMBER_MAX];
+    size_t classes = score->classes;
+
+    printf("{\"test_accuracy\": %.6f, \"test_loss\": %s, \"correct\": %llu, \"samples\": %llu",
+           share(score->correct, score->samples), text_number(score->loss, 9, number),
+           (unsigned long long)score->correct, (unsigned long long)score->samples);
+    if (classes > TOP)
+        printf(", \"top%d_accuracy\": %.6f", TOP, share(score->top, score->samples));
+    printf(", \"recall\": ");
+    for (size_t i = 0; i < classes; i++)
+        printf("%s%s", i ? ", " : "[",
+               text_number(share(score->right[i], score->counts[i]), 6, number));
+    printf("]");
+    if (score->matrix) {
+        printf(", \"confusion\": ");
+        for (size_t i = 0; i < classes; i++) {
+            printf(i ? "], [" : "[[");
+            for (size_t j = 0; j < classes; j++)
+                printf("%s%llu", j ? ", " : "", (unsigned long long)score->matrix[i * classes + j]);
+        }
+        printf("]]");
+    }
+    printf("}\n");
+}
+
+static void print_table(const struct score *score)
+{
+    char number[TEXT_NUMBER_MAX];
+    size_t shown = score->classes <= MATRIX_SHOWN ? score->classes : 0;
+
+    printf("test accuracy %.6f  loss %s  (%llu of %llu)\n", share(score->correct, score->samples),
+           text_number(score->loss, 9, number), (unsigned long long)score->correct,
+           (unsigned long long)score->samples);
+    if (score->classes > TOP)
+        printf("among the first %d %.6f\n", TOP, share(score->top, score->samples));
+    printf("\nlabel  samples  recall");
+    for (size_t i = 0; i < shown; i++)
+        printf(i < 10 ? "   as %zu" : "  as %zu", i);
+    printf("\n");
+    for (size_t i = 0; i < score->classes; i++) {
+        printf("%5zu %8llu", i, (unsigned long long)score->counts[i]);
+        if (score->counts[i] > 0)
+            printf("  %.4f", share(score->right[i], score->counts[i]));
+        else
+            printf("       -");
+        for (size_t j = 0; j < shown; j++)
+            printf(" %6llu", (unsigned long long)score->matrix[i * score->classes + j]);
+        printf("\n");
+    }
+}
+
+static int count_all(struct score *score, const struct setup *setup, const float *outputs)
+{
+    size_t len = nn_dataset_sample_bytes(setup->test);
+    uint8_t *sample = malloc(len);
+    uint32_t label;
+
+    if (!sample || score_open(score, nn_model_outputs(setup->model)) < 0) {
+        free(sample);
+        return -1;
+    }
+    for (uint64_t id = 0; id < nn_dataset_count(setup->test); id++) {
+        nn_dataset_get(setup->test, id, sample);
+        memcpy(&label, sample + len - sizeof label, sizeof label); /* it stands last */
+        score_add(score, outputs + (size_t)id * score->classes, label);
+    }
+    free(sample);
+    return 0;
+}
+
+/* Negative: no memory. */
+static int print(const struct args *args, const struct setup *setup, const float *outputs,
+                 double loss)
+{
+    struct score score = {.loss = loss};
+    int err;
+
+    if (args->samples) {
+        printf(args->json ? "{\"samples\": %llu}\n" : "%llu samples\n",
+               (unsigned long long)nn_dataset_count(setup->test));
+        return 0;
+    }
+    if (nn_dataset_targets(setup->test) > 0)
+        return eval_targets(setup, outputs, loss, args->json);
+    err = count_all(&score, setup, outputs);
+    if (err == 0 && args->json)
+        print_json(&score);
+    else if (err == 0)
+        print_table(&score);
+    score_close(&score);
+    return err;
+}
+
+static int evaluate(const struct args *args, const struct setup *setup, uint32_t threads,
+                    struct nn_matrix *outputs, char why[SETUP_WHY_MAX])
+{
+    float *weights = nn_floats(nn_model_parameters(setup->model));
+    struct nn_error error = {.key = ""};
+    double loss;
+    int code = EXIT_OTHER;
+
+    text_format(why, SETUP_WHY_MAX, "not enough memory to evaluate");
+    if (!weights || !outputs->data)
+        goto out;
+    if (nn_safetensors_read(args->first, setup->model, weights, &error) < 0) {
+        text_format(why, SETUP_WHY_MAX, "%s", error.text);
+        code = EXIT_USAGE;
+        goto out;
+    }
+    if (error.text[0])
+        fprintf(stderr, "gradwire-coordinator: %s\n", error.text);
+    if (local_evaluate(setup, weights, threads, outputs->data, &loss) < 0)
+        goto out;
+    if (args->predictions && nn_npy_write(args->predictions, outputs, &error) < 0)
+        text_format(why, SETUP_WHY_MAX, "%s", error.text);
+    else if (print(args, setup, outputs->data, loss) == 0)
+        code = EXIT_DONE;
+out:
+    nn_floats_free(weights);
+    return code;
+}
+
+/* Predictions in the place of the model, its configuration or its data are no result. */
+static int check_output(const struct args *args, const struct setup *setup, char why[SETUP_WHY_MAX])
+{
+    const struct config_files *train = &setup->config.data.train, *test = &setup->config.data.test;
+    const char *const inputs[] = {args->first,    args->second, train->images, train->labels,
+                                  train->targets, train->table, test->images,  test->labels,
+                                  test->targets,  test->table};
+
+    for (size_t i = 0; args->predictions && i < sizeof inputs / sizeof *inputs; i++) {
+        if (!room_replaces(args->predictions, inputs[i]))
+            continue;
+        text_format(why, SETUP_WHY_MAX,
+                    "--predictions %s: would replace %s (allowed: another file)", args->predictions,
+                    inputs[i]);
+        return EXIT_USAGE;
+    }
+    return 0;
+}
+
+int eval_run(const struct args *args, uint32_t threads, char why[SETUP_WHY_MAX])
+{
+    struct nn_matrix outputs = {.rows = 0};
+    struct setup setup;
+    int code = setup_test(&setup, args->second, args->sets, args->sets_count, args->samples);
+
+    if (code != 0)
+        text_format(why, SETUP_WHY_MAX, "%s", setup.why);
+    else
+        code = check_output(args, &setup, why);
+    if (code == 0) {
+        outputs.rows = (size_t)nn_dataset_count(setup.test);
+        outputs.cols = nn_model_outputs(setup.model);
+        outputs.data = nn_floats(outputs.rows * outputs.cols);
+        code = evaluate(args, &setup, threads, &outputs, why);
+        nn_matrix_free(&outputs);
+    }
+    setup_close(&setup);
+    return code;
+}

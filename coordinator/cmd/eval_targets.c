@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/cmd/eval_targets.h>
+
+#include <cluster/util/text.h>
+
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+/* Means over the samples; the last is of yes and no, the others of any numbers. */
+enum { ABSOLUTE, SQUARED, RIGHT, FIGURES };
+
+static const char *const names[FIGURES] = {"absolute_error", "squared_error", "accuracy"};
+
+struct errors {
+    double (*figures)[FIGURES]; /* (outputs) */
+    size_t outputs;
+    uint64_t samples, correct; /* right in every output */
+    double loss;
+    bool has_accuracy;
+};
+
+static void add_sample(struct errors *errors, const float *outputs, const float *targets)
+{
+    const double share = 1.0 / (double)errors->samples;
+    size_t right = 0;
+
+    for (size_t i = 0; i < errors->outputs; i++) {
+        const double distance = fabs((double)outputs[i] - (double)targets[i]);
+        const bool agrees = (outputs[i] > 0.0f) == (targets[i] > 0.5f); /* before its sigmoid */
+
+        errors->figures[i][ABSOLUTE] += share * distance;
+        errors->figures[i][SQUARED] += share * distance * distance;
+        errors->figures[i][RIGHT] += agrees ? share : 0.0;
+        right += agrees;
+    }
+    errors->correct += right == errors->outputs;
+}
+
+static void print_figure(const struct errors *errors, int figure)
+{
+    char number[TEXT_NUMBER_MAX];
+
+    printf(", \"%s\": ", names[figure]);
+    for (size_t i = 0; i < errors->outputs; i++)
+        printf("%s%s", i ? ", " : "[", text_number(errors->figures[i][figure], 9, number));
+    printf("]");
+}
+
+static void print_json(const struct errors *errors)
+{
+    char number[TEXT_NUMBER_MAX];
+
+    printf("{");
+    if (errors->has_accuracy)
+        printf("\"test_accuracy\": %.6f, \"correct\": %llu, ",
+               (double)errors->correct / (double)errors->samples,
+               (unsigned long long)errors->correct);
+    printf("\"test_loss\": %s, \"samples\": %llu", text_number(errors->loss, 9, number),
+           (unsigned long long)errors->samples);
+    if (errors->has_accuracy) {
+        print_figure(errors, RIGHT);
+    } else {
+        print_figure(errors, ABSOLUTE);
+        print_figure(errors, SQUARED);
+    }
+    printf("}\n");
+}
+
+static void print_table(const struct errors *errors)
+{
+    char number[TEXT_NUMBER_MAX];
+
+    text_number(errors->loss, 9, number);
+    if (errors->has_accuracy) {
+        printf("test accuracy %.6f  loss %s  (%llu of %llu)\n\noutput        %s\n",
+               (double)errors->correct / (double)errors->samples, number,
+               (unsigned long long)errors->correct, (unsigned long long)errors->samples,
+               names[RIGHT]);
+    } else {
+        printf("test loss %s  (%llu samples)\n\noutput  %s   %s\n", number,
+               (unsigned long long)errors->samples, names[ABSOLUTE], names[SQUARED]);
+    }
+    for (size_t i = 0; i < errors->outputs; i++) {
+        const double *figures = errors->figures[i];
+
+        if (errors->has_accuracy)
+            printf("%6zu  %14.6f\n", i, figures[RIGHT]);
+        else
+            printf("%6zu  %14.6g  %14.6g\n", i, figures[ABSOLUTE], figures[SQUARED]);
+    }
+}
+
+int eval_targets(const struct setup *setup, const float *outputs, double loss, bool json)
+{
+    struct errors errors = {.outputs = nn_model_outputs(setup->model),
+                            .samples = nn_dataset_count(setup->test),
+                            .loss = loss,
+                            .has_accuracy = setup->has_accuracy};
+    float *targets = nn_floats(errors.outputs);
+
+    errors.figures = calloc(errors.outputs, sizeof *errors.figures);
+    if (targets && errors.figures) {
+        for (uint64_t id = 0; id < errors.samples; id++) {
+            nn_dataset_gather_targets(setup->test, &id, 1, targets);
+            add_sample(&errors, outputs + (size_t)id * errors.outputs, targets);
+        }
+        if (json)
+            print_json(&errors);
+        else
+            print_table(&errors);
+    }
+    const int err = targets && errors.figures ? 0 : -1;
+    free(errors.figures);
+    nn_floats_free(targets);
+    return err;
+}

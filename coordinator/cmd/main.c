@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: MIT */
+/* gradwire-coordinator: what each command does, in order. */
+#include <cluster/runtime/host.h>
+#include <cluster/util/text.h>
+#include <coordinator/cmd/eval.h>
+#include <coordinator/cmd/plan.h>
+#include <coordinator/cmd/verify.h>
+#include <coordinator/run/args.h>
+#include <coordinator/run/local.h>
+#include <coordinator/run/matmul.h>
+#include <coordinator/run/remote.h>
+#include <coordinator/run/resume.h>
+#include <coordinator/run/session.h>
+#include <coordinator/run/standalone.h>
+
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { WHY_MAX = 1024 };
+
+static int say(int code, const char *why)
+{
+    fprintf(stderr, "gradwire-coordinator: %s\n", why);
+    return code;
+}
+
+/* Catches signals.  `what` is the answer to the first, given by the handler: so it is made before.
+ * A progress line may be open on a terminal. */
+static void catch_signals(const struct args *args, const char *what)
+{
+    static char lines[2][160]; /* the other one may be in use */
+    static size_t idx;
+    char *line = lines[idx++ % 2];
+
+    if (args->json)
+        snprintf(line, sizeof lines[0], "{\"note\": \"%s\"}\n", what);
+    else
+        snprintf(line, sizeof lines[0], "%s%s\n", isatty(STDERR_FILENO) ? "\n" : "", what);
+    host_catch_signals(line);
+}
+
+/* Of a command whose result is what it prints: one that nobody could read is none. */
+static int printed(int code)
+{
+    char why[WHY_MAX];
+
+    if (fflush(stdout) == 0)
+        return code;
+    text_format(why, sizeof why, "the result cannot be written to stdout: %s", strerror(errno));
+    return say(EXIT_OTHER, why);
+}
+
+static int fork_nodes(struct standalone *nodes, const struct args *args, char *why, size_t cap)
+{
+    const struct standalone_config config = {
+        .count = args->standalone, .threads = args_threads(args), .token_file = args->token_file};
+
+    return standalone_fork(nodes, &config, why, cap);
+}
+
+/* An option that is about datagrams, or NULL. */
+static const char *network_option(const struct args *args)
+{
+    return args->impair ? "--impair" : args->trace ? "--trace" : args->pcap ? "--pcap" : NULL;
+}
+
+static int say_no_network(const struct args *args)
+{
+    char why[WHY_MAX];
+
+    text_format(why, sizeof why, "%s needs nodes: --standalone 0 sends nothing",
+                network_option(args));
+    return say(EXIT_USAGE, why);
+}
+
+/* Also `resume`: it only begins elsewhere. */
+static int train(const struct args *args)
+{
+    bool in_process = args->where == WHERE_STANDALONE && args->standalone == 0;
+    struct standalone nodes = {.count = 0};
+    struct remote_config config = {.has_token = false};
+    struct session session;
+    char why[WHY_MAX] = "";
+    int code = 0;
+
+    catch_signals(args, "stopping at the next step; again to give up without saving");
+    if (!in_process)
+        code = remote_config(&config, args, why, sizeof why);
+    else if (network_option(args))
+        return say_no_network(args);
+    if (code != 0) {
+        code = remote_config_fini(&config, code, why, sizeof why);
+        return say(code, why);
+    }
+    /* The children first, while this process is small. */
+    if (!in_process && args->standalone > 0 && fork_nodes(&nodes, args, why, sizeof why) < 0)
+        code = say(EXIT_NOT_STARTED, why);
+    if (code == 0)
+        code = args->command == COMMAND_RESUME ? resume_open(&session, args)
+                                               : session_open(&session, args);
+    if (code == 0) {
+        code = in_process ? local_train(&session, args_threads(args))
+                          : remote_train(&session, &config, &nodes);
+        session_close(&session);
+    }
+    why[0] = '\0';
+    code = remote_config_fini(&config, code, why, sizeof why);
+    if (why[0])
+        say(code, why);
+    standalone_end(&nodes);
+    return code;
+}
+
+static int resume(const struct args *args)
+{
+    char why[CONFIG_WHY_MAX];
+    uint64_t steps;
+
+    if (resume_check(args, why, sizeof why) < 0)
+        return say(EXIT_USAGE, why);
+    if (!resume_is_done(args->first, &steps))
+        return train(args);
+    if (resume_check_values(args, why) < 0)
+        return say(EXIT_USAGE, why);
+    printf(args->json ? "{\"outcome\": \"done\", \"steps\": %llu, \"nothing_to_do\": true}\n"
+                      : "nothing to do: the run is done after %llu steps\n",
+           (unsigned long long)steps);
+    return EXIT_DONE;
+}
+
+/* A run directory stands for its trained weights; `path` has room for where they are. */
+static int find_weights(struct args *args, char path[PATH_MAX])
+{
+    char why[WHY_MAX];
+    struct stat status;
+
+    if (stat(args->first, &status) < 0 || !S_ISDIR(status.st_mode))
+        return 0;
+    text_format(path, PATH_MAX, "%s/model.safetensors", args->first);
+    if (access(path, F_OK) < 0) {
+        text_format(why, sizeof why,
+                    "%s: holds no model.safetensors, which a run writes when it ends", args->first);
+        return say(EXIT_USAGE, why);
+    }
+    args->first = path;
+    return 0;
+}
+
+static int eval(const struct args *args)
+{
+    char why[SETUP_WHY_MAX];
+    int code = eval_run(args, args_threads(args), why);
+
+    return code == 0 ? 0 : say(code, why);
+}
+
+static int matmul(const struct args *args)
+{
+    bool in_process = args->where == WHERE_STANDALONE && args->standalone == 0;
+    struct standalone nodes = {.count = 0};
+    struct matmul matmul = {.threads = args_threads(args)};
+    struct matmul_result result;
+    char why[MATMUL_WHY_MAX] = "";
+    int code = 0;
+
+    if (in_process && network_option(args))
+        return say_no_network(args);
+    host_end_on_signals("gradwire-coordinator: stopped by the user; nothing was written\n");
+    if (!in_process && args->standalone > 0 && fork_nodes(&nodes, args, why, sizeof why) < 0)
+        code = EXIT_NOT_STARTED;
+    if (code == 0)
+        code = matmul_open(&matmul, args, why);
+    catch_signals(args, "stopping, nothing is written; again to end at once");
+    if (code == 0)
+        code = in_process ? matmul_local(&matmul, &result, why)
+                          : matmul_remote(&matmul, &nodes, &result, why);
+    if (code == 0) {
+        catch_signals(args, "the result is being written; again to end at once");
+        code = matmul_end(&matmul, &result, why);
+    }
+    matmul_close(&matmul);
+    standalone_end(&nodes);
+    return code == 0 ? 0 : say(code, why);
+}
+
+int main(int argc, char **argv)
+{
+    struct args args;
+    char why[ARGS_WHY_MAX], weights[PATH_MAX];
+
+    host_keep_stdio();
+    if (args_read(&args, argc, argv, why) < 0)
+        return say(EXIT_USAGE, why);
+    if ((args.command == COMMAND_EVAL || args.command == COMMAND_HASH) &&
+        find_weights(&args, weights) != 0)
+        return EXIT_USAGE;
+    switch (args.command) {
+    case COMMAND_TRAIN:
+        return train(&args);
+    case COMMAND_RESUME:
+        return resume(&args);
+    case COMMAND_EVAL:
+        return printed(eval(&args));
+    case COMMAND_VERIFY:
+        return printed(verify(args.first, args.second));
+    case COMMAND_HASH:
+        return printed(verify_hash(args.first));
+    case COMMAND_PLAN:
+        return printed(plan_print(&args));
+    case COMMAND_MATMUL:
+        return matmul(&args);
+    case COMMAND_VERSION:
+        puts("gradwire-coordinator " GRADWIRE_VERSION);
+        return printed(EXIT_DONE);
+    case COMMAND_HELP:
+        break;
+    }
+    fputs(args_help(), stdout);
+    return printed(EXIT_DONE);
+}

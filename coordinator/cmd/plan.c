@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/cmd/plan.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/run/setup.h>
+#include <coordinator/train/coord.h>
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum { PLACE_MAX = 48 };
+
+static const char *shape_text(struct nn_shape shape, char out[PLACE_MAX])
+{
+    if (shape.height == 1 && shape.width == 1)
+        text_format(out, PLACE_MAX, "%" PRIu32, shape.channels);
+    else
+        text_format(out, PLACE_MAX, "%" PRIu32 " x %" PRIu32 " x %" PRIu32, shape.channels,
+                    shape.height, shape.width);
+    return out;
+}
+
+/* "+" before a layer: done together with the one above. */
+static void print_layers(const struct nn_model *model)
+{
+    uint32_t last = UINT32_MAX;
+    char shape[PLACE_MAX];
+
+    printf("%5s  %-14s %-16s %12s %14s\n", "layer", "", "output", "parameters", "flops/sample");
+    printf("%5s  %-14s %-16s\n", "", "sample", shape_text(nn_model_shape(model), shape));
+    for (uint32_t i = 0; i < nn_model_layers(model); i++) {
+        const struct nn_layer_report layer = nn_model_layer(model, i);
+        const bool joins = layer.step == last && last != UINT32_MAX;
+
+        printf("%5" PRIu32 "  %s%-*s %-16s %12" PRIu64 " %14.0f\n", i, joins ? "+ " : "",
+               joins ? 12 : 14, layer.kind, shape_text(layer.out, shape), layer.parameters,
+               layer.flops);
+        last = layer.step;
+    }
+}
+
+static void print_bytes(const char *what, uint64_t planned, uint64_t plain)
+{
+    printf("  %-16s %12" PRIu64 " / %12" PRIu64 " bytes  %3.0f %% fewer\n", what, planned, plain,
+           100.0 * (1.0 - (double)planned / (double)plain));
+}
+
+static void print_cost(const struct nn_model *model, uint32_t leaf)
+{
+    const struct nn_cost planned = nn_model_cost(model, leaf, false);
+    const struct nn_cost plain = nn_model_cost(model, leaf, true);
+
+    printf("\n%zu parameters, %.0f flops to train a sample\n", nn_model_parameters(model),
+           nn_model_flops(model));
+    printf("a leaf of %" PRIu32 " samples, layers done together / each by itself:\n", leaf);
+    print_bytes("memory", planned.arena_bytes, plain.arena_bytes);
+    print_bytes("moved forward", planned.forward_bytes, plain.forward_bytes);
+    print_bytes("moved backward", planned.backward_bytes, plain.backward_bytes);
+    print_bytes("moved in all", planned.forward_bytes + planned.backward_bytes,
+                plain.forward_bytes + plain.backward_bytes);
+}
+
+static void print_json(const struct nn_model *model, uint32_t leaf)
+{
+    const struct nn_cost planned = nn_model_cost(model, leaf, false);
+    const struct nn_cost plain = nn_model_cost(model, leaf, true);
+
+    printf("{\"layers\": [");
+    for (uint32_t i = 0; i < nn_model_layers(model); i++) {
+        const struct nn_layer_report layer = nn_model_layer(model, i);
+
+        printf("%s{\"kind\": \"%s\", \"output\": [%" PRIu32 ", %" PRIu32 ", %" PRIu32
+               "], \"parameters\": %" PRIu64 ", \"flops\": %.0f, \"step\": %" PRId32 "}",
+               i == 0 ? "" : ", ", layer.kind, layer.out.channels, layer.out.height,
+               layer.out.width, layer.parameters, layer.flops, (int32_t)layer.step);
+    }
+    printf("], \"parameters\": %zu, \"flops\": %.0f, \"leaf\": %" PRIu32,
+           nn_model_parameters(model), nn_model_flops(model), leaf);
+    printf(", \"arena_bytes\": %" PRIu64 ", \"forward_bytes\": %" PRIu64
+           ", \"backward_bytes\": %" PRIu64,
+           planned.arena_bytes, planned.forward_bytes, planned.backward_bytes);
+    printf(", \"unfused\": {\"arena_bytes\": %" PRIu64 ", \"forward_bytes\": %" PRIu64
+           ", \"backward_bytes\": %" PRIu64 "}}\n",
+           plain.arena_bytes, plain.forward_bytes, plain.backward_bytes);
+}
+
+int plan_print(const struct args *args)
+{
+    struct setup setup;
+    int code = setup_model(&setup, args->first, args->sets, args->sets_count, NULL);
+
+    if (code != 0) {
+        fprintf(stderr, "gradwire-coordinator: %s\n", setup.why);
+    } else if (args->json) {
+        print_json(setup.model, setup.config.train.leaf);
+    } else {
+        print_layers(setup.model);
+        print_cost(setup.model, setup.config.train.leaf);
+    }
+    setup_close(&setup);
+    return code;
+}

@@ -1,0 +1,580 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/run/resume.h>
+#include <coordinator/run/session.h>
+#include <coordinator/store/room.h>
+
+#include <cluster/runtime/host.h>
+#include <cluster/util/memory.h>
+#include <cluster/util/text.h>
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SUMMARY_MAX = 8 * RUNDIR_PATH_MAX };
+
+int session_give_up(struct session *session, int code, const char *why)
+{
+    fprintf(stderr, "gradwire-coordinator: %s\n", why);
+    session_close(session);
+    return code;
+}
+
+/* What --nodes and --standalone say counts before keys are compared with each other. */
+int session_setup(struct session *session, const char *path, const char *first_set)
+{
+    const struct args *args = session->args;
+    struct setup *setup = &session->setup;
+    const char *sets[ARGS_SETS_MAX + 2];
+    uint32_t nodes = args->has_nodes ? args->nodes : 0;
+    char text[64];
+    size_t count = 0;
+    int code;
+
+    if (first_set)
+        sets[count++] = first_set;
+    for (size_t i = 0; i < args->sets_count; i++)
+        sets[count++] = args->sets[i];
+    if (args->where == WHERE_STANDALONE)
+        nodes = args->standalone;
+    text_format(text, sizeof text, "cluster.nodes=%u", nodes);
+    if (nodes > 0)
+        sets[count++] = text;
+    code = setup_open(setup, path, sets, count);
+    setup->sets = args->sets; /* ours end here */
+    setup->sets_count = args->sets_count;
+    if (code == 0 && setup->config.cluster.nodes > COORD_NODES_MAX) {
+        text_format(text, sizeof text, "%u is not allowed (allowed: 1 to %d)",
+                    setup->config.cluster.nodes, COORD_NODES_MAX);
+        code = setup_fail(setup, "cluster.nodes", text);
+    }
+    return code == 0 ? 0 : session_give_up(session, code, setup->why);
+}
+
+/* For what is written in any case: the model, its checkpoints and the lines of an epoch.  Of the
+ * epochs there may be fewer than are allowed. */
+static int check_room(struct session *session)
+{
+    enum { STEP_LINE_BYTES = 160 };
+    const struct setup *setup = &session->setup;
+    uint64_t vector = nn_model_parameters(setup->model) * sizeof(float);
+    uint64_t checkpoints = 1; /* there is one more while the next is written */
+    uint64_t bytes;
+    char room[128], why[RUNDIR_WHY_MAX];
+
+    /* A run that goes on takes one away for each that it writes. */
+    if (setup->config.train.checkpoint_every > 0 && session->args->command != COMMAND_RESUME)
+        checkpoints += setup->config.train.checkpoint_keep;
+    bytes = vector +
+            checkpoints * vector *
+                (1 + nn_optim_vectors(&setup->optim) + (setup->stop.metric != BEST_NONE)) +
+            schedule_epoch_steps(&setup->schedule) * STEP_LINE_BYTES;
+    if (room_for(session->dir.path, bytes, room, sizeof room))
+        return 0;
+    text_format(why, sizeof why, "%s: %s (model, checkpoints and run.jsonl)", session->dir.path,
+                room);
+    return session_give_up(session, EXIT_NOT_STARTED, why);
+}
+
+/* Bytes that the run takes at the least, with the nodes that are started on this machine. */
+static double memory_of(const struct session *session)
+{
+    const struct setup *setup = &session->setup;
+    const bool is_local = session->args->where == WHERE_STANDALONE;
+    const uint32_t nodes = is_local ? session->args->standalone : 0;
+    const double vector = sizeof(float) * (double)nn_model_parameters(setup->model);
+    const uint32_t samples =
+        schedule_leaf_max(&setup->schedule, setup->test ? nn_dataset_count(setup->test) : 0);
+    const double leaf = (double)nn_model_cost(setup->model, samples, false).arena_bytes;
+    const double alone =
+        (double)nn_model_cost(setup->model, setup->schedule.leaf, false).arena_bytes;
+    const double test = 2 * vector + alone;   /* of the arithmetic, everywhere */
+    double run = nodes * (3 * vector + leaf); /* the weights of two steps, a gradient */
+
+    /* The same here, and the mean of the gradients. */
+    run += vector * (4 + nn_optim_vectors(&setup->optim) + (setup->stop.metric != BEST_NONE));
+    if (is_local && nodes == 0)
+        run += leaf;
+    return run > test ? run : test;
+}
+
+void session_no_memory(const struct session *session, char *why, size_t cap)
+{
+    const double need = memory_of(session), have = memory_here();
+    char machine[64] = "";
+
+    if (need > have)
+        text_format(machine, sizeof machine, ", there are %.0f here", have);
+    text_format(why, cap,
+                "not enough memory: %zu parameters, with gradients, the optimizer's state and a "
+                "leaf's activations, take %.0f bytes or more%s",
+                nn_model_parameters(session->setup.model), need, machine);
+}
+
+int session_begin(struct session *session)
+{
+    struct setup *setup = &session->setup;
+    struct checkpoint_state *checkpoint = &session->checkpoint;
+    char why[ACTION_TEXT_MAX];
+
+    checkpoint->seed = setup->config.train.seed;
+    checkpoint->train = nn_dataset_digest(setup->train);
+    checkpoint->test = (struct nn_digest){.bytes = {0}};
+    if (setup->test)
+        checkpoint->test = nn_dataset_digest(setup->test);
+    text_format(checkpoint->kernel, sizeof checkpoint->kernel, "%s", nn_blas_kernel());
+    if (memory_of(session) > memory_here() ||
+        nn_fingerprint(setup->model, setup->config.train.seed, setup->schedule.leaf,
+                       &setup->fingerprint) < 0) {
+        session_no_memory(session, why, sizeof why);
+        return session_give_up(session, EXIT_OTHER, why);
+    }
+    checkpoint->fingerprint = setup->fingerprint;
+    progress_init(&session->progress, session->args->json, schedule_steps(&setup->schedule),
+                  setup->schedule.epochs);
+    session->progress.rounds = setup->schedule.workers > 0;
+    session->progress.has_accuracy = setup->has_accuracy;
+    progress_say(&session->progress, nn_blas_note());
+    return check_room(session);
+}
+
+/* config.json: every default that was taken. */
+static int write_config(struct session *session)
+{
+    char *config = config_print(&session->setup.config);
+    int err = -1;
+
+    if (config) {
+        session->checkpoint.config_hash = nn_hash64(config, strlen(config));
+        err = rundir_text(&session->dir, "config.json", config);
+    }
+    free(config);
+    if (err == 0)
+        return 0;
+    return session_give_up(session, EXIT_NOT_STARTED,
+                           config ? session->dir.why : "not enough memory for config.json");
+}
+
+/* As a shell reads it back. */
+static void append_word(char *out, size_t cap, const char *word)
+{
+    static const char plain[] =
+        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789@%+=:,./-_";
+
+    if (strspn(word, plain) == strlen(word)) {
+        text_append(out, cap, " %s", word);
+        return;
+    }
+    text_append(out, cap, " '");
+    for (; *word; word++) {
+        if (*word == '\'')
+            text_append(out, cap, "'\\''");
+        else
+            text_append(out, cap, "%c", *word);
+    }
+    text_append(out, cap, "'");
+}
+
+/* Appends the command that goes on with this run, at the same place. */
+static void say_how_to_resume(const struct session *session, char *out, size_t cap)
+{
+    const struct args *args = session->args;
+    const char *path = session->dir.path;
+    char dir[RUNDIR_PATH_MAX + 2];
+
+    append_word(out, cap, args->program);
+    append_word(out, cap, "resume");
+    text_format(dir, sizeof dir, "%s%s", path[0] == '-' ? "./" : "", path); /* no option */
+    append_word(out, cap, dir);
+    if (args->where == WHERE_STANDALONE)
+        text_append(out, cap, " --standalone %u", args->standalone);
+    if (args->listen) {
+        append_word(out, cap, "--listen");
+        append_word(out, cap, args->listen);
+    }
+    if (args->token_file) {
+        append_word(out, cap, "--token-file");
+        append_word(out, cap, args->token_file);
+    }
+}
+
+static int refuse_init(struct session *session, const char *text)
+{
+    const int code = setup_fail(&session->setup, "train.init", text);
+
+    return session_give_up(session, code, session->setup.why);
+}
+
+/* Trained weights to begin with.  config.json names their file wherever it is read. */
+static int take_init(struct session *session)
+{
+    const struct setup *setup = &session->setup;
+    struct session_start *start = &session->start;
+    char *init = session->setup.config.train.init;
+    const size_t parameters = nn_model_parameters(setup->model);
+    struct nn_error error = {.key = ""};
+    char *real;
+
+    if (!init[0])
+        return 0;
+    start->weights = nn_floats(parameters);
+    start->optimizer = nn_floats(parameters * nn_optim_vectors(&setup->optim) + 1);
+    if (!start->weights || !start->optimizer)
+        return session_give_up(session, EXIT_OTHER, "not enough memory for train.init");
+    if (nn_safetensors_read(init, setup->model, start->weights, &error) < 0)
+        return refuse_init(session, error.text);
+    if (error.text[0])
+        fprintf(stderr, "%s\n", error.text);
+    real = realpath(init, NULL);
+    if (!real || strlen(real) >= CONFIG_PATH_MAX) {
+        free(real);
+        return refuse_init(session, "its whole path is too long");
+    }
+    text_format(init, CONFIG_PATH_MAX, "%s", real);
+    free(real);
+    return 0;
+}
+
+/* A directory is taken: what is to be done depends on the run that it holds. */
+static void say_what_is_there(struct session *session)
+{
+    struct rundir *dir = &session->dir;
+    uint64_t steps;
+
+    if (resume_is_done(dir->path, &steps)) {
+        text_format(dir->why, sizeof dir->why,
+                    "%s: its run is done after %" PRIu64 " steps, with the weights in "
+                    "%s/model.safetensors: choose another --out or remove it; more epochs are a "
+                    "new run, with these weights as train.init",
+                    dir->path, steps, dir->path);
+    } else if (dir->resumable) {
+        text_append(dir->why, sizeof dir->why, "; its run goes on with:");
+        say_how_to_resume(session, dir->why, sizeof dir->why);
+    }
+}
+
+int session_open(struct session *session, const struct args *args)
+{
+    int code;
+
+    memset(session, 0, sizeof *session);
+    session->args = args;
+    code = session_setup(session, args->first, NULL);
+    if (code == 0)
+        code = take_init(session);
+    if (code != 0)
+        return code;
+    code = rundir_open(&session->dir, args->out, args->first);
+    if (code == RUNDIR_TAKEN)
+        say_what_is_there(session);
+    if (code < 0)
+        return session_give_up(session, code == RUNDIR_TAKEN ? EXIT_USAGE : EXIT_NOT_STARTED,
+                               session->dir.why);
+    code = write_config(session);
+    if (code == 0)
+        code = session_begin(session);
+    if (code != 0)
+        rundir_discard(&session->dir);
+    return code;
+}
+
+void session_close(struct session *session)
+{
+    nn_floats_free(session->start.weights);
+    nn_floats_free(session->start.optimizer);
+    nn_floats_free(session->start.best);
+    session->start.weights = session->start.optimizer = session->start.best = NULL;
+    rundir_close(&session->dir);
+    setup_close(&session->setup);
+}
+
+/* ---------- checkpoints ---------- */
+
+/* The run so far, with what other processes did of it. */
+static struct checkpoint_figures figures_of(const struct session *session)
+{
+    struct checkpoint_figures figures = session->start.figures;
+
+    figures.samples += session->progress.samples;
+    figures.taken_ns += session->ended_ns - session->begun_ns;
+    figures.bytes_sent += session->bytes_sent;
+    figures.bytes_retransmitted += session->bytes_retransmitted;
+    if (session->has_step)
+        figures.loss = session->last_step.loss;
+    if (session->has_eval) {
+        figures.has_eval = true;
+        figures.eval_step = session->last_eval.step;
+        figures.eval_correct = session->last_eval.correct;
+        figures.eval_samples = session->last_eval.samples;
+        figures.eval_loss = session->last_eval.loss;
+    }
+    return figures;
+}
+
+static void note_state(struct session *session, uint64_t step)
+{
+    const struct schedule *schedule = &session->setup.schedule;
+    struct checkpoint_state *checkpoint = &session->checkpoint;
+
+    checkpoint->step = step;
+    checkpoint->epoch = schedule->epochs;
+    checkpoint->cursor = 0;
+    if (step < schedule_steps(schedule)) {
+        struct schedule_step next = schedule_step(schedule, step);
+
+        checkpoint->epoch = next.epoch;
+        checkpoint->cursor = next.slice.position;
+    }
+    checkpoint->figures = figures_of(session);
+}
+
+void session_save(struct session *session, struct save *save)
+{
+    const struct checkpoint_place place = {
+        .dir = session->dir.path, .model = session->setup.model, .optim = &session->setup.optim};
+    char why[CHECKPOINT_WHY_MAX] = "";
+
+    session->checkpoint.evaluated = save->evaluated;
+    /* A checkpoint without the lines of its steps would be none to go on from. */
+    if (rundir_sync(&session->dir) < 0) {
+        save->outcome = SAVE_FAILED;
+        text_format(why, sizeof why, "run.jsonl: cannot be made durable: %s", strerror(errno));
+    } else {
+        save->outcome = checkpoint_write(&place, &session->checkpoint, save, why);
+    }
+    if (save->outcome == SAVE_DONE) {
+        session->has_saved = true;
+        session->saved_step = save->step;
+        checkpoint_prune(place.dir, save->step, session->setup.config.train.checkpoint_keep);
+    } else {
+        text_format(save->why, sizeof save->why, "%s", why);
+    }
+    if (save->outcome == SAVE_FAILED)
+        text_format(session->save_why, sizeof session->save_why, "%s", save->why);
+}
+
+/* ---------- while it runs ---------- */
+
+void session_record(struct session *session, const struct record *record, uint64_t now_ns)
+{
+    session->progress.retransmitted = session->bytes_retransmitted;
+    progress_record(&session->progress, record, now_ns);
+    if (record->kind == RECORD_SAVE)
+        note_state(session, record->step);
+    if (record->kind == RECORD_MEMBERS || record->kind == RECORD_SAVE)
+        return;
+    if (!session->has_step && !session->has_eval)
+        session->begun_ns = now_ns - record->taken_ns;
+    session->ended_ns = now_ns;
+    if (record->kind == RECORD_STEP) {
+        session->has_step = true;
+        session->last_step = *record;
+        rundir_step(&session->dir, record);
+    } else {
+        char text[ACTION_TEXT_MAX];
+
+        session->has_eval = true;
+        session->last_eval = *record;
+        session->best = record->best;
+        text_format(text, sizeof text, "evaluated epoch=%u step=%llu", record->epoch,
+                    (unsigned long long)record->step);
+        if (session->setup.has_accuracy)
+            text_append(text, sizeof text, " accuracy=%.6f",
+                        (double)record->correct / (double)record->samples);
+        text_append(text, sizeof text, " loss=%.9g", record->loss);
+        rundir_event(&session->dir, text);
+    }
+}
+
+static bool starts(const char *text, const char *with)
+{
+    return strncmp(text, with, strlen(with)) == 0;
+}
+
+void session_event(struct session *session, const char *text)
+{
+    rundir_event(&session->dir, text);
+    session->begun |= starts(text, "view ");
+    if ((session->begun && starts(text, "joined")) || starts(text, "warning") ||
+        starts(text, "lost") || starts(text, "left") || starts(text, "refused") ||
+        starts(text, "process") || starts(text, "waiting") || starts(text, "resumed"))
+        progress_say(&session->progress, text);
+}
+
+/* A run that keeps its best weights ends with them. */
+static void fill_best(const struct session *session, uint64_t samples, struct summary *out)
+{
+    const struct schedule *schedule = &session->setup.schedule;
+
+    out->stop_metric = session->setup.config.train.stop_metric;
+    out->stopped_early = out->steps < schedule_steps(schedule);
+    out->best_step = session->best.step;
+    out->best_epoch = schedule_step(schedule, out->best_step - 1).epoch + 1;
+    out->test_accuracy = (double)session->best.correct / (double)samples;
+    out->test_loss = session->best.loss;
+    out->test_step = session->best.step;
+}
+
+static void fill_summary(const struct session *session, int code, const float *weights,
+                         uint64_t steps, struct summary *out)
+{
+    const struct checkpoint_figures figures = figures_of(session);
+    double seconds = (double)figures.taken_ns * 1e-9;
+
+    *out = (struct summary){
+        .outcome = code == EXIT_DONE      ? "done"
+                   : code == EXIT_STOPPED ? "stopped"
+                                          : "failed",
+        .steps = steps,
+        .final_loss = figures.loss,
+        .has_test = figures.has_eval,
+        .has_accuracy = session->setup.has_accuracy,
+        .strategy = session->setup.config.train.strategy,
+        .workers = session->setup.schedule.workers,
+        .sync_every = session->setup.schedule.sync_every,
+        .seconds = seconds,
+        .samples_per_s = seconds > 0 ? (double)figures.samples / seconds : 0,
+        .nodes = session->nodes,
+        .bytes_sent = figures.bytes_sent,
+        .bytes_retransmitted = figures.bytes_retransmitted,
+        .kernel = nn_blas_kernel(),
+    };
+    if (figures.has_eval) {
+        out->test_accuracy = (double)figures.eval_correct / (double)figures.eval_samples;
+        out->test_loss = figures.eval_loss;
+        out->test_step = figures.eval_step;
+    }
+    nn_weights_hash(weights, nn_model_parameters(session->setup.model), out->hash);
+    if (code == EXIT_DONE && session->best.step > 0)
+        fill_best(session, figures.eval_samples, out);
+}
+
+/* A run that ends within an epoch has weights that nobody evaluated. */
+static void say_test(const struct session *session, const struct summary *summary)
+{
+    const uint64_t step = summary->test_step;
+
+    if (summary->has_accuracy)
+        printf("test accuracy %.2f %%", 100 * summary->test_accuracy);
+    else
+        printf("test loss %.6g%s", summary->test_loss,
+               nn_model_loss(session->setup.model) == NN_MSE ? ", the mean squared error" : "");
+    if (!summary->stop_metric && step != summary->steps)
+        printf(" after epoch %u, %s %llu: the weights saved are later ones",
+               schedule_step(&session->setup.schedule, step - 1).epoch + 1,
+               summary->workers > 0 ? "round" : "step", (unsigned long long)step);
+    printf("\n");
+}
+
+static void say_result(const struct session *session, const struct summary *summary)
+{
+    char text[SUMMARY_MAX];
+
+    if (session->args->json) {
+        summary_print(summary, true, text, sizeof text);
+        printf("%s\n", text);
+        return;
+    }
+    printf("%s after %llu %s in %.1f s, %.0f samples/s\n", summary->outcome,
+           (unsigned long long)summary->steps, summary->workers > 0 ? "rounds" : "steps",
+           summary->seconds, summary->samples_per_s);
+    if (summary->has_test)
+        say_test(session, summary);
+    printf("weights_xxh3 %s\n%s/model.safetensors\n", summary->hash, session->dir.path);
+    if (summary->checkpoint) {
+        text_format(text, sizeof text, "checkpoint %s; go on with:", summary->checkpoint);
+        say_how_to_resume(session, text, sizeof text);
+        printf("%s\n", text);
+    }
+    if (summary->stop_metric)
+        printf("%sthese are the weights of epoch %llu, which had the best %s\n",
+               summary->stopped_early ? "stopped early: " : "",
+               (unsigned long long)summary->best_epoch, summary->stop_metric);
+}
+
+/* Where a run that ended too early can be taken up again. */
+static const char *name_checkpoint(const struct session *session, int code,
+                                   char path[RUNDIR_PATH_MAX + CHECKPOINT_NAME_MAX])
+{
+    char name[CHECKPOINT_NAME_MAX];
+
+    if (!session->has_saved || (code != EXIT_STOPPED && code != EXIT_NODES))
+        return NULL;
+    checkpoint_name(session->saved_step, name);
+    text_format(path, RUNDIR_PATH_MAX + CHECKPOINT_NAME_MAX, "%s/%s", session->dir.path, name);
+    return path;
+}
+
+/* What is whole when the model could not be written. */
+static void say_what_is_left(struct session *session, uint64_t steps)
+{
+    char text[SUMMARY_MAX], name[CHECKPOINT_NAME_MAX];
+
+    checkpoint_name(session->saved_step, name);
+    if (session->has_saved) {
+        text_format(text, sizeof text,
+                    "the weights after step %llu are not saved; make room, and go on from %s with:",
+                    (unsigned long long)steps, name);
+        say_how_to_resume(session, text, sizeof text);
+    } else {
+        text_format(
+            text, sizeof text, "the weights after step %llu are not saved, nor is a checkpoint%s",
+            (unsigned long long)steps,
+            session->setup.config.train.checkpoint_every > 0 ? "" : " (train.checkpoint_every)");
+    }
+    progress_say(&session->progress, text);
+}
+
+int session_end(struct session *session, int code, const char *why, const float *weights,
+                uint64_t steps)
+{
+    struct rundir *dir = &session->dir;
+    struct summary summary;
+    bool saved;
+    char text[SUMMARY_MAX], path[RUNDIR_PATH_MAX + CHECKPOINT_NAME_MAX];
+
+    if (session->progress.open_line)
+        progress_say(&session->progress, "");
+    if (code != EXIT_DONE)
+        fprintf(stderr, "gradwire-coordinator: %s\n", why);
+    if (code == EXIT_NOT_STARTED || (steps == 0 && (code == EXIT_STOPPED || code == EXIT_NODES))) {
+        if (code != EXIT_STOPPED)
+            dir->logs = 0; /* they may say why */
+        rundir_discard(dir);
+        return code;
+    }
+    if (session->save_why[0] && !dir->failed) {
+        /* The disk that had no room for a checkpoint has none for a model. */
+        dir->failed = true;
+        text_format(dir->why, sizeof dir->why, "%s", session->save_why);
+    }
+    fill_summary(session, code, weights, steps, &summary);
+    summary_print(&summary, false, text, sizeof text);
+    if (summary.stopped_early) {
+        char event[ACTION_TEXT_MAX];
+
+        text_format(event, sizeof event,
+                    "stopped-early step=%llu metric=%s patience=%u best_step=%llu",
+                    (unsigned long long)steps, summary.stop_metric, session->setup.stop.patience,
+                    (unsigned long long)summary.best_step);
+        rundir_event(dir, event);
+    }
+    saved = !dir->failed && rundir_model(dir, session->setup.model, weights,
+                                         summary.stop_metric ? summary.best_step : steps) == 0;
+    if (saved)
+        rundir_text(dir, "summary.json", text);
+    rundir_close(dir);
+    host_catch_signals(NULL); /* what there is to save is saved */
+    if (dir->failed) {
+        if (strcmp(dir->why, why) != 0)
+            fprintf(stderr, "gradwire-coordinator: %s\n", dir->why);
+        if (!saved)
+            say_what_is_left(session, steps);
+        return code == EXIT_DONE || code == EXIT_STOPPED ? EXIT_OTHER : code;
+    }
+    summary.checkpoint = name_checkpoint(session, code, path);
+    say_result(session, &summary);
+    return code;
+}

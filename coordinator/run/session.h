@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_SESSION_H
+#define COORDINATOR_SESSION_H
+
+/* One `train` or `resume` from the command line to the exit code, whoever computes: setup, run
+ * directory, progress, checkpoints, and the files that are written at the end. */
+
+#include <coordinator/run/args.h>
+#include <coordinator/run/progress.h>
+#include <coordinator/run/setup.h>
+#include <coordinator/store/checkpoint.h>
+#include <coordinator/store/rundir.h>
+#include <coordinator/train/coord.h>
+
+/* Where a run goes on.  `train`: at its start, and there are no vectors. */
+struct session_start {
+    uint64_t step;
+    bool evaluated;
+    float *weights, *optimizer, *best; /* NULL: none */
+    struct checkpoint_figures figures;
+};
+
+struct session {
+    const struct args *args;
+    struct session_start start;
+    struct setup setup;
+    struct rundir dir;
+    struct progress progress;
+    uint64_t begun_ns; /* first record of a step, minus what it took */
+    uint64_t ended_ns; /* last record */
+    struct record last_step, last_eval;
+    struct best_state best; /* of the run, when it keeps the best */
+    bool has_step, has_eval;
+    bool begun;                               /* all nodes have come; who joins now is said */
+    uint32_t nodes;                           /* 0: in process */
+    uint64_t bytes_sent, bytes_retransmitted; /* by this process */
+    struct checkpoint_state checkpoint;       /* the one at hand */
+    char config_path[RUNDIR_PATH_MAX + 16];   /* `resume`: DIR/config.json */
+    bool has_saved;                           /* there is a checkpoint ... */
+    uint64_t saved_step;                      /* ... of so many steps */
+    char save_why[CHECKPOINT_WHY_MAX];        /* why one could not be written; "": none so far */
+};
+
+/* 0 or an exit code, said on stderr. */
+int session_open(struct session *session, const struct args *args);
+
+/* What both ways to begin share.  give_up says why, closes the session and returns the code; setup
+ * reads configuration and data, with what the command line changes of them (before that `first_set`
+ * unless it is NULL); begin makes ready what only memory is needed for.  0 or an exit code. */
+int session_give_up(struct session *session, int code, const char *why);
+int session_setup(struct session *session, const char *path, const char *first_set);
+int session_begin(struct session *session);
+void session_close(struct session *session);
+
+/* One line: there is not enough memory for the run, and how much it takes. */
+void session_no_memory(const struct session *session, char *why, size_t cap);
+
+void session_record(struct session *session, const struct record *record, uint64_t now_ns);
+void session_event(struct session *session, const char *text);
+
+/* Keeps a checkpoint: a job for the thread that computes.  What session_record heard of it (a
+ * RECORD_SAVE) is how the run stands then. */
+void session_save(struct session *session, struct save *save);
+
+/* Writes what the run leaves behind and says the result.  `code` and `why` are how it ended;
+ * returns the exit code, which is another when writing fails. */
+int session_end(struct session *session, int code, const char *why, const float *weights,
+                uint64_t steps);
+
+#endif

@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_SETUP_H
+#define COORDINATOR_SETUP_H
+
+/* A run made ready from its configuration: model, data, schedule, optimiser. */
+
+#include <cluster/config/config.h>
+#include <cluster/proto/body.h>
+#include <cluster/schedule/schedule.h>
+#include <coordinator/train/best.h>
+#include <nn/nn.h>
+
+enum { SETUP_WHY_MAX = 2048 };
+
+struct setup {
+    const char *path;        /* of the configuration; borrowed */
+    const char *const *sets; /* of --set; likewise */
+    size_t sets_count;
+    struct config config;
+    struct nn_model *model;
+    struct nn_dataset *train;
+    struct nn_dataset *test; /* NULL: none */
+    bool has_accuracy;       /* they have labels, or targets of yes and no */
+    struct schedule schedule;
+    struct nn_normalize normalize;
+    struct nn_optim optim; /* what the coordinator applies */
+    struct nn_optim local; /* rounds: what their virtual workers apply */
+    struct best_config stop;
+    uint8_t *welcome; /* body of WELCOME, by setup_welcome */
+    size_t welcome_len;
+    uint64_t fingerprint; /* our own, by session_begin */
+    char why[SETUP_WHY_MAX];
+};
+
+/* Reads configuration and data and checks that they fit.  Opens BLAS.  Returns 0 or an exit code
+ * with one line in `why`. */
+int setup_open(struct setup *setup, const char *path, const char *const *sets, size_t sets_count);
+
+/* Fills `why` with what is wrong with a key, and where it was given.  Returns the exit code. */
+int setup_fail(struct setup *setup, const char *key, const char *text);
+
+/* The first part of it: configuration, BLAS and model, no data.  needed: as for config_read. */
+int setup_model(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
+                const char *needed);
+
+/* What it takes to evaluate: the model and the test samples, which there must be.  samples: a file
+ * of others instead, which have no labels; or NULL. */
+int setup_test(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
+               const char *samples);
+
+void setup_close(struct setup *setup);
+
+/* What nodes need to know.  0 or an exit code. */
+int setup_welcome(struct setup *setup);
+
+#endif

@@ -1,0 +1,460 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/store/rundir.h>
+
+#include <cluster/util/text.h>
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+enum { FILE_MAX = RUNDIR_PATH_MAX + 64, STEP_LINE_MAX = 1024, NAME_BYTES = 256 };
+
+/* By the bits of `made`. */
+static const char *const files[] = {"run.jsonl", "events.log",   "config.json",
+                                    "nodes.csv", "summary.json", "model.safetensors"};
+enum { FILES = sizeof files / sizeof *files };
+
+static void fail(struct rundir *dir, const char *what, const char *path)
+{
+    if (!dir->failed)
+        text_format(dir->why, sizeof dir->why, "%s: cannot %s: %s", path, what, strerror(errno));
+    dir->failed = true;
+}
+
+static void name_directory(struct rundir *dir, const char *config_path)
+{
+    const char *slash = strrchr(config_path, '/');
+    const char *name = slash ? slash + 1 : config_path;
+    const char *dot = strrchr(name, '.');
+    int len = dot && dot > name ? (int)(dot - name) : (int)strlen(name);
+    time_t now = time(NULL);
+    struct tm tm;
+    char stamp[32];
+
+    localtime_r(&now, &tm);
+    strftime(stamp, sizeof stamp, "%Y%m%d-%H%M%S", &tm);
+    text_format(dir->path, sizeof dir->path, "runs/%.*s-%s", len, name, stamp);
+    /* Two runs within a second get two directories. */
+    for (int i = 2; access(dir->path, F_OK) == 0 && i < 1000; i++)
+        text_format(dir->path, sizeof dir->path, "runs/%.*s-%s-%d", len, name, stamp, i);
+}
+
+static int make_directories(struct rundir *dir)
+{
+    char part[RUNDIR_PATH_MAX];
+
+    text_format(part, sizeof part, "%s", dir->path);
+    for (char *at = part + 1; *at; at++) {
+        if (*at != '/')
+            continue;
+        *at = '\0';
+        if (mkdir(part, 0777) < 0 && errno != EEXIST)
+            return -1;
+        *at = '/';
+    }
+    dir->made_dir = mkdir(part, 0777) == 0;
+    return dir->made_dir || errno == EEXIST ? 0 : -1;
+}
+
+/* The bit of one of our files. */
+static uint32_t bit_of(const char *name)
+{
+    for (size_t i = 0; i < FILES; i++)
+        if (strcmp(name, files[i]) == 0)
+            return 1U << i;
+    return 0;
+}
+
+/* ---------- what is there already ---------- */
+
+/* What a look into a directory finds of what a run would write. */
+struct found {
+    char first[NAME_BYTES]; /* by name; "": nothing */
+    uint32_t files;         /* bits */
+    bool checkpoint;
+};
+
+/* Is it "nN.log"? */
+static bool is_node_log(const char *name)
+{
+    size_t digits = name[0] == 'n' ? strspn(name + 1, "0123456789") : 0;
+
+    return digits > 0 && strcmp(name + 1 + digits, ".log") == 0;
+}
+
+static void find(struct found *found, const char *entry)
+{
+    char name[NAME_BYTES];
+    size_t len = strlen(entry);
+    bool temporary = len > 4 && strcmp(entry + len - 4, ".tmp") == 0;
+    bool checkpoint = strncmp(entry, "ckpt-", 5) == 0 && entry[5] >= '0' && entry[5] <= '9';
+    uint32_t bit;
+
+    text_format(name, sizeof name, "%.*s", (int)(temporary ? len - 4 : len), entry);
+    bit = bit_of(name);
+    if (bit == 0 && !checkpoint && !is_node_log(entry))
+        return;
+    if (!temporary) {
+        found->files |= bit;
+        found->checkpoint = found->checkpoint || checkpoint;
+    }
+    if (!found->first[0] || strcmp(entry, found->first) < 0)
+        text_format(found->first, sizeof found->first, "%s", entry);
+}
+
+/* 0: a run may be written there. */
+static int check_free(struct rundir *dir)
+{
+    DIR *entries = opendir(dir->path);
+    const uint32_t run = bit_of("run.jsonl") | bit_of("config.json");
+    struct found found = {.first = ""};
+    struct dirent *entry;
+
+    if (!entries) {
+        if (errno == ENOTDIR)
+            text_format(dir->why, sizeof dir->why, "%s: not a directory: choose another --out",
+                        dir->path);
+        else
+            fail(dir, "read", dir->path);
+        return RUNDIR_FAILED;
+    }
+    while ((entry = readdir(entries)))
+        find(&found, entry->d_name);
+    closedir(entries);
+    if (!found.first[0])
+        return 0;
+    text_format(dir->why, sizeof dir->why,
+                "%s: holds %s already: choose another --out or remove it", dir->path, found.first);
+    dir->resumable = found.checkpoint && (found.files & run) == run;
+    return RUNDIR_TAKEN;
+}
+
+/* ---------- opening ---------- */
+
+/* Nothing but a file: a FIFO would be waited for. */
+static FILE *open_log(struct rundir *dir, const char *name, int flags)
+{
+    const char *mode = flags & O_EXCL ? "w" : flags & O_APPEND ? "a" : "r+";
+    char path[FILE_MAX];
+    struct stat status;
+    FILE *file = NULL;
+    int fd;
+
+    text_format(path, sizeof path, "%s/%s", dir->path, name);
+    fd = open(path, flags | O_NONBLOCK | O_CLOEXEC, 0666);
+    if (fd >= 0 && (flags & O_EXCL))
+        dir->made |= bit_of(name);
+    if (fd >= 0 ? fstat(fd, &status) == 0 && !S_ISREG(status.st_mode) : errno == ENXIO)
+        text_format(dir->why, sizeof dir->why, "%s: not a regular file", path);
+    else if (fd < 0 || !(file = fdopen(fd, mode)))
+        fail(dir, flags & O_CREAT ? "write" : "open", path);
+    if (fd >= 0 && !file)
+        close(fd);
+    return file;
+}
+
+/* 0 or a code; then nothing is open. */
+static int open_logs(struct rundir *dir, int steps_flags, int events_flags)
+{
+    dir->steps = open_log(dir, "run.jsonl", steps_flags);
+    if (dir->steps && flock(fileno(dir->steps), LOCK_EX | LOCK_NB) < 0) {
+        text_format(dir->why, sizeof dir->why, "%s: another process is using it", dir->path);
+        rundir_close(dir);
+        return RUNDIR_BUSY;
+    }
+    dir->events = dir->steps ? open_log(dir, "events.log", events_flags) : NULL;
+    if (dir->events)
+        return 0;
+    rundir_close(dir);
+    return RUNDIR_FAILED;
+}
+
+static int take_path(struct rundir *dir, const char *path)
+{
+    if (strlen(path) >= sizeof dir->path) {
+        text_format(dir->why, sizeof dir->why, "%.40s...: path longer than %d bytes", path,
+                    RUNDIR_PATH_MAX - 1);
+        return RUNDIR_FAILED;
+    }
+    text_format(dir->path, sizeof dir->path, "%s", path);
+    return 0;
+}
+
+int rundir_open(struct rundir *dir, const char *path, const char *config_path)
+{
+    const int flags = O_WRONLY | O_CREAT | O_EXCL;
+    int err;
+
+    memset(dir, 0, sizeof *dir);
+    if (path && take_path(dir, path) < 0)
+        return RUNDIR_FAILED;
+    if (!path)
+        name_directory(dir, config_path);
+    if (make_directories(dir) < 0) {
+        fail(dir, "create", dir->path);
+        return RUNDIR_FAILED;
+    }
+    err = check_free(dir);
+    if (err == 0)
+        err = open_logs(dir, flags, flags);
+    if (err < 0)
+        rundir_discard(dir);
+    return err;
+}
+
+int rundir_reopen(struct rundir *dir, const char *path)
+{
+    int err;
+
+    memset(dir, 0, sizeof *dir);
+    if (take_path(dir, path) < 0)
+        return RUNDIR_FAILED;
+    err = open_logs(dir, O_RDWR, O_WRONLY | O_CREAT | O_APPEND);
+    if (err == 0 && (fseek(dir->events, 0, SEEK_END) < 0 || fseek(dir->steps, 0, SEEK_END) < 0)) {
+        fail(dir, "read", dir->path);
+        rundir_close(dir);
+        return RUNDIR_FAILED;
+    }
+    if (err == 0) {
+        dir->events_len = ftell(dir->events);
+        dir->steps_len = ftell(dir->steps);
+    }
+    return err;
+}
+
+static int bad_log(struct rundir *dir, uint64_t line, const char *what)
+{
+    text_format(dir->why, sizeof dir->why, "%s/run.jsonl:%" PRIu64 ": %s", dir->path, line, what);
+    return RUNDIR_FAILED;
+}
+
+int rundir_fits(struct rundir *dir, uint64_t steps, const char *hash)
+{
+    char line[STEP_LINE_MAX], begin[40], end[40];
+
+    text_format(end, sizeof end, "\"weights_xxh3\":\"%s\"", hash);
+    rewind(dir->steps);
+    for (uint64_t step = 0; step < steps; step++) {
+        text_format(begin, sizeof begin, "{\"step\":%" PRIu64 ",", step);
+        if (!fgets(line, sizeof line, dir->steps))
+            return bad_log(dir, step + 1, "it ends here, before the checkpoint");
+        if (strncmp(line, begin, strlen(begin)) != 0 || !strchr(line, '\n'))
+            return bad_log(dir, step + 1, "not the line of this step");
+        if (step + 1 == steps && !strstr(line, end))
+            return bad_log(dir, step + 1, "other weights than those of the checkpoint");
+    }
+    return 0;
+}
+
+int rundir_cut(struct rundir *dir, uint64_t steps, const char *hash)
+{
+    if (rundir_fits(dir, steps, hash) < 0)
+        return RUNDIR_FAILED;
+    dir->steps_len = ftell(dir->steps);
+    if (dir->steps_len < 0 || ftruncate(fileno(dir->steps), dir->steps_len) < 0 ||
+        fseek(dir->steps, dir->steps_len, SEEK_SET) < 0)
+        return bad_log(dir, steps, strerror(errno));
+    return 0;
+}
+
+void rundir_close(struct rundir *dir)
+{
+    if (dir->steps && fclose(dir->steps) != 0)
+        fail(dir, "write", "run.jsonl");
+    if (dir->events && fclose(dir->events) != 0)
+        fail(dir, "write", "events.log");
+    dir->steps = NULL;
+    dir->events = NULL;
+}
+
+void rundir_discard(struct rundir *dir)
+{
+    char path[FILE_MAX];
+
+    rundir_close(dir);
+    for (size_t i = 0; i < FILES; i++) {
+        text_format(path, sizeof path, "%s/%s", dir->path, files[i]);
+        if (dir->made & 1U << i)
+            unlink(path);
+    }
+    for (uint32_t i = 0; i < dir->logs && dir->made; i++) {
+        text_format(path, sizeof path, "%s/n%" PRIu32 ".log", dir->path, i + 1);
+        unlink(path);
+    }
+    if (dir->made_dir)
+        rmdir(dir->path);
+    dir->made = 0;
+    dir->made_dir = false;
+}
+
+/* Ends a line.  One that did not reach the disk whole is taken back. */
+static void end_line(struct rundir *dir, FILE *file, long *whole, const char *name)
+{
+    if (fflush(file) == 0) {
+        *whole = ftell(file);
+        return;
+    }
+    fail(dir, "write", name);
+    if (ftruncate(fileno(file), *whole) < 0)
+        text_append(dir->why, sizeof dir->why, "; its last line is cut");
+}
+
+void rundir_step(struct rundir *dir, const struct record *record)
+{
+    char loss[TEXT_NUMBER_MAX];
+
+    if (dir->failed)
+        return;
+    fprintf(dir->steps,
+            "{\"step\":%" PRIu64 ",\"epoch\":%" PRIu32 ",\"loss\":%s,\"samples\":%" PRIu64
+            ",\"weights_xxh3\":\"%s\",\"nodes\":%" PRIu32 ",\"seconds\":%.6f}\n",
+            record->step, record->epoch, text_number(record->loss, 17, loss), record->samples,
+            record->hash, record->nodes, (double)record->taken_ns * 1e-9);
+    end_line(dir, dir->steps, &dir->steps_len, "run.jsonl");
+}
+
+void rundir_event(struct rundir *dir, const char *text)
+{
+    struct timespec now;
+    struct tm tm;
+    char stamp[32];
+
+    if (dir->failed || !dir->events)
+        return;
+    clock_gettime(CLOCK_REALTIME, &now);
+    gmtime_r(&now.tv_sec, &tm);
+    strftime(stamp, sizeof stamp, "%Y-%m-%dT%H:%M:%S", &tm);
+    fprintf(dir->events, "%s.%03ldZ %s\n", stamp, now.tv_nsec / 1000000, text);
+    end_line(dir, dir->events, &dir->events_len, "events.log");
+}
+
+int rundir_sync(const struct rundir *dir)
+{
+    return fdatasync(fileno(dir->steps));
+}
+
+static int write_text(struct rundir *dir, const char *name, const char *text, bool durable)
+{
+    char path[FILE_MAX], temporary[FILE_MAX + 8];
+    size_t len = strlen(text);
+    FILE *file = NULL;
+    bool good;
+    int fd;
+
+    text_format(path, sizeof path, "%s/%s", dir->path, name);
+    text_format(temporary, sizeof temporary, "%s.tmp", path);
+    unlink(temporary); /* of a process that was killed */
+    fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
+    if (fd < 0 || !(file = fdopen(fd, "w"))) {
+        fail(dir, "write", path);
+        if (fd >= 0)
+            close(fd);
+        return -1;
+    }
+    good = fwrite(text, 1, len, file) == len && fflush(file) == 0 && (!durable || fsync(fd) == 0);
+    if (fclose(file) != 0)
+        good = false;
+    if (good && rename(temporary, path) == 0) {
+        if (dir->made) /* not reopened */
+            dir->made |= bit_of(name);
+        return 0;
+    }
+    fail(dir, "write", path);
+    unlink(temporary);
+    return -1;
+}
+
+int rundir_text(struct rundir *dir, const char *name, const char *text)
+{
+    return write_text(dir, name, text, true);
+}
+
+int rundir_nodes(struct rundir *dir, const char *table)
+{
+    return write_text(dir, "nodes.csv", table, false);
+}
+
+int rundir_model(struct rundir *dir, const struct nn_model *model, const float *weights,
+                 uint64_t steps)
+{
+    char path[FILE_MAX], text[32], hash[COMMIT_HASH_TEXT];
+    const char *const metadata[] = {"steps", text, "weights_xxh3", hash, NULL};
+    struct nn_error error;
+
+    text_format(path, sizeof path, "%s/model.safetensors", dir->path);
+    text_format(text, sizeof text, "%" PRIu64, steps);
+    nn_weights_hash(weights, nn_model_parameters(model), hash);
+    if (nn_safetensors_write(path, model, weights, metadata, &error) == 0)
+        return 0;
+    if (!dir->failed)
+        text_format(dir->why, sizeof dir->why, "%s", error.text);
+    dir->failed = true;
+    return -1;
+}
+
+/* text_append keeps a line one line; a summary has several. */
+__attribute__((format(printf, 3, 4))) static void put(char *out, size_t cap, const char *format,
+                                                      ...)
+{
+    size_t len = strlen(out);
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(out + len, cap - len, format, args);
+    va_end(args);
+}
+
+/* A text of somebody else's as JSON. */
+static void put_text(char *out, size_t cap, const char *text)
+{
+    put(out, cap, "\"");
+    for (; *text; text++) {
+        if ((unsigned char)*text < ' ')
+            put(out, cap, "\\u%04x", (unsigned)*text);
+        else
+            put(out, cap, "%s%c", *text == '"' || *text == '\\' ? "\\" : "", *text);
+    }
+    put(out, cap, "\"");
+}
+
+void summary_print(const struct summary *summary, bool one_line, char *out, size_t cap)
+{
+    const char *gap = one_line ? "" : "\n  ";
+    const char *sep = one_line ? ", " : ",\n  ";
+    char loss[TEXT_NUMBER_MAX];
+
+    out[0] = '\0';
+    put(out, cap, "{%s\"outcome\": \"%s\"%s\"steps\": %" PRIu64 "%s\"final_loss\": %s", gap,
+        summary->outcome, sep, summary->steps, sep, text_number(summary->final_loss, 17, loss));
+    if (summary->has_test && summary->has_accuracy)
+        put(out, cap, "%s\"test_accuracy\": %.6f", sep, summary->test_accuracy);
+    if (summary->has_test)
+        put(out, cap, "%s\"test_loss\": %s%s\"test_step\": %" PRIu64, sep,
+            text_number(summary->test_loss, 17, loss), sep, summary->test_step);
+    if (summary->stop_metric)
+        put(out, cap, "%s\"stopped_early\": %s%s\"best_step\": %" PRIu64, sep,
+            summary->stopped_early ? "true" : "false", sep, summary->best_step);
+    put(out, cap, "%s\"strategy\": \"%s\"", sep, summary->strategy);
+    if (summary->workers > 0)
+        put(out, cap, "%s\"workers\": %" PRIu32 "%s\"sync_every\": %" PRIu32, sep, summary->workers,
+            sep, summary->sync_every);
+    put(out, cap, "%s\"samples_per_s\": %.1f%s\"seconds\": %.3f", sep, summary->samples_per_s, sep,
+        summary->seconds);
+    put(out, cap, "%s\"nodes\": %" PRIu32 "%s\"bytes_sent\": %" PRIu64, sep, summary->nodes, sep,
+        summary->bytes_sent);
+    put(out, cap, "%s\"bytes_retransmitted\": %" PRIu64 "%s\"kernel\": \"%s\"", sep,
+        summary->bytes_retransmitted, sep, summary->kernel);
+    if (summary->checkpoint && one_line) {
+        put(out, cap, "%s\"checkpoint\": ", sep);
+        put_text(out, cap, summary->checkpoint);
+    }
+    put(out, cap, "%s\"weights_xxh3\": \"%s\"%s", sep, summary->hash, one_line ? "}" : "\n}\n");
+}

@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_RUNDIR_H
+#define COORDINATOR_RUNDIR_H
+
+/*
+ * The directory of one run.  One writer.  Files that are written once appear whole or not at all
+ * (temporary name, fsync, rename); run.jsonl and events.log grow by whole lines.
+ */
+
+#include <coordinator/train/record.h>
+#include <stdio.h>
+
+enum { RUNDIR_PATH_MAX = 1024, RUNDIR_WHY_MAX = 2 * RUNDIR_PATH_MAX + 512 };
+enum { RUNDIR_FAILED = -1, RUNDIR_TAKEN = -2, RUNDIR_BUSY = -3 };
+
+struct rundir {
+    char path[RUNDIR_PATH_MAX];
+    FILE *steps;
+    FILE *events;
+    long steps_len, events_len; /* bytes of whole lines */
+    bool made_dir;              /* by this process, as the files of these bits ... */
+    uint32_t made;
+    uint32_t logs;  /* ... and n1.log and so on, of so many local nodes */
+    bool failed;    /* a write failed; `why` says which and how */
+    bool resumable; /* taken, and by a run that can go on */
+    char why[RUNDIR_WHY_MAX];
+};
+
+/* Creates `path` (NULL: runs/NAME-TIME, NAME from the config's file name) and opens its logs.  A
+ * directory that holds anything that a run would write is refused (RUNDIR_TAKEN), so that nothing
+ * of anybody's is lost.  Negative: `why` is one line, and the disk is as it was. */
+int rundir_open(struct rundir *dir, const char *path, const char *config_path);
+
+/* Opens the directory of a run that goes on.  One that another process is using is refused
+ * (RUNDIR_BUSY): run.jsonl is locked as long as it is open. */
+int rundir_reopen(struct rundir *dir, const char *path);
+
+/* Does run.jsonl begin with `steps` lines, the last of which has this hash of the weights?  0, or
+ * negative and `why`. */
+int rundir_fits(struct rundir *dir, uint64_t steps, const char *hash);
+
+/* Cuts run.jsonl back to these lines. */
+int rundir_cut(struct rundir *dir, uint64_t steps, const char *hash);
+
+void rundir_close(struct rundir *dir);
+
+/* Takes away what this process made since rundir_open, when the run never started. */
+void rundir_discard(struct rundir *dir);
+
+/* Appends.  A failing write sets `failed` and is reported by the caller once. */
+void rundir_step(struct rundir *dir, const struct record *record);
+void rundir_event(struct rundir *dir, const char *text);
+
+/* Makes run.jsonl durable as far as it is written: 0, or negative with errno.  Any thread. */
+int rundir_sync(const struct rundir *dir);
+
+/* Writes a whole small file. */
+int rundir_text(struct rundir *dir, const char *name, const char *text);
+
+/* nodes.csv, likewise, but does not wait for the disk: whoever serves the nodes calls it. */
+int rundir_nodes(struct rundir *dir, const char *table);
+int rundir_model(struct rundir *dir, const struct nn_model *model, const float *weights,
+                 uint64_t steps);
+
+struct summary {
+    const char *outcome; /* "done", "stopped", ... */
+    uint64_t steps;
+    double final_loss;
+    bool has_test, has_accuracy;
+    double test_accuracy, test_loss;
+    uint64_t test_step;      /* steps done when they were those of the run */
+    const char *stop_metric; /* by which the weights are the best; NULL: they are the last */
+    bool stopped_early;
+    uint64_t best_step;  /* steps done when they were those of the run */
+    uint64_t best_epoch; /* of them, from 1 */
+    const char *strategy;
+    uint32_t workers, sync_every; /* of its rounds; workers 0: none */
+    double samples_per_s, seconds;
+    uint32_t nodes;
+    uint64_t bytes_sent, bytes_retransmitted;
+    char hash[COMMIT_HASH_TEXT];
+    const char *kernel;
+    const char *checkpoint; /* its path, where the run can be taken up again; NULL: none */
+};
+
+/* The summary as one line of JSON, or one key a line without the checkpoint: that is for a file. */
+void summary_print(const struct summary *summary, bool one_line, char *out, size_t cap);
+
+#endif

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_SAVE_H
+#define COORDINATOR_SAVE_H
+
+/*
+ * A job of the coordinator that is not arithmetic: keep the run as it stands after so many steps.
+ * The step function only says what and when; the program around it writes files, the simulator
+ * copies memory.  Weights and optimiser state do not change until the job is back.
+ */
+
+#include <cluster/runtime/step.h>
+#include <coordinator/train/best.h>
+
+enum save_outcome {
+    SAVE_DONE,
+    SAVE_REFUSED, /* something in it is not finite: nothing was written */
+    SAVE_FAILED   /* the disk is full, say */
+};
+
+struct save {
+    /* in */
+    uint64_t step;  /* committed so far */
+    bool evaluated; /* the evaluation that is due after it has been done */
+    const float *weights;
+    const float *optimizer; /* its state: nn_optim_vectors of them */
+    struct best_state best;
+    const float *best_weights; /* NULL: there are none yet, or the run keeps none */
+    /* out */
+    enum save_outcome outcome;
+    char why[ACTION_TEXT_MAX]; /* unless SAVE_DONE */
+};
+
+#endif

@@ -1,0 +1,353 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * Reads files strictly and replaces them atomically: what every format of nn stands on.
+ */
+
+/* For O_TMPFILE. */
+#define _GNU_SOURCE
+
+#include "file.h"
+#include "../base/fail.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdarg.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <zlib.h>
+
+enum {
+    PATH_SHOWN = 200, /* of a path in an error: the end is the telling part */
+    REASON_BYTES = 240,
+    GZIP_RATIO = 4,               /* a first guess: that of images */
+    IO_CHUNK = 1 << 30,           /* Linux moves at most 2 GiB a call */
+    TEMPORARY_TRIES = 1000,       /* names left behind by killed processes before we give up */
+    PATH_BYTES = NN_PATH_MAX + 32 /* with the temporary name */
+};
+
+int file_fail(struct nn_error *error, int code, const char *path, const char *reason, ...)
+{
+    char text[REASON_BYTES];
+    size_t len = strlen(path);
+    size_t skip = len > PATH_SHOWN ? len - PATH_SHOWN : 0;
+    va_list args;
+
+    va_start(args, reason);
+    vsnprintf(text, sizeof text, reason, args);
+    va_end(args);
+    return nn_fail(error, code, NULL, "%s%s: %s", skip > 0 ? "..." : "", path + skip, text);
+}
+
+int file_open(struct file_in *file, const char *path, struct nn_error *error)
+{
+    struct stat info;
+    /* Without O_NONBLOCK a pipe would hold us until somebody writes into it. */
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+
+    if (fd < 0)
+        return file_fail(error, NN_EIO, path, "%s", strerror(errno));
+    if (fstat(fd, &info) < 0) {
+        file_fail(error, NN_EIO, path, "%s", strerror(errno));
+        goto out;
+    }
+    if (!S_ISREG(info.st_mode)) {
+        file_fail(error, NN_EIO, path, "is %s, not a file",
+                  S_ISDIR(info.st_mode) ? "a directory" : "a device or a pipe");
+        goto out;
+    }
+    *file = (struct file_in){.path = path, .len = (uint64_t)info.st_size, .fd = fd};
+    return NN_OK;
+out:
+    close(fd);
+    return NN_EIO;
+}
+
+void file_close(struct file_in *file)
+{
+    close(file->fd);
+    file->fd = -1;
+}
+
+int file_read(struct file_in *file, void *bytes, size_t len, const char *what,
+              struct nn_error *error)
+{
+    char *to = bytes;
+    size_t done = 0;
+
+    while (done < len) {
+        size_t want = len - done < IO_CHUNK ? len - done : IO_CHUNK;
+        ssize_t got = pread(file->fd, to + done, want, (off_t)file->at);
+
+        if (got < 0 && errno == EINTR)
+            continue;
+        if (got < 0)
+            return file_fail(error, NN_EIO, file->path, "%s", strerror(errno));
+        if (got == 0)
+            return file_fail(error, NN_EFORMAT, file->path,
+                             "truncated: ends %zu bytes before the end of the %s", len - done,
+                             what);
+        done += (size_t)got;
+        file->at += (uint64_t)got;
+    }
+    return NN_OK;
+}
+
+static int unpack(struct file_bytes *out, const struct file_in *file, gzFile gz,
+                  struct nn_error *error)
+{
+    size_t room = 0;
+    const char *text;
+    int got, code;
+
+    do {
+        if (out->len == room) {
+            room = room > 0 ? 2 * room : (size_t)file->len * GZIP_RATIO;
+            uint8_t *grown = realloc(out->at, room);
+            if (!grown)
+                return file_fail(error, NN_ENOMEM, file->path, "no memory to unpack it");
+            out->at = grown;
+        }
+        got = gzread(gz, out->at + out->len,
+                     (unsigned)(room - out->len < IO_CHUNK ? room - out->len : IO_CHUNK));
+        out->len += got > 0 ? (size_t)got : 0;
+    } while (got > 0);
+    text = gzerror(gz, &code);
+    if (code == Z_OK && out->len > 0)
+        return NN_OK;
+    return file_fail(error, code == Z_ERRNO ? NN_EIO : NN_EFORMAT, file->path,
+                     "damaged gzip stream (%s)", *text ? text : "nothing is in it");
+}
+
+int file_load(struct file_bytes *out, struct file_in *file, struct nn_error *error)
+{
+    struct file_bytes bytes = {.len = (size_t)file->len, .mapped = true};
+    gzFile gz;
+    int err;
+
+    if (file->len == 0)
+        return file_fail(error, NN_EFORMAT, file->path, "truncated: it is empty");
+    bytes.at = mmap(NULL, bytes.len, PROT_READ, MAP_PRIVATE, file->fd, 0);
+    if (bytes.at == MAP_FAILED)
+        return file_fail(error, NN_EIO, file->path, "cannot be mapped: %s", strerror(errno));
+    if (bytes.len < 2 || bytes.at[0] != 0x1f || bytes.at[1] != 0x8b) {
+        *out = bytes;
+        return NN_OK;
+    }
+    file_unload(&bytes);
+    gz = gzdopen(dup(file->fd), "rb");
+    if (!gz)
+        return file_fail(error, NN_ENOMEM, file->path, "no memory to unpack it");
+    err = unpack(&bytes, file, gz, error);
+    gzclose(gz);
+    if (err)
+        file_unload(&bytes);
+    else
+        *out = bytes;
+    return err;
+}
+
+void file_unload(struct file_bytes *bytes)
+{
+    if (bytes->mapped)
+        munmap(bytes->at, bytes->len);
+    else
+        free(bytes->at);
+    *bytes = (struct file_bytes){.at = NULL};
+}
+
+static int write_all(int fd, const struct file_span *span)
+{
+    const char *from = span->bytes;
+    size_t done = 0;
+
+    while (done < span->len) {
+        size_t want = span->len - done < IO_CHUNK ? span->len - done : IO_CHUNK;
+        ssize_t put = write(fd, from + done, want);
+
+        if (put < 0 && errno == EINTR)
+            continue;
+        if (put < 0)
+            return -1;
+        done += (size_t)put;
+    }
+    return 0;
+}
+
+/* ".gradwire-PID-TRY.tmp" beside it: short, so that `path` may be as long as a name can be. */
+static int temporary_name(char name[PATH_BYTES], const char *path, int try)
+{
+    const char *slash = strrchr(path, '/');
+    int dir = slash ? (int)(slash + 1 - path) : 0;
+    int len =
+        snprintf(name, PATH_BYTES, "%.*s.gradwire-%ld-%d.tmp", dir, path, (long)getpid(), try);
+
+    if (len >= 0 && len < PATH_BYTES)
+        return 0;
+    errno = ENAMETOOLONG;
+    return -1;
+}
+
+/* Opens a file beside it that nobody else has. */
+static int open_temporary(char name[PATH_BYTES], const char *path)
+{
+    int fd = -1;
+
+    for (int try = 0; try < TEMPORARY_TRIES; try++) {
+        if (temporary_name(name, path, try) < 0)
+            return -1;
+        fd = open(name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
+        if (fd >= 0 || errno != EEXIST)
+            return fd;
+    }
+    return fd;
+}
+
+static void parent_of(char parent[PATH_BYTES], const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    size_t len = slash ? (size_t)(slash - path) : 0;
+
+    assert(len + 1 < PATH_BYTES);
+    if (len > 0)
+        memcpy(parent, path, len);
+    else
+        parent[len++] = slash ? '/' : '.';
+    parent[len] = '\0';
+}
+
+/* Errors that say no to the way and not to the file: of file systems, of a missing /proc. */
+static bool is_unsupported(int code)
+{
+    return code == EOPNOTSUPP || code == EISDIR || code == EINVAL || code == ENOENT ||
+           code == EPERM || code == ENOSYS;
+}
+
+static int open_nameless(const char *path)
+{
+    char parent[PATH_BYTES];
+
+    parent_of(parent, path);
+    return open(parent, O_WRONLY | O_TMPFILE | O_CLOEXEC, 0666);
+}
+
+/* Gives what was opened without a name one beside path. */
+static int give_name(int fd, char name[PATH_BYTES], const char *path)
+{
+    char self[32];
+
+    snprintf(self, sizeof self, "/proc/self/fd/%d", fd);
+    for (int try = 0; try < TEMPORARY_TRIES; try++) {
+        if (temporary_name(name, path, try) < 0)
+            break;
+        if (linkat(AT_FDCWD, self, AT_FDCWD, name, AT_SYMLINK_FOLLOW) == 0)
+            return 0;
+        if (errno != EEXIST)
+            break;
+    }
+    return -1;
+}
+
+/* Makes the rename itself durable.  Some file systems cannot sync a directory: EINVAL. */
+static int sync_parent(const char *path)
+{
+    char parent[PATH_BYTES];
+    int status = 0;
+    int fd;
+
+    parent_of(parent, path);
+    fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return -1;
+    if (fsync(fd) < 0 && errno != EINVAL)
+        status = -1;
+    close(fd);
+    return status;
+}
+
+/* Everything between opening and renaming; errno says what failed. */
+static int fill_temporary(int fd, const struct file_span *spans, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (write_all(fd, &spans[i]) < 0)
+            return -1;
+    }
+    return fsync(fd);
+}
+
+/* close may be the first to hear of a full disk (NFS). */
+static int close_after(int fd, int status)
+{
+    int saved = errno;
+
+    if (close(fd) < 0 && status == 0)
+        return -1;
+    errno = saved;
+    return status;
+}
+
+/* The whole file, and only then its name: a process that is ended before leaves nothing behind.
+ * 1: that cannot be done here, and the name has to be first; -1: it failed. */
+static int write_nameless(char name[PATH_BYTES], const char *path, const struct file_span *spans,
+                          size_t count)
+{
+    int fd = open_nameless(path);
+    int status;
+
+    if (fd < 0)
+        return is_unsupported(errno) ? 1 : -1;
+    status = fill_temporary(fd, spans, count);
+    if (status == 0 && give_name(fd, name, path) < 0) {
+        status = is_unsupported(errno) ? 1 : -1;
+        name[0] = '\0';
+    }
+    return close_after(fd, status);
+}
+
+static int write_named(char name[PATH_BYTES], const char *path, const struct file_span *spans,
+                       size_t count)
+{
+    int fd = open_temporary(name, path);
+    int status;
+
+    if (fd < 0) {
+        name[0] = '\0';
+        return -1;
+    }
+    status = fill_temporary(fd, spans, count);
+    return close_after(fd, status);
+}
+
+int file_replace(const char *path, const struct file_span *spans, size_t count,
+                 struct nn_error *error)
+{
+    char name[PATH_BYTES] = ""; /* while there is a file of that name */
+    struct stat info;
+    int status;
+
+    /* A rename over /dev/null would replace the device. */
+    if (stat(path, &info) == 0 && !S_ISREG(info.st_mode))
+        return file_fail(error, NN_EIO, path, "exists and is not a regular file");
+    status = write_nameless(name, path, spans, count);
+    if (status > 0)
+        status = write_named(name, path, spans, count);
+    if (status == 0)
+        status = rename(name, path);
+    if (status < 0) {
+        int saved = errno;
+
+        if (name[0])
+            unlink(name);
+        return file_fail(error, NN_EIO, path, "cannot be written: %s", strerror(saved));
+    }
+    if (sync_parent(path) < 0)
+        return file_fail(error, NN_EIO, path, "cannot be made durable: %s", strerror(errno));
+    return NN_OK;
+}

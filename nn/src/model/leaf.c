@@ -1,0 +1,211 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * One leaf, forward and backward, as the plan says.  A scratch belongs to one thread; all its
+ * memory is taken when it is opened.
+ */
+#include "../kernels/kernels.h"
+#include "../ops/loss.h"
+#include "model.h"
+
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct nn_scratch {
+    const struct nn_model *model;
+    size_t samples_max;
+    struct layout layout;
+    float *arena;
+    float *outputs; /* for nn_infer where a softmax is last, and what that computes with; or NULL */
+};
+
+int nn_scratch_open(struct nn_scratch **out, const struct nn_model *model, size_t samples_max)
+{
+    assert(samples_max >= 1);
+
+    struct nn_scratch *scratch = calloc(1, sizeof *scratch);
+    if (scratch == NULL || samples_max > SIZE_MAX / sizeof(float) / GRAPH_VALUES_MAX / 4) {
+        free(scratch);
+        return NN_ENOMEM;
+    }
+    scratch->model = model;
+    scratch->samples_max = samples_max;
+    plan_layout(&scratch->layout, &model->plan, samples_max);
+    scratch->arena = nn_floats(scratch->layout.floats);
+    if (model->plan.ends_in_softmax)
+        scratch->outputs = nn_floats((model->outputs + 2) * samples_max);
+    if (scratch->arena == NULL || (model->plan.ends_in_softmax && scratch->outputs == NULL)) {
+        nn_scratch_free(scratch);
+        return NN_ENOMEM;
+    }
+    *out = scratch;
+    return 0;
+}
+
+void nn_scratch_free(struct nn_scratch *scratch)
+{
+    if (scratch == NULL)
+        return;
+    nn_floats_free(scratch->arena);
+    nn_floats_free(scratch->outputs);
+    free(scratch);
+}
+
+static const float *output_of(const struct nn_scratch *scratch, const struct nn_batch *batch,
+                              int32_t step)
+{
+    if (step < 0)
+        return step == NODE_SAMPLE ? batch->x : NULL;
+    return scratch->arena + scratch->layout.y[step];
+}
+
+static struct op_pass pass_of(const struct nn_scratch *scratch, const float *weights,
+                              const struct nn_batch *batch, uint32_t idx)
+{
+    const struct plan_step *step = &scratch->model->plan.steps[idx];
+
+    return (struct op_pass){
+        .node = step->node,
+        .tail = step->tail,
+        .count = batch->count,
+        .batch = batch,
+        .weights = weights,
+        .x = {output_of(scratch, batch, step->input[0]), output_of(scratch, batch, step->input[1])},
+        .y = scratch->arena + scratch->layout.y[idx],
+        .keep = scratch->arena + scratch->layout.keep[idx],
+        .scratch = scratch->arena + scratch->layout.forward[idx]};
+}
+
+static const float *forward_step(struct nn_scratch *scratch, const float *weights,
+                                 const struct nn_batch *batch, uint32_t idx, bool training)
+{
+    struct op_pass pass = pass_of(scratch, weights, batch, idx);
+
+    pass.training = training;
+    scratch->model->plan.steps[idx].op->forward(&pass);
+    return pass.y;
+}
+
+/* The output of the last layer, before the softmax of a model that ends in one. */
+static const float *forward(struct nn_scratch *scratch, const float *weights,
+                            const struct nn_batch *batch, bool training)
+{
+    const float *y = NULL;
+
+    assert(batch->count >= 1);
+    assert(batch->count <= scratch->samples_max);
+    for (uint32_t i = 0; i < scratch->model->plan.count; i++)
+        y = forward_step(scratch, weights, batch, i, training);
+    return y;
+}
+
+/* Forward, and the loss with its gradient by the last output.  NN_EINVAL: the batch lacks what the
+ * loss compares with, or the model an output for a label. */
+static int forward_to_loss(struct nn_scratch *scratch, const float *weights,
+                           const struct nn_batch *batch, bool training, struct nn_result *result)
+{
+    const struct nn_model *model = scratch->model;
+
+    if (batch->targets ? model->graph.loss.kind == NN_CROSS_ENTROPY : batch->labels == NULL)
+        return NN_EINVAL;
+    for (size_t i = 0; batch->targets == NULL && i < batch->count; i++)
+        if (batch->labels[i] >= model->outputs)
+            return NN_EINVAL;
+    const struct loss_input input = {
+        .output = forward(scratch, weights, batch, training),
+        .labels = batch->labels,
+        .targets = batch->targets,
+        .count = batch->count,
+        .classes = model->outputs,
+        .delta = scratch->arena + scratch->layout.dy[model->plan.count - 1],
+    };
+
+    loss_gradient(&model->graph.loss, &input, result);
+    return 0;
+}
+
+static bool backward_step(struct nn_scratch *scratch, const float *weights,
+                          const struct nn_batch *batch, float *grad, uint32_t idx)
+{
+    const struct layout *layout = &scratch->layout;
+    const struct plan_step *step = &scratch->model->plan.steps[idx];
+    struct op_pass pass = pass_of(scratch, weights, batch, idx);
+
+    pass.training = true;
+    pass.scratch = scratch->arena + layout->backward[idx];
+    pass.grad = grad;
+    pass.dy = scratch->arena + layout->dy[idx];
+    for (int k = 0; k < 2; k++) {
+        if (step->needs_dx[k])
+            pass.dx[k] = scratch->arena +
+                         (step->adds_dx[k] ? layout->sum[k][idx] : layout->dy[step->input[k]]);
+    }
+    const bool finite = step->op->backward(&pass);
+    for (int k = 0; k < 2; k++) {
+        if (step->adds_dx[k])
+            nn_add(scratch->arena + layout->dy[step->input[k]], pass.dx[k],
+                   shape_size(scratch->model->plan.steps[step->input[k]].out) * batch->count);
+    }
+    return finite;
+}
+
+/* The first layer whose output is not finite, or `otherwise`.  Goes forward once more. */
+static int bad_layer(struct nn_scratch *scratch, const float *weights, const struct nn_batch *batch,
+                     int otherwise)
+{
+    for (uint32_t i = 0; i < scratch->model->plan.count; i++) {
+        const struct plan_step *step = &scratch->model->plan.steps[i];
+
+        if (!nn_all_finite(forward_step(scratch, weights, batch, i, true),
+                           shape_size(step->out) * batch->count))
+            return (int)step->node->idx;
+    }
+    return otherwise;
+}
+
+int nn_gradient(struct nn_scratch *scratch, const float *weights, const struct nn_batch *batch,
+                float *grad, struct nn_result *result)
+{
+    const struct plan *plan = &scratch->model->plan;
+    struct nn_result r;
+    int bad = -1;
+
+    if (forward_to_loss(scratch, weights, batch, true, &r) < 0)
+        return NN_EINVAL;
+    for (uint32_t i = plan->count; i-- > plan->first_trained;) {
+        if (plan->steps[i].trains && !backward_step(scratch, weights, batch, grad, i) && bad < 0)
+            bad = (int)plan->steps[i].node->idx;
+    }
+    r.finite &= bad < 0;
+    r.bad_layer = r.finite ? -1 : bad_layer(scratch, weights, batch, bad);
+    *result = r;
+    return 0;
+}
+
+int nn_evaluate(struct nn_scratch *scratch, const float *weights, const struct nn_batch *batch,
+                struct nn_result *result)
+{
+    return forward_to_loss(scratch, weights, batch, false, result);
+}
+
+const float *nn_infer(struct nn_scratch *scratch, const float *weights,
+                      const struct nn_batch *batch)
+{
+    const struct graph *graph = &scratch->model->graph;
+    const float *output = forward(scratch, weights, batch, false);
+
+    if (!scratch->model->plan.ends_in_softmax)
+        return output;
+    op_softmax.forward(
+        &(struct op_pass){.node = &graph->nodes[graph->count - 1],
+                          .count = batch->count,
+                          .x = {output},
+                          .y = scratch->outputs,
+                          .scratch = scratch->outputs + scratch->model->outputs * batch->count});
+    return scratch->outputs;
+}
+
+const float *nn_outputs(const struct nn_scratch *scratch)
+{
+    return scratch->arena + scratch->layout.y[scratch->model->plan.count - 1];
+}

@@ -1,0 +1,178 @@
+/* SPDX-License-Identifier: MIT */
+/* From a description to a model; and the table that tells others of its tensors. */
+#include "model.h"
+
+#include "../base/fail.h"
+
+#include <assert.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { TENSORS_A_NODE = 4 };
+
+static void add_tensor(struct nn_model *model, uint32_t node, const char *role,
+                       struct nn_tensor tensor)
+{
+    snprintf(tensor.name, sizeof tensor.name, "%u.%s", node, role);
+    tensor.count = 1;
+    for (uint32_t i = 0; i < tensor.rank; i++)
+        tensor.count *= tensor.shape[i];
+    tensor.offset = model->parameters;
+    model->parameters += tensor.count;
+    model->tensors[model->tensor_count++] = tensor;
+}
+
+/* As PyTorch has them, in the order of struct places. */
+static void add_tensors(struct nn_model *model, uint32_t idx)
+{
+    const struct node *node = &model->graph.nodes[idx];
+    const struct nn_layer *layer = &node->layer;
+    struct nn_tensor weight = {.rank = 2, .shape = {layer->units, (uint32_t)shape_size(node->in)}};
+    struct nn_tensor bias = {.rank = 1, .shape = {layer->units}};
+
+    if (!node_has_weight(node))
+        return;
+    assert(node->at.weight == model->parameters);
+    if (layer->kind == NN_CONV)
+        weight = (struct nn_tensor){.rank = 4,
+                                    .shape = {layer->units, node->in.channels / layer->groups,
+                                              layer->kernel[0], layer->kernel[1]}};
+    if (layer->kind == NN_BATCH_NORM)
+        weight = bias = (struct nn_tensor){.rank = 1, .shape = {node->in.channels}};
+    if (layer->kind == NN_LAYER_NORM)
+        weight = bias = (struct nn_tensor){
+            .rank = 3, .shape = {node->in.channels, node->in.height, node->in.width}};
+    add_tensor(model, idx, "weight", weight);
+    if (!layer->no_bias)
+        add_tensor(model, idx, "bias", bias);
+    if (layer->kind != NN_BATCH_NORM)
+        return;
+    weight.moving = true;
+    add_tensor(model, idx, "running_mean", weight);
+    add_tensor(model, idx, "running_var", weight);
+}
+
+int nn_model_build(struct nn_model **out, const struct nn_description *description,
+                   struct nn_error *error)
+{
+    struct nn_model *model = calloc(1, sizeof *model);
+
+    if (model == NULL)
+        return nn_fail(error, NN_ENOMEM, NULL, "no memory for a model");
+    int err = graph_build(&model->graph, description, error);
+    if (err < 0)
+        goto out;
+    model->tensors = calloc((size_t)model->graph.count * TENSORS_A_NODE, sizeof *model->tensors);
+    if (model->tensors == NULL) {
+        err = nn_fail(error, NN_ENOMEM, NULL, "no memory for a model");
+        goto out;
+    }
+    for (uint32_t i = 0; i < model->graph.count; i++)
+        add_tensors(model, i);
+    model->inputs = shape_size(model->graph.input);
+    model->outputs = shape_size(model->graph.nodes[model->graph.count - 1].out);
+    plan_steps(&model->plan, &model->graph, !description->unfused);
+    *out = model;
+    return 0;
+out:
+    nn_model_free(model);
+    return err;
+}
+
+void nn_model_free(struct nn_model *model)
+{
+    if (model == NULL)
+        return;
+    free(model->tensors);
+    free(model);
+}
+
+size_t nn_model_parameters(const struct nn_model *model)
+{
+    return model->parameters;
+}
+
+size_t nn_model_inputs(const struct nn_model *model)
+{
+    return model->inputs;
+}
+
+size_t nn_model_outputs(const struct nn_model *model)
+{
+    return model->outputs;
+}
+
+enum nn_loss_kind nn_model_loss(const struct nn_model *model)
+{
+    return model->graph.loss.kind;
+}
+
+struct nn_shape nn_model_shape(const struct nn_model *model)
+{
+    return model->graph.input;
+}
+
+uint32_t nn_model_tensors(const struct nn_model *model)
+{
+    return model->tensor_count;
+}
+
+struct nn_tensor nn_model_tensor(const struct nn_model *model, uint32_t idx)
+{
+    assert(idx < model->tensor_count);
+
+    return model->tensors[idx];
+}
+
+double nn_model_flops(const struct nn_model *model)
+{
+    double flops = 0.0;
+
+    for (uint32_t s = 0; s < model->plan.count; s++) {
+        const struct plan_step *step = &model->plan.steps[s];
+
+        /* Output and weight gradient; the gradient of the input only where someone needs it. */
+        flops += (step->needs_dx[0] ? 3.0 : 2.0) * node_flops(step->node);
+    }
+    return flops;
+}
+
+uint32_t nn_model_layers(const struct nn_model *model)
+{
+    return model->graph.count;
+}
+
+struct nn_layer_report nn_model_layer(const struct nn_model *model, uint32_t idx)
+{
+    const struct node *node = &model->graph.nodes[idx];
+    char prefix[16];
+    struct nn_layer_report report = {.kind = kind_name(node->layer.kind),
+                                     .out = node->out,
+                                     .flops = node_flops(node),
+                                     .step = UINT32_MAX};
+
+    assert(idx < model->graph.count);
+    const int len = snprintf(prefix, sizeof prefix, "%u.", idx);
+    for (uint32_t i = 0; i < model->tensor_count; i++) {
+        if (strncmp(model->tensors[i].name, prefix, (size_t)len) == 0)
+            report.parameters += model->tensors[i].count;
+    }
+    if (node->layer.kind != NN_FLATTEN &&
+        !(idx == model->graph.count - 1 && model->plan.ends_in_softmax))
+        report.step = (uint32_t)model->plan.made_by[idx];
+    return report;
+}
+
+struct nn_cost nn_model_cost(const struct nn_model *model, size_t samples, bool unfused)
+{
+    struct plan plan;
+    struct layout layout;
+
+    plan_steps(&plan, &model->graph, !unfused);
+    plan_layout(&layout, &plan, samples);
+    const struct traffic traffic = plan_traffic(&plan, samples);
+    return (struct nn_cost){.arena_bytes = layout.floats * sizeof(float),
+                            .forward_bytes = traffic.forward * sizeof(float),
+                            .backward_bytes = traffic.backward * sizeof(float)};
+}

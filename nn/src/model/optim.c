@@ -1,0 +1,202 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * Optimisers with PyTorch's formulas.  All that depends on the step alone is computed here in
+ * double and rounded once; the loops over the parameters live in steps.c.
+ */
+#include "../base/elementary.h"
+#include "../kernels/steps.h"
+
+#include <assert.h>
+
+/* Beside a beta2 a beta1 of 0 is meant; so are those of momentum, weight_decay and clip. */
+static struct nn_optim with_defaults(struct nn_optim optim)
+{
+    if (optim.beta2 == 0.0) {
+        optim.beta1 = optim.beta1 == 0.0 ? 0.9 : optim.beta1;
+        optim.beta2 = optim.kind == NN_RMSPROP ? 0.99 : 0.999;
+    }
+    if (optim.epsilon == 0.0)
+        optim.epsilon = 1e-8;
+    if (optim.moving_rate == 0.0)
+        optim.moving_rate = 0.1;
+    if (optim.rate_factor == 0.0)
+        optim.rate_factor = 0.1;
+    return optim;
+}
+
+uint32_t nn_optim_vectors(const struct nn_optim *optim)
+{
+    switch (optim->kind) {
+    case NN_SGD:
+        return 0;
+    case NN_MOMENTUM:
+    case NN_NESTEROV:
+    case NN_RMSPROP:
+        return 1;
+    case NN_ADAM:
+    case NN_ADAMW:
+        return 2;
+    }
+    assert(false);
+    return 0;
+}
+
+/* By squaring: libm's pow may round differently in another version. */
+static double power(double base, uint64_t exponent)
+{
+    double result = 1.0;
+
+    for (; exponent != 0; exponent >>= 1) {
+        if (exponent & 1)
+            result *= base;
+        base *= base;
+    }
+    return result;
+}
+
+/* From 1 to (almost) -1 in `whole` steps. */
+static double half_cosine(uint64_t done, uint64_t whole)
+{
+    double sine, cosine;
+
+    elementary_sincos((double)done / (2.0 * (double)whole), &sine, &cosine);
+    return cosine;
+}
+
+double nn_optim_rate(const struct nn_optim *optim, uint64_t step)
+{
+    uint64_t done, whole;
+
+    assert(step >= 1);
+    if (step <= optim->warmup)
+        return optim->lr * ((double)step / (double)optim->warmup);
+    done = step - optim->warmup - 1;
+    whole = optim->steps - optim->warmup;
+    switch (optim->rate) {
+    case NN_RATE_CONSTANT:
+        break;
+    case NN_RATE_LINEAR:
+        assert(step <= optim->steps);
+        return optim->lr * ((double)(whole - done) / (double)whole);
+    case NN_RATE_COSINE:
+        assert(step <= optim->steps);
+        return optim->lr * (0.5 + 0.5 * half_cosine(done, whole));
+    case NN_RATE_STEP:
+        if (optim->rate_every == 0)
+            break;
+        return optim->lr * power(with_defaults(*optim).rate_factor, done / optim->rate_every);
+    }
+    return optim->lr;
+}
+
+/* ---------- stretches of the vector ---------- */
+
+/* Tensors side by side that are alike: a model without moving ones is a single stretch. */
+struct stretch {
+    size_t first, count;
+    bool moving;
+};
+
+/* The one that begins with tensor *idx, which becomes the first behind it; false: there is none. */
+static bool next_stretch(const struct nn_model *model, uint32_t *idx, struct stretch *out)
+{
+    const uint32_t tensors = nn_model_tensors(model);
+    struct nn_tensor tensor;
+
+    if (*idx == tensors)
+        return false;
+    tensor = nn_model_tensor(model, *idx);
+    *out = (struct stretch){.first = tensor.offset, .moving = tensor.moving};
+    do {
+        out->count += tensor.count;
+        if (++*idx == tensors)
+            break;
+        tensor = nn_model_tensor(model, *idx);
+    } while (tensor.moving == out->moving);
+    return true;
+}
+
+/* The factor that shortens a gradient that is too long.  One that is not finite makes weights that
+ * are not, and whoever applied it sees them. */
+static double clip_factor(const struct nn_optim *optim, const struct nn_model *model,
+                          uint64_t samples, const float *grad_sum)
+{
+    struct stretch stretch;
+    double squares = 0.0, norm;
+
+    if (optim->clip <= 0.0)
+        return 1.0;
+    for (uint32_t idx = 0; next_stretch(model, &idx, &stretch);) {
+        const float *at = grad_sum + stretch.first;
+
+        if (!stretch.moving)
+            squares += steps_best()->dot(at, at, stretch.count);
+    }
+    norm = __builtin_sqrt(squares) / (double)samples;
+    return norm > optim->clip ? optim->clip / norm : 1.0;
+}
+
+/* ---------- one step ---------- */
+
+/* Adam's moments start at zero, so they are too small by 1 - beta^steps at first.  That belongs to
+ * mean / (sqrt(square) + epsilon); here it is in the factors around it. */
+static void correct_moments(const struct nn_optim *optim, uint64_t steps, double rate,
+                            struct step *out)
+{
+    double mean = 1.0 - power(optim->beta1, steps);
+    double root = __builtin_sqrt(1.0 - power(optim->beta2, steps));
+
+    out->rate = (float)(rate * root / mean);
+    out->epsilon = (float)(optim->epsilon * root);
+}
+
+static struct step step_of(const struct nn_optim *optim, uint64_t step, double scale)
+{
+    const bool decoupled = optim->kind == NN_ADAMW;
+    const double rate = nn_optim_rate(optim, step);
+    struct step out = {.scale = (float)scale,
+                       .decay = decoupled ? 0.0f : (float)optim->weight_decay,
+                       .shrink = decoupled ? (float)(rate * optim->weight_decay) : 0.0f,
+                       .rate = (float)rate,
+                       .momentum = (float)optim->momentum,
+                       .beta1 = (float)optim->beta1,
+                       .rest1 = (float)(1.0 - optim->beta1),
+                       .beta2 = (float)optim->beta2,
+                       .rest2 = (float)(1.0 - optim->beta2),
+                       .epsilon = (float)optim->epsilon};
+
+    if (optim->kind == NN_ADAM || optim->kind == NN_ADAMW)
+        correct_moments(optim, step - optim->reset, rate, &out);
+    return out;
+}
+
+/* NOLINTNEXTLINE(readability-function-size): seven arguments, as in the public header. */
+void nn_optim_apply(const struct nn_optim *optim, const struct nn_model *model, uint64_t step,
+                    uint64_t samples, float *weights, const float *grad_sum, float *state)
+{
+    const struct nn_optim full = with_defaults(*optim);
+    const double mean = 1.0 / (double)samples;
+    const struct step towards = {.scale = (float)mean, .rate = (float)full.moving_rate};
+    const size_t parameters = nn_model_parameters(model), parts = full.parts > 0 ? full.parts : 1;
+    const size_t from = parameters * full.part / parts, to = parameters * (full.part + 1) / parts;
+    struct stretch stretch;
+
+    assert(step > full.reset);
+    assert(samples >= 1);
+    assert(full.part < parts);
+    assert(state != NULL || nn_optim_vectors(optim) == 0);
+    const struct step usual =
+        step_of(&full, step, mean * clip_factor(optim, model, samples, grad_sum));
+    for (uint32_t idx = 0; next_stretch(model, &idx, &stretch);) {
+        const size_t end = stretch.first + stretch.count;
+        const size_t at = stretch.first > from ? stretch.first : from;
+        const enum nn_optim_kind kind = stretch.moving ? NN_SGD : full.kind;
+        float *first = state ? state + at : NULL;
+        float *second = nn_optim_vectors(optim) == 2 ? first + parameters : NULL;
+
+        if (at < end && at < to)
+            steps_best()->update[kind](stretch.moving ? &towards : &usual,
+                                       (end < to ? end : to) - at, weights + at, grad_sum + at,
+                                       first, second);
+    }
+}

@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_SRC_PLAN_H
+#define NN_SRC_PLAN_H
+
+/*
+ * How a graph is run: which nodes are done together, and where in one arena each value lies while
+ * somebody still needs it.  A function of the graph and the number of samples alone.
+ */
+#include "../ops/op.h"
+
+enum { BUFFER_NONE = -1 };
+
+struct plan_step {
+    const struct node *node;
+    const struct op *op;
+    struct tail tail;
+    struct nn_shape out;
+    int32_t input[2]; /* steps; NODE_SAMPLE, NODE_NONE */
+    bool trains;      /* it or something before it has weights */
+    bool needs_dx[2]; /* something before that input has */
+    bool adds_dx[2];  /* a later step has written that gradient already */
+};
+
+struct plan {
+    struct plan_step steps[GRAPH_NODES_MAX];
+    uint32_t count;
+    int32_t made_by[GRAPH_NODES_MAX]; /* the step that gives a node's output; NODE_SAMPLE */
+    uint32_t first_trained;           /* the backward pass ends here */
+    bool ends_in_softmax;             /* which the loss does itself */
+};
+
+/* The graph is borrowed.  Unless fused every node but the last softmax has a step of its own. */
+void plan_steps(struct plan *out, const struct graph *graph, bool fused);
+
+/* Offsets in floats of what each step needs, for leaves of up to `samples`. */
+struct layout {
+    size_t y[GRAPH_NODES_MAX], keep[GRAPH_NODES_MAX];
+    size_t dy[GRAPH_NODES_MAX];                                 /* gradient by the step's output */
+    size_t forward[GRAPH_NODES_MAX], backward[GRAPH_NODES_MAX]; /* scratch while it is at work */
+    size_t sum[2]
+              [GRAPH_NODES_MAX]; /* where its gradient by an input waits to be added to another */
+    size_t floats;               /* of the arena */
+};
+
+void plan_layout(struct layout *out, const struct plan *plan, size_t samples);
+
+/* Floats that a leaf's values and gradients are written and read, weights aside. */
+struct traffic {
+    size_t forward, backward;
+};
+
+struct traffic plan_traffic(const struct plan *plan, size_t samples);
+
+#endif

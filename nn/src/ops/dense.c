@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * y (units, count) = W (units, inputs) x (inputs, count) + b, then what the tail does.
+ *
+ * A single sample has no other beside it: there W x is dots of whole rows of W, and the gradient by
+ * x a sum of them.
+ */
+#include "../kernels/tiles.h"
+#include "op.h"
+
+/* x turned round for the gradient of the weights. */
+static size_t scratch(const struct node *node, const struct tail *tail, size_t count)
+{
+    (void)tail;
+    return count == 1 ? 0 : shape_size(node->in) * count;
+}
+
+static struct spill spill(const struct node *node, const struct tail *tail, size_t count)
+{
+    return (struct spill){.backward = scratch(node, tail, count)};
+}
+
+static void forward(const struct op_pass *pass)
+{
+    const struct node *node = pass->node;
+    const size_t units = node->layer.units, count = pass->count, inputs = shape_size(node->in);
+    const float *weight = pass->weights + node->at.weight;
+    const float *bias = node->layer.no_bias ? NULL : pass->weights + node->at.bias;
+
+    if (count > 1) {
+        tiles_best()->rows(&(struct rows){.rows = units,
+                                          .cols = count,
+                                          .terms = inputs,
+                                          .a = weight,
+                                          .a_row = inputs,
+                                          .a_term = 1,
+                                          .x = pass->x[0],
+                                          .x_row = count,
+                                          .start = bias,
+                                          .y = pass->y,
+                                          .y_row = count});
+    } else {
+        tiles_best()->dots(&(struct dots){.rows = units,
+                                          .cols = 1,
+                                          .runs = 1,
+                                          .len = inputs,
+                                          .a = weight,
+                                          .a_row = inputs,
+                                          .x = pass->x[0],
+                                          .at = &(size_t){0},
+                                          .y = pass->y,
+                                          .y_row = 1});
+        for (size_t i = 0; i < units && bias != NULL; i++)
+            pass->y[i] += bias[i];
+    }
+    tail_forward(&pass->tail, pass->y, units * count);
+}
+
+static void find_dx(const struct op_pass *pass)
+{
+    const struct node *node = pass->node;
+    const size_t units = node->layer.units, count = pass->count, inputs = shape_size(node->in);
+    const float *weight = pass->weights + node->at.weight;
+    const struct rows side_by_side = {.rows = inputs,
+                                      .cols = count,
+                                      .terms = units,
+                                      .a = weight,
+                                      .a_row = 1,
+                                      .a_term = inputs,
+                                      .x = pass->dy,
+                                      .x_row = count,
+                                      .y = pass->dx[0],
+                                      .y_row = count};
+    const struct rows single = {.rows = 1,
+                                .cols = inputs,
+                                .terms = units,
+                                .a = pass->dy,
+                                .a_term = 1,
+                                .x = weight,
+                                .x_row = inputs,
+                                .y = pass->dx[0]};
+
+    tiles_best()->rows(count == 1 ? &single : &side_by_side);
+}
+
+static bool backward(const struct op_pass *pass)
+{
+    const struct node *node = pass->node;
+    const size_t units = node->layer.units, count = pass->count, inputs = shape_size(node->in);
+    const struct tiles *tiles = tiles_best();
+    const float *turned = pass->x[0];
+    float *grad = pass->grad + node->at.weight;
+
+    tail_backward(&pass->tail, pass->y, pass->dy, units * count);
+    if (count > 1) {
+        tiles->transpose(pass->scratch, turned, inputs, count);
+        turned = pass->scratch;
+    }
+    tiles->rows(&(struct rows){.rows = units,
+                               .cols = inputs,
+                               .terms = count,
+                               .a = pass->dy,
+                               .a_row = count,
+                               .a_term = 1,
+                               .x = turned,
+                               .x_row = inputs,
+                               .y = grad,
+                               .y_row = inputs});
+    if (!node->layer.no_bias)
+        sum_rows(pass->grad + node->at.bias, pass->dy, units, count);
+    if (pass->dx[0] != NULL)
+        find_dx(pass);
+    return op_gradient_is_finite(pass);
+}
+
+const struct op op_dense = {.reads = OP_READS_X,
+                            .scratch = scratch,
+                            .spill = spill,
+                            .forward = forward,
+                            .backward = backward};

@@ -1,0 +1,79 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_SRC_OP_H
+#define NN_SRC_OP_H
+
+/*
+ * What a kind of layer can do.
+ *
+ * DESIGN: all activations are (values, count): the samples of the leaf lie side by side.  So
+ * whatever a layer does to one value it does to a row of samples, and every loop is a vector loop
+ * whatever the shape of the layer; only where a leaf is a single sample must convolutions find
+ * their vectors along the width of the image.  An image value is (channel, y, x), in this order.
+ *
+ * An op is a pure function of what the pass points to.  Its bits depend on the count of samples,
+ * never on addresses, threads or what ran before.
+ */
+#include "../graph/graph.h"
+
+/* What the plan has put behind a node, done to its output before it leaves the cache: a pointwise
+ * activation, and for convolutions a max pool, which then comes first (it commutes with what never
+ * falls). */
+struct tail {
+    const struct node *activation; /* NULL: none */
+    const struct node *pool;       /* NULL: none */
+};
+
+struct op_pass {
+    const struct node *node;
+    struct tail tail;
+    size_t count; /* samples */
+    const struct nn_batch *batch;
+    bool training;
+    const float *weights; /* the model's whole vector */
+    const float *x[2];    /* (in, count) of each input */
+    float *y;             /* (out of the tail, count) */
+    float *keep;          /* from forward to backward, op.keep floats */
+    float *scratch;       /* for the length of one call, op.scratch floats */
+
+    /* Backward. */
+    float *grad;  /* the whole gradient vector; the op writes the sums for its own tensors */
+    float *dy;    /* gradient by y; may be destroyed */
+    float *dx[2]; /* written whole; NULL: nobody needs it */
+};
+
+/* What backward reads beside dy, keep and the weights. */
+enum { OP_READS_X = 1, OP_READS_Y = 2 };
+
+/* Floats of scratch that leave the cache: a pass writes them, and reads them again. */
+struct spill {
+    size_t forward, backward;
+    size_t dx; /* backward too, where the gradient by the input is wanted */
+};
+
+struct op {
+    unsigned reads;
+
+    /* Floats for so many samples; may be NULL: none. */
+    size_t (*keep)(const struct node *node, const struct tail *tail, size_t count);
+    size_t (*scratch)(const struct node *node, const struct tail *tail, size_t count);
+    struct spill (*spill)(const struct node *node, const struct tail *tail, size_t count);
+
+    void (*forward)(const struct op_pass *pass);
+
+    /* False: something that was written into grad is not finite. */
+    bool (*backward)(const struct op_pass *pass);
+};
+
+/* By enum nn_kind; NN_FLATTEN has none: the plan leaves it out. */
+extern const struct op op_dense, op_conv, op_max_pool, op_avg_pool, op_pointwise, op_curved,
+    op_softmax, op_dropout, op_batch_norm, op_layer_norm, op_add, op_concat;
+
+/* y = activation(y), dy = dy activation'(y): for an op's own output, tile by tile if it likes. */
+void tail_forward(const struct tail *tail, float *y, size_t count);
+void tail_backward(const struct tail *tail, const float *y, float *dy, size_t count);
+
+/* What backward of a dense or conv node returns: looks at the gradient only when dy and x are so
+ * large that it might not be finite. */
+bool op_gradient_is_finite(const struct op_pass *pass);
+
+#endif

@@ -1,0 +1,285 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * What arrives, and which message it belongs to; see inbox.h.
+ */
+#include "inbox.h"
+#include "../util/copy.h"
+
+#include <string.h>
+
+#define NIL CHAIN_NIL
+
+size_t inbox_bytes(const struct inbox_config *config)
+{
+    size_t per_message =
+        sizeof(struct inmsg) + INBOX_EXTENTS * sizeof(struct extent) + sizeof(uint32_t);
+
+    return MESSAGE_LANES * (INLANE_WORDS * sizeof(uint64_t) + sizeof(struct inlane)) +
+           posts_bytes(config->posts_max) + config->incoming_max * per_message +
+           timers_bytes(config->incoming_max) +
+           chain_buckets(config->incoming_max) * sizeof(uint32_t) +
+           PROMISES_MAX * sizeof(struct promise);
+}
+
+void inbox_init(struct inbox *inbox, void *memory, const struct inbox_config *config)
+{
+    memset(inbox, 0, sizeof *inbox);
+    inbox->config = *config;
+    /* What the first message touches comes first: it is on few pages. */
+    timers_init_untouched(&inbox->patience, memory, config->incoming_max);
+    inbox->free_messages = inbox->patience.places + config->incoming_max;
+    inbox->message_buckets = inbox->free_messages + config->incoming_max;
+    inbox->message_mask = chain_buckets(config->incoming_max) - 1;
+    inbox->lanes = (struct inlane *)(void *)(inbox->message_buckets + inbox->message_mask + 1);
+    inbox->messages = (struct inmsg *)(void *)(inbox->lanes + MESSAGE_LANES);
+    inbox->finished = (uint64_t *)(void *)(inbox->messages + config->incoming_max);
+    inbox->extents =
+        (struct extent *)(void *)(inbox->finished + (size_t)MESSAGE_LANES * INLANE_WORDS);
+    posts_init(&inbox->posts, inbox->extents + (size_t)INBOX_EXTENTS * config->incoming_max,
+               config->posts_max);
+    inbox->promises.at =
+        (struct promise *)(void *)((uint8_t *)inbox->posts.at + posts_bytes(config->posts_max));
+    inbox->unposted = chain_empty();
+    inbox->grants = chain_empty();
+    inbox->messages_limit = config->incoming_max;
+    credit_init(&inbox->credit, config->bank, config->credit_base);
+}
+
+/* ---------- slots, lists and tables ---------- */
+
+static uint32_t take_slot(struct inbox *inbox)
+{
+    uint32_t slot;
+
+    if (inbox->free_message_count > 0)
+        return inbox->free_messages[--inbox->free_message_count];
+    if (inbox->touched_messages == inbox->config.incoming_max)
+        return NIL;
+    slot = inbox->touched_messages++;
+    if (slot == 0)
+        memset(inbox->message_buckets, 0xff, (inbox->message_mask + 1) * sizeof(uint32_t));
+    timers_add_slot(&inbox->patience, slot);
+    inbox->messages[slot].state = INMSG_FREE;
+    inbox->messages[slot].holds_pool = false;
+    extents_init(&inbox->messages[slot].got, inbox->extents + (size_t)INBOX_EXTENTS * slot,
+                 INBOX_EXTENTS);
+    return slot;
+}
+
+void inbox_free_slot(struct inbox *inbox, uint32_t slot)
+{
+    inbox->messages[slot].state = INMSG_FREE;
+    inbox->free_messages[inbox->free_message_count++] = slot;
+    inbox->messages_limit++;
+}
+
+static uint32_t *message_bucket(struct inbox *inbox, unsigned lane, uint32_t id)
+{
+    return &inbox->message_buckets[(id + lane * 0x9E3779B1u) & inbox->message_mask];
+}
+
+uint32_t inbox_find(struct inbox *inbox, unsigned lane, uint32_t id)
+{
+    uint32_t slot = inbox->touched_messages > 0 ? *message_bucket(inbox, lane, id) : NIL;
+
+    while (slot != NIL) {
+        const struct inmsg *m = &inbox->messages[slot];
+
+        if (m->id == id && message_lane(m->channel, m->ordered) == lane)
+            break;
+        slot = m->hash_next;
+    }
+    return slot;
+}
+
+void inbox_hide(struct inbox *inbox, uint32_t slot)
+{
+    const struct inmsg *m = &inbox->messages[slot];
+    uint32_t *at = message_bucket(inbox, message_lane(m->channel, m->ordered), m->id);
+
+    while (*at != slot)
+        at = &inbox->messages[*at].hash_next;
+    *at = m->hash_next;
+}
+
+void inbox_push_event(struct inbox *inbox, enum rdt_event_kind kind, uint32_t slot)
+{
+    events_push(
+        inbox->config.events,
+        (struct event_note){.kind = kind, .connection = inbox->config.connection, .subject = slot});
+}
+
+/* ---------- chunks ---------- */
+
+/* The slot of a message that is new, NIL when there is no room. */
+static uint32_t begin(struct inbox *inbox, unsigned channel, const struct chunk *chunk)
+{
+    uint32_t slot = take_slot(inbox);
+    uint32_t *bucket;
+    struct inmsg *m;
+
+    if (slot == NIL)
+        return NIL;
+    m = &inbox->messages[slot];
+    m->user = NULL;
+    m->tag = chunk->tag;
+    m->grant_version = 0;
+    m->len = chunk->message_len;
+    m->received = 0;
+    m->budget = chunk->budget;
+    m->id = chunk->message_id;
+    m->channel = (uint16_t)channel;
+    m->ordered = chunk->ordered;
+    m->update = chunk->kind == RDT_UPDATE;
+    m->all_sent = false;
+    m->pooled = false;
+    m->posted = false;
+    m->segments = false;
+    m->holds_pool = false;
+    m->offered = false;
+    m->offer_queued = false;
+    m->grant_listed = false;
+    m->got.count = 0;
+    if (!inbox_find_room(inbox, slot, chunk)) {
+        inbox->free_messages[inbox->free_message_count++] = slot;
+        return NIL;
+    }
+    m->state = INMSG_ARRIVING;
+    inbox->messages_begun++;
+    bucket = message_bucket(inbox, message_lane(channel, m->ordered), m->id);
+    m->hash_next = *bucket;
+    *bucket = slot;
+    if (m->pooled && m->granted < m->len) {
+        m->offered = true;
+        m->offer_queued = true;
+        inbox_push_event(inbox, RDT_EV_OFFER, slot);
+    }
+    return slot;
+}
+
+static bool contradicts(const struct inmsg *m, const struct chunk *chunk)
+{
+    return m->len != chunk->message_len || m->tag != chunk->tag || m->budget != chunk->budget ||
+           m->update != (chunk->kind == RDT_UPDATE);
+}
+
+/* Tells what of a chunk is new, and how much.  Else not all of it could be; what was is known. */
+static enum inbox_verdict tell_chunk(struct inbox *inbox, uint32_t slot, const struct chunk *chunk,
+                                     uint32_t *fresh)
+{
+    const struct extent part = {.first = chunk->offset, .end = chunk->offset + chunk->len};
+    struct inmsg *m = &inbox->messages[slot];
+    struct extent gap = {0, 0};
+
+    *fresh = 0;
+    while (extents_next_gap(&m->got, part, &gap)) {
+        uint32_t added;
+
+        if (segments_room(inbox->config.segments) == 0)
+            return INBOX_FULL;
+        if (!extents_add(&m->got, gap, &added))
+            return INBOX_RAGGED;
+        *fresh += added;
+        inbox_tell(inbox, slot,
+                   (struct segment){.bytes = chunk->payload + (gap.first - part.first),
+                                    .offset = gap.first,
+                                    .len = gap.end - gap.first,
+                                    .borrowed = true});
+    }
+    return INBOX_TAKEN;
+}
+
+static void copy_chunk(struct inmsg *m, struct extent part, const struct chunk *chunk)
+{
+    if (m->len >= COPY_PAST_MIN && chunk->len >= COPY_PAST_PIECE) {
+        copy_past_cache(m->bytes + part.first, chunk->payload, chunk->len);
+        return;
+    }
+    memcpy(m->bytes + part.first, chunk->payload, chunk->len);
+    copy_prepare(m->bytes + part.end, m->len - part.end); /* what comes next is likely that */
+}
+
+static enum inbox_verdict land_chunk(struct inbox *inbox, uint32_t slot, const struct chunk *chunk,
+                                     uint32_t *fresh)
+{
+    const struct extent part = {.first = chunk->offset, .end = chunk->offset + chunk->len};
+    struct inmsg *m = &inbox->messages[slot];
+
+    if (chunk->len == m->len && m->got.count == 0)
+        *fresh = m->len; /* whole at once: there is nothing to remember */
+    else if (!extents_add(&m->got, part, fresh))
+        return INBOX_RAGGED;
+    if (*fresh > 0)
+        copy_chunk(m, part, chunk);
+    return INBOX_TAKEN;
+}
+
+static enum inbox_verdict take_bytes(struct inbox *inbox, uint32_t slot, const struct chunk *chunk,
+                                     uint64_t now_ns)
+{
+    struct inmsg *m = &inbox->messages[slot];
+    uint32_t fresh;
+    const enum inbox_verdict verdict = m->segments ? tell_chunk(inbox, slot, chunk, &fresh)
+                                                   : land_chunk(inbox, slot, chunk, &fresh);
+
+    m->received += fresh;
+    inbox->bytes_new += fresh;
+    if (m->received == m->len)
+        inbox_finish(inbox, slot);
+    else if (m->budget > 0 && verdict == INBOX_TAKEN)
+        inbox_weigh(inbox, slot, chunk, fresh, now_ns);
+    return verdict;
+}
+
+/* Before the first chunk. */
+static void init_lanes(struct inbox *inbox)
+{
+    for (unsigned lane = 0; lane < MESSAGE_LANES; lane++) {
+        inbox->lanes[lane] =
+            (struct inlane){.finished = inbox->finished + (size_t)lane * INLANE_WORDS};
+    }
+    inbox->has_lanes = true;
+}
+
+/* More than was granted, on a promise that was not kept: the sender hears how much there is room
+ * for. */
+static enum inbox_verdict turn_away(struct inbox *inbox, uint32_t slot)
+{
+    if (!inbox->messages[slot].grant_listed) {
+        inbox_grant_push(inbox, slot);
+        inbox->grant_fresh = true;
+    }
+    return INBOX_UNPLACED;
+}
+
+enum inbox_verdict inbox_chunk(struct inbox *inbox, unsigned channel, const struct chunk *chunk,
+                               uint64_t now_ns)
+{
+    const unsigned lane = message_lane(channel, chunk->ordered);
+    uint32_t slot;
+    struct inmsg *m;
+
+    if (!inbox->has_lanes)
+        init_lanes(inbox);
+    if (inlane_is_finished(&inbox->lanes[lane], chunk->message_id))
+        return INBOX_TAKEN;
+    if (chunk->message_id - inbox->lanes[lane].base >= MESSAGE_WINDOW)
+        return INBOX_MALFORMED;
+    slot = inbox_find(inbox, lane, chunk->message_id);
+    if (slot == NIL)
+        slot = begin(inbox, channel, chunk);
+    if (slot == NIL)
+        return INBOX_FULL;
+    m = &inbox->messages[slot];
+    if (contradicts(m, chunk))
+        return INBOX_MALFORMED;
+    if (chunk->offset + chunk->len > m->granted)
+        return turn_away(inbox, slot);
+    if (chunk->cancel)
+        inbox_cancel(inbox, slot);
+    else if (chunk->end)
+        inbox_stop(inbox, slot);
+    else
+        return take_bytes(inbox, slot, chunk, now_ns);
+    return INBOX_TAKEN;
+}

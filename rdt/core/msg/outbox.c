@@ -1,0 +1,595 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * What is to be sent, and in which order; see outbox.h.
+ */
+#include "outbox.h"
+
+#include "../flow/credit.h"
+
+#include <assert.h>
+#include <string.h>
+
+#include "../util/pool.h"
+
+#define NIL CHAIN_NIL
+
+enum {
+    NAMES_SHARE = 4, /* messages to a bucket when all are pending */
+
+    SMALL_SHARE = 16, /* one message in so many is kept for small ones, and CREDIT_SMALL */
+};
+
+size_t outbox_bytes(const struct outbox_config *config)
+{
+    size_t per_message =
+        sizeof(struct outmsg) + 2 * OUTBOX_EXTENTS * sizeof(struct extent) + sizeof(uint32_t);
+
+    return sizeof(struct outbox_lists) + config->messages_max * per_message +
+           timers_bytes(config->messages_max) +
+           chain_buckets(config->messages_max / NAMES_SHARE) * sizeof(struct chain);
+}
+
+void outbox_init(struct outbox *outbox, void *memory, const struct outbox_config *config)
+{
+    const uint32_t count = config->messages_max;
+
+    memset(outbox, 0, sizeof *outbox);
+    /* What the first message touches comes first: it is on few pages. */
+    timers_init_untouched(&outbox->deadlines, memory, count);
+    outbox->free_slots = outbox->deadlines.places + count;
+    outbox->names = (struct chain *)(void *)(outbox->free_slots + count);
+    outbox->names_mask = chain_buckets(count / NAMES_SHARE) - 1;
+    outbox->lists = (struct outbox_lists *)(void *)(outbox->names + outbox->names_mask + 1);
+    outbox->promises.at = outbox->lists->promises;
+    outbox->messages = (struct outmsg *)(void *)(outbox->lists + 1);
+    outbox->extents = (struct extent *)(void *)(outbox->messages + count);
+    outbox->capacity = count;
+    outbox->bytes_max = config->bytes_max;
+    outbox->given_up = chain_empty();
+}
+
+/* Before the first message. */
+static void init_lists(struct outbox *outbox)
+{
+    struct outbox_lists *lists = outbox->lists;
+
+    for (unsigned i = 0; i < RDT_CHANNELS; i++)
+        lists->ready[i] = lists->waiting[i] = chain_empty();
+    for (unsigned lane = 0; lane < MESSAGE_LANES; lane++) {
+        lists->lanes[lane] = chain_empty();
+        lists->next_id[lane] = 0;
+    }
+    for (uint32_t i = 0; i <= outbox->names_mask; i++)
+        outbox->names[i] = chain_empty();
+}
+
+/* A slot; there must be one. */
+static uint32_t take_slot(struct outbox *outbox)
+{
+    struct extent *extents;
+    uint32_t slot;
+
+    if (outbox->free_count > 0)
+        return outbox->free_slots[--outbox->free_count];
+    assert(outbox->touched < outbox->capacity);
+    slot = outbox->touched++;
+    if (slot == 0)
+        init_lists(outbox);
+    extents = outbox->extents + 2 * (size_t)OUTBOX_EXTENTS * slot;
+    timers_add_slot(&outbox->deadlines, slot);
+    outbox->messages[slot].generation = 0;
+    extents_init(&outbox->messages[slot].acked, extents, OUTBOX_EXTENTS);
+    extents_init(&outbox->messages[slot].lost, extents + OUTBOX_EXTENTS, OUTBOX_EXTENTS);
+    return slot;
+}
+
+/* ---------- lists ---------- */
+
+static struct chain_array turns(struct outbox *outbox)
+{
+    return CHAIN_ARRAY(outbox->messages, turn);
+}
+
+struct chain_array outbox_siblings(struct outbox *outbox)
+{
+    return CHAIN_ARRAY(outbox->messages, sibling);
+}
+
+struct chain_array outbox_namesakes(struct outbox *outbox)
+{
+    return CHAIN_ARRAY(outbox->messages, namesake);
+}
+
+void outbox_ready_push(struct outbox *outbox, uint32_t slot, bool front)
+{
+    struct outmsg *m = &outbox->messages[slot];
+    struct chain *list = &outbox->lists->ready[m->channel];
+
+    assert(!m->is_ready);
+    if (front)
+        chain_push_front(list, turns(outbox), slot);
+    else
+        chain_push_back(list, turns(outbox), slot);
+    m->is_ready = true;
+    outbox->ready_channels |= 1u << m->channel;
+}
+
+void outbox_ready_unlink(struct outbox *outbox, uint32_t slot)
+{
+    struct outmsg *m = &outbox->messages[slot];
+
+    if (!m->is_ready)
+        return;
+    chain_unlink(&outbox->lists->ready[m->channel], turns(outbox), slot);
+    m->is_ready = false;
+    if (outbox->lists->ready[m->channel].head == NIL)
+        outbox->ready_channels &= ~(1u << m->channel);
+}
+
+void outbox_waiting_unlink(struct outbox *outbox, uint32_t slot)
+{
+    const unsigned channel = outbox->messages[slot].channel;
+
+    chain_unlink(&outbox->lists->waiting[channel], turns(outbox), slot);
+    if (outbox->lists->waiting[channel].head == NIL)
+        outbox->waiting_channels &= ~(1u << channel);
+}
+
+struct chain *outbox_names_of(struct outbox *outbox, const void *user)
+{
+    const uint64_t mixed = (uint64_t)(uintptr_t)user * 0x9E3779B97F4A7C15u;
+
+    return &outbox->names[(uint32_t)(mixed >> 32) & outbox->names_mask];
+}
+
+bool outmsg_is_bare(const struct outmsg *m)
+{
+    return m->len == 0 || m->state == OUTMSG_CANCELLED || m->state == OUTMSG_ENDED;
+}
+
+bool outmsg_has_repeats(const struct outmsg *m)
+{
+    return m->lost.count > 0 && (m->budget == 0 || m->repeating);
+}
+
+bool outmsg_has_work(const struct outmsg *m)
+{
+    if (outmsg_is_bare(m))
+        return !m->bare_sent;
+    return outmsg_has_repeats(m) || m->sent < m->granted || m->echo_due;
+}
+
+/* ---------- beginning ---------- */
+
+static uint64_t cost_of(const struct outbox *outbox, const struct outmsg *m)
+{
+    return pool_cost(m->len < outbox->peer_message_max ? m->len : outbox->peer_message_max);
+}
+
+/* Whether the lane's next number is too far from its oldest. */
+static bool lane_is_full(const struct outbox *outbox, unsigned lane)
+{
+    const struct outmsg *oldest = &outbox->messages[outbox->lists->lanes[lane].head];
+
+    return oldest->state != OUTMSG_WAITING &&
+           outbox->lists->next_id[lane] - oldest->id >= MESSAGE_WINDOW;
+}
+
+/* How much of a message may be sent: a part ends where a chunk may. */
+static uint32_t allowed(const struct outmsg *m, uint32_t upto)
+{
+    return upto >= m->len ? m->len : upto - upto % CHUNK_ALIGN;
+}
+
+/* Whether the peer has room for it.  Of large ones the second leaves some for small ones: the
+ * peer's program may take its time. */
+static bool is_covered(const struct outbox *outbox, const struct outmsg *m)
+{
+    const bool leaves_some = m->len > RDT_SMALL_MAX && outbox->holding > 0;
+    const uint64_t credit = cost_of(outbox, m) + (leaves_some ? CREDIT_SMALL : 0);
+    const uint32_t messages = leaves_some ? outbox->messages_first / SMALL_SHARE : 0;
+
+    return outbox->messages_limit - outbox->messages_begun > messages &&
+           credit <= outbox->credit_limit - outbox->credit_spent;
+}
+
+static void hold_credit(struct outbox *outbox, struct outmsg *m)
+{
+    m->holds_credit = m->len > RDT_SMALL_MAX;
+    outbox->holding += m->holds_credit;
+}
+
+static void begin(struct outbox *outbox, uint32_t slot)
+{
+    struct outmsg *m = &outbox->messages[slot];
+
+    outbox_waiting_unlink(outbox, slot);
+    outbox->messages_begun++;
+    outbox->credit_spent += cost_of(outbox, m);
+    m->id = outbox->lists->next_id[message_lane(m->channel, m->ordered)]++;
+    m->state = OUTMSG_BEGUN;
+    m->granted = allowed(m, outbox->peer_message_max);
+    m->promised =
+        m->granted < m->len && promises_take(&outbox->promises, m->channel, m->tag, m->len);
+    if (!m->promised)
+        hold_credit(outbox, m);
+    outbox_ready_push(outbox, slot, false);
+}
+
+void outbox_begin_waiting(struct outbox *outbox)
+{
+    uint32_t channels = outbox->peer_message_max > 0 ? outbox->waiting_channels : 0;
+
+    while (channels != 0) {
+        unsigned channel = (unsigned)__builtin_ctz(channels);
+        uint32_t slot = outbox->lists->waiting[channel].head;
+        const struct outmsg *m = &outbox->messages[slot];
+        unsigned lane = message_lane(channel, m->ordered);
+
+        if (!is_covered(outbox, m))
+            return;
+        if (lane_is_full(outbox, lane)) {
+            channels &= ~(1u << channel);
+            continue;
+        }
+        begin(outbox, slot);
+        if (outbox->lists->waiting[channel].head == NIL)
+            channels &= ~(1u << channel);
+    }
+}
+
+void outbox_open(struct outbox *outbox, uint32_t peer_message_max)
+{
+    outbox->peer_message_max = peer_message_max;
+}
+
+void outbox_credit(struct outbox *outbox, uint64_t credit_limit, uint32_t messages_limit)
+{
+    if (credit_limit > outbox->credit_limit)
+        outbox->credit_limit = credit_limit;
+    if ((int32_t)(messages_limit - outbox->messages_limit) > 0)
+        outbox->messages_limit = messages_limit;
+    if (outbox->messages_first == 0)
+        outbox->messages_first = messages_limit;
+    outbox_begin_waiting(outbox);
+}
+
+uint32_t outbox_find_begun(const struct outbox *outbox, unsigned lane, uint32_t id)
+{
+    uint32_t slot =
+        outbox->touched > 0 && lane < MESSAGE_LANES ? outbox->lists->lanes[lane].head : NIL;
+
+    for (; slot != NIL; slot = outbox->messages[slot].sibling.next) {
+        const struct outmsg *m = &outbox->messages[slot];
+
+        if (m->state == OUTMSG_WAITING || (int32_t)(m->id - id) > 0)
+            return NIL; /* numbers rise along the lane */
+        if (m->id == id)
+            return m->state == OUTMSG_BEGUN ? slot : NIL;
+    }
+    return NIL;
+}
+
+/* There is no place for it yet: what has not been acknowledged by now counts as never sent, and
+ * nothing that is heard of those packets counts. */
+static void take_back(struct outmsg *m, uint32_t granted)
+{
+    const struct extent whole = {.first = 0, .end = m->sent < granted ? m->sent : granted};
+    struct extent rest = whole, gap;
+
+    m->generation++;
+    m->granted = granted;
+    m->sent = whole.end;
+    m->echo_due = false;
+    m->lost.count = 0;
+    m->lost_ever = 0;
+    while (rest.first < rest.end && extents_next_gap(&m->acked, rest, &gap)) {
+        extents_add_coarse(&m->lost, gap);
+        rest.first = gap.end;
+    }
+    m->repeating = m->lost.count > 0;
+}
+
+void outbox_grant(struct outbox *outbox, unsigned lane, uint32_t id, uint32_t upto)
+{
+    const uint32_t slot = outbox_find_begun(outbox, lane, id);
+
+    if (slot != NIL) {
+        struct outmsg *m = &outbox->messages[slot];
+
+        if (m->promised && upto < m->len) {
+            take_back(m, allowed(m, upto));
+            hold_credit(outbox, m);
+        }
+        m->promised = false;
+        m->is_known = true;
+        if (allowed(m, upto) > m->granted)
+            m->granted = allowed(m, upto);
+        if (m->granted == m->len)
+            outbox_let_go(outbox, m);
+        if (m->is_ready && !outmsg_has_work(m))
+            outbox_ready_unlink(outbox, slot);
+        else if (!m->is_ready && outmsg_has_work(m))
+            outbox_ready_push(outbox, slot, false);
+        outbox_begin_waiting(outbox); /* its credit may have kept another one */
+    }
+}
+
+/* ---------- queueing ---------- */
+
+int outbox_check(const struct rdt_message *message)
+{
+    if (message->channel >= RDT_CHANNELS || message->head_len > RDT_HEAD_MAX)
+        return RDT_EINVAL;
+    if (message->kind != RDT_DATA && message->kind != RDT_UPDATE)
+        return RDT_EINVAL;
+    if (message->kind == RDT_DATA && (message->loss_budget > 0 || message->deadline_ns > 0))
+        return RDT_EINVAL;
+    if ((message->head_len > 0 && !message->head) || (message->body_len > 0 && !message->body))
+        return RDT_EINVAL;
+    if (message->body_len > RDT_MESSAGE_MAX - message->head_len)
+        return RDT_EMSGSIZE;
+    return 0;
+}
+
+static bool has_room(const struct outbox *outbox, uint64_t len)
+{
+    const uint32_t slots = outbox->free_count + outbox->capacity - outbox->touched;
+
+    if (len <= RDT_SMALL_MAX)
+        return slots > 0;
+    if (slots <= outbox->capacity / SMALL_SHARE)
+        return false;
+    return outbox->pending_bytes == 0 || outbox->pending_bytes + len <= outbox->bytes_max;
+}
+
+static uint64_t deadline_of(const struct rdt_message *message, uint64_t now_ns)
+{
+    if (message->deadline_ns == 0 || message->deadline_ns > UINT64_MAX - now_ns)
+        return UINT64_MAX;
+    return now_ns + message->deadline_ns;
+}
+
+int outbox_put(struct outbox *outbox, const struct rdt_message *message, uint64_t now_ns)
+{
+    const uint32_t len = (uint32_t)(message->head_len + message->body_len);
+    const unsigned lane = message_lane(message->channel, message->ordered);
+    struct outmsg *m;
+    uint32_t slot;
+
+    if (!has_room(outbox, len)) {
+        outbox->wants_writable = true;
+        outbox->refused_len = len;
+        return RDT_EAGAIN;
+    }
+    slot = take_slot(outbox);
+    m = &outbox->messages[slot];
+    m->body = message->body;
+    m->user = message->user;
+    m->tag = message->tag;
+    m->len = len;
+    m->head_len = (uint32_t)message->head_len;
+    m->sent = 0;
+    m->granted = 0;
+    m->promised = false;
+    m->is_known = false;
+    m->generation++;
+    m->budget = message->loss_budget < len ? (uint32_t)message->loss_budget : len;
+    m->acked_bytes = 0;
+    m->lost_ever = 0;
+    m->channel = message->channel;
+    m->state = OUTMSG_WAITING;
+    m->ordered = message->ordered;
+    m->update = message->kind == RDT_UPDATE;
+    m->is_ready = false;
+    m->holds_credit = false;
+    m->repeating = false;
+    m->echo_due = false;
+    m->bare_sent = false;
+    m->bare_repeat = false;
+    m->released = false;
+    m->told = false;
+    m->acked.count = 0;
+    m->lost.count = 0;
+    if (message->head_len > 0)
+        memcpy(m->head, message->head, message->head_len);
+    chain_push_back(&outbox->lists->lanes[lane], outbox_siblings(outbox), slot);
+    chain_push_back(&outbox->lists->waiting[m->channel], turns(outbox), slot);
+    outbox->waiting_channels |= 1u << m->channel;
+    chain_push_front(outbox_names_of(outbox, m->user), outbox_namesakes(outbox), slot);
+    outbox->unfinished++;
+    outbox->pending_bytes += len;
+    timers_set(&outbox->deadlines, slot, deadline_of(message, now_ns));
+    outbox_begin_waiting(outbox);
+    return 0;
+}
+
+bool outbox_take_writable(struct outbox *outbox)
+{
+    if (!outbox->wants_writable || !has_room(outbox, outbox->refused_len))
+        return false;
+    outbox->wants_writable = false;
+    return true;
+}
+
+/* ---------- sending ---------- */
+
+bool outbox_has_work(const struct outbox *outbox)
+{
+    return outbox->ready_channels != 0;
+}
+
+/* What is to be sent of a message next: lost bytes first. */
+static struct extent next_part(const struct outmsg *m)
+{
+    if (outmsg_is_bare(m))
+        return (struct extent){0, 0};
+    if (m->echo_due && !outmsg_has_repeats(m))
+        return (struct extent){.first = (m->len - 1) / CHUNK_ALIGN * CHUNK_ALIGN, .end = m->len};
+    return outmsg_has_repeats(m) ? m->lost.at[0]
+                                 : (struct extent){.first = m->sent, .end = m->granted};
+}
+
+/* As much of the part as `room` bytes hold, cut where a chunk may end. */
+static uint32_t cut(struct extent part, size_t room)
+{
+    const uint32_t len = part.end - part.first;
+
+    if (room > CHUNK_LEN_MAX)
+        room = CHUNK_LEN_MAX;
+    return len <= room ? len : (uint32_t)(room - room % CHUNK_ALIGN);
+}
+
+/* Every other turn within a channel is the oldest message's, the rest take turns in the others.
+ * Alike, all that began together would end together, and nobody would have anything to send until
+ * the peer has acknowledged them and whoever sends has heard of it. */
+static uint32_t whose_turn(const struct outbox *outbox, unsigned channel)
+{
+    const uint32_t oldest = outbox->lists->ready[channel].head;
+    uint32_t next;
+
+    if (oldest == NIL || outmsg_has_repeats(&outbox->messages[oldest]))
+        return oldest;
+    next = outbox->messages[oldest].turn.next;
+    if (next == NIL)
+        return oldest;
+    return outbox->younger_turn || outmsg_has_repeats(&outbox->messages[next]) ? next : oldest;
+}
+
+bool outbox_is_urgent(const struct outbox *outbox, unsigned channel, size_t room)
+{
+    const uint32_t lower = outbox->ready_channels & ((1u << channel) - 1);
+    const struct outmsg *m;
+    struct extent part;
+    unsigned first;
+
+    if (lower == 0)
+        return false;
+    first = (unsigned)__builtin_ctz(lower);
+    m = &outbox->messages[whose_turn(outbox, first)];
+    part = next_part(m);
+    return part.end - part.first + chunk_header_bytes(m->update ? RDT_UPDATE : RDT_DATA) <= room;
+}
+
+/* Takes the part out of what is to be sent.  True: its bytes, or some of them, left before. */
+static bool take_part(struct outmsg *m, struct extent part)
+{
+    bool repeat = outmsg_has_repeats(m);
+
+    if (outmsg_is_bare(m)) {
+        repeat = m->bare_repeat;
+        m->bare_sent = true;
+        m->bare_repeat = true;
+    } else if (repeat) {
+        extents_remove(&m->lost, part);
+        m->repeating = m->repeating && m->lost.count > 0;
+    } else if (m->echo_due) {
+        m->echo_due = false;
+        repeat = true;
+    } else {
+        m->sent = part.end;
+        if (m->promised && m->sent == m->granted) /* no chunk is half on a promise */
+            m->granted = m->len;
+        m->echo_due = m->budget > 0 && m->sent == m->len && part.first > 0;
+    }
+    return repeat;
+}
+
+/* Repeats have brought it to the front, before an older one. */
+static bool has_overtaken(const struct outbox *outbox, const struct outmsg *m)
+{
+    const struct outmsg *next = &outbox->messages[m->turn.next];
+
+    return m->turn.next != NIL && next->ordered == m->ordered && (int32_t)(m->id - next->id) > 0;
+}
+
+/* It has had its turn. */
+static void take_turn(struct outbox *outbox, uint32_t slot)
+{
+    struct outmsg *m = &outbox->messages[slot];
+    struct chain *ready = &outbox->lists->ready[m->channel];
+
+    if (outmsg_has_repeats(m))
+        return; /* it stays in front */
+    if (ready->head != ready->tail)
+        outbox->younger_turn = slot == ready->head;
+    if (!outmsg_has_work(m)) {
+        outbox_ready_unlink(outbox, slot);
+    } else if (slot != ready->head || has_overtaken(outbox, m)) {
+        chain_unlink(ready, turns(outbox), slot);
+        chain_push_back(ready, turns(outbox), slot);
+    }
+}
+
+bool outbox_next(struct outbox *outbox, const struct piece_want *want, struct piece *out)
+{
+    const bool any = want->channel == RDT_CHANNELS;
+    unsigned channel = want->channel;
+    struct outmsg *m;
+    struct extent part;
+    enum rdt_kind kind;
+    uint32_t slot;
+
+    if (outbox->ready_channels == 0)
+        return false;
+    if (any)
+        channel = (unsigned)__builtin_ctz(outbox->ready_channels);
+    slot = whose_turn(outbox, channel);
+    if (slot == NIL)
+        return false;
+    m = &outbox->messages[slot];
+    kind = m->update ? RDT_UPDATE : RDT_DATA;
+    if ((!any && kind != want->kind) || want->room < chunk_header_bytes(kind))
+        return false;
+    part = next_part(m);
+    part.end = part.first + cut(part, want->room - chunk_header_bytes(kind));
+    if (part.first == part.end && !outmsg_is_bare(m))
+        return false;
+    out->repeat = take_part(m, part);
+    if (part.end - part.first > outbox->longest_chunk)
+        outbox->longest_chunk = part.end - part.first;
+    out->slot = slot;
+    out->generation = m->generation;
+    out->channel = (uint16_t)channel;
+    out->chunk =
+        (struct chunk){.tag = m->tag,
+                       .message_id = m->id,
+                       .message_len = m->len,
+                       .offset = part.first,
+                       .budget = m->budget,
+                       .len = (uint16_t)(part.end - part.first),
+                       .ordered = m->ordered,
+                       .cancel = m->state == OUTMSG_CANCELLED,
+                       .all_sent = m->budget > 0 && m->sent == m->len && !outmsg_is_bare(m),
+                       .end = m->state == OUTMSG_ENDED,
+                       .kind = kind};
+    take_turn(outbox, slot);
+    return true;
+}
+
+const uint8_t *outbox_body(const struct outbox *outbox, const struct piece *piece)
+{
+    const struct outmsg *m = &outbox->messages[piece->slot];
+
+    if (piece->chunk.len == 0 || piece->chunk.offset < m->head_len)
+        return NULL;
+    return m->body + (piece->chunk.offset - m->head_len);
+}
+
+void outbox_copy(const struct outbox *outbox, const struct piece *piece, uint8_t *to)
+{
+    const struct outmsg *m = &outbox->messages[piece->slot];
+    size_t at = piece->chunk.offset;
+    size_t left = piece->chunk.len;
+
+    if (at < m->head_len) {
+        size_t part = m->head_len - at < left ? m->head_len - at : left;
+
+        memcpy(to, m->head + at, part);
+        to += part;
+        at += part;
+        left -= part;
+    }
+    if (left > 0)
+        memcpy(to, m->body + (at - m->head_len), left);
+}

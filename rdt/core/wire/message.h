@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef RDT_CORE_MESSAGE_H
+#define RDT_CORE_MESSAGE_H
+
+/*
+ * What the two ends of a message agree on: its name, and the chunks that carry its bytes.
+ *
+ *     msg_id u32 | msg_len u32 | offset u32 | length u16 | cflags u16 | tag u64 | payload
+ *
+ * and, when cflags has UPDATE, budget u32 | patience_us u32 before the payload.
+ * A message is cut at multiples of 8 bytes only, so no number in it is ever torn.  With CANCEL the
+ * chunk has no payload and says that the message will not be completed.  Of a message with a budget
+ * so many bytes may be missing in the end: ALL_SENT says that all of its bytes have left, this
+ * chunk included, so who misses some waits no longer than patience_us; END, without payload, that
+ * no more will come. A message is named by its lane and its number there.  A lane is a channel
+ * together with whether the message is ordered, so ordered messages are numbered without holes:
+ * arriving in order and being delivered in order are one question.
+ */
+
+#include <rdt/rdt.h>
+
+#include "../util/bytes.h"
+
+enum {
+    CHUNK_BYTES = 24,        /* before the payload of DATA */
+    CHUNK_UPDATE_BYTES = 32, /* before the payload of UPDATE */
+    CHUNK_LEN_MAX = UINT16_MAX,
+    CHUNK_ALIGN = 8,   /* offsets are multiples, and ends but for that of the message */
+    CHUNK_PADDING = 7, /* zeroes that may follow the last chunk of a packet */
+    MESSAGE_LANES = 2 * RDT_CHANNELS,
+    MESSAGE_WINDOW = 65536, /* numbers of one lane between the oldest unfinished and the newest */
+};
+
+enum chunk_flags {
+    CHUNK_ORDERED = 1,
+    CHUNK_UPDATE = 2,
+    CHUNK_CANCEL = 4,
+    CHUNK_ALL_SENT = 8,
+    CHUNK_END = 16,
+    CHUNK_FLAGS_ALL = 31,
+};
+
+/* Where a grant's channel field keeps "ordered", that it is a refusal, and that it is a promise
+ * (promises.h). */
+enum {
+    LANE_ORDERED_BIT = 0x8000,
+    LANE_REFUSED_BIT = 0x4000,
+    LANE_PROMISE_BIT = 0x2000,
+    LANE_BITS_ALL = LANE_ORDERED_BIT | LANE_REFUSED_BIT | LANE_PROMISE_BIT,
+};
+
+struct chunk {
+    const uint8_t *payload;
+    uint64_t tag;
+    uint32_t message_id;
+    uint32_t message_len;
+    uint32_t offset;
+    uint32_t budget; /* UPDATE: bytes of the message that may be missing */
+    uint32_t patience_us;
+    uint16_t len;
+    bool ordered;
+    bool cancel;
+    bool all_sent; /* as end, only with a budget */
+    bool end;
+    enum rdt_kind kind;
+};
+
+static inline unsigned message_lane(unsigned channel, bool ordered)
+{
+    return 2 * channel + (ordered ? 1 : 0);
+}
+
+static inline size_t chunk_header_bytes(enum rdt_kind kind)
+{
+    return kind == RDT_UPDATE ? CHUNK_UPDATE_BYTES : CHUNK_BYTES;
+}
+
+/* Writes the header; the payload is the caller's to put behind it. */
+void chunk_encode(struct writer *w, const struct chunk *chunk);
+
+/* Reads header and payload (in place).  false when malformed: truncated, an unknown flag, a budget
+ * larger than the message, what goes with a budget without one, past the end of the message, cut
+ * at an odd place, empty in a message that is not, or a CANCEL or END with bytes. */
+bool chunk_decode(struct reader *r, struct chunk *out);
+
+/* What is left of a packet cannot be a chunk. */
+static inline bool chunk_is_padding(const struct reader *r)
+{
+    return r->left <= CHUNK_PADDING;
+}
+
+/* false: padding that is not zero. */
+bool chunk_padding_is_sound(const struct reader *r);
+
+#endif
