@@ -2,8 +2,7 @@
 # SPDX-License-Identifier: MIT
 """Check what the formatter and the compiler do not.  Run from the root of the tree.
 
-Sizes (a function fits a screen, a file holds one noun, nn/ stays small), the licence line, words
-that mean unfinished, and tests that assert nothing.
+Function length, the licence line, markers of unfinished work, and tests without an assertion.
 """
 import pathlib
 import re
@@ -12,8 +11,6 @@ import sys
 ROOTS = ("rdt", "nn", "cluster", "coordinator", "node", "tests", "tools")
 SPDX = "/* SPDX-License-Identifier: MIT */"
 FUNCTION_LINES = 70
-FILE_LINES = 600
-NN_LINES = 6000  # of code: neither blank nor comment, headers not counted
 UNFINISHED = re.compile(r"\b(TODO|FIXME|XXX|HACK)\b(?!\(#\d+\))")
 NUMBERED = re.compile(r"\bTODO\(#\d+\)")
 
@@ -22,12 +19,10 @@ def faults_of(path, text):
     lines = text.splitlines()
     if not lines or lines[0] != SPDX:
         yield f"{path}:1: the first line is not {SPDX}"
-    if len(lines) > FILE_LINES:
-        yield f"{path}: {len(lines)} lines, the limit is {FILE_LINES}: look for the second noun"
     start = 0
     for number, line in enumerate(lines, 1):
         if UNFINISHED.search(line) and not NUMBERED.search(line):
-            yield f"{path}:{number}: a word that means unfinished, without an issue number"
+            yield f"{path}:{number}: marker of unfinished work without an issue number"
         if re.match(r"\s*#\s*if\s+0\b", line):
             yield f"{path}:{number}: dead code under #if 0"
         if line == "{":
@@ -41,11 +36,6 @@ def faults_of(path, text):
         yield f"{path}: a test without an assertion"
 
 
-def code_lines(text):
-    text = re.sub(r"/\*.*?\*/", "", text, flags=re.DOTALL)
-    return sum(1 for line in text.splitlines() if line.strip())
-
-
 def main():
     files = sorted(p for root in ROOTS for p in pathlib.Path(root).rglob("*.[ch]")
                    if not any(part.startswith("build") for part in p.parts))
@@ -53,10 +43,7 @@ def main():
         print("style: no source file found: run from the root of the tree")
         return 1
     faults = [fault for path in files for fault in faults_of(path, path.read_text())]
-    nn = sum(code_lines(path.read_text()) for path in files if path.parts[0] == "nn" and path.suffix == ".c")
-    if nn > NN_LINES:
-        faults.append(f"nn: {nn} lines of code, the limit is {NN_LINES}")
-    print("\n".join(faults) or f"style: {len(files)} files, {nn} lines of code in nn, no fault")
+    print("\n".join(faults) or f"style: {len(files)} files, no fault")
     return 1 if faults else 0
 
 

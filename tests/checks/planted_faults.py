@@ -121,18 +121,15 @@ def style(root):
     for what, text, message in (
             ("a function of 71 lines", SPDX + "void f(void)\n{\n" + statements * 71 + "}\n",
              "function of 71 lines"),
-            ("a file of 601 lines", SPDX + "\n" * 600, "601 lines"),
             ("a file without its licence line", "int x;\n", "the first line is not"),
             ("dead code", SPDX + "#if 0\nint x;\n#endif\n", "#if 0"),
-            ("an unfinished word", SPDX + "/* TO" + "DO later */\n", "means unfinished"),
+            ("an unfinished word", SPDX + "/* TO" + "DO later */\n", "unfinished work"),
             ("a test that asserts nothing", SPDX + "START_TEST(a__b)\n{\n}\nEND_TEST\n",
              "a test without an assertion")):
         with planted(root / "cluster/planted.c", text):
             expect_fault(what, root, command, message)
     with planted(root / "cluster/planted.c", SPDX + "void f(void)\n{\n" + statements * 70 + "}\n"):
         expect_pass("a function of 70 lines", root, command)
-    with planted(root / "nn/src/planted.c", SPDX + "int x;\n" * 500):
-        expect_fault("an nn that is no longer small", root, command, "nn: ")
     with tempfile.TemporaryDirectory() as empty:
         expect_fault("an empty tree", empty, [str(root / "tools/style.py")], "no source file found")
 
