@@ -26,7 +26,7 @@ add_library(cluster STATIC
   runtime/recorder.c
   schedule/schedule.c
   runtime/step.c
-  runtime/stop.c
+  runtime/process.c
   util/text.c
   proto/token.c
   proto/token_file.c

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* gradwire-node: joins a coordinator and computes what it is given. */
 #include <cluster/runtime/host.h>
+#include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
 #include <node/worker.h>
 
@@ -279,7 +280,7 @@ int main(int argc, char **argv)
     char why[WHY_MAX] = "";
     int code;
 
-    host_keep_stdio();
+    process_init();
     if (read_args(&args, argc, argv, why) < 0) {
         fprintf(stderr, "gradwire-node: %s\n", why);
         return EXIT_BAD_USAGE;
@@ -292,7 +293,7 @@ int main(int argc, char **argv)
         puts("gradwire-node " GRADWIRE_VERSION);
         return 0;
     }
-    host_catch_signals("stopping; again to end at once\n");
+    process_defer_stop("stopping; again to end at once\n");
     code = configure(&args, &worker, &host, why);
     if (code == 0 && args.token_file) {
         code = read_token(&token, args.token_file, why);

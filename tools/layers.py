@@ -38,7 +38,7 @@ LAYERS = {
     "cluster/runtime/host.c":       ({"cluster/", "rdt/include/"},   ANY),
     "cluster/config/config_value.c": ({"cluster/"},                 TEXT | {"sys/stat.h"}),
     "cluster/util/memory.c":     ({"cluster/"},                   TEXT | {"unistd.h"}),
-    "cluster/runtime/stop.c":       ({"cluster/"},                   ANY),
+    "cluster/runtime/process.c":    ({"cluster/"},                   ANY),
     "cluster/proto/token_file.c": ({"cluster/"},                   TEXT | {"fcntl.h", "sys/stat.h", "unistd.h"}),
     "coordinator/":         ({"coordinator/", "cluster/"} | PUBLIC,          ANY),
     # In one process the coordinator computes with the threads of a node itself.

@@ -6,7 +6,7 @@
 #include <cluster/runtime/caution.h>
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/impair.h>
-#include <cluster/runtime/stop.h>
+#include <cluster/runtime/process.h>
 #include <cluster/runtime/wire.h>
 
 #include <rdt/uring.h>
@@ -58,7 +58,7 @@ struct host {
     pthread_t thread;
     bool has_thread;
     bool exiting;
-    int stops_seen;
+    bool stop_seen;
     int code;
     uint64_t next_turn_ns;
     uint64_t looked_ns; /* when what had arrived was taken last; 0: never */
@@ -235,8 +235,7 @@ int host_open(struct host **out, const struct host_config *config, const struct 
         errno = saved;
         return err;
     }
-    stop_wakes(wake, host->uring);
-    stop_catch();
+    process_watch_stop(wake, host->uring);
     *out = host;
     return 0;
 }
@@ -246,7 +245,7 @@ void host_free(struct host *host)
     if (!host)
         return;
     stop_thread(host);
-    stop_forget();
+    process_unwatch_stop();
     impair_free(host->impair);
     wire_free(host->wire);
     rdt_free(host->ep);
@@ -324,8 +323,8 @@ static bool step_all(struct host *host, uint64_t now)
     struct input input;
     void *job;
 
-    if (stop_count() != host->stops_seen) {
-        host->stops_seen = stop_count();
+    if (process_stop_requested() && !host->stop_seen) {
+        host->stop_seen = true;
         step(host, &(struct input){.kind = IN_STOP}, now);
     }
     while ((job = take_back(&host->mailbox)))

@@ -45,32 +45,9 @@ struct host_config {
     size_t why_cap;
 };
 
-/* Call it first: streams that the caller has closed become /dev/null, or what is printed would go
- * into the first file or socket that is opened; writing to them fails.  A pipe whose reader goes
- * ends no process, nor does a file that reaches the limit of ulimit -f.  A data file that becomes
- * shorter while it is mapped ends it with a line on stderr and HOST_EXIT_DATA. */
-void host_keep_stdio(void);
-
-/* SIGINT, SIGTERM and SIGHUP wait for host_run from here on, the first one with `notice` (borrowed
- * for good; NULL: nothing) on stderr; one that comes a second later or more ends the process with
- * HOST_EXIT_CUT.  For programs that have much to do before host_open, which does it, too; again
- * with NULL when what the notice says is over. */
-void host_catch_signals(const char *notice);
-bool host_stop_asked(void);
-
-/* Until then: the first one ends the process with `last` (borrowed likewise) on stderr and
- * HOST_EXIT_STOPPED.  For work that leaves nothing behind and does not look for signals. */
-void host_end_on_signals(const char *last);
-
 struct host; /* opaque */
 
-enum {
-    HOST_EXIT_FAILED = 1,
-    HOST_EXIT_DATA = 2,
-    HOST_EXIT_STOPPED = 4,
-    HOST_EXIT_CUT = 7,
-    HOST_WHY_MAX = 256
-};
+enum { HOST_EXIT_FAILED = 1, HOST_WHY_MAX = 256 };
 
 /* Opens ring, socket, endpoint and compute thread.  Negative rdt_err, errno for RDT_ESYS. on_event,
  * on_record and on_turn may be NULL. */
@@ -78,7 +55,7 @@ int host_open(struct host **out, const struct host_config *config,
               const struct host_client *client);
 
 /* Runs until ACT_EXIT; returns its code when connections are flushed and closed (2 s at most).
- * SIGINT, SIGTERM and SIGHUP become IN_STOP, as above.  `text` gets the reason (ACTION_TEXT_MAX
+ * A stop request (process.h) becomes IN_STOP.  `text` gets the reason (ACTION_TEXT_MAX
  * bytes).  One host runs at a time: signals belong to the process. */
 int host_run(struct host *host, char *text);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* gradwire-coordinator: what each command does, in order. */
-#include <cluster/runtime/host.h>
+#include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
 #include <coordinator/cmd/eval.h>
 #include <coordinator/cmd/plan.h>
@@ -40,7 +40,7 @@ static void catch_signals(const struct args *args, const char *what)
         snprintf(line, sizeof lines[0], "{\"note\": \"%s\"}\n", what);
     else
         snprintf(line, sizeof lines[0], "%s%s\n", isatty(STDERR_FILENO) ? "\n" : "", what);
-    host_catch_signals(line);
+    process_defer_stop(line);
 }
 
 /* Of a command whose result is what it prints: one that nobody could read is none. */
@@ -169,7 +169,7 @@ static int matmul(const struct args *args)
 
     if (in_process && network_option(args))
         return say_no_network(args);
-    host_end_on_signals("gradwire-coordinator: stopped by the user; nothing was written\n");
+    process_exit_on_stop("gradwire-coordinator: stopped by the user; nothing was written\n");
     if (!in_process && args->standalone > 0 && fork_nodes(&nodes, args, why, sizeof why) < 0)
         code = EXIT_NOT_STARTED;
     if (code == 0)
@@ -192,7 +192,7 @@ int main(int argc, char **argv)
     struct args args;
     char why[ARGS_WHY_MAX], weights[PATH_MAX];
 
-    host_keep_stdio();
+    process_init();
     if (args_read(&args, argc, argv, why) < 0)
         return say(EXIT_USAGE, why);
     if ((args.command == COMMAND_EVAL || args.command == COMMAND_HASH) &&

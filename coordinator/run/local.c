@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/run/local.h>
 
-#include <cluster/runtime/host.h>
+#include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
 #include <node/leaves.h>
 
@@ -224,7 +224,7 @@ static int after_step(struct local *local)
 {
     const struct session *session = local->session;
     uint32_t every = session->setup.config.train.checkpoint_every;
-    bool stop_asked = host_stop_asked(); /* once: it may come between the two questions */
+    bool stop_asked = process_stop_requested(); /* once: it may come between the two questions */
     int code = 0;
 
     if (session->dir.failed) {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/run/matmul.h>
 
-#include <cluster/runtime/host.h>
+#include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
 #include <node/compute.h>
 
@@ -48,7 +48,7 @@ static void work(void *arg, uint32_t hand)
         crew_lock(local->crew);
         idx = local->next++;
         crew_unlock(local->crew);
-        if (idx >= blocks || host_stop_asked())
+        if (idx >= blocks || process_stop_requested())
             return;
         compute_one(local->matmul, idx);
     }
@@ -68,7 +68,7 @@ int matmul_local(struct matmul *matmul, struct matmul_result *result, char why[M
     *result =
         (struct matmul_result){.seconds = now_s() - begun, .blocks = blocks_count(&matmul->shape)};
     crew_free(local.crew);
-    if (host_stop_asked()) {
+    if (process_stop_requested()) {
         text_format(why, MATMUL_WHY_MAX, "stopped by the user");
         return EXIT_STOPPED;
     }

@@ -3,7 +3,7 @@
 #include <coordinator/run/session.h>
 #include <coordinator/store/room.h>
 
-#include <cluster/runtime/host.h>
+#include <cluster/runtime/process.h>
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
 
@@ -566,7 +566,7 @@ int session_end(struct session *session, int code, const char *why, const float 
     if (saved)
         rundir_text(dir, "summary.json", text);
     rundir_close(dir);
-    host_catch_signals(NULL); /* what there is to save is saved */
+    process_defer_stop(NULL); /* what there is to save is saved */
     if (dir->failed) {
         if (strcmp(dir->why, why) != 0)
             fprintf(stderr, "gradwire-coordinator: %s\n", dir->why);

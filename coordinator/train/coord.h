@@ -33,7 +33,7 @@ enum exit_code {
     EXIT_NOT_STARTED = 3,
     EXIT_STOPPED = 4,
     EXIT_NUMERIC = 5,
-    EXIT_NODES = 6 /* and 7 is HOST_EXIT_CUT */
+    EXIT_NODES = 6 /* and 7 is PROCESS_EXIT_FORCED */
 };
 
 struct coord_config {

@@ -2,6 +2,7 @@
 #define _GNU_SOURCE
 
 #include <cluster/runtime/host.h>
+#include <cluster/runtime/process.h>
 
 #include <arpa/inet.h>
 #include <check.h>
@@ -170,7 +171,7 @@ static void guest_step(void *state, const struct input *input, uint64_t now_ns, 
     if (input->kind == IN_MESSAGE && input->head.kind == MSG_BYE)
         leave(out, GUEST_DONE, "told bye");
     if (input->kind == IN_STOP && !guest->stubborn)
-        leave(out, HOST_EXIT_STOPPED, "asked to stop");
+        leave(out, PROCESS_EXIT_STOPPED, "asked to stop");
 }
 
 static uint64_t guest_deadline(const void *state)
@@ -350,19 +351,19 @@ static void check_stop(struct guest guest, int signals, int code)
 
 START_TEST(host__B23_a_signal_becomes_an_input)
 {
-    check_stop((struct guest){.idle = true}, 1, HOST_EXIT_STOPPED);
+    check_stop((struct guest){.idle = true}, 1, PROCESS_EXIT_STOPPED);
 }
 END_TEST
 
 START_TEST(host__B23_a_doubled_signal_is_one_request)
 {
-    check_stop((struct guest){.idle = true}, 2, HOST_EXIT_STOPPED);
+    check_stop((struct guest){.idle = true}, 2, PROCESS_EXIT_STOPPED);
 }
 END_TEST
 
 START_TEST(host__B23_a_later_signal_ends_it_at_once)
 {
-    check_stop((struct guest){.idle = true, .stubborn = true}, 3, HOST_EXIT_CUT);
+    check_stop((struct guest){.idle = true, .stubborn = true}, 3, PROCESS_EXIT_FORCED);
 }
 END_TEST
 

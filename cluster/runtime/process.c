@@ -3,8 +3,7 @@
 /* For sigaction and program_invocation_short_name. */
 #define _GNU_SOURCE
 
-#include <cluster/runtime/host.h>
-#include <cluster/runtime/stop.h>
+#include <cluster/runtime/process.h>
 
 #include <errno.h>
 #include <fcntl.h>
@@ -22,7 +21,7 @@
 static const uint64_t again_ns = 1000000000;
 
 static _Atomic(uint64_t) first_ns; /* of the first signal; 0: none yet */
-static atomic_int stops;
+static atomic_bool requested;
 static _Atomic(const char *) answer;
 static atomic_bool ends;                  /* the first one ends the process */
 static _Atomic(void *) wake_arg;          /* NULL: nobody is to be woken */
@@ -47,76 +46,63 @@ static void on_signal(int number)
     if (!atomic_compare_exchange_strong(&first_ns, &first, now)) {
         /* Another thread's may have begun later than this one, and be first. */
         if (now > first && now - first >= again_ns)
-            _exit(HOST_EXIT_CUT);
+            _exit(PROCESS_EXIT_FORCED);
         return;
     }
     if (line && write(STDERR_FILENO, line, strlen(line)) < 0)
         errno = 0; /* who does not listen is not told */
     if (atomic_load(&ends))
-        _exit(HOST_EXIT_STOPPED);
-    atomic_store(&stops, 1);
+        _exit(PROCESS_EXIT_STOPPED);
+    atomic_store(&requested, true);
     if (arg)
         atomic_load (&wake_loop)(arg);
     errno = saved;
 }
 
-void stop_catch(void)
+static void install_handlers(void)
 {
     struct sigaction action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
+    struct sigaction hangup;
 
     sigemptyset(&action.sa_mask);
+    /* Caught even if ignored: a script's background jobs inherit an ignored SIGINT. */
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGTERM, &action, NULL);
-    sigaction(SIGHUP, &action, NULL); /* the terminal has gone */
+    if (sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler != SIG_IGN)
+        sigaction(SIGHUP, &action, NULL);
 }
 
-void stop_says(const char *line)
+void process_defer_stop(const char *notice)
 {
     atomic_store(&ends, false);
-    atomic_store(&answer, line);
+    atomic_store(&answer, notice);
+    install_handlers();
 }
 
-void stop_ends(const char *line)
+void process_exit_on_stop(const char *notice)
 {
-    atomic_store(&answer, line);
+    atomic_store(&answer, notice);
     atomic_store(&ends, true);
+    install_handlers();
 }
 
-void stop_wakes(void (*wake)(void *arg), void *arg)
+bool process_stop_requested(void)
+{
+    return atomic_load(&requested);
+}
+
+void process_watch_stop(void (*wake)(void *arg), void *arg)
 {
     atomic_store(&wake_loop, wake);
     atomic_store(&wake_arg, arg);
+    install_handlers();
 }
 
-int stop_count(void)
-{
-    return atomic_load(&stops);
-}
-
-void stop_forget(void)
+void process_unwatch_stop(void)
 {
     atomic_store(&wake_arg, NULL);
-    atomic_store(&stops, 0);
+    atomic_store(&requested, false);
     atomic_store(&first_ns, 0);
-}
-
-/* ---------- the programs' side of it ---------- */
-
-void host_catch_signals(const char *notice)
-{
-    stop_says(notice);
-    stop_catch();
-}
-
-void host_end_on_signals(const char *last)
-{
-    stop_ends(last);
-    stop_catch();
-}
-
-bool host_stop_asked(void)
-{
-    return stop_count() > 0;
 }
 
 /* ---------- what else would end the process without a word ---------- */
@@ -134,7 +120,7 @@ static void on_bus_error(int number, siginfo_t *info, void *context)
     }
     if (write(STDERR_FILENO, lost_data, strlen(lost_data)) < 0)
         errno = 0;
-    _exit(HOST_EXIT_DATA);
+    _exit(PROCESS_EXIT_DATA);
 }
 
 static void catch_lost_data(void)
@@ -149,7 +135,7 @@ static void catch_lost_data(void)
     sigaction(SIGBUS, &action, NULL);
 }
 
-void host_keep_stdio(void)
+void process_init(void)
 {
     int fd;
 

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_PROCESS_H
+#define CLUSTER_PROCESS_H
+
+/*
+ * Process-wide state: the standard streams and signals.
+ *
+ * SIGINT, SIGTERM and SIGHUP request a stop; a SIGHUP that was ignored at startup (nohup) stays
+ * ignored.  Signals within a second of the first count as the same request, because some senders
+ * signal twice.  A later one exits immediately with PROCESS_EXIT_FORCED.
+ */
+
+#include <stdbool.h>
+
+enum { PROCESS_EXIT_DATA = 2, PROCESS_EXIT_STOPPED = 4, PROCESS_EXIT_FORCED = 7 };
+
+/* Call first in main.  Closed standard streams are reopened read-only on /dev/null, so that output
+ * fails instead of going to the first file or socket opened.  A broken pipe or the file size limit
+ * becomes a write error.  If a mapped data file is truncated, the process reports it and exits
+ * with PROCESS_EXIT_DATA. */
+void process_init(void);
+
+/* From now on a stop request is recorded and `notice` is written to stderr.  The notice includes
+ * its newline and must stay valid until exit; NULL writes nothing. */
+void process_defer_stop(const char *notice);
+
+/* From now on a stop request writes `notice` and exits with PROCESS_EXIT_STOPPED.  For work that
+ * needs no cleanup and does not poll for requests. */
+void process_exit_on_stop(const char *notice);
+
+bool process_stop_requested(void);
+
+/* The signal handler calls wake(arg) on a stop request.  One event loop may watch at a time. */
+void process_watch_stop(void (*wake)(void *arg), void *arg);
+
+/* Removes the watcher and clears the request.  The handlers stay installed, so that a late signal
+ * does not interrupt the final output. */
+void process_unwatch_stop(void);
+
+#endif
