@@ -17,6 +17,8 @@ add_library(cluster STATIC
   config/config_reading.c
   config/config_source.c
   config/config_value.c
+  util/cgroup.c
+  util/cpus.c
   util/hash.c
   runtime/host.c
   runtime/impair.c
@@ -34,7 +36,7 @@ add_library(cluster STATIC
   runtime/wire.c)
 target_include_directories(cluster PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(cluster PRIVATE gradwire_options Threads::Threads
-  PkgConfig::JANSSON PkgConfig::SODIUM PkgConfig::XXHASH)
+  PkgConfig::JANSSON PkgConfig::SODIUM PkgConfig::XXHASH m)
 if(TARGET rdt)
   target_link_libraries(cluster PUBLIC rdt)
 else()

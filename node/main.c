@@ -2,11 +2,11 @@
 /* gradwire-node: joins a coordinator and computes what it is given. */
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/process.h>
+#include <cluster/util/cpus.h>
 #include <cluster/util/text.h>
 #include <node/worker.h>
 
 #include <errno.h>
-#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -116,15 +116,6 @@ static int read_args(struct node_args *args, int argc, char **argv, char why[WHY
     return 0;
 }
 
-static uint32_t all_cores(void)
-{
-    cpu_set_t cpus;
-
-    if (sched_getaffinity(0, sizeof cpus, &cpus) < 0)
-        return 1;
-    return (uint32_t)CPU_COUNT(&cpus);
-}
-
 static void choose_name(char out[BODY_NAME_MAX], const char *given)
 {
     char host[40] = "node";
@@ -217,7 +208,7 @@ static int configure(const struct node_args *args, struct worker_config *worker,
     if (args->data && !is_directory(args->data, why))
         return EXIT_BAD_USAGE;
     choose_name(worker->name, args->name);
-    worker->threads = args->threads ? args->threads : all_cores();
+    worker->threads = args->threads ? args->threads : cpus_available();
     if (worker->threads > THREADS_MAX)
         worker->threads = THREADS_MAX;
     worker->data_dir = args->data;

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/run/args.h>
 
+#include <cluster/util/cpus.h>
 #include <cluster/util/text.h>
 
 #include <errno.h>
-#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -294,13 +294,11 @@ int args_read(struct args *args, int argc, char **argv, char why[ARGS_WHY_MAX])
 uint32_t args_threads(const struct args *args)
 {
     uint32_t nodes = args->where == WHERE_STANDALONE && args->standalone ? args->standalone : 1;
-    uint32_t threads = 1;
-    cpu_set_t cpus;
+    uint32_t threads;
 
     if (args->threads)
         return args->threads;
-    if (sched_getaffinity(0, sizeof cpus, &cpus) == 0)
-        threads = (uint32_t)CPU_COUNT(&cpus) / nodes;
+    threads = cpus_available() / nodes;
     if (threads > THREADS_MAX)
         return THREADS_MAX;
     return threads ? threads : 1;

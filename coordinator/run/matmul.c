@@ -2,6 +2,7 @@
 #include <coordinator/run/matmul.h>
 #include <coordinator/store/room.h>
 
+#include <cluster/util/cpus.h>
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
 
@@ -354,8 +355,8 @@ static void advise(struct matmul *matmul, const struct matmul_result *result)
     const struct args *args = matmul->args;
     bool here = args->where == WHERE_STANDALONE;
     double rate = local_rate(matmul);
-    double cores = fmin((double)matmul->threads * (here ? result->nodes : 1),
-                        (double)sysconf(_SC_NPROCESSORS_ONLN));
+    double cores =
+        fmin((double)matmul->threads * (here ? result->nodes : 1), (double)cpus_available());
     double local, link;
     char text[512];
 

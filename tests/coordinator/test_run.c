@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: MIT */
+#include <cluster/util/cpus.h>
 #include <coordinator/run/args.h>
 #include <coordinator/store/rundir.h>
 #include <coordinator/train/commit.h>
 
 #include <check.h>
-#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,16 +13,12 @@
 
 /* ---------- arguments ---------- */
 
-static size_t cores = 2;
+static uint32_t cores = 2;
 
 /* Stands in for the machine: the linker takes it first. */
-int sched_getaffinity(pid_t pid, size_t cpusetsize, cpu_set_t *cpuset)
+uint32_t cpus_available(void)
 {
-    (void)pid;
-    memset(cpuset, 0, cpusetsize);
-    for (size_t core = 0; core < cores; core++)
-        CPU_SET_S(core, cpusetsize, cpuset);
-    return 0;
+    return cores;
 }
 
 static int parse(struct args *args, const char *line, char why[ARGS_WHY_MAX])

@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: MIT */
+#include <cluster/util/cgroup.h>
+
+#include <cluster/util/text.h>
+
+#include <math.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { PATH_BYTES = 4096 };
+
+/* The limit set in one group's directory; zero or negative if there is none. */
+typedef double limit_fn(const char *dir, bool is_v2);
+
+/* The number at position idx in a file; 0 if the file is missing or starts with "max". */
+static double read_number(const char *dir, const char *name, int idx)
+{
+    char path[PATH_BYTES], line[64], *at = line;
+    double number = 0;
+    FILE *file;
+
+    text_format(path, sizeof path, "%s/%s", dir, name);
+    file = fopen(path, "r");
+    if (!file)
+        return 0;
+    if (fgets(line, sizeof line, file))
+        for (int i = 0; i <= idx; i++)
+            number = strtod(at, &at);
+    fclose(file);
+    return number;
+}
+
+static bool has_controller(const char *list, const char *controller)
+{
+    char padded_list[256], padded_name[32];
+
+    text_format(padded_list, sizeof padded_list, ",%s,", list);
+    text_format(padded_name, sizeof padded_name, ",%s,", controller);
+    return strstr(padded_list, padded_name) != NULL;
+}
+
+/* The walk includes the mount point, which is where a container sees its own group. */
+static double tightest_limit(const char *root, const char *controller, limit_fn *read_limit)
+{
+    char path[PATH_BYTES], line[PATH_BYTES];
+    double tightest = HUGE_VAL;
+    FILE *file;
+
+    text_format(path, sizeof path, "%s/proc/self/cgroup", root);
+    file = fopen(path, "r");
+    if (!file)
+        return tightest;
+    while (fgets(line, sizeof line, file)) { /* ID:CONTROLLERS:GROUP; v2 lists no controllers */
+        char *list = strchr(line, ':');
+        char *group = list ? strchr(++list, ':') : NULL;
+
+        if (!group)
+            continue;
+        *group++ = '\0';
+        const bool is_v2 = list[0] == '\0';
+        if (!is_v2 && !has_controller(list, controller))
+            continue;
+        for (char *end = group + strcspn(group, "\n"); end; end = strrchr(group, '/')) {
+            *end = '\0';
+            text_format(path, sizeof path, "%s/sys/fs/cgroup/%s%s", root, is_v2 ? "" : controller,
+                        group);
+            const double limit = read_limit(path, is_v2);
+            if (limit > 0 && limit < tightest)
+                tightest = limit;
+        }
+    }
+    fclose(file);
+    return tightest;
+}
+
+static double memory_limit(const char *dir, bool is_v2)
+{
+    return read_number(dir, is_v2 ? "memory.max" : "memory.limit_in_bytes", 0);
+}
+
+double cgroup_memory_bytes(const char *root)
+{
+    return tightest_limit(root, "memory", memory_limit);
+}
+
+static double cpu_limit(const char *dir, bool is_v2)
+{
+    const double quota = read_number(dir, is_v2 ? "cpu.max" : "cpu.cfs_quota_us", 0);
+    const double period =
+        is_v2 ? read_number(dir, "cpu.max", 1) : read_number(dir, "cpu.cfs_period_us", 0);
+
+    return period > 0 ? quota / period : 0;
+}
+
+double cgroup_cpus(const char *root)
+{
+    return tightest_limit(root, "cpu", cpu_limit);
+}

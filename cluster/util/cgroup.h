@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_CGROUP_H
+#define CLUSTER_CGROUP_H
+
+/*
+ * The tightest limits of this process's control group and its ancestors, for cgroup v1 and v2
+ * mounted under /sys/fs/cgroup.  HUGE_VAL means that no limit was found.  `root` is prepended to
+ * every path that is read: "" for the running system.
+ */
+
+double cgroup_memory_bytes(const char *root);
+
+/* The quota divided by its period, which may be a fraction. */
+double cgroup_cpus(const char *root);
+
+#endif
