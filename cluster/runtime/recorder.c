@@ -11,12 +11,14 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 struct recorder {
     struct rdt_json *json; /* either may be NULL */
     struct rdt_pcap *pcap;
     const char *trace_path; /* borrowed: words of the command line */
     const char *pcap_path;
+    uint64_t wall_offset_ns; /* wall clock minus event loop clock; 0 until the first packet */
 };
 
 /* One line on what went wrong with a file. */
@@ -62,17 +64,27 @@ void recorder_attach(struct recorder *r, struct rdt_config *config)
     config->trace_ctx = r->json;
 }
 
+/* The offset is fixed once, so that a clock adjustment does not distort packet intervals. */
+static uint64_t wall_time_ns(struct recorder *r, uint64_t now_ns)
+{
+    struct timespec wall;
+
+    if (r->wall_offset_ns == 0 && timespec_get(&wall, TIME_UTC) != 0)
+        r->wall_offset_ns = (uint64_t)wall.tv_sec * 1000000000u + (uint64_t)wall.tv_nsec - now_ns;
+    return now_ns + r->wall_offset_ns;
+}
+
 void recorder_on_arrival(struct recorder *r, const struct rdt_arrival *arrival, uint64_t now_ns)
 {
     if (r && r->pcap)
-        rdt_pcap_put(r->pcap, arrival, now_ns);
+        rdt_pcap_put(r->pcap, arrival, wall_time_ns(r, now_ns));
 }
 
 void recorder_on_train(struct recorder *r, const struct rdt_train *train, void *bytes,
                        const struct rdt_addr *local, uint64_t now_ns)
 {
     if (r && r->pcap)
-        rdt_pcap_put_train(r->pcap, train, bytes, local, now_ns);
+        rdt_pcap_put_train(r->pcap, train, bytes, local, wall_time_ns(r, now_ns));
 }
 
 int recorder_close(struct recorder *r, char *why, size_t why_cap)

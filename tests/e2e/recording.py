@@ -21,7 +21,8 @@ def read_pcap(path):
     found = []
     at = 24
     while at < len(data):
-        kept, length = struct.unpack_from("<8xII", data, at)
+        seconds, kept, length = struct.unpack_from("<I4xII", data, at)
+        check(abs(seconds - time.time()) < 3600, f"timestamp {seconds} is not wall-clock time")
         packet = data[at + 16:at + 16 + kept]
         check(kept == length and packet[0] == 0x45, "not an IPv4 packet, or cut")
         found.append((struct.unpack_from(">H", packet, 20)[0], packet[28:]))
