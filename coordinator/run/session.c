@@ -332,8 +332,9 @@ static void note_state(struct session *session, uint64_t step)
 
 void session_save(struct session *session, struct save *save)
 {
-    const struct checkpoint_place place = {
-        .dir = session->dir.path, .model = session->setup.model, .optim = &session->setup.optim};
+    const struct checkpoint_place place = {.dir = session->dir.stable_path,
+                                           .model = session->setup.model,
+                                           .optim = &session->setup.optim};
     char why[CHECKPOINT_WHY_MAX] = "";
 
     session->checkpoint.evaluated = save->evaluated;
@@ -349,7 +350,7 @@ void session_save(struct session *session, struct save *save)
         session->saved_step = save->step;
         checkpoint_prune(place.dir, save->step, session->setup.config.train.checkpoint_keep);
     } else {
-        text_format(save->why, sizeof save->why, "%s", why);
+        rundir_message(&session->dir, why, save->why, sizeof save->why);
     }
     if (save->outcome == SAVE_FAILED)
         text_format(session->save_why, sizeof session->save_why, "%s", save->why);

@@ -22,10 +22,24 @@ static const char *const files[] = {"run.jsonl", "events.log",   "config.json",
                                     "nodes.csv", "summary.json", "model.safetensors"};
 enum { FILES = sizeof files / sizeof *files };
 
+void rundir_message(const struct rundir *dir, const char *message, char *out, size_t cap)
+{
+    const size_t len = strlen(dir->stable_path), path_len = strlen(dir->path);
+    const size_t skipped = path_len > cap / 2 ? path_len - cap / 2 : 0; /* the reason must fit */
+
+    if (len > 0 && strncmp(message, dir->stable_path, len) == 0)
+        text_format(out, cap, "%s%s", dir->path + skipped, message + len);
+    else
+        text_format(out, cap, "%s", message);
+}
+
 static void fail(struct rundir *dir, const char *what, const char *path)
 {
+    char message[RUNDIR_WHY_MAX];
+
+    text_format(message, sizeof message, "%s: cannot %s: %s", path, what, strerror(errno));
     if (!dir->failed)
-        text_format(dir->why, sizeof dir->why, "%s: cannot %s: %s", path, what, strerror(errno));
+        rundir_message(dir, message, dir->why, sizeof dir->why);
     dir->failed = true;
 }
 
@@ -161,9 +175,34 @@ static FILE *open_log(struct rundir *dir, const char *name, int flags)
     return file;
 }
 
+static void open_handle(struct rundir *dir)
+{
+    dir->handle = opendir(dir->path);
+    if (dir->handle)
+        text_format(dir->stable_path, sizeof dir->stable_path, "/proc/self/fd/%d",
+                    dirfd(dir->handle));
+    if (!dir->handle || access(dir->stable_path, F_OK) < 0)
+        text_format(dir->stable_path, sizeof dir->stable_path, "%s", dir->path);
+}
+
+static void close_handle(struct rundir *dir)
+{
+    char *actual = realpath(dir->stable_path, NULL);
+    char *named = realpath(dir->path, NULL);
+
+    if (actual && strlen(actual) < sizeof dir->path && (!named || strcmp(actual, named) != 0))
+        text_format(dir->path, sizeof dir->path, "%s", actual);
+    free(actual);
+    free(named);
+    closedir(dir->handle);
+    dir->handle = NULL;
+    text_format(dir->stable_path, sizeof dir->stable_path, "%s", dir->path);
+}
+
 /* 0 or a code; then nothing is open. */
 static int open_logs(struct rundir *dir, int steps_flags, int events_flags)
 {
+    open_handle(dir);
     dir->steps = open_log(dir, "run.jsonl", steps_flags);
     if (dir->steps && flock(fileno(dir->steps), LOCK_EX | LOCK_NB) < 0) {
         text_format(dir->why, sizeof dir->why, "%s: another process is using it", dir->path);
@@ -273,6 +312,8 @@ void rundir_close(struct rundir *dir)
         fail(dir, "write", "events.log");
     dir->steps = NULL;
     dir->events = NULL;
+    if (dir->handle)
+        close_handle(dir);
 }
 
 void rundir_discard(struct rundir *dir)
@@ -349,7 +390,7 @@ static int write_text(struct rundir *dir, const char *name, const char *text, bo
     bool good;
     int fd;
 
-    text_format(path, sizeof path, "%s/%s", dir->path, name);
+    text_format(path, sizeof path, "%s/%s", dir->stable_path, name);
     text_format(temporary, sizeof temporary, "%s.tmp", path);
     unlink(temporary); /* of a process that was killed */
     fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
@@ -389,13 +430,13 @@ int rundir_model(struct rundir *dir, const struct nn_model *model, const float *
     const char *const metadata[] = {"steps", text, "weights_xxh3", hash, NULL};
     struct nn_error error;
 
-    text_format(path, sizeof path, "%s/model.safetensors", dir->path);
+    text_format(path, sizeof path, "%s/model.safetensors", dir->stable_path);
     text_format(text, sizeof text, "%" PRIu64, steps);
     nn_weights_hash(weights, nn_model_parameters(model), hash);
     if (nn_safetensors_write(path, model, weights, metadata, &error) == 0)
         return 0;
     if (!dir->failed)
-        text_format(dir->why, sizeof dir->why, "%s", error.text);
+        rundir_message(dir, error.text, dir->why, sizeof dir->why);
     dir->failed = true;
     return -1;
 }

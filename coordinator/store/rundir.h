@@ -8,13 +8,17 @@
  */
 
 #include <coordinator/train/record.h>
+#include <dirent.h>
 #include <stdio.h>
 
 enum { RUNDIR_PATH_MAX = 1024, RUNDIR_WHY_MAX = 2 * RUNDIR_PATH_MAX + 512 };
 enum { RUNDIR_FAILED = -1, RUNDIR_TAKEN = -2, RUNDIR_BUSY = -3 };
 
 struct rundir {
-    char path[RUNDIR_PATH_MAX];
+    char path[RUNDIR_PATH_MAX]; /* for messages; rundir_close updates it after a rename */
+    /* For writing while open: /proc/self/fd/N, which survives a rename (`path` without /proc). */
+    char stable_path[RUNDIR_PATH_MAX];
+    DIR *handle; /* owns descriptor N */
     FILE *steps;
     FILE *events;
     long steps_len, events_len; /* bytes of whole lines */
@@ -43,6 +47,9 @@ int rundir_fits(struct rundir *dir, uint64_t steps, const char *hash);
 int rundir_cut(struct rundir *dir, uint64_t steps, const char *hash);
 
 void rundir_close(struct rundir *dir);
+
+/* Copies an error message, replacing a leading `stable_path` with the path the user knows. */
+void rundir_message(const struct rundir *dir, const char *message, char *out, size_t cap);
 
 /* Takes away what this process made since rundir_open, when the run never started. */
 void rundir_discard(struct rundir *dir);
