@@ -153,10 +153,8 @@ static int prepare(struct job *job, struct nn_error *error)
 {
     const struct body_welcome *welcome = &job->welcome;
     struct engine *engine = job->engine;
-    int err = nn_blas_open(welcome->kernel, error);
+    int err;
 
-    if (err < 0)
-        return err;
     nn_thread_init();
     err = nn_model_open(&engine->model, job->model_text, welcome->model_len, error);
     if (err < 0)
@@ -243,7 +241,10 @@ static void run_matrix_prepare(struct job *job)
     struct nn_error error = {.key = ""};
     uint32_t hands = job->threads < shape.depth ? job->threads : shape.depth;
 
+    /* The coordinator's kernel gives identical bits; a CPU that cannot run it uses its own. */
     job->err = nn_blas_open(shape.kernel, &error);
+    if (job->err == NN_EINVAL)
+        job->err = nn_blas_open(NULL, &error);
     if (job->err < 0) {
         text_format(job->why, sizeof job->why, "%s", error.text);
         return;

@@ -390,9 +390,9 @@ static void on_prepared(struct worker *worker)
     worker->retry_ns = second_ns;
     worker_send(worker, (struct message){.kind = MSG_READY}, worker->ready_body,
                 body_ready_encode(&job->ready, worker->ready_body), NULL);
-    text_format(text, sizeof text, "joined run=%016llx kernel=%s train_data=%s test_data=%s",
-                (unsigned long long)worker->run_id, nn_blas_kernel(),
-                job->ready.has_train ? "own" : "sent", job->ready.has_test ? "own" : "sent");
+    text_format(text, sizeof text, "joined run=%016llx train_data=%s test_data=%s",
+                (unsigned long long)worker->run_id, job->ready.has_train ? "own" : "sent",
+                job->ready.has_test ? "own" : "sent");
     worker_event(worker, text);
 }
 

@@ -39,7 +39,7 @@ int product_open(struct product **out, const struct product_config *config)
     for (size_t i = 0; i < GUESTS_MAX; i++)
         product->guests.all[i] = &product->mills[i].guest;
     guests_init(&product->guests, &(struct guests_config){.run_id = config->run_id,
-                                                          .fingerprint = config->fingerprint,
+                                                          .any_fingerprint = true,
                                                           .token = config->token,
                                                           .stuck_ns = config->stuck_ns});
     product->blocks = blocks_count(&product->config.shape);
@@ -151,6 +151,12 @@ static void on_message(struct product *product, const struct input *input)
         mill_welcome(product, mill);
         break;
     case GUEST_NEWS_READY:
+        if (ready.fingerprint != product->config.fingerprint &&
+            product->config.shape.op == BODY_MULTIPLY)
+            text_format(product_event(product)->text, ACTION_TEXT_MAX,
+                        "warning node=%s reason=\"its OpenBLAS kernel rounds differently; the "
+                        "low-order bits of the result may differ between runs\"",
+                        guest->name);
         mill_ready(product, mill);
         break;
     case GUEST_NEWS_MESSAGE:

@@ -3,15 +3,17 @@
 
 #include <nn/nn.h>
 
+#include <float.h>
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
 struct checker {
     struct checker_config config;
-    double *r;      /* (cols): 1 or -1 */
-    double *br;     /* (inner): B r */
-    double *abs_br; /* (inner): the same of |B|, for how far rounding may go */
+    double *r;         /* (cols): 1 or -1 */
+    double *br;        /* (inner): B r */
+    double *abs_br;    /* (inner): the same of |B|, for how far rounding may go */
+    double *b_squares; /* (cols): squared norms of the columns of B */
     bool primed;
     float *again; /* (block_rows, cols) */
 };
@@ -27,8 +29,9 @@ int checker_open(struct checker **out, const struct checker_config *config)
     checker->r = calloc(shape->cols, sizeof *checker->r);
     checker->br = calloc(shape->inner, sizeof *checker->br);
     checker->abs_br = calloc(shape->inner, sizeof *checker->abs_br);
+    checker->b_squares = calloc(shape->cols, sizeof *checker->b_squares);
     checker->again = nn_floats(shape->block_rows * shape->cols);
-    if (!checker->r || !checker->br || !checker->abs_br || !checker->again) {
+    if (!checker->r || !checker->br || !checker->abs_br || !checker->b_squares || !checker->again) {
         checker_free(checker);
         return NN_ENOMEM;
     }
@@ -43,6 +46,7 @@ void checker_free(struct checker *checker)
     free(checker->r);
     free(checker->br);
     free(checker->abs_br);
+    free(checker->b_squares);
     nn_floats_free(checker->again);
     free(checker);
 }
@@ -63,6 +67,7 @@ static void prime(struct checker *checker)
         for (uint64_t i = 0; i < shape->cols; i++) {
             checker->br[k] += (double)row[i] * checker->r[i];
             checker->abs_br[k] += fabs((double)row[i]);
+            checker->b_squares[i] += (double)row[i] * (double)row[i];
         }
     }
     checker->primed = true;
@@ -100,6 +105,30 @@ static void compute(const struct checker *checker, const struct block *block)
     }
 }
 
+/* Compares a received row with the recomputed one.  Two summation orders of n products differ by
+ * at most about n FLT_EPSILON |a| |b|, plus what is flushed to zero.  Where a partial sum can
+ * overflow there is no bound.  The sign and payload of a NaN depend on the CPU. */
+static bool row_agrees(const struct checker *checker, const struct check_job *job, uint64_t row)
+{
+    const struct body_product *shape = checker->config.shape;
+    const float *a = checker->config.a + (job->block.first + row) * shape->inner;
+    double a_squares = 0;
+
+    for (uint64_t k = 0; shape->op == BODY_MULTIPLY && k < shape->inner; k++)
+        a_squares += (double)a[k] * (double)a[k];
+    for (uint64_t i = 0; i < shape->cols; i++) {
+        const double have = (double)job->c[row * shape->cols + i];
+        const double want = (double)checker->again[row * shape->cols + i];
+        const double size = sqrt(a_squares * checker->b_squares[i]);
+        const double allowed =
+            (double)shape->inner * (size * (double)FLT_EPSILON + 2 * (double)FLT_MIN);
+
+        if (size < (double)FLT_MAX && (!isnan(have) != !isnan(want) || fabs(have - want) > allowed))
+            return false;
+    }
+    return true;
+}
+
 void check_run(struct checker *checker, struct check_job *job)
 {
     const struct body_product *shape = checker->config.shape;
@@ -116,7 +145,7 @@ void check_run(struct checker *checker, struct check_job *job)
     if (fits)
         return;
     compute(checker, &job->block);
-    job->right = memcmp(checker->again, job->c, bytes) == 0;
-    if (!job->right)
-        memcpy(job->c, checker->again, bytes);
+    for (uint64_t i = 0; i < job->block.rows && job->right; i++)
+        job->right = row_agrees(checker, job, i);
+    memcpy(job->c, checker->again, bytes);
 }

@@ -4,8 +4,8 @@
 
 /*
  * Is this block of C right?  Freivalds: C r = A (B r) for a random r costs O(n^2) where the product
- * costs O(n^3).  A block that fails is computed here once more: since blocks have the same bits on
- * every machine, what differs from that is wrong, and what does not was merely rounded far.
+ * costs O(n^3).  A block that fails is recomputed here and replaced.  It counts as wrong only if
+ * it differs by more than rounding can explain, since nodes may use different OpenBLAS kernels.
  */
 
 #include <cluster/proto/blocks.h>

@@ -291,7 +291,7 @@ static enum guest_news heard_ready(struct guests *guests, struct guest *guest,
         guest_drop(guests, guest, GUEST_PROTOCOL);
         return GUEST_NEWS_NONE;
     }
-    if (ready->fingerprint == guests->config.fingerprint)
+    if (guests->config.any_fingerprint || ready->fingerprint == guests->config.fingerprint)
         return GUEST_NEWS_READY;
     text_format(text, sizeof text,
                 "its numerics differ: fingerprint %016" PRIx64 ", the coordinator's is %016" PRIx64,

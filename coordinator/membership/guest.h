@@ -68,9 +68,10 @@ struct guest {
 struct guests_config {
     uint64_t run_id;
     uint64_t fingerprint;
-    struct token *token; /* borrowed; NULL: none */
-    uint64_t stuck_ns;   /* who delivers nothing of what it owes for so long, or longer when the
-                            run is slow (patience.h), is lost; 0: nobody */
+    bool any_fingerprint; /* admit nodes whose fingerprint differs */
+    struct token *token;  /* borrowed; NULL: none */
+    uint64_t stuck_ns;    /* who delivers nothing of what it owes for so long, or longer when the
+                             run is slow (patience.h), is lost; 0: nobody */
 };
 
 struct guests {

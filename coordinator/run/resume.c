@@ -189,15 +189,6 @@ static int check_config(struct session *session)
     return 0;
 }
 
-/* The configuration, with the kernel that the run computes with: the last --set of a key counts. */
-static int open_setup(struct session *session)
-{
-    char kernel[sizeof "cluster.kernel=" + CHECKPOINT_KERNEL_MAX];
-
-    text_format(kernel, sizeof kernel, "cluster.kernel=%s", session->checkpoint.kernel);
-    return session_setup(session, session->config_path, kernel);
-}
-
 static bool same_data(const struct nn_digest *a, const struct nn_digest *b)
 {
     return memcmp(a->bytes, b->bytes, sizeof a->bytes) == 0;
@@ -215,9 +206,14 @@ static int check_same(struct session *session, const struct checkpoint_state *wa
     if (!same_data(&was->test, &now->test))
         return bad(session, "other samples than the run began with: ",
                    setup->test ? config_samples(&setup->config.data.test) : "no test set");
-    if (was->fingerprint != now->fingerprint)
-        return bad(session, "this machine does not compute the bits of the run with the kernel ",
-                   now->kernel);
+    /* A fingerprint that includes an OpenBLAS kernel cannot be compared; see CHECKPOINT_KERNEL. */
+    if (strcmp(was->kernel, CHECKPOINT_KERNEL) == 0 && was->fingerprint != now->fingerprint) {
+        char values[80];
+
+        text_format(values, sizeof values, "fingerprint %016" PRIx64 ", expected %016" PRIx64,
+                    now->fingerprint, was->fingerprint);
+        return bad(session, "this build's arithmetic differs from the checkpoint's: ", values);
+    }
     if (was->step > schedule_steps(&setup->schedule) || was->seed != now->seed)
         return bad(session, "the checkpoint is of another run", "");
     return 0;
@@ -280,7 +276,7 @@ int resume_open(struct session *session, const struct args *args)
     if (code == 0)
         code = check_config(session);
     if (code == 0)
-        code = open_setup(session);
+        code = session_setup(session, session->config_path);
     if (code != 0)
         return code;
     was = session->checkpoint;

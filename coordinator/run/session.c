@@ -23,18 +23,16 @@ int session_give_up(struct session *session, int code, const char *why)
 }
 
 /* What --nodes and --standalone say counts before keys are compared with each other. */
-int session_setup(struct session *session, const char *path, const char *first_set)
+int session_setup(struct session *session, const char *path)
 {
     const struct args *args = session->args;
     struct setup *setup = &session->setup;
-    const char *sets[ARGS_SETS_MAX + 2];
+    const char *sets[ARGS_SETS_MAX + 1];
     uint32_t nodes = args->has_nodes ? args->nodes : 0;
     char text[64];
     size_t count = 0;
     int code;
 
-    if (first_set)
-        sets[count++] = first_set;
     for (size_t i = 0; i < args->sets_count; i++)
         sets[count++] = args->sets[i];
     if (args->where == WHERE_STANDALONE)
@@ -124,7 +122,7 @@ int session_begin(struct session *session)
     checkpoint->test = (struct nn_digest){.bytes = {0}};
     if (setup->test)
         checkpoint->test = nn_dataset_digest(setup->test);
-    text_format(checkpoint->kernel, sizeof checkpoint->kernel, "%s", nn_blas_kernel());
+    text_format(checkpoint->kernel, sizeof checkpoint->kernel, "%s", CHECKPOINT_KERNEL);
     if (memory_of(session) > memory_here() ||
         nn_fingerprint(setup->model, setup->config.train.seed, setup->schedule.leaf,
                        &setup->fingerprint) < 0) {
@@ -136,7 +134,9 @@ int session_begin(struct session *session)
                   setup->schedule.epochs);
     session->progress.rounds = setup->schedule.workers > 0;
     session->progress.has_accuracy = setup->has_accuracy;
-    progress_say(&session->progress, nn_blas_note());
+    if (setup->config.cluster.kernel[0])
+        progress_say(&session->progress,
+                     "cluster.kernel has no effect: training does not use OpenBLAS");
     return check_room(session);
 }
 
@@ -261,7 +261,7 @@ int session_open(struct session *session, const struct args *args)
 
     memset(session, 0, sizeof *session);
     session->args = args;
-    code = session_setup(session, args->first, NULL);
+    code = session_setup(session, args->first);
     if (code == 0)
         code = take_init(session);
     if (code != 0)
@@ -440,7 +440,7 @@ static void fill_summary(const struct session *session, int code, const float *w
         .nodes = session->nodes,
         .bytes_sent = figures.bytes_sent,
         .bytes_retransmitted = figures.bytes_retransmitted,
-        .kernel = nn_blas_kernel(),
+        .kernel = CHECKPOINT_KERNEL,
     };
     if (figures.has_eval) {
         out->test_accuracy = (double)figures.eval_correct / (double)figures.eval_samples;

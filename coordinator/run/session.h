@@ -45,10 +45,10 @@ struct session {
 int session_open(struct session *session, const struct args *args);
 
 /* What both ways to begin share.  give_up says why, closes the session and returns the code; setup
- * reads configuration and data, with what the command line changes of them (before that `first_set`
- * unless it is NULL); begin makes ready what only memory is needed for.  0 or an exit code. */
+ * reads configuration and data, with what the command line changes of them;
+ * begin makes ready what only memory is needed for.  0 or an exit code. */
 int session_give_up(struct session *session, int code, const char *why);
-int session_setup(struct session *session, const char *path, const char *first_set);
+int session_setup(struct session *session, const char *path);
 int session_begin(struct session *session);
 void session_close(struct session *session);
 

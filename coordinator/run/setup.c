@@ -295,7 +295,6 @@ static int check_answers(struct setup *setup)
 int setup_model(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
                 const char *needed)
 {
-    const char *kernel;
     struct nn_error error = {.key = ""};
 
     memset(setup, 0, sizeof *setup);
@@ -304,14 +303,6 @@ int setup_model(struct setup *setup, const char *path, const char *const *sets, 
     setup->sets_count = sets_count;
     if (config_read(&setup->config, path, sets, sets_count, needed, setup->why) < 0)
         return EXIT_USAGE;
-    kernel = setup->config.cluster.kernel;
-    int err = nn_blas_open(kernel[0] ? kernel : NULL, &error);
-    if (err < 0) {
-        const bool asked = kernel[0] && err == NN_EINVAL;
-        text_format(setup->why, sizeof setup->why, "%s%s", asked ? "cluster.kernel: " : "",
-                    error.text);
-        return asked ? EXIT_USAGE : EXIT_NOT_STARTED;
-    }
     nn_thread_init();
     if (nn_model_open(&setup->model, setup->config.model, setup->config.model_len, &error) < 0)
         return fail_model(setup, &error);
@@ -436,7 +427,6 @@ int setup_welcome(struct setup *setup)
                     welcome.parameters, welcome.parameters * sizeof(float));
         return EXIT_USAGE;
     }
-    text_format(welcome.kernel, sizeof welcome.kernel, "%s", nn_blas_kernel());
     describe_set(&welcome.train, setup->train, &setup->config.data.train);
     if (setup->test)
         describe_set(&welcome.test, setup->test, &setup->config.data.test);

@@ -32,14 +32,14 @@ struct setup {
     char why[SETUP_WHY_MAX];
 };
 
-/* Reads configuration and data and checks that they fit.  Opens BLAS.  Returns 0 or an exit code
+/* Reads configuration and data and checks that they fit.  Returns 0 or an exit code
  * with one line in `why`. */
 int setup_open(struct setup *setup, const char *path, const char *const *sets, size_t sets_count);
 
 /* Fills `why` with what is wrong with a key, and where it was given.  Returns the exit code. */
 int setup_fail(struct setup *setup, const char *key, const char *text);
 
-/* The first part of it: configuration, BLAS and model, no data.  needed: as for config_read. */
+/* The first part of it: configuration and model, no data.  needed: as for config_read. */
 int setup_model(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
                 const char *needed);
 

@@ -9,6 +9,10 @@
 
 enum { CHECKPOINT_KERNEL_MAX = 64, CHECKPOINT_FILES_MAX = 4, CHECKPOINT_TEXT_MAX = 2048 };
 
+/* The "kernel" of state.json and summary.json.  Checkpoints of version 0.1.0 name an OpenBLAS
+ * kernel instead: it did not affect their weights, but their fingerprint includes it. */
+#define CHECKPOINT_KERNEL "builtin"
+
 /* Numbers of a whole run up to here, for its summary. */
 struct checkpoint_figures {
     uint64_t samples, taken_ns; /* computed; in so much time */

@@ -177,7 +177,7 @@ START_TEST(product__nobody_is_blamed_for_rounding)
 }
 END_TEST
 
-START_TEST(product__other_arithmetic_is_refused)
+START_TEST(product__different_rounding_is_accepted_with_a_warning)
 {
     run(&(struct plan){.seed = 10,
                        .rows = 50,
@@ -185,12 +185,11 @@ START_TEST(product__other_arithmetic_is_refused)
                        .cols = 50,
                        .block_rows = 5,
                        .nodes = 2,
-                       .wanted = 1,
                        .liar = 1,
                        .other_bits = true});
     expect_right();
-    ck_assert(said("numerics differ"));
-    ck_assert_uint_eq(result.status.helped, 1);
+    ck_assert(said("rounds differently"));
+    ck_assert_uint_eq(result.status.helped, 2);
     yard_free(&result);
 }
 END_TEST
@@ -228,7 +227,7 @@ int main(void)
     tcase_add_test(tcase, product__too_few_nodes_are_named);
     tcase_add_test(tcase, product__b26_a_node_that_computes_wrong_is_named);
     tcase_add_test(tcase, product__nobody_is_blamed_for_rounding);
-    tcase_add_test(tcase, product__other_arithmetic_is_refused);
+    tcase_add_test(tcase, product__different_rounding_is_accepted_with_a_warning);
     tcase_add_test(tcase, product__the_user_may_stop_it);
     suite_add_tcase(suite, tcase);
     runner = srunner_create(suite);

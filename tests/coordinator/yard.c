@@ -116,7 +116,8 @@ static void act_send(uint32_t proc, const struct action *action)
     ck_assert_ptr_nonnull(item->copy);
     if (action->body_len > 0)
         memcpy(item->copy, action->body, action->body_len);
-    if (proc != 0 && proc == yard.plan->liar && item->head.kind == MSG_RESULT)
+    if (proc != 0 && proc == yard.plan->liar && !yard.plan->other_bits &&
+        item->head.kind == MSG_RESULT)
         item->copy[item->len / 2 | 2] ^= 0x40; /* an upper bit of a float's fraction */
     if (proc != 0 && proc == yard.plan->liar && yard.plan->other_bits &&
         item->head.kind == MSG_READY)

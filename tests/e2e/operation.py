@@ -301,17 +301,16 @@ def usage():
 
 
 def b21_kernel():
-    """One line says which BLAS kernel computes, whatever the environment."""
+    """Training does not load OpenBLAS, so no kernel setting can fail it or change its weights."""
     with Place(epochs=1) as place:
-        environment = {k: v for k, v in os.environ.items() if k != "OPENBLAS_CORETYPE"}
-        for out, extra in (("a", {}), ("b", {"OPENBLAS_CORETYPE": "Haswell"})):
-            run = place.coordinator("train", "run.json", "--out", out, "--standalone", 1,
-                                    env={**environment, **extra})
-            _, error = finish(run)
-            lines = [line for line in error.splitlines() if line.startswith("kernel=")]
-            check(len(lines) == 1, error)
-            check(place.summary(out)["kernel"] in lines[0], error)
-        check(place.summary("b")["kernel"] == "Haswell", str(place.summary("b")))
+        place.train("a", "--standalone", 0)
+        run = place.coordinator("train", "run.json", "--out", "b", "--standalone", 1,
+                                "--set", "cluster.kernel=Haswell",
+                                env={**os.environ, "OPENBLAS_CORETYPE": "NoSuchKernel"})
+        _, error = finish(run)
+        check("cluster.kernel has no effect" in error, error)
+        check(place.summary("b")["kernel"] == "builtin", str(place.summary("b")))
+        check(place.hash("a") == place.hash("b"), "the weights differ")
 
 
 def b25_too_many_parameters():

@@ -24,7 +24,7 @@ def quickstart():
     with Place() as place:
         out, error = place.train("a", "--standalone", 3, "--impair", "loss=5%,seed=3")
         check("test accuracy" in out and "weights_xxh3" in out, out)
-        check("kernel" in error and "3/3 nodes joined" in error, error)
+        check("3/3 nodes joined" in error, error)
         check(re.search(r"^(1 node reads its|[23] nodes read their) data before joining$", error, re.M), error)
         place.train("b", "--standalone", 0)
         same_weights(place, ["a", "b"])

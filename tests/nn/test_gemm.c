@@ -72,6 +72,9 @@ START_TEST(gemm__overrules_a_choice_below_the_processor)
     ck_assert_ptr_null(gemm_better(&new_intel, "Cooperlake"));
     ck_assert_ptr_null(gemm_better(&plain_amd, "Haswell"));
     ck_assert_ptr_null(gemm_better(&old, "Prescott"));
+    ck_assert_str_eq(gemm_better(&old, "Opteron_SSE3"), "Prescott");
+    ck_assert_str_eq(gemm_better(&old, "Sandybridge"), "Prescott");
+    ck_assert_str_eq(gemm_better(&plain_amd, "Excavator"), "Zen");
 }
 END_TEST
 

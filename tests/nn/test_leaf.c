@@ -187,7 +187,7 @@ static uint64_t fingerprint_in_child(const char *kernel)
     pid_t child = fork();
     ck_assert_int_ge(child, 0);
     if (child == 0) {
-        if (nn_blas_open(kernel, NULL) < 0)
+        if (kernel && nn_blas_open(kernel, NULL) < 0)
             _exit(1);
         nn_thread_init();
         out = fingerprint(json, 1, LEAF);
@@ -201,14 +201,11 @@ static uint64_t fingerprint_in_child(const char *kernel)
     return out;
 }
 
-/* A machine whose kernel adds in another order must be found out. */
-START_TEST(fingerprint__tells_kernels_apart)
+START_TEST(fingerprint__does_not_depend_on_openblas)
 {
-    uint64_t plain = fingerprint_in_child("Prescott");
+    uint64_t plain = fingerprint_in_child(NULL);
 
-    ck_assert_uint_eq(fingerprint_in_child("Prescott"), plain);
-    if (cpu_class_here() >= CPU_AVX2)
-        ck_assert_uint_ne(fingerprint_in_child("Haswell"), plain);
+    ck_assert_uint_eq(fingerprint_in_child(cpu_class_here() >= CPU_AVX2 ? "Haswell" : NULL), plain);
 }
 END_TEST
 
@@ -218,7 +215,7 @@ int main(void)
         leaf__bits_do_not_depend_on_place,
         leaf__threads_in_parallel_give_the_bits_of_one,
         fingerprint__same_again_and_different_for_what_differs,
-        fingerprint__tells_kernels_apart,
+        fingerprint__does_not_depend_on_openblas,
     };
 
     return RUN_SUITE("leaf", tests);

@@ -48,9 +48,22 @@ enum cpu_class cpu_class_here(void)
     return CPU_AVX2;
 }
 
+static unsigned read_extensions(void)
+{
+    unsigned eax, ebx, ecx, edx = 0;
+
+    __builtin_cpu_init();
+    __get_cpuid(0x80000001, &eax, &ebx, &ecx, &edx);
+    return (__builtin_cpu_supports("ssse3") ? CPU_SSSE3 : 0u) |
+           (__builtin_cpu_supports("sse4.1") ? CPU_SSE41 : 0u) |
+           (__builtin_cpu_supports("avx") ? CPU_AVX : 0u) |
+           (__builtin_cpu_supports("fma") ? CPU_FMA : 0u) |
+           (__builtin_cpu_supports("fma4") ? CPU_FMA4 : 0u) | (edx & bit_3DNOW ? CPU_3DNOW : 0u);
+}
+
 struct cpu cpu_read(void)
 {
-    struct cpu cpu = {.vendor = ""};
+    struct cpu cpu = {.extensions = read_extensions()};
 
     read_name(&cpu);
     cpu.avx2_fma = cpu_class_here() >= CPU_AVX2;
@@ -58,6 +71,8 @@ struct cpu cpu_read(void)
     return cpu;
 }
 #else
+#include <sys/auxv.h>
+
 enum cpu_class cpu_class_here(void)
 {
     return CPU_OLD;
@@ -65,7 +80,13 @@ enum cpu_class cpu_class_here(void)
 
 struct cpu cpu_read(void)
 {
-    return (struct cpu){.vendor = ""};
+    struct cpu cpu = {.vendor = ""};
+
+#if defined(HWCAP_SVE)
+    if (getauxval(AT_HWCAP) & HWCAP_SVE)
+        cpu.extensions = CPU_SVE;
+#endif
+    return cpu;
 }
 #endif
 
@@ -93,20 +114,68 @@ bool cpu_same_kernel(const char *a, const char *b)
     return *a == *b;
 }
 
+struct requirement {
+    const char *kernel;
+    enum cpu_class level;
+    unsigned extensions;
+};
+
+static struct requirement requirement_of(const char *kernel)
+{
+    static const struct requirement table[] = {
+        {"SkylakeX", CPU_AVX512, 0},
+        {"Cooperlake", CPU_AVX512, 0},
+        {"SapphireRapids", CPU_AVX512, 0},
+        {"Haswell", CPU_AVX2, 0},
+        {"Zen", CPU_AVX2, 0},
+        {"Excavator", CPU_AVX2, CPU_FMA4},
+        {"Steamroller", CPU_OLD, CPU_FMA4 | CPU_FMA},
+        {"Piledriver", CPU_OLD, CPU_FMA4 | CPU_FMA},
+        {"Bulldozer", CPU_OLD, CPU_FMA4},
+        {"Sandybridge", CPU_OLD, CPU_AVX},
+        {"Nehalem", CPU_OLD, CPU_SSE41},
+        {"Dunnington", CPU_OLD, CPU_SSE41},
+        {"Penryn", CPU_OLD, CPU_SSE41},
+        {"Core2", CPU_OLD, CPU_SSSE3},
+        {"Atom", CPU_OLD, CPU_SSSE3},
+        {"Nano", CPU_OLD, CPU_SSSE3},
+        {"Opteron", CPU_OLD, CPU_3DNOW},
+        {"Opteron_SSE3", CPU_OLD, CPU_3DNOW},
+        {"NeoverseV1", CPU_OLD, CPU_SVE},
+        {"NeoverseV2", CPU_OLD, CPU_SVE},
+        {"NeoverseN2", CPU_OLD, CPU_SVE},
+        {"ARMv8SVE", CPU_OLD, CPU_SVE},
+        {"A64FX", CPU_OLD, CPU_SVE},
+    };
+
+    for (size_t i = 0; i < sizeof table / sizeof table[0]; i++) {
+        if (cpu_same_kernel(kernel, table[i].kernel))
+            return table[i];
+    }
+    return (struct requirement){kernel, CPU_OLD, 0};
+}
+
 enum cpu_class cpu_kernel_class(const char *kernel)
 {
-    static const struct {
-        const char *name;
-        enum cpu_class needs;
-    } kernels[] = {
-        {"SkylakeX", CPU_AVX512}, {"Cooperlake", CPU_AVX512}, {"SapphireRapids", CPU_AVX512},
-        {"Haswell", CPU_AVX2},    {"Zen", CPU_AVX2},          {"Excavator", CPU_AVX2}};
+    return requirement_of(kernel).level;
+}
 
-    for (size_t i = 0; i < sizeof kernels / sizeof kernels[0]; i++) {
-        if (cpu_same_kernel(kernel, kernels[i].name))
-            return kernels[i].needs;
-    }
-    return CPU_OLD;
+bool cpu_can_run(const struct cpu *cpu, const char *kernel)
+{
+    const struct requirement needs = requirement_of(kernel);
+
+    return needs.level <= cpu_class(cpu) && (needs.extensions & ~cpu->extensions) == 0;
+}
+
+const char *cpu_fallback_kernel(const struct cpu *cpu)
+{
+    if (cpu_kernel(cpu) != NULL)
+        return cpu_kernel(cpu);
+#if defined(__aarch64__)
+    return "ARMv8";
+#else
+    return cpu->extensions & CPU_AVX ? "Sandybridge" : "Prescott";
+#endif
 }
 
 enum cpu_class cpu_class(const struct cpu *cpu)

@@ -8,12 +8,24 @@
  */
 #include <stdbool.h>
 
+/* Instruction sets that some kernels need in addition to their enum cpu_class. */
+enum cpu_extension {
+    CPU_SSSE3 = 1 << 0,
+    CPU_SSE41 = 1 << 1,
+    CPU_AVX = 1 << 2,
+    CPU_FMA = 1 << 3,
+    CPU_FMA4 = 1 << 4,
+    CPU_3DNOW = 1 << 5,
+    CPU_SVE = 1 << 6
+};
+
 struct cpu {
     char vendor[13]; /* "GenuineIntel" */
     unsigned family, model;
     /* What the operating system saves as well: a bit without it is as good as absent. */
     bool avx2_fma;
-    bool avx512; /* F, DQ, BW, VL and CD */
+    bool avx512;         /* F, DQ, BW, VL and CD */
+    unsigned extensions; /* bits of enum cpu_extension */
 };
 
 struct cpu cpu_read(void);
@@ -28,6 +40,12 @@ enum cpu_class cpu_class_here(void);
 
 /* CPU_OLD for kernels it does not know. */
 enum cpu_class cpu_kernel_class(const char *kernel);
+
+/* False if the kernel is known to use instructions that the processor lacks. */
+bool cpu_can_run(const struct cpu *cpu, const char *kernel);
+
+/* A kernel that this processor can run, for when OpenBLAS chooses one that it cannot. */
+const char *cpu_fallback_kernel(const struct cpu *cpu);
 
 /* OpenBLAS takes names in upper and lower case. */
 bool cpu_same_kernel(const char *a, const char *b);

@@ -121,6 +121,9 @@ const char *gemm_better(const struct cpu *cpu, const char *chosen)
 {
     const char *best = cpu_kernel(cpu);
 
+    /* OpenBLAS goes by model number, but a virtual CPU may lack that model's instructions. */
+    if (!cpu_can_run(cpu, chosen))
+        return cpu_fallback_kernel(cpu);
     if (best == NULL || cpu_kernel_class(chosen) >= cpu_kernel_class(best))
         return NULL;
     return best;
@@ -164,12 +167,11 @@ static int open_named(const struct cpu *cpu, const char *kernel, const char *ask
 {
     struct library lib = {.handle = NULL};
 
-    if (cpu_kernel_class(kernel) > cpu_class(cpu)) {
-        const char *best = cpu_kernel(cpu);
+    if (!cpu_can_run(cpu, kernel)) {
         return nn_fail(error, NN_EINVAL, NULL,
                        "kernel %s (asked for by %s) has instructions that this processor lacks; "
                        "it can run %s",
-                       kernel, asked_by, best == NULL ? "Prescott" : best);
+                       kernel, asked_by, cpu_fallback_kernel(cpu));
     }
     int err = load_kernel(&lib, kernel, error);
     if (err < 0)

@@ -3,7 +3,6 @@
  * Do two machines compute the same bits?  Ask both for the hash of everything they can compute,
  * from inputs that Philox gives both.  It goes through the same doors as training does.
  */
-#include "../blas/gemm.h"
 #include "init.h"
 #include "model.h"
 
@@ -12,10 +11,8 @@
 #include <string.h>
 
 enum {
-    /* K beyond every blocking factor of OpenBLAS's kernels, so that it is split. */
-    TEST_M = 33,
-    TEST_N = 61,
-    TEST_K = 1100,
+    TEST_LEAF = 33,
+    TEST_FLOATS = 4096, /* at least two optimizer vectors of the model in print_optimisers */
     TEST_CLASSES = 10,
     HASHES_MAX = 64
 };
@@ -39,19 +36,6 @@ static void fill(uint32_t tensor, float *out, size_t count)
     init_uniform(&(struct init_stream){.seed = seed_test, .tensor = tensor}, 2.0, out, count);
 }
 
-static void print_products(struct prints *prints, const float *a, const float *b, float *c)
-{
-    for (int form = 0; form < 4; form++) {
-        const struct gemm product = {.m = TEST_M,
-                                     .n = TEST_N,
-                                     .k = TEST_K,
-                                     .transpose_a = (form & 1) != 0,
-                                     .transpose_b = (form & 2) != 0};
-        gemm(&product, a, b, c);
-        add(prints, c, TEST_M * TEST_N * sizeof *c);
-    }
-}
-
 static int print_optimisers(struct prints *prints, float *weights, float *gradient, float *state)
 {
     static const char json[] = "{\"input\":[60],\"layers\":[{\"dense\":33}],\"loss\":\"mse\"}";
@@ -62,6 +46,7 @@ static int print_optimisers(struct prints *prints, float *weights, float *gradie
     if (err < 0)
         return err;
     const size_t count = nn_model_parameters(model);
+    assert(2 * count <= TEST_FLOATS);
     for (int kind = NN_SGD; kind <= NN_RMSPROP; kind++) {
         const struct nn_optim optim = {.kind = (enum nn_optim_kind)kind,
                                        .lr = 0.01,
@@ -84,21 +69,16 @@ static int print_optimisers(struct prints *prints, float *weights, float *gradie
 
 static int print_ops(struct prints *prints)
 {
-    /* One size for all three: the longest use is an operand of the products. */
-    const size_t count = (size_t)TEST_K * TEST_N;
-    float *a = nn_floats(count);
-    float *b = nn_floats(count);
-    float *c = nn_floats(count);
+    float *a = nn_floats(TEST_FLOATS);
+    float *b = nn_floats(TEST_FLOATS);
+    float *c = nn_floats(TEST_FLOATS);
     int err = NN_ENOMEM;
 
     if (a == NULL || b == NULL || c == NULL)
         goto out;
-    fill(0, a, count);
-    fill(1, b, count);
-    print_products(prints, a, b, c);
     err = print_optimisers(prints, a, b, c);
-    init_normal(&(struct init_stream){.seed = seed_test}, 1.0, a, TEST_K);
-    add(prints, a, TEST_K * sizeof *a);
+    init_normal(&(struct init_stream){.seed = seed_test}, 1.0, a, TEST_FLOATS);
+    add(prints, a, TEST_FLOATS * sizeof *a);
 out:
     nn_floats_free(a);
     nn_floats_free(b);
@@ -174,7 +154,7 @@ static int print_layers(struct prints *prints)
         description.loss = (struct nn_loss){(enum nn_loss_kind)kind, has_number ? 0.1 : 0.0};
         err = nn_model_build(&model, &description, NULL);
         if (err == 0) {
-            err = print_leaf(prints, model, seed_test, TEST_M);
+            err = print_leaf(prints, model, seed_test, TEST_LEAF);
             nn_model_free(model);
         }
     }
