@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""docs/configuration.md has every key there is, in order, with its default and its range, and no other.
+"""docs/reference/configuration.md has every key there is, in order, with its default and its range, and no other.
 
 The truth is the table in cluster/config/config_fields.c and set_defaults in cluster/config/config.c.
 """
@@ -9,7 +9,7 @@ import re
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-PAGE = "docs/configuration.md"
+PAGE = "docs/reference/configuration.md"
 FIELD = re.compile(r'\{FIELD\("([\w.]+)", FIELD_(\w+),\s*([\w.]+)\)(.*?)\},', re.S)
 ROW = re.compile(r"^\| `([\w.]+)` \| (.+?) \| (.+?) \| (.+) \|$", re.M)
 OPTIONS = ["kernel", "stride", "pad", "groups", "bias", "init"]

@@ -138,7 +138,7 @@ def configuration(root):
     command = ["tests/checks/configuration.py"]
     if not expect_pass("configuration", root, command):
         return
-    page = root / "docs/configuration.md"
+    page = root / "docs/reference/configuration.md"
     text = page.read_text()
     row = next(line for line in text.splitlines(True) if "`cluster.wait_s`" in line)
     for what, planted_row, message in (

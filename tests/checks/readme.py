@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""The commands of README.md can be typed as they stand there: nothing is installed after a build.
+"""The commands in README.md and docs/guide work as written after a build, without installing.
 
 readme.py BUILD.  Programs, their options and the files of the tree are there; nothing is trained.
 """
@@ -31,14 +31,19 @@ def faults_of(words, build):
             yield f"{word} is not in its --help"
 
 
+def commands_of(page):
+    text = page.read_text().split(IN_PATH)[0].replace("\\\n", "")
+    return [line for block in re.findall(r"^```sh\n(.*?)^```", text, re.M | re.S)
+            for line in block.splitlines() if re.match(r"(build/bin/|tools/|gradwire-)", line)]
+
+
 def main():
-    text = (ROOT / "README.md").read_text().split(IN_PATH)[0].replace("\\\n", "")
-    commands = [line for block in re.findall(r"^```sh\n(.*?)^```", text, re.M | re.S)
-                for line in block.splitlines() if re.match(r"(build/bin/|tools/|gradwire-)", line)]
-    faults = [f"README.md: {line}: {fault}" for line in commands
+    pages = [ROOT / "README.md", *sorted(ROOT.glob("docs/guide/*.md"))]
+    commands = [(page, line) for page in pages for line in commands_of(page)]
+    faults = [f"{page.relative_to(ROOT)}: {line}: {fault}" for page, line in commands
               for fault in faults_of(shlex.split(line, comments=True), pathlib.Path(sys.argv[1]))]
     if len(commands) < 15:
-        faults.append(f"README.md: only {len(commands)} commands were found")
+        faults.append(f"only {len(commands)} commands were found")
     print("\n".join(faults) or f"readme: {len(commands)} commands, no fault")
     return 1 if faults else 0
 

@@ -47,9 +47,9 @@ pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 nn_program(predict ${PROJECT_SOURCE_DIR}/examples/predict.c)
 target_link_libraries(predict PRIVATE PkgConfig::JANSSON)
 
-# The network of README.md, as it stands there.
-add_custom_command(OUTPUT readme.c DEPENDS ${PROJECT_SOURCE_DIR}/README.md VERBATIM
-  COMMAND awk "/^```c$/ { on = 1; next } /^```/ { on = 0 } on" ${PROJECT_SOURCE_DIR}/README.md
+# The network of nn/README.md, as it stands there.
+add_custom_command(OUTPUT readme.c DEPENDS ${PROJECT_SOURCE_DIR}/nn/README.md VERBATIM
+  COMMAND awk "/^```c$/ { on = 1; next } /^```/ { on = 0 } on" ${PROJECT_SOURCE_DIR}/nn/README.md
     > readme.c)
 nn_program(readme_network ${CMAKE_CURRENT_BINARY_DIR}/readme.c)
 gradwire_script_test(NAME test_readme_network COMMAND readme_network LABELS nn checks)

@@ -199,7 +199,7 @@ struct nn_model; /* opaque, immutable once built: threads may share it */
 int nn_model_build(struct nn_model **out, const struct nn_description *description,
                    struct nn_error *error);
 
-/* The same from JSON, the `model` section of a run; docs/configuration.md lists its keys. */
+/* The same from JSON, the `model` section of a run; see docs/reference/configuration.md. */
 int nn_model_open(struct nn_model **out, const char *json, size_t len, struct nn_error *error);
 void nn_model_free(struct nn_model *model);
 

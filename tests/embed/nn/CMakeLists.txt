@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# A foreign project; `run` puts the program of README.md beside it.
+# A foreign project; `run` puts the program of nn/README.md beside it.
 cmake_minimum_required(VERSION 3.25)
 project(embed_nn LANGUAGES C)
 
