@@ -1,0 +1,17 @@
+# SPDX-License-Identifier: MIT
+#
+# Compatibility with release 0.1.0; see README.md.
+function(compat_test case)
+  gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat ${ARGN}
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
+endfunction()
+
+foreach(case configs resume finished_run matmul cluster exit_codes)
+  compat_test(${case} e2e)
+endforeach()
+foreach(case configs_on_nodes examples)
+  compat_test(${case} e2e slow)
+endforeach()
+foreach(case libraries wire)
+  compat_test(${case} checks)
+endforeach()

@@ -1,0 +1,43 @@
+# SPDX-License-Identifier: MIT
+"""Turns the released declarations into a program that builds only if all of them still hold."""
+import re
+
+HEADERS = ("rdt/rdt.h", "rdt/link.h", "rdt/trace.h", "rdt/uring.h", "nn/nn.h")
+MAY_GROW = {"NN_KINDS", "NN_LOSSES", "RDT_CC_MAX"}
+
+
+def declarations(header):
+    """The text of a header without comments and preprocessor lines."""
+    text = re.sub(r"/\*.*?\*/|#ifdef __cplusplus.*?#endif", "", header, flags=re.S)
+    text = re.sub(r"^#.*|RDT_API ", "", text, flags=re.M)
+    return "".join(line.rstrip() + "\n" for line in text.splitlines() if line.strip())
+
+
+def require(condition):
+    return f'_Static_assert({condition}, "differs from the release");'
+
+
+def constants(text):
+    for body in re.findall(r"^enum \w* ?\{(.*?)\};", text, re.M | re.S):
+        yield "enum {" + re.sub(r"\b(?=RDT_|NN_)", "OLD_", body) + "};"
+        for name in re.findall(r"\b(?:RDT|NN)_\w+", body):
+            yield require(f"(int){name} {'>=' if name in MAY_GROW else '=='} (int)OLD_{name}")
+
+
+def fields(text):
+    for name, body in re.findall(r"^struct (\w+) \{(.*?)\};", text, re.M | re.S):
+        yield f"extern struct old_{name} {{{body}}} old_{name}; extern struct {name} new_{name};"
+        plain = re.sub(r"\[\w+\]|\)\(.*?\)", "", body)  # without array sizes and parameter lists
+        for field in re.findall(r"(\w+)[,;]", plain):
+            yield require(f"offsetof(struct {name}, {field}) == offsetof(struct old_{name}, {field})")
+            yield require(f"_Generic(&new_{name}.{field}, __typeof__(&old_{name}.{field}): 1, default: 0)")
+
+
+def functions(text):
+    for prototype, name in re.findall(r"^(\w[^;{(]*?(\w+)\([^;]*;)", text, re.M):
+        yield f"void (*use_{name})(void) = (void (*)(void)){name}; {prototype}"
+
+
+def program(text):
+    return [*(f"#include <{header}>" for header in HEADERS), *constants(text), *fields(text), *functions(text),
+            require("RDT_MESSAGE_MAX == UINT32_MAX"), "int main(void) { return 0; }"]

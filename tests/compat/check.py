@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: MIT
+"""usage: check.py BUILD_DIR [CASE...]
+
+Compares a build with what release 0.1.0 did in the same cases (default: all).
+"""
+import json
+import pathlib
+import sys
+
+from cases import CASES
+from workspace import FIXTURES, Workspace
+
+
+def differences(where, old, new):
+    """Objects may gain keys; everything else must be equal."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key in old:
+            yield from differences(f"{where}.{key}", old[key], new.get(key, "<missing>"))
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for index, item in enumerate(old):
+            yield from differences(f"{where}[{index}]", item, new[index])
+    elif old != new:
+        yield f"{where}: got {new!r}, the release gave {old!r}"
+
+
+def main():
+    if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(CASES):
+        sys.exit(f"{__doc__}Cases: {' '.join(CASES)}")
+    failed = False
+    for name in sys.argv[2:] or CASES:
+        expected = json.loads((FIXTURES / f"expected/{name}.json").read_text())
+        assert expected, f"nothing was recorded for {name}"
+        with Workspace(FIXTURES.parents[2], pathlib.Path(sys.argv[1]).resolve()) as work:
+            found = list(differences(name, expected, CASES[name](work)))
+        print("\n".join(found) or f"{name}: ok", flush=True)
+        failed |= bool(found)
+    return int(failed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

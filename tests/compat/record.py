@@ -1,0 +1,150 @@
+# SPDX-License-Identifier: MIT
+"""usage: record.py RELEASE_TREE [CASE...]
+
+Writes fixtures/ with the release built in RELEASE_TREE/build.  With cases, records only their results.
+"""
+import gzip
+import json
+import pathlib
+import re
+import shutil
+import signal
+import struct
+import sys
+
+import api
+import numpy as np
+from cases import CASES
+from workspace import FIXTURES, Workspace, finish
+
+
+def files(**keys):
+    return {part: {key: value.replace("*", f"../data/{part}") for key, value in keys.items()}
+            for part in ("train", "test")}
+
+
+def config(data, layers, optimizer, loss="cross_entropy", **train):
+    return {"model": {"input": [4] if "table" in data["train"] else [6, 6], "layers": layers, "loss": loss},
+            "data": data, "train": {"epochs": 3, "batch": 20, "leaf": 4, "seed": 3, "optimizer": optimizer, **train}}
+
+
+IDX = files(images="*-images.idx", labels="*-labels.idx.gz")
+NPY = files(images="*-u8.npy", labels="*-labels.npy")
+CSV = files(table="*.csv", label="class")
+MLP = [{"dense": 8}, "relu", {"dense": 3}]
+REGULARIZED = [{"dense": 8}, "batch_norm", "relu", {"dropout": 0.25}, {"dense": 3}]
+CNN = [{"conv": 4, "kernel": 3, "pad": 1, "bias": False}, "batch_norm", {"relu": True, "name": "a"},
+       {"conv": 4, "kernel": 3, "pad": 1, "groups": 2}, {"add": "a"}, {"max_pool": 2}, "flatten", {"dropout": 0.1},
+       {"dense": 3}, "softmax"]
+BRANCHES = [{"conv": 3, "kernel": [3, 2], "stride": [1, 2], "name": "a"}, {"gelu": True, "name": "b"},
+            {"silu": True, "from": "a"}, {"concat": "b"}, {"avg_pool": 2, "pad": 1}, "layer_norm", "global_pool",
+            {"dense": 6}, {"leaky_relu": 0.1}, {"dense": 6}, {"sigmoid": 2}, {"dense": 3}]
+INITIALIZERS = [layer for init in ("kaiming", "kaiming_uniform", "xavier", "xavier_normal", "lecun", "lecun_uniform",
+                                   "orthogonal", {"normal": 0.5}, {"uniform": 0.5}, {"constant": 0.1})
+                for layer in ({"dense": 3, "init": init}, "tanh")]
+CONFIGS = {
+    "defaults": {**config(IDX, MLP, {}), "train": {}},
+    "default_large_leaf": {**config(IDX, MLP, {}), "train": {"batch": 256, "epochs": 2}},
+    "sgd": {**config(IDX, MLP, {"name": "sgd"}, reduce="star"),
+            "cluster": {"nodes": 1, "min_nodes": 1, "wait_s": 100, "dead_ms": 20000, "stuck_s": 100}},
+    "momentum": config(NPY, MLP, {"name": "momentum", "momentum": 0.8, "weight_decay": 0.01, "schedule": "linear"},
+                       {"cross_entropy": 0.1}, drop_last=True),
+    "nesterov_cnn": config({**IDX, "normalize": {"scale": 0.004, "mean": 0.3, "deviation": 0.4},
+                            "augment": {"shift": 1, "flip": 0.5}},
+                           CNN, {"name": "nesterov", "lr": 0.05, "schedule": "cosine", "warmup": 3}),
+    "adam_clip": config(CSV, REGULARIZED, {"name": "adam", "lr": 0.02, "beta1": 0.8, "beta2": 0.99, "epsilon": 1e-6,
+                                           "clip": 0.3}, checkpoint_every=4, checkpoint_keep=1),
+    "adamw": config(files(images="*-f4.npy", labels="*-labels.npy"), BRANCHES,
+                    {"name": "adamw", "schedule": "step", "step_epochs": 1, "step_factor": 0.5}),
+    "rmsprop": config(files(table="*.tsv.gz", label="first"), INITIALIZERS, {"name": "rmsprop"}, "bce"),
+    "wide_clip": config(NPY, [{"dense": 600}, "batch_norm", "relu", {"dense": 400}, "relu", {"dense": 3}],
+                        {"name": "adamw", "clip": 0.5}, epochs=1),
+    "npy_targets": config(files(images="*-f4.npy", targets="*-targets.npy"), MLP, {}, {"huber": 0.5}),
+    "table_targets": config(files(table="*.csv", target="a"), [{"dense": 4}, {"dense": 1}], {"lr": 0.01}, "mse"),
+    "stop_on_loss": config(CSV, MLP, {"name": "momentum"}, epochs=30,
+                           stop={"metric": "test_loss", "patience": 3, "min_delta": 0.2}),
+    "local": config(IDX, REGULARIZED, {"name": "adam", "lr": 0.01, "clip": 0.5}, strategy="local", epochs=6,
+                    sync_every=2, workers=3, outer={"momentum": 0.5}),
+    "local_stop_on_accuracy": config(CSV, MLP, {"name": "momentum"}, strategy="local", epochs=30,
+                                     stop={"metric": "test_accuracy", "patience": 2}),
+}
+STOPPED = ("adam_clip", "nesterov_cnn", "stop_on_loss", "local")
+
+
+def write(name, content):
+    path = FIXTURES / name
+    path.parent.mkdir(parents=True, exist_ok=True)
+    data = content.encode() if isinstance(content, str) else content
+    path.write_bytes(gzip.compress(data, mtime=0) if name.endswith(".gz") else data)
+
+
+def write_json(name, value):
+    """One top-level key a line."""
+    write(name, "{\n" + ",\n".join(f'  "{key}": {json.dumps(item)}' for key, item in value.items()) + "\n}\n")
+
+
+def idx(array):
+    return struct.pack(f">HBB{array.ndim}I", 0, 8, array.ndim, *array.shape) + array.astype("u1").tobytes()
+
+
+def write_data(part, count):
+    """Noisy samples in which the class selects one bright row or one large column."""
+    rng = np.random.RandomState(count)
+    labels = rng.randint(3, size=count)
+    images = rng.randint(128, size=(count, 6, 6)).astype("u1")
+    images[np.arange(count), 2 * labels] += 100
+    table = np.round(rng.normal(size=(count, 4)) + 2 * np.eye(4)[labels], 3)
+    rows = list(zip(table.tolist(), labels.tolist(), strict=True))
+    write(f"data/{part}-images.idx", idx(images))
+    write(f"data/{part}-labels.idx.gz", idx(labels))
+    write(f"data/{part}.csv", "a,b,c,d,class\n" + "".join(",".join(map(str, [*x, y])) + "\n" for x, y in rows))
+    write(f"data/{part}.tsv.gz", "".join("\t".join(map(str, [y, *x])) + "\n" for x, y in rows))
+    for name, array in (("u8", images), ("f4", np.asfortranarray(images / 200, "f4")), ("labels", labels),
+                        ("targets", table[:, :3])):
+        np.save(FIXTURES / f"data/{part}-{name}.npy", array)
+
+
+def copy_sources(release):
+    for path in release.glob("examples/*.json"):
+        write(f"examples/{path.name}", path.read_text())
+    for path in (release / "examples/predict.c", release / "rdt/examples/message.c"):
+        write(f"programs/{path.name}", path.read_text())
+    network = re.search(r"```c\n(.*?)```", (release / "README.md").read_text(), re.S)[1]
+    write("programs/network.c", "/* SPDX-License-Identifier: MIT */\n" + network)
+    headers = (release / header.split("/")[0] / "include" / header for header in api.HEADERS)
+    write("declarations.txt", "".join(api.declarations(path.read_text()) for path in headers))
+
+
+def write_runs(work):
+    work.run("train configs/nesterov_cnn.json --standalone 1 --out finished/nesterov_cnn")
+    for name in STOPPED:
+        # The delay leaves time to stop the run in the middle.
+        process = work.coordinator(f"train configs/{name}.json --standalone 1 --impair delay=30ms --out stopped/{name}")
+        work.wait_for_steps(process, f"stopped/{name}", 6)
+        process.send_signal(signal.SIGTERM)
+        finish(process, 4)
+    for path in (*work.path.glob("finished/**/*"), *work.path.glob("stopped/**/*")):
+        if path.is_file():
+            write(str(path.relative_to(work.path)), path.read_bytes())
+
+
+def main():
+    if len(sys.argv) < 2 or not pathlib.Path(sys.argv[1], "build/bin").is_dir():
+        sys.exit(__doc__)
+    release, names = pathlib.Path(sys.argv[1]).resolve(), sys.argv[2:]
+    if not names:
+        shutil.rmtree(FIXTURES, ignore_errors=True)
+        write_data("train", 71)
+        write_data("test", 23)
+        for name, value in CONFIGS.items():
+            write_json(f"configs/{name}.json", value)
+        copy_sources(release)
+        with Workspace(release, release / "build") as work:
+            write_runs(work)
+    for name in names or CASES:
+        with Workspace(release, release / "build") as work:
+            write_json(f"expected/{name}.json", CASES[name](work))
+
+
+if __name__ == "__main__":
+    main()

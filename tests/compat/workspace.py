@@ -1,0 +1,61 @@
+# SPDX-License-Identifier: MIT
+"""A temporary copy of the fixtures in which the programs of one build run."""
+import contextlib
+import json
+import pathlib
+import shlex
+import shutil
+import subprocess
+import tempfile
+import time
+
+FIXTURES = pathlib.Path(__file__).resolve().parent / "fixtures"
+TIMEOUT_S = 120
+
+
+def finish(process, expect=0):
+    """Waits for the exit code; returns (stdout, stderr)."""
+    out, err = process.communicate(timeout=TIMEOUT_S)
+    assert process.returncode == expect, f"{process.args}: exit {process.returncode}, expected {expect}\n{err}"
+    return out, err
+
+
+class Workspace(contextlib.ExitStack):
+    def __init__(self, source, build):
+        super().__init__()
+        self.source, self.build = source, build
+        self.path = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory(prefix="gradwire-compat-"))).resolve()
+        shutil.copytree(FIXTURES, self.path, dirs_exist_ok=True)
+
+    def start(self, *command, **options):
+        process = self.enter_context(subprocess.Popen(
+            command, cwd=self.path, text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE, **options))
+        self.callback(process.kill)
+        return process
+
+    def coordinator(self, arguments):
+        return self.start(self.build / "bin/gradwire-coordinator", *shlex.split(arguments))
+
+    def node(self, arguments):
+        return self.start(self.build / "bin/gradwire-node", *shlex.split(arguments))
+
+    def run(self, arguments, expect=0):
+        return finish(self.coordinator(arguments), expect)[0]
+
+    def result(self, arguments):
+        return json.loads(self.run(arguments + " --json"))
+
+    def text(self, name):
+        return (self.path / name).read_text()
+
+    def names(self, pattern):
+        return sorted(path.stem for path in self.path.glob(pattern))
+
+    def wait_for_steps(self, process, run, count):
+        log = self.path / run / "run.jsonl"
+        deadline = time.monotonic() + TIMEOUT_S
+        while not log.exists() or log.read_text().count("\n") < count:
+            assert process.poll() is None, f"{run} ended early: {process.stderr.read()}"
+            assert time.monotonic() < deadline, f"{run} did not reach step {count}"
+            time.sleep(0.005)
