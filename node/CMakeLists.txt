@@ -4,11 +4,10 @@
 # coordinator's in-process training link it too.
 find_package(Threads REQUIRED)
 
-add_library(node_core STATIC buffers.c compute.c data.c job.c leaves.c matrix.c matrix_engine.c
-  rounds.c work.c worker.c)
+add_library(node_core STATIC buffers.c data.c job.c matrix.c matrix_engine.c work.c worker.c)
 target_compile_definitions(node_core PRIVATE _GNU_SOURCE)
 target_compile_options(node_core PRIVATE -ffp-contract=off)
-target_link_libraries(node_core PUBLIC cluster nn PRIVATE gradwire_options Threads::Threads)
+target_link_libraries(node_core PUBLIC train cluster nn PRIVATE gradwire_options Threads::Threads)
 
 add_executable(node main.c)
 target_compile_definitions(node PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")

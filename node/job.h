@@ -9,8 +9,8 @@
 
 #include <cluster/proto/body.h>
 #include <node/data.h>
-#include <node/leaves.h>
 #include <node/matrix.h>
+#include <train/rounds.h>
 
 enum job_kind { JOB_PREPARE, JOB_GRADIENT, JOB_EVALUATE, JOB_MATRIX_PREPARE, JOB_MATRIX_BLOCKS };
 

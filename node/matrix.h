@@ -10,7 +10,7 @@
 
 #include <cluster/proto/blocks.h>
 #include <nn/nn.h>
-#include <node/compute.h>
+#include <train/compute.h>
 
 enum { MATRIX_STAGES = 8 }; /* landings for pieces of B */
 

@@ -45,20 +45,22 @@ LAYERS = {
     "cluster/proto/token_file.c": ({"cluster/"},                   TEXT | {"fcntl.h", "sys/stat.h", "unistd.h"}),
     "coordinator/":         ({"coordinator/", "cluster/"} | PUBLIC,          ANY),
     # In one process the coordinator computes with the threads of a node itself.
-    "coordinator/run/matmul_local.c": ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
-    "coordinator/run/local.c":  ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
-    "node/":                ({"cluster/"} | PUBLIC,          ANY),
+    "coordinator/run/matmul_local.c": ({"coordinator/", "cluster/", "train/", "node/"} | PUBLIC, ANY),
+    "coordinator/run/local.c":  ({"coordinator/", "cluster/", "train/", "node/"} | PUBLIC, ANY),
+    "train/":               ({"cluster/", "nn/include/"},    PURE | {"stdatomic.h"}),
+    "train/compute.c":      ({"train/"},                     ANY),
+    "node/":                ({"cluster/", "train/"} | PUBLIC, ANY),
     "examples/":            ({"nn/include/"},                ANY),
-    "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "node/", "tools/"}, ANY),
+    "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "train/", "node/", "tools/"}, ANY),
     "tools/bench/core/":    ({"rdt/"},                       ANY),
-    "tools/bench/nn/":      ({"node/"} | PUBLIC,             ANY),
+    "tools/bench/nn/":      ({"train/"} | PUBLIC,            ANY),
     "tools/":               ({"cluster/"} | PUBLIC,          ANY),
 }
 # The step functions: no clock, socket, file or thread.
 for folder in ("membership", "train", "matmul"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
 for stem in ("buffers", "matrix", "work", "worker"):
-    LAYERS[f"node/{stem}.c"] = ({"node/", "cluster/"} | PUBLIC, PURE)
+    LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "cluster/"} | PUBLIC, PURE)
 
 # One door per outside thing: the header, and the only files that may include it.
 DOORS = {
@@ -73,7 +75,7 @@ DOORS = {
     "jansson.h":   ("cluster/config", "nn/src/graph/spec.c", "nn/src/io/table.c", "nn/src/io/safetensors.c",
                     "examples/", "tests/"),
     "check.h":     ("tests/",),
-    "pthread.h":   ("cluster/runtime/host.c", "node/compute.c", "tools/bench/", "tests/"),
+    "pthread.h":   ("cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),
     "rdt/uring.h": ("rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "tools/", "tests/"),
 }

@@ -3,7 +3,7 @@
 
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
-#include <node/leaves.h>
+#include <train/rounds.h>
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -3,7 +3,7 @@
 
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
-#include <node/compute.h>
+#include <train/compute.h>
 
 #include <time.h>
 

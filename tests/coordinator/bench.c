@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "bench.h"
 
-#include <node/leaves.h>
+#include <train/rounds.h>
 
 #include <check.h>
 #include <stdlib.h>

@@ -3,7 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/train/commit.h>
-#include <node/leaves.h>
+#include <train/rounds.h>
 
 #include <check.h>
 #include <inttypes.h>

@@ -1,16 +1,8 @@
 # SPDX-License-Identifier: MIT
-foreach(module worker joining assignments leaves rounds)
+foreach(module worker joining assignments)
   gradwire_test(NAME test_${module}
     SOURCES test_${module}.c bench.c ${PROJECT_SOURCE_DIR}/tests/coordinator/problem.c
     LIBS coordinator_core node_core LABELS node threads TIMEOUT 300)
 endforeach()
 gradwire_test(NAME test_matrix SOURCES test_matrix.c LIBS node_core LABELS node threads TIMEOUT 120)
 gradwire_test(NAME test_data SOURCES test_data.c LIBS node_core LABELS node)
-# A sanitizer has an allocator of its own.
-if(NOT GRADWIRE_SANITIZE)
-  gradwire_test(NAME test_steady
-    SOURCES test_steady.c ${PROJECT_SOURCE_DIR}/tests/coordinator/problem.c
-    LIBS coordinator_core node_core LABELS node slow TIMEOUT 120)
-  target_link_options(test_steady PRIVATE
-    -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=aligned_alloc)
-endif()

@@ -17,7 +17,7 @@
 
 #include "nn/nn.h"
 
-#include <node/compute.h>
+#include <train/compute.h>
 
 #include <errno.h>
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef NODE_COMPUTE_H
-#define NODE_COMPUTE_H
+#ifndef TRAIN_COMPUTE_H
+#define TRAIN_COMPUTE_H
 
 /*
  * A crew: threads that do one piece of work together.  Whoever calls crew_run is hand 0, so a crew

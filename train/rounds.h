@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef NODE_ROUNDS_H
-#define NODE_ROUNDS_H
+#ifndef TRAIN_ROUNDS_H
+#define TRAIN_ROUNDS_H
 
 /*
  * Rounds of a run that averages: what its virtual workers come to.
@@ -18,7 +18,7 @@
  * state begins anew: it would have to travel with the weights, two or three times the bytes.
  */
 
-#include <node/leaves.h>
+#include <train/leaves.h>
 
 struct rounds; /* the weights on their way, their optimiser state, sums that wait; opaque */
 
@@ -35,5 +35,9 @@ struct rounds_work {
 /* The sum of the ways of a subtree.  `leaves` computes the gradients. */
 void rounds_sum(struct rounds *rounds, struct leaves *leaves, const struct rounds_work *work,
                 float *ways, struct leaves_sum *sum);
+
+/* One subtree of a step or round, for callers without a replica.  Allocates for a round. */
+void leaves_gradient(struct leaves *leaves, const float *weights, uint64_t step, struct span span,
+                     float *grad, struct leaves_sum *sum);
 
 #endif

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "tests/coordinator/problem.h"
 
-#include <node/compute.h>
-#include <node/leaves.h>
+#include <train/compute.h>
+#include <train/rounds.h>
 
 #include <check.h>
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 #include "tests/coordinator/problem.h"
 
 #include <coordinator/train/commit.h>
-#include <node/leaves.h>
+#include <train/rounds.h>
 
 #include <assert.h>
 #include <check.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef NODE_LEAVES_H
-#define NODE_LEAVES_H
+#ifndef TRAIN_LEAVES_H
+#define TRAIN_LEAVES_H
 
 /*
  * Computes leaves: the gradient sum of one subtree, and the evaluation of test leaves.  Threads
@@ -42,11 +42,10 @@ struct leaves_sum {
                        * bits     the layer to blame, counted from 1; 0: none */
 };
 
-/* The sum of the subtree `span` of a step's tree into grad (parameters floats, 64-byte aligned): of
- * the gradients of its leaves, or in a round of the ways of its virtual workers (node/rounds.h).
- * The caller has made sure that every sample is held. */
-void leaves_gradient(struct leaves *leaves, const float *weights, uint64_t step, struct span span,
-                     float *grad, struct leaves_sum *sum);
+const struct leaves_config *leaves_config(const struct leaves *leaves);
+
+/* The forward pass of one synthetic leaf on each thread. */
+void leaves_rehearse(struct leaves *leaves, const float *weights);
 
 /* Some of one batch: the pieces `span` of its tree. */
 struct leaves_work {

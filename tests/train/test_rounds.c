@@ -2,7 +2,7 @@
 #include "tests/coordinator/problem.h"
 
 #include <coordinator/train/commit.h>
-#include <node/leaves.h>
+#include <train/rounds.h>
 
 #include <check.h>
 #include <math.h>

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: MIT */
-#include <node/leaves.h>
+#include <train/leaves.h>
 
 #include <cluster/util/text.h>
-#include <node/compute.h>
-#include <node/rounds.h>
+#include <train/compute.h>
 
 #include <assert.h>
 #include <stdlib.h>
@@ -38,7 +37,6 @@ struct tree_node {
 struct leaves {
     struct leaves_config config;
     size_t parameters;
-    struct rounds *rounds;              /* NULL: there are none */
     const struct leaves_update *update; /* while it is applied */
     struct crew *crew;
     struct lane *lanes;
@@ -128,9 +126,6 @@ int leaves_open(struct leaves **out, const struct leaves_config *config, struct 
     err = open_buffers(leaves, schedule_pieces_max(&config->schedule));
     if (err < 0)
         goto out;
-    err = rounds_open(&leaves->rounds, config);
-    if (err < 0)
-        goto out;
     err = NN_ENOMEM;
     if (crew_open(&leaves->crew, config->threads, nn_thread_init) < 0)
         goto out;
@@ -150,7 +145,6 @@ void leaves_free(struct leaves *leaves)
     if (!leaves)
         return;
     crew_free(leaves->crew);
-    rounds_free(leaves->rounds);
     for (uint32_t i = 0; leaves->lanes && i < leaves->config.threads; i++) {
         nn_scratch_free(leaves->lanes[i].scratch);
         nn_floats_free(leaves->lanes[i].x);
@@ -336,18 +330,25 @@ void leaves_apply(struct leaves *leaves, const struct leaves_update *update)
     crew_run(leaves->crew, update_work, leaves);
 }
 
-void leaves_gradient(struct leaves *leaves, const float *weights, uint64_t step, struct span span,
-                     float *grad, struct leaves_sum *sum)
+const struct leaves_config *leaves_config(const struct leaves *leaves)
 {
-    struct schedule_step at = schedule_step(&leaves->config.schedule, step);
-    const struct leaves_work work = {
-        .weights = weights, .step = step, .epoch = at.epoch, .batch = at.slice, .span = span};
-    const struct rounds_work round = {.weights = weights, .round = step, .span = span};
+    return &leaves->config;
+}
 
-    if (leaves->rounds)
-        rounds_sum(leaves->rounds, leaves, &round, grad, sum);
-    else
-        leaves_batch(leaves, &work, grad, sum);
+static void rehearse_work(void *arg, uint32_t hand)
+{
+    const struct leaves *leaves = arg;
+    const struct lane *lane = &leaves->lanes[hand];
+    const struct nn_batch batch = {.x = lane->x,
+                                   .count = schedule_leaf_max(&leaves->config.schedule, 0)};
+
+    nn_infer(lane->scratch, leaves->weights, &batch);
+}
+
+void leaves_rehearse(struct leaves *leaves, const float *weights)
+{
+    leaves->weights = weights;
+    crew_run(leaves->crew, rehearse_work, leaves);
 }
 
 static void keep_outputs(struct leaves *leaves, const struct lane *lane, struct slice slice)

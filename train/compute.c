@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <node/compute.h>
+#include <train/compute.h>
 
 #include <assert.h>
 #include <pthread.h>
