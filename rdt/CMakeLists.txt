@@ -113,7 +113,7 @@ list(APPEND parts rdt_trace_objects)
 
 set(uring_sources)
 if(RDT_URING)
-  set(uring_sources loop pages poller port receiver refusal ring route sender socket)
+  set(uring_sources coalesce loop pages poller port receiver refusal ring route sender socket)
   list(TRANSFORM uring_sources REPLACE "(.+)" "uring/\\1.c")
 endif()
 if(uring_sources)

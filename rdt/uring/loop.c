@@ -5,12 +5,14 @@
  * sends: submitting and sleeping is one system call of an io_uring.  Completions are moved out of
  * the port as soon as they are seen, into the sender's free slots and the receiver's queue.
  */
+#include "coalesce.h"
 #include "receiver.h"
 #include "refusal.h"
 #include "sender.h"
 
 #include <assert.h>
 #include <errno.h>
+#include <poll.h>
 #include <rdt/uring.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,8 +28,6 @@ enum {
     SEND_BUFFERS_MAX = 4096,
     SOCKET_BYTES_DEFAULT = 4 << 20,
     REAP_MAX = 32,              /* completions at a time */
-    SPIN_NS = 50000,            /* a wait that short is not worth a sleep */
-    PROBE_WAITS = 16,           /* so often a wait is tried for being short */
     TAKEN_PER_WAIT = 1 << 19,   /* bytes: so that acknowledgements leave between them */
     LEAVE_ROUNDS = 10,          /* how often rdt_uring_free waits for the kernel ... */
     LEAVE_NS = 10000000,        /* ... and how long each time */
@@ -41,12 +41,10 @@ struct rdt_uring {
     struct udp_socket socket;
     struct sender sender;
     struct receiver receiver;
+    struct coalesce coalesce;
     enum rdt_uring_backend backend;
-    int refused;    /* errno that io_uring was refused with */
-    bool spin;      /* always */
-    bool may_spin;  /* there is another processor for the peer */
-    bool was_short; /* the last wait: the next one may be, too */
-    uint32_t waits;
+    int refused; /* errno that io_uring was refused with */
+    bool spin;
     size_t taken;       /* bytes given out since the last wait */
     uint64_t looked_ns; /* when the last turn took what had arrived */
     uint64_t behind;    /* bytes that may wait in the socket since an absence */
@@ -56,6 +54,7 @@ struct rdt_uring {
     int wake_fd;
     bool woken;    /* by rdt_uring_wake or a watched descriptor, and no sleep has ended by it */
     bool has_room; /* the socket, again, since the last wait began */
+    struct pollfd wakers[1 + PORT_WATCHES_MAX]; /* wake_fd, then the watched descriptors */
     uint32_t watch_count;
     uint64_t submits;
 };
@@ -138,6 +137,8 @@ static int open_parts(struct rdt_uring *u, const struct rdt_uring_config *config
     u->wake_fd = eventfd(0, EFD_CLOEXEC);
     if (u->wake_fd < 0)
         return RDT_ESYS;
+    u->wakers[0] = (struct pollfd){.fd = u->wake_fd, .events = POLLIN};
+    coalesce_init(&u->coalesce, u->socket.receive_bytes);
     *what = config->backend == RDT_BACKEND_IO_URING ? REFUSAL_RING : REFUSAL_EPOLL;
     return open_port(u, config->backend, receive_buffers);
 }
@@ -160,7 +161,6 @@ int rdt_uring_open(struct rdt_uring **out, const struct rdt_uring_config *config
     u = calloc(1, sizeof *u);
     if (u) {
         u->spin = own.spin;
-        u->may_spin = sysconf(_SC_NPROCESSORS_ONLN) > 1;
         u->socket.fd = -1;
         u->wake_fd = -1;
         err = open_parts(u, &own, &what);
@@ -279,7 +279,7 @@ int rdt_uring_watch(struct rdt_uring *u, int fd)
         errno = -err;
         return RDT_ESYS;
     }
-    u->watch_count++;
+    u->wakers[++u->watch_count] = (struct pollfd){.fd = fd, .events = POLLIN};
     return 0;
 }
 
@@ -313,6 +313,7 @@ bool rdt_uring_next_arrival(struct rdt_uring *u, struct rdt_arrival *out)
             return false;
     }
     u->taken += out->len;
+    coalesce_on_datagram(&u->coalesce, out->len);
     return true;
 }
 
@@ -383,31 +384,35 @@ static int spin_until(struct rdt_uring *u, uint64_t until_ns)
     return err;
 }
 
-/*
- * Falling asleep and being woken costs both sides more than a short wait does, and makes a short
- * wait long.  So a wait after a short one, and now and then another, watches for a moment before it
- * sleeps; after a long one the next sleeps at once.  But several trains are handed in first: where
- * one finds no room, it would sleep, too, and not wait for it.  (A single one hardly fills a
- * socket, and the pacer, or an answer, wakes us soon.)
- */
-static int sleep_until(struct rdt_uring *u, uint64_t start_ns, uint64_t until_ns)
+/* A short sleep that arrivals do not end; a wake or a watched descriptor does. */
+static int collect_arrivals(struct rdt_uring *u, uint64_t timeout_ns)
 {
-    const uint64_t short_ns = start_ns + SPIN_NS;
-    uint64_t now = start_ns;
-    int err = 0;
+    const struct timespec pause = {.tv_nsec = timeout_ns < COALESCE_PAUSE_NS ? (long)timeout_ns
+                                                                             : COALESCE_PAUSE_NS};
+    const int err = u->sender.fresh > 0 ? enter(u, 0, 0) : 0;
 
-    if (u->may_spin && (u->was_short || u->waits++ % PROBE_WAITS == 0)) {
-        err = spin_until(u, short_ns < until_ns ? short_ns : until_ns);
-        now = rdt_uring_now(u);
+    if (err || has_come(u))
+        return err;
+    if (ppoll(u->wakers, 1 + u->watch_count, &pause, NULL) > 0)
+        return enter(u, 1, (uint64_t)pause.tv_nsec); /* the port reports and clears the cause */
+    return enter(u, 0, 0);
+}
+
+/* Several queued trains are submitted before the sleep, so that one that finds the socket full is
+ * queued again first.  A single train rarely fills a socket, and the pacer or a reply ends the
+ * sleep soon. */
+static int sleep_until(struct rdt_uring *u, uint64_t now_ns, uint64_t until_ns)
+{
+    if (u->sender.fresh > 1 || coalesce_is_active(&u->coalesce)) {
+        const int err = enter(u, 0, 0);
+
+        now_ns = rdt_uring_now(u);
+        if (err || has_come(u) || now_ns >= until_ns)
+            return err;
     }
-    if (!err && u->sender.fresh > 1)
-        err = enter(u, 0, 0);
-    if (!err && !has_come(u) && now < until_ns) {
-        err = enter(u, u->sender.fresh + 1, until_ns - now);
-        now = rdt_uring_now(u);
-    }
-    u->was_short = has_come(u) && now < short_ns;
-    return err;
+    if (coalesce_on_sleep(&u->coalesce, now_ns) && u->sender.stalled == 0)
+        return collect_arrivals(u, until_ns - now_ns);
+    return enter(u, u->sender.fresh + 1, until_ns - now_ns);
 }
 
 static uint64_t end_of_pause(const struct rdt_uring *u, uint64_t until_ns)

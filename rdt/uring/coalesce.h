@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef RDT_URING_COALESCE_H
+#define RDT_URING_COALESCE_H
+
+/*
+ * Receive coalescing: decides when the driver lets a steady stream collect in the socket for a
+ * short pause instead of waking for every arrival.  Pure arithmetic: no clock, no I/O.
+ */
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+enum { COALESCE_PAUSE_NS = 400000 };
+
+struct coalesce {
+    uint64_t bytes_max; /* that may collect during one pause */
+    uint64_t start_ns;  /* of the current measurement or pause */
+    uint64_t bytes;     /* received since start_ns */
+    uint32_t sleeps;    /* since start_ns */
+    size_t largest_len; /* of the datagrams since start_ns */
+    size_t last_len;
+    uint64_t last_sleep_ns;
+    uint64_t expected_bytes; /* per pause, at the rate measured without pauses */
+    uint32_t pauses;         /* in a row; 0 while measuring */
+    uint64_t backoff_ns;
+    uint64_t retry_ns; /* no pause before this time */
+};
+
+void coalesce_init(struct coalesce *c, uint64_t socket_bytes);
+
+static inline void coalesce_on_datagram(struct coalesce *c, size_t len)
+{
+    c->bytes += len;
+    c->last_len = len;
+    if (len > c->largest_len)
+        c->largest_len = len;
+}
+
+/* While true, empty the socket before coalesce_on_sleep, which judges the last pause by its yield.
+ */
+static inline bool coalesce_is_active(const struct coalesce *c)
+{
+    return c->pauses > 0;
+}
+
+/* The driver is about to sleep.  true: ignore the socket for up to COALESCE_PAUSE_NS. */
+bool coalesce_on_sleep(struct coalesce *c, uint64_t now_ns);
+
+#endif
