@@ -280,13 +280,15 @@ def choose(engine, links):
     return "kernel"
 
 
-def start_holder(network, count, texts, engine):
+def start_holder(network, count, texts, engine, batching):
     """Returns the process and what it said: {'0': path, ... 'hub': path}."""
     command = [emulator(), "--nodes", str(count), "--control", "control"]
     for text in texts:
         command += ["--link", text]
     if engine == "kernel":
         command.append("--hold")
+    if not batching:  # linkemu then moves UDP one packet at a time, as it does TCP
+        command.append("--single")
     with open(network.path / "log", "wb") as log:
         holder = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                   stderr=log, text=True, start_new_session=True, cwd=network.path)
@@ -304,7 +306,7 @@ def check_count(count):
         raise Failure(f"--nodes {count}: allowed is 2 to {NODES_MAX}", 2)
 
 
-def up(name, count, texts, engine="auto", stay=True):
+def up(name, count, texts, engine="auto", stay=True, batching=True):
     """Makes a network.  Without `stay` it ends with this process."""
     check_count(count)
     if len(texts) > count:
@@ -320,7 +322,7 @@ def up(name, count, texts, engine="auto", stay=True):
             check_texts(texts)
             links = [Link(texts[min(i, len(texts) - 1)]) for i in range(count)]
             engine = choose(engine, links)
-            holder, places = start_holder(network, count, texts, engine)
+            holder, places = start_holder(network, count, texts, engine, batching)
             network.state = {
                 "name": name, "engine": engine, "pid": holder.pid, "start": started(holder.pid),
                 "user": f"/proc/{holder.pid}/ns/user" if os.geteuid() else "",
