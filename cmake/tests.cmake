@@ -73,4 +73,7 @@ function(gradwire_test_properties name timeout)
     PROCESSORS ${halves}
     LABELS "${ARGN}"
     ENVIRONMENT "CK_DEFAULT_TIMEOUT=${timeout};GRADWIRE_BIN=${PROJECT_BINARY_DIR}/bin;GRADWIRE_SOURCE=${PROJECT_SOURCE_DIR}")
+  if("serial" IN_LIST ARGN)
+    set_tests_properties(${name} PROPERTIES RUN_SERIAL ON)
+  endif()
 endfunction()

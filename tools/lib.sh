@@ -28,7 +28,7 @@ die() {
 
 # no_arguments "$@": for a script that takes none.
 no_arguments() {
-    [ $# -eq 0 ] || die "'$1': it takes no arguments, --help says what it does"
+    [ $# -eq 0 ] || die "unexpected '$1': this script takes no arguments (see --help)"
 }
 
 # packages GROUP...: the names listed for these groups in tools/packages.
@@ -49,7 +49,7 @@ need() {
     local name as_root=()
     local missing=()
     if ! command -v dpkg-query >/dev/null; then
-        say "not a Debian system: please provide the counterparts of: $(packages "$@" | xargs)"
+        say "not a Debian system: install the equivalents of: $(packages "$@" | xargs)"
         return 0
     fi
     for name in $(packages "$@"); do
