@@ -43,5 +43,6 @@ if(GRADWIRE_SANITIZE)
 endif()
 if(GRADWIRE_FUZZ)
   # Coverage for libFuzzer in everything; the targets alone link its main.
-  target_compile_options(gradwire_options INTERFACE -fsanitize=fuzzer-no-link)
+  target_compile_options(gradwire_options INTERFACE -fsanitize=fuzzer-no-link
+    -fno-sanitize-coverage=stack-depth) # it varies with address randomization
 endif()

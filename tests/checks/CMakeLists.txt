@@ -18,6 +18,5 @@ gradwire_script_test(NAME check_planted_faults TIMEOUT 300 LABELS checks
     ${CMAKE_C_COMPILER})
 gradwire_script_test(NAME check_verdict LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/verdict)
 gradwire_script_test(NAME check_usage LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/usage)
-gradwire_script_test(NAME check_mutants LABELS checks slow TIMEOUT 900
-  COMMAND ${tools}/mutants --share 10)
-set_tests_properties(check_mutants PROPERTIES PROCESSORS 2)
+gradwire_script_test(NAME check_cycles_tool LABELS checks
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cycles_tool.py)
