@@ -27,7 +27,7 @@ static void print_layers(const struct nn_model *model)
     char shape[PLACE_MAX];
 
     printf("%5s  %-14s %-16s %12s %14s\n", "layer", "", "output", "parameters", "flops/sample");
-    printf("%5s  %-14s %-16s\n", "", "sample", shape_text(nn_model_shape(model), shape));
+    printf("%5s  %-14s %-16s\n", "", "input", shape_text(nn_model_shape(model), shape));
     for (uint32_t i = 0; i < nn_model_layers(model); i++) {
         const struct nn_layer_report layer = nn_model_layer(model, i);
         const bool joins = layer.step == last && last != UINT32_MAX;
@@ -41,7 +41,7 @@ static void print_layers(const struct nn_model *model)
 
 static void print_bytes(const char *what, uint64_t planned, uint64_t plain)
 {
-    printf("  %-16s %12" PRIu64 " / %12" PRIu64 " bytes  %3.0f %% fewer\n", what, planned, plain,
+    printf("  %-16s %12" PRIu64 " / %12" PRIu64 " bytes  %3.0f %% saved\n", what, planned, plain,
            100.0 * (1.0 - (double)planned / (double)plain));
 }
 
@@ -50,13 +50,14 @@ static void print_cost(const struct nn_model *model, uint32_t leaf)
     const struct nn_cost planned = nn_model_cost(model, leaf, false);
     const struct nn_cost plain = nn_model_cost(model, leaf, true);
 
-    printf("\n%zu parameters, %.0f flops to train a sample\n", nn_model_parameters(model),
+    printf("\n%zu parameters, %.0f flops per training sample\n", nn_model_parameters(model),
            nn_model_flops(model));
-    printf("a leaf of %" PRIu32 " samples, layers done together / each by itself:\n", leaf);
+    printf("per leaf of %" PRIu32 " samples, with / without layer fusion:\n", leaf);
     print_bytes("memory", planned.arena_bytes, plain.arena_bytes);
-    print_bytes("moved forward", planned.forward_bytes, plain.forward_bytes);
-    print_bytes("moved backward", planned.backward_bytes, plain.backward_bytes);
-    print_bytes("moved in all", planned.forward_bytes + planned.backward_bytes,
+    printf("estimated bytes moved (activations, weights and their gradients; ignores caches):\n");
+    print_bytes("forward", planned.forward_bytes, plain.forward_bytes);
+    print_bytes("backward", planned.backward_bytes, plain.backward_bytes);
+    print_bytes("total", planned.forward_bytes + planned.backward_bytes,
                 plain.forward_bytes + plain.backward_bytes);
 }
 

@@ -224,8 +224,8 @@ struct nn_layer_report {
 uint32_t nn_model_layers(const struct nn_model *model);
 struct nn_layer_report nn_model_layer(const struct nn_model *model, uint32_t idx);
 
-/* Memory of a leaf, and how many bytes its activations and their gradients are written and read
- * (weights are not counted): as planned, or with every layer by itself. */
+/* Memory of a leaf, and an estimate of the bytes of activations, weights and their gradients that
+ * it reads and writes (caches are not modelled), with or without layer fusion. */
 struct nn_cost {
     uint64_t arena_bytes;
     uint64_t forward_bytes, backward_bytes;
@@ -283,7 +283,7 @@ const float *nn_infer(struct nn_scratch *scratch, const float *weights,
  * a softmax that it does itself.  Borrowed until the next call. */
 const float *nn_outputs(const struct nn_scratch *scratch);
 
-/* XXH3 of a fixed self-test over every op (K > 512 included) and of the gradient of one synthetic
+/* XXH3 of a fixed self-test over every op and of the gradient of one synthetic
  * leaf of this model at its initial weights: machines whose fingerprints agree compute the same
  * bits. */
 int nn_fingerprint(const struct nn_model *model, uint64_t seed, size_t leaf, uint64_t *out);
