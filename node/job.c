@@ -5,6 +5,9 @@
 #include <cluster/util/text.h>
 
 #include <assert.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -90,48 +93,83 @@ static bool answers_fit(const struct nn_model *model, const struct body_set *set
            (set->targets == nn_model_outputs(model) && nn_model_loss(model) != NN_CROSS_ENTROPY);
 }
 
+__attribute__((format(printf, 2, 3))) static int invalid(struct nn_error *error, const char *format,
+                                                         ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(error->text, sizeof error->text, format, args);
+    va_end(args);
+    return NN_EINVAL;
+}
+
+static int check_samples(const struct body_welcome *welcome, const struct nn_model *model,
+                         struct nn_error *error)
+{
+    const struct nn_normalize normalize = {welcome->scale, welcome->mean, welcome->deviation};
+    const struct body_set *train = &welcome->train, *test = &welcome->test;
+    const struct body_augment *augment = &welcome->augment;
+    const size_t inputs = nn_model_inputs(model);
+
+    if (!nn_normalize_ok(&normalize))
+        return invalid(
+            error,
+            "data.normalize (scale %g, mean %g, deviation %g) gives values that are not finite",
+            welcome->scale, welcome->mean, welcome->deviation);
+    if (!answers_fit(model, train))
+        return invalid(error,
+                       "samples have %u targets; expected labels, or %zu targets with a loss other "
+                       "than cross_entropy",
+                       train->targets, nn_model_outputs(model));
+    const size_t bytes = nn_sample_bytes(inputs, train->element, train->targets);
+    if (train->sample_bytes != bytes)
+        return invalid(error, "a sample has %u bytes; the model expects %zu", train->sample_bytes,
+                       bytes);
+    if (test->count > 0 && (test->sample_bytes != bytes || test->element != train->element ||
+                            test->targets != train->targets))
+        return invalid(error,
+                       "test samples (%u bytes, %u targets) must have the size and element type of "
+                       "training samples (%zu bytes, %u targets)",
+                       test->sample_bytes, test->targets, bytes, train->targets);
+    if (!augment_fits(augment, inputs))
+        return invalid(error, "data.augment expects %u x %u x %u images; a sample has %zu values",
+                       augment->channels, augment->height, augment->width, inputs);
+    return 0;
+}
+
 /* What the coordinator says must fit together before anything relies on it. */
 static int check(const struct job *job, struct nn_error *error)
 {
     const struct body_welcome *welcome = &job->welcome;
     const struct engine *engine = job->engine;
-    const struct nn_normalize normalize = {welcome->scale, welcome->mean, welcome->deviation};
-    const char *wrong = NULL;
+    const uint64_t floats = (uint64_t)welcome->leaf * nn_model_inputs(engine->model) * job->threads;
 
-    if (welcome->parameters != nn_model_parameters(engine->model))
-        wrong = "the model has another number of parameters here";
-    else if (welcome->train.count == 0)
-        wrong = "the run has no samples";
-    else if (welcome->eval_leaf != SCHEDULE_EVAL_LEAF)
-        wrong = "leaves of evaluation have another size here";
-    else if (schedule_leaves_max(&engine->schedule) > TREE_LEAVES_MAX ||
-             schedule_pieces_max(&engine->schedule) > TREE_LEAVES_MAX ||
-             schedule_eval_leaves(welcome->test.count) > TREE_LEAVES_MAX)
-        wrong = "a step of the run has too many leaves";
-    else if (welcome->leaf > SCHEDULE_LEAF_MAX)
-        wrong = "the run has larger leaves than there may be";
-    else if ((uint64_t)welcome->leaf * nn_model_inputs(engine->model) * job->threads >
-             LEAVES_FLOATS_MAX)
-        wrong =
-            "leaves of this size need over 1 GiB here: fewer --threads, or a smaller train.leaf";
-    else if (!nn_normalize_ok(&normalize))
-        wrong = "normalized samples of the run are not finite";
-    else if (!answers_fit(engine->model, &welcome->train))
-        wrong = "the samples have targets that the model cannot learn";
-    else if (welcome->train.sample_bytes != nn_sample_bytes(nn_model_inputs(engine->model),
-                                                            welcome->train.element,
-                                                            welcome->train.targets) ||
-             (welcome->test.count > 0 &&
-              (welcome->test.sample_bytes != welcome->train.sample_bytes ||
-               welcome->test.element != welcome->train.element ||
-               welcome->test.targets != welcome->train.targets)))
-        wrong = "the samples have not the size of the model's input";
-    else if (!augment_fits(&welcome->augment, nn_model_inputs(engine->model)))
-        wrong = "the run moves images of another size than its samples";
-    if (!wrong)
-        return 0;
-    text_format(error->text, sizeof error->text, "%s", wrong);
-    return NN_EINVAL;
+    if (welcome->parameters != engine->parameters)
+        return invalid(
+            error, "the model has %zu parameters on this node but %" PRIu64 " on the coordinator",
+            engine->parameters, welcome->parameters);
+    if (welcome->train.count == 0)
+        return invalid(error, "the training set has no samples");
+    if (welcome->eval_leaf != SCHEDULE_EVAL_LEAF)
+        return invalid(error, "the evaluation leaf size is %u; expected %d", welcome->eval_leaf,
+                       SCHEDULE_EVAL_LEAF);
+    const uint64_t leaves[] = {schedule_leaves_max(&engine->schedule),
+                               schedule_pieces_max(&engine->schedule),
+                               schedule_eval_leaves(welcome->test.count)};
+    for (size_t i = 0; i < sizeof leaves / sizeof *leaves; i++)
+        if (leaves[i] > TREE_LEAVES_MAX)
+            return invalid(error, "a step has %" PRIu64 " leaves; the maximum is %d", leaves[i],
+                           TREE_LEAVES_MAX);
+    if (welcome->leaf > SCHEDULE_LEAF_MAX)
+        return invalid(error, "train.leaf is %u; the maximum is %d", welcome->leaf,
+                       SCHEDULE_LEAF_MAX);
+    if (floats > LEAVES_FLOATS_MAX)
+        return invalid(error,
+                       "input buffers need %" PRIu64
+                       " bytes; the maximum is 1 GiB (reduce --threads or train.leaf)",
+                       floats * sizeof(float));
+    return check_samples(welcome, engine->model, error);
 }
 
 static uint32_t leaf_max(const struct job *job)
@@ -190,10 +228,10 @@ static void run_prepare(struct job *job)
         text_format(job->why, sizeof job->why, "%s", error.text);
     } else if (job->err == NN_ENOMEM && job->engine->model) {
         text_format(job->why, sizeof job->why,
-                    "not enough memory: %zu parameters and leaves of %u samples in %u threads take "
-                    "%.0f bytes or more",
+                    "not enough memory: %zu parameters and leaves of %u samples on %u threads need "
+                    "at least %.0f bytes (limit: %.0f)",
                     nn_model_parameters(job->engine->model), leaf_max(job), job->threads,
-                    bytes_of(job));
+                    bytes_of(job), memory_here());
     } else {
         text_format(job->why, sizeof job->why, "cannot prepare the run (error %d)", job->err);
     }
@@ -253,11 +291,12 @@ static void run_matrix_prepare(struct job *job)
     if (job->err == 0)
         job->err = matrix_engine_open(engine, hands);
     if (job->err < 0) {
-        text_format(job->why, sizeof job->why,
-                    "not enough memory: a B of %llu x %llu and %u blocks of %llu rows are %.0f "
-                    "bytes",
-                    (unsigned long long)shape.inner, (unsigned long long)shape.cols, shape.depth,
-                    (unsigned long long)shape.block_rows, matrix_engine_bytes(&shape));
+        text_format(
+            job->why, sizeof job->why,
+            "not enough memory: matrix B (%llu x %llu) and %u blocks of %llu rows need %.0f "
+            "bytes",
+            (unsigned long long)shape.inner, (unsigned long long)shape.cols, shape.depth,
+            (unsigned long long)shape.block_rows, matrix_engine_bytes(&shape));
     }
 }
 

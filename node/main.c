@@ -21,29 +21,36 @@ enum { EXIT_BAD_USAGE = 2, WHY_MAX = 512, THREADS_MAX = 256 };
 static const uint64_t others_wait_ns = 2500000000;
 
 static const char help_text[] =
-    "gradwire-node: joins a coordinator and computes what it is given\n"
+    "Usage: gradwire-node --join HOST:PORT [options]\n"
     "\n"
-    "  gradwire-node --join HOST:PORT [options]\n"
+    "Join a gradwire-coordinator and run the training or matrix tasks it assigns.\n"
+    "Either program may be started first.\n"
     "\n"
-    "  --join HOST:PORT  where gradwire-coordinator listens; waits for it, in any order\n"
-    "  --bind ADDR       local address (default: any)\n"
-    "  --name NAME       label for logs: letters, digits, . _ - (default: host name and process)\n"
-    "  --threads N       threads; each computes whole leaves (default: all cores)\n"
-    "  --data DIR        look for the run's data files here first; without data the coordinator\n"
-    "                    sends the samples that are needed\n"
-    "  --impair SPEC     pass every datagram through a simulated link, e.g. loss=5%,delay=2ms\n"
-    "  --trace FILE      what its connections do, a line of JSON each\n"
-    "  --pcap FILE       its datagrams, for Wireshark; like --trace it replaces a file that is\n"
-    "                    there, and grows with all that is sent\n"
-    "  --token-file FILE the run's secret: coordinator and node prove to each other that they "
-    "hold\n"
-    "                    it; 16 to 1024 bytes, in a file that others may not read\n"
-    "  --version\n"
-    "  --wait SECONDS    give up after so long without a coordinator (default: never)\n"
+    "Options:\n"
+    "  --join HOST:PORT   address of the coordinator\n"
+    "  --bind ADDR        local address (default: any)\n"
+    "  --name NAME        name in logs: 1 to 63 letters, digits, '.', '_' or '-'\n"
+    "                     (default: HOSTNAME-PID)\n"
+    "  --threads N        compute threads, 1 to 256 (default: available CPUs)\n"
+    "  --data DIR         look for the data files here first; if there is no local\n"
+    "                     copy, the coordinator sends the samples\n"
+    "  --token-file FILE  shared secret for mutual authentication (16 to 1024 bytes;\n"
+    "                     the file must not be world-readable or world-writable)\n"
+    "  --wait SECONDS     exit after this long without a coordinator (default: never)\n"
+    "  --impair SPEC      simulate a bad network link, e.g. loss=5%,delay=2ms\n"
+    "  --trace FILE       write transport events as JSON lines\n"
+    "  --pcap FILE        write a packet capture for Wireshark\n"
+    "                     (--trace and --pcap overwrite FILE and have no size limit)\n"
+    "  -h, --help         print this help\n"
+    "  --version          print the version\n"
     "\n"
-    "exit codes: 0 the run is over, 1 anything else, 2 usage or data, 3 no coordinator or refused "
-    "by\n"
-    "  it, 4 stopped by the user, 7 told to stop again a second or more later\n";
+    "Exit codes:\n"
+    "  0  the run ended\n"
+    "  1  other failure\n"
+    "  2  invalid arguments or data\n"
+    "  3  could not start, found no coordinator, or was refused\n"
+    "  4  stopped by a signal\n"
+    "  7  forced exit: a second signal, at least 1 s after the first\n";
 
 struct node_args {
     const char *join, *bind, *name, *data, *impair, *trace, *pcap, *token_file;
@@ -97,22 +104,23 @@ static int read_args(struct node_args *args, int argc, char **argv, char why[WHY
         if (!text && strcmp(name, "--threads") != 0 && strcmp(name, "--wait") != 0)
             return bad(why, name, ": unknown option");
         if (!value)
-            return bad(why, name, ": needs a value");
+            return bad(why, name, ": missing value");
         if (text)
             *text = value;
         else if (strcmp(name, "--threads") == 0) {
             if (to_count(value, THREADS_MAX, &args->threads) < 0 || args->threads == 0)
-                return bad(why, "--threads: not a number from 1 to 256: ", value);
+                return bad(why, "--threads: expected an integer from 1 to 256, got ", value);
         } else {
             if (to_count(value, 1u << 30, &args->wait_s) < 0)
-                return bad(why, "--wait: not a number of seconds: ", value);
+                return bad(why, "--wait: expected an integer from 0 to 1073741824, got ", value);
             args->waits = true;
         }
     }
     if (!args->join)
-        return bad(why, "--join HOST:PORT is missing", "");
+        return bad(why, "--join HOST:PORT is required", "");
     if (args->name && !body_name_ok(args->name))
-        return bad(why, "--name: 1 to 63 of A-Z a-z 0-9 . _ -: ", args->name);
+        return bad(why, "--name: expected 1 to 63 letters, digits, '.', '_' or '-', got ",
+                   args->name);
     return 0;
 }
 
@@ -136,7 +144,7 @@ static int read_token(struct token *token, const char *path, char why[WHY_MAX])
     uint8_t seed[TOKEN_SEED];
 
     if (getrandom(seed, sizeof seed, 0) != sizeof seed) {
-        text_format(why, WHY_MAX, "no randomness: %s", strerror(errno));
+        text_format(why, WHY_MAX, "cannot get random bytes: %s", strerror(errno));
         return WORKER_FAILED;
     }
     return token_read(token, path, seed, why, WHY_MAX) < 0 ? EXIT_BAD_USAGE : 0;
@@ -201,8 +209,7 @@ static int configure(const struct node_args *args, struct worker_config *worker,
     if (count > 1)
         host->handshake_ns = others_wait_ns;
     if (worker->peers[0].port == 0) {
-        text_format(why, WHY_MAX, "--join %s: nobody listens at port 0 (allowed: 1 to 65535)",
-                    args->join);
+        text_format(why, WHY_MAX, "--join %s: invalid port 0 (allowed: 1 to 65535)", args->join);
         return EXIT_BAD_USAGE;
     }
     if (args->data && !is_directory(args->data, why))
@@ -214,7 +221,7 @@ static int configure(const struct node_args *args, struct worker_config *worker,
     worker->data_dir = args->data;
     worker->wait_ns = args->waits ? (uint64_t)args->wait_s * 1000000000u : UINT64_MAX;
     if (getrandom(&worker->instance, sizeof worker->instance, 0) != sizeof worker->instance) {
-        text_format(why, WHY_MAX, "no randomness: %s", strerror(errno));
+        text_format(why, WHY_MAX, "cannot get random bytes: %s", strerror(errno));
         return WORKER_FAILED;
     }
     return 0;
@@ -284,7 +291,7 @@ int main(int argc, char **argv)
         puts("gradwire-node " GRADWIRE_VERSION);
         return 0;
     }
-    process_defer_stop("stopping; again to end at once\n");
+    process_defer_stop("stopping; press Ctrl-C again to exit immediately\n");
     code = configure(&args, &worker, &host, why);
     if (code == 0 && args.token_file) {
         code = read_token(&token, args.token_file, why);
@@ -296,7 +303,7 @@ int main(int argc, char **argv)
         code = run(&worker, &host, why);
     code = end_recording(host.recorder, code, why);
     if (code == WORKER_STOPPED && is_orphan(parent))
-        text_format(why, sizeof why, "stopped: the process that started it has ended");
+        text_format(why, sizeof why, "stopped: the parent process exited");
     if (why[0])
         fprintf(stderr, "gradwire-node: %s\n", why);
     token_fini(&token);

@@ -30,13 +30,14 @@ static int check_file(int fd, const char *path, char *why, size_t cap)
         return bad(path, "not a regular file", why, cap);
     if (status.st_mode & (S_IROTH | S_IWOTH)) {
         text_format(problem, sizeof problem,
-                    "everybody may read or write it (mode %04o): chmod 600 it",
+                    "mode %04o gives all users access; run chmod 600 on it",
                     (unsigned)status.st_mode & 07777u);
         return bad(path, problem, why, cap);
     }
     if (status.st_size > FILE_MAX) {
-        text_format(problem, sizeof problem, "too long for a token (allowed: %d to %d bytes)",
-                    TOKEN_MIN, TOKEN_MAX);
+        text_format(problem, sizeof problem,
+                    "the token is too long: %lld bytes (allowed: %d to %d bytes)",
+                    (long long)status.st_size, TOKEN_MIN, TOKEN_MAX);
         return bad(path, problem, why, cap);
     }
     return 0;
@@ -68,11 +69,11 @@ static int take(struct token *out, int fd, const char *path, const uint8_t seed[
     while (len > 0 && is_space(bytes[len - 1]))
         len--;
     if (len < TOKEN_MIN || len > TOKEN_MAX) {
-        text_format(problem, sizeof problem, "%s (allowed: %d to %d bytes)",
+        text_format(problem, sizeof problem, "the token is %s: %zu bytes (allowed: %d to %d bytes)",
                     len == 0          ? "empty"
-                    : len < TOKEN_MIN ? "too short for a token"
-                                      : "too long for a token",
-                    TOKEN_MIN, TOKEN_MAX);
+                    : len < TOKEN_MIN ? "too short"
+                                      : "too long",
+                    len, TOKEN_MIN, TOKEN_MAX);
         err = bad(path, problem, why, cap);
     } else {
         token_init(out, bytes, len, seed);

@@ -18,26 +18,27 @@ static void say_clamped(const struct caution_facts *facts, char *text, size_t ca
 {
     const unsigned long long asked = facts->asked_bytes;
 
-    text_format(text, cap,
-                "warning: socket buffers of %llu KiB to receive and %llu to send, %llu wanted: a "
-                "fast network may lose datagrams; sysctl -w net.core.rmem_max=%llu "
-                "net.core.wmem_max=%llu",
-                kib(facts->receive_bytes), kib(facts->send_bytes), kib(asked), asked, asked);
+    text_format(
+        text, cap,
+        "warning: socket buffers are %llu KiB (receive) and %llu KiB (send), %llu KiB requested; "
+        "to avoid packet loss on fast networks, run sysctl -w net.core.rmem_max=%llu "
+        "net.core.wmem_max=%llu",
+        kib(facts->receive_bytes), kib(facts->send_bytes), kib(asked), asked, asked);
 }
 
 static void say_refusals(const struct caution_facts *facts, char *text, size_t cap)
 {
     text_format(text, cap,
-                "warning: this machine does not let datagrams leave: %s (a firewall, a missing "
-                "route, an interface that is down?); they are sent again",
+                "warning: cannot send datagrams: %s; retrying (check the firewall, routes and "
+                "network interface)",
                 strerror(facts->send_error));
 }
 
 static void say_epoll(const struct caution_facts *facts, char *text, size_t cap)
 {
     text_format(text, cap,
-                "warning: this system refuses io_uring (%s: a container, or sysctl "
-                "kernel.io_uring_disabled?); epoll does the same and takes a little longer",
+                "warning: io_uring is unavailable (%s); using epoll, which is slightly slower "
+                "(check the container's seccomp profile or sysctl kernel.io_uring_disabled)",
                 strerror(facts->io_uring_refused));
 }
 

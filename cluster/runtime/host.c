@@ -505,7 +505,7 @@ int host_run(struct host *host, char *text)
             err = turn(host, end);
     } else {
         host->code = HOST_EXIT_FAILED;
-        snprintf(host->text, sizeof host->text, "the I/O ring failed: %s", strerror(errno));
+        snprintf(host->text, sizeof host->text, "network I/O failed: %s", strerror(errno));
     }
     memcpy(text, host->text, sizeof host->text);
     return host->code;
@@ -567,7 +567,7 @@ int host_resolve(struct rdt_addr *out, size_t cap, const char *text, char *why, 
     if (rdt_addr_parse(out, text) == 0)
         return 1;
     if (!split(text, name, sizeof name, &port)) {
-        snprintf(why, why_cap, "%s: not an address (allowed: HOST:PORT or [IPV6]:PORT)", text);
+        snprintf(why, why_cap, "%s: invalid address (allowed: HOST:PORT or [IPV6]:PORT)", text);
         return RDT_EINVAL;
     }
     if (name[0] == '\0') {

@@ -129,7 +129,7 @@ static void catch_lost_data(void)
 
     /* A progress line may be open on a terminal. */
     snprintf(lost_data, sizeof lost_data,
-             "%s%s: a data file became shorter while it was in use, or cannot be read any more\n",
+             "%s%s: a data file was truncated or became unreadable while in use\n",
              isatty(STDERR_FILENO) ? "\n" : "", program_invocation_short_name);
     sigemptyset(&action.sa_mask);
     sigaction(SIGBUS, &action, NULL);

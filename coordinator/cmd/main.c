@@ -50,7 +50,7 @@ static int printed(int code)
 
     if (fflush(stdout) == 0)
         return code;
-    text_format(why, sizeof why, "the result cannot be written to stdout: %s", strerror(errno));
+    text_format(why, sizeof why, "cannot write to stdout: %s", strerror(errno));
     return say(EXIT_OTHER, why);
 }
 
@@ -72,7 +72,7 @@ static int say_no_network(const struct args *args)
 {
     char why[WHY_MAX];
 
-    text_format(why, sizeof why, "%s needs nodes: --standalone 0 sends nothing",
+    text_format(why, sizeof why, "%s needs nodes: --standalone 0 does not use the network",
                 network_option(args));
     return say(EXIT_USAGE, why);
 }
@@ -87,7 +87,8 @@ static int train(const struct args *args)
     char why[WHY_MAX] = "";
     int code = 0;
 
-    catch_signals(args, "stopping at the next step; again to give up without saving");
+    catch_signals(args,
+                  "stopping after the current step; press Ctrl-C again to exit without saving");
     if (!in_process)
         code = remote_config(&config, args, why, sizeof why);
     else if (network_option(args))
@@ -127,7 +128,7 @@ static int resume(const struct args *args)
     if (resume_check_values(args, why) < 0)
         return say(EXIT_USAGE, why);
     printf(args->json ? "{\"outcome\": \"done\", \"steps\": %llu, \"nothing_to_do\": true}\n"
-                      : "nothing to do: the run is done after %llu steps\n",
+                      : "nothing to do: the run finished after %llu steps\n",
            (unsigned long long)steps);
     return EXIT_DONE;
 }
@@ -143,7 +144,8 @@ static int find_weights(struct args *args, char path[PATH_MAX])
     text_format(path, PATH_MAX, "%s/model.safetensors", args->first);
     if (access(path, F_OK) < 0) {
         text_format(why, sizeof why,
-                    "%s: holds no model.safetensors, which a run writes when it ends", args->first);
+                    "%s: model.safetensors not found; it is written when the run ends",
+                    args->first);
         return say(EXIT_USAGE, why);
     }
     args->first = path;
@@ -174,12 +176,13 @@ static int matmul(const struct args *args)
         code = EXIT_NOT_STARTED;
     if (code == 0)
         code = matmul_open(&matmul, args, why);
-    catch_signals(args, "stopping, nothing is written; again to end at once");
+    catch_signals(args,
+                  "stopping without writing a result; press Ctrl-C again to exit immediately");
     if (code == 0)
         code = in_process ? matmul_local(&matmul, &result, why)
                           : matmul_remote(&matmul, &nodes, &result, why);
     if (code == 0) {
-        catch_signals(args, "the result is being written; again to end at once");
+        catch_signals(args, "writing the result; press Ctrl-C again to exit immediately");
         code = matmul_end(&matmul, &result, why);
     }
     matmul_close(&matmul);

@@ -55,7 +55,7 @@ struct steps {
     FILE *file;
     char path[PATH_MAX_HERE];
     char step[32], hash[32]; /* of the line at hand */
-    bool strange;            /* it is not the line of a step */
+    bool strange;            /* it is invalid step record */
 };
 
 static bool open_steps(struct steps *steps, const char *dir)
@@ -88,20 +88,20 @@ static enum verdict compare(struct steps *a, struct steps *b, unsigned long long
         if (!have_a && !have_b)
             return SAME;
         if (have_a != have_b) {
-            printf("the same for %llu steps; then only %s goes on\n", *steps,
+            printf("the first %llu steps match; only %s has more steps\n", *steps,
                    have_a ? a->path : b->path);
             return DIFFERENT;
         }
         if (a->strange || b->strange) {
-            printf("%s:%llu: not the line of a step\n", a->strange ? a->path : b->path, *steps + 1);
+            printf("%s:%llu: invalid step record\n", a->strange ? a->path : b->path, *steps + 1);
             return DIFFERENT;
         }
         if (strcmp(a->step, b->step) != 0) {
-            printf("line %llu: step %s against step %s\n", *steps + 1, a->step, b->step);
+            printf("line %llu: step %s vs step %s\n", *steps + 1, a->step, b->step);
             return DIFFERENT;
         }
         if (strcmp(a->hash, b->hash) != 0) {
-            printf("first step that differs: %s (%s against %s)\n", a->step, a->hash, b->hash);
+            printf("first step that differs: %s (%s vs %s)\n", a->step, a->hash, b->hash);
             return DIFFERENT;
         }
     }
@@ -115,7 +115,7 @@ static enum verdict compare_steps(const struct run *run_a, const struct run *run
     enum verdict verdict = UNREADABLE;
 
     if (!open_steps(&a, run_a->dir) || !open_steps(&b, run_b->dir))
-        fprintf(stderr, "gradwire-coordinator: %s: %s: the steps cannot be compared\n",
+        fprintf(stderr, "gradwire-coordinator: %s: %s: cannot compare the steps\n",
                 a.file ? b.path : a.path, strerror(errno));
     else
         verdict = compare(&a, &b, steps);
@@ -146,14 +146,15 @@ static void name_element(const struct run *a, const struct run *b)
     size_t differ = 0;
 
     if (a->file.tensors != b->file.tensors) {
-        printf("%s has %u tensors, %s %u\n", a->dir, a->file.tensors, b->dir, b->file.tensors);
+        printf("%s has %u tensors, but %s has %u\n", a->dir, a->file.tensors, b->dir,
+               b->file.tensors);
         return;
     }
     for (uint32_t i = 0; i < a->file.tensors; i++) {
         const struct nn_tensor *ta = &a->file.table[i], *tb = &b->file.table[i];
 
         if (!same_shape(ta, tb)) {
-            printf("tensor %s against %s: another name or shape\n", ta->name, tb->name);
+            printf("tensor %s vs %s: name or shape mismatch\n", ta->name, tb->name);
             return;
         }
         for (size_t at = 0; at < ta->count; at++) {
@@ -162,7 +163,7 @@ static void name_element(const struct run *a, const struct run *b)
             if (bits_of(fa) == bits_of(fb))
                 continue;
             if (differ++ == 0)
-                printf("first element that differs: tensor %s, element %zu: %.9g against %.9g\n",
+                printf("first element that differs: tensor %s, element %zu: %.9g vs %.9g\n",
                        ta->name, at, (double)fa, (double)fb);
         }
     }
@@ -181,7 +182,7 @@ static void check_summary(const struct run *run)
         return;
     while (fgets(line, sizeof line, file))
         if (value_of(line, "\"weights_xxh3\":", hash) && strcmp(hash, run->hash) != 0)
-            printf("%s: says %s, but model.safetensors has %s\n", path, hash, run->hash);
+            printf("%s: weights_xxh3 is %s, but model.safetensors has %s\n", path, hash, run->hash);
     fclose(file);
 }
 
@@ -202,15 +203,15 @@ int verify(const char *dir_a, const char *dir_b)
     check_summary(&a);
     check_summary(&b);
     if (!same)
-        printf("weights differ: %s against %s\n", a.hash, b.hash);
+        printf("weights differ: %s vs %s\n", a.hash, b.hash);
     verdict = compare_steps(&a, &b, &steps);
     if (!same) {
         name_element(&a, &b);
         verdict = DIFFERENT;
     } else if (verdict == SAME) {
-        printf("same weights: %s, and after each of %llu steps\n", a.hash, steps);
+        printf("same weights: %s; all %llu steps match\n", a.hash, steps);
     } else if (verdict == DIFFERENT) {
-        printf("weights differ on the way, at the end they are the same: %s\n", a.hash);
+        printf("the step logs differ, but the final weights match: %s\n", a.hash);
     }
     nn_safetensors_close(&a.file);
     nn_safetensors_close(&b.file);

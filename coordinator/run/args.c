@@ -11,62 +11,72 @@
 enum { THREADS_MAX = 256 };
 
 static const char help_text[] =
-    "gradwire-coordinator: trains a network over nodes, through packet loss, bit for bit\n"
+    "Usage: gradwire-coordinator COMMAND [options]\n"
     "\n"
-    "  gradwire-coordinator train RUN.json [options]   train; nodes join by gradwire-node --join\n"
-    "  gradwire-coordinator resume DIR [options]       go on with a run that was stopped or "
-    "killed\n"
-    "  gradwire-coordinator eval MODEL.safetensors RUN.json [options]   how good is it on "
-    "data.test?\n"
-    "  gradwire-coordinator plan RUN.json [--set A.B=V]... [--json]   layers, shapes, cost\n"
-    "  gradwire-coordinator verify DIR_A DIR_B         same weights after every step?\n"
-    "  gradwire-coordinator hash MODEL.safetensors     weights_xxh3 of a file\n"
-    "                       (eval, hash: the directory of a run stands for its trained weights)\n"
-    "  gradwire-coordinator matmul A.npy B.npy -o C.npy [options]   a product over nodes\n"
-    "  gradwire-coordinator --version\n"
+    "Train neural networks and multiply matrices on machines running gradwire-node.\n"
     "\n"
-    "train:\n"
-    "  --listen ADDR:PORT   where nodes join (default [::]:7171: every address, IPv4 too)\n"
-    "  --nodes N            wait for N nodes (cluster.nodes)\n"
-    "  --standalone N       start N nodes on this machine; 0: everything in this process\n"
-    "  --threads N          threads of each local node (default: cores / local nodes)\n"
+    "Commands:\n"
+    "  train RUN.json       train a model\n"
+    "  resume DIR           resume a run from its newest valid checkpoint\n"
+    "  eval MODEL RUN.json  evaluate a model on data.test\n"
+    "  plan RUN.json        print layer shapes and estimated costs\n"
+    "  verify DIR_A DIR_B   compare the weights of two runs at every step\n"
+    "  hash MODEL           print the hash of the weights (weights_xxh3)\n"
+    "  matmul A.npy B.npy -o C.npy\n"
+    "                       multiply two matrices\n"
+    "MODEL is a .safetensors file or a run directory.\n"
+    "\n"
+    "Cluster options (train, resume, matmul):\n"
+    "  --listen ADDR:PORT   address for nodes to join (default [::]:7171: all IPv4\n"
+    "                       and IPv6 addresses)\n"
+    "  --nodes N            wait for N nodes, 1 to 64 (overrides cluster.nodes)\n"
+    "  --standalone N       start N local nodes; 0 computes in this process\n"
+    "  --threads N          threads per local node, 1 to 256 (default: available\n"
+    "                       CPUs divided by local nodes); also for eval\n"
+    "  --token-file FILE    admit only nodes with this secret (16 to 1024 bytes)\n"
+    "  --impair SPEC        simulate a bad network link, e.g. loss=5%,delay=2ms or\n"
+    "                       reorder=1%,duplicate=1%,corrupt=1%,seed=7\n"
+    "  --trace FILE         write transport events as JSON lines\n"
+    "  --pcap FILE          write a packet capture for Wireshark\n"
+    "                       (both overwrite FILE and have no size limit)\n"
+    "\n"
+    "Configuration options (train, resume, eval, plan):\n"
+    "  --set KEY=VALUE      override a key, e.g. train.optimizer.lr=0.05; repeatable.\n"
+    "                       resume accepts only cluster.*, train.checkpoint_* and\n"
+    "                       data file paths\n"
+    "\n"
+    "train options:\n"
     "  --out DIR            run directory (default runs/NAME-TIME)\n"
-    "  --set A.B=V          change a key of RUN.json, e.g. --set train.optimizer.lr=0.05; "
-    "repeatable\n"
-    "                       (train.strategy=local averages weights instead of adding gradients)\n"
-    "  --impair SPEC        pass every datagram through a simulated link, e.g.\n"
-    "                       loss=5%,delay=2ms,reorder=1%,duplicate=1%,corrupt=1%,seed=7\n"
-    "  --trace FILE         what this process's connections do, a line of JSON each\n"
-    "  --pcap FILE          the datagrams of this process, for Wireshark; like --trace it\n"
-    "                       replaces a file that is there, and grows with all that is sent\n"
-    "  --token-file FILE    only nodes that hold the same secret may join (16 to 1024 bytes)\n"
-    "  --json               progress (stderr) and result (stdout) as one JSON object a line\n"
     "\n"
-    "resume (with the options of train but --out): from the newest whole checkpoint in DIR, with "
-    "any\n"
-    "  number of nodes, to the same weights.  --set changes only cluster.*, train.checkpoint_* "
-    "and\n"
-    "  where the data files are.\n"
+    "eval options:\n"
+    "  --predictions F.npy  write the model's outputs, one row per sample (logits\n"
+    "                       if the loss is cross_entropy)\n"
+    "  --samples FILE       use unlabelled samples (IDX, .npy, .csv, .tsv) instead\n"
+    "                       of data.test; requires --predictions\n"
     "\n"
-    "eval (and --set, --threads, --json):\n"
-    "  --predictions F.npy  what the model gives for every sample: (samples, outputs); with "
-    "cross_entropy\n"
-    "                       before softmax\n"
-    "  --samples FILE       of new samples without labels (IDX, .npy, .csv, .tsv) instead of "
-    "data.test\n"
+    "matmul options:\n"
+    "  -o C.npy             output file\n"
+    "  --op OP              mul (default), or element-wise add, sub or avg\n"
+    "  --weights X,Y        weights of A and B for avg (default 1,1)\n"
+    "  --check              verify each block (Freivalds) and report faulty nodes\n"
+    "  --wait SECONDS       time to wait for nodes at the start, or after all have\n"
+    "                       failed (default 60)\n"
     "\n"
-    "matmul (and --listen, --nodes, --standalone, --threads, --impair, --trace, --pcap, "
-    "--token-file,\n"
-    "  --json):\n"
-    "  -o C.npy             where the result goes\n"
-    "  --op OP              mul (default), or element by element: add, sub, avg\n"
-    "  --weights X,Y        of A and B in avg (default 1,1)\n"
-    "  --check              test every block (Freivalds); a node that computes wrong is named\n"
-    "  --wait SECONDS       for the nodes, and for another when none is left (default 60)\n"
+    "General options:\n"
+    "  --json               print progress (stderr) and the result (stdout) as JSON\n"
+    "                       lines; not for verify or hash\n"
+    "  -h, --help           print this help\n"
+    "  --version            print the version\n"
     "\n"
-    "exit codes: 0 done, 1 anything else (verify: the weights differ), 2 usage, config or data,\n"
-    "  3 could not start, 4 stopped by the user with the weights saved, 5 numeric failure,\n"
-    "  6 too few nodes left, 7 told to stop again a second or more later: nothing is saved\n";
+    "Exit codes:\n"
+    "  0  success\n"
+    "  1  other failure; for verify, the weights differ\n"
+    "  2  invalid arguments, configuration or data\n"
+    "  3  could not start\n"
+    "  4  stopped by a signal; training saves its weights and a checkpoint\n"
+    "  5  numeric failure (NaN or infinity)\n"
+    "  6  too few nodes remain\n"
+    "  7  forced exit without saving: a second signal, at least 1 s after the first\n";
 
 const char *args_help(void)
 {
@@ -119,8 +129,8 @@ static int take_value(struct args *args, const struct option *option, const char
     if (option->text)
         *option->text = value;
     else if (to_count(value, option->max, option->count) < 0 || *option->count < option->min) {
-        text_format(why, ARGS_WHY_MAX, "%s %s: not a number from %u to %u", option->name, value,
-                    option->min, option->max);
+        text_format(why, ARGS_WHY_MAX, "%s %s: expected an integer from %u to %u", option->name,
+                    value, option->min, option->max);
         return -1;
     }
     if (option->count == &args->standalone)
@@ -135,15 +145,16 @@ static int take_option(struct args *args, const struct option *option, const cha
     bool resume_out = args->command == COMMAND_RESUME && option->text == &args->out;
 
     if (!(option->commands & 1 << args->command)) {
-        text_format(why, ARGS_WHY_MAX, "%s: not for %s%s (see gradwire-coordinator --help)",
-                    option->name, names[args->command], resume_out ? ", which goes on in DIR" : "");
+        text_format(why, ARGS_WHY_MAX,
+                    "%s: not an option of %s%s (see gradwire-coordinator --help)", option->name,
+                    names[args->command], resume_out ? ", which writes to DIR" : "");
         return -1;
     }
     if (option->flag)
         *option->flag = true;
     if (!option->text && !option->count)
         return 1;
-    return value ? take_value(args, option, value, why) : bad(why, option->name, ": needs a value");
+    return value ? take_value(args, option, value, why) : bad(why, option->name, ": missing value");
 }
 
 /* Returns how many words it took, 0: not an option. */
@@ -177,8 +188,11 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
         if (strcmp(argv[0], options[i].name) != 0)
             continue;
         took = take_option(args, &options[i], argv[1], why);
-        if (took > 0 && set && args->sets_count == ARGS_SETS_MAX)
-            return bad(why, "--set: ", "given too often");
+        if (took > 0 && set && args->sets_count == ARGS_SETS_MAX) {
+            text_format(why, ARGS_WHY_MAX, "--set: too many overrides; the maximum is %d",
+                        ARGS_SETS_MAX);
+            return -1;
+        }
         if (took > 0 && set)
             args->sets[args->sets_count++] = set;
         return took;
@@ -188,8 +202,6 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
 
 static int read_command(struct args *args, const char *word, char why[ARGS_WHY_MAX])
 {
-    static const char *const later[] = {"doctor", "status", "top", "stop", "serve", "explain"};
-
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         if (strcmp(word, names[i]) == 0) {
             args->command = (enum command)i;
@@ -204,15 +216,9 @@ static int read_command(struct args *args, const char *word, char why[ARGS_WHY_M
         args->command = COMMAND_VERSION;
         return 0;
     }
-    for (size_t i = 0; i < sizeof later / sizeof *later; i++) {
-        if (strcmp(word, later[i]) == 0)
-            return bad(
-                why, word,
-                ": not in this version; there are train, resume, eval, plan, verify, hash, matmul");
-    }
     text_format(
         why, ARGS_WHY_MAX,
-        "%s: unknown command; there are train, resume, eval, plan, verify, hash, matmul (see "
+        "%s: unknown command; expected one of train, resume, eval, plan, verify, hash, matmul (see "
         "gradwire-coordinator --help)",
         word);
     return -1;
@@ -224,12 +230,12 @@ static int check_options(const struct args *args, char why[ARGS_WHY_MAX])
     if (args->command == COMMAND_MATMUL && !args->out)
         return bad(why, "matmul needs -o C.npy", "");
     if (args->command == COMMAND_TRAIN && args->out && !args->out[0])
-        return bad(why, "--out \"\": an empty name; it takes that of a directory", "");
+        return bad(why, "--out \"\": expected a directory name", "");
     if (args->samples && !args->predictions)
         return bad(why, "--samples needs --predictions F.npy",
-                   ": without labels they are the result");
+                   ": unlabelled samples cannot be scored");
     if (args->token_file && args->where == WHERE_STANDALONE && args->standalone == 0)
-        return bad(why, "--token-file needs nodes", ": --standalone 0 has none");
+        return bad(why, "--token-file needs nodes", ": --standalone 0 does not use the network");
     return 0;
 }
 
@@ -248,11 +254,11 @@ static int check(struct args *args, char why[ARGS_WHY_MAX])
         return bad(why, needs[args->command], "");
     }
     if (args->second && !two)
-        return bad(why, args->second, ": one argument too many");
+        return bad(why, args->second, ": unexpected argument");
     if (args->where == WHERE_STANDALONE && args->listen)
-        return bad(why, "--standalone and --listen", ": choose one");
+        return bad(why, "--standalone and --listen", " cannot be used together");
     if (args->where == WHERE_STANDALONE && args->has_nodes && args->nodes != args->standalone)
-        return bad(why, "--standalone and --nodes", ": choose one");
+        return bad(why, "--standalone and --nodes", " cannot be used together");
     return check_options(args, why);
 }
 
@@ -260,8 +266,8 @@ int args_read(struct args *args, int argc, char **argv, char why[ARGS_WHY_MAX])
 {
     memset(args, 0, sizeof *args);
     if (argc < 2)
-        return bad(why, "no command",
-                   "; there are train, resume, eval, plan, verify, hash, matmul");
+        return bad(why, "missing command",
+                   "; expected one of train, resume, eval, plan, verify, hash, matmul");
     args->program = argv[0];
     if (read_command(args, argv[1], why) < 0)
         return -1;
@@ -279,7 +285,7 @@ int args_read(struct args *args, int argc, char **argv, char why[ARGS_WHY_MAX])
             if (argv[i][0] == '-' && argv[i][1])
                 return bad(why, argv[i], ": unknown option");
             if (args->second)
-                return bad(why, argv[i], ": one argument too many");
+                return bad(why, argv[i], ": unexpected argument");
             if (args->first)
                 args->second = argv[i];
             else

@@ -120,7 +120,7 @@ static void show_members(struct progress *progress, const struct record *record)
                 record->nodes, record->wanted, record->preparing);
     } else if (record->preparing > 0) {
         fprintf(stderr, "%" PRIu32 " %s data before joining\n", record->preparing,
-                record->preparing == 1 ? "node reads its" : "nodes read their");
+                record->preparing == 1 ? "node is loading" : "nodes are loading");
     } else if (progress->json) {
         fprintf(stderr, "{\"nodes\": %" PRIu32 ", \"wanted\": %" PRIu32 "}\n", record->nodes,
                 record->wanted);

@@ -114,8 +114,8 @@ int resume_check(const struct args *args, char *why, size_t cap)
         if (may_set(args->sets[i]))
             continue;
         text_format(why, cap,
-                    "--set %.200s: a run goes on as it began (allowed: cluster.*, "
-                    "train.checkpoint_*, and where the files of data.train and data.test are)",
+                    "--set %.200s: cannot be changed on resume (allowed: cluster.*, "
+                    "train.checkpoint_*, and the file paths in data.train and data.test)",
                     args->sets[i]);
         return -1;
     }
@@ -160,7 +160,7 @@ static int choose(struct session *session)
     bool found = false;
 
     if (count < 0)
-        return bad(session, "cannot look for checkpoints: ", strerror(errno));
+        return bad(session, "cannot list checkpoints: ", strerror(errno));
     for (long i = 0; i < count && !found; i++) {
         found = fits(session, steps[i], why);
         if (found)
@@ -172,7 +172,7 @@ static int choose(struct session *session)
     free(steps);
     if (found)
         return 0;
-    return bad(session, count > 0 ? "no whole checkpoint" : "no checkpoint", " to resume from");
+    return bad(session, count > 0 ? "no valid checkpoint" : "no checkpoint", " to resume from");
 }
 
 /* ---------- the run as it was ---------- */
@@ -185,7 +185,7 @@ static int check_config(struct session *session)
     if (nn_hash_file(session->config_path, &hash, &len, &error) < 0)
         return session_give_up(session, EXIT_USAGE, error.text);
     if (hash != session->checkpoint.config_hash)
-        return bad(session, "config.json was changed since the checkpoint was written", "");
+        return bad(session, "config.json was changed after the checkpoint was written", "");
     return 0;
 }
 
@@ -201,10 +201,10 @@ static int check_same(struct session *session, const struct checkpoint_state *wa
     const struct setup *setup = &session->setup;
 
     if (!same_data(&was->train, &now->train))
-        return bad(session, "other samples than the run began with: ",
+        return bad(session, "the data has changed since the run started: ",
                    config_samples(&setup->config.data.train));
     if (!same_data(&was->test, &now->test))
-        return bad(session, "other samples than the run began with: ",
+        return bad(session, "the data has changed since the run started: ",
                    setup->test ? config_samples(&setup->config.data.test) : "no test set");
     /* A fingerprint that includes an OpenBLAS kernel cannot be compared; see CHECKPOINT_KERNEL. */
     if (strcmp(was->kernel, CHECKPOINT_KERNEL) == 0 && was->fingerprint != now->fingerprint) {
@@ -215,7 +215,7 @@ static int check_same(struct session *session, const struct checkpoint_state *wa
         return bad(session, "this build's arithmetic differs from the checkpoint's: ", values);
     }
     if (was->step > schedule_steps(&setup->schedule) || was->seed != now->seed)
-        return bad(session, "the checkpoint is of another run", "");
+        return bad(session, "the checkpoint belongs to a different run", "");
     return 0;
 }
 
@@ -267,7 +267,7 @@ int resume_open(struct session *session, const struct args *args)
     session->progress.json = args->json;
     text_format(session->config_path, sizeof session->config_path, "%s/config.json", args->first);
     if (access(session->config_path, R_OK) < 0)
-        return bad(session, "holds no run: config.json: ", strerror(errno));
+        return bad(session, "not a run directory: config.json: ", strerror(errno));
     code = rundir_reopen(&session->dir, args->first);
     if (code < 0)
         return session_give_up(session, code == RUNDIR_BUSY ? EXIT_NOT_STARTED : EXIT_USAGE,

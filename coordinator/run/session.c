@@ -44,7 +44,7 @@ int session_setup(struct session *session, const char *path)
     setup->sets = args->sets; /* ours end here */
     setup->sets_count = args->sets_count;
     if (code == 0 && setup->config.cluster.nodes > COORD_NODES_MAX) {
-        text_format(text, sizeof text, "%u is not allowed (allowed: 1 to %d)",
+        text_format(text, sizeof text, "%u is out of range (allowed: 1 to %d)",
                     setup->config.cluster.nodes, COORD_NODES_MAX);
         code = setup_fail(setup, "cluster.nodes", text);
     }
@@ -104,10 +104,10 @@ void session_no_memory(const struct session *session, char *why, size_t cap)
     char machine[64] = "";
 
     if (need > have)
-        text_format(machine, sizeof machine, ", there are %.0f here", have);
+        text_format(machine, sizeof machine, " (limit: %.0f)", have);
     text_format(why, cap,
-                "not enough memory: %zu parameters, with gradients, the optimizer's state and a "
-                "leaf's activations, take %.0f bytes or more%s",
+                "not enough memory: %zu parameters, with gradients, optimizer state and "
+                "activations, need at least %.0f bytes%s",
                 nn_model_parameters(session->setup.model), need, machine);
 }
 
@@ -229,8 +229,15 @@ static int take_init(struct session *session)
         fprintf(stderr, "%s\n", error.text);
     real = realpath(init, NULL);
     if (!real || strlen(real) >= CONFIG_PATH_MAX) {
+        if (real)
+            text_format(error.text, sizeof error.text,
+                        "the absolute path has %zu bytes; the maximum is %d", strlen(real),
+                        CONFIG_PATH_MAX - 1);
+        else
+            text_format(error.text, sizeof error.text, "cannot resolve the path: %s",
+                        strerror(errno));
         free(real);
-        return refuse_init(session, "its whole path is too long");
+        return refuse_init(session, error.text);
     }
     text_format(init, CONFIG_PATH_MAX, "%s", real);
     free(real);
@@ -245,12 +252,12 @@ static void say_what_is_there(struct session *session)
 
     if (resume_is_done(dir->path, &steps)) {
         text_format(dir->why, sizeof dir->why,
-                    "%s: its run is done after %" PRIu64 " steps, with the weights in "
-                    "%s/model.safetensors: choose another --out or remove it; more epochs are a "
-                    "new run, with these weights as train.init",
+                    "%s: this run finished after %" PRIu64
+                    " steps; remove it or choose a different --out. To train further, start a new "
+                    "run with --set train.init=%s/model.safetensors",
                     dir->path, steps, dir->path);
     } else if (dir->resumable) {
-        text_append(dir->why, sizeof dir->why, "; its run goes on with:");
+        text_append(dir->why, sizeof dir->why, "; or resume with:");
         say_how_to_resume(session, dir->why, sizeof dir->why);
     }
 }
@@ -341,7 +348,7 @@ void session_save(struct session *session, struct save *save)
     /* A checkpoint without the lines of its steps would be none to go on from. */
     if (rundir_sync(&session->dir) < 0) {
         save->outcome = SAVE_FAILED;
-        text_format(why, sizeof why, "run.jsonl: cannot be made durable: %s", strerror(errno));
+        text_format(why, sizeof why, "run.jsonl: cannot sync to disk: %s", strerror(errno));
     } else {
         save->outcome = checkpoint_write(&place, &session->checkpoint, save, why);
     }
@@ -461,9 +468,9 @@ static void say_test(const struct session *session, const struct summary *summar
         printf("test accuracy %.2f %%", 100 * summary->test_accuracy);
     else
         printf("test loss %.6g%s", summary->test_loss,
-               nn_model_loss(session->setup.model) == NN_MSE ? ", the mean squared error" : "");
+               nn_model_loss(session->setup.model) == NN_MSE ? " (mean squared error)" : "");
     if (!summary->stop_metric && step != summary->steps)
-        printf(" after epoch %u, %s %llu: the weights saved are later ones",
+        printf(" after epoch %u, %s %llu: the saved weights are newer",
                schedule_step(&session->setup.schedule, step - 1).epoch + 1,
                summary->workers > 0 ? "round" : "step", (unsigned long long)step);
     printf("\n");
@@ -485,12 +492,12 @@ static void say_result(const struct session *session, const struct summary *summ
         say_test(session, summary);
     printf("weights_xxh3 %s\n%s/model.safetensors\n", summary->hash, session->dir.path);
     if (summary->checkpoint) {
-        text_format(text, sizeof text, "checkpoint %s; go on with:", summary->checkpoint);
+        text_format(text, sizeof text, "checkpoint %s; resume with:", summary->checkpoint);
         say_how_to_resume(session, text, sizeof text);
         printf("%s\n", text);
     }
     if (summary->stop_metric)
-        printf("%sthese are the weights of epoch %llu, which had the best %s\n",
+        printf("%ssaved the weights of epoch %llu, which had the best %s\n",
                summary->stopped_early ? "stopped early: " : "",
                (unsigned long long)summary->best_epoch, summary->stop_metric);
 }
@@ -516,14 +523,17 @@ static void say_what_is_left(struct session *session, uint64_t steps)
     checkpoint_name(session->saved_step, name);
     if (session->has_saved) {
         text_format(text, sizeof text,
-                    "the weights after step %llu are not saved; make room, and go on from %s with:",
+                    "the weights after step %llu were not saved; fix the write error and resume "
+                    "from %s with:",
                     (unsigned long long)steps, name);
         say_how_to_resume(session, text, sizeof text);
     } else {
-        text_format(
-            text, sizeof text, "the weights after step %llu are not saved, nor is a checkpoint%s",
-            (unsigned long long)steps,
-            session->setup.config.train.checkpoint_every > 0 ? "" : " (train.checkpoint_every)");
+        text_format(text, sizeof text,
+                    "the weights after step %llu were not saved, and there is no checkpoint%s",
+                    (unsigned long long)steps,
+                    session->setup.config.train.checkpoint_every > 0
+                        ? ""
+                        : " (see train.checkpoint_every)");
     }
     progress_say(&session->progress, text);
 }

@@ -79,12 +79,12 @@ be_node(int pipe_fd, uint32_t idx, const struct standalone_config *config, const
 int standalone_fork(struct standalone *nodes, const struct standalone_config *config, char *why,
                     size_t why_cap)
 {
-    char program[ORDER_PATH_MAX];
+    char program[ORDER_PATH_MAX] = "gradwire-node";
     pid_t parent = getpid();
 
     memset(nodes, 0, sizeof *nodes);
     if (node_program(program, sizeof program) < 0) {
-        text_format(why, why_cap, "%s: not there or not a program: --standalone needs it", program);
+        text_format(why, why_cap, "--standalone cannot run %s: %s", program, strerror(errno));
         return -1;
     }
     for (uint32_t i = 0; i < config->count; i++) {
@@ -186,7 +186,7 @@ bool standalone_lost(struct standalone *nodes, char name[STANDALONE_NAME_MAX], c
         if (WIFSIGNALED(status))
             text_format(why, why_cap, "killed by signal %d", WTERMSIG(status));
         else
-            text_format(why, why_cap, "exit code %d, see its log", WEXITSTATUS(status));
+            text_format(why, why_cap, "exit code %d; see the node's log", WEXITSTATUS(status));
         return true;
     }
     return false;

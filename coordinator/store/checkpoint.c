@@ -194,7 +194,7 @@ static int fail_way(char why[CHECKPOINT_WHY_MAX], const char *path)
     bool blocked = lstat(path, &status) == 0;
 
     errno = error;
-    return fail(why, path, blocked ? "is in the way: remove it" : "cannot be made");
+    return fail(why, path, blocked ? "already exists and must be removed" : "cannot create");
 }
 
 /* ---------- writing ---------- */
@@ -206,7 +206,7 @@ static int sync_directory(const char *path, char why[CHECKPOINT_WHY_MAX])
     int err = 0;
 
     if (fd < 0 || (fsync(fd) < 0 && errno != EINVAL))
-        err = fail(why, path, "cannot be made durable");
+        err = fail(why, path, "cannot sync to disk");
     if (fd >= 0)
         close(fd);
     return err;
@@ -236,9 +236,9 @@ static int write_text(const char *dir, const char *name, const char *text,
     text_format(path, sizeof path, "%s/%s", dir, name);
     fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
     if (fd < 0 || write_all(fd, text, strlen(text)) < 0)
-        err = fail(why, path, "cannot be written");
+        err = fail(why, path, "cannot write");
     if (fd >= 0 && close(fd) < 0 && err == 0)
-        err = fail(why, path, "cannot be written");
+        err = fail(why, path, "cannot write");
     return err;
 }
 
@@ -313,7 +313,7 @@ static bool is_finite(const struct checkpoint_place *place, const float *weights
     if (!nn_all_finite(weights, nn_model_parameters(place->model)))
         what = "the weights are not finite";
     else if (!nn_all_finite(optimizer, optimizer_count(place)))
-        what = "the state of the optimizer is not finite";
+        what = "the optimizer state is not finite";
     if (what)
         text_format(why, CHECKPOINT_WHY_MAX, "%s", what);
     return !what;
@@ -389,12 +389,12 @@ static int read_text(const char *dir, const char *name, char text[CHECKPOINT_TEX
         return -1;
     }
     if (!file)
-        return fail(why, path, "cannot be read");
+        return fail(why, path, "cannot read");
     len = fread(text, 1, CHECKPOINT_TEXT_MAX, file);
     bad = ferror(file) || len == CHECKPOINT_TEXT_MAX || memchr(text, '\0', len);
     fclose(file);
     if (bad) {
-        text_format(why, CHECKPOINT_WHY_MAX, "%s: is damaged", path);
+        text_format(why, CHECKPOINT_WHY_MAX, "%s: corrupt file", path);
         return -1;
     }
     text[len] = '\0';
@@ -414,8 +414,8 @@ static int check_file(const char *dir, const struct checkpoint_file *file,
     if (hash == file->hash && len == file->len)
         return 0;
     text_format(why, CHECKPOINT_WHY_MAX,
-                "%s: is damaged: %" PRIu64 " bytes with XXH3 %016" PRIx64 ", MANIFEST says %" PRIu64
-                " with %016" PRIx64,
+                "%s: corrupt file: %" PRIu64 " bytes with XXH3 %016" PRIx64
+                ", MANIFEST expects %" PRIu64 " with %016" PRIx64,
                 path, len, hash, file->len, file->hash);
     return -1;
 }
@@ -431,7 +431,7 @@ int checkpoint_open(const char *dir, uint64_t step, struct checkpoint_state *out
     if (read_text(path, manifest_file, text, why) < 0)
         return -1;
     if (!checkpoint_manifest_parse(&manifest, text)) {
-        text_format(why, CHECKPOINT_WHY_MAX, "%s/%s: is damaged", path, manifest_file);
+        text_format(why, CHECKPOINT_WHY_MAX, "%s/%s: corrupt file", path, manifest_file);
         return -1;
     }
     for (size_t i = 0; i < manifest.count; i++)
@@ -440,8 +440,7 @@ int checkpoint_open(const char *dir, uint64_t step, struct checkpoint_state *out
     if (read_text(path, state_file, text, why) < 0)
         return -1;
     if (!checkpoint_state_parse(&state, text) || state.step != step) {
-        text_format(why, CHECKPOINT_WHY_MAX, "%s/%s: is not what this program writes", path,
-                    state_file);
+        text_format(why, CHECKPOINT_WHY_MAX, "%s/%s: invalid checkpoint state", path, state_file);
         return -1;
     }
     *out = state;
@@ -450,7 +449,7 @@ int checkpoint_open(const char *dir, uint64_t step, struct checkpoint_state *out
 
 static int differs(char why[CHECKPOINT_WHY_MAX], const char *path)
 {
-    text_format(why, CHECKPOINT_WHY_MAX, "%s: has another hash than state.json says", path);
+    text_format(why, CHECKPOINT_WHY_MAX, "%s: the hash does not match state.json", path);
     return -1;
 }
 

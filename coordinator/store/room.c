@@ -16,7 +16,7 @@ bool room_for(const char *dir, uint64_t bytes, char *why, size_t cap)
     have = (double)disk.f_bavail * (double)disk.f_frsize;
     if ((double)bytes <= have)
         return true;
-    text_format(why, cap, "no room on the disk: %.3f MB are needed, %.3f MB are free",
+    text_format(why, cap, "not enough disk space: %.3f MB needed, %.3f MB free",
                 (double)bytes * 1e-6, have * 1e-6);
     return false;
 }

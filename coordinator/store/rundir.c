@@ -134,7 +134,7 @@ static int check_free(struct rundir *dir)
 
     if (!entries) {
         if (errno == ENOTDIR)
-            text_format(dir->why, sizeof dir->why, "%s: not a directory: choose another --out",
+            text_format(dir->why, sizeof dir->why, "%s: not a directory; choose a different --out",
                         dir->path);
         else
             fail(dir, "read", dir->path);
@@ -146,7 +146,8 @@ static int check_free(struct rundir *dir)
     if (!found.first[0])
         return 0;
     text_format(dir->why, sizeof dir->why,
-                "%s: holds %s already: choose another --out or remove it", dir->path, found.first);
+                "%s: already contains %s; remove it or choose a different --out", dir->path,
+                found.first);
     dir->resumable = found.checkpoint && (found.files & run) == run;
     return RUNDIR_TAKEN;
 }
@@ -205,7 +206,7 @@ static int open_logs(struct rundir *dir, int steps_flags, int events_flags)
     open_handle(dir);
     dir->steps = open_log(dir, "run.jsonl", steps_flags);
     if (dir->steps && flock(fileno(dir->steps), LOCK_EX | LOCK_NB) < 0) {
-        text_format(dir->why, sizeof dir->why, "%s: another process is using it", dir->path);
+        text_format(dir->why, sizeof dir->why, "%s: in use by another process", dir->path);
         rundir_close(dir);
         return RUNDIR_BUSY;
     }
@@ -219,7 +220,8 @@ static int open_logs(struct rundir *dir, int steps_flags, int events_flags)
 static int take_path(struct rundir *dir, const char *path)
 {
     if (strlen(path) >= sizeof dir->path) {
-        text_format(dir->why, sizeof dir->why, "%.40s...: path longer than %d bytes", path,
+        text_format(dir->why, sizeof dir->why,
+                    "%.40s...: the path has %zu bytes; the maximum is %d", path, strlen(path),
                     RUNDIR_PATH_MAX - 1);
         return RUNDIR_FAILED;
     }
@@ -284,11 +286,11 @@ int rundir_fits(struct rundir *dir, uint64_t steps, const char *hash)
     for (uint64_t step = 0; step < steps; step++) {
         text_format(begin, sizeof begin, "{\"step\":%" PRIu64 ",", step);
         if (!fgets(line, sizeof line, dir->steps))
-            return bad_log(dir, step + 1, "it ends here, before the checkpoint");
+            return bad_log(dir, step + 1, "the log ends before the checkpoint's step");
         if (strncmp(line, begin, strlen(begin)) != 0 || !strchr(line, '\n'))
-            return bad_log(dir, step + 1, "not the line of this step");
+            return bad_log(dir, step + 1, "invalid or out-of-order step record");
         if (step + 1 == steps && !strstr(line, end))
-            return bad_log(dir, step + 1, "other weights than those of the checkpoint");
+            return bad_log(dir, step + 1, "weights_xxh3 does not match the checkpoint");
     }
     return 0;
 }
@@ -345,7 +347,7 @@ static void end_line(struct rundir *dir, FILE *file, long *whole, const char *na
     }
     fail(dir, "write", name);
     if (ftruncate(fileno(file), *whole) < 0)
-        text_append(dir->why, sizeof dir->why, "; its last line is cut");
+        text_append(dir->why, sizeof dir->why, "; the last line is incomplete");
 }
 
 void rundir_step(struct rundir *dir, const struct record *record)

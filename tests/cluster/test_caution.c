@@ -13,7 +13,8 @@ START_TEST(caution__T36_clamped_buffers_are_said_once_with_what_to_raise)
     char text[256];
 
     ck_assert(caution_next(&caution, &facts, text, sizeof text));
-    ck_assert_ptr_nonnull(strstr(text, "208 KiB to receive and 4096 to send, 4096 wanted"));
+    ck_assert_ptr_nonnull(
+        strstr(text, "208 KiB (receive) and 4096 KiB (send), 4096 KiB requested"));
     ck_assert_ptr_nonnull(strstr(text, "net.core.rmem_max=4194304"));
     ck_assert_uint_lt(strlen(text), sizeof text - 1);
     ck_assert(!caution_next(&caution, &facts, text, sizeof text));
@@ -41,7 +42,7 @@ START_TEST(caution__a_refused_io_uring_is_said_once)
     char text[256];
 
     ck_assert(caution_next(&caution, &facts, text, sizeof text));
-    ck_assert_ptr_nonnull(strstr(text, "refuses io_uring (Operation not permitted"));
+    ck_assert_ptr_nonnull(strstr(text, "io_uring is unavailable (Operation not permitted"));
     ck_assert_uint_lt(strlen(text), sizeof text - 1);
     ck_assert(!caution_next(&caution, &facts, text, sizeof text));
 }

@@ -178,7 +178,7 @@ START_TEST(token__B06_a_file_that_cannot_be_a_token_is_named)
     ck_assert_int_eq(read_file(bytes, TOKEN_MIN, 0600, &token), 0);
     ck_assert_int_eq(read_file(bytes, TOKEN_MAX, 0600, &token), 0);
     ck_assert_int_lt(read_file(bytes, TOKEN_MIN - 1, 0600, &token), 0);
-    refused("too short for a token (allowed: 16 to 1024 bytes)");
+    refused("too short: 15 bytes (allowed: 16 to 1024 bytes)");
     ck_assert_int_lt(read_file(bytes, TOKEN_MAX + 1, 0600, &token), 0);
     refused("too long");
     ck_assert_int_lt(read_file(bytes, sizeof bytes, 0600, &token), 0);
@@ -188,7 +188,7 @@ START_TEST(token__B06_a_file_that_cannot_be_a_token_is_named)
     ck_assert_int_lt(read_file("", 0, 0600, &token), 0);
     refused("empty");
     ck_assert_int_lt(read_file(bytes, 40, 0644, &token), 0);
-    refused("everybody may read or write it (mode 0644): chmod 600 it");
+    refused("mode 0644 gives all users access; run chmod 600 on it");
     ck_assert_int_eq(unlink(path), 0);
     ck_assert_int_lt(token_read(&token, path, seed, why, sizeof why), 0);
     refused("No such file");

@@ -280,7 +280,7 @@ START_TEST(checkpoint__what_is_not_finite_is_not_written)
 
     content.optimizer[VECTORS * PARAMETERS - 1] = INFINITY;
     ck_assert_int_eq(checkpoint_write(&place, &state, &save, why), SAVE_REFUSED);
-    ck_assert_str_eq(why, "the state of the optimizer is not finite");
+    ck_assert_str_eq(why, "the optimizer state is not finite");
     content.weights[4] = NAN;
     ck_assert_int_eq(checkpoint_write(&place, &state, &save, why), SAVE_REFUSED);
     ck_assert_str_eq(why, "the weights are not finite");

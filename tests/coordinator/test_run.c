@@ -111,42 +111,42 @@ END_TEST
 START_TEST(args__mistakes_are_named)
 {
     static const char *const lines[][2] = {
-        {"", "no command"},
+        {"", "missing command"},
         {"fly", "fly: unknown command"},
-        {"stop d", "stop: not in this version"},
+        {"stop d", "stop: unknown command"},
         {"resume", "resume needs DIR"},
-        {"resume a b", "b: one argument too many"},
-        {"resume a --out b", "--out: not for resume"},
+        {"resume a b", "b: unexpected argument"},
+        {"resume a --out b", "--out: not an option of resume"},
         {"matmul a -o c", "matmul needs A.npy"},
         {"matmul a b", "matmul needs -o"},
-        {"matmul a b c -o d", "c: one argument too many"},
-        {"matmul a b -o c --set x=1", "--set: not for matmul"},
-        {"train r --op add", "--op: not for train"},
-        {"train r --check", "--check: not for train"},
-        {"train r --wait 3", "--wait: not for train"},
+        {"matmul a b c -o d", "c: unexpected argument"},
+        {"matmul a b -o c --set x=1", "--set: not an option of matmul"},
+        {"train r --op add", "--op: not an option of train"},
+        {"train r --check", "--check: not an option of train"},
+        {"train r --wait 3", "--wait: not an option of train"},
         {"train", "train needs RUN.json"},
         {"eval m", "eval needs MODEL"},
         {"verify a", "verify needs"},
-        {"verify a b c", "c: one argument too many"},
-        {"hash a b", "b: one argument too many"},
-        {"train r --standalone", "--standalone: needs a value"},
+        {"verify a b c", "c: unexpected argument"},
+        {"hash a b", "b: unexpected argument"},
+        {"train r --standalone", "--standalone: missing value"},
         {"train r --standalone 65", "from 0 to 64"},
         {"train r --standalone x", "--standalone x"},
         {"train r --nodes 0", "from 1 to 64"},
         {"train r --nodes -1", "--nodes -1"},
         {"train r --wat", "--wat: unknown option"},
-        {"train r --token-file", "--token-file: needs a value"},
-        {"verify a b --token-file f", "--token-file: not for verify"},
-        {"verify a b --json", "--json: not for verify"},
-        {"hash a --threads 2", "--threads: not for hash"},
-        {"eval m r --standalone 2", "--standalone: not for eval"},
-        {"eval m r --check", "--check: not for eval"},
-        {"train r -o d", "-o: not for train"},
-        {"matmul a b --out d", "--out: not for matmul"},
-        {"train r --set", "--set: needs a value"},
-        {"train r --standalone 0 --token-file f", "--standalone 0 has none"},
-        {"train r --standalone 1 --listen a:1", "choose one"},
-        {"train r --standalone 1 --nodes 2", "choose one"},
+        {"train r --token-file", "--token-file: missing value"},
+        {"verify a b --token-file f", "--token-file: not an option of verify"},
+        {"verify a b --json", "--json: not an option of verify"},
+        {"hash a --threads 2", "--threads: not an option of hash"},
+        {"eval m r --standalone 2", "--standalone: not an option of eval"},
+        {"eval m r --check", "--check: not an option of eval"},
+        {"train r -o d", "-o: not an option of train"},
+        {"matmul a b --out d", "--out: not an option of matmul"},
+        {"train r --set", "--set: missing value"},
+        {"train r --standalone 0 --token-file f", "--standalone 0 does not use the network"},
+        {"train r --standalone 1 --listen a:1", "cannot be used together"},
+        {"train r --standalone 1 --nodes 2", "cannot be used together"},
     };
     char why[ARGS_WHY_MAX];
     struct args args;
@@ -283,8 +283,8 @@ START_TEST(rundir__never_writes_over_anything)
     for (size_t i = 0; i < sizeof taken / sizeof *taken; i++) {
         put_file(path, taken[i], "mine");
         ck_assert_int_eq(rundir_open(&dir, path, "x.json"), RUNDIR_TAKEN);
-        snprintf(name, sizeof name, "%s: holds %s already: choose another --out or remove it", path,
-                 taken[i]);
+        snprintf(name, sizeof name,
+                 "%s: already contains %s; remove it or choose a different --out", path, taken[i]);
         ck_assert_str_eq(dir.why, name);
         snprintf(name, sizeof name, "%s/%s", path, taken[i]);
         slurp(name, text, sizeof text);
@@ -341,7 +341,7 @@ START_TEST(rundir__goes_on_behind_the_steps_that_are_kept)
     write_steps(&dir, 0, 5);
     fputs("{\"step\":5,\"ep", dir.steps); /* killed in the middle of a line */
     ck_assert_int_eq(rundir_reopen(&other, path), RUNDIR_BUSY);
-    ck_assert_ptr_nonnull(strstr(other.why, "another process is using it"));
+    ck_assert_ptr_nonnull(strstr(other.why, "in use by another process"));
     rundir_event(&dir, "first");
     rundir_close(&dir);
 
@@ -349,7 +349,8 @@ START_TEST(rundir__goes_on_behind_the_steps_that_are_kept)
     ck_assert_int_lt(rundir_cut(&dir, 7, "0011223344556606"), 0);
     ck_assert_msg(strstr(dir.why, "run.jsonl:6: ") != NULL, "%s", dir.why);
     ck_assert_int_lt(rundir_cut(&dir, 3, "0011223344556603"), 0);
-    ck_assert_msg(strstr(dir.why, "run.jsonl:3: other weights") != NULL, "%s", dir.why);
+    ck_assert_msg(strstr(dir.why, "run.jsonl:3: weights_xxh3 does not match") != NULL, "%s",
+                  dir.why);
     ck_assert_int_eq(rundir_cut(&dir, 3, "0011223344556602"), 0);
     write_steps(&dir, 3, 6);
     rundir_event(&dir, "second");

@@ -28,7 +28,7 @@ START_TEST(standalone__only_who_ends_by_a_fault_is_lost)
         nodes.pids[i] = ended_with(i == 1 ? 3 : 0);
     ck_assert(standalone_lost(&nodes, name, why, sizeof why));
     ck_assert_str_eq(name, "n2");
-    ck_assert_str_eq(why, "exit code 3, see its log");
+    ck_assert_str_eq(why, "exit code 3; see the node's log");
     ck_assert(!standalone_lost(&nodes, name, why, sizeof why));
     for (int i = 0; i < 3; i++)
         ck_assert_int_eq(nodes.pids[i], 0);

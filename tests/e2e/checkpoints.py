@@ -41,7 +41,7 @@ def says_how_to_go_on(run, out):
         if option in run.args:
             words += [option, run.args[run.args.index(option) + 1]]
     command = shlex.join(words)
-    check(out.endswith(f"\ncheckpoint {path}/{newest}; go on with: {command}\n"), out)
+    check(out.endswith(f"\ncheckpoint {path}/{newest}; resume with: {command}\n"), out)
     return command
 
 
@@ -125,7 +125,7 @@ def resumed_with_a_token():
         told = stop(begin(place, "-two parts", 5, "--standalone", 2, "--token-file", "secret"))
         again = place.coordinator("train", "run.json", "--out", "-two parts", "--standalone", 2,
                                   "--token-file", "secret")
-        one_line(finish(again, expect=2)[1], re.escape(f"its run goes on with: {told}"))
+        one_line(finish(again, expect=2)[1], re.escape(f"resume with: {told}"))
         finish(place.start("sh", "-c", told))
         check_whole(place, "./-two parts", "whole")
 
@@ -138,9 +138,9 @@ def done_is_not_resumed():
             place.train(out, *words)
             check(bool(checkpoints(place, out)) == bool(every), f"{out}: {checkpoints(place, out)}")
             error = place.train(out, *words, expect=2)[1]
-            one_line(error, f"{out}: its run is done after 20 steps", f"{out}/model.safetensors",
-                     "another --out", "train.init")
-            check("goes on with" not in error, error)
+            one_line(error, f"{out}: this run finished after 20 steps", f"{out}/model.safetensors",
+                     "a different --out", "train.init")
+            check("resume with" not in error, error)
 
 
 def b12_killed_at_any_time():
@@ -263,7 +263,7 @@ def damaged():
             check_whole(place, name, "whole")
         for name in whole:
             (place.path / "parts" / name / "weights.safetensors").unlink(missing_ok=True)
-        one_line(resume(place, "parts", "--standalone", 0, expect=2)[1], "parts", "no whole checkpoint")
+        one_line(resume(place, "parts", "--standalone", 0, expect=2)[1], "parts", "no valid checkpoint")
         check((place.path / "parts/run.jsonl").read_text() == log, "run.jsonl was cut")
 
 
@@ -310,7 +310,7 @@ def in_the_way():
 def resume_refuses():
     """Nothing to do, nothing to go on from, somebody else at it, or another run: one line each."""
     with Place(epochs=200) as place:
-        one_line(resume(place, "none", expect=2)[1], "none", "no run")
+        one_line(resume(place, "none", expect=2)[1], "none", "not a run directory")
         one_line(finish(place.coordinator("resume"), 2)[1], "needs DIR")
         one_line(resume(place, "x", "--out", "y", expect=2)[1], "--out")
         run = begin(place, "a", 5, "--standalone", 0)
@@ -326,7 +326,7 @@ def resume_refuses():
         other = bytearray(gzip.decompress(right))
         other[-1] = (other[-1] + 1) % CLASSES
         (place.path / "train-labels.gz").write_bytes(gzip.compress(bytes(other)))
-        one_line(resume(place, "b", "--standalone", 0, expect=2)[1], "other samples")
+        one_line(resume(place, "b", "--standalone", 0, expect=2)[1], "the data has changed")
         (place.path / "train-labels.gz").write_bytes(right)
         config = (place.path / "b/config.json").read_text()
         (place.path / "b/config.json").write_text(config.replace('"epochs": 200', '"epochs": 201'))
@@ -337,7 +337,7 @@ def resume_refuses():
         summary = (place.path / "b/summary.json").read_text()
         out, _ = resume(place, "b")
         check(out.startswith("nothing to do") and "2000 steps" in out, out)
-        for words, parts in ((("train.epochs=3",), ("--set train.epochs=3: ", "as it began")),
+        for words, parts in ((("train.epochs=3",), ("--set train.epochs=3: ", "cannot be changed on resume")),
                              (("cluster.dead_ms=x",), ("--set cluster.dead_ms=x: ",)),
                              (("cluster.dead_ms=2000", "cluster.dead_ms=y"),
                               ("--set cluster.dead_ms=y: ",))):

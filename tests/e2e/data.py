@@ -213,7 +213,7 @@ def a_file_that_gets_shorter():
             log = place.path / out / "run.jsonl"
             wait_until(lambda: log.exists() and log.read_text().count("\n") >= 5, "five steps")
             os.truncate(place.path / "train-images", 0)
-            one_line(finish(victim, expect=2)[1], "a data file became shorter")
+            one_line(finish(victim, expect=2)[1], "a data file was truncated")
 
 
 def b19_b20_bad_files():

@@ -366,7 +366,7 @@ def b22_no_room():
                                 "--standalone", 0)
             out, error = finish(run, expect=code)
             if code:
-                one_line(error, r"-o disk/c.npy: no room on the disk: 0.007 MB are needed, 0.004")
+                one_line(error, r"-o disk/c.npy: not enough disk space: 0.007 MB needed, 0.004")
             check(out.endswith("left:\n" if code else "left:\nc.npy\n"), out)
 
 

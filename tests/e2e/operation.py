@@ -294,8 +294,8 @@ def usage():
         for program in (COORDINATOR, NODE):
             said = finish(place.start(program, "--version"))[0]
             check(re.fullmatch(rf"{pathlib.Path(program).name} \d+\.\d+\.\d+\n", said), said)
-        for out, code, said in (("", 2, '--out "": an empty name'),
-                                ("run.json", 3, "run.json: not a directory: choose another --out")):
+        for out, code, said in (("", 2, '--out "": expected a directory name'),
+                                ("run.json", 3, "run.json: not a directory; choose a different --out")):
             run = place.coordinator("train", "run.json", "--standalone", 0, "--out", out)
             one_line(finish(run, expect=code)[1], said)
 
@@ -335,7 +335,7 @@ def b25_too_many_parameters():
         write_idx(place.path / "train-images.gz", (65536, SIDE, SIDE), bytes(65536 * SIDE * SIDE))
         write_idx(place.path / "train-labels.gz", (65536,), bytes(65536))
         for layers, leaf, keys, more in (
-                ([{"dense": 65536}, {"dense": CLASSES}] * 100, 65536, {}, r", there are \d+ here"),
+                ([{"dense": 65536}, {"dense": CLASSES}] * 100, 65536, {}, r" \(limit: \d+\)"),
                 ([{"dense": 21000}, {"dense": 21000}, {"dense": CLASSES}], 8,
                  {"preexec_fn": little_memory}, "")):
             place.config["model"]["layers"] = layers
@@ -345,7 +345,7 @@ def b25_too_many_parameters():
                 run = place.coordinator("train", "run.json", "--out", "a", "--standalone", nodes,
                                         **keys)
                 one_line(finish(run, expect=1)[1],
-                         r"not enough memory: \d{8,} parameters, .* \d{10,} bytes or more" + more)
+                         r"not enough memory: \d{8,} parameters, .* \d{10,} bytes" + more)
                 check(not (place.path / "a").exists(), "a run directory of a run that never was")
 
 
@@ -359,7 +359,7 @@ def b25_less_than_the_machine():
             print("nothing may be mounted over /sys/fs/cgroup here: skipped")
             sys.exit(77)
         run = place.start(*words, COORDINATOR, "train", "run.json", "--out", "a", "--standalone", 0)
-        one_line(finish(run, expect=1)[1], "not enough memory: .*, there are 10000 here")
+        one_line(finish(run, expect=1)[1], r"not enough memory: .* \(limit: 10000\)")
         port = free_port()
         coordinator_at(place, port, "--nodes", 1)
         node = place.start(*words, NODE, "--join", f"127.0.0.1:{port}")
@@ -389,18 +389,18 @@ def b22_disk():
                                         preexec_fn=small_files(limit))
                 _, error = finish(run, expect=1)
                 one_line(error, "[Ff]ile too large")
-                check(re.search(r"the weights after step \d+ are not saved", error), error)
+                check(re.search(r"the weights after step \d+ were not saved", error), error)
                 left = sorted(p.name for p in (place.path / out).iterdir())
                 check("model.safetensors" not in left and "summary.json" not in left, str(left))
                 check(not [name for name in left if "tmp" in name], str(left))
                 text = (place.path / out / "run.jsonl").read_text()
                 check(text.endswith("}\n"), f"half a line: {text[-80:]}")
         # Who asked for checkpoints is not told how to.
-        for every, said in ((0, " (train.checkpoint_every)\n"), (1, "\n")):
+        for every, said in ((0, " (see train.checkpoint_every)\n"), (1, "\n")):
             run = place.coordinator("train", "run.json", "--out", f"every{every}", "--standalone", 0,
                                     "--set", f"train.checkpoint_every={every}",
                                     preexec_fn=small_files(8000))
-            check(f"not saved, nor is a checkpoint{said}" in finish(run, expect=1)[1],
+            check(f"not saved, and there is no checkpoint{said}" in finish(run, expect=1)[1],
                   run.log.read_text())
 
 
@@ -410,7 +410,7 @@ def b22_no_room():
         for out in ("disk/a", "disk/deep/er"):
             run = on_small_disk(place, 40, "train", "run.json", "--out", out, "--standalone", 0)
             left, error = finish(run, expect=3)
-            one_line(error, out + r": no room on the disk: 0\.06\d MB are needed, 0\.03\d MB are free")
+            one_line(error, out + r": not enough disk space: 0\.06\d MB needed, 0\.03\d MB free")
             check(left in ("left:\n", "left:\ndeep\n"), f"left behind: {left}")
         left, error = finish(on_small_disk(place, 200, "train", "run.json", "--out", "disk/a",
                                            "--standalone", 0))
@@ -423,7 +423,7 @@ def b22_no_room():
         # Enough for the model, not for its checkpoints.
         run = on_small_disk(place, 100, "train", "run.json", "--out", "disk/a", "--standalone", 2,
                             "--set", "train.checkpoint_every=1")
-        one_line(finish(run, expect=3)[1], r"disk/a: no room on the disk: 0\.1\d\d MB are needed")
+        one_line(finish(run, expect=3)[1], r"disk/a: not enough disk space: 0\.1\d\d MB needed")
 
 
 def files_in_the_way():
@@ -441,8 +441,8 @@ def files_in_the_way():
             for nodes in (0, 1):
                 run = place.coordinator("train", "config.json", "--out", ".", "--standalone", nodes,
                                         cwd=place.path / "mine")
-                one_line(finish(run, expect=2)[1], r"\.: holds config\.json already",
-                         "another --out")
+                one_line(finish(run, expect=2)[1], r"\.: already contains config\.json",
+                         "a different --out")
             check(contents() == before, f"{name}: touched")
         # A run that does not start takes away what it made, and only that.
         (place.path / "other").mkdir()
@@ -551,7 +551,7 @@ def b23_doubled():
                 os.kill(run.pid, number)
                 time.sleep(0.01)
             _, error = finish(run, expect=4, within=10)
-            check(error.count("stopping at the next step; again to give up") == 1, error)
+            check(error.count("stopping after the current step; press Ctrl-C again to exit") == 1, error)
             check(place.hash(out) == place.steps(out)[-1]["weights_xxh3"], "not the last weights")
             check(len(list((place.path / out).glob("ckpt-*[0-9]"))) == 1, "no checkpoint")
             check(not list((place.path / out).glob("*.tmp")), "a half-written one")
@@ -572,7 +572,7 @@ def b23_given_up():
         try:
             time.sleep(0.3)  # what was on its way has come: the step at hand does not end
             run.send_signal(signal.SIGTERM)
-            wait_for(run, "stopping at the next step; again to give up without saving")
+            wait_for(run, "stopping after the current step; press Ctrl-C again to exit without saving")
             time.sleep(1.1)
             run.send_signal(signal.SIGINT)
             finish(run, expect=7, within=10)
@@ -635,7 +635,7 @@ def orphans():
         for name in ("n1", "n2"):
             log = place.path / "a" / f"{name}.log"
             wait_until(lambda log=log: "gradwire-node: " in log.read_text(), "their end")
-            one_line(log.read_text(), "stopped: the process that started it has ended")
+            one_line(log.read_text(), "stopped: the parent process exited")
 
 
 def check_found_dead(place, out, name, since):
@@ -668,11 +668,11 @@ def io_uring_refused():
         out = place.start(refused, COORDINATOR, "train", "run.json", "--out", "a",
                           "--standalone", 2, "--impair", "loss=5%,seed=3")
         error = finish(out)[1]
-        check(error.count("this system refuses io_uring (Operation not permitted") == 1, error)
+        check(error.count("io_uring is unavailable (Operation not permitted") == 1, error)
         place.train("b", "--standalone", 2)
         check_same(place, "a", "b")
         said = (place.path / "a" / "n1.log").read_text()
-        check("refuses io_uring" in said, f"the node says nothing: {said}")
+        check("io_uring is unavailable" in said, f"the node says nothing: {said}")
 
 
 def frozen_node_comes_back():

@@ -58,7 +58,7 @@ def one_curve():
         check(summary["test_loss"] < 0.05 ** 2 and "test_accuracy" not in summary, str(summary))
         check(place.summary("n3")["test_loss"] == place.summary("n1")["test_loss"] == summary["test_loss"],
               "other losses")
-        check("the mean squared error" in out and "accuracy" not in out + error, out + error)
+        check("(mean squared error)" in out and "accuracy" not in out + error, out + error)
         place.config["data"] = {name: {"table": f"{name}.csv", "target": "first,second"}
                                 for name in ("train", "test")}
         put_table(place, "train", *points(601, 1))

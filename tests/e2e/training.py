@@ -25,7 +25,7 @@ def quickstart():
         out, error = place.train("a", "--standalone", 3, "--impair", "loss=5%,seed=3")
         check("test accuracy" in out and "weights_xxh3" in out, out)
         check("3/3 nodes joined" in error, error)
-        check(re.search(r"^(1 node reads its|[23] nodes read their) data before joining$", error, re.M), error)
+        check(re.search(r"^(1 node is loading|[23] nodes are loading) data before joining$", error, re.M), error)
         place.train("b", "--standalone", 0)
         same_weights(place, ["a", "b"])
         summary = place.summary("a")
@@ -340,14 +340,14 @@ def verify_names_the_difference():
         # Parted and met again: the end is the same, a step is not.
         place.train("c", "--standalone", 0)
         out = finish(place.coordinator("verify", "a", "c"))[0]
-        check(re.search("same weights: [0-9a-f]{16}, and after each of 20 steps", out), out)
+        check(re.search("same weights: [0-9a-f]{16}; all 20 steps match", out), out)
         log = place.path / "c/run.jsonl"
         lines = log.read_text().splitlines(keepends=True)
         changed = lines[7].replace(place.steps("c")[7]["weights_xxh3"], "0123456789abcdef")
         for text, said in ((lines[:7] + [changed] + lines[8:], "first step that differs: 7 "),
-                           (lines[:-1], "the same for 19 steps; then only a/run.jsonl goes on"),
-                           (lines[:7] + lines[8:], "line 8: step 7 against step 8"),
-                           (lines[:7] + ["what?\n"] + lines[8:], "c/run.jsonl:8: not the line")):
+                           (lines[:-1], "the first 19 steps match; only a/run.jsonl has more steps"),
+                           (lines[:7] + lines[8:], "line 8: step 7 vs step 8"),
+                           (lines[:7] + ["what?\n"] + lines[8:], "c/run.jsonl:8: invalid step record")):
             log.write_text("".join(text))
             out = finish(place.coordinator("verify", "a", "c"), expect=1)[0]
             check(said in out and "same weights" not in out, out)
@@ -369,7 +369,7 @@ def a_run_stands_for_its_weights():
                     for weights in ("a", "a/", "a/model.safetensors")]
             check(said[0] and said.count(said[0]) == 3, str(said))
             one_line(finish(place.coordinator(command, "a b", *words), expect=2)[1],
-                     "a b: holds no model.safetensors")
+                     "a b: model.safetensors not found")
             one_line(finish(place.coordinator(command, "nothing", *words), expect=2)[1], "nothing: ")
         before = (place.path / "a/model.safetensors").read_bytes()
         run = place.coordinator("eval", "a", "run.json", "--predictions", "a/model.safetensors")

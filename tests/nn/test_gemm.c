@@ -133,7 +133,7 @@ START_TEST(gemm__the_run_names_the_kernel)
     ck_assert_int_eq(nn_blas_open(NULL, &error), 0);
     ck_assert_int_eq(nn_blas_open("NEHALEM", &error), 0);
     ck_assert_int_eq(nn_blas_open("Prescott", &error), NN_EINVAL);
-    ck_assert_ptr_nonnull(strstr(error.text, "already runs its kernel Nehalem"));
+    ck_assert_ptr_nonnull(strstr(error.text, "already using kernel Nehalem"));
 }
 END_TEST
 
@@ -145,7 +145,7 @@ START_TEST(gemm__refuses_kernels_that_cannot_run)
     ck_assert_int_eq(nn_blas_open("NoSuchKernel", &error), NN_EINVAL);
     ck_assert_ptr_nonnull(strstr(error.text, "NoSuchKernel"));
     ck_assert_int_eq(gemm_open(&plain_amd, "SkylakeX", &error), NN_EINVAL);
-    ck_assert_ptr_nonnull(strstr(error.text, "it can run Zen"));
+    ck_assert_ptr_nonnull(strstr(error.text, "use Zen"));
     setenv("OPENBLAS_CORETYPE", "Haswell", 1);
     ck_assert_int_eq(gemm_open(&old, NULL, &error), NN_EINVAL);
     ck_assert_ptr_nonnull(strstr(error.text, "OPENBLAS_CORETYPE"));

@@ -132,7 +132,7 @@ START_TEST(joining__B25_a_model_larger_than_the_machine_is_refused_with_its_size
     compute();
     ck_assert_int_eq(must(did(ACT_EXIT))->code, WORKER_NOT_STARTED);
     ck_assert_ptr_nonnull(strstr(must(did(ACT_EXIT))->text, said));
-    ck_assert_ptr_nonnull(strstr(must(did(ACT_EXIT))->text, "bytes or more"));
+    ck_assert_ptr_nonnull(strstr(must(did(ACT_EXIT))->text, "need at least"));
     close_bench();
 }
 END_TEST

@@ -203,9 +203,8 @@ END_TEST
 
 START_TEST(worker__refuses_a_run_whose_samples_make_no_sense)
 {
-    static const char *const reasons[] = {"not finite", "another size than its samples",
-                                          "targets that the model cannot learn",
-                                          "not the size of the model's input"};
+    static const char *const reasons[] = {"not finite", "data.augment expects",
+                                          "targets; expected labels", "bytes; the model expects"};
     static uint8_t body[BODY_MAX];
     struct body_welcome welcome;
     const struct action *action;
@@ -447,7 +446,7 @@ START_TEST(worker__leaves_of_a_senseless_size_are_refused)
              NULL);
         compute();
         ck_assert_int_eq(must(did(ACT_EXIT))->code, WORKER_NOT_STARTED);
-        ck_assert_ptr_nonnull(strstr(must(did(ACT_EXIT))->text, "larger leaves"));
+        ck_assert_ptr_nonnull(strstr(must(did(ACT_EXIT))->text, "the maximum is 65536"));
         close_bench();
     }
 }

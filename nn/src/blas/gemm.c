@@ -74,21 +74,21 @@ static int load(struct library *out, struct nn_error *error)
 
     if (!has_room()) {
         nn_fail(error, NN_ENOMEM, NULL,
-                "OpenBLAS needs %d MiB of memory, which is more than there is", BLAS_ROOM >> 20);
+                "OpenBLAS needs %d MiB of memory, which could not be allocated", BLAS_ROOM >> 20);
         return NN_ENOMEM;
     }
     for (size_t i = 0; i < sizeof names / sizeof names[0] && lib.handle == NULL; i++)
         lib.handle = dlopen(names[i], RTLD_NOW | RTLD_LOCAL);
     if (lib.handle == NULL) {
-        nn_fail(error, NN_EMISSING, NULL,
-                "OpenBLAS cannot be loaded: %s (package libopenblas0-pthread)", dlerror());
+        nn_fail(error, NN_EMISSING, NULL, "cannot load OpenBLAS: %s (install libopenblas0-pthread)",
+                dlerror());
         return NN_EMISSING;
     }
     if (!resolve(lib.handle, "cblas_sgemm", &lib.sgemm, sizeof lib.sgemm) ||
         !resolve(lib.handle, "openblas_get_corename", &get_corename, sizeof get_corename) ||
         !resolve(lib.handle, "openblas_set_num_threads", &set_num_threads,
                  sizeof set_num_threads)) {
-        nn_fail(error, NN_EFORMAT, NULL, "libopenblas.so.0 is not OpenBLAS with CBLAS: %s",
+        nn_fail(error, NN_EFORMAT, NULL, "libopenblas.so.0 lacks a required function: %s",
                 dlerror());
         dlclose(lib.handle);
         return NN_EFORMAT;
@@ -108,7 +108,7 @@ static int load_kernel(struct library *out, const char *kernel, struct nn_error 
     if (before != NULL)
         snprintf(saved, sizeof saved, "%s", before);
     if (setenv(CORETYPE, kernel, 1) != 0)
-        return nn_fail(error, NN_ENOMEM, NULL, "no memory to set " CORETYPE);
+        return nn_fail(error, NN_ENOMEM, NULL, "not enough memory to set " CORETYPE);
     int err = load(out, error);
     if (before != NULL)
         setenv(CORETYPE, saved, 1);
@@ -149,12 +149,13 @@ static int open_best(const struct cpu *cpu, struct nn_error *error)
     if (err < 0)
         return err;
     if (cpu_same_kernel(lib.kernel, better)) {
-        snprintf(note, sizeof note,
-                 "kernel=%s instead_of=%s reason=\"OpenBLAS does not know %s family %u model %u\"",
-                 lib.kernel, own, cpu->vendor, cpu->family, cpu->model);
+        snprintf(
+            note, sizeof note,
+            "kernel=%s instead_of=%s reason=\"OpenBLAS does not recognize %s family %u model %u\"",
+            lib.kernel, own, cpu->vendor, cpu->family, cpu->model);
     } else { /* Somebody else in this process holds it: a Python module, say. */
         snprintf(note, sizeof note,
-                 "kernel=%s slower_than=%s reason=\"OpenBLAS was loaded before: set " CORETYPE
+                 "kernel=%s slower_than=%s reason=\"OpenBLAS was already loaded; set " CORETYPE
                  "=%s\"",
                  lib.kernel, better, better);
     }
@@ -169,16 +170,15 @@ static int open_named(const struct cpu *cpu, const char *kernel, const char *ask
 
     if (!cpu_can_run(cpu, kernel)) {
         return nn_fail(error, NN_EINVAL, NULL,
-                       "kernel %s (asked for by %s) has instructions that this processor lacks; "
-                       "it can run %s",
-                       kernel, asked_by, cpu_fallback_kernel(cpu));
+                       "kernel %s (requested by %s) is not supported by this CPU; use %s", kernel,
+                       asked_by, cpu_fallback_kernel(cpu));
     }
     int err = load_kernel(&lib, kernel, error);
     if (err < 0)
         return err;
     if (!cpu_same_kernel(lib.kernel, kernel)) {
         nn_fail(error, NN_EINVAL, NULL,
-                "OpenBLAS has no kernel %.*s (asked for by %s); it would use %s", KERNEL_NAME_MAX,
+                "OpenBLAS has no kernel %.*s (requested by %s); it would use %s", KERNEL_NAME_MAX,
                 kernel, asked_by, lib.kernel);
         dlclose(lib.handle);
         return NN_EINVAL;
@@ -200,12 +200,13 @@ int gemm_open(const struct cpu *cpu, const char *kernel, struct nn_error *error)
     if (blas.handle != NULL) {
         if (kernel == NULL || cpu_same_kernel(kernel, blas.kernel))
             return 0;
-        return nn_fail(error, NN_EINVAL, NULL, "OpenBLAS already runs its kernel %s, not %s",
-                       blas.kernel, kernel);
+        return nn_fail(error, NN_EINVAL, NULL,
+                       "OpenBLAS is already using kernel %s; cannot switch to %s", blas.kernel,
+                       kernel);
     }
     /* A second BLAS thread changes bits; and with this set it does not even start any. */
     if (setenv("OPENBLAS_NUM_THREADS", "1", 1) != 0)
-        return nn_fail(error, NN_ENOMEM, NULL, "no memory to set OPENBLAS_NUM_THREADS");
+        return nn_fail(error, NN_ENOMEM, NULL, "not enough memory to set OPENBLAS_NUM_THREADS");
     if (kernel != NULL)
         return open_named(cpu, kernel, "the run", error);
     if (user[0] != '\0')
