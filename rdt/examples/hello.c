@@ -32,15 +32,15 @@ static void die_unanswered(const struct rdt_addr *peer)
 
     rdt_addr_format(peer, text);
     fprintf(stderr,
-            "%s did not answer: is \"hello listen\" running there, is the port right, does a "
-            "firewall drop UDP?\n",
+            "no response from %s; check that \"hello listen\" is running on that port and the "
+            "firewall allows UDP\n",
             text);
     exit(3);
 }
 
 static void die_closed(enum rdt_closed reason)
 {
-    fprintf(stderr, "the connection ended before the message had arrived: %s\n",
+    fprintf(stderr, "connection closed before the message was delivered: %s\n",
             rdt_closed_name(reason));
     exit(1);
 }
@@ -114,7 +114,7 @@ static void accept_offer(struct node *n, const struct rdt_event *event)
     int err = n->posted ? rdt_post(n->ep, event->conn, &landing, rdt_uring_now(n->u)) : RDT_ENOMEM;
 
     if (err)
-        die("a large message", err);
+        die("cannot post a receive buffer", err);
     n->sender = event->conn;
 }
 

@@ -52,7 +52,7 @@ int main(int argc, char **argv)
         return fprintf(stderr, "usage: %s [ADDRESS:PORT TEXT], up to 64 KiB\n", argv[0]), 2;
     const int status = run(u, ep, conn);
     if (status == 3)
-        fprintf(stderr, "%s did not answer: is it running, the port right, UDP let in?\n", argv[1]);
+        fprintf(stderr, "no response from %s; check the listener, port and firewall\n", argv[1]);
     rdt_uring_free(u);
     rdt_free(ep);
     return status;
