@@ -9,14 +9,9 @@ import shutil
 ADAM = {"name": "adam", "lr": 0.003, "schedule": "linear"}
 
 
-def steps_done(place, out, count):
-    log = place.path / out / "run.jsonl"
-    wait_until(lambda: log.exists() and log.read_text().count("\n") >= count, f"{count} steps")
-
-
 def begin(place, out, steps, *words):
     """A run that has made so many steps and is still running."""
-    run = place.coordinator("train", "run.json", "--out", out, *words)
+    run = place.coordinator("train", "run.json", "--out", out, *words, paced=True)
     steps_done(place, out, steps)
     return run
 
@@ -84,7 +79,7 @@ def b11_resume_other_n():
                 state = json.loads((place.path / "parts" / f"ckpt-{steps:06}/state.json").read_text())
                 check(state["step"] == steps and state["epoch"] == steps // 10 and
                       state["cursor"] == steps % 10 * 64, str(state))
-                run = place.coordinator("resume", "parts", "--standalone", count)
+                run = place.coordinator("resume", "parts", "--standalone", count, paced=True)
                 steps_done(place, "parts", steps + 5)
             error = finish(run)[1]
             check(f"resumed step={steps} " in error, error)
@@ -106,7 +101,7 @@ def b03_resumed():
 
 def stopped_says_where():
     """With --json a key of the result, whatever characters the path has."""
-    with Place(epochs=1000) as place:
+    with Place(epochs=ENDLESS) as place:
         out = 'a "b" \\c'
         run = place.coordinator("train", "run.json", "--out", out, "--standalone", 0, "--json")
         steps_done(place, out, 3)
@@ -150,12 +145,12 @@ def b12_killed_at_any_time():
         run = begin(place, "parts", 3, "--standalone", 0, "--set", "train.checkpoint_every=1")
         rng = random.Random(12)
         for _ in range(6):
-            time.sleep(rng.random() * 0.1)
+            time.sleep(rng.random() * 0.01)  # varies the point of the kill; any delay is valid
             check(run.poll() is None, run.log.read_text())
             stop(run, signal.SIGKILL)
             # The last line may be cut in two, and steps after the checkpoint are made again.
             before = (place.path / "parts/run.jsonl").read_text().count("\n")
-            run = place.coordinator("resume", "parts", "--standalone", 0)
+            run = place.coordinator("resume", "parts", "--standalone", 0, paced=True)
             wait_for(run, "resumed step=")
             steps_done(place, "parts", before + 1)
         stop(run)
@@ -167,26 +162,23 @@ def b12_killed_at_any_time():
 
 def b09_scale():
     """2 -> 3 -> 1 nodes within an epoch, live and by stopping and resuming."""
-    with Place(train=4000, batch=8, leaf=2, epochs=2) as place:
-        place.train("whole", "--standalone", 0)
+    with Place(train=4000, batch=8, leaf=2, epochs=ENDLESS) as place:
         port = free_port()
         run = place.coordinator("train", "run.json", "--out", "live", "--nodes", 2, "--listen",
-                                f"127.0.0.1:{port}", "--impair", "delay=1ms")
+                                f"127.0.0.1:{port}")
         nodes = [place.node(port, "--name", name) for name in ("one", "two")]
         steps_done(place, "live", 20)
         nodes.append(place.node(port, "--name", "three"))
         wait_until(lambda: " joined node=three" in place.events("live"), "the third")
-        steps_done(place, "live", len(place.steps("live")) + 20)
+        more_steps(place, "live")
         for node in nodes[:2]:
             node.terminate()
         wait_until(lambda: place.events("live").count(" left node=") == 2, "two that leave")
-        last = re.findall(r" left node=\w+ .* step=(\d+)", place.events("live"))[-1]
-        check(int(last) < 500, f"the epoch was over: {last}")
-        finish(run)
+        steps_done(place, "live", 500)
+        stop_and_compare(place, run, "live")
         finish(nodes[2])
         counts = [step["nodes"] for step in place.steps("live")]
         check({2, 3, 1} <= set(counts) and counts[-1] == 1, f"nodes: {sorted(set(counts))}")
-        check_whole(place, "live", "whole")
 
         run = begin(place, "parts", 20, "--standalone", 2)
         for count in (3, 1):
@@ -194,9 +186,8 @@ def b09_scale():
             steps = len(place.steps("parts"))
             run = place.coordinator("resume", "parts", "--standalone", count)
             steps_done(place, "parts", steps + 20)
-        check(steps < 500, f"the epoch was over: {steps}")
-        finish(run)
-        check_whole(place, "parts", "whole")
+        steps_done(place, "parts", 500)
+        stop_and_compare(place, run, "parts")
         for out in ("live", "parts"):
             epoch = sum(step["samples"] for step in place.steps(out) if step["epoch"] == 0)
             check(epoch == 4000, f"{out}: {epoch} samples in an epoch")
@@ -226,7 +217,7 @@ def exit_6_is_resumed():
     """The last node dies: the checkpoint that exit code 6 leaves is where the run goes on."""
     with Place(epochs=100) as place:
         place.train("whole", "--standalone", 0)
-        run = begin(place, "parts", 5, "--standalone", 1, "--set", "cluster.wait_s=1")
+        run = begin(place, "parts", 5, "--standalone", 1, "--set", "cluster.wait_s=5")
         rows = [row.split(",") for row in (place.path / "parts/nodes.csv").read_text().splitlines()]
         os.kill(int(rows[1][rows[0].index("pid")]), signal.SIGKILL)
         says_how_to_go_on(run, finish(run, expect=6)[0])
@@ -367,8 +358,8 @@ def no_room():
 
         for nodes in (0, 2):
             out = f"n{nodes}"
-            # So slowly that run.jsonl stays far below the limit.
-            stop(begin(place, out, 5, "--standalone", 1, "--impair", "delay=20ms"))
+            # Pacing keeps run.jsonl below the limit.
+            stop(begin(place, out, 5, "--standalone", 1))
             before = checkpoints(place, out)
             run = place.coordinator("resume", out, "--standalone", nodes, "--set",
                                     "train.checkpoint_every=1", preexec_fn=small_files)

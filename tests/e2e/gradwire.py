@@ -4,12 +4,14 @@
 Everything happens in a temporary directory and on the loopback interface.  Programs are ended by
 their process id alone.
 """
+import fcntl
 import gzip
 import json
 import os
 import pathlib
 import random
 import re
+import select
 import signal
 import socket
 import struct
@@ -25,6 +27,8 @@ NODE = str(BIN / "gradwire-node")
 SIDE = 10  # images of SIDE x SIDE
 CLASSES = 5
 PATIENCE = 60  # seconds for anything that should end by itself
+ENDLESS = 1000000  # epochs of a run that lasts until the test stops it
+PACED = {}  # the stderr pipe of each paced process; see Place.start
 SANITIZERS = {name: os.environ.get(name, "") for name in ("ASAN_OPTIONS", "TSAN_OPTIONS",
                                                           "UBSAN_OPTIONS")}
 
@@ -94,19 +98,32 @@ class Place:
             if process.poll() is None:
                 process.kill()
             process.wait()
+            if process in PACED:
+                os.close(PACED.pop(process))
         reports = [path.read_text(errors="replace") for path in self.path.glob("sanitizer.*")]
         self.temporary.cleanup()
         if reports:
             print("\n".join(reports), flush=True)
             fail("a sanitizer complains")
 
-    def start(self, *command, log=None, **keys):
-        """A process whose stderr goes to a file (its path is process.log)."""
+    def start(self, *command, log=None, paced=False, **keys):
+        """A process whose stderr goes to a file (its path is process.log).
+
+        A paced process cannot finish before the test has acted on it.  Its stderr is a pipe that
+        holds a single write and is read only by wait_until and finish.  A run with test data logs
+        every epoch, so it stays within a few epochs of what the test last saw.
+        """
         number = len(self.running)
         path = self.path / (log or f"log-{number}.txt")
-        with open(path, "wb") as file:
+        path.touch()
+        if paced:
+            reader, writer = os.pipe2(os.O_DIRECT | os.O_CLOEXEC)
+            fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 1)  # rounded up to one packet
+        with open(writer if paced else path, "wb") as file:
             process = subprocess.Popen([str(word) for word in command], stdout=subprocess.PIPE,
                                        stderr=file, **{"cwd": self.path, **keys})
+        if paced:
+            PACED[process] = reader
         process.log = path
         self.running.append(process)
         return process
@@ -139,7 +156,21 @@ class Place:
                               check=True).stdout.strip()
 
 
+def advance(processes, timeout):
+    """Copies one write of each of these paced processes to its log, or waits for the timeout."""
+    pipes = {PACED[process]: process for process in processes}
+    for pipe in select.select(list(pipes), [], [], timeout)[0]:
+        data = os.read(pipe, 1 << 16)
+        with open(pipes[pipe].log, "ab") as log:
+            log.write(data)
+        if not data:
+            os.close(PACED.pop(pipes[pipe]))
+
+
 def finish(process, expect=0, within=PATIENCE):
+    end = time.monotonic() + within
+    while process in PACED and time.monotonic() < end:
+        advance([process], 1)
     try:
         out, _ = process.communicate(timeout=within)
     except subprocess.TimeoutExpired:
@@ -158,20 +189,70 @@ def wait_for(process, pattern, within=PATIENCE):
         match = re.search(pattern, process.log.read_text())
         if match:
             return match
-        if process.poll() is not None:
+        if process.poll() is not None and process not in PACED:
             match = re.search(pattern, process.log.read_text())
             return match or fail(f"ended without saying {pattern}:\n{process.log.read_text()}")
-        time.sleep(0.02)
+        advance(PACED, 0.02)
     return fail(f"did not say {pattern} in {within} s:\n{process.log.read_text()}")
 
 
 def wait_until(condition, what, within=PATIENCE):
     end = time.monotonic() + within
-    while time.monotonic() < end:
-        if condition():
-            return
-        time.sleep(0.02)
-    fail(f"did not happen in {within} s: {what}")
+    interval = 0.001
+    while not condition():
+        check(time.monotonic() < end, f"did not happen in {within} s: {what}")
+        advance(PACED, interval)
+        interval = min(2 * interval, 0.02)
+
+
+def steps_logged(place, out):
+    log = place.path / out / "run.jsonl"
+    return log.read_text().count("\n") if log.exists() else 0
+
+
+def steps_done(place, out, count):
+    wait_until(lambda: (place.path / out / "run.jsonl").exists() and
+               steps_logged(place, out) >= count, f"{count} steps")
+
+
+def more_steps(place, out, count=20):
+    steps_done(place, out, steps_logged(place, out) + count)
+
+
+def stop_and_compare(place, run, out):
+    """Lets an endless run continue briefly, stops it, and compares every step with an in-process
+    run.  Returns its stderr."""
+    more_steps(place, out)
+    run.terminate()
+    _, error = finish(run, expect=4)
+    steps = place.steps(out)
+    place.train(f"{out}-reference", "--standalone", 0, "--threads", 1,
+                "--set", f"train.epochs={steps[-1]['epoch'] + 1}")
+    for step, expected in zip(steps, place.steps(f"{out}-reference")[:len(steps)], strict=True):
+        check(all(step[key] == expected[key]
+                  for key in ("step", "epoch", "loss", "samples", "weights_xxh3")),
+              f"{out}: {step}, expected {expected}")
+    check(place.hash(out) == steps[-1]["weights_xxh3"], f"{out}: not the last step's weights")
+    return error
+
+
+def wait_for_handler(process, number):
+    def is_caught():
+        status = pathlib.Path(f"/proc/{process.pid}/status").read_text()
+        return int(re.search(r"SigCgt:\s*(\w+)", status)[1], 16) >> (number - 1) & 1
+    wait_until(is_caught, f"a handler for signal {number}")
+
+
+def wait_for_state(pid, state):
+    """Until all threads are in this state (S: idle, T: stopped) and none ran between two polls."""
+    previous = None
+
+    def has_settled():
+        nonlocal previous
+        text = "".join(path.read_text() for path in pathlib.Path(f"/proc/{pid}/task").glob("*/status"))
+        before, previous = previous, re.findall(r"ctxt_switches:\s*(\d+)", text)
+        return before == previous and set(re.findall(r"State:\s*(\w)", text)) == {state}
+    wait_until(has_settled, f"state {state} of process {pid}")
 
 
 def on_small_disk(place, kibibytes, *words):
@@ -208,6 +289,8 @@ def one_line(error, *parts):
 
 def main(cases):
     """Runs the case named on the command line, or all."""
+    if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, lambda *_: None)  # under nohup, children would inherit SIG_IGN
     failed = 0
     for name in sys.argv[1:] or list(cases):
         begun = time.monotonic()

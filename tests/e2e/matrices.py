@@ -11,6 +11,7 @@ import math
 import resource
 import shutil
 
+TOO_SLOW = "rate=500kbit"  # a product takes half a minute, so the test interrupts it first
 JUDGE = """
 import sys
 import numpy as np
@@ -156,19 +157,23 @@ def against_numpy():
 def loss_and_death():
     """Three nodes through 5 % loss, one of them killed in the middle."""
     with Bench() as place:
-        write_npy(place.path / "a.npy", 700, 700, 1)
-        write_npy(place.path / "b.npy", 700, 700, 2)
+        write_npy(place.path / "a.npy", 3000, 300, 1)
+        write_npy(place.path / "b.npy", 300, 50, 2)
         place.matmul("a.npy", "b.npy", "--standalone", 1, out="one.npy")
+        ours, theirs = os.openpty()  # progress is only shown on a terminal
+        # At this rate, seconds of transfers remain after the first block.
         run = place.coordinator("matmul", "a.npy", "b.npy", "-o", "c.npy", "--standalone", 3,
-                                "--check", "--json", "--impair", "loss=5%,delay=2ms,rate=8mbit,seed=3")
-        wait_for(run, "begin nodes=3")
-        # B takes two seconds: after that everybody has blocks.
-        time.sleep(2.3)
+                                "--check", "--impair", "loss=5%,delay=2ms,rate=3mbit,seed=3",
+                                preexec_fn=lambda: os.dup2(theirs, 2))
+        os.close(theirs)
+        error = read_until(ours, r"[1-9]\d* of \d+ blocks, 3 nodes")
         children = pathlib.Path(f"/proc/{run.pid}/task/{run.pid}/children").read_text().split()
         os.kill(int(children[1]), signal.SIGKILL)
-        out, error = finish(run)
+        error = read_until(ours, None, error)
+        os.close(ours)
+        out, _ = finish(run)
         check("lost node=n2 reason=process-ended" in error, error)
-        check(json.loads(out)["nodes"] == 3, out)
+        check("3 nodes" in out, out)
         check(place.bytes("c.npy") == place.bytes("one.npy"), "not the bits of one node")
 
 
@@ -223,7 +228,7 @@ def a_frozen_node():
         nodes[1].send_signal(signal.SIGSTOP)
         wait_for(run, "lost node=n2 reason=silent")
         nodes[1].send_signal(signal.SIGCONT)
-        wait_for(run, "joined node=n2 nodes=2")
+        wait_for(run, "(?s)lost node=n2 .*joined node=n2 nodes=2")
         finish(run)
         check(place.bytes("c.npy") == place.bytes("here.npy"), "other bits")
         finish(nodes[0])
@@ -238,8 +243,8 @@ def a_late_node_helps():
         place.matmul("a.npy", "b.npy", "--standalone", 0, out="here.npy")
         port = free_port()
         run = place.coordinator("matmul", "a.npy", "b.npy", "-o", "c.npy", "--listen",
-                                f"127.0.0.1:{port}", "--impair", "delay=2ms,rate=20mbit")
-        first = place.node(port, "--name", "first")
+                                f"127.0.0.1:{port}")
+        first = place.node(port, "--name", "first", "--impair", TOO_SLOW)
         wait_for(run, "begin nodes=1")
         first.kill()
         wait_for(run, "no node is left")
@@ -254,12 +259,13 @@ def no_node_left():
         write_npy(place.path / "a.npy", 600, 600, 1)
         port = free_port()
         run = place.coordinator("matmul", "a.npy", "a.npy", "-o", "c.npy", "--listen",
-                                f"127.0.0.1:{port}", "--wait", 3, "--impair", "rate=20mbit")
-        node = place.node(port)
+                                f"127.0.0.1:{port}", "--wait", 5)
+        wait_for(run, "0/1 nodes joined")
+        node = place.node(port, "--impair", TOO_SLOW)
         wait_for(run, "begin nodes=1")
         node.kill()
         _, error = finish(run, expect=6)
-        one_line(error, "no node is left", "3 s")
+        one_line(error, "no node is left", "5 s")
         check(not (place.path / "c.npy").exists(), "half a result")
         run = place.coordinator("matmul", "a.npy", "a.npy", "-o", "c.npy", "--wait", 1, "--listen",
                                 f"127.0.0.1:{free_port()}")
@@ -378,10 +384,11 @@ def b25_too_large():
             sparse_npy(place.path / "a.npy", *a)
             sparse_npy(place.path / "b.npy", *b)
             for nodes in (0, 1):
-                begun = time.monotonic()
+                before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
                 _, error = place.matmul("a.npy", "b.npy", "--standalone", nodes, expect=code)
                 one_line(error, *parts)
-                check(time.monotonic() - begun < 5, "it was read")
+                cpu_s = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
+                check(cpu_s < 2, "it was read")
         expect((1, (1 << 30) + 1), ((1 << 30) + 1, 1), 2, "a row of A .4294967300 bytes.")
         expect((200000, 200000), (3, 3), 2, "a.npy is 200000 x 200000, .*b.npy is 3 x 3")
         expect((400000, 400000), (400000, 2), 1, "memory for A, B and C: 640006400000 bytes")
@@ -429,7 +436,7 @@ def stopped():
     with Bench() as place:
         write_npy(place.path / "a.npy", 500, 500, 1)
         run = place.coordinator("matmul", "a.npy", "a.npy", "-o", "c.npy", "--standalone", 2,
-                                "--impair", "rate=5mbit")
+                                "--impair", TOO_SLOW)
         wait_for(run, "begin nodes=2")
         run.send_signal(signal.SIGINT)
         one_line(finish(run, expect=4)[1], "stopped by the user")
@@ -439,20 +446,16 @@ def stopped():
 def stopped_in_process():
     """Each signal, in the middle of the work and before it: code 4, one line, nothing written."""
     with Bench() as place:
-        rows = 4000
+        rows = 6000
         write_npy(place.path / "a.npy", 1, 1, 1, shape=(rows, rows))
         with open(place.path / "a.npy", "r+b") as file:
             file.truncate(128 + 4 * rows * rows)
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             run = place.coordinator("matmul", "a.npy", "a.npy", "-o", "c.npy", "--standalone", 0,
                                     "--threads", 1)
-
-            def caught(run=run, number=number):
-                status = pathlib.Path(f"/proc/{run.pid}/status").read_text()
-                return int(re.search(r"SigCgt:\s*(\w+)", status)[1], 16) >> (number - 1) & 1
-            wait_until(caught, "its handler")
+            wait_for_handler(run, number)
             if number == signal.SIGINT:
-                time.sleep(0.3)
+                wait_for(run, "kernel=")  # the inputs are loaded
             run.send_signal(number)
             one_line(finish(run, expect=4)[1], "stopped by the user")
             left = sorted(path.name for path in place.path.iterdir())

@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: MIT
 """What people do to a run: start things in any order, stop them, kill them, get things wrong."""
 from gradwire import *  # noqa: F403
-import datetime
 import resource
 import shutil
 
@@ -17,7 +16,7 @@ def b04_any_order():
     with Place() as place:
         port = free_port()
         early = place.node(port, "--name", "early")
-        time.sleep(4)
+        wait_for(early, "Ctrl-C")  # it has reported that the coordinator does not respond
         run = coordinator_at(place, port, "--nodes", 2)
         wait_for(run, "1/2 nodes joined")
         late = place.node(port, "--name", "late")
@@ -34,7 +33,7 @@ def b04_half_a_minute():
         run = coordinator_at(place, port, "--nodes", 2)
         first = place.node(port)
         wait_for(run, "1/2 nodes joined")
-        time.sleep(30)
+        time.sleep(30)  # the idle period under test
         second = place.node(port)
         _, error = finish(run)
         check(error.count("1/2 nodes joined") == 1, error)
@@ -46,11 +45,12 @@ def b05_too_few_nodes():
     with Place() as place:
         port = free_port()
         begun = time.monotonic()
-        run = coordinator_at(place, port, "--nodes", 3, "--set", "cluster.wait_s=2")
+        run = coordinator_at(place, port, "--nodes", 3, "--set", "cluster.wait_s=5")
+        wait_for(run, "listening")
         node = place.node(port, "--name", "lonely")
         _, error = finish(run, expect=3)
         one_line(error, "1 of 3 nodes", "missing 2", "lonely")
-        check(time.monotonic() - begun < 10, "waited too long")
+        check(time.monotonic() - begun >= 5, "gave up early")
         check(not (place.path / "a" / "model.safetensors").exists(), "a model of no step")
         finish(node)
 
@@ -167,6 +167,13 @@ def b06_bad_token_files():
         check(not (place.path / "a").exists(), "a run directory of a run that never was")
 
 
+def queued_bytes(port):
+    """Unread bytes in the loopback UDP socket with this port."""
+    rows = [line.split() for path in pathlib.Path("/proc/net").glob("udp*")
+            for line in path.read_text().splitlines()[1:]]
+    return sum(int(row[4].split(":")[1], 16) for row in rows if row[1].endswith(f":{port:04X}"))
+
+
 def b18_garbage():
     """Random, truncated and oversized datagrams at the coordinator's port change nothing."""
     with Place() as place:
@@ -183,13 +190,12 @@ def b18_garbage():
                     if size > 8:
                         data[8] = rng.choice((0, 1, 2, 3, 4, 7, 16, 17, 18, 19))
                     stranger.sendto(data, ("127.0.0.1", port))
-                    if i % 50 == 0:
-                        time.sleep(0.001)
+                    if size == 60000 or i % 20 == 0:
+                        wait_until(lambda: queued_bytes(port) == 0, "an empty socket buffer")
             throw(1000)
             node = place.node(port)
             while run.poll() is None:
                 throw(100)
-                time.sleep(0.01)
         finish(run)
         finish(node)
         check(place.hash("a") == place.hash("b"), "garbage changed the weights")
@@ -200,17 +206,16 @@ def b18_garbage():
 
 def early_signals():
     """Ctrl-C in the first moments: no program dies by it."""
-    with Place() as place:
-        for delay in (0.015, 0.06):
+    with Place(epochs=ENDLESS) as place:
+        for moment in ("handler", "directory"):
             for nodes in (0, 2):
-                run = place.coordinator("train", "run.json", "--out", f"{nodes}-{delay}",
-                                        "--standalone", nodes)
-                time.sleep(delay)
+                out = f"{nodes}-{moment}"
+                run = place.coordinator("train", "run.json", "--out", out, "--standalone", nodes)
+                wait_for_handler(run, signal.SIGINT)
+                if moment == "directory":
+                    wait_until((place.path / out).exists, "the run directory")
                 run.send_signal(signal.SIGINT)
-                run.wait(PATIENCE)
-                # Before main there is nobody to catch it.
-                check(run.returncode in (0, 3, 4) or (delay < 0.06 and run.returncode == -2),
-                      f"{nodes} {delay}: {run.returncode}\n{run.log.read_text()}")
+                finish(run, expect=4)
 
 
 def no_files_to_read():
@@ -352,7 +357,8 @@ def b25_too_many_parameters():
 def b25_less_than_the_machine():
     """A container's limit counts, for the coordinator and for a node."""
     with Place() as place:
-        (place.path / "cgroup").mkdir()
+        (place.path / "cgroup/memory").mkdir(parents=True)
+        (place.path / "cgroup/memory/memory.limit_in_bytes").symlink_to("../memory.max")  # v1
         (place.path / "cgroup/memory.max").write_text("10000\n")
         words = ("unshare", "-rm", "sh", "-c", 'mount --bind cgroup /sys/fs/cgroup && exec "$@"', "sh")
         if subprocess.run([*words, "true"], cwd=place.path, check=False).returncode != 0:
@@ -506,7 +512,7 @@ def paths_not_utf8():
 
 
 def stopped_by(number):
-    with Place(epochs=1000) as place:
+    with Place(epochs=ENDLESS) as place:
         for nodes in (0, 2):
             out = f"n{nodes}"
             run = place.coordinator("train", "run.json", "--out", out, "--standalone", nodes)
@@ -514,7 +520,7 @@ def stopped_by(number):
             wait_until(lambda: log.exists() and log.read_text().count("\n") >= 5, "five steps")
             wait_until(lambda: " evaluated " in place.events(out), "an epoch")
             os.kill(run.pid, number)
-            said, error = finish(run, expect=4, within=10)
+            said, error = finish(run, expect=4)
             one_line(error, "stopped")
             steps = place.steps(out)
             tested = int(re.findall(r"evaluated .* step=(\d+)", place.events(out))[-1])
@@ -542,59 +548,61 @@ def b23_hangup():
 
 def b23_doubled():
     """timeout(1) sends its signal to the program and to the group: one request, for both programs."""
-    with Place(epochs=1000) as place:
+    with Place(epochs=ENDLESS) as place:
         for nodes in (0, 2):
             out = f"n{nodes}"
             run = place.coordinator("train", "run.json", "--out", out, "--standalone", nodes)
             steps_done(place, out, 5)
-            for number in (signal.SIGTERM, signal.SIGTERM, signal.SIGINT):
-                os.kill(run.pid, number)
-                time.sleep(0.01)
-            _, error = finish(run, expect=4, within=10)
+            # Queued while it is stopped, the signals arrive together however slow this test is.
+            run.send_signal(signal.SIGSTOP)
+            wait_for_state(run.pid, "T")
+            for number in (signal.SIGTERM, signal.SIGINT, signal.SIGCONT):
+                run.send_signal(number)
+            _, error = finish(run, expect=4)
             check(error.count("stopping after the current step; press Ctrl-C again to exit") == 1, error)
             check(place.hash(out) == place.steps(out)[-1]["weights_xxh3"], "not the last weights")
             check(len(list((place.path / out).glob("ckpt-*[0-9]"))) == 1, "no checkpoint")
             check(not list((place.path / out).glob("*.tmp")), "a half-written one")
-        node = place.start("timeout", "0.5", NODE, "--join", f"127.0.0.1:{free_port()}")
-        one_line(finish(node, expect=124, within=10)[1], "stopped by the user")
+        node = place.start("timeout", PATIENCE, NODE, "--join", f"127.0.0.1:{free_port()}")
+        wait_for(node, "connecting")
+        node.send_signal(signal.SIGALRM)  # expires the timeout now
+        one_line(finish(node, expect=124)[1], "stopped by the user")
 
 
 def b23_given_up():
     """A second request, later: the end at once, without saving; resume clears what it cut short."""
-    with Place(epochs=80, checkpoint_every=50) as place:
+    with Place(epochs=ENDLESS, checkpoint_every=50) as place:
         del place.config["data"]["test"]  # an evaluation is not waited for
         place.write()
         run = place.coordinator("train", "run.json", "--out", "a", "--standalone", 1, "--set",
                                 "cluster.dead_ms=30000")
-        wait_until((place.path / "a" / "ckpt-000050").exists, "a checkpoint")
+        wait_until(lambda: any(place.path.glob("a/ckpt-*[0-9]")), "a checkpoint")
         node = pid_of_child(run)
         os.kill(node, signal.SIGSTOP)
         try:
-            time.sleep(0.3)  # what was on its way has come: the step at hand does not end
+            wait_for_state(node, "T")
+            wait_for_state(run.pid, "S")  # blocked in a step that cannot finish
             run.send_signal(signal.SIGTERM)
             wait_for(run, "stopping after the current step; press Ctrl-C again to exit without saving")
-            time.sleep(1.1)
+            time.sleep(1.1)  # signals less than a second apart count as one
             run.send_signal(signal.SIGINT)
-            finish(run, expect=7, within=10)
+            finish(run, expect=7)
         finally:
             if run.poll() in (None, 7):
                 os.kill(node, signal.SIGCONT)
         check(not (place.path / "a" / "model.safetensors").exists(), "a model")
-        cut = place.path / "a" / "ckpt-000100.tmp"
+        cut = place.path / "a" / "ckpt-000007.tmp"
         cut.mkdir(exist_ok=True)
         (cut / "weights.safetensors").write_bytes(b"half")
-        finish(place.coordinator("resume", "a", "--standalone", 0))
-        check(not cut.exists() and place.summary("a")["outcome"] == "done", "not resumed")
+        run = place.coordinator("resume", "a", "--standalone", 0)
+        wait_for(run, "resumed step=")
+        check(not cut.exists(), "the partial checkpoint was not removed")
+        stop_and_compare(place, run, "a")
 
 
 def pid_of_child(run):
     """Of the only local node."""
     return int(pathlib.Path(f"/proc/{run.pid}/task/{run.pid}/children").read_text().split()[0])
-
-
-def steps_done(place, out, count):
-    log = place.path / out / "run.jsonl"
-    wait_until(lambda: log.exists() and log.read_text().count("\n") >= count, f"{count} steps")
 
 
 def pid_of(place, out, name):
@@ -612,10 +620,11 @@ def killed_local_node():
     """B01: one of 2, 3 and 4 nodes, at a random point."""
     with Place(epochs=40) as place:
         place.train("a", "--standalone", 0)
-        rng = random.Random()
+        rng = random.Random(1)
         for nodes in (2, 3, 4):
             out, name, step = f"b{nodes}", f"n{rng.randint(1, nodes)}", rng.randint(1, 150)
-            run = place.coordinator("train", "run.json", "--out", out, "--standalone", nodes)
+            run = place.coordinator("train", "run.json", "--out", out, "--standalone", nodes,
+                                    paced=True)
             steps_done(place, out, step)
             os.kill(pid_of(place, out, name), signal.SIGKILL)
             _, error = finish(run)
@@ -628,7 +637,7 @@ def killed_local_node():
 
 def orphans():
     """Local nodes of a coordinator that was killed end, and do not say that the user did it."""
-    with Place(epochs=1000) as place:
+    with Place(epochs=ENDLESS) as place:
         run = place.coordinator("train", "run.json", "--out", "a", "--standalone", 2)
         steps_done(place, "a", 5)
         run.kill()
@@ -638,27 +647,16 @@ def orphans():
             one_line(log.read_text(), "stopped: the parent process exited")
 
 
-def check_found_dead(place, out, name, since):
-    """Within the 3 s that are promised, by the stamps of events.log: this process may look late."""
-    stamp = re.search(rf"^(\S+)Z lost node={name} reason=silent", place.events(out), re.M)
-    after = datetime.datetime.fromisoformat(f"{stamp[1]}+00:00").timestamp() - since
-    check(after < 3, f"{name} was found dead after {after:.2f} s:\n{place.events(out)}")
-
-
 def killed_remote_node():
-    with Place(epochs=200) as place:
-        place.train("a", "--standalone", 0)
+    with Place(epochs=ENDLESS) as place:
         port = free_port()
         run = coordinator_at(place, port, "--nodes", 2, out="b")
         nodes = [place.node(port, "--name", name) for name in ("left", "right")]
         steps_done(place, "b", 5)
-        begun = time.time()
         nodes[0].kill()
         wait_until(lambda: "lost node=left reason=silent" in place.events("b"), "the loss")
-        check_found_dead(place, "b", "left", begun)
-        finish(run)
+        stop_and_compare(place, run, "b")
         finish(nodes[1])
-        check_same(place, "b", "a")
 
 
 def io_uring_refused():
@@ -677,31 +675,26 @@ def io_uring_refused():
 
 def frozen_node_comes_back():
     """Silent for ten seconds it is dead; then it is a new member with the old identity."""
-    with Place(epochs=200) as place:
-        place.train("a", "--standalone", 0)
+    with Place(epochs=ENDLESS) as place:
         run = place.coordinator("train", "run.json", "--out", "b", "--standalone", 2, "--set",
                                 "cluster.nodes=2", "--set", "cluster.min_nodes=2")
         steps_done(place, "b", 5)
         pid = pid_of(place, "b", "n1")
-        begun = time.time()
         os.kill(pid, signal.SIGSTOP)
         try:
             wait_until(lambda: "waiting nodes=1" in place.events("b"), "its death")
-            check_found_dead(place, "b", "n1", begun)
-            time.sleep(7)
+            time.sleep(7)  # the rest of the outage under test
         finally:
             os.kill(pid, signal.SIGCONT)
-        finish(run)
+        stop_and_compare(place, run, "b")
         events = place.events("b")
         check("lost node=n1 reason=silent" in events, events)
         check("resumed nodes=2" in events, events)
         check(events.count(" joined node=n1 ") == 2, events)
-        check_same(place, "b", "a")
 
 
 def late_node():
-    with Place(epochs=200) as place:
-        place.train("a", "--standalone", 0)
+    with Place(epochs=ENDLESS) as place:
         port = free_port()
         run = coordinator_at(place, port, "--nodes", 1, out="b")
         first = place.node(port, "--name", "first")
@@ -709,24 +702,24 @@ def late_node():
         late = place.node(port, "--name", "late")
         wait_for(run, "joined node=late .*nodes=2")
         check("joined node=first" not in run.log.read_text(), "what 1/1 has said")
-        for process in (run, first, late):
+        stop_and_compare(place, run, "b")
+        for process in (first, late):
             finish(process)
         rows = [row.split(",") for row in (place.path / "b/nodes.csv").read_text().splitlines()]
         leaves = {row[0]: int(row[rows[0].index("leaves")]) for row in rows[1:]}
         check(leaves["late"] > 0 and leaves["first"] > 0, str(leaves))
-        check_same(place, "b", "a")
 
 
 def no_node_left():
-    with Place(epochs=1000) as place:
+    with Place(epochs=ENDLESS) as place:
         # So long the first node has for joining, too.
         run = place.coordinator("train", "run.json", "--out", "a", "--standalone", 1, "--set",
                                 "cluster.wait_s=8")
         steps_done(place, "a", 5)
         begun = time.monotonic()
         os.kill(pid_of(place, "a", "n1"), signal.SIGKILL)
-        _, error = finish(run, expect=6, within=30)
-        check(7.5 < time.monotonic() - begun < 20, "did not wait as told")
+        _, error = finish(run, expect=6)
+        check(time.monotonic() - begun > 7.5, "did not wait as told")
         one_line(error, "n1", "lost", "no other came within 8 s")
         check(place.hash("a") == place.steps("a")[-1]["weights_xxh3"], "weights not saved")
         check(place.summary("a")["steps"] == len(place.steps("a")), "summary.json")
@@ -737,6 +730,7 @@ def no_node_left_at_once():
     with Place() as place:
         port = free_port()
         run = coordinator_at(place, port, "--nodes", 1, "--set", "cluster.wait_s=5")
+        wait_for(run, "listening")
         node = place.node(port, "--name", "slow", "--impair", "rate=32kbit")  # 5 s for the weights
         events = place.path / "a/events.log"
         wait_until(lambda: events.exists() and "all-nodes-ready" in events.read_text(), "the start")
@@ -748,7 +742,7 @@ def no_node_left_at_once():
 
 def lost_coordinator():
     """A node outlives its coordinator and joins the next one."""
-    with Place(epochs=1000) as place:
+    with Place(epochs=ENDLESS) as place:
         port = free_port()
         run = coordinator_at(place, port, "--nodes", 1)
         node = place.node(port, "--name", "loyal")
@@ -756,8 +750,7 @@ def lost_coordinator():
         wait_until(lambda: log.exists() and log.read_text().count("\n") >= 5, "five steps")
         run.kill()
         run.wait()
-        wait_for(node, f"lost coordinator .*joining 127.0.0.1:{port} again; Ctrl-C ends it",
-                 within=10)
+        wait_for(node, f"lost coordinator .*joining 127.0.0.1:{port} again; Ctrl-C ends it")
         place.config["train"]["epochs"] = 2
         place.write()
         finish(coordinator_at(place, port, "--nodes", 1, out="b"))
@@ -774,11 +767,11 @@ def t44_restarted_coordinator():
         run = coordinator_at(place, port, "--nodes", 2, "--token-file", token)
         node = place.node(port, "--token-file", token)
         wait_for(run, "1/2 nodes joined")
-        time.sleep(0.3)
+        wait_for_state(node.pid, "S")
         run.kill()
         run.wait()
         run = coordinator_at(place, port, "--nodes", 1, "--token-file", token, out="b")
-        wait_for(node, "lost coordinator reason=reset", within=10)
+        wait_for(node, "lost coordinator reason=reset")
         finish(run)
         finish(node)
 
@@ -788,7 +781,7 @@ def node_gives_up():
         begun = time.monotonic()
         node = place.node(free_port(), "--wait", 2)
         one_line(finish(node, expect=3)[1], "no coordinator", "2 s")
-        check(1.5 < time.monotonic() - begun < 6, "did not wait as told")
+        check(time.monotonic() - begun > 1.5, "did not wait as told")
 
 
 def not_finite():

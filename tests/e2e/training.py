@@ -124,9 +124,8 @@ def b07_averaging():
         place.train("n0", "--standalone", 0)
         place.train("n2", "--standalone", 2, "--impair", "loss=10%,seed=2")
         place.train("n6", "--standalone", 6)
-        run = place.coordinator("train", "run.json", "--out", "k3", "--standalone", 3)
-        log = place.path / "k3" / "run.jsonl"
-        wait_until(lambda: log.exists() and log.read_text().count("\n") >= 2, "two rounds")
+        run = place.coordinator("train", "run.json", "--out", "k3", "--standalone", 3, paced=True)
+        steps_done(place, "k3", 2)
         table = (place.path / "k3" / "nodes.csv").read_text().splitlines()
         os.kill(int(dict(zip(table[0].split(","), table[2].split(",")))["pid"]), signal.SIGKILL)
         finish(run)
@@ -377,6 +376,17 @@ def a_run_stands_for_its_weights():
         check((place.path / "a/model.safetensors").read_bytes() == before, "the weights are lost")
 
 
+def plan_counts_weights():
+    """The part of the estimate that does not grow with the leaf is weights and their gradients."""
+    with Place() as place:
+        small, large = (json.loads(finish(place.coordinator("plan", "run.json", "--json", "--set",
+                                                            f"train.leaf={leaf}"))[0])
+                        for leaf in (32, 64))
+        first, last = (SIDE * SIDE + 1) * 48, (48 + 1) * CLASSES
+        for key, floats in (("forward_bytes", first + last), ("backward_bytes", first + 2 * last)):
+            check(2 * small[key] - large[key] == 4 * floats, f"{key}: {small[key]}, {large[key]}")
+
+
 def examples():
     """Each file of examples/ is a run, whether its data are here or not."""
     files = sorted((ROOT / "examples").glob("*.json"))
@@ -395,6 +405,7 @@ def examples():
 
 if __name__ == "__main__":
     main({function.__name__: function for function in (
+        plan_counts_weights,
         quickstart, b03_stops_early, b07_prime_samples, b08_b17_unequal_shares, b10_evaluation,
         b07_averaging, b15_dropout, averaging_costs_fewer_bytes, trained_weights_go_on, b24_one_line_a_step, json_lines, installed, both_protocols,
         bad_links, samples_are_sent, samples_too_large_to_send, verify_names_the_difference,
