@@ -7,6 +7,7 @@ gradwire_test(NAME test_config SOURCES test_config.c LIBS cluster LABELS cluster
 gradwire_test(NAME test_token SOURCES test_token.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_wire SOURCES test_wire.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_impair SOURCES test_impair.c LIBS cluster LABELS cluster)
+gradwire_test(NAME test_cgroup SOURCES test_cgroup.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_caution SOURCES test_caution.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_host SOURCES test_host.c LIBS cluster LABELS cluster e2e threads)
 gradwire_test(NAME test_schedule SOURCES test_schedule.c LIBS cluster LABELS cluster)

@@ -4,7 +4,7 @@
 foreach(case quickstart b03_stops_early b07_prime_samples b08_b17_unequal_shares b10_evaluation
              b07_averaging b15_dropout averaging_costs_fewer_bytes trained_weights_go_on
              b24_one_line_a_step json_lines both_protocols bad_links samples_are_sent samples_too_large_to_send
-             verify_names_the_difference a_run_stands_for_its_weights examples)
+             verify_names_the_difference a_run_stands_for_its_weights examples plan_counts_weights)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/training.py ${case})
 endforeach()
@@ -40,6 +40,19 @@ endforeach()
 set_property(TEST e2e_targets_one_curve e2e_formats_are_one_curve e2e_augmented_images_are_one_curve e2e_evaluation
   e2e_b15_dropout e2e_b08_b17_unequal_shares e2e_averaging_costs_fewer_bytes
   APPEND PROPERTY LABELS slow)
+foreach(case nohup cpu_quota renamed_directory)
+  gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/environment.py ${case})
+endforeach()
+# Sanitizers cannot run under qemu-user.
+if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT GRADWIRE_SANITIZE)
+  foreach(case training resume matmul)
+    gradwire_script_test(NAME e2e_mixed_cpus_${case} TIMEOUT 180 LABELS e2e
+      COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/mixed_cpus.py ${case})
+  endforeach()
+endif()
+# The second coordinator must start within the node's fixed 2.5 s timeout.
+set_property(TEST e2e_t44_restarted_coordinator PROPERTY RUN_SERIAL ON)
 foreach(case recorded not_recorded)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/recording.py ${case})

@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: MIT */
+#define _GNU_SOURCE /* mkdtemp, nftw */
+
+#include <cluster/util/cgroup.h>
+#include <cluster/util/text.h>
+
+#include <check.h>
+#include <ftw.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+static char root[64];
+
+static void make_root(void)
+{
+    text_format(root, sizeof root, "/tmp/gradwire-cgroup-XXXXXX");
+    ck_assert_ptr_nonnull(mkdtemp(root));
+}
+
+static int remove_entry(const char *path, const struct stat *status, int type, struct FTW *walk)
+{
+    (void)status;
+    (void)type;
+    (void)walk;
+    return remove(path);
+}
+
+static void remove_root(void)
+{
+    ck_assert_int_eq(nftw(root, remove_entry, 8, FTW_DEPTH | FTW_PHYS), 0);
+}
+
+static void put(const char *name, const char *text)
+{
+    char path[256];
+
+    text_format(path, sizeof path, "%s/%s", root, name);
+    for (char *slash = path + strlen(root); slash; slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        mkdir(path, 0700);
+        *slash = '/';
+    }
+    FILE *file = fopen(path, "w");
+    ck_assert_ptr_nonnull(file);
+    fprintf(file, "%s\n", text);
+    fclose(file);
+}
+
+START_TEST(cgroup__missing_or_malformed_files_mean_no_limit)
+{
+    ck_assert_double_infinite(cgroup_cpus(root));
+    put("proc/self/cgroup", "nonsense\n1:cpu\n0::/");
+    put("sys/fs/cgroup/cpu.max", "50000 0");
+    put("sys/fs/cgroup/memory.max", "");
+    ck_assert_double_infinite(cgroup_cpus(root));
+    ck_assert_double_infinite(cgroup_memory_bytes(root));
+}
+END_TEST
+
+START_TEST(cgroup__v2_takes_the_tightest_ancestor)
+{
+    put("proc/self/cgroup", "0::/a/b");
+    put("sys/fs/cgroup/a/b/cpu.max", "max 100000");
+    put("sys/fs/cgroup/a/cpu.max", "150000 100000");
+    put("sys/fs/cgroup/cpu.max", "400000 100000");
+    put("sys/fs/cgroup/a/b/memory.max", "4096");
+    put("sys/fs/cgroup/a/memory.max", "max");
+    ck_assert_double_eq(cgroup_cpus(root), 1.5);
+    ck_assert_double_eq(cgroup_memory_bytes(root), 4096);
+}
+END_TEST
+
+START_TEST(cgroup__v1_has_a_group_per_controller)
+{
+    put("proc/self/cgroup", "5:cpuset:/other\n4:cpu,cpuacct:/a\n3:memory:/b\n0::/");
+    put("sys/fs/cgroup/cpu/cpu.cfs_quota_us", "-1");
+    put("sys/fs/cgroup/cpu/cpu.cfs_period_us", "100000");
+    put("sys/fs/cgroup/cpu/a/cpu.cfs_quota_us", "100000");
+    put("sys/fs/cgroup/cpu/a/cpu.cfs_period_us", "50000");
+    put("sys/fs/cgroup/cpu/other/cpu.cfs_quota_us", "1000");
+    put("sys/fs/cgroup/cpu/other/cpu.cfs_period_us", "50000");
+    put("sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712");
+    put("sys/fs/cgroup/memory/b/memory.limit_in_bytes", "8192");
+    ck_assert_double_eq(cgroup_cpus(root), 2);
+    ck_assert_double_eq(cgroup_memory_bytes(root), 8192);
+}
+END_TEST
+
+START_TEST(cgroup__a_container_sees_its_group_at_the_mount_point)
+{
+    put("proc/self/cgroup", "3:memory:/docker/abc");
+    put("sys/fs/cgroup/memory/memory.limit_in_bytes", "8192");
+    ck_assert_double_eq(cgroup_memory_bytes(root), 8192);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("cgroup");
+    TCase *tcase = tcase_create("cgroup");
+
+    tcase_add_checked_fixture(tcase, make_root, remove_root);
+    tcase_add_test(tcase, cgroup__missing_or_malformed_files_mean_no_limit);
+    tcase_add_test(tcase, cgroup__v2_takes_the_tightest_ancestor);
+    tcase_add_test(tcase, cgroup__v1_has_a_group_per_controller);
+    tcase_add_test(tcase, cgroup__a_container_sees_its_group_at_the_mount_point);
+    suite_add_tcase(suite, tcase);
+    SRunner *runner = srunner_create(suite);
+    srunner_run_all(runner, CK_NORMAL);
+    const int failed = srunner_ntests_failed(runner);
+    srunner_free(runner);
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
