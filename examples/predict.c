@@ -11,7 +11,7 @@
 
 enum { TOGETHER = 64 }; /* samples */
 
-static struct nn_error error = {.text = "cannot be used"};
+static struct nn_error error = {.text = "invalid or unavailable"};
 
 static void must(int err, const char *what)
 {
@@ -59,8 +59,12 @@ int main(int argc, char **argv)
 
     must(nn_safetensors_read(trained, model, weights, &error), trained);
     must(nn_dataset_read(&samples, argv[2], NULL, 0, (uint32_t)classes, &error), argv[2]);
-    must(nn_dataset_inputs(samples) != inputs, "samples of another size than the model's");
-    must(nn_scratch_open(&scratch, model, TOGETHER), "no memory");
+    if (nn_dataset_inputs(samples) != inputs) {
+        fprintf(stderr, "%s: each sample has %zu values; the model expects %zu\n", argv[2],
+                nn_dataset_inputs(samples), inputs);
+        exit(1);
+    }
+    must(nn_scratch_open(&scratch, model, TOGETHER), "working memory");
 
     for (uint64_t first = 0; first < nn_dataset_count(samples); first += TOGETHER) {
         struct nn_batch batch = {.x = x};

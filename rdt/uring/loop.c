@@ -72,13 +72,13 @@ static bool is_valid(const struct rdt_uring_config *c)
     const size_t cap = c->why ? c->why_cap : 0;
 
     if (c->receive_buffers > RECEIVE_BUFFERS_MAX || (c->receive_buffers & (c->receive_buffers - 1)))
-        snprintf(c->why, cap, "receive_buffers is %u, and has to be a power of two up to %d",
+        snprintf(c->why, cap, "receive_buffers is %u; it must be a power of two up to %d",
                  c->receive_buffers, RECEIVE_BUFFERS_MAX);
     else if (c->send_buffers > SEND_BUFFERS_MAX)
-        snprintf(c->why, cap, "send_buffers is %u, and has to be at most %d", c->send_buffers,
+        snprintf(c->why, cap, "send_buffers is %u; the maximum is %d", c->send_buffers,
                  SEND_BUFFERS_MAX);
     else if ((unsigned)c->backend > RDT_BACKEND_EPOLL)
-        snprintf(c->why, cap, "backend is %u, and the last one there is %d", (unsigned)c->backend,
+        snprintf(c->why, cap, "backend is %u; the maximum is %d", (unsigned)c->backend,
                  RDT_BACKEND_EPOLL);
     else
         return true;

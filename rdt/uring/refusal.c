@@ -31,13 +31,13 @@ static void explain_forbidden(char *why, size_t cap)
 
     if (setting) {
         snprintf(why, cap,
-                 "io_uring is switched off on this system: sysctl kernel.io_uring_disabled is %ld "
-                 "(0 allows it)",
+                 "io_uring is disabled on this system: sysctl kernel.io_uring_disabled is %ld "
+                 "(set it to 0)",
                  setting);
     } else {
         snprintf(why, cap,
-                 "io_uring is forbidden to this process: the seccomp profile of a container, or a "
-                 "policy, must allow io_uring_setup, io_uring_enter and io_uring_register");
+                 "io_uring is blocked for this process: the seccomp profile or security "
+                 "policy must allow io_uring_setup, io_uring_enter and io_uring_register");
     }
 }
 
@@ -57,11 +57,11 @@ static void explain_memory(char *why, size_t cap)
 
     getrlimit(RLIMIT_MEMLOCK, &limit);
     if (limit.rlim_cur == RLIM_INFINITY) {
-        snprintf(why, cap, "the kernel has no memory for io_uring (a limit of the control group?)");
+        snprintf(why, cap, "not enough kernel memory for io_uring; check the cgroup memory limit");
     } else {
         snprintf(why, cap,
-                 "io_uring needs lockable memory, and this user's limit is %llu KiB (ulimit -l): "
-                 "64 KiB for each program will do",
+                 "io_uring needs locked memory, but this user's limit is %llu KiB (ulimit -l): "
+                 "allow 64 KiB per process",
                  (unsigned long long)limit.rlim_cur / 1024);
     }
 }

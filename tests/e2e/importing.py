@@ -84,7 +84,7 @@ def initializers():
         run, said, plan = place.imported({"layers": layers})
     same([layer["init"] for layer in run["model"]["layers"]], [ours for _, ours in table.values()],
          "init")
-    same(said.count("drawn around 0"), 2, "what is moved to 0 is said")
+    same((said.count("centered on 0"), said.count("a mean of 0")), (1, 1), "what is moved to 0 is said")
     same(plan["parameters"], 9 + 9 * 12, "parameters")
 
 
@@ -196,7 +196,7 @@ def samples():
         same(read_npy(here / run["data"]["train"]["targets"]), ("(4, 3)", [0.5] * 12), "targets")
         result = place.run(MODEL, {**TRAINING, "dataset": {**TRAINING["dataset"], "src": inline},
                                    "loss_fn": "cross_entropy"}, "-o", "run.json")
-        check(result.returncode == 2 and "labels: cross_entropy learns classes" in result.stderr,
+        check(result.returncode == 2 and "labels: cross_entropy requires one-hot" in result.stderr,
               result.stderr)
 
 
@@ -259,20 +259,20 @@ def faults():
         (["layers", 0], {"dance": {}}, r"layers[0]: must be one of dense, conv, max_pooling"),
         (["layers", 0, "dense", "units"], 3, "layers[0].dense.units: unknown key"),
         (["layers", 0, "dense"], {"output_size": 4}, "layers[0].dense.init: is missing"),
-        (["layers", 0, "dense", "output_size"], 0, "layers[0].dense.output_size: must be a whole"),
+        (["layers", 0, "dense", "output_size"], 0, "layers[0].dense.output_size: must be an integer"),
         (["layers", 1, "dense", "act_fn"], "gelu", "layers[1].dense.act_fn: must be one of"),
-        (["layers", 1, "dense", "output_size"], 5, "dataset.y_size: is 3, but the model gives 5"),
+        (["layers", 1, "dense", "output_size"], 5, "dataset.y_size: is 3, but the model outputs 5"),
         (["layers", 0], {"max_pooling": {"input_dim": [1, 2, 2], "filter_size": 2, "stride": 1,
                                          "padding": 0}}, "dataset.x_size: is 2, but the model takes 4"),
     ]
     training = [
         (["servers"], 2, "servers: unknown key"),
         (["algorithm"], "gossip", "algorithm: must be one of all_reduce"),
-        (["algorithm"], {"parameter_server": {**SERVERS, "nservers": 3}}, "algorithm: leaves no node"),
+        (["algorithm"], {"parameter_server": {**SERVERS, "nservers": 3}}, "algorithm: no workers remain"),
         (["optimizer"], {"adam": {"lr": 0.1}}, "optimizer.adam.b1: is missing"),
         (["loss_fn"], "huber", "loss_fn: must be one of mse, cross_entropy"),
-        (["batch_size"], "4", "batch_size: must be a whole number"),
-        (["dataset", "src", "inline", "samples"], [1, 2, 3], "inline.samples: 3 values are no samples"),
+        (["batch_size"], "4", "batch_size: must be an integer"),
+        (["dataset", "src", "inline", "samples"], [1, 2, 3], "inline.samples: has 3 values; expected a multiple of 2"),
         (["dataset", "src", "inline", "samples"], [1, 2], "inline.labels: 4 labels for 1 samples"),
     ]
     with desk() as place:

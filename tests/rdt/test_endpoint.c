@@ -26,18 +26,18 @@ START_TEST(endpoint__settings_out_of_range)
         struct rdt_config config;
         const char *said;
     } bad[] = {
-        {{.datagram_max = 547}, "datagram_max is 547, and has to be from 548 to 65507"},
-        {{.datagram_max = 65508}, "datagram_max is 65508, and has to be from 548 to 65507"},
-        {{.datagram_first = 1}, "datagram_first is 1, "},
-        {{.pool_bytes = 65535}, "pool_bytes is 65535, and has to be from 65536 to "},
-        {{.connections_max = UINT32_MAX}, "connections_max is 4294967295, "},
-        {{.connections_max = 1 << 20, .messages_max = 1 << 20}, "connections_max times "},
-        {{.ping_ns = 100, .dead_ns = 100}, "ping_ns is 100, and has to be from 1 to 99"},
-        {{.dead_ns = 1}, "dead_ns is 1, "},
-        {{.max_ack_delay_ns = SIM_S(2)}, "max_ack_delay_ns is 2000000000, "},
-        {{.cookies = (enum rdt_cookies)3}, "cookies is 3, and has to be from 0 to 2"},
-        {{.cc = (enum rdt_cc)77}, "cc is none "},
-        {{.allocator.alloc = never}, "allocator has no free"},
+        {{.datagram_max = 547}, "datagram_max is 547; it must be from 548 to 65507"},
+        {{.datagram_max = 65508}, "datagram_max is 65508; it must be from 548 to 65507"},
+        {{.datagram_first = 1}, "datagram_first is 1; "},
+        {{.pool_bytes = 65535}, "pool_bytes is 65535; it must be from 65536 to "},
+        {{.connections_max = UINT32_MAX}, "connections_max is 4294967295; "},
+        {{.connections_max = 1 << 20, .messages_max = 1 << 20}, "event count from "},
+        {{.ping_ns = 100, .dead_ns = 100}, "ping_ns is 100; it must be from 1 to 99"},
+        {{.dead_ns = 1}, "dead_ns is 1; "},
+        {{.max_ack_delay_ns = SIM_S(2)}, "max_ack_delay_ns is 2000000000; "},
+        {{.cookies = (enum rdt_cookies)3}, "cookies is 3; it must be from 0 to 2"},
+        {{.cc = (enum rdt_cc)77}, "cc is not a valid "},
+        {{.allocator.alloc = never}, "allocator.alloc is set but allocator.free is NULL"},
     };
     struct rdt_endpoint *ep = NULL;
     struct rdt_config config = {.size = 1};

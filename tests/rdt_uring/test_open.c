@@ -41,16 +41,15 @@ static void expect_fault(struct rdt_uring_config config, const char *expected)
 
 START_TEST(open__a_wrong_field_is_named)
 {
-    const char *const receive[] = {
-        "receive_buffers is 3, and has to be a power of two up to 4096",
-        "receive_buffers is 8192, and has to be a power of two up to 4096"};
+    const char *const receive[] = {"receive_buffers is 3; it must be a power of two up to 4096",
+                                   "receive_buffers is 8192; it must be a power of two up to 4096"};
 
     expect_fault((struct rdt_uring_config){.receive_buffers = 3}, receive[0]);
     expect_fault((struct rdt_uring_config){.receive_buffers = 8192}, receive[1]);
     expect_fault((struct rdt_uring_config){.send_buffers = 4097},
-                 "send_buffers is 4097, and has to be at most 4096");
+                 "send_buffers is 4097; the maximum is 4096");
     expect_fault((struct rdt_uring_config){.backend = (enum rdt_uring_backend)3},
-                 "backend is 3, and the last one there is 2");
+                 "backend is 3; the maximum is 2");
 }
 END_TEST
 

@@ -18,7 +18,7 @@ local types = {
 }
 local has_chunks = {[0] = true, [2] = true, [3] = true}
 local reasons = {[0] = "LOCAL", [4] = "PROTOCOL"}
-local kinds = {[0] = "question", [1] = "answer"}
+local kinds = {[0] = "challenge", [1] = "response"}
 local statuses = {[0] = "accepted", [1] = "refused"}
 
 local PREFIX, CHANNELS, PADDING = 24, 16, 7
@@ -37,12 +37,12 @@ local f = {
     cid = ProtoField.uint32("librdt.cid", "CID", base.HEX),
     hash = ProtoField.uint64("librdt.hash", "HASH", base.HEX),
 
-    largest = ProtoField.uint64("librdt.ack.largest", "Largest"),
+    largest = ProtoField.uint64("librdt.ack.largest", "Largest acknowledged"),
     floor = ProtoField.uint64("librdt.ack.floor", "Floor"),
     credit = ProtoField.uint64("librdt.ack.credit", "Credit"),
-    messages = ProtoField.uint32("librdt.ack.messages", "Messages"),
+    messages = ProtoField.uint32("librdt.ack.messages", "Message limit"),
     share = ProtoField.uint32("librdt.ack.share", "Share"),
-    delay = ProtoField.uint32("librdt.ack.delay_us", "Delay (us)"),
+    delay = ProtoField.uint32("librdt.ack.delay_us", "ACK delay (us)"),
     ect0 = ProtoField.uint32("librdt.ack.ect0", "ECT(0)"),
     ce = ProtoField.uint32("librdt.ack.ce", "CE"),
     ranges = ProtoField.uint16("librdt.ack.ranges", "Ranges"),
@@ -52,13 +52,13 @@ local f = {
     grant_chan = ProtoField.uint16("librdt.ack.grant.chan", "CHAN", base.DEC, nil, 0x000f),
     grant_ordered = ProtoField.bool("librdt.ack.grant.ordered", "Ordered", 16, nil, GRANT_ORDERED),
     grant_refused = ProtoField.bool("librdt.ack.grant.refused", "Refused", 16, nil, GRANT_REFUSED),
-    grant_promise = ProtoField.bool("librdt.ack.grant.promise", "Promise", 16, nil, GRANT_PROMISE),
-    grant_id = ProtoField.uint32("librdt.ack.grant.msg_id", "Message"),
+    grant_promise = ProtoField.bool("librdt.ack.grant.promise", "Advance grant", 16, nil, GRANT_PROMISE),
+    grant_id = ProtoField.uint32("librdt.ack.grant.msg_id", "Message ID"),
     grant_upto = ProtoField.uint32("librdt.ack.grant.upto", "Up to"),
 
     chunk = ProtoField.none("librdt.chunk", "Chunk"),
-    msg_id = ProtoField.uint32("librdt.chunk.msg_id", "Message"),
-    msg_len = ProtoField.uint32("librdt.chunk.msg_len", "Length of the message"),
+    msg_id = ProtoField.uint32("librdt.chunk.msg_id", "Message ID"),
+    msg_len = ProtoField.uint32("librdt.chunk.msg_len", "Message length"),
     offset = ProtoField.uint32("librdt.chunk.offset", "Offset"),
     length = ProtoField.uint16("librdt.chunk.length", "Length"),
     cflags = ProtoField.uint16("librdt.chunk.cflags", "Chunk flags", base.HEX),
@@ -68,17 +68,17 @@ local f = {
     all_sent = ProtoField.bool("librdt.chunk.all_sent", "ALL_SENT", 16, nil, ALL_SENT),
     ended = ProtoField.bool("librdt.chunk.end", "END", 16, nil, END),
     tag = ProtoField.uint64("librdt.chunk.tag", "Tag", base.HEX),
-    budget = ProtoField.uint32("librdt.chunk.budget", "Budget"),
-    patience = ProtoField.uint32("librdt.chunk.patience_us", "Patience (us)"),
+    budget = ProtoField.uint32("librdt.chunk.budget", "Loss budget"),
+    patience = ProtoField.uint32("librdt.chunk.patience_us", "Reordering wait (us)"),
     payload = ProtoField.bytes("librdt.chunk.payload", "Payload"),
     padding = ProtoField.bytes("librdt.padding", "Padding"),
 
     version = ProtoField.uint32("librdt.version", "Version"),
     profile = ProtoField.uint8("librdt.profile", "Profile"),
     status = ProtoField.uint8("librdt.status", "Status", base.DEC, statuses),
-    cookie_len = ProtoField.uint16("librdt.cookie_len", "Length of the cookie"),
-    client_nonce = ProtoField.bytes("librdt.client_nonce", "Nonce of the client"),
-    server_nonce = ProtoField.bytes("librdt.server_nonce", "Nonce of the server"),
+    cookie_len = ProtoField.uint16("librdt.cookie_len", "Cookie length"),
+    client_nonce = ProtoField.bytes("librdt.client_nonce", "Client nonce"),
+    server_nonce = ProtoField.bytes("librdt.server_nonce", "Server nonce"),
     chosen_cid = ProtoField.uint32("librdt.chosen_cid", "Chosen CID", base.HEX),
     message_max = ProtoField.uint32("librdt.limits.message_max", "message_max"),
     limit_messages = ProtoField.uint32("librdt.limits.messages", "messages"),
@@ -87,12 +87,12 @@ local f = {
     datagram_max = ProtoField.uint32("librdt.limits.datagram_max", "datagram_max"),
     limit_share = ProtoField.uint32("librdt.limits.share", "share"),
     instance = ProtoField.uint64("librdt.instance", "Instance", base.HEX),
-    token = ProtoField.bytes("librdt.token", "Token"),
+    token = ProtoField.bytes("librdt.token", "Reset token"),
     cookie = ProtoField.bytes("librdt.cookie", "Cookie"),
     kind = ProtoField.uint8("librdt.path.kind", "Kind", base.DEC, kinds),
     path_token = ProtoField.uint64("librdt.path.token", "Token", base.HEX),
     reason = ProtoField.uint32("librdt.close.reason", "Reason", base.DEC, reasons),
-    zeroes = ProtoField.bytes("librdt.zeroes", "Zeroes"),
+    zeroes = ProtoField.bytes("librdt.zeroes", "Zero bytes"),
 }
 local list = {}
 for _, field in pairs(f) do
@@ -104,7 +104,7 @@ local malformed = ProtoExpert.new("librdt.malformed", "Malformed rdt packet", ex
                                   expert.severity.ERROR)
 rdt.experts = {malformed}
 
-rdt.prefs.port = Pref.uint("UDP port", 0, "Taken for rdt whatever the first bytes say (0: none)")
+rdt.prefs.port = Pref.uint("UDP port", 0, "Always decode this port as rdt (0: use the heuristic only)")
 
 -- Where we are in the packet.  Reading beyond its end fails: the caller of pcall then marks it.
 local Reader = {}
@@ -120,7 +120,7 @@ end
 
 function Reader:peek(size)
     if self:left() < size then
-        error("ends too early", 0)
+        error("truncated packet", 0)
     end
     return self.tvb(self.at, size)
 end
@@ -160,7 +160,7 @@ function Reader:varint()
         end
         shift = shift + 7
         if shift > 63 then
-            error("a number without end", 0)
+            error("unterminated varint", 0)
         end
     end
 end
@@ -195,7 +195,7 @@ local function read_grant(r, tree)
                                bit.band(word, GRANT_ORDERED) ~= 0 and " ordered" or "", id,
                                bit.band(word, GRANT_REFUSED) ~= 0 and "refused" or "to " .. upto)
     if bit.band(word, GRANT_PROMISE) ~= 0 then
-        text = string.format("promise %d, channel %d, tag's name 0x%08x, to %s",
+        text = string.format("advance grant %d, channel %d, tag hash 0x%08x, to %s",
                              bit.band(bit.rshift(word, 4), 511), bit.band(word, 15), id, upto)
     end
     item:set_text("Grant: " .. text)

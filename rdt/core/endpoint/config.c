@@ -101,7 +101,7 @@ static bool is_within(const struct rdt_config *c, const struct limit *limit)
     complaint_say(&line, limit->field);
     complaint_say(&line, " is ");
     complaint_number(&line, limit->value);
-    complaint_say(&line, ", and has to be from ");
+    complaint_say(&line, "; it must be from ");
     complaint_number(&line, limit->min);
     complaint_say(&line, " to ");
     complaint_number(&line, limit->max);
@@ -124,7 +124,8 @@ bool config_is_sound(const struct rdt_config *c)
         {"max_ack_delay_ns", c->max_ack_delay_ns, 0, HANDSHAKE_ACK_DELAY_MAX_US * 1000ull},
         {"pool_message_max", c->pool_message_max, CHUNK_ALIGN, UINT32_MAX},
         {"pool_bytes", c->pool_bytes, pool_cost(c->pool_message_max), pool_limit},
-        {"connections_max times messages_max and incoming_max", config_events(c), 0, UINT32_MAX},
+        {"event count from connections_max, messages_max and incoming_max", config_events(c), 0,
+         UINT32_MAX},
     };
     struct complaint line;
 
@@ -134,7 +135,8 @@ bool config_is_sound(const struct rdt_config *c)
     if (cc_is_known(c->cc) && c->allocator.free)
         return true;
     line = complaint_begin(c->why, c->why_cap);
-    complaint_say(&line, c->allocator.free ? "cc is none of enum rdt_cc" : "allocator has no free");
+    complaint_say(&line, c->allocator.free ? "cc is not a valid enum rdt_cc value"
+                                           : "allocator.alloc is set but allocator.free is NULL");
     return false;
 }
 

@@ -46,14 +46,14 @@ static const struct {
 } keys[KEY_COUNT] = {
     [KEY_LOSS] = {"loss", "0% to 100%, or 0 to 1"},
     [KEY_BURST] = {"burst", "a mean length of 1 to 1000000, or ENTER:LEAVE in percent"},
-    [KEY_DELAY] = {"delay", "a time with unit: ns, us, ms, s; at most 3600s"},
-    [KEY_JITTER] = {"jitter", "a time with unit: ns, us, ms, s; at most 3600s"},
-    [KEY_REORDER] = {"reorder", "0% to 100%, or 0 to 1, and :TIME for how late (:1ms)"},
+    [KEY_DELAY] = {"delay", "a time in ns, us, ms or s, at most 3600s"},
+    [KEY_JITTER] = {"jitter", "a time in ns, us, ms or s, at most 3600s"},
+    [KEY_REORDER] = {"reorder", "0% to 100%, or 0 to 1, with an optional :DELAY (default :1ms)"},
     [KEY_DUPLICATE] = {"duplicate", "0% to 100%, or 0 to 1"},
     [KEY_CORRUPT] = {"corrupt", "0% to 100%, or 0 to 1"},
-    [KEY_RATE] = {"rate", "bits a second with unit: bit, kbit, mbit, gbit; 1kbit to 1000gbit"},
-    [KEY_QUEUE] = {"queue", "bytes: 1 to 1g, with k, m or g for powers of 1024"},
-    [KEY_ECN] = {"ecn", "bytes: 1 to 1g, with k, m or g for powers of 1024"},
+    [KEY_RATE] = {"rate", "1kbit to 1000gbit, in bit, kbit, mbit or gbit"},
+    [KEY_QUEUE] = {"queue", "1 to 1g bytes (k, m and g are powers of 1024)"},
+    [KEY_ECN] = {"ecn", "1 to 1g bytes (k, m and g are powers of 1024)"},
     [KEY_MTU] = {"mtu", "68 to 65535"},
     [KEY_SEED] = {"seed", "0 to 18446744073709551615"},
 };
@@ -79,7 +79,7 @@ static int complain_value(struct complaint *c, enum key key, struct text value)
     complaint_say(c, keys[key].name);
     complaint_say(c, "=");
     complaint_quote(c, value.at, value.len);
-    complaint_say(c, ": allowed is ");
+    complaint_say(c, ": expected ");
     complaint_say(c, keys[key].allowed);
     return RDT_EINVAL;
 }
@@ -88,7 +88,7 @@ static int complain_key(struct complaint *c, struct text name)
 {
     complaint_say(c, "unknown impairment \"");
     complaint_quote(c, name.at, name.len);
-    complaint_say(c, "\": allowed are");
+    complaint_say(c, "\": expected one of");
     for (int key = 0; key < KEY_COUNT; key++) {
         complaint_say(c, key > 0 ? ", " : " ");
         complaint_say(c, keys[key].name);
@@ -328,7 +328,7 @@ int rdt_link_parse(struct rdt_link_config *config, const char *text, char *why, 
             return complain_key(&c, (struct text){text, 0}); /* after the last comma */
     }
     if (burst_is_pair && loss >= 0)
-        return complain_key_text(&c, KEY_LOSS, " is said by burst=ENTER:LEAVE already");
+        return complain_key_text(&c, KEY_LOSS, " cannot be combined with burst=ENTER:LEAVE");
     *config = out;
     return RDT_OK;
 }

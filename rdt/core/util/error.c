@@ -10,7 +10,7 @@ const char *rdt_strerror(int err)
     case RDT_OK:
         return "success";
     case RDT_EAGAIN:
-        return "full, try again when writable";
+        return "send queue full; retry when writable";
     case RDT_EINVAL:
         return "invalid argument";
     case RDT_ENOMEM:
@@ -24,13 +24,13 @@ const char *rdt_strerror(int err)
     case RDT_ELIMIT:
         return "configured limit reached";
     case RDT_EEXIST:
-        return "already posted";
+        return "a buffer is already posted for this channel and tag";
     case RDT_ABORTED:
         return "cancelled, or connection ended before the message was acknowledged";
     case RDT_EREFUSED:
         return "refused by the peer";
     case RDT_ELOST:
-        return "given up before enough of the message was acknowledged";
+        return "message abandoned before enough of it was acknowledged";
     default:
         return "unknown error";
     }
