@@ -62,6 +62,13 @@ for folder in ("membership", "train", "matmul"):
 for stem in ("buffers", "matrix", "work", "worker"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "cluster/"} | PUBLIC, PURE)
 
+# Subfolders, lowest layer first.  A file may include only its own folder and those before it.
+FOLDER_ORDER = {
+    "rdt/core/": ("util", "wire", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
+    "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "io", "data"),
+    "cluster/":  ("util", "schedule", "proto", "collective", "config", "runtime"),
+}
+
 # One door per outside thing: the header, and the only files that may include it.
 DOORS = {
     "liburing.h":  ("rdt/uring/", "tools/bench/transport/peer_uring.c", "tests/"),
@@ -129,6 +136,20 @@ def faults_of(path, known, graph):
             yield f"{where}: {mine} is not allowed <{name}>"
 
 
+def order_faults(path, targets):
+    for root, names in FOLDER_ORDER.items():
+        if not path.startswith(root):
+            continue
+        folders = tuple(f"{root}{name}/" for name in names)
+        rank = next((i for i, folder in enumerate(folders) if path.startswith(folder)), None)
+        if rank is None:
+            yield f"{path}: its folder is not listed in FOLDER_ORDER in tools/layers.py"
+            continue
+        for target in sorted(targets):
+            if target.startswith(folders[rank + 1:]):
+                yield f"{path}: {folders[rank]} must not include the higher layer of {target}"
+
+
 def cycles(graph):
     found, state = [], {}
 
@@ -156,6 +177,7 @@ def main():
             faults.append(f"{layer}: no file in this layer: moved, or not the root of the tree")
     for path in files:
         faults += faults_of(path, known, graph)
+        faults += order_faults(path, graph.get(path, ()))
     faults += cycles(graph)
     print("\n".join(faults) or f"layers: {len(files)} files, no fault")
     return 1 if faults else 0

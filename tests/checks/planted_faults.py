@@ -79,6 +79,9 @@ def layers(root):
             (core, "#include <stdio.h>", "rdt/core/ is not allowed <stdio.h>"),
             (core, "#include <rdt/uring.h>", "<rdt/uring.h> may only be included by"),
             (core, '#include "cluster/runtime/host.h"', "rdt/core/ must not depend on cluster/"),
+            (core, '#include "../cc/cc.h"', "rdt/core/wire/ must not include the higher layer"),
+            ("nn/src/base/fail.c", '#include "../io/file.h"', "nn/src/base/ must not include the higher layer"),
+            ("cluster/util/text.c", '#include "cluster/config/config.h"', "cluster/util/ must not include the higher"),
             (uring, '#include "../core/wire/frame.h"', "rdt/uring/ must not depend on rdt/core/"),
             ("nn/src/model/plan.c", "#include <rdt/rdt.h>", "nn/src/ must not depend on rdt/include/"),
             ("nn/src/model/plan.c", "#include <pthread.h>", "<pthread.h> may only be included by"),
@@ -102,6 +105,8 @@ def layers(root):
 
     with planted(root / "extra/stray.c", SPDX):
         expect_fault("a C file outside every layer", root, command, "belongs to no layer")
+    with planted(root / "cluster/extra/stray.c", SPDX):
+        expect_fault("a subfolder without a rank", root, command, "not listed in FOLDER_ORDER")
     first, second = root / "cluster/first.h", root / "cluster/second.h"
     with planted(first, '#include "second.h"\n'), planted(second, '#include "first.h"\n'):
         expect_fault("a cycle of headers", root, command, "include cycle")
@@ -241,7 +246,7 @@ def main():
         options(root, compiler)
     for failure in failures:
         print(failure)
-    print(f"planted_faults: {cases} faults planted, {len(failures)} trouble")
+    print(f"planted_faults: {cases} faults planted, {len(failures)} failures")
     return 1 if failures or cases < 40 else 0
 
 
