@@ -61,11 +61,11 @@ set(core
   util/ranges util/timers
   wire/ack wire/cookie wire/ecn wire/frame wire/handshake wire/message wire/reset
   recovery/acker recovery/loss recovery/rate recovery/rtt recovery/sent
-  cc/cc cc/cc_bbr cc/cc_bounds cc/cc_cubic cc/cc_cut cc/cc_fixed cc/cc_growth cc/cc_lan
-  cc/cc_model cc/cc_noise cc/cc_probe cc/pacer
+  cc/cc cc/cc_bbr cc/cc_cubic cc/cc_cut cc/cc_fixed cc/cc_lan
+  cc/cc_model cc/cc_noise cc/pacer
   flow/credit flow/granter flow/promises
-  msg/events msg/inbox msg/inbox_bounded msg/inbox_end msg/inbox_grants msg/inbox_landing
-  msg/inlane msg/outbox msg/outbox_bounded msg/outbox_fate msg/posts msg/segments
+  msg/events msg/inbox msg/inbox_bounded msg/inbox_grants msg/inbox_landing
+  msg/inlane msg/outbox msg/outbox_bounded msg/posts msg/segments
   conn/conn conn/conn_desk conn/conn_draft conn/conn_rx conn/conn_timer conn/conn_trace
   conn/conn_tx conn/lender conn/mtu conn/path
   endpoint/config endpoint/endpoint endpoint/endpoint_calls endpoint/endpoint_handshake

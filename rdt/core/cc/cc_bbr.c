@@ -8,7 +8,7 @@
  * (min_rtt); their product is what it holds without a queue (the BDP).  Data is paced at bw with
  * about two BDP in flight (cwnd), and a cycle of modes keeps the model true:
  *
- *   STARTUP    2.77 times bw, until bw does not grow any more (cc_growth.h)
+ *   STARTUP    2.77 times bw, until bw does not grow any more (struct cc_growth)
  *   DRAIN      the queue that made flows off
  *   DOWN       a quarter slower, until no more is in flight than the BDP
  *   CRUISE     at one per cent under bw, for a few round trips
@@ -78,6 +78,164 @@ static const uint64_t pause_max_ns = 200000000;
 static const uint64_t slack_first_ns = 1000000;
 static const uint64_t slack_max_ns = 4000000;
 static const uint64_t slack_both_ways_ns = 16000000;
+
+/* ---------- the end of start-up ---------- */
+
+enum {
+    FLAT_ROUNDS = 3,
+    FLAT_ROUNDS_QUEUED = 2,
+    FLAT_ROUNDS_UNFILLED = 10,
+    GROWTH = 1250, /* this and the others in thousandths */
+    FLOODED = 400, /* lost: the round did not lack data, whatever it says */
+    FLOODING = 60, /* it may not have */
+    FLOODED_BYTES = 5000,
+};
+
+/* Four datagrams and two fifths of the round: a queue overflows, however short it is. */
+static bool is_flooded(const struct cc_tally *round)
+{
+    return round->lost_bytes >= FLOODED_BYTES && cc_tally_share(round) >= FLOODED;
+}
+
+/* So many round trips without growth are enough; 0: this one tells nothing. */
+static uint32_t enough(const struct cc_model *m, const struct cc_ack *ack)
+{
+    const uint64_t share = cc_tally_share(&m->last.tally);
+
+    if (ack->sample->app_limited && share < FLOODED)
+        return share >= FLOODING || m->last.is_stretched ? FLAT_ROUNDS_UNFILLED : 0;
+    return cc_model_has_queue(m) ? FLAT_ROUNDS_QUEUED : FLAT_ROUNDS;
+}
+
+/* A round trip of a start-up has ended.  true: the path is full. */
+static bool cc_growth_has_ended(struct cc_growth *g, const struct cc_model *m,
+                                const struct cc_ack *ack)
+{
+    const uint64_t rate = cc_model_rate(m);
+    const uint32_t rounds = enough(m, ack);
+
+    if (rounds == 0)
+        return false;
+    if (rate >= cc_scaled(g->rate, GROWTH)) {
+        *g = (struct cc_growth){.rate = rate};
+        return false;
+    }
+    if (rounds < FLAT_ROUNDS_UNFILLED && !cc_model_has_queue(m) && !is_flooded(&m->last.tally) &&
+        ack->in_flight_before_bytes < cc_model_bdp(m))
+        return false; /* the first bursts have shown a rate that the window does not reach yet */
+    return ++g->rounds >= rounds;
+}
+
+/* ---------- bandwidth probes ---------- */
+
+enum {
+    PROBE_GAIN_MAX = 1250,
+    PROBE_GAIN_MIN = 1040,
+    MORE = 1100,      /* times the rate before */
+    SAME_RTT = 64,    /* a round trip that is longer by one part in so many is as long */
+    TOO_BOLD = 15000, /* ppm that a probe lost more than the path's own */
+};
+
+static void cc_probe_init(struct cc_probe *p)
+{
+    *p = (struct cc_probe){.gain = PROBE_GAIN_MAX};
+}
+
+/* The next one begins.  It is gentler when this one lost more than the path does by itself. */
+static void cc_probe_begin(struct cc_probe *p, const struct cc_noise *noise,
+                           const struct cc_model *m)
+{
+    const uint64_t all = p->tally.acked_bytes + p->tally.lost_bytes;
+    const uint64_t excess = cc_noise_excess(noise, &p->tally);
+    uint32_t over = p->gain - CC_ONE;
+
+    if (excess > all * TOO_BOLD / MILLION && excess > 2 * (uint64_t)noise->datagram_bytes)
+        over = over * 6 / 10;
+    else
+        over = over * 11 / 10;
+    *p = (struct cc_probe){
+        .gain = (uint32_t)cc_least(cc_most(CC_ONE + over, PROBE_GAIN_MIN), PROBE_GAIN_MAX),
+        .rate = cc_model_rate(m),
+        .rtt_ns = m->last.rtt_ns,
+    };
+}
+
+/* It found more, and made no queue: there may be much more, and it is not taken from others.  Where
+ * all round trips are longer than the shortest, because that was seen on another way, they must not
+ * have grown. */
+static bool cc_probe_has_found_more(const struct cc_probe *p, const struct cc_noise *noise,
+                                    const struct cc_model *m)
+{
+    const uint64_t before_ns = cc_least(p->rtt_ns, 2 * m->min_rtt_ns);
+    const uint64_t same_ns = before_ns + before_ns / SAME_RTT;
+
+    return p->rate > 0 && cc_model_rate(m) > cc_scaled(p->rate, MORE) &&
+           cc_noise_excess(noise, &p->tally) == 0 &&
+           (!cc_model_has_queue(m) || (m->last.rtt_ns <= same_ns && m->current.rtt_ns <= same_ns));
+}
+
+/* ---------- bounds on bytes in flight ---------- */
+
+enum {
+    GENTLE_GROWTH = 4096, /* by 1 + n^2 / this datagrams in the n-th round trip, ... */
+    BOUND_GROWTH = 16,    /* ... else by one part in so many */
+};
+
+/* There are none. */
+static void cc_bounds_lift(struct cc_bounds *b)
+{
+    *b = (struct cc_bounds){.hi_bytes = UINT64_MAX, .lo_bytes = UINT64_MAX, .lo_rate = UINT64_MAX};
+}
+
+/* A probe begins. */
+static void cc_bounds_lift_lo(struct cc_bounds *b)
+{
+    b->lo_bytes = UINT64_MAX;
+    b->lo_rate = UINT64_MAX;
+}
+
+/* They are about to be lowered for so many losses; 0: nothing takes it back. */
+static void cc_bounds_keep(struct cc_bounds *b, uint64_t lost_bytes)
+{
+    b->undo_hi_bytes = b->hi_bytes;
+    b->undo_lo_bytes = b->lo_bytes;
+    b->undo_lost_bytes = lost_bytes;
+    b->hi_rounds = 0;
+}
+
+static uint64_t raised(uint64_t bound, uint64_t by, uint64_t enough)
+{
+    return bound == UINT64_MAX || bound + by > enough ? UINT64_MAX : bound + by;
+}
+
+/* A round trip has passed without harm.  gently: others may need the time to take their part.  A
+ * bound over `enough` is none. */
+static void cc_bounds_raise(struct cc_bounds *b, uint32_t datagram_bytes, bool gently,
+                            uint64_t enough)
+{
+    const uint64_t gentle = datagram_bytes * (1 + b->hi_rounds * b->hi_rounds / GENTLE_GROWTH);
+
+    b->hi_rounds++;
+    b->hi_bytes =
+        raised(b->hi_bytes, gently ? gentle : b->hi_bytes / BOUND_GROWTH + datagram_bytes, enough);
+    b->lo_bytes = raised(b->lo_bytes, b->lo_bytes / BOUND_GROWTH + datagram_bytes, enough);
+}
+
+/* true: the newest was for nothing, and is taken back. */
+static bool cc_bounds_on_spurious(struct cc_bounds *b, uint64_t bytes)
+{
+    if (b->undo_lost_bytes == 0)
+        return false;
+    b->undo_lost_bytes -= cc_least(b->undo_lost_bytes, bytes);
+    if (b->undo_lost_bytes > 0)
+        return false;
+    b->hi_bytes = cc_most(b->hi_bytes, b->undo_hi_bytes);
+    b->lo_bytes = cc_most(b->lo_bytes, b->undo_lo_bytes);
+    b->lo_rate = UINT64_MAX;
+    return true;
+}
+
+/* ---------- the path model ---------- */
 
 static uint64_t first_window(const struct cc *cc)
 {

@@ -7,10 +7,7 @@
  * modes and the numbers are explained there.
  */
 
-#include "cc_bounds.h"
-#include "cc_growth.h"
 #include "cc_noise.h"
-#include "cc_probe.h"
 
 struct cc;
 
@@ -22,6 +19,47 @@ enum cc_bbr_mode {
     CC_BBR_REFILL,
     CC_BBR_UP,
     CC_BBR_PROBE_RTT,
+};
+
+/*
+ * Whether a start-up is over: the rate of the path has not grown by a quarter for three round
+ * trips, or for two and there is a queue (Cardwell et al., CACM 2017: "full pipe").
+ *
+ * DESIGN: the rate does not grow either when the program has nothing more to send; such a round
+ * trip tells nothing.  But it says so of itself, too, when the window has become larger than all
+ * that the program gives - and then each message leaves much faster than the path is, and a queue
+ * overflows for good.  So a round that lost very much counts all the same; and ten are enough that
+ * lost less, or in which a train came out slower than it had left.  Fewer would end the start of a
+ * message on a path that loses as much at random.
+ */
+struct cc_growth {
+    uint64_t rate;   /* that has to grow */
+    uint32_t rounds; /* for which it has not */
+};
+
+/*
+ * The newest probe for bandwidth: how much faster than the path it sends, what that cost, and
+ * whether there was more.
+ */
+struct cc_probe {
+    struct cc_tally tally; /* of what left in it */
+    uint32_t gain;         /* in thousandths */
+    uint64_t rate;         /* of the path, when it began; 0: there was none yet */
+    uint64_t rtt_ns;       /* and the shortest round trip of the round before */
+};
+
+/*
+ * What congestion lets be in flight: in the long run, and until the next probe.  Bounds that prove
+ * harmless rise, round trip by round trip; one whose losses all prove spurious was none.
+ */
+struct cc_bounds {
+    uint64_t hi_bytes;  /* in the long run; UINT64_MAX: no bound */
+    uint64_t hi_rounds; /* since it was last lowered */
+    uint64_t lo_bytes;  /* until the next probe */
+    uint64_t lo_rate;   /* as lo_bytes: bytes a second */
+    uint64_t undo_hi_bytes;
+    uint64_t undo_lo_bytes;
+    uint64_t undo_lost_bytes; /* losses behind the newest that have not proven spurious */
 };
 
 struct cc_bbr {

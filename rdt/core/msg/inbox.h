@@ -14,9 +14,8 @@
  * cancelled there counts as finished in its lane, and ordered ones go on behind it.  A post may ask
  * for segments: then nothing lands anywhere, and what is new in a chunk is told.
  *
- *     inbox.c          a chunk comes in
+ *     inbox.c          a chunk comes in; messages complete
  *     inbox_landing.c  where messages land
- *     inbox_end.c      how they end
  *     inbox_bounded.c  with some of their bytes missing
  *     inbox_grants.c   what the peer has to be told of them
  */
@@ -169,7 +168,7 @@ void inbox_give_back(struct inbox *inbox, uint32_t slot);
 /* Queues a stretch of a message that was posted with `segments`; there must be room. */
 void inbox_tell(struct inbox *inbox, uint32_t slot, struct segment segment);
 
-/* ---------- inbox_end.c ---------- */
+/* ---------- inbox.c: completion ---------- */
 
 /* All bytes have come, or enough; the sender thought better of it. */
 void inbox_finish(struct inbox *inbox, uint32_t slot);

@@ -19,8 +19,7 @@
  * Of a message with a budget, what was lost stays in `lost` and is not sent again while the budget
  * will do; when it will not, all of it is.  See outbox_bounded.c.
  *
- *     outbox.c          queueing, beginning, sending
- *     outbox_fate.c     what became of it
+ *     outbox.c          queueing, beginning, sending, completion
  *     outbox_bounded.c  loss budgets and deadlines
  */
 
@@ -198,7 +197,7 @@ void outbox_begin_waiting(struct outbox *outbox);
 /* The message of that number, if it has begun and was not released; CHAIN_NIL. */
 uint32_t outbox_find_begun(const struct outbox *outbox, unsigned lane, uint32_t id);
 
-/* ---------- outbox_fate.c ---------- */
+/* ---------- outbox.c: completion ---------- */
 
 /* The peer has a place for all of it, or has all: its credit comes back, now or when the peer's
  * program has taken it. */
