@@ -71,8 +71,9 @@ endforeach()
 gradwire_test(NAME test_rdt_case_incast SOURCES test_case_incast.c funnel.c LIBS rdt_core
   LABELS rdt TIMEOUT 120)
 
-# One peer stalls, another does not.
-gradwire_test(NAME test_rdt_case_stall SOURCES test_case_stall.c LIBS rdt_core LABELS rdt TIMEOUT 120)
+# One peer stalls, another does not.  It compares CPU times, so it runs alone.
+gradwire_test(NAME test_rdt_case_stall SOURCES test_case_stall.c LIBS rdt_core LABELS rdt serial
+  TIMEOUT 120)
 
 # Large messages, and small ones that do not wait for them.
 gradwire_test(NAME test_rdt_case_urgent SOURCES test_case_urgent.c sim_pair.c LIBS rdt_core

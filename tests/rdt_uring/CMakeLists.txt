@@ -13,11 +13,15 @@ function(with_epoll name)
   set_property(TEST ${name}_epoll APPEND PROPERTY ENVIRONMENT RDT_BACKEND=epoll)
 endfunction()
 
+# They assert on real sleep times, kernel drop counts or short timeouts.
+foreach(name sleep shared incast)
+  set(labels_${name} serial)
+endforeach()
 set(sources_pair peers.c)
 set(sources_open filter.c)
 foreach(name driver sleep open pair segments crowd shared incast)
   gradwire_test(NAME test_uring_${name} SOURCES test_${name}.c backend.c ${sources_${name}}
-    LIBS rdt::rdt LABELS e2e threads TIMEOUT 120)
+    LIBS rdt::rdt LABELS e2e threads ${labels_${name}} TIMEOUT 120)
   target_compile_definitions(test_uring_${name} PRIVATE _GNU_SOURCE)
   with_epoll(test_uring_${name} 120)
 endforeach()
@@ -58,7 +62,9 @@ set_target_properties(without_io_uring PROPERTIES
 set(here ${CMAKE_CURRENT_SOURCE_DIR})
 gradwire_script_test(NAME rdt_readme LABELS checks COMMAND ${here}/readme.py ${PROJECT_SOURCE_DIR})
 gradwire_script_test(NAME rdt_programs LABELS e2e TIMEOUT 120
-  COMMAND ${here}/programs.py ${PROJECT_BINARY_DIR})
+  COMMAND ${here}/programs.py ${PROJECT_BINARY_DIR} Bench Failing Hello Core)
+gradwire_script_test(NAME rdt_programs_timed LABELS e2e serial TIMEOUT 120
+  COMMAND ${here}/programs.py ${PROJECT_BINARY_DIR} Timed)
 gradwire_script_test(NAME rdt_benchmarks LABELS slow TIMEOUT 120
   COMMAND ${here}/benchmarks.py ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME rdt_t49_clocks LABELS netns

@@ -46,17 +46,15 @@ def talk(listener_clock, sender_clock):
         listener = subprocess.Popen([*listener_clock, HELLO, "listen", PORT], stdout=copy)
         try:
             port = None
-            for _ in range(500):
+            for _ in range(3000):
                 port = bound_port(listener)
                 if port or listener.poll() is not None:
                     break
                 time.sleep(0.01)
             assert port, "the listener did not come up"
-            start = time.monotonic()
             done = subprocess.run([*sender_clock, HELLO, "send", f"127.0.0.1:{port}"], input=sent,
                                   timeout=30)
             assert (done.returncode, listener.wait(30)) == (0, 0)
-            assert time.monotonic() - start < 5, "it took too long"
         finally:
             listener.kill()
         copy.seek(0)

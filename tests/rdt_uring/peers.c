@@ -247,7 +247,7 @@ void client_await(struct client *c, uint32_t answers)
 
 void hang_up(struct client *c, struct server *s)
 {
-    ck_assert_int_eq(rdt_close(c->peer.ep, c->conn, second, peer_now(&c->peer)), 0);
+    ck_assert_int_eq(rdt_close(c->peer.ep, c->conn, patience_ns, peer_now(&c->peer)), 0);
     for (uint64_t until = peer_now(&c->peer) + patience_ns;
          !c->closed && peer_now(&c->peer) < until;)
         client_turn(c, until);

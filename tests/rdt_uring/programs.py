@@ -5,6 +5,7 @@ import atexit
 import contextlib
 import os
 import pathlib
+import random
 import re
 import select
 import socket
@@ -22,24 +23,31 @@ CORE_PING = BUILD / "bin" / "core-ping"
 HELLO = BUILD / "bin-examples" / "hello"
 MESSAGE = BUILD / "bin-examples" / "message"
 REFUSED = BUILD / "bin-tests" / "without_io_uring"
-CLOSE = 7  # docs/protocol.md, section 1
+DATA, CLOSE = 0, 7  # docs/protocol.md, section 1
 
 
 def free_port(family=socket.AF_INET, address="127.0.0.1"):
-    with socket.socket(family, socket.SOCK_DGRAM) as s:
-        s.bind((address, 0))
-        return str(s.getsockname()[1])
+    """Below the ephemeral range, so the kernel gives it to no other test in the meantime."""
+    for port in random.sample(range(10000, 32768), 100):
+        with socket.socket(family, socket.SOCK_DGRAM) as s, contextlib.suppress(OSError):
+            s.bind((address, port))
+            return str(port)
+    raise AssertionError(f"no free port at {address}")
+
+
+def wait_until(condition, what):
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
+        time.sleep(0.01)
 
 
 def wait_until_bound(port, sockets=1):
     """Until the UDP port has so many sockets: one more later on takes datagrams from the others."""
     wanted = f":{int(port):04X} "
-    for _ in range(500):
-        tables = [pathlib.Path(table) for table in ("/proc/net/udp", "/proc/net/udp6")]
-        if sum(table.read_text().count(wanted) for table in tables if table.exists()) >= sockets:
-            return
-        time.sleep(0.01)
-    raise AssertionError(f"nobody bound port {port}")
+    tables = [pathlib.Path(table) for table in ("/proc/net/udp", "/proc/net/udp6")]
+    wait_until(lambda: sum(t.read_text().count(wanted) for t in tables if t.exists()) >= sockets,
+               f"a socket on port {port}")
 
 
 def start(*command, **more):
@@ -143,6 +151,66 @@ class Bench(unittest.TestCase):
         for words in (("--size", "200000", "--reply", "8"), ("--size", "8", "--reply", "200000")):
             self.assertEqual(self.ping(*words, "--count", "20", pong=words)["n"], 20)
 
+    def test_many_senders_to_one(self):
+        port, each, peers = free_port(), 1 << 20, 8
+        receiver = start(BENCH, "recv", "--port", port, "--peers", peers, "--bytes", peers * each,
+                         "--socket", 262144, "--mss", 1472, text=True)
+        wait_until_bound(port)
+        senders = [start(BENCH, "send", "--port", port, "--bytes", each, "--mss", 1472)
+                   for _ in range(peers)]
+        self.assertEqual(fields(receiver.communicate(timeout=60)[0], "RECV")["bytes"], peers * each)
+        for sender in senders:
+            sender.communicate(timeout=60)
+            self.assertEqual(sender.returncode, 0)
+
+    def test_ping_through_a_link(self):
+        self.assertGreater(self.ping("--impair", "delay=1ms")["p50"], 1900)
+
+    def test_a_goodbye_passes_a_simulated_link(self):
+        """Without it the sender waits until the receiver counts as dead, 2.5 s."""
+        port = free_port()
+        common = ("--port", port, "--bytes", 2_000_000)
+        receiver = start(BENCH, "recv", *common, "--impair", "delay=10ms", text=True)
+        wait_until_bound(port)
+        relay = Relay(port)
+        sender = start(BENCH, "send", "--port", relay.port, "--bytes", 2_000_000, text=True)
+        sender.communicate(timeout=60)
+        wait_until(lambda: relay.closes[relay.back], "the receiver's CLOSE")
+        receiver.communicate(timeout=60)
+        self.assertEqual((receiver.returncode, sender.returncode), (0, 0))
+
+    def test_usage(self):
+        for wrong in ([], ["fly"], ["ping", "--size", "0"], ["send", "--impair", "loss=200%"],
+                      ["recv", "--ip", "nowhere"], ["recv", "--peers", "0"], ["recv", "--surprise", "1"],
+                      ["send", "--mss", "100"]):
+            done = subprocess.run([BENCH, *wrong], capture_output=True, text=True, timeout=20)
+            self.assertEqual(done.returncode, 2, wrong)
+            self.assertTrue(done.stderr.strip(), wrong)
+
+    def test_what_is_wrong_is_said_first(self):
+        taken = self.enterContext(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
+        taken.bind(("127.0.0.1", 0))
+        port = str(taken.getsockname()[1])
+        for wrong, code, said in (
+                (["fly"], 2, "fly: no such role"),
+                (["recv", "--surprise", "1"], 2, "--surprise: unknown option"),
+                (["recv", "--cc"], 2, "--cc: needs a value"),
+                (["recv", "--threads", "0"], 2, "--threads: bad value: 0"),
+                (["recv", "--secs", "x"], 2, "--secs: bad value: x"),
+                (["recv", "--cc", "reno"], 2, "no such congestion control: reno"),
+                (["recv", "--mode", "spin,epol"], 2, "--mode: no such word: epol"),
+                (["recv", "--ip", "127.0.0.1", "--port", port], 1, f"cannot open a socket at 127.0.0.1, port {port}: "),
+                (["recv", "--pcap", "/nowhere/x.pcap"], 1, "/nowhere/x.pcap: No such file")):
+            done = subprocess.run([BENCH, *wrong], capture_output=True, text=True, timeout=20)
+            lines = done.stderr.splitlines()
+            self.assertEqual(done.returncode, code, wrong)
+            self.assertIn(said, lines[0])
+            self.assertLessEqual(len(lines), 2, wrong)
+
+
+class Timed(unittest.TestCase):
+    """These depend on real time, so ctest runs them alone."""
+
     def pair(self, roles, tags, *arguments):
         """Both sides until they end; the fields of their lines."""
         port = free_port()
@@ -165,59 +233,6 @@ class Bench(unittest.TestCase):
             self.assertGreater(side["taken"], 0)
             self.assertLess(side["cpu"], 0.4)
 
-    def test_many_senders_to_one(self):
-        port, each, peers = free_port(), 1 << 20, 8
-        receiver = start(BENCH, "recv", "--port", port, "--peers", peers, "--bytes", peers * each,
-                         "--socket", 262144, "--mss", 1472, text=True)
-        wait_until_bound(port)
-        senders = [start(BENCH, "send", "--port", port, "--bytes", each, "--mss", 1472)
-                   for _ in range(peers)]
-        self.assertEqual(fields(receiver.communicate(timeout=60)[0], "RECV")["bytes"], peers * each)
-        for sender in senders:
-            sender.communicate(timeout=60)
-            self.assertEqual(sender.returncode, 0)
-
-    def test_ping_through_a_link(self):
-        self.assertGreater(self.ping("--impair", "delay=1ms")["p50"], 1900)
-
-    def test_a_goodbye_passes_a_simulated_link(self):
-        """Without it the sender waits until the receiver counts as dead, 2.5 s."""
-        port = free_port()
-        common = ("--port", port, "--bytes", 2_000_000)
-        receiver = start(BENCH, "recv", *common, "--impair", "delay=10ms", text=True)
-        wait_until_bound(port)
-        begun = time.monotonic()
-        sender = start(BENCH, "send", *common, text=True)
-        sender.communicate(timeout=60)
-        self.assertLess(time.monotonic() - begun, 2)
-        receiver.communicate(timeout=60)
-        self.assertEqual((receiver.returncode, sender.returncode), (0, 0))
-
-    def test_usage(self):
-        for wrong in ([], ["fly"], ["ping", "--size", "0"], ["send", "--impair", "loss=200%"],
-                      ["recv", "--ip", "nowhere"], ["recv", "--peers", "0"], ["recv", "--surprise", "1"],
-                      ["send", "--mss", "100"]):
-            done = subprocess.run([BENCH, *wrong], capture_output=True, text=True, timeout=20)
-            self.assertEqual(done.returncode, 2, wrong)
-            self.assertTrue(done.stderr.strip(), wrong)
-
-    def test_what_is_wrong_is_said_first(self):
-        for wrong, code, said in (
-                (["fly"], 2, "fly: no such role"),
-                (["recv", "--surprise", "1"], 2, "--surprise: unknown option"),
-                (["recv", "--cc"], 2, "--cc: needs a value"),
-                (["recv", "--threads", "0"], 2, "--threads: bad value: 0"),
-                (["recv", "--secs", "x"], 2, "--secs: bad value: x"),
-                (["recv", "--cc", "reno"], 2, "no such congestion control: reno"),
-                (["recv", "--mode", "spin,epol"], 2, "--mode: no such word: epol"),
-                (["recv", "--ip", "192.0.2.1"], 1, "cannot open a socket at 192.0.2.1, port 7700: "),
-                (["recv", "--pcap", "/nowhere/x.pcap"], 1, "/nowhere/x.pcap: No such file")):
-            done = subprocess.run([BENCH, *wrong], capture_output=True, text=True, timeout=20)
-            lines = done.stderr.splitlines()
-            self.assertEqual(done.returncode, code, wrong)
-            self.assertIn(said, lines[0])
-            self.assertLessEqual(len(lines), 2, wrong)
-
 
 class Failing(unittest.TestCase):
     """Whoever does not do what it was told says why, in one line."""
@@ -235,9 +250,12 @@ class Failing(unittest.TestCase):
 
     def test_the_receiver_dies(self):
         for more in (("--bytes", 10 ** 12), ("--bytes", 5_000_000, "--impair", "rate=10mbit,delay=5ms")):
-            words = (*more, "--dead", 0.5)
-            receiver, sender = self.pair(words, words)
-            time.sleep(0.5)
+            port = free_port()
+            receiver = start(BENCH, "recv", "--port", port, *more)
+            wait_until_bound(port)
+            relay = Relay(port)
+            sender = start(BENCH, "send", "--port", relay.port, *more, stderr=subprocess.PIPE, text=True)
+            relay.wait_for_transfer()
             receiver.kill()
             receiver.communicate()
             self.assertIn("it is dead", self.said(sender))
@@ -260,21 +278,34 @@ class Failing(unittest.TestCase):
 
 
 class Relay(threading.Thread):
-    """Stands between a client and the port of a server, and loses the first goodbye of the client."""
+    """Forwards and counts datagrams between a client and a server; can drop the client's first CLOSE."""
 
-    def __init__(self, port):
+    def __init__(self, port, drop_close=False):
         super().__init__(daemon=True)
         self.front, self.back = (socket.socket(socket.AF_INET, socket.SOCK_DGRAM) for _ in range(2))
         self.front.bind(("127.0.0.1", 0))
         self.back.connect(("127.0.0.1", int(port)))
-        self.address = f"127.0.0.1:{self.front.getsockname()[1]}"
+        self.port = self.front.getsockname()[1]
+        self.address = f"127.0.0.1:{self.port}"
         self.client = None
-        self.has_lost = False
+        self.drop_close = drop_close
+        self.closes = {self.front: 0, self.back: 0}
+        self.data_bytes = 0
+        self.stall_after = None  # bytes after which only a trickle passes
+        self.start()
+
+    def wait_for_transfer(self):
+        """Until more has passed than a sender may send before the receiver accepts the message."""
+        wait_until(lambda: self.data_bytes > 200_000, "the transfer to start")
 
     def pass_on(self, side):
         datagram, sender = side.recvfrom(1 << 16)
-        if datagram[8] == CLOSE and side is self.front and not self.has_lost:
-            self.has_lost = True
+        self.closes[side] += datagram[8] == CLOSE
+        self.data_bytes += len(datagram) if datagram[8] == DATA else 0
+        if self.data_bytes > (self.stall_after or self.data_bytes):
+            time.sleep(len(datagram) / 200_000)
+        if datagram[8] == CLOSE and side is self.front and self.drop_close:
+            self.drop_close = False
         elif side is self.front:
             self.client = sender
             self.back.send(datagram)
@@ -307,11 +338,13 @@ class Hello(unittest.TestCase):
         with tempfile.TemporaryFile() as copy:
             listener = subprocess.Popen([HELLO, "listen", f"127.0.0.1:{port}"], stdout=copy)
             wait_until_bound(port)
-            giver = start(BENCH, "send", "--port", port, "--bytes", size, "--chunk", size, "--impair",
-                          "rate=20mbit")
-            time.sleep(0.5)
+            relay = Relay(port)
+            relay.stall_after = size // 10
+            giver = start(BENCH, "send", "--port", relay.port, "--bytes", size, "--chunk", size)
+            relay.wait_for_transfer()
             other = subprocess.run([HELLO, "send", f"127.0.0.1:{port}"], input=bytes(200_000),
                                    capture_output=True, timeout=30)
+            relay.stall_after = None
             self.assertEqual((other.returncode, listener.wait(30)), (1, 0), other.stderr)
             self.assertEqual(copy.seek(0, os.SEEK_END), size)
             giver.communicate(timeout=30)
@@ -336,11 +369,13 @@ class Hello(unittest.TestCase):
         taker = start(BENCH, "recv", "--port", ports[1], *slow)
         for port in ports:
             wait_until_bound(port)
-        giver = start(BENCH, "send", "--port", ports[0], *slow)
+        relays = [Relay(port) for port in ports]
+        giver = start(BENCH, "send", "--port", relays[0].port, *slow)
         with tempfile.TemporaryFile() as zeroes:
             zeroes.truncate(20_000_000)
-            sender = start(HELLO, "send", f"127.0.0.1:{ports[1]}", stdin=zeroes, stderr=subprocess.PIPE)
-        time.sleep(1)
+            sender = start(HELLO, "send", relays[1].address, stdin=zeroes, stderr=subprocess.PIPE)
+        relays[0].wait_for_transfer()
+        wait_until(lambda: relays[1].data_bytes, "the first bytes")  # rdt-bench never accepts the rest
         for process in (giver, taker):
             process.kill()
             process.communicate()
@@ -354,13 +389,11 @@ class Hello(unittest.TestCase):
         port = free_port()
         listener = start(HELLO, "listen", f"127.0.0.1:{port}")
         wait_until_bound(port)
-        relay = Relay(port)
-        relay.start()
-        begun = time.monotonic()
+        relay = Relay(port, drop_close=True)
         done = subprocess.run([HELLO, "send", relay.address], input=b"hello", timeout=30)
         self.assertEqual((listener.communicate(timeout=30)[0], listener.returncode), (b"hello", 0))
-        self.assertLess(time.monotonic() - begun, 2)
-        self.assertEqual((done.returncode, relay.has_lost), (0, True))
+        wait_until(lambda: relay.closes[relay.front] > 1, "a second CLOSE")
+        self.assertEqual(done.returncode, 0)
 
     def test_a_message_that_is_too_long_is_refused(self):
         listener = start(MESSAGE, text=True)

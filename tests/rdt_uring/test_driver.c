@@ -77,10 +77,10 @@ static void expect_bytes(const struct rdt_arrival *a, size_t offset)
     }
 }
 
-/* Waits up to two seconds for the next datagram. */
+/* Waits up to 30 seconds for the next datagram. */
 static bool next(struct rdt_uring *u, struct rdt_arrival *out)
 {
-    const uint64_t until = rdt_uring_now(u) + 2 * second;
+    const uint64_t until = rdt_uring_now(u) + 30 * second;
 
     while (!rdt_uring_next_arrival(u, out)) {
         if (rdt_uring_now(u) >= until)

@@ -95,6 +95,9 @@ static void interrupt(struct bed *b, const char *broken, const char *mended, int
     start = peer_stats(&b->c.peer);
     for (uint64_t until = peer_now(&b->c.peer) + window_ns; peer_now(&b->c.peer) < until;)
         client_turn(&b->c, until);
+    /* With long round trips, the first probe may come after the window. */
+    while (expected && !b->c.closed && peer_stats(&b->c.peer).send_errors == start.send_errors)
+        client_turn(&b->c, peer_now(&b->c.peer) + window_ns);
     end = peer_stats(&b->c.peer);
     netns_run("%s", mended);
     if (expected) {

@@ -152,9 +152,11 @@ START_TEST(narrow__T62_path_mtu_falls_in_mid_transfer)
     netns_run("nsenter -t %d -n ip link set w0 mtu 1300", router);
     netns_run("nsenter -t %d -n ip link set w1 mtu 1300", server_pid);
     fallen = peer_now(&c.peer);
-    while (datagram_of(&c) > 1272)
-        client_turn(&c, fallen + 3 * second);
-    ck_assert_uint_lt(peer_now(&c.peer), fallen + 3 * second);
+    /* test_case_mtu.c bounds how long this takes, in virtual time. */
+    while (datagram_of(&c) > 1272) {
+        ck_assert_uint_lt(peer_now(&c.peer), fallen + patience_ns);
+        client_turn(&c, fallen + patience_ns);
+    }
     client_await(&c, 2);
     for (uint32_t i = 2; i < 2 + SEARCHED && datagram_of(&c) != 1272; i++) {
         client_ask(&c, i, sizes[i]);

@@ -241,7 +241,7 @@ START_TEST(pair__an_empty_datagram_deafens_nobody)
         while (is_due_within(&p, second / 100))
             ck_assert_int_eq(rdt_uring_turn(p.u, p.ep, 0, false), 0);
         ck_assert_int_eq(send(fd, "", i == 1 ? 0 : 1, 0), i == 1 ? 0 : 1);
-        ck_assert(is_due_within(&p, second));
+        ck_assert(is_due_within(&p, patience_ns));
     }
     close(fd);
     peer_close(&p);

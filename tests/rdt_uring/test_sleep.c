@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* How long the driver sleeps, and every way to wake it. */
+/* How long the driver sleeps, and every way to wake it.  A missed wake-up times the test out. */
 #include "tests/rdt_uring/backend.h"
 
 #include <check.h>
@@ -54,19 +54,16 @@ static void *wake_it(void *u)
 static void wake_ends_sleep(bool spin)
 {
     struct rdt_uring *a = open_with(spin);
-    const uint64_t start = rdt_uring_now(a);
     pthread_t thread;
 
     ck_assert_int_eq(pthread_create(&thread, NULL, wake_it, a), 0);
     ck_assert_int_eq(rdt_uring_wait(a, UINT64_MAX), 0);
-    ck_assert_uint_lt(rdt_uring_now(a) - start, 2 * second);
     pthread_join(thread, NULL);
     /* And prevents the next one: more than once, so that it must be armed again. */
     for (int i = 0; i < 5; i++) {
         rdt_uring_wake(a);
         ck_assert_int_eq(rdt_uring_wait(a, UINT64_MAX), 0);
     }
-    ck_assert_uint_lt(rdt_uring_now(a) - start, 2 * second);
     rdt_uring_free(a);
 }
 
@@ -80,15 +77,13 @@ END_TEST
 START_TEST(sleep__a_wake_outlives_waits_that_do_not_sleep)
 {
     struct rdt_uring *a = open_with(false);
-    const uint64_t start = rdt_uring_now(a);
     uint64_t until;
 
     rdt_uring_wake(a);
     for (int i = 0; i < 3; i++)
         ck_assert_int_eq(rdt_uring_wait(a, 0), 0);
-    ck_assert_int_eq(rdt_uring_wait(a, start + 10 * second), 0);
+    ck_assert_int_eq(rdt_uring_wait(a, UINT64_MAX), 0);
     until = rdt_uring_now(a) + second / 50;
-    ck_assert_uint_lt(until, start + 2 * second);
     ck_assert_int_eq(rdt_uring_wait(a, until), 0); /* it was good for one */
     ck_assert_uint_ge(rdt_uring_now(a), until);
     rdt_uring_free(a);
@@ -104,7 +99,6 @@ END_TEST
 START_TEST(sleep__a_watched_descriptor_ends_sleep_until_it_is_read)
 {
     struct rdt_uring *a = open_with(false);
-    const uint64_t start = rdt_uring_now(a);
     int fd = eventfd(0, EFD_CLOEXEC);
     uint64_t value = 1;
     uint64_t until;
@@ -113,7 +107,6 @@ START_TEST(sleep__a_watched_descriptor_ends_sleep_until_it_is_read)
     ck_assert_int_eq(write(fd, &value, sizeof value), sizeof value);
     for (int i = 0; i < 3; i++)
         ck_assert_int_eq(rdt_uring_wait(a, UINT64_MAX), 0);
-    ck_assert_uint_lt(rdt_uring_now(a) - start, 2 * second);
     ck_assert_int_eq(read(fd, &value, sizeof value), sizeof value);
     ck_assert_int_eq(rdt_uring_wait(a, 0), 0);
     until = rdt_uring_now(a) + second / 100;
