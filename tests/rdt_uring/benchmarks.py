@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
 """tools/bench/transport works: a small round of it, over loopback, and the document it writes."""
+import json
 import pathlib
 import subprocess
 import sys
@@ -12,7 +13,6 @@ BUILD = pathlib.Path(sys.argv.pop(1) if len(sys.argv) > 1 else "build").resolve(
 HERE = ROOT / "tools" / "bench" / "transport"
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(HERE))
-import bars  # noqa: E402
 import measure  # noqa: E402
 
 
@@ -26,7 +26,7 @@ class Run(unittest.TestCase):
         done = run("--quick")
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         self.assertNotIn("FAILED", done.stdout)
-        self.assertIn("figures mean nothing", done.stdout)
+        self.assertIn("too short", done.stdout)
         for who in ("rdt ", "tcp-cubic", "enet", "udp-uring"):
             self.assertIn(who, done.stdout)
 
@@ -34,11 +34,14 @@ class Run(unittest.TestCase):
         with tempfile.TemporaryDirectory() as place:
             page = pathlib.Path(place) / "page.md"
             done = run("--suite", "ping,idle", "--contenders", "tcp-cubic", "--rounds", "1", "--scale",
-                       "0.005", "--write", page)
-            self.assertIn("bars met", done.stdout, done.stderr)
+                       "0.005", "--write", page, "--json", f"{place}/saved")
+            self.assertEqual(done.returncode, 0, done.stderr)
             text = page.read_text()
-            for part in ("## Repeat it", "## Bars", "## ping", "## idle", "| rdt | ", "| tcp-cubic | "):
+            for part in ("## Method", "## Round trips", "## Idle", "| rdt | ", "| tcp-cubic | "):
                 self.assertIn(part, text)
+            page.unlink()
+            run("--from", f"{place}/saved", "--write", page)
+            self.assertEqual(page.read_text(), text)
 
     def test_usage(self):
         for wrong in (["--suite", "flying"], ["--rounds", "0"], ["--build", "/nowhere"]):
@@ -47,46 +50,42 @@ class Run(unittest.TestCase):
             self.assertTrue(done.stderr.strip())
 
     def test_what_would_mislead_is_refused_at_the_start(self):
-        for wrong, said in ((["--cc", "reno"], "bbr"), (["--json", "x.json"], "mean nothing"),
-                            (["--write", "x.md"], "mean nothing")):
+        for wrong, said in ((["--cc", "reno"], "bbr"), (["--json", "x.json"], "too short"),
+                            (["--write", "x.md"], "too short")):
             done = run("--quick", *wrong)
             self.assertEqual((done.returncode, done.stdout), (2, ""), wrong)
             self.assertIn(said, done.stderr.splitlines()[-1])
 
 
-class Judging(unittest.TestCase):
-    @staticmethod
-    def verdict(ours, theirs, **more):
-        bar = bars.Bar(1, "loop", "ours / theirs", more.pop("sign", ">="), more.pop("limit", 1.5),
-                       bars.ratio("case", "bps", "other"), **more)
-        results = {"case": {"rdt": [v and {"bps": v} for v in ours],
-                            "other": [v and {"bps": v} for v in theirs]}}
-        return bars.judge(bar, results)
+class Pages(unittest.TestCase):
+    def generate(self, tool, lines):
+        with tempfile.TemporaryDirectory() as place:
+            saved, page = pathlib.Path(place, "saved"), pathlib.Path(place, "page.md")
+            saved.write_text("".join(json.dumps(line) + "\n" for line in lines))
+            done = subprocess.run([HERE.parent / tool / "run", "--from", saved, "--write", page],
+                                  capture_output=True, text=True, check=False)
+            return page.read_text() if done.returncode == 0 else done.stderr
 
-    def test_the_median_of_the_ratios_decides(self):
-        self.assertEqual(self.verdict([10, 20, 2], [5, 10, 4]).why, "")
-        self.assertEqual(self.verdict([10, 4, 2], [5, 4, 4]).why, "median")
-        self.assertEqual(self.verdict([3, 2, 9], [4, 4, 4], sign="<=", limit=0.8).why, "")
+    def test_the_newest_result_counts_and_failures_are_shown(self):
+        text = self.generate("train", [
+            {"case": "mlp-lan-2", "side": side, "link": "", "setup": {},
+             "rounds": [rate and {"sps": rate, "vectors": 1} for rate in rates]}
+            for side, rates in (("gradwire", [1]), ("ddp", [10, 90, 20]), ("gradwire", [20, None, 40]))])
+        self.assertIn("| 20 [10 .. 90] | 30 [20 .. 40] (1 failed) | 1.50x |", text)
 
-    def test_a_win_is_a_win_in_every_round(self):
-        self.assertEqual(self.verdict([10, 20, 3], [5, 10, 4], win=True).why,
-                         "not ahead in every round")
-        self.assertEqual(self.verdict([10, 20, 5], [5, 10, 4], win=True).why, "")
+    def test_ratios_are_taken_within_a_round(self):
+        text = self.generate("nn", [
+            {"job": {"who": who, "task": "infer", "model": "lenet5", "batch": 1}, "setup": {},
+             "rounds": [{"sps": rate} for rate in rates]}
+            for who, rates in (("nn", [10, 30, 2]), ("torch", [2, 10, 4]))])
+        self.assertIn("| 3.00 [0.50 .. 5.00] |", text)
 
-    def test_a_round_without_a_figure_is_not_met(self):
-        self.assertIn("without a figure", self.verdict([10, None], [5, 5]).why)
-        self.assertEqual(self.verdict([None], [5]).why, "no figure")
-        self.assertEqual(self.verdict([10], [None]).said(), "MISSED (no figure)")
+    def test_a_file_of_another_kind_is_refused(self):
+        for tool in ("transport", "nn", "train"):
+            self.assertIn("saved:1: expected a JSON object", self.generate(tool, [{"step": 1}]))
 
-    def test_without_the_other_one_it_is_not_judged(self):
-        self.assertEqual(self.verdict([10], []).said(), "not judged")
 
-    def test_the_best_of_several(self):
-        values = bars.over_best("case", "bps", ["a", "b", "absent"])(
-            {"case": {"rdt": [{"bps": 8}, {"bps": 8}], "a": [{"bps": 2}, None],
-                      "b": [{"bps": 4}, {"bps": 1}]}})
-        self.assertEqual(values, [2, 8])
-
+class Measuring(unittest.TestCase):
     def test_a_transfer_that_ended_early_has_no_speed(self):
         whole, early, late = ({"bytes": b, "secs": s} for b, s in ((10, 1.0), (6, 1.0), (6, 2.0)))
         self.assertEqual(measure.seconds_taken("rdt", whole, 10, 2), 1.0)

@@ -168,7 +168,7 @@ static void take_receiver_events(struct bench *b)
             b->counted += event.len;
         } else if (event.kind == RDT_EV_MESSAGE) {
             if (event.pooled)
-                fail("a message came before its landing");
+                fail("a message arrived before its buffer was posted");
             b->arrived += event.message_len;
             post_next(b, event.user);
         } else if (event.kind == RDT_EV_CONNECTED) {
@@ -345,9 +345,9 @@ static void print_results(struct bench *b)
 }
 
 static const char usage[] = "usage: core-bench [OPTION VALUE ...]\n"
-                            "  --datagram N   bytes of a datagram, 548 ... 65507 (1472)\n"
-                            "  --bytes N      how much goes over (268435456)\n"
-                            "  --mode NAME    where it lands: posted, segments (posted)\n";
+                            "  --datagram N   datagram size, 548 to 65507 (1472)\n"
+                            "  --bytes N      bytes to transfer (268435456)\n"
+                            "  --mode NAME    receive mode: posted, segments (posted)\n";
 
 static bool read_number(uint64_t *out, const char *text, uint64_t min, uint64_t max)
 {
@@ -403,7 +403,7 @@ int main(int argc, char **argv)
     open_bench(&b, &options);
     for (unsigned turns = 0; b.arrived < options.bytes; turns++) {
         if (turns == TURNS_MAX)
-            fail("nothing comes any more");
+            fail("the transfer stalled");
         turn(&b);
     }
     if (options.segments && b.counted != options.bytes)

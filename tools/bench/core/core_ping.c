@@ -95,13 +95,13 @@ static void go_over(struct exchange *x, unsigned from)
             .from = s->addr, .local = to->addr, .bytes = x->train, .len = train.len};
 
         if (train.segment_len < train.len)
-            fail("a small message makes no train");
+            fail("a small message produced no datagram");
         meter_lap(&x->stages[STAGE_OUT], &x->clock, 1);
         rdt_input(to->ep, &arrival, x->now_ns + WAY_NS);
         meter_lap(&x->stages[STAGE_IN], &x->clock, 1);
     }
     if (rdt_deadline(s->ep) <= x->now_ns)
-        fail("it would never sleep");
+        fail("a deadline is still due after sending");
     meter_lap(&x->stages[STAGE_REST], &x->clock, 1);
     x->now_ns += WAY_NS;
 }
@@ -149,7 +149,7 @@ static void say(struct exchange *x, unsigned side, uint64_t round)
     meter_lap(&x->stages[STAGE_SEND], &x->clock, 1);
     go_over(x, side);
     if (!is_told(x, 1 - side))
-        fail("a message did not come at once");
+        fail("a message was not delivered immediately");
 }
 
 static void print_results(struct exchange *x)

@@ -141,14 +141,14 @@ static int read_options(struct bench *bench, const struct options *options)
     }
     if (json == NULL || !has_optim || options->batch < 1 || options->leaf < 0 ||
         options->threads < 1 || options->threads > THREADS_MAX) {
-        fail("no such model, optimiser, batch, leaf or number of threads", NULL);
+        fail("invalid --model, --opt, --batch, --leaf or --threads", NULL);
         return EXIT_USAGE;
     }
     bench->batch = (size_t)options->batch;
     bench->threads = (size_t)options->threads;
     bench->leaf = options->leaf > 0 ? (size_t)options->leaf : bench->batch / bench->threads;
     if (bench->leaf == 0 || bench->batch % bench->leaf != 0) {
-        fail("the batch must be so many whole leaves", NULL);
+        fail("--batch must be a multiple of the leaf size", NULL);
         return EXIT_USAGE;
     }
     bench->leaves = bench->batch / bench->leaf;
@@ -175,12 +175,12 @@ static int bench_open(struct bench *bench, const struct options *options)
     bench->gradients = nn_floats(bench->parameters * bench->leaves);
     bench->state = nn_floats(bench->parameters * nn_optim_vectors(&bench->optim));
     if (bench->weights == NULL || bench->gradients == NULL || bench->state == NULL)
-        return fail("no memory", NULL);
+        return fail("out of memory", NULL);
     for (size_t i = 0; i < bench->threads; i++) {
         bench->workers[i].bench = bench;
         bench->workers[i].number = i;
         if (!worker_open(&bench->workers[i], bench))
-            return fail("no memory", NULL);
+            return fail("out of memory", NULL);
     }
     nn_model_init(bench->model, 1, bench->weights);
     return read_data(bench, options->data);
@@ -293,7 +293,7 @@ static void time_steps(struct bench *bench, const struct options *options)
 static int run_train(struct bench *bench, const struct options *options)
 {
     if (crew_open(&bench->crew, (uint32_t)bench->threads, nn_thread_init) < 0)
-        return fail("no thread", NULL);
+        return fail("cannot start a thread", NULL);
     time_steps(bench, options);
     crew_free(bench->crew);
     return 0;
@@ -316,7 +316,7 @@ static int run_infer(struct bench *bench, const struct options *options)
     size_t count = 0;
 
     if (times == NULL)
-        return fail("no memory", NULL);
+        return fail("out of memory", NULL);
     for (uint64_t i = 0; count < CALLS_MAX; i++) {
         const struct nn_batch batch = gather(&bench->workers[0], i * bench->leaf);
         const double before = read_clock(CLOCK_MONOTONIC);
@@ -359,7 +359,7 @@ static int run_gemm(const struct options *options)
     size_t shape[3];
 
     if (!parse_shape(options->shape, shape)) {
-        fail("--shape wants MxNxK", NULL);
+        fail("--shape must be MxNxK", NULL);
         return EXIT_USAGE;
     }
     const size_t m = shape[0];
@@ -372,7 +372,7 @@ static int run_gemm(const struct options *options)
         nn_floats_free(a);
         nn_floats_free(b);
         nn_floats_free(c);
-        return fail("no memory", NULL);
+        return fail("out of memory", NULL);
     }
     for (size_t i = 0; i < m * k; i++)
         a[i] = (float)(i % 17) - 8.0f;
@@ -488,6 +488,6 @@ int main(int argc, char **argv)
         return run(&options, run_train);
     if (strcmp(options.task, "infer") == 0)
         return run(&options, run_infer);
-    fail("the task is train, infer or gemm", NULL);
+    fail("the task must be train, infer or gemm", NULL);
     return EXIT_USAGE;
 }

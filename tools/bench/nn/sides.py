@@ -4,23 +4,25 @@ import dataclasses
 import json
 import os
 import pathlib
+import re
 import subprocess
 import sys
 import tempfile
+
+import training
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 BIN = ROOT / "build/bin"
 DATA = "/usr/share/datasets/fashion-mnist"
-PYTHON = "/usr/bin/python3"  # Debian's python3-torch is installed for this one
-OPENMP_BLAS = "/usr/lib/x86_64-linux-gnu/openblas-openmp"  # PyTorch's threads are OpenMP's
+EXAMPLE_STEPS = {"mlp": (10, 80), "lenet": (10, 50), "cnn": (3, 6)}  # warm-up, timed
 EXAMPLES = {"mlp512": "fashion-mlp.json", "udp200": "mlp-200x3.json"}
 
 
 @dataclasses.dataclass(frozen=True)
 class Job:
     who: str  # nn, torch or cluster
-    task: str  # train or infer
+    task: str  # train, infer or example
     model: str
     batch: int
     opt: str = "sgd"
@@ -39,28 +41,30 @@ def output(command, environment):
     return json.loads(done.stdout.strip().splitlines()[-1])
 
 
-def best_kernel():
-    """What nn chooses among OpenBLAS's kernels when nobody names one."""
-    free = {key: value for key, value in os.environ.items() if key != "OPENBLAS_CORETYPE"}
-    return output([BIN / "nn-bench", "gemm", "--shape", "64x64x64", "--secs", "0.01"],
-                  free)["kernel"]
+def torch_blas(python):
+    config = output([python, "-c", "import json, torch; print(json.dumps(torch.__config__.show()))"], os.environ)
+    found = re.search(r"BLAS_INFO=(\w+)", config)
+    return found[1] if found else "unknown"
 
 
-def tuned(kernel):
-    """The environment in which Debian's PyTorch is fastest on one thread."""
-    environment = dict(os.environ, OPENBLAS_CORETYPE=kernel, OPENBLAS_NUM_THREADS="1",
-                       OMP_NUM_THREADS="1")
-    if kernel in ("SkylakeX", "Cooperlake"):
-        environment["ATEN_CPU_CAPABILITY"] = "avx512"
-    if os.path.isdir(OPENMP_BLAS):
-        environment["LD_LIBRARY_PATH"] = OPENMP_BLAS
-    return environment
+def train_example(job, python, pin):
+    warmup, steps = EXAMPLE_STEPS[job.model]
+    with tempfile.TemporaryDirectory() as directory:
+        config = training.write_config(pathlib.Path(directory), job.model, warmup + steps)
+        if job.who == "torch":
+            return output(pin + [python, training.TORCH_TRAIN, config, str(warmup)], training.TORCH_ENVIRONMENT)
+        run = config.with_name("run")
+        output(pin + [BIN / "gradwire-coordinator", "train", config, "--standalone", "0", "--threads", "1",
+                      "--json", "--out", run], os.environ)
+        return {"sps": training.samples_per_second(run, warmup)}
 
 
-def measure(job, kernel, cpu, secs):
+def measure(job, python, cpu, secs):
     pin = ["taskset", "-c", str(cpu)] if job.threads == 1 else []
+    if job.task == "example":
+        return train_example(job, python, pin)
     if job.who == "torch":
-        return output(pin + [PYTHON, HERE / "torch_peer.py", *job.common(secs)], tuned(kernel))
+        return output(pin + [python, HERE / "torch_peer.py", *job.common(secs)], training.TORCH_ENVIRONMENT)
     if job.who == "cluster":
         return train_cluster(job)
     return output(pin + [BIN / "nn-bench", *job.common(secs), "--leaf", str(job.leaf),

@@ -40,7 +40,7 @@ def read_idx(path, header):
 
 def build(name):
     if name in CONVOLUTIONS:
-        return torch.nn.Sequential(*CONVOLUTIONS[name](torch.nn))
+        return torch.nn.Sequential(*CONVOLUTIONS[name](torch.nn)).to(memory_format=torch.channels_last)
     widths, activation = NETS[name]
     layers = []
     for i, (inputs, outputs) in enumerate(zip(widths, widths[1:])):
@@ -52,10 +52,10 @@ def build(name):
 
 def optimizer(name, net):
     if name == "sgd":
-        return torch.optim.SGD(net.parameters(), lr=0.05)
+        return torch.optim.SGD(net.parameters(), lr=0.05, fused=True)
     if name == "momentum":
-        return torch.optim.SGD(net.parameters(), lr=0.05, momentum=0.9)
-    return torch.optim.Adam(net.parameters(), lr=0.001)
+        return torch.optim.SGD(net.parameters(), lr=0.05, momentum=0.9, fused=True)
+    return torch.optim.Adam(net.parameters(), lr=0.001, fused=True)
 
 
 def run_infer(args, net, x):
@@ -121,6 +121,7 @@ def main():
     args = parser.parse_args()
 
     torch.set_num_threads(1)
+    torch.set_flush_denormal(True)
     torch.manual_seed(1)
     pixels = read_idx(args.data + "/train-images-idx3-ubyte", 16)
     shape = (-1, 1, 28, 28) if args.model in CONVOLUTIONS else (-1, 784)

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 enum { CHUNK_DEFAULT = 60000, SOCKET_BYTES = 4 << 20, PENDING_MAX = 64 };
+enum { SERVICE_MS = 1 }; /* ENet does not retransmit while enet_host_service sleeps */
 
 static uint32_t pending;
 
@@ -110,7 +111,8 @@ static void send_all(const struct args *a)
                 fail("enet_peer_send");
             left -= n;
         }
-        if (enet_host_service(host, &event, 1) > 0 && event.type == ENET_EVENT_TYPE_DISCONNECT)
+        if (enet_host_service(host, &event, SERVICE_MS) > 0 &&
+            event.type == ENET_EVENT_TYPE_DISCONNECT)
             break;
     }
     enet_peer_disconnect_now(peer, 0);
@@ -129,7 +131,8 @@ static void pong(const struct args *a)
     ENetEvent event;
 
     for (;;) {
-        if (enet_host_service(host, &event, 1000) <= 0 || event.type != ENET_EVENT_TYPE_RECEIVE)
+        if (enet_host_service(host, &event, SERVICE_MS) <= 0 ||
+            event.type != ENET_EVENT_TYPE_RECEIVE)
             continue;
         answer(host, event.peer, event.packet->data, event.packet->dataLength);
         enet_packet_destroy(event.packet);
@@ -154,7 +157,7 @@ static void ping(const struct args *a)
 
         answer(host, peer, body, a->size);
         do
-            got = enet_host_service(host, &event, 1000);
+            got = enet_host_service(host, &event, SERVICE_MS);
         while ((got <= 0 || event.type != ENET_EVENT_TYPE_RECEIVE) && clock_seconds() - sent < 10);
         if (got <= 0)
             break;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-/* Kernel TCP.  --mode names the congestion control (cubic), whatever the system's default is. */
+/* Kernel TCP.  --mode names the congestion control (cubic), whatever the system's default is;
+ * --mode spin is cubic with reads that poll instead of sleeping. */
 #include "both.h"
 #include "stream.h"
 
@@ -15,6 +16,7 @@
 #include <unistd.h>
 
 static uint8_t bytes[STREAM_CALL_BYTES]; /* of both */
+static bool spin;
 
 static void fail(const char *what)
 {
@@ -24,7 +26,7 @@ static void fail(const char *what)
 
 static int open_socket(const struct args *a, struct sockaddr_in *name)
 {
-    const char *control = *a->mode ? a->mode : "cubic";
+    const char *control = *a->mode && !spin ? a->mode : "cubic";
     int fd = socket(AF_INET, SOCK_STREAM, 0);
     int mss = (int)a->mss;
     int on = 1;
@@ -74,7 +76,12 @@ static long put(intptr_t fd, const char *from, size_t len)
 
 static long get(intptr_t fd, char *to, size_t room)
 {
-    return recv((int)fd, to, room, 0);
+    ssize_t n;
+
+    do
+        n = recv((int)fd, to, room, spin ? MSG_DONTWAIT : 0);
+    while (spin && n < 0 && errno == EAGAIN);
+    return n;
 }
 
 static void limit(intptr_t fd, double secs)
@@ -206,6 +213,7 @@ int main(int argc, char **argv)
                                           .shut = shut};
     const struct args a = args_parse(argc, argv);
 
+    spin = args_mode_has(&a, "spin");
     if (args_role_is(&a, "both"))
         both(&a);
     else if (args_role_is(&a, "mirror"))

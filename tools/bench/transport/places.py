@@ -28,6 +28,13 @@ class Place:
         # setpriv comes last: what it sets would not outlive entering a namespace.
         return [*self.enter(side), "setpriv", "--pdeathsig", "KILL", "--", *words]
 
+    def configure(self, side, script):
+        done = subprocess.run([*self.enter(side), "sh", "-c", script], capture_output=True, text=True,
+                              check=False)
+        if done.returncode != 0:
+            self.close()
+            raise Failure(f"{script}: {done.stderr.strip()}")
+
     def counters(self):
         """What side 0's link has counted."""
         return self.network.counters()[0]
@@ -56,21 +63,23 @@ class OwnLoopback(Place):
     def __init__(self, seed):
         super().__init__(seed)
         self.network = nets.up(f"bench-{os.getpid()}", 2, [""], "ours", stay=False)
-        done = subprocess.run([*self.enter(0), "sh", "-c", self.setup], capture_output=True, text=True,
-                              check=False)
-        if done.returncode != 0:
-            self.close()
-            raise Failure(f"{self.setup}: {done.stderr.strip()}")
+        self.configure(0, self.setup)
 
     def enter(self, _side):
         return self.network.node(0)
 
 
 class NarrowLoopback(OwnLoopback):
-    """Like a network card without TCP's offloads; UDP_SEGMENT and UDP_GRO stay."""
+    """Like a network card with segmentation offloads for both TCP and UDP."""
 
     narrow = True
-    setup = "ip link set lo up mtu 1500 && ethtool -K lo tso off gso off gro off"
+    setup = "ip link set lo up mtu 1500 && ethtool -K lo tso on gso on gro on tx-udp-segmentation on"
+
+
+class PlainLoopback(NarrowLoopback):
+    """Like a network card without them."""
+
+    setup = "ip link set lo up mtu 1500 && ethtool -K lo tso off gso off gro off tx-udp-segmentation off"
 
 
 class Port(OwnLoopback):
@@ -85,16 +94,21 @@ class Link(Place):
 
     narrow = True
     text = ""
+    batching = False  # the emulator can batch only UDP, which is unfair to TCP
+    route = ""  # options of ip-route(8)
 
     def __init__(self, seed):
         super().__init__(seed)
         self.network = nets.up(f"bench-{os.getpid()}", 2, [f"{self.text},seed={seed}"], "ours",
-                               stay=False)
+                               stay=False, batching=self.batching)
         self.ip = self.network.address(1)
+        if self.route:
+            for side in (0, 1):
+                self.configure(side, f"ip route change 10.77.0.0/24 dev link0 {self.route}")
 
     def enter(self, side):
         return self.network.node(side)
 
 
-def link(text):
-    return type("Link", (Link,), {"text": text})
+def link(text, **more):
+    return type("Link", (Link,), {"text": text, **more})

@@ -36,6 +36,8 @@ CONTENDERS = {
     "rdt-spin": ("rdt-bench", ["--mode", "spin"], ETHERNET, 1424),
     "rdt-bounded": ("rdt-bench", ["--budget", BUDGET], ETHERNET, 1424),
     "rdt-epoll": ("rdt-bench", ["--mode", "epoll"], ETHERNET, 1424),
+    "rdt-no-gso": ("rdt-bench", ["--mode", "no-gso,no-gro"], ETHERNET, 1424),
+    "tcp-spin": ("peer_tcp", ["--mode", "spin"], [], 1448),
     "tcp-cubic": ("peer_tcp", ["--mode", "cubic"], [], 1448),
     "tcp-bbr": ("peer_tcp", ["--mode", "bbr"], [], 1448),
     "udp": ("peer_udp", [], ETHERNET, 1472),
@@ -76,7 +78,7 @@ def build(bench, where):
         if done.returncode != 0:
             del built[name]
             reason = next((text for text in done.stderr.splitlines() if "error" in text), "")
-            print(f"without {name}" + (f" (apt-get install {package})" if package else "")
+            print(f"skipping {name}" + (f" (apt-get install {package})" if package else "")
                   + f": {reason}")
     return built
 

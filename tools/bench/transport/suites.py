@@ -4,7 +4,7 @@ import dataclasses
 import typing
 
 import measure
-from places import Link, Loopback, NarrowLoopback, OwnLoopback, Port, link
+from places import Link, Loopback, NarrowLoopback, OwnLoopback, PlainLoopback, Port, link
 from programs import CONTENDERS, UPDATE
 
 OTHERS = ["enet", "udt4", "srt", "usrsctp"]
@@ -36,48 +36,55 @@ class Case:
 
 @dataclasses.dataclass
 class Suite:
+    title: str
     about: str
     cases: list
+    plot: tuple = ()  # (title, column)
 
 
 GOODPUT = Column("bps", "MB/s", 8e6)
-CPU = [Column("cpu", "CPU s/GB", 1, 2), Column("cpu_send", "sender's", 1, 2),
-       Column("cpu_receive", "receiver's", 1, 2)]
-POSSIBLE = Column("possible", "% of the possible", 0.01)
+GOODPUT_PLOT = ("Goodput in MB/s (higher is better)", GOODPUT)
+CPU = [Column("cpu", "CPU s/GB", 1, 2), Column("cpu_send", "sender", 1, 2),
+       Column("cpu_receive", "receiver", 1, 2)]
+POSSIBLE = Column("possible", "% of capacity", 0.01)
 ON_THE_WIRE = [Column("over_ideal", "bytes / ideal", 1, 3),
                Column("queue", "% dropped by the queue", 0.01, 2)]
 
 
 def times(unit, scale, digits=1):
     return [Column(key, f"{name} {unit}", scale, digits)
-            for key, name in (("p50", "p50"), ("p99", "p99"), ("p999", "p99.9"))]
+            for key, name in (("p50", "p50"), ("p99", "p99"), ("max", "max"))] + [Column("n", "samples", 1, 0)]
+
+
+FEW_TIMES = [column for column in times("ms", 1e3) if column.key != "p99"]  # too few samples for it
 
 
 # ---------- loopback ----------
 
 
-def loop_case(name, place, size):
-    return Case(name, place, ["rdt", "rdt-epoll", *TCP, *OTHERS, "udp"], [GOODPUT, *CPU],
-                lambda built, who, where, scale: measure.bulk(built, who, where, size * scale, 1.2))
+def loop_case(name, place, contenders):
+    return Case(name, place, contenders, [GOODPUT, *CPU],
+                lambda built, who, where, scale: measure.bulk(built, who, where, 2 * GB * scale, 0.8))
 
 
 def ping_case(name, size, contenders):
     return Case(name, Loopback, contenders, times("us", 1),
                 lambda built, who, where, scale: measure.ping(built, who, where, size,
-                                                              20000 * scale, 1.2))
+                                                              20000 * scale, 0.5))
 
 
-SPINNING = ["rdt-spin", "udp-spin", "udp-uring-spin"]
-LOOP = Suite("Bulk over loopback, with datagrams as large as its MTU allows.",
-             [loop_case("large", Loopback, GB)])
-LOOP1472 = Suite("Bulk over a loopback with an MTU of 1500 and without TCP's offloads; UDP_SEGMENT "
-                 "and UDP_GRO stay, as on a network card that has no more.",
-                 [loop_case("1472", NarrowLoopback, GB)])
-PING = Suite("Round trips over loopback. udp-uring is the floor for rdt: the same system calls, "
-             "and nothing else. The -spin ones never sleep; rdt-epoll is what rdt does where io_uring "
-             "is refused.",
-             [ping_case("64 B", 64, ["rdt", "rdt-epoll", "udp-uring", "udp", "tcp-cubic", *OTHERS, *SPINNING]),
-              ping_case("1 KiB", 1024, ["rdt", "udp-uring", "udp", "tcp-cubic", *SPINNING])])
+EVERY = ["rdt", "rdt-epoll", *TCP, *OTHERS, "udp"]
+LOOP = Suite("Bulk over loopback", "Up to 2 GB or 0.8 s, limited by the CPU.",
+             [loop_case("MTU 65536", Loopback, EVERY)])
+LOOP1472 = Suite("Bulk over loopback at MTU 1500",
+                 "Up to 2 GB or 0.8 s. With device offloads off, the kernel splits the batches of both TCP "
+                 "and rdt in software. ENet, UDT4, SRT and usrsctp do not use offloads.",
+                 [loop_case("Offloads on", NarrowLoopback, EVERY),
+                  loop_case("Offloads off", PlainLoopback, ["rdt", "rdt-no-gso", *TCP])], GOODPUT_PLOT)
+PING = Suite("Round trips over loopback", "Lower is better. `udp-uring` makes rdt's system calls with no protocol.",
+             [ping_case("64 B, sleeping", 64, ["rdt", "rdt-epoll", "udp-uring", "udp", "tcp-cubic", *OTHERS]),
+              ping_case("1 KiB, sleeping", 1024, ["rdt", "udp", "tcp-cubic"]),
+              ping_case("64 B, spinning", 64, ["rdt-spin", "tcp-spin", "udp-spin", "udp-uring-spin"])])
 
 # ---------- links ----------
 
@@ -95,83 +102,91 @@ def loss_path(name, rate_mbit, rtt_ms, percent):
 
 def link_case(where, size, secs, contenders):
     name, place, gives = where
-    return Case(name, place, contenders, [POSSIBLE, GOODPUT, *ON_THE_WIRE],
+    return Case(name, place, contenders, [GOODPUT, POSSIBLE, *ON_THE_WIRE, CPU[0]],
                 lambda built, who, there, scale: measure.link_bulk(
                     built, who, there, max(size * scale, MB), secs, gives))
 
 
-LINK_LOSSES = (0, 0.1, 1, 5, 10, 20)
-LINK = Suite("Bulk through 1 Gbit/s, 1 ms, independent losses both ways, a queue of 5 ms.",
-             [link_case(loss_path(f"{p} %", 1000, 1, p), 300 * MB, 3.2,
+LINK = Suite("Bulk over a lossy gigabit link", "1 Gbit/s, 1 ms, random loss, a 5 ms queue; up to 150 MB or 1.5 s.",
+             [link_case(loss_path(f"{p} % loss", 1000, 1, p), 150 * MB, 1.5,
                         ["rdt", *(TCP if p <= 1 else ["tcp-bbr"]), *(OTHERS if p == 1 else [])])
-              for p in LINK_LOSSES])
-WAN = Suite("Bulk through longer paths, a queue of one RTT.", [
-    link_case(loss_path("100 Mbit/s 40 ms 0 %", 100, 40, 0), 40 * MB, 4.5, ["rdt", *TCP]),
-    link_case(loss_path("100 Mbit/s 40 ms 1 %", 100, 40, 1), 40 * MB, 4.5, ["rdt", *TCP]),
-    link_case(loss_path("100 Mbit/s 40 ms 5 %", 100, 40, 5), 40 * MB, 4.5, ["rdt", "tcp-bbr"]),
-    link_case(path("100 Mbit/s 40 ms, 5 % reordered by 2 ms", 100, 40, "reorder=5%:2ms"), 40 * MB,
-              4.5, ["rdt", "tcp-bbr"]),
-    link_case(path("50 Mbit/s 100 ms, 2 % in bursts of 4", 50, 100, "burst=0.51:25",
-                   0.51 / 25.51), 20 * MB, 5, ["rdt", "tcp-bbr"]),
-    link_case(loss_path("20 Mbit/s 300 ms 1 %", 20, 300, 1), 25 * MB, 12, ["rdt"]),
-])
-PINGLINK = Suite("Round trips of 64 B through 1 Gbit/s, 1 ms, 1 % loss both ways.", [
-    Case("1 ms 1 %", loss_path("", 1000, 1, 1)[1], ["rdt", "tcp-cubic", "tcp-bbr", "enet", "udp"],
-         times("ms", 1e3, 2),
-         lambda built, who, there, scale: measure.ping(built, who, there, 64, 3000 * scale, 4))])
+              for p in (0, 1, 5, 20)], GOODPUT_PLOT)
+PACED = Suite("CPU cost at 1 Gbit/s",
+              "150 MB over a 0.2 ms link. Here the emulator passes UDP in batches, like a card with offloads. "
+              "It cannot do so for TCP, which is therefore left out.", [
+    Case("UDP offloads on", link("rate=1gbit,delay=100us,jitter=20us,queue=512k", batching=True),
+         ["rdt", "rdt-epoll"], [*CPU, GOODPUT],
+         lambda built, who, there, scale: measure.bulk(built, who, there, max(150 * MB * scale, MB), 2))])
+WAN = Suite("Bulk over long paths", "Transfers of 2 to 7 s, start-up included. The queue holds one round trip.", [
+    link_case(loss_path("100 Mbit/s, 40 ms, 0 % loss", 100, 40, 0), 25 * MB, 2.8, ["rdt", *TCP]),
+    link_case(loss_path("100 Mbit/s, 40 ms, 1 % loss", 100, 40, 1), 25 * MB, 2.8, ["rdt", *TCP]),
+    link_case(loss_path("100 Mbit/s, 40 ms, 5 % loss", 100, 40, 5), 25 * MB, 2.8, ["rdt", "tcp-bbr"]),
+    link_case(path("100 Mbit/s, 40 ms, 5 % reordered by 2 ms", 100, 40, "reorder=5%:2ms"), 25 * MB,
+              2.8, ["rdt", "tcp-bbr"]),
+    link_case(path("50 Mbit/s, 100 ms, 2 % loss in bursts of 4", 50, 100, "burst=0.51:25",
+                   0.51 / 25.51), 15 * MB, 4, ["rdt", "tcp-bbr"]),
+    link_case(loss_path("20 Mbit/s, 300 ms, 1 % loss", 20, 300, 1), 10 * MB, 7, ["rdt", "tcp-bbr"]),
+], GOODPUT_PLOT)
+PINGLINK = Suite("Round trips over a lossy link",
+                 "64 B over 1 Gbit/s, 1 ms, 1 % loss. TCP's tail is its minimum retransmission timeout, "
+                 "200 ms by default. The second case lowers it on the route.", [
+    Case(name, link("rate=1gbit,delay=500us,loss=1%", route=route), contenders, times("ms", 1e3, 2),
+         lambda built, who, there, scale: measure.ping(built, who, there, 64, 1500 * scale, 3))
+    for name, route, contenders in (("Default settings", "", ["rdt", "tcp-bbr", "enet"]),
+                                    ("TCP with rto_min 1ms", "rto_min 1ms", ["rdt", "tcp-bbr"]))],
+    ("99th percentile round trip in ms (lower is better)", Column("p99", "p99 ms", 1e3)))
 
 # ---------- short messages, several flows ----------
 
-SHORT = Suite("Messages of 200 KiB on an open connection, answered by 8 bytes; and 247 KB each way "
-              "at the same instant, until both are whole. 100 Mbit/s, 40 ms.", [
-    Case("200 KiB 5 %", loss_path("", 100, 40, 5)[1], ["rdt", "tcp-bbr"], times("ms", 1e3),
+SHORT = Suite("Short messages",
+              "Completion time on an open connection over 100 Mbit/s, 40 ms: a message with an 8-byte reply, "
+              "and a simultaneous exchange. The maximum includes the first message's slow start.", [
+    Case("200 KiB, 5 % loss", loss_path("", 100, 40, 5)[1], ["rdt", "tcp-bbr"], FEW_TIMES,
          lambda built, who, there, scale: measure.ping(
-             built, who, there, 200 << 10, 120 * scale, 14, reply=8)),
-    Case("both 247 KB 1 %", loss_path("", 100, 40, 1)[1], ["rdt", "tcp-bbr"], times("ms", 1e3),
+             built, who, there, 200 << 10, 120 * scale, 5, reply=8)),
+    Case("247 KB each way, 1 % loss", loss_path("", 100, 40, 1)[1], ["rdt", "tcp-bbr"], FEW_TIMES,
          lambda built, who, there, scale: measure.both(built, who, there, 247 * KB, 70 * scale,
-                                                       14))])
+                                                       6))])
 
-BOUNDED = Suite("Model updates of 4 MiB on an open connection, each after the answer to the one before, "
-                "until they are there, over 300 Mbit/s, 40 ms, 5 % of loss. rdt-bounded lets 2 % of each "
-                "be missing.", [
-    Case("4 MiB 5 %", loss_path("", 300, 40, 5)[1], ["rdt", "rdt-bounded"], times("ms", 1e3),
+BOUNDED = Suite("Bounded loss", "One-way delivery time of successive messages over 300 Mbit/s, 40 ms. "
+                "`rdt-bounded` may leave out 2 % of each message.", [
+    Case("4 MiB, 5 % loss", loss_path("", 300, 40, 5)[1], ["rdt", "rdt-bounded"], FEW_TIMES,
          lambda built, who, there, scale: measure.ping(
-             built, who, there, UPDATE, 120 * scale, 40, mode="arrival"))])
+             built, who, there, UPDATE, 120 * scale, 5, mode="arrival"))])
 
 SHARE = [Column("share", "% for rdt", 0.01), Column("jain", "Jain's index", 1, 3),
          Column("sum", "MB/s together", 8e6)]
-FAIR = Suite("Who gets what of a bottleneck: 100 Mbit/s, 40 ms, a queue of one bandwidth-delay "
-             "product (beside TCP the first 20 of 45 s do not count: so long it takes to recover "
-             "from what the two do to each other in starting); and what a queue of eight packets "
-             "drops at 10 Mbit/s, 40 ms.", [
-    Case("beside tcp-cubic", loss_path("", 100, 40, 0)[1], ["rdt"], SHARE,
+FAIR = Suite("Fairness",
+             "Two flows share 100 Mbit/s, 40 ms and a queue of one round trip. Against TCP, the first 20 of 45 s "
+             "are excluded while the flows converge. The last case is one flow over 10 Mbit/s, 40 ms.", [
+    Case("Against tcp-cubic", loss_path("", 100, 40, 0)[1], ["rdt"], SHARE,
          lambda built, who, there, scale: measure.shares(
              built, there, "tcp-cubic", max(45 * scale, 1), 20 * scale)),
-    Case("two rdt", loss_path("", 100, 40, 0)[1], ["rdt"], SHARE,
+    Case("Two rdt flows", loss_path("", 100, 40, 0)[1], ["rdt"], SHARE,
          lambda built, who, there, scale: measure.shares(built, there, "rdt", max(8 * scale, 1))),
-    Case("8 packets of queue", link("rate=10mbit,delay=20ms,queue=12000"), ["rdt"],
+    Case("A queue of 8 packets", link("rate=10mbit,delay=20ms,queue=12000"), ["rdt"],
          [Column("loss", "% dropped", 0.01, 2), GOODPUT],
          lambda built, who, there, scale: measure.settled_loss(
              built, who, there, max(7 * scale, 1), max(2 * scale, 0.5)))])
-INCAST = Suite("32 endpoints that send a message of 1 MiB each to one whose socket buffer is 256 KiB, "
-               "beginning at one instant, in datagrams of 1472 bytes, against one that sends a message "
-               "of 32 MiB: the mean of eight rounds, as a training has one in each step, after a first "
-               "that does not count. The receiver is behind a port of 10 Gbit/s, as many machines share "
-               "one. Without it, over loopback, what limits them is that one thread plays the 32.", [
+INCAST = Suite("Many senders",
+               "32 endpoints each send 1 MiB at once, in 1472-byte datagrams, to a receiver with a 256 KiB socket "
+               "buffer; the baseline is one sender with 32 MiB. Mean of eight bursts after one for warm-up. "
+               "One thread runs all senders, which is the limit over loopback.", [
     Case(name, place, ["rdt"],
-         [Column("ms", "ms"), Column("one_ms", "ms of one"), Column("slower", "times as long", 1, 2),
-          Column("again", "% sent again", 0.01, 2)], measure.incast)
-    for name, place in (("32 senders", Port), ("32 senders, loopback", Loopback))])
-IDLE = Suite("Connections that say nothing, dead after 60 s, to one program over loopback: 12 s, in "
-             "which each is asked once whether it lives; the side that has the larger figure.", [
-    Case("10 000 connections", Loopback, ["rdt"],
+         [Column("ms", "ms"), Column("one_ms", "ms, one sender"), Column("slower", "times as long", 1, 2),
+          Column("again", "% retransmitted", 0.01, 2)], measure.incast)
+    for name, place in (("32 senders, 10 Gbit/s port", Port), ("32 senders, loopback", Loopback))])
+IDLE = Suite("Idle connections", "Two processes over loopback for 12 s, which is one keep-alive per connection "
+             "with a 60 s timeout. Figures are for the more expensive side.", [
+    Case("10,000 connections", Loopback, ["rdt"],
          [Column("resident", "resident bytes each", 1, 0), Column("taken", "allocated bytes each", 1, 0),
           Column("cpu", "% of a core", 0.01, 2)],
          lambda built, who, there, scale: measure.idle(built, who, there, 10000 * scale,
                                                        max(12 * scale, 1), 60))])
 
 SUITES = {"loop": LOOP, "loop1472": LOOP1472, "ping": PING, "pinglink": PINGLINK, "link": LINK,
-          "wan": WAN, "short": SHORT, "bounded": BOUNDED, "fair": FAIR, "incast": INCAST, "idle": IDLE}
+          "cpu": PACED, "wan": WAN, "short": SHORT, "bounded": BOUNDED, "fair": FAIR, "incast": INCAST,
+          "idle": IDLE}
 QUICK = ["loop", "ping", "short", "incast", "idle"]  # every role
 
 

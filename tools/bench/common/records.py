@@ -1,0 +1,54 @@
+# SPDX-License-Identifier: MIT
+"""Result files: one JSON object per line, appended as measurements finish."""
+import datetime
+import json
+import os
+import platform
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+Record = dict[str, Any]
+ROOT = Path(__file__).resolve().parents[3]
+
+
+def setup() -> dict[str, str]:
+    """Describes the machine and sources. Stored with every result, so pages can be generated elsewhere."""
+    lines = (line.partition(":") for line in Path("/proc/cpuinfo").read_text().splitlines())
+    cpu = {key.strip(): value.strip() for key, _, value in lines}
+    flags = cpu.get("flags", "").split()
+    simd = "AVX-512" if "avx512f" in flags else "AVX2" if "avx2" in flags else platform.machine()
+    cores = f"{len(os.sched_getaffinity(0))} {'virtual ' if 'hypervisor' in flags else ''}cores"
+    commit = subprocess.run("git describe --always --dirty", shell=True, cwd=ROOT, capture_output=True, text=True)
+    return {"CPU": f"{cpu.get('model name', 'unknown')}, {simd}, {cores}",
+            "Memory": f"{os.sysconf('SC_PAGE_SIZE') * os.sysconf('SC_PHYS_PAGES') / 2 ** 30:.0f} GiB",
+            "Linux": platform.release().partition("-")[0],
+            "Commit": commit.stdout.strip() or "unknown",
+            "Date": datetime.date.today().isoformat()}
+
+
+def append(path: Path, record: Record) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open("a") as file:
+        print(json.dumps(record), file=file)
+
+
+def load(path: Path, *keys: str) -> list[Record]:
+    """Reads all records, oldest first. Exits with a message unless each has all of `keys`."""
+    try:
+        lines = path.read_bytes().splitlines()
+    except OSError as error:
+        sys.exit(f"{path}: {error.strerror}")
+    found = []
+    for number, line in enumerate(lines, 1):
+        try:
+            record = json.loads(line)
+        except ValueError:
+            record = None
+        if not isinstance(record, dict) or not all(key in record for key in keys):
+            sys.exit(f"{path}:{number}: expected a JSON object with the keys {', '.join(keys)}")
+        found.append(record)
+    if not found:
+        sys.exit(f"{path}: contains no results")
+    return found

@@ -1,0 +1,47 @@
+# SPDX-License-Identifier: MIT
+"""The training job that Gradwire and PyTorch both run: a shipped example, cut to a number of steps."""
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from records import ROOT
+
+EXAMPLES = {"mlp": "fashion-mlp.json", "lenet": "lenet5-fashion.json", "cnn": "fashion-cnn.json"}
+BATCH, LEAF = 256, 32
+TORCH_TRAIN = Path(__file__).with_name("torch_train.py")
+# With glibc's default thresholds, PyTorch maps and unmaps its large tensors in every step.
+TORCH_ENVIRONMENT = {**os.environ, "OMP_NUM_THREADS": "1", "MALLOC_TRIM_THRESHOLD_": str(1 << 30),
+                     "MALLOC_MMAP_THRESHOLD_": str(32 << 20)}
+
+
+def write_config(directory: Path, model: str, steps: int) -> Path:
+    """One epoch of `steps` batches, without evaluation or augmentation."""
+    lines = (ROOT / "examples" / EXAMPLES[model]).read_text().splitlines()
+    config = json.loads("\n".join(line.partition("//")[0] for line in lines))
+    config["data"] = {key: config["data"][key] for key in ("train", "normalize")} | {"train_limit": steps * BATCH}
+    config["train"] |= {"epochs": 1, "batch": BATCH, "leaf": LEAF}
+    path = directory / "config.json"
+    path.write_text(json.dumps(config))
+    return path
+
+
+def samples_per_second(run: Path, warmup: int) -> float:
+    """Throughput of a finished Gradwire run after its first `warmup` steps."""
+    events = map(json.loads, (run / "run.jsonl").read_text().splitlines())
+    timed = [event for event in events if "samples" in event][warmup:]
+    return sum(step["samples"] for step in timed) / sum(step["seconds"] for step in timed)
+
+
+def torch_version(python: str) -> str | None:
+    """None, with a message, unless `python` has a PyTorch with fused CPU optimizers."""
+    try:
+        version = subprocess.check_output([python, "-c", "from importlib.metadata import *; print(version('torch'))"],
+                                          text=True, stderr=subprocess.DEVNULL).strip()
+        if [int(part) for part in version.split(".")[:2]] >= [2, 4]:
+            return version
+    except (OSError, subprocess.CalledProcessError):
+        version = "none"
+    print(f"PyTorch 2.4 or later is required, but {python} has {version}; set --python", file=sys.stderr)
+    return None

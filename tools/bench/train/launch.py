@@ -1,0 +1,103 @@
+# SPDX-License-Identifier: MIT
+"""One measurement: starts Gradwire or PyTorch on a fresh emulated network."""
+import argparse
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import tempfile
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import links
+import network
+import training
+from cases import Case
+
+TIMEOUT_S = 120
+Command = Sequence[str | Path]
+
+
+class RunFailed(Exception):
+    pass
+
+
+def link_text(case: Case) -> str:
+    return case.link if "=" in case.link else links.profiles()[case.link][0]
+
+
+def stop(process: subprocess.Popen[bytes]) -> None:
+    if process.returncode is None:
+        os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+def run_together(commands: Sequence[Command], directory: Path, environment: Mapping[str, str] = os.environ) -> str:
+    """Runs all commands until the first one ends or any fails. Returns the first one's output."""
+    with contextlib.ExitStack() as cleanup:
+        processes = []
+        for i, command in enumerate(commands):
+            with open(directory / f"{i}.out", "w") as out, open(directory / f"{i}.log", "w") as log:
+                processes.append(subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=log,
+                                                  env=environment, start_new_session=True))
+            cleanup.callback(stop, processes[-1])
+        for _ in range(TIMEOUT_S):
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                processes[0].wait(1)
+            for i, process in enumerate(processes):
+                if process.poll():
+                    raise RunFailed(f"exit code {process.returncode}: {(directory / f'{i}.log').read_text()[-600:]}")
+            if processes[0].returncode == 0:
+                return (directory / "0.out").read_text()
+    raise RunFailed(f"not finished after {TIMEOUT_S} s: {(directory / '0.log').read_text()[-600:]}")
+
+
+def vector_bytes(model: Path) -> int:
+    """The size of a safetensors file without its header."""
+    content = model.read_bytes()
+    return len(content) - 8 - int.from_bytes(content[:8], "little")
+
+
+def run_gradwire(case: Case, side: str, net: network.Network, config: Path,
+                 options: argparse.Namespace) -> dict[str, float]:
+    run, address = config.with_name("run"), f"{net.address(0)}:7171"
+    limits = case.cpu_limits[:1] if side == "single" else case.cpu_limits
+    coordinator = [*net.node(0), options.build / "bin/gradwire-coordinator", "train", config, "--out", run]
+    for setting in (["cluster.use_all_nodes=true"] if side == "gradwire" else []) + options.set:
+        coordinator += ["--set", setting]
+    if limits == (100,):
+        commands = [[*coordinator, "--standalone", "0", "--threads", "1"]]
+    else:
+        commands = [[*coordinator, "--listen", address, "--nodes", str(len(limits))]]
+        for i, limit in enumerate(limits):
+            commands.append([*net.node(i), options.build / "bin/gradwire-node", "--join", address, "--threads", "1",
+                             "--wait", "60", *(["--cpu-limit", str(limit)] if limit < 100 else [])])
+    run_together(commands, config.parent)
+    warmup, steps = case.length(side)
+    sent = max(row["bytes"] for row in net.counters()[1:])  # the first link also carries the data set
+    return {"sps": training.samples_per_second(run, warmup),
+            "vectors": sent / (warmup + steps) / vector_bytes(run / "model.safetensors")}
+
+
+def run_ddp(case: Case, net: network.Network, config: Path, python: str) -> dict[str, float]:
+    for i in range(len(case.cpu_limits)):
+        run_together([[*net.node(i), *"ip route change 10.77.0.0/24 dev link0 congctl bbr".split()]], config.parent)
+    command = [*net.node(0), python, training.TORCH_TRAIN, config, str(case.length("ddp")[0]), *net.state["nodes"]]
+    return json.loads(run_together([command], config.parent, training.TORCH_ENVIRONMENT).splitlines()[-1])
+
+
+def measure(case: Case, side: str, seed: int, options: argparse.Namespace) -> dict[str, float]:
+    with contextlib.ExitStack() as cleanup:
+        directory = (tempfile.mkdtemp(prefix=f"{case.model}-{side}-", dir=options.keep) if options.keep
+                     else cleanup.enter_context(tempfile.TemporaryDirectory()))
+        config = training.write_config(Path(directory).resolve(), case.model, sum(case.length(side)))
+        net = network.up(f"train-{os.getpid()}", len(case.cpu_limits), [f"{link_text(case)},seed={seed}"], "ours",
+                         stay=False, batching=not options.no_batching)
+        try:
+            result = (run_ddp(case, net, config, options.python) if side == "ddp"
+                      else run_gradwire(case, side, net, config, options))
+        finally:
+            with network.locked():
+                net.down()
+    return result
