@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""Every test that docs/cases.md names exists, and every row names one.
+"""Every test that tests/cases.md names exists, and every row names one.
 
 cases.py BUILD: asks the ctest of a build which tests there are.
 """
@@ -24,20 +24,20 @@ def main():
     for path in (ROOT / "tests").rglob("*.c"):
         written |= set(re.findall(r"^START_TEST\((\w+)\)", path.read_text(), re.M))
     faults, rows = [], {}
-    for number, line in enumerate((ROOT / "docs/cases.md").read_text().splitlines(), 1):
+    for number, line in enumerate((ROOT / "tests/cases.md").read_text().splitlines(), 1):
         row = ROW.match(line)
         if not row:
             continue
         names = NAME.findall(row[3])
         if not names or row[1] in rows:
-            faults.append(f"docs/cases.md:{number}: {row[1]} has no test, or two rows")
+            faults.append(f"tests/cases.md:{number}: {row[1]} has no test, or two rows")
         rows[row[1]] = names
         for name in names:
             program, _, test = name.partition("::")
             if program not in registered or (test and test not in written):
-                faults.append(f"docs/cases.md:{number}: {row[1]}: there is no test {name}")
+                faults.append(f"tests/cases.md:{number}: {row[1]}: there is no test {name}")
     if len(rows) < 40:
-        faults.append(f"docs/cases.md: only {len(rows)} rows were understood")
+        faults.append(f"tests/cases.md: only {len(rows)} rows were understood")
     print("\n".join(faults) or f"cases: {len(rows)} cases, {len(set(sum(rows.values(), [])))} tests")
     return 1 if faults else 0
 
