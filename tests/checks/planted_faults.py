@@ -14,7 +14,8 @@ import sys
 import tempfile
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-PARTS = ("cmake", "cluster", "coordinator", "docs", "examples", "nn", "node", "rdt", "tests", "tools")
+PARTS = ("cmake", "cluster", "coordinator", "docs", "examples", "nn", "node", "rdt", "tests", "tools",
+         "train")
 SPDX = "/* SPDX-License-Identifier: MIT */\n"
 failures = []
 cases = 0
@@ -170,7 +171,7 @@ def symbols(root, build, compiler):
     if not expect_pass("symbols", root, command):
         return
     copy = root / "objects"
-    for part in ("rdt", "nn", "cluster", "coordinator", "node"):
+    for part in ("rdt", "nn", "cluster", "train", "coordinator", "node"):
         for path in (build / part).rglob("*.c.o"):
             target = copy / path.relative_to(build)
             target.parent.mkdir(parents=True, exist_ok=True)
@@ -200,7 +201,7 @@ def symbols(root, build, compiler):
          "pthread_mutex_lock")
     evil(nn_home, "planted.c.o", "socket", "sendto", "rdt_send", "pthread_create", "rand")
     evil(home("cluster", "host.c.o"), "planted.c.o", "recvmsg")
-    evil(home("cluster", "stop.c.o"), "stop.c.o", "pthread_create")
+    evil(home("cluster", "process.c.o"), "process.c.o", "pthread_create")
     evil(home("coordinator", "coord.c.o"), "coord.c.o", "clock_gettime", "pthread_create")
     evil(home("node", "worker.c.o"), "worker.c.o", "fopen")
     shutil.rmtree(copy / "nn")
