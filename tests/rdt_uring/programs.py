@@ -359,7 +359,7 @@ class Hello(unittest.TestCase):
             for process in running:
                 said = process.communicate(timeout=60)[1]
                 self.assertEqual((process.returncode, len(said.splitlines())), (3, 1), said)
-                self.assertIn(f"{address} did not answer: ", said)
+                self.assertIn(f"no response from {address}; ", said)
 
     def test_the_other_side_dies(self):
         """In the middle of a message.  Nobody says that all went well."""
@@ -382,7 +382,7 @@ class Hello(unittest.TestCase):
         for process in (listener, sender):
             out, said = process.communicate(timeout=60)
             self.assertEqual((process.returncode, out), (1, b""))
-            self.assertEqual(said, b"the connection ended before the message had arrived: dead\n")
+            self.assertEqual(said, b"connection closed before the message was delivered: dead\n")
 
     def test_a_lost_goodbye_is_repeated(self):
         """Else the listener waits until the sender counts as dead, 2.5 s."""
