@@ -122,7 +122,7 @@ def up_exec_down():
         check([row["put"] for row in state["counters"]] == [20, 0, 20], str(state["counters"]))
         check([row["delivered"] for row in state["counters"]] == [20, 0, 20], "delivered")
         check("node 2" in yard.net("show", "a")[0] and "a: 3 nodes" in yard.net("show")[0], "show")
-        yard.one_line("up", "a", expect=3, says="'a' is up already")
+        yard.one_line("up", "a", expect=3, says="'a' is already up")
         yard.one_line("exec", "a", 3, "--", "true", expect=2, says="nodes 0 to 2")
         yard.net("down", "a")
         check(server.wait(60) == -signal.SIGTERM, "the program in it was not ended")
@@ -160,7 +160,7 @@ def links_are_as_asked():
             [str(ROOT / "tools/netem/compare"), "--count", "6000", "--link",
              "loss=5%,delay=8ms,jitter=1ms", "--link", "loss=20%,burst=4,delay=3ms,duplicate=2%"],
             env=yard.env, capture_output=True, text=True, timeout=60, check=False)
-        check(done.returncode == 0 and done.stdout.count("as asked") >= 2,
+        check(done.returncode == 0 and done.stdout.count("as configured") >= 2,
               done.stdout + done.stderr)
         check(yard.left() == [], str(yard.left()))
 
@@ -171,7 +171,7 @@ def speed():
         done = subprocess.run([str(ROOT / "tools/netem/compare"), "--speed", "--link",
                                "loss=5%,delay=500us,rate=10gbit"], env=yard.env, capture_output=True,
                               text=True, timeout=60, check=False)
-        found = re.search(r"(\d+) packets/s of one core", done.stdout)
+        found = re.search(r"(\d+) packets/s per core", done.stdout)
         check(done.returncode == 0 and found, done.stdout + done.stderr)
         print(done.stdout, end="")
         check(int(found[1]) > 0, done.stdout)
@@ -189,7 +189,7 @@ def crash():
         program.stdout.readline()
         os.kill(pid, signal.SIGKILL)
         wait_until(lambda: not is_running(pid), "the holder has ended")
-        died = f"a: process {pid}, which held it, has died: "
+        died = f"a: holder process {pid} has died; run "
         yard.one_line("show", "a", expect=2, says=died + "tools/netem/net down a")
         yard.one_line("show", expect=0, says=died + "tools/netem/net down a")
         yard.net("up", "a", "--nodes", 3)
@@ -199,7 +199,7 @@ def crash():
         os.kill(pid, signal.SIGKILL)
         wait_until(lambda: not is_running(pid), "the second holder has ended")
         yard.one_line("down", "a", expect=0,
-                      says=f"a: process {pid}, which held it, has died: what it left is taken away")
+                      says=f"a: holder process {pid} has died; cleaning up")
         check(yard.left() == [], "left over")
 
 
@@ -209,7 +209,7 @@ def holder_frozen():
         yard.net("up", "a", "--engine", "ours")  # whose counters are the holder's
         pid = yard.show("a")["pid"]
         os.kill(pid, signal.SIGSTOP)
-        yard.one_line("show", "a", expect=1, says=f"a: process {pid}, which holds it, does not answer")
+        yard.one_line("show", "a", expect=1, says=f"a: holder process {pid} does not respond")
         yard.net("down", "a")
         check(not is_running(pid) and yard.left() == [], "left over")
 
@@ -222,11 +222,11 @@ def damaged_note():
             pid = yard.show("a")["pid"]
             note = yard.path / "a.net" / "state.json"
             note.write_bytes(text)
-            yard.one_line("show", "a", expect=1, says=f"{note} is damaged: tools/netem/net down a")
-            yard.one_line("show", expect=0, says=f"{note} is damaged: tools/netem/net down a")
+            yard.one_line("show", "a", expect=1, says=f"{note} is damaged; run tools/netem/net down a")
+            yard.one_line("show", expect=0, says=f"{note} is damaged; run tools/netem/net down a")
             words = {b"{}": ("down", "a"), b"[1]": ("up", "b", "--engine", "ours")}
             yard.one_line(*words.get(text, ("down", "--all")), expect=0,
-                          says=f"{note} is damaged; its holder is process {pid}, which is ended")
+                          says=f"{note} is damaged; stopping holder process {pid}")
             check(not is_running(pid) and "a.net" not in yard.left(), "left over")
 
 
@@ -257,7 +257,7 @@ def run_to_the_end():
         check((logs / "node-2.log").read_text() == "other 2\n", "the log of node 2")
         shutil.rmtree(logs)
         _, error = yard.net("run", "--", "true", "--", "sh", "-c", "echo why; exit 7", expect=7)
-        check("node 1 ended with 7: why" in error, error)
+        check("node 1 exited with status 7: why" in error, error)
         yard.net("run", "--", "sh", "-c", "exit 5", "--", "true", expect=5)
         check(yard.left() == [], str(yard.left()))
 
@@ -307,12 +307,12 @@ def bad_usage():
                 ("loss=300%", ("up", "a", "--link", "loss=300%")),
                 ("unknown impairment", ("up", "a", "--link", "los=3%")),
                 ("mtu=100", ("up", "a", "--link", "mtu=100")),
-                ("unknown profile 'x': lan wifi", ("up", "a", "--profile", "x")),
+                ("unknown profile 'x'; available: lan wifi", ("up", "a", "--profile", "x")),
                 ("2 to 64", ("up", "a", "--nodes", 1)), ("2 to 64", ("run", "--nodes", 0, "--", "true")),
-                ("no name", ("up", "../a")),
+                ("invalid name", ("up", "../a")),
                 ("3 links for 2", ("up", "a", "--link", "", "--link", "", "--link", "")),
                 ("command for node 0", ("run",)), ("3 commands", ("run", *3 * ("--", "true"))),
-                ("no network 'z'", ("exec", "z", 0, "--", "true")), ("NAME, or --all", ("down",)),
+                ("no network 'z'", ("exec", "z", 0, "--", "true")), ("either NAME or --all", ("down",)),
                 ("invalid choice", ("frobnicate",))):
             yard.one_line(*words, expect=2, says=re.escape(says))
         check(yard.left() == [], str(yard.left()))
@@ -496,7 +496,7 @@ def study():
         check(yard.left() == [], str(yard.left()))
         done = study_of(place, yard)
         check((done.returncode, done.stderr)
-              == (2, "study: study holds a study: choose another --out or remove it\n"), done.stderr)
+              == (2, "study: study already contains a study; remove it or change --out\n"), done.stderr)
 
 
 def study_of_different_weights():

@@ -329,7 +329,7 @@ static void open_control_socket(void)
     if (!control_path)
         return;
     if (strlen(control_path) >= sizeof name.sun_path) {
-        fprintf(stderr, "linkemu: --control: longer than %zu bytes\n", sizeof name.sun_path - 1);
+        fprintf(stderr, "linkemu: --control: path exceeds %zu bytes\n", sizeof name.sun_path - 1);
         exit(2);
     }
     memcpy(name.sun_path, control_path, strlen(control_path));
@@ -345,20 +345,21 @@ static void open_control_socket(void)
 
 static void usage(FILE *to)
 {
-    fputs("usage: linkemu [--nodes N] [--link TEXT]... [--check] [--hold]\n"
-          "               [--single] [--control PATH]\n"
-          "  --nodes N       2 to 64 (2); node i is 10.77.0.(i + 1)\n"
-          "  --link TEXT     what the first node sends passes this link; a second --link is for\n"
-          "                  the second node, and the last for all that are left:\n"
-          "                  loss=5%,burst=4,delay=2ms,jitter=500us,reorder=1%,duplicate=1%,\n"
-          "                  corrupt=1%,rate=100mbit,queue=64k,mtu=1500,seed=7\n"
-          "  --check         reads the links and ends: 0, or 2 and what is wrong with them\n"
-          "  --hold          namespaces without devices, and one more for a switch\n"
-          "  --single        a packet a system call, as before Linux 6.2\n"
-          "  --control PATH  a socket that answers \"counters\" and \"stay\"\n"
-          "Prints READY with the namespaces and forwards until SIGTERM, or until its parent ends.\n"
-          "Needs root, or makes a user namespace of its own.\n",
-          to);
+    fputs(
+        "usage: linkemu [--nodes N] [--link TEXT]... [--check] [--hold]\n"
+        "               [--single] [--control PATH]\n"
+        "  --nodes N       number of nodes, 2 to 64 (default 2); node i is 10.77.0.(i + 1)\n"
+        "  --link TEXT     impair a node's outgoing traffic; repeat for successive nodes.\n"
+        "                  The last applies to all remaining nodes.  Example:\n"
+        "                  loss=5%,burst=4,delay=2ms,jitter=500us,reorder=1%,duplicate=1%,\n"
+        "                  corrupt=1%,rate=100mbit,queue=64k,mtu=1500,seed=7\n"
+        "  --check         validate the links and exit with 0 (valid) or 2 (invalid)\n"
+        "  --hold          only create the namespaces, plus one for a switch\n"
+        "  --single        forward one packet per system call, as before Linux 6.2\n"
+        "  --control PATH  control socket for the commands \"counters\" and \"stay\"\n"
+        "Prints READY and the namespaces, then forwards until SIGTERM or until its parent exits.\n"
+        "Creates a user namespace when run without root.\n",
+        to);
 }
 
 static struct rdt_link *open_link(const struct rdt_link_config *config)
@@ -366,7 +367,7 @@ static struct rdt_link *open_link(const struct rdt_link_config *config)
     struct rdt_link *link;
 
     if (rdt_link_open(&link, config, 0)) {
-        fputs("linkemu: no memory\n", stderr);
+        fputs("linkemu: out of memory\n", stderr);
         exit(1);
     }
     return link;
@@ -384,7 +385,7 @@ static void open_node(int i)
         exit(2);
     }
     if (config.mtu > 0 && config.mtu < PLACE_MTU_MIN) {
-        fprintf(stderr, "linkemu: --link: mtu=%" PRIu32 ": allowed is %d to %d\n", config.mtu,
+        fprintf(stderr, "linkemu: --link: mtu=%" PRIu32 ": expected %d to %d\n", config.mtu,
                 PLACE_MTU_MIN, PLACE_MTU_MAX);
         exit(2);
     }

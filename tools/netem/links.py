@@ -48,7 +48,7 @@ def texts(names, changes):
         if names:
             name = names[min(i, len(names) - 1)]
             if name not in table:
-                raise Failure(f"unknown profile '{name}': {' '.join(table)}", 2)
+                raise Failure(f"unknown profile '{name}'; available: {' '.join(table)}", 2)
             keys = split(table[name][0])
         if changes:
             keys.update(split(changes[min(i, len(changes) - 1)]))
@@ -103,7 +103,7 @@ class Link:
         reorders overtakes the others, where ours falls back.
         """
         if self.ecn:
-            raise Failure("ecn=: the kernel's netem does not mark by the length of its queue: take "
+            raise Failure("ecn=: the kernel's netem cannot mark packets by queue length; use "
                           "--engine ours", 3)
         words = ["limit", str(self.limit())]
         if self.delay or self.jitter or self.reorder:

@@ -49,7 +49,7 @@ def directory():
     path = pathlib.Path(own)
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
     if path.stat().st_uid != os.geteuid():
-        raise Failure(f"{path} belongs to somebody else", 3)
+        raise Failure(f"{path} is owned by a different user", 3)
     return path
 
 
@@ -126,7 +126,7 @@ def is_state(found):
 class Network:
     def __init__(self, name):
         if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,31}", name):
-            raise Failure(f"'{name}' is no name: letters, digits, '_', '.' and '-', 32 at most", 2)
+            raise Failure(f"invalid name '{name}': use up to 32 letters, digits, '_', '.' or '-'", 2)
         self.name = name
         self.path = directory() / f"{name}{SUFFIX}"
         self.state = None
@@ -153,16 +153,16 @@ class Network:
 
     def died(self):
         """After a load that failed, with a state."""
-        return f"{self.name}: process {self.state['pid']}, which held it, has died"
+        return f"{self.name}: holder process {self.state['pid']} has died"
 
     def need(self):
         if not self.load():
             if self.is_damaged:
-                raise Failure(f"{self.damage()}: tools/netem/net down {self.name}")
+                raise Failure(f"{self.damage()}; run tools/netem/net down {self.name}")
             if self.state:
-                raise Failure(f"{self.died()}: tools/netem/net down {self.name}", 2)
+                raise Failure(f"{self.died()}; run tools/netem/net down {self.name}", 2)
             up = " ".join(network.name for network in networks() if network.load())
-            raise Failure(f"no network '{self.name}' is up{' (there is: ' + up + ')' if up else ''}", 2)
+            raise Failure(f"no network '{self.name}' is up{' (available: ' + up + ')' if up else ''}", 2)
         return self
 
     def address(self, i):
@@ -200,8 +200,8 @@ class Network:
                 while piece := door.recv(65536):
                     answer += piece
             except OSError as error:
-                raise Failure(f"{self.name}: process {self.state['pid']}, which holds it, does not "
-                              f"answer: {error}") from error
+                raise Failure(f"{self.name}: holder process {self.state['pid']} does not "
+                              f"respond: {error}") from error
         return answer.decode()
 
     def listener(self):
@@ -231,8 +231,9 @@ class Network:
             Process(self.state["pid"], self.state["start"]).end()
         if self.is_damaged:
             pid = self.listener()
-            print(f"net: {self.damage()}; its holder is "
-                  + (f"process {pid}, which is ended" if pid else "gone"), file=sys.stderr)
+            print(f"net: {self.damage()}; "
+                  + (f"stopping holder process {pid}" if pid else "its holder has exited"),
+                  file=sys.stderr)
             Process(pid, started(pid)).end()
         shutil.rmtree(self.path, ignore_errors=True)
 
@@ -276,7 +277,7 @@ def choose(engine, links):
     if engine == "auto":
         return "kernel" if netem and not any(link.ecn for link in links) else "ours"
     if not netem and not all(link.is_perfect() for link in links):
-        raise Failure("this kernel has no netem (sch_netem): take --engine ours", 3)
+        raise Failure("this kernel has no netem (sch_netem); use --engine ours", 3)
     return "kernel"
 
 
@@ -296,14 +297,14 @@ def start_holder(network, count, texts, engine, batching):
     if not ready.startswith("READY"):
         code = holder.wait()
         said = (network.path / "log").read_text().strip().splitlines()
-        reason = said[0].removeprefix("linkemu: ") if said else f"linkemu ended with {code}"
+        reason = said[0].removeprefix("linkemu: ") if said else f"linkemu exited with status {code}"
         raise Failure(reason, {2: 2, REFUSED: 3}.get(code, 1))
     return holder, dict(re.findall(r"(\w+)=(\S+)", ready))
 
 
 def check_count(count):
     if not 2 <= count <= NODES_MAX:
-        raise Failure(f"--nodes {count}: allowed is 2 to {NODES_MAX}", 2)
+        raise Failure(f"--nodes {count}: expected 2 to {NODES_MAX}", 2)
 
 
 def up(name, count, texts, engine="auto", stay=True, batching=True):
@@ -315,7 +316,7 @@ def up(name, count, texts, engine="auto", stay=True, batching=True):
     with locked():
         sweep()
         if network.path.exists():
-            raise Failure(f"'{name}' is up already: tools/netem/net down {name}", 3)
+            raise Failure(f"'{name}' is already up; run tools/netem/net down {name}", 3)
         network.path.mkdir(mode=0o700)
         holder = None
         try:
@@ -334,7 +335,7 @@ def up(name, count, texts, engine="auto", stay=True, batching=True):
             (network.path / "new").write_text(json.dumps(network.state, indent=1))
             (network.path / "new").rename(network.path / "state.json")
             if stay and network.ask("stay") != "ok\n":
-                raise Failure("the holder does not answer")
+                raise Failure("the holder process does not respond")
         except BaseException:
             if holder:
                 holder.kill()

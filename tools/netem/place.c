@@ -33,8 +33,8 @@ static void cannot(const char *what, const char *needs)
     exit(no_right ? PLACE_REFUSED : 1);
 }
 
-static const char namespace_needs[] = "root, or a kernel that lets users make namespaces";
-static const char tun_needs[] = "a /dev/net/tun that this user may open: modprobe tun, or root";
+static const char namespace_needs[] = "root or unprivileged user namespaces";
+static const char tun_needs[] = "access to /dev/net/tun: run modprobe tun, or run as root";
 
 static void must(int result, const char *what, const char *needs)
 {
@@ -70,7 +70,7 @@ void place_enter_user_namespace(void)
 
     if (uid == 0)
         return;
-    must(unshare(CLONE_NEWUSER), "a user namespace", namespace_needs);
+    must(unshare(CLONE_NEWUSER), "creating a user namespace", namespace_needs);
     write_text("/proc/self/setgroups", "deny");
     snprintf(map, sizeof map, "0 %u 1", uid);
     write_text("/proc/self/uid_map", map);
@@ -89,7 +89,7 @@ static int open_control(void)
 {
     const int control = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
 
-    must(control, "a socket", namespace_needs);
+    must(control, "opening a socket", namespace_needs);
     return control;
 }
 
@@ -98,7 +98,7 @@ void place_open(struct place *place)
     struct ifreq loopback = {.ifr_name = "lo", .ifr_flags = IFF_UP | IFF_RUNNING};
     int control;
 
-    must(unshare(CLONE_NEWNET), "a network namespace", namespace_needs);
+    must(unshare(CLONE_NEWNET), "creating a network namespace", namespace_needs);
     place->net = open_current();
     place->tun = -1;
     place->trains = false;
@@ -128,23 +128,23 @@ void place_add_tun(struct place *place, const char *address, int mtu, bool train
     int head_len = (int)sizeof(struct virtio_net_hdr);
     int control;
 
-    must(setns(place->net, CLONE_NEWNET), "the new namespace", namespace_needs);
+    must(setns(place->net, CLONE_NEWNET), "entering the new namespace", namespace_needs);
     place->tun = open("/dev/net/tun", O_RDWR | O_NONBLOCK | O_CLOEXEC);
     must(place->tun, "/dev/net/tun", tun_needs);
-    configure(place->tun, TUNSETIFF, &r, "a TUN device");
-    must(ioctl(place->tun, TUNSETVNETHDRSZ, &head_len), "the TUN device's head", tun_needs);
+    configure(place->tun, TUNSETIFF, &r, "creating a TUN device");
+    must(ioctl(place->tun, TUNSETVNETHDRSZ, &head_len), "setting the TUN header size", tun_needs);
     place->trains = trains && ask_for_trains(place->tun);
     control = open_control();
     set_address(&r, address);
-    configure(control, SIOCSIFADDR, &r, "its address");
+    configure(control, SIOCSIFADDR, &r, "setting the TUN address");
     set_address(&r, "255.255.255.0");
-    configure(control, SIOCSIFNETMASK, &r, "its netmask");
+    configure(control, SIOCSIFNETMASK, &r, "setting the TUN netmask");
     r.ifr_mtu = mtu;
-    configure(control, SIOCSIFMTU, &r, "its MTU");
+    configure(control, SIOCSIFMTU, &r, "setting the TUN MTU");
     r.ifr_qlen = QUEUE_PACKETS;
     if (ioctl(control, SIOCSIFTXQLEN, &r) < 0 && errno != EPERM) /* a user's own root may not */
-        cannot("its queue", tun_needs);
+        cannot("setting the TUN queue length", tun_needs);
     r.ifr_flags = IFF_UP | IFF_RUNNING | IFF_POINTOPOINT | IFF_NOARP;
-    configure(control, SIOCSIFFLAGS, &r, "starting it");
+    configure(control, SIOCSIFFLAGS, &r, "starting the TUN device");
     close(control);
 }
