@@ -52,6 +52,7 @@ add_library(nn STATIC
   src/model/optim.c
   src/data/order.c
   src/base/philox.c
+  src/model/packed.c
   src/model/plan.c
   src/ops/pointwise.c
   src/ops/pool.c

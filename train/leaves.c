@@ -3,22 +3,29 @@
 
 #include <cluster/util/text.h>
 #include <train/compute.h>
+#include <train/fold.h>
 
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
 /*
- * DESIGN: leaves are taken in order from one counter.  Whoever completes the second of two siblings
- * adds right into left, gives the right buffer back and goes on to the parent.  The first leaf of
- * the subtree writes straight into the caller's vector, which therefore ends up holding the root.
- * A completed subtree waits only for a sibling that is being computed, so with T threads at most
- * (T + 1) * depth buffers wait and 2 T are being worked on, however many leaves there are.
+ * DESIGN: a share is computed in groups of as many leaves as there is memory for packed gradients.
+ * The threads first take whole leaves of a group, then tiles of its sum (fold.h).
+ *
+ * A range of the sum is final only once every leaf has reached it.  To finish ranges early, the
+ * last leaves of the last group each keep a lane and pause their backward pass after every range.
+ * All other leaves run to the end in their thread's lane, which stays in the cache.
  */
 
-#define NO_NODE UINT32_MAX
+enum {
+    /* Packed gradients and lanes may each take this much, or a quarter of a parameter vector if
+     * that is more.  Each thread has one of both in any case. */
+    BUDGET_BYTES = 8 << 20,
+    PARALLEL_FLOATS = 32 * 1024 /* a pass over fewer is not worth waking threads */
+};
 
-struct lane { /* what one thread computes with */
+struct lane { /* the inputs and activations of one leaf */
     struct nn_scratch *scratch;
     float *x;
     uint32_t *labels;
@@ -26,43 +33,37 @@ struct lane { /* what one thread computes with */
     uint64_t *ids;
 };
 
-struct tree_node {
-    struct span span;
-    uint32_t parent, left, right; /* NO_NODE: none */
-    bool done;
-    float *grad;
-    struct leaves_sum sum;
-};
-
 struct leaves {
     struct leaves_config config;
     size_t parameters;
-    const struct leaves_update *update; /* while it is applied */
     struct crew *crew;
-    struct lane *lanes;
-    struct tree_node *nodes;
-    uint32_t nodes_count;
-    uint32_t *leaf_nodes; /* node of the i-th leaf of the subtree */
-    float **spare;        /* buffers nobody uses */
-    uint32_t spare_count, buffers_count;
+    struct lane *lanes; /* one for each thread, then more for paused leaves */
+    uint32_t lanes_count, lanes_max;
+    uint32_t group_max;
+    float *stacks; /* (threads, stack_size), for fold_run */
+    size_t stack_size;
+    struct nn_result *leaf_results; /* (leaves of a batch) */
     /* the work at hand */
-    const float *weights;
-    uint64_t step;
-    uint32_t epoch;
-    struct slice batch;
-    struct span span;
-    uint32_t next; /* leaf to take, counted from span.first */
-    struct nn_result *results;
-    float *outputs; /* (test samples, outputs), or NULL */
+    struct leaves_work work;
+    struct fold fold;
+    uint32_t paused;               /* the last so many leaves of the group */
+    atomic_size_t next, next_lane; /* to be taken by a thread */
+    struct nn_result *results;     /* of an evaluation */
+    float *outputs;                /* (test samples, outputs), or NULL */
 };
 
-static uint32_t depth_of(uint32_t leaves)
+static uint32_t smaller(uint32_t a, uint32_t b)
 {
-    uint32_t depth = 0;
+    return a < b ? a : b;
+}
 
-    while ((1u << depth) < leaves)
-        depth++;
-    return depth;
+static void close_lane(struct lane *lane)
+{
+    nn_scratch_free(lane->scratch);
+    nn_floats_free(lane->x);
+    free(lane->labels);
+    nn_floats_free(lane->targets);
+    free(lane->ids);
 }
 
 static int open_lane(struct lane *lane, const struct leaves_config *config, size_t samples)
@@ -78,28 +79,55 @@ static int open_lane(struct lane *lane, const struct leaves_config *config, size
     return lane->x && lane->labels && lane->ids && lane->targets ? 0 : NN_ENOMEM;
 }
 
-static int open_buffers(struct leaves *leaves, uint32_t leaves_max)
+static int grow_lanes(struct leaves *leaves, uint32_t count, size_t samples)
 {
-    uint32_t threads = leaves->config.threads;
-    uint64_t need = (uint64_t)(threads + 1) * depth_of(leaves_max) + 2 * (uint64_t)threads;
+    while (leaves->lanes_count < count) {
+        struct lane lane = {.scratch = NULL};
 
-    /* The first leaf needs none. */
-    if (need > leaves_max - 1)
-        need = leaves_max - 1;
-    leaves->spare = calloc(need + 1, sizeof *leaves->spare);
-    leaves->nodes = calloc(2 * (size_t)leaves_max, sizeof *leaves->nodes);
-    leaves->leaf_nodes = calloc(leaves_max, sizeof *leaves->leaf_nodes);
-    if (!leaves->spare || !leaves->nodes || !leaves->leaf_nodes)
-        return NN_ENOMEM;
-    while (leaves->spare_count < need) {
-        float *grad = nn_floats(leaves->parameters);
-
-        if (!grad)
+        if (open_lane(&lane, &leaves->config, samples) < 0) {
+            close_lane(&lane);
             return NN_ENOMEM;
-        leaves->spare[leaves->spare_count++] = grad;
-        leaves->buffers_count++;
+        }
+        leaves->lanes[leaves->lanes_count++] = lane;
     }
     return 0;
+}
+
+/* How many leaves may take `bytes` each: the threads times a power of two, which keeps all threads
+ * busy and the carries few. */
+static uint32_t within_budget(const struct leaves *leaves, size_t bytes)
+{
+    const size_t quarter = leaves->parameters * sizeof(float) / 4;
+    const size_t budget = quarter > BUDGET_BYTES ? quarter : BUDGET_BYTES;
+    const uint32_t pieces = schedule_pieces_max(&leaves->config.schedule);
+    uint32_t count = leaves->config.threads;
+
+    while (count < pieces && bytes * smaller(2 * count, pieces) <= budget)
+        count *= 2;
+    return count;
+}
+
+static int open_tables(struct leaves *leaves)
+{
+    const struct leaves_config *config = &leaves->config;
+    const size_t samples = config->schedule.leaf;
+    const uint32_t pieces = schedule_pieces_max(&config->schedule);
+    const size_t values = nn_model_inputs(config->model) + nn_model_outputs(config->model);
+    const size_t lane_bytes =
+        nn_model_cost(config->model, samples, false).arena_bytes + values * samples * sizeof(float);
+
+    leaves->group_max = within_budget(leaves, nn_packed_bytes(config->model, samples));
+    /* However small its arena, a lane has tables of its own. */
+    leaves->lanes_max = smaller(within_budget(leaves, lane_bytes), CREW_MAX);
+    leaves->stack_size = fold_stack_size(pieces);
+    leaves->lanes = calloc(leaves->lanes_max, sizeof *leaves->lanes);
+    leaves->stacks = nn_floats(config->threads * leaves->stack_size);
+    leaves->leaf_results = calloc(pieces + 1, sizeof *leaves->leaf_results);
+    leaves->fold.model = config->model;
+    leaves->fold.packed = calloc(leaves->group_max, sizeof(struct nn_packed *));
+    return leaves->lanes && leaves->stacks && leaves->leaf_results && leaves->fold.packed
+               ? 0
+               : NN_ENOMEM;
 }
 
 int leaves_open(struct leaves **out, const struct leaves_config *config, struct nn_error *error)
@@ -107,7 +135,6 @@ int leaves_open(struct leaves **out, const struct leaves_config *config, struct 
     struct leaves *leaves = calloc(1, sizeof *leaves);
     const uint32_t samples =
         schedule_leaf_max(&config->schedule, config->test ? nn_dataset_count(config->test) : 0);
-    int err = NN_ENOMEM;
 
     assert(config->threads >= 1);
     assert(config->threads <= CREW_MAX);
@@ -115,18 +142,8 @@ int leaves_open(struct leaves **out, const struct leaves_config *config, struct 
         goto out;
     leaves->config = *config;
     leaves->parameters = nn_model_parameters(config->model);
-    leaves->lanes = calloc(config->threads, sizeof *leaves->lanes);
-    if (!leaves->lanes)
+    if (open_tables(leaves) < 0 || grow_lanes(leaves, config->threads, samples) < 0)
         goto out;
-    for (uint32_t i = 0; i < config->threads; i++) {
-        err = open_lane(&leaves->lanes[i], config, samples);
-        if (err < 0)
-            goto out;
-    }
-    err = open_buffers(leaves, schedule_pieces_max(&config->schedule));
-    if (err < 0)
-        goto out;
-    err = NN_ENOMEM;
     if (crew_open(&leaves->crew, config->threads, nn_thread_init) < 0)
         goto out;
     *out = leaves;
@@ -137,7 +154,7 @@ out:
                 "not enough memory to compute leaves of %u samples in %u threads (%zu parameters)",
                 samples, config->threads, nn_model_parameters(config->model));
     leaves_free(leaves);
-    return err;
+    return NN_ENOMEM;
 }
 
 void leaves_free(struct leaves *leaves)
@@ -145,39 +162,61 @@ void leaves_free(struct leaves *leaves)
     if (!leaves)
         return;
     crew_free(leaves->crew);
-    for (uint32_t i = 0; leaves->lanes && i < leaves->config.threads; i++) {
-        nn_scratch_free(leaves->lanes[i].scratch);
-        nn_floats_free(leaves->lanes[i].x);
-        free(leaves->lanes[i].labels);
-        nn_floats_free(leaves->lanes[i].targets);
-        free(leaves->lanes[i].ids);
-    }
-    assert(leaves->spare_count == leaves->buffers_count);
-    for (uint32_t i = 0; i < leaves->spare_count; i++)
-        nn_floats_free(leaves->spare[i]);
+    for (uint32_t i = 0; i < leaves->lanes_count; i++)
+        close_lane(&leaves->lanes[i]);
+    for (uint32_t i = 0; leaves->fold.packed && i < leaves->group_max; i++)
+        nn_packed_free(leaves->fold.packed[i]);
+    for (uint32_t i = 0; i < FOLD_DEPTH_MAX; i++)
+        nn_floats_free(leaves->fold.carries[i]);
+    free(leaves->fold.packed);
+    free(leaves->leaf_results);
+    nn_floats_free(leaves->stacks);
     free(leaves->lanes);
-    free(leaves->spare);
-    free(leaves->nodes);
-    free(leaves->leaf_nodes);
     free(leaves);
 }
 
-/* Lays the nodes of the subtree out in the array, the parent before its children. */
-static uint32_t add_nodes(struct leaves *leaves, struct span span, uint32_t parent)
+const struct leaves_config *leaves_config(const struct leaves *leaves)
 {
-    uint32_t idx = leaves->nodes_count++;
-    struct tree_node *node = &leaves->nodes[idx];
-    uint32_t left;
+    return &leaves->config;
+}
 
-    *node = (struct tree_node){.span = span, .parent = parent, .left = NO_NODE, .right = NO_NODE};
-    if (span.count == 1) {
-        leaves->leaf_nodes[span.first - leaves->span.first] = idx;
-        return idx;
+void leaves_sum_add(struct leaves_sum *left, const struct leaves_sum *right)
+{
+    left->loss += right->loss;
+    left->samples += right->samples;
+    left->correct += right->correct;
+    if (left->finite)
+        left->bad = right->bad;
+    left->finite = left->finite && right->finite;
+}
+
+static void set_work(struct leaves *leaves, const struct leaves_work *work)
+{
+    assert(work->span.count > 0);
+    leaves->work = *work;
+    leaves->fold.parts_count = tree_parts(schedule_pieces(&leaves->config.schedule, work->batch),
+                                          work->span, leaves->fold.parts);
+}
+
+int leaves_reserve(struct leaves *leaves, const struct leaves_work *work)
+{
+    const uint32_t group = smaller(work->span.count, leaves->group_max);
+    const size_t samples = leaves->config.schedule.leaf;
+    struct fold *fold = &leaves->fold;
+
+    set_work(leaves, work);
+    for (uint32_t i = 0; i < group; i++)
+        if (!fold->packed[i] && nn_packed_open(&fold->packed[i], fold->model, samples) < 0)
+            return NN_ENOMEM;
+    for (uint32_t done = group; done < work->span.count; done += group) {
+        for (uint32_t i = 0; i < fold_carries(fold, work->span.first + done); i++) {
+            if (!fold->carries[i])
+                fold->carries[i] = nn_floats(leaves->parameters);
+            if (!fold->carries[i])
+                return NN_ENOMEM;
+        }
     }
-    left = tree_split(span.count);
-    node->left = add_nodes(leaves, (struct span){span.first, left}, idx);
-    node->right = add_nodes(leaves, (struct span){span.first + left, span.count - left}, idx);
-    return idx;
+    return work->overlap ? grow_lanes(leaves, smaller(group, leaves->lanes_max), samples) : 0;
 }
 
 static void fill_batch(struct leaves *leaves, struct lane *lane, const struct nn_dataset *data,
@@ -196,7 +235,7 @@ static void fill_batch(struct leaves *leaves, struct lane *lane, const struct nn
                                .count = count,
                                .ids = lane->ids,
                                .seed = leaves->config.seed,
-                               .step = leaves->step};
+                               .step = leaves->work.step};
 }
 
 static void change_images(struct leaves *leaves, struct lane *lane, uint32_t count)
@@ -209,146 +248,168 @@ static void change_images(struct leaves *leaves, struct lane *lane, uint32_t cou
                                        .shift = config->augment.shift,
                                        .flip = config->augment.flip};
 
-    nn_augment(&augment, &config->normalize, leaves->epoch, lane->ids, count, lane->x);
+    nn_augment(&augment, &config->normalize, leaves->work.epoch, lane->ids, count, lane->x);
 }
 
-static void compute_leaf(struct leaves *leaves, struct lane *lane, struct tree_node *node)
+/* idx counts from the start of the group. */
+static void forward(struct leaves *leaves, struct lane *lane, size_t idx)
 {
     const struct leaves_config *config = &leaves->config;
-    struct slice slice = schedule_piece(&config->schedule, leaves->batch, node->span.first);
-    struct nn_batch batch;
-    struct nn_result result;
+    const struct leaves_work *work = &leaves->work;
+    const struct slice slice =
+        schedule_piece(&config->schedule, work->batch, leaves->fold.group.first + (uint32_t)idx);
+    struct nn_batch batch = {.x = lane->x, .labels = lane->labels, .count = slice.count};
 
-    for (uint32_t i = 0; i < slice.count; i++)
-        lane->ids[i] =
-            nn_order(config->seed, leaves->epoch, config->schedule.samples, slice.position + i);
-    fill_batch(leaves, lane, config->train, slice.count, &batch);
-    if (config->augment.channels > 0)
-        change_images(leaves, lane, slice.count);
-    const int err = nn_gradient(lane->scratch, leaves->weights, &batch, node->grad, &result);
+    if (work->synthetic) {
+        memset(lane->x, 0, slice.count * nn_model_inputs(config->model) * sizeof *lane->x);
+        memset(lane->labels, 0, slice.count * sizeof *lane->labels);
+    } else {
+        for (uint32_t i = 0; i < slice.count; i++)
+            lane->ids[i] =
+                nn_order(config->seed, work->epoch, config->schedule.samples, slice.position + i);
+        fill_batch(leaves, lane, config->train, slice.count, &batch);
+        if (config->augment.channels > 0)
+            change_images(leaves, lane, slice.count);
+    }
+    const int err = nn_forward(lane->scratch, work->weights, &batch, leaves->fold.packed[idx]);
     assert(err == 0); /* a configuration's samples have what its loss wants */
-    node->sum = (struct leaves_sum){.loss = result.loss,
-                                    .samples = result.count,
-                                    .correct = result.correct,
-                                    .finite = result.finite,
-                                    .bad = node->span.first};
-    if (!result.finite)
-        node->sum.bad |= (uint64_t)(result.bad_layer + 1) << 32;
 }
 
-/* Left and right are complete: the parent is their sum, in the left one's buffer. */
-static void merge(struct leaves *leaves, struct tree_node *parent)
+/* Takes every leaf of the group at least as far as the range. */
+static void backward_work(void *arg, uint32_t hand)
 {
-    struct tree_node *left = &leaves->nodes[parent->left];
-    struct tree_node *right = &leaves->nodes[parent->right];
+    struct leaves *leaves = arg;
+    const struct fold *fold = &leaves->fold;
+    const bool starts = fold->range.first + fold->range.count == leaves->parameters;
+    const size_t whole = fold->group.count - leaves->paused;
+    struct nn_result *results = leaves->leaf_results + fold->group.first;
 
-    nn_add(left->grad, right->grad, leaves->parameters);
-    parent->grad = left->grad;
-    parent->sum = (struct leaves_sum){.loss = left->sum.loss + right->sum.loss,
-                                      .samples = left->sum.samples + right->sum.samples,
-                                      .correct = left->sum.correct + right->sum.correct,
-                                      .finite = left->sum.finite && right->sum.finite,
-                                      .bad = left->sum.finite ? right->sum.bad : left->sum.bad};
-}
-
-/* A node is computed: climbs as long as the sibling is complete too.  Called with the lock held;
- * the sums are added without it. */
-static void complete(struct leaves *leaves, struct tree_node *node)
-{
-    for (;;) {
-        struct tree_node *parent;
-
-        node->done = true;
-        if (node->parent == NO_NODE)
-            return;
-        parent = &leaves->nodes[node->parent];
-        if (!leaves->nodes[parent->left].done || !leaves->nodes[parent->right].done)
-            return;
-        crew_unlock(leaves->crew);
-        merge(leaves, parent);
-        crew_lock(leaves->crew);
-        leaves->spare[leaves->spare_count++] = leaves->nodes[parent->right].grad;
-        node = parent;
+    for (size_t i = leaves->next++; starts && i < whole; i = leaves->next++) {
+        forward(leaves, &leaves->lanes[hand], i);
+        nn_backward(leaves->lanes[hand].scratch, 0, &results[i]);
+    }
+    for (size_t i = hand; i < leaves->paused; i = leaves->next_lane++) {
+        if (starts)
+            forward(leaves, &leaves->lanes[i], whole + i);
+        nn_backward(leaves->lanes[i].scratch, fold->range.first, &results[whole + i]);
     }
 }
 
-static void gradient_work(void *arg, uint32_t hand)
+static void fold_work(void *arg, uint32_t hand)
 {
     struct leaves *leaves = arg;
 
-    crew_lock(leaves->crew);
-    while (leaves->next < leaves->span.count) {
-        uint32_t leaf = leaves->next++;
-        struct tree_node *node = &leaves->nodes[leaves->leaf_nodes[leaf]];
-
-        if (leaf > 0) {
-            assert(leaves->spare_count > 0);
-            node->grad = leaves->spare[--leaves->spare_count];
-        }
-        crew_unlock(leaves->crew);
-        compute_leaf(leaves, &leaves->lanes[hand], node);
-        crew_lock(leaves->crew);
-        complete(leaves, node);
-    }
-    crew_unlock(leaves->crew);
+    fold_run(&leaves->fold, &leaves->next, leaves->stacks + hand * leaves->stack_size);
 }
 
-void leaves_batch(struct leaves *leaves, const struct leaves_work *work, float *grad,
-                  struct leaves_sum *sum)
+static void run(struct leaves *leaves, void (*work)(void *arg, uint32_t hand), bool parallel)
 {
-    assert(tree_has(schedule_pieces(&leaves->config.schedule, work->batch), work->span));
-    leaves->weights = work->weights;
-    leaves->step = work->step;
-    leaves->epoch = work->epoch;
-    leaves->batch = work->batch;
-    leaves->span = work->span;
     leaves->next = 0;
-    leaves->nodes_count = 0;
-    add_nodes(leaves, work->span, NO_NODE);
-    leaves->nodes[leaves->leaf_nodes[0]].grad = grad;
-    crew_run(leaves->crew, gradient_work, leaves);
-    assert(leaves->nodes[0].done);
-    assert(leaves->nodes[0].grad == grad);
-    *sum = leaves->nodes[0].sum;
+    leaves->next_lane = leaves->config.threads;
+    if (parallel)
+        crew_run(leaves->crew, work, leaves);
+    else
+        work(leaves, 0);
 }
+
+static void advance_group(struct leaves *leaves, size_t first)
+{
+    struct fold *fold = &leaves->fold;
+
+    assert(first < fold->range.first);
+    fold->range = (struct bucket){first, fold->range.first - first};
+    run(leaves, backward_work, fold->group.count > 1);
+    run(leaves, fold_work, fold->range.count * fold->group.count >= PARALLEL_FLOATS);
+}
+
+void leaves_begin(struct leaves *leaves, const struct leaves_work *work, float *const *grads)
+{
+    struct fold *fold = &leaves->fold;
+    const uint32_t end = work->span.first + work->span.count;
+
+    set_work(leaves, work);
+    memcpy(fold->sums, grads, fold->parts_count * sizeof *grads);
+    leaves->paused = 0;
+    for (uint32_t first = work->span.first; first < end; first += leaves->group_max) {
+        fold->group = (struct span){first, smaller(end - first, leaves->group_max)};
+        fold->range = (struct bucket){leaves->parameters, 0};
+        if (first + fold->group.count < end)
+            advance_group(leaves, 0);
+    }
+    if (work->overlap)
+        leaves->paused = smaller(fold->group.count, leaves->lanes_count);
+}
+
+static struct leaves_sum sum_results(const struct nn_result *results, struct span span)
+{
+    if (span.count == 1) {
+        const struct nn_result *result = &results[span.first];
+
+        return (struct leaves_sum){.loss = result->loss,
+                                   .samples = result->count,
+                                   .correct = result->correct,
+                                   .finite = result->finite,
+                                   .bad = span.first | (uint64_t)(result->bad_layer + 1) << 32};
+    }
+    const uint32_t split = tree_split(span.count);
+    struct leaves_sum left = sum_results(results, (struct span){span.first, split});
+    const struct leaves_sum right =
+        sum_results(results, (struct span){span.first + split, span.count - split});
+
+    leaves_sum_add(&left, &right);
+    return left;
+}
+
+void leaves_advance(struct leaves *leaves, size_t first, struct leaves_sum *sums)
+{
+    advance_group(leaves, first);
+    for (size_t i = 0; first == 0 && i < leaves->fold.parts_count; i++)
+        sums[i] = sum_results(leaves->leaf_results, leaves->fold.parts[i]);
+}
+
+struct update_job {
+    const struct nn_model *model;
+    struct nn_optim optim;
+    struct nn_update update;
+    bool checks;
+    atomic_bool failed;
+};
 
 static void update_work(void *arg, uint32_t hand)
 {
-    const struct leaves *leaves = arg;
-    const struct leaves_update *update = leaves->update;
-    struct nn_optim optim = *update->optim;
+    struct update_job *job = arg;
+    const struct nn_update *update = &job->update;
+    struct nn_optim optim = job->optim;
 
     optim.part = hand;
-    optim.parts = crew_hands(leaves->crew);
-    nn_optim_apply(&optim, leaves->config.model, update->step, update->samples, update->weights,
-                   update->grad_sum, update->state);
+    if (!job->checks)
+        nn_optim_apply(&optim, job->model, update->step, update->samples, update->weights,
+                       update->grad_sum, update->state);
+    else if (!nn_optim_try(&optim, job->model, update))
+        job->failed = true;
 }
 
-void leaves_apply(struct leaves *leaves, const struct leaves_update *update)
+static bool run_update(struct leaves *leaves, struct update_job *job)
 {
-    leaves->update = update;
-    crew_run(leaves->crew, update_work, leaves);
+    job->model = leaves->config.model;
+    job->optim.parts = leaves->parameters < PARALLEL_FLOATS ? 1 : leaves->config.threads;
+    if (job->optim.parts > 1)
+        crew_run(leaves->crew, update_work, job);
+    else
+        update_work(job, 0);
+    return !job->failed;
 }
 
-const struct leaves_config *leaves_config(const struct leaves *leaves)
+void leaves_apply(struct leaves *leaves, const struct nn_optim *optim, struct nn_update update)
 {
-    return &leaves->config;
+    run_update(leaves, &(struct update_job){.optim = *optim, .update = update});
 }
 
-static void rehearse_work(void *arg, uint32_t hand)
+bool leaves_try(struct leaves *leaves, const struct nn_optim *optim, struct nn_update update)
 {
-    const struct leaves *leaves = arg;
-    const struct lane *lane = &leaves->lanes[hand];
-    const struct nn_batch batch = {.x = lane->x,
-                                   .count = schedule_leaf_max(&leaves->config.schedule, 0)};
-
-    nn_infer(lane->scratch, leaves->weights, &batch);
-}
-
-void leaves_rehearse(struct leaves *leaves, const float *weights)
-{
-    leaves->weights = weights;
-    crew_run(leaves->crew, rehearse_work, leaves);
+    update.clip = nn_optim_clip(optim, leaves->config.model, update.samples, update.grad_sum);
+    return run_update(leaves,
+                      &(struct update_job){.optim = *optim, .update = update, .checks = true});
 }
 
 static void keep_outputs(struct leaves *leaves, const struct lane *lane, struct slice slice)
@@ -371,18 +432,16 @@ static void evaluate_work(void *arg, uint32_t hand)
 
     for (;;) {
         struct slice slice;
-        uint32_t leaf;
+        const uint32_t leaf = (uint32_t)leaves->next++;
 
-        crew_lock(leaves->crew);
-        leaf = leaves->next++;
-        crew_unlock(leaves->crew);
-        if (leaf >= leaves->span.count)
+        if (leaf >= leaves->work.span.count)
             return;
-        slice = schedule_eval_leaf(nn_dataset_count(test), leaves->span.first + leaf);
+        slice = schedule_eval_leaf(nn_dataset_count(test), leaves->work.span.first + leaf);
         for (uint32_t i = 0; i < slice.count; i++)
             lane->ids[i] = slice.position + i;
         fill_batch(leaves, lane, test, slice.count, &batch);
-        const int err = nn_evaluate(lane->scratch, leaves->weights, &batch, &leaves->results[leaf]);
+        const int err =
+            nn_evaluate(lane->scratch, leaves->work.weights, &batch, &leaves->results[leaf]);
         assert(err == 0);
         if (leaves->outputs)
             keep_outputs(leaves, lane, slice);
@@ -397,9 +456,8 @@ void leaves_keep_outputs(struct leaves *leaves, float *outputs)
 void leaves_evaluate(struct leaves *leaves, const float *weights, struct span span,
                      struct nn_result *results)
 {
-    leaves->weights = weights;
-    leaves->span = span;
-    leaves->next = 0;
+    leaves->work.weights = weights;
+    leaves->work.span = span;
     leaves->results = results;
-    crew_run(leaves->crew, evaluate_work, leaves);
+    run(leaves, evaluate_work, true);
 }

@@ -3,11 +3,10 @@
 #define TRAIN_LEAVES_H
 
 /*
- * Computes leaves: the gradient sum of one subtree, and the evaluation of test leaves.  Threads
- * take whole leaves; sums are added in tree order as siblings become complete, so the bits depend
- * neither on the number of threads nor on who is faster.
+ * Computes leaves: the gradient sums of the subtrees of a share, and the evaluation of test leaves.
+ * Sums are added in tree order, so the bits depend neither on the number of threads nor on timing.
  *
- * One caller at a time.  Nothing is allocated after leaves_open.
+ * One caller at a time.  Only leaves_open and leaves_reserve allocate.
  */
 
 #include <cluster/proto/body.h>
@@ -44,32 +43,34 @@ struct leaves_sum {
 
 const struct leaves_config *leaves_config(const struct leaves *leaves);
 
-/* The forward pass of one synthetic leaf on each thread. */
-void leaves_rehearse(struct leaves *leaves, const float *weights);
+/* left += right, which comes after it in the tree. */
+void leaves_sum_add(struct leaves_sum *left, const struct leaves_sum *right);
 
-/* Some of one batch: the pieces `span` of its tree. */
+/* Some of one batch: the pieces `span` of its tree, at least one. */
 struct leaves_work {
     const float *weights;
     uint64_t step; /* of the run; in rounds the worker's own */
     uint32_t epoch;
     struct slice batch;
     struct span span;
+    bool overlap;   /* pause backward passes between calls of leaves_advance */
+    bool synthetic; /* compute on zeros instead of samples */
 };
 
-/* The gradient sum of these pieces. */
-void leaves_batch(struct leaves *leaves, const struct leaves_work *work, float *grad,
-                  struct leaves_sum *sum);
+/* Takes and keeps the memory for this work; that for a whole batch also serves smaller whole
+ * batches.  Abandons unfinished work.  NN_ENOMEM. */
+int leaves_reserve(struct leaves *leaves, const struct leaves_work *work);
 
-/* nn_optim_apply, shared by all threads. */
-struct leaves_update {
-    const struct nn_optim *optim;
-    uint64_t step, samples;
-    float *weights;
-    const float *grad_sum;
-    float *state;
-};
+/* Starts reserved work.  grads: a vector for each subtree of the span, as in tree_parts. */
+void leaves_begin(struct leaves *leaves, const struct leaves_work *work, float *const *grads);
 
-void leaves_apply(struct leaves *leaves, const struct leaves_update *update);
+/* Finishes the vectors from `first`, the start of a tensor's row, to their end, and does not touch
+ * that range again.  The call with first = 0 is the last, and fills one sum for each subtree. */
+void leaves_advance(struct leaves *leaves, size_t first, struct leaves_sum *sums);
+
+/* nn_optim_apply and nn_optim_try, shared by all threads.  Both compute update.clip themselves. */
+void leaves_apply(struct leaves *leaves, const struct nn_optim *optim, struct nn_update update);
+bool leaves_try(struct leaves *leaves, const struct nn_optim *optim, struct nn_update update);
 
 /* From now on leaves_evaluate leaves here what the model gives: (test samples, outputs). */
 void leaves_keep_outputs(struct leaves *leaves, float *outputs);

@@ -12,16 +12,36 @@ struct replica {
     struct replica_config config;
     size_t parameters;
     struct leaves *leaves;
-    float *before;
+    struct rounds *rounds; /* NULL: the strategy is sync */
+    struct bucket buckets[BUCKETS_MAX];
+    uint32_t buckets_count;
+    uint32_t next_bucket; /* of the step at hand; 0: there is none */
+    bool overlaps;        /* the step has work left after bucket 0 */
+    size_t parts_count;
+    struct leaves_sum sums[TREE_PARTS_MAX];
     float *state;
     float *gradients[TREE_PARTS_MAX];
 };
+
+static struct leaves_work rehearsal(const struct replica *replica)
+{
+    const struct leaves_config *config = &replica->config.leaves;
+    const uint32_t wanted = config->threads * config->schedule.leaf;
+    const uint32_t most = schedule_gradient_max(&config->schedule);
+    const struct slice batch = {0, wanted < most ? wanted : most};
+
+    return (struct leaves_work){.weights = replica->state,
+                                .batch = batch,
+                                .span = {0, schedule_pieces(&config->schedule, batch)},
+                                .synthetic = true};
+}
 
 int replica_open(struct replica **out, const struct replica_config *config, struct nn_error *error)
 {
     const size_t parameters = nn_model_parameters(config->leaves.model);
     const size_t vectors = 1 + (size_t)nn_optim_vectors(&config->update) + config->keeps_best;
     struct replica *replica = calloc(1, sizeof *replica);
+    struct leaves_work work;
 
     if (!replica)
         goto out;
@@ -29,11 +49,15 @@ int replica_open(struct replica **out, const struct replica_config *config, stru
     replica->parameters = parameters;
     replica->state = nn_floats(vectors * parameters);
     replica->gradients[0] = nn_floats(parameters);
-    replica->before = nn_floats(parameters);
-    if (!replica->state || !replica->gradients[0] || !replica->before)
+    if (!replica->state || !replica->gradients[0])
         goto out;
     if (leaves_open(&replica->leaves, &config->leaves, error) < 0)
         goto out;
+    work = rehearsal(replica);
+    if (leaves_reserve(replica->leaves, &work) < 0 ||
+        rounds_open(&replica->rounds, replica->leaves) < 0)
+        goto out;
+    replica->buckets_count = buckets_cut(config->leaves.model, !replica->rounds, replica->buckets);
     *out = replica;
     return 0;
 out:
@@ -50,7 +74,7 @@ void replica_free(struct replica *replica)
     if (!replica)
         return;
     leaves_free(replica->leaves);
-    nn_floats_free(replica->before);
+    rounds_free(replica->rounds);
     for (size_t part = 0; part < TREE_PARTS_MAX; part++)
         nn_floats_free(replica->gradients[part]);
     nn_floats_free(replica->state);
@@ -64,8 +88,8 @@ float *replica_state(struct replica *replica)
 
 uint32_t replica_buckets(const struct replica *replica, struct bucket out[REPLICA_BUCKETS_MAX])
 {
-    out[0] = (struct bucket){0, replica->parameters};
-    return 1;
+    memcpy(out, replica->buckets, replica->buckets_count * sizeof *out);
+    return replica->buckets_count;
 }
 
 float *replica_gradient(const struct replica *replica, size_t part)
@@ -74,55 +98,96 @@ float *replica_gradient(const struct replica *replica, size_t part)
     return replica->gradients[part];
 }
 
-int replica_compute(struct replica *replica, const struct replica_work *work, uint32_t bucket,
-                    struct leaves_sum sums[TREE_PARTS_MAX])
+/* Also finishes the step, unless it overlaps. */
+static int begin_step(struct replica *replica, const struct replica_work *work)
 {
     const struct schedule_step at = schedule_step(&replica->config.leaves.schedule, work->step);
+    const struct leaves_work batch = {.weights = replica->state,
+                                      .step = work->step,
+                                      .epoch = at.epoch,
+                                      .batch = at.slice,
+                                      .span = work->share,
+                                      .overlap = work->overlap && replica->buckets_count > 1};
     struct span parts[TREE_PARTS_MAX];
-    const size_t count = tree_parts(at.leaves, work->share, parts);
 
-    assert(bucket == 0);
-    nn_thread_init();
-    for (size_t i = 0; i < count; i++) {
+    replica->next_bucket = 0;
+    replica->overlaps = false;
+    replica->parts_count = tree_parts(at.leaves, work->share, parts);
+    for (size_t i = 0; i < replica->parts_count; i++) {
+        const struct rounds_work round = {
+            .weights = replica->state, .round = work->step, .span = parts[i]};
+
         if (!replica->gradients[i])
             replica->gradients[i] = nn_floats(replica->parameters);
         if (!replica->gradients[i])
             return NN_ENOMEM;
-        leaves_gradient(replica->leaves, replica->state, work->step, parts[i],
-                        replica->gradients[i], &sums[i]);
+        if (replica->rounds)
+            rounds_sum(replica->rounds, replica->leaves, &round, replica->gradients[i],
+                       &replica->sums[i]);
     }
+    if (replica->rounds || replica->parts_count == 0)
+        return 0;
+    if (leaves_reserve(replica->leaves, &batch) < 0)
+        return NN_ENOMEM;
+    leaves_begin(replica->leaves, &batch, replica->gradients);
+    replica->overlaps = batch.overlap;
+    if (!replica->overlaps)
+        leaves_advance(replica->leaves, 0, replica->sums);
+    return 0;
+}
+
+int replica_compute(struct replica *replica, const struct replica_work *work, uint32_t bucket,
+                    struct leaves_sum sums[TREE_PARTS_MAX])
+{
+    nn_thread_init();
+    if (bucket == 0 && begin_step(replica, work) < 0)
+        return NN_ENOMEM;
+    assert(bucket == replica->next_bucket);
+    if (replica->overlaps)
+        leaves_advance(replica->leaves, replica->buckets[bucket].first, replica->sums);
+    replica->next_bucket = (bucket + 1) % replica->buckets_count;
+    if (replica->next_bucket == 0)
+        memcpy(sums, replica->sums, replica->parts_count * sizeof *sums);
     return 0;
 }
 
 bool replica_apply(struct replica *replica, uint64_t step, char bad[NN_NAME_MAX])
 {
     const struct leaves_config *config = &replica->config.leaves;
+    const struct nn_update update = {.step = step + 1,
+                                     .samples = schedule_step(&config->schedule, step).slice.count,
+                                     .weights = replica->state,
+                                     .grad_sum = replica->gradients[0],
+                                     .state = replica->state + replica->parameters};
 
     nn_thread_init();
-    memcpy(replica->before, replica->state, replica->parameters * sizeof(float));
-    nn_optim_apply(&replica->config.update, config->model, step + 1,
-                   schedule_step(&config->schedule, step).slice.count, replica->state,
-                   replica->gradients[0], replica->state + replica->parameters);
+    if (leaves_try(replica->leaves, &replica->config.update, update))
+        return true;
     for (uint32_t i = 0; i < nn_model_tensors(config->model); i++) {
         const struct nn_tensor tensor = nn_model_tensor(config->model, i);
 
-        if (!nn_all_finite(replica->state + tensor.offset, tensor.count)) {
+        if (!nn_all_finite(update.weights + tensor.offset, tensor.count)) {
             memcpy(bad, tensor.name, NN_NAME_MAX);
-            memcpy(replica->state, replica->before, replica->parameters * sizeof(float));
-            return false;
+            break;
         }
     }
-    return true;
+    memcpy(update.weights, update.grad_sum, replica->parameters * sizeof *update.weights);
+    return false;
 }
 
 void replica_evaluate(struct replica *replica, struct span span, struct nn_result *results)
 {
     nn_thread_init();
+    replica->next_bucket = 0;
     leaves_evaluate(replica->leaves, replica->state, span, results);
 }
 
 void replica_rehearse(struct replica *replica)
 {
+    const struct leaves_work work = rehearsal(replica);
+
     nn_thread_init();
-    leaves_rehearse(replica->leaves, replica->state);
+    replica->next_bucket = 0;
+    leaves_begin(replica->leaves, &work, replica->gradients);
+    leaves_advance(replica->leaves, 0, replica->sums);
 }

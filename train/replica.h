@@ -10,9 +10,10 @@
  * has finished while it works on later ones.
  */
 
+#include <train/buckets.h>
 #include <train/leaves.h>
 
-enum { REPLICA_BUCKETS_MAX = 16 };
+enum { REPLICA_BUCKETS_MAX = BUCKETS_MAX };
 
 struct replica_config {
     struct leaves_config leaves;
@@ -28,11 +29,6 @@ void replica_free(struct replica *replica);
 
 /* Weights, the optimizer's vectors, then the best weights if kept: one array without gaps. */
 float *replica_state(struct replica *replica);
-
-/* A range of the gradient vector, in floats. */
-struct bucket {
-    size_t first, count;
-};
 
 /* The buckets cover the vector once, in the order in which the backward pass finishes them.  They
  * depend on the model and the strategy alone, so all nodes agree.  Returns their number. */
@@ -59,11 +55,11 @@ int replica_compute(struct replica *replica, const struct replica_work *work, ui
  * before, and `bad` names the first such tensor. */
 bool replica_apply(struct replica *replica, uint64_t step, char bad[NN_NAME_MAX]);
 
-/* Test leaves span.first ...: one result each. */
+/* Test leaves span.first ...: one result each.  Abandons an unfinished step. */
 void replica_evaluate(struct replica *replica, struct span span, struct nn_result *results);
 
-/* Computes one synthetic leaf on each thread, for the caller to time.  Needs no samples, leaves the
- * state alone and overwrites the gradient. */
+/* Computes one synthetic leaf on each thread, but at most one batch, for the caller to time.  Needs
+ * no samples, leaves the state alone, overwrites the gradient and abandons an unfinished step. */
 void replica_rehearse(struct replica *replica);
 
 #endif

@@ -41,14 +41,19 @@ static int take_memory(struct rounds *rounds)
     return 0;
 }
 
-int rounds_open(struct rounds **out, const struct leaves_config *config)
+int rounds_open(struct rounds **out, struct leaves *leaves)
 {
+    const struct leaves_config *config = leaves_config(leaves);
+    const struct leaves_work largest = {.batch = {0, schedule_gradient_max(&config->schedule)},
+                                        .span = {0, schedule_pieces_max(&config->schedule)}};
     struct rounds *rounds;
     int err;
 
     *out = NULL;
     if (config->schedule.workers == 0)
         return 0;
+    if (leaves_reserve(leaves, &largest) < 0)
+        return NN_ENOMEM;
     rounds = calloc(1, sizeof *rounds);
     if (!rounds)
         return NN_ENOMEM;
@@ -105,19 +110,20 @@ static void local_steps(struct rounds *rounds, struct leaves *leaves,
         struct leaves_sum part;
 
         batch.span = (struct span){0, schedule_pieces(&rounds->schedule, batch.batch)};
-        leaves_batch(leaves, &batch, rounds->grad, &part);
+        leaves_begin(leaves, &batch, &rounds->grad);
+        leaves_advance(leaves, 0, &part);
         sum->loss += part.loss;
         sum->samples += part.samples;
         sum->correct += part.correct;
         sum->finite = part.finite;
         if (!part.finite)
             sum->bad |= part.bad >> 32 << 32; /* the layer */
-        leaves_apply(leaves, &(struct leaves_update){.optim = &rounds->optim,
-                                                     .step = local.first + idx + 1,
-                                                     .samples = part.samples,
-                                                     .weights = rounds->weights,
-                                                     .grad_sum = rounds->grad,
-                                                     .state = rounds->state});
+        leaves_apply(leaves, &rounds->optim,
+                     (struct nn_update){.step = local.first + idx + 1,
+                                        .samples = part.samples,
+                                        .weights = rounds->weights,
+                                        .grad_sum = rounds->grad,
+                                        .state = rounds->state});
     }
 }
 
@@ -128,16 +134,6 @@ static void one_worker(struct rounds *rounds, struct leaves *leaves, const struc
     local_steps(rounds, leaves, work, sum);
     way_of(work->weights, rounds->weights, sum->samples, rounds->parameters, way);
     sum->finite = sum->finite && nn_all_finite(way, rounds->parameters);
-}
-
-static void add_sum(struct leaves_sum *left, const struct leaves_sum *right)
-{
-    left->loss += right->loss;
-    left->samples += right->samples;
-    left->correct += right->correct;
-    if (left->finite)
-        left->bad = right->bad;
-    left->finite = left->finite && right->finite;
 }
 
 /* Like tree_sum: the left part waits in `ways` while the right one is computed. */
@@ -158,7 +154,7 @@ static void subtree(struct rounds *rounds, struct leaves *leaves, const struct r
     subtree(rounds, leaves, &left, ways, level, sum);
     subtree(rounds, leaves, &right, rounds->waiting[level], level + 1, &right_sum);
     nn_add(ways, rounds->waiting[level], rounds->parameters);
-    add_sum(sum, &right_sum);
+    leaves_sum_add(sum, &right_sum);
 }
 
 void rounds_sum(struct rounds *rounds, struct leaves *leaves, const struct rounds_work *work,
@@ -176,12 +172,17 @@ void leaves_gradient(struct leaves *leaves, const float *weights, uint64_t step,
         .weights = weights, .step = step, .epoch = at.epoch, .batch = at.slice, .span = span};
     const struct rounds_work round = {.weights = weights, .round = step, .span = span};
     struct rounds *rounds;
-    const int err = rounds_open(&rounds, leaves_config(leaves));
+    int err = rounds_open(&rounds, leaves);
 
     assert(err == 0);
-    if (rounds)
+    if (rounds) {
         rounds_sum(rounds, leaves, &round, grad, sum);
-    else
-        leaves_batch(leaves, &work, grad, sum);
-    rounds_free(rounds);
+        rounds_free(rounds);
+        return;
+    }
+    assert(tree_has(at.leaves, span));
+    err = leaves_reserve(leaves, &work);
+    assert(err == 0);
+    leaves_begin(leaves, &work, &grad);
+    leaves_advance(leaves, 0, sum);
 }

@@ -23,7 +23,7 @@
 struct rounds; /* the weights on their way, their optimiser state, sums that wait; opaque */
 
 /* NULL when the schedule has none.  NN_ENOMEM. */
-int rounds_open(struct rounds **out, const struct leaves_config *config);
+int rounds_open(struct rounds **out, struct leaves *leaves);
 void rounds_free(struct rounds *rounds);
 
 struct rounds_work {
@@ -36,7 +36,7 @@ struct rounds_work {
 void rounds_sum(struct rounds *rounds, struct leaves *leaves, const struct rounds_work *work,
                 float *ways, struct leaves_sum *sum);
 
-/* One subtree of a step or round, for callers without a replica.  Allocates for a round. */
+/* One subtree of a step or round, for callers without a replica.  Aborts without memory. */
 void leaves_gradient(struct leaves *leaves, const float *weights, uint64_t step, struct span span,
                      float *grad, struct leaves_sum *sum);
 

@@ -1,14 +1,17 @@
 # SPDX-License-Identifier: MIT
 foreach(module leaves rounds)
   gradwire_test(NAME test_${module}
-    SOURCES test_${module}.c ${PROJECT_SOURCE_DIR}/tests/coordinator/problem.c
-    LIBS coordinator_core train LABELS node threads TIMEOUT 300)
+    SOURCES test_${module}.c problem.c
+    LIBS train LABELS node threads TIMEOUT 300)
 endforeach()
+gradwire_test(NAME test_replica SOURCES test_replica.c problem.c ${PROJECT_SOURCE_DIR}/tests/nn/nets.c
+  ${PROJECT_SOURCE_DIR}/tests/nn/reference.c
+  LIBS train LABELS node threads TIMEOUT 300)
 # A sanitizer has an allocator of its own.
 if(NOT GRADWIRE_SANITIZE)
   gradwire_test(NAME test_steady
-    SOURCES test_steady.c ${PROJECT_SOURCE_DIR}/tests/coordinator/problem.c
-    LIBS coordinator_core train LABELS node slow TIMEOUT 120)
+    SOURCES test_steady.c problem.c
+    LIBS train LABELS node slow TIMEOUT 120)
   target_link_options(test_steady PRIVATE
     -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=aligned_alloc)
 endif()

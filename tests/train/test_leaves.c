@@ -1,43 +1,26 @@
 /* SPDX-License-Identifier: MIT */
-#include "tests/coordinator/problem.h"
+#include "problem.h"
 
 #include <train/compute.h>
-#include <train/rounds.h>
 
 #include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
-static const struct arena_config config = {
-    .samples = 203, .batch = 100, .leaf = 7, .epochs = 2, .hidden = 24, .lr = 0.1};
-
-static struct leaves *open_leaves(const struct problem *problem, uint32_t threads)
-{
-    const struct leaves_config leaves_config = {.model = problem->model,
-                                                .train = problem->train,
-                                                .schedule = problem->schedule,
-                                                .normalize = problem->normalize,
-                                                .seed = 7,
-                                                .threads = threads};
-    struct nn_error error;
-    struct leaves *leaves;
-
-    ck_assert_int_eq(leaves_open(&leaves, &leaves_config, &error), 0);
-    return leaves;
-}
+static const struct schedule config = {.samples = 203, .batch = 100, .leaf = 7, .epochs = 2};
 
 /* The sum of a subtree, straight from the definition. */
 static void by_definition(const struct problem *problem, const float *weights, uint64_t step,
                           struct span span, float *grad)
 {
     size_t parameters = nn_model_parameters(problem->model);
-    struct leaves *leaves;
+    struct replica *replica;
     struct leaves_sum sum;
 
     if (span.count == 1) {
-        leaves = open_leaves(problem, 1);
-        leaves_gradient(leaves, weights, step, span, grad, &sum);
-        leaves_free(leaves);
+        replica = problem_replica(problem, 1);
+        problem_gradient(replica, weights, step, span, grad, &sum);
+        replica_free(replica);
         return;
     }
     float *right = nn_floats(parameters);
@@ -54,11 +37,10 @@ static void by_definition(const struct problem *problem, const float *weights, u
 START_TEST(leaves__subtrees_are_left_plus_right_for_any_threads)
 {
     static const struct span spans[] = {{0, 15}, {0, 8}, {8, 7}, {8, 4}, {12, 3}, {14, 1}, {4, 2}};
-    struct problem *problem = calloc(1, sizeof *problem);
+    struct problem *problem = problem_open(NULL, &config);
     float *weights, *expected, *grad;
     size_t parameters;
 
-    problem_open(problem, &config);
     parameters = nn_model_parameters(problem->model);
     weights = nn_floats(parameters);
     expected = nn_floats(parameters);
@@ -67,13 +49,13 @@ START_TEST(leaves__subtrees_are_left_plus_right_for_any_threads)
     for (size_t i = 0; i < sizeof spans / sizeof *spans; i++) {
         by_definition(problem, weights, 3, spans[i], expected);
         for (uint32_t threads = 1; threads <= 4; threads++) {
-            struct leaves *leaves = open_leaves(problem, threads);
+            struct replica *replica = problem_replica(problem, threads);
             struct leaves_sum sum;
 
-            leaves_gradient(leaves, weights, 3, spans[i], grad, &sum);
+            problem_gradient(replica, weights, 3, spans[i], grad, &sum);
             ck_assert_mem_eq(grad, expected, parameters * sizeof *grad);
             ck_assert(sum.finite);
-            leaves_free(leaves);
+            replica_free(replica);
         }
     }
     nn_floats_free(weights);
@@ -89,24 +71,21 @@ START_TEST(leaves__B15_dropout_is_that_of_step_and_samples)
     static const struct nn_layer layers[] = {{.kind = NN_DROPOUT, .value = 0.5},
                                              {.kind = NN_DENSE, .units = 5}};
     const struct nn_description description = {
-        .input = {NODE_INPUTS, 1, 1}, .layers = layers, .count = 2};
+        .input = {PROBLEM_INPUTS, 1, 1}, .layers = layers, .count = 2};
     const uint64_t step = 4;
-    struct problem *problem = calloc(1, sizeof *problem);
+    struct problem *problem = problem_open(&description, &config);
     struct nn_scratch *scratch;
     struct nn_result result;
     struct leaves_sum sum;
-    float x[7 * NODE_INPUTS];
+    float x[7 * PROBLEM_INPUTS];
     uint32_t labels[7];
     uint64_t ids[7];
 
-    problem_open(problem, &config);
-    nn_model_free(problem->model);
-    ck_assert_int_eq(nn_model_build(&problem->model, &description, NULL), 0);
     size_t parameters = nn_model_parameters(problem->model);
     float *weights = nn_floats(parameters), *expected = nn_floats(parameters);
     float *grad = nn_floats(parameters);
-    struct leaves *leaves = open_leaves(problem, 1);
-    leaves_gradient(leaves, weights, step, (struct span){2, 1}, grad, &sum);
+    struct replica *replica = problem_replica(problem, 1);
+    problem_gradient(replica, weights, step, (struct span){2, 1}, grad, &sum);
 
     const struct schedule_step at = schedule_step(&problem->schedule, step);
     for (uint64_t i = 0; i < 7; i++)
@@ -118,7 +97,7 @@ START_TEST(leaves__B15_dropout_is_that_of_step_and_samples)
     nn_gradient(scratch, weights, &batch, expected, &result);
     ck_assert_mem_eq(grad, expected, parameters * sizeof *grad);
     nn_scratch_free(scratch);
-    leaves_free(leaves);
+    replica_free(replica);
     nn_floats_free(weights);
     nn_floats_free(expected);
     nn_floats_free(grad);
@@ -128,23 +107,22 @@ END_TEST
 
 START_TEST(leaves__B14_name_the_first_leaf_and_layer_that_is_not_finite)
 {
-    struct problem *problem = calloc(1, sizeof *problem);
-    struct leaves *leaves;
+    struct problem *problem = problem_open(NULL, &config);
+    struct replica *replica;
     struct leaves_sum sum;
     float *weights, *grad;
     size_t parameters;
 
-    problem_open(problem, &config);
     parameters = nn_model_parameters(problem->model);
     weights = nn_floats(parameters);
     grad = nn_floats(parameters);
     for (size_t i = 0; i < parameters; i++)
         weights[i] = 3e38f;
-    leaves = open_leaves(problem, 3);
-    leaves_gradient(leaves, weights, 0, (struct span){8, 4}, grad, &sum);
+    replica = problem_replica(problem, 3);
+    problem_gradient(replica, weights, 0, (struct span){8, 4}, grad, &sum);
     ck_assert(!sum.finite);
     ck_assert_uint_eq(sum.bad, 8 + (UINT64_C(1) << 32)); /* the first layer */
-    leaves_free(leaves);
+    replica_free(replica);
     nn_floats_free(weights);
     nn_floats_free(grad);
     problem_close(problem);

@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "tests/coordinator/problem.h"
-
-#include <coordinator/train/commit.h>
-#include <train/rounds.h>
+#include "problem.h"
 
 #include <check.h>
 #include <math.h>
@@ -10,14 +7,8 @@
 #include <string.h>
 
 /* 211 samples are 7 batches of 32: rounds of 3, 3 and 1 local steps, 5 workers. */
-static const struct arena_config config = {.samples = 211,
-                                           .batch = 32,
-                                           .leaf = 8,
-                                           .epochs = 2,
-                                           .hidden = 24,
-                                           .lr = 0.1,
-                                           .workers = 5,
-                                           .sync_every = 3};
+static const struct schedule config = {
+    .samples = 211, .batch = 32, .leaf = 8, .epochs = 2, .workers = 5, .sync_every = 3};
 
 struct stage {
     struct problem *problem;
@@ -27,11 +18,9 @@ struct stage {
 
 static struct stage stage;
 
-static void set_up_for(const struct arena_config *chosen)
+static void set_up_for(const struct schedule *chosen)
 {
-    stage.problem = calloc(1, sizeof *stage.problem);
-    ck_assert_ptr_nonnull(stage.problem);
-    problem_open(stage.problem, chosen);
+    stage.problem = problem_open(NULL, chosen);
     stage.parameters = nn_model_parameters(stage.problem->model);
     stage.start = nn_floats(stage.parameters);
     stage.ways = nn_floats(stage.parameters);
@@ -52,29 +41,13 @@ static void tear_down(void)
     problem_close(stage.problem);
 }
 
-static struct leaves *open_leaves(uint32_t threads)
-{
-    const struct leaves_config leaves_config = {.model = stage.problem->model,
-                                                .train = stage.problem->train,
-                                                .schedule = stage.problem->schedule,
-                                                .normalize = stage.problem->normalize,
-                                                .optim = stage.problem->local,
-                                                .seed = 7,
-                                                .threads = threads};
-    struct nn_error error;
-    struct leaves *leaves;
-
-    ck_assert_int_eq(leaves_open(&leaves, &leaves_config, &error), 0);
-    return leaves;
-}
-
 static struct leaves_sum ways_of(uint32_t threads, uint64_t round, struct span span, float *ways)
 {
-    struct leaves *leaves = open_leaves(threads);
+    struct replica *replica = problem_replica(stage.problem, threads);
     struct leaves_sum sum;
 
-    leaves_gradient(leaves, stage.start, round, span, ways, &sum);
-    leaves_free(leaves);
+    problem_gradient(replica, stage.start, round, span, ways, &sum);
+    replica_free(replica);
     return sum;
 }
 
@@ -139,25 +112,13 @@ static double *average_of(uint64_t round, uint32_t workers, double *loss)
     return average;
 }
 
-static struct commit commit_round(uint64_t round, const struct leaves_sum *sum)
+static void commit_round(uint64_t round, const struct leaves_sum *sum)
 {
     const struct nn_optim average = {.kind = NN_SGD, .lr = 1};
-    uint32_t leaves = schedule_step(&stage.problem->schedule, round).leaves;
-    const struct partial partial = {.span = {0, leaves}, .floats = stage.ways, .loss = sum->loss};
-    struct commit commit = {.step = round,
-                            .samples = sum->samples,
-                            .leaves = leaves,
-                            .partials = &partial,
-                            .partials_count = 1,
-                            .weights = stage.start,
-                            .next = stage.next};
-    struct committer *committer;
 
-    ck_assert_int_eq(committer_open(&committer, stage.problem->model, &average), 0);
-    commit_run(committer, &commit);
-    committer_free(committer);
-    commit.partials = NULL;
-    return commit;
+    memcpy(stage.next, stage.start, stage.parameters * sizeof *stage.next);
+    nn_optim_apply(&average, stage.problem->model, round + 1, sum->samples, stage.next, stage.ways,
+                   NULL);
 }
 
 START_TEST(rounds__a_commit_is_the_average_of_the_weights_by_samples)
@@ -166,12 +127,12 @@ START_TEST(rounds__a_commit_is_the_average_of_the_weights_by_samples)
     for (uint64_t round = 0; round < 3; round += 2) {
         uint32_t workers = schedule_step(&stage.problem->schedule, round).leaves;
         struct leaves_sum sum = ways_of(1, round, (struct span){0, workers}, stage.ways);
-        struct commit commit = commit_round(round, &sum);
         double loss, moved = 0, *average = average_of(round, workers, &loss);
 
-        ck_assert(commit.finite);
+        commit_round(round, &sum);
+        ck_assert(sum.finite);
         ck_assert_uint_eq(sum.samples, schedule_step(&stage.problem->schedule, round).slice.count);
-        ck_assert_double_eq_tol(commit.loss, loss, 1e-6);
+        ck_assert_double_eq_tol(sum.loss / (double)sum.samples, loss, 1e-6);
         for (size_t i = 0; i < stage.parameters; i++) {
             ck_assert_double_eq_tol((double)stage.next[i], average[i], 2e-6);
             moved = fmax(moved, fabs(average[i] - (double)stage.start[i]));
@@ -185,20 +146,15 @@ END_TEST
 START_TEST(rounds__workers_are_weighed_by_their_samples)
 {
     /* Three samples for two workers: two and one.  A plain mean is somewhere else. */
-    const struct arena_config uneven = {.samples = 3,
-                                        .batch = 3,
-                                        .leaf = 2,
-                                        .epochs = 1,
-                                        .hidden = 24,
-                                        .lr = 0.5,
-                                        .workers = 2,
-                                        .sync_every = 1};
+    const struct schedule uneven = {
+        .samples = 3, .batch = 3, .leaf = 2, .epochs = 1, .workers = 2, .sync_every = 1};
     double loss, plain = 0, *average;
     float *other;
     struct leaves_sum sum;
 
     tear_down();
     set_up_for(&uneven);
+    stage.problem->local.lr = 0.5;
     other = nn_floats(stage.parameters);
     sum = ways_of(1, 0, (struct span){0, 2}, stage.ways);
     commit_round(0, &sum);
@@ -243,15 +199,15 @@ END_TEST
 
 START_TEST(rounds__leave_nothing_behind_for_the_next)
 {
-    struct leaves *leaves = open_leaves(1);
+    struct replica *replica = problem_replica(stage.problem, 1);
     float *alone = nn_floats(stage.parameters);
     struct leaves_sum sum;
 
     ways_of(1, 4, (struct span){0, 1}, alone);
-    leaves_gradient(leaves, stage.start, 0, (struct span){0, 5}, stage.ways, &sum);
-    leaves_gradient(leaves, stage.start, 4, (struct span){0, 1}, stage.ways, &sum);
+    problem_gradient(replica, stage.start, 0, (struct span){0, 5}, stage.ways, &sum);
+    problem_gradient(replica, stage.start, 4, (struct span){0, 1}, stage.ways, &sum);
     ck_assert_mem_eq(stage.ways, alone, stage.parameters * sizeof *alone);
-    leaves_free(leaves);
+    replica_free(replica);
     nn_floats_free(alone);
 }
 END_TEST

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* What a long run rests on: after the second step a step takes no memory, and the same run gives
  * the same weights.  The linker sends every call of the allocator through here. */
-#include "tests/coordinator/problem.h"
-
-#include <coordinator/train/commit.h>
-#include <train/rounds.h>
+#include "problem.h"
 
 #include <assert.h>
 #include <check.h>
@@ -14,7 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
-static atomic_ulong allocations;
+static atomic_ulong allocations, float_bytes;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's names. */
 void *__real_malloc(size_t size);
@@ -48,6 +45,7 @@ void *__wrap_realloc(void *old, size_t size)
 void *__wrap_aligned_alloc(size_t alignment, size_t size)
 {
     atomic_fetch_add(&allocations, 1);
+    atomic_fetch_add(&float_bytes, size);
     return __real_aligned_alloc(alignment, size);
 }
 /* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
@@ -68,76 +66,62 @@ static const struct nn_layer layers[] = {
 
 struct run {
     struct problem *problem;
-    struct leaves *leaves;
-    struct committer *committer;
-    float *weights, *next, *grad;
-    char hash[COMMIT_HASH_TEXT];
+    struct replica *replica;
 };
 
 static void open_run(struct run *run, uint32_t epochs, uint32_t threads)
 {
-    const struct arena_config config = {
-        .samples = 96, .batch = 48, .leaf = 8, .epochs = epochs, .hidden = 4, .lr = 0.05};
-    const struct nn_description description = {.input = {1, 3, NODE_INPUTS / 3},
+    const struct schedule schedule = {.samples = 96, .batch = 48, .leaf = 8, .epochs = epochs};
+    const struct nn_description description = {.input = {1, 3, PROBLEM_INPUTS / 3},
                                                .layers = layers,
                                                .count = sizeof layers / sizeof *layers};
-    const struct nn_optim adam = {
-        .kind = NN_ADAM, .lr = 0.001, .beta1 = 0.9, .beta2 = 0.999, .epsilon = 1e-8, .clip = 1};
-    struct nn_error error = {.text = ""};
 
-    run->problem = calloc(1, sizeof *run->problem);
-    problem_open(run->problem, &config);
-    nn_model_free(run->problem->model);
-    ck_assert_msg(nn_model_build(&run->problem->model, &description, &error) == 0, "%s",
-                  error.text);
-    const struct nn_model *model = run->problem->model;
-    const struct leaves_config leaves = {.model = model,
-                                         .train = run->problem->train,
-                                         .schedule = run->problem->schedule,
-                                         .normalize = run->problem->normalize,
-                                         .seed = 7,
-                                         .threads = threads};
-    ck_assert_int_eq(leaves_open(&run->leaves, &leaves, &error), 0);
-    ck_assert_int_eq(committer_open(&run->committer, model, &adam), 0);
-    run->weights = nn_floats(nn_model_parameters(model));
-    run->next = nn_floats(nn_model_parameters(model));
-    run->grad = nn_floats(nn_model_parameters(model));
-    nn_model_init(model, 7, run->weights);
+    run->problem = problem_open(&description, &schedule);
+    run->replica = problem_replica(run->problem, threads);
 }
 
 static void take_step(struct run *run, uint64_t step)
 {
     const struct schedule_step at = schedule_step(&run->problem->schedule, step);
-    const struct span all = {0, at.leaves};
-    struct partial partial = {.span = all, .floats = run->grad};
-    struct leaves_sum sum;
-    struct commit commit = {.step = step,
-                            .leaves = at.leaves,
-                            .partials = &partial,
-                            .partials_count = 1,
-                            .weights = run->weights,
-                            .next = run->next};
+    const struct replica_work work = {.step = step, .share = {0, at.leaves}, .overlap = true};
+    struct bucket buckets[REPLICA_BUCKETS_MAX];
+    struct leaves_sum sums[TREE_PARTS_MAX];
+    char bad[NN_NAME_MAX];
+    bool ok = true;
 
-    leaves_gradient(run->leaves, run->weights, step, all, run->grad, &sum);
-    partial.loss = sum.loss;
-    commit.samples = sum.samples;
-    commit_run(run->committer, &commit);
-    assert(commit.finite); /* Check's own take memory */
-    float *before = run->weights;
-    run->weights = run->next;
-    run->next = before;
-    memcpy(run->hash, commit.hash, sizeof run->hash);
+    for (uint32_t i = 0; i < replica_buckets(run->replica, buckets); i++)
+        ok &= replica_compute(run->replica, &work, i, sums) == 0;
+    ok &= replica_apply(run->replica, step, bad);
+    assert(ok); /* Check's own take memory */
 }
 
 static void close_run(struct run *run)
 {
-    leaves_free(run->leaves);
-    committer_free(run->committer);
-    nn_floats_free(run->weights);
-    nn_floats_free(run->next);
-    nn_floats_free(run->grad);
+    replica_free(run->replica);
     problem_close(run->problem);
 }
+
+START_TEST(step__with_adam_takes_four_vectors_for_any_threads)
+{
+    static const struct nn_layer dense[] = {{.kind = NN_DENSE, .units = 2048},
+                                            {.kind = NN_DENSE, .units = 2048},
+                                            {.kind = NN_DENSE, .units = 5}};
+    const struct nn_description description = {.input = {64, 1, 1}, .layers = dense, .count = 3};
+    const struct schedule schedule = {.samples = 16, .batch = 16, .leaf = 2, .epochs = 1};
+
+    for (uint32_t threads = 1; threads <= 8; threads *= 8) {
+        struct run run = {.problem = problem_open(&description, &schedule)};
+        const size_t vector = nn_model_parameters(run.problem->model) * sizeof(float);
+
+        atomic_store(&float_bytes, 0);
+        run.replica = problem_replica(run.problem, threads);
+        take_step(&run, 0);
+        ck_assert_uint_ge(atomic_load(&float_bytes), 4 * vector);
+        ck_assert_uint_le(atomic_load(&float_bytes), 4 * vector + vector / 4);
+        close_run(&run);
+    }
+}
+END_TEST
 
 START_TEST(step__takes_no_memory_after_the_second)
 {
@@ -171,7 +155,7 @@ static long resident_pages(void)
 
 START_TEST(run__of_ten_thousand_steps_stays_as_large_and_is_repeated)
 {
-    char hashes[2][COMMIT_HASH_TEXT];
+    char hashes[2][17];
 
     for (uint32_t threads = 1; threads <= 2; threads++) {
         struct run run;
@@ -184,7 +168,8 @@ START_TEST(run__of_ten_thousand_steps_stays_as_large_and_is_repeated)
                 early = resident_pages();
         }
         ck_assert_int_le(resident_pages(), early + 16);
-        memcpy(hashes[threads - 1], run.hash, sizeof run.hash);
+        nn_weights_hash(replica_state(run.replica), nn_model_parameters(run.problem->model),
+                        hashes[threads - 1]);
         close_run(&run);
     }
     ck_assert_str_eq(hashes[0], hashes[1]);
@@ -199,6 +184,7 @@ int main(void)
 
     tcase_add_test(tcase, step__takes_no_memory_after_the_second);
     tcase_add_test(tcase, run__of_ten_thousand_steps_stays_as_large_and_is_repeated);
+    tcase_add_test(tcase, step__with_adam_takes_four_vectors_for_any_threads);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     const int failed = srunner_ntests_failed(runner);

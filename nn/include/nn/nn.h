@@ -288,6 +288,38 @@ const float *nn_outputs(const struct nn_scratch *scratch);
  * bits. */
 int nn_fingerprint(const struct nn_model *model, uint64_t seed, size_t leaf, uint64_t *out);
 
+/* ---------- gradients in pieces ---------- */
+
+/* One leaf's gradient in little memory: that of a large dense weight is kept as its two factors and
+ * multiplied when it is read.  The bits are those of nn_gradient. */
+struct nn_packed;
+
+size_t nn_packed_bytes(const struct nn_model *model, size_t samples_max);
+int nn_packed_open(struct nn_packed **out, const struct nn_model *model, size_t samples_max);
+void nn_packed_free(struct nn_packed *packed);
+
+/* The forward half of nn_gradient, with the same errors.  The weights, the batch's arrays and
+ * `packed` are borrowed until the backward pass ends or the scratch is used for something else. */
+int nn_forward(struct nn_scratch *scratch, const float *weights, const struct nn_batch *batch,
+               struct nn_packed *packed);
+
+/* Continues the backward pass until the packed gradient holds all parameters from `first` on.  The
+ * call with first = 0 ends the pass, and is the only one that fills `result`. */
+void nn_backward(struct nn_scratch *scratch, size_t first, struct nn_result *result);
+
+/* A rectangle of a tensor that is viewed as a matrix of nn_tensor_cols columns. */
+struct nn_tile {
+    uint32_t tensor; /* as in nn_model_tensor */
+    size_t row, rows;
+    size_t col, cols;
+};
+
+/* The first dimension counts the rows; a tensor of rank 1 is one row. */
+size_t nn_tensor_cols(const struct nn_tensor *tensor);
+
+/* out (rows, cols) = a tile that nn_backward has reached.  Threads may read at the same time. */
+void nn_packed_read(const struct nn_packed *packed, const struct nn_tile *tile, float *out);
+
 /* ---------- optimisers ---------- */
 
 enum nn_optim_kind { NN_SGD, NN_MOMENTUM, NN_ADAM, NN_NESTEROV, NN_ADAMW, NN_RMSPROP };
@@ -333,6 +365,21 @@ double nn_optim_rate(const struct nn_optim *optim, uint64_t step);
  * clipping: they move by moving_rate.  step counts from 1.  Pure, and the same bits everywhere. */
 void nn_optim_apply(const struct nn_optim *optim, const struct nn_model *model, uint64_t step,
                     uint64_t samples, float *weights, const float *grad_sum, float *state);
+
+/* The factor by which `clip` shortens this gradient; 1 if it does not. */
+double nn_optim_clip(const struct nn_optim *optim, const struct nn_model *model, uint64_t samples,
+                     const float *grad_sum);
+
+struct nn_update {
+    uint64_t step, samples;
+    double clip; /* from nn_optim_clip, before any part is applied */
+    float *weights, *grad_sum, *state;
+};
+
+/* nn_optim_apply that replaces grad_sum with the old weights, so that the caller can restore them.
+ * Returns whether the new weights of optim->part are finite. */
+bool nn_optim_try(const struct nn_optim *optim, const struct nn_model *model,
+                  const struct nn_update *update);
 
 /* ---------- randomness and order ---------- */
 

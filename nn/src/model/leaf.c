@@ -4,14 +4,28 @@
  * memory is taken when it is opened.
  */
 #include "../kernels/kernels.h"
+#include "../ops/dense.h"
 #include "../ops/loss.h"
-#include "model.h"
+#include "packed.h"
 
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
+/* A backward pass between calls of nn_backward. */
+struct progress {
+    const float *weights;
+    struct nn_batch batch;
+    struct nn_packed *packed;
+    struct nn_result result;
+    uint32_t step; /* the last one done */
+    bool owes_dx;  /* that step has not yet computed the gradient by its input */
+    size_t first;  /* parameters from here on are packed */
+    int bad;       /* the last layer whose gradient is not finite; -1: none */
+};
+
 struct nn_scratch {
+    struct progress progress;
     const struct nn_model *model;
     size_t samples_max;
     struct layout layout;
@@ -124,8 +138,8 @@ static int forward_to_loss(struct nn_scratch *scratch, const float *weights,
     return 0;
 }
 
-static bool backward_step(struct nn_scratch *scratch, const float *weights,
-                          const struct nn_batch *batch, float *grad, uint32_t idx)
+static struct op_pass backward_pass_of(const struct nn_scratch *scratch, const float *weights,
+                                       const struct nn_batch *batch, uint32_t idx)
 {
     const struct layout *layout = &scratch->layout;
     const struct plan_step *step = &scratch->model->plan.steps[idx];
@@ -133,19 +147,34 @@ static bool backward_step(struct nn_scratch *scratch, const float *weights,
 
     pass.training = true;
     pass.scratch = scratch->arena + layout->backward[idx];
-    pass.grad = grad;
     pass.dy = scratch->arena + layout->dy[idx];
     for (int k = 0; k < 2; k++) {
         if (step->needs_dx[k])
             pass.dx[k] = scratch->arena +
                          (step->adds_dx[k] ? layout->sum[k][idx] : layout->dy[step->input[k]]);
     }
-    const bool finite = step->op->backward(&pass);
+    return pass;
+}
+
+/* An input that several steps read gets the sum of their gradients. */
+static void accumulate_dx(struct nn_scratch *scratch, const struct op_pass *pass, uint32_t idx)
+{
+    const struct plan_step *step = &scratch->model->plan.steps[idx];
+
     for (int k = 0; k < 2; k++) {
         if (step->adds_dx[k])
-            nn_add(scratch->arena + layout->dy[step->input[k]], pass.dx[k],
-                   shape_size(scratch->model->plan.steps[step->input[k]].out) * batch->count);
+            nn_add(scratch->arena + scratch->layout.dy[step->input[k]], pass->dx[k],
+                   shape_size(scratch->model->plan.steps[step->input[k]].out) * pass->count);
     }
+}
+
+static bool backward_step(struct nn_scratch *scratch, struct op_pass pass, float *grad,
+                          uint32_t idx)
+{
+    pass.grad = grad;
+    const bool finite = scratch->model->plan.steps[idx].op->backward(&pass);
+
+    accumulate_dx(scratch, &pass, idx);
     return finite;
 }
 
@@ -173,7 +202,9 @@ int nn_gradient(struct nn_scratch *scratch, const float *weights, const struct n
     if (forward_to_loss(scratch, weights, batch, true, &r) < 0)
         return NN_EINVAL;
     for (uint32_t i = plan->count; i-- > plan->first_trained;) {
-        if (plan->steps[i].trains && !backward_step(scratch, weights, batch, grad, i) && bad < 0)
+        if (plan->steps[i].trains &&
+            !backward_step(scratch, backward_pass_of(scratch, weights, batch, i), grad, i) &&
+            bad < 0)
             bad = (int)plan->steps[i].node->idx;
     }
     r.finite &= bad < 0;
@@ -208,4 +239,77 @@ const float *nn_infer(struct nn_scratch *scratch, const float *weights,
 const float *nn_outputs(const struct nn_scratch *scratch)
 {
     return scratch->arena + scratch->layout.y[scratch->model->plan.count - 1];
+}
+
+int nn_forward(struct nn_scratch *scratch, const float *weights, const struct nn_batch *batch,
+               struct nn_packed *packed)
+{
+    struct progress progress = {.weights = weights,
+                                .batch = *batch,
+                                .packed = packed,
+                                .step = scratch->model->plan.count,
+                                .first = scratch->model->parameters,
+                                .bad = -1};
+
+    assert(packed->model == scratch->model);
+    assert(batch->count <= packed->samples_max);
+    if (forward_to_loss(scratch, weights, batch, true, &progress.result) < 0)
+        return NN_EINVAL;
+    packed->samples = batch->count;
+    scratch->progress = progress;
+    return 0;
+}
+
+/* A factored layer postpones dx, so that its gradient can be read sooner. */
+static bool pack_step(struct nn_scratch *scratch, uint32_t idx)
+{
+    struct progress *progress = &scratch->progress;
+    struct op_pass pass = backward_pass_of(scratch, progress->weights, &progress->batch, idx);
+    struct node node = *pass.node;
+    const size_t first = node.at.weight;
+
+    if (!node_has_weight(&node))
+        return backward_step(scratch, pass, NULL, idx);
+    const struct packed_tensor *to = packed_weight(progress->packed, &node);
+
+    progress->first = first;
+    if (to->factored != NULL) {
+        progress->owes_dx = pass.dx[0] != NULL;
+        return dense_factor(&pass, to->floats, node.layer.no_bias ? NULL : to[1].floats);
+    }
+    /* An op indexes weights and gradient alike, so both start at this node's first tensor. */
+    node.at =
+        (struct places){0, node.at.bias - first, node.at.mean - first, node.at.variance - first};
+    pass.node = &node;
+    pass.weights += first;
+    return backward_step(scratch, pass, to->floats, idx);
+}
+
+void nn_backward(struct nn_scratch *scratch, size_t first, struct nn_result *result)
+{
+    struct progress *progress = &scratch->progress;
+
+    assert(progress->packed != NULL);
+    while (progress->first > first) {
+        if (progress->owes_dx) {
+            const struct op_pass pass =
+                backward_pass_of(scratch, progress->weights, &progress->batch, progress->step);
+
+            dense_input_gradient(&pass);
+            accumulate_dx(scratch, &pass, progress->step);
+            progress->owes_dx = false;
+        }
+        const struct plan_step *step = &scratch->model->plan.steps[--progress->step];
+
+        if (step->trains && !pack_step(scratch, progress->step) && progress->bad < 0)
+            progress->bad = (int)step->node->idx;
+    }
+    if (first > 0)
+        return;
+    *result = progress->result;
+    result->finite &= progress->bad < 0;
+    result->bad_layer =
+        result->finite ? -1
+                       : bad_layer(scratch, progress->weights, &progress->batch, progress->bad);
+    progress->packed = NULL;
 }

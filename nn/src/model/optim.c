@@ -7,6 +7,9 @@
 #include "../kernels/steps.h"
 
 #include <assert.h>
+#include <string.h>
+
+enum { TILE_FLOATS = 1024 }; /* a tile of every vector fits in the first-level cache */
 
 /* Beside a beta2 a beta1 of 0 is meant; so are those of momentum, weight_decay and clip. */
 static struct nn_optim with_defaults(struct nn_optim optim)
@@ -118,8 +121,8 @@ static bool next_stretch(const struct nn_model *model, uint32_t *idx, struct str
 
 /* The factor that shortens a gradient that is too long.  One that is not finite makes weights that
  * are not, and whoever applied it sees them. */
-static double clip_factor(const struct nn_optim *optim, const struct nn_model *model,
-                          uint64_t samples, const float *grad_sum)
+double nn_optim_clip(const struct nn_optim *optim, const struct nn_model *model, uint64_t samples,
+                     const float *grad_sum)
 {
     struct stretch stretch;
     double squares = 0.0, norm;
@@ -170,33 +173,71 @@ static struct step step_of(const struct nn_optim *optim, uint64_t step, double s
     return out;
 }
 
+static size_t smaller(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
+
+/* Reads the gradient from `grad`.  If update->grad_sum is set, saves the old weights there and
+ * checks the new ones, while each tile is in the cache. */
+static bool apply(const struct nn_optim *optim, const struct nn_model *model,
+                  const struct nn_update *update, const float *grad)
+{
+    const struct nn_optim full = with_defaults(*optim);
+    const double mean = 1.0 / (double)update->samples;
+    const struct step towards = {.scale = (float)mean, .rate = (float)full.moving_rate};
+    const size_t parameters = nn_model_parameters(model), parts = full.parts > 0 ? full.parts : 1;
+    const size_t from = parameters * full.part / parts, to = parameters * (full.part + 1) / parts;
+    const size_t tile = update->grad_sum ? TILE_FLOATS : parameters;
+    const uint32_t vectors = nn_optim_vectors(optim);
+    struct stretch stretch;
+    float old[TILE_FLOATS];
+    bool finite = true;
+
+    assert(update->step > full.reset);
+    assert(update->samples >= 1);
+    assert(full.part < parts);
+    assert(update->state != NULL || vectors == 0);
+    const struct step usual = step_of(&full, update->step, mean * update->clip);
+    for (uint32_t idx = 0; next_stretch(model, &idx, &stretch);) {
+        const size_t end = smaller(stretch.first + stretch.count, to);
+        const enum nn_optim_kind kind = stretch.moving ? NN_SGD : full.kind;
+        const struct step *step = stretch.moving ? &towards : &usual;
+
+        for (size_t at = stretch.first > from ? stretch.first : from; at < end; at += tile) {
+            const size_t count = smaller(end - at, tile);
+            float *weights = update->weights + at;
+            float *first = vectors > 0 ? update->state + at : NULL;
+            float *second = vectors > 1 ? first + parameters : NULL;
+
+            if (update->grad_sum)
+                memcpy(old, weights, count * sizeof *old);
+            steps_best()->update[kind](step, count, weights, grad + at, first, second);
+            if (update->grad_sum) {
+                memcpy(update->grad_sum + at, old, count * sizeof *old);
+                finite &= nn_all_finite(weights, count);
+            }
+        }
+    }
+    return finite;
+}
+
 /* NOLINTNEXTLINE(readability-function-size): seven arguments, as in the public header. */
 void nn_optim_apply(const struct nn_optim *optim, const struct nn_model *model, uint64_t step,
                     uint64_t samples, float *weights, const float *grad_sum, float *state)
 {
-    const struct nn_optim full = with_defaults(*optim);
-    const double mean = 1.0 / (double)samples;
-    const struct step towards = {.scale = (float)mean, .rate = (float)full.moving_rate};
-    const size_t parameters = nn_model_parameters(model), parts = full.parts > 0 ? full.parts : 1;
-    const size_t from = parameters * full.part / parts, to = parameters * (full.part + 1) / parts;
-    struct stretch stretch;
+    apply(optim, model,
+          &(struct nn_update){.step = step,
+                              .samples = samples,
+                              .clip = nn_optim_clip(optim, model, samples, grad_sum),
+                              .weights = weights,
+                              .state = state},
+          grad_sum);
+}
 
-    assert(step > full.reset);
-    assert(samples >= 1);
-    assert(full.part < parts);
-    assert(state != NULL || nn_optim_vectors(optim) == 0);
-    const struct step usual =
-        step_of(&full, step, mean * clip_factor(optim, model, samples, grad_sum));
-    for (uint32_t idx = 0; next_stretch(model, &idx, &stretch);) {
-        const size_t end = stretch.first + stretch.count;
-        const size_t at = stretch.first > from ? stretch.first : from;
-        const enum nn_optim_kind kind = stretch.moving ? NN_SGD : full.kind;
-        float *first = state ? state + at : NULL;
-        float *second = nn_optim_vectors(optim) == 2 ? first + parameters : NULL;
-
-        if (at < end && at < to)
-            steps_best()->update[kind](stretch.moving ? &towards : &usual,
-                                       (end < to ? end : to) - at, weights + at, grad_sum + at,
-                                       first, second);
-    }
+bool nn_optim_try(const struct nn_optim *optim, const struct nn_model *model,
+                  const struct nn_update *update)
+{
+    assert(update->grad_sum != NULL);
+    return apply(optim, model, update, update->grad_sum);
 }

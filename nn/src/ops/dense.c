@@ -5,8 +5,15 @@
  * A single sample has no other beside it: there W x is dots of whole rows of W, and the gradient by
  * x a sum of them.
  */
+#include "dense.h"
+
 #include "../kernels/tiles.h"
-#include "op.h"
+
+#include <string.h>
+
+/* The factors are x transposed, in panels of (count, PANEL) so that a tile reads contiguous memory,
+ * and then dy. */
+enum { PANEL = 64 };
 
 /* x turned round for the gradient of the weights. */
 static size_t scratch(const struct node *node, const struct tail *tail, size_t count)
@@ -56,7 +63,7 @@ static void forward(const struct op_pass *pass)
     tail_forward(&pass->tail, pass->y, units * count);
 }
 
-static void find_dx(const struct op_pass *pass)
+void dense_input_gradient(const struct op_pass *pass)
 {
     const struct node *node = pass->node;
     const size_t units = node->layer.units, count = pass->count, inputs = shape_size(node->in);
@@ -109,8 +116,76 @@ static bool backward(const struct op_pass *pass)
     if (!node->layer.no_bias)
         sum_rows(pass->grad + node->at.bias, pass->dy, units, count);
     if (pass->dx[0] != NULL)
-        find_dx(pass);
+        dense_input_gradient(pass);
     return op_gradient_is_finite(pass);
+}
+
+size_t dense_factors_size(const struct node *node, size_t count)
+{
+    return (shape_size(node->in) + node->layer.units) * count;
+}
+
+static size_t panel_width(size_t inputs, size_t first)
+{
+    return inputs - first < PANEL ? inputs - first : PANEL;
+}
+
+void dense_expand(const struct node *node, const float *factors, size_t count,
+                  const struct nn_tile *tile, float *out)
+{
+    const size_t inputs = shape_size(node->in), end = tile->col + tile->cols;
+    const struct tiles *tiles = tiles_best();
+
+    for (size_t col = tile->col, cols; col < end; col += cols) {
+        const size_t skip = col % PANEL, panel = col - skip;
+
+        cols = panel_width(end, panel) - skip;
+        tiles->rows(&(struct rows){.rows = tile->rows,
+                                   .cols = cols,
+                                   .terms = count,
+                                   .a = factors + (inputs + tile->row) * count,
+                                   .a_row = count,
+                                   .a_term = 1,
+                                   .x = factors + panel * count + skip,
+                                   .x_row = panel_width(inputs, panel),
+                                   .y = out + (col - tile->col),
+                                   .y_row = tile->cols});
+    }
+}
+
+static bool product_is_finite(const struct node *node, const float *factors, size_t count)
+{
+    const size_t inputs = shape_size(node->in);
+    struct nn_tile tile = {.rows = 1};
+    float values[PANEL];
+
+    for (; tile.col < inputs; tile.col += PANEL) {
+        tile.cols = panel_width(inputs, tile.col);
+        for (tile.row = 0; tile.row < node->layer.units; tile.row++) {
+            dense_expand(node, factors, count, &tile, values);
+            if (!nn_all_finite(values, tile.cols))
+                return false;
+        }
+    }
+    return true;
+}
+
+bool dense_factor(const struct op_pass *pass, float *factors, float *bias)
+{
+    const struct node *node = pass->node;
+    const size_t units = node->layer.units, count = pass->count, inputs = shape_size(node->in);
+
+    tail_backward(&pass->tail, pass->y, pass->dy, units * count);
+    for (size_t col = 0; col < inputs; col += PANEL)
+        tiles_best()->transpose(factors + col * count, pass->x[0] + col * count,
+                                panel_width(inputs, col), count);
+    memcpy(factors + inputs * count, pass->dy, units * count * sizeof *factors);
+    if (bias != NULL) {
+        sum_rows(bias, pass->dy, units, count);
+        if (!nn_all_finite(bias, units))
+            return false;
+    }
+    return op_gradient_is_bounded(pass) || product_is_finite(node, factors, count);
 }
 
 const struct op op_dense = {.reads = OP_READS_X,

@@ -21,16 +21,22 @@ bool nn_all_finite(const float *x, size_t count)
     return kernels_best()->magnitude(x, count) < INFINITY_BITS;
 }
 
-bool op_gradient_is_finite(const struct op_pass *pass)
+bool op_gradient_is_bounded(const struct op_pass *pass)
 {
     const struct node *node = pass->node;
     const struct node *last = pass->tail.pool == NULL ? node : pass->tail.pool;
     const double terms = (double)node->out.height * node->out.width * (double)pass->count;
     const double dy = largest(pass->dy, shape_size(last->out) * pass->count);
     const double x = largest(pass->x[0], shape_size(node->in) * pass->count);
-    const size_t weights = node->layer.units * (node_fan_in(node) + !node->layer.no_bias);
 
     /* Half of the range leaves room for rounding; a NaN fails the comparison. */
-    return terms * dy * (x < 1.0 ? 1.0 : x) < (double)FLT_MAX / 2.0 ||
-           kernels_best()->magnitude(pass->grad + node->at.weight, weights) < INFINITY_BITS;
+    return terms * dy * (x < 1.0 ? 1.0 : x) < (double)FLT_MAX / 2.0;
+}
+
+bool op_gradient_is_finite(const struct op_pass *pass)
+{
+    const struct node *node = pass->node;
+    const size_t weights = node->layer.units * (node_fan_in(node) + !node->layer.no_bias);
+
+    return op_gradient_is_bounded(pass) || nn_all_finite(pass->grad + node->at.weight, weights);
 }

@@ -72,6 +72,9 @@ extern const struct op op_dense, op_conv, op_max_pool, op_avg_pool, op_pointwise
 void tail_forward(const struct tail *tail, float *y, size_t count);
 void tail_backward(const struct tail *tail, const float *y, float *dy, size_t count);
 
+/* Are dy and x of a dense or conv node so small that its gradient must be finite? */
+bool op_gradient_is_bounded(const struct op_pass *pass);
+
 /* What backward of a dense or conv node returns: looks at the gradient only when dy and x are so
  * large that it might not be finite. */
 bool op_gradient_is_finite(const struct op_pass *pass);
