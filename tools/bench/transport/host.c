@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <time.h>
 
 enum {
     SCRATCH_BYTES = 65536,
@@ -32,18 +33,26 @@ static void fail(const char *what, int err)
 
 /* ---------- capturing ---------- */
 
+static uint64_t clock_ns(clockid_t clock)
+{
+    struct timespec now;
+
+    clock_gettime(clock, &now);
+    return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec;
+}
+
 static void note_train(struct host *h, const struct rdt_train *train, void *bytes, uint64_t now)
 {
     const struct rdt_addr local = rdt_uring_local(h->u);
 
     if (h->pcap)
-        rdt_pcap_put_train(h->pcap, train, bytes, &local, now);
+        rdt_pcap_put_train(h->pcap, train, bytes, &local, now + h->wall_offset_ns);
 }
 
 static void take(struct host *h, const struct rdt_arrival *arrival, uint64_t now)
 {
     if (h->pcap)
-        rdt_pcap_put(h->pcap, arrival, now);
+        rdt_pcap_put(h->pcap, arrival, now + h->wall_offset_ns);
     rdt_input(h->ep, arrival, now);
 }
 
@@ -235,6 +244,7 @@ static void open_files(struct host *h, const struct args *args, struct rdt_confi
         err = rdt_json_open(&h->json, args->trace);
     if (err)
         fail(args->trace, err);
+    h->wall_offset_ns = clock_ns(CLOCK_REALTIME) - clock_ns(CLOCK_MONOTONIC);
     if (args->pcap)
         err = rdt_pcap_open(&h->pcap, args->pcap);
     if (err)

@@ -24,10 +24,11 @@ struct host {
     struct rdt_addr address; /* of --ip and --port */
     struct rdt_link *out;    /* NULL: no simulated link */
     struct rdt_link *in;
-    struct rdt_json *json; /* NULL: no trace */
-    struct rdt_pcap *pcap; /* NULL: no capture */
-    uint8_t *scratch;      /* trains on their way into the simulated link */
-    uint64_t taken;        /* by the endpoint, of its allocator */
+    struct rdt_json *json;   /* NULL: no trace */
+    struct rdt_pcap *pcap;   /* NULL: no capture */
+    uint64_t wall_offset_ns; /* converts loop time to capture time */
+    uint8_t *scratch;        /* trains on their way into the simulated link */
+    uint64_t taken;          /* by the endpoint, of its allocator */
 };
 
 void host_open(struct host *h, const struct args *args, bool listen);
