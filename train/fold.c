@@ -12,7 +12,7 @@
  * use the same carries.
  */
 
-enum { TILE_ROWS = 24, TILE_COLS = 256, TILE_FLOATS = TILE_ROWS * TILE_COLS };
+enum { TILE_ROWS = 48, TILE_COLS = 128, TILE_FLOATS = TILE_ROWS * TILE_COLS };
 
 static_assert(TREE_LEAVES_MAX <= 1 << (FOLD_DEPTH_MAX - 1), "one sum waits at each level");
 

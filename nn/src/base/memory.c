@@ -28,9 +28,3 @@ void nn_floats_free(float *floats)
 {
     free(floats);
 }
-
-void nn_add(float *restrict sum, const float *restrict part, size_t count)
-{
-    for (size_t i = 0; i < count; i++)
-        sum[i] += part[i];
-}

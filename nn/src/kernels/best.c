@@ -35,3 +35,8 @@ const struct tiles *tiles_best(void)
 {
     BEST(tiles);
 }
+
+void nn_add(float *sum, const float *part, size_t count)
+{
+    steps_best()->add(sum, part, count);
+}

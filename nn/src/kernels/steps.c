@@ -126,6 +126,12 @@ static void subtract(float *restrict x, const float *restrict y, double share, s
         x[i] = (float)((double)x[i] - share * (double)y[i]);
 }
 
+static void add(float *restrict sum, const float *restrict part, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        sum[i] += part[i];
+}
+
 const struct steps STEPS = {
     .name = STRING_OF(STEPS),
     .update = {[NN_SGD] = sgd,
@@ -136,4 +142,5 @@ const struct steps STEPS = {
                [NN_RMSPROP] = rmsprop},
     .dot = dot,
     .subtract = subtract,
+    .add = add,
 };

@@ -37,6 +37,9 @@ struct steps {
 
     /* x -= share * y, in double. */
     void (*subtract)(float *x, const float *y, double share, size_t count);
+
+    /* sum += part; they do not overlap. */
+    void (*add)(float *sum, const float *part, size_t count);
 };
 
 extern const struct steps steps_base;
