@@ -156,13 +156,25 @@ def configuration(root):
             expect_fault(what, root, command, message)
 
 
-def layout(root):
-    if shutil.which("clang-format") is None:
-        print("planted_faults: no clang-format here, layout not tried")
-        return
-    with planted(root / "cluster/planted.c", SPDX + "int  x ;\n"):
-        expect_fault("a file in another layout", root, ["tools/check", "format"],
-                     "clang-format-violations")
+def linters(root):
+    """In an almost empty tree, so that they have little to read."""
+    for part in (*PARTS, ".ci"):
+        (root / part).mkdir(parents=True)
+    for file in ("tools/check", "tools/lib.sh", ".clang-format", "ruff.toml", "mypy.ini"):
+        shutil.copy(SOURCE / file, root / file)
+    (root / "cluster/clean.c").write_text(SPDX)
+    faulty = "#!/usr/bin/env python3\nimport os\ndef f(x):\n    return x\n"
+    (root / "tools/released.py").write_text(faulty)
+    (root / "tools/lint-exempt").write_text("tools/released.py\n")
+    for program, stage, file, text, message in (
+            ("clang-format", "format", "cluster/planted.c", SPDX + "int  x ;\n", "clang-format-violations"),
+            ("ruff", "ruff", "tests/planted.py", faulty, "imported but unused"),
+            ("mypy", "mypy", "tools/planted", faulty, "missing a type annotation")):
+        if shutil.which(program) is None:
+            print(f"planted_faults: {program} is not installed, so its stage is not tested")
+        elif expect_pass(stage, root, ["tools/check", stage]):
+            with planted(root / file, text):
+                expect_fault(f"{stage} on {file}", root, ["tools/check", stage], message)
 
 
 def symbols(root, build, compiler):
@@ -238,11 +250,10 @@ def main():
         root = pathlib.Path(temporary)
         for part in PARTS:
             shutil.copytree(SOURCE / part, root / part, ignore=shutil.ignore_patterns("build*"))
-        shutil.copy(SOURCE / ".clang-format", root)
         layers(root)
         style(root)
         configuration(root)
-        layout(root)
+        linters(root / "small")
         symbols(root, build, compiler)
         options(root, compiler)
     for failure in failures:

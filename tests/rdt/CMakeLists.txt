@@ -2,6 +2,11 @@
 #
 # One program for each module of rdt/core, and what tests several of them together.
 
+# The simulated links and endpoints that many programs share, compiled once.
+add_library(rdt_harness STATIC flow.c forge.c funnel.c sim_bulk.c sim_load.c sim_pair.c town.c)
+target_include_directories(rdt_harness PRIVATE ${PROJECT_SOURCE_DIR} ${rdt_SOURCE_DIR}/include)
+target_link_libraries(rdt_harness PRIVATE gradwire_options gradwire_test_options)
+
 # Without I/O: they link the core alone, which proves that it needs nothing else.
 foreach(module mtu copy frame ack ranges rtt sent loss rate pacer addr link golden pool extents message
     handshake keyed cookie replies credit granter lender timers events acker posts segments inbox outbox cc_cubic ecn
@@ -10,40 +15,40 @@ foreach(module mtu copy frame ack ranges rtt sent loss rate pacer addr link gold
 endforeach()
 
 # The modules below a connection in a closed loop over a simulated link.
-gradwire_test(NAME test_rdt_cc SOURCES test_cc.c flow.c LIBS rdt_core LABELS rdt TIMEOUT 120)
+gradwire_test(NAME test_rdt_cc SOURCES test_cc.c LIBS rdt_harness rdt_core LABELS rdt TIMEOUT 120)
 
 # What every congestion control owes, and how long each may take over paths of all kinds.
-gradwire_test(NAME test_rdt_algorithms SOURCES test_algorithms.c flow.c funnel.c sim_pair.c LIBS rdt_core
+gradwire_test(NAME test_rdt_algorithms SOURCES test_algorithms.c LIBS rdt_harness rdt_core
   LABELS rdt slow TIMEOUT 120)
-gradwire_test(NAME test_rdt_grid SOURCES test_grid.c sim_pair.c LIBS rdt_core LABELS rdt slow
+gradwire_test(NAME test_rdt_grid SOURCES test_grid.c LIBS rdt_harness rdt_core LABELS rdt slow
   TIMEOUT 120)
 
 # Two whole endpoints in virtual time.
 set(GRADWIRE_PAIR_SEEDS 1000 CACHE STRING "Seeds that ctest runs two endpoints with")
-gradwire_test(NAME test_rdt_pair SOURCES test_pair.c sim_pair.c LIBS rdt_core LABELS rdt TIMEOUT 600
+gradwire_test(NAME test_rdt_pair SOURCES test_pair.c LIBS rdt_harness rdt_core LABELS rdt TIMEOUT 600
   ARGS --seeds ${GRADWIRE_PAIR_SEEDS})
-gradwire_test(NAME test_rdt_throughput SOURCES test_throughput.c sim_load.c sim_pair.c LIBS rdt_core
+gradwire_test(NAME test_rdt_throughput SOURCES test_throughput.c LIBS rdt_harness rdt_core
   LABELS rdt slow TIMEOUT 300)
 
 gradwire_test(NAME test_rdt_noise SOURCES test_noise.c LIBS rdt_core LABELS rdt)
-gradwire_test(NAME test_rdt_paths SOURCES test_paths.c flow.c sim_load.c sim_pair.c LIBS rdt_core
+gradwire_test(NAME test_rdt_paths SOURCES test_paths.c LIBS rdt_harness rdt_core
   LABELS rdt slow TIMEOUT 120)
-gradwire_test(NAME test_rdt_fair SOURCES test_fair.c flow.c LIBS rdt_core LABELS rdt slow
+gradwire_test(NAME test_rdt_fair SOURCES test_fair.c LIBS rdt_harness rdt_core LABELS rdt slow
   TIMEOUT 120)
 
 # Figures by hand; no test.
-add_executable(rdt-explore explore.c flow.c sim_load.c sim_pair.c)
+add_executable(rdt-explore explore.c)
 target_include_directories(rdt-explore PRIVATE ${PROJECT_SOURCE_DIR})
-target_link_libraries(rdt-explore PRIVATE rdt_core gradwire_options gradwire_test_options
+target_link_libraries(rdt-explore PRIVATE rdt_harness rdt_core gradwire_options gradwire_test_options
   PkgConfig::CHECK Threads::Threads m rt)
 set_target_properties(rdt-explore PROPERTIES
   RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 
 # What a buffer posted ahead saves.
-gradwire_test(NAME test_rdt_promises SOURCES test_promises.c sim_pair.c LIBS rdt_core LABELS rdt)
+gradwire_test(NAME test_rdt_promises SOURCES test_promises.c LIBS rdt_harness rdt_core LABELS rdt)
 
 # What a loss budget saves.
-gradwire_test(NAME test_rdt_bounded_time SOURCES test_bounded_time.c sim_pair.c LIBS rdt_core
+gradwire_test(NAME test_rdt_bounded_time SOURCES test_bounded_time.c LIBS rdt_harness rdt_core
   LABELS rdt slow TIMEOUT 120)
 
 # A foreign project builds against rdt in every way there is.  tests/embed is not part of this build.
@@ -53,22 +58,22 @@ gradwire_script_test(NAME test_rdt_embed TIMEOUT 900 LABELS rdt slow
 
 # One of them seen from inside.
 foreach(module conn endpoint ecn_pair)
-  gradwire_test(NAME test_rdt_${module} SOURCES test_${module}.c sim_bulk.c sim_pair.c
-    LIBS rdt_core LABELS rdt TIMEOUT 120)
+  gradwire_test(NAME test_rdt_${module} SOURCES test_${module}.c
+    LIBS rdt_harness rdt_core LABELS rdt TIMEOUT 120)
 endforeach()
 
 # Cases: small inputs that broke other systems, named by their promise.
 foreach(cases messages loss wire crafted cancel segments mtu bounded)
-  gradwire_test(NAME test_rdt_case_${cases} SOURCES test_case_${cases}.c forge.c sim_bulk.c sim_pair.c
-    LIBS rdt_core LABELS rdt TIMEOUT 300)
+  gradwire_test(NAME test_rdt_case_${cases} SOURCES test_case_${cases}.c
+    LIBS rdt_harness rdt_core LABELS rdt TIMEOUT 300)
 endforeach()
 foreach(cases life move strangers)
-  gradwire_test(NAME test_rdt_case_${cases} SOURCES test_case_${cases}.c town.c LIBS rdt_core
+  gradwire_test(NAME test_rdt_case_${cases} SOURCES test_case_${cases}.c LIBS rdt_harness rdt_core
     LABELS rdt TIMEOUT 120)
 endforeach()
 
 # Many to one, through one socket buffer.
-gradwire_test(NAME test_rdt_case_incast SOURCES test_case_incast.c funnel.c LIBS rdt_core
+gradwire_test(NAME test_rdt_case_incast SOURCES test_case_incast.c LIBS rdt_harness rdt_core
   LABELS rdt TIMEOUT 120)
 
 # One peer stalls, another does not.  It compares CPU times, so it runs alone.
@@ -76,7 +81,7 @@ gradwire_test(NAME test_rdt_case_stall SOURCES test_case_stall.c LIBS rdt_core L
   TIMEOUT 120)
 
 # Large messages, and small ones that do not wait for them.
-gradwire_test(NAME test_rdt_case_urgent SOURCES test_case_urgent.c sim_pair.c LIBS rdt_core
+gradwire_test(NAME test_rdt_case_urgent SOURCES test_case_urgent.c LIBS rdt_harness rdt_core
   LABELS rdt slow TIMEOUT 120)
 target_compile_definitions(test_rdt_case_urgent PRIVATE _GNU_SOURCE)
 
@@ -94,12 +99,12 @@ target_link_options(test_rdt_allocation PRIVATE
   LINKER:--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=aligned_alloc,--wrap=free)
 
 # What a trace is told, and files of it; and Wireshark reads them.
-gradwire_test(NAME test_rdt_trace SOURCES test_trace.c sim_bulk.c sim_pair.c LIBS rdt_inside
+gradwire_test(NAME test_rdt_trace SOURCES test_trace.c LIBS rdt_harness rdt_inside
   LABELS rdt)
 target_compile_definitions(test_rdt_trace PRIVATE _GNU_SOURCE)
-add_executable(rdt_record record.c sim_bulk.c sim_pair.c)
+add_executable(rdt_record record.c)
 target_include_directories(rdt_record PRIVATE ${PROJECT_SOURCE_DIR})
-target_link_libraries(rdt_record PRIVATE rdt_inside gradwire_options PkgConfig::CHECK Threads::Threads
+target_link_libraries(rdt_record PRIVATE rdt_harness rdt_inside gradwire_options PkgConfig::CHECK Threads::Threads
   m rt)
 set_target_properties(rdt_record PROPERTIES
   RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
