@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: MIT */
+#define _POSIX_C_SOURCE 200809L /* clock_gettime */
+
 #include <train/compute.h>
 
 #include <assert.h>
 #include <pthread.h>
-#include <sched.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdlib.h>
+#include <time.h>
 
-enum { LOOKS = 100 /* before a thread sleeps */ };
+enum { SPIN_NS = 30000 /* before a thread sleeps */ };
 
 struct hand {
     struct crew *crew;
@@ -31,20 +33,32 @@ struct crew {
     struct hand hands[CREW_MAX];
 };
 
+static uint64_t now_ns(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
+}
+
 /*
- * Hands finish at about the same time, and the next round often follows at once: a look or two is
- * cheaper than to be woken.  Between looks the processor is for whoever wants it.
+ * Threads finish at about the same time and the next round often follows at once, so a short spin
+ * is cheaper than a wakeup.  It must not yield: on a busy machine each yield costs a time slice.
  */
 static void look_for_round(const struct crew *crew, uint64_t seen)
 {
-    for (int i = 0; i < LOOKS && atomic_load(&crew->rounds) == seen; i++)
-        sched_yield();
+    const uint64_t until_ns = now_ns() + SPIN_NS;
+
+    while (atomic_load(&crew->rounds) == seen && now_ns() < until_ns)
+        continue;
 }
 
 static void look_for_end(const struct crew *crew)
 {
-    for (int i = 0; i < LOOKS && atomic_load(&crew->busy) > 0; i++)
-        sched_yield();
+    const uint64_t until_ns = now_ns() + SPIN_NS;
+
+    while (atomic_load(&crew->busy) > 0 && now_ns() < until_ns)
+        continue;
 }
 
 static void *hand_main(void *arg)
