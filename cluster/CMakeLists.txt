@@ -5,7 +5,10 @@ find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
-pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
+
+add_library(collective STATIC collective/collective.c collective/route.c collective/tree.c)
+target_include_directories(collective PUBLIC ${PROJECT_SOURCE_DIR})
+target_link_libraries(collective PRIVATE gradwire_options)
 
 add_library(cluster STATIC
   proto/blocks.c
@@ -19,7 +22,7 @@ add_library(cluster STATIC
   config/config_value.c
   util/cgroup.c
   util/cpus.c
-  util/hash.c
+  proto/training.c
   runtime/host.c
   runtime/impair.c
   util/json_text.c
@@ -32,11 +35,10 @@ add_library(cluster STATIC
   util/text.c
   proto/token.c
   proto/token_file.c
-  schedule/tree.c
   runtime/wire.c)
 target_include_directories(cluster PUBLIC ${PROJECT_SOURCE_DIR})
-target_link_libraries(cluster PRIVATE gradwire_options Threads::Threads
-  PkgConfig::JANSSON PkgConfig::SODIUM PkgConfig::XXHASH m)
+target_link_libraries(cluster PUBLIC collective PRIVATE gradwire_options Threads::Threads
+  PkgConfig::JANSSON PkgConfig::SODIUM m)
 if(TARGET rdt)
   target_link_libraries(cluster PUBLIC rdt)
 else()

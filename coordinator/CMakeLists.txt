@@ -2,16 +2,23 @@
 #
 # gradwire-coordinator.  coordinator_core is the part without sockets, files and clocks: tests and
 # the simulator link it too.
-add_library(coordinator_core STATIC train/assign.c train/best.c train/commit.c train/coord.c membership/guest.c train/members.c membership/patience.c matmul/product.c matmul/product_check.c
-  matmul/product_members.c matmul/product_deal.c train/quorum.c train/reduce.c train/saving.c train/stuck.c)
+add_library(coordinator_core STATIC
+  membership/members.c membership/patience.c
+  job/lifecycle.c job/planner.c job/tasks.c
+  train/best.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c
+  train/service.c train/snapshot.c train/watchdog.c
+  matmul/product.c matmul/product_check.c)
 target_link_libraries(coordinator_core PUBLIC cluster nn PRIVATE gradwire_options m)
 
-add_library(coordinator_run STATIC run/args.c store/checkpoint.c store/checkpoint_state.c cmd/eval.c cmd/eval_targets.c run/local.c run/matmul.c run/matmul_local.c
-  cmd/plan.c run/progress.c run/resume.c store/room.c store/rundir.c run/session.c run/setup.c run/standalone.c cmd/verify.c)
+add_library(coordinator_run STATIC
+  store/checkpoint.c store/checkpoint_state.c store/finished.c store/room.c store/rundir.c
+  run/args.c run/driver.c run/executor.c run/matmul.c run/matmul_job.c run/progress.c run/remote.c
+  run/resume.c run/session.c run/setup.c run/standalone.c run/training.c
+  cmd/eval.c cmd/eval_targets.c cmd/plan.c cmd/verify.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_run PUBLIC coordinator_core node_core PRIVATE gradwire_options)
 
-add_executable(coordinator cmd/main.c run/matmul_remote.c run/remote.c)
+add_executable(coordinator cmd/main.c)
 target_compile_definitions(coordinator PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(coordinator PRIVATE coordinator_run gradwire_options)
 set_target_properties(coordinator PROPERTIES OUTPUT_NAME gradwire-coordinator)

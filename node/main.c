@@ -7,6 +7,7 @@
 #include <node/worker.h>
 
 #include <errno.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,12 +33,16 @@ static const char help_text[] =
     "  --name NAME        name in logs: 1 to 63 letters, digits, '.', '_' or '-'\n"
     "                     (default: HOSTNAME-PID)\n"
     "  --threads N        compute threads, 1 to 256 (default: available CPUs)\n"
+    "  --cpu-limit PERCENT\n"
+    "                     use only this share of each compute thread, 1 to 100\n"
     "  --data DIR         look for the data files here first; if there is no local\n"
     "                     copy, the coordinator sends the samples\n"
     "  --token-file FILE  shared secret for mutual authentication (16 to 1024 bytes;\n"
     "                     the file must not be world-readable or world-writable)\n"
     "  --wait SECONDS     exit after this long without a coordinator (default: never)\n"
     "  --impair SPEC      simulate a bad network link, e.g. loss=5%,delay=2ms\n"
+    "  --impair-peers SPEC\n"
+    "                     the same, only for what is sent to other nodes\n"
     "  --trace FILE       write transport events as JSON lines\n"
     "  --pcap FILE        write a packet capture for Wireshark\n"
     "                     (--trace and --pcap overwrite FILE and have no size limit)\n"
@@ -53,7 +58,8 @@ static const char help_text[] =
     "  7  forced exit: a second signal, at least 1 s after the first\n";
 
 struct node_args {
-    const char *join, *bind, *name, *data, *impair, *trace, *pcap, *token_file;
+    const char *join, *bind, *name, *data, *impair, *impair_peers, *trace, *pcap, *token_file,
+        *cpu_limit;
     uint32_t threads; /* 0: all cores */
     bool waits;
     uint32_t wait_s;
@@ -83,15 +89,17 @@ static int read_args(struct node_args *args, int argc, char **argv, char why[WHY
 {
     for (int i = 1; i < argc; i += 2) {
         const char *name = argv[i], *value = argv[i + 1];
-        const char **text = strcmp(name, "--join") == 0         ? &args->join
-                            : strcmp(name, "--bind") == 0       ? &args->bind
-                            : strcmp(name, "--name") == 0       ? &args->name
-                            : strcmp(name, "--data") == 0       ? &args->data
-                            : strcmp(name, "--impair") == 0     ? &args->impair
-                            : strcmp(name, "--trace") == 0      ? &args->trace
-                            : strcmp(name, "--pcap") == 0       ? &args->pcap
-                            : strcmp(name, "--token-file") == 0 ? &args->token_file
-                                                                : NULL;
+        const char **text = strcmp(name, "--join") == 0           ? &args->join
+                            : strcmp(name, "--bind") == 0         ? &args->bind
+                            : strcmp(name, "--name") == 0         ? &args->name
+                            : strcmp(name, "--data") == 0         ? &args->data
+                            : strcmp(name, "--impair") == 0       ? &args->impair
+                            : strcmp(name, "--impair-peers") == 0 ? &args->impair_peers
+                            : strcmp(name, "--cpu-limit") == 0    ? &args->cpu_limit
+                            : strcmp(name, "--trace") == 0        ? &args->trace
+                            : strcmp(name, "--pcap") == 0         ? &args->pcap
+                            : strcmp(name, "--token-file") == 0   ? &args->token_file
+                                                                  : NULL;
 
         if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) {
             args->help = true;
@@ -118,6 +126,8 @@ static int read_args(struct node_args *args, int argc, char **argv, char why[WHY
     }
     if (!args->join)
         return bad(why, "--join HOST:PORT is required", "");
+    if (args->impair && args->impair_peers)
+        return bad(why, "--impair-peers cannot be combined with --impair", "");
     if (args->name && !body_name_ok(args->name))
         return bad(why, "--name: expected 1 to 63 letters, digits, '.', '_' or '-', got ",
                    args->name);
@@ -192,12 +202,19 @@ static int configure(const struct node_args *args, struct worker_config *worker,
                      struct host_config *host, char why[WHY_MAX])
 {
     char reason[256];
+    const char *impair = args->impair ? args->impair : args->impair_peers;
     int err, count;
 
-    host->connections_max = 4;
-    host->impaired = args->impair != NULL;
-    if (args->impair && rdt_link_parse(&host->impair, args->impair, reason, sizeof reason) < 0) {
-        bad(why, "--impair: ", reason);
+    if (args->cpu_limit &&
+        (to_count(args->cpu_limit, 100, &host->cpu_percent) < 0 || host->cpu_percent == 0)) {
+        bad(why, "--cpu-limit: expected an integer from 1 to 100, got ", args->cpu_limit);
+        return EXIT_BAD_USAGE;
+    }
+    host->connections_max = PEERS_LINKS_MAX;
+    host->impaired = impair != NULL;
+    host->impair_except = args->impair_peers ? worker->peers : NULL;
+    if (impair && rdt_link_parse(&host->impair, impair, reason, sizeof reason) < 0) {
+        bad(why, args->impair ? "--impair: " : "--impair-peers: ", reason);
         return EXIT_BAD_USAGE;
     }
     err = count = host_resolve(worker->peers, WORKER_PEERS_MAX, args->join, why, WHY_MAX);
@@ -242,6 +259,12 @@ static int run(const struct worker_config *worker_config, const struct host_conf
         text_format(why, WHY_MAX, "not enough memory");
         return code;
     }
+#ifdef M_TRIM_THRESHOLD
+    /* Every step allocates and frees its chunks; keep that memory instead of faulting it in again.
+     */
+    mallopt(M_TRIM_THRESHOLD, 64 << 20);
+#endif
+    nn_thread_init();
     client.state = worker;
     with_why.why = reason;
     with_why.why_cap = sizeof reason;
@@ -272,7 +295,7 @@ int main(int argc, char **argv)
     struct node_args args = {.join = NULL};
     struct data_store store = {.sets = {{.data = NULL}}};
     struct worker_config worker = {.store = &store};
-    struct host_config host = {.listen = false};
+    struct host_config host = {.listen = true};
     struct token token = {.count = 0};
     const pid_t parent = getppid();
     char why[WHY_MAX] = "";

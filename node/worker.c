@@ -2,7 +2,8 @@
 #include <node/worker.h>
 
 #include <cluster/util/text.h>
-#include <node/state.h>
+#include <node/matmul/matrix.h>
+#include <node/train/trainer.h>
 
 #include <assert.h>
 #include <stdlib.h>
@@ -13,6 +14,39 @@ static const uint64_t retry_max_ns = 5 * 1000000000ull;
 static const uint64_t silence_ns = 10 * 1000000000ull; /* and a person should hear of it */
 
 enum { PEERS_TEXT_MAX = RDT_ADDR_TEXT_MAX + 16 };
+
+enum worker_state {
+    WORKER_IDLE, /* connects at retry_at, once its jobs are back */
+    WORKER_CONNECTING,
+    WORKER_GREETING,  /* sent HELLO: the coordinator must prove the token first */
+    WORKER_JOINING,   /* sent JOIN */
+    WORKER_PREPARING, /* builds the model, looks for the data */
+    WORKER_READY,
+    WORKER_CLOSING /* connects again when the old connection is gone */
+};
+
+struct worker {
+    struct job prepare;
+    struct message welcome;
+    uint8_t body[BODY_MAX]; /* of WELCOME while preparing; otherwise scratch */
+    int err;                /* of preparing */
+    struct nn_error error;
+
+    struct worker_config config;
+    enum worker_state state;
+    bool begun, exiting;
+    size_t peer;  /* index of the coordinator's address in use */
+    size_t tried; /* addresses since the last pause */
+    bool told_addresses, told_silence;
+    uint64_t alone_since; /* without a coordinator */
+    uint64_t retry_at;
+    uint64_t retry_ns; /* the next pause */
+    struct token_nonces nonces;
+
+    struct uplink uplink;
+    struct trainer trainer;
+    struct matrix matrix;
+};
 
 int worker_open(struct worker **out, const struct worker_config *config)
 {
@@ -25,6 +59,14 @@ int worker_open(struct worker **out, const struct worker_config *config)
         return NN_ENOMEM;
     worker->config = *config;
     worker->retry_ns = second_ns;
+    trainer_init(&worker->trainer, &worker->uplink);
+    worker->trainer.peers.token = config->token;
+    worker->trainer.engine.threads = worker->matrix.threads = config->threads;
+    worker->trainer.engine.data_dir = config->data_dir;
+    worker->trainer.engine.store = config->store;
+    worker->trainer.engine.loan = config->loan;
+    worker->matrix.uplink = &worker->uplink;
+    worker->matrix.lent_b = config->lent_b;
     *out = worker;
     return 0;
 }
@@ -33,38 +75,27 @@ void worker_free(struct worker *worker)
 {
     if (!worker)
         return;
-    buffers_free(worker);
-    engine_close(&worker->engine);
+    trainer_close(&worker->trainer);
     matrix_engine_close(&worker->matrix.engine);
     free(worker);
 }
 
-void worker_send(struct worker *worker, struct message head, const void *body, size_t body_len,
-                 void *user)
+/* With the first `len` bytes of worker->body. */
+static void send_message(struct worker *worker, struct message head, size_t len)
 {
-    struct action *action = actions_add(worker->out, ACT_SEND);
-
-    head.run_id = worker->run_id;
-    head.body_len = (uint32_t)body_len;
-    action->conn = worker->conn;
-    action->head = head;
-    action->body = body;
-    action->body_len = body_len;
-    action->user = user;
+    actions_copy_body(worker->uplink.out, uplink_send(&worker->uplink, head), worker->body, len);
 }
 
-void worker_event(struct worker *worker, const char *text)
+static bool is_product(const struct worker *worker)
 {
-    text_format(actions_add(worker->out, ACT_EVENT)->text, ACTION_TEXT_MAX, "%s", text);
+    return worker->welcome.aux == PURPOSE_PRODUCT;
 }
 
-void worker_leave(struct worker *worker, enum worker_exit code, const char *text)
+static void worker_leave(struct worker *worker, enum worker_exit code, const char *text)
 {
-    struct action *action = actions_add(worker->out, ACT_EXIT);
-
     worker->exiting = true;
-    action->code = (int)code;
-    text_format(action->text, sizeof action->text, "%s", text);
+    peers_close_all(&worker->trainer.peers);
+    actions_exit(worker->uplink.out, (int)code, text);
 }
 
 static bool is_alone(const struct worker *worker)
@@ -72,16 +103,18 @@ static bool is_alone(const struct worker *worker)
     return worker->state != WORKER_PREPARING && worker->state != WORKER_READY;
 }
 
-void worker_give_up(struct worker *worker, const char *why)
+/* Drops the connection and joins again, unless `why` is NULL. */
+static void worker_give_up(struct worker *worker, const char *why)
 {
-    char text[ACTION_TEXT_MAX];
+    if (!why)
+        return;
 
-    text_format(text, sizeof text, "disconnect reason=\"%s\"", why);
-    worker_event(worker, text);
-    actions_add(worker->out, ACT_ABORT)->conn = worker->conn;
+    actions_event(worker->uplink.out, "disconnect reason=\"%s\"", why);
+    actions_add(worker->uplink.out, ACT_ABORT)->conn = worker->uplink.conn;
     if (!is_alone(worker))
-        worker->alone_since = worker->now;
+        worker->alone_since = worker->uplink.now;
     worker->state = WORKER_CLOSING;
+    trainer_on_lost(&worker->trainer);
 }
 
 /* ---------- connecting ---------- */
@@ -106,27 +139,25 @@ static void name_peers(const struct worker *worker, char out[PEERS_TEXT_MAX])
 
 static void connect_now(struct worker *worker)
 {
-    char text[ACTION_TEXT_MAX], addr[RDT_ADDR_TEXT_MAX];
+    char addr[RDT_ADDR_TEXT_MAX];
 
     if (!worker->told_addresses) {
         rdt_addr_format(peer_of(worker), addr);
-        text_format(text, sizeof text, "connecting coordinator=%s", addr);
-        worker_event(worker, text);
+        actions_event(worker->uplink.out, "connecting coordinator=%s", addr);
     }
-    actions_add(worker->out, ACT_CONNECT)->peer = *peer_of(worker);
+    actions_add(worker->uplink.out, ACT_CONNECT)->peer = *peer_of(worker);
     worker->state = WORKER_CONNECTING;
 }
 
 static void tell_silence(struct worker *worker)
 {
-    char text[ACTION_TEXT_MAX], peers[PEERS_TEXT_MAX];
+    char peers[PEERS_TEXT_MAX];
 
-    if (worker->told_silence || worker->now - worker->alone_since < silence_ns)
+    if (worker->told_silence || worker->uplink.now - worker->alone_since < silence_ns)
         return;
     worker->told_silence = true;
     name_peers(worker, peers);
-    text_format(text, sizeof text, "nobody answers yet at %s: trying on; Ctrl-C ends it", peers);
-    worker_event(worker, text);
+    actions_event(worker->uplink.out, "no response from %s; retrying (Ctrl-C to quit)", peers);
 }
 
 /* Nobody answered at this address.  false: that was the last one, and a pause is due. */
@@ -156,18 +187,19 @@ static void on_time(struct worker *worker)
 
     if (!worker->begun) {
         worker->begun = true;
-        worker->alone_since = worker->now;
+        worker->alone_since = worker->uplink.now;
         connect_now(worker);
         return;
     }
-    if (is_alone(worker) && worker->now >= patience_ends(worker)) {
+    if (is_alone(worker) && worker->uplink.now >= patience_ends(worker)) {
         name_peers(worker, peers);
         text_format(text, sizeof text, "no coordinator at %s within %llu s", peers,
                     (unsigned long long)(worker->config.wait_ns / second_ns));
         worker_leave(worker, WORKER_NOT_STARTED, text);
         return;
     }
-    if (worker->state == WORKER_IDLE && worker->now >= worker->retry_at)
+    if (worker->state == WORKER_IDLE && worker->uplink.jobs == 0 &&
+        worker->uplink.now >= worker->retry_at)
         connect_now(worker);
 }
 
@@ -179,34 +211,32 @@ static void join(struct worker *worker)
     size_t len;
 
     memcpy(join.name, worker->config.name, sizeof join.name);
-    len = body_join_encode(&join, worker->join_body);
+    len = body_join_encode(&join, worker->body);
     if (worker->config.token) {
-        token_prove(worker->config.token, TOKEN_NODE, &worker->nonces, worker->join_body, len,
-                    worker->join_body + len);
+        token_prove(worker->config.token, TOKEN_NODE, &worker->nonces, worker->body, len,
+                    worker->body + len);
         len += TOKEN_PROOF;
     }
-    worker->run_id = 0;
+    worker->uplink.run_id = 0;
     worker->state = WORKER_JOINING;
-    worker_send(worker, (struct message){.kind = MSG_JOIN}, worker->join_body, len, NULL);
+    send_message(worker, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, len);
 }
 
 static void on_connected(struct worker *worker, const struct input *input)
 {
-    if (worker->state != WORKER_CONNECTING)
-        return;
-    worker->conn = input->conn;
+    worker->uplink.conn = input->conn;
+    worker->uplink.addr = input->peer;
     worker->tried = 0;
     worker->told_addresses = true;
-    worker->run_id = 0;
+    worker->uplink.run_id = 0;
     if (!worker->config.token) {
         join(worker);
         return;
     }
     token_nonce(worker->config.token, worker->nonces.node);
-    body_hello_encode(worker->nonces.node, worker->hello_body);
+    body_hello_encode(worker->nonces.node, worker->body);
     worker->state = WORKER_GREETING;
-    worker_send(worker, (struct message){.kind = MSG_HELLO}, worker->hello_body,
-                sizeof worker->hello_body, NULL);
+    send_message(worker, (struct message){.kind = MSG_HELLO}, BODY_HELLO);
 }
 
 /* The coordinator proves that it holds the token, before it hears who we are. */
@@ -218,7 +248,7 @@ static void on_challenge(struct worker *worker, const struct input *input)
     if (worker->state != WORKER_GREETING)
         return;
     if (!body_challenge_decode(&challenge, input->body, input->body_len)) {
-        worker_give_up(worker, "the coordinator's answer to HELLO cannot be read");
+        worker_give_up(worker, "the coordinator's answer to HELLO is malformed");
         return;
     }
     memcpy(worker->nonces.coordinator, challenge.nonce, sizeof challenge.nonce);
@@ -227,11 +257,12 @@ static void on_challenge(struct worker *worker, const struct input *input)
         join(worker);
         return;
     }
-    worker->run_id = input->head.run_id;
-    worker_send(worker, (struct message){.kind = MSG_LEAVE, .aux = LEAVE_TOKEN}, NULL, 0, NULL);
+    worker->uplink.run_id = input->head.run_id;
+    send_message(worker, (struct message){.kind = MSG_LEAVE, .aux = LEAVE_TOKEN}, 0);
     rdt_addr_format(peer_of(worker), addr);
     text_format(text, sizeof text,
-                "the coordinator at %s holds another token than ours (--token-file)", addr);
+                "authentication failed: token mismatch with the coordinator at %s (--token-file)",
+                addr);
     worker_leave(worker, WORKER_NOT_STARTED, text);
 }
 
@@ -242,7 +273,7 @@ static void on_closed(struct worker *worker, const struct input *input)
     if (input->reason == RDT_CLOSED_VERSION) {
         rdt_addr_format(peer_of(worker), addr);
         text_format(text, sizeof text,
-                    "the coordinator at %s speaks version %u of rdt, this node version %d", addr,
+                    "the coordinator at %s uses rdt version %u; this node uses version %d", addr,
                     input->version, RDT_PROTOCOL_VERSION);
         worker_leave(worker, WORKER_NOT_STARTED, text);
         return;
@@ -254,20 +285,17 @@ static void on_closed(struct worker *worker, const struct input *input)
     }
     if (!is_alone(worker)) {
         rdt_addr_format(peer_of(worker), addr);
-        text_format(text, sizeof text,
-                    "lost coordinator reason=%s: joining %s again; Ctrl-C ends it",
-                    rdt_closed_name(input->reason), addr);
-        worker_event(worker, text);
-        worker->alone_since = worker->now;
+        actions_event(worker->uplink.out,
+                      "lost coordinator reason=%s: reconnecting to %s (Ctrl-C to quit)",
+                      rdt_closed_name(input->reason), addr);
+        worker->alone_since = worker->uplink.now;
         worker->retry_ns = second_ns;
     }
     worker->state = WORKER_IDLE;
-    worker->conn = (struct rdt_conn){.slot = 0};
-    worker->wants_engine = false;
-    worker->assignments_count = 0;
-    worker->stale = worker->busy;
-    buffers_lost(worker);
-    worker->retry_at = worker->now + worker->retry_ns;
+    worker->uplink.conn = (struct rdt_conn){.slot = 0};
+    worker->uplink.id = 0;
+    trainer_on_lost(&worker->trainer);
+    worker->retry_at = worker->uplink.now + worker->retry_ns;
     worker->retry_ns *= 2;
     if (worker->retry_ns > retry_max_ns)
         worker->retry_ns = retry_max_ns;
@@ -275,28 +303,41 @@ static void on_closed(struct worker *worker, const struct input *input)
 
 /* ---------- messages ---------- */
 
+static void run_prepare(struct job *job)
+{
+    struct worker *worker = (struct worker *)job;
+
+    worker->error = (struct nn_error){.text = "not enough memory"};
+    matrix_engine_close(&worker->matrix.engine);
+    if (is_product(worker)) {
+        engine_close(&worker->trainer.engine);
+        worker->err =
+            matrix_prepare(&worker->matrix, worker->body, worker->welcome.body_len, &worker->error);
+    } else {
+        worker->err =
+            engine_prepare(&worker->trainer.engine, &worker->welcome, worker->body, &worker->error);
+    }
+}
+
 static void on_welcome(struct worker *worker, const struct input *input)
 {
-    struct body_welcome welcome;
-
-    if (worker->state != WORKER_JOINING)
+    if (worker->state != WORKER_JOINING || input->body_len == 0 || input->body_len > BODY_MAX)
         return;
-    if (input->head.aux == PURPOSE_PRODUCT) {
-        matrix_welcome(worker, input);
-        return;
-    }
-    worker->matrix.on = false;
-    if (!body_welcome_decode(&welcome, input->body, input->body_len)) {
-        worker_give_up(worker, "the coordinator's description of the run cannot be read");
+    worker->uplink.run_id = input->head.run_id;
+    if (input->head.first != MESSAGE_PROTOCOL) {
+        send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
+        worker_leave(worker, WORKER_NOT_STARTED,
+                     "version mismatch: install the same release of Gradwire on the node and the "
+                     "coordinator");
         return;
     }
-    worker->run_id = input->head.run_id;
-    memcpy(worker->model_text, welcome.model, welcome.model_len);
-    worker->welcome = welcome;
-    worker->welcome.model = worker->model_text;
-    worker->newest = input->head.step;
-    worker->wants_engine = true;
+    worker->uplink.id = input->head.count;
+    worker->welcome = input->head;
+    worker->welcome.body_len = (uint32_t)input->body_len;
+    memcpy(worker->body, input->body, input->body_len);
     worker->state = WORKER_PREPARING;
+    worker->prepare = (struct job){run_prepare, JOB_PREPARE, 0};
+    uplink_compute(&worker->uplink, &worker->prepare);
 }
 
 static void on_refuse(struct worker *worker, const struct input *input)
@@ -334,97 +375,70 @@ static void on_message(struct worker *worker, const struct input *input)
         worker_leave(worker, WORKER_DONE, "the run is over");
         return;
     }
-    if (worker->state != WORKER_READY || input->head.run_id != worker->run_id)
+    if (worker->state != WORKER_READY || input->head.run_id != worker->uplink.run_id)
         return;
-    if (worker->matrix.on)
-        matrix_message(worker, input);
-    else if (kind == MSG_WEIGHTS)
-        weights_arrived(worker, input);
-    else if (kind == MSG_SAMPLES)
-        work_samples(worker, input);
-    else if (kind == MSG_STEP || kind == MSG_EVAL)
-        work_assign(worker, &input->head);
+    worker_give_up(worker, is_product(worker) ? matrix_message(&worker->matrix, input)
+                                              : trainer_on_message(&worker->trainer, input));
 }
 
 /* ---------- jobs ---------- */
 
-static void start_prepare(struct worker *worker)
-{
-    struct job *job = &worker->job;
-
-    worker->wants_engine = false;
-    engine_close(&worker->engine);
-    matrix_engine_close(&worker->matrix.engine);
-    memset(&job->ready, 0, sizeof job->ready);
-    job->kind = JOB_PREPARE;
-    job->engine = &worker->engine;
-    memcpy(job->model_text, worker->model_text, worker->welcome.model_len);
-    job->welcome = worker->welcome;
-    job->welcome.model = job->model_text;
-    job->threads = worker->config.threads;
-    job->data_dir = worker->config.data_dir;
-    job->store = worker->config.store;
-    worker->busy = true;
-    worker->stale = false;
-    actions_add(worker->out, ACT_COMPUTE)->job = job;
-}
-
 static void on_prepared(struct worker *worker)
 {
-    const struct job *job = &worker->job;
-    char text[ACTION_TEXT_MAX];
+    const struct engine *engine = &worker->trainer.engine;
+    struct body_ready ready = {.fingerprint = worker->matrix.fingerprint};
 
-    if (job->err < 0) {
-        worker_send(worker, (struct message){.kind = MSG_LEAVE}, NULL, 0, NULL);
-        worker_leave(worker, WORKER_NOT_STARTED, job->why);
+    if (worker->err < 0) {
+        send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
+        worker_leave(worker, WORKER_NOT_STARTED, worker->error.text);
         return;
     }
-    if (buffers_open(worker) < 0) {
-        worker_send(worker, (struct message){.kind = MSG_LEAVE}, NULL, 0, NULL);
-        text_format(text, sizeof text, "not enough memory for the weights of two steps: %zu bytes",
-                    2 * sizeof(float) * worker->engine.parameters);
-        worker_leave(worker, WORKER_NOT_STARTED, text);
-        return;
+    if (is_product(worker)) {
+        matrix_start(&worker->matrix);
+    } else {
+        ready = (struct body_ready){engine->fingerprint, engine->supplies[BODY_TRAIN].missing == 0,
+                                    engine->supplies[BODY_TEST].missing == 0};
+        actions_event(worker->uplink.out, "joined run=%016llx train_data=%s test_data=%s",
+                      (unsigned long long)worker->uplink.run_id, ready.has_train ? "own" : "sent",
+                      ready.has_test ? "own" : "sent");
     }
     worker->state = WORKER_READY;
     worker->retry_ns = second_ns;
-    worker_send(worker, (struct message){.kind = MSG_READY}, worker->ready_body,
-                body_ready_encode(&job->ready, worker->ready_body), NULL);
-    text_format(text, sizeof text, "joined run=%016llx train_data=%s test_data=%s",
-                (unsigned long long)worker->run_id, job->ready.has_train ? "own" : "sent",
-                job->ready.has_test ? "own" : "sent");
-    worker_event(worker, text);
+    send_message(worker, (struct message){.kind = MSG_READY},
+                 body_ready_encode(&ready, worker->body));
 }
 
-static void on_computed(struct worker *worker)
+static void on_computed(struct worker *worker, const struct input *input)
 {
-    worker->busy = false;
-    if (worker->job.kind == JOB_MATRIX_PREPARE || worker->job.kind == JOB_MATRIX_BLOCKS)
-        matrix_computed(worker);
-    else if (worker->job.kind != JOB_PREPARE)
-        work_done(worker);
-    else if (!worker->stale)
+    worker->uplink.jobs--;
+    if (worker->state == WORKER_PREPARING)
         on_prepared(worker);
+    else if (!is_product(worker) && input->job != &worker->prepare)
+        trainer_on_computed(&worker->trainer, input);
+    else if (worker->state == WORKER_READY)
+        matrix_computed(&worker->matrix);
 }
 
-static void on_released(const struct worker *worker, const struct input *input)
+static bool is_coordinator(const struct worker *worker, const struct input *input)
 {
-    struct out *out = input->user;
+    if (worker->state == WORKER_CONNECTING)
+        return input->kind != IN_MESSAGE && !input->incoming &&
+               rdt_addr_equal(&input->peer, peer_of(worker));
+    return worker->state != WORKER_IDLE && step_same_conn(worker->uplink.conn, input->conn);
+}
 
-    if (!out)
-        return;
-    if (worker->matrix.on) {
-        matrix_released(input->user);
-        return;
+static void on_network(struct worker *worker, const struct input *input)
+{
+    if (!is_coordinator(worker, input)) {
+        if (peers_on_input(&worker->trainer.peers, input))
+            on_message(worker, input);
+    } else if (input->kind == IN_CONNECTED) {
+        on_connected(worker, input);
+    } else if (input->kind == IN_CLOSED) {
+        on_closed(worker, input);
+    } else if (worker->state != WORKER_CLOSING) {
+        on_message(worker, input);
     }
-    assert(out->state == OUT_SENDING);
-    out->state = OUT_FREE;
-}
-
-static bool is_ours(const struct worker *worker, const struct input *input)
-{
-    return worker->conn.generation == input->conn.generation &&
-           worker->conn.slot == input->conn.slot;
 }
 
 static void dispatch(struct worker *worker, const struct input *input)
@@ -434,25 +448,22 @@ static void dispatch(struct worker *worker, const struct input *input)
         on_time(worker);
         break;
     case IN_CONNECTED:
-        on_connected(worker, input);
-        break;
     case IN_CLOSED:
-        if (worker->state == WORKER_CONNECTING || is_ours(worker, input))
-            on_closed(worker, input);
-        break;
     case IN_MESSAGE:
-        if (is_ours(worker, input) && worker->state != WORKER_CLOSING)
-            on_message(worker, input);
+        on_network(worker, input);
         break;
     case IN_RELEASED:
-        on_released(worker, input);
+        if (input->head.kind == MSG_CHUNK)
+            peers_on_released(&worker->trainer.peers, input);
+        else
+            matrix_released(input->user);
         break;
     case IN_COMPUTED:
-        on_computed(worker);
+        on_computed(worker, input);
         break;
     case IN_STOP:
-        if (worker->conn.generation != 0 && worker->state != WORKER_CLOSING)
-            worker_send(worker, (struct message){.kind = MSG_LEAVE}, NULL, 0, NULL);
+        if (worker->uplink.conn.generation != 0 && worker->state != WORKER_CLOSING)
+            send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
         worker_leave(worker, WORKER_STOPPED, "stopped by the user");
         break;
     }
@@ -462,33 +473,31 @@ void worker_step(void *state, const struct input *input, uint64_t now_ns, struct
 {
     struct worker *worker = state;
 
-    worker->out = out;
-    worker->now = now_ns;
+    worker->uplink.out = out;
+    worker->uplink.ep = input->ep;
+    worker->uplink.now = now_ns;
     dispatch(worker, input);
     if (worker->exiting)
         return;
-    if (worker->wants_engine && !worker->busy && worker->matrix.on)
-        matrix_prepare(worker);
-    else if (worker->wants_engine && !worker->busy)
-        start_prepare(worker);
-    if (worker->state == WORKER_READY && worker->matrix.on)
-        matrix_advance(worker);
+    peers_on_time(&worker->trainer.peers);
+    if (worker->state == WORKER_READY && is_product(worker))
+        matrix_advance(&worker->matrix);
     else if (worker->state == WORKER_READY)
-        work_advance(worker);
+        worker_give_up(worker, trainer_advance(&worker->trainer));
 }
 
 uint64_t worker_deadline(const void *state)
 {
     const struct worker *worker = state;
-    uint64_t deadline = UINT64_MAX;
+    uint64_t deadline = worker->trainer.peers.deadline_ns;
 
     if (!worker->begun)
         return 0;
     if (worker->exiting)
         return UINT64_MAX;
-    if (is_alone(worker))
+    if (is_alone(worker) && patience_ends(worker) < deadline)
         deadline = patience_ends(worker);
-    if (worker->state == WORKER_IDLE && worker->retry_at < deadline)
+    if (worker->state == WORKER_IDLE && worker->uplink.jobs == 0 && worker->retry_at < deadline)
         deadline = worker->retry_at;
     return deadline;
 }
@@ -496,5 +505,6 @@ uint64_t worker_deadline(const void *state)
 void worker_run(void *state, void *job)
 {
     (void)state; /* the job holds all it needs */
-    job_run(job);
+    nn_thread_init();
+    ((struct job *)job)->run(job);
 }

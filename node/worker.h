@@ -12,7 +12,8 @@
  */
 
 #include <cluster/runtime/step.h>
-#include <node/job.h>
+#include <node/train/engine.h>
+#include <node/train/peers.h>
 
 enum { WORKER_PEERS_MAX = 8 };
 
@@ -26,6 +27,8 @@ struct worker_config {
     struct data_store *store; /* borrowed; outlives the worker */
     struct token *token;      /* borrowed likewise; NULL: none */
     uint64_t wait_ns;         /* give up after so long without a coordinator; UINT64_MAX: never */
+    struct engine_loan loan;  /* inside the coordinator's process: its model and samples ... */
+    const float *lent_b;      /* ... or its matrix B */
 };
 
 enum worker_exit { WORKER_DONE = 0, WORKER_FAILED = 1, WORKER_NOT_STARTED = 3, WORKER_STOPPED = 4 };
@@ -36,7 +39,9 @@ struct worker; /* opaque */
 int worker_open(struct worker **out, const struct worker_config *config);
 void worker_free(struct worker *worker);
 
-/* The host's view (struct host_client): state is a struct worker. */
+/* The host's view (struct host_client): state is a struct worker.  The step function adds
+ * gradients, so its thread must have called nn_thread_init.  Its endpoint must listen and have at
+ * most PEERS_LINKS_MAX connections. */
 void worker_step(void *state, const struct input *input, uint64_t now_ns, struct actions *out);
 uint64_t worker_deadline(const void *state);
 void worker_run(void *state, void *job);

@@ -34,7 +34,7 @@ LAYERS = {
     "nn/src/data/csv.c":         ({"nn/src/", "nn/include/"},     TEXT | {"locale.h"}),
     "nn/src/io/file.c":        ({"nn/src/", "nn/include/"},     TEXT | {"fcntl.h", "sys/mman.h", "sys/stat.h", "unistd.h"}),
     "nn/src/blas/gemm.c":        ({"nn/src/", "nn/include/"},     TEXT | {"sys/mman.h"}),
-    "cluster/":             ({"rdt/include/"},               TEXT),
+    "cluster/":             ({"cluster/", "rdt/include/"},   TEXT),
     "cluster/runtime/host.c":       ({"cluster/", "rdt/include/"},   ANY),
     "cluster/config/config_value.c": ({"cluster/"},                 TEXT | {"sys/stat.h"}),
     "cluster/util/cpus.c":       ({"cluster/"},                   TEXT | {"sched.h"}),
@@ -43,10 +43,10 @@ LAYERS = {
     "cluster/util/memory.c":     ({"cluster/"},                   TEXT | {"unistd.h"}),
     "cluster/runtime/process.c":    ({"cluster/"},                   ANY),
     "cluster/proto/token_file.c": ({"cluster/"},                   TEXT | {"fcntl.h", "sys/stat.h", "unistd.h"}),
-    "coordinator/":         ({"coordinator/", "cluster/"} | PUBLIC,          ANY),
-    # In one process the coordinator computes with the threads of a node itself.
-    "coordinator/run/matmul_local.c": ({"coordinator/", "cluster/", "train/", "node/"} | PUBLIC, ANY),
-    "coordinator/run/local.c":  ({"coordinator/", "cluster/", "train/", "node/"} | PUBLIC, ANY),
+    "cluster/collective/":  (set(),                          PURE),
+    "coordinator/":         ({"coordinator/", "cluster/", "train/"} | PUBLIC, ANY),
+    # --standalone 0 runs a node inside the coordinator's process.
+    "coordinator/run/executor.c": ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
     "train/":               ({"cluster/", "nn/include/"},    PURE | {"stdatomic.h"}),
     "train/compute.c":      ({"train/"},                     ANY),
     "node/":                ({"cluster/", "train/"} | PUBLIC, ANY),
@@ -57,22 +57,24 @@ LAYERS = {
     "tools/":               ({"cluster/"} | PUBLIC,          ANY),
 }
 # The step functions: no clock, socket, file or thread.
-for folder in ("membership", "train", "matmul"):
+for folder in ("membership", "job", "train", "matmul"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
-for stem in ("buffers", "matrix", "work", "worker"):
+for stem in ("worker", "uplink", "matmul/matrix", "train/peers", "train/stepper", "train/supply",
+             "train/trainer"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "cluster/"} | PUBLIC, PURE)
 
 # Subfolders, lowest layer first.  A file may include only its own folder and those before it.
 FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
     "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "io", "data"),
-    "cluster/":  ("util", "schedule", "proto", "collective", "config", "runtime"),
+    "cluster/":  ("collective", "util", "schedule", "proto", "config", "runtime"),
+    "coordinator/": ("membership", "job", "train", "matmul", "store", "run", "cmd"),
 }
 
 # One door per outside thing: the header, and the only files that may include it.
 DOORS = {
     "liburing.h":  ("rdt/uring/", "tools/bench/transport/peer_uring.c", "tests/"),
-    "xxhash.h":    ("rdt/core/wire/frame.c", "nn/src/io/hash.c", "cluster/util/hash.c", "tests/"),
+    "xxhash.h":    ("rdt/core/wire/frame.c", "nn/src/io/hash.c", "tests/"),
     "sodium.h":    ("rdt/core/util/keyed.c", "cluster/proto/token.c", "tests/"),
     "cblas.h":     ("nn/src/blas/gemm.c", "tests/"),
     "dlfcn.h":     ("nn/src/blas/gemm.c", "tests/"),

@@ -7,7 +7,7 @@
  * order, one cache-sized tile at a time.  Groups are folded from left to right.
  */
 
-#include <cluster/schedule/tree.h>
+#include <cluster/collective/tree.h>
 #include <train/buckets.h>
 
 #include <stdatomic.h>

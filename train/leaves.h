@@ -9,9 +9,9 @@
  * One caller at a time.  Only leaves_open and leaves_reserve allocate.
  */
 
+#include <cluster/collective/tree.h>
 #include <cluster/proto/body.h>
 #include <cluster/schedule/schedule.h>
-#include <cluster/schedule/tree.h>
 #include <nn/nn.h>
 
 struct leaves_config {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
+#include <cluster/collective/tree.h>
 #include <cluster/config/config.h>
 #include <cluster/config/config_reading.h>
 #include <cluster/proto/body.h>
-#include <cluster/schedule/tree.h>
 #include <cluster/util/json_text.h>
 
 #include <assert.h>
@@ -69,7 +69,7 @@ static void set_defaults(struct config *config)
     *config = (struct config){
         .data = {.deviation = 1},
         .train = {.strategy = "sync",
-                  .reduce = "star",
+                  .reduce = "auto",
                   .sync_every = 10,
                   .workers = 4,
                   .optimizer = "sgd",

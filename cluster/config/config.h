@@ -32,6 +32,7 @@ struct config_files {
 /* In the order of nn's enums. */
 #define CONFIG_OPTIMIZERS "sgd momentum adam nesterov adamw rmsprop"
 #define CONFIG_SCHEDULES  "constant linear cosine step"
+#define CONFIG_REDUCTIONS "auto star mesh tree ring"     /* enum coord_reduce */
 #define CONFIG_METRICS    "none test_loss test_accuracy" /* enum best_metric */
 
 /* The place of a word among choices ("a b c"), from 0; negative: it is none of them. */
@@ -42,7 +43,7 @@ struct config_train {
     uint32_t sync_every;            /* batches of a round; sync: 1, local: 10 */
     uint32_t workers;               /* virtual ones of a round; sync: 0, local: 4, at most batch */
     double outer_momentum;          /* of the averages, local: 0 */
-    char reduce[CONFIG_NAME_MAX];   /* "star" */
+    char reduce[CONFIG_NAME_MAX];   /* "auto" */
     uint32_t epochs;                /* 1 */
     uint32_t batch;                 /* 64 */
     uint32_t leaf;                  /* 0 in the file or absent: 32 below batch 256, else 64 */
@@ -76,6 +77,7 @@ struct config_data {
 struct config_cluster {
     uint32_t nodes;               /* how many to wait for; 1 */
     uint32_t min_nodes;           /* go on with at least so many; 1 */
+    bool use_all_nodes;           /* put no node on standby; false */
     uint32_t wait_s;              /* 60 */
     uint32_t dead_ms;             /* 2500; for nodes, which wait 2.5 s for us in any case */
     uint32_t stuck_s;             /* 60; 0: nobody is ever taken for stuck */

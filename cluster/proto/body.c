@@ -7,8 +7,7 @@
 
 enum {
     THREADS_MAX = 4096,
-    SAMPLES_HEADER = 12,
-    FLAG_FINITE = 1,
+
 };
 
 /* A text is its length (u16) and its bytes. */
@@ -152,61 +151,56 @@ static void read_set(struct wire_reader *r, struct body_set *set)
         r->failed = true;
 }
 
-static void write_rounds(struct wire_writer *w, const struct body_rounds *rounds)
+static void write_optim(struct wire_writer *w, const struct body_optim *optim)
 {
-    if (rounds->workers == 0)
-        return;
-    write_u32(w, rounds->workers);
-    write_u32(w, rounds->sync_every);
-    write_u8(w, rounds->optimizer);
-    write_u8(w, rounds->rate);
-    write_f64(w, rounds->lr);
-    write_f64(w, rounds->momentum);
-    write_f64(w, rounds->beta1);
-    write_f64(w, rounds->beta2);
-    write_f64(w, rounds->epsilon);
-    write_f64(w, rounds->weight_decay);
-    write_f64(w, rounds->clip);
-    write_f64(w, rounds->rate_factor);
-    write_u64(w, rounds->warmup);
-    write_u64(w, rounds->rate_every);
+    write_u8(w, optim->optimizer);
+    write_u8(w, optim->rate);
+    write_f64(w, optim->lr);
+    write_f64(w, optim->momentum);
+    write_f64(w, optim->beta1);
+    write_f64(w, optim->beta2);
+    write_f64(w, optim->epsilon);
+    write_f64(w, optim->weight_decay);
+    write_f64(w, optim->clip);
+    write_f64(w, optim->rate_factor);
+    write_u64(w, optim->warmup);
+    write_u64(w, optim->rate_every);
 }
 
-static bool rounds_sane(const struct body_rounds *rounds, uint32_t batch)
+static double read_finite(struct wire_reader *r)
 {
-    return rounds->workers > 0 && rounds->workers <= BODY_WORKERS_MAX && rounds->sync_every > 0 &&
-           (uint64_t)rounds->sync_every * batch <= UINT32_MAX &&
-           rounds->optimizer <= BODY_OPTIMIZER_MAX && rounds->rate <= BODY_RATE_MAX &&
-           isfinite(rounds->lr) && isfinite(rounds->momentum) && isfinite(rounds->beta1) &&
-           isfinite(rounds->beta2) && isfinite(rounds->epsilon) && isfinite(rounds->weight_decay) &&
-           isfinite(rounds->clip) && isfinite(rounds->rate_factor) &&
-           (rounds->rate < BODY_RATE_MAX || rounds->rate_every > 0);
+    const double value = read_f64(r);
+
+    r->failed |= !isfinite(value);
+    return value;
 }
 
-/* They end the body, or are not there. */
-static void read_rounds(struct wire_reader *r, uint32_t batch, struct body_rounds *out)
+static void read_optim(struct wire_reader *r, struct body_optim *optim)
 {
-    struct body_rounds rounds;
+    optim->optimizer = read_u8(r);
+    optim->rate = read_u8(r);
+    optim->lr = read_finite(r);
+    optim->momentum = read_finite(r);
+    optim->beta1 = read_finite(r);
+    optim->beta2 = read_finite(r);
+    optim->epsilon = read_finite(r);
+    optim->weight_decay = read_finite(r);
+    optim->clip = read_finite(r);
+    optim->rate_factor = read_finite(r);
+    optim->warmup = read_u64(r);
+    optim->rate_every = read_u64(r);
+    r->failed |= optim->optimizer > BODY_OPTIMIZER_MAX || optim->rate > BODY_RATE_MAX ||
+                 (optim->rate == BODY_RATE_MAX && optim->rate_every == 0);
+}
 
-    if (read_done(r))
-        return;
-    rounds.workers = read_u32(r);
-    rounds.sync_every = read_u32(r);
-    rounds.optimizer = read_u8(r);
-    rounds.rate = read_u8(r);
-    rounds.lr = read_f64(r);
-    rounds.momentum = read_f64(r);
-    rounds.beta1 = read_f64(r);
-    rounds.beta2 = read_f64(r);
-    rounds.epsilon = read_f64(r);
-    rounds.weight_decay = read_f64(r);
-    rounds.clip = read_f64(r);
-    rounds.rate_factor = read_f64(r);
-    rounds.warmup = read_u64(r);
-    rounds.rate_every = read_u64(r);
-    if (!rounds_sane(&rounds, batch))
-        r->failed = true;
-    *out = rounds;
+static void read_rounds(struct wire_reader *r, uint32_t batch, struct body_rounds *rounds)
+{
+    rounds->workers = read_u32(r);
+    rounds->sync_every = read_u32(r);
+    rounds->outer_momentum = read_finite(r);
+    r->failed |= rounds->workers > BODY_WORKERS_MAX ||
+                 (rounds->workers > 0 && rounds->sync_every == 0) ||
+                 (uint64_t)rounds->sync_every * batch > UINT32_MAX;
 }
 
 size_t body_welcome_encode(const struct body_welcome *welcome, uint8_t out[BODY_MAX])
@@ -231,10 +225,13 @@ size_t body_welcome_encode(const struct body_welcome *welcome, uint8_t out[BODY_
     write_f64(&w, welcome->augment.flip);
     write_set(&w, &welcome->train);
     write_set(&w, &welcome->test);
-    write_text(&w, welcome->kernel, sizeof welcome->kernel);
     write_u32(&w, welcome->model_len);
     write_bytes(&w, welcome->model, welcome->model_len);
-    write_rounds(&w, &welcome->rounds);
+    write_optim(&w, &welcome->optim);
+    write_u32(&w, welcome->rounds.workers);
+    write_u32(&w, welcome->rounds.sync_every);
+    write_f64(&w, welcome->rounds.outer_momentum);
+    write_u8(&w, welcome->keeps_best);
     return w.len;
 }
 
@@ -267,10 +264,11 @@ bool body_welcome_decode(struct body_welcome *out, const uint8_t *body, size_t l
     welcome.augment.flip = read_f64(&r);
     read_set(&r, &welcome.train);
     read_set(&r, &welcome.test);
-    read_text(&r, welcome.kernel, sizeof welcome.kernel);
     welcome.model_len = read_u32(&r);
     welcome.model = (const char *)read_bytes(&r, welcome.model_len);
+    read_optim(&r, &welcome.optim);
     read_rounds(&r, welcome.batch, &welcome.rounds);
+    welcome.keeps_best = read_bool(&r);
     if (!read_done(&r) || !welcome_sane(&welcome))
         return false;
     *out = welcome;
@@ -399,115 +397,6 @@ bool body_ready_decode(struct body_ready *out, const uint8_t *body, size_t len)
     if (!read_done(&r))
         return false;
     *out = ready;
-    return true;
-}
-
-static_assert(BODY_SAMPLE_MAX == BODY_MAX - SAMPLES_HEADER - sizeof(uint64_t), "with its id");
-
-uint32_t body_samples_max(uint32_t sample_bytes)
-{
-    return (uint32_t)((BODY_MAX - SAMPLES_HEADER) / ((uint64_t)sample_bytes + sizeof(uint64_t)));
-}
-
-size_t body_samples_len(uint32_t count, uint32_t sample_bytes)
-{
-    assert(count <= body_samples_max(sample_bytes));
-    return SAMPLES_HEADER + count * ((size_t)sample_bytes + sizeof(uint64_t));
-}
-
-void body_samples_start(uint8_t *out, enum body_which which, uint32_t count, uint32_t sample_bytes)
-{
-    struct wire_writer w = wire_writer(out, SAMPLES_HEADER);
-
-    assert(count > 0);
-    assert(count <= body_samples_max(sample_bytes));
-    write_u32(&w, which);
-    write_u32(&w, count);
-    write_u32(&w, sample_bytes);
-    assert(w.len == SAMPLES_HEADER);
-}
-
-uint8_t *body_samples_put(uint8_t *out, uint32_t idx, uint64_t id)
-{
-    uint32_t count;
-    uint32_t sample_bytes;
-
-    memcpy(&count, out + 4, sizeof count);
-    memcpy(&sample_bytes, out + 8, sizeof sample_bytes);
-    assert(idx < count);
-    out += SAMPLES_HEADER;
-    memcpy(out + idx * sizeof id, &id, sizeof id);
-    return out + count * sizeof id + idx * (size_t)sample_bytes;
-}
-
-bool body_samples_decode(struct body_samples *out, const uint8_t *body, size_t len)
-{
-    struct wire_reader r = wire_reader(body, len);
-    uint32_t which = read_u32(&r);
-    struct body_samples samples = {.count = read_u32(&r)};
-
-    samples.sample_bytes = read_u32(&r);
-    if (r.failed || which > BODY_TEST || samples.count == 0 || samples.sample_bytes == 0)
-        return false;
-    if (samples.count > body_samples_max(samples.sample_bytes))
-        return false;
-    samples.which = (enum body_which)which;
-    samples.ids = read_bytes(&r, samples.count * sizeof(uint64_t));
-    samples.samples = read_bytes(&r, samples.count * (size_t)samples.sample_bytes);
-    if (!read_done(&r))
-        return false;
-    *out = samples;
-    return true;
-}
-
-uint64_t body_samples_id(const struct body_samples *samples, uint32_t idx)
-{
-    uint64_t id;
-
-    assert(idx < samples->count);
-    memcpy(&id, samples->ids + idx * sizeof id, sizeof id);
-    return id;
-}
-
-const uint8_t *body_samples_at(const struct body_samples *samples, uint32_t idx)
-{
-    assert(idx < samples->count);
-    return samples->samples + idx * (size_t)samples->sample_bytes;
-}
-
-size_t body_partial_len(uint64_t parameters)
-{
-    return (size_t)parameters * sizeof(float) + BODY_TRAILER;
-}
-
-void body_trailer_encode(const struct body_trailer *trailer, uint8_t out[BODY_TRAILER])
-{
-    struct wire_writer w = wire_writer(out, BODY_TRAILER);
-
-    write_f64(&w, trailer->loss);
-    write_u32(&w, trailer->correct);
-    write_u32(&w, trailer->finite ? FLAG_FINITE : 0);
-    assert(w.len == BODY_TRAILER);
-}
-
-bool body_partial_decode(struct body_trailer *out, uint64_t parameters, const uint8_t *body,
-                         size_t len)
-{
-    struct wire_reader r;
-    struct body_trailer trailer;
-    uint32_t flags;
-
-    if (len < BODY_TRAILER || (len - BODY_TRAILER) / sizeof(float) != parameters ||
-        (len - BODY_TRAILER) % sizeof(float) != 0)
-        return false;
-    r = wire_reader(body + len - BODY_TRAILER, BODY_TRAILER);
-    trailer.loss = read_f64(&r);
-    trailer.correct = read_u32(&r);
-    flags = read_u32(&r);
-    trailer.finite = flags == FLAG_FINITE;
-    if (flags > FLAG_FINITE || (trailer.finite && !isfinite(trailer.loss)))
-        return false;
-    *out = trailer;
     return true;
 }
 

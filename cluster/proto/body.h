@@ -23,7 +23,7 @@ enum {
     BODY_TEXT_MAX = 240,
     BODY_MODEL_MAX = 48 * 1024,
     BODY_DIGEST = 16,
-    /* Every body but those of WEIGHTS, PARTIAL and what later issues define fits. */
+    /* Every body but those of OPERAND, BLOCK and RESULT fits. */
     BODY_MAX = 65536 - 64,
 };
 
@@ -67,16 +67,20 @@ struct body_set {
     char column[BODY_COLUMN_MAX]; /* "", or images is a table, and these its columns of them */
 };
 
-/* How a run averages: rounds of virtual workers (cluster/schedule/schedule.h), and what they step
- * with. */
-struct body_rounds {
-    uint32_t workers;    /* 0: it does not, and nothing of this is on the wire */
-    uint32_t sync_every; /* >= 1; times the batch below 2^32 */
-    uint8_t optimizer;   /* 0 sgd, 1 momentum, 2 adam, 3 nesterov, 4 adamw, 5 rmsprop */
-    uint8_t rate;        /* of lr: 0 constant, 1 linear, 2 cosine, 3 step */
+/* An optimizer, as in struct nn_optim. */
+struct body_optim {
+    uint8_t optimizer; /* 0 sgd, 1 momentum, 2 adam, 3 nesterov, 4 adamw, 5 rmsprop */
+    uint8_t rate;      /* of lr: 0 constant, 1 linear, 2 cosine, 3 step */
     double lr, momentum, beta1, beta2, epsilon, weight_decay, clip, rate_factor; /* finite */
-    uint64_t warmup;                                                             /* local steps */
+    uint64_t warmup;
     uint64_t rate_every; /* >= 1 with step */
+};
+
+/* The `local` strategy: rounds of virtual workers (cluster/schedule/schedule.h). */
+struct body_rounds {
+    uint32_t workers;    /* 0: there are no rounds */
+    uint32_t sync_every; /* >= 1; times the batch below 2^32 */
+    double outer_momentum;
 };
 
 enum { BODY_WORKERS_MAX = 4096, BODY_OPTIMIZER_MAX = 5, BODY_RATE_MAX = 3 };
@@ -99,10 +103,11 @@ struct body_welcome {
     double scale, mean, deviation; /* finite; deviation is not 0 */
     struct body_augment augment;
     struct body_set train, test;
-    char kernel[BODY_NAME_MAX]; /* of BLAS */
-    const char *model;          /* JSON, not terminated */
-    uint32_t model_len;         /* <= BODY_MODEL_MAX */
+    const char *model;       /* JSON, not terminated */
+    uint32_t model_len;      /* <= BODY_MODEL_MAX */
+    struct body_optim optim; /* of steps; in rounds, of local steps */
     struct body_rounds rounds;
+    bool keeps_best;
 };
 
 size_t body_welcome_encode(const struct body_welcome *welcome, uint8_t out[BODY_MAX]);
@@ -113,7 +118,7 @@ bool body_welcome_decode(struct body_welcome *out, const uint8_t *body, size_t l
 
 enum {
     BODY_PRODUCT_BYTES = 256, /* enough for any */
-    BODY_DEPTH_MAX = 32,
+    BODY_DEPTH_MAX = 112,
     BODY_PIECE_FLOATS = 1 << 20, /* B goes out in pieces of so many floats, the last shorter */
 };
 
@@ -153,49 +158,8 @@ struct body_ready {
 size_t body_ready_encode(const struct body_ready *ready, uint8_t out[BODY_MAX]);
 bool body_ready_decode(struct body_ready *out, const uint8_t *body, size_t len);
 
-/* ---------- SAMPLES: header, ids, raw samples; as many as fit a message ---------- */
-
+/* `first` of WANT and SAMPLES. */
 enum body_which { BODY_TRAIN = 0, BODY_TEST = 1 };
-
-struct body_samples {
-    enum body_which which;
-    uint32_t count;
-    uint32_t sample_bytes;
-    const uint8_t *ids; /* borrowed, as the next; read them by the functions below */
-    const uint8_t *samples;
-};
-
-enum { BODY_SAMPLE_MAX = BODY_MAX - 20 }; /* bytes of a single one */
-
-/* The most samples of this size in one body; 0: not even one. */
-uint32_t body_samples_max(uint32_t sample_bytes);
-size_t body_samples_len(uint32_t count, uint32_t sample_bytes);
-
-/* Writes the header; the `count` samples follow, each to the place that put gives, idx < count. */
-void body_samples_start(uint8_t *out, enum body_which which, uint32_t count, uint32_t sample_bytes);
-uint8_t *body_samples_put(uint8_t *out, uint32_t idx, uint64_t id);
-
-/* count >= 1, sample_bytes >= 1; ids are anything: check them against the set. */
-bool body_samples_decode(struct body_samples *out, const uint8_t *body, size_t len);
-uint64_t body_samples_id(const struct body_samples *samples, uint32_t idx);
-const uint8_t *body_samples_at(const struct body_samples *samples, uint32_t idx);
-
-/* ---------- PARTIAL: the floats, then this trailer (the floats stay aligned) ---------- */
-
-enum { BODY_TRAILER = 16 };
-
-struct body_trailer {
-    double loss;      /* sum over the samples of the subtree, in tree order */
-    uint32_t correct; /* samples whose label came first */
-    bool finite;      /* loss and gradient are */
-};
-
-size_t body_partial_len(uint64_t parameters);
-void body_trailer_encode(const struct body_trailer *trailer, uint8_t out[BODY_TRAILER]);
-
-/* `body` is the whole one; its length must be that of `parameters` floats and the trailer. */
-bool body_partial_decode(struct body_trailer *out, uint64_t parameters, const uint8_t *body,
-                         size_t len);
 
 /* ---------- EVALUATED: one result for each of the head's leaves ---------- */
 

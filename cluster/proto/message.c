@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
+#include <cluster/collective/tree.h>
 #include <cluster/proto/message.h>
-#include <cluster/schedule/tree.h>
 #include <cluster/util/bytes.h>
 
 #include <assert.h>
@@ -64,89 +64,63 @@ bool message_decode(struct message *out, const uint8_t *bytes, size_t len)
     return true;
 }
 
+static const struct {
+    const char *name;
+    uint16_t channel;
+} kinds[MSG_KIND_END] = {
+    [MSG_JOIN] = {"JOIN", CHANNEL_CONTROL},
+    [MSG_WELCOME] = {"WELCOME", CHANNEL_CONTROL},
+    [MSG_REFUSE] = {"REFUSE", CHANNEL_CONTROL},
+    [MSG_READY] = {"READY", CHANNEL_CONTROL},
+    [MSG_LEAVE] = {"LEAVE", CHANNEL_CONTROL},
+    [MSG_BYE] = {"BYE", CHANNEL_CONTROL},
+    [MSG_HELLO] = {"HELLO", CHANNEL_CONTROL},
+    [MSG_CHALLENGE] = {"CHALLENGE", CHANNEL_CONTROL},
+    [MSG_POLL] = {"POLL", CHANNEL_CONTROL},
+    [MSG_ACTIVITY] = {"ACTIVITY", CHANNEL_CONTROL},
+    [MSG_PEER_HELLO] = {"PEER_HELLO", CHANNEL_CONTROL},
+    [MSG_PEER_PROOF] = {"PEER_PROOF", CHANNEL_CONTROL},
+    [MSG_PEER_READY] = {"PEER_READY", CHANNEL_CONTROL},
+    [MSG_CHUNK] = {"CHUNK", CHANNEL_BULK},
+    [MSG_OPERAND] = {"OPERAND", CHANNEL_BULK},
+    [MSG_BLOCK] = {"BLOCK", CHANNEL_BULK},
+    [MSG_RESULT] = {"RESULT", CHANNEL_BULK},
+    [MSG_WANT] = {"WANT", CHANNEL_STREAM},
+    [MSG_SAMPLES] = {"SAMPLES", CHANNEL_STREAM},
+    [MSG_HALT] = {"HALT", CHANNEL_STREAM},
+    [MSG_VIEW] = {"VIEW", CHANNEL_STREAM},
+    [MSG_RUN] = {"RUN", CHANNEL_STREAM},
+    [MSG_STATUS] = {"STATUS", CHANNEL_STREAM},
+    [MSG_REPORT] = {"REPORT", CHANNEL_STREAM},
+    [MSG_HISTORY] = {"HISTORY", CHANNEL_STREAM},
+    [MSG_FETCH] = {"FETCH", CHANNEL_STREAM},
+    [MSG_STATE] = {"STATE", CHANNEL_STREAM},
+    [MSG_LOADED] = {"LOADED", CHANNEL_STREAM},
+    [MSG_FAULT] = {"FAULT", CHANNEL_STREAM},
+    [MSG_EVAL] = {"EVAL", CHANNEL_STREAM},
+    [MSG_EVALUATED] = {"EVALUATED", CHANNEL_STREAM},
+};
+
 const char *message_name(enum message_kind kind)
 {
-    switch (kind) {
-    case MSG_JOIN:
-        return "JOIN";
-    case MSG_WELCOME:
-        return "WELCOME";
-    case MSG_REFUSE:
-        return "REFUSE";
-    case MSG_READY:
-        return "READY";
-    case MSG_SAMPLES:
-        return "SAMPLES";
-    case MSG_WEIGHTS:
-        return "WEIGHTS";
-    case MSG_STEP:
-        return "STEP";
-    case MSG_PARTIAL:
-        return "PARTIAL";
-    case MSG_EVAL:
-        return "EVAL";
-    case MSG_EVALUATED:
-        return "EVALUATED";
-    case MSG_OPERAND:
-        return "OPERAND";
-    case MSG_BLOCK:
-        return "BLOCK";
-    case MSG_RESULT:
-        return "RESULT";
-    case MSG_STATS:
-        return "STATS";
-    case MSG_LEAVE:
-        return "LEAVE";
-    case MSG_BYE:
-        return "BYE";
-    case MSG_HELLO:
-        return "HELLO";
-    case MSG_CHALLENGE:
-        return "CHALLENGE";
-    case MSG_KIND_END:
-        break;
-    }
-    return "unknown";
+    return kind > 0 && kind < MSG_KIND_END ? kinds[kind].name : "unknown";
 }
 
 bool message_is_update(enum message_kind kind)
 {
-    return kind == MSG_WEIGHTS || kind == MSG_PARTIAL;
+    return kind == MSG_CHUNK || kind == MSG_STATE;
 }
 
 uint16_t message_channel(enum message_kind kind)
 {
-    switch (kind) {
-    case MSG_SAMPLES:
-    case MSG_WEIGHTS:
-    case MSG_PARTIAL:
-    case MSG_OPERAND:
-    case MSG_BLOCK:
-    case MSG_RESULT:
-        return CHANNEL_BULK;
-    case MSG_JOIN:
-    case MSG_WELCOME:
-    case MSG_REFUSE:
-    case MSG_READY:
-    case MSG_STEP:
-    case MSG_EVAL:
-    case MSG_EVALUATED:
-    case MSG_STATS:
-    case MSG_LEAVE:
-    case MSG_BYE:
-    case MSG_HELLO:
-    case MSG_CHALLENGE:
-    case MSG_KIND_END:
-        break;
-    }
-    return CHANNEL_CONTROL;
+    return kinds[kind].channel;
 }
 
 uint64_t message_tag(const struct message *message)
 {
     uint64_t tag = (uint64_t)message->kind;
 
-    if (message_channel(message->kind) == CHANNEL_CONTROL)
+    if (message_channel(message->kind) != CHANNEL_BULK)
         return 0;
     tag = tag << TAG_FIRST_BITS | (message->first & ((1u << TAG_FIRST_BITS) - 1));
     tag = tag << TAG_COUNT_BITS | (message->count & ((1u << TAG_COUNT_BITS) - 1));

@@ -14,36 +14,52 @@
 
 enum { MESSAGE_HEADER = 64, MESSAGE_VERSION = 1 };
 
+/* The version of everything after JOIN; `first` of JOIN and WELCOME.  Release 0.1.0 sends 0. */
+enum { MESSAGE_PROTOCOL = 2 };
+
 enum message_kind {
-    MSG_JOIN = 1,       /* node: who I am (body: instance, name, threads) */
-    MSG_WELCOME = 2,    /* coordinator: the run (body: model, data, seed, kernel ...) */
-    MSG_REFUSE = 3,     /* coordinator: why not (body: text) */
-    MSG_READY = 4,      /* node: fingerprint, which data it holds */
-    MSG_SAMPLES = 5,    /* coordinator: raw samples */
-    MSG_WEIGHTS = 6,    /* coordinator: the vector for `step` (an UPDATE) */
-    MSG_STEP = 7,       /* coordinator: compute leaves first ... first + count - 1 of `step` */
-    MSG_PARTIAL = 8,    /* node: gradient sum of one subtree (an UPDATE) */
-    MSG_EVAL = 9,       /* coordinator: evaluate test leaves with the weights of `step` */
-    MSG_EVALUATED = 10, /* node: per-leaf losses and counts */
-    MSG_OPERAND = 11,   /* coordinator: a piece of B, or the rows of B that go with a BLOCK */
-    MSG_BLOCK = 12,     /* coordinator: rows of A (step: its number at this node) */
-    MSG_RESULT = 13,    /* node: the same rows of C */
-    MSG_STATS = 14,     /* named here and defined by a later issue */
-    MSG_LEAVE = 15,     /* node: I am going (a signal) */
-    MSG_BYE = 16,       /* coordinator: the run is over (aux: its exit code) */
-    MSG_HELLO = 17,     /* node: random bytes, before anything else where there is a token */
-    MSG_CHALLENGE = 18, /* coordinator: the same, and its proof that it holds the token */
+    MSG_JOIN = 1,        /* node: who I am (body: instance, name, threads) */
+    MSG_WELCOME = 2,     /* coordinator: the run (body: model, data, seed ...) */
+    MSG_REFUSE = 3,      /* coordinator: why not (body: text) */
+    MSG_READY = 4,       /* node: fingerprint, which data it holds */
+    MSG_SAMPLES = 5,     /* coordinator: raw samples */
+    MSG_WANT = 6,        /* node: ids of samples that it lacks */
+    MSG_RUN = 7,         /* coordinator: take `count` steps from `step` */
+    MSG_CHUNK = 8,       /* node to node: a message of a collective (first: the receiver's id) */
+    MSG_EVAL = 9,        /* coordinator: evaluate test leaves with the weights of `step` */
+    MSG_EVALUATED = 10,  /* node: per-leaf losses and counts */
+    MSG_OPERAND = 11,    /* coordinator: a piece of B, or the rows of B that go with a BLOCK */
+    MSG_BLOCK = 12,      /* coordinator: rows of A (step: its number at this node) */
+    MSG_RESULT = 13,     /* node: the same rows of C */
+    MSG_STATUS = 14,     /* node: the request is done */
+    MSG_LEAVE = 15,      /* node: I am going (a signal) */
+    MSG_BYE = 16,        /* coordinator: the run is over (aux: its exit code) */
+    MSG_HELLO = 17,      /* node: random bytes, before anything else where there is a token */
+    MSG_CHALLENGE = 18,  /* coordinator: the same, and its proof that it holds the token */
+    MSG_HALT = 19,       /* coordinator: abandon the work in progress (aux: measure the speed) */
+    MSG_VIEW = 20,       /* coordinator: the node's rank, the shares, its peers */
+    MSG_REPORT = 21,     /* node: loss and hash of `count` steps from `step` */
+    MSG_HISTORY = 22,    /* coordinator: report the steps from `step` on */
+    MSG_FETCH = 23,      /* coordinator: send floats aux ... hash - 1 of the state */
+    MSG_STATE = 24,      /* either: floats of the state from `aux` on */
+    MSG_LOADED = 25,     /* coordinator: the state just sent is that of `step` */
+    MSG_FAULT = 26,      /* node: the step cannot finish (first: enum training_fault) */
+    MSG_POLL = 27,       /* coordinator: asks for ACTIVITY */
+    MSG_ACTIVITY = 28,   /* node: first: computing; count: messages received; aux: ns waited */
+    MSG_PEER_HELLO = 29, /* node to node: random bytes (first: the sender's id) */
+    MSG_PEER_PROOF = 30, /* node to node: proof of the token */
+    MSG_PEER_READY = 31, /* node to node: the proof is accepted */
     MSG_KIND_END
 };
 
 /* What a run is for: `aux` of WELCOME, which says what its body is. */
-enum message_purpose { PURPOSE_TRAINING = 0, PURPOSE_PRODUCT = 1 };
+enum message_purpose { PURPOSE_TRAINING = 0, PURPOSE_PRODUCT = 1, PURPOSE_RESUMED = 2 };
 
 /* Why a node leaves: `aux` of LEAVE. */
 enum message_leave { LEAVE_SIGNAL = 0, LEAVE_TOKEN = 1 };
 
-/* Channels of a connection: control is ordered and goes first, bulk is neither. */
-enum { CHANNEL_CONTROL = 0, CHANNEL_BULK = 1 };
+/* Channels of a connection, most urgent first.  Control and stream are ordered; bulk is not. */
+enum { CHANNEL_CONTROL = 0, CHANNEL_BULK = 1, CHANNEL_STREAM = 2, CHANNELS };
 
 struct message {
     enum message_kind kind;
@@ -53,7 +69,7 @@ struct message {
     uint32_t first; /* leaf */
     uint32_t count; /* leaves */
     uint64_t aux;   /* by kind */
-    uint64_t hash;  /* XXH3-64 of the body; 0: not given */
+    uint64_t hash;  /* by kind */
     uint32_t body_len;
 };
 
@@ -67,10 +83,9 @@ bool message_decode(struct message *out, const uint8_t *bytes, size_t len);
 const char *message_name(enum message_kind kind);
 bool message_is_update(enum message_kind kind);
 
-/* Bulk: SAMPLES, WEIGHTS, PARTIAL, OPERAND, BLOCK, RESULT.  All else is control. */
 uint16_t message_channel(enum message_kind kind);
 
-/* The rdt tag under which this message lands: (kind, first, count, step).  0 for control messages.
+/* The rdt tag under which this message lands: (kind, first, count, step).  0 unless it is bulk.
  */
 uint64_t message_tag(const struct message *message);
 

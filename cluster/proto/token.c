@@ -13,6 +13,7 @@ static const char reset_label[LABEL + 1] = "gradwire reset 1";
 static const char proof_labels[][LABEL + 1] = {
     [TOKEN_COORDINATOR] = "gradwire coord 1",
     [TOKEN_NODE] = "gradwire node 1 ",
+    [TOKEN_PEER] = "gradwire peer 1 ",
 };
 
 static_assert(TOKEN_KEY >= crypto_generichash_KEYBYTES_MIN, "a key of BLAKE2b");

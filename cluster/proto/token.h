@@ -52,7 +52,7 @@ void token_nonce(struct token *token, uint8_t out[TOKEN_NONCE]);
 /* A key for the RESET of an endpoint (rdt.h): who starts anew with the same secret has the same. */
 void token_reset_key(const struct token *token, uint8_t out[TOKEN_KEY]);
 
-enum token_side { TOKEN_COORDINATOR, TOKEN_NODE };
+enum token_side { TOKEN_COORDINATOR, TOKEN_NODE, TOKEN_PEER };
 
 struct token_nonces {
     uint8_t node[TOKEN_NONCE];

@@ -21,18 +21,23 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
+#include <time.h>
 #include <unistd.h>
 
 enum {
     JOBS_MAX = 64,           /* jobs handed out and not yet back */
     INPUTS_PER_TURN = 1024,  /* so that datagrams keep flowing while a step function is busy */
-    DATAGRAMS_MAX = 65507,   /* bytes of the largest train */
     TURN_INTERVAL_MS = 250,  /* of on_turn */
     FLUSH_MS = 2000,         /* for what is under way when the step function is done */
     ABSENCE_MS = 10,         /* so long without a look at the socket, and it may be full */
     ABSENCE_BYTES = 8 << 20, /* all that a socket may hold, */
     ABSENCE_WAITS = 1024,    /* taken in so many looks */
     NS_PER_MS = 1000000,
+    NS_PER_S = 1000000000,
+    BUSY_MAX = 96,         /* connections with packets in flight at once */
+    POOL_BYTES = 32 << 20, /* for received messages, plus this for each connection: */
+    POOL_BYTES_EACH = 112 << 10,
+    PAUSE_CREDIT_MS = 10, /* of a CPU limit: time lost to other processes shortens later pauses */
     DATAGRAM_IMPAIRED = 1452, /* through a simulated link: those of a real one */
 };
 
@@ -41,7 +46,10 @@ struct mailbox {
     pthread_mutex_t mutex;
     pthread_cond_t filled;
     void *todo[JOBS_MAX];
-    void *done[JOBS_MAX];
+    struct finished {
+        void *job;
+        uint64_t busy_ns;
+    } done[JOBS_MAX];
     size_t todo_first, todo_count;
     size_t done_first, done_count;
     bool quit;
@@ -65,14 +73,47 @@ struct host {
     struct caution caution;
     char text[ACTION_TEXT_MAX];
     struct actions actions;
-    uint8_t train[DATAGRAMS_MAX]; /* what the endpoint wrote, before it is impaired */
 };
 
 /* ---------- compute thread ---------- */
 
+static int64_t clock_ns(clockid_t clock)
+{
+    struct timespec now;
+
+    clock_gettime(clock, &now);
+    return (int64_t)now.tv_sec * NS_PER_S + now.tv_nsec;
+}
+
+/* Runs a job and, under a CPU limit, pauses until its CPU time is that share of the time passed.
+ * The result is held back meanwhile, so the process behaves like a slower machine.  Returns with
+ * the mailbox locked. */
+static uint64_t run_job(struct host *host, void *job, int64_t *credit_ns)
+{
+    const int64_t percent = host->config.cpu_percent, started_ns = clock_ns(CLOCK_MONOTONIC);
+    const int64_t cpu_ns = percent > 0 ? clock_ns(CLOCK_THREAD_CPUTIME_ID) : 0;
+    struct mailbox *box = &host->mailbox;
+
+    host->client.run(host->client.state, job);
+    pthread_mutex_lock(&box->mutex);
+    if (percent > 0) {
+        const int64_t end_ns =
+            started_ns + (clock_ns(CLOCK_THREAD_CPUTIME_ID) - cpu_ns) * 100 / percent - *credit_ns;
+        const struct timespec end = {end_ns / NS_PER_S, end_ns % NS_PER_S};
+
+        while (!box->quit && clock_ns(CLOCK_MONOTONIC) < end_ns)
+            pthread_cond_timedwait(&box->filled, &box->mutex, &end);
+        *credit_ns = clock_ns(CLOCK_MONOTONIC) - end_ns;
+        if (*credit_ns > PAUSE_CREDIT_MS * NS_PER_MS * 100 / percent)
+            *credit_ns = PAUSE_CREDIT_MS * NS_PER_MS * 100 / percent;
+    }
+    return (uint64_t)(clock_ns(CLOCK_MONOTONIC) - started_ns);
+}
+
 static void *compute(void *arg)
 {
     struct host *host = arg;
+    int64_t credit_ns = 0;
     struct mailbox *box = &host->mailbox;
 
     pthread_mutex_lock(&box->mutex);
@@ -87,11 +128,13 @@ static void *compute(void *arg)
         box->todo_first = (box->todo_first + 1) % JOBS_MAX;
         box->todo_count--;
         pthread_mutex_unlock(&box->mutex);
-        host->client.run(host->client.state, job);
-        pthread_mutex_lock(&box->mutex);
-        box->done[(box->done_first + box->done_count) % JOBS_MAX] = job;
+        const uint64_t busy_ns = run_job(host, job, &credit_ns);
+
+        box->done[(box->done_first + box->done_count) % JOBS_MAX] = (struct finished){job, busy_ns};
         box->done_count++;
+        pthread_mutex_unlock(&box->mutex);
         rdt_uring_wake(host->uring);
+        pthread_mutex_lock(&box->mutex);
     }
     pthread_mutex_unlock(&box->mutex);
     return NULL;
@@ -103,14 +146,14 @@ static void hand_out(struct mailbox *box, void *job)
     assert(box->todo_count + box->done_count < JOBS_MAX - 1);
     box->todo[(box->todo_first + box->todo_count) % JOBS_MAX] = job;
     box->todo_count++;
-    pthread_cond_signal(&box->filled);
     pthread_mutex_unlock(&box->mutex);
+    pthread_cond_signal(&box->filled);
 }
 
 /* A job that came back, or NULL. */
-static void *take_back(struct mailbox *box)
+static struct finished take_back(struct mailbox *box)
 {
-    void *job = NULL;
+    struct finished job = {NULL, 0};
 
     pthread_mutex_lock(&box->mutex);
     if (box->done_count > 0) {
@@ -127,10 +170,14 @@ static void *take_back(struct mailbox *box)
 static int start_thread(struct host *host)
 {
     sigset_t all, before;
+    pthread_condattr_t monotonic;
     int err;
 
     pthread_mutex_init(&host->mailbox.mutex, NULL);
-    pthread_cond_init(&host->mailbox.filled, NULL);
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    pthread_cond_init(&host->mailbox.filled, &monotonic);
+    pthread_condattr_destroy(&monotonic);
     sigfillset(&all);
     sigdelset(&all, SIGBUS);
     pthread_sigmask(SIG_SETMASK, &all, &before);
@@ -164,18 +211,24 @@ static uint32_t datagram_max(const struct host_config *config)
     return DATAGRAM_IMPAIRED;
 }
 
+struct rdt_config host_transport_config(uint32_t connections_max)
+{
+    return (struct rdt_config){.size = sizeof(struct rdt_config),
+                               .connections_max = connections_max,
+                               .busy_max = connections_max < BUSY_MAX ? connections_max : BUSY_MAX,
+                               .pool_bytes =
+                                   POOL_BYTES + (uint64_t)connections_max * POOL_BYTES_EACH};
+}
+
 static int open_endpoint(struct host *host)
 {
-    struct rdt_config config = {
-        .size = sizeof config,
-        .listen = host->config.listen,
-        .connections_max = host->config.connections_max,
-        .datagram_max = datagram_max(&host->config),
-        .dead_ns = host->config.dead_ns,
-        .handshake_ns = host->config.handshake_ns,
-        .receive_buffer_bytes = rdt_uring_receive_buffer(host->uring),
-    };
+    struct rdt_config config = host_transport_config(host->config.connections_max);
 
+    config.listen = host->config.listen;
+    config.datagram_max = datagram_max(&host->config);
+    config.dead_ns = host->config.dead_ns;
+    config.handshake_ns = host->config.handshake_ns;
+    config.receive_buffer_bytes = rdt_uring_receive_buffer(host->uring);
     recorder_attach(host->config.recorder, &config);
     if (host->config.reset_key)
         memcpy(config.reset_key, host->config.reset_key, sizeof config.reset_key);
@@ -247,6 +300,7 @@ void host_free(struct host *host)
     stop_thread(host);
     process_unwatch_stop();
     impair_free(host->impair);
+    actions_close(&host->actions);
     wire_free(host->wire);
     rdt_free(host->ep);
     rdt_uring_free(host->uring);
@@ -301,34 +355,42 @@ static void perform(struct host *host, const struct action *action, uint64_t now
     case ACT_ABORT:
     case ACT_SEND:
     case ACT_POST:
-    case ACT_UNPOST:
+
         wire_perform(host->wire, action, now);
         break;
     }
 }
 
-static void step(struct host *host, const struct input *input, uint64_t now)
+static void step(struct host *host, struct input *input, uint64_t now)
 {
     if (host->exiting)
         return;
+    input->ep = host->ep;
     host->actions.count = 0;
     host->client.step(host->client.state, input, now, &host->actions);
     for (size_t i = 0; i < host->actions.count; i++)
         perform(host, &host->actions.items[i], now);
+    if (host->actions.failed || wire_stats(host->wire).out_of_memory)
+        perform(host,
+                &(struct action){.kind = ACT_EXIT,
+                                 .code = HOST_EXIT_FAILED,
+                                 .text = "not enough memory for messages"},
+                now);
 }
 
 /* Everything that has happened, in turn.  true: there may be more. */
 static bool step_all(struct host *host, uint64_t now)
 {
     struct input input;
-    void *job;
+    struct finished done;
 
     if (process_stop_requested() && !host->stop_seen) {
         host->stop_seen = true;
         step(host, &(struct input){.kind = IN_STOP}, now);
     }
-    while ((job = take_back(&host->mailbox)))
-        step(host, &(struct input){.kind = IN_COMPUTED, .job = job}, now);
+    for (int i = 0; i < JOBS_MAX && (done = take_back(&host->mailbox)).job; i++)
+        step(host, &(struct input){.kind = IN_COMPUTED, .job = done.job, .busy_ns = done.busy_ns},
+             now);
     if (now >= host->client.deadline(host->client.state))
         step(host, &(struct input){.kind = IN_TIME}, now);
     for (int i = 0; i < INPUTS_PER_TURN; i++) {
@@ -356,7 +418,7 @@ static size_t take_arrivals(struct host *host)
     while (rdt_uring_next_arrival(host->uring, &arrival)) {
         bytes += arrival.len;
         recorder_on_arrival(host->config.recorder, &arrival, now);
-        if (host->impair)
+        if (host->impair && !host->config.impair_except)
             impair_in(host->impair, &arrival, now);
         else
             rdt_input(host->ep, &arrival, now);
@@ -388,22 +450,32 @@ static int take_what_waits(struct host *host)
     return 0;
 }
 
+static bool next_train(struct host *host, uint64_t now, void *buf, size_t cap,
+                       struct rdt_train *out)
+{
+    const struct rdt_addr *except = host->config.impair_except;
+
+    while (rdt_next_train(host->ep, now, buf, cap, out)) {
+        if (!host->impair || (except && rdt_addr_equal(except, &out->to)))
+            return true;
+        impair_out(host->impair, out, buf, now);
+    }
+    return host->impair && impair_next_train(host->impair, now, buf, cap, out);
+}
+
 /* false: every train buffer of the driver is under way. */
 static bool send_trains(struct host *host, uint64_t now)
 {
     const struct rdt_addr local = rdt_uring_local(host->uring);
     struct rdt_train train;
 
-    while (host->impair && rdt_next_train(host->ep, now, host->train, sizeof host->train, &train))
-        impair_out(host->impair, &train, host->train, now);
     for (;;) {
         size_t cap;
         void *buf = rdt_uring_train_buffer(host->uring, &cap);
 
         if (!buf)
             return false;
-        if (host->impair ? !impair_next_train(host->impair, now, buf, cap, &train)
-                         : !rdt_next_train(host->ep, now, buf, cap, &train))
+        if (!next_train(host, now, buf, cap, &train))
             return true;
         recorder_on_train(host->config.recorder, &train, buf, &local, now);
         rdt_uring_send_train(host->uring, &train);

@@ -33,9 +33,12 @@ struct host_config {
     bool listen;
     bool impaired; /* pass every datagram through `impair`, one link per peer and way */
     struct rdt_link_config impair; /* its seed is varied by peer and direction */
-    uint64_t dead_ns;              /* 0: rdt's default, as for the next three */
-    uint64_t handshake_ns;         /* how long a peer has for its first answer */
+    /* Unless NULL: impair only what is sent, and only to addresses other than this.  Borrowed. */
+    const struct rdt_addr *impair_except;
+    uint64_t dead_ns;      /* 0: rdt's default, as for the next three */
+    uint64_t handshake_ns; /* how long a peer has for its first answer */
     uint32_t connections_max;
+    uint32_t cpu_percent; /* jobs are followed by a pause that keeps them to this share; 0: none */
     struct recorder
         *recorder;            /* of the socket's datagrams; NULL: none.  Borrowed until host_free */
     const uint8_t *reset_key; /* 32 bytes, as in rdt.h; read by host_open; NULL: none */
@@ -46,6 +49,9 @@ struct host_config {
 };
 
 struct host; /* opaque */
+
+/* The transport's limits for a process with this many connections; 0: rdt's default. */
+struct rdt_config host_transport_config(uint32_t connections_max);
 
 enum { HOST_EXIT_FAILED = 1, HOST_WHY_MAX = 256 };
 

@@ -12,7 +12,7 @@
 
 #include <rdt/link.h>
 
-enum { IMPAIR_PEERS_MAX = 128 }; /* the one unheard of for longest makes room */
+enum { IMPAIR_PEERS_MAX = 1088 }; /* the one unheard of for longest makes room */
 
 struct impair; /* opaque */
 

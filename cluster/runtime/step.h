@@ -3,9 +3,9 @@
 #define CLUSTER_STEP_H
 
 /*
- * The shape of coord_step and worker_step: inputs in, actions out, nothing else.  No clock, socket,
- * file or thread.  The host loop (cluster/runtime/host.h) turns rdt events, signals and finished
- * jobs into inputs and performs the actions; the simulator does the same in virtual time.
+ * The shape of lifecycle_step and worker_step: inputs in, actions out, nothing else.  No clock,
+ * socket, file or thread.  The host loop (cluster/runtime/host.h) turns rdt events, signals and
+ * finished jobs into inputs and performs the actions; the simulator does the same in virtual time.
  */
 
 #include <cluster/proto/message.h>
@@ -16,8 +16,8 @@ enum input_kind {
     IN_CONNECTED, /* conn, peer, incoming */
     IN_CLOSED,    /* conn, reason */
     IN_MESSAGE,   /* conn, head, bytes, len, user of the landing */
-    IN_RELEASED,  /* conn, user, status: the body of a sent message is ours again */
-    IN_COMPUTED,  /* job: done by the compute thread */
+    IN_RELEASED,  /* conn, head, user, status: the body of a sent message is ours again */
+    IN_COMPUTED,  /* job, busy_ns: done by the compute thread */
     IN_STOP,      /* SIGINT or SIGTERM */
 };
 
@@ -33,7 +33,9 @@ struct input {
     size_t body_len;
     void *user; /* MESSAGE: of the landing (NULL: pooled); RELEASED: of the send */
     int status;
-    void *job; /* the step function's own struct, as given in ACT_COMPUTE */
+    void *job;                     /* the step function's own struct, as given in ACT_COMPUTE */
+    uint64_t busy_ns;              /* that the job took, including the pause of a CPU limit */
+    const struct rdt_endpoint *ep; /* with every input, for statistics; NULL: there is no network */
 };
 
 enum action_kind {
@@ -42,14 +44,13 @@ enum action_kind {
     ACT_ABORT,   /* conn */
     ACT_SEND,    /* conn, head, body (borrowed until IN_RELEASED with `user`) */
     ACT_POST,    /* conn, head (kind, first, count, step name the landing), buf, cap, user */
-    ACT_UNPOST,  /* conn, head */
     ACT_COMPUTE, /* job: hand it to the compute thread */
     ACT_EVENT,   /* text: one line of events.log, "event key=value ..." */
     ACT_RECORD,  /* record: a finished step or evaluation, for run.jsonl and the progress line */
     ACT_EXIT     /* code, text: flush, say why, leave with this exit code */
 };
 
-enum { ACTION_TEXT_MAX = 256, ACTIONS_MAX = 1024 };
+enum { ACTION_TEXT_MAX = 256 };
 
 struct action {
     enum action_kind kind;
@@ -62,20 +63,46 @@ struct action {
     size_t cap;
     void *user;
     void *job;
-    const void *record; /* the step function's own struct, valid until its next call */
+    void *owned; /* the body, if whoever performs the action must free() it */
     uint64_t flush_ns;
     int code;
-    char text[ACTION_TEXT_MAX];
+    union {
+        char text[ACTION_TEXT_MAX];
+        uint64_t
+            record[ACTION_TEXT_MAX / sizeof(uint64_t)]; /* a copy of the step function's struct */
+    };
 };
 
-/* A bounded queue, filled by one step call and emptied before the next. */
+/* A queue that one step call fills and its caller empties.  It starts zeroed and grows as needed.
+ */
 struct actions {
-    size_t count;
-    struct action items[ACTIONS_MAX];
+    size_t count, cap;
+    struct action *items;
+    bool failed; /* memory ran out and actions are missing: the caller must end the process */
+    struct action discarded;
 };
 
-/* The next free action, zeroed but for its kind.  The bound is an invariant (asserted): a step
- * makes at most a few actions per member. */
+void actions_close(struct actions *actions);
+
+/* The next action, zeroed but for its kind.  The pointer is valid until another is added. */
 struct action *actions_add(struct actions *actions, enum action_kind kind);
+struct action *actions_send(struct actions *actions, struct rdt_conn conn, struct message head);
+
+/* Give an ACT_SEND a body of its own.  The first returns it for filling, or NULL. */
+uint8_t *actions_new_body(struct actions *actions, struct action *send, size_t len);
+void actions_copy_body(struct actions *actions, struct action *send, const void *body, size_t len);
+
+/* Posts a receive buffer, which is also the `user` of its message. */
+void actions_post(struct actions *actions, struct rdt_conn conn, struct message head, void *buf,
+                  size_t cap);
+
+__attribute__((format(printf, 2, 3))) void actions_event(struct actions *actions,
+                                                         const char *format, ...);
+void actions_exit(struct actions *actions, int code, const char *text);
+
+bool step_same_conn(struct rdt_conn a, struct rdt_conn b);
+
+/* All zero without an endpoint or the connection. */
+struct rdt_stats step_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn);
 
 #endif

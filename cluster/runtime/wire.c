@@ -5,45 +5,69 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Inputs that come from here and not from the transport; drained before its next event.  A few
- * steps may run without a drain in between. */
-enum { NOTES_MAX = 8 * ACTIONS_MAX + WIRE_BACKLOG_MAX };
-
-struct note {
-    enum input_kind kind; /* IN_RELEASED (aborted) or IN_CLOSED (a connect that failed) */
+/* A send until the transport releases it, or a connect that failed at once. */
+struct entry {
+    struct entry *previous, *next;
+    enum input_kind kind; /* that reports its end: IN_RELEASED or IN_CLOSED */
     struct rdt_conn conn;
     struct rdt_addr peer;
-    void *user;
-};
-
-/* A send, or a close that must not overtake sends. */
-struct waiting {
-    bool close;
-    struct rdt_conn conn;
     struct message head;
     const void *body;
-    size_t body_len;
-    void *user;
-    uint64_t flush_ns;
+    void *owned, *user;
+};
+
+struct queue {
+    struct entry *first, *last;
+    size_t count;
 };
 
 struct slot {
     struct rdt_conn conn; /* generation 0: closed */
     uint32_t offers;
+    struct queue waiting[CHANNELS]; /* for space in the transport */
+    bool closes;                    /* when nothing waits any more */
+    uint64_t flush_ns;
 };
 
 struct wire {
     struct rdt_endpoint *ep;
     const uint8_t *pooled; /* of the last input; to be released */
-    bool closing;          /* `closed` waits until the notes are drained */
+    bool closing;          /* `closed` waits until `failed` is drained */
     struct rdt_event closed;
     struct wire_stats stats;
-    size_t waiting_count;
-    size_t notes_first, notes_count;
+    struct queue sent;   /* held by the transport */
+    struct queue failed; /* reported before the transport's next event */
     struct slot slots[WIRE_SLOTS];
-    struct waiting waiting[WIRE_BACKLOG_MAX];
-    struct note notes[NOTES_MAX];
 };
+
+static void queue_add(struct queue *queue, struct entry *entry)
+{
+    entry->previous = queue->last;
+    entry->next = NULL;
+    *(queue->last ? &queue->last->next : &queue->first) = entry;
+    queue->last = entry;
+    queue->count++;
+}
+
+static struct entry *queue_remove(struct queue *queue, struct entry *entry)
+{
+    *(entry == queue->first ? &queue->first : &entry->previous->next) = entry->next;
+    *(entry->next ? &entry->next->previous : &queue->last) = entry->previous;
+    queue->count--;
+    return entry;
+}
+
+static void entry_free(struct entry *entry)
+{
+    free(entry->owned);
+    free(entry);
+}
+
+static void queue_free(struct queue *queue)
+{
+    while (queue->first)
+        entry_free(queue_remove(queue, queue->first));
+}
 
 int wire_open(struct wire **out, struct rdt_endpoint *ep)
 {
@@ -59,20 +83,19 @@ int wire_open(struct wire **out, struct rdt_endpoint *ep)
 
 void wire_free(struct wire *wire)
 {
+    if (!wire)
+        return;
+    for (size_t i = 0; i < WIRE_SLOTS; i++)
+        for (size_t channel = 0; channel < CHANNELS; channel++)
+            queue_free(&wire->slots[i].waiting[channel]);
+    queue_free(&wire->sent);
+    queue_free(&wire->failed);
     free(wire);
 }
 
 struct wire_stats wire_stats(const struct wire *wire)
 {
-    struct wire_stats stats = wire->stats;
-
-    stats.backlog = wire->waiting_count;
-    return stats;
-}
-
-static bool same(struct rdt_conn a, struct rdt_conn b)
-{
-    return a.slot == b.slot && a.generation == b.generation;
+    return wire->stats;
 }
 
 static struct slot *slot_of(struct wire *wire, struct rdt_conn conn)
@@ -80,34 +103,56 @@ static struct slot *slot_of(struct wire *wire, struct rdt_conn conn)
     return &wire->slots[conn.slot % WIRE_SLOTS];
 }
 
-static void note(struct wire *wire, const struct note *note)
+static struct entry *entry_of(struct wire *wire, enum input_kind kind, const struct action *action)
 {
-    assert(wire->notes_count < NOTES_MAX);
-    wire->notes[(wire->notes_first + wire->notes_count) % NOTES_MAX] = *note;
-    wire->notes_count++;
+    struct entry *entry = malloc(sizeof *entry);
+
+    assert(action->body_len <= UINT32_MAX);
+    if (!entry) {
+        wire->stats.out_of_memory = true;
+        free(action->owned);
+        return NULL;
+    }
+    *entry = (struct entry){.kind = kind,
+                            .conn = action->conn,
+                            .peer = action->peer,
+                            .head = action->head,
+                            .body = action->body,
+                            .owned = action->owned,
+                            .user = action->user};
+    entry->head.body_len = (uint32_t)action->body_len;
+    return entry;
 }
 
-static void note_released(struct wire *wire, struct rdt_conn conn, void *user)
+/* Frees the entry.  false: the step function did not ask to hear of it. */
+static bool report(struct entry *entry, int status, struct input *out)
 {
-    if (user)
-        note(wire, &(struct note){.kind = IN_RELEASED, .conn = conn, .user = user});
+    *out = (struct input){.kind = entry->kind,
+                          .conn = entry->conn,
+                          .peer = entry->peer,
+                          .head = entry->head,
+                          .user = entry->user,
+                          .status = entry->kind == IN_RELEASED ? status : 0,
+                          .reason = RDT_CLOSED_LOCAL};
+    entry_free(entry);
+    return out->user || out->kind == IN_CLOSED;
 }
 
 /* ---------- sending ---------- */
 
-static int send_now(struct wire *wire, const struct waiting *send, uint64_t now_ns)
+static int send_now(struct wire *wire, struct entry *send, uint64_t now_ns)
 {
     uint8_t head[MESSAGE_HEADER];
     struct rdt_message message = {
         .head = head,
         .head_len = sizeof head,
         .body = send->body,
-        .body_len = send->body_len,
+        .body_len = send->head.body_len,
         .channel = message_channel(send->head.kind),
-        .ordered = message_channel(send->head.kind) == CHANNEL_CONTROL,
+        .ordered = message_channel(send->head.kind) != CHANNEL_BULK,
         .kind = message_is_update(send->head.kind) ? RDT_UPDATE : RDT_DATA,
         .tag = message_tag(&send->head),
-        .user = send->user,
+        .user = send,
     };
     int err;
 
@@ -117,111 +162,70 @@ static int send_now(struct wire *wire, const struct waiting *send, uint64_t now_
     return err;
 }
 
-static bool is_waiting(const struct wire *wire, struct rdt_conn conn)
-{
-    for (size_t i = 0; i < wire->waiting_count; i++) {
-        if (same(wire->waiting[i].conn, conn))
-            return true;
-    }
-    return false;
-}
-
-/* false: there is no room. */
-static bool wait_for_room(struct wire *wire, const struct waiting *waiting)
-{
-    if (wire->waiting_count == WIRE_BACKLOG_MAX)
-        return false;
-    wire->waiting[wire->waiting_count++] = *waiting;
-    return true;
-}
-
 static void overflow(struct wire *wire, struct rdt_conn conn, uint64_t now_ns)
 {
     wire->stats.overflows++;
     rdt_abort(wire->ep, conn, now_ns);
 }
 
-static void send_or_wait(struct wire *wire, const struct action *action, uint64_t now_ns)
+/* Hands over what waits, until the transport is full.  If the connection is gone, all of it fails.
+ */
+static void send_waiting(struct wire *wire, struct slot *slot, uint64_t now_ns)
 {
-    struct waiting send = {
-        .conn = action->conn,
-        .head = action->head,
-        .body = action->body,
-        .body_len = action->body_len,
-        .user = action->user,
-    };
-    int err = RDT_EAGAIN;
+    for (struct queue *queue = slot->waiting; queue < slot->waiting + CHANNELS; queue++) {
+        while (queue->first) {
+            const int err = send_now(wire, queue->first, now_ns);
 
-    assert(action->body_len <= UINT32_MAX);
-    send.head.body_len = (uint32_t)action->body_len;
-    if (!is_waiting(wire, send.conn))
-        err = send_now(wire, &send, now_ns);
-    if (err == 0 || (err == RDT_EAGAIN && wait_for_room(wire, &send)))
-        return;
-    if (err != RDT_ECONN)
-        overflow(wire, send.conn, now_ns);
-    note_released(wire, send.conn, send.user);
-}
-
-/* After WRITABLE: what waits for this connection, in order, until it is full again. */
-static void send_waiting(struct wire *wire, struct rdt_conn conn, uint64_t now_ns)
-{
-    bool full = false;
-    size_t kept = 0;
-
-    for (size_t i = 0; i < wire->waiting_count; i++) {
-        const struct waiting *waiting = &wire->waiting[i];
-        int err = RDT_EAGAIN;
-
-        if (same(waiting->conn, conn) && !full)
-            err = waiting->close ? rdt_close(wire->ep, conn, waiting->flush_ns, now_ns)
-                                 : send_now(wire, waiting, now_ns);
-        if (err == RDT_EAGAIN) {
-            full = full || same(waiting->conn, conn);
-            wire->waiting[kept++] = *waiting;
-        } else if (err != 0 && !waiting->close) {
-            note_released(wire, conn, waiting->user);
+            if (err == RDT_EAGAIN)
+                return;
+            if (err != 0 && err != RDT_ECONN)
+                overflow(wire, slot->conn, now_ns);
+            queue_add(err == 0 ? &wire->sent : &wire->failed, queue_remove(queue, queue->first));
+            wire->stats.backlog--;
         }
     }
-    wire->waiting_count = kept;
+    if (slot->closes)
+        rdt_close(wire->ep, slot->conn, slot->flush_ns, now_ns);
+    slot->closes = false;
 }
 
-/* The connection is gone: what waited for it is its owner's again. */
-static void drop_waiting(struct wire *wire, struct rdt_conn conn)
+static void send_or_wait(struct wire *wire, const struct action *action, uint64_t now_ns)
 {
-    size_t kept = 0;
+    struct slot *slot = slot_of(wire, action->conn);
+    struct queue *queue = &slot->waiting[message_channel(action->head.kind)];
+    struct entry *send = entry_of(wire, IN_RELEASED, action);
 
-    for (size_t i = 0; i < wire->waiting_count; i++) {
-        const struct waiting *waiting = &wire->waiting[i];
-
-        if (!same(waiting->conn, conn))
-            wire->waiting[kept++] = *waiting;
-        else if (!waiting->close)
-            note_released(wire, conn, waiting->user);
-    }
-    wire->waiting_count = kept;
+    if (!send)
+        return;
+    queue_add(queue, send);
+    wire->stats.backlog++;
+    if (queue->count > WIRE_BACKLOG_MAX)
+        overflow(wire, action->conn, now_ns);
+    send_waiting(wire, slot, now_ns);
 }
 
 /* ---------- actions ---------- */
 
-static void connect_to(struct wire *wire, const struct rdt_addr *peer, uint64_t now_ns)
+static void connect_to(struct wire *wire, const struct action *action, uint64_t now_ns)
 {
     struct rdt_conn conn;
+    struct entry *entry;
 
-    if (rdt_connect(wire->ep, peer, now_ns, &conn) == 0)
+    if (rdt_connect(wire->ep, &action->peer, now_ns, &conn) == 0)
         *slot_of(wire, conn) = (struct slot){.conn = conn};
-    else
-        note(wire, &(struct note){.kind = IN_CLOSED, .peer = *peer});
+    else if ((entry = entry_of(wire, IN_CLOSED, action)))
+        queue_add(&wire->failed, entry);
 }
 
 static void close_one(struct wire *wire, struct rdt_conn conn, uint64_t flush_ns, uint64_t now_ns)
 {
-    struct waiting close = {.close = true, .conn = conn, .flush_ns = flush_ns};
+    struct slot *slot = slot_of(wire, conn);
 
-    if (!is_waiting(wire, conn))
-        rdt_close(wire->ep, conn, flush_ns, now_ns);
-    else if (!wait_for_room(wire, &close))
-        overflow(wire, conn, now_ns);
+    if (!step_same_conn(slot->conn, conn))
+        return;
+    slot->closes = true;
+    slot->flush_ns = flush_ns;
+    send_waiting(wire, slot, now_ns);
 }
 
 static void post(struct wire *wire, const struct action *action, uint64_t now_ns)
@@ -249,7 +253,7 @@ bool wire_perform(struct wire *wire, const struct action *action, uint64_t now_n
 {
     switch (action->kind) {
     case ACT_CONNECT:
-        connect_to(wire, &action->peer, now_ns);
+        connect_to(wire, action, now_ns);
         return true;
     case ACT_CLOSE:
         close_one(wire, action->conn, action->flush_ns, now_ns);
@@ -262,10 +266,6 @@ bool wire_perform(struct wire *wire, const struct action *action, uint64_t now_n
         return true;
     case ACT_POST:
         post(wire, action, now_ns);
-        return true;
-    case ACT_UNPOST:
-        rdt_unpost(wire->ep, action->conn, message_channel(action->head.kind),
-                   message_tag(&action->head));
         return true;
     case ACT_COMPUTE:
     case ACT_EVENT:
@@ -367,39 +367,18 @@ static bool translate(struct wire *wire, const struct rdt_event *event, struct i
         rdt_abort(wire->ep, event->conn, now_ns);
         return false;
     case RDT_EV_RELEASED:
-        *out = (struct input){
-            .kind = IN_RELEASED, .conn = event->conn, .user = event->user, .status = event->status};
-        return event->user != NULL;
+        return report(queue_remove(&wire->sent, event->user), event->status, out);
     case RDT_EV_WRITABLE:
-        send_waiting(wire, event->conn, now_ns);
+        send_waiting(wire, slot_of(wire, event->conn), now_ns);
         return false;
     case RDT_EV_CLOSED:
-        drop_waiting(wire, event->conn);
+        send_waiting(wire, slot_of(wire, event->conn), now_ns);
         slot_of(wire, event->conn)->conn.generation = 0;
         wire->closing = true;
         wire->closed = *event;
         return false;
     }
     return false;
-}
-
-static bool next_note(struct wire *wire, struct input *out)
-{
-    const struct note *note = &wire->notes[wire->notes_first];
-
-    if (wire->notes_count == 0)
-        return false;
-    *out = (struct input){
-        .kind = note->kind,
-        .conn = note->conn,
-        .peer = note->peer,
-        .user = note->user,
-        .status = note->kind == IN_RELEASED ? RDT_ABORTED : 0,
-        .reason = RDT_CLOSED_LOCAL,
-    };
-    wire->notes_first = (wire->notes_first + 1) % NOTES_MAX;
-    wire->notes_count--;
-    return true;
 }
 
 bool wire_next(struct wire *wire, struct input *out, uint64_t now_ns)
@@ -410,8 +389,9 @@ bool wire_next(struct wire *wire, struct input *out, uint64_t now_ns)
         rdt_release(wire->ep, wire->pooled, now_ns);
     wire->pooled = NULL;
     for (;;) {
-        if (next_note(wire, out))
-            return true;
+        while (wire->failed.first)
+            if (report(queue_remove(&wire->failed, wire->failed.first), RDT_ABORTED, out))
+                return true;
         if (wire->closing) {
             wire->closing = false;
             *out = (struct input){.kind = IN_CLOSED,

@@ -15,8 +15,8 @@
  * What it promises to step functions:
  *   - Every sent body with a `user` comes back in exactly one IN_RELEASED, also when the connection
  *     was gone already, and before the connection's IN_CLOSED.
- *   - Sends to one connection leave in their order.  What the transport does not take at once waits
- *     here, up to a bound; a peer that lets it be exceeded loses its connection.
+ *   - Sends to one channel of a connection leave in their order.  What the transport does not take
+ * at once waits here, up to a bound; a peer that lets it be exceeded loses its connection.
  *   - Garbage never gets through: a message whose header is wrong, or that came on another channel
  *     or under another tag than its header says, is counted and dropped.  In a posted buffer it
  *     costs the connection, so that the buffer comes back (IN_CLOSED).
@@ -25,9 +25,9 @@
 #include <cluster/runtime/step.h>
 
 enum {
-    WIRE_BACKLOG_MAX = 1024, /* sends and closes that wait, all connections */
-    WIRE_OFFERS_MAX = 128,   /* messages of one peer that wait for a buffer nobody posts */
-    WIRE_SLOTS = 1024        /* connections it can tell apart */
+    WIRE_BACKLOG_MAX = 1 << 19, /* sends of one connection that wait: 32 GiB of full messages */
+    WIRE_OFFERS_MAX = 128,      /* messages of one peer that wait for a buffer nobody posts */
+    WIRE_SLOTS = 1088           /* connections it can tell apart */
 };
 
 struct wire_stats {
@@ -35,6 +35,7 @@ struct wire_stats {
     uint64_t offers;    /* messages that came before their buffer was posted */
     uint64_t backlog;   /* waiting now */
     uint64_t overflows; /* connections ended because too much waited, here or there */
+    bool out_of_memory; /* an action was dropped: the caller must end the process */
 };
 
 struct wire; /* opaque */
@@ -47,7 +48,7 @@ void wire_free(struct wire *wire);
  * the one that returned it. */
 bool wire_next(struct wire *wire, struct input *out, uint64_t now_ns);
 
-/* Performs CONNECT, CLOSE, ABORT, SEND, POST and UNPOST; false: another kind, not done. */
+/* Performs CONNECT, CLOSE, ABORT, SEND and POST; false: another kind, not done. */
 bool wire_perform(struct wire *wire, const struct action *action, uint64_t now_ns);
 
 /* Closes every connection, flushing each for up to flush_ns. */

@@ -3,9 +3,10 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/cmd/eval_targets.h>
-#include <coordinator/run/local.h>
+#include <coordinator/job/lifecycle.h>
 #include <coordinator/store/room.h>
 #include <coordinator/train/coord.h>
+#include <train/leaves.h>
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -169,6 +170,36 @@ static int print(const struct args *args, const struct setup *setup, const float
     return err;
 }
 
+/* Fills `outputs` (test samples, outputs) and the mean loss, summed as a run sums it.  NN_ENOMEM.
+ */
+static int compute_outputs(const struct setup *setup, const float *weights, uint32_t threads,
+                           float *outputs, double *loss)
+{
+    const struct leaves_config config = {.model = setup->model,
+                                         .test = setup->test,
+                                         .schedule = setup->schedule,
+                                         .normalize = setup->normalize,
+                                         .threads = threads};
+    const uint32_t count = (uint32_t)schedule_eval_leaves(nn_dataset_count(setup->test));
+    struct nn_result *results = calloc(count + 1, sizeof *results);
+    struct partial *losses = calloc(count + 1, sizeof *losses);
+    struct leaves *leaves = NULL;
+    struct nn_error error;
+    const int err = results && losses ? leaves_open(&leaves, &config, &error) : NN_ENOMEM;
+
+    if (err >= 0) {
+        leaves_keep_outputs(leaves, outputs);
+        leaves_evaluate(leaves, weights, (struct span){0, count}, results);
+        for (uint32_t i = 0; i < count; i++)
+            losses[i] = (struct partial){.span = {i, 1}, .loss = results[i].loss};
+        *loss = tree_sum_loss(count, losses, count) / (double)nn_dataset_count(setup->test);
+    }
+    leaves_free(leaves);
+    free(results);
+    free(losses);
+    return err;
+}
+
 static int evaluate(const struct args *args, const struct setup *setup, uint32_t threads,
                     struct nn_matrix *outputs, char why[SETUP_WHY_MAX])
 {
@@ -187,7 +218,7 @@ static int evaluate(const struct args *args, const struct setup *setup, uint32_t
     }
     if (error.text[0])
         fprintf(stderr, "gradwire-coordinator: %s\n", error.text);
-    if (local_evaluate(setup, weights, threads, outputs->data, &loss) < 0)
+    if (compute_outputs(setup, weights, threads, outputs->data, &loss) < 0)
         goto out;
     if (args->predictions && nn_npy_write(args->predictions, outputs, &error) < 0)
         text_format(why, SETUP_WHY_MAX, "%s", error.text);

@@ -6,12 +6,13 @@
 #include <coordinator/cmd/plan.h>
 #include <coordinator/cmd/verify.h>
 #include <coordinator/run/args.h>
-#include <coordinator/run/local.h>
 #include <coordinator/run/matmul.h>
 #include <coordinator/run/remote.h>
 #include <coordinator/run/resume.h>
 #include <coordinator/run/session.h>
 #include <coordinator/run/standalone.h>
+#include <coordinator/run/training.h>
+#include <coordinator/store/finished.h>
 
 #include <errno.h>
 #include <limits.h>
@@ -56,8 +57,10 @@ static int printed(int code)
 
 static int fork_nodes(struct standalone *nodes, const struct args *args, char *why, size_t cap)
 {
-    const struct standalone_config config = {
-        .count = args->standalone, .threads = args_threads(args), .token_file = args->token_file};
+    const struct standalone_config config = {.count = args->standalone,
+                                             .threads = args_threads(args),
+                                             .impair = args->impair,
+                                             .token_file = args->token_file};
 
     return standalone_fork(nodes, &config, why, cap);
 }
@@ -89,10 +92,9 @@ static int train(const struct args *args)
 
     catch_signals(args,
                   "stopping after the current step; press Ctrl-C again to exit without saving");
-    if (!in_process)
-        code = remote_config(&config, args, why, sizeof why);
-    else if (network_option(args))
+    if (in_process && network_option(args))
         return say_no_network(args);
+    code = remote_config(&config, args, why, sizeof why);
     if (code != 0) {
         code = remote_config_fini(&config, code, why, sizeof why);
         return say(code, why);
@@ -104,8 +106,7 @@ static int train(const struct args *args)
         code = args->command == COMMAND_RESUME ? resume_open(&session, args)
                                                : session_open(&session, args);
     if (code == 0) {
-        code = in_process ? local_train(&session, args_threads(args))
-                          : remote_train(&session, &config, &nodes);
+        code = training_run(&session, &config, &nodes);
         session_close(&session);
     }
     why[0] = '\0';
@@ -123,7 +124,7 @@ static int resume(const struct args *args)
 
     if (resume_check(args, why, sizeof why) < 0)
         return say(EXIT_USAGE, why);
-    if (!resume_is_done(args->first, &steps))
+    if (!run_is_finished(args->first, &steps))
         return train(args);
     if (resume_check_values(args, why) < 0)
         return say(EXIT_USAGE, why);
@@ -179,8 +180,7 @@ static int matmul(const struct args *args)
     catch_signals(args,
                   "stopping without writing a result; press Ctrl-C again to exit immediately");
     if (code == 0)
-        code = in_process ? matmul_local(&matmul, &result, why)
-                          : matmul_remote(&matmul, &nodes, &result, why);
+        code = matmul_run(&matmul, &nodes, &result, why);
     if (code == 0) {
         catch_signals(args, "writing the result; press Ctrl-C again to exit immediately");
         code = matmul_end(&matmul, &result, why);

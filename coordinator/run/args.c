@@ -3,6 +3,8 @@
 
 #include <cluster/util/cpus.h>
 #include <cluster/util/text.h>
+#include <coordinator/membership/members.h>
+#include <coordinator/run/standalone.h>
 
 #include <errno.h>
 #include <stdlib.h>
@@ -29,7 +31,7 @@ static const char help_text[] =
     "Cluster options (train, resume, matmul):\n"
     "  --listen ADDR:PORT   address for nodes to join (default [::]:7171: all IPv4\n"
     "                       and IPv6 addresses)\n"
-    "  --nodes N            wait for N nodes, 1 to 64 (overrides cluster.nodes)\n"
+    "  --nodes N            wait for N nodes, 1 to 1024 (overrides cluster.nodes)\n"
     "  --standalone N       start N local nodes; 0 computes in this process\n"
     "  --threads N          threads per local node, 1 to 256 (default: available\n"
     "                       CPUs divided by local nodes); also for eval\n"
@@ -163,8 +165,8 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
     const char *set = NULL;
     const struct option options[] = {
         {"--listen", FOR_NODES, .text = &args->listen},
-        {"--nodes", FOR_NODES, NULL, &args->nodes, 1, 64, &args->has_nodes},
-        {"--standalone", FOR_NODES, NULL, &args->standalone, 0, 64, NULL},
+        {"--nodes", FOR_NODES, NULL, &args->nodes, 1, COORD_NODES_MAX, &args->has_nodes},
+        {"--standalone", FOR_NODES, NULL, &args->standalone, 0, STANDALONE_MAX, NULL},
         {"--threads", FOR_NODES | FOR_EVAL, NULL, &args->threads, 1, THREADS_MAX, NULL},
         {"--out", FOR_TRAIN, .text = &args->out},
         {"--set", FOR_RUN | FOR_EVAL | FOR_PLAN, .text = &set},

@@ -37,12 +37,9 @@ struct matmul_result {
     uint32_t wrong;
 };
 
-/* In this process: the same blocks, the same bits.  Exit code. */
-int matmul_local(struct matmul *matmul, struct matmul_result *result, char why[MATMUL_WHY_MAX]);
-
-/* Over nodes; `nodes` are the local ones, forked but not started (count 0: none). */
-int matmul_remote(struct matmul *matmul, struct standalone *nodes, struct matmul_result *result,
-                  char why[MATMUL_WHY_MAX]);
+/* Computes C; `nodes` are the local ones, forked but not started (count 0: none). */
+int matmul_run(struct matmul *matmul, struct standalone *nodes, struct matmul_result *result,
+               char why[MATMUL_WHY_MAX]);
 
 /* Writes C and says what happened.  Exit code. */
 int matmul_end(struct matmul *matmul, const struct matmul_result *result, char why[MATMUL_WHY_MAX]);

@@ -7,7 +7,7 @@
  * plain lines every few seconds; with --json one object a line.
  */
 
-#include <coordinator/train/record.h>
+#include <coordinator/job/record.h>
 
 struct progress {
     bool tty, json;

@@ -2,15 +2,17 @@
 #ifndef COORDINATOR_REMOTE_H
 #define COORDINATOR_REMOTE_H
 
-/* Training over nodes: the step function of coord.h on the host loop. */
+/* The coordinator's network settings, from the command line. */
 
 #include <cluster/runtime/host.h>
-#include <coordinator/run/session.h>
-#include <coordinator/run/standalone.h>
+#include <coordinator/job/lifecycle.h>
+#include <coordinator/run/args.h>
 #include <rdt/link.h>
 
 /* What is known before anything heavy: where to listen, what to impair. */
 struct remote_config {
+    uint64_t run_id; /* random, not 0 */
+    bool in_process; /* --standalone 0: the rest is unused */
     struct rdt_addr bind;
     char bind_text[128]; /* as the user wrote it */
     bool impaired;
@@ -29,15 +31,8 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
 int remote_listen(struct host **out, const struct remote_config *config,
                   const struct host_client *client, uint64_t dead_ns, char *why, size_t cap);
 
-/* Bytes of messages that have moved on this connection, either way. */
-uint64_t remote_payload(const struct rdt_endpoint *ep, struct rdt_conn conn);
-
 /* Overwrites the token and ends the recording: an exit code with one line in `why` if that is not
  * whole, `code` otherwise. */
 int remote_config_fini(struct remote_config *config, int code, char *why, size_t cap);
-
-/* Trains; `nodes` are the local ones, forked but not started (count 0: none).  Returns the exit
- * code. */
-int remote_train(struct session *session, struct remote_config *config, struct standalone *nodes);
 
 #endif

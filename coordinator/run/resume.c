@@ -4,83 +4,13 @@
 #include <cluster/util/text.h>
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
-enum { PATH_BYTES = RUNDIR_PATH_MAX + 64, SUMMARY_MAX = 4096, STEP_LINE_MAX = 1024 };
-
-/* A file of the run; NULL: not there, or something that one would wait for. */
-static FILE *open_file(const char *dir, const char *name)
-{
-    char path[PATH_BYTES];
-    struct stat status;
-    FILE *file = NULL;
-    int fd;
-
-    text_format(path, sizeof path, "%s/%s", dir, name);
-    fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    if (fd >= 0 && fstat(fd, &status) == 0 && S_ISREG(status.st_mode))
-        file = fdopen(fd, "r");
-    if (fd >= 0 && !file)
-        close(fd);
-    return file;
-}
-
-/* A line of run.jsonl: is it that of the step which makes them `steps`? */
-static bool is_step(const char *line, uint64_t steps)
-{
-    char begin[40];
-
-    text_format(begin, sizeof begin, "{\"step\":%" PRIu64 ",", steps - 1);
-    return steps > 0 && strncmp(line, begin, strlen(begin)) == 0;
-}
-
-/* Does run.jsonl end after so many steps, and did it have these weights after `with` of them? */
-static bool log_ends(const char *dir, uint64_t steps, uint64_t with, const char *hash)
-{
-    char line[STEP_LINE_MAX], end[48];
-    FILE *file = open_file(dir, "run.jsonl");
-    bool had = false, ends = false;
-
-    if (!file)
-        return false;
-    text_format(end, sizeof end, "\"weights_xxh3\":\"%.16s\"", hash);
-    while (fgets(line, sizeof line, file)) {
-        had |= is_step(line, with) && strstr(line, end);
-        ends = is_step(line, steps);
-    }
-    fclose(file);
-    return had && ends;
-}
-
-bool resume_is_done(const char *dir, uint64_t *steps)
-{
-    static const char key[] = "\"steps\": ", hash_key[] = "\"weights_xxh3\": \"";
-    static const char best_key[] = "\"best_step\": ";
-    FILE *file = open_file(dir, "summary.json");
-    const char *at, *hash, *best;
-    char text[SUMMARY_MAX];
-    size_t len;
-
-    if (!file)
-        return false;
-    len = fread(text, 1, sizeof text - 1, file);
-    fclose(file);
-    text[len] = '\0';
-    at = strstr(text, key);
-    hash = strstr(text, hash_key);
-    best = strstr(text, best_key);
-    if (!at || !hash || !strstr(text, "\"outcome\": \"done\""))
-        return false;
-    *steps = strtoull(at + sizeof key - 1, NULL, 10);
-    return log_ends(dir, *steps, best ? strtoull(best + sizeof best_key - 1, NULL, 10) : *steps,
-                    hash + sizeof hash_key - 1);
-}
+enum { PATH_BYTES = RUNDIR_PATH_MAX + 64 };
 
 /* "DIR: this: that". */
 static int bad(struct session *session, const char *this, const char *that)
@@ -170,7 +100,9 @@ static int choose(struct session *session)
         session_event(session, text);
     }
     free(steps);
-    if (found)
+    session->has_saved = found;
+    /* Nodes that have outlived their coordinator still hold the state. */
+    if (found || session->args->where != WHERE_STANDALONE)
         return 0;
     return bad(session, count > 0 ? "no valid checkpoint" : "no checkpoint", " to resume from");
 }
@@ -184,6 +116,8 @@ static int check_config(struct session *session)
 
     if (nn_hash_file(session->config_path, &hash, &len, &error) < 0)
         return session_give_up(session, EXIT_USAGE, error.text);
+    if (!session->has_saved)
+        session->checkpoint = (struct checkpoint_state){.config_hash = hash};
     if (hash != session->checkpoint.config_hash)
         return bad(session, "config.json was changed after the checkpoint was written", "");
     return 0;
@@ -228,11 +162,12 @@ static int load(struct session *session, const struct checkpoint_state *was)
         .dir = session->dir.path, .model = setup->model, .optim = &setup->optim};
     char why[CHECKPOINT_WHY_MAX];
 
-    session->has_saved = true;
     session->saved_step = start->step = was->step;
-    start->evaluated = was->evaluated;
     start->figures = was->figures;
-    session->best = was->best;
+    session->scores =
+        (struct scores){{was->figures.eval_step, was->figures.eval_correct, was->figures.eval_loss},
+                        {was->best.step, was->best.correct, was->best.loss},
+                        was->best.stale};
     start->weights = nn_floats(parameters);
     start->best = nn_floats(was->best.step > 0 ? parameters : 1);
     start->optimizer = nn_floats(parameters * nn_optim_vectors(&setup->optim) + 1);
@@ -240,7 +175,20 @@ static int load(struct session *session, const struct checkpoint_state *was)
         return session_give_up(session, EXIT_OTHER, "not enough memory for the checkpoint");
     if (checkpoint_load(&place, was, start->weights, start->optimizer, start->best, why) < 0)
         return session_give_up(session, EXIT_USAGE, why);
-    if (rundir_cut(&session->dir, was->step, was->weights_hash) < 0)
+    return 0;
+}
+
+/* New local nodes start from the checkpoint.  Others may be further on, so the log is kept. */
+static int trim_log(struct session *session)
+{
+    struct session_start *start = &session->start;
+    char hash[COMMIT_HASH_TEXT];
+
+    start->log = rundir_read_log(
+        &session->dir, session->args->where == WHERE_STANDALONE ? start->step : UINT64_MAX);
+    session->loss = start->log.loss;
+    text_format(hash, sizeof hash, "%016" PRIx64, start->log.hash);
+    if (rundir_cut(&session->dir, start->log.steps, hash) < 0)
         return session_give_up(session, EXIT_USAGE, session->dir.why);
     return 0;
 }
@@ -253,7 +201,13 @@ static void say_where(struct session *session, const struct checkpoint_state *wa
     text_format(text, sizeof text,
                 "resumed step=%" PRIu64 " of=%" PRIu64 " epoch=%" PRIu64 " sample=%" PRIu64
                 " checkpoint=%s",
-                was->step, schedule_steps(&session->setup.schedule), was->epoch, was->cursor, name);
+                was->step, schedule_steps(&session->setup.schedule), was->epoch, was->cursor,
+                session->has_saved ? name : "none");
+    if (session->start.log.steps > was->step)
+        text_append(text, sizeof text,
+                    " logged=%" PRIu64
+                    " note=\"continues from the nodes' state if they still hold it\"",
+                    session->start.log.steps);
     session_event(session, text);
 }
 
@@ -281,10 +235,12 @@ int resume_open(struct session *session, const struct args *args)
         return code;
     was = session->checkpoint;
     code = session_begin(session);
-    if (code == 0)
+    if (code == 0 && session->has_saved)
         code = check_same(session, &was);
     if (code == 0)
-        code = load(session, &was);
+        code = session->has_saved ? load(session, &was) : session_load_init(session);
+    if (code == 0)
+        code = trim_log(session);
     if (code != 0)
         return code;
     checkpoint_clean(session->dir.path);

@@ -6,10 +6,6 @@
 
 #include <coordinator/run/session.h>
 
-/* Is the run in this directory done, by its summary.json and its run.jsonl?  Then there is nothing
- * to resume, and `steps` were made. */
-bool resume_is_done(const char *dir, uint64_t *steps);
-
 /* `--set` may change only what cannot change the weights: 0, or negative and one line. */
 int resume_check(const struct args *args, char *why, size_t cap);
 

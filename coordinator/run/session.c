@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/run/resume.h>
 #include <coordinator/run/session.h>
+#include <coordinator/store/finished.h>
 #include <coordinator/store/room.h>
 
 #include <cluster/runtime/process.h>
@@ -43,11 +43,6 @@ int session_setup(struct session *session, const char *path)
     code = setup_open(setup, path, sets, count);
     setup->sets = args->sets; /* ours end here */
     setup->sets_count = args->sets_count;
-    if (code == 0 && setup->config.cluster.nodes > COORD_NODES_MAX) {
-        text_format(text, sizeof text, "%u is out of range (allowed: 1 to %d)",
-                    setup->config.cluster.nodes, COORD_NODES_MAX);
-        code = setup_fail(setup, "cluster.nodes", text);
-    }
     return code == 0 ? 0 : session_give_up(session, code, setup->why);
 }
 
@@ -88,13 +83,13 @@ static double memory_of(const struct session *session)
     const double leaf = (double)nn_model_cost(setup->model, samples, false).arena_bytes;
     const double alone =
         (double)nn_model_cost(setup->model, setup->schedule.leaf, false).arena_bytes;
-    const double test = 2 * vector + alone;   /* of the arithmetic, everywhere */
-    double run = nodes * (3 * vector + leaf); /* the weights of two steps, a gradient */
+    const double test = 2 * vector + alone; /* of the arithmetic, everywhere */
+    const double state =
+        vector * (1 + nn_optim_vectors(&setup->optim) + (setup->stop.metric != BEST_NONE));
+    const double node = state + vector + leaf;
+    /* Snapshots take two copies of the state; in process, the first and last weights do. */
+    const double run = is_local && nodes == 0 ? node + 2 * vector : nodes * node + 2 * state;
 
-    /* The same here, and the mean of the gradients. */
-    run += vector * (4 + nn_optim_vectors(&setup->optim) + (setup->stop.metric != BEST_NONE));
-    if (is_local && nodes == 0)
-        run += leaf;
     return run > test ? run : test;
 }
 
@@ -208,7 +203,7 @@ static int refuse_init(struct session *session, const char *text)
 }
 
 /* Trained weights to begin with.  config.json names their file wherever it is read. */
-static int take_init(struct session *session)
+int session_load_init(struct session *session)
 {
     const struct setup *setup = &session->setup;
     struct session_start *start = &session->start;
@@ -220,8 +215,7 @@ static int take_init(struct session *session)
     if (!init[0])
         return 0;
     start->weights = nn_floats(parameters);
-    start->optimizer = nn_floats(parameters * nn_optim_vectors(&setup->optim) + 1);
-    if (!start->weights || !start->optimizer)
+    if (!start->weights)
         return session_give_up(session, EXIT_OTHER, "not enough memory for train.init");
     if (nn_safetensors_read(init, setup->model, start->weights, &error) < 0)
         return refuse_init(session, error.text);
@@ -250,7 +244,7 @@ static void say_what_is_there(struct session *session)
     struct rundir *dir = &session->dir;
     uint64_t steps;
 
-    if (resume_is_done(dir->path, &steps)) {
+    if (run_is_finished(dir->path, &steps)) {
         text_format(dir->why, sizeof dir->why,
                     "%s: this run finished after %" PRIu64
                     " steps; remove it or choose a different --out. To train further, start a new "
@@ -270,7 +264,7 @@ int session_open(struct session *session, const struct args *args)
     session->args = args;
     code = session_setup(session, args->first);
     if (code == 0)
-        code = take_init(session);
+        code = session_load_init(session);
     if (code != 0)
         return code;
     code = rundir_open(&session->dir, args->out, args->first);
@@ -287,12 +281,17 @@ int session_open(struct session *session, const struct args *args)
     return code;
 }
 
-void session_close(struct session *session)
+void session_free_start(struct session *session)
 {
     nn_floats_free(session->start.weights);
     nn_floats_free(session->start.optimizer);
     nn_floats_free(session->start.best);
     session->start.weights = session->start.optimizer = session->start.best = NULL;
+}
+
+void session_close(struct session *session)
+{
+    session_free_start(session);
     rundir_close(&session->dir);
     setup_close(&session->setup);
 }
@@ -308,15 +307,12 @@ static struct checkpoint_figures figures_of(const struct session *session)
     figures.taken_ns += session->ended_ns - session->begun_ns;
     figures.bytes_sent += session->bytes_sent;
     figures.bytes_retransmitted += session->bytes_retransmitted;
-    if (session->has_step)
-        figures.loss = session->last_step.loss;
-    if (session->has_eval) {
-        figures.has_eval = true;
-        figures.eval_step = session->last_eval.step;
-        figures.eval_correct = session->last_eval.correct;
-        figures.eval_samples = session->last_eval.samples;
-        figures.eval_loss = session->last_eval.loss;
-    }
+    figures.loss = session->loss;
+    figures.has_eval = session->setup.test && session->scores.last.step > 0;
+    figures.eval_step = session->scores.last.step;
+    figures.eval_correct = session->scores.last.correct;
+    figures.eval_samples = figures.has_eval ? nn_dataset_count(session->setup.test) : 0;
+    figures.eval_loss = session->scores.last.loss;
     return figures;
 }
 
@@ -371,21 +367,24 @@ void session_record(struct session *session, const struct record *record, uint64
     progress_record(&session->progress, record, now_ns);
     if (record->kind == RECORD_SAVE)
         note_state(session, record->step);
-    if (record->kind == RECORD_MEMBERS || record->kind == RECORD_SAVE)
+    if (record->kind == RECORD_POSITION) {
+        session->scores = record->scores;
+        session->loss = rundir_read_log(&session->dir, record->step).loss;
+        if (!session->dir.failed && rundir_cut(&session->dir, record->step, record->hash) < 0)
+            session->dir.failed = true;
+    }
+    if (record->kind != RECORD_STEP && record->kind != RECORD_EVAL)
         return;
-    if (!session->has_step && !session->has_eval)
+    if (session->ended_ns == 0)
         session->begun_ns = now_ns - record->taken_ns;
     session->ended_ns = now_ns;
     if (record->kind == RECORD_STEP) {
-        session->has_step = true;
-        session->last_step = *record;
+        session->loss = record->loss;
         rundir_step(&session->dir, record);
     } else {
         char text[ACTION_TEXT_MAX];
 
-        session->has_eval = true;
-        session->last_eval = *record;
-        session->best = record->best;
+        session->scores = record->scores;
         text_format(text, sizeof text, "evaluated epoch=%u step=%llu", record->epoch,
                     (unsigned long long)record->step);
         if (session->setup.has_accuracy)
@@ -407,7 +406,9 @@ void session_event(struct session *session, const char *text)
     session->begun |= starts(text, "view ");
     if ((session->begun && starts(text, "joined")) || starts(text, "warning") ||
         starts(text, "lost") || starts(text, "left") || starts(text, "refused") ||
-        starts(text, "process") || starts(text, "waiting") || starts(text, "resumed"))
+        starts(text, "process") || starts(text, "waiting") || starts(text, "resumed") ||
+        starts(text, "standby") || starts(text, "straggler") || starts(text, "relay") ||
+        starts(text, "rewound"))
         progress_say(&session->progress, text);
 }
 
@@ -418,11 +419,11 @@ static void fill_best(const struct session *session, uint64_t samples, struct su
 
     out->stop_metric = session->setup.config.train.stop_metric;
     out->stopped_early = out->steps < schedule_steps(schedule);
-    out->best_step = session->best.step;
+    out->best_step = session->scores.best.step;
     out->best_epoch = schedule_step(schedule, out->best_step - 1).epoch + 1;
-    out->test_accuracy = (double)session->best.correct / (double)samples;
-    out->test_loss = session->best.loss;
-    out->test_step = session->best.step;
+    out->test_accuracy = (double)session->scores.best.correct / (double)samples;
+    out->test_loss = session->scores.best.loss;
+    out->test_step = session->scores.best.step;
 }
 
 static void fill_summary(const struct session *session, int code, const float *weights,
@@ -455,7 +456,7 @@ static void fill_summary(const struct session *session, int code, const float *w
         out->test_step = figures.eval_step;
     }
     nn_weights_hash(weights, nn_model_parameters(session->setup.model), out->hash);
-    if (code == EXIT_DONE && session->best.step > 0)
+    if (code == EXIT_DONE && session->scores.best.step > 0)
         fill_best(session, figures.eval_samples, out);
 }
 
@@ -550,7 +551,8 @@ int session_end(struct session *session, int code, const char *why, const float 
         progress_say(&session->progress, "");
     if (code != EXIT_DONE)
         fprintf(stderr, "gradwire-coordinator: %s\n", why);
-    if (code == EXIT_NOT_STARTED || (steps == 0 && (code == EXIT_STOPPED || code == EXIT_NODES))) {
+    if (code == EXIT_NOT_STARTED ||
+        (steps == 0 && !session->has_saved && (code == EXIT_STOPPED || code == EXIT_NODES))) {
         if (code != EXIT_STOPPED)
             dir->logs = 0; /* they may say why */
         rundir_discard(dir);

@@ -15,7 +15,7 @@
 /* Where a run goes on.  `train`: at its start, and there are no vectors. */
 struct session_start {
     uint64_t step;
-    bool evaluated;
+    struct rundir_log log;             /* of a resumed run; it may go beyond `step` */
     float *weights, *optimizer, *best; /* NULL: none */
     struct checkpoint_figures figures;
 };
@@ -28,12 +28,11 @@ struct session {
     struct progress progress;
     uint64_t begun_ns; /* first record of a step, minus what it took */
     uint64_t ended_ns; /* last record */
-    struct record last_step, last_eval;
-    struct best_state best; /* of the run, when it keeps the best */
-    bool has_step, has_eval;
+    double loss;       /* of the last step */
+    struct scores scores;
     bool begun;                               /* all nodes have come; who joins now is said */
     uint32_t nodes;                           /* 0: in process */
-    uint64_t bytes_sent, bytes_retransmitted; /* by this process */
+    uint64_t bytes_sent, bytes_retransmitted; /* since this process started */
     struct checkpoint_state checkpoint;       /* the one at hand */
     char config_path[RUNDIR_PATH_MAX + 16];   /* `resume`: DIR/config.json */
     bool has_saved;                           /* there is a checkpoint ... */
@@ -50,6 +49,8 @@ int session_open(struct session *session, const struct args *args);
 int session_give_up(struct session *session, int code, const char *why);
 int session_setup(struct session *session, const char *path);
 int session_begin(struct session *session);
+int session_load_init(struct session *session); /* train.init, if given */
+void session_free_start(struct session *session);
 void session_close(struct session *session);
 
 /* One line: there is not enough memory for the run, and how much it takes. */

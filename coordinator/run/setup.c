@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/run/setup.h>
 
-#include <cluster/schedule/tree.h>
+#include <cluster/collective/tree.h>
 #include <cluster/util/text.h>
 #include <coordinator/train/coord.h>
+#include <train/optimizers.h>
 
 #include <assert.h>
 #include <inttypes.h>
@@ -232,36 +233,27 @@ static int plan_steps(struct setup *setup)
     return 0;
 }
 
-static struct nn_optim optim_of(const struct config_train *train, const struct schedule *schedule)
+static struct body_optim describe_optim(const struct setup *setup)
 {
-    const uint64_t batches = schedule_epoch_batches(schedule);
+    const struct config_train *train = &setup->config.train;
     const int kind = config_choice(CONFIG_OPTIMIZERS, train->optimizer);
     const int rate = config_choice(CONFIG_SCHEDULES, train->schedule);
 
     assert(kind >= 0);
     assert(rate >= 0);
-    return (struct nn_optim){.kind = (enum nn_optim_kind)kind,
-                             .lr = train->lr,
-                             .momentum = train->momentum,
-                             .beta1 = train->beta1,
-                             .beta2 = train->beta2,
-                             .epsilon = train->epsilon,
-                             .weight_decay = train->weight_decay,
-                             .clip = train->clip,
-                             .rate = (enum nn_rate)rate,
-                             .steps = batches * schedule->epochs,
-                             .warmup = train->warmup,
-                             .rate_every = batches * train->step_epochs,
-                             .rate_factor = train->step_factor};
-}
-
-/* An average is a step of the length 1 along the mean of the workers' ways. */
-static struct nn_optim outer_optim(const struct config_train *train)
-{
-    return (struct nn_optim){.kind = train->outer_momentum > 0 ? NN_MOMENTUM : NN_SGD,
-                             .lr = 1,
-                             .momentum = train->outer_momentum,
-                             .moving_rate = 1};
+    return (struct body_optim){.optimizer = (uint8_t)kind,
+                               .rate = (uint8_t)rate,
+                               .lr = train->lr,
+                               .momentum = train->momentum,
+                               .beta1 = train->beta1,
+                               .beta2 = train->beta2,
+                               .epsilon = train->epsilon,
+                               .weight_decay = train->weight_decay,
+                               .clip = train->clip,
+                               .warmup = train->warmup,
+                               .rate_every =
+                                   schedule_epoch_batches(&setup->schedule) * train->step_epochs,
+                               .rate_factor = train->step_factor};
 }
 
 static struct best_config stop_of(const struct config_train *train)
@@ -341,9 +333,10 @@ int setup_open(struct setup *setup, const char *path, const char *const *sets, s
         code = plan_steps(setup);
     if (code != 0)
         return code;
-    setup->optim = setup->local = optim_of(&setup->config.train, &setup->schedule);
-    if (setup->schedule.workers > 0)
-        setup->optim = outer_optim(&setup->config.train);
+    const struct body_optim optim = describe_optim(setup);
+
+    setup->optim = setup->schedule.workers > 0 ? optimizer_outer(setup->config.train.outer_momentum)
+                                               : optimizer_of(&optim, &setup->schedule);
     setup->stop = stop_of(&setup->config.train);
     return 0;
 }
@@ -375,29 +368,7 @@ static void describe_set(struct body_set *out, const struct nn_dataset *data,
     text_format(out->column, sizeof out->column, "%s", config_columns(files));
 }
 
-static struct body_rounds describe_rounds(const struct setup *setup)
-{
-    const struct nn_optim *local = &setup->local;
-
-    if (setup->schedule.workers == 0)
-        return (struct body_rounds){.workers = 0};
-    return (struct body_rounds){.workers = setup->schedule.workers,
-                                .sync_every = setup->schedule.sync_every,
-                                .optimizer = (uint8_t)local->kind,
-                                .rate = (uint8_t)local->rate,
-                                .lr = local->lr,
-                                .momentum = local->momentum,
-                                .beta1 = local->beta1,
-                                .beta2 = local->beta2,
-                                .epsilon = local->epsilon,
-                                .weight_decay = local->weight_decay,
-                                .clip = local->clip,
-                                .rate_factor = local->rate_factor,
-                                .warmup = local->warmup,
-                                .rate_every = local->rate_every};
-}
-
-int setup_welcome(struct setup *setup)
+int setup_welcome(struct setup *setup, bool in_process)
 {
     const struct config_train *train = &setup->config.train;
     struct body_welcome welcome = {
@@ -413,20 +384,15 @@ int setup_welcome(struct setup *setup)
         .deviation = setup->normalize.deviation,
         .augment = setup->config.data.augment,
         .model = setup->config.model,
-        .model_len = (uint32_t)setup->config.model_len,
-        .rounds = describe_rounds(setup),
+        .model_len = in_process ? 0 : (uint32_t)setup->config.model_len,
+        .optim = describe_optim(setup),
+        .rounds = {train->workers, train->sync_every, train->outer_momentum},
+        .keeps_best = setup->stop.metric != BEST_NONE,
     };
 
-    if (setup->config.model_len > BODY_MODEL_MAX)
+    if (!in_process && setup->config.model_len > BODY_MODEL_MAX)
         return setup_fail(setup, "model",
                           "a description longer than 48 KiB cannot be sent to nodes");
-    if (welcome.parameters > (RDT_MESSAGE_MAX - 4096) / sizeof(float)) {
-        text_format(setup->why, sizeof setup->why,
-                    "model: %" PRIu64 " parameters (%" PRIu64
-                    " bytes) are more than a message holds (4 GiB)",
-                    welcome.parameters, welcome.parameters * sizeof(float));
-        return EXIT_USAGE;
-    }
     describe_set(&welcome.train, setup->train, &setup->config.data.train);
     if (setup->test)
         describe_set(&welcome.test, setup->test, &setup->config.data.test);

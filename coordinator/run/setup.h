@@ -23,8 +23,7 @@ struct setup {
     bool has_accuracy;       /* they have labels, or targets of yes and no */
     struct schedule schedule;
     struct nn_normalize normalize;
-    struct nn_optim optim; /* what the coordinator applies */
-    struct nn_optim local; /* rounds: what their virtual workers apply */
+    struct nn_optim optim; /* applied to the sum of a step or round */
     struct best_config stop;
     uint8_t *welcome; /* body of WELCOME, by setup_welcome */
     size_t welcome_len;
@@ -51,6 +50,6 @@ int setup_test(struct setup *setup, const char *path, const char *const *sets, s
 void setup_close(struct setup *setup);
 
 /* What nodes need to know.  0 or an exit code. */
-int setup_welcome(struct setup *setup);
+int setup_welcome(struct setup *setup, bool in_process);
 
 #endif

@@ -44,6 +44,7 @@ be_node(int pipe_fd, uint32_t idx, const struct standalone_config *config, const
 {
     struct order order;
     char join[32], name[16], count[16];
+    const char *extra[4] = {NULL}, **next = extra;
     size_t have = 0;
     int log_fd;
 
@@ -69,9 +70,16 @@ be_node(int pipe_fd, uint32_t idx, const struct standalone_config *config, const
     text_format(join, sizeof join, "127.0.0.1:%u", order.port);
     text_format(name, sizeof name, "n%u", idx + 1);
     text_format(count, sizeof count, "%u", config->threads);
+    if (config->token_file) {
+        *next++ = "--token-file";
+        *next++ = config->token_file;
+    }
+    if (config->impair) {
+        *next++ = "--impair-peers";
+        *next = config->impair;
+    }
     execl(program, "gradwire-node", "--join", join, "--name", name, "--threads", count, "--bind",
-          "127.0.0.1", config->token_file ? "--token-file" : (char *)NULL, config->token_file,
-          (char *)NULL);
+          "127.0.0.1", extra[0], extra[1], extra[2], extra[3], (char *)NULL);
     fprintf(stderr, "%s: %s\n", program, strerror(errno));
     _exit(127);
 }

@@ -13,7 +13,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-enum { STANDALONE_MAX = 64, STANDALONE_NAME_MAX = 16 };
+enum { STANDALONE_MAX = 256, STANDALONE_NAME_MAX = 16 };
 
 struct standalone {
     uint32_t count;
@@ -24,6 +24,7 @@ struct standalone {
 struct standalone_config {
     uint32_t count;
     uint32_t threads;       /* of each */
+    const char *impair;     /* of the links between them; NULL: none */
     const char *token_file; /* they read it themselves; NULL: none */
 };
 

@@ -5,7 +5,9 @@
 /* The two texts of a checkpoint: state.json, where the run stands, and MANIFEST, what belongs to
  * it. */
 
-#include <coordinator/train/record.h>
+#include <coordinator/job/record.h>
+#include <coordinator/train/best.h>
+#include <nn/nn.h>
 
 enum { CHECKPOINT_KERNEL_MAX = 64, CHECKPOINT_FILES_MAX = 4, CHECKPOINT_TEXT_MAX = 2048 };
 

@@ -157,7 +157,7 @@ static int check_free(struct rundir *dir)
 /* Nothing but a file: a FIFO would be waited for. */
 static FILE *open_log(struct rundir *dir, const char *name, int flags)
 {
-    const char *mode = flags & O_EXCL ? "w" : flags & O_APPEND ? "a" : "r+";
+    const char *mode = flags & O_EXCL ? "w+" : flags & O_APPEND ? "a" : "r+";
     char path[FILE_MAX];
     struct stat status;
     FILE *file = NULL;
@@ -231,7 +231,7 @@ static int take_path(struct rundir *dir, const char *path)
 
 int rundir_open(struct rundir *dir, const char *path, const char *config_path)
 {
-    const int flags = O_WRONLY | O_CREAT | O_EXCL;
+    const int flags = O_RDWR | O_CREAT | O_EXCL;
     int err;
 
     memset(dir, 0, sizeof *dir);
@@ -293,6 +293,27 @@ int rundir_fits(struct rundir *dir, uint64_t steps, const char *hash)
             return bad_log(dir, step + 1, "weights_xxh3 does not match the checkpoint");
     }
     return 0;
+}
+
+struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max)
+{
+    static const char hash_key[] = "\"weights_xxh3\":\"", loss_key[] = "\"loss\":";
+    struct rundir_log log = {.steps = 0};
+    char line[STEP_LINE_MAX], begin[40];
+
+    rewind(dir->steps);
+    while (log.steps < steps_max && fgets(line, sizeof line, dir->steps)) {
+        const char *hash = strstr(line, hash_key), *loss = strstr(line, loss_key);
+
+        text_format(begin, sizeof begin, "{\"step\":%" PRIu64 ",", log.steps);
+        if (strncmp(line, begin, strlen(begin)) != 0 || !strchr(line, '\n'))
+            break;
+        log.steps++;
+        log.previous_hash = log.hash;
+        log.hash = hash ? strtoull(hash + sizeof hash_key - 1, NULL, 16) : 0;
+        log.loss = loss ? strtod(loss + sizeof loss_key - 1, NULL) : 0;
+    }
+    return log;
 }
 
 int rundir_cut(struct rundir *dir, uint64_t steps, const char *hash)

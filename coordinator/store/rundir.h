@@ -7,8 +7,9 @@
  * (temporary name, fsync, rename); run.jsonl and events.log grow by whole lines.
  */
 
-#include <coordinator/train/record.h>
+#include <coordinator/job/record.h>
 #include <dirent.h>
+#include <nn/nn.h>
 #include <stdio.h>
 
 enum { RUNDIR_PATH_MAX = 1024, RUNDIR_WHY_MAX = 2 * RUNDIR_PATH_MAX + 512 };
@@ -42,6 +43,15 @@ int rundir_reopen(struct rundir *dir, const char *path);
 /* Does run.jsonl begin with `steps` lines, the last of which has this hash of the weights?  0, or
  * negative and `why`. */
 int rundir_fits(struct rundir *dir, uint64_t steps, const char *hash);
+
+/* The end of the intact lines of run.jsonl, up to `steps_max` of them.  rundir_cut must follow. */
+struct rundir_log {
+    uint64_t steps;
+    uint64_t hash, previous_hash; /* of the weights in the last two lines; 0: none */
+    double loss;
+};
+
+struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max);
 
 /* Cuts run.jsonl back to these lines. */
 int rundir_cut(struct rundir *dir, uint64_t steps, const char *hash);

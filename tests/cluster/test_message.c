@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 #include "random.h"
 
+#include <cluster/collective/tree.h>
 #include <cluster/proto/message.h>
 #include <cluster/runtime/step.h>
-#include <cluster/schedule/tree.h>
 
 #include <check.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "random.h"
 
-#include <cluster/schedule/tree.h>
+#include <cluster/collective/tree.h>
 
 #include <check.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/train/best.h>
 
-#include <coordinator/train/record.h>
+#include <coordinator/job/record.h>
 
 #include <check.h>
 #include <math.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <node/data.h>
+#include <node/train/data.h>
 
 #include <check.h>
 #include <stdlib.h>

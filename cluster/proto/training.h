@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_PROTO_TRAINING_H
+#define CLUSTER_PROTO_TRAINING_H
+
+/*
+ * Bodies of the messages that control a training run.  Layouts: docs/protocol.md, "Cluster".
+ * Encoders write to BODY_MAX bytes at most; decoders return false for anything out of range.
+ */
+
+#include <cluster/collective/route.h>
+#include <cluster/util/bytes.h>
+#include <rdt/rdt.h>
+
+enum {
+    TRAINING_RUN_MAX = 2048,       /* steps of one RUN; a node remembers the results of this many */
+    TRAINING_STATE_FLOATS = 16320, /* of one STATE message at most */
+    TRAINING_WANT_BYTES = 1 << 18, /* of the samples of one WANT, unless it asks for only one */
+    TRAINING_EVALS_MAX = 2,        /* unanswered EVAL messages of a node */
+    TRAINING_BODY_MAX = 8192       /* of VIEW, RUN, LOADED and STATUS */
+};
+
+/* `first` of FAULT. */
+enum training_fault {
+    FAULT_LINK,     /* a peer connection ended, so chunks may be lost; aux: the peer's id */
+    FAULT_GRADIENT, /* not finite; aux: leaves_sum.bad */
+    FAULT_WEIGHTS   /* not finite; body: a text that names the tensor and the loss */
+};
+
+/* The outcome of one evaluation. */
+struct test_score {
+    uint64_t step; /* steps done at the time; 0: there is none */
+    uint64_t correct;
+    double loss; /* mean */
+};
+
+/* RUN, LOADED: the evaluations so far.  Nodes keep them with their state, so that a restarted
+ * coordinator can continue early stopping. */
+struct scores {
+    struct test_score last, best;
+    uint32_t stale; /* evaluations since the best one */
+};
+
+void scores_write(struct wire_writer *w, const struct scores *scores);
+struct scores scores_read(struct wire_reader *r);
+
+/* VIEW: a node's place in the group that trains. */
+struct view {
+    struct route_group group;
+    uint32_t cuts[ROUTE_RANKS_MAX + 1]; /* as in struct collective_sum, for a full batch */
+    uint32_t peers_count;
+    struct view_peer {
+        uint32_t rank, id;
+        struct rdt_addr addr; /* as the coordinator sees it */
+    } peers[ROUTE_FULL_MAX];
+};
+
+void view_write(struct wire_writer *w, const struct view *view);
+bool view_decode(struct view *out, const uint8_t *body, size_t len);
+
+/* STATUS: a node has done what it was asked to do.  Times and rates are 0 where not measured. */
+struct status {
+    bool has_state;
+    uint64_t step, hash; /* steps applied, and the hash of the weights */
+    uint64_t asked_hash; /* after HALT: the hash at the step it named; 0: not remembered */
+    struct scores scores;
+    uint64_t leaf_ns;  /* for one leaf on each thread, or for one virtual worker */
+    uint64_t apply_ns; /* for one optimizer step */
+    uint64_t wait_ns;  /* of a step, between the end of the backward pass and the total */
+    uint64_t rate_bps; /* bytes a second while sending to peers */
+    uint64_t leaves, bytes_sent, bytes_retransmitted; /* since the previous STATUS */
+    uint32_t links_count;
+    struct status_link {
+        uint32_t id;
+        uint32_t rtt_us; /* 0: relayed by the coordinator */
+    } links[ROUTE_FULL_MAX];
+};
+
+void status_write(struct wire_writer *w, const struct status *status);
+bool status_decode(struct status *out, const uint8_t *body, size_t len);
+
+/* REPORT: one of these for each finished step. */
+struct step_report {
+    double loss;   /* mean */
+    uint64_t hash; /* of the weights after it */
+    uint64_t taken_ns;
+};
+
+enum { STEP_REPORT_BYTES = 24 };
+
+void step_report_write(struct wire_writer *w, const struct step_report *report);
+struct step_report step_report_read(struct wire_reader *r);
+
+#endif

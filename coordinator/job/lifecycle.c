@@ -1,0 +1,298 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/job/lifecycle.h>
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+
+static const uint64_t second_ns = 1000000000;
+static const uint64_t goodbye_ns = 1000000000;
+static const uint64_t tick_every_ns = 100000000;
+static const uint64_t suspended_ns = 5000000000; /* a tick this late: this process did not run */
+
+void lifecycle_init(struct lifecycle *life, const struct lifecycle_config *config,
+                    const struct job_type *type, void *job)
+{
+    assert(config->nodes >= 1);
+    assert(config->nodes <= COORD_NODES_MAX);
+    life->config = *config;
+    if (config->min_nodes == 0)
+        life->config.min_nodes = 1;
+    life->type = type;
+    life->job = job;
+    members_init(&life->members, &config->members);
+}
+
+static bool has_started(const struct lifecycle *life)
+{
+    return life->phase == LIFECYCLE_RUN || life->phase == LIFECYCLE_WAIT;
+}
+
+/* ---------- members ---------- */
+
+static void record_members(struct lifecycle *life, uint32_t preparing)
+{
+    const uint32_t wanted = life->phase == LIFECYCLE_GATHER ? life->config.nodes : 0;
+
+    if (!life->config.in_process)
+        lifecycle_record(
+            life,
+            (struct record){.kind = RECORD_MEMBERS, .wanted = wanted, .preparing = preparing});
+}
+
+static void on_joined(struct lifecycle *life, struct member *member)
+{
+    struct members *members = &life->members;
+    const uint32_t preparing = members_in(members, MEMBER_JOINING);
+    const struct message head = {
+        .kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL, .count = member->id};
+
+    if (!life->config.in_process)
+        actions_event(members->out, "joining node=%s instance=%016" PRIx64 " threads=%" PRIu32,
+                      member->name, member->instance, member->threads);
+    life->type->welcome(life->job, member, member_send(members, member, head));
+    /* Reading large data takes a while, and would look like a missing node. */
+    if (life->phase == LIFECYCLE_GATHER && members->able + preparing >= life->config.nodes)
+        record_members(life, preparing);
+}
+
+static void on_ready(struct lifecycle *life, struct member *member, const struct body_ready *ready)
+{
+    struct members *members = &life->members;
+    char details[ACTION_TEXT_MAX] = "";
+
+    members->view += has_started(life);
+    if (!life->type->member_up(life->job, member, ready, details))
+        return;
+    member_accept(members, member);
+    if (!life->config.in_process)
+        actions_event(members->out, "joined node=%s%s nodes=%" PRIu32, member->name, details,
+                      members->able);
+    record_members(life, 0);
+    if (life->phase == LIFECYCLE_GATHER && members->able >= life->config.nodes) {
+        life->phase = LIFECYCLE_RUN;
+        life->type->start(life->job);
+    }
+}
+
+static void on_closed(struct lifecycle *life, struct member *member, enum rdt_closed reason)
+{
+    struct members *members = &life->members;
+    const enum member_state state = member->state;
+    const enum member_end end = member_closed(members, member, reason);
+    char details[ACTION_TEXT_MAX] = "";
+
+    if (state != MEMBER_JOINING && state != MEMBER_READY)
+        return;
+    members->view++;
+    life->type->member_down(life->job, member, end, details);
+    actions_event(members->out, "%s node=%s reason=%s%s", end == MEMBER_LEFT ? "left" : "lost",
+                  member->name, member_end_name(end), details);
+    if (state != MEMBER_READY)
+        return;
+    text_format(life->last_lost, sizeof life->last_lost, "node %s lost at step %" PRIu64 " (%s)",
+                member->name, life->step, member_end_name(end));
+    record_members(life, 0);
+}
+
+static void on_message(struct lifecycle *life, struct member *member, const struct input *input)
+{
+    struct body_ready ready;
+
+    switch (member_heard(&life->members, member, input, &ready)) {
+    case MEMBER_NEWS_NONE:
+        break;
+    case MEMBER_NEWS_JOINED:
+        on_joined(life, member);
+        break;
+    case MEMBER_NEWS_READY:
+        on_ready(life, member, &ready);
+        break;
+    case MEMBER_NEWS_MESSAGE:
+        life->type->message(life->job, member, input);
+        break;
+    }
+}
+
+/* ---------- too few nodes ---------- */
+
+static void append_names(const struct members *members, enum member_state state, char *text)
+{
+    for (uint32_t i = 0; i < members->end; i++)
+        if (members->all[i].state == state)
+            text_append(text, ACTION_TEXT_MAX, " %s", members->all[i].name);
+}
+
+static void end_gathering(struct lifecycle *life)
+{
+    const struct members *members = &life->members;
+    char text[ACTION_TEXT_MAX];
+
+    text_format(text, sizeof text,
+                "%" PRIu32 " of %" PRIu32 " nodes joined within %" PRIu64 " s; missing %" PRIu32
+                " (joined:%s",
+                members->able, life->config.nodes, life->config.wait_ns / second_ns,
+                life->config.nodes - members->able, members->able == 0 ? " none" : "");
+    append_names(members, MEMBER_READY, text);
+    if (members_in(members, MEMBER_JOINING) > 0)
+        text_append(text, sizeof text, "; still preparing:");
+    append_names(members, MEMBER_JOINING, text);
+    text_append(text, sizeof text, ")");
+    lifecycle_finish(life, EXIT_NOT_STARTED, text);
+}
+
+static void check_quorum(struct lifecycle *life)
+{
+    const struct members *members = &life->members;
+    const struct lifecycle_config *config = &life->config;
+    char text[ACTION_TEXT_MAX];
+
+    if (life->phase == LIFECYCLE_GATHER && members->now >= life->until_ns && !config->in_process) {
+        end_gathering(life);
+    } else if (life->phase == LIFECYCLE_RUN && members->able < config->min_nodes) {
+        life->phase = LIFECYCLE_WAIT;
+        life->until_ns = members->now + config->wait_ns;
+        actions_event(members->out,
+                      "waiting nodes=%" PRIu32 " min_nodes=%" PRIu32 " seconds=%" PRIu64
+                      " step=%" PRIu64 " reason=too-few-nodes",
+                      members->able, config->min_nodes, config->wait_ns / second_ns, life->step);
+    } else if (life->phase == LIFECYCLE_WAIT && members->able >= config->min_nodes) {
+        life->phase = LIFECYCLE_RUN;
+        actions_event(members->out,
+                      "resumed nodes=%" PRIu32 " step=%" PRIu64 " reason=enough-nodes",
+                      members->able, life->step);
+    } else if (life->phase == LIFECYCLE_WAIT && members->now >= life->until_ns) {
+        life->until_ns = UINT64_MAX;
+        text_format(text, sizeof text,
+                    "%s; %" PRIu32 " of at least %" PRIu32 " nodes left after waiting %" PRIu64
+                    " s",
+                    life->last_lost, members->able, config->min_nodes, config->wait_ns / second_ns);
+        life->type->interrupt(life->job, EXIT_NODES, text);
+    }
+}
+
+/* ---------- the step function ---------- */
+
+static void dispatch(struct lifecycle *life, const struct input *input)
+{
+    struct member *member = members_find(&life->members, input->conn);
+
+    switch (input->kind) {
+    case IN_TIME:
+        break;
+    case IN_CONNECTED:
+        member_connected(&life->members, input);
+        break;
+    case IN_CLOSED:
+        if (member)
+            on_closed(life, member, input->reason);
+        break;
+    case IN_MESSAGE:
+        if (member)
+            on_message(life, member, input);
+        break;
+    case IN_RELEASED:
+        if (member && member_is_able(member))
+            life->type->released(life->job, member);
+        break;
+    case IN_COMPUTED:
+        life->computing = false;
+        life->type->computed(life->job);
+        break;
+    case IN_STOP:
+        if (life->phase != LIFECYCLE_END)
+            life->type->interrupt(life->job, EXIT_STOPPED, "stopped by the user");
+        break;
+    }
+}
+
+static void tick(struct lifecycle *life)
+{
+    struct members *members = &life->members;
+    const bool was_suspended = members->now > life->tick_ns + suspended_ns;
+
+    life->tick_ns = members->now + tick_every_ns;
+    for (uint32_t i = 0; was_suspended && i < members->end; i++)
+        member_moved(members, &members->all[i]);
+    if (was_suspended || life->config.in_process)
+        return;
+    members_tick(members);
+    if (has_started(life))
+        life->type->tick(life->job);
+}
+
+void lifecycle_step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
+{
+    struct lifecycle *life = state;
+
+    life->members.out = out;
+    life->members.ep = input->ep;
+    life->members.now = now_ns;
+    if (life->phase == LIFECYCLE_NEW) {
+        life->phase = LIFECYCLE_GATHER;
+        life->until_ns = now_ns + life->config.wait_ns;
+        life->tick_ns = now_ns;
+        record_members(life, 0);
+    }
+    if (life->failing)
+        lifecycle_finish(life, life->code, life->text);
+    dispatch(life, input);
+    if (now_ns >= life->tick_ns)
+        tick(life);
+    check_quorum(life);
+    if (has_started(life))
+        life->type->advance(life->job);
+    if (life->phase == LIFECYCLE_END && !life->computing &&
+        (members_in(&life->members, MEMBER_LEAVING) == 0 || now_ns >= life->until_ns))
+        actions_exit(out, (int)life->code, life->text);
+}
+
+uint64_t lifecycle_deadline(const void *state)
+{
+    const struct lifecycle *life = state;
+
+    return life->failing ? 0 : life->tick_ns;
+}
+
+void lifecycle_run(void *state, void *task)
+{
+    const struct lifecycle *life = state;
+
+    life->type->run(life->job, task);
+}
+
+void lifecycle_fail(struct lifecycle *life, enum exit_code code, const char *text)
+{
+    if (life->failing || life->phase == LIFECYCLE_END)
+        return;
+    life->failing = true;
+    life->code = code;
+    text_format(life->text, sizeof life->text, "%s", text);
+}
+
+void lifecycle_compute(struct lifecycle *life, void *task)
+{
+    assert(!life->computing);
+    life->computing = true;
+    actions_add(life->members.out, ACT_COMPUTE)->job = task;
+}
+
+void lifecycle_record(struct lifecycle *life, struct record record)
+{
+    static_assert(sizeof record <= ACTION_TEXT_MAX, "a record fits an action");
+    record.nodes = life->config.in_process ? 0 : life->members.able;
+    memcpy(actions_add(life->members.out, ACT_RECORD)->record, &record, sizeof record);
+}
+
+void lifecycle_finish(struct lifecycle *life, enum exit_code code, const char *text)
+{
+    if (life->phase == LIFECYCLE_END)
+        return;
+    lifecycle_fail(life, code, text);
+    life->failing = false;
+    life->phase = LIFECYCLE_END;
+    life->until_ns = life->members.now + 2 * goodbye_ns;
+    actions_event(life->members.out, "end code=%d step=%" PRIu64 " reason=\"%s\"", (int)life->code,
+                  life->step, life->text);
+    members_goodbye(&life->members, (int)life->code, goodbye_ns);
+}

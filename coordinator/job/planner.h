@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_JOB_PLANNER_H
+#define COORDINATOR_JOB_PLANNER_H
+
+/*
+ * The scheduler for synchronous steps: which nodes take part, how many leaves each computes, and
+ * how they exchange their sums.  It picks the candidate with the shortest estimated step.  Pure
+ * arithmetic on measurements; except with a ring, no choice changes the result's bits.
+ */
+
+#include <cluster/collective/route.h>
+
+#include <stdbool.h>
+
+struct planner_node {
+    uint32_t id;
+    uint32_t threads; /* leaves that it computes at once */
+    double leaf_ns;   /* for that many; > 0 */
+    double apply_ns;
+    double rtt_ns;
+    double rate_bps; /* bytes a second; > 0 */
+    uint32_t leaves; /* its share, in a plan */
+};
+
+struct planner_problem {
+    uint32_t leaves;
+    double vector_bytes;
+    bool use_all_nodes;
+    enum route_schedule schedule; /* ROUTE_SCHEDULES: choose one */
+    double correction;            /* measured over estimated exchange time */
+};
+
+struct step_plan {
+    enum route_schedule schedule;
+    uint32_t size;
+    double compute_ns;  /* of the slowest rank, with the optimizer */
+    double exchange_ns; /* before the correction */
+    double step_ns;
+    struct planner_node ranks[ROUTE_RANKS_MAX];
+};
+
+/* Fills in the plan's times. */
+void planner_estimate(const struct planner_problem *problem, struct step_plan *plan);
+
+/* Reorders `nodes`, of which there are 1 to ROUTE_RANKS_MAX. */
+void planner_choose(const struct planner_problem *problem, struct planner_node *nodes,
+                    uint32_t count, struct step_plan *out);
+
+#endif

@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_JOB_RECORD_H
+#define COORDINATOR_JOB_RECORD_H
+
+/* What a job reports while it runs, for the run directory and the progress line.  Plain data. */
+
+#include <cluster/proto/training.h>
+
+enum { COMMIT_HASH_TEXT = 17 };
+
+enum record_kind {
+    RECORD_MEMBERS,
+    RECORD_STEP,
+    RECORD_EVAL,
+    RECORD_SAVE,    /* a checkpoint is about to be written */
+    RECORD_POSITION /* the run continues from `step` with `scores`; later steps will be repeated */
+};
+
+struct record {
+    enum record_kind kind;
+    uint32_t nodes;              /* ready now; 0: in process */
+    uint32_t wanted;             /* MEMBERS: the run waits for this many; 0: it has started */
+    uint32_t preparing;          /* MEMBERS: none are missing once these are ready */
+    uint64_t step;               /* STEP: counts from 0; otherwise steps done */
+    uint32_t epoch;              /* counts from 0 */
+    uint64_t samples;            /* STEP: of the step; EVAL: test samples */
+    double loss;                 /* mean */
+    uint64_t correct;            /* EVAL */
+    struct scores scores;        /* EVAL, POSITION */
+    uint64_t taken_ns;           /* STEP, EVAL: since the end of the previous one */
+    char hash[COMMIT_HASH_TEXT]; /* STEP, POSITION: of the weights */
+};
+
+#endif

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/job/tasks.h>
+
+#include <stdlib.h>
+
+bool tasks_open(struct tasks *tasks, uint64_t count)
+{
+    tasks_close(tasks);
+    tasks->all = calloc(count + 1, sizeof *tasks->all);
+    tasks->count = tasks->all ? count : 0;
+    return tasks->all != NULL;
+}
+
+void tasks_close(struct tasks *tasks)
+{
+    free(tasks->all);
+    *tasks = (struct tasks){.all = NULL};
+}
+
+bool tasks_take(struct tasks *tasks, uint32_t holder, uint64_t *idx)
+{
+    for (; tasks->first_free < tasks->count; tasks->first_free++) {
+        struct task *task = &tasks->all[tasks->first_free];
+
+        if (!task->done && task->holders[0] == 0) {
+            task->holders[0] = holder;
+            *idx = tasks->first_free;
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tasks_take_copy(struct tasks *tasks, uint32_t holder, uint64_t *idx)
+{
+    for (uint64_t i = tasks->count; i-- > tasks->first_open;) {
+        struct task *task = &tasks->all[i];
+
+        if (!task->done && task->holders[0] != 0 && task->holders[0] != holder &&
+            task->holders[1] == 0) {
+            task->holders[1] = holder;
+            tasks->repeated++;
+            *idx = i;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Keeps a remaining holder in the first place. */
+static bool release(struct task *task, uint32_t holder)
+{
+    if (task->holders[0] == holder)
+        task->holders[0] = task->holders[1];
+    else if (task->holders[1] != holder)
+        return false;
+    task->holders[1] = 0;
+    return true;
+}
+
+enum task_result tasks_finish(struct tasks *tasks, uint32_t holder, uint64_t idx)
+{
+    if (idx >= tasks->count || !release(&tasks->all[idx], holder))
+        return TASK_NOT_HELD;
+    if (tasks->all[idx].done)
+        return TASK_DUPLICATE;
+    tasks->all[idx].done = true;
+    tasks->done++;
+    while (tasks->first_open < tasks->count && tasks->all[tasks->first_open].done)
+        tasks->first_open++;
+    return TASK_FIRST;
+}
+
+void tasks_requeue(struct tasks *tasks, uint32_t holder)
+{
+    for (uint64_t i = tasks->first_open; i < tasks->count; i++) {
+        struct task *task = &tasks->all[i];
+
+        tasks->repeated += release(task, holder) && !task->done && task->holders[0] == 0;
+    }
+    tasks->first_free = tasks->first_open;
+}

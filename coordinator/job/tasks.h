@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_JOB_TASKS_H
+#define COORDINATOR_JOB_TASKS_H
+
+/*
+ * The scheduler for independent tasks: blocks of a matrix product and parts of an evaluation.
+ * Nodes take tasks as they have capacity, so faster ones do more.  A lost node's tasks are
+ * requeued, and at the end an idle node may repeat a task that another has not finished.
+ */
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum { TASK_COPIES = 2 };
+
+struct tasks {
+    struct task {
+        bool done;
+        uint32_t holders[TASK_COPIES]; /* ids of members; 0: none */
+    } * all;
+    uint64_t count, done;
+    uint64_t first_open; /* all before it are done */
+    uint64_t first_free; /* all before it are done or held */
+    uint64_t repeated;   /* tasks requeued or copied */
+};
+
+/* Replaces the tasks, if any, by `count` new ones.  false: out of memory. */
+bool tasks_open(struct tasks *tasks, uint64_t count);
+void tasks_close(struct tasks *tasks);
+
+/* A task that no member holds; false: there is none. */
+bool tasks_take(struct tasks *tasks, uint32_t holder, uint64_t *idx);
+
+/* The newest unfinished task that exactly one other member holds; false: there is none. */
+bool tasks_take_copy(struct tasks *tasks, uint32_t holder, uint64_t *idx);
+
+enum task_result { TASK_FIRST, TASK_DUPLICATE, TASK_NOT_HELD };
+
+enum task_result tasks_finish(struct tasks *tasks, uint32_t holder, uint64_t idx);
+void tasks_requeue(struct tasks *tasks, uint32_t holder);
+
+#endif

@@ -1,0 +1,476 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/membership/members.h>
+
+#include <cluster/util/text.h>
+
+#include <assert.h>
+#include <inttypes.h>
+#include <string.h>
+
+static const uint64_t refuse_flush_ns = 1000000000;
+static const uint64_t join_ns = 10 * UINT64_C(1000000000); /* from the connection to JOIN */
+
+enum {
+    STRIKES_BAN = 3,
+    ID_STRIDE = 2048, /* an id is the index plus a multiple of this */
+    /* A large message on its way over the slowest link moves more within anybody's patience; less
+     * is small talk, which would keep who delivers nothing for ever. */
+    MOVED_MIN = 4096
+};
+
+static const char no_token_here[] =
+    "this run has no token: use --token-file on both the node and the coordinator, or on neither";
+
+void members_init(struct members *members, const struct members_config *config)
+{
+    members->config = *config;
+    members->view = 1;
+    members->patience.stuck_ns = config->stuck_ns;
+}
+
+struct member *members_find(struct members *members, struct rdt_conn conn)
+{
+    struct member *member = &members->all[conn.slot % MEMBERS_MAX];
+
+    return member->state != MEMBER_FREE && step_same_conn(member->conn, conn) ? member : NULL;
+}
+
+struct member *members_by_id(struct members *members, uint32_t id)
+{
+    struct member *member = &members->all[id % ID_STRIDE % MEMBERS_MAX];
+
+    static_assert((int)MEMBERS_MAX <= (int)ID_STRIDE, "an id holds an index");
+    return member->id == id && member_is_able(member) ? member : NULL;
+}
+
+uint32_t members_in(const struct members *members, enum member_state state)
+{
+    uint32_t count = 0;
+
+    for (size_t i = 0; i < members->end; i++)
+        count += members->all[i].state == state;
+    return count;
+}
+
+bool member_is_able(const struct member *member)
+{
+    return member->state == MEMBER_READY && !member->dropped;
+}
+
+struct action *member_send(struct members *members, const struct member *member,
+                           struct message head)
+{
+    head.run_id = members->config.run_id;
+    head.view = members->view;
+    return actions_send(members->out, member->conn, head);
+}
+
+void member_connected(struct members *members, const struct input *input)
+{
+    const uint32_t idx = input->conn.slot;
+    uint32_t uses;
+
+    if (members->closed || idx >= MEMBERS_MAX || members->all[idx].state != MEMBER_FREE) {
+        actions_add(members->out, ACT_ABORT)->conn = input->conn;
+        return;
+    }
+    uses = members->all[idx].id / ID_STRIDE % (UINT32_MAX / ID_STRIDE) + 1;
+    members->all[idx] = (struct member){.state = MEMBER_CONNECTED,
+                                        .idx = idx,
+                                        .id = uses * ID_STRIDE + idx,
+                                        .conn = input->conn,
+                                        .peer = input->peer,
+                                        .until_ns = members->now + join_ns};
+    if (idx >= members->end)
+        members->end = idx + 1;
+}
+
+void member_accept(struct members *members, struct member *member)
+{
+    assert(member->state == MEMBER_JOINING);
+    member->state = MEMBER_READY;
+    member->was_ready = true;
+    members->able++;
+}
+
+/* ---------- turning away ---------- */
+
+static void close_member(struct members *members, struct member *member, uint64_t flush_ns)
+{
+    struct action *action = actions_add(members->out, ACT_CLOSE);
+
+    action->conn = member->conn;
+    action->flush_ns = flush_ns;
+    members->able -= member_is_able(member);
+    member->state = MEMBER_LEAVING;
+}
+
+static void send_refusal(struct members *members, struct member *member, const char *reason,
+                         bool for_good)
+{
+    uint8_t body[BODY_REFUSE_MAX];
+
+    actions_copy_body(
+        members->out,
+        member_send(members, member, (struct message){.kind = MSG_REFUSE, .aux = for_good}), body,
+        body_refuse_encode(reason, body));
+    close_member(members, member, refuse_flush_ns);
+}
+
+void member_refuse(struct members *members, struct member *member, const char *reason,
+                   bool for_good)
+{
+    actions_event(members->out, "refused node=%s reason=\"%s\"", member->name, reason);
+    send_refusal(members, member, reason, for_good);
+}
+
+void member_drop(struct members *members, struct member *member, enum member_end end)
+{
+    if (member->dropped)
+        return;
+    members->able -= member_is_able(member);
+    member->dropped = true;
+    member->end = end;
+    actions_add(members->out, ACT_ABORT)->conn = member->conn;
+}
+
+/* ---------- the token ---------- */
+
+/* Before JOIN nobody has a name. */
+static void note_token(struct members *members, const struct member *member)
+{
+    char addr[RDT_ADDR_TEXT_MAX];
+
+    rdt_addr_format(&member->peer, addr);
+    actions_event(members->out, "refused node=%s reason=token",
+                  member->name[0] ? member->name : addr);
+}
+
+static void heard_hello(struct members *members, struct member *member, const struct input *input)
+{
+    struct token *token = members->config.token;
+    struct body_challenge challenge;
+    uint8_t body[BODY_CHALLENGE];
+
+    if (member->state != MEMBER_CONNECTED || member->challenged)
+        return;
+    if (!token) {
+        note_token(members, member);
+        send_refusal(members, member, no_token_here, true);
+        return;
+    }
+    if (!body_hello_decode(member->nonces.node, input->body, input->body_len))
+        return;
+    member->challenged = true;
+    token_nonce(token, member->nonces.coordinator);
+    memcpy(challenge.nonce, member->nonces.coordinator, sizeof challenge.nonce);
+    token_prove(token, TOKEN_COORDINATOR, &member->nonces, NULL, 0, challenge.proof);
+    body_challenge_encode(&challenge, body);
+    actions_copy_body(members->out,
+                      member_send(members, member, (struct message){.kind = MSG_CHALLENGE}), body,
+                      sizeof body);
+}
+
+/* What bars it from coming in; NULL: nothing. */
+static const char *token_bars(const struct members *members, const struct member *member,
+                              const struct body_join *join, const struct input *input)
+{
+    const struct token *token = members->config.token;
+
+    if (!token)
+        return join->proof ? no_token_here : NULL;
+    if (!join->proof || !member->challenged)
+        return "this run requires a token: start the node with --token-file";
+    if (!token_proves(token, TOKEN_NODE, &member->nonces, input->body,
+                      input->body_len - TOKEN_PROOF, join->proof))
+        return "authentication failed: token mismatch (--token-file)";
+    return NULL;
+}
+
+/* ---------- joining ---------- */
+
+static struct conduct *conduct_of(struct members *members, uint64_t instance)
+{
+    for (size_t i = 0; i < members->conduct_count; i++)
+        if (members->conduct[i].instance == instance)
+            return &members->conduct[i];
+    return NULL;
+}
+
+/* Why it may not come again; NULL: it may. */
+static const char *ban_of(struct members *members, uint64_t instance)
+{
+    const struct conduct *conduct = conduct_of(members, instance);
+
+    if (!conduct || !conduct->banned)
+        return NULL;
+    if (conduct->why == MEMBER_WRONG)
+        return "it returned an incorrect result earlier";
+    return conduct->why == MEMBER_STUCK ? "it stalled repeatedly"
+                                        : "it violated the protocol earlier";
+}
+
+/* Another member with the identity of this one. */
+static struct member *twin_of(struct members *members, const struct member *member)
+{
+    for (size_t i = 0; i < members->end; i++) {
+        struct member *other = &members->all[i];
+
+        if (other != member && other->instance == member->instance && !other->dropped &&
+            (other->state == MEMBER_JOINING || other->state == MEMBER_READY))
+            return other;
+    }
+    return NULL;
+}
+
+/* May it become a member?  Else it is refused. */
+static bool is_welcome(struct members *members, struct member *member)
+{
+    uint32_t taken = members_in(members, MEMBER_JOINING) + members_in(members, MEMBER_READY);
+    struct member *twin = twin_of(members, member);
+    const char *ban = ban_of(members, member->instance);
+    char text[BODY_TEXT_MAX];
+
+    if (ban) {
+        member_refuse(members, member, ban, true);
+        return false;
+    }
+    if (twin && !rdt_addr_equal(&twin->peer, &member->peer)) {
+        /* Its old connection is about to be found dead, or somebody copied a machine. */
+        member_refuse(members, member, "this node is already a member", false);
+        return false;
+    }
+    if (twin) /* the same socket: it has given its old connection up */
+        member_drop(members, twin, MEMBER_REPLACED);
+    if (taken < COORD_NODES_MAX || twin)
+        return true;
+    text_format(text, sizeof text, "the run already has the maximum of %d nodes", COORD_NODES_MAX);
+    member_refuse(members, member, text, false);
+    return false;
+}
+
+static enum member_news heard_join(struct members *members, struct member *member,
+                                   const struct input *input)
+{
+    struct body_join join;
+    uint64_t prepare;
+    const char *bar;
+
+    if (member->state != MEMBER_CONNECTED || !body_join_decode(&join, input->body, input->body_len))
+        return MEMBER_NEWS_NONE;
+    member->instance = join.instance;
+    member->threads = join.threads;
+    text_format(member->name, sizeof member->name, "%s", join.name);
+    bar = token_bars(members, member, &join, input);
+    if (bar) {
+        note_token(members, member);
+        send_refusal(members, member, bar, true);
+        return MEMBER_NEWS_NONE;
+    }
+    if (input->head.first != MESSAGE_PROTOCOL) {
+        member_refuse(members, member,
+                      "version mismatch: install the same release of Gradwire on the node and the "
+                      "coordinator",
+                      true);
+        return MEMBER_NEWS_NONE;
+    }
+    if (!is_welcome(members, member))
+        return MEMBER_NEWS_NONE;
+    member->state = MEMBER_JOINING;
+    prepare = patience_prepare(&members->patience);
+    member->until_ns = prepare == UINT64_MAX ? UINT64_MAX : members->now + prepare;
+    return MEMBER_NEWS_JOINED;
+}
+
+static enum member_news heard_ready(struct members *members, struct member *member,
+                                    const struct input *input, struct body_ready *ready)
+{
+    if (member->state != MEMBER_JOINING)
+        return MEMBER_NEWS_NONE;
+    if (!body_ready_decode(ready, input->body, input->body_len)) {
+        member_drop(members, member, MEMBER_PROTOCOL);
+        return MEMBER_NEWS_NONE;
+    }
+    return MEMBER_NEWS_READY;
+}
+
+static void heard_leave(struct members *members, struct member *member, const struct input *input)
+{
+    if (input->head.aux == LEAVE_TOKEN && member->state == MEMBER_CONNECTED)
+        note_token(members, member);
+    member_drop(members, member, MEMBER_LEFT);
+}
+
+enum member_news member_heard(struct members *members, struct member *member,
+                              const struct input *input, struct body_ready *ready)
+{
+    enum message_kind kind = input->head.kind;
+
+    if (member->state == MEMBER_LEAVING || member->dropped || members->closed)
+        return MEMBER_NEWS_NONE;
+    if (kind == MSG_JOIN)
+        return heard_join(members, member, input);
+    if (kind == MSG_HELLO) {
+        heard_hello(members, member, input);
+        return MEMBER_NEWS_NONE;
+    }
+    if (input->head.run_id != members->config.run_id)
+        return MEMBER_NEWS_NONE;
+    if (kind == MSG_READY)
+        return heard_ready(members, member, input, ready);
+    if (kind != MSG_LEAVE)
+        return member->state == MEMBER_READY ? MEMBER_NEWS_MESSAGE : MEMBER_NEWS_NONE;
+    heard_leave(members, member, input);
+    return MEMBER_NEWS_NONE;
+}
+
+/* ---------- who is stuck ---------- */
+
+void member_moved(const struct members *members, struct member *member)
+{
+    member->asked_ns = members->now;
+    member->moved_ns = members->now;
+}
+
+void member_delivered(struct members *members, struct member *member, enum patience_kind kind,
+                      uint64_t units)
+{
+    patience_took(&members->patience, kind, units, members->now - member->asked_ns);
+    member_moved(members, member);
+}
+
+void member_judge(struct members *members, struct member *member, enum patience_kind kind,
+                  uint64_t units)
+{
+    const struct conduct *conduct = conduct_of(members, member->instance);
+    uint64_t limit =
+        patience_limit(&members->patience, kind, units, conduct ? conduct->strikes : 0);
+
+    if (units == 0 || !member_is_able(member) || members->now - member->moved_ns < limit)
+        return;
+    member_drop(members, member, MEMBER_STUCK);
+}
+
+/* ---------- the end ---------- */
+
+const char *member_end_name(enum member_end end)
+{
+    static const char *const names[] = {
+        [MEMBER_CLOSED] = "closed",
+        [MEMBER_SILENT] = "silent",
+        [MEMBER_LEFT] = "left",
+        [MEMBER_PROTOCOL] = "protocol-error",
+        [MEMBER_WRONG] = "computed-wrong",
+        [MEMBER_ENDED] = "process-ended",
+        [MEMBER_RESTARTED] = "restarted",
+        [MEMBER_REPLACED] = "replaced",
+        [MEMBER_STUCK] = "stuck",
+    };
+
+    return names[end];
+}
+
+static enum member_end end_for(enum rdt_closed reason)
+{
+    switch (reason) {
+    case RDT_CLOSED_DEAD:
+        return MEMBER_SILENT;
+    case RDT_CLOSED_PEER:
+        return MEMBER_LEFT;
+    case RDT_CLOSED_PROTOCOL:
+        return MEMBER_PROTOCOL;
+    case RDT_CLOSED_RESET:
+        return MEMBER_RESTARTED;
+    case RDT_CLOSED_LOCAL:
+    case RDT_CLOSED_TIMEOUT:
+    case RDT_CLOSED_REFUSED:
+    case RDT_CLOSED_VERSION:
+        break;
+    }
+    return MEMBER_CLOSED;
+}
+
+/* Who broke the protocol or computed wrong is not wanted again, nor is who was stuck too often. */
+static void note_conduct(struct members *members, const struct member *member, enum member_end end)
+{
+    struct conduct *conduct = conduct_of(members, member->instance);
+
+    if (end != MEMBER_PROTOCOL && end != MEMBER_WRONG && end != MEMBER_STUCK)
+        return;
+    if (!conduct && members->conduct_count == MEMBERS_MAX)
+        return;
+    if (!conduct)
+        conduct = &members->conduct[members->conduct_count++];
+    conduct->instance = member->instance;
+    conduct->strikes += end == MEMBER_STUCK;
+    conduct->banned = conduct->banned || end != MEMBER_STUCK || conduct->strikes >= STRIKES_BAN;
+    conduct->why = end;
+}
+
+enum member_end member_closed(struct members *members, struct member *member,
+                              enum rdt_closed reason)
+{
+    enum member_end end = member->dropped ? member->end : end_for(reason);
+
+    if (member->name[0] && (end != MEMBER_STUCK || member->state == MEMBER_READY))
+        note_conduct(members, member, end);
+    members->able -= member_is_able(member);
+    member->state = MEMBER_FREE;
+    return end;
+}
+
+void members_goodbye(struct members *members, int code, uint64_t flush_ns)
+{
+    members->closed = true;
+    for (size_t i = 0; i < members->end; i++) {
+        struct member *member = &members->all[i];
+
+        if (member->state == MEMBER_FREE || member->state == MEMBER_LEAVING)
+            continue;
+        member_send(members, member, (struct message){.kind = MSG_BYE, .aux = (uint64_t)code});
+        close_member(members, member, flush_ns);
+    }
+}
+
+void members_ended(struct members *members, const char *name)
+{
+    for (size_t i = 0; i < members->end; i++) {
+        struct member *member = &members->all[i];
+
+        if ((member->state == MEMBER_READY || member->state == MEMBER_JOINING) &&
+            strcmp(member->name, name) == 0)
+            member->ended = true;
+    }
+}
+
+static void note_never_joined(struct members *members, const struct member *member)
+{
+    char addr[RDT_ADDR_TEXT_MAX];
+
+    rdt_addr_format(&member->peer, addr);
+    actions_event(members->out, "dropped peer=%s reason=never-joined", addr);
+}
+
+void members_tick(struct members *members)
+{
+    for (size_t i = 0; i < members->end; i++) {
+        struct member *member = &members->all[i];
+        struct rdt_stats stats;
+
+        if (member->state == MEMBER_FREE || member->state == MEMBER_LEAVING || member->dropped)
+            continue;
+        if (member->ended || (member->state != MEMBER_READY && members->now >= member->until_ns)) {
+            if (member->state == MEMBER_CONNECTED)
+                note_never_joined(members, member);
+            member_drop(members, member, member->ended ? MEMBER_ENDED : MEMBER_STUCK);
+        }
+        stats = step_conn_stats(members->ep, member->conn);
+        /* Headers do not count, or polling a stalled node would keep it alive. */
+        const uint64_t headers = MESSAGE_HEADER * (stats.messages_sent + stats.messages_received);
+
+        if (stats.payload_sent + stats.payload_received >= headers + member->payload + MOVED_MIN) {
+            member->moved_ns = members->now;
+            member->payload = stats.payload_sent + stats.payload_received - headers;
+        }
+    }
+}

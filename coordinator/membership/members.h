@@ -1,0 +1,151 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_MEMBERSHIP_MEMBERS_H
+#define COORDINATOR_MEMBERSHIP_MEMBERS_H
+
+/*
+ * Who takes part in a run, from the first packet to the goodbye.  Admission is decided here, by
+ * version, token, identity and capacity; what a member does is up to the job.
+ *
+ *     free -> connected -> joining -> ready -> free
+ *                 '-----------'---> leaving -----^
+ */
+
+#include <cluster/proto/body.h>
+#include <cluster/proto/token.h>
+#include <cluster/runtime/step.h>
+#include <coordinator/membership/patience.h>
+
+enum {
+    COORD_NODES_MAX = 1024,
+    MEMBERS_MAX = COORD_NODES_MAX + 16 /* connections, including those about to be refused */
+};
+
+enum member_state {
+    MEMBER_FREE,
+    MEMBER_CONNECTED, /* has not sent JOIN */
+    MEMBER_JOINING,   /* was sent WELCOME and is preparing */
+    MEMBER_READY,
+    MEMBER_LEAVING /* its connection is being closed */
+};
+
+/* Why a connection ended; member_end_name gives the word for events.log. */
+enum member_end {
+    MEMBER_CLOSED,
+    MEMBER_SILENT,
+    MEMBER_LEFT,
+    MEMBER_PROTOCOL,  /* violated the protocol; refused if it returns */
+    MEMBER_WRONG,     /* returned a wrong result; likewise */
+    MEMBER_ENDED,     /* its process has exited */
+    MEMBER_RESTARTED, /* has forgotten the connection */
+    MEMBER_REPLACED,  /* by itself, on a new connection */
+    MEMBER_STUCK      /* exceeded the progress timeout */
+};
+
+struct member {
+    enum member_state state;
+    uint32_t idx; /* in the table */
+    uint32_t id;  /* names this connection to other nodes; never 0 */
+    struct rdt_conn conn;
+    struct rdt_addr peer;
+    uint64_t instance;
+    uint32_t threads;
+    char name[BODY_NAME_MAX]; /* "" before JOIN */
+    bool was_ready;
+    bool dropped; /* its connection is being aborted, for this reason: */
+    enum member_end end;
+    uint64_t asked_ns; /* of its last result or request */
+    uint64_t moved_ns; /* of its last sign of progress */
+    uint64_t payload;  /* message bytes in both directions at that time */
+    bool ended;        /* its process is known to have exited */
+    uint64_t until_ns; /* CONNECTED, JOINING: it is dropped then */
+    bool challenged;
+    struct token_nonces nonces;
+};
+
+struct members_config {
+    uint64_t run_id;
+    struct token *token; /* borrowed; NULL: none */
+    uint64_t stuck_ns;   /* the least progress timeout (patience.h); 0: none */
+};
+
+struct members {
+    struct members_config config;
+    struct member all[MEMBERS_MAX]; /* by the connection's slot */
+    uint32_t end;                   /* entries from here on have never been used */
+    uint32_t able;                  /* members that member_is_able */
+    uint64_t view;                  /* rises with every change of members or their roles */
+    bool closed;                    /* the run is over */
+    struct conduct {
+        uint64_t instance;
+        uint32_t strikes; /* times that it stalled */
+        bool banned;
+        enum member_end why;
+    } conduct[MEMBERS_MAX];
+    size_t conduct_count;
+    struct patience patience;
+
+    /* Of the call in progress. */
+    struct actions *out;
+    const struct rdt_endpoint *ep; /* NULL: there is no network */
+    uint64_t now;
+};
+
+/* On zeroed memory. */
+void members_init(struct members *members, const struct members_config *config);
+
+/* NULL: none. */
+struct member *members_find(struct members *members, struct rdt_conn conn);
+struct member *members_by_id(struct members *members, uint32_t id);
+
+uint32_t members_in(const struct members *members, enum member_state state);
+bool member_is_able(const struct member *member); /* ready and not being dropped */
+
+/* The caller adds the body, if any. */
+struct action *member_send(struct members *members, const struct member *member,
+                           struct message head);
+
+void member_connected(struct members *members, const struct input *input);
+
+/* What a message leaves for the caller to do. */
+enum member_news {
+    MEMBER_NEWS_NONE,
+    MEMBER_NEWS_JOINED, /* send WELCOME */
+    MEMBER_NEWS_READY,  /* *ready is filled: accept or refuse the member */
+    MEMBER_NEWS_MESSAGE /* a ready member's message for the job */
+};
+
+enum member_news member_heard(struct members *members, struct member *member,
+                              const struct input *input, struct body_ready *ready);
+void member_accept(struct members *members, struct member *member);
+void member_refuse(struct members *members, struct member *member, const char *reason,
+                   bool for_good);
+
+/* Aborts its connection; member_closed follows once the transport has returned all buffers. */
+void member_drop(struct members *members, struct member *member, enum member_end end);
+
+/* Frees its entry, whose fields stay readable until the next connection.  Returns the cause. */
+enum member_end member_closed(struct members *members, struct member *member,
+                              enum rdt_closed reason);
+const char *member_end_name(enum member_end end);
+
+/* Restarts its progress timeout. */
+void member_moved(const struct members *members, struct member *member);
+
+/* The same, after it has delivered this many units of work. */
+void member_delivered(struct members *members, struct member *member, enum patience_kind kind,
+                      uint64_t units);
+
+/* Drops it if it owes work (units > 0) and has exceeded its progress timeout. */
+void member_judge(struct members *members, struct member *member, enum patience_kind kind,
+                  uint64_t units);
+
+/* Tells everyone that the run is over. */
+void members_goodbye(struct members *members, int code, uint64_t flush_ns);
+
+/* The process of this name has exited: the next members_tick drops it. */
+void members_ended(struct members *members, const char *name);
+
+/* Drops peers that are late with JOIN or READY, and counts bulk transfers as progress. */
+void members_tick(struct members *members);
+
+#endif

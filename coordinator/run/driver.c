@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/run/driver.h>
+
+#include <cluster/util/text.h>
+
+#include <errno.h>
+
+static const uint64_t second_ns = 1000000000;
+
+struct lifecycle_config driver_lifecycle(struct remote_config *config,
+                                         const struct config_cluster *cluster)
+{
+    return (struct lifecycle_config){
+        .members = {.run_id = config->run_id,
+                    .token = config->has_token ? &config->token : NULL,
+                    .stuck_ns = cluster->stuck_s * second_ns},
+        .nodes = config->in_process ? 1 : cluster->nodes,
+        .min_nodes = config->in_process ? 1 : cluster->min_nodes,
+        .wait_ns = cluster->wait_s * second_ns,
+        .in_process = config->in_process,
+    };
+}
+
+static void step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
+{
+    lifecycle_step(((struct driver *)state)->life, input, now_ns, out);
+}
+
+static uint64_t deadline(const void *state)
+{
+    return lifecycle_deadline(((const struct driver *)state)->life);
+}
+
+static void run(void *state, void *job)
+{
+    lifecycle_run(((struct driver *)state)->life, job);
+}
+
+static void on_event(void *state, const char *text, uint64_t now_ns)
+{
+    const struct driver *driver = state;
+
+    (void)now_ns;
+    driver->on_event(driver->context, text);
+}
+
+static void on_record(void *state, const void *bytes, uint64_t now_ns)
+{
+    const struct driver *driver = state;
+    struct record record;
+
+    memcpy(&record, bytes, sizeof record);
+    driver->on_record(driver->context, &record, now_ns);
+}
+
+static void on_turn(void *state, uint64_t now_ns)
+{
+    const struct driver *driver = state;
+    char name[STANDALONE_NAME_MAX], why[128], text[ACTION_TEXT_MAX];
+
+    driver->on_turn(driver->context, now_ns);
+    while (standalone_lost(driver->nodes, name, why, sizeof why)) {
+        text_format(text, sizeof text, "process node=%s ended=\"%s\"", name, why);
+        driver->on_event(driver->context, text);
+        members_ended(&driver->life->members, name);
+        if (driver->life->phase > LIFECYCLE_GATHER)
+            continue;
+        text_format(text, sizeof text, "node %s ended before the run began: %s", name, why);
+        lifecycle_fail(driver->life, EXIT_NOT_STARTED, text);
+    }
+}
+
+static struct host_client client_of(struct driver *driver)
+{
+    return (struct host_client){driver, step, deadline, run, on_event, on_record, on_turn};
+}
+
+int driver_open(struct driver *driver, char *why, size_t cap)
+{
+    const struct host_client client = client_of(driver);
+    char text[ACTION_TEXT_MAX], addr[RDT_ADDR_TEXT_MAX];
+    struct rdt_addr local;
+
+    if (driver->config->in_process)
+        return 0;
+    if (remote_listen(&driver->host, driver->config, &client, driver->dead_ns, why, cap) < 0)
+        return EXIT_NOT_STARTED;
+    local = host_local(driver->host);
+    rdt_addr_format(&local, addr);
+    text_format(text, sizeof text, "listening address=%s", addr);
+    driver->on_event(driver->context, text);
+    if (driver->nodes->count == 0) {
+        text_format(text, sizeof text, "listening at %s", addr);
+        progress_say(driver->progress, text);
+    } else if (standalone_start(driver->nodes, local.port, driver->logs) < 0) {
+        text_format(why, cap, "cannot start the local nodes: %s", strerror(errno));
+        return EXIT_NOT_STARTED;
+    }
+    return 0;
+}
+
+int driver_run(struct driver *driver, char *text)
+{
+    const struct host_client client = client_of(driver);
+
+    return driver->host ? host_run(driver->host, text)
+                        : executor_run(&driver->executor, &client, text);
+}
+
+struct rdt_stats driver_stats(const struct driver *driver)
+{
+    struct rdt_stats stats = {.size = sizeof stats};
+
+    if (driver->host)
+        rdt_endpoint_stats(host_endpoint(driver->host), &stats);
+    return stats;
+}
+
+void driver_close(struct driver *driver)
+{
+    host_free(driver->host);
+    driver->host = NULL;
+}

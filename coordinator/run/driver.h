@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_RUN_DRIVER_H
+#define COORDINATOR_RUN_DRIVER_H
+
+/* Runs a job's lifecycle: on the network with remote or local nodes, or within this process. */
+
+#include <cluster/config/config.h>
+#include <coordinator/run/executor.h>
+#include <coordinator/run/progress.h>
+#include <coordinator/run/remote.h>
+#include <coordinator/run/standalone.h>
+
+/* The caller fills in everything but `host`; all pointers are borrowed. */
+struct driver {
+    struct lifecycle *life;
+    const struct remote_config *config;
+    struct standalone *nodes; /* forked, not yet started */
+    const char *logs;         /* directory for their output */
+    uint64_t dead_ns;         /* 0: rdt's default */
+    struct executor_config executor;
+    struct progress *progress;
+
+    void *context;
+    void (*on_event)(void *context, const char *text);
+    void (*on_record)(void *context, const struct record *record, uint64_t now_ns);
+    void (*on_turn)(void *context, uint64_t now_ns);
+
+    struct host *host; /* NULL: in process */
+};
+
+struct lifecycle_config driver_lifecycle(struct remote_config *config,
+                                         const struct config_cluster *cluster);
+
+/* Listens and starts the local nodes.  0, or an exit code with one line in `why`. */
+int driver_open(struct driver *driver, char *why, size_t cap);
+
+/* Returns the job's exit code, with its reason in `text` (ACTION_TEXT_MAX bytes). */
+int driver_run(struct driver *driver, char *text);
+
+/* Of the coordinator's endpoint; all zero in process. */
+struct rdt_stats driver_stats(const struct driver *driver);
+
+void driver_close(struct driver *driver);
+
+#endif

@@ -1,0 +1,209 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/run/training.h>
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+struct training {
+    struct session *session;
+    struct coord *coord;
+    struct driver driver;
+    pid_t pids[STANDALONE_MAX]; /* for nodes.csv: the children may be gone by then */
+};
+
+static char *nodes_table(const struct training *training)
+{
+    const struct roster *roster = coord_roster(training->coord);
+    size_t cap = 256 * (roster->rows_count + 2);
+    char *text = malloc(cap);
+    size_t len;
+
+    if (!text)
+        return NULL;
+    len = (size_t)snprintf(text, cap,
+                           "name,instance,address,pid,threads,train_data,test_data,leaves,"
+                           "samples_sent,lost\n");
+    for (size_t i = 0; i < roster->rows_count; i++) {
+        struct coord_node node = roster->rows[i];
+        unsigned long idx = node.name[0] == 'n' ? strtoul(node.name + 1, NULL, 10) : 0;
+        pid_t pid = idx >= 1 && idx <= STANDALONE_MAX ? training->pids[idx - 1] : 0;
+        char addr[RDT_ADDR_TEXT_MAX], pid_text[16] = "";
+
+        rdt_addr_format(&node.peer, addr);
+        if (pid > 0)
+            snprintf(pid_text, sizeof pid_text, "%d", (int)pid);
+        len += (size_t)snprintf(
+            text + len, cap - len,
+            "%s,%016" PRIx64 ",%s,%s,%" PRIu32 ",%s,%s,%" PRIu64 ",%" PRIu64 ",%d\n", node.name,
+            node.instance, addr, pid_text, node.threads, node.has_train ? "own" : "sent",
+            node.has_test ? "own" : "sent", node.leaves, node.samples_sent, node.lost);
+    }
+    return text;
+}
+
+/* Kept up to date while nodes come: who wants to stop one by hand finds its process here. */
+static void write_nodes(const struct training *training)
+{
+    char *table = nodes_table(training);
+
+    if (table)
+        rundir_nodes(&training->session->dir, table);
+    free(table);
+}
+
+/* How the network was, in numbers, for events.log. */
+static void note_network(const struct training *training)
+{
+    struct rdt_stats stats = {.size = sizeof stats};
+    char text[ACTION_TEXT_MAX];
+
+    rdt_endpoint_stats(host_endpoint(training->driver.host), &stats);
+    text_format(text, sizeof text,
+                "network datagrams_sent=%" PRIu64 " received=%" PRIu64 " lost=%" PRIu64
+                " duplicate=%" PRIu64 " reordered=%" PRIu64 " corrupt=%" PRIu64
+                " malformed=%" PRIu64 " stray=%" PRIu64 " garbage_messages=%" PRIu64,
+                stats.datagrams_sent, stats.datagrams_received, stats.lost, stats.duplicate,
+                stats.reordered, stats.corrupt, stats.malformed, stats.stray,
+                host_garbage(training->driver.host));
+    session_event(training->session, text);
+}
+
+static void count_bytes(void *context, uint64_t now_ns)
+{
+    const struct training *training = context;
+    const struct roster *roster = coord_roster(training->coord);
+    const struct rdt_stats stats = driver_stats(&training->driver);
+
+    (void)now_ns;
+    training->session->bytes_sent = stats.bytes_sent + roster->bytes_sent;
+    training->session->bytes_retransmitted =
+        stats.payload_retransmitted + roster->bytes_retransmitted;
+}
+
+static void on_event(void *context, const char *text)
+{
+    const struct training *training = context;
+
+    session_event(training->session, text);
+}
+
+static void on_record(void *context, const struct record *record, uint64_t now_ns)
+{
+    const struct training *training = context;
+    const struct rundir *dir = &training->session->dir;
+
+    if (record->kind == RECORD_SAVE)
+        count_bytes(context, now_ns);
+    session_record(training->session, record, now_ns);
+    if (record->kind == RECORD_MEMBERS)
+        write_nodes(training);
+    if (dir->failed)
+        lifecycle_fail(training->driver.life, EXIT_OTHER, dir->why);
+}
+
+static void save(void *session, struct save *job)
+{
+    session_save(session, job);
+}
+
+static int open_coord(struct training *training, struct remote_config *remote)
+{
+    struct session *session = training->session;
+    const struct setup *setup = &session->setup;
+    const struct config_cluster *cluster = &setup->config.cluster;
+    const struct session_start *start = &session->start;
+    const struct coord_config config = {
+        .lifecycle = driver_lifecycle(remote, cluster),
+        .welcome = setup->welcome,
+        .welcome_len = setup->welcome_len,
+        .model = setup->model,
+        .train = setup->train,
+        .test = setup->test,
+        .schedule = setup->schedule,
+        .optim = setup->optim,
+        .seed = setup->config.train.seed,
+        .fingerprint = setup->fingerprint,
+        .stop = setup->stop,
+        .reduce = (enum coord_reduce)config_choice(CONFIG_REDUCTIONS, setup->config.train.reduce),
+        .use_all_nodes = cluster->use_all_nodes || session->args->where == WHERE_STANDALONE,
+        .save = save,
+        .save_context = session,
+        .save_every = setup->config.train.checkpoint_every,
+        .step = start->step,
+        .scores = session->scores,
+        .start_weights = start->weights,
+        .start_optimizer = start->optimizer,
+        .start_best_weights = start->best,
+        .resumed = session->args->command == COMMAND_RESUME,
+        .logged_steps = start->log.steps,
+        .logged_hash = start->log.hash,
+        .logged_previous_hash = start->log.previous_hash,
+    };
+    const int err = coord_open(&training->coord, &config);
+
+    session_free_start(session);
+    return err;
+}
+
+static int start(struct training *training, struct remote_config *config, struct standalone *nodes,
+                 char why[RUNDIR_WHY_MAX])
+{
+    struct session *session = training->session;
+    struct setup *setup = &session->setup;
+    int code = setup_welcome(setup, config->in_process);
+
+    if (code != 0) {
+        text_format(why, RUNDIR_WHY_MAX, "%s", setup->why);
+        return code;
+    }
+    if (open_coord(training, config) < 0) {
+        session_no_memory(session, why, RUNDIR_WHY_MAX);
+        return EXIT_OTHER;
+    }
+    training->driver = (struct driver){.life = coord_lifecycle(training->coord),
+                                       .config = config,
+                                       .nodes = nodes,
+                                       .logs = session->dir.path,
+                                       .dead_ns = setup->config.cluster.dead_ms * UINT64_C(1000000),
+                                       .progress = &session->progress,
+                                       .executor = {.threads = args_threads(session->args),
+                                                    .model = setup->model,
+                                                    .train = setup->train,
+                                                    .test = setup->test},
+                                       .context = training,
+                                       .on_event = on_event,
+                                       .on_record = on_record,
+                                       .on_turn = count_bytes};
+    session->dir.logs = nodes->count;
+    return driver_open(&training->driver, why, RUNDIR_WHY_MAX);
+}
+
+int training_run(struct session *session, struct remote_config *config, struct standalone *nodes)
+{
+    struct training training = {.session = session};
+    char why[RUNDIR_WHY_MAX] = "";
+    int code;
+
+    memcpy(training.pids, nodes->pids, sizeof training.pids);
+    code = start(&training, config, nodes, why);
+    if (code == 0)
+        code = driver_run(&training.driver, why);
+    if (training.driver.host) {
+        count_bytes(&training, 0);
+        note_network(&training);
+        session->nodes = (uint32_t)coord_roster(training.coord)->rows_count;
+        write_nodes(&training);
+    }
+    if (training.coord && training.driver.life->phase > LIFECYCLE_GATHER) {
+        code = session_end(session, code, why, coord_result(training.coord),
+                           coord_steps(training.coord));
+    } else {
+        fprintf(stderr, "gradwire-coordinator: %s\n", why);
+        rundir_discard(&session->dir);
+    }
+    driver_close(&training.driver);
+    coord_free(training.coord);
+    return code;
+}

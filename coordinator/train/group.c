@@ -1,0 +1,318 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/train/group.h>
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+#include <math.h>
+
+/* Unmeasured links count as fast, so that a node gets a trial before it is put on standby. */
+static const double assumed_rate_bps = 1.25e9;
+static const double worthwhile = 1.05; /* speed-up for which a working plan is changed */
+static const double run_ns = 5e8, timeout_ns = 1e9, retry_ns = 2e9;
+
+enum {
+    RATE_BYTES_MIN = 32768, /* the time for a smaller vector is latency, and gives no rate */
+    TRIAL_STEPS = 3,
+    RUN_RTTS = 100, /* a pause for the coordinator then costs 1 % */
+    RETRY_COSTS = 50,
+    RETRY_DOUBLINGS = 5,
+    RING_MEASURED_MAX = 32, /* ranks of a ring that measure the round trips of all pairs */
+    LOGGED_RANKS = 8
+};
+
+struct roster_node *group_rank(const struct group *group, uint32_t rank)
+{
+    return roster_by_id(group->roster, group->plan.ranks[rank].id);
+}
+
+static double uplink_rtt_ns(const struct group *group, const struct roster_node *node)
+{
+    return (double)step_conn_stats(group->roster->members->ep, node->member->conn).rtt_min_ns;
+}
+
+static double link_rtt_ns(const struct group *group, const struct roster_node *node,
+                          const struct status_link *link)
+{
+    return link->rtt_us > 0 ? 1e3 * link->rtt_us : 2 * uplink_rtt_ns(group, node);
+}
+
+static struct planner_node describe(const struct group *group, const struct roster_node *node)
+{
+    const bool has_rate = node->rate_bps > 0 && group->problem.vector_bytes >= RATE_BYTES_MIN;
+    struct planner_node out = {.id = node->member->id,
+                               .threads = group->rounds ? 1 : node->member->threads,
+                               .leaf_ns = fmax((double)node->leaf_ns, 1),
+                               .apply_ns = (double)node->apply_ns,
+                               .rate_bps = has_rate ? (double)node->rate_bps : assumed_rate_bps};
+
+    /* The nearest peer shows the node's own distance from the network. */
+    for (uint32_t i = 0; i < node->status.links_count; i++) {
+        const double rtt_ns = link_rtt_ns(group, node, &node->status.links[i]);
+
+        out.rtt_ns = i == 0 ? rtt_ns : fmin(out.rtt_ns, rtt_ns);
+    }
+    return out;
+}
+
+/* Estimates the current plan with today's measurements.  false: it cannot be run any more. */
+static bool refresh(struct group *group)
+{
+    for (uint32_t rank = 0; rank < group->plan.size; rank++) {
+        const struct roster_node *node = group_rank(group, rank);
+        const uint32_t leaves = group->plan.ranks[rank].leaves;
+
+        if (!node || node->request != 0 || node->view != group->view)
+            return false;
+        group->plan.ranks[rank] = describe(group, node);
+        group->plan.ranks[rank].leaves = leaves;
+    }
+    planner_estimate(&group->problem, &group->plan);
+    return group->plan.size > 0;
+}
+
+/* ---------- rings ---------- */
+
+static double distance_ns(const struct group *group, uint32_t from_id, uint32_t to_id)
+{
+    const struct roster_node *from = roster_by_id(group->roster, from_id);
+
+    for (uint32_t i = 0; group->candidate.size <= RING_MEASURED_MAX && i < from->status.links_count;
+         i++)
+        if (from->status.links[i].id == to_id)
+            return link_rtt_ns(group, from, &from->status.links[i]);
+    return fabs(uplink_rtt_ns(group, from) -
+                uplink_rtt_ns(group, roster_by_id(group->roster, to_id)));
+}
+
+/* Each rank is followed by the nearest remaining node.  The shares stay with the ranks. */
+static void order_ring(struct group *group)
+{
+    struct planner_node *ranks = group->candidate.ranks;
+
+    for (uint32_t i = 1; i < group->candidate.size; i++) {
+        for (uint32_t j = i + 1; j < group->candidate.size; j++) {
+            const uint32_t id = ranks[j].id;
+
+            if (distance_ns(group, ranks[i - 1].id, id) <
+                distance_ns(group, ranks[i - 1].id, ranks[i].id)) {
+                ranks[j].id = ranks[i].id;
+                ranks[i].id = id;
+            }
+        }
+    }
+}
+
+/* ---------- changing the plan ---------- */
+
+static void send_views(struct group *group)
+{
+    const struct step_plan *plan = &group->plan;
+    struct view view = {.group = {.schedule = plan->schedule, .size = plan->size}};
+    uint8_t body[TRAINING_BODY_MAX];
+
+    group->view = ++group->roster->members->view;
+    for (uint32_t rank = 0; rank < plan->size; rank++)
+        view.cuts[rank + 1] = view.cuts[rank] + plan->ranks[rank].leaves;
+    for (; view.group.rank < plan->size; view.group.rank++) {
+        struct roster_node *node = group_rank(group, view.group.rank);
+        struct wire_writer w = wire_writer(body, sizeof body);
+        struct route_group connected = view.group;
+        struct route_ranks peers;
+
+        if (plan->schedule == ROUTE_RING && plan->size <= RING_MEASURED_MAX)
+            connected.schedule = ROUTE_MESH;
+        route_peers(&connected, &peers);
+        view.peers_count = peers.count;
+        for (uint32_t i = 0; i < peers.count; i++) {
+            const struct member *peer = group_rank(group, peers.ranks[i])->member;
+
+            view.peers[i] = (struct view_peer){peers.ranks[i], peer->id, peer->peer};
+        }
+        view_write(&w, &view);
+        node->view = group->view;
+        node->on_standby = false;
+        actions_copy_body(group->roster->members->out,
+                          roster_ask(group->roster, node, (struct message){.kind = MSG_VIEW}), body,
+                          w.len);
+    }
+}
+
+static void log_plan(const struct group *group, uint64_t step)
+{
+    const struct step_plan *plan = &group->plan;
+    char shares[ACTION_TEXT_MAX] = "";
+
+    for (uint32_t rank = 0; rank < plan->size && rank < LOGGED_RANKS; rank++)
+        text_append(shares, sizeof shares, "%s%s:%" PRIu32, rank > 0 ? "," : "",
+                    group_rank(group, rank)->member->name, plan->ranks[rank].leaves);
+    actions_event(group->roster->members->out,
+                  "plan view=%" PRIu64 " step=%" PRIu64 " nodes=%" PRIu32
+                  " reduce=%s compute_ms=%.2f exchange_ms=%.2f shares=%s%s",
+                  group->view, step, plan->size,
+                  plan->size > 1 ? route_name(plan->schedule) : "none", plan->compute_ns / 1e6,
+                  (plan->step_ns - plan->compute_ns) / 1e6, shares,
+                  plan->size > LOGGED_RANKS ? ",..." : "");
+}
+
+static void log_standby(const struct group *group, const struct roster_node *node)
+{
+    const char *unit = group->rounds ? "worker" : "leaf";
+    const char *finer =
+        group->rounds ? "raise train.workers" : "lower train.leaf or raise train.batch";
+    const double compute_ms = group->plan.compute_ns / 1e6,
+                 leaf_ms = (double)(node->leaf_ns + node->apply_ns) / 1e6;
+    char why[ACTION_TEXT_MAX];
+
+    if (group->plan.size == group->problem.leaves)
+        text_format(why, sizeof why, "every %s already has a node; to use it, %s", unit, finer);
+    else if (leaf_ms * worthwhile >= compute_ms)
+        text_format(why, sizeof why,
+                    "it needs %.3g ms for one %s and the others finish in %.3g ms; to use it, %s",
+                    leaf_ms, unit, compute_ms, finer);
+    else
+        text_format(why, sizeof why,
+                    "exchanging %.3g MB with it costs more than it saves of %.3g ms of compute; %s",
+                    group->problem.vector_bytes / 1e6, compute_ms,
+                    group->rounds ? "raise train.sync_every or use a faster link"
+                                  : "raise train.batch, use train.strategy local or a faster link");
+    actions_event(group->roster->members->out, "standby node=%s reason=\"%s\"", node->member->name,
+                  why);
+}
+
+static void log_relays(struct group *group)
+{
+    const char *from = NULL, *to = NULL;
+    uint32_t ends = 0;
+
+    for (uint32_t rank = 0; rank < group->plan.size; rank++) {
+        const struct roster_node *node = group_rank(group, rank);
+
+        for (uint32_t i = 0; i < node->status.links_count; i++) {
+            const struct roster_node *peer = roster_by_id(group->roster, node->status.links[i].id);
+
+            if (peer && node->status.links[i].rtt_us == 0 && ends++ == 0) {
+                from = node->member->name;
+                to = peer->member->name;
+            }
+        }
+    }
+    if ((ends + 1) / 2 != group->relayed && ends > 0)
+        actions_event(group->roster->members->out,
+                      "relay links=%" PRIu32
+                      " node=%s peer=%s reason=\"no direct connection; the coordinator forwards "
+                      "their traffic, which is slower\"",
+                      (ends + 1) / 2, from, to);
+    group->relayed = (ends + 1) / 2;
+}
+
+/* A new plan may be revised once before it runs, when its round trips have been measured. */
+static bool should_change(const struct group *group)
+{
+    if (group->problem.use_all_nodes && group->candidate.size != group->plan.size)
+        return true;
+    if (group->plan.schedule == ROUTE_RING)
+        return group->changes == 1 && group->plan.size > 3;
+    return group->changes < 2 && worthwhile * group->candidate.step_ns < group->plan.step_ns;
+}
+
+enum group_state group_update(struct group *group, uint64_t step)
+{
+    uint32_t count = 0;
+
+    for (const struct roster_node *node = NULL;
+         count < ROUTE_RANKS_MAX && (node = roster_next(group->roster, node));)
+        if (node->request == 0)
+            group->nodes[count++] = describe(group, node);
+    if (count == 0)
+        return GROUP_EMPTY;
+    planner_choose(&group->problem, group->nodes, count, &group->candidate);
+    if (refresh(group) && !should_change(group)) {
+        log_relays(group);
+        for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
+            if (node->request == 0 && node->view != group->view && !node->on_standby) {
+                log_standby(group, node);
+                node->on_standby = true;
+            }
+        }
+        return GROUP_READY;
+    }
+    if (group->candidate.schedule == ROUTE_RING)
+        order_ring(group);
+    group->on_trial |= group->candidate.size > group->plan.size;
+    group->step_ns = 0;
+    group->changes++;
+    group->plan = group->candidate;
+    send_views(group);
+    if (group->roster->members->ep)
+        log_plan(group, step);
+    return GROUP_FORMING;
+}
+
+/* ---------- while it runs ---------- */
+
+static double farthest_rtt_ns(const struct group *group)
+{
+    double rtt_ns = 0;
+
+    for (uint32_t rank = 0; rank < group->plan.size; rank++)
+        if (group_rank(group, rank))
+            rtt_ns = fmax(rtt_ns, uplink_rtt_ns(group, group_rank(group, rank)));
+    return rtt_ns;
+}
+
+uint32_t group_run_steps(const struct group *group)
+{
+    const double steps =
+        fmax(run_ns, RUN_RTTS * farthest_rtt_ns(group)) / fmax(group->step_ns, group->plan.step_ns);
+
+    return (uint32_t)fmin(fmax(steps, TRIAL_STEPS),
+                          group->on_trial ? TRIAL_STEPS : TRAINING_RUN_MAX);
+}
+
+uint64_t group_timeout_ns(const struct group *group)
+{
+    return (uint64_t)fmin(
+        timeout_ns + 4 * (fmax(group->step_ns, group->plan.step_ns) + farthest_rtt_ns(group)),
+        1e18);
+}
+
+/* The rank that waits least waits for the network alone, and not for slower ranks. */
+void group_on_run_done(struct group *group, double step_ns)
+{
+    double wait_ns = INFINITY;
+
+    group->step_ns = step_ns;
+    group->trial_ns = fmax(group->trial_ns, step_ns);
+    group->on_trial = false;
+    group->changes = 0;
+    if (group->plan.size == 1 || !refresh(group))
+        return;
+    for (uint32_t rank = 0; rank < group->plan.size; rank++)
+        wait_ns = fmin(wait_ns, (double)group_rank(group, rank)->status.wait_ns);
+    group->problem.correction = fmax(wait_ns / group->plan.exchange_ns, 0.25);
+}
+
+void group_retry_standby(struct group *group, uint64_t step, uint64_t load_ns)
+{
+    const uint64_t now = group->roster->members->now;
+    const double cost_ns =
+        TRIAL_STEPS * fmax(group->trial_ns - group->step_ns, 0) + 2 * (double)load_ns;
+
+    if (group->plan.size == group->roster->members->able || group->retried_ns == 0)
+        group->retried_ns = now;
+    if ((double)(now - group->retried_ns) <
+        fmax(retry_ns * (1u << group->retries), RETRY_COSTS * cost_ns))
+        return;
+    group->retried_ns = now;
+    group->retries += group->retries < RETRY_DOUBLINGS;
+    group->trial_ns = 0;
+    if (group->plan.size == 1)
+        group->problem.correction = 1;
+    for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
+        if (node->on_standby || group->plan.size == 1)
+            node->rate_bps = 0;
+        if (node->on_standby && node->request == 0)
+            roster_set_aside(group->roster, node, step);
+    }
+}

@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_TRAIN_GROUP_H
+#define COORDINATOR_TRAIN_GROUP_H
+
+/*
+ * The group of nodes that trains.  Feeds the nodes' measurements to the planner, changes the plan
+ * when that pays, tells the nodes their places, and tells the user why others are on standby.
+ */
+
+#include <coordinator/job/planner.h>
+#include <coordinator/train/roster.h>
+
+struct group {
+    struct roster *roster;
+    struct planner_problem problem;
+    bool rounds; /* leaves are virtual workers */
+
+    struct step_plan plan;
+    uint64_t view;    /* in which the nodes were told the plan */
+    uint32_t changes; /* since steps last ran */
+    bool on_trial;    /* its size is new, and no step has been measured */
+    double step_ns;   /* measured; 0: not yet */
+    double trial_ns;  /* the slowest step measured since standby nodes were last reconsidered */
+    uint64_t retried_ns;
+    uint32_t retries;
+    uint32_t relayed; /* links, as last logged */
+    struct step_plan candidate;
+    struct planner_node nodes[ROUTE_RANKS_MAX];
+};
+
+enum group_state {
+    GROUP_READY,
+    GROUP_FORMING, /* VIEW was sent; call again when the nodes have answered */
+    GROUP_EMPTY    /* no node is available */
+};
+
+enum group_state group_update(struct group *group, uint64_t step);
+
+/* NULL: it is no longer a member. */
+struct roster_node *group_rank(const struct group *group, uint32_t rank);
+
+/* How many steps to run before the plan is looked at again. */
+uint32_t group_run_steps(const struct group *group);
+
+/* After this long without progress, a node may be holding the others up. */
+uint64_t group_timeout_ns(const struct group *group);
+
+/* Learns from steps that all ranks have finished. */
+void group_on_run_done(struct group *group, double step_ns);
+
+/* Now and then gives nodes on standby another chance; `load_ns` is what sending the state costs. */
+void group_retry_standby(struct group *group, uint64_t step, uint64_t load_ns);
+
+#endif

@@ -1,0 +1,106 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/train/journal.h>
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+
+static void record_at_position(struct journal *journal, struct record record)
+{
+    text_format(record.hash, sizeof record.hash, "%016" PRIx64, journal->position.hash);
+    record.scores = journal->position.scores;
+    journal->life->step = journal->position.step;
+    lifecycle_record(journal->life, record);
+}
+
+/* The coordinator's time since the last report is divided in the proportions that the node
+ * measured, so the steps' times include every pause and add up to the time that has passed. */
+bool journal_on_report(struct journal *journal, const struct input *input, uint64_t until)
+{
+    const struct message *head = &input->head;
+    const uint64_t now = journal->life->members.now;
+    struct wire_reader r = wire_reader(input->body, input->body_len);
+    double total_ns = 1;
+
+    if (head->step != journal->position.step || head->count == 0 ||
+        head->step + head->count > until ||
+        input->body_len != (size_t)head->count * STEP_REPORT_BYTES)
+        return false;
+    for (uint32_t i = 0; i < head->count; i++)
+        total_ns += (double)step_report_read(&r).taken_ns;
+    r = wire_reader(input->body, input->body_len);
+    for (uint64_t step = head->step; step < head->step + head->count; step++) {
+        const struct step_report report = step_report_read(&r);
+        const struct schedule_step at = schedule_step(&journal->schedule, step);
+        const uint64_t taken_ns =
+            (uint64_t)((double)report.taken_ns / total_ns * (double)(now - journal->clock_ns));
+
+        journal->previous_hash = journal->position.hash;
+        journal->position.step = step + 1;
+        journal->position.hash = report.hash;
+        patience_took(&journal->life->members.patience, PATIENCE_WORK, 1,
+                      taken_ns < report.taken_ns ? taken_ns : report.taken_ns);
+        record_at_position(journal, (struct record){.kind = RECORD_STEP,
+                                                    .step = step,
+                                                    .epoch = at.epoch,
+                                                    .samples = at.slice.count,
+                                                    .loss = report.loss,
+                                                    .taken_ns = taken_ns});
+    }
+    journal->clock_ns = now;
+    return true;
+}
+
+void journal_evaluated(struct journal *journal, uint64_t samples)
+{
+    const struct test_score *score = &journal->position.scores.last;
+    const uint64_t now = journal->life->members.now;
+
+    record_at_position(
+        journal, (struct record){.kind = RECORD_EVAL,
+                                 .step = score->step,
+                                 .epoch = schedule_step(&journal->schedule, score->step - 1).epoch,
+                                 .samples = samples,
+                                 .loss = score->loss,
+                                 .correct = score->correct,
+                                 .taken_ns = now - journal->clock_ns});
+    journal->clock_ns = now;
+}
+
+static void take_newer(struct position *position, const struct scores *scores)
+{
+    if (scores->last.step > position->scores.last.step && scores->last.step <= position->step)
+        position->scores = *scores;
+}
+
+struct roster_node *journal_reconcile(struct journal *journal, struct roster *roster,
+                                      const struct position *snapshot)
+{
+    const struct position from = journal->position;
+    const struct position previous = {.step = from.step - 1, .hash = journal->previous_hash};
+    struct position to = from;
+    struct roster_node *ahead = NULL;
+
+    for (struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        if (roster_is_ahead(node, &from) && (!ahead || node->status.step > ahead->status.step))
+            ahead = node;
+    if (ahead)
+        return ahead;
+    if (snapshot->step != from.step && roster_holders(roster, &from) == 0) {
+        /* The rank that reported a step may have been the only one to finish it. */
+        to = previous.hash != 0 && roster_holders(roster, &previous) > 0 ? previous : *snapshot;
+        journal->previous_hash = 0;
+        actions_event(roster->members->out,
+                      "rewound step=%" PRIu64 " from=%" PRIu64
+                      " reason=\"no node holds a later state\"",
+                      to.step, from.step);
+    }
+    take_newer(&to, &from.scores);
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        if (roster_holds(node, &to))
+            take_newer(&to, &node->status.scores);
+    journal->position = to;
+    if (to.step != from.step || to.scores.last.step != from.scores.last.step)
+        record_at_position(journal, (struct record){.kind = RECORD_POSITION, .step = to.step});
+    return NULL;
+}

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_TRAIN_JOURNAL_H
+#define COORDINATOR_TRAIN_JOURNAL_H
+
+/*
+ * How far the run has come according to its log.  Nodes run ahead of it and report later; when the
+ * nodes that held the newest state are lost it moves back, and the steps are repeated.
+ */
+
+#include <cluster/schedule/schedule.h>
+#include <coordinator/job/lifecycle.h>
+#include <coordinator/train/roster.h>
+
+struct journal {
+    struct lifecycle *life;
+    struct schedule schedule;
+    struct position position;
+    uint64_t previous_hash; /* of the weights one step earlier; 0: unknown */
+    uint64_t clock_ns;      /* time up to here has been attributed to steps and evaluations */
+};
+
+/* Records the steps of a REPORT.  false: they do not follow the position, or go beyond `until`. */
+bool journal_on_report(struct journal *journal, const struct input *input, uint64_t until);
+
+/* Records the evaluation in position.scores.last. */
+void journal_evaluated(struct journal *journal, uint64_t samples);
+
+/* Makes the position one that a node or the snapshot holds, with the newest scores known for it.
+ * Returns a node that is ahead instead, if there is one: ask it for the missing reports first. */
+struct roster_node *journal_reconcile(struct journal *journal, struct roster *roster,
+                                      const struct position *snapshot);
+
+#endif

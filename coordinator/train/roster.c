@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/train/roster.h>
+
+#include <stdlib.h>
+
+void roster_close(struct roster *roster)
+{
+    free(roster->rows);
+}
+
+/* A node that returns continues its row. */
+static struct coord_node *row_for(struct roster *roster, const struct member *member)
+{
+    struct coord_node *rows = roster->rows;
+
+    for (size_t i = 0; i < roster->rows_count; i++)
+        if (rows[i].instance == member->instance && strcmp(rows[i].name, member->name) == 0)
+            return &rows[i];
+    rows = realloc(rows, (roster->rows_count + 1) * sizeof *rows);
+    if (!rows)
+        return NULL;
+    roster->rows = rows;
+    rows[roster->rows_count] = (struct coord_node){.instance = member->instance};
+    memcpy(rows[roster->rows_count].name, member->name, sizeof member->name);
+    return &rows[roster->rows_count++];
+}
+
+struct roster_node *roster_add(struct roster *roster, struct member *member,
+                               const struct body_ready *ready)
+{
+    struct coord_node *row = row_for(roster, member);
+
+    if (!row)
+        return NULL;
+    row->peer = member->peer;
+    row->threads = member->threads;
+    row->has_train = ready->has_train;
+    row->has_test = ready->has_test;
+    row->lost = false;
+    roster->nodes[member->idx] =
+        (struct roster_node){.member = member, .row = (size_t)(row - roster->rows)};
+    return &roster->nodes[member->idx];
+}
+
+static void clear_request(struct roster *roster, struct roster_node *node)
+{
+    roster->awaited -= node->request != 0 && !node->background;
+    node->request = 0;
+    node->background = false;
+}
+
+void roster_remove(struct roster *roster, struct roster_node *node, bool lost)
+{
+    clear_request(roster, node);
+    roster->rows[node->row].lost = lost;
+    node->member = NULL;
+}
+
+struct roster_node *roster_next(struct roster *roster, const struct roster_node *node)
+{
+    for (size_t i = node ? (size_t)(node - roster->nodes) + 1 : 0; i < roster->members->end; i++)
+        if (member_is_able(&roster->members->all[i]))
+            return &roster->nodes[i];
+    return NULL;
+}
+
+struct roster_node *roster_by_id(struct roster *roster, uint32_t id)
+{
+    const struct member *member = members_by_id(roster->members, id);
+
+    return member ? &roster->nodes[member->idx] : NULL;
+}
+
+bool roster_holds(const struct roster_node *node, const struct position *position)
+{
+    return node->request == 0 && node->status.has_state && node->status.step == position->step &&
+           node->status.hash == position->hash;
+}
+
+uint32_t roster_holders(struct roster *roster, const struct position *position)
+{
+    uint32_t count = 0;
+
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        count += roster_holds(node, position);
+    return count;
+}
+
+bool roster_is_ahead(const struct roster_node *node, const struct position *position)
+{
+    return node->request == 0 && node->status.has_state && node->status.step > position->step &&
+           node->halted_at == position->step && node->status.asked_hash == position->hash;
+}
+
+struct action *roster_send(struct roster *roster, const struct roster_node *node,
+                           struct message head)
+{
+    struct action *action = member_send(roster->members, node->member, head);
+
+    action->head.view = node->view;
+    return action;
+}
+
+struct action *roster_ask(struct roster *roster, struct roster_node *node, struct message head)
+{
+    /* Replacing a request does not excuse a node that has stalled. */
+    if (node->request == 0 && node->evals == 0)
+        member_moved(roster->members, node->member);
+    clear_request(roster, node);
+    node->request = head.kind;
+    roster->awaited++;
+    return roster_send(roster, node, head);
+}
+
+void roster_ask_at(struct roster *roster, struct roster_node *node, struct message head,
+                   const struct position *position)
+{
+    uint8_t body[TRAINING_BODY_MAX];
+    struct wire_writer w = wire_writer(body, sizeof body);
+
+    head.step = position->step;
+    head.hash = position->hash;
+    scores_write(&w, &position->scores);
+    actions_copy_body(roster->members->out, roster_ask(roster, node, head), body, w.len);
+}
+
+void roster_halt(struct roster *roster, struct roster_node *node, uint64_t step)
+{
+    /* Without a network there is one node and nothing to choose. */
+    const bool measure = node->leaf_ns == 0 && roster->members->ep;
+
+    roster->members->view += node->view == roster->members->view;
+    node->view = roster->members->view;
+    node->halted_at = step;
+    roster_ask(roster, node, (struct message){.kind = MSG_HALT, .step = step, .aux = measure});
+    node->fetch_at = node->fetch_end = node->evals = 0;
+}
+
+void roster_set_aside(struct roster *roster, struct roster_node *node, uint64_t step)
+{
+    node->leaf_ns = node->apply_ns = 0;
+    roster_halt(roster, node, step);
+    node->background = !roster->waits_for_stragglers;
+    roster->awaited -= node->background;
+}
+
+static void smooth(uint64_t *value, uint64_t sample, bool replace)
+{
+    if (sample > 0)
+        *value = replace || *value == 0 ? sample : *value / 2 + sample / 2;
+}
+
+bool roster_on_status(struct roster *roster, struct roster_node *node, const struct input *input)
+{
+    struct status status;
+
+    if (!status_decode(&status, input->body, input->body_len))
+        return false;
+    roster->rows[node->row].leaves += status.leaves;
+    roster->bytes_sent += status.bytes_sent;
+    roster->bytes_retransmitted += status.bytes_retransmitted;
+    if (input->head.view != node->view)
+        return true;
+    if (node->request == 0 || node->fetch_at != node->fetch_end)
+        return false;
+    /* Real steps replace the estimate from a synthetic leaf. */
+    smooth(&node->leaf_ns, status.leaf_ns, node->apply_ns == 0);
+    if (node->request == MSG_RUN) {
+        smooth(&node->apply_ns, status.apply_ns, false);
+        smooth(&node->rate_bps, status.rate_bps, false);
+    }
+    node->status = status;
+    clear_request(roster, node);
+    return true;
+}

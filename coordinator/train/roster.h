@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_TRAIN_ROSTER_H
+#define COORDINATOR_TRAIN_ROSTER_H
+
+/*
+ * What the coordinator knows about each node of a training run: the state it holds, its measured
+ * speed, and the request it has yet to answer.
+ */
+
+#include <cluster/proto/training.h>
+#include <coordinator/membership/members.h>
+
+/* A point of the run. */
+struct position {
+    uint64_t step; /* steps applied */
+    uint64_t hash; /* of the weights */
+    struct scores scores;
+};
+
+/* A row of nodes.csv. */
+struct coord_node {
+    char name[BODY_NAME_MAX];
+    uint64_t instance;
+    struct rdt_addr peer;
+    uint32_t threads;
+    bool has_train, has_test;
+    bool lost;
+    uint64_t leaves;       /* computed */
+    uint64_t samples_sent; /* to it */
+};
+
+struct roster_node {
+    struct member *member; /* NULL: none */
+    size_t row;
+    uint64_t view;                        /* that its answers must carry */
+    enum message_kind request;            /* unanswered; 0: none */
+    bool background;                      /* the run does not wait for the answer */
+    uint64_t halted_at;                   /* the step that the last HALT named */
+    struct status status;                 /* its last answer */
+    uint64_t leaf_ns, apply_ns, rate_bps; /* smoothed; 0: unknown */
+    bool on_standby;                      /* the user has been told */
+    uint64_t fetch_at, fetch_end;         /* floats of a snapshot that it still owes */
+    uint32_t evals;                       /* unanswered */
+    uint32_t wants;                       /* answers to WANT in flight */
+    struct message activity;              /* its answer to the last POLL; kind 0: none yet */
+};
+
+struct roster {
+    struct members *members;
+    struct roster_node nodes[MEMBERS_MAX]; /* by member index */
+    uint32_t awaited;                      /* requests that the run waits for */
+    bool waits_for_stragglers; /* a ring's bits follow its size, so timing must not change that */
+    struct coord_node *rows;   /* every node that has ever been ready */
+    size_t rows_count;
+    uint64_t bytes_sent, bytes_retransmitted; /* by the nodes */
+};
+
+void roster_close(struct roster *roster);
+
+/* NULL: out of memory. */
+struct roster_node *roster_add(struct roster *roster, struct member *member,
+                               const struct body_ready *ready);
+void roster_remove(struct roster *roster, struct roster_node *node, bool lost);
+
+/* Iterates over the able members, starting from NULL. */
+struct roster_node *roster_next(struct roster *roster, const struct roster_node *node);
+
+/* NULL: it is no longer an able member. */
+struct roster_node *roster_by_id(struct roster *roster, uint32_t id);
+
+/* Whether it is idle and holds the state of this position. */
+bool roster_holds(const struct roster_node *node, const struct position *position);
+uint32_t roster_holders(struct roster *roster, const struct position *position);
+
+/* Whether it is idle and has continued from this position. */
+bool roster_is_ahead(const struct roster_node *node, const struct position *position);
+
+/* A message in the node's view; roster_ask also waits for its STATUS. */
+struct action *roster_send(struct roster *roster, const struct roster_node *node,
+                           struct message head);
+struct action *roster_ask(struct roster *roster, struct roster_node *node, struct message head);
+
+/* roster_ask with the position's step, hash and scores. */
+void roster_ask_at(struct roster *roster, struct roster_node *node, struct message head,
+                   const struct position *position);
+
+/* Makes it abandon its work and report its state. */
+void roster_halt(struct roster *roster, struct roster_node *node, uint64_t step);
+
+/* The same, but it measures its speed again and the run goes on without it until it answers. */
+void roster_set_aside(struct roster *roster, struct roster_node *node, uint64_t step);
+
+/* false: malformed or out of place. */
+bool roster_on_status(struct roster *roster, struct roster_node *node, const struct input *input);
+
+#endif

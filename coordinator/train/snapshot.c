@@ -1,0 +1,103 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/train/snapshot.h>
+
+#include <stdlib.h>
+
+enum {
+    SOURCES_MAX = 8, /* more would only queue at the coordinator's link */
+    INTERVAL_COSTS = 50,
+    ASSUMED_NS_PER_FLOAT = 320, /* 100 Mbit/s */
+    ASSUMED_COST_MAX_NS = 2000000000
+};
+
+/* calloc leaves large blocks untouched, so the event loop never stalls to clear one. */
+bool snapshot_open(struct snapshot *snapshot, size_t floats)
+{
+    const uint64_t cost_ns =
+        floats > TRAINING_STATE_FLOATS ? (uint64_t)floats * ASSUMED_NS_PER_FLOAT : 0;
+
+    *snapshot =
+        (struct snapshot){.floats = floats,
+                          .state = calloc(floats + 1, sizeof(float)),
+                          .cost_ns = cost_ns < ASSUMED_COST_MAX_NS ? cost_ns : ASSUMED_COST_MAX_NS};
+    return snapshot->state != NULL;
+}
+
+void snapshot_close(struct snapshot *snapshot)
+{
+    free(snapshot->state);
+    free(snapshot->incoming);
+}
+
+bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
+                    const struct position *position, size_t first, size_t count)
+{
+    const uint32_t holders = roster_holders(roster, position);
+    const size_t slice =
+        count / (holders < SOURCES_MAX ? holders : SOURCES_MAX) + TRAINING_STATE_FLOATS;
+    const size_t end = first + count;
+
+    if (!snapshot->incoming)
+        snapshot->incoming = calloc(snapshot->floats + 1, sizeof(float));
+    if (!snapshot->incoming)
+        return false;
+    snapshot->count = snapshot->missing = count;
+    snapshot->started_ns = roster->members->now;
+    for (struct roster_node *node = NULL; first < end && (node = roster_next(roster, node));) {
+        if (!roster_holds(node, position))
+            continue;
+        node->fetch_at = first;
+        node->fetch_end = first = end - first < slice ? end : first + slice;
+        roster_ask(roster, node,
+                   (struct message){.kind = MSG_FETCH,
+                                    .step = position->step,
+                                    .aux = node->fetch_at,
+                                    .hash = node->fetch_end});
+    }
+    return true;
+}
+
+bool snapshot_on_state(struct snapshot *snapshot, struct roster_node *node,
+                       const struct input *input)
+{
+    const size_t count = input->body_len / sizeof(float);
+
+    if (count == 0 || input->head.aux != node->fetch_at || count > node->fetch_end - node->fetch_at)
+        return false;
+    memcpy(snapshot->incoming + node->fetch_at, input->body, count * sizeof(float));
+    node->fetch_at += count;
+    snapshot->missing -= count;
+    return true;
+}
+
+void snapshot_commit(struct snapshot *snapshot, const struct position *position, uint64_t now_ns)
+{
+    float *old = snapshot->state;
+
+    assert(snapshot->missing == 0);
+    assert(snapshot->count == snapshot->floats);
+    snapshot->state = snapshot->incoming;
+    snapshot->incoming = old;
+    snapshot->position = *position;
+    snapshot->cost_ns = now_ns - snapshot->started_ns;
+    snapshot->taken_ns = now_ns;
+}
+
+bool snapshot_is_due(const struct snapshot *snapshot, uint64_t now_ns)
+{
+    return now_ns - snapshot->taken_ns >= INTERVAL_COSTS * snapshot->cost_ns;
+}
+
+void snapshot_send(const struct snapshot *snapshot, struct roster *roster, struct roster_node *node)
+{
+    for (size_t at = 0; at < snapshot->floats; at += TRAINING_STATE_FLOATS) {
+        struct action *action =
+            roster_send(roster, node, (struct message){.kind = MSG_STATE, .aux = at});
+        const size_t left = snapshot->floats - at;
+
+        action->body = snapshot->state + at;
+        action->body_len =
+            sizeof(float) * (left < TRAINING_STATE_FLOATS ? left : TRAINING_STATE_FLOATS);
+    }
+    roster_ask_at(roster, node, (struct message){.kind = MSG_LOADED}, &snapshot->position);
+}

@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_TRAIN_SNAPSHOT_H
+#define COORDINATOR_TRAIN_SNAPSHOT_H
+
+/*
+ * The coordinator's copy of the training state.  It is fetched from the nodes in slices, written to
+ * checkpoints, and sent to nodes that lack the state.  A fetch goes to a second buffer, so the last
+ * complete copy survives the loss of every node.
+ */
+
+#include <coordinator/train/roster.h>
+
+struct snapshot {
+    size_t floats; /* of the state, laid out as in train/replica.h */
+    float *state;
+    struct position position;
+    uint64_t cost_ns;  /* of a complete fetch: estimated, then measured */
+    uint64_t taken_ns; /* when the last one ended */
+
+    float *incoming; /* of the fetch in progress, or of a finished partial one */
+    size_t count, missing;
+    uint64_t started_ns;
+};
+
+/* The state starts as zeros.  false: out of memory. */
+bool snapshot_open(struct snapshot *snapshot, size_t floats);
+void snapshot_close(struct snapshot *snapshot);
+
+/* Asks nodes that hold `position` for `count` floats of their state.  false: out of memory. */
+bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
+                    const struct position *position, size_t first, size_t count);
+
+/* false: the message was not asked for. */
+bool snapshot_on_state(struct snapshot *snapshot, struct roster_node *node,
+                       const struct input *input);
+
+/* Makes a finished fetch of the whole state the current copy. */
+void snapshot_commit(struct snapshot *snapshot, const struct position *position, uint64_t now_ns);
+
+/* Whether a new copy would keep the time spent on them under 2 %. */
+bool snapshot_is_due(const struct snapshot *snapshot, uint64_t now_ns);
+
+void snapshot_send(const struct snapshot *snapshot, struct roster *roster,
+                   struct roster_node *node);
+
+#endif

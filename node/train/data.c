@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: MIT */
+#include <node/train/data.h>
+
+#include <cluster/util/text.h>
+
+#include <string.h>
+
+static bool same(const struct nn_digest *digest, const struct body_set *want)
+{
+    return memcmp(digest->bytes, want->digest, sizeof digest->bytes) == 0;
+}
+
+static bool complete(const struct nn_dataset *data)
+{
+    for (uint64_t id = 0; id < nn_dataset_count(data); id++)
+        if (!nn_dataset_has(data, id))
+            return false;
+    return true;
+}
+
+/* What a digest does not promise when it was made up. */
+static bool fits(const struct nn_dataset *data, const struct body_set *want)
+{
+    return nn_dataset_count(data) == want->count &&
+           nn_dataset_sample_bytes(data) == want->sample_bytes &&
+           nn_dataset_element(data) == want->element && nn_dataset_targets(data) == want->targets;
+}
+
+/* The set in these files, if its contents are the wanted ones. */
+static struct nn_dataset *read_set(const struct body_set *want, const char *images,
+                                   const char *labels, uint32_t classes)
+{
+    struct nn_dataset *data;
+    struct nn_digest digest;
+    struct nn_error error;
+    int err;
+
+    if (want->column[0])
+        err = (want->targets > 0 ? nn_dataset_read_table_targets : nn_dataset_read_table)(
+            &data, images, want->column, want->count, classes, &error);
+    else
+        err = (want->targets > 0 ? nn_dataset_read_targets : nn_dataset_read)(
+            &data, images, labels, want->count, classes, &error);
+    if (err < 0)
+        return NULL;
+    digest = nn_dataset_digest(data);
+    if (same(&digest, want) && fits(data, want))
+        return data;
+    nn_dataset_free(data);
+    return NULL;
+}
+
+static struct nn_dataset *read_from(const struct body_set *want, const char *dir, uint32_t classes)
+{
+    const char *images = strrchr(want->images, '/');
+    const char *labels = strrchr(want->labels, '/');
+    char path[2][2 * BODY_PATH_MAX];
+
+    text_format(path[0], sizeof path[0], "%s/%s", dir, images ? images + 1 : want->images);
+    text_format(path[1], sizeof path[1], "%s/%s", dir, labels ? labels + 1 : want->labels);
+    return read_set(want, path[0], path[1], classes);
+}
+
+/* In place of the one at `idx`; those before it move on. */
+static void put_first(struct data_store *store, size_t idx, struct data_kept kept)
+{
+    memmove(&store->sets[1], &store->sets[0], idx * sizeof store->sets[0]);
+    store->sets[0] = kept;
+}
+
+/* A model with fewer outputs than that of an earlier run may have none for some label. */
+static bool serves(const struct data_kept *kept, const struct body_set *want, uint32_t classes)
+{
+    return kept->data && same(&kept->digest, want) && fits(kept->data, want) &&
+           kept->classes <= classes;
+}
+
+int data_find(struct data_store *store, const struct body_set *want, const char *dir,
+              uint32_t classes, struct nn_dataset **out, bool *has_all)
+{
+    struct data_kept kept = {.classes = classes};
+    int err;
+
+    memcpy(kept.digest.bytes, want->digest, sizeof want->digest);
+    for (size_t i = 0; i < DATA_STORE_MAX; i++) {
+        if (!serves(&store->sets[i], want, classes))
+            continue;
+        kept.data = store->sets[i].data;
+        if (complete(kept.data)) /* no other labels will come */
+            kept.classes = store->sets[i].classes;
+        put_first(store, i, kept);
+        *out = kept.data;
+        *has_all = complete(kept.data);
+        return 0;
+    }
+    if (dir && dir[0])
+        kept.data = read_from(want, dir, classes);
+    if (!kept.data)
+        kept.data = read_set(want, want->images, want->labels, classes);
+    *has_all = kept.data != NULL;
+    if (!kept.data) {
+        err = nn_dataset_open(&kept.data, want->count, want->sample_bytes, want->element,
+                              want->targets);
+        if (err < 0)
+            return err;
+    }
+    nn_dataset_free(store->sets[DATA_STORE_MAX - 1].data);
+    put_first(store, DATA_STORE_MAX - 1, kept);
+    *out = kept.data;
+    return 0;
+}
+
+void data_store_close(struct data_store *store)
+{
+    for (size_t i = 0; i < DATA_STORE_MAX; i++)
+        nn_dataset_free(store->sets[i].data);
+    memset(store, 0, sizeof *store);
+}

@@ -1,0 +1,273 @@
+/* SPDX-License-Identifier: MIT */
+#include <node/train/engine.h>
+
+#include <cluster/util/memory.h>
+#include <cluster/util/text.h>
+#include <train/optimizers.h>
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* Values of the leaves that all threads learn from at once: a coordinator's wish is not to take the
+ * memory of this machine. */
+enum { LEAVES_FLOATS_MAX = 1 << 28 };
+
+void engine_close(struct engine *engine)
+{
+    supply_close(&engine->supplies[BODY_TRAIN]);
+    supply_close(&engine->supplies[BODY_TEST]);
+    replica_free(engine->replica);
+    if (engine->model != engine->loan.model)
+        nn_model_free(engine->model);
+    engine->replica = NULL;
+    engine->model = NULL;
+    engine->has_state = false;
+}
+
+static int open_replica(struct engine *engine, struct nn_error *error)
+{
+    const struct body_welcome *welcome = &engine->welcome;
+    const struct nn_optim optim = optimizer_of(&welcome->optim, &engine->schedule);
+    const struct replica_config config = {
+        .leaves = {.model = engine->model,
+                   .train = engine->train,
+                   .test = engine->test,
+                   .schedule = engine->schedule,
+                   .normalize = {welcome->scale, welcome->mean, welcome->deviation},
+                   .augment = welcome->augment,
+                   .optim = optim,
+                   .seed = welcome->seed,
+                   .threads = engine->threads},
+        .update =
+            welcome->rounds.workers > 0 ? optimizer_outer(welcome->rounds.outer_momentum) : optim,
+        .keeps_best = welcome->keeps_best,
+    };
+    const int err = replica_open(&engine->replica, &config, error);
+
+    if (err < 0)
+        return err;
+    engine->state_floats =
+        engine->parameters * (1 + nn_optim_vectors(&config.update) + config.keeps_best);
+    /* Most runs start from these weights, which then need not be sent. */
+    nn_model_init(engine->model, welcome->seed, replica_state(engine->replica));
+    engine_set_state(engine, 0,
+                     nn_hash64(replica_state(engine->replica), engine->parameters * sizeof(float)),
+                     &(struct scores){.stale = 0});
+    return 0;
+}
+
+static int find_data(struct engine *engine, struct nn_error *error)
+{
+    const uint32_t classes = (uint32_t)nn_model_outputs(engine->model);
+    const struct body_welcome *welcome = &engine->welcome;
+    bool has_all;
+    int err = data_find(engine->store, &welcome->train, engine->data_dir, classes, &engine->train,
+                        &has_all);
+
+    if (err == 0 && welcome->test.count > 0)
+        err = data_find(engine->store, &welcome->test, engine->data_dir, classes, &engine->test,
+                        &has_all);
+    if (err < 0)
+        text_format(error->text, sizeof error->text, "not enough memory for the samples");
+    return err;
+}
+
+static bool augment_fits(const struct body_augment *augment, size_t inputs)
+{
+    uint64_t pixels = (uint64_t)augment->height * augment->width;
+
+    return augment->channels == 0 ||
+           (pixels > 0 && pixels <= inputs && augment->channels * pixels == inputs);
+}
+
+static bool answers_fit(const struct nn_model *model, const struct body_set *set)
+{
+    return set->targets == 0 ||
+           (set->targets == nn_model_outputs(model) && nn_model_loss(model) != NN_CROSS_ENTROPY);
+}
+
+__attribute__((format(printf, 2, 3))) static int invalid(struct nn_error *error, const char *format,
+                                                         ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(error->text, sizeof error->text, format, args);
+    va_end(args);
+    return NN_EINVAL;
+}
+
+static int check_samples(const struct body_welcome *welcome, const struct nn_model *model,
+                         struct nn_error *error)
+{
+    const struct nn_normalize normalize = {welcome->scale, welcome->mean, welcome->deviation};
+    const struct body_set *train = &welcome->train, *test = &welcome->test;
+    const struct body_augment *augment = &welcome->augment;
+    const size_t inputs = nn_model_inputs(model);
+
+    if (!nn_normalize_ok(&normalize))
+        return invalid(
+            error,
+            "data.normalize (scale %g, mean %g, deviation %g) gives values that are not finite",
+            welcome->scale, welcome->mean, welcome->deviation);
+    if (!answers_fit(model, train))
+        return invalid(error,
+                       "samples have %u targets; expected labels, or %zu targets with a loss other "
+                       "than cross_entropy",
+                       train->targets, nn_model_outputs(model));
+    const size_t bytes = nn_sample_bytes(inputs, train->element, train->targets);
+    if (train->sample_bytes != bytes)
+        return invalid(error, "a sample has %u bytes; the model expects %zu", train->sample_bytes,
+                       bytes);
+    if (test->count > 0 && (test->sample_bytes != bytes || test->element != train->element ||
+                            test->targets != train->targets))
+        return invalid(error,
+                       "test samples (%u bytes, %u targets) must have the size and element type of "
+                       "training samples (%zu bytes, %u targets)",
+                       test->sample_bytes, test->targets, bytes, train->targets);
+    if (!augment_fits(augment, inputs))
+        return invalid(error, "data.augment expects %u x %u x %u images; a sample has %zu values",
+                       augment->channels, augment->height, augment->width, inputs);
+    return 0;
+}
+
+/* What the coordinator says must fit together before anything relies on it. */
+static int check(const struct engine *engine, struct nn_error *error)
+{
+    const struct body_welcome *welcome = &engine->welcome;
+    const uint64_t floats =
+        (uint64_t)welcome->leaf * nn_model_inputs(engine->model) * engine->threads;
+
+    if (welcome->parameters != engine->parameters)
+        return invalid(
+            error, "the model has %zu parameters on this node but %" PRIu64 " on the coordinator",
+            engine->parameters, welcome->parameters);
+    if (welcome->train.count == 0)
+        return invalid(error, "the training set has no samples");
+    if (welcome->eval_leaf != SCHEDULE_EVAL_LEAF)
+        return invalid(error, "the evaluation leaf size is %u; expected %d", welcome->eval_leaf,
+                       SCHEDULE_EVAL_LEAF);
+    const uint64_t leaves[] = {schedule_leaves_max(&engine->schedule),
+                               schedule_pieces_max(&engine->schedule),
+                               schedule_eval_leaves(welcome->test.count)};
+    for (size_t i = 0; i < sizeof leaves / sizeof *leaves; i++)
+        if (leaves[i] > TREE_LEAVES_MAX)
+            return invalid(error, "a step has %" PRIu64 " leaves; the maximum is %d", leaves[i],
+                           TREE_LEAVES_MAX);
+    if (welcome->leaf > SCHEDULE_LEAF_MAX)
+        return invalid(error, "train.leaf is %u; the maximum is %d", welcome->leaf,
+                       SCHEDULE_LEAF_MAX);
+    if (floats > LEAVES_FLOATS_MAX)
+        return invalid(error,
+                       "input buffers need %" PRIu64
+                       " bytes; the maximum is 1 GiB (reduce --threads or train.leaf)",
+                       floats * sizeof(float));
+    return check_samples(welcome, engine->model, error);
+}
+
+static uint32_t leaf_max(const struct engine *engine)
+{
+    return schedule_leaf_max(&engine->schedule, engine->welcome.test.count);
+}
+
+/* A lower bound: weights, gradient, optimizer state and each thread's activations. */
+static double bytes_of(const struct engine *engine)
+{
+    const struct nn_optim optim = optimizer_of(&engine->welcome.optim, &engine->schedule);
+    const double leaf = (double)nn_model_cost(engine->model, leaf_max(engine), false).arena_bytes;
+
+    return (2.0 + nn_optim_vectors(&optim) + engine->welcome.keeps_best) * sizeof(float) *
+               (double)engine->parameters +
+           leaf * engine->threads;
+}
+
+static int load(struct engine *engine, struct nn_error *error)
+{
+    const struct body_welcome *welcome = &engine->welcome;
+    int err = nn_model_open(&engine->model, welcome->model, welcome->model_len, error);
+
+    if (err < 0)
+        return err;
+    engine->parameters = nn_model_parameters(engine->model);
+    err = check(engine, error);
+    if (err < 0)
+        return err;
+    if (bytes_of(engine) > memory_here() ||
+        nn_fingerprint(engine->model, welcome->seed, welcome->leaf, &engine->fingerprint) < 0) {
+        text_format(error->text, sizeof error->text,
+                    "not enough memory: %zu parameters and leaves of %u samples on %u threads need "
+                    "at least %.0f bytes",
+                    engine->parameters, leaf_max(engine), engine->threads, bytes_of(engine));
+        return NN_ENOMEM;
+    }
+    return find_data(engine, error);
+}
+
+static int build(struct engine *engine, const uint8_t *body, size_t len, struct nn_error *error)
+{
+    const struct body_welcome *welcome = &engine->welcome;
+    int err = 0;
+
+    engine_close(engine);
+    if (!body_welcome_decode(&engine->welcome, body, len))
+        return invalid(error, "the coordinator's description of the run is malformed");
+    engine->schedule = (struct schedule){.samples = welcome->train.count,
+                                         .batch = welcome->batch,
+                                         .leaf = welcome->leaf,
+                                         .epochs = welcome->epochs,
+                                         .drop_last = welcome->drop_last,
+                                         .workers = welcome->rounds.workers,
+                                         .sync_every = welcome->rounds.sync_every};
+    engine->model = engine->loan.model;
+    engine->train = engine->loan.train;
+    engine->test = engine->loan.test;
+    engine->parameters = welcome->parameters;
+    if (!engine->model)
+        err = load(engine, error);
+    return err < 0 ? err : open_replica(engine, error);
+}
+
+int engine_prepare(struct engine *engine, const struct message *head, const uint8_t *body,
+                   struct nn_error *error)
+{
+    const uint64_t hash = nn_hash64(body, head->body_len);
+    const bool continues = hash == engine->welcome_hash &&
+                           (head->run_id == engine->run_id || head->aux == PURPOSE_RESUMED);
+    int err = 0;
+
+    if (!continues || !engine->replica || engine->diverged)
+        err = build(engine, body, head->body_len, error);
+    for (uint32_t set = BODY_TRAIN; err == 0 && set <= BODY_TEST; set++)
+        err = supply_open(&engine->supplies[set], set == BODY_TEST ? engine->test : engine->train,
+                          set, nn_model_outputs(engine->model));
+    engine->welcome_hash = hash;
+    engine->run_id = head->run_id;
+    if (err < 0)
+        engine_close(engine);
+    return err;
+}
+
+void engine_set_state(struct engine *engine, uint64_t step, uint64_t hash,
+                      const struct scores *scores)
+{
+    engine->has_state = true;
+    engine->diverged = false;
+    engine->step = engine->loaded = step;
+    engine->scores = *scores;
+    engine_report(engine, step)->hash = hash;
+}
+
+struct step_report *engine_report(struct engine *engine, uint64_t steps)
+{
+    return &engine->history[steps % (TRAINING_RUN_MAX + 1)];
+}
+
+bool engine_remembers(const struct engine *engine, uint64_t steps)
+{
+    return engine->has_state && steps >= engine->loaded && steps <= engine->step &&
+           engine->step - steps <= TRAINING_RUN_MAX;
+}

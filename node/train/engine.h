@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NODE_TRAIN_ENGINE_H
+#define NODE_TRAIN_ENGINE_H
+
+/*
+ * What a training run needs on a node: model, samples and the replicated state.  It outlives the
+ * connection, so a node that rejoins the same run, or a resumed one, still has its state.
+ */
+
+#include <cluster/proto/training.h>
+#include <node/train/data.h>
+#include <node/train/supply.h>
+#include <train/replica.h>
+
+/* What a node inside the coordinator's process borrows instead of loading it. */
+struct engine_loan {
+    struct nn_model *model; /* NULL: nothing is borrowed */
+    struct nn_dataset *train, *test;
+};
+
+struct engine {
+    /* Set once. */
+    uint32_t threads;
+    const char *data_dir;
+    struct data_store *store;
+    struct engine_loan loan;
+
+    uint64_t run_id, welcome_hash;
+    struct body_welcome welcome; /* its model text is valid only during engine_prepare */
+    struct nn_model *model;
+    struct schedule schedule;
+    struct nn_dataset *train, *test; /* borrowed from the store; test may be NULL */
+    struct supply supplies[2];       /* by enum body_which */
+    struct replica *replica;
+    size_t parameters, state_floats;
+    uint64_t fingerprint;
+
+    bool has_state;
+    bool diverged;   /* a step that was not finite has changed the optimizer's state */
+    uint64_t step;   /* steps applied */
+    uint64_t loaded; /* of these, not computed here */
+    struct scores scores;
+    struct step_report history[TRAINING_RUN_MAX + 1];
+};
+
+/* Builds everything from WELCOME, or keeps what is there.  Slow: for the compute thread.  Negative
+ * nn_err, with one line in `error`. */
+int engine_prepare(struct engine *engine, const struct message *head, const uint8_t *body,
+                   struct nn_error *error);
+void engine_close(struct engine *engine);
+
+/* Declares that the state is that after `step` steps. */
+void engine_set_state(struct engine *engine, uint64_t step, uint64_t hash,
+                      const struct scores *scores);
+
+/* The history entry of the step that brought the count to `steps`, and whether it is still valid.
+ */
+struct step_report *engine_report(struct engine *engine, uint64_t steps);
+bool engine_remembers(const struct engine *engine, uint64_t steps);
+
+#endif

@@ -1,0 +1,325 @@
+/* SPDX-License-Identifier: MIT */
+#include <node/train/trainer.h>
+
+#include <stdlib.h>
+
+static const char bad_request[] = "the coordinator sent a request that does not fit the run";
+
+void trainer_init(struct trainer *trainer, struct uplink *uplink)
+{
+    trainer->uplink = trainer->peers.uplink = trainer->stepper.uplink = uplink;
+    trainer->peers.deadline_ns = UINT64_MAX;
+    trainer->stepper.engine = &trainer->engine;
+    trainer->stepper.peers = &trainer->peers;
+    trainer->job.trainer = trainer;
+}
+
+void trainer_close(struct trainer *trainer)
+{
+    stepper_halt(&trainer->stepper);
+    engine_close(&trainer->engine);
+    free(trainer->job.results);
+}
+
+static void halt(struct trainer *trainer)
+{
+    stepper_halt(&trainer->stepper);
+    trainer->request.kind = 0;
+    trainer->evals_count = 0;
+    trainer->loaded_floats = 0;
+}
+
+void trainer_on_lost(struct trainer *trainer)
+{
+    halt(trainer);
+    peers_close_all(&trainer->peers);
+}
+
+/* ---------- evaluating and measuring ---------- */
+
+static void run_job(struct job *job)
+{
+    const struct trainer_job *self = (const struct trainer_job *)job;
+    struct replica *replica = self->trainer->engine.replica;
+
+    if (job->kind == JOB_MEASURE)
+        replica_rehearse(replica);
+    else
+        replica_evaluate(replica, (struct span){self->request.first, self->request.count},
+                         self->results);
+}
+
+static void start_job(struct trainer *trainer, enum job_kind kind, double samples)
+{
+    trainer->job.job = (struct job){run_job, kind, samples};
+    uplink_compute(trainer->uplink, &trainer->job.job);
+}
+
+/* Requests the samples that are missing. */
+static bool has_test_samples(struct trainer *trainer, const struct message *eval)
+{
+    struct supply *supply = &trainer->engine.supplies[BODY_TEST];
+    const struct slice last =
+        schedule_eval_leaf(nn_dataset_count(supply->data), eval->first + eval->count - 1);
+    const uint64_t end = last.position + last.count;
+    uint64_t id = (uint64_t)eval->first * SCHEDULE_EVAL_LEAF;
+
+    while (id < end && nn_dataset_has(supply->data, id))
+        id++;
+    if (id == end)
+        return true;
+    if (supply_is_low(supply)) {
+        while (id < end && supply_want(supply, id))
+            id++;
+        supply_flush(supply, trainer->uplink);
+    }
+    return false;
+}
+
+static const char *start_eval(struct trainer *trainer)
+{
+    struct trainer_job *job = &trainer->job;
+
+    job->request = trainer->evals[0];
+    memmove(trainer->evals, trainer->evals + 1, --trainer->evals_count * sizeof *trainer->evals);
+    free(job->results);
+    job->results = calloc(job->request.count, sizeof *job->results);
+    if (!job->results)
+        return "not enough memory to evaluate";
+    start_job(trainer, JOB_EVALUATE, (double)job->request.count * SCHEDULE_EVAL_LEAF);
+    return NULL;
+}
+
+static void send_evaluated(struct trainer *trainer)
+{
+    const struct nn_result *results = trainer->job.results;
+    struct message head = trainer->job.request;
+    uint8_t *body;
+
+    head.kind = MSG_EVALUATED;
+    body = actions_new_body(trainer->uplink->out, uplink_send(trainer->uplink, head),
+                            body_evaluated_len(head.count));
+    for (uint32_t i = 0; body && i < head.count; i++)
+        body_evaluated_put(body, i,
+                           &(struct body_result){results[i].loss, (uint32_t)results[i].correct});
+}
+
+/* A virtual worker takes several steps of several leaves each. */
+static uint64_t rehearsals_per_leaf(const struct engine *engine)
+{
+    const struct schedule *schedule = &engine->schedule;
+
+    if (schedule->workers == 0)
+        return 1;
+    return (uint64_t)schedule_work(schedule, 0, 0).steps *
+           ((schedule_pieces_max(schedule) + engine->threads - 1) / engine->threads);
+}
+
+void trainer_on_computed(struct trainer *trainer, const struct input *input)
+{
+    const struct trainer_job *job = &trainer->job;
+
+    if (input->job != job)
+        stepper_on_computed(&trainer->stepper, input);
+    else if (job->job.kind == JOB_MEASURE)
+        trainer->measured_ns = (input->busy_ns + 1) * rehearsals_per_leaf(&trainer->engine);
+    else if (job->request.view == trainer->uplink->view)
+        send_evaluated(trainer);
+}
+
+/* ---------- requests ---------- */
+
+static bool holds(const struct engine *engine, uint64_t step)
+{
+    return engine->has_state && engine->step == step;
+}
+
+static const char *on_view(struct trainer *trainer, const struct input *input)
+{
+    struct view view;
+
+    if (!view_decode(&view, input->body, input->body_len) ||
+        view.cuts[view.group.size] != schedule_leaves_max(&trainer->engine.schedule))
+        return bad_request;
+    trainer->uplink->view = input->head.view;
+    peers_set_view(&trainer->peers, &view);
+    return stepper_set_view(&trainer->stepper, &view);
+}
+
+static const char *on_run(struct trainer *trainer, const struct input *input)
+{
+    const struct message *head = &input->head;
+    struct engine *engine = &trainer->engine;
+    struct wire_reader r = wire_reader(input->body, input->body_len);
+    const struct scores scores = scores_read(&r);
+
+    if (!read_done(&r) || !trainer->stepper.collective || !holds(engine, head->step) ||
+        head->count == 0 || head->count > TRAINING_RUN_MAX ||
+        head->count > schedule_steps(&engine->schedule) - head->step)
+        return bad_request;
+    engine->scores = scores;
+    stepper_run(&trainer->stepper, head->count);
+    return NULL;
+}
+
+/* The state is lent, not copied: STATUS follows it on an ordered channel, and nothing changes the
+ * state until the coordinator has answered that. */
+static const char *on_fetch(struct trainer *trainer, const struct message *head)
+{
+    const struct engine *engine = &trainer->engine;
+    const uint64_t end = head->hash;
+
+    if (!holds(engine, head->step) || end > engine->state_floats)
+        return bad_request;
+    for (uint64_t at = head->aux; at < end; at += TRAINING_STATE_FLOATS) {
+        struct action *action =
+            uplink_send(trainer->uplink, (struct message){.kind = MSG_STATE, .aux = at});
+
+        action->body = replica_state(engine->replica) + at;
+        action->body_len =
+            sizeof(float) * (end - at < TRAINING_STATE_FLOATS ? end - at : TRAINING_STATE_FLOATS);
+    }
+    return NULL;
+}
+
+static const char *on_state(struct trainer *trainer, const struct input *input)
+{
+    struct engine *engine = &trainer->engine;
+    const size_t count = input->body_len / sizeof(float);
+
+    if (input->head.aux != trainer->loaded_floats ||
+        count > engine->state_floats - trainer->loaded_floats)
+        return bad_request;
+    engine->has_state = false;
+    memcpy(replica_state(engine->replica) + trainer->loaded_floats, input->body,
+           count * sizeof(float));
+    trainer->loaded_floats += count;
+    return NULL;
+}
+
+static const char *on_loaded(struct trainer *trainer, const struct input *input)
+{
+    struct engine *engine = &trainer->engine;
+    struct wire_reader r = wire_reader(input->body, input->body_len);
+    const struct scores scores = scores_read(&r);
+
+    if (!read_done(&r) || trainer->loaded_floats != engine->state_floats ||
+        input->head.step > schedule_steps(&engine->schedule))
+        return bad_request;
+    trainer->loaded_floats = 0;
+    engine_set_state(engine, input->head.step, input->head.hash, &scores);
+    return NULL;
+}
+
+static const char *on_eval(struct trainer *trainer, const struct message *head)
+{
+    const uint64_t leaves = schedule_eval_leaves(trainer->engine.welcome.test.count);
+
+    if (trainer->request.kind != 0 || !holds(&trainer->engine, head->step) ||
+        trainer->evals_count == TRAINING_EVALS_MAX || head->count == 0 ||
+        (uint64_t)head->first + head->count > leaves)
+        return bad_request;
+    trainer->evals[trainer->evals_count++] = *head;
+    return NULL;
+}
+
+/* A request that needs an idle node. */
+static const char *on_request(struct trainer *trainer, const struct input *input)
+{
+    const struct message *head = &input->head;
+
+    if (trainer->request.kind != 0 || trainer->uplink->jobs > 0 || trainer->evals_count > 0)
+        return bad_request;
+    if (head->kind == MSG_STATE)
+        return on_state(trainer, input);
+    trainer->request = *head;
+    if (head->kind == MSG_VIEW)
+        return on_view(trainer, input);
+    if (head->kind == MSG_RUN)
+        return on_run(trainer, input);
+    if (head->kind == MSG_FETCH)
+        return on_fetch(trainer, head);
+    if (head->kind == MSG_LOADED)
+        return on_loaded(trainer, input);
+    if (head->kind != MSG_HISTORY || !engine_remembers(&trainer->engine, head->step))
+        return bad_request;
+    stepper_send_reports(&trainer->stepper, head->step);
+    return NULL;
+}
+
+const char *trainer_on_message(struct trainer *trainer, const struct input *input)
+{
+    const struct message *head = &input->head;
+
+    trainer->messages += head->kind == MSG_CHUNK || head->kind == MSG_SAMPLES;
+    if (head->kind == MSG_CHUNK)
+        return stepper_on_chunk(&trainer->stepper, input);
+    if (head->kind == MSG_SAMPLES && head->first <= BODY_TEST)
+        return supply_on_samples(&trainer->engine.supplies[head->first], input->body,
+                                 input->body_len);
+    if (head->kind == MSG_EVAL)
+        return on_eval(trainer, head);
+    if (head->kind == MSG_POLL) {
+        uplink_send(trainer->uplink, (struct message){.kind = MSG_ACTIVITY,
+                                                      .first = trainer->uplink->jobs > 0,
+                                                      .count = (uint32_t)trainer->messages,
+                                                      .aux = stepper_waited_ns(&trainer->stepper)});
+        return NULL;
+    }
+    if (head->kind != MSG_HALT)
+        return on_request(trainer, input);
+    halt(trainer);
+    trainer->uplink->view = head->view;
+    trainer->request = *head;
+    trainer->wants_measure |= head->aux != 0;
+    return NULL;
+}
+
+static void send_status(struct trainer *trainer)
+{
+    struct engine *engine = &trainer->engine;
+    struct uplink *uplink = trainer->uplink;
+    struct rdt_stats stats = {.size = sizeof stats};
+    struct status status = {.has_state = engine->has_state,
+                            .step = engine->step,
+                            .hash = engine_report(engine, engine->step)->hash,
+                            .scores = engine->scores};
+    uint8_t body[TRAINING_BODY_MAX];
+    struct wire_writer w = wire_writer(body, sizeof body);
+
+    if (trainer->request.kind == MSG_HALT && engine_remembers(engine, trainer->request.step))
+        status.asked_hash = engine_report(engine, trainer->request.step)->hash;
+    stepper_report(&trainer->stepper, &status);
+    peers_report(&trainer->peers, &status);
+    if (trainer->measured_ns > 0)
+        status.leaf_ns = trainer->measured_ns;
+    if (uplink->ep)
+        rdt_endpoint_stats(uplink->ep, &stats);
+    status.bytes_sent = stats.bytes_sent - trainer->stats.bytes_sent;
+    status.bytes_retransmitted = stats.payload_retransmitted - trainer->stats.payload_retransmitted;
+    status_write(&w, &status);
+    actions_copy_body(uplink->out, uplink_send(uplink, (struct message){.kind = MSG_STATUS}), body,
+                      w.len);
+    trainer->stats = stats;
+    trainer->measured_ns = 0;
+    trainer->request.kind = 0;
+}
+
+const char *trainer_advance(struct trainer *trainer)
+{
+    const char *error = stepper_advance(&trainer->stepper);
+
+    if (error || trainer->uplink->jobs > 0 || trainer->stepper.state != STEPPER_IDLE)
+        return error;
+    if (trainer->evals_count > 0)
+        return has_test_samples(trainer, trainer->evals) ? start_eval(trainer) : NULL;
+    if (trainer->wants_measure) {
+        trainer->wants_measure = false;
+        start_job(trainer, JOB_MEASURE,
+                  (double)trainer->engine.schedule.leaf * trainer->engine.threads);
+    } else if (trainer->request.kind != 0 &&
+               (trainer->request.kind != MSG_VIEW || peers_are_settled(&trainer->peers))) {
+        send_status(trainer);
+    }
+    return NULL;
+}

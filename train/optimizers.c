@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: MIT */
+#include <train/optimizers.h>
+
+#include <assert.h>
+
+static_assert((int)BODY_OPTIMIZER_MAX == (int)NN_RMSPROP, "numbers on the wire are those of nn");
+static_assert((int)BODY_RATE_MAX == (int)NN_RATE_STEP, "likewise");
+
+struct nn_optim optimizer_of(const struct body_optim *optim, const struct schedule *schedule)
+{
+    return (struct nn_optim){.kind = (enum nn_optim_kind)optim->optimizer,
+                             .lr = optim->lr,
+                             .momentum = optim->momentum,
+                             .beta1 = optim->beta1,
+                             .beta2 = optim->beta2,
+                             .epsilon = optim->epsilon,
+                             .weight_decay = optim->weight_decay,
+                             .clip = optim->clip,
+                             .rate = (enum nn_rate)optim->rate,
+                             .rate_factor = optim->rate_factor,
+                             .rate_every = optim->rate_every,
+                             .warmup = optim->warmup,
+                             .steps = schedule_epoch_batches(schedule) * schedule->epochs};
+}
+
+struct nn_optim optimizer_outer(double momentum)
+{
+    return (struct nn_optim){.kind = momentum > 0 ? NN_MOMENTUM : NN_SGD,
+                             .lr = 1,
+                             .momentum = momentum,
+                             .moving_rate = 1};
+}

@@ -1,0 +1,17 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef TRAIN_OPTIMIZERS_H
+#define TRAIN_OPTIMIZERS_H
+
+/* The optimizers of a run, from their description in WELCOME. */
+
+#include <cluster/proto/body.h>
+#include <cluster/schedule/schedule.h>
+#include <nn/nn.h>
+
+/* Of steps; in rounds, of the virtual workers' local steps. */
+struct nn_optim optimizer_of(const struct body_optim *optim, const struct schedule *schedule);
+
+/* Of rounds: averaging is a step of length 1 along the mean weight delta. */
+struct nn_optim optimizer_outer(double momentum);
+
+#endif
