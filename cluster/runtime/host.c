@@ -213,11 +213,12 @@ static uint32_t datagram_max(const struct host_config *config)
 
 struct rdt_config host_transport_config(uint32_t connections_max)
 {
-    return (struct rdt_config){.size = sizeof(struct rdt_config),
-                               .connections_max = connections_max,
-                               .busy_max = connections_max < BUSY_MAX ? connections_max : BUSY_MAX,
-                               .pool_bytes =
-                                   POOL_BYTES + (uint64_t)connections_max * POOL_BYTES_EACH};
+    return (struct rdt_config){
+        .size = sizeof(struct rdt_config),
+        .send_fifo = true, /* a chunk can be added and passed on once it is whole */
+        .connections_max = connections_max,
+        .busy_max = connections_max < BUSY_MAX ? connections_max : BUSY_MAX,
+        .pool_bytes = POOL_BYTES + (uint64_t)connections_max * POOL_BYTES_EACH};
 }
 
 static int open_endpoint(struct host *host)

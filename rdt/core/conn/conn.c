@@ -36,7 +36,8 @@ static size_t rounded(size_t bytes)
 static struct outbox_config outbox_config_of(const struct rdt_config *config)
 {
     return (struct outbox_config){.messages_max = config->messages_max,
-                                  .bytes_max = config->send_bytes_max};
+                                  .bytes_max = config->send_bytes_max,
+                                  .fifo = config->send_fifo};
 }
 
 static struct inbox_config inbox_config_of(const struct rdt_config *config)

@@ -45,6 +45,7 @@ void outbox_init(struct outbox *outbox, void *memory, const struct outbox_config
     outbox->extents = (struct extent *)(void *)(outbox->messages + count);
     outbox->capacity = count;
     outbox->bytes_max = config->bytes_max;
+    outbox->fifo = config->fifo;
     outbox->given_up = chain_empty();
 }
 
@@ -512,10 +513,10 @@ static void take_turn(struct outbox *outbox, uint32_t slot)
     if (outmsg_has_repeats(m))
         return; /* it stays in front */
     if (ready->head != ready->tail)
-        outbox->younger_turn = slot == ready->head;
+        outbox->younger_turn = !outbox->fifo && slot == ready->head;
     if (!outmsg_has_work(m)) {
         outbox_ready_unlink(outbox, slot);
-    } else if (slot != ready->head || has_overtaken(outbox, m)) {
+    } else if (!outbox->fifo && (slot != ready->head || has_overtaken(outbox, m))) {
         chain_unlink(ready, turns(outbox), slot);
         chain_push_back(ready, turns(outbox), slot);
     }

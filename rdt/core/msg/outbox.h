@@ -119,12 +119,14 @@ struct outbox {
     uint64_t refused_len;     /* of the message that was */
     uint64_t bytes_given_up;  /* statistics */
     bool wants_writable;      /* a send was turned away */
+    bool fifo;                /* messages do not take turns */
     bool younger_turn;        /* the oldest message of the channel has had its turn */
 };
 
 struct outbox_config {
     uint32_t messages_max;
     uint64_t bytes_max;
+    bool fifo;
 };
 
 /* A piece to put into a packet. */

@@ -205,6 +205,9 @@ struct rdt_config {
                                which it touches what it uses, and idle ones use none */
     char *why; /* NULL, or where rdt_open says in one line which field it does not take, and why */
     size_t why_cap;
+    bool
+        send_fifo; /* Send the messages of a channel one after the other instead of interleaved. The
+                      first then arrive sooner, but a small one waits for a large one before it. */
 };
 
 struct rdt_endpoint; /* opaque */
