@@ -158,7 +158,10 @@ static bool is_allowed(const struct planner_problem *problem, const struct step_
         return problem->schedule == plan->schedule;
     if (plan->size > ROUTE_FULL_MAX)
         return plan->schedule == ROUTE_TREE;
-    return problem->schedule == ROUTE_SCHEDULES || problem->schedule == plan->schedule;
+    if (problem->schedule != ROUTE_SCHEDULES)
+        return problem->schedule == plan->schedule;
+    return !problem->rates_unknown || plan->size <= 2 || plan->schedule == ROUTE_MESH ||
+           plan->schedule == ROUTE_TREE;
 }
 
 static void try_schedules(const struct planner_problem *problem, struct step_plan *plan,

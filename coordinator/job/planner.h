@@ -27,6 +27,7 @@ struct planner_problem {
     double vector_bytes;
     bool use_all_nodes;
     enum route_schedule schedule; /* ROUTE_SCHEDULES: choose one */
+    bool rates_unknown;           /* then no plan spends bytes to save a hop */
     double correction;            /* measured over estimated exchange time */
 };
 

@@ -8,7 +8,8 @@
 
 /* Unmeasured links count as fast, so that a node gets a trial before it is put on standby. */
 static const double assumed_rate_bps = 1.25e9;
-static const double worthwhile = 1.05; /* speed-up for which a working plan is changed */
+static const double worthwhile = 1.05;   /* speed-up for which a working plan is changed */
+static const double rehearsal_error = 2; /* factor by which one cold synthetic leaf may be off */
 static const double run_ns = 5e8, timeout_ns = 1e9, retry_ns = 2e9;
 
 enum {
@@ -46,6 +47,8 @@ static struct planner_node describe(const struct group *group, const struct rost
                                .apply_ns = (double)node->apply_ns,
                                .rate_bps = has_rate ? (double)node->rate_bps : assumed_rate_bps};
 
+    if (node->apply_ns == 0 && out.leaf_ns < rehearsal_error * group->fastest_leaf_ns)
+        out.leaf_ns = group->fastest_leaf_ns;
     /* The nearest peer shows the node's own distance from the network. */
     for (uint32_t i = 0; i < node->status.links_count; i++) {
         const double rtt_ns = link_rtt_ns(group, node, &node->status.links[i]);
@@ -216,14 +219,31 @@ static bool should_change(const struct group *group)
     return group->changes < 2 && worthwhile * group->candidate.step_ns < group->plan.step_ns;
 }
 
-enum group_state group_update(struct group *group, uint64_t step)
+/* Fills group->nodes with those that are available, and returns their number. */
+static uint32_t survey(struct group *group)
 {
     uint32_t count = 0;
 
+    group->fastest_leaf_ns = INFINITY;
+    group->problem.rates_unknown = false;
+    for (const struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
+        if (node->request != 0)
+            continue;
+        group->fastest_leaf_ns = fmin(group->fastest_leaf_ns, fmax((double)node->leaf_ns, 1));
+        group->problem.rates_unknown |=
+            node->rate_bps == 0 && group->problem.vector_bytes >= RATE_BYTES_MIN;
+    }
     for (const struct roster_node *node = NULL;
          count < ROUTE_RANKS_MAX && (node = roster_next(group->roster, node));)
         if (node->request == 0)
             group->nodes[count++] = describe(group, node);
+    return count;
+}
+
+enum group_state group_update(struct group *group, uint64_t step)
+{
+    const uint32_t count = survey(group);
+
     if (count == 0)
         return GROUP_EMPTY;
     planner_choose(&group->problem, group->nodes, count, &group->candidate);
