@@ -7,7 +7,8 @@ add_library(coordinator_core STATIC train/assign.c train/best.c train/commit.c t
 target_link_libraries(coordinator_core PUBLIC cluster nn PRIVATE gradwire_options m)
 
 add_library(coordinator_run STATIC run/args.c store/checkpoint.c store/checkpoint_state.c cmd/eval.c cmd/eval_targets.c run/local.c run/matmul.c run/matmul_local.c
-  cmd/plan.c run/progress.c run/resume.c store/room.c store/rundir.c run/session.c run/setup.c run/standalone.c cmd/verify.c)
+  cmd/plan.c run/progress.c run/resume.c store/room.c store/rundir.c run/session.c run/setup.c run/standalone.c cmd/verify.c
+  cmd/init.c cmd/init_config.c cmd/predict.c run/datasets.c run/operands.c store/csv_writer.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_run PUBLIC coordinator_core node_core PRIVATE gradwire_options)
 

@@ -19,6 +19,7 @@ endif()
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
+pkg_check_modules(NN_FORMATS REQUIRED IMPORTED_TARGET libpng libturbojpeg libexif libzip)
 find_package(ZLIB REQUIRED)
 
 add_library(nn STATIC
@@ -27,7 +28,30 @@ add_library(nn STATIC
   src/kernels/best.c
   src/ops/conv.c
   src/base/cpu.c
-  src/data/csv.c
+  src/text/cell.c
+  src/text/names.c
+  src/text/notes.c
+  src/io/encoding.c
+  src/io/image.c
+  src/io/npz.c
+  src/data/classes.c
+  src/data/load.c
+  src/data/schema.c
+  src/data/schema_json.c
+  src/table/csv.c
+  src/table/dialect.c
+  src/table/encode.c
+  src/table/frame.c
+  src/table/header.c
+  src/table/profile.c
+  src/table/selection.c
+  src/loader/channels.c
+  src/loader/folder.c
+  src/loader/pipeline.c
+  src/loader/plain.c
+  src/loader/scaling.c
+  src/loader/source.c
+  src/loader/split.c
   src/data/dataset.c
   src/ops/dense.c
   src/ops/dropout.c
@@ -59,7 +83,6 @@ add_library(nn STATIC
   src/blas/product.c
   src/io/safetensors.c
   src/ops/softmax.c
-  src/data/source.c
   src/graph/spec.c
   src/io/table.c
   src/base/thread.c)
@@ -71,7 +94,7 @@ target_compile_options(nn PRIVATE -ffp-contract=off)
 target_compile_definitions(nn PRIVATE _POSIX_C_SOURCE=200809L)
 # gemm.c needs the types of cblas.h alone: the library is loaded at run time.
 target_link_libraries(nn PRIVATE $<BUILD_INTERFACE:gradwire_options> PkgConfig::JANSSON PkgConfig::XXHASH
-  ZLIB::ZLIB ${CMAKE_DL_LIBS} m)
+  PkgConfig::NN_FORMATS ZLIB::ZLIB ${CMAKE_DL_LIBS} m)
 
 # Optimised whatever the build type, so that a test of the dev build tests these loops.  Sanitizers
 # make them so large that gcc takes minutes to optimise them fully, and clang as long for anything:

@@ -31,7 +31,7 @@ LAYERS = {
     "rdt/core/util/copy.c":      ({"rdt/core/", "rdt/include/"}, PURE | {"emmintrin.h"}),
     "nn/include/":          (set(),                          FILES),
     "nn/src/":              ({"nn/include/"},                TEXT),
-    "nn/src/data/csv.c":         ({"nn/src/", "nn/include/"},     TEXT | {"locale.h"}),
+    "nn/src/loader/folder.c":  ({"nn/src/", "nn/include/"},     TEXT | {"dirent.h", "sys/stat.h"}),
     "nn/src/io/file.c":        ({"nn/src/", "nn/include/"},     TEXT | {"fcntl.h", "sys/mman.h", "sys/stat.h", "unistd.h"}),
     "nn/src/blas/gemm.c":        ({"nn/src/", "nn/include/"},     TEXT | {"sys/mman.h"}),
     "cluster/":             ({"rdt/include/"},               TEXT),
@@ -65,7 +65,7 @@ for stem in ("buffers", "matrix", "work", "worker"):
 # Subfolders, lowest layer first.  A file may include only its own folder and those before it.
 FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
-    "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "io", "data"),
+    "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
     "cluster/":  ("util", "schedule", "proto", "collective", "config", "runtime"),
 }
 
@@ -79,8 +79,13 @@ DOORS = {
     "cpuid.h":     ("nn/src/base/cpu.c",),
     "immintrin.h": ("nn/src/kernels/lanes.h",),
     "zlib.h":      ("nn/src/io/file.c", "tests/"),
+    "zip.h":       ("nn/src/io/npz.c",),
+    "iconv.h":     ("nn/src/io/encoding.c",),
+    "png.h":       ("nn/src/io/image.c",),
+    "turbojpeg.h": ("nn/src/io/image.c",),
+    "libexif/exif-data.h": ("nn/src/io/image.c",),
     "jansson.h":   ("cluster/config", "nn/src/graph/spec.c", "nn/src/io/table.c", "nn/src/io/safetensors.c",
-                    "examples/", "tests/"),
+                    "nn/src/text/names.c", "nn/src/data/schema_json.c", "examples/", "tests/"),
     "check.h":     ("tests/",),
     "pthread.h":   ("cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),

@@ -67,7 +67,9 @@ static int take_section(const struct config_reading *r, const char *prefix, json
 static void set_defaults(struct config *config)
 {
     *config = (struct config){
-        .data = {.deviation = 1},
+        .data = {.deviation = 1,
+                 .impute = true,
+                 .csv = {.header = "auto", .separator = "auto", .decimal = "auto"}},
         .train = {.strategy = "sync",
                   .reduce = "star",
                   .sync_every = 10,
@@ -106,8 +108,8 @@ static const json_t *lookup(const json_t *root, const char *key)
 /* Images and what they have, or a table and perhaps which of its columns that is. */
 static int check_files(const struct config_reading *r, const json_t *root, const char *section)
 {
-#define COLUMN  "is a column, and there is no table (allowed: with table)"
-#define ALLOWED "(allowed: images and labels, or a table)"
+#define COLUMN  "requires a table (allowed: with table)"
+#define ALLOWED "(allowed: images and labels, a table, or a folder)"
     static const struct {
         const char *name, *other;
         bool together; /* it wants the other one, or cannot stand beside it */
@@ -115,11 +117,16 @@ static int check_files(const struct config_reading *r, const json_t *root, const
     } rules[] = {
         {"label", "table", true, COLUMN},
         {"target", "table", true, COLUMN},
-        {"images", "table", false, "stands beside a table, which has it " ALLOWED},
-        {"labels", "table", false, "stands beside a table, which has it " ALLOWED},
-        {"targets", "table", false, "stands beside a table, which has it " ALLOWED},
-        {"targets", "labels", false, "stands beside labels (allowed: one of the two)"},
-        {"target", "label", false, "stands beside label (allowed: one of the two)"},
+        {"images", "table", false, "cannot be combined with table " ALLOWED},
+        {"labels", "table", false, "cannot be combined with table " ALLOWED},
+        {"targets", "table", false, "cannot be combined with table " ALLOWED},
+        {"images", "folder", false, "cannot be combined with folder " ALLOWED},
+        {"labels", "folder", false, "cannot be combined with folder " ALLOWED},
+        {"targets", "folder", false, "cannot be combined with folder " ALLOWED},
+        {"table", "folder", false, "cannot be combined with folder " ALLOWED},
+        {"arrays", "images", true, "requires a .npz file (allowed: with images)"},
+        {"targets", "labels", false, "cannot be combined with labels (allowed: one of the two)"},
+        {"target", "label", false, "cannot be combined with label (allowed: one of the two)"},
     };
     const json_t *files = lookup(root, section);
     const char *missing = NULL;
@@ -131,7 +138,7 @@ static int check_files(const struct config_reading *r, const json_t *root, const
             (lookup(files, rules[i].other) != NULL) != rules[i].together)
             return config_fail(r, key, "%s", rules[i].says);
     }
-    if (lookup(files, "table"))
+    if (lookup(files, "table") || lookup(files, "folder"))
         return 0;
     if (!lookup(files, "images"))
         missing = "images";
@@ -159,7 +166,7 @@ static int check_missing(const struct config_reading *r, const json_t *root)
 
     for (size_t i = 0; i < sizeof required / sizeof *required; i++) {
         if (!lookup(root, required[i]))
-            return config_fail(r, required[i], "is missing (allowed: it must be given)");
+            return config_fail(r, required[i], "is missing (allowed: an object)");
     }
     err = check_files(r, root, "data.train");
     if (!err && lookup(root, "data.test"))
@@ -195,11 +202,11 @@ static int check_meaning(const struct config_reading *r, const json_t *root)
         if (every) {
             return config_fail(r, field->key,
                                "is %" PRIu32
-                               ", but %s applies every batch at once (allowed: 1, or with "
+                               ", but %s synchronizes after every batch (allowed: 1, or with "
                                "train.strategy %s)",
                                train->sync_every, train->strategy, field->with);
         }
-        return config_fail(r, field->key, "has no meaning for %s %s (allowed: with %s)", by->key,
+        return config_fail(r, field->key, "does not apply to %s %s (allowed: with %s)", by->key,
                            (const char *)r->config + by->offset, field->with);
     }
     return 0;
@@ -232,7 +239,7 @@ static int check_rounds(const struct config_reading *r, const json_t *root)
         train->workers = train->batch;
     if (train->workers > train->batch) {
         return config_fail(r, "train.workers",
-                           "%" PRIu32 " share a batch of %" PRIu32
+                           "%" PRIu32 " workers cannot share a batch of %" PRIu32
                            " (allowed: at most train.batch)",
                            train->workers, train->batch);
     }
@@ -260,12 +267,26 @@ static int check_augment(const struct config_reading *r, const json_t *root)
     for (size_t i = 0; i < 3; i++) {
         if (sides[i] < 1 || sides[i] > UINT32_MAX || (i > 0 && sides[i] <= augment->shift))
             return config_fail(r, "data.augment",
-                               "moves images (allowed: with model.input [height, width] or "
-                               "[channels, height, width], and a shift of less than the image)");
+                               "requires images (allowed: with model.input [height, width] or "
+                               "[channels, height, width], and a shift smaller than the image)");
     }
     augment->channels = (uint32_t)sides[0];
     augment->height = (uint32_t)sides[1];
     augment->width = (uint32_t)sides[2];
+    return 0;
+}
+
+static int check_preprocessing(const struct config_reading *r, const json_t *root)
+{
+    const struct config_data *data = &r->config->data;
+
+    /* To evaluate a model on another file, data.test may override the split. */
+    if (data->validation > 0 && lookup(root, "data.test") &&
+        !(r->needed && strcmp(r->needed, "data.test.") == 0))
+        return config_fail(r, "data.validation",
+                           "cannot be combined with data.test (allowed: one of the two)");
+    if (!data->train.table[0] && (data->keep[0] || data->drop[0] || data->categorical[0]))
+        return config_fail(r, "data.columns", "requires a table (allowed: with data.train.table)");
     return 0;
 }
 
@@ -276,11 +297,14 @@ static int check_together(const struct config_reading *r, const json_t *root)
     uint32_t batch; /* what one gradient is of */
     uint64_t leaves;
 
-    if (check_meaning(r, root) || check_augment(r, root) || check_rounds(r, root))
+    if (check_meaning(r, root) || check_augment(r, root) || check_rounds(r, root) ||
+        check_preprocessing(r, root))
         return -1;
-    if (strcmp(train->stop_metric, "none") != 0 && !lookup(root, "data.test"))
+    if (strcmp(train->stop_metric, "none") != 0 && !lookup(root, "data.test") &&
+        r->config->data.validation <= 0)
         return config_fail(r, "train.stop.metric",
-                           "%s is not known without data.test (allowed: none)", train->stop_metric);
+                           "%s requires data.test or data.validation (allowed: none)",
+                           train->stop_metric);
     batch =
         train->workers > 0 ? (train->batch + train->workers - 1) / train->workers : train->batch;
     fill_optimizer(train, root);
@@ -345,6 +369,27 @@ int config_read(struct config *out, const char *path, const char *const *sets, s
     return err;
 }
 
+int config_read_sets(struct config *out, const char *const *sets, size_t sets_count,
+                     char why[CONFIG_WHY_MAX])
+{
+    const struct config_reading r = {
+        .path = "--set", .sets = sets, .sets_count = sets_count, .config = out, .why = why};
+    json_t *root = json_object();
+    int err = 0;
+
+    set_defaults(out);
+    for (size_t i = 0; !err && i < sets_count; i++)
+        err = config_apply_set(&r, root, sets[i]);
+    if (!err)
+        err = take_section(&r, "", root);
+    json_decref(root);
+    if (err) {
+        make_one_line(why);
+        config_free(out);
+    }
+    return err;
+}
+
 void config_free(struct config *config)
 {
     free(config->model);
@@ -353,7 +398,7 @@ void config_free(struct config *config)
 
 const char *config_samples(const struct config_files *files)
 {
-    return files->table[0] ? files->table : files->images;
+    return files->table[0] ? files->table : files->folder[0] ? files->folder : files->images;
 }
 
 const char *config_answers(const struct config_files *files)

@@ -16,6 +16,8 @@
 
 enum { CONFIG_PATH_MAX = 1024, CONFIG_NAME_MAX = 64, CONFIG_TEXT_MAX = 256, CONFIG_WHY_MAX = 1280 };
 
+enum { CONFIG_LIST_MAX = 8192 }; /* bytes of a list, stored with a newline after each item */
+
 /* Where a set of samples is: images, and labels or targets, or a table that has both.  What is not
  * given is "", but that a table has labels, if nothing else is said.  Relative paths are taken from
  * the config file's folder; what comes out is absolute, and could be read.  A test set that is
@@ -27,11 +29,14 @@ struct config_files {
     char table[CONFIG_PATH_MAX];
     char label[CONFIG_TEXT_MAX];  /* the table's column of labels: "first", "last" or its name */
     char target[CONFIG_TEXT_MAX]; /* its columns of targets: likewise, names with commas between */
+    char folder[CONFIG_PATH_MAX]; /* of images, one subfolder per class */
+    char arrays[CONFIG_LIST_MAX]; /* names of the samples and answers in a .npz file */
 };
 
 /* In the order of nn's enums. */
 #define CONFIG_OPTIMIZERS "sgd momentum adam nesterov adamw rmsprop"
 #define CONFIG_SCHEDULES  "constant linear cosine step"
+#define CONFIG_HEADERS    "auto yes no"
 #define CONFIG_METRICS    "none test_loss test_accuracy" /* enum best_metric */
 
 /* The place of a word among choices ("a b c"), from 0; negative: it is none of them. */
@@ -66,11 +71,26 @@ struct config_train {
     double stop_min_delta;             /* by so much at least; 0 */
 };
 
+#define CONFIG_SEPARATORS "auto comma semicolon tab pipe whitespace"
+#define CONFIG_DECIMALS   "auto point comma"
+
+struct config_csv {
+    char header[CONFIG_NAME_MAX], separator[CONFIG_NAME_MAX], decimal[CONFIG_NAME_MAX]; /* "auto" */
+    char encoding[CONFIG_TEXT_MAX];
+    uint32_t skip_lines;
+    char missing[CONFIG_LIST_MAX];
+};
+
 struct config_data {
     struct config_files train, test;
     uint64_t train_limit, test_limit; /* 0: all */
     double scale, mean, deviation;    /* 0: 1/255 for bytes, else 1; 0, 1 */
     struct body_augment augment;      /* none */
+    double validation;                /* fraction of data.train to use as the test set; 0 */
+    bool standardize;                 /* features and regression targets; false */
+    bool impute;                      /* missing values; true */
+    char keep[CONFIG_LIST_MAX], drop[CONFIG_LIST_MAX], categorical[CONFIG_LIST_MAX];
+    struct config_csv csv;
 };
 
 struct config_cluster {
@@ -96,6 +116,10 @@ struct config {
  * of FILE:LINE when the value came from there; nothing is owned then. */
 int config_read(struct config *out, const char *path, const char *const *sets, size_t sets_count,
                 const char *needed, char why[CONFIG_WHY_MAX]);
+
+/* The defaults with `sets` applied, for a command without a file.  Checks each key on its own. */
+int config_read_sets(struct config *out, const char *const *sets, size_t sets_count,
+                     char why[CONFIG_WHY_MAX]);
 void config_free(struct config *config);
 
 /* The file that has the samples; that of their labels or targets, and the columns, or "". */

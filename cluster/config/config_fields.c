@@ -20,12 +20,16 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("data.train.table", FIELD_PATH, data.train.table)},
     {FIELD("data.train.label", FIELD_TEXT, data.train.label)},
     {FIELD("data.train.target", FIELD_TEXT, data.train.target)},
+    {FIELD("data.train.folder", FIELD_PATH, data.train.folder), .is_directory = true},
+    {FIELD("data.train.arrays", FIELD_LIST, data.train.arrays)},
     {FIELD("data.test.images", FIELD_PATH, data.test.images)},
     {FIELD("data.test.labels", FIELD_PATH, data.test.labels)},
     {FIELD("data.test.targets", FIELD_PATH, data.test.targets)},
     {FIELD("data.test.table", FIELD_PATH, data.test.table)},
     {FIELD("data.test.label", FIELD_TEXT, data.test.label)},
     {FIELD("data.test.target", FIELD_TEXT, data.test.target)},
+    {FIELD("data.test.folder", FIELD_PATH, data.test.folder), .is_directory = true},
+    {FIELD("data.test.arrays", FIELD_LIST, data.test.arrays)},
     {FIELD("data.train_limit", FIELD_U64, data.train_limit), .high = 1e15},
     {FIELD("data.test_limit", FIELD_U64, data.test_limit), .high = 1e15},
     {FIELD("data.normalize.scale", FIELD_REAL, data.scale), .high = 1e9},
@@ -33,6 +37,18 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("data.normalize.deviation", FIELD_REAL, data.deviation), .high = 1e9, .low_open = true},
     {FIELD("data.augment.shift", FIELD_U32, data.augment.shift), .high = 1000},
     {FIELD("data.augment.flip", FIELD_REAL, data.augment.flip), .high = 1},
+    {FIELD("data.validation", FIELD_REAL, data.validation), .high = 1, .high_open = true},
+    {FIELD("data.standardize", FIELD_BOOL, data.standardize)},
+    {FIELD("data.impute", FIELD_BOOL, data.impute)},
+    {FIELD("data.columns.keep", FIELD_LIST, data.keep)},
+    {FIELD("data.columns.drop", FIELD_LIST, data.drop)},
+    {FIELD("data.columns.categorical", FIELD_LIST, data.categorical)},
+    {FIELD("data.csv.header", FIELD_ONE, data.csv.header), .choices = CONFIG_HEADERS},
+    {FIELD("data.csv.separator", FIELD_ONE, data.csv.separator), .choices = CONFIG_SEPARATORS},
+    {FIELD("data.csv.decimal", FIELD_ONE, data.csv.decimal), .choices = CONFIG_DECIMALS},
+    {FIELD("data.csv.encoding", FIELD_TEXT, data.csv.encoding)},
+    {FIELD("data.csv.skip_lines", FIELD_U32, data.csv.skip_lines), .high = 1e6},
+    {FIELD("data.csv.missing", FIELD_LIST, data.csv.missing)},
     {FIELD("train.strategy", FIELD_ONE, train.strategy), .choices = "sync local"},
     {FIELD("train.reduce", FIELD_ONE, train.reduce), .choices = "star"},
     {FIELD("train.epochs", FIELD_U32, train.epochs), .low = 1, .high = 1e6},
@@ -112,7 +128,7 @@ void config_field_allowed(const struct config_field *field, char out[CONFIG_KEY_
     case FIELD_U32:
     case FIELD_U64:
         /* SEED_MAX as a real is one more than it says. */
-        snprintf(out, CONFIG_KEY_MAX, "a whole number from %.0f to %" PRId64, field->low,
+        snprintf(out, CONFIG_KEY_MAX, "an integer from %.0f to %" PRId64, field->low,
                  field->high >= SEED_MAX ? INT64_MAX : (int64_t)field->high);
         return;
     case FIELD_REAL:
@@ -124,14 +140,20 @@ void config_field_allowed(const struct config_field *field, char out[CONFIG_KEY_
         snprintf(out, CONFIG_KEY_MAX, "true or false");
         return;
     case FIELD_NAME:
-        snprintf(out, CONFIG_KEY_MAX, "a text of up to %d letters, digits, dots and dashes",
+        snprintf(out, CONFIG_KEY_MAX, "a string of up to %d letters, digits, dots and dashes",
                  CONFIG_NAME_MAX - 1);
         return;
     case FIELD_TEXT:
-        snprintf(out, CONFIG_KEY_MAX, "a text of up to %d bytes on one line", CONFIG_TEXT_MAX - 1);
+        snprintf(out, CONFIG_KEY_MAX, "a string of up to %d bytes on one line",
+                 CONFIG_TEXT_MAX - 1);
+        return;
+    case FIELD_LIST:
+        snprintf(out, CONFIG_KEY_MAX, "a list of strings, at most %d bytes in total",
+                 CONFIG_LIST_MAX - 1);
         return;
     case FIELD_PATH:
-        snprintf(out, CONFIG_KEY_MAX, "the path of a file, at most %d bytes", CONFIG_PATH_MAX - 1);
+        snprintf(out, CONFIG_KEY_MAX, "the path of a %s, at most %d bytes",
+                 field->is_directory ? "directory" : "file", CONFIG_PATH_MAX - 1);
         return;
     case FIELD_ONE:
         snprintf(out, CONFIG_KEY_MAX, "%s%s", strchr(field->choices, ' ') ? "one of " : "",
@@ -184,6 +206,6 @@ void config_field_unknown(const char *prefix, const char *name, char out[CONFIG_
     }
     if (*prefix == '\0' && json_text_distance(name, "model") < best)
         snprintf(nearest, sizeof nearest, "model");
-    snprintf(out, CONFIG_PROBLEM_MAX, "unknown key, the nearest is %s (allowed: %s)", nearest,
+    snprintf(out, CONFIG_PROBLEM_MAX, "unknown key; the closest match is %s (allowed: %s)", nearest,
              allowed);
 }

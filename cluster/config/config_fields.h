@@ -9,7 +9,7 @@
 
 #include <cluster/config/config.h>
 
-enum { CONFIG_KEY_MAX = 128, CONFIG_PROBLEM_MAX = 768, CONFIG_FIELDS = 53 };
+enum { CONFIG_KEY_MAX = 128, CONFIG_PROBLEM_MAX = 768, CONFIG_FIELDS = 69 };
 
 enum field_type {
     FIELD_U32,
@@ -18,6 +18,7 @@ enum field_type {
     FIELD_REAL,
     FIELD_NAME,
     FIELD_TEXT,
+    FIELD_LIST,
     FIELD_PATH,
     FIELD_ONE
 };
@@ -28,6 +29,7 @@ struct config_field {
     size_t offset; /* in struct config */
     double low, high;
     bool low_open, high_open; /* the bound itself is not allowed */
+    bool is_directory;        /* FIELD_PATH */
     const char *choices;      /* FIELD_ONE: "a b c" */
     const char *by;           /* a FIELD_ONE that decides whether this one is read ... */
     const char *with;         /* ... namely with these of its choices; NULL: it always is */

@@ -4,6 +4,19 @@
 #include <stdio.h>
 #include <string.h>
 
+static json_t *list_of(const char *items)
+{
+    json_t *list = json_array();
+
+    for (const char *end; (end = strchr(items, '\n')); items = end + 1) {
+        if (json_array_append_new(list, json_stringn(items, (size_t)(end - items)))) {
+            json_decref(list);
+            return NULL;
+        }
+    }
+    return list;
+}
+
 static json_t *value_of(const struct config_field *field, const struct config *config)
 {
     const void *at = (const char *)config + field->offset;
@@ -17,6 +30,8 @@ static json_t *value_of(const struct config_field *field, const struct config *c
         return json_boolean(*(const bool *)at);
     case FIELD_REAL:
         return json_real(*(const double *)at);
+    case FIELD_LIST:
+        return list_of(at);
     case FIELD_NAME:
     case FIELD_TEXT:
     case FIELD_PATH:
@@ -29,7 +44,7 @@ static json_t *value_of(const struct config_field *field, const struct config *c
 /* Is this field part of what must be read back? */
 static bool is_printed(const struct config_field *field, const struct config *config)
 {
-    if ((field->type == FIELD_PATH || field->type == FIELD_TEXT) &&
+    if ((field->type == FIELD_PATH || field->type == FIELD_TEXT || field->type == FIELD_LIST) &&
         *((const char *)config + field->offset) == '\0')
         return false;
     return config_field_is_read(field, config);

@@ -53,11 +53,11 @@ const char *config_kind_of(const json_t *value)
     case JSON_ARRAY:
         return "an array";
     case JSON_STRING:
-        return "a text";
+        return "a string";
     case JSON_INTEGER:
-        return "a whole number";
+        return "an integer";
     case JSON_REAL:
-        return "a number with a fraction";
+        return "a real number";
     case JSON_TRUE:
     case JSON_FALSE:
         return "true or false";

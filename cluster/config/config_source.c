@@ -33,8 +33,8 @@ int config_load_text(struct config_reading *r)
         return config_fail(r, "", "is too large (allowed: at most %d bytes)", FILE_MAX);
     line = json_text_strip(r->text, r->len);
     if (line > 0) {
-        snprintf(r->why, CONFIG_WHY_MAX, "%s:%u: a comment begins and never ends (allowed: */)",
-                 r->path, line);
+        snprintf(r->why, CONFIG_WHY_MAX, "%s:%u: unterminated comment (allowed: */)", r->path,
+                 line);
         return -1;
     }
     if (strspn(r->text, " \t\r\n") >= r->len && memchr(r->text, '\0', r->len) == NULL)
@@ -48,7 +48,7 @@ json_t *config_parse(const struct config_reading *r)
     json_t *root = json_loadb(r->text, r->len, JSON_REJECT_DUPLICATES, &error);
 
     if (!root) {
-        snprintf(r->why, CONFIG_WHY_MAX, "%s:%d: not JSON at column %d: %s (allowed: RFC 8259)",
+        snprintf(r->why, CONFIG_WHY_MAX, "%s:%d: invalid JSON at column %d: %s (allowed: RFC 8259)",
                  r->path, error.line > 0 ? error.line : 1, error.column, error.text);
         return NULL;
     }
@@ -76,8 +76,8 @@ int config_apply_set(const struct config_reading *r, json_t *root, const char *s
     if (!value)
         value = json_string(set + key_len + 1);
     if (!value) {
-        snprintf(r->why, CONFIG_WHY_MAX, "--set %.200s: %.*s: not UTF-8 (allowed: a value that is)",
-                 set, (int)key_len, key);
+        snprintf(r->why, CONFIG_WHY_MAX, "--set %.200s: %.*s: not UTF-8 (allowed: UTF-8 text)", set,
+                 (int)key_len, key);
         return -1;
     }
     while (value) {

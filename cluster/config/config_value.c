@@ -78,6 +78,26 @@ static int take_text(const struct config_reading *r, const struct config_field *
     return 0;
 }
 
+/* An array of strings, or one string with commas between the items, as is convenient with --set. */
+static int take_list(const struct config_reading *r, const struct config_field *field,
+                     const json_t *value, char *out)
+{
+    const bool is_array = json_is_array(value);
+    size_t len = 0;
+
+    for (size_t i = 0; i < (is_array ? json_array_size(value) : 1); i++) {
+        const char *item = json_string_value(is_array ? json_array_get(value, i) : value);
+
+        if (!item || strchr(item, '\n') || len + strlen(item) + 1 >= CONFIG_LIST_MAX)
+            return fail_value(r, field, value);
+        for (; *item != '\0'; item++)
+            out[len++] = *item == ',' && !is_array ? '\n' : *item;
+        out[len++] = '\n';
+    }
+    out[len] = '\0';
+    return 0;
+}
+
 int config_choice(const char *choices, const char *word)
 {
     int idx = 0;
@@ -97,6 +117,8 @@ static int take_one(const struct config_reading *r, const struct config_field *f
 {
     const char *text = json_string_value(value);
 
+    if (json_is_boolean(value))
+        text = json_is_true(value) ? "yes" : "no";
     if (!text || config_choice(field->choices, text) < 0)
         return fail_value(r, field, value);
     snprintf(out, CONFIG_NAME_MAX, "%s", text);
@@ -104,7 +126,7 @@ static int take_one(const struct config_reading *r, const struct config_field *f
 }
 
 /* Is it a file with something in it?  NULL, or why not. */
-static const char *unreadable(const char *path)
+static const char *unreadable(const char *path, bool is_directory)
 {
     const char *why = NULL;
     struct stat status;
@@ -112,6 +134,8 @@ static const char *unreadable(const char *path)
 
     if (stat(path, &status) < 0)
         return strerror(errno);
+    if (is_directory)
+        return S_ISDIR(status.st_mode) ? NULL : "not a directory";
     if (!S_ISREG(status.st_mode)) /* to open a FIFO would wait for its writer */
         return "not a regular file";
     file = fopen(path, "rb");
@@ -155,10 +179,10 @@ static int take_path(const struct config_reading *r, const struct config_field *
         snprintf(out, CONFIG_PATH_MAX, "%.*s", CONFIG_PATH_MAX - 1, joined);
         return 0;
     }
-    why = unreadable(joined);
+    why = unreadable(joined, field->is_directory);
     if (why)
-        return config_fail(r, field->key, "cannot read %s: %s (allowed: the path of a file)%s",
-                           joined, why,
+        return config_fail(r, field->key, "cannot read %s: %s (allowed: the path of a %s)%s",
+                           joined, why, field->is_directory ? "directory" : "file",
                            strstr(joined, "data/mnist/") ? "; tools/datasets fetches it" : "");
     real = realpath(joined, NULL);
     if (!real)
@@ -166,7 +190,7 @@ static int take_path(const struct config_reading *r, const struct config_field *
     if (strlen(real) >= CONFIG_PATH_MAX)
         err = fail_value(r, field, value);
     else if (!is_utf8(real))
-        err = config_fail(r, field->key, "%s is not UTF-8 (allowed: a path that is)", real);
+        err = config_fail(r, field->key, "%s is not UTF-8 (allowed: a UTF-8 path)", real);
     else
         snprintf(out, CONFIG_PATH_MAX, "%s", real);
     free(real);
@@ -192,6 +216,8 @@ int config_take(const struct config_reading *r, const struct config_field *field
         return take_name(r, field, value, out);
     case FIELD_TEXT:
         return take_text(r, field, value, out);
+    case FIELD_LIST:
+        return take_list(r, field, value, out);
     case FIELD_PATH:
         return take_path(r, field, value, out);
     case FIELD_ONE:

@@ -41,6 +41,25 @@ void text_append(char *out, size_t cap, const char *format, ...)
     va_end(args);
 }
 
+void text_append_word(char *out, size_t cap, const char *word)
+{
+    static const char plain[] =
+        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789@%+=:,./-_";
+
+    if (strspn(word, plain) == strlen(word)) {
+        text_append(out, cap, " %s", word);
+        return;
+    }
+    text_append(out, cap, " '");
+    for (; *word; word++) {
+        if (*word == '\'')
+            text_append(out, cap, "'\\''");
+        else
+            text_append(out, cap, "%c", *word);
+    }
+    text_append(out, cap, "'");
+}
+
 const char *text_number(double value, int digits, char out[TEXT_NUMBER_MAX])
 {
     if (!isfinite(value))

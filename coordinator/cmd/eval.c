@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/cmd/eval.h>
 
+#include <cluster/schedule/tree.h>
+#include <cluster/util/json_text.h>
 #include <cluster/util/text.h>
 #include <coordinator/cmd/eval_targets.h>
+#include <coordinator/run/datasets.h>
 #include <coordinator/run/local.h>
-#include <coordinator/store/room.h>
 #include <coordinator/train/coord.h>
 
 #include <stdio.h>
@@ -19,6 +21,7 @@ enum {
 
 struct score {
     double loss; /* mean */
+    const struct nn_schema *schema;
     size_t classes;
     uint64_t samples, correct;
     uint64_t top;     /* the label is among the first TOP */
@@ -98,7 +101,11 @@ static void print_json(const struct score *score)
         }
         printf("]]");
     }
-    printf("}\n");
+    for (size_t i = 0; i < nn_schema_classes(score->schema); i++) {
+        fputs(i ? ", " : ", \"classes\": [", stdout);
+        json_text_quote(stdout, nn_schema_class(score->schema, i), SIZE_MAX);
+    }
+    puts(nn_schema_classes(score->schema) > 0 ? "]}" : "}");
 }
 
 static void print_table(const struct score *score)
@@ -110,12 +117,14 @@ static void print_table(const struct score *score)
            text_number(score->loss, 9, number), (unsigned long long)score->correct,
            (unsigned long long)score->samples);
     if (score->classes > TOP)
-        printf("among the first %d %.6f\n", TOP, share(score->top, score->samples));
+        printf("top-%d accuracy %.6f\n", TOP, share(score->top, score->samples));
     printf("\nlabel  samples  recall");
     for (size_t i = 0; i < shown; i++)
         printf(i < 10 ? "   as %zu" : "  as %zu", i);
     printf("\n");
     for (size_t i = 0; i < score->classes; i++) {
+        char name[CONFIG_TEXT_MAX] = "";
+
         printf("%5zu %8llu", i, (unsigned long long)score->counts[i]);
         if (score->counts[i] > 0)
             printf("  %.4f", share(score->right[i], score->counts[i]));
@@ -123,7 +132,9 @@ static void print_table(const struct score *score)
             printf("       -");
         for (size_t j = 0; j < shown; j++)
             printf(" %6llu", (unsigned long long)score->matrix[i * score->classes + j]);
-        printf("\n");
+        if (nn_schema_class(score->schema, i))
+            text_format(name, sizeof name, "  %s", nn_schema_class(score->schema, i));
+        puts(name);
     }
 }
 
@@ -150,7 +161,7 @@ static int count_all(struct score *score, const struct setup *setup, const float
 static int print(const struct args *args, const struct setup *setup, const float *outputs,
                  double loss)
 {
-    struct score score = {.loss = loss};
+    struct score score = {.loss = loss, .schema = setup->schema};
     int err;
 
     if (args->samples) {
@@ -189,6 +200,8 @@ static int evaluate(const struct args *args, const struct setup *setup, uint32_t
         fprintf(stderr, "gradwire-coordinator: %s\n", error.text);
     if (local_evaluate(setup, weights, threads, outputs->data, &loss) < 0)
         goto out;
+    for (size_t i = 0; i < outputs->rows; i++)
+        nn_schema_restore(setup->schema, outputs->data + i * outputs->cols, outputs->cols);
     if (args->predictions && nn_npy_write(args->predictions, outputs, &error) < 0)
         text_format(why, SETUP_WHY_MAX, "%s", error.text);
     else if (print(args, setup, outputs->data, loss) == 0)
@@ -198,36 +211,37 @@ out:
     return code;
 }
 
-/* Predictions in the place of the model, its configuration or its data are no result. */
-static int check_output(const struct args *args, const struct setup *setup, char why[SETUP_WHY_MAX])
+static int check_request(const struct args *args, const struct setup *setup,
+                         char why[SETUP_WHY_MAX])
 {
-    const struct config_files *train = &setup->config.data.train, *test = &setup->config.data.test;
-    const char *const inputs[] = {args->first,    args->second, train->images, train->labels,
-                                  train->targets, train->table, test->images,  test->labels,
-                                  test->targets,  test->table};
+    const char *input = args->predictions ? datasets_replaced_by(setup, args->predictions,
+                                                                 args->first, args->samples)
+                                          : NULL;
 
-    for (size_t i = 0; args->predictions && i < sizeof inputs / sizeof *inputs; i++) {
-        if (!room_replaces(args->predictions, inputs[i]))
-            continue;
+    if (input)
         text_format(why, SETUP_WHY_MAX,
-                    "--predictions %s: would replace %s (allowed: another file)", args->predictions,
-                    inputs[i]);
-        return EXIT_USAGE;
-    }
-    return 0;
+                    "--predictions %s: would replace %s (allowed: a different file)",
+                    args->predictions, input);
+    else if (schedule_eval_leaves(nn_dataset_count(setup->test)) > TREE_LEAVES_MAX)
+        text_format(why, SETUP_WHY_MAX, "--samples: more than a million samples: use predict");
+    else
+        return 0;
+    return EXIT_USAGE;
 }
 
 int eval_run(const struct args *args, uint32_t threads, char why[SETUP_WHY_MAX])
 {
     struct nn_matrix outputs = {.rows = 0};
     struct setup setup;
-    int code = setup_test(&setup, args->second, args->sets, args->sets_count, args->samples);
+    int code =
+        setup_test(&setup, args->second, args->sets, args->sets_count, args->first, args->samples);
 
     if (code != 0)
         text_format(why, SETUP_WHY_MAX, "%s", setup.why);
     else
-        code = check_output(args, &setup, why);
+        code = check_request(args, &setup, why);
     if (code == 0) {
+        datasets_print_notes(&setup.notes, args->json);
         outputs.rows = (size_t)nn_dataset_count(setup.test);
         outputs.cols = nn_model_outputs(setup.model);
         outputs.data = nn_floats(outputs.rows * outputs.cols);

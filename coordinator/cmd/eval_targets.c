@@ -103,6 +103,7 @@ int eval_targets(const struct setup *setup, const float *outputs, double loss, b
     if (targets && errors.figures) {
         for (uint64_t id = 0; id < errors.samples; id++) {
             nn_dataset_gather_targets(setup->test, &id, 1, targets);
+            nn_schema_restore(setup->schema, targets, errors.outputs);
             add_sample(&errors, outputs + (size_t)id * errors.outputs, targets);
         }
         if (json)

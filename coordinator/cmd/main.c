@@ -3,7 +3,9 @@
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
 #include <coordinator/cmd/eval.h>
+#include <coordinator/cmd/init.h>
 #include <coordinator/cmd/plan.h>
+#include <coordinator/cmd/predict.h>
 #include <coordinator/cmd/verify.h>
 #include <coordinator/run/args.h>
 #include <coordinator/run/local.h>
@@ -160,6 +162,22 @@ static int eval(const struct args *args)
     return code == 0 ? 0 : say(code, why);
 }
 
+static int init(const struct args *args)
+{
+    char why[SETUP_WHY_MAX];
+    const int code = init_run(args, why);
+
+    return code == 0 ? 0 : say(code, why);
+}
+
+static int predict(const struct args *args)
+{
+    char why[SETUP_WHY_MAX];
+    const int code = predict_run(args, why);
+
+    return code == 0 ? 0 : say(code, why);
+}
+
 static int matmul(const struct args *args)
 {
     bool in_process = args->where == WHERE_STANDALONE && args->standalone == 0;
@@ -198,7 +216,8 @@ int main(int argc, char **argv)
     process_init();
     if (args_read(&args, argc, argv, why) < 0)
         return say(EXIT_USAGE, why);
-    if ((args.command == COMMAND_EVAL || args.command == COMMAND_HASH) &&
+    if ((args.command == COMMAND_EVAL || args.command == COMMAND_HASH ||
+         args.command == COMMAND_PREDICT) &&
         find_weights(&args, weights) != 0)
         return EXIT_USAGE;
     switch (args.command) {
@@ -214,6 +233,10 @@ int main(int argc, char **argv)
         return printed(verify_hash(args.first));
     case COMMAND_PLAN:
         return printed(plan_print(&args));
+    case COMMAND_INIT:
+        return printed(init(&args));
+    case COMMAND_PREDICT:
+        return printed(predict(&args));
     case COMMAND_MATMUL:
         return matmul(&args);
     case COMMAND_VERSION:

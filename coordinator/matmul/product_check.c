@@ -135,7 +135,6 @@ void check_run(struct checker *checker, struct check_job *job)
     size_t bytes = job->block.rows * shape->cols * sizeof(float);
     bool fits = shape->op == BODY_MULTIPLY; /* to combine again costs as little as a test */
 
-    nn_thread_init();
     if (!checker->primed && fits)
         prime(checker);
     for (uint64_t i = 0; i < job->block.rows && fits; i++)

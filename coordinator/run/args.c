@@ -16,14 +16,17 @@ static const char help_text[] =
     "Train neural networks and multiply matrices on machines running gradwire-node.\n"
     "\n"
     "Commands:\n"
+    "  init DATA            inspect a table, .npz file or image folder and write a\n"
+    "                       configuration for it\n"
     "  train RUN.json       train a model\n"
     "  resume DIR           resume a run from its newest valid checkpoint\n"
     "  eval MODEL RUN.json  evaluate a model on data.test\n"
+    "  predict DIR DATA     apply a trained run to new data and write CSV\n"
     "  plan RUN.json        print layer shapes and estimated costs\n"
     "  verify DIR_A DIR_B   compare the weights of two runs at every step\n"
     "  hash MODEL           print the hash of the weights (weights_xxh3)\n"
     "  matmul A.npy B.npy -o C.npy\n"
-    "                       multiply two matrices\n"
+    "                       multiply matrices or vectors (.npy or CSV)\n"
     "MODEL is a .safetensors file or a run directory.\n"
     "\n"
     "Cluster options (train, resume, matmul):\n"
@@ -40,18 +43,27 @@ static const char help_text[] =
     "  --pcap FILE          write a packet capture for Wireshark\n"
     "                       (both overwrite FILE and have no size limit)\n"
     "\n"
-    "Configuration options (train, resume, eval, plan):\n"
+    "Configuration options (init, train, resume, eval, predict, plan):\n"
     "  --set KEY=VALUE      override a key, e.g. train.optimizer.lr=0.05; repeatable.\n"
     "                       resume accepts only cluster.*, train.checkpoint_* and\n"
-    "                       data file paths\n"
+    "                       data file paths; init only data.csv.*, data.columns.*,\n"
+    "                       data.train.arrays, data.validation and train.seed\n"
+    "\n"
+    "init options:\n"
+    "  --label COLUMN       column of classes: a name, first, last or '#3'\n"
+    "  --target COLUMNS     columns of numbers to predict, separated by commas\n"
+    "  -o RUN.json          output file (default run.json)\n"
+    "\n"
+    "predict options:\n"
+    "  -o OUT.csv           output file (default: standard output)\n"
     "\n"
     "train options:\n"
     "  --out DIR            run directory (default runs/NAME-TIME)\n"
     "\n"
     "eval options:\n"
     "  --predictions F.npy  write the model's outputs, one row per sample (logits\n"
-    "                       if the loss is cross_entropy)\n"
-    "  --samples FILE       use unlabelled samples (IDX, .npy, .csv, .tsv) instead\n"
+    "                       if the loss is cross_entropy or bce)\n"
+    "  --samples FILE       use unlabelled samples in any data format instead\n"
     "                       of data.test; requires --predictions\n"
     "\n"
     "matmul options:\n"
@@ -64,7 +76,7 @@ static const char help_text[] =
     "\n"
     "General options:\n"
     "  --json               print progress (stderr) and the result (stdout) as JSON\n"
-    "                       lines; not for verify or hash\n"
+    "                       lines; not for init, predict, verify or hash\n"
     "  -h, --help           print this help\n"
     "  --version            print the version\n"
     "\n"
@@ -96,7 +108,8 @@ static int to_count(const char *text, uint32_t max, uint32_t *out)
     return 0;
 }
 
-static const char *const names[] = {"train", "eval", "verify", "hash", "matmul", "resume", "plan"};
+static const char *const names[] = {"train",  "eval", "verify", "hash",   "matmul",
+                                    "resume", "plan", "init",   "predict"};
 
 /* Which commands an option is for. */
 enum {
@@ -105,7 +118,9 @@ enum {
     FOR_MATMUL = 1 << COMMAND_MATMUL,
     FOR_NODES = FOR_RUN | FOR_MATMUL,
     FOR_EVAL = 1 << COMMAND_EVAL,
-    FOR_PLAN = 1 << COMMAND_PLAN
+    FOR_PLAN = 1 << COMMAND_PLAN,
+    FOR_INIT = 1 << COMMAND_INIT,
+    FOR_PREDICT = 1 << COMMAND_PREDICT
 };
 
 struct option {
@@ -167,7 +182,7 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
         {"--standalone", FOR_NODES, NULL, &args->standalone, 0, 64, NULL},
         {"--threads", FOR_NODES | FOR_EVAL, NULL, &args->threads, 1, THREADS_MAX, NULL},
         {"--out", FOR_TRAIN, .text = &args->out},
-        {"--set", FOR_RUN | FOR_EVAL | FOR_PLAN, .text = &set},
+        {"--set", FOR_RUN | FOR_EVAL | FOR_PLAN | FOR_INIT | FOR_PREDICT, .text = &set},
         {"--impair", FOR_NODES, .text = &args->impair},
         {"--trace", FOR_NODES, .text = &args->trace},
         {"--pcap", FOR_NODES, .text = &args->pcap},
@@ -175,7 +190,9 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
         {"--json", FOR_NODES | FOR_EVAL | FOR_PLAN, .flag = &args->json},
         {"--predictions", FOR_EVAL, .text = &args->predictions},
         {"--samples", FOR_EVAL, .text = &args->samples},
-        {"-o", FOR_MATMUL, .text = &args->out},
+        {"--label", FOR_INIT, .text = &args->label},
+        {"--target", FOR_INIT, .text = &args->target},
+        {"-o", FOR_MATMUL | FOR_INIT | FOR_PREDICT, .text = &args->out},
         {"--op", FOR_MATMUL, .text = &args->op},
         {"--weights", FOR_MATMUL, .text = &args->weights},
         {"--check", FOR_MATMUL, .flag = &args->check},
@@ -216,11 +233,11 @@ static int read_command(struct args *args, const char *word, char why[ARGS_WHY_M
         args->command = COMMAND_VERSION;
         return 0;
     }
-    text_format(
-        why, ARGS_WHY_MAX,
-        "%s: unknown command; expected one of train, resume, eval, plan, verify, hash, matmul (see "
-        "gradwire-coordinator --help)",
-        word);
+    text_format(why, ARGS_WHY_MAX,
+                "%s: unknown command; expected one of train, resume, eval, plan, verify, hash, "
+                "matmul, init, predict (see "
+                "gradwire-coordinator --help)",
+                word);
     return -1;
 }
 
@@ -231,6 +248,8 @@ static int check_options(const struct args *args, char why[ARGS_WHY_MAX])
         return bad(why, "matmul needs -o C.npy", "");
     if (args->command == COMMAND_TRAIN && args->out && !args->out[0])
         return bad(why, "--out \"\": expected a directory name", "");
+    if (args->label && args->target)
+        return bad(why, "--label and --target", " cannot be used together");
     if (args->samples && !args->predictions)
         return bad(why, "--samples needs --predictions F.npy",
                    ": unlabelled samples cannot be scored");
@@ -242,14 +261,15 @@ static int check_options(const struct args *args, char why[ARGS_WHY_MAX])
 static int check(struct args *args, char why[ARGS_WHY_MAX])
 {
     bool two = args->command == COMMAND_EVAL || args->command == COMMAND_VERIFY ||
-               args->command == COMMAND_MATMUL;
+               args->command == COMMAND_MATMUL || args->command == COMMAND_PREDICT;
 
     if (!args->first || (two && !args->second)) {
         static const char *const needs[] = {
             "train needs RUN.json",         "eval needs MODEL.safetensors or DIR, and RUN.json",
             "verify needs DIR_A and DIR_B", "hash needs MODEL.safetensors or DIR",
             "matmul needs A.npy and B.npy", "resume needs DIR",
-            "plan needs RUN.json"};
+            "plan needs RUN.json",          "init needs DATA",
+            "predict needs DIR and DATA"};
 
         return bad(why, needs[args->command], "");
     }
@@ -266,8 +286,9 @@ int args_read(struct args *args, int argc, char **argv, char why[ARGS_WHY_MAX])
 {
     memset(args, 0, sizeof *args);
     if (argc < 2)
-        return bad(why, "missing command",
-                   "; expected one of train, resume, eval, plan, verify, hash, matmul");
+        return bad(
+            why, "missing command",
+            "; expected one of train, resume, eval, plan, verify, hash, matmul, init, predict");
     args->program = argv[0];
     if (read_command(args, argv[1], why) < 0)
         return -1;

@@ -18,6 +18,8 @@ enum command {
     COMMAND_MATMUL,
     COMMAND_RESUME,
     COMMAND_PLAN,
+    COMMAND_INIT,
+    COMMAND_PREDICT,
     COMMAND_HELP, /* what follows is not looked at, nor after the next */
     COMMAND_VERSION
 };
@@ -45,8 +47,10 @@ struct args {
     bool json;
     const char *predictions; /* eval: where the outputs go; NULL: nowhere */
     const char *samples;     /* eval: these instead of data.test, without labels; NULL: none */
-    const char *op;          /* matmul, as the next four; NULL: mul */
-    const char *weights;     /* "a,b" */
+    const char *label;       /* init, as the next one; NULL: guess */
+    const char *target;
+    const char *op;      /* matmul, as the next four; NULL: mul */
+    const char *weights; /* "a,b" */
     bool check;
     bool has_wait;
     uint32_t wait_s;

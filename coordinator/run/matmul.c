@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: MIT */
+#include <coordinator/run/datasets.h>
 #include <coordinator/run/matmul.h>
 #include <coordinator/store/room.h>
 
@@ -49,7 +50,7 @@ static int read_op(struct matmul *matmul, char why[MATMUL_WHY_MAX])
     while (args->op && op <= OP_AVG && strcmp(args->op, names[op]) != 0)
         op++;
     if (op > OP_AVG) {
-        text_format(why, MATMUL_WHY_MAX, "--op %s: not one of mul, add, sub, avg", args->op);
+        text_format(why, MATMUL_WHY_MAX, "--op %s: expected one of mul, add, sub, avg", args->op);
         return EXIT_USAGE;
     }
     if (args->weights && op != OP_AVG) {
@@ -57,8 +58,8 @@ static int read_op(struct matmul *matmul, char why[MATMUL_WHY_MAX])
         return EXIT_USAGE;
     }
     if (args->weights && read_weights(args->weights, &x, &y) < 0) {
-        text_format(why, MATMUL_WHY_MAX, "--weights %s: not two numbers X,Y whose sum is not 0",
-                    args->weights);
+        text_format(why, MATMUL_WHY_MAX,
+                    "--weights %s: expected two numbers X,Y whose sum is not 0", args->weights);
         return EXIT_USAGE;
     }
     shape->op = op == OP_MUL ? BODY_MULTIPLY : BODY_COMBINE;
@@ -141,7 +142,7 @@ static int check_output(struct matmul *matmul, char why[MATMUL_WHY_MAX])
     int status;
 
     if (!wrong && (room_replaces(path, args->first) || room_replaces(path, args->second)))
-        wrong = "would replace a matrix that is read (allowed: another file)";
+        wrong = "would replace an input matrix (allowed: a different file)";
     if (wrong) {
         text_format(why, MATMUL_WHY_MAX, "-o %s: %s", path[0] ? path : "\"\"", wrong);
         return EXIT_USAGE;
@@ -178,41 +179,19 @@ static int read_failed(int err, const struct nn_error *error, char why[MATMUL_WH
     return err == NN_ENOMEM ? EXIT_OTHER : EXIT_USAGE;
 }
 
-static int read_shape(struct nn_matrix *out, const char *path, char why[MATMUL_WHY_MAX])
-{
-    struct nn_error error = {.key = ""};
-    int err = nn_npy_shape(out, path, &error);
-
-    return err == 0 ? 0 : read_failed(err, &error, why);
-}
-
-/* The elements, of the shape that everything else was decided by. */
-static int read_one(struct nn_matrix *out, const char *path, char why[MATMUL_WHY_MAX])
-{
-    const struct nn_matrix shape = *out;
-    struct nn_error error = {.key = ""};
-    int err = nn_npy_read(out, path, &error);
-
-    if (err < 0)
-        return read_failed(err, &error, why);
-    if (out->rows == shape.rows && out->cols == shape.cols)
-        return 0;
-    text_format(why, MATMUL_WHY_MAX, "%s: was changed while it was read", path);
-    return EXIT_USAGE;
-}
-
 static int fit(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 {
     const struct nn_matrix *a = &matmul->a, *b = &matmul->b;
     struct body_product *shape = &matmul->shape;
     bool multiplies = shape->op == BODY_MULTIPLY;
+    struct nn_error error = {.key = ""};
+    const int err = operands_open(&matmul->operands, matmul->args->first, matmul->args->second,
+                                  multiplies, &error);
 
-    if (multiplies ? a->cols != b->rows : a->rows != b->rows || a->cols != b->cols) {
-        text_format(why, MATMUL_WHY_MAX, "shapes do not match: %s is %zu x %zu, %s is %zu x %zu%s",
-                    matmul->args->first, a->rows, a->cols, matmul->args->second, b->rows, b->cols,
-                    multiplies ? "; mul needs as many rows of B as columns of A" : "");
-        return EXIT_USAGE;
-    }
+    if (err < 0)
+        return read_failed(err, &error, why);
+    matmul->a = matmul->operands.shapes[0];
+    matmul->b = matmul->operands.shapes[1];
     matmul->c = (struct nn_matrix){.rows = a->rows, .cols = b->cols};
     shape->depth = 1;
     shape->rows = multiplies ? a->rows : a->rows * a->cols;
@@ -221,7 +200,7 @@ static int fit(struct matmul *matmul, char why[MATMUL_WHY_MAX])
     if (!blocks_plan(shape)) {
         text_format(why, MATMUL_WHY_MAX,
                     "%zu x %zu times %zu x %zu is too large: a row of A (%.0f bytes) and of C "
-                    "(%.0f bytes) must fit a message (4 GiB), and a matrix the memory",
+                    "(%.0f bytes) must fit in a message (4 GiB), and each matrix in memory",
                     a->rows, a->cols, b->rows, b->cols, 4.0 * (double)a->cols,
                     4.0 * (double)b->cols);
         return EXIT_USAGE;
@@ -243,7 +222,7 @@ static int take_result(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 
     if (bytes <= machine && all > machine) {
         text_format(why, MATMUL_WHY_MAX,
-                    "not enough memory for A, B and C: %.0f bytes, there are %.0f here", all,
+                    "not enough memory for A, B and C: %.0f bytes needed, %.0f available", all,
                     machine);
         return EXIT_OTHER;
     }
@@ -259,13 +238,8 @@ static int take_result(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 /* What can be refused without reading a single element. */
 static int check_all(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 {
-    const struct args *args = matmul->args;
     int code = read_op(matmul, why);
 
-    if (code == 0)
-        code = read_shape(&matmul->a, args->first, why);
-    if (code == 0)
-        code = read_shape(&matmul->b, args->second, why);
     if (code == 0)
         code = fit(matmul, why);
     if (code == 0)
@@ -282,17 +256,16 @@ int matmul_open(struct matmul *matmul, const struct args *args, char why[MATMUL_
 
     matmul->args = args;
     code = check_all(matmul, why);
-    if (code == 0)
-        code = read_one(&matmul->a, args->first, why);
-    if (code == 0)
-        code = read_one(&matmul->b, args->second, why);
     if (code != 0)
         return code;
+    const int err = operands_read(&matmul->operands, &matmul->a, &matmul->b, &error);
+    if (err < 0)
+        return read_failed(err, &error, why);
+    datasets_print_notes(&matmul->operands.notes, args->json);
     if (nn_blas_open(NULL, &error) < 0) {
         text_format(why, MATMUL_WHY_MAX, "%s", error.text);
         return EXIT_NOT_STARTED;
     }
-    nn_thread_init();
     progress_init(&matmul->progress, args->json, 0, 0);
     progress_say(&matmul->progress, nn_blas_note());
     text_format(matmul->shape.kernel, sizeof matmul->shape.kernel, "%s", nn_blas_kernel());
@@ -301,6 +274,7 @@ int matmul_open(struct matmul *matmul, const struct args *args, char why[MATMUL_
 
 void matmul_close(struct matmul *matmul)
 {
+    operands_close(&matmul->operands);
     nn_matrix_free(&matmul->a);
     nn_matrix_free(&matmul->b);
     nn_matrix_free(&matmul->c);
@@ -366,10 +340,10 @@ static void advise(struct matmul *matmul, const struct matmul_result *result)
     if (local >= result->seconds)
         return;
     text_format(text, sizeof text,
-                "here alone it would have taken about %.4g s (%.1f GFLOP/s on %.0f threads): %s"
-                "moving %.1f MB cost more than it saved (--standalone 0 computes here)",
+                "computing locally would take about %.4g s (%.1f GFLOP/s on %.0f threads): %s"
+                "transferring %.1f MB cost more than it saved (use --standalone 0)",
                 local, rate * cores * 1e-9, cores,
-                here ? "the nodes have no cores but this machine's, and " : "",
+                here ? "the nodes share this machine's cores, and " : "",
                 (double)result->bytes * 1e-6);
     progress_say(&matmul->progress, text);
     if (here || matmul->shape.op != BODY_MULTIPLY || result->nodes < 2)
@@ -378,7 +352,7 @@ static void advise(struct matmul *matmul, const struct matmul_result *result)
     link = (double)result->bytes / result->seconds;
     text_format(
         text, sizeof text,
-        "on this network (%.0f MB/s) %u such nodes pay from about n = %.0f for n x n matrices",
+        "on this network (%.0f MB/s) %u such nodes break even at about n = %.0f for n x n matrices",
         link * 1e-6, result->nodes,
         2.0 * (result->nodes + 2.0) * rate * cores / link / (1.0 - 1.0 / (double)result->nodes));
     progress_say(&matmul->progress, text);
@@ -413,10 +387,13 @@ int matmul_end(struct matmul *matmul, const struct matmul_result *result, char w
 {
     struct nn_error error = {.key = ""};
 
-    if (nn_npy_write(matmul->out, &matmul->c, &error) < 0) {
+    if (operands_write_result(&matmul->operands, matmul->out, &matmul->c, &error) < 0) {
         text_format(why, MATMUL_WHY_MAX, "%s", error.text);
         return EXIT_OTHER;
     }
+    if (operands_lost_digits(&matmul->operands, &matmul->c))
+        progress_say(&matmul->progress,
+                     "warning: the result is float32, so integers above 16777216 are rounded");
     say(matmul, result);
     advise(matmul, result);
     return EXIT_DONE;

@@ -6,6 +6,7 @@
 
 #include <cluster/proto/blocks.h>
 #include <coordinator/run/args.h>
+#include <coordinator/run/operands.h>
 #include <coordinator/run/progress.h>
 #include <coordinator/run/standalone.h>
 #include <coordinator/train/coord.h>
@@ -14,8 +15,9 @@
 /* Operands read and checked, the result's memory taken. */
 struct matmul {
     const struct args *args;
-    char out[NN_PATH_MAX]; /* args->out, or what it leads to if that is a symbolic link */
-    uint32_t threads;      /* of this process, or of each local node */
+    char out[NN_PATH_MAX];    /* args->out, or what it leads to if that is a symbolic link */
+    uint32_t threads;         /* of this process, or of each local node */
+    struct operands operands; /* as their files have them */
     struct nn_matrix a, b, c;
     struct body_product shape; /* element by element: of one long column */
     double flops;

@@ -97,10 +97,10 @@ static int bad(struct session *session, const char *this, const char *that)
 static bool may_set(const char *set)
 {
     static const char *const keys[] = {
-        "cluster.",           "train.checkpoint_", "data.train.images=",
-        "data.train.labels=", "data.test.images=", "data.test.labels=",
-        "data.train.table=",  "data.test.table=",  "data.train.targets=",
-        "data.test.targets="};
+        "cluster.",           "train.checkpoint_",  "data.train.images=",
+        "data.train.labels=", "data.test.images=",  "data.test.labels=",
+        "data.train.table=",  "data.test.table=",   "data.train.targets=",
+        "data.test.targets=", "data.train.folder=", "data.test.folder="};
 
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)
         if (strncmp(set, keys[i], strlen(keys[i])) == 0)

@@ -6,6 +6,7 @@
 #include <cluster/runtime/process.h>
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
+#include <coordinator/run/datasets.h>
 
 #include <errno.h>
 #include <inttypes.h>
@@ -134,6 +135,7 @@ int session_begin(struct session *session)
                   setup->schedule.epochs);
     session->progress.rounds = setup->schedule.workers > 0;
     session->progress.has_accuracy = setup->has_accuracy;
+    datasets_print_notes(&setup->notes, session->args->json);
     if (setup->config.cluster.kernel[0])
         progress_say(&session->progress,
                      "cluster.kernel has no effect: training does not use OpenBLAS");
@@ -151,30 +153,12 @@ static int write_config(struct session *session)
         err = rundir_text(&session->dir, "config.json", config);
     }
     free(config);
+    if (err == 0 && session->setup.schema_inherited)
+        err = rundir_text(&session->dir, "preprocessing.json", session->setup.schema_json);
     if (err == 0)
         return 0;
     return session_give_up(session, EXIT_NOT_STARTED,
                            config ? session->dir.why : "not enough memory for config.json");
-}
-
-/* As a shell reads it back. */
-static void append_word(char *out, size_t cap, const char *word)
-{
-    static const char plain[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789@%+=:,./-_";
-
-    if (strspn(word, plain) == strlen(word)) {
-        text_append(out, cap, " %s", word);
-        return;
-    }
-    text_append(out, cap, " '");
-    for (; *word; word++) {
-        if (*word == '\'')
-            text_append(out, cap, "'\\''");
-        else
-            text_append(out, cap, "%c", *word);
-    }
-    text_append(out, cap, "'");
 }
 
 /* Appends the command that goes on with this run, at the same place. */
@@ -184,19 +168,19 @@ static void say_how_to_resume(const struct session *session, char *out, size_t c
     const char *path = session->dir.path;
     char dir[RUNDIR_PATH_MAX + 2];
 
-    append_word(out, cap, args->program);
-    append_word(out, cap, "resume");
+    text_append_word(out, cap, args->program);
+    text_append_word(out, cap, "resume");
     text_format(dir, sizeof dir, "%s%s", path[0] == '-' ? "./" : "", path); /* no option */
-    append_word(out, cap, dir);
+    text_append_word(out, cap, dir);
     if (args->where == WHERE_STANDALONE)
         text_append(out, cap, " --standalone %u", args->standalone);
     if (args->listen) {
-        append_word(out, cap, "--listen");
-        append_word(out, cap, args->listen);
+        text_append_word(out, cap, "--listen");
+        text_append_word(out, cap, args->listen);
     }
     if (args->token_file) {
-        append_word(out, cap, "--token-file");
-        append_word(out, cap, args->token_file);
+        text_append_word(out, cap, "--token-file");
+        text_append_word(out, cap, args->token_file);
     }
 }
 
@@ -229,13 +213,14 @@ static int take_init(struct session *session)
         fprintf(stderr, "%s\n", error.text);
     real = realpath(init, NULL);
     if (!real || strlen(real) >= CONFIG_PATH_MAX) {
-        if (real)
+        if (real) {
             text_format(error.text, sizeof error.text,
                         "the absolute path has %zu bytes; the maximum is %d", strlen(real),
                         CONFIG_PATH_MAX - 1);
-        else
+        } else {
             text_format(error.text, sizeof error.text, "cannot resolve the path: %s",
                         strerror(errno));
+        }
         free(real);
         return refuse_init(session, error.text);
     }
@@ -572,8 +557,9 @@ int session_end(struct session *session, int code, const char *why, const float 
                     (unsigned long long)summary.best_step);
         rundir_event(dir, event);
     }
-    saved = !dir->failed && rundir_model(dir, session->setup.model, weights,
-                                         summary.stop_metric ? summary.best_step : steps) == 0;
+    saved =
+        !dir->failed && rundir_model(dir, session->setup.model, weights, session->setup.schema_json,
+                                     summary.stop_metric ? summary.best_step : steps) == 0;
     if (saved)
         rundir_text(dir, "summary.json", text);
     rundir_close(dir);

@@ -3,6 +3,7 @@
 
 #include <cluster/schedule/tree.h>
 #include <cluster/util/text.h>
+#include <coordinator/run/datasets.h>
 #include <coordinator/train/coord.h>
 
 #include <assert.h>
@@ -10,14 +11,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-static const char samples_option[] = "--samples"; /* in the place of a key */
-
 int setup_fail(struct setup *setup, const char *key, const char *text)
 {
     const char *set = config_set_of(setup->sets, setup->sets_count, key);
 
-    if (strcmp(key, samples_option) == 0)
-        text_format(setup->why, sizeof setup->why, "%s %s", key, text);
+    if (key[0] == '\0')
+        text_format(setup->why, sizeof setup->why, "%s", text);
     else if (set)
         text_format(setup->why, sizeof setup->why, "--set %.200s: %s: %s", set, key, text);
     else
@@ -35,139 +34,6 @@ static int fail_model(struct setup *setup, const struct nn_error *error)
     return setup_fail(setup, key, error->text);
 }
 
-/* Of numbers that are no probabilities the binary cross entropy has no least. */
-static int check_binary(struct setup *setup, const char *key, const struct nn_dataset *data)
-{
-    const uint32_t count = nn_dataset_targets(data);
-    float *targets = nn_floats(count);
-    char text[256];
-    int code = 0;
-
-    if (!targets)
-        return setup_fail(setup, key, "not enough memory for the targets");
-    for (uint64_t id = 0; code == 0 && id < nn_dataset_count(data); id++) {
-        nn_dataset_gather_targets(data, &id, 1, targets);
-        for (uint32_t i = 0; code == 0 && i < count; i++) {
-            if (targets[i] >= 0.0f && targets[i] <= 1.0f)
-                continue;
-            text_format(text, sizeof text,
-                        "target %" PRIu32 " of sample %" PRIu64
-                        " is %g (allowed: from 0, no, to 1, yes, with the loss bce)",
-                        i, id, (double)targets[i]);
-            code = setup_fail(setup, key, text);
-        }
-    }
-    nn_floats_free(targets);
-    return code;
-}
-
-/* Do the first of these sizes multiply to so many values? */
-static bool ends_at(const size_t *sizes, uint32_t rank, size_t values)
-{
-    size_t product = 1;
-
-    for (uint32_t i = 0; i < rank && product < values; i++)
-        product *= sizes[i];
-    return product == values;
-}
-
-/* Does one shape only part what the other one has in one piece?  [3, 32, 32] and [3072] are the
- * same values in the same order, and so are [28, 28] and [1, 28, 28]. */
-static bool parts(const size_t *fine, uint32_t fine_rank, const size_t *coarse, uint32_t rank)
-{
-    size_t product = 1;
-
-    for (uint32_t i = 0; i < rank; i++) {
-        product *= coarse[i];
-        if (!ends_at(fine, fine_rank, product))
-            return false;
-    }
-    return true;
-}
-
-/* Images whose colours come last have the right number of values, all at wrong places. */
-static int check_shape(struct setup *setup, const char *key, const struct config_files *files,
-                       const struct nn_dataset *data)
-{
-    const char *path = config_samples(files);
-    const struct nn_shape input = nn_model_shape(setup->model);
-    const size_t wanted[] = {input.channels, input.height, input.width};
-    const size_t *sizes;
-    const uint32_t rank = nn_dataset_shape(data, &sizes);
-    char text[512];
-
-    if (nn_dataset_inputs(data) != nn_model_inputs(setup->model)) {
-        text_format(text, sizeof text, "%s: a sample has %zu values, model.input %zu", path,
-                    nn_dataset_inputs(data), nn_model_inputs(setup->model));
-        if (config_columns(files)[0])
-            text_append(text, sizeof text, "; they are all columns but '%s'",
-                        config_columns(files));
-        return setup_fail(setup, key, text);
-    }
-    if (parts(wanted, 3, sizes, rank) || parts(sizes, rank, wanted, 3))
-        return 0;
-    text_format(text, sizeof text, "%s: a sample is [", path);
-    for (uint32_t i = 0; i < rank; i++)
-        text_append(text, sizeof text, "%s%zu", i > 0 ? ", " : "", sizes[i]);
-    text_append(text, sizeof text, "], model.input [%zu, %zu, %zu]: channels, height, width",
-                wanted[0], wanted[1], wanted[2]);
-    if (rank == 3 && sizes[2] == wanted[0])
-        text_append(text, sizeof text, "; numpy's transpose(0, 3, 1, 2) puts the channels first");
-    return setup_fail(setup, key, text);
-}
-
-static int open_set(struct setup *setup, const char *key, const struct config_files *files,
-                    uint64_t limit, struct nn_dataset **out)
-{
-    uint32_t outputs = (uint32_t)nn_model_outputs(setup->model);
-    struct nn_error error = {.key = ""};
-    int err;
-
-    if (files->target[0])
-        err =
-            nn_dataset_read_table_targets(out, files->table, files->target, limit, outputs, &error);
-    else if (files->table[0])
-        err = nn_dataset_read_table(out, files->table, files->label[0] ? files->label : NULL, limit,
-                                    outputs, &error);
-    else if (files->targets[0])
-        err = nn_dataset_read_targets(out, files->images, files->targets, limit, outputs, &error);
-    else
-        err = nn_dataset_read(out, files->images, files->labels[0] ? files->labels : NULL, limit,
-                              outputs, &error);
-    if (err == NN_ENOMEM)
-        return setup_fail(setup, key, "not enough memory for the samples");
-    if (err < 0)
-        return setup_fail(setup, key, error.text);
-    err = check_shape(setup, key, files, *out);
-    if (err != 0)
-        return err;
-    if (nn_dataset_targets(*out) > 0 && nn_model_loss(setup->model) == NN_BCE)
-        return check_binary(setup, key, *out);
-    return 0;
-}
-
-/* Leaves setup->test NULL when there is none, or nothing in it. */
-static int open_test(struct setup *setup, const char *key)
-{
-    const struct config_data *data = &setup->config.data;
-    int code;
-
-    if (!config_samples(&data->test)[0])
-        return 0;
-    code = open_set(setup, key, &data->test, data->test_limit, &setup->test);
-    if (code != 0)
-        return code;
-    if (schedule_eval_leaves(nn_dataset_count(setup->test)) > TREE_LEAVES_MAX)
-        return setup_fail(setup, "data.test", "more than a million samples: set data.test_limit");
-    if (nn_dataset_count(setup->test) > 0)
-        return 0;
-    nn_dataset_free(setup->test);
-    setup->test = NULL;
-    if (strcmp(setup->config.train.stop_metric, "none") != 0)
-        return setup_fail(setup, "data.test", "no samples, and train.stop goes by them");
-    return 0;
-}
-
 static int take_normalize(struct setup *setup, enum nn_element element)
 {
     struct config_data *data = &setup->config.data;
@@ -176,26 +42,67 @@ static int take_normalize(struct setup *setup, enum nn_element element)
         data->scale = element == NN_U8 ? 1.0 / 255 : 1;
     setup->normalize = (struct nn_normalize){data->scale, data->mean, data->deviation};
     if (!nn_normalize_ok(&setup->normalize))
-        return setup_fail(setup, "data.normalize", "the samples would not be finite (f32)");
+        return setup_fail(setup, "data.normalize",
+                          "the normalized samples would not be finite in float32");
     return 0;
+}
+
+static int check_test_size(struct setup *setup)
+{
+    if (!setup->test || schedule_eval_leaves(nn_dataset_count(setup->test)) <= TREE_LEAVES_MAX)
+        return 0;
+    if (config_samples(&setup->config.data.test)[0])
+        return setup_fail(setup, "data.test", "more than a million samples: set data.test_limit");
+    return setup_fail(setup, "data.validation",
+                      "holds out more than a million samples: use a smaller fraction");
 }
 
 static int open_data(struct setup *setup)
 {
-    const struct config_data *data = &setup->config.data;
-    int code = open_set(setup, "data.train", &data->train, data->train_limit, &setup->train);
+    struct nn_error error = {.key = ""};
 
-    if (code == 0)
-        code = open_test(setup, "data.test");
-    if (code != 0)
-        return code;
-    if (nn_dataset_count(setup->train) == 0)
-        return setup_fail(setup, "data.train", "no samples");
-    if (setup->test && nn_dataset_element(setup->test) != nn_dataset_element(setup->train))
-        return setup_fail(setup, "data.test",
-                          "its samples are bytes and those of data.train floats, or "
-                          "the other way round");
-    return take_normalize(setup, nn_dataset_element(setup->train));
+    if (datasets_open_training(setup, &error) < 0)
+        return setup_fail(setup, error.key, error.text);
+    const int code = check_test_size(setup);
+    return code ? code : take_normalize(setup, nn_dataset_element(setup->train));
+}
+
+/* Settings that run, but cannot learn what the user means. */
+static int check_layers(struct setup *setup)
+{
+    const struct nn_shape input = nn_model_shape(setup->model);
+    const struct schedule *schedule = &setup->schedule;
+    const uint64_t last_batch = schedule->drop_last ? 0 : schedule->samples % schedule->batch;
+    bool convolves = false, normalizes_vectors = false;
+
+    for (uint32_t i = 0; i < nn_model_layers(setup->model); i++) {
+        const struct nn_layer_report layer = nn_model_layer(setup->model, i);
+
+        convolves |= strcmp(layer.kind, "conv") == 0;
+        normalizes_vectors |=
+            strcmp(layer.kind, "batch_norm") == 0 && layer.out.height * layer.out.width == 1;
+    }
+    if (normalizes_vectors && schedule->leaf == 1)
+        return setup_fail(setup, "train.leaf",
+                          "batch_norm over one value erases its input (allowed: a leaf and a batch "
+                          "of at least 2, or layer_norm)");
+    if (normalizes_vectors && (schedule_gradient_max(schedule) % schedule->leaf == 1 ||
+                               (schedule->workers == 0 && last_batch % schedule->leaf == 1)))
+        datasets_note(setup, "warning: some batches end in a leaf of one sample, which batch_norm "
+                             "erases; adjust train.batch or set train.drop_last");
+    if (convolves && input.channels > 4 && input.height > 4 &&
+        (input.width == 3 || input.width == 4 ||
+         (input.width == 1 && input.channels == input.height))) {
+        char text[256];
+
+        text_format(text, sizeof text,
+                    "warning: model.input [%u, %u, %u] means %u channels; for channels-last images "
+                    "write [%u, %u, %u], and the data is transposed to match",
+                    input.channels, input.height, input.width, input.channels, input.width,
+                    input.channels, input.height);
+        datasets_note(setup, text);
+    }
+    return 0;
 }
 
 static int plan_steps(struct setup *setup)
@@ -216,7 +123,7 @@ static int plan_steps(struct setup *setup)
         setup->schedule.leaf = most;
     if (schedule_pieces_max(&setup->schedule) > TREE_LEAVES_MAX) {
         text_format(text, sizeof text,
-                    "%" PRIu32 " makes more than %d leaves of a batch of %" PRIu32 ": take at "
+                    "%" PRIu32 " makes more than %d leaves from a batch of %" PRIu32 ": use at "
                     "least %" PRIu32,
                     setup->schedule.leaf, TREE_LEAVES_MAX, train->batch,
                     train->batch / TREE_LEAVES_MAX + 1);
@@ -225,7 +132,7 @@ static int plan_steps(struct setup *setup)
     if (schedule_steps(&setup->schedule) == 0) {
         text_format(text, sizeof text,
                     "%" PRIu32 " is more than the %" PRIu64
-                    " samples, and train.drop_last leaves nothing to do",
+                    " samples, so train.drop_last drops them all",
                     train->batch, setup->schedule.samples);
         return setup_fail(setup, "train.batch", text);
     }
@@ -285,10 +192,10 @@ static int check_answers(struct setup *setup)
     if (has_targets && loss == NN_CROSS_ENTROPY)
         return setup_fail(
             setup, train->target[0] ? "data.train.target" : "data.train.targets",
-            "the loss cross_entropy learns labels (allowed: with mse, huber and bce)");
+            "the loss cross_entropy requires labels (allowed: with mse, huber and bce)");
     if (!setup->has_accuracy && strcmp(setup->config.train.stop_metric, "test_accuracy") == 0)
         return setup_fail(setup, "train.stop.metric",
-                          "numbers are never right or wrong, only near (allowed: none, test_loss)");
+                          "regression has no accuracy (allowed: none, test_loss)");
     return 0;
 }
 
@@ -310,23 +217,17 @@ int setup_model(struct setup *setup, const char *path, const char *const *sets, 
 }
 
 int setup_test(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
-               const char *samples)
+               const char *weights, const char *samples)
 {
+    struct nn_error error = {.key = ""};
     int code = setup_model(setup, path, sets, sets_count, samples ? NULL : "data.test.");
 
-    if (code == 0 && samples) {
-        struct config_files *files = &setup->config.data.test;
-        const bool is_table = strstr(samples, ".csv") || strstr(samples, ".tsv");
-
-        *files = (struct config_files){.images = ""};
-        text_format(is_table ? files->table : files->images, CONFIG_PATH_MAX, "%s", samples);
-    }
-    if (code == 0)
-        code = open_test(setup, samples ? samples_option : "data.test");
+    if (code == 0 && datasets_open_test(setup, weights, samples, &error) < 0)
+        code = setup_fail(setup, error.key, error.text);
+    if (code == 0 && !samples)
+        code = check_test_size(setup);
     if (code != 0)
         return code;
-    if (!setup->test)
-        return setup_fail(setup, "data.test", "eval needs test data");
     setup->schedule = (struct schedule){.samples = 1, .batch = 1, .leaf = 1, .epochs = 1};
     return take_normalize(setup, nn_dataset_element(setup->test));
 }
@@ -339,6 +240,8 @@ int setup_open(struct setup *setup, const char *path, const char *const *sets, s
         code = open_data(setup);
     if (code == 0)
         code = plan_steps(setup);
+    if (code == 0)
+        code = check_layers(setup);
     if (code != 0)
         return code;
     setup->optim = setup->local = optim_of(&setup->config.train, &setup->schedule);
@@ -352,6 +255,10 @@ void setup_close(struct setup *setup)
 {
     nn_dataset_free(setup->train);
     nn_dataset_free(setup->test);
+    nn_schema_free(setup->schema);
+    free(setup->schema_json);
+    setup->schema = NULL;
+    setup->schema_json = NULL;
     nn_model_free(setup->model);
     config_free(&setup->config);
     free(setup->welcome);
@@ -423,7 +330,7 @@ int setup_welcome(struct setup *setup)
     if (welcome.parameters > (RDT_MESSAGE_MAX - 4096) / sizeof(float)) {
         text_format(setup->why, sizeof setup->why,
                     "model: %" PRIu64 " parameters (%" PRIu64
-                    " bytes) are more than a message holds (4 GiB)",
+                    " bytes) exceed the message size limit (4 GiB)",
                     welcome.parameters, welcome.parameters * sizeof(float));
         return EXIT_USAGE;
     }

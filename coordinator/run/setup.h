@@ -8,7 +8,7 @@
 #include <cluster/proto/body.h>
 #include <cluster/schedule/schedule.h>
 #include <coordinator/train/best.h>
-#include <nn/nn.h>
+#include <nn/data.h>
 
 enum { SETUP_WHY_MAX = 2048 };
 
@@ -19,8 +19,12 @@ struct setup {
     struct config config;
     struct nn_model *model;
     struct nn_dataset *train;
-    struct nn_dataset *test; /* NULL: none */
-    bool has_accuracy;       /* they have labels, or targets of yes and no */
+    struct nn_dataset *test;  /* NULL: none */
+    struct nn_schema *schema; /* the fitted preprocessing; NULL: none is known */
+    char *schema_json;        /* the same as it is saved, when training */
+    bool schema_inherited;    /* from train.init */
+    struct nn_notes notes;    /* on the data and the model, for the user */
+    bool has_accuracy;        /* they have labels, or targets of yes and no */
     struct schedule schedule;
     struct nn_normalize normalize;
     struct nn_optim optim; /* what the coordinator applies */
@@ -43,10 +47,10 @@ int setup_fail(struct setup *setup, const char *key, const char *text);
 int setup_model(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
                 const char *needed);
 
-/* What it takes to evaluate: the model and the test samples, which there must be.  samples: a file
- * of others instead, which have no labels; or NULL. */
+/* What it takes to evaluate: the model, the preprocessing saved in the file `weights`, and the test
+ * samples.  samples: unlabelled data to load instead; or NULL. */
 int setup_test(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
-               const char *samples);
+               const char *weights, const char *samples);
 
 void setup_close(struct setup *setup);
 

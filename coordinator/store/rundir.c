@@ -2,6 +2,7 @@
 #include <coordinator/store/rundir.h>
 
 #include <cluster/util/text.h>
+#include <nn/data.h>
 
 #include <dirent.h>
 #include <errno.h>
@@ -18,8 +19,9 @@
 enum { FILE_MAX = RUNDIR_PATH_MAX + 64, STEP_LINE_MAX = 1024, NAME_BYTES = 256 };
 
 /* By the bits of `made`. */
-static const char *const files[] = {"run.jsonl", "events.log",   "config.json",
-                                    "nodes.csv", "summary.json", "model.safetensors"};
+static const char *const files[] = {"run.jsonl",         "events.log",   "config.json",
+                                    "nodes.csv",         "summary.json", "model.safetensors",
+                                    "preprocessing.json"};
 enum { FILES = sizeof files / sizeof *files };
 
 void rundir_message(const struct rundir *dir, const char *message, char *out, size_t cap)
@@ -426,10 +428,11 @@ int rundir_nodes(struct rundir *dir, const char *table)
 }
 
 int rundir_model(struct rundir *dir, const struct nn_model *model, const float *weights,
-                 uint64_t steps)
+                 const char *schema_json, uint64_t steps)
 {
     char path[FILE_MAX], text[32], hash[COMMIT_HASH_TEXT];
-    const char *const metadata[] = {"steps", text, "weights_xxh3", hash, NULL};
+    const char *const metadata[] = {"steps",     text, "weights_xxh3", hash, NN_SCHEMA_KEY,
+                                    schema_json, NULL};
     struct nn_error error;
 
     text_format(path, sizeof path, "%s/model.safetensors", dir->stable_path);

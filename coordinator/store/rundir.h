@@ -67,7 +67,7 @@ int rundir_text(struct rundir *dir, const char *name, const char *text);
 /* nodes.csv, likewise, but does not wait for the disk: whoever serves the nodes calls it. */
 int rundir_nodes(struct rundir *dir, const char *table);
 int rundir_model(struct rundir *dir, const struct nn_model *model, const float *weights,
-                 uint64_t steps);
+                 const char *schema_json, uint64_t steps);
 
 struct summary {
     const char *outcome; /* "done", "stopped", ... */

@@ -43,9 +43,9 @@ def allowed(kind, rest):
     if kind == "ONE":
         choices = re.search(r'\.choices = (?:"([^"]*)"|(\w+))', rest)
         return ", ".join(f"`{word}`" for word in (choices[1] or CHOICES[choices[2]]).split())
-    return {"BOOL": "true or false", "PATH": "path",
-            "NAME": "a text of up to 63 letters, digits, dots and dashes",
-            "TEXT": "a text of up to 255 bytes"}[kind]
+    return {"BOOL": "true or false", "PATH": "path", "LIST": "list",
+            "NAME": "a string of up to 63 letters, digits, dots and dashes",
+            "TEXT": "a string of up to 255 bytes"}[kind]
 
 
 def defaults():

@@ -221,24 +221,24 @@ START_TEST(config__what_is_not_a_json_object_is_named_with_its_line)
         {"", 1, "is empty"},
         {"\n\n // nothing\n", 1, "is empty"},
         {"[]", 1, "is an array"},
-        {"3", 1, "not JSON"},
-        {"{\n\"train\": {,}}", 2, "not JSON"},
-        {"{\n\"train\": {\"epochs\": 1\n", 3, "not JSON"},
-        {"{\n\n\"train\": {\"epochs\": NaN}}", 3, "not JSON"},
+        {"3", 1, "invalid JSON"},
+        {"{\n\"train\": {,}}", 2, "invalid JSON"},
+        {"{\n\"train\": {\"epochs\": 1\n", 3, "invalid JSON"},
+        {"{\n\n\"train\": {\"epochs\": NaN}}", 3, "invalid JSON"},
         {"{\n\"train\": {\"epochs\": 99999999999999999999}}", 2, "too big integer"},
         {"{\n\"train\": {\"lr\": 1e999}}", 2, "real number overflow"},
         {"{\"train\": {\"epochs\": 1,\n\"epochs\": 2}}", 2, "duplicate object key"},
-        {"{\n/* open", 2, "never ends (allowed: */)"},
-        {"{\n\"a\": \"\xff\"}", 2, "not JSON"},
-        {"{} {}", 1, "not JSON"},
-        {"{\"train\": {\"epochs\": 01}}", 1, "not JSON"},
-        {"{'train': {}}", 1, "not JSON"},
-        {"{\"a\": \"\\u0000\"}", 1, "not JSON"},
+        {"{\n/* open", 2, "unterminated comment (allowed: */)"},
+        {"{\n\"a\": \"\xff\"}", 2, "invalid JSON"},
+        {"{} {}", 1, "invalid JSON"},
+        {"{\"train\": {\"epochs\": 01}}", 1, "invalid JSON"},
+        {"{'train': {}}", 1, "invalid JSON"},
+        {"{\"a\": \"\\u0000\"}", 1, "invalid JSON"},
     };
 
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
         check_text(bad[i].text, strlen(bad[i].text), bad[i].line, bad[i].says);
-    check_text("\0", 1, 1, "not JSON");
+    check_text("\0", 1, 1, "invalid JSON");
 }
 END_TEST
 
@@ -249,7 +249,7 @@ START_TEST(config__deep_and_huge_files_are_refused)
 
     ck_assert_ptr_nonnull(text);
     memset(text, '[', len);
-    check_text(text, len - 1, 1, "not JSON");
+    check_text(text, len - 1, 1, "invalid JSON");
     memset(text, ' ', len);
     check_text(text, len, 1, "too large (allowed: at most 1048576 bytes)");
     free(text);
@@ -369,7 +369,7 @@ START_TEST(config__a_table_has_its_labels_in_a_column)
 
     write_config(5, "\"test\": {\"table\": \"labels\"},");
     ck_assert_int_lt(read_config(&config, "data.train.table=images"), 0);
-    ck_assert_ptr_nonnull(strstr(why, "data.train.images: stands beside a table"));
+    ck_assert_ptr_nonnull(strstr(why, "data.train.images: cannot be combined with table"));
     write_config(4, with);
     ck_assert_msg(read_config(&config, "data.test={\"table\": \"labels\"}") == 0, "%s", why);
     ck_assert_str_eq(config.data.train.label, "the class");

@@ -149,7 +149,7 @@ def evaluation():
         one_line(evaluate("--samples", "new.csv", expect=2)[1], "needs --predictions")
         (place.path / "new.csv").write_text("1,2\n")
         one_line(evaluate("--samples", "new.csv", "--predictions", "new.npy", expect=2)[1],
-                 r"--samples new\.csv: a sample has 2 values, model.input 100$")
+                 r"new\.csv: a sample has 2 values, but model.input has 100$")
 
 
 def predicted_in_c():
@@ -239,26 +239,26 @@ def b19_b20_bad_files():
             expect({"train": {"table": "bad.csv", "label": label}}, r"bad\.csv", *parts)
 
         expect_npy(good[:-1], "truncated: 600 x 10 x 10 elements")
-        expect_npy(good + b"x", "1 bytes too many")
-        expect_npy(good.replace(b"|u1", b">f4"), "dtype '>f4': only numbers as")
+        expect_npy(good + b"x", "1 extra bytes")
+        expect_npy(good.replace(b"|u1", b"<c8"), "dtype '<c8' is not supported")
         expect_npy(good.replace(b"(600,", b"(300,").replace(b" 10, 10)", b" 20, 10)"),
                    "300 samples, but 600 labels in")
         expect_npy((place.path / "train-y.npy").read_bytes(), "were they swapped")
         expect({"train": {**formats["npy"]["train"], "labels": "train.npy"}}, "swapped")
         images = {"images": "colours.npy", "labels": "train-y.npy"}
         place.config["model"]["input"] = [4, 5, 5]
-        write_npy(place.path / "colours.npy", "|u1", (600, 5, 5, 4), good[-60000:])
-        expect({"train": images}, r"\[5, 5, 4\], model.input \[4, 5, 5\]", r"transpose\(0, 3, 1, 2\)")
+        write_npy(place.path / "colours.npy", "|u1", (600, 5, 4, 5), good[-60000:])
+        expect({"train": images}, r"\[5, 4, 5\], but model.input is \[4, 5, 5\]")
         for shape in ((600, 100), (600, 4, 25), (600, 4, 5, 5), (600, 1, 4, 5, 5)):
             write_npy(place.path / "colours.npy", "|u1", shape, good[-60000:])
             expect({"train": images, "test": formats["csv"]["test"]}, "data.test: its samples are .* floats")
         place.config["model"]["input"] = [100]
-        expect_table(table[:5] + ["7" + table[5][1:]], ":6:1: label 7 of sample 4", "from 0 to 4")
-        expect_table(table[:5] + [table[5][:-2] + "x\n"], r":6:\d+: '\d*x' is not a number")
-        expect_table(table[:5] + ["1,2\n"], r":6:3: '2' ends a line that is shorter")
+        expect_table(table[:5] + ["7" + table[5][1:]] + table[6:], ":6:1: '7' in column", "from 0 to 4")
+        expect_table(table[:5] + [table[5][:-2] + "x\n"], r":6:\d+: '\d*x' in column 'p99' is not a number")
+        expect_table(table[:5] + ["1,2\n"], r":6:1: the row has 2 fields")
         expect_table(table, "no column is named 'class'", label="class")
         expect_table([line.partition(",")[0] + ",1,2\n" for line in table[1:]],
-                     "a sample has 2 values, model.input 100; they are all columns but 'first'", label="first")
+                     "a sample has 2 values, but model.input has 100; every column but", label="first")
         expect({"train": formats["csv"]["train"], "test": formats["npy"]["test"]}, "floats")
 
 

@@ -282,7 +282,7 @@ def b20_bad_files():
         (place.path / "long.npy").write_bytes(whole + b"x")
         (place.path / "head.npy").write_bytes(whole[:50])
         (place.path / "text.npy").write_text("1 2 3\n4 5 6\n")
-        (place.path / "int.npy").write_bytes(whole.replace(b"<f4", b"<i4"))
+        (place.path / "complex.npy").write_bytes(whole.replace(b"<f4", b"<c8"))
         (place.path / "empty.npy").write_bytes(b"")
         (place.path / "huge.npy").write_bytes(whole.replace(b"(4, 5), }", b"(4, 4294967296), }", 1)
                                               .replace(b"         \n", b"\n", 1))
@@ -295,10 +295,10 @@ def b20_bad_files():
 
         expect("a.npy", "b.npy", parts=("a.npy is 4 x 5", "b.npy is 4 x 5"))
         expect("a.npy", "cut.npy", "--op", "add", parts=("cut.npy", "truncated"))
-        expect("long.npy", "a.npy", parts=("long.npy", "too many"))
+        expect("long.npy", "a.npy", parts=("long.npy", "extra bytes"))
         expect("head.npy", "a.npy", parts=("head.npy",))
         expect("text.npy", "a.npy", parts=("text.npy", "not a .npy"))
-        expect("int.npy", "a.npy", parts=("int.npy", "<f4"))
+        expect("complex.npy", "a.npy", parts=("complex.npy", "<c8"))
         expect("empty.npy", "a.npy", parts=("empty.npy",))
         expect("huge.npy", "a.npy", parts=("huge.npy",))
         expect("cube.npy", "a.npy", parts=("cube.npy", "dimensions"))
@@ -325,7 +325,7 @@ def b22_output():
         for out in ("a.npy", "./a.npy", "alias"):
             for words in (("a.npy", "b.npy"), ("b.npy", "a.npy")):
                 _, error = place.matmul(*words, "--standalone", 0, out=out, expect=2)
-                one_line(error, f"-o {out}: would replace a matrix that is read")
+                one_line(error, f"-o {out}: would replace an input matrix")
         check(place.bytes("a.npy") == before, "a matrix is lost")
         for length in (240, 245, 250, 255):
             place.matmul("a.npy", "a.npy", "--standalone", 0, out="c" * length)
@@ -470,7 +470,7 @@ def says_when_local_is_faster():
         for part in ("200 x 200", "GFLOP/s", "MB moved", "2 nodes"):
             check(part in out, out)
         check("1 node, " in place.matmul("a.npy", "a.npy", "--standalone", 1)[0], "1 nodes?")
-        check("here alone it would have taken" in error and "--standalone 0" in error, error)
+        check("computing locally would take" in error and "--standalone 0" in error, error)
 
 
 if __name__ == "__main__":

@@ -115,10 +115,10 @@ def refused():
     with Place() as place:
         prepare(place)
         for word, *parts in (
-                ("model.loss=cross_entropy", r"run\.json:\d+: data\.train\.targets: ", "learns labels"),
-                ("model.loss=bce", r"run\.json:\d+: data\.train: target 0 of sample \d+ is -", "allowed: from 0"),
+                ("model.loss=cross_entropy", r"run\.json:\d+: data\.train\.targets: ", "requires labels"),
+                ("model.loss=bce", r"run\.json:\d+: data\.train: target 0 of sample \d+ is -", "allowed: 0 to 1"),
                 ("train.stop.metric=test_accuracy", "train.stop.metric: ", "allowed: none, test_loss"),
-                ('model.layers=[{"dense": 3}]', "data.train: ", r"train-y\.npy: 2 targets for each sample")):
+                ('model.layers=[{"dense": 3}]', "data.train: ", r"train-y\.npy: 2 targets per sample")):
             _, error = finish(place.coordinator("train", "run.json", "--out", "a", "--set", word), expect=2)
             one_line(error, *parts)
             check(not (place.path / "a").exists(), "something was started")

@@ -191,7 +191,7 @@ def trained_weights_go_on():
         place.config["model"]["layers"][0] = {"dense": 40}
         place.write()
         one_line(place.train("b", "--standalone", 0, expect=2)[1], r"run\.json:\d+: train\.init: first/model",
-                 "0.weight is 48 x 100, in the model 40 x 100")
+                 "0.weight is 48 x 100, but the model needs 40 x 100")
         check(not (place.path / "b").exists(), "something was started")
 
 

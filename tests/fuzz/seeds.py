@@ -6,9 +6,12 @@ Run it again after a format changed.  What a fuzzer found stands beside them und
 is never touched.
 """
 import gzip
+import io
+import json
 import math
 import pathlib
 import struct
+import zipfile
 
 CORPUS = pathlib.Path(__file__).resolve().parent / "corpus"
 
@@ -363,9 +366,54 @@ def csv():
     })
 
 
+def tables():
+    text = 'id,a,site,wet,y\n1,1.5,n,yes,fern\n2,NA,s,no,moss\n3,"$1,200.5",w,no,fern\n4,7%,,yes,moss\n'
+    put("table", {
+        "mixed": b"\3" + text.encode(), "utf-16": b"\x11" + text.encode("utf-16"),
+        "german": b"\5sep=;\rTitel\r;gr\xf6\xdfe;y\r0;1,5;1.234,5\r;;\r1;2;3\r",
+        "spaces": b'\x28# y a b\n1 2e3 "x y"\n2\t4 z\n', "numbered": b"\0" b"0,1,2\n.5,1,0\n2,3,1\n",
+        "two-headers": b"\x60a,b,y\np,q,r\ns,t,u\nb,a,y\nq,p,r\nt,v,u\n"})
+
+
+def schemas():
+    put("schema", {"table": json.dumps({
+        "version": 1, "inputs": 2, "bytes": False, "header": True, "decimal": ".",
+        "columns": [{"name": "a", "role": "number"},
+                    {"name": "b", "role": "category", "categories": ["p", "q"]},
+                    {"name": "y", "role": "answer"}],
+        "answers": ["y"], "classes": ["1", "2"], "features": [[2, 0.5], [0.5, 0]],
+        "targets": [[1, 2]], "split": {"fraction": 0.3, "seed": 1}}).encode()})
+
+
+def archives():
+    def archive(method, dtype, shape, labels):
+        head = "{'descr': '%s', 'fortran_order': False, 'shape': %s, }"
+        out = io.BytesIO()
+        with zipfile.ZipFile(out, "w") as file:
+            file.writestr(zipfile.ZipInfo("x.npy"), npy(head % (">f2", (2, 2)), bytes(range(8))), method)
+            file.writestr(zipfile.ZipInfo("y.npy"), npy(head % (dtype, shape), labels), method)
+        return out.getvalue()
+
+    put("npz", {"strings": archive(zipfile.ZIP_STORED, "<U1", (2,), "ab".encode("utf-32-le")),
+                "one-hot": archive(zipfile.ZIP_DEFLATED, "|b1", (2, 2), b"\1\0\0\1")})
+
+
+def images():
+    from PIL import Image
+
+    def image(kind, mode):
+        out, exif = io.BytesIO(), Image.Exif()
+        exif[0x112] = 6
+        Image.frombytes("RGB", (3, 2), bytes(range(0, 180, 10))).convert(mode).save(out, kind, exif=exif)
+        return out.getvalue()
+
+    put("image", {f"{kind}-{mode.lower()}": image(kind, mode) for kind, mode in (
+        ("png", "RGBA"), ("png", "L"), ("jpeg", "RGB"), ("jpeg", "CMYK"))})
+
+
 def main():
     for write in (frame, handshake, endpoint, texts, cluster_messages, coordinator, configs, arrays,
-                  safetensors, idx, csv):
+                  safetensors, idx, csv, tables, schemas, archives, images):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 

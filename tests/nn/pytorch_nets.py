@@ -104,7 +104,7 @@ class Net:
             logits = x = outputs.get(layer.get("from"), x)
             x = outputs[layer["name"]] = self.layer(kind, layer, x, outputs, training)
         assert self.used == len(self.weights), "another number of parameters"
-        if kind != "softmax" or self.loss_kind != "cross_entropy":
+        if (kind, self.loss_kind, layer[kind]) not in (("softmax", "cross_entropy", 1), ("sigmoid", "bce", 1)):
             logits = x
         return x.flatten(1), logits.flatten(1)
 

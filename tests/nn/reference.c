@@ -410,11 +410,14 @@ static double end(const struct nn_loss *loss, const double *y, size_t classes,
     return loss->kind == NN_CROSS_ENTROPY ? sum + log(exps) : sum;
 }
 
-/* What the loss looks at: the cross entropy takes a last softmax upon itself. */
+/* What the loss looks at: cross_entropy includes a final softmax, and bce a final sigmoid. */
 static int end_of(const struct ref_net *net)
 {
     const struct ref_node *last = &net->nodes[net->count - 1];
 
+    if (last->layer.kind == NN_SIGMOID && net->loss.kind == NN_BCE &&
+        (last->layer.value == 0 || last->layer.value == 1))
+        return last->from;
     return last->layer.kind == NN_SOFTMAX && net->loss.kind == NN_CROSS_ENTROPY
                ? last->from
                : (int)net->count - 1;

@@ -134,30 +134,30 @@ static const struct bad {
     const char *column;
     const char *reason;
 } bad[] = {
-    {"1,2,0\n1,x,0\n", "last", "t.csv:2:3: 'x' is not a number"},
-    {"1,2,0\n\n1,,0\n", "last", "t.csv:3:3: '' is not a number"},
-    {"1,2,0\n1,0x10,0\n", "last", "'0x10' is not a number"},
-    {"1,2,0\n1,nan,0\n", "last", "'nan' is not a number"},
-    {"1,2,0\n1,1.2.3,0\n", "last", "'1.2.3' is not a number"},
-    {"1,2,0\n1,-,0\n", "last", "'-' is not a number"},
-    {"1,2,0\n1,1e39,0\n", "last", "t.csv:2:3: '1e39' is beyond"},
-    {"1,2,0\n1,0\n", "last", "t.csv:2:3: '0' ends a line that is shorter than the first"},
-    {"1,2,0\n1,2,3,0\n", "last", "t.csv:2:5: '3' does not end the line, which is longer"},
-    {"1,2,0\n1,2,0,\n", "last", "t.csv:2:5: '0' does not end the line"},
-    {"1,2,0\n1,2,3\n", "last", "t.csv:2:5: label 3 of sample 1: only whole numbers from 0 to 2"},
-    {"1,2,0\n1,2,-1\n", "last", "label -1 of sample 1"},
-    {"1,2,0\n1,2,0.5\n", "last", "label 0.5 of sample 1"},
-    {"1,2,0\n1,2,0.5\n", "last", "to learn numbers, name them as target"},
-    {"a,b,c\n1,2,red\n", "last", "t.csv:2:5: 'red' is not a number: number the classes"},
-    {"a,b,c\n", "last", "t.csv: has no line after the names"},
+    {"1,2,0\n1,x,0\n", "last", "t.csv:2:3: 'x' in column '#2' is not a number"},
+    {"1,2,0\n\n1,,0\n", "last", "t.csv:3:3: '' in column '#2' is a missing value"},
+    {"1,2,0\n1,0x10,0\n", "last", "'0x10' in column '#2' is not a number"},
+    {"1,2,0\n1,nan,0\n", "last", "'nan' in column '#2' is a missing value"},
+    {"1,2,0\n1,1.2.3,0\n", "last", "'1.2.3' in column '#2' is not a number"},
+    {"1,2,0\n1,-,0\n", "last", "'-' in column '#2' is a missing value"},
+    {"1,2,0\n1,1e39,0\n", "last", "t.csv:2:3: '1e39' in column '#2' is outside"},
+    {"1,2,0\n1,0\n", "last", "t.csv:2:1: the row has 2 fields; expected 3"},
+    {"1,2,0\n1,2,3,0\n", "last", "t.csv:2:1: the row has 4 fields; expected 3"},
+    {"1,2,0\n1,2,0,,1\n", "last", "t.csv:2:1: the row has 5 fields"},
+    {"1,2,0\n1,2,3\n", "last", "t.csv:2:5: '3' in column '#3' is not a label from 0 to 2"},
+    {"1,2,0\n1,2,-1\n", "last", "'-1' in column '#3' is not a label"},
+    {"1,2,0\n1,2,0.5\n", "last", "'0.5' in column '#3' is not a label"},
+    {"1,2,0\n1,2,0.5\n", "last", "to predict a number, use target"},
+    {"a,b,c\n1,2,red\n", "last", "t.csv:2:5: 'red' in column 'c' is not a label"},
+    {"a,b,c\n", "last", "t.csv: has a header but no rows"},
     {"a,b,c\n1,2,0\n", "d", "t.csv: no column is named 'd'"},
-    {"a,c,c\n1,2,0\n", "c", "t.csv:1:5: 'c' names more than one column"},
-    {"1\n2\n", "last", "t.csv:1:1: '1' ends the first line: a label"},
-    {"\n \r\n", "last", "t.csv: has no lines"},
-    {"", "last", "t.csv: truncated: it is empty"},
-    {"1,2,0\n1,\"2,0\n", "last", "t.csv:2:3: '2,0?' has no closing quote"},
-    {"1,2,0\n1,\"2\"3,0\n", "last", "t.csv:2:3: '2' is followed by more"},
-    {"\"a\nb\",c\n1,2\nx,2\n", "last", "t.csv:4:1: 'x' is not a number, as every column"},
+    {"a,c,c\n1,2,0\n", "c", "t.csv: 'c' names more than one column"},
+    {"1\n2\n", "last", "t.csv: has 1 column; expected at least 2"},
+    {"\n \r\n", "last", "t.csv: has no rows"},
+    {"", "last", "t.csv: truncated: the file is empty"},
+    {"1,2,0\n1,\"2,0\n", "last", "t.csv:2:1: a quoted field has no closing quote"},
+    {"1,2,0\n1,\"2\"3,0\n", "last", "t.csv:2:1: unexpected text after a closing quote"},
+    {"\"a\nb\",c\n1,2\nx,2\n", "last", "t.csv:4:1: 'x' in column 'a b' is not a number"},
 };
 
 START_TEST(csv__errors_say_file_line_and_column)
@@ -210,13 +210,13 @@ START_TEST(csv__refuses_columns_that_do_not_fit)
         uint32_t outputs;
         const char *reason;
     } cases[] = {
-        {"a", 2, "t.csv: 'a' is 1 of its columns, the model has 2 outputs"},
-        {"a,b,c", 2, "'a,b,c' is 3 of its columns"},
+        {"a", 2, "t.csv: 'a' names 1 column, but the model has 2 outputs"},
+        {"a,b,c", 2, "'a,b,c' names 3 columns"},
         {"a,d", 2, "t.csv: no column is named 'd'"},
-        {"b,b", 2, "t.csv:1:3: 'b' is asked for twice"},
+        {"b,b", 2, "t.csv: column 'b' is listed twice"},
         {"a,b", 1, "no column is named 'a,b'"},
-        {"last", 3, "t.csv:1:5: 'c' ends the first line"},
-        {"last", 65, "65 targets: a table may have 64"},
+        {"last", 3, "t.csv: has 3 columns; expected at least 4"},
+        {"last", 65, "expected at least 66"},
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {

@@ -131,7 +131,7 @@ static const struct bent {
     {0, 1, "neither IDX nor .npy"},
     {1, 0xff, "neither IDX nor .npy"},
     {2, 0x0d, "type 0x0d"},
-    {3, 1, "17 bytes too many"},
+    {3, 1, "17 extra bytes"},
     {3, 9, "truncated"},
     {3, 0, "0 dimensions"},
     {7, 0, "dimension 0 is 0"},
@@ -139,8 +139,8 @@ static const struct bent {
     {4, 0xff, "truncated"}, /* four billion samples */
     {8, 0xff, "truncated"}, /* of four billion rows */
     {15, 3, "truncated"},
-    {15, 1, "6 bytes too many"},
-    {7, 2, "4 bytes too many after 2 x 2 x 2"},
+    {15, 1, "6 extra bytes"},
+    {7, 2, "4 extra bytes after 2 x 2 x 2"},
 };
 
 START_TEST(idx__refuses_a_bent_header)
@@ -192,7 +192,7 @@ START_TEST(idx__refuses_a_damaged_gzip_stream)
 
     bytes[len - 6] ^= 1; /* of the checksum at the end */
     expect_failure(disk_put("i", bytes, len), disk_put("l", labels, sizeof labels), NN_EFORMAT,
-                   "/i: ", "damaged gzip");
+                   "/i: ", "corrupt gzip");
     free(bytes);
 }
 END_TEST
@@ -203,7 +203,7 @@ START_TEST(idx__refuses_bytes_after_the_last_sample)
 
     memcpy(bytes, labels, sizeof labels);
     expect_failure(disk_put("i", images, sizeof images), disk_put("l", bytes, sizeof bytes),
-                   NN_EFORMAT, "/l: ", "1 bytes too many");
+                   NN_EFORMAT, "/l: ", "1 extra bytes");
 }
 END_TEST
 

@@ -157,7 +157,7 @@ START_TEST(npy__reads_versions_2_and_3)
     expect_failure(disk_put("v", bytes, sizeof bytes), NN_EFORMAT, "version 4.0");
     bytes[6] = 2;
     bytes[11] = 0x7f;
-    expect_failure(disk_put("v", bytes, sizeof bytes), NN_EFORMAT, "a header of");
+    expect_failure(disk_put("v", bytes, sizeof bytes), NN_EFORMAT, "the header has");
 }
 END_TEST
 
@@ -204,36 +204,34 @@ static const struct bad {
     const char *dictionary;
     const char *reason;
 } bad[] = {
-    {"{'descr': '<i4', 'fortran_order': False, 'shape': (2, 3), }",
-     "dtype '<i4': only '<f4' and '<f8' are"},
-    {"{'descr': '<f2', 'fortran_order': False, 'shape': (2, 3), }", "dtype '<f2'"},
-    {"{'descr': '>f4', 'fortran_order': False, 'shape': (2, 3), }",
-     "dtype '>f4': only '<f4' and '<f8' are"},
-    {"{'descr': '<f16', 'fortran_order': False, 'shape': (2, 3), }", "dtype '<f16'"},
-    {"{'descr': [('a', '<f4')], 'fortran_order': False, 'shape': (6,), }", "dtype [('a': only"},
+    {"{'descr': '<c8', 'fortran_order': False, 'shape': (2, 3), }", "dtype '<c8' is not supported"},
+    {"{'descr': '<f1', 'fortran_order': False, 'shape': (2, 3), }", "dtype '<f1'"},
+    {"{'descr': '|O', 'fortran_order': False, 'shape': (2, 3), }", "dtype '|O' is not supported"},
+    {"{'descr': '<i16', 'fortran_order': False, 'shape': (2, 3), }", "dtype '<i16'"},
+    {"{'descr': [('a', '<f4')], 'fortran_order': False, 'shape': (6,), }", "dtype [('a' is not"},
     {"{'descr': '<f4............', 'fortran_order': False, 'shape': (6,), }",
      "dtype '<f4.........."},
     {"{'descr': '<f4, 'fortran_order': False, 'shape': (6,), }", "dtype"},
     {"{'descr': '<f4", "dtype"},
-    {"{'descr': '<f4', 'fortran_order': False, 'shape': (), }", "only whole numbers"},
+    {"{'descr': '<f4', 'fortran_order': False, 'shape': (), }", "expected integers"},
     {"{'descr': '<f4', 'fortran_order': False, 'shape': (1, 2, 3), }", "one or two dimensions"},
-    {"{'descr': '<f4', 'fortran_order': False, 'shape': (0, 3), }", "without elements"},
-    {"{'descr': '<f4', 'fortran_order': False, 'shape': (-2, 3), }", "only whole numbers"},
+    {"{'descr': '<f4', 'fortran_order': False, 'shape': (0, 3), }", "empty arrays"},
+    {"{'descr': '<f4', 'fortran_order': False, 'shape': (-2, 3), }", "expected integers"},
     {"{'descr': '<f4', 'fortran_order': False, 'shape': (6), }", "a tuple"},
     {"{'descr': '<f4', 'fortran_order': False, 'shape': [6], }", "a tuple"},
     {"{'descr': '<f4', 'fortran_order': False, 'shape': (2", "a tuple"},
     {"{'descr': '<f4', 'fortran_order': False, 'shape': (2, 4), }", "truncated: 2 x 4"},
     {"{'descr': '<f8', 'fortran_order': False, 'shape': (2, 3), }", "truncated: 2 x 3"},
-    {"{'descr': '<f4', 'fortran_order': False, 'shape': (2, 2), }", "8 bytes too many"},
+    {"{'descr': '<f4', 'fortran_order': False, 'shape': (2, 2), }", "8 extra bytes"},
     {"{'descr': '<f4', 'fortran_order': False, 'shape': (4294967296, 4294967296), }", "truncated"},
     {"{'descr': '<f4', 'fortran_order': False, 'shape': (3, 6148914691236517207), }", "truncated"},
     {"{'descr': '<f4', 'fortran_order': False, 'shape': (18446744073709551616,), }", "too large"},
     {"{'descr': '<f4', 'fortran_order': Maybe, 'shape': (6,), }", "only True and False"},
-    {"{'descr': '<f4', 'fortran_order': False, }", "all needed"},
-    {"{'shape': (6,), 'fortran_order': False, 'shape': (6,), }", "twice"},
+    {"{'descr': '<f4', 'fortran_order': False, }", "all required"},
+    {"{'shape': (6,), 'fortran_order': False, 'shape': (6,), }", "duplicate key"},
     {"{'descr': '<f4', 'fortran_order': False, 'shape': (6,), 'more': 1}", "are allowed"},
     {"{'descr': '<f4' 'fortran_order': False, 'shape': (6,), }", "a comma"},
-    {"{'descr': '<f4', 'fortran_order': False, 'shape': (6,), } x", "bytes after"},
+    {"{'descr': '<f4', 'fortran_order': False, 'shape': (6,), } x", "text after"},
     {"{'descr': '<f4', 'fortran_order': False, 'shape': (6,), ", "are allowed"},
     {"[]", "a dictionary"},
     {"", "a dictionary"},

@@ -247,13 +247,13 @@ static const struct other {
 } others[] = {
     {"{" W0 "," B0 "," W1 "}", 32, "1.bias of the model is missing"},
     {"{" W0 "," B0 "," W1 ",\"1.bias\":{\"dtype\":\"I32\",\"shape\":[1],\"data_offsets\":[32,36]}}",
-     36, "1.bias has whole numbers"},
+     36, "1.bias has an integer dtype"},
     {"{" W0 "," B0 ",\"1.weight\":{\"dtype\":\"F32\",\"shape\":[2,1],\"data_offsets\":[24,32]}," B1
      "}",
-     36, "1.weight is 2 x 1, in the model 1 x 2"},
+     36, "1.weight is 2 x 1, but the model needs 1 x 2"},
     {"{" W0 ",\"0.bias\":{\"dtype\":\"F32\",\"shape\":[2,1],\"data_offsets\":[16,24]}," W1 "," B1
      "}",
-     36, "0.bias is 2 x 1, in the model 2"},
+     36, "0.bias is 2 x 1, but the model needs 2"},
 };
 
 START_TEST(safetensors__refuses_the_file_of_another_model)
@@ -276,20 +276,20 @@ static const struct bad {
     size_t data_len;
     const char *reason;
 } bad[] = {
-    {"", 0, "not JSON"},
+    {"", 0, "invalid JSON"},
     {"[]", 0, "an object"},
-    {"{", 0, "not JSON"},
-    {"{}x", 0, "not JSON"},
-    {"{" W0 ",}", 16, "not JSON"},
-    {"{" W0 "} {}", 16, "not JSON"},
-    {"{" W0 "," W0 "}", 16, "a name twice"},
+    {"{", 0, "invalid JSON"},
+    {"{}x", 0, "invalid JSON"},
+    {"{" W0 ",}", 16, "invalid JSON"},
+    {"{" W0 "} {}", 16, "invalid JSON"},
+    {"{" W0 "," W0 "}", 16, "duplicate name"},
     {"{\"a\":{\"dtype\":\"F16\",\"shape\":[2],\"data_offsets\":[0,8]}}", 8, "do not span"},
     {"{\"a\":{\"dtype\":\"I64\",\"shape\":[],\"data_offsets\":[8,0]}}", 8, "do not span"},
     {"{\"a\":{\"dtype\":\"F64\",\"shape\":[1],\"data_offsets\":[0,8]}}", 8, "only F32, F16"},
     {"{\"a\":{\"dtype\":\"\",\"shape\":[1],\"data_offsets\":[0,8]}}", 8, "only F32, F16"},
     {"{\"a\":{\"dtype\":5,\"shape\":[2],\"data_offsets\":[0,8]}}", 8, "dtype, shape"},
     {"{\"a\":{" F32 "\"shape\":[2]}}", 8, "dtype, shape"},
-    {"{\"a\":{" F32 F32 "\"shape\":[2],\"data_offsets\":[0,8]}}", 8, "a name twice"},
+    {"{\"a\":{" F32 F32 "\"shape\":[2],\"data_offsets\":[0,8]}}", 8, "duplicate name"},
     {"{\"a\":{" F32 "\"shape\":[2],\"data_offsets\":[0,8],\"more\":1}}", 8, "nothing else"},
     {"{\"a\":{}}", 0, "dtype, shape"},
     {"{\"a\":7}", 0, "dtype, shape"},
@@ -298,10 +298,10 @@ static const struct bad {
     {"{\"a\":{" F32 "\"shape\":[2],\"data_offsets\":[0]}}", 8, "two numbers"},
     {"{\"a\":{" F32 "\"shape\":[2],\"data_offsets\":[0,8,8]}}", 8, "two numbers"},
     {"{\"a\":{" F32 "\"shape\":[1,1,1,1,1],\"data_offsets\":[0,4]}}", 4, "up to 4"},
-    {"{\"a\":{" F32 "\"shape\":[-2],\"data_offsets\":[0,8]}}", 8, "from 0"},
-    {"{\"a\":{" F32 "\"shape\":[2.0],\"data_offsets\":[0,8]}}", 8, "whole numbers"},
+    {"{\"a\":{" F32 "\"shape\":[-2],\"data_offsets\":[0,8]}}", 8, "non-negative"},
+    {"{\"a\":{" F32 "\"shape\":[2.0],\"data_offsets\":[0,8]}}", 8, "integers"},
     {"{\"a\":{" F32 "\"shape\":[2],\"data_offsets\":[2,10]}}", 10, "leaves a gap"},
-    {"{\"a\":{" F32 "\"shape\":[99999999999999999999],\"data_offsets\":[0,8]}}", 8, "not JSON"},
+    {"{\"a\":{" F32 "\"shape\":[99999999999999999999],\"data_offsets\":[0,8]}}", 8, "invalid JSON"},
     {"{\"a\":{" F32 "\"shape\":[4294967296],\"data_offsets\":[0,8]}}", 8, "shape too large"},
     {"{\"a\":{" F32 "\"shape\":[4294967295,4294967295,4294967295],\"data_offsets\":[0,8]}}", 8,
      "shape too large"},
@@ -317,17 +317,17 @@ static const struct bad {
     {"{\"a\":{" F32 "\"shape\":[2],\"data_offsets\":[0,8]}}", 12, "describes 8 bytes"},
     {"{\"a\":{" F32 "\"shape\":[2],\"data_offsets\":[0,8]}}", 9, "describes 8 bytes"},
     {"{\"a\":{" F32 "\"shape\":[1],\"data_offsets\":[18446744073709551612,18446744073709551615]}}",
-     4, "not JSON"},
+     4, "invalid JSON"},
     {"{\"a\":{" F32 "\"shape\":[1],\"data_offsets\":[9223372036854775800,9223372036854775804]}}", 4,
      "leaves a gap"},
     {"{\"abcdefghijklmnopqrstuvwxyzabcdef\":{}}", 0, "dtype, shape"},
     {"{\"a\\n\":{" F32 "\"shape\":[2],\"data_offsets\":[0,8]}}", 8, "control character"},
-    {"{\"a\nb\":{}}", 0, "not JSON"},
-    {"{\"a", 0, "not JSON"},
-    {"{\"a\\", 0, "not JSON"},
-    {"{\"__metadata__\":{\"a\":1}}", 0, "texts"},
-    {"{\"__metadata__\":{\"a\":\"b\"", 0, "not JSON"},
-    {"{\"__metadata__\":[]}", 0, "texts"},
+    {"{\"a\nb\":{}}", 0, "invalid JSON"},
+    {"{\"a", 0, "invalid JSON"},
+    {"{\"a\\", 0, "invalid JSON"},
+    {"{\"__metadata__\":{\"a\":1}}", 0, "strings"},
+    {"{\"__metadata__\":{\"a\":\"b\"", 0, "invalid JSON"},
+    {"{\"__metadata__\":[]}", 0, "strings"},
 };
 
 static void expect_failure(const char *path, int code, const char *reason)

@@ -165,13 +165,14 @@ START_TEST(source__refuses_labels_out_of_range)
     const char *samples = put_npy("x.npy", "|u1", "3, 4", pixels, sizeof pixels);
 
     expect_failure(samples, put_npy("y.npy", "|i1", "3,", negative, sizeof negative),
-                   "y.npy: label -1 of sample 1: only whole numbers from 0 to 2 are allowed");
-    expect_failure(samples, put_npy("y.npy", "<f8", "3,", half, sizeof half), "label 0.5 of");
-    expect_failure(samples, put_npy("y.npy", "<u8", "3,", huge, sizeof huge), "label 1.84467e+19");
+                   "y.npy: label -1 of sample 1 is not a label from 0 to 2");
+    expect_failure(samples, put_npy("y.npy", "<f8", "3,", half, sizeof half),
+                   "label nan of sample 2");
+    expect_failure(samples, put_npy("y.npy", "<u8", "3,", huge, sizeof huge), "label 1.84467");
     ck_assert_int_eq(nn_dataset_read(&data, samples, put_labels(), 0, 2, &error), NN_EFORMAT);
     ck_assert_ptr_nonnull(strstr(error.text, "label 2 of sample 0"));
     ck_assert_int_eq(nn_dataset_read(&data, samples, put_labels(), 0, 0, &error), NN_EINVAL);
-    ck_assert_ptr_nonnull(strstr(error.text, "y.npy: a model of 0 outputs has no answers"));
+    ck_assert_ptr_nonnull(strstr(error.text, "the model has 0 outputs"));
 }
 END_TEST
 
@@ -192,10 +193,10 @@ START_TEST(source__refuses_shapes_and_kinds_that_do_not_fit)
     const char *good = put_npy("x.npy", "|u1", "3, 4", pixels, sizeof pixels);
 
     expect_failure(good, put_npy("y.npy", "<i8", "2,", labels, 16), "3 samples, but 2 labels in");
-    expect_failure(good, good, "x.npy: samples of 2 dimensions and labels of 2");
-    expect_failure(put_labels(), put_labels(), "y.npy: samples of 1 dimensions");
-    expect_failure(put_npy("z.npy", "<i2", "3, 2", pixels, sizeof pixels), put_labels(),
-                   "z.npy: samples of type i2: only u1, f4 and f8 are allowed");
+    expect_failure(good, good, "x.npy: row 0 of the labels is not one-hot");
+    expect_failure(put_labels(), put_labels(), "y.npy: the samples have 1 dimensions");
+    expect_failure(put_npy("z.npy", "|S2", "3, 2", pixels, sizeof pixels), put_labels(),
+                   "z.npy: the samples are strings; expected numbers");
     expect_failure(put_npy("z.npy", "|u1", "3, 5", pixels, sizeof pixels), put_labels(),
                    "z.npy: truncated: 3 x 5 elements");
     expect_failure(disk_put("z.csv", "1,2\n3,4\n", 8), put_labels(), "z.csv: neither IDX nor .npy");
@@ -242,10 +243,11 @@ START_TEST(source__refuses_targets_that_do_not_fit)
         const char *targets, *reason;
     } cases[] = {
         {put_npy("a.npy", "<f8", "3, 2", bad[0], 48), "a.npy: target 1 of sample 1 is nan"},
-        {put_npy("b.npy", "<f8", "3, 2", bad[1], 48), "target 0 of sample 1 is 1e+300, beyond"},
-        {put_npy("c.npy", "<f8", "3,", bad[0], 24), "c.npy: 1 targets for each sample"},
+        {put_npy("b.npy", "<f8", "3, 2", bad[1], 48), "target 0 of sample 1 is 1e+300, outside"},
+        {put_npy("c.npy", "<f8", "3,", bad[0], 24), "c.npy: 1 targets per sample"},
         {put_npy("d.npy", "<f8", "2, 2", bad[0], 32), "3 samples, but 2 targets in"},
-        {put_npy("e.npy", "<f4", "3, 1, 2", bad[0], 24), "in 3 dimensions: only (samples, 2)"},
+        {put_npy("e.npy", "<f4", "3, 1, 2", bad[0], 24),
+         "in 3 dimensions; expected the shape (samples, 2)"},
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {

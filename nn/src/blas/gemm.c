@@ -10,6 +10,7 @@
 #include "gemm.h"
 
 #include "../base/fail.h"
+#include "../base/thread.h"
 
 #include <assert.h>
 #include <limits.h>
@@ -250,5 +251,8 @@ void gemm(const struct gemm *shape, const float *a, const float *b, float *c)
 
 void nn_matmul(size_t m, size_t n, size_t k, const float *a, const float *b, float *c)
 {
+    const bool flushed = thread_flush_denormals(false);
+
     gemm(&(struct gemm){.m = m, .n = n, .k = k}, a, b, c);
+    thread_flush_denormals(flushed);
 }

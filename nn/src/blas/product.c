@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* What the matrix service computes beside the product itself, and the hash by which two machines
  * know that both compute it to the same bits. */
+#include "../base/thread.h"
 #include "nn/nn.h"
 
 #include <assert.h>
@@ -15,9 +16,11 @@ enum {
 void nn_combine(const struct nn_combination *combination, const float *a, const float *b, float *c)
 {
     const double x = combination->x, y = combination->y;
+    const bool flushed = thread_flush_denormals(false);
 
     for (size_t i = 0; i < combination->count; i++)
         c[i] = (float)(x * (double)a[i] + y * (double)b[i]);
+    thread_flush_denormals(flushed);
 }
 
 static void fill(uint64_t counter, float *out, size_t count)

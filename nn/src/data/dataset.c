@@ -25,15 +25,9 @@ size_t dataset_item(enum nn_element element)
     return element == NN_U8 ? sizeof(uint8_t) : sizeof(float);
 }
 
-struct nn_dataset *dataset_new(uint32_t classes, uint32_t targets)
+struct nn_dataset *dataset_new(void)
 {
-    struct nn_dataset *data = calloc(1, sizeof *data);
-
-    if (data) {
-        data->classes = classes;
-        data->targets = targets;
-    }
-    return data;
+    return calloc(1, sizeof(struct nn_dataset));
 }
 
 int dataset_take_memory(struct nn_dataset *data)
@@ -59,39 +53,33 @@ static size_t answer_len(const struct nn_dataset *data)
 
 int dataset_take_answers(struct nn_dataset *data)
 {
+    free(data->answers);
     data->answers = calloc((size_t)data->count, answer_len(data));
     return data->answers ? NN_OK : NN_ENOMEM;
 }
 
-int dataset_answer(struct nn_dataset *data, uint64_t id, uint32_t idx, double answer,
-                   const char *path, struct nn_error *error)
+int dataset_make_writable(struct nn_dataset *data, enum nn_element element)
 {
-    uint8_t *to = data->answers + (size_t)id * answer_len(data) + (size_t)idx * ANSWER_BYTES;
-    const float target = (float)answer;
+    const size_t count = (size_t)data->count * data->inputs, len = count * dataset_item(element);
 
-    if (data->targets > 0) {
-        memcpy(to, &target, sizeof target);
-        if (isfinite(target))
-            return NN_OK;
-        return file_fail(error, NN_EFORMAT, path, "target %u of sample %llu is %g%s", idx,
-                         (unsigned long long)id, answer,
-                         isfinite(answer) ? ", beyond 32-bit floats" : "");
-    }
-    if (data->classes == 0)
-        return file_fail(error, NN_EINVAL, path, "a model of 0 outputs has no answers");
-    if (answer >= 0 && answer < data->classes && floor(answer) == answer) {
-        const uint32_t label = (uint32_t)answer;
-
-        memcpy(to, &label, sizeof label);
+    if (element == data->element && !data->contents.mapped &&
+        (uintptr_t)data->values % sizeof(float) == 0)
         return NN_OK;
+    void *values = malloc(len);
+    if (!values)
+        return NN_ENOMEM;
+    if (element == data->element) {
+        memcpy(values, data->values, len);
+    } else {
+        assert(element == NN_F32);
+        for (size_t i = 0; i < count; i++)
+            ((float *)values)[i] = data->values[i];
     }
-    return file_fail(error, NN_EFORMAT, path,
-                     "label %g of sample %llu: only whole numbers from 0 to %u are allowed, the "
-                     "model has %u outputs%s",
-                     answer, (unsigned long long)id, data->classes - 1, data->classes,
-                     data->classes == 1 || floor(answer) != answer
-                         ? "; to learn numbers, name them as target (of a table) or targets"
-                         : "");
+    file_unload(&data->contents);
+    data->contents = (struct file_bytes){.at = values, .len = len};
+    data->values = values;
+    data->element = element;
+    return NN_OK;
 }
 
 size_t nn_sample_bytes(size_t inputs, enum nn_element element, uint32_t targets)
@@ -108,9 +96,10 @@ int nn_dataset_open(struct nn_dataset **out, uint64_t count, size_t sample_bytes
 
     if (count == 0 || sample_bytes <= answer || (sample_bytes - answer) % item != 0)
         return NN_EINVAL;
-    data = dataset_new(0, targets);
+    data = dataset_new();
     if (!data)
         return NN_ENOMEM;
+    data->targets = targets;
     data->count = count;
     data->inputs = (sample_bytes - answer) / item;
     data->element = element;
@@ -133,6 +122,7 @@ void nn_dataset_free(struct nn_dataset *data)
     file_unload(&data->contents);
     free(data->answers);
     free(data->present);
+    names_close(&data->files);
     free(data);
 }
 
@@ -150,6 +140,11 @@ uint32_t nn_dataset_shape(const struct nn_dataset *data, const size_t **sizes)
 {
     *sizes = data->shape;
     return data->rank;
+}
+
+const char *nn_dataset_file(const struct nn_dataset *data, uint64_t id)
+{
+    return names_at(&data->files, (size_t)id);
 }
 
 enum nn_element nn_dataset_element(const struct nn_dataset *data)

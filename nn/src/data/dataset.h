@@ -8,6 +8,7 @@
  */
 
 #include "../io/array.h"
+#include "../text/names.h"
 
 struct nn_dataset {
     uint64_t count;
@@ -17,7 +18,7 @@ struct nn_dataset {
     enum nn_element element;
     struct file_bytes contents; /* what the values lie in */
     uint8_t *values;            /* (count, inputs) elements; not aligned */
-    uint32_t classes;           /* labels are below it, while they are read */
+    struct names files;         /* of an image folder: one per sample */
     uint32_t targets;           /* numbers that a sample has instead of a label; 0: it has one */
     uint8_t *answers;           /* (count) labels, u32, or (count, targets) f32 */
     _Atomic uint64_t *present;  /* a bit for each sample; NULL: all are here */
@@ -26,9 +27,8 @@ struct nn_dataset {
 /* Bytes of one. */
 size_t dataset_item(enum nn_element element);
 
-/* One without samples, whose answers are labels below `classes` or so many targets; NULL: no
- * memory. */
-struct nn_dataset *dataset_new(uint32_t classes, uint32_t targets);
+/* An empty one; NULL: out of memory. */
+struct nn_dataset *dataset_new(void);
 
 /* Takes zeroed memory for values and answers, whose number and kind are set; or for these alone. */
 int dataset_take_memory(struct nn_dataset *data);
@@ -37,9 +37,23 @@ int dataset_take_answers(struct nn_dataset *data);
 /* Labels or targets of a sample. */
 uint32_t dataset_answers(const struct nn_dataset *data);
 
-/* Sets the idx-th answer of a sample.  NN_EFORMAT: no label below the classes, or a target that no
- * f32 holds; names path and sample. */
-int dataset_answer(struct nn_dataset *data, uint64_t id, uint32_t idx, double answer,
-                   const char *path, struct nn_error *error);
+/* Moves the values to aligned memory of their own if necessary.  Bytes may be widened to floats. */
+int dataset_make_writable(struct nn_dataset *data, enum nn_element element);
+
+/* The values must be writable. */
+static inline float *dataset_floats(const struct nn_dataset *data)
+{
+    return (void *)data->values;
+}
+
+static inline uint32_t *dataset_labels(const struct nn_dataset *data)
+{
+    return (void *)data->answers;
+}
+
+static inline float *dataset_targets(const struct nn_dataset *data)
+{
+    return (void *)data->answers;
+}
 
 #endif

@@ -101,7 +101,7 @@ static int find(const struct build *b, const char *key, const char *name, int32_
             return 0;
         }
     }
-    return refuse(b, key, "names no layer before this one");
+    return refuse(b, key, "does not name an earlier layer");
 }
 
 static struct nn_shape shape_of(const struct graph *graph, int32_t input)
@@ -122,7 +122,7 @@ static int connect(const struct build *b, struct node *node)
     if (err == 0 && joins && layer->with == NULL)
         err = refuse(b, kind_name(layer->kind), "needs the name of another layer");
     if (err == 0 && !joins && layer->with != NULL)
-        err = refuse(b, "with", "is for add and concat");
+        err = refuse(b, "with", "applies only to add and concat");
     if (err == 0 && joins)
         err = find(b, kind_name(layer->kind), layer->with, &node->input[1]);
     if (err == 0)
@@ -158,7 +158,7 @@ static int shape_window(const struct build *b, struct node *node)
         return refuse(b, kernel, "covers more than 2^24 values");
     for (int axis = 0; axis < 2; axis++) {
         if (layer->kernel[axis] == 0)
-            return refuse(b, kernel, "must be given, 1 or more");
+            return refuse(b, kernel, "is required and must be at least 1");
         if (layer->stride[axis] == 0)
             layer->stride[axis] = layer->kind == NN_CONV ? 1 : layer->kernel[axis];
         if (layer->pad[axis] >= layer->kernel[axis])
@@ -168,7 +168,7 @@ static int shape_window(const struct build *b, struct node *node)
     node->out.height = slide(layer, 0, node->in.height);
     node->out.width = slide(layer, 1, node->in.width);
     if (node->out.height == 0 || node->out.width == 0)
-        return refuse(b, kernel, "is larger than the image that comes in");
+        return refuse(b, kernel, "is larger than the input image");
     return 0;
 }
 
@@ -179,19 +179,20 @@ static int shape_conv(const struct build *b, struct node *node)
     if (layer->groups == 0)
         layer->groups = 1;
     if (node->in.channels % layer->groups != 0 || layer->units % layer->groups != 0)
-        return refuse(b, "groups", "must divide the channels that come in and those that go out");
+        return refuse(b, "groups", "must divide the input and output channels");
     return shape_window(b, node);
 }
 
 static int shape_join(const struct build *b, struct node *node)
 {
     const struct nn_shape in = node->in, other = shape_of(b->graph, node->input[1]);
-    char text[96];
+    char text[128];
 
     node->out = in;
     if (other.height != in.height || other.width != in.width ||
         (node->layer.kind == NN_ADD && other.channels != in.channels)) {
-        snprintf(text, sizeof text, "names a layer that gives %u x %u x %u, here come %u x %u x %u",
+        snprintf(text, sizeof text,
+                 "names a layer of shape %u x %u x %u, but the input is %u x %u x %u",
                  other.channels, other.height, other.width, in.channels, in.height, in.width);
         return refuse(b, kind_name(node->layer.kind), text);
     }
@@ -276,8 +277,7 @@ static int place_node(struct build *b, struct node *node)
         weights = units =
             node->layer.kind == NN_BATCH_NORM ? node->in.channels : shape_size(node->in);
     if (b->parameters + weights + 3 * units > parameters_max)
-        return refuse(b, kind_name(node->layer.kind),
-                      "the model has more than 2^31 parameters here");
+        return refuse(b, kind_name(node->layer.kind), "takes the model above 2^31 parameters");
     node->at.weight = place(b, weights);
     node->at.bias = place(b, node->layer.no_bias ? 0 : units);
     if (node->layer.kind == NN_BATCH_NORM) {
@@ -294,12 +294,12 @@ static int add_node(struct build *b, const struct nn_layer *layer)
 
     *node = (struct node){.layer = *layer, .idx = b->graph->count};
     if (has_units && (layer->units < 1 || layer->units > GRAPH_UNITS_MAX))
-        return refuse(b, kind_name(layer->kind), "must be a whole number from 1 to 65536");
+        return refuse(b, kind_name(layer->kind), "must be an integer from 1 to 65536");
     int err = connect(b, node);
     if (err == 0)
         err = shape_node(b, node);
     if (err == 0 && is_too_large(node->out))
-        err = refuse(b, kind_name(layer->kind), "makes more than 2^24 values of a sample");
+        err = refuse(b, kind_name(layer->kind), "outputs more than 2^24 values per sample");
     if (err == 0)
         err = place_node(b, node);
     b->graph->count++;
@@ -318,7 +318,7 @@ static int check_readers(const struct graph *graph, struct nn_error *error)
 
         snprintf(place, sizeof place, "layers[%u]", i);
         if (!is_read[i])
-            return nn_fail(error, NN_EINVAL, place, "no later layer reads what this one gives");
+            return nn_fail(error, NN_EINVAL, place, "no later layer uses this layer's output");
         for (int k = 0; k < 2; k++) {
             if (node->input[k] >= 0)
                 is_read[node->input[k]] = true;
@@ -334,7 +334,7 @@ static int take_input(struct graph *graph, struct nn_shape input, struct nn_erro
     graph->input = input;
     if (input.channels > 0 && !is_too_large(input))
         return 0;
-    return nn_fail(error, NN_EINVAL, "input", "must be 1 to %d values in all", GRAPH_VALUES_MAX);
+    return nn_fail(error, NN_EINVAL, "input", "must be 1 to %d values in total", GRAPH_VALUES_MAX);
 }
 
 /* A number that the loss would not look at is a mistake in the description. */
@@ -368,6 +368,6 @@ int graph_build(struct graph *out, const struct nn_description *description, str
         trains |= node_has_weight(&out->nodes[i]);
     }
     if (!trains)
-        return nn_fail(error, NN_EINVAL, "layers", "nothing to train: not one dense or conv layer");
+        return nn_fail(error, NN_EINVAL, "layers", "nothing to train: no layer has weights");
     return check_readers(out, error);
 }

@@ -69,7 +69,7 @@ static int refuse(const struct place *place, const char *key, const char *allowe
     snprintf(where, sizeof where, "%s%s%.24s", place->path, place->path[0] == '\0' ? "" : ".", key);
     if (value == NULL)
         return nn_fail(place->error, NN_EINVAL, where, "is missing; it must be %s", allowed);
-    return nn_fail(place->error, NN_EINVAL, where, "must be %s, is %s", allowed,
+    return nn_fail(place->error, NN_EINVAL, where, "must be %s, got %s", allowed,
                    shown(value, text));
 }
 
@@ -83,8 +83,7 @@ static int unknown_key(const struct place *place, const char *key, const char *c
         used += (size_t)snprintf(list + used, sizeof list - used, "%s%s", i == 0 ? "" : ", ",
                                  allowed[i]);
     snprintf(where, sizeof where, "%s%s%.24s", place->path, place->path[0] == '\0' ? "" : ".", key);
-    return nn_fail(place->error, NN_EINVAL, where, "unknown key \"%.32s\"; allowed are: %s", key,
-                   list);
+    return nn_fail(place->error, NN_EINVAL, where, "unknown key \"%.32s\"; allowed: %s", key, list);
 }
 
 static bool is_whole(const json_t *value, json_int_t min, json_int_t max)
@@ -115,7 +114,7 @@ static int parse_pair(const struct place *place, const char *key, const json_t *
         const json_t *side = both ? json_array_get(value, i) : value;
 
         if (!is_whole(side, 0, GRAPH_UNITS_MAX))
-            return refuse(place, key, "a whole number, or [height, width]", value);
+            return refuse(place, key, "an integer, or [height, width]", value);
         out[i] = (uint32_t)json_integer_value(side);
     }
     return 0;
@@ -131,7 +130,8 @@ static int parse_init(const struct place *place, json_t *value, struct nn_init *
         if (strcmp(name, init_names[kind]) != 0)
             continue;
         if (number == NULL && kind >= NN_INIT_NORMAL)
-            return refuse(place, "init", "an object with its number, {\"normal\": 0.01}", value);
+            return refuse(place, "init", "an object with a parameter, such as {\"normal\": 0.01}",
+                          value);
         *out = (struct nn_init){(enum nn_init_kind)kind, json_number_value(number)};
         return 0;
     }
@@ -145,7 +145,7 @@ static int parse_count(const struct place *place, const char *key, const json_t 
                        uint32_t *out)
 {
     if (!is_whole(value, 1, GRAPH_UNITS_MAX))
-        return refuse(place, key, "a whole number from 1 to 65536", value);
+        return refuse(place, key, "an integer from 1 to 65536", value);
     *out = (uint32_t)json_integer_value(value);
     return 0;
 }
@@ -171,7 +171,7 @@ static int parse_argument(const struct place *place, const json_t *value, struct
         if (layer->value > 0 || json_is_true(value))
             return 0;
         return refuse(place, name,
-                      layer->kind == NN_LEAKY_RELU ? "a number above 0 (of 0 it is relu), or true"
+                      layer->kind == NN_LEAKY_RELU ? "a number above 0 (use relu for 0), or true"
                                                    : "a number above 0, or true",
                       value);
     case ARG_NONE:
@@ -251,7 +251,7 @@ static int unknown_layer(const struct place *place, const json_t *value)
         used += (size_t)snprintf(list + used, sizeof list - used, "%s%s", kind == 0 ? "" : ", ",
                                  kind_name((enum nn_kind)kind));
     return nn_fail(place->error, NN_EINVAL, place->path,
-                   "unknown layer %s; a layer is \"relu\" or {\"dense\": 10}, and there are: %s",
+                   "unknown layer %s; a layer is \"relu\" or {\"dense\": 10}; the types are: %s",
                    shown(value, text), list);
 }
 
@@ -265,7 +265,7 @@ static int parse_layer(const struct place *place, json_t *value, struct nn_layer
     *layer = (struct nn_layer){.kind = name == NULL ? NN_KINDS : kind_of(name)};
     if (layer->kind != NN_KINDS && arguments[layer->kind] != ARG_NONE &&
         arguments[layer->kind] != ARG_FACTOR)
-        return refuse(place, name, "an object with what it needs", value);
+        return refuse(place, name, "an object with the layer's parameter", value);
     json_object_foreach(value, key, part)
     {
         if (kind_of(key) != NN_KINDS)
@@ -320,7 +320,7 @@ static int parse_input(const json_t *root, struct nn_shape *out, struct nn_error
 
         snprintf(key, sizeof key, "input[%zu]", i);
         if (!is_whole(size, 1, GRAPH_VALUES_MAX))
-            return refuse(&top, key, "a whole number from 1 to 16777216", size);
+            return refuse(&top, key, "an integer from 1 to 16777216", size);
         /* Two sizes are an image of one channel, one size is so many values. */
         sizes[rank == 2 ? i + 1 : i] = (uint32_t)json_integer_value(size);
     }
@@ -345,7 +345,7 @@ static int parse_loss(const json_t *root, struct nn_loss *out, struct nn_error *
         }
     }
     return refuse(&top, "loss",
-                  "\"cross_entropy\", \"mse\", \"bce\" or \"huber\", or with its number "
+                  "\"cross_entropy\", \"mse\", \"bce\" or \"huber\", or with a parameter, such as "
                   "{\"huber\": 0.5}",
                   loss);
 }

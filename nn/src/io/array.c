@@ -33,10 +33,10 @@ int array_check_len(const struct array *array, uint64_t len, const char *path,
     }
     if (times == 0)
         return file_fail(error, NN_EFORMAT, path,
-                         "truncated: %s elements of %zu bytes promised, %llu bytes there",
+                         "truncated: %s elements of %zu bytes expected, %llu bytes found",
                          shape_text(array, text), array->item, (unsigned long long)have);
     if (need != have)
-        return file_fail(error, NN_EFORMAT, path, "%llu bytes too many after %s elements",
+        return file_fail(error, NN_EFORMAT, path, "%llu extra bytes after %s elements",
                          (unsigned long long)(have - need), shape_text(array, text));
     return NN_OK;
 }
@@ -59,20 +59,62 @@ static double whole(const uint8_t *at, size_t item, bool is_signed)
     return is_signed ? (double)((int64_t)(bits << above) >> above) : (double)bits;
 }
 
-double array_element(const struct array *array, const uint8_t *elements, size_t idx)
+bool array_is_text(const struct array *array)
 {
-    const uint8_t *at = elements + idx * array->item;
+    return array->type == 'S' || array->type == 'U';
+}
+
+bool array_is_native(const struct array *array)
+{
+    return !array->fortran && !array->swapped &&
+           ((array->type == 'u' && array->item == 1) ||
+            (array->type == 'f' && array->item == sizeof(float)));
+}
+
+float array_half(uint16_t bits)
+{
+    const uint32_t exponent = bits >> 10 & 31, fraction = bits & 1023;
+    const uint32_t wide = (exponent == 31 ? 255 : exponent + 112) << 23 | fraction << 13;
+    float value = (float)fraction * 0x1p-24f; /* if subnormal */
+
+    if (exponent > 0)
+        memcpy(&value, &wide, sizeof value);
+    return bits >> 15 ? -value : value;
+}
+
+static double real(const uint8_t *at, size_t item)
+{
+    long double extended; /* NumPy's longdouble is the platform's */
     double wide;
     float narrow;
 
-    if (array->type != 'f')
-        return whole(at, array->item, array->type == 'i');
-    if (array->item == sizeof wide) {
+    if (item == sizeof wide) {
         memcpy(&wide, at, sizeof wide);
         return wide;
     }
-    memcpy(&narrow, at, sizeof narrow);
-    return (double)narrow;
+    if (item == sizeof narrow) {
+        memcpy(&narrow, at, sizeof narrow);
+        return (double)narrow;
+    }
+    if (item == sizeof(uint16_t))
+        return (double)array_half((uint16_t)(at[0] | at[1] << 8));
+    memcpy(&extended, at, sizeof extended);
+    return (double)extended;
+}
+
+double array_element(const struct array *array, const uint8_t *elements, size_t idx)
+{
+    const uint8_t *at = elements + idx * array->item;
+    uint8_t reversed[sizeof(long double)] = {0};
+
+    if (array->swapped) {
+        for (size_t i = 0; i < array->item && i < sizeof reversed; i++)
+            reversed[i] = at[array->item - 1 - i];
+        at = reversed;
+    }
+    if (array->type == 'b')
+        return at[0] != 0;
+    return array->type == 'f' ? real(at, array->item) : whole(at, array->item, array->type == 'i');
 }
 
 /* Where in Fortran order the elements begin whose indices after the first are the idx-th in C
@@ -89,10 +131,10 @@ static size_t fortran_place(const struct array *array, size_t idx)
     return place;
 }
 
-int array_convert(const struct array *array, const uint8_t *elements, void *out, const char *path,
-                  struct nn_error *error)
+int array_convert(const struct array *array, const uint8_t *elements, void *out,
+                  enum nn_element element, const char *path, struct nn_error *error)
 {
-    const bool bytes = array->type == 'u' && array->item == 1;
+    const bool bytes = element == NN_U8;
     const size_t total = array->shape[0] * array_rest(array);
     const size_t rows = array->fortran ? array->shape[0] : 1; /* C order: one long row */
     const size_t cols = total / rows;
@@ -110,7 +152,7 @@ int array_convert(const struct array *array, const uint8_t *elements, void *out,
                 ((float *)out)[to] = (float)value;
             if (isfinite(value) && !isfinite((float)value))
                 return file_fail(error, NN_EFORMAT, path,
-                                 "element (%zu, %zu) = %g is beyond 32-bit floats",
+                                 "element (%zu, %zu) = %g is outside the float32 range",
                                  to / array_rest(array), to % array_rest(array), value);
         }
     }

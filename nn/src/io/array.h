@@ -8,12 +8,14 @@
  */
 
 #include "file.h"
+#include "nn/data.h"
 
 enum { ARRAY_RANK_MAX = 8 };
 
 struct array {
-    char type;    /* of an element: 'u' or 'i', whole numbers; 'f' */
-    size_t item;  /* its bytes: 1, 2, 4 or 8; 'f': 4 or 8 */
+    char type;    /* NumPy's kind: 'b', 'u', 'i', 'f', or the strings 'S' and 'U' */
+    size_t item;  /* bytes of an element */
+    bool swapped; /* big-endian */
     bool fortran; /* the first dimension runs fastest */
     uint32_t rank;
     size_t shape[ARRAY_RANK_MAX]; /* of `rank` dimensions, each at least 1 */
@@ -31,15 +33,25 @@ size_t array_rest(const struct array *array);
 /* The idx-th element as it lies. */
 double array_element(const struct array *array, const uint8_t *elements, size_t idx);
 
-/* All elements in C order: bytes stay bytes, everything else becomes float.  NN_EFORMAT: one is
- * beyond it. */
-int array_convert(const struct array *array, const uint8_t *elements, void *out, const char *path,
-                  struct nn_error *error);
+bool array_is_text(const struct array *array);
 
-/* The headers: everything up to the elements, which are there.  Contents are unpacked.  types: of
- * elements that are allowed, "f" or "uif". */
-int array_read_npy(struct array *out, struct file_in *file, const char *types,
-                   struct nn_error *error);
+/* Is it uint8 or little-endian float32 in C order, and so usable in place? */
+bool array_is_native(const struct array *array);
+
+/* Widens an IEEE 754 binary16. */
+float array_half(uint16_t bits);
+
+/* Converts all elements, in C order.  NN_EFORMAT: one is outside the float32 range. */
+int array_convert(const struct array *array, const uint8_t *elements, void *out,
+                  enum nn_element element, const char *path, struct nn_error *error);
+
+/* nn_operand_open for a .npy file. */
+int array_open_operand(struct nn_operand *out, const char *path, struct nn_error *error);
+
+/* These parse a header and check that the elements follow it.  Contents are decompressed. */
+int array_read_npy(struct array *out, struct file_in *file, struct nn_error *error);
+int array_parse_npy(struct array *out, const struct file_bytes *contents, const char *path,
+                    struct nn_error *error);
 int array_read_idx(struct array *out, const struct file_bytes *contents, const char *path,
                    struct nn_error *error);
 

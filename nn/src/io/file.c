@@ -8,6 +8,7 @@
 
 #include "file.h"
 #include "../base/fail.h"
+#include "nn/data.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -26,7 +27,10 @@
 
 enum {
     PATH_SHOWN = 200, /* of a path in an error: the end is the telling part */
-    REASON_BYTES = 240,
+    REASON_BYTES = 400,
+    EXPANSION_FREE = 256 << 20, /* bytes that a file of any size may expand to */
+    EXPANSION_RATIO = 200,
+    UNPACK_CHUNK = 1 << 24,
     GZIP_RATIO = 4,               /* a first guess: that of images */
     IO_CHUNK = 1 << 30,           /* Linux moves at most 2 GiB a call */
     TEMPORARY_TRIES = 1000,       /* names left behind by killed processes before we give up */
@@ -37,13 +41,50 @@ int file_fail(struct nn_error *error, int code, const char *path, const char *re
 {
     char text[REASON_BYTES];
     size_t len = strlen(path);
-    size_t skip = len > PATH_SHOWN ? len - PATH_SHOWN : 0;
     va_list args;
 
     va_start(args, reason);
     vsnprintf(text, sizeof text, reason, args);
     va_end(args);
+    const size_t left = sizeof error->text - sizeof "...: " - strlen(text);
+    const size_t shown = left < PATH_SHOWN ? left : PATH_SHOWN,
+                 skip = len > shown ? len - shown : 0;
     return nn_fail(error, code, NULL, "%s%s: %s", skip > 0 ? "..." : "", path + skip, text);
+}
+
+bool file_has_suffix(const char *path, const char *suffix)
+{
+    const size_t len = strlen(path), tail = strlen(suffix);
+
+    return len >= tail && strcasecmp(path + len - tail, suffix) == 0;
+}
+
+bool file_peek(const char *path, void *bytes, unsigned len)
+{
+    struct file_in file = {.fd = -1};
+
+    if (file_open(&file, path, NULL))
+        return false;
+    gzFile gz = gzdopen(file.fd, "rb");
+    if (!gz) {
+        file_close(&file);
+        return false;
+    }
+    const bool ok = gzread(gz, bytes, len) == (int)len;
+    gzclose(gz);
+    return ok;
+}
+
+int file_check_expansion(uint64_t packed, uint64_t unpacked, const char *path,
+                         struct nn_error *error)
+{
+    if (unpacked <= EXPANSION_FREE ||
+        (unpacked <= FILE_EXPANDED_MAX && unpacked / EXPANSION_RATIO <= packed))
+        return NN_OK;
+    return file_fail(error, NN_EFORMAT, path,
+                     "exceeds the decompression limit (%d MiB, or %d times its size up to %d GiB); "
+                     "decompress it first",
+                     EXPANSION_FREE >> 20, EXPANSION_RATIO, (int)(FILE_EXPANDED_MAX >> 30));
 }
 
 int file_open(struct file_in *file, const char *path, struct nn_error *error)
@@ -112,18 +153,21 @@ static int unpack(struct file_bytes *out, const struct file_in *file, gzFile gz,
             room = room > 0 ? 2 * room : (size_t)file->len * GZIP_RATIO;
             uint8_t *grown = realloc(out->at, room);
             if (!grown)
-                return file_fail(error, NN_ENOMEM, file->path, "no memory to unpack it");
+                return file_fail(error, NN_ENOMEM, file->path,
+                                 "not enough memory to decompress it");
             out->at = grown;
         }
         got = gzread(gz, out->at + out->len,
-                     (unsigned)(room - out->len < IO_CHUNK ? room - out->len : IO_CHUNK));
+                     (unsigned)(room - out->len < UNPACK_CHUNK ? room - out->len : UNPACK_CHUNK));
         out->len += got > 0 ? (size_t)got : 0;
+        if (file_check_expansion(file->len, out->len, file->path, error))
+            return NN_EFORMAT;
     } while (got > 0);
     text = gzerror(gz, &code);
     if (code == Z_OK && out->len > 0)
         return NN_OK;
     return file_fail(error, code == Z_ERRNO ? NN_EIO : NN_EFORMAT, file->path,
-                     "damaged gzip stream (%s)", *text ? text : "nothing is in it");
+                     "corrupt gzip stream (%s)", *text ? text : "no data");
 }
 
 int file_load(struct file_bytes *out, struct file_in *file, struct nn_error *error)
@@ -133,7 +177,7 @@ int file_load(struct file_bytes *out, struct file_in *file, struct nn_error *err
     int err;
 
     if (file->len == 0)
-        return file_fail(error, NN_EFORMAT, file->path, "truncated: it is empty");
+        return file_fail(error, NN_EFORMAT, file->path, "truncated: the file is empty");
     bytes.at = mmap(NULL, bytes.len, PROT_READ, MAP_PRIVATE, file->fd, 0);
     if (bytes.at == MAP_FAILED)
         return file_fail(error, NN_EIO, file->path, "cannot be mapped: %s", strerror(errno));
@@ -144,13 +188,25 @@ int file_load(struct file_bytes *out, struct file_in *file, struct nn_error *err
     file_unload(&bytes);
     gz = gzdopen(dup(file->fd), "rb");
     if (!gz)
-        return file_fail(error, NN_ENOMEM, file->path, "no memory to unpack it");
+        return file_fail(error, NN_ENOMEM, file->path, "not enough memory to decompress it");
     err = unpack(&bytes, file, gz, error);
     gzclose(gz);
     if (err)
         file_unload(&bytes);
     else
         *out = bytes;
+    return err;
+}
+
+int file_load_path(struct file_bytes *out, const char *path, struct nn_error *error)
+{
+    struct file_in file = {.path = path, .fd = -1};
+    int err = file_open(&file, path, error);
+
+    if (err)
+        return err;
+    err = file_load(out, &file, error);
+    file_close(&file);
     return err;
 }
 
@@ -161,6 +217,14 @@ void file_unload(struct file_bytes *bytes)
     else
         free(bytes->at);
     *bytes = (struct file_bytes){.at = NULL};
+}
+
+void file_release(const struct file_bytes *bytes, size_t *from, size_t to)
+{
+    to -= to % (size_t)sysconf(_SC_PAGESIZE);
+    if (bytes->mapped)
+        madvise(bytes->at + *from, to - *from, MADV_DONTNEED);
+    *from = to;
 }
 
 static int write_all(int fd, const struct file_span *span)
@@ -348,6 +412,11 @@ int file_replace(const char *path, const struct file_span *spans, size_t count,
         return file_fail(error, NN_EIO, path, "cannot be written: %s", strerror(saved));
     }
     if (sync_parent(path) < 0)
-        return file_fail(error, NN_EIO, path, "cannot be made durable: %s", strerror(errno));
+        return file_fail(error, NN_EIO, path, "cannot be synced to disk: %s", strerror(errno));
     return NN_OK;
+}
+
+int nn_file_write(const char *path, const void *bytes, size_t len, struct nn_error *error)
+{
+    return file_replace(path, &(struct file_span){bytes, len}, 1, error);
 }

@@ -13,6 +13,26 @@
 int file_fail(struct nn_error *error, int code, const char *path, const char *reason, ...)
     __attribute__((format(printf, 4, 5)));
 
+static inline int file_no_memory(struct nn_error *error, const char *path)
+{
+    file_fail(error, NN_ENOMEM, path, "not enough memory to load it");
+    return NN_ENOMEM;
+}
+
+/* Ignores case. */
+bool file_has_suffix(const char *path, const char *suffix);
+
+/* Reads the first len bytes, decompressed if the file is gzipped.  false: unreadable or too short.
+ */
+bool file_peek(const char *path, void *bytes, unsigned len);
+
+/* The most bytes that decompression, one-hot encoding or image decoding may produce. */
+#define FILE_EXPANDED_MAX (UINT64_C(16) << 30)
+
+/* NN_EFORMAT: a file of `packed` bytes may not expand to `unpacked`. */
+int file_check_expansion(uint64_t packed, uint64_t unpacked, const char *path,
+                         struct nn_error *error);
+
 struct file_in {
     const char *path; /* borrowed */
     uint64_t len;     /* of the whole file, when it was opened */
@@ -39,7 +59,12 @@ struct file_bytes {
 
 /* The file may be closed afterwards.  NN_EFORMAT: it is empty, or a damaged stream. */
 int file_load(struct file_bytes *out, struct file_in *file, struct nn_error *error);
+int file_load_path(struct file_bytes *out, const char *path, struct nn_error *error);
 void file_unload(struct file_bytes *bytes);
+
+/* Drops a mapped file's pages from *from (0 at first) to `to` from the resident set, and advances
+ * *from.  They stay readable. */
+void file_release(const struct file_bytes *bytes, size_t *from, size_t to);
 
 struct file_span {
     const void *bytes;

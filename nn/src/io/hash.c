@@ -44,7 +44,8 @@ static int hash_open(XXH3_state_t *state, struct file_in *file, uint64_t *hash,
 {
     void *chunk = malloc(FILE_CHUNK);
     uint64_t left = file->len;
-    int err = chunk ? NN_OK : file_fail(error, NN_ENOMEM, file->path, "no memory to read it");
+    int err =
+        chunk ? NN_OK : file_fail(error, NN_ENOMEM, file->path, "not enough memory to read it");
 
     while (!err && left > 0) {
         size_t len = left < FILE_CHUNK ? (size_t)left : FILE_CHUNK;
@@ -64,7 +65,7 @@ int nn_hash_file(const char *path, uint64_t *hash, uint64_t *len, struct nn_erro
 {
     XXH3_state_t *state = XXH3_createState();
     struct file_in file;
-    int err = state ? NN_OK : file_fail(error, NN_ENOMEM, path, "no memory to read it");
+    int err = state ? NN_OK : file_fail(error, NN_ENOMEM, path, "not enough memory to read it");
 
     if (!err)
         err = file_open(&file, path, error);

@@ -20,10 +20,11 @@ int array_read_idx(struct array *out, const struct file_bytes *contents, const c
 
     if (contents->len >= 2 && (bytes[0] != 0 || bytes[1] != 0))
         return file_fail(error, NN_EFORMAT, path,
-                         "neither IDX nor .npy: begins with %02x %02x, not with 00 00", bytes[0],
+                         "neither IDX nor .npy: begins with %02x %02x, expected 00 00", bytes[0],
                          bytes[1]);
     if (contents->len < MAGIC_BYTES || contents->len < MAGIC_BYTES + 4 * (size_t)bytes[3])
-        return file_fail(error, NN_EFORMAT, path, "truncated: it has %zu bytes", contents->len);
+        return file_fail(error, NN_EFORMAT, path, "truncated: the file has only %zu bytes",
+                         contents->len);
     array.rank = bytes[3];
     array.at = MAGIC_BYTES + 4 * (uint64_t)array.rank;
     if (bytes[2] != IDX_U8)

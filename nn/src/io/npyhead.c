@@ -13,13 +13,13 @@
 
 enum {
     START_BYTES = 8,      /* magic and version */
+    STRING_MAX = 255,     /* characters of a string element */
     HEADER_MAX = 64 << 10 /* of two dimensions numpy writes 118 bytes */
 };
 
 struct cursor {
     const char *at; /* ends with NUL */
     const char *path;
-    const char *types; /* that are allowed */
     struct nn_error *error;
 };
 
@@ -39,21 +39,35 @@ static bool take(struct cursor *c, const char *word)
     return true;
 }
 
+static bool is_supported(char type, size_t size)
+{
+    const bool usual = size == 2 || size == 4 || size == 8;
+
+    if (type == 'S' || type == 'U')
+        return size >= 1 && size <= STRING_MAX;
+    if (type == 'f')
+        return usual || size == sizeof(long double);
+    return type == 'b' ? size == 1 : (type == 'u' || type == 'i') && (usual || size == 1);
+}
+
 static int take_dtype(struct cursor *c, struct array *array)
 {
-    char order, item;
+    char order = '\0', digits[4] = "";
     int used = 0;
 
     c->at += strspn(c->at, " \n");
-    if (sscanf(c->at, "%*1['\"]%c%c%c%*1['\"]%n", &order, &array->type, &item, &used) != 3 ||
-        used == 0 || !strchr(item == '1' ? "<|" : "<", order) || !strchr(c->types, array->type) ||
-        !strchr(array->type == 'f' ? "48" : "1248", item)) {
-        return file_fail(c->error, NN_EFORMAT, c->path, "dtype %.*s: only %s are allowed",
-                         (int)strcspn(c->at, ",}"), c->at,
-                         c->types[1] == '\0' ? "'<f4' and '<f8'"
-                                             : "numbers as '<f4', '<f8', '|u1' and '<i8'");
+    const int fields =
+        sscanf(c->at, "%*1['\"]%c%c%3[0-9]%*1['\"]%n", &order, &array->type, digits, &used);
+    const size_t size = strtoul(digits, NULL, 10);
+    array->item = array->type == 'U' ? 4 * size : size;
+    array->swapped = order == '>';
+    if (fields != 3 || used == 0 || !is_supported(array->type, size) ||
+        !strchr(array->item == 1 || array->type == 'S' ? "<>|" : "<>", order)) {
+        return file_fail(
+            c->error, NN_EFORMAT, c->path,
+            "dtype %.*s is not supported; convert the array to a real, integer or bool dtype",
+            (int)strcspn(c->at, ",}"), c->at);
     }
-    array->item = (size_t)(item - '0');
     c->at += used;
     return NN_OK;
 }
@@ -64,13 +78,13 @@ static int take_extent(struct cursor *c, size_t *out)
 
     c->at += strspn(c->at, " \n");
     if (*c->at < '0' || *c->at > '9')
-        return refuse(c, "shape: only whole numbers are allowed");
+        return refuse(c, "shape: expected integers");
     errno = 0;
     *out = strtoull(c->at, &end, 10);
     c->at = end;
     if (errno != 0)
         return refuse(c, "shape: number too large");
-    return *out > 0 ? NN_OK : refuse(c, "shape: an array without elements is not allowed");
+    return *out > 0 ? NN_OK : refuse(c, "shape: empty arrays are not supported");
 }
 
 /* (6,) or (2, 3), a comma at the end or not. */
@@ -79,7 +93,7 @@ static int take_shape(struct cursor *c, struct array *array)
     bool comma = true;
 
     if (!take(c, "("))
-        return refuse(c, "shape: a tuple expected");
+        return refuse(c, "shape: expected a tuple");
     while (comma && array->rank < ARRAY_RANK_MAX) {
         int err = take_extent(c, &array->shape[array->rank++]);
 
@@ -87,9 +101,9 @@ static int take_shape(struct cursor *c, struct array *array)
             return err;
         comma = take(c, ",");
         if (take(c, ")"))
-            return comma || array->rank > 1 ? NN_OK : refuse(c, "shape: a tuple expected");
+            return comma || array->rank > 1 ? NN_OK : refuse(c, "shape: expected a tuple");
     }
-    return refuse(c, comma ? "shape: more than 8 dimensions" : "shape: a tuple expected");
+    return refuse(c, comma ? "shape: more than 8 dimensions" : "shape: expected a tuple");
 }
 
 enum { HAS_DTYPE = 1, HAS_ORDER = 2, HAS_SHAPE = 4, HAS_ALL = 7 };
@@ -114,7 +128,7 @@ static int take_entry(struct cursor *c, struct array *array, unsigned *seen)
         return refuse(c, "only descr, fortran_order and shape are allowed");
     }
     if (!err && (*seen & bit))
-        return refuse(c, "a key stands here twice");
+        return refuse(c, "duplicate key");
     *seen |= bit;
     return err;
 }
@@ -124,64 +138,78 @@ static int take_all(struct cursor *c, struct array *array)
     unsigned seen = 0;
 
     if (!take(c, "{"))
-        return refuse(c, "a dictionary expected");
+        return refuse(c, "expected a dictionary");
     while (!take(c, "}")) {
         int err = take_entry(c, array, &seen);
 
         if (err)
             return err;
         if (!take(c, ",") && c->at[strspn(c->at, " \n")] != '}')
-            return refuse(c, "a comma expected");
+            return refuse(c, "expected a comma");
     }
     if (c->at[strspn(c->at, " \n")] != '\0')
-        return refuse(c, "bytes after its end");
-    return seen == HAS_ALL ? NN_OK : refuse(c, "descr, fortran_order and shape are all needed");
+        return refuse(c, "unexpected text after the dictionary");
+    return seen == HAS_ALL ? NN_OK : refuse(c, "descr, fortran_order and shape are all required");
 }
 
-static int read_text(struct array *array, struct file_in *file, const char *types, size_t len,
-                     struct nn_error *error)
+static int parse_text(struct array *array, const uint8_t *bytes, size_t len, const char *path,
+                      struct nn_error *error)
 {
-    char *text = malloc(len + 1);
-    struct cursor c = {.at = text, .path = file->path, .types = types, .error = error};
-    int err;
+    char *text = strndup((const char *)bytes, len);
+    struct cursor c = {.at = text, .path = path, .error = error};
+    const int err = text ? take_all(&c, array) : file_no_memory(error, path);
 
-    if (!text)
-        return file_fail(error, NN_ENOMEM, file->path, "no memory for the header");
-    err = file_read(file, text, len, "header", error);
-    text[len] = '\0';
-    if (!err)
-        err = take_all(&c, array);
     free(text);
     return err;
 }
 
-int array_read_npy(struct array *out, struct file_in *file, const char *types,
-                   struct nn_error *error)
+/* start: the file of file_len bytes, or as much of it as the longest header takes. */
+static int parse(struct array *out, const uint8_t *start, uint64_t file_len, const char *path,
+                 struct nn_error *error)
 {
     struct array array = {.rank = 0};
-    uint8_t start[START_BYTES];
-    uint8_t digits[4] = {0};
-    uint32_t len;
-    int err = file_read(file, start, sizeof start, "magic", error);
+    uint32_t len = 0;
 
-    if (err)
-        return err;
-    if (memcmp(start, "\x93NUMPY", 6) != 0)
-        return file_fail(error, NN_EFORMAT, file->path, "not a .npy file");
+    if (file_len >= START_BYTES && memcmp(start, "\x93NUMPY", 6) != 0)
+        return file_fail(error, NN_EFORMAT, path, "not a .npy file");
+    if (file_len < START_BYTES + sizeof len)
+        return file_fail(error, NN_EFORMAT, path, "truncated: ends within the header");
     if (start[6] < 1 || start[6] > 3 || start[7] != 0)
-        return file_fail(error, NN_EFORMAT, file->path,
-                         "version %u.%u: only 1.0 to 3.0 are allowed", start[6], start[7]);
-    err = file_read(file, digits, start[6] == 1 ? 2 : 4, "header's length", error);
-    if (err)
-        return err;
-    memcpy(&len, digits, sizeof len);
+        return file_fail(error, NN_EFORMAT, path,
+                         "version %u.%u is not supported; expected 1.0 to 3.0", start[6], start[7]);
+    const size_t text_at = START_BYTES + (start[6] == 1 ? 2 : 4);
+    memcpy(&len, start + START_BYTES, text_at - START_BYTES);
     if (len > HEADER_MAX)
-        return file_fail(error, NN_EFORMAT, file->path, "a header of %u bytes: %d are allowed", len,
+        return file_fail(error, NN_EFORMAT, path, "the header has %u bytes; the limit is %d", len,
                          HEADER_MAX);
-    err = read_text(&array, file, types, len, error);
+    array.at = text_at + len;
+    if (array.at > file_len)
+        return file_fail(error, NN_EFORMAT, path, "truncated: ends within the header");
+    const int err = parse_text(&array, start + text_at, len, path, error);
     if (err)
         return err;
-    array.at = file->at;
     *out = array;
-    return array_check_len(&array, file->len, file->path, error);
+    return array_check_len(&array, file_len, path, error);
+}
+
+int array_read_npy(struct array *out, struct file_in *file, struct nn_error *error)
+{
+    const size_t most = START_BYTES + sizeof(uint32_t) + HEADER_MAX;
+    uint8_t *start = malloc(most);
+
+    if (!start)
+        return file_no_memory(error, file->path);
+    int err = file_read(file, start, file->len < most ? (size_t)file->len : most, "header", error);
+    if (!err)
+        err = parse(out, start, file->len, file->path, error);
+    if (!err)
+        file->at = out->at;
+    free(start);
+    return err;
+}
+
+int array_parse_npy(struct array *out, const struct file_bytes *contents, const char *path,
+                    struct nn_error *error)
+{
+    return parse(out, contents->at, contents->len, path, error);
 }

@@ -4,7 +4,10 @@
  * tensors.  Ours are f32 little-endian in the order of the model's table, so the data is the
  * model's vector as it lies in memory.
  */
-#include "file.h"
+#include "safetensors.h"
+
+#include "../model/model.h"
+#include "array.h"
 #include "table.h"
 
 #include <assert.h>
@@ -17,8 +20,8 @@
 
 enum {
     LENGTH_BYTES = 8,
-    SIZE_TEXT = 14,      /* " x 4294967295" */
-    HEADER_MAX = 1 << 20 /* of foreign files; the format itself allows 100 MB */
+    SIZE_TEXT = 14,        /* " x 4294967295" */
+    HEADER_MAX = 100000000 /* the format's limit */
 };
 
 static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "floats are written as they lie");
@@ -47,13 +50,29 @@ static struct nn_tensor tensor_of(const struct nn_model *model, const struct vec
     return tensor;
 }
 
+/* PyTorch's LayerNorm(n) has the shape (n), not (n, 1, 1).  No other tensor has rank 3. */
+static uint32_t stored_rank(const struct nn_tensor *tensor)
+{
+    return tensor->rank == 3 && tensor->count == tensor->shape[0] ? 1 : tensor->rank;
+}
+
+/* Weights are saved under layer names if every layer that has weights is named. */
+static bool is_named(const struct nn_model *model)
+{
+    for (uint32_t i = 0; i < model->tensor_count; i++) {
+        if (!model->aliases[i])
+            return false;
+    }
+    return true;
+}
+
 static json_t *entry_of(const struct nn_tensor *tensor)
 {
     const size_t from = tensor->offset * sizeof(float);
     const size_t end = from + tensor->count * sizeof(float);
     json_t *shape = json_array();
 
-    for (uint32_t i = 0; i < tensor->rank; i++)
+    for (uint32_t i = 0; i < stored_rank(tensor); i++)
         json_array_append_new(shape, json_integer(tensor->shape[i]));
     return json_pack("{s:s, s:o, s:[I,I]}", "dtype", "F32", "shape", shape, "data_offsets",
                      (json_int_t)from, (json_int_t)end);
@@ -62,6 +81,7 @@ static json_t *entry_of(const struct nn_tensor *tensor)
 static json_t *header_of(const struct nn_model *model, const struct vectors *vectors,
                          const char *const *metadata)
 {
+    const bool named = vectors == &weights_alone && is_named(model);
     json_t *header = json_object();
 
     if (metadata && metadata[0]) {
@@ -75,7 +95,7 @@ static json_t *header_of(const struct nn_model *model, const struct vectors *vec
         for (uint32_t i = 0; i < nn_model_tensors(model); i++) {
             const struct nn_tensor tensor = tensor_of(model, vectors, at, i);
 
-            json_object_set_new(header, tensor.name, entry_of(&tensor));
+            json_object_set_new(header, named ? model->aliases[i] : tensor.name, entry_of(&tensor));
         }
     }
     return header;
@@ -108,7 +128,7 @@ static int write_file(const char *path, const struct nn_model *model, const stru
 
     spans[0].bytes = text;
     err = text ? file_replace(path, spans, 2, error)
-               : file_fail(error, NN_ENOMEM, path, "no memory for the header");
+               : file_fail(error, NN_ENOMEM, path, "not enough memory for the header");
     free(text);
     json_decref(header);
     return err;
@@ -158,13 +178,13 @@ static int read_header(char **out, size_t *out_len, struct file_in *file, struct
         return err;
     if (len > HEADER_MAX)
         return file_fail(error, NN_EFORMAT, file->path,
-                         "a header of %" PRIu64 " bytes: not safetensors, or above the %d allowed",
+                         "a header of %" PRIu64 " bytes: not safetensors, or above the limit of %d",
                          len, HEADER_MAX);
     if (file->len < LENGTH_BYTES || len > file->len - LENGTH_BYTES)
         return file_fail(error, NN_EFORMAT, file->path, "truncated: ends within the header");
     json = malloc((size_t)len + 1); /* one more: of no bytes malloc may give NULL */
     if (!json)
-        return file_fail(error, NN_ENOMEM, file->path, "no memory for the header");
+        return file_fail(error, NN_ENOMEM, file->path, "not enough memory for the header");
     err = file_read(file, json, (size_t)len, "header", error);
     if (err) {
         free(json);
@@ -178,16 +198,11 @@ static int read_header(char **out, size_t *out_len, struct file_in *file, struct
 /* F16 has 5 bits of exponent and 10 of fraction (IEEE 754); BF16 is the upper half of a float. */
 static float widen(uint16_t bits, enum stored as)
 {
-    const uint32_t exponent = bits >> 10 & 31, fraction = bits & 1023;
-    uint32_t wide = (uint32_t)bits << 16;
-    float value = (float)fraction * 0x1p-24f; /* below the smallest exponent */
+    const uint32_t wide = (uint32_t)bits << 16;
+    float value;
 
-    if (as == STORED_F16 && exponent == 0)
-        return bits >> 15 ? -value : value;
-    if (as == STORED_F16)
-        wide = (wide & 1u << 31) | (exponent == 31 ? 255 : exponent + 112) << 23 | fraction << 13;
     memcpy(&value, &wide, sizeof value);
-    return value;
+    return as == STORED_F16 ? array_half(bits) : value;
 }
 
 /* The floats of a tensor; the file stands behind its bytes then. */
@@ -212,7 +227,9 @@ static int read_floats(struct file_in *file, const struct entry *entry, float *o
     return err;
 }
 
-static int read_all(struct nn_safetensors *out, struct file_in *file, struct nn_error *error)
+/* On success the caller also owns `index`. */
+static int read_all(struct nn_safetensors *out, struct table *index, struct file_in *file,
+                    struct nn_error *error)
 {
     struct table table = {0};
     size_t len = 0;
@@ -231,28 +248,41 @@ static int read_all(struct nn_safetensors *out, struct file_in *file, struct nn_
                                  .count = table.floats};
     const bool has_room = all.table && all.vector;
     if (!has_room)
-        err = file_fail(error, NN_ENOMEM, file->path, "no memory for %zu floats", table.floats);
+        err = file_fail(error, NN_ENOMEM, file->path, "not enough memory for %zu floats",
+                        table.floats);
     for (uint32_t i = 0; has_room && !err && i < table.count; i++) {
         all.table[i] = table.entries[i].tensor;
         err = read_floats(file, &table.entries[i], all.vector + all.table[i].offset, error);
     }
-    table_fini(&table);
-    if (err)
+    if (err) {
+        table_fini(&table);
         nn_safetensors_close(&all);
-    else
-        *out = all;
-    return err;
+        return err;
+    }
+    *out = all;
+    *index = table;
+    return NN_OK;
 }
 
-int nn_safetensors_open(struct nn_safetensors *out, const char *path, struct nn_error *error)
+static int open_indexed(struct nn_safetensors *out, struct table *index, const char *path,
+                        struct nn_error *error)
 {
     struct file_in file;
     int err = file_open(&file, path, error);
 
     if (err)
         return err;
-    err = read_all(out, &file, error);
+    err = read_all(out, index, &file, error);
     file_close(&file);
+    return err;
+}
+
+int nn_safetensors_open(struct nn_safetensors *out, const char *path, struct nn_error *error)
+{
+    struct table index = {0};
+    const int err = open_indexed(out, &index, path, error);
+
+    table_fini(&index);
     return err;
 }
 
@@ -263,8 +293,7 @@ void nn_safetensors_close(struct nn_safetensors *file)
     *file = (struct nn_safetensors){0};
 }
 
-int nn_safetensors_metadata(const char *path, const char *key, char *out, size_t size,
-                            struct nn_error *error)
+int safetensors_metadata(char **out, const char *path, const char *key, struct nn_error *error)
 {
     struct file_in file;
     size_t len = 0;
@@ -280,24 +309,50 @@ int nn_safetensors_metadata(const char *path, const char *key, char *out, size_t
     json_t *header = json_loadb(json, len, JSON_REJECT_DUPLICATES, NULL);
     const char *text =
         json_string_value(json_object_get(json_object_get(header, "__metadata__"), key));
+    *out = text ? strdup(text) : NULL;
     if (!text)
-        err = file_fail(error, NN_EMISSING, path, "has no text for %s", key);
-    else if (strlen(text) >= size)
-        err = file_fail(error, NN_EINVAL, path, "the text for %s takes %zu bytes", key,
-                        strlen(text) + 1);
-    else
-        memcpy(out, text, strlen(text) + 1);
+        err = file_fail(error, NN_EMISSING, path, "has no metadata key %s", key);
+    else if (!*out)
+        err = file_no_memory(error, path);
     json_decref(header);
     free(json);
     return err;
 }
 
-/* NULL when there is none of that name. */
-static const struct nn_tensor *find(const struct nn_safetensors *file, const char *name)
+int nn_safetensors_metadata(const char *path, const char *key, char *out, size_t size,
+                            struct nn_error *error)
 {
-    for (uint32_t i = 0; i < file->tensors; i++) {
-        if (strcmp(file->table[i].name, name) == 0)
-            return &file->table[i];
+    char *text = NULL;
+    int err = safetensors_metadata(&text, path, key, error);
+
+    if (text && strlen(text) >= size)
+        err = file_fail(error, NN_EINVAL, path, "the metadata value of %s takes %zu bytes", key,
+                        strlen(text) + 1);
+    else if (text)
+        memcpy(out, text, strlen(text) + 1);
+    free(text);
+    return err;
+}
+
+/* A file's tensors, matched against those of a model. */
+struct matching {
+    struct table index;
+    const struct nn_model *model;
+    const struct vectors *vectors;
+    uint32_t count; /* tensors wanted */
+    bool named;     /* the file uses layer names */
+    const char *path;
+    struct nn_error *error;
+};
+
+/* NULL when there is none of that name. */
+static const struct nn_tensor *find(const struct table *index, const char *name)
+{
+    const uint64_t hash = nn_hash64(name, strlen(name));
+
+    for (uint32_t i = 0; i < index->count; i++) {
+        if (index->entries[i].name_hash == hash)
+            return &index->entries[i].tensor;
     }
     return NULL;
 }
@@ -313,85 +368,134 @@ static const char *shape_text(const struct nn_tensor *tensor, char out[NN_RANK_M
     return out;
 }
 
-/* The place of a tensor of ours in the file; NULL: error says why not. */
-static const struct nn_tensor *match(const struct nn_safetensors *file,
-                                     const struct nn_tensor *want, const char *path,
-                                     struct nn_error *error)
+/* Layer names apply if they find at least as many tensors as positions do. */
+static bool uses_names(const struct matching *m)
 {
-    const struct nn_tensor *have = find(file, want->name);
+    int lead = 0;
+
+    for (uint32_t i = 0; i < m->model->tensor_count; i++) {
+        const char *alias = m->model->aliases[i];
+
+        /* A number as the name of only some layers could be another layer's position. */
+        if (alias && alias[strspn(alias, "0123456789")] == '.' && !is_named(m->model))
+            return false;
+        if (alias)
+            lead += (find(&m->index, alias) != NULL) -
+                    (find(&m->index, m->model->tensors[i].name) != NULL);
+    }
+    return m->vectors == &weights_alone && lead >= 0;
+}
+
+/* Layer norms may omit dimensions of size 1. */
+static bool same_shape(const struct nn_tensor *have, const struct nn_tensor *want)
+{
+    uint32_t k = 0;
+
+    for (uint32_t i = 0; i < want->rank; i++) {
+        if (k < have->rank && have->shape[k] == want->shape[i])
+            k++;
+        else if (want->rank != 3 || want->shape[i] != 1)
+            return false;
+    }
+    return k == have->rank;
+}
+
+static void report_missing(const struct matching *m, const char *name)
+{
+    enum { LISTED = 6 };
+    char list[LISTED * (NN_NAME_MAX + 2)] = "none";
+    int at = 0;
+
+    for (uint32_t i = 0; i < m->index.count && i < LISTED; i++)
+        at += snprintf(list + at, NN_NAME_MAX + 2, "%s%s", i > 0 ? ", " : "",
+                       m->index.entries[i].tensor.name);
+    file_fail(m->error, NN_EFORMAT, m->path,
+              "tensor %s of the model is missing; the file has: %s%s (a layer's \"name\" selects "
+              "its tensors)",
+              name, list, m->index.count > LISTED ? ", ..." : "");
+}
+
+/* Sets *want to the idx-th wanted tensor and returns the file's; NULL: the error is set. */
+static const struct nn_tensor *match(const struct matching *m, uint32_t idx, struct nn_tensor *want)
+{
+    const uint32_t each = m->model->tensor_count;
     char has[NN_RANK_MAX * SIZE_TEXT], wants[NN_RANK_MAX * SIZE_TEXT];
 
+    assert(each > 0);
+    *want = tensor_of(m->model, m->vectors, idx / each, idx % each);
+    const char *name = m->named && m->model->aliases[idx] ? m->model->aliases[idx] : want->name;
+    const struct nn_tensor *have = find(&m->index, name);
     if (!have)
-        file_fail(error, NN_EFORMAT, path, "tensor %s of the model is missing", want->name);
-    else if (have->rank != want->rank ||
-             memcmp(have->shape, want->shape, want->rank * sizeof want->shape[0]) != 0)
-        file_fail(error, NN_EFORMAT, path, "tensor %s is %s, in the model %s", want->name,
+        report_missing(m, name);
+    else if (!same_shape(have, want))
+        file_fail(m->error, NN_EFORMAT, m->path, "tensor %s is %s, but the model needs %s", name,
                   shape_text(have, has), shape_text(want, wants));
     else if (have->count != want->count)
-        file_fail(error, NN_EFORMAT, path, "tensor %s has whole numbers", want->name);
+        file_fail(m->error, NN_EFORMAT, m->path, "tensor %s has an integer dtype", name);
     else
         return have;
     return NULL;
 }
 
-/* Is all of ours in the file, in whatever order?  Weights may have company: PyTorch counts the
- * batches of a norm.  A state with more than ours is that of another optimiser. */
-static int match_all(const struct nn_safetensors *file, const struct nn_model *model,
-                     const struct vectors *vectors, const char *path, struct nn_error *error)
+/* Weights may come with extra tensors, such as PyTorch's num_batches_tracked.  A state with extra
+ * tensors belongs to a different optimizer. */
+static int match_all(const struct matching *m)
 {
-    uint32_t count = vectors->count * nn_model_tensors(model);
+    struct nn_tensor want;
 
-    for (uint32_t i = 0; i < count; i++) {
-        struct nn_tensor want =
-            tensor_of(model, vectors, i / nn_model_tensors(model), i % nn_model_tensors(model));
-
-        if (!match(file, &want, path, error))
+    for (uint32_t i = 0; i < m->count; i++) {
+        if (!match(m, i, &want))
             return NN_EFORMAT;
     }
-    if (file->tensors != count && vectors != &weights_alone)
-        return file_fail(error, NN_EFORMAT, path, "%" PRIu32 " tensors, the model has %" PRIu32,
-                         file->tensors, count);
+    if (m->index.count != m->count && m->vectors != &weights_alone)
+        return file_fail(m->error, NN_EFORMAT, m->path,
+                         "%" PRIu32 " tensors, but the model has %" PRIu32, m->index.count,
+                         m->count);
     return NN_OK;
 }
 
-/* The first tensor that the model does not know; NULL: it knows them all. */
-static const char *stranger(const struct nn_safetensors *file, const struct nn_model *model)
+static const char *first_unused(const struct matching *m)
 {
-    for (uint32_t i = 0; i < file->tensors; i++) {
+    struct nn_tensor want;
+
+    for (uint32_t i = 0; i < m->index.count; i++) {
         uint32_t k = 0;
 
-        while (k < nn_model_tensors(model) &&
-               strcmp(file->table[i].name, nn_model_tensor(model, k).name) != 0)
+        while (k < m->count && match(m, k, &want) != &m->index.entries[i].tensor)
             k++;
-        if (k == nn_model_tensors(model))
-            return file->table[i].name;
+        if (k == m->count)
+            return m->index.entries[i].tensor.name;
     }
-    return NULL;
+    return "";
 }
 
 static int read_vectors(const char *path, const struct nn_model *model,
                         const struct vectors *vectors, float *floats, struct nn_error *error)
 {
-    const uint32_t count = vectors->count * nn_model_tensors(model);
+    struct matching m = {.model = model,
+                         .vectors = vectors,
+                         .count = vectors->count * model->tensor_count,
+                         .path = path,
+                         .error = error};
     struct nn_safetensors file = {0};
-    int err = nn_safetensors_open(&file, path, error);
+    int err = open_indexed(&file, &m.index, path, error);
 
     if (err)
         return err;
-    assert(file.table);
-    err = match_all(&file, model, vectors, path, error);
-    for (uint32_t i = 0; !err && i < count; i++) {
-        struct nn_tensor tensor =
-            tensor_of(model, vectors, i / nn_model_tensors(model), i % nn_model_tensors(model));
-        const struct nn_tensor *from = find(&file, tensor.name);
+    m.named = uses_names(&m);
+    err = match_all(&m);
+    for (uint32_t i = 0; !err && i < m.count; i++) {
+        struct nn_tensor tensor;
+        const struct nn_tensor *from = match(&m, i, &tensor);
 
         assert(from);
         assert(file.vector);
         memcpy(floats + tensor.offset, file.vector + from->offset, tensor.count * sizeof(float));
     }
-    if (!err && file.tensors > count)
+    if (!err && file.tensors > m.count)
         file_fail(error, NN_OK, path, "left out %s%s, which the model does not have",
-                  stranger(&file, model), file.tensors - count > 1 ? " and others" : "");
+                  first_unused(&m), file.tensors - m.count > 1 ? " and others" : "");
+    table_fini(&m.index);
     nn_safetensors_close(&file);
     return err;
 }

@@ -66,7 +66,7 @@ static bool take_shape(const struct reading *r, const json_t *shape, struct nn_t
         const json_int_t size = json_integer_value(side);
 
         if (!json_is_integer(side) || size < 0)
-            return refuse(r, tensor->name, "shape: whole numbers from 0 expected");
+            return refuse(r, tensor->name, "shape: expected non-negative integers");
         if (size > UINT32_MAX ||
             (size > 0 && tensor->count > SIZE_MAX / sizeof(float) / (size_t)size))
             return refuse(r, tensor->name, "shape too large");
@@ -103,9 +103,10 @@ static bool take_tensor(const struct reading *r, const char *name, const json_t 
         return false;
     if (json_object_size(value) != 3 || !dtype)
         return refuse(r, name, "dtype, shape and data_offsets expected, and nothing else");
+    entry->name_hash = nn_hash64(name, strlen(name));
     entry->as = stored_as(dtype);
     if (entry->as == STORED_WHOLE && strspn(dtype, "BIU") == 0) /* BOOL, I64, U8: never weights */
-        return refuse(r, name, "only F32, F16, BF16 and whole numbers are allowed");
+        return refuse(r, name, "only F32, F16, BF16 and integer dtypes are allowed");
     return take_shape(r, json_object_get(value, "shape"), &entry->tensor) &&
            take_offsets(r, json_object_get(value, "data_offsets"), entry);
 }
@@ -120,7 +121,7 @@ static bool check_metadata(const struct reading *r, json_t *metadata)
     {
         good = good && json_is_string(text);
     }
-    return good || refuse(r, "__metadata__", "an object of texts expected");
+    return good || refuse(r, "__metadata__", "expected an object of strings");
 }
 
 static bool take_all(const struct reading *r, json_t *root, struct table *table)
@@ -192,7 +193,7 @@ int table_parse(struct table *out, const char *json, size_t len, uint64_t data_l
     bool good = false;
 
     if (!root)
-        file_fail(error, NN_EFORMAT, path, "header, byte %d: not JSON, or a name twice",
+        file_fail(error, NN_EFORMAT, path, "header, byte %d: invalid JSON or a duplicate name",
                   syntax.position);
     else
         good = take_all(&r, root, &table) && is_covering(&r, &table, data_len);

@@ -14,6 +14,7 @@ enum stored { STORED_F32, STORED_F16, STORED_BF16, STORED_WHOLE };
 
 struct entry {
     struct nn_tensor tensor; /* its offset counts the floats of those before it */
+    uint64_t name_hash;      /* of the whole name; tensor.name may be cut short */
     enum stored as;
     uint64_t from, len; /* bytes of the data */
 };

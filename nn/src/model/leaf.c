@@ -46,9 +46,9 @@ int nn_scratch_open(struct nn_scratch **out, const struct nn_model *model, size_
     scratch->samples_max = samples_max;
     plan_layout(&scratch->layout, &model->plan, samples_max);
     scratch->arena = nn_floats(scratch->layout.floats);
-    if (model->plan.ends_in_softmax)
+    if (model->plan.fuses_last)
         scratch->outputs = nn_floats((model->outputs + 2) * samples_max);
-    if (scratch->arena == NULL || (model->plan.ends_in_softmax && scratch->outputs == NULL)) {
+    if (scratch->arena == NULL || (model->plan.fuses_last && scratch->outputs == NULL)) {
         nn_scratch_free(scratch);
         return NN_ENOMEM;
     }
@@ -225,9 +225,10 @@ const float *nn_infer(struct nn_scratch *scratch, const float *weights,
     const struct graph *graph = &scratch->model->graph;
     const float *output = forward(scratch, weights, batch, false);
 
-    if (!scratch->model->plan.ends_in_softmax)
+    if (!scratch->model->plan.fuses_last)
         return output;
-    op_softmax.forward(
+    const struct op *op = graph->loss.kind == NN_BCE ? &op_pointwise : &op_softmax;
+    op->forward(
         &(struct op_pass){.node = &graph->nodes[graph->count - 1],
                           .count = batch->count,
                           .x = {output},

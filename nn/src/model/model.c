@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { TENSORS_A_NODE = 4 };
+enum { TENSORS_A_NODE = 4, LAYER_NAME_MAX = 255 };
 
 static void add_tensor(struct nn_model *model, uint32_t node, const char *role,
                        struct nn_tensor tensor)
@@ -53,23 +53,59 @@ static void add_tensors(struct nn_model *model, uint32_t idx)
     add_tensor(model, idx, "running_var", weight);
 }
 
+static bool has_unique_name(const struct nn_description *description, uint32_t idx)
+{
+    const char *name = description->layers[idx].name;
+
+    if (name == NULL || name[0] == '\0' || strlen(name) > LAYER_NAME_MAX)
+        return false;
+    for (const char *c = name; *c != '\0'; c++) {
+        if (*c < ' ' || *c > '~')
+            return false;
+    }
+    for (uint32_t i = 0; i < description->count; i++) {
+        if (i != idx && description->layers[i].name &&
+            strcmp(description->layers[i].name, name) == 0)
+            return false;
+    }
+    return true;
+}
+
+static int add_layer(struct nn_model *model, const struct nn_description *description, uint32_t idx)
+{
+    const uint32_t first = model->tensor_count;
+    char alias[LAYER_NAME_MAX + NN_NAME_MAX];
+
+    add_tensors(model, idx);
+    for (uint32_t i = first; i < model->tensor_count && has_unique_name(description, idx); i++) {
+        snprintf(alias, sizeof alias, "%s%s", description->layers[idx].name,
+                 strchr(model->tensors[i].name, '.'));
+        model->aliases[i] = strdup(alias);
+        if (model->aliases[i] == NULL)
+            return NN_ENOMEM;
+    }
+    return 0;
+}
+
 int nn_model_build(struct nn_model **out, const struct nn_description *description,
                    struct nn_error *error)
 {
     struct nn_model *model = calloc(1, sizeof *model);
 
     if (model == NULL)
-        return nn_fail(error, NN_ENOMEM, NULL, "no memory for a model");
+        return nn_fail(error, NN_ENOMEM, NULL, "not enough memory for a model");
     int err = graph_build(&model->graph, description, error);
     if (err < 0)
         goto out;
     model->tensors = calloc((size_t)model->graph.count * TENSORS_A_NODE, sizeof *model->tensors);
-    if (model->tensors == NULL) {
-        err = nn_fail(error, NN_ENOMEM, NULL, "no memory for a model");
+    model->aliases = calloc((size_t)model->graph.count * TENSORS_A_NODE, sizeof *model->aliases);
+    err = model->tensors && model->aliases ? 0 : NN_ENOMEM;
+    for (uint32_t i = 0; err == 0 && i < model->graph.count; i++)
+        err = add_layer(model, description, i);
+    if (err < 0) {
+        err = nn_fail(error, NN_ENOMEM, NULL, "not enough memory for a model");
         goto out;
     }
-    for (uint32_t i = 0; i < model->graph.count; i++)
-        add_tensors(model, i);
     model->inputs = shape_size(model->graph.input);
     model->outputs = shape_size(model->graph.nodes[model->graph.count - 1].out);
     plan_steps(&model->plan, &model->graph, !description->unfused);
@@ -84,6 +120,9 @@ void nn_model_free(struct nn_model *model)
 {
     if (model == NULL)
         return;
+    for (uint32_t i = 0; i < model->tensor_count; i++)
+        free(model->aliases[i]);
+    free(model->aliases);
     free(model->tensors);
     free(model);
 }
@@ -159,7 +198,7 @@ struct nn_layer_report nn_model_layer(const struct nn_model *model, uint32_t idx
             report.parameters += model->tensors[i].count;
     }
     if (node->layer.kind != NN_FLATTEN &&
-        !(idx == model->graph.count - 1 && model->plan.ends_in_softmax))
+        !(idx == model->graph.count - 1 && model->plan.fuses_last))
         report.step = (uint32_t)model->plan.made_by[idx];
     return report;
 }

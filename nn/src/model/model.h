@@ -14,6 +14,8 @@ struct nn_model {
     size_t parameters, inputs, outputs;
     struct nn_tensor *tensors;
     uint32_t tensor_count;
+    /* For each tensor: "fc1.weight" if its layer has a name that is not shared, else NULL. */
+    char **aliases;
 };
 
 #endif

@@ -59,6 +59,15 @@ static bool is_plain_pool(const struct node *node)
            l->pad[0] == 0 && l->pad[1] == 0;
 }
 
+static bool is_part_of_loss(const struct graph *graph, const struct node *node)
+{
+    if (node->idx != graph->count - 1)
+        return false;
+    if (graph->loss.kind == NN_BCE)
+        return node->layer.kind == NN_SIGMOID && node->layer.value == 1.0;
+    return graph->loss.kind == NN_CROSS_ENTROPY && node->layer.kind == NN_SOFTMAX;
+}
+
 /* Puts what can follow `idx` into the step; returns the last node that it does. */
 static uint32_t fuse(struct plan_step *step, const struct graph *graph, uint32_t idx)
 {
@@ -69,7 +78,7 @@ static uint32_t fuse(struct plan_step *step, const struct graph *graph, uint32_t
     for (;;) {
         const struct node *next = only_reader(graph, idx);
 
-        if (next == NULL)
+        if (next == NULL || is_part_of_loss(graph, next))
             return idx;
         if (step->tail.activation == NULL && kind_is_pointwise(next->layer.kind))
             step->tail.activation = next;
@@ -118,8 +127,7 @@ void plan_steps(struct plan *out, const struct graph *graph, bool fused)
     const uint32_t last = graph->count - 1;
 
     *out = (struct plan){.count = 0};
-    out->ends_in_softmax =
-        graph->loss.kind == NN_CROSS_ENTROPY && graph->nodes[last].layer.kind == NN_SOFTMAX;
+    out->fuses_last = is_part_of_loss(graph, &graph->nodes[last]);
     for (uint32_t i = 0; i < graph->count; i++) {
         const struct node *node = &graph->nodes[i];
         struct plan_step *step = &out->steps[out->count];
@@ -127,7 +135,7 @@ void plan_steps(struct plan *out, const struct graph *graph, bool fused)
 
         if (done[i])
             continue;
-        if (node->layer.kind == NN_FLATTEN || (i == last && out->ends_in_softmax)) {
+        if (node->layer.kind == NN_FLATTEN || (i == last && out->fuses_last)) {
             out->made_by[i] = node->input[0] < 0 ? NODE_SAMPLE : out->made_by[node->input[0]];
             continue;
         }

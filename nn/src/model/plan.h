@@ -26,7 +26,7 @@ struct plan {
     uint32_t count;
     int32_t made_by[GRAPH_NODES_MAX]; /* the step that gives a node's output; NODE_SAMPLE */
     uint32_t first_trained;           /* the backward pass ends here */
-    bool ends_in_softmax;             /* which the loss does itself */
+    bool fuses_last;                  /* the loss computes the final softmax or sigmoid */
 };
 
 /* The graph is borrowed.  Unless fused every node but the last softmax has a step of its own. */

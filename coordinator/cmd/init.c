@@ -1,0 +1,365 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/cmd/init.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/cmd/init_config.h>
+#include <coordinator/run/datasets.h>
+#include <coordinator/train/coord.h>
+
+#include <dirent.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+enum {
+    COLUMNS_SHOWN = 40,
+    MIXED_CATEGORIES_MAX = 12,
+    HELD_OUT_MAX = 200000,
+    ARRAY_CLASSES_FEW = 20
+};
+
+struct init {
+    const struct args *args;
+    const char *out;
+    struct config config;
+    struct init_task task;
+    struct nn_notes notes;
+    struct nn_error error;
+};
+
+static int fail(struct init *init, const char *subject, const char *problem)
+{
+    text_format(init->error.text, sizeof init->error.text, "%.200s: %s", subject, problem);
+    return -1;
+}
+
+static int check_arguments(struct init *init)
+{
+    static const char *const keys[] = {"data.csv.", "data.columns.",
+                                       "data.train.arrays=", "data.validation=", "train.seed="};
+    const struct args *args = init->args;
+    struct stat info;
+
+    for (size_t i = 0; i < args->sets_count; i++) {
+        bool allowed = false;
+
+        for (size_t k = 0; k < sizeof keys / sizeof *keys; k++)
+            allowed |= strncmp(args->sets[i], keys[k], strlen(keys[k])) == 0;
+        if (!allowed)
+            return fail(init, args->sets[i],
+                        "not a setting of init (allowed: data.csv.*, data.columns.*, "
+                        "data.train.arrays, data.validation, train.seed)");
+    }
+    if (stat(init->out, &info) == 0 && info.st_size > 0 && !init_config_is_unedited(init->out))
+        return fail(init, init->out,
+                    "already exists and is not an unedited result of init; remove it or choose a "
+                    "different file with -o");
+    return 0;
+}
+
+/* ---------- tables ---------- */
+
+static bool is_listed(const char *list, const struct nn_column *column, size_t idx)
+{
+    char position[24];
+
+    text_format(position, sizeof position, "#%zu\n", idx + 1);
+    for (const char *end; (end = strchr(list, '\n')); list = end + 1) {
+        const size_t len = (size_t)(end - list);
+
+        if (strncmp(list, position, len + 1) == 0 ||
+            (strlen(column->name) == len && strncasecmp(list, column->name, len) == 0))
+            return true;
+    }
+    return false;
+}
+
+/* false: the list is full. */
+static bool add_to_list(char list[CONFIG_LIST_MAX], const char *name)
+{
+    const size_t len = strlen(list);
+
+    if (len + strlen(name) + 1 >= CONFIG_LIST_MAX)
+        return false;
+    snprintf(list + len, CONFIG_LIST_MAX - len, "%s\n", name);
+    return true;
+}
+
+/* Returns how the column is used, or NULL for an ordinary feature. */
+static const char *choose_use(struct config_data *data, const struct nn_column *column, size_t idx)
+{
+    if (column->is_answer)
+        return data->train.target[0] ? "target" : "label";
+    if (is_listed(data->drop, column, idx) ||
+        (data->keep[0] && !is_listed(data->keep, column, idx)))
+        return "left out as requested";
+    if (is_listed(data->categorical, column, idx))
+        return "categorical feature";
+    if (!data->keep[0] && column->is_identifier && add_to_list(data->drop, column->name))
+        return "left out: looks like an identifier or free text";
+    if (!data->keep[0] && column->kind == NN_COLUMN_EMPTY && add_to_list(data->drop, column->name))
+        return "left out: empty";
+    if (column->kind == NN_COLUMN_MIXED && column->distinct <= MIXED_CATEGORIES_MAX &&
+        add_to_list(data->categorical, column->name))
+        return "categorical feature";
+    return NULL;
+}
+
+static void choose_columns(struct config_data *data, const struct nn_profile *profile)
+{
+    static const char *const kinds[] = {"empty", "integer", "number", "boolean", "text", "mixed"};
+    size_t hidden = 0;
+
+    printf("  %-24s %-8s %8s  %s\n", "column", "type", "missing", "use");
+    for (size_t i = 0; i < profile->count; i++) {
+        const struct nn_column *column = &profile->columns[i];
+        const char *use = choose_use(data, column, i);
+
+        if (use || i < COLUMNS_SHOWN)
+            printf("  %-24s %-8s %8" PRIu64 "  %s\n", column->name, kinds[column->kind],
+                   column->missing, use ? use : "feature");
+        else
+            hidden++;
+    }
+    if (hidden > 0)
+        printf("  ... and %zu more features\n", hidden);
+}
+
+static int guess_answer(struct init *init, const struct nn_profile *profile)
+{
+    struct config_files *train = &init->config.data.train;
+
+    for (size_t i = 0; i < profile->count; i++) {
+        const struct nn_column *column = &profile->columns[i];
+        const char *name = column->name;
+
+        if (!column->is_answer)
+            continue;
+        char *key = nn_column_has_classes(column, profile->rows) ? train->label : train->target;
+        /* A name would force the first line to be a header, so doubtful ones go by position. */
+        if (strlen(name) >= CONFIG_TEXT_MAX || strchr("0123456789-", name[0]) ||
+            config_choice("first last", name) >= 0)
+            text_format(key, CONFIG_TEXT_MAX, "#%zu", i + 1);
+        else
+            text_format(key, CONFIG_TEXT_MAX, "%s", name);
+        printf("guessed that '%s' is the column to predict; use --label or --target to choose\n",
+               name);
+        return 0;
+    }
+    return fail(init, init->args->first,
+                "cannot tell which column to predict; use --label or --target");
+}
+
+static int inspect_table(struct init *init, const char *path)
+{
+    const struct args *args = init->args;
+    const char *columns = args->label ? args->label : args->target;
+    const struct nn_csv csv = datasets_options(&init->config).csv;
+    struct config_data *data = &init->config.data;
+    struct nn_profile profile;
+
+    text_format(data->train.table, CONFIG_PATH_MAX, "%s", path);
+    if (columns && (!columns[0] || strlen(columns) >= CONFIG_TEXT_MAX))
+        return fail(init, args->label ? "--label" : "--target", "expected 1 to 255 bytes");
+    if (columns)
+        text_format(args->label ? data->train.label : data->train.target, CONFIG_TEXT_MAX, "%s",
+                    columns);
+    struct nn_source source = datasets_source(data, false);
+    if (!columns)
+        source.answers = NN_UNLABELLED;
+    if (nn_profile_open(&profile, &source, &csv, &init->error) < 0)
+        return -1;
+    printf("%s: %" PRIu64 " rows, %zu columns\n", args->first, profile.rows, profile.count);
+    const int err = columns ? 0 : guess_answer(init, &profile);
+    if (!err)
+        choose_columns(data, &profile);
+    nn_profile_close(&profile);
+    return err;
+}
+
+/* ---------- arrays and folders ---------- */
+
+/* Answers are classes if they load as labels, and most of them recur. */
+static bool has_labels(const struct init *init)
+{
+    const struct nn_source source = datasets_source(&init->config.data, false);
+    struct nn_data data;
+
+    if (nn_data_fit(&data, &source, &(struct nn_data_options){.outputs = 0}, NULL, NULL) < 0)
+        return false;
+    const uint64_t classes = nn_schema_classes(data.schema);
+    const bool recur =
+        classes <= ARRAY_CLASSES_FEW || 5 * classes <= nn_dataset_count(data.samples);
+    nn_data_free(&data);
+    return recur;
+}
+
+static int inspect_arrays(struct init *init, const char *path)
+{
+    const struct args *args = init->args;
+    const char *name = args->label ? args->label : args->target;
+    struct config_data *data = &init->config.data;
+    struct config_files *train = &data->train;
+
+    if (!strcasestr(args->first, ".npz"))
+        return fail(init, args->first,
+                    "holds one array; save samples and labels together with numpy.savez(FILE, "
+                    "x=..., y=...)");
+    text_format(train->images, CONFIG_PATH_MAX, "%s", path);
+    text_format(train->labels, CONFIG_PATH_MAX, "%s", path);
+    if (name && !train->arrays[0])
+        snprintf(train->arrays, CONFIG_LIST_MAX, "\n%.255s\n", name);
+    if (args->target || (!args->label && !has_labels(init))) {
+        text_format(train->targets, CONFIG_PATH_MAX, "%s", path);
+        train->labels[0] = '\0';
+    }
+    if (!train->arrays[0] && data->validation <= 0 && nn_data_has_test(path))
+        data->test = *train;
+    return 0;
+}
+
+/* Does PATH/NAME have subfolders, that is, classes? */
+static bool find_split(char out[CONFIG_PATH_MAX], const char *path, const char *name)
+{
+    const struct dirent *entry;
+    bool found = false;
+    struct stat info;
+
+    text_format(out, CONFIG_PATH_MAX, "%s/%s", path, name);
+    DIR *dir = opendir(out);
+    while (dir && !found && (entry = readdir(dir)))
+        found = entry->d_name[0] != '.' && fstatat(dirfd(dir), entry->d_name, &info, 0) == 0 &&
+                S_ISDIR(info.st_mode);
+    if (dir)
+        closedir(dir);
+    if (!found)
+        out[0] = '\0';
+    return found;
+}
+
+static int inspect_folder(struct init *init, const char *path)
+{
+    static const char *const held_out[] = {"val", "valid", "validation", "test"};
+    struct config_data *data = &init->config.data;
+
+    if (init->args->label || init->args->target)
+        return fail(init, init->args->first,
+                    "the subfolders are the labels; --label and --target do not apply");
+    if (!find_split(data->train.folder, path, "train")) {
+        text_format(data->train.folder, CONFIG_PATH_MAX, "%s", path);
+        return 0;
+    }
+    for (size_t i = 0; data->validation <= 0 && i < sizeof held_out / sizeof *held_out; i++) {
+        if (find_split(data->test.folder, path, held_out[i]))
+            break;
+    }
+    return 0;
+}
+
+/* ---------- the trial load ---------- */
+
+static struct nn_shape input_of(const struct nn_dataset *data, bool channels_first)
+{
+    const size_t *sizes;
+    const uint32_t rank = nn_dataset_shape(data, &sizes);
+
+    if (rank == 2)
+        return (struct nn_shape){1, (uint32_t)sizes[0], (uint32_t)sizes[1]};
+    if (rank != 3)
+        return (struct nn_shape){(uint32_t)nn_dataset_inputs(data), 1, 1};
+    if (!channels_first && sizes[2] <= 4 && sizes[0] > sizes[2])
+        return (struct nn_shape){(uint32_t)sizes[2], (uint32_t)sizes[0], (uint32_t)sizes[1]};
+    return (struct nn_shape){(uint32_t)sizes[0], (uint32_t)sizes[1], (uint32_t)sizes[2]};
+}
+
+/* Loads the data as `train` will, so that any error shows now. */
+static int measure(struct init *init)
+{
+    struct config_data *config = &init->config.data;
+    const struct nn_source source = datasets_source(config, false),
+                           test = datasets_source(config, true);
+    struct init_task *task = &init->task;
+    struct nn_data data, tested = {.samples = NULL};
+    int err = 0;
+
+    if (!test.path[0] && config->validation <= 0)
+        config->validation = 0.2;
+    struct nn_data_options options = datasets_options(&init->config);
+    if (nn_data_fit(&data, &source, &options, &init->notes, &init->error) < 0)
+        return -1;
+    task->samples = nn_dataset_count(data.samples);
+    task->input = input_of(data.samples, source.format == NN_FOLDER);
+    task->outputs = source.answers == NN_TARGETS ? nn_dataset_targets(data.samples)
+                                                 : nn_schema_classes(data.schema);
+    config->standardize = nn_dataset_element(data.samples) == NN_F32 ||
+                          source.answers == NN_TARGETS || task->input.height == 1;
+    options.input = task->input;
+    options.outputs = task->outputs;
+    if (source.answers == NN_LABELS && task->outputs < 2)
+        err = fail(init, init->args->first,
+                   "every sample has the same label; expected at least two classes");
+    else if (test.path[0])
+        err = nn_data_load(&tested, data.schema, &test, &options, &init->notes, &init->error);
+    else if (nn_dataset_count(data.held_out) > HELD_OUT_MAX)
+        config->validation *= HELD_OUT_MAX / (double)nn_dataset_count(data.held_out);
+    nn_data_free(&tested);
+    nn_data_free(&data);
+    return err;
+}
+
+static int inspect(struct init *init)
+{
+    const enum nn_format format = nn_data_format(init->args->first);
+    char path[PATH_MAX];
+
+    if (!realpath(init->args->first, path))
+        return fail(init, init->args->first, strerror(errno));
+    if (strlen(path) + sizeof "/validation" > CONFIG_PATH_MAX)
+        return fail(init, init->args->first, strerror(ENAMETOOLONG));
+    const int err = (format == NN_TABLE    ? inspect_table
+                     : format == NN_ARRAYS ? inspect_arrays
+                                           : inspect_folder)(init, path);
+    return err ? err : measure(init);
+}
+
+static void report(const struct init *init)
+{
+    const struct init_task *task = &init->task;
+
+    for (size_t i = 0; i < init->notes.count; i++) {
+        /* The configuration turns standardization on, so the advice to do so no longer applies. */
+        if (!strstr(init->notes.lines[i].text, "data.standardize"))
+            puts(init->notes.lines[i].text);
+    }
+    printf("%s: input ",
+           config_has_targets(&init->config.data.train) ? "regression" : "classification");
+    init_config_print_input(stdout, task->input);
+    printf(", %u output%s, %" PRIu64 " training samples\n", task->outputs,
+           task->outputs == 1 ? "" : "s", task->samples);
+    char command[2 * PATH_MAX] = "";
+    text_append_word(command, sizeof command, init->args->program);
+    text_append_word(command, sizeof command, "train");
+    text_append_word(command, sizeof command, init->out);
+    printf("wrote %s; train it with:\n %s --standalone 0\n", init->out, command);
+}
+
+int init_run(const struct args *args, char why[SETUP_WHY_MAX])
+{
+    struct init init = {.args = args, .out = args->out ? args->out : "run.json"};
+    int code = EXIT_DONE;
+
+    if (config_read_sets(&init.config, args->sets, args->sets_count, why) < 0)
+        return EXIT_USAGE;
+    if (check_arguments(&init) < 0 || inspect(&init) < 0)
+        code = EXIT_USAGE;
+    else if (init_config_write(init.out, &init.config, &init.task, &init.error) < 0)
+        code = EXIT_OTHER;
+    else
+        report(&init);
+    text_format(why, SETUP_WHY_MAX, "%s", init.error.text);
+    config_free(&init.config);
+    return code;
+}

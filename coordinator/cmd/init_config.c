@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/cmd/init_config.h>
+
+#include <cluster/util/json_text.h>
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    POOLED_SIDE_MIN = 8, /* an image is halved while its sides are at least this long */
+    FEW_SAMPLES = 5000,  /* below this, an epoch is so short that training needs many */
+    FILE_BYTES_MAX = 1 << 16,
+    FOOTER_MAX = 96
+};
+
+static bool is_image(struct nn_shape input)
+{
+    return input.height >= POOLED_SIDE_MIN && input.width >= POOLED_SIDE_MIN;
+}
+
+void init_config_print_input(FILE *out, struct nn_shape input)
+{
+    if (input.height == 1 && input.width == 1)
+        fprintf(out, "[%u]", input.channels);
+    else
+        fprintf(out, "[%u, %u, %u]", input.channels, input.height, input.width);
+}
+
+static void print_model(FILE *out, const struct init_task *task, bool regression)
+{
+    struct nn_shape shape = task->input;
+
+    fputs("  \"model\": {\n    \"input\": ", out);
+    init_config_print_input(out, shape);
+    fprintf(out, ",  // %s\n    \"layers\": [\n",
+            shape.height * shape.width > 1 ? "channels, height, width"
+                                           : "values per sample, after encoding");
+    for (uint32_t filters = 16; is_image(shape); shape.height /= 2, shape.width /= 2) {
+        fprintf(out,
+                "      {\"conv\": %u, \"kernel\": 3, \"pad\": 1}, \"relu\", {\"max_pool\": 2},\n",
+                filters);
+        filters = filters < 64 ? 2 * filters : filters;
+    }
+    fputs("      {\"dense\": 128, \"init\": \"xavier\"}, \"relu\",\n", out);
+    if (!is_image(task->input) && (regression || task->samples >= FEW_SAMPLES))
+        fputs("      {\"dense\": 64}, \"relu\",\n", out);
+    if (!regression)
+        fputs("      {\"dropout\": 0.2},\n", out);
+    fprintf(out,
+            "      {\"dense\": %u}  // one output per %s\n    ],\n    \"loss\": \"%s\"\n  },\n",
+            task->outputs, regression ? "target" : "class", regression ? "mse" : "cross_entropy");
+}
+
+/* An object on one line, which is left out if it gets no members. */
+struct object {
+    FILE *out;
+    const char *name;
+    bool started;
+};
+
+static void add_key(struct object *object, const char *key)
+{
+    if (!object->started)
+        fprintf(object->out, "    \"%s\": {", object->name);
+    fprintf(object->out, "%s\"%s\": ", object->started ? ", " : "", key);
+    object->started = true;
+}
+
+static void add_string(struct object *object, const char *key, const char *value, const char *unset)
+{
+    if (strcmp(value, unset) == 0)
+        return;
+    add_key(object, key);
+    json_text_quote(object->out, value, SIZE_MAX);
+}
+
+static void add_list(struct object *object, const char *key, const char *list)
+{
+    if (!list[0])
+        return;
+    add_key(object, key);
+    for (const char *item = list, *end; (end = strchr(item, '\n')); item = end + 1) {
+        fputs(item == list ? "[" : ", ", object->out);
+        json_text_quote(object->out, item, (size_t)(end - item));
+    }
+    fputc(']', object->out);
+}
+
+/* Relative if it is below the configuration's directory, so that both can move together. */
+static void add_path(struct object *object, const char *key, const char *path, const char *dir)
+{
+    const size_t len = strlen(dir);
+
+    add_string(object, key,
+               len > 0 && strncmp(path, dir, len) == 0 && path[len] == '/' ? path + len + 1 : path,
+               "");
+}
+
+static void end_object(const struct object *object)
+{
+    if (object->started)
+        fputs("},\n", object->out);
+}
+
+static void print_files(FILE *out, const char *name, const struct config_files *files,
+                        const char *dir)
+{
+    struct object object = {out, name, false};
+
+    add_path(&object, "table", files->table, dir);
+    add_path(&object, "folder", files->folder, dir);
+    add_path(&object, "images", files->images, dir);
+    add_path(&object, "labels", files->labels, dir);
+    add_path(&object, "targets", files->targets, dir);
+    add_string(&object, "label", files->label, "");
+    add_string(&object, "target", files->target, "");
+    add_list(&object, "arrays", files->arrays);
+    end_object(&object);
+}
+
+static void print_data(FILE *out, const struct config_data *data, const char *dir)
+{
+    struct object columns = {out, "columns", false}, csv = {out, "csv", false};
+
+    fputs("  \"data\": {\n", out);
+    print_files(out, "train", &data->train, dir);
+    print_files(out, "test", &data->test, dir);
+    add_list(&columns, "keep", data->keep);
+    add_list(&columns, "drop", data->drop);
+    add_list(&columns, "categorical", data->categorical);
+    end_object(&columns);
+    add_string(&csv, "header", data->csv.header, "auto");
+    add_string(&csv, "separator", data->csv.separator, "auto");
+    add_string(&csv, "decimal", data->csv.decimal, "auto");
+    add_string(&csv, "encoding", data->csv.encoding, "");
+    add_list(&csv, "missing", data->csv.missing);
+    if (data->csv.skip_lines > 0) {
+        add_key(&csv, "skip_lines");
+        fprintf(out, "%" PRIu32, data->csv.skip_lines);
+    }
+    end_object(&csv);
+    if (data->validation > 0)
+        fprintf(out, "    \"validation\": %g,  // held out and reported as %s\n", data->validation,
+                config_has_targets(&data->train) ? "test_loss" : "test_accuracy");
+    if (data->standardize)
+        fputs(
+            "    \"standardize\": true  // mean 0 and variance 1, fitted on the training samples\n",
+            out);
+    else
+        fputs("    \"normalize\": {\"mean\": 0.5, \"deviation\": 0.25}  // after scaling pixels to "
+              "0..1\n",
+              out);
+    fputs("  },\n", out);
+}
+
+static void print_training(FILE *out, const struct init_task *task, uint64_t seed)
+{
+    const bool few = task->samples < FEW_SAMPLES, image = is_image(task->input);
+
+    fprintf(out,
+            "  \"train\": {\n"
+            "    \"epochs\": %d,\n"
+            "    \"batch\": %d,\n"
+            "    \"seed\": %" PRIu64 ",  // for the weights, the sample order and the split\n"
+            "    \"optimizer\": {\"name\": \"adamw\", \"lr\": %g},\n"
+            "    // Stop when the held-out loss no longer improves, and keep the best weights.\n"
+            "    \"stop\": {\"metric\": \"test_loss\", \"patience\": %d, \"min_delta\": 0.0001}\n"
+            "  }\n",
+            few && !image ? 500 : 100, few ? 32 : 128, seed, few && !image ? 0.002 : 0.001,
+            !few    ? 5
+            : image ? 10
+                    : 30);
+}
+
+/* The last line, with a hash of the text before it.  Returns its length, which is constant. */
+static size_t footer_of(const char *text, size_t len, char out[FOOTER_MAX])
+{
+    return (size_t)snprintf(
+        out, FOOTER_MAX,
+        "// Written by init, which will not overwrite it once edited (%016" PRIx64 ").\n",
+        nn_hash64(text, len));
+}
+
+int init_config_write(const char *path, const struct config *config, const struct init_task *task,
+                      struct nn_error *error)
+{
+    const char *slash = strrchr(path, '/');
+    char parent[PATH_MAX], dir[PATH_MAX], footer[FOOTER_MAX], *text = NULL;
+    size_t len = 0;
+    FILE *out = open_memstream(&text, &len);
+
+    text_format(error->text, sizeof error->text, "not enough memory for the configuration");
+    if (!out)
+        return NN_ENOMEM;
+    text_format(parent, sizeof parent, "%.*s.", slash ? (int)(slash + 1 - path) : 0, path);
+    fputs("// See docs/reference/configuration.md for all keys.\n{\n", out);
+    print_model(out, task, config_has_targets(&config->data.train));
+    print_data(out, &config->data, realpath(parent, dir) ? dir : "");
+    print_training(out, task, config->train.seed);
+    fputs("}\n", out);
+    if (fflush(out) == 0)
+        fwrite(footer, 1, footer_of(text, len, footer), out);
+    const bool failed = ferror(out) != 0;
+    const int err = fclose(out) != 0 || failed ? NN_ENOMEM : nn_file_write(path, text, len, error);
+    free(text);
+    return err;
+}
+
+bool init_config_is_unedited(const char *path)
+{
+    char text[FILE_BYTES_MAX], footer[FOOTER_MAX];
+    const size_t tail = footer_of("", 0, footer);
+    FILE *file = fopen(path, "rb");
+
+    if (!file)
+        return false;
+    const size_t len = fread(text, 1, sizeof text, file);
+    fclose(file);
+    return len > tail &&
+           memcmp(text + len - tail, footer, footer_of(text, len - tail, footer)) == 0;
+}

@@ -1,0 +1,316 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/run/datasets.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/run/progress.h>
+#include <coordinator/store/room.h>
+
+#include <inttypes.h>
+#include <string.h>
+
+struct nn_source datasets_source(const struct config_data *data, bool is_test)
+{
+    const struct config_files *files = is_test ? &data->test : &data->train;
+
+    return (struct nn_source){.format = files->table[0]    ? NN_TABLE
+                                        : files->folder[0] ? NN_FOLDER
+                                                           : NN_ARRAYS,
+                              .path = config_samples(files),
+                              .answers = config_has_targets(files) ? NN_TARGETS : NN_LABELS,
+                              .columns = config_columns(files),
+                              .answers_path = config_answers(files),
+                              .arrays = files->arrays,
+                              .is_test = is_test,
+                              .limit = is_test ? data->test_limit : data->train_limit};
+}
+
+struct nn_data_options datasets_options(const struct config *config)
+{
+    static const char separators[] = {'\0', ',', ';', '\t', '|', ' '},
+                      decimals[] = {'\0', '.', ','};
+    const struct config_data *data = &config->data;
+
+    return (struct nn_data_options){
+        .csv = {.header = (enum nn_header)config_choice(CONFIG_HEADERS, data->csv.header),
+                .separator = separators[config_choice(CONFIG_SEPARATORS, data->csv.separator)],
+                .decimal = decimals[config_choice(CONFIG_DECIMALS, data->csv.decimal)],
+                .encoding = data->csv.encoding,
+                .skip_lines = data->csv.skip_lines,
+                .missing = data->csv.missing},
+        .refuse_missing = !data->impute,
+        .split = {data->validation, config->train.seed},
+        .keep = data->keep,
+        .drop = data->drop,
+        .categorical = data->categorical,
+        .standardize_features = data->standardize,
+        .standardize_targets = data->standardize};
+}
+
+static struct nn_data_options model_options(const struct setup *setup)
+{
+    struct nn_data_options options = datasets_options(&setup->config);
+    const bool bce = nn_model_loss(setup->model) == NN_BCE;
+
+    options.input = nn_model_shape(setup->model);
+    options.outputs = (uint32_t)nn_model_outputs(setup->model);
+    options.binary = bce && options.outputs == 1;
+    options.standardize_targets &= !bce;
+    return options;
+}
+
+/* text NULL: keep the error's. */
+static int fail(struct nn_error *error, const char *key, const char *text)
+{
+    text_format(error->key, sizeof error->key, "%s", key);
+    if (text)
+        text_format(error->text, sizeof error->text, "%s", text);
+    return -1;
+}
+
+/* Binary cross-entropy has no minimum for targets outside [0, 1]. */
+static int check_targets(const struct setup *setup, const struct nn_dataset *data,
+                         struct nn_error *error)
+{
+    const uint32_t count =
+        data && nn_model_loss(setup->model) == NN_BCE ? nn_dataset_targets(data) : 0;
+    float *targets = nn_floats(count);
+    int err = targets ? 0 : fail(error, "", "not enough memory for the targets");
+
+    for (uint64_t id = 0; err == 0 && count > 0 && id < nn_dataset_count(data); id++) {
+        nn_dataset_gather_targets(data, &id, 1, targets);
+        for (uint32_t i = 0; err == 0 && i < count; i++) {
+            if (targets[i] >= 0.0f && targets[i] <= 1.0f)
+                continue;
+            text_format(error->text, sizeof error->text,
+                        "target %" PRIu32 " of sample %" PRIu64
+                        " is %g (allowed: 0 to 1 with the loss bce)",
+                        i, id, (double)targets[i]);
+            err = -1;
+        }
+    }
+    nn_floats_free(targets);
+    return err;
+}
+
+static int load_test(struct setup *setup, struct nn_error *error)
+{
+    const struct nn_source source = datasets_source(&setup->config.data, true);
+    struct nn_data_options options = model_options(setup);
+    struct nn_data data;
+
+    options.split.fraction = 0;
+    if (nn_data_load(&data, setup->schema, &source, &options, &setup->notes, error) < 0)
+        return fail(error, "data.test", NULL);
+    setup->test = data.samples;
+    return check_targets(setup, setup->test, error) < 0 ? fail(error, "data.test", NULL) : 0;
+}
+
+/* The schema of train.init, or NULL.  A run directory keeps a copy, so that it resumes without that
+ * file. */
+static struct nn_schema *initial_schema(const struct setup *setup)
+{
+    const char *slash = strrchr(setup->path, '/'), *name = slash ? slash + 1 : setup->path;
+    struct nn_schema *schema = NULL;
+    char copy[2 * CONFIG_PATH_MAX];
+
+    text_format(copy, sizeof copy, "%.*spreprocessing.json", (int)(name - setup->path),
+                setup->path);
+    if (strcmp(name, "config.json") == 0 &&
+        !config_set_of(setup->sets, setup->sets_count, "train.init"))
+        nn_schema_read(&schema, copy, NULL);
+    if (!schema)
+        nn_schema_of_weights(&schema, setup->config.train.init, NULL);
+    return schema;
+}
+
+/* Trained weights expect their inputs and classes to be encoded as they were, so further training
+ * keeps the saved schema if the data suits it.  The new data may lack categories or classes. */
+static bool inherit_schema(struct setup *setup, struct nn_data *out)
+{
+    const struct nn_source source = datasets_source(&setup->config.data, false);
+    const struct nn_data_options options = model_options(setup);
+    struct nn_schema *saved = setup->config.train.init[0] ? initial_schema(setup) : NULL;
+    struct nn_data_options any_size = options;
+    struct nn_data fitted = {.schema = NULL};
+
+    if (!saved)
+        return false;
+    if (source.format == NN_TABLE)
+        any_size.input = (struct nn_shape){0, 0, 0};
+    if (source.answers == NN_LABELS)
+        any_size.outputs = any_size.binary = false;
+    const bool suits = nn_data_fit(&fitted, &source, &any_size, NULL, NULL) == 0 &&
+                       nn_schema_compatible(saved, fitted.schema);
+    nn_data_free(&fitted);
+    if (suits && nn_data_load(out, saved, &source, &options, &setup->notes, NULL) == 0) {
+        nn_schema_set_split(saved, options.split);
+        out->schema = saved;
+        datasets_note(setup, "using the preprocessing saved with train.init");
+        return true;
+    }
+    nn_schema_free(saved);
+    setup->notes.count = 0;
+    datasets_note(setup, "warning: train.init was trained with different columns, classes or "
+                         "standardization; the preprocessing was fitted again");
+    return false;
+}
+
+static int load_training(struct setup *setup, struct nn_data *out, struct nn_error *error)
+{
+    const struct nn_source source = datasets_source(&setup->config.data, false);
+    const struct nn_data_options options = model_options(setup);
+
+    setup->schema_inherited = inherit_schema(setup, out);
+    if (!setup->schema_inherited && nn_data_fit(out, &source, &options, &setup->notes, error) < 0)
+        return fail(error, "data.train", NULL);
+    return 0;
+}
+
+int datasets_open_training(struct setup *setup, struct nn_error *error)
+{
+    enum { SCHEMA_BYTES_MAX = 47 << 20 }; /* escaped, it must fit a safetensors header */
+    struct nn_data data;
+
+    if (load_training(setup, &data, error) < 0)
+        return -1;
+    setup->train = data.samples;
+    setup->test = data.held_out;
+    setup->schema = data.schema;
+    setup->schema_json = nn_schema_json(data.schema);
+    if (!setup->schema_json || strlen(setup->schema_json) > SCHEMA_BYTES_MAX)
+        return fail(error, "data.train",
+                    "the column names and categories are too large to save (allowed: 47 MiB)");
+    if (check_targets(setup, setup->train, error) < 0 ||
+        check_targets(setup, setup->test, error) < 0)
+        return fail(error, "data.train", NULL);
+    if (config_samples(&setup->config.data.test)[0] && load_test(setup, error) < 0)
+        return -1;
+    if (setup->test && nn_dataset_element(setup->test) != nn_dataset_element(setup->train))
+        return fail(error, "data.test",
+                    "its samples are bytes and those of data.train are floats, or vice versa "
+                    "(allowed: the same type in both)");
+    return 0;
+}
+
+/* Checkpoints, imported weights and those of version 0.1 have no schema; the training data gives
+ * the same one again.  Without that data, only plain numbers can be read. */
+static int open_schema(struct setup *setup, const char *weights, struct nn_error *error)
+{
+    const struct config_data *config = &setup->config.data;
+    const int err = nn_schema_of_weights(&setup->schema, weights, error);
+    struct nn_data data;
+
+    if (err != NN_EMISSING)
+        return err;
+    if (load_training(setup, &data, error) == 0) {
+        setup->schema = data.schema;
+        data.schema = NULL;
+        nn_data_free(&data);
+    } else if (config->standardize || config->validation > 0 || config->keep[0] ||
+               config->drop[0] || config->categorical[0]) {
+        return -1;
+    }
+    setup->notes.count = 0;
+    if (!setup->schema && config->train.table[0])
+        datasets_note(setup, "warning: the weights have no saved preprocessing and data.train "
+                             "cannot be loaded; columns are matched by position");
+    return 0;
+}
+
+static bool is_set(const struct setup *setup, const char *key)
+{
+    return config_set_of(setup->sets, setup->sets_count, key) != NULL;
+}
+
+static int load_samples(struct setup *setup, const char *path, struct nn_error *error)
+{
+    const struct config_data *config = &setup->config.data;
+    const struct nn_source source = {
+        .format = nn_data_format(path),
+        .path = path,
+        .arrays = is_set(setup, "data.train.arrays") ? config->train.arrays : NULL,
+        .is_test = true,
+        .limit = config->test_limit};
+    struct nn_data_options options = model_options(setup);
+    struct nn_data data;
+
+    /* The training file's layout says nothing about this file, and could cost it rows. */
+    if (!is_set(setup, "data.csv.header"))
+        options.csv.header = NN_HEADER_AUTO;
+    if (!is_set(setup, "data.csv.skip_lines"))
+        options.csv.skip_lines = 0;
+    if (!is_set(setup, "data.csv.separator"))
+        options.csv.separator = '\0';
+    if (!is_set(setup, "data.csv.decimal"))
+        options.csv.decimal = '\0';
+    options.split.fraction = 0;
+    if (nn_data_load(&data, setup->schema, &source, &options, &setup->notes, error) < 0)
+        return -1;
+    setup->test = data.samples;
+    return 0;
+}
+
+/* The split is the one saved with the weights, even if the run overrode train.seed. */
+static int load_held_out(struct setup *setup, struct nn_error *error)
+{
+    const struct nn_source source = datasets_source(&setup->config.data, false);
+    struct nn_data_options options = model_options(setup);
+    struct nn_data data;
+
+    if (!setup->schema || nn_schema_split(setup->schema).fraction <= 0)
+        return fail(error, "data.test",
+                    "eval needs test data, or a model trained with data.validation");
+    options.split = nn_schema_split(setup->schema);
+    if (nn_data_load(&data, setup->schema, &source, &options, &setup->notes, error) < 0)
+        return fail(error, "data.train", NULL);
+    nn_dataset_free(data.samples);
+    setup->test = data.held_out;
+    return 0;
+}
+
+int datasets_open_test(struct setup *setup, const char *weights, const char *samples,
+                       struct nn_error *error)
+{
+    if (open_schema(setup, weights, error) < 0)
+        return -1;
+    if (samples)
+        return load_samples(setup, samples, error);
+    return config_samples(&setup->config.data.test)[0] ? load_test(setup, error)
+                                                       : load_held_out(setup, error);
+}
+
+const char *datasets_replaced_by(const struct setup *setup, const char *path, const char *weights,
+                                 const char *samples)
+{
+    const struct config_files *train = &setup->config.data.train, *test = &setup->config.data.test;
+    const char *const inputs[] = {weights,
+                                  samples,
+                                  setup->path,
+                                  config_samples(train),
+                                  config_answers(train),
+                                  config_samples(test),
+                                  config_answers(test)};
+
+    for (size_t i = 0; i < sizeof inputs / sizeof *inputs; i++) {
+        if (inputs[i] && room_replaces(path, inputs[i]))
+            return inputs[i];
+    }
+    return NULL;
+}
+
+void datasets_note(struct setup *setup, const char *text)
+{
+    struct nn_notes *notes = &setup->notes;
+
+    if (notes->count < NN_NOTES_MAX)
+        text_format(notes->lines[notes->count++].text, sizeof notes->lines[0].text, "%s", text);
+}
+
+void datasets_print_notes(const struct nn_notes *notes, bool json)
+{
+    struct progress progress;
+
+    progress_init(&progress, json, 0, 0);
+    for (size_t i = 0; i < notes->count; i++)
+        progress_say(&progress, notes->lines[i].text);
+}

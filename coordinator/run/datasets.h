@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_DATASETS_H
+#define COORDINATOR_DATASETS_H
+
+/* Loads the data that a configuration describes.  After a failure, error->key is the configuration
+ * key at fault, or "". */
+
+#include <coordinator/run/setup.h>
+
+/* These borrow from their argument.  The options have no model yet. */
+struct nn_source datasets_source(const struct config_data *data, bool is_test);
+struct nn_data_options datasets_options(const struct config *config);
+
+/* Fills setup->train, test, schema and schema_json. */
+int datasets_open_training(struct setup *setup, struct nn_error *error);
+
+/* Fills setup->schema and test; see setup_test. */
+int datasets_open_test(struct setup *setup, const char *weights, const char *samples,
+                       struct nn_error *error);
+
+/* The input that writing to `path` would destroy, or NULL.  samples may be NULL. */
+const char *datasets_replaced_by(const struct setup *setup, const char *path, const char *weights,
+                                 const char *samples);
+
+void datasets_note(struct setup *setup, const char *text);
+void datasets_print_notes(const struct nn_notes *notes, bool json);
+
+#endif

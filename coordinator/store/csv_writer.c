@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/store/csv_writer.h>
+
+#include <cluster/util/text.h>
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+static int fail(struct nn_error *error)
+{
+    text_format(error->text, sizeof error->text, "cannot write the result: %s", strerror(errno));
+    return NN_EIO;
+}
+
+int csv_writer_open(struct csv_writer *csv, struct nn_error *error)
+{
+    *csv = (struct csv_writer){.in_row = false};
+    csv->stream = open_memstream(&csv->bytes, &csv->len);
+    return csv->stream ? 0 : fail(error);
+}
+
+static void begin_cell(struct csv_writer *csv)
+{
+    if (csv->in_row)
+        fputc(',', csv->stream);
+    csv->in_row = true;
+}
+
+/* A signed number, such as the label -1, is harmless. */
+static bool is_formula(const char *text)
+{
+    const char *start = text + strspn(text, " \t\r\n");
+
+    if (*start == '+' || *start == '-')
+        return start[1 + strspn(start + 1, "0123456789.")] != '\0';
+    return *start == '=' || *start == '@' || *text == '\t' || *text == '\r';
+}
+
+void csv_writer_text(struct csv_writer *csv, const char *text)
+{
+    const char *quote = strpbrk(text, ",;\"\t\r\n") ? "\"" : "";
+
+    begin_cell(csv);
+    fprintf(csv->stream, "%s%s", quote, is_formula(text) ? "'" : "");
+    for (; *text != '\0'; text++) {
+        if (*text == '"')
+            fputc('"', csv->stream);
+        fputc(*text, csv->stream);
+    }
+    fputs(quote, csv->stream);
+}
+
+void csv_writer_number(struct csv_writer *csv, float value)
+{
+    begin_cell(csv);
+    fprintf(csv->stream, "%.9g", (double)value);
+}
+
+void csv_writer_end_row(struct csv_writer *csv)
+{
+    fputc('\n', csv->stream);
+    csv->in_row = false;
+}
+
+int csv_writer_close(struct csv_writer *csv, const char *path, struct nn_error *error)
+{
+    const bool failed = ferror(csv->stream) != 0;
+    int err = fclose(csv->stream) != 0 || failed ? fail(error) : 0;
+
+    if (!err && path)
+        err = nn_file_write(path, csv->bytes, csv->len, error);
+    else if (!err && fwrite(csv->bytes, 1, csv->len, stdout) != csv->len)
+        err = fail(error);
+    free(csv->bytes);
+    return err;
+}

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_CSV_WRITER_H
+#define COORDINATOR_CSV_WRITER_H
+
+/* Builds a CSV file in memory and writes it whole or not at all. */
+
+#include <nn/data.h>
+
+#include <stdio.h>
+
+/* Must not move while open. */
+struct csv_writer {
+    FILE *stream;
+    char *bytes;
+    size_t len;
+    bool in_row;
+};
+
+int csv_writer_open(struct csv_writer *csv, struct nn_error *error);
+
+/* Text that a spreadsheet would run as a formula gets a leading apostrophe. */
+void csv_writer_text(struct csv_writer *csv, const char *text);
+
+/* With the digits that restore the float exactly. */
+void csv_writer_number(struct csv_writer *csv, float value);
+void csv_writer_end_row(struct csv_writer *csv);
+
+/* Writes the file (path NULL: standard output) and frees the writer. */
+int csv_writer_close(struct csv_writer *csv, const char *path, struct nn_error *error);
+
+#endif

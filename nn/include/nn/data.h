@@ -1,0 +1,194 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_DATA_H
+#define NN_DATA_H
+
+/*
+ * Loads tables, arrays and image folders as datasets that are ready for training.
+ *
+ * Loading training data fits a *schema*: column names, categories, class names, means and standard
+ * deviations.  Test data and new samples are loaded with that schema, so that they are encoded the
+ * same way.  docs/guide/data.md describes the formats and rules; messages refer to options by
+ * their keys in a run's configuration.
+ */
+
+#include <nn/nn.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+enum {
+    NN_COLUMNS_MAX = 1 << 20,
+    NN_CATEGORIES_MAX = 1000, /* in one feature column */
+    NN_CLASSES_MAX = 65536,
+    NN_PIXELS_MAX = 1 << 26, /* in one image file */
+    NN_NOTES_MAX = 32
+};
+
+/* What the loader skipped, imputed or guessed, one line each.  Zero it first, and show it. */
+struct nn_notes {
+    size_t count;
+    struct nn_error lines[NN_NOTES_MAX];
+};
+
+enum nn_header { NN_HEADER_AUTO, NN_HEADER_YES, NN_HEADER_NO };
+
+/* How a table is written.  What is 0, NULL or "" is detected.  In this header a *list* is a string
+ * with newlines between its items. */
+struct nn_csv {
+    enum nn_header header;
+    char separator;       /* ' ' means any run of spaces and tabs */
+    char decimal;         /* '.' or ',' */
+    const char *encoding; /* a name that iconv knows */
+    uint32_t skip_lines;
+    const char *missing; /* list of the markers for a missing value */
+};
+
+enum nn_format { NN_TABLE, NN_ARRAYS, NN_FOLDER };
+enum nn_answers { NN_UNLABELLED, NN_LABELS, NN_TARGETS };
+
+/* Detects the format from a file's contents.  Anything unknown or unreadable is a table. */
+enum nn_format nn_data_format(const char *path);
+
+/* Does this .npz file hold test samples (x_test) beside its training samples? */
+bool nn_data_has_test(const char *path);
+
+struct nn_source {
+    enum nn_format format;
+    const char *path;
+    enum nn_answers answers;
+    const char *columns; /* table: of the answers; "first", "last", or names separated by commas */
+    const char *answers_path; /* arrays: NULL or "" if they are in the same .npz file */
+    const char *arrays;       /* .npz: list of the names of the samples and the answers */
+    bool is_test;             /* .npz: prefer x_test to x_train */
+    uint64_t limit;           /* load only this many samples; 0: all */
+};
+
+struct nn_split {
+    double fraction; /* of the samples of each class to hold out; 0: none */
+    uint64_t seed;
+};
+
+struct nn_data_options {
+    struct nn_shape input; /* the model's; all 0: accept what the data has */
+    uint32_t outputs;      /* likewise */
+    bool binary;           /* one output decides between two classes: labels become targets */
+    struct nn_csv csv;
+    bool refuse_missing; /* a missing value is an error instead of being imputed */
+    struct nn_split split;
+
+    /* Used only to fit a schema. */
+    const char *keep, *drop, *categorical; /* lists of columns; "#3" is the third */
+    bool standardize_features, standardize_targets;
+};
+
+struct nn_schema; /* opaque, immutable */
+
+struct nn_data {
+    struct nn_dataset *samples;
+    struct nn_dataset *held_out; /* NULL without a split */
+    struct nn_schema *schema;    /* from nn_data_fit; else NULL */
+};
+
+/* Loads training data.  The caller frees the three members of `out`, or calls nn_data_free.  notes
+ * may be NULL. */
+int nn_data_fit(struct nn_data *out, const struct nn_source *source,
+                const struct nn_data_options *options, struct nn_notes *notes,
+                struct nn_error *error);
+
+/* Loads data with a fitted schema.  schema NULL: plain numbers by position, labels from 0. */
+int nn_data_load(struct nn_data *out, const struct nn_schema *schema,
+                 const struct nn_source *source, const struct nn_data_options *options,
+                 struct nn_notes *notes, struct nn_error *error);
+void nn_data_free(struct nn_data *data);
+
+/* The image that a sample came from, relative to its folder.  NULL for other formats and after a
+ * split. */
+const char *nn_dataset_file(const struct nn_dataset *data, uint64_t id);
+
+/* ---------- schemas ---------- */
+
+/* The key of a schema's JSON in the metadata of a .safetensors file. */
+#define NN_SCHEMA_KEY "preprocessing"
+
+/* JSON that restores the schema exactly; free() it.  NULL: out of memory. */
+char *nn_schema_json(const struct nn_schema *schema);
+
+/* Reads a file of that JSON, or the schema saved with weights (NN_EMISSING: they have none). */
+int nn_schema_read(struct nn_schema **out, const char *path, struct nn_error *error);
+int nn_schema_of_weights(struct nn_schema **out, const char *path, struct nn_error *error);
+void nn_schema_free(struct nn_schema *schema);
+
+/* Do both take the same features and answers, in any order, and standardize the same ones? */
+bool nn_schema_compatible(const struct nn_schema *a, const struct nn_schema *b);
+
+struct nn_split nn_schema_split(const struct nn_schema *schema);
+void nn_schema_set_split(struct nn_schema *schema, struct nn_split split);
+
+/* The functions below accept a NULL schema.  Names are borrowed; NULL: there is only a number. */
+uint32_t nn_schema_classes(const struct nn_schema *schema); /* 0: they have no names */
+const char *nn_schema_class(const struct nn_schema *schema, size_t idx);
+const char *nn_schema_target(const struct nn_schema *schema, size_t idx);
+
+/* Converts one sample's outputs or targets back to the units of the training file. */
+void nn_schema_restore(const struct nn_schema *schema, float *targets, size_t count);
+
+/* ---------- inspecting a table ---------- */
+
+enum nn_column_kind {
+    NN_COLUMN_EMPTY,
+    NN_COLUMN_INTEGER,
+    NN_COLUMN_REAL,
+    NN_COLUMN_BOOLEAN,
+    NN_COLUMN_TEXT,
+    NN_COLUMN_MIXED /* mostly numbers, but too much text for typing errors */
+};
+
+struct nn_column {
+    char *name; /* "#3" if it has none */
+    enum nn_column_kind kind;
+    uint64_t missing;
+    uint64_t distinct;  /* a lower bound in a large table */
+    bool is_identifier; /* a row number, key, name or free text */
+    bool is_answer;
+};
+
+struct nn_profile {
+    uint64_t rows;
+    size_t count;
+    struct nn_column *columns;
+};
+
+/* Describes every column.  If the source names no answers, the likeliest column is marked. */
+int nn_profile_open(struct nn_profile *out, const struct nn_source *source,
+                    const struct nn_csv *csv, struct nn_error *error);
+void nn_profile_close(struct nn_profile *profile);
+
+/* Do its values look like classes rather than measurements? */
+bool nn_column_has_classes(const struct nn_column *column, uint64_t rows);
+
+/* ---------- matrices and result files ---------- */
+
+struct nn_operand {
+    struct nn_matrix matrix; /* a vector is one row */
+    uint32_t rank;           /* 0, 1 or 2 */
+    bool is_integer;         /* the file's dtype was */
+};
+
+/* Opens .npy or a table of numbers.  A table is read at once; for .npy matrix.data stays NULL until
+ * nn_npy_read, so that shapes can be checked first. */
+int nn_operand_open(struct nn_operand *out, const char *path, struct nn_notes *notes,
+                    struct nn_error *error);
+
+/* nn_npy_write for a scalar (rank 0), a vector (1) or a matrix (2). */
+int nn_npy_write_rank(const char *path, const struct nn_matrix *matrix, uint32_t rank,
+                      struct nn_error *error);
+
+/* Replaces a file atomically. */
+int nn_file_write(const char *path, const void *bytes, size_t len, struct nn_error *error);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

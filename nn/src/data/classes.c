@@ -1,0 +1,110 @@
+/* SPDX-License-Identifier: MIT */
+#include "classes.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+static uint32_t class_count(const struct load *load)
+{
+    return load->options->binary ? 2 : load->options->outputs;
+}
+
+bool classes_is_index(const struct load *load, double label)
+{
+    return label >= 0 && label < class_count(load) && label == floor(label);
+}
+
+/* NaN for text. */
+static double number_of(const char *label)
+{
+    double value;
+
+    return cell_number(cell_of(label), '.', &value) ? value : (double)NAN;
+}
+
+static int fit(struct class_map *map, const struct load *load, const struct names *labels)
+{
+    const uint32_t outputs = load->options->outputs;
+    struct names *classes = &load->fit->classes;
+    size_t outside = NAMES_NONE, fraction = NAMES_NONE;
+    char shown[NAMES_SHOWN_MAX];
+    bool numeric = true;
+
+    for (size_t i = labels->count; i-- > 0;) {
+        const double value = number_of(names_at(labels, i));
+
+        numeric = numeric && !isnan(value);
+        outside = classes_is_index(load, value) ? outside : i;
+        fraction = value > floor(value) ? i : fraction;
+    }
+    if (outside == NAMES_NONE)
+        return NN_OK;
+    if (!names_sort(classes, labels))
+        return load_no_memory(load);
+    names_show(classes, shown);
+    if (numeric && fraction != NAMES_NONE && load->source->format != NN_FOLDER) {
+        map->bad = fraction;
+        snprintf(map->problem, sizeof map->problem,
+                 "is not an integer label; to predict a number, use target or targets");
+        return NN_EFORMAT;
+    }
+    if (outputs == 0 || classes->count == class_count(load)) {
+        note(load->notes, load->path, "%zu classes: %s", classes->count, shown);
+        if (names_lookalike(classes))
+            note_warning(
+                load->notes, load->path,
+                "the label '%s' occurs in several spellings, which count as different classes",
+                names_lookalike(classes));
+        return NN_OK;
+    }
+    if (!numeric)
+        return load_fail(load, "has %zu classes (%s), but the model has %u output%s",
+                         classes->count, shown, outputs, plural(outputs));
+    map->bad = outside;
+    snprintf(map->problem, sizeof map->problem,
+             "is not a label from 0 to %u: the data has %zu classes, but the model has %u output%s",
+             class_count(load) - 1, classes->count, outputs,
+             outputs == 1 ? "; to predict a number, use target or targets" : "s");
+    return NN_EFORMAT;
+}
+
+static int map_label(struct class_map *map, const struct load *load, const char *label, size_t idx)
+{
+    const struct names *classes = &load->schema->classes;
+    const double value = number_of(label);
+    char shown[NAMES_SHOWN_MAX];
+
+    if (classes->count > 0)
+        map->classes[idx] = names_find(classes, label);
+    else
+        map->classes[idx] = classes_is_index(load, value) ? (size_t)value : NAMES_NONE;
+    if (map->classes[idx] != NAMES_NONE)
+        return NN_OK;
+    map->bad = idx;
+    if (classes->count > 0)
+        snprintf(map->problem, sizeof map->problem, "is not a class of the training data (%s)",
+                 names_show(classes, shown));
+    else
+        snprintf(map->problem, sizeof map->problem, "is not a label from 0 to %u%s",
+                 class_count(load) - 1,
+                 value > floor(value) ? "; to predict a number, use target or targets" : "");
+    return NN_EFORMAT;
+}
+
+int classes_map(struct class_map *map, const struct load *load, const struct names *labels)
+{
+    *map = (struct class_map){.classes = calloc(labels->count + 1, sizeof *map->classes),
+                              .bad = NAMES_NONE};
+    if (!map->classes)
+        return load_no_memory(load);
+    if (labels->count > NN_CLASSES_MAX)
+        return load_fail(load, "has more than %d classes, which is the limit", NN_CLASSES_MAX);
+    int err = load->fit ? fit(map, load, labels) : NN_OK;
+    if (!err && class_count(load) > 0 && load->schema->classes.count > class_count(load))
+        return load_fail(load, "the saved preprocessing has %zu classes, but the model has %u",
+                         load->schema->classes.count, class_count(load));
+    for (size_t i = 0; !err && i < labels->count; i++)
+        err = map_label(map, load, names_at(labels, i), i);
+    return err;
+}

@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: MIT */
+#include "load.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+struct load load_plain(const struct nn_source *source, const struct nn_data_options *options,
+                       struct nn_error *error)
+{
+    static const struct nn_schema empty;
+
+    return (struct load){.path = source->path,
+                         .source = source,
+                         .options = options,
+                         .schema = &empty,
+                         .error = error};
+}
+
+size_t load_inputs(const struct load *load)
+{
+    const struct nn_shape input = load->options->input;
+
+    return (size_t)input.channels * input.height * input.width;
+}
+
+int load_check_size(const struct load *load, const struct nn_dataset *data)
+{
+    if (data->count <= FILE_EXPANDED_MAX / dataset_item(data->element) / data->inputs)
+        return NN_OK;
+    return load_fail(load, "%" PRIu64 " samples of %zu values exceed the limit of %" PRIu64 " GiB",
+                     data->count, data->inputs, FILE_EXPANDED_MAX >> 30);
+}
+
+int load_fail_at(const struct load *load, uint64_t line, size_t offset, const char *format, ...)
+{
+    char where[NN_PATH_MAX + 48], text[sizeof load->error->text];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    snprintf(where, sizeof where, "%s:%" PRIu64 ":%zu", load->path, line, offset);
+    return file_fail(load->error, NN_EFORMAT, where, "%s", text);
+}
+
+int load_fail(const struct load *load, const char *format, ...)
+{
+    char text[sizeof load->error->text];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    return file_fail(load->error, NN_EFORMAT, load->path, "%s", text);
+}

@@ -1,0 +1,173 @@
+/* SPDX-License-Identifier: MIT */
+#include "npz.h"
+
+#include "../text/names.h"
+#include "../text/notes.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <zip.h>
+
+enum { MEMBERS_MAX = 4096 };
+
+static const char *const sample_names = "x\nimages\nimage\ndata\nfeatures\ninputs\nsamples\narr_0";
+static const char *const answer_names = "y\nlabels\nlabel\ntargets\ntarget\narr_1";
+static const char *const test_names = "test\nval\nvalid";
+
+struct npz {
+    zip_t *zip;
+    uint64_t len;
+    struct names members; /* without ".npy", in the archive's order */
+};
+
+bool npz_is_archive(const char *path)
+{
+    uint8_t magic[2];
+
+    return file_peek(path, magic, sizeof magic) && memcmp(magic, "PK", 2) == 0;
+}
+
+/* Close it even after a failure. */
+static int npz_open(struct npz *npz, const char *path, struct nn_error *error)
+{
+    char text[CELL_TEXT_MAX];
+    struct file_in file;
+    const int err = file_open(&file, path, error);
+
+    *npz = (struct npz){.zip = NULL};
+    if (err)
+        return err;
+    npz->len = file.len;
+    npz->zip = zip_fdopen(file.fd, 0, NULL);
+    if (!npz->zip) {
+        file_close(&file);
+        return file_fail(error, NN_EFORMAT, path, "truncated or corrupt .npz archive");
+    }
+    const size_t count = (size_t)zip_get_num_entries(npz->zip, 0);
+    if (count > MEMBERS_MAX)
+        return file_fail(error, NN_EFORMAT, path, "has %zu arrays; the limit is %d", count,
+                         MEMBERS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        const char *name = zip_get_name(npz->zip, i, 0);
+        struct cell stem = cell_of(name ? name : "");
+
+        stem.len -= file_has_suffix(stem.at, ".npy") ? strlen(".npy") : 0;
+        if (names_add(&npz->members, cell_text(stem, text)) != i)
+            return file_fail(error, NN_EFORMAT, path, "array %zu has an invalid or duplicate name",
+                             i);
+    }
+    return NN_OK;
+}
+
+static void npz_close(struct npz *npz)
+{
+    if (npz->zip)
+        zip_discard(npz->zip);
+    names_close(&npz->members);
+}
+
+static size_t find_joined(const struct npz *npz, struct cell a, struct cell b)
+{
+    char name[64];
+
+    snprintf(name, sizeof name, "%.*s_%.*s", (int)a.len, a.at, (int)b.len, b.at);
+    return names_find(&npz->members, name);
+}
+
+/* The first member named STEM_SPLIT or SPLIT_STEM.  Lookup ignores underscores, so the split "_"
+ * matches a bare stem. */
+static size_t find_usual(const struct npz *npz, const char *stems, const char *splits)
+{
+    size_t idx = NAMES_NONE;
+
+    for (struct cell split, stem; cell_next(&splits, &split);) {
+        for (const char *rest = stems; idx == NAMES_NONE && cell_next(&rest, &stem);) {
+            idx = find_joined(npz, stem, split);
+            idx = idx == NAMES_NONE ? find_joined(npz, split, stem) : idx;
+        }
+    }
+    return idx;
+}
+
+static size_t find(const struct npz *npz, const struct npz_request *request)
+{
+    const char *stems = request->answers ? answer_names : sample_names;
+
+    if (request->name)
+        return names_find(&npz->members, request->name);
+    if (npz->members.count == 1)
+        return 0;
+    if (!request->test)
+        return find_usual(npz, stems, "train\n_");
+    /* Test samples must never be paired with the training labels. */
+    const size_t idx = find_usual(npz, stems, test_names);
+    return idx != NAMES_NONE || find_usual(npz, sample_names, test_names) != NAMES_NONE
+               ? idx
+               : find_usual(npz, stems, "_");
+}
+
+bool npz_has_test(const char *path)
+{
+    struct npz npz;
+    const bool found = npz_open(&npz, path, NULL) == NN_OK &&
+                       find_usual(&npz, sample_names, test_names) != NAMES_NONE &&
+                       find_usual(&npz, answer_names, test_names) != NAMES_NONE;
+
+    npz_close(&npz);
+    return found;
+}
+
+static int extract(struct file_bytes *out, const struct npz *npz, size_t idx, const char *path,
+                   struct nn_error *error)
+{
+    zip_stat_t info;
+    uint8_t extra;
+
+    if (zip_stat_index(npz->zip, idx, 0, &info) < 0 || info.size == 0)
+        return file_fail(error, NN_EFORMAT, path, "array '%.60s' is empty",
+                         names_at(&npz->members, idx));
+    const int err = file_check_expansion(npz->len, info.size, path, error);
+    if (err)
+        return err;
+    uint8_t *bytes = malloc(info.size);
+    if (!bytes)
+        return file_no_memory(error, path);
+    zip_file_t *member = zip_fopen_index(npz->zip, idx, 0);
+    /* Reading past the end makes libzip verify the checksum. */
+    const bool ok = member && zip_fread(member, bytes, info.size) == (zip_int64_t)info.size &&
+                    zip_fread(member, &extra, 1) == 0;
+    if (member)
+        zip_fclose(member);
+    if (!ok) {
+        free(bytes);
+        return file_fail(error, NN_EFORMAT, path, "array '%.60s' is corrupt or encrypted",
+                         names_at(&npz->members, idx));
+    }
+    *out = (struct file_bytes){.at = bytes, .len = info.size};
+    return NN_OK;
+}
+
+int npz_load(struct file_bytes *out, const char *path, const struct npz_request *request,
+             struct nn_notes *notes, struct nn_error *error)
+{
+    const char *what = request->answers ? "labels or targets" : "samples";
+    char shown[NAMES_SHOWN_MAX];
+    struct npz npz;
+    int err = npz_open(&npz, path, error);
+    const size_t idx = err ? NAMES_NONE : find(&npz, request);
+
+    if (idx != NAMES_NONE) {
+        if (!request->name)
+            note(notes, path, "%s from array '%s'", what, names_at(&npz.members, idx));
+        err = extract(out, &npz, idx, path, error);
+    } else if (!err) {
+        err = file_fail(error, NN_EFORMAT, path,
+                        "cannot find the %s among its arrays (%s); name them in data.%s.arrays",
+                        what, names_show(&npz.members, shown),
+                        request->test ? "train.arrays or data.test" : "train");
+    }
+    npz_close(&npz);
+    return err;
+}

@@ -1,0 +1,199 @@
+/* SPDX-License-Identifier: MIT */
+/* The stages of loading, in order: read and encode, split, fit statistics, impute and standardize.
+ */
+#include "../io/npz.h"
+#include "../table/encode.h"
+#include "channels.h"
+#include "folder.h"
+#include "scaling.h"
+#include "source.h"
+#include "split.h"
+
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum nn_format nn_data_format(const char *path)
+{
+    uint8_t magic[4];
+
+    if (folder_accepts(path))
+        return NN_FOLDER;
+    if (!file_peek(path, magic, sizeof magic))
+        return NN_TABLE;
+    if (memcmp(magic, "\x93NUM", 4) == 0 ||
+        (memcmp(magic, "\0\0", 2) == 0 && magic[2] >= 0x08 && magic[2] <= 0x0e))
+        return NN_ARRAYS;
+    return file_has_suffix(path, ".npz") ? NN_ARRAYS : NN_TABLE;
+}
+
+bool nn_data_has_test(const char *path)
+{
+    return npz_has_test(path);
+}
+
+static int load_array(struct source *array, const struct load *load, bool answers)
+{
+    struct npz_request request = {.answers = answers, .test = load->source->is_test};
+    const char *list = load->source->arrays;
+    char name[CELL_TEXT_MAX];
+    struct cell item;
+
+    if (!npz_is_archive(array->path))
+        return file_load_path(&array->contents, array->path, load->error);
+    if (cell_next(&list, &item) && (!answers || cell_next(&list, &item)) && item.len > 0)
+        request.name = cell_text(item, name);
+    return npz_load(&array->contents, array->path, &request, load->notes, load->error);
+}
+
+static int read_arrays(struct nn_dataset *data, const struct load *load)
+{
+    const char *other = load->source->answers_path;
+    struct source samples = {.path = load->path}, answers = {.path = NULL};
+    int err = load_array(&samples, load, false);
+
+    if (!err && load->source->answers != NN_UNLABELLED) {
+        answers.path = other && *other ? other : load->path;
+        if (answers.path == other || npz_is_archive(answers.path))
+            err = load_array(&answers, load, true);
+        else
+            err = load_fail(load, "holds one array; the labels or targets need a second file");
+    }
+    if (!err)
+        err = source_read(data, load, &samples, &answers);
+    file_unload(&samples.contents);
+    file_unload(&answers.contents);
+    return err ? err : channels_arrange(load, data);
+}
+
+static int read_source(struct nn_dataset *data, const struct load *load)
+{
+    switch (load->source->format) {
+    case NN_TABLE:
+        return encode_table(data, load);
+    case NN_ARRAYS:
+        return read_arrays(data, load);
+    case NN_FOLDER:
+        break;
+    }
+    return folder_read(data, load);
+}
+
+/* A class of one sample is usually a typing error, or a header that was read as data. */
+static int warn_of_labels(const struct load *load, const struct nn_dataset *data)
+{
+    const struct names *classes = &load->schema->classes;
+    const uint32_t *labels = dataset_labels(data);
+    uint64_t *counts = calloc(classes->count + 1, sizeof *counts);
+    bool varies = data->count == 1;
+    size_t rare = 0;
+
+    if (!counts)
+        return load_no_memory(load);
+    for (uint64_t id = 0; id < data->count; id++) {
+        varies |= labels[id] != labels[0];
+        counts[classes->count > 0 ? labels[id] : 0]++;
+    }
+    while (rare < classes->count && counts[rare] != 1)
+        rare++;
+    free(counts);
+    if (!varies)
+        note_warning(load->notes, load->path, "every training sample has the same label");
+    if (rare < classes->count)
+        note_warning(load->notes, load->path, "class '%s' has only one sample",
+                     names_at(classes, rare));
+    return NN_OK;
+}
+
+static int finish(const struct load *load, struct nn_dataset *data)
+{
+    const int err = scaling_apply(load, data);
+
+    if (err || !load->options->binary || load->source->answers != NN_LABELS)
+        return err;
+    for (uint64_t id = 0; id < data->count; id++) {
+        const float target = (float)dataset_labels(data)[id];
+
+        memcpy(data->answers + id * sizeof target, &target, sizeof target);
+    }
+    data->targets = 1;
+    return NN_OK;
+}
+
+static int run_stages(struct nn_data *data, const struct load *load)
+{
+    int err = read_source(data->samples, load);
+    const bool bytes = data->samples->element == NN_U8;
+
+    if (!err && load->fit && load->source->answers == NN_LABELS)
+        err = warn_of_labels(load, data->samples);
+    if (!err && data->held_out)
+        err = split_samples(load, data->samples, data->held_out);
+    if (err)
+        return err;
+    if (load->fit) {
+        load->fit->inputs = data->samples->inputs;
+        load->fit->bytes = bytes;
+        load->fit->split = load->options->split;
+        err = scaling_fit(load, data->samples);
+    } else if (load->schema->inputs > 0 && load->schema->bytes != bytes) {
+        note_warning(load->notes, load->path,
+                     "holds %s, but the training data held %s; check that the ranges match (see "
+                     "data.normalize.scale)",
+                     bytes ? "bytes" : "floats", bytes ? "floats" : "bytes");
+    }
+    if (!err)
+        err = finish(load, data->samples);
+    return err || !data->held_out ? err : finish(load, data->held_out);
+}
+
+/* Takes over load.fit. */
+static int run(struct nn_data *out, struct load load)
+{
+    struct nn_data_options options = *load.options;
+    const bool splits = options.split.fraction > 0;
+    struct nn_data data = {dataset_new(), splits ? dataset_new() : NULL, load.fit};
+
+    assert(options.split.fraction < 1);
+    options.input.height += options.input.height == 0;
+    options.input.width += options.input.width == 0;
+    load.options = &options;
+    const int err = data.samples && (data.held_out || !splits) ? run_stages(&data, &load)
+                                                               : load_no_memory(&load);
+    if (err)
+        nn_data_free(&data);
+    else
+        *out = data;
+    return err;
+}
+
+int nn_data_fit(struct nn_data *out, const struct nn_source *source,
+                const struct nn_data_options *options, struct nn_notes *notes,
+                struct nn_error *error)
+{
+    struct load load = load_plain(source, options, error);
+
+    load.notes = notes;
+    load.schema = load.fit = calloc(1, sizeof *load.fit);
+    return load.fit ? run(out, load) : load_no_memory(&load);
+}
+
+int nn_data_load(struct nn_data *out, const struct nn_schema *schema,
+                 const struct nn_source *source, const struct nn_data_options *options,
+                 struct nn_notes *notes, struct nn_error *error)
+{
+    struct load load = load_plain(source, options, error);
+
+    load.notes = notes;
+    if (schema)
+        load.schema = schema;
+    return run(out, load);
+}
+
+void nn_data_free(struct nn_data *data)
+{
+    nn_dataset_free(data->samples);
+    nn_dataset_free(data->held_out);
+    nn_schema_free(data->schema);
+    *data = (struct nn_data){.samples = NULL};
+}

@@ -1,0 +1,119 @@
+/* SPDX-License-Identifier: MIT */
+/* The readers that take numbers as they are.  They link without the image and archive libraries. */
+#include "../table/encode.h"
+#include "source.h"
+
+#include <string.h>
+
+static int read_arrays(struct nn_dataset *data, const struct load *load)
+{
+    struct source samples = {.path = load->path}, answers = {.path = load->source->answers_path};
+    int err = file_load_path(&samples.contents, samples.path, load->error);
+
+    if (!err && answers.path)
+        err = file_load_path(&answers.contents, answers.path, load->error);
+    if (!err)
+        err = source_read(data, load, &samples, &answers);
+    file_unload(&samples.contents);
+    file_unload(&answers.contents);
+    return err;
+}
+
+static int read_plain(struct nn_dataset **out, const struct nn_source *source, uint32_t outputs,
+                      struct nn_error *error)
+{
+    const struct nn_data_options options = {.outputs = outputs};
+    const struct load load = load_plain(source, &options, error);
+
+    if (outputs == 0 && (source->columns || source->answers_path))
+        return file_fail(error, NN_EINVAL, source->path,
+                         "the model has 0 outputs; expected 1 or more");
+    struct nn_dataset *data = dataset_new();
+    if (!data)
+        return load_no_memory(&load);
+    const int err =
+        source->format == NN_TABLE ? encode_table(data, &load) : read_arrays(data, &load);
+    if (err)
+        nn_dataset_free(data);
+    else
+        *out = data;
+    return err;
+}
+
+int nn_dataset_read(struct nn_dataset **out, const char *samples, const char *labels,
+                    uint64_t limit, uint32_t classes, struct nn_error *error)
+{
+    const struct nn_source source = {NN_ARRAYS, samples, NN_LABELS, .answers_path = labels,
+                                     .limit = limit};
+
+    return read_plain(out, &source, classes, error);
+}
+
+int nn_dataset_read_targets(struct nn_dataset **out, const char *samples, const char *targets,
+                            uint64_t limit, uint32_t outputs, struct nn_error *error)
+{
+    const struct nn_source source = {NN_ARRAYS, samples, NN_TARGETS, .answers_path = targets,
+                                     .limit = limit};
+
+    return read_plain(out, &source, outputs, error);
+}
+
+int nn_dataset_read_table(struct nn_dataset **out, const char *path, const char *column,
+                          uint64_t limit, uint32_t classes, struct nn_error *error)
+{
+    const struct nn_source source = {NN_TABLE, path, column ? NN_LABELS : NN_UNLABELLED,
+                                     .columns = column, .limit = limit};
+
+    return read_plain(out, &source, classes, error);
+}
+
+int nn_dataset_read_table_targets(struct nn_dataset **out, const char *path, const char *columns,
+                                  uint64_t limit, uint32_t outputs, struct nn_error *error)
+{
+    const struct nn_source source = {NN_TABLE, path, columns ? NN_TARGETS : NN_UNLABELLED,
+                                     .columns = columns, .limit = limit};
+    struct nn_dataset *data = NULL;
+    const int err = read_plain(&data, &source, outputs, error);
+
+    if (!data)
+        return err;
+    data->targets = outputs;
+    if (!columns && dataset_take_answers(data)) {
+        nn_dataset_free(data);
+        return file_no_memory(error, path);
+    }
+    *out = data;
+    return NN_OK;
+}
+
+static int read_matrix_table(struct nn_operand *out, const char *path, struct nn_notes *notes,
+                             struct nn_error *error)
+{
+    const struct nn_source source = {.format = NN_TABLE, .path = path};
+    const struct nn_data_options options = {.outputs = 0};
+    struct load load = load_plain(&source, &options, error);
+    struct nn_dataset *data = dataset_new();
+
+    load.is_matrix = true;
+    load.notes = notes;
+    int err = data ? encode_table(data, &load) : load_no_memory(&load);
+    float *values = err ? NULL : nn_floats(data->count * data->inputs);
+    if (values) {
+        memcpy(values, data->values, data->count * data->inputs * sizeof *values);
+        *out = (struct nn_operand){.matrix = {data->count, data->inputs, values}, .rank = 2};
+    } else if (!err) {
+        err = load_no_memory(&load);
+    }
+    nn_dataset_free(data);
+    return err;
+}
+
+int nn_operand_open(struct nn_operand *out, const char *path, struct nn_notes *notes,
+                    struct nn_error *error)
+{
+    uint8_t magic[1];
+
+    if (file_has_suffix(path, ".npy") || !file_peek(path, magic, sizeof magic) || magic[0] == 0x93)
+        return array_open_operand(out, path, error);
+    return read_matrix_table(out, path, notes, error);
+}

@@ -1,0 +1,203 @@
+/* SPDX-License-Identifier: MIT */
+#include "scaling.h"
+
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SCALES_APART = 100, PROBE_ROWS = 1024 };
+
+/* Floats that need not be aligned: (rows, groups, span).  A group shares its statistics. */
+struct block {
+    uint8_t *values;
+    size_t rows, groups, span;
+};
+
+/* Sums of distances to the first value, which stay accurate for a column with a large offset. */
+struct sums {
+    double origin, count, sum, squares;
+};
+
+static void accumulate(struct sums *sums, const uint8_t *values, size_t count)
+{
+    float value;
+
+    for (size_t i = 0; i < count; i++) {
+        memcpy(&value, values + i * sizeof value, sizeof value);
+        if (isnan(value))
+            continue;
+        if (sums->count == 0)
+            sums->origin = (double)value;
+        const double distance = (double)value - sums->origin;
+        sums->count++;
+        sums->sum += distance;
+        sums->squares += distance * distance;
+    }
+}
+
+static int measure(struct scaling *out, struct block block)
+{
+    struct sums *sums = calloc(block.groups, sizeof *sums);
+
+    out->moments = calloc(block.groups, sizeof *out->moments);
+    if (!sums || !out->moments) {
+        free(sums);
+        return NN_ENOMEM;
+    }
+    out->count = block.groups;
+    for (size_t row = 0; row < block.rows; row++) {
+        for (size_t i = 0; i < block.groups; i++, block.values += block.span * sizeof(float))
+            accumulate(&sums[i], block.values, block.span);
+    }
+    for (size_t i = 0; i < block.groups; i++) {
+        const double count = fmax(sums[i].count, 1), shift = sums[i].sum / count;
+
+        out->moments[i] = (struct moments){sums[i].origin + shift,
+                                           sqrt(fmax(sums[i].squares / count - shift * shift, 0))};
+    }
+    free(sums);
+    return NN_OK;
+}
+
+/* Sets the deviation of the inputs that encode categories to 0. */
+static void exclude_categories(const struct nn_schema *schema, struct scaling *scaling)
+{
+    for (size_t i = 0, at = 0; i < schema->names.count; i++) {
+        for (size_t k = 0; k < schema_width(&schema->columns[i]) && at < scaling->count;
+             k++, at++) {
+            if (schema->columns[i].role == ROLE_CATEGORY)
+                scaling->moments[at].deviation = 0;
+        }
+    }
+}
+
+static void warn_of_scales(const struct load *load, const struct scaling *scaling)
+{
+    double smallest = HUGE_VAL, largest = 0;
+
+    for (size_t i = 0; i < scaling->count; i++) {
+        const struct moments *moments = &scaling->moments[i];
+
+        if (moments->deviation > 0) {
+            smallest = fmin(smallest, hypot(moments->mean, moments->deviation));
+            largest = fmax(largest, hypot(moments->mean, moments->deviation));
+        }
+    }
+    if (largest > SCALES_APART * smallest && largest > 1)
+        note_warning(load->notes, load->path,
+                     "the columns have very different scales (%.3g to %.3g), which can prevent "
+                     "learning; set data.standardize to true",
+                     smallest, largest);
+}
+
+/* A constant column is only centered. */
+static void set_deviations(struct scaling *scaling, bool standardize)
+{
+    for (size_t i = 0; i < scaling->count; i++) {
+        double *deviation = &scaling->moments[i].deviation;
+
+        *deviation = !standardize ? 0 : *deviation > 0 ? *deviation : 1;
+    }
+}
+
+/* Arrays that are used as they are need no statistics, only the warning. */
+static int probe_array(const struct load *load, const struct nn_dataset *data)
+{
+    const size_t rows = data->count < PROBE_ROWS ? (size_t)data->count : PROBE_ROWS;
+    struct scaling scaling = {.count = 0};
+
+    if (data->element != NN_F32 || data->rank != 1)
+        return NN_OK;
+    const int err = measure(&scaling, (struct block){data->values, rows, data->inputs, 1});
+    warn_of_scales(load, &scaling);
+    free(scaling.moments);
+    return err;
+}
+
+static int fit_features(const struct load *load, struct nn_dataset *data)
+{
+    const struct nn_data_options *options = load->options;
+    const bool is_table = load->source->format == NN_TABLE;
+    const size_t groups =
+        is_table || load_inputs(load) == 0 ? data->inputs : options->input.channels;
+    struct scaling *features = &load->fit->features;
+
+    if (!is_table && !options->standardize_features)
+        return probe_array(load, data);
+    if (dataset_make_writable(data, NN_F32) ||
+        measure(features,
+                (struct block){data->values, (size_t)data->count, groups, data->inputs / groups}))
+        return NN_ENOMEM;
+    if (options->standardize_features)
+        set_deviations(features, true);
+    exclude_categories(load->schema, features);
+    if (!options->standardize_features) {
+        if (options->input.height <= 1) /* the pixels of an image share one scale */
+            warn_of_scales(load, features);
+        set_deviations(features, false);
+    }
+    return NN_OK;
+}
+
+int scaling_fit(const struct load *load, struct nn_dataset *data)
+{
+    int err = fit_features(load, data);
+
+    if (!err && load->options->standardize_targets && data->targets > 0) {
+        err = measure(&load->fit->targets,
+                      (struct block){data->answers, (size_t)data->count, data->targets, 1});
+        set_deviations(&load->fit->targets, true);
+    }
+    return err ? load_no_memory(load) : NN_OK;
+}
+
+static float transformed(float value, const struct moments *moments)
+{
+    if (moments->deviation > 0)
+        return isnan(value) ? 0 : (float)(((double)value - moments->mean) / moments->deviation);
+    return isnan(value) ? (float)moments->mean : value;
+}
+
+static int transform(const struct load *load, const struct scaling *scaling, float *values,
+                     size_t rows, size_t width)
+{
+    const size_t span = width / scaling->count;
+
+    if (!schema_standardizes(scaling) && nn_all_finite(values, rows * width))
+        return NN_OK;
+    for (size_t row = 0; row < rows; row++, values += width) {
+        for (size_t i = 0; i < scaling->count; i++) {
+            for (size_t k = i * span; k < (i + 1) * span; k++)
+                values[k] = transformed(values[k], &scaling->moments[i]);
+        }
+        if (!nn_all_finite(values, width))
+            return load_fail(load, "sample %zu is outside the float32 range after standardization",
+                             row);
+    }
+    return NN_OK;
+}
+
+int scaling_apply(const struct load *load, struct nn_dataset *data)
+{
+    const struct nn_schema *schema = load->schema;
+    const bool scales_targets = schema->targets.count > 0 && data->targets > 0;
+    int err = NN_OK;
+
+    if (schema->inputs > 0 && schema->inputs != data->inputs)
+        return load_fail(load, "a sample has %zu values, but the training data had %zu",
+                         data->inputs, schema->inputs);
+    if (scales_targets && schema->targets.count != data->targets)
+        return load_fail(load, "a sample has %u targets, but the training data had %zu",
+                         data->targets, schema->targets.count);
+    if (load->source->format == NN_TABLE ? schema->features.count > 0
+                                         : schema_standardizes(&schema->features)) {
+        if (dataset_make_writable(data, NN_F32))
+            return load_no_memory(load);
+        err = transform(load, &schema->features, dataset_floats(data), (size_t)data->count,
+                        data->inputs);
+    }
+    if (!err && scales_targets)
+        err = transform(load, &schema->targets, dataset_targets(data), (size_t)data->count,
+                        data->targets);
+    return err;
+}

@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: MIT */
+#include "split.h"
+
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* No epoch of a run has this number, so the split is independent of the training order. */
+static const uint64_t split_epoch = UINT32_MAX;
+
+static size_t class_of(const struct nn_dataset *data, uint64_t id)
+{
+    return data->targets > 0 ? 0 : dataset_labels(data)[id];
+}
+
+/* Marks the samples to hold out and counts them. */
+static int choose(const struct nn_dataset *data, struct nn_split split, bool *held, uint64_t *count)
+{
+    size_t classes = 1;
+    uint64_t seen = 0;
+
+    for (uint64_t id = 0; id < data->count; id++)
+        classes = class_of(data, id) < classes ? classes : class_of(data, id) + 1;
+    uint64_t *quota = calloc(classes, sizeof *quota);
+    if (!quota)
+        return NN_ENOMEM;
+    for (uint64_t id = 0; id < data->count; id++)
+        quota[class_of(data, id)]++;
+    for (size_t i = 0; i < classes; i++) {
+        seen += quota[i];
+        /* Rounding the running total carries each class's remainder over to the next. */
+        const uint64_t due = (uint64_t)round(split.fraction * (double)seen) - *count;
+
+        quota[i] = due < quota[i] ? due : quota[i] - (quota[i] > 0);
+        *count += quota[i];
+    }
+    for (uint64_t i = 0; i < data->count; i++) {
+        const uint64_t id = nn_order(split.seed, split_epoch, data->count, i);
+
+        held[id] = quota[class_of(data, id)] > 0;
+        quota[class_of(data, id)] -= held[id];
+    }
+    free(quota);
+    return NN_OK;
+}
+
+static int move(struct nn_dataset *data, struct nn_dataset *held_out, const bool *held)
+{
+    const size_t len = data->inputs * dataset_item(data->element);
+    const size_t answer_len = nn_dataset_sample_bytes(data) - len;
+    const uint64_t count = data->count;
+
+    held_out->inputs = data->inputs;
+    held_out->element = data->element;
+    held_out->targets = data->targets;
+    held_out->rank = data->rank;
+    memcpy(held_out->shape, data->shape, sizeof data->shape);
+    if (dataset_take_memory(held_out) || dataset_make_writable(data, data->element))
+        return NN_ENOMEM;
+    data->count = held_out->count = 0;
+    for (uint64_t id = 0; id < count; id++) {
+        struct nn_dataset *to = held[id] ? held_out : data;
+
+        memmove(to->values + to->count * len, data->values + id * len, len);
+        memmove(to->answers + to->count * answer_len, data->answers + id * answer_len, answer_len);
+        to->count++;
+    }
+    names_close(&data->files);
+    return NN_OK;
+}
+
+int split_samples(const struct load *load, struct nn_dataset *data, struct nn_dataset *held_out)
+{
+    const struct nn_split split = load->options->split;
+    bool *held = calloc((size_t)data->count, sizeof *held);
+    int err = held ? choose(data, split, held, &held_out->count) : NN_ENOMEM;
+
+    if (!err && held_out->count > 0)
+        err = move(data, held_out, held);
+    free(held);
+    if (err)
+        return load_no_memory(load);
+    if (held_out->count == 0)
+        return load_fail(
+            load, "has too few samples (%" PRIu64 "), or too few per class, to hold out %g of them",
+            data->count, split.fraction);
+    note(load->notes, load->path, "%" PRIu64 " samples for training, %" PRIu64 " held out",
+         data->count, held_out->count);
+    return NN_OK;
+}

@@ -1,0 +1,159 @@
+/* SPDX-License-Identifier: MIT */
+#include "csv.h"
+
+#include "nn/data.h"
+
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+
+static_assert(NN_COLUMNS_MAX == 1048576, "a message states it");
+
+static bool is_blank(char c)
+{
+    return c == ' ' || c == '\t';
+}
+
+static bool at_line_end(const struct csv *csv)
+{
+    return csv->at == csv->end || *csv->at == '\n' || *csv->at == '\r';
+}
+
+static void skip_blanks(struct csv *csv)
+{
+    while (csv->at < csv->end && (*csv->at == ' ' || (*csv->at == '\t' && csv->separator != '\t')))
+        csv->at++;
+}
+
+/* Removes blanks and no-break spaces from both ends. */
+static inline struct cell trimmed(const char *at, const char *end, bool quoted)
+{
+    while (at < end && (is_blank(*at) || (*at == '\xc2' && at[1] == '\xa0')))
+        at += is_blank(*at) ? 1 : 2;
+    while (at < end && (is_blank(end[-1]) || (end[-1] == '\xa0' && end[-2] == '\xc2')))
+        end -= is_blank(end[-1]) ? 1 : 2;
+    return (struct cell){at, (size_t)(end - at), quoted};
+}
+
+static const char *take_quoted(struct csv *csv, struct cell *cell)
+{
+    const char *start = ++csv->at;
+
+    for (;; csv->at++) {
+        if (csv->at == csv->end)
+            return "a quoted field has no closing quote";
+        if (*csv->at == '"' && (++csv->at == csv->end || *csv->at != '"'))
+            break;
+        csv->line += *csv->at == '\r' || (*csv->at == '\n' && csv->at[-1] != '\r');
+    }
+    *cell = trimmed(start, csv->at - 1, true);
+    skip_blanks(csv);
+    if (at_line_end(csv) || *csv->at == csv->separator ||
+        (csv->separator == ' ' && is_blank(csv->at[-1])))
+        return NULL;
+    return "unexpected text after a closing quote";
+}
+
+/* Stops at the separator or the end of the line.  Returns the fault, or NULL. */
+static const char *take_cell(struct csv *csv, struct cell *cell)
+{
+    const char separator = csv->separator, other = separator == ' ' ? '\t' : separator;
+
+    skip_blanks(csv);
+    const char *at = csv->at, *end = csv->end;
+    if (at < end && *at == '"')
+        return take_quoted(csv, cell);
+    while (at < end && *at != separator &&
+           ((unsigned char)*at > '\r' || (*at != other && *at != '\n' && *at != '\r')))
+        at++;
+    *cell = trimmed(csv->at, at, false);
+    csv->at = at;
+    if (separator == ' ')
+        skip_blanks(csv);
+    return NULL;
+}
+
+static const char *grow(struct record *record)
+{
+    const size_t capacity = record->capacity ? 2 * record->capacity : 16;
+
+    if (capacity > NN_COLUMNS_MAX)
+        return "too many columns; the limit is 1048576";
+    struct cell *cells = realloc(record->cells, capacity * sizeof *cells);
+    if (!cells)
+        return "out of memory";
+    record->cells = cells;
+    record->capacity = capacity;
+    return NULL;
+}
+
+static const char *take_record(struct csv *csv, struct record *record)
+{
+    record->count = record->used = 0;
+    record->start = csv->at;
+    record->line = csv->line;
+    for (;;) {
+        const char *fault = record->count == record->capacity ? grow(record) : NULL;
+
+        if (!fault)
+            fault = take_cell(csv, &record->cells[record->count]);
+        if (fault)
+            return fault;
+        if (record->cells[record->count++].len > 0)
+            record->used = record->count;
+        if (at_line_end(csv))
+            return NULL;
+        csv->at += csv->separator != ' ';
+    }
+}
+
+/* "#ff0000,1" and "#,name" are records, so a comment needs a space after its mark. */
+static bool at_comment(const struct csv *csv)
+{
+    return csv->end - csv->at >= 2 && memcmp(csv->at, "# ", 2) == 0;
+}
+
+bool csv_next(struct csv *csv, struct record *record)
+{
+    record->fault = NULL;
+    while (csv->at < csv->end) {
+        if (at_comment(csv)) {
+            csv->comment = csv->at + 2;
+            csv->comments++;
+            csv_skip_line(csv);
+            continue;
+        }
+        record->fault = take_record(csv, record);
+        if (record->fault)
+            return false;
+        csv_skip_line(csv);
+        if (record->used > 0)
+            return true;
+        csv->empty_rows += record->count > 1 || record->cells[0].quoted;
+    }
+    return false;
+}
+
+void csv_skip_line(struct csv *csv)
+{
+    while (!at_line_end(csv))
+        csv->at++;
+    csv->at += csv->at < csv->end && *csv->at == '\r';
+    csv->at += csv->at < csv->end && *csv->at == '\n';
+    csv->line++;
+}
+
+void record_close(struct record *record)
+{
+    free(record->cells);
+    *record = (struct record){.count = 0};
+}
+
+size_t record_numbers(const struct record *record)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < record->used; i++)
+        count += cell_is_number(record->cells[i]);
+    return count;
+}

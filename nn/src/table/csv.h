@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_CSV_H
+#define NN_CSV_H
+
+/* Splits UTF-8 text into records and cells (RFC 4180, with any separator and line ending). */
+
+#include "../text/cell.h"
+
+#include <stdint.h>
+
+/* A position in the text.  Copy it to read the same records again. */
+struct csv {
+    const char *at, *end;
+    uint64_t line;       /* of `at`, from 1 */
+    char separator;      /* ' ': any run of spaces and tabs */
+    uint64_t comments;   /* lines skipped so far */
+    uint64_t empty_rows; /* likewise: lines of nothing but separators */
+    const char *comment; /* the text of the last comment, or NULL */
+};
+
+/* Zero it first. */
+struct record {
+    struct cell *cells;
+    size_t count, capacity;
+    size_t used; /* count without the empty cells at the end */
+    const char *start;
+    uint64_t line;
+    const char *fault; /* why it is malformed, or NULL */
+};
+
+/* Reads the next record that is neither blank nor a comment.  false: the end, or record->fault. */
+bool csv_next(struct csv *csv, struct record *record);
+void csv_skip_line(struct csv *csv);
+
+void record_close(struct record *record);
+
+/* How many of its cells are numbers. */
+size_t record_numbers(const struct record *record);
+
+#endif

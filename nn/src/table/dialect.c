@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: MIT */
+#include "dialect.h"
+
+#include <string.h>
+
+enum { TITLES_MAX = 30 };
+
+struct fit {
+    size_t width;
+    double score; /* 0: the separator does not split typical rows */
+};
+
+static bool has_other_separator(const struct record *record)
+{
+    for (size_t i = 0; i < record->used; i++) {
+        const struct cell cell = record->cells[i];
+
+        if (!cell.quoted && !cell_is_number(cell) &&
+            (memchr(cell.at, ',', cell.len) || memchr(cell.at, ';', cell.len)))
+            return true;
+    }
+    return false;
+}
+
+/* The right separator gives rows of equal length, and leaves the most numbers intact. */
+static struct fit try_separator(struct csv csv, struct record *record)
+{
+    size_t counts[DIALECT_SAMPLE_ROWS], used[DIALECT_SAMPLE_ROWS];
+    size_t rows = 0, cells = 0, numbers = 0, suspect = 0, most = 0, mode = 0;
+    struct fit fit = {.width = 0};
+
+    while (rows < DIALECT_SAMPLE_ROWS && cells < DIALECT_SAMPLE_CELLS && csv_next(&csv, record)) {
+        counts[rows] = record->count;
+        used[rows++] = record->used;
+        cells += record->used;
+        numbers += record_numbers(record);
+        suspect += csv.separator == ' ' && has_other_separator(record);
+    }
+    for (size_t i = 0; i < rows; i++) {
+        size_t same = 0;
+
+        for (size_t j = 0; j < rows; j++)
+            same += counts[j] == counts[i];
+        if (same > most || (same == most && counts[i] > mode)) {
+            most = same;
+            mode = counts[i];
+        }
+    }
+    for (size_t i = 0; i < rows; i++) {
+        if (counts[i] == mode && used[i] > fit.width)
+            fit.width = used[i];
+    }
+    if (mode > 1 && (csv.separator != ' ' || 2 * most > rows))
+        fit.score =
+            2 * ((double)most - (double)suspect) / (double)(rows + (record->fault != NULL)) +
+            (double)numbers / (double)cells;
+    return fit;
+}
+
+static char detect_separator(struct csv csv, struct record *record)
+{
+    double best = 0;
+    char separator = ',';
+
+    for (const char *candidate = "\t;,| "; *candidate; candidate++) {
+        csv.separator = *candidate;
+        const struct fit fit = try_separator(csv, record);
+
+        /* Spaces also occur within cells, so they must fit clearly better. */
+        if (fit.score > best + (*candidate == ' ' ? 0.5 : 0)) {
+            best = fit.score;
+            separator = *candidate;
+        }
+    }
+    return separator;
+}
+
+/* Excel's "sep=;" line. */
+static void take_sep_line(struct csv *csv)
+{
+    const char *at = csv->at + (csv->at < csv->end && *csv->at == '"');
+
+    if (csv->end - at < 5 || !cell_is_in((struct cell){.at = at, .len = 4}, "sep=") ||
+        !strchr("\t;,|: ", at[4]))
+        return;
+    if (!csv->separator)
+        csv->separator = at[4];
+    csv_skip_line(csv);
+}
+
+static bool may_be_title(const struct csv *csv, const struct record *record, size_t width)
+{
+    if (width < 2 || cell_is_number(record->cells[0]))
+        return false;
+    if (csv->separator == ' ')
+        return record->count != width;
+    return record->count < width || 2 * record->used <= width;
+}
+
+/* Short lines of text are titles if a header follows, or if each is a single cell. */
+static void skip_titles(const struct load *load, struct csv *csv, size_t width,
+                        struct record *record)
+{
+    struct csv next = *csv, start = *csv;
+    bool single = true;
+
+    for (unsigned titles = 0; titles <= TITLES_MAX && csv_next(&next, record); titles++) {
+        if (may_be_title(csv, record, width)) {
+            single = single &&
+                     (record->count == 1 || (csv->separator == ' ' && record_numbers(record) == 0));
+            start = next;
+            continue;
+        }
+        if (titles > 0 && (single || record_numbers(record) == 0)) {
+            note(load->notes, load->path,
+                 "skipped %u title line%s; the table starts at line %" PRIu64, titles,
+                 plural(titles), record->line);
+            *csv = start;
+        }
+        return;
+    }
+}
+
+struct csv dialect_detect(const struct load *load, const struct file_bytes *text, size_t *width)
+{
+    const struct nn_csv *options = &load->options->csv;
+    struct csv csv = {.at = (const char *)text->at,
+                      .end = (const char *)text->at + text->len,
+                      .line = 1,
+                      .separator = options->separator};
+    struct record record = {.count = 0};
+
+    while (csv.end - csv.at >= 3 && memcmp(csv.at, "\xef\xbb\xbf", 3) == 0)
+        csv.at += 3;
+    csv.end -= csv.at < csv.end && csv.end[-1] == '\x1a'; /* DOS end-of-file mark */
+    for (uint32_t i = 0; i < options->skip_lines && csv.at < csv.end; i++)
+        csv_skip_line(&csv);
+    take_sep_line(&csv);
+    if (!csv.separator)
+        csv.separator = detect_separator(csv, &record);
+    *width = try_separator(csv, &record).width;
+    if (options->skip_lines == 0)
+        skip_titles(load, &csv, *width, &record);
+    record_close(&record);
+    return csv;
+}

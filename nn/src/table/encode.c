@@ -1,0 +1,333 @@
+/* SPDX-License-Identifier: MIT */
+/* Checks the selected columns of a table and encodes them as samples. */
+#include "encode.h"
+
+#include "../data/classes.h"
+#include "profile.h"
+#include "selection.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static float *cell_at(const struct frame *frame, size_t row, size_t column)
+{
+    return &frame->cells[row * frame->width + column];
+}
+
+static bool is_binary(const struct frame *frame, size_t idx)
+{
+    for (size_t row = 0; row < frame->rows; row++) {
+        const float value = *cell_at(frame, row, idx);
+
+        if (value != 0 && value != 1 && !isnan(value))
+            return false;
+    }
+    return true;
+}
+
+static int check_cells(const struct frame *frame, size_t idx)
+{
+    const struct frame_column *column = &frame->columns[idx];
+    const struct load *load = frame->load;
+    const char *problem = "is not a number";
+
+    if (column->type == COLUMN_SKIPPED)
+        return NN_OK;
+    if (column->missing > 0 &&
+        (load->options->refuse_missing || (!load->fit && load->schema->features.count == 0)))
+        return frame_fail(frame, column->first_missing, idx, "is a missing value");
+    if (column->overflowed)
+        return load_fail(load,
+                         "column '%.60s' has more than %d distinct values, which is the limit; to "
+                         "predict a number, use target instead of label",
+                         frame_name(frame, idx), NN_CLASSES_MAX);
+    if (column->type == COLUMN_TEXT) {
+        if (load->fit && column->is_answer && frame_has_typos(column) && column->texts == 1)
+            return frame_fail(frame, column->first_text, idx,
+                              "is not a number, unlike the other labels");
+        return NN_OK;
+    }
+    if (column->malformed > 0 && column->malformed == column->texts)
+        problem =
+            "is outside the float32 range or has a different decimal mark than the other numbers";
+    else if (load->fit && column->is_answer)
+        problem = "is not a number; to predict classes, use label instead of target";
+    else if (load->fit)
+        problem = "is not a number; correct it, or see data.csv.missing, data.columns.categorical "
+                  "and data.columns.drop";
+    if (column->texts > 0)
+        return frame_fail(frame, column->first_text, idx, problem);
+    if (column->booleans > 0 && !is_binary(frame, idx))
+        return frame_fail(frame, column->first_boolean, idx, problem);
+    return NN_OK;
+}
+
+static int check_answer_varies(const struct frame *frame, size_t idx)
+{
+    const struct load *load = frame->load;
+    const char *key = load->source->answers == NN_LABELS ? "label" : "target";
+    float first = NAN;
+
+    if (frame->rows < 2 || frame->rows == load->source->limit)
+        return NN_OK;
+    for (size_t row = 0; row < frame->rows; row++) {
+        const float value = *cell_at(frame, row, idx);
+
+        if (islessgreater(value, first))
+            return NN_OK;
+        first = isnan(first) ? value : first;
+    }
+    const size_t likely = profile_likely_answer(frame);
+    if (likely == NAMES_NONE)
+        return load_fail(load,
+                         "the %s column '%.60s' has the same value in every row; set data.train.%s "
+                         "to a different column",
+                         key, frame_name(frame, idx), key);
+    return load_fail(load,
+                     "the %s column '%.60s' has the same value in every row; did you mean '%.60s'? "
+                     "Set data.train.%s",
+                     key, frame_name(frame, idx), frame_name(frame, likely), key);
+}
+
+/* Catches a wrong default even where the last column is not quite constant. */
+static void check_default_label(const struct frame *frame)
+{
+    const struct load *load = frame->load;
+    const size_t idx = names_find(&frame->header.names, "label");
+
+    if (strcmp(load->source->columns, "last") == 0 && idx != NAMES_NONE &&
+        !frame->columns[idx].is_answer && frame->columns[idx].type != COLUMN_SKIPPED)
+        note_warning(load->notes, load->path,
+                     "the model learns the last column, and column '%s' is a feature; check "
+                     "data.train.label",
+                     frame_name(frame, idx));
+}
+
+/* Replaces a text column's codes with map[code].  Returns how many cells had no entry. */
+static uint64_t recode(struct frame *frame, size_t idx, const size_t *map)
+{
+    uint64_t unknown = 0;
+
+    for (size_t row = 0; row < frame->rows; row++) {
+        float *cell = cell_at(frame, row, idx);
+
+        if (isnan(*cell))
+            continue;
+        const size_t code = map[(size_t)*cell];
+        unknown += code == NAMES_NONE;
+        *cell = code == NAMES_NONE ? NAN : (float)code;
+    }
+    return unknown;
+}
+
+static int recode_labels(struct frame *frame, size_t idx)
+{
+    struct class_map map;
+    size_t row = 0;
+    int err = classes_map(&map, frame->load, &frame->columns[idx].values);
+
+    if (!err)
+        recode(frame, idx, map.classes);
+    if (err && map.bad != NAMES_NONE) {
+        while (*cell_at(frame, row, idx) != (float)map.bad)
+            row++;
+        err = frame_fail(frame, row, idx, map.problem);
+    }
+    free(map.classes);
+    return err;
+}
+
+static int recode_categories(struct frame *frame, const struct feature *feature)
+{
+    const struct load *load = frame->load;
+    const struct names *values = &frame->columns[feature->column].values;
+    size_t *map = calloc(values->count + 1, sizeof *map);
+    const char *example = "";
+
+    if (!map)
+        return load_no_memory(load);
+    for (size_t i = values->count; i-- > 0;) {
+        map[i] = names_find(feature->categories, names_at(values, i));
+        example = map[i] == NAMES_NONE ? names_at(values, i) : example;
+    }
+    const uint64_t unknown = recode(frame, feature->column, map);
+    free(map);
+    if (unknown > 0 && load->options->refuse_missing)
+        return load_fail(load, "'%.60s' in column '%.60s' was not seen in training", example,
+                         frame_name(frame, feature->column));
+    if (unknown > 0)
+        note_warning(load->notes, load->path,
+                     "column '%s' has %" PRIu64
+                     " value%s not seen in training, such as '%s'; treated as missing",
+                     frame_name(frame, feature->column), unknown, plural(unknown), example);
+    return NN_OK;
+}
+
+static void summarize(const struct frame *frame, const struct selection *selection)
+{
+    const struct load *load = frame->load;
+    struct names gaps = {.count = 0}, categorical = {.count = 0};
+    char text[CELL_TEXT_MAX + 64];
+    uint64_t missing = 0;
+
+    for (size_t i = 0; i < selection->feature_count; i++) {
+        const struct feature *feature = &selection->features[i];
+        const char *name = frame_name(frame, feature->column);
+        const uint64_t count = frame->columns[feature->column].missing;
+
+        missing += count;
+        if (count > 0 && snprintf(text, sizeof text, "%s (%" PRIu64 ")", name, count) > 0)
+            names_add(&gaps, text);
+        if (feature->categories &&
+            snprintf(text, sizeof text, "%s (%zu)", name, feature->categories->count) > 0)
+            names_add(&categorical, text);
+    }
+    if (load->fit && categorical.count > 0)
+        note(load->notes, load->path, "categorical columns: %s", names_show(&categorical, text));
+    if (missing > 0)
+        note(load->notes, load->path,
+             "imputed %" PRIu64 " missing value%s with the training mean: %s", missing,
+             plural(missing), names_show(&gaps, text));
+    names_close(&gaps);
+    names_close(&categorical);
+}
+
+static void encode_row(const struct selection *selection, const float *row, float *to)
+{
+    for (size_t i = 0; i < selection->feature_count; i++) {
+        const struct feature *feature = &selection->features[i];
+        const size_t width = feature->categories ? schema_category_width(feature->categories) : 1;
+        const float value = row[feature->column];
+
+        for (size_t k = 0; k < width; k++)
+            *to++ = width == 1 || isnan(value) ? value : (float)(value == (float)k);
+    }
+}
+
+/* false: one is missing. */
+static bool encode_answers(struct nn_dataset *data, const struct selection *selection,
+                           const float *row)
+{
+    for (size_t i = 0; i < selection->answer_count; i++) {
+        const float value = row[selection->answers[i]];
+
+        if (isnan(value))
+            return false;
+        if (data->targets > 0)
+            dataset_targets(data)[data->count * data->targets + i] = value;
+        else
+            dataset_labels(data)[data->count] = (uint32_t)value;
+    }
+    return true;
+}
+
+/* Overwrites the frame's cells unless one-hot encoding widens the rows. */
+static int encode_rows(struct nn_dataset *data, struct frame *frame,
+                       const struct selection *selection)
+{
+    const struct load *load = frame->load;
+    const bool in_place = data->inputs <= frame->width;
+    const float *cells = frame->cells;
+
+    data->count = frame->rows;
+    int err = in_place ? NN_OK : load_check_size(load, data);
+    if (err)
+        return err;
+    err = in_place ? dataset_take_answers(data) : dataset_take_memory(data);
+    float *row = err ? NULL : malloc(frame->width * sizeof *row);
+    if (!row)
+        return load_no_memory(load);
+    if (in_place) {
+        data->values = data->contents.at = (uint8_t *)frame->cells;
+        frame->cells = NULL;
+    }
+    data->count = 0;
+    for (size_t i = 0; i < frame->rows; i++) {
+        memcpy(row, cells + i * frame->width, frame->width * sizeof *row);
+        if (encode_answers(data, selection, row))
+            encode_row(selection, row, dataset_floats(data) + data->count++ * data->inputs);
+    }
+    free(row);
+    const uint64_t skipped = frame->rows - data->count;
+    if (skipped > 0)
+        note_warning(load->notes, load->path, "skipped %" PRIu64 " row%s without a label or target",
+                     skipped, plural(skipped));
+    return data->count > 0 ? NN_OK : load_fail(load, "no row has a label or target");
+}
+
+static int check_width(const struct nn_dataset *data, const struct frame *frame,
+                       const struct selection *selection)
+{
+    const struct load *load = frame->load;
+    const size_t wanted = load_inputs(load);
+
+    if (data->inputs == 0)
+        return load_fail(load, "no feature columns are left");
+    if (wanted == 0 || wanted == data->inputs)
+        return NN_OK;
+    for (size_t i = 0; i < selection->feature_count; i++) {
+        const struct feature *feature = &selection->features[i];
+
+        if (feature->categories && schema_category_width(feature->categories) > 1)
+            return load_fail(
+                load,
+                "a sample has %zu values, but model.input has %zu; text columns such as '%.40s' "
+                "(%zu categories, such as '%.30s') take one value per category",
+                data->inputs, wanted, frame_name(frame, feature->column),
+                feature->categories->count, names_at(feature->categories, 0));
+    }
+    return load_fail(
+        load, "a sample has %zu values, but model.input has %zu%s", data->inputs, wanted,
+        load->fit ? "; every column but the label or targets is a feature (see data.columns.drop)"
+                  : "");
+}
+
+static int encode_frame(struct nn_dataset *data, struct frame *frame,
+                        const struct selection *selection)
+{
+    const struct load *load = frame->load;
+    int err = NN_OK;
+
+    data->element = NN_F32;
+    data->targets = load->source->answers == NN_TARGETS ? (uint32_t)selection->answer_count : 0;
+    for (size_t i = 0; !err && i < frame->width; i++)
+        err = check_cells(frame, i);
+    if (!err && load->fit && selection->answer_count == 1) {
+        err = check_answer_varies(frame, selection->answers[0]);
+        check_default_label(frame);
+    }
+    for (size_t i = 0; !err && i < selection->feature_count; i++) {
+        const struct feature *feature = &selection->features[i];
+
+        data->inputs += feature->categories ? schema_category_width(feature->categories) : 1;
+        if (feature->categories)
+            err = recode_categories(frame, feature);
+    }
+    if (!err && load->source->answers == NN_LABELS)
+        err = recode_labels(frame, selection->answers[0]);
+    if (!err)
+        err = check_width(data, frame, selection);
+    if (err)
+        return err;
+    summarize(frame, selection);
+    return encode_rows(data, frame, selection);
+}
+
+int encode_table(struct nn_dataset *data, const struct load *load)
+{
+    struct selection selection = {.features = NULL};
+    struct frame frame;
+    int err = frame_open(&frame, load);
+
+    if (!err)
+        err = selection_open(&selection, &frame);
+    if (!err)
+        err = load->fit ? selection_fit(&selection, &frame) : selection_match(&selection, &frame);
+    if (!err)
+        err = encode_frame(data, &frame, &selection);
+    selection_close(&selection);
+    frame_close(&frame);
+    return err;
+}

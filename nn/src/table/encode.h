@@ -1,0 +1,11 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_ENCODE_H
+#define NN_ENCODE_H
+
+#include "../data/load.h"
+
+/* Fills an empty dataset from a table.  Missing values and unknown categories are NaN until
+ * scaling_apply. */
+int encode_table(struct nn_dataset *data, const struct load *load);
+
+#endif

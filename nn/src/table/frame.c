@@ -1,0 +1,301 @@
+/* SPDX-License-Identifier: MIT */
+#include "frame.h"
+
+#include "../io/encoding.h"
+#include "dialect.h"
+
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { RELEASE_BYTES = 1 << 22, TYPOS_FEW = 3, TYPOS_ONE_IN = 20 };
+
+/* What one pass saw of decimal marks. */
+struct pass {
+    uint64_t forms[NUMBER_GROUPED + 1];
+    uint64_t other_mark; /* cells that are numbers only with the other decimal mark */
+    size_t row, column;  /* of the first such cell, or NUMBER_GROUPED */
+    struct csv csv;
+};
+
+int frame_open(struct frame *frame, const struct load *load)
+{
+    const struct nn_csv *options = &load->options->csv;
+    size_t width;
+
+    *frame = (struct frame){.load = load, .decimal = options->decimal ? options->decimal : '.'};
+    int err = file_load_path(&frame->text, load->path, load->error);
+    if (!err)
+        err =
+            encoding_decode(&frame->text, options->encoding, load->path, load->notes, load->error);
+    if (err)
+        return err;
+    frame->body = dialect_detect(load, &frame->text, &width);
+    err = header_read(&frame->header, load, &frame->body, width);
+    if (err)
+        return err;
+    frame->columns = calloc(frame->header.names.count, sizeof *frame->columns);
+    if (!frame->columns)
+        return load_no_memory(load);
+    frame->width = frame->header.names.count;
+    return NN_OK;
+}
+
+void frame_close(struct frame *frame)
+{
+    for (size_t i = 0; i < frame->width; i++)
+        names_close(&frame->columns[i].values);
+    free(frame->columns);
+    free(frame->cells);
+    header_close(&frame->header);
+    file_unload(&frame->text);
+}
+
+static bool next_row(const struct frame *frame, struct csv *csv, struct record *record)
+{
+    while (csv_next(csv, record)) {
+        if (*record->start != '#' || record->count >= frame->width)
+            return true;
+        csv->comments++;
+    }
+    return false;
+}
+
+static void count_cell(uint64_t *count, size_t *first, size_t row)
+{
+    if ((*count)++ == 0)
+        *first = row;
+}
+
+static void mark_doubt(struct pass *pass, size_t row, size_t column)
+{
+    if (pass->other_mark + pass->forms[NUMBER_GROUPED] == 1) {
+        pass->row = row;
+        pass->column = column;
+    }
+}
+
+static float parse_number(struct frame *frame, struct pass *pass, size_t idx, struct cell cell)
+{
+    struct frame_column *column = &frame->columns[idx];
+    const char *markers = frame->load->options->csv.missing;
+    double value = 0;
+    const enum number_form form = cell_number(cell, frame->decimal, &value);
+
+    if ((!form || (markers && *markers)) && cell_is_missing(cell, markers, true)) {
+        count_cell(&column->missing, &column->first_missing, frame->rows);
+        return NAN;
+    }
+    if (form && isfinite((float)value)) {
+        column->numbers++;
+        pass->forms[form]++;
+        if (form == NUMBER_GROUPED)
+            mark_doubt(pass, frame->rows, idx);
+        return (float)value;
+    }
+    if (cell_boolean(cell) >= 0) {
+        count_cell(&column->booleans, &column->first_boolean, frame->rows);
+        return (float)cell_boolean(cell);
+    }
+    count_cell(&column->texts, &column->first_text, frame->rows);
+    if (cell_is_number(cell)) {
+        column->malformed++;
+        pass->other_mark += !form;
+        mark_doubt(pass, frame->rows, idx);
+    }
+    return NAN;
+}
+
+static int parse_text(struct frame *frame, size_t idx, struct cell cell, float *out)
+{
+    struct frame_column *column = &frame->columns[idx];
+    char text[CELL_TEXT_MAX];
+    double value;
+
+    *out = NAN;
+    if (cell_is_missing(cell, frame->load->options->csv.missing, false)) {
+        count_cell(&column->missing, &column->first_missing, frame->rows);
+        return NN_OK;
+    }
+    cell_text(cell, text);
+    if (cell_number(cell, frame->decimal, &value)) {
+        column->numbers++;
+        for (char *c = text; frame->decimal == ',' && *c; c++)
+            *c = *c == ',' ? '.' : *c == '.' ? ',' : *c;
+    } else {
+        count_cell(&column->texts, &column->first_text, frame->rows);
+    }
+    column->overflowed = column->values.count > NN_CLASSES_MAX;
+    if (column->overflowed)
+        return NN_OK;
+    const size_t code = names_add(&column->values, text);
+    *out = (float)code;
+    return code == NAMES_NONE ? load_no_memory(frame->load) : NN_OK;
+}
+
+static int grow(struct frame *frame)
+{
+    const size_t capacity = frame->capacity + frame->capacity / 2 + 4;
+    float *cells = realloc(frame->cells, capacity * frame->width * sizeof *cells);
+
+    if (!cells)
+        return load_no_memory(frame->load);
+    frame->cells = cells;
+    frame->capacity = capacity;
+    return NN_OK;
+}
+
+static int parse_row(struct frame *frame, struct pass *pass, const struct record *record)
+{
+    const char separator[] = {'\'', frame->body.separator, '\'', '\0'};
+    int err = frame->rows == frame->capacity ? grow(frame) : NN_OK;
+
+    if (record->count < frame->width || record->used > frame->width) {
+        return load_fail_at(frame->load, record->line, 1,
+                            "the row has %zu field%s; expected %zu, separated by %s", record->count,
+                            plural(record->count), frame->width,
+                            separator[1] == '\t'  ? "tabs"
+                            : separator[1] == ' ' ? "whitespace"
+                                                  : separator);
+    }
+    for (size_t i = 0; !err && i < frame->width; i++) {
+        float *to = &frame->cells[frame->rows * frame->width + i];
+
+        if (frame->columns[i].type == COLUMN_TEXT)
+            err = parse_text(frame, i, record->cells[i], to);
+        else
+            *to = frame->columns[i].type == COLUMN_SKIPPED
+                      ? NAN
+                      : parse_number(frame, pass, i, record->cells[i]);
+    }
+    frame->rows++;
+    return err;
+}
+
+static int run_pass(struct frame *frame, struct pass *pass)
+{
+    const uint64_t limit = frame->load->source->limit;
+    struct record record = {.count = 0};
+    size_t released = 0;
+    int err = NN_OK;
+
+    *pass = (struct pass){.csv = frame->body};
+    frame->rows = 0;
+    for (size_t i = 0; i < frame->width; i++) {
+        struct frame_column *column = &frame->columns[i];
+
+        names_close(&column->values);
+        *column = (struct frame_column){.type = column->type, .is_answer = column->is_answer};
+    }
+    while (!err && (limit == 0 || frame->rows < limit) && next_row(frame, &pass->csv, &record)) {
+        const size_t done = (size_t)(pass->csv.at - (const char *)frame->text.at);
+
+        err = parse_row(frame, pass, &record);
+        if (done - released > RELEASE_BYTES)
+            file_release(&frame->text, &released, done);
+    }
+    if (record.fault)
+        err = load_fail_at(frame->load, record.line, 1, "%s", record.fault);
+    else if (!err && frame->rows == 0)
+        err = load_fail(frame->load, "has a header but no rows");
+    record_close(&record);
+    return err;
+}
+
+/* After a pass with decimal points: decides on the mark, and parses again if it is the comma. */
+static int settle_decimal(struct frame *frame, struct pass *pass)
+{
+    const uint64_t points = pass->forms[NUMBER_DECIMAL], commas = pass->other_mark;
+    const uint64_t grouped = pass->forms[NUMBER_GROUPED], ambiguous = pass->forms[NUMBER_AMBIGUOUS];
+    const char trained = frame->load->schema->decimal;
+
+    frame->decimal_seen = points + commas > 0;
+    if (commas + grouped + ambiguous == 0 || (points > 0 && points >= commas))
+        return NN_OK;
+    if (commas == 0 && grouped == 0 && (trained != ',' || frame->body.separator == ','))
+        return NN_OK;
+    if (commas == 0 && trained == '.' && frame->body.separator == ',')
+        return NN_OK;
+    if (commas > 0 ? ambiguous > 2 * (commas + grouped) : trained != ',')
+        return frame_fail(
+            frame, pass->row, pass->column,
+            "is ambiguous: the decimal mark may be a point or a comma; set data.csv.decimal");
+    frame->decimal = ',';
+    note(frame->load->notes, frame->load->path, "numbers were read with decimal commas");
+    return run_pass(frame, pass);
+}
+
+/* Returns whether a column turned out to be text. */
+static bool settle_types(struct frame *frame)
+{
+    bool found = false;
+
+    for (size_t i = 0; i < frame->width; i++) {
+        struct frame_column *column = &frame->columns[i];
+        const uint64_t words = column->texts - column->malformed;
+
+        if (column->type != COLUMN_AUTO)
+            continue;
+        column->type = words > 0 && words + column->booleans > column->numbers + column->malformed
+                           ? COLUMN_TEXT
+                           : COLUMN_NUMBER;
+        found |= column->type == COLUMN_TEXT;
+    }
+    return found;
+}
+
+int frame_parse(struct frame *frame)
+{
+    const struct load *load = frame->load;
+    struct pass pass;
+    int err = run_pass(frame, &pass);
+
+    if (!err && !load->options->csv.decimal && frame->decimal == '.')
+        err = settle_decimal(frame, &pass);
+    if (!err && settle_types(frame))
+        err = run_pass(frame, &pass);
+    if (pass.forms[NUMBER_GROUPED] > 0)
+        note(load->notes, load->path,
+             "'%c' was read as a thousands separator (see data.csv.decimal)",
+             frame->decimal == '.' ? ',' : '.');
+    if (pass.csv.comments > 0)
+        note(load->notes, load->path, "skipped %" PRIu64 " comment line%s", pass.csv.comments,
+             plural(pass.csv.comments));
+    if (pass.csv.empty_rows > 0)
+        note(load->notes, load->path, "skipped %" PRIu64 " empty row%s", pass.csv.empty_rows,
+             plural(pass.csv.empty_rows));
+    return err;
+}
+
+const char *frame_name(const struct frame *frame, size_t column)
+{
+    return names_at(&frame->header.names, column);
+}
+
+bool frame_has_typos(const struct frame_column *column)
+{
+    return column->texts > 0 && column->texts <= column->numbers &&
+           (column->texts <= TYPOS_FEW || column->texts * TYPOS_ONE_IN <= column->numbers);
+}
+
+int frame_fail(const struct frame *frame, size_t row, size_t column, const char *problem)
+{
+    struct record record = {.count = 0};
+    struct csv csv = frame->body;
+    char text[CELL_TEXT_MAX];
+    bool found = true;
+
+    for (size_t i = 0; found && i <= row; i++)
+        found = next_row(frame, &csv, &record);
+    if (found && column < record.count) {
+        const struct cell cell = record.cells[column];
+
+        load_fail_at(frame->load, record.line, (size_t)(cell.at - record.start) + 1,
+                     "'%.40s' in column '%.40s' %s", cell_text(cell, text),
+                     frame_name(frame, column), problem);
+    } else {
+        load_fail(frame->load, "changed while it was being read");
+    }
+    record_close(&record);
+    return NN_EFORMAT;
+}

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_FRAME_H
+#define NN_FRAME_H
+
+/*
+ * A parsed table: one float for each cell.
+ *
+ * DESIGN: a table of plain numbers is parsed in one pass, and its values become the dataset in
+ * place.  Only when that pass finds decimal commas or a text column is the text parsed again.
+ */
+
+#include "header.h"
+
+enum column_type {
+    COLUMN_AUTO, /* frame_parse makes it NUMBER or TEXT */
+    COLUMN_NUMBER,
+    COLUMN_TEXT,
+    COLUMN_SKIPPED
+};
+
+struct frame_column {
+    enum column_type type;
+    bool is_answer;
+    bool overflowed;                            /* TEXT: it has too many distinct values to keep */
+    uint64_t numbers, booleans, texts, missing; /* counts of cells */
+    uint64_t malformed; /* texts that are numbers with the other decimal mark, or out of range */
+    size_t first_text, first_boolean, first_missing; /* rows */
+    struct names values;                             /* TEXT: in order of appearance */
+};
+
+struct frame {
+    const struct load *load;
+    struct file_bytes text;
+    struct csv body; /* at the first row */
+    struct header header;
+    struct frame_column *columns; /* (width) */
+    size_t width, rows, capacity;
+    float
+        *cells; /* (rows, width): a number, an index into `values`, or NaN if missing or invalid */
+    char decimal;
+    bool decimal_seen; /* the file leaves no doubt about it */
+};
+
+/* Reads the header.  Close the frame even after a failure. */
+int frame_open(struct frame *frame, const struct load *load);
+void frame_close(struct frame *frame);
+
+/* Parses the rows according to the types of the columns.  Invalid cells are only counted. */
+int frame_parse(struct frame *frame);
+
+const char *frame_name(const struct frame *frame, size_t column);
+
+/* Is it a numeric column with a few typing errors? */
+bool frame_has_typos(const struct frame_column *column);
+
+/* Reports "FILE:LINE:OFFSET: 'CELL' in column 'NAME' PROBLEM" and returns NN_EFORMAT. */
+int frame_fail(const struct frame *frame, size_t row, size_t column, const char *problem);
+
+#endif

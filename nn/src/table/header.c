@@ -1,0 +1,245 @@
+/* SPDX-License-Identifier: MIT */
+#include "header.h"
+
+#include "dialect.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { NUMBERED_LIKELY = 3, NUMBERED_CERTAIN = 6 }; /* length of a sequence 0,1,2 ... */
+
+/* How the first record compares with those below it. */
+struct evidence {
+    size_t text;     /* text above a numeric column */
+    size_t numbers;  /* numbers in the record */
+    size_t sequence; /* leading cells that count 0,1,2 ..., if no other cell is a number */
+    bool recurs;     /* one of its texts recurs in its column */
+    bool fractions;  /* the sequence stands above something other than integers */
+};
+
+static size_t sequence_len(const struct record *first)
+{
+    const size_t from = !cell_is_number(first->cells[0]);
+    size_t len = 0;
+    char text[24];
+
+    for (; from + len < first->used; len++) {
+        snprintf(text, sizeof text, "%zu", len);
+        if (!cell_is_in(first->cells[from + len], text))
+            break;
+    }
+    return len == record_numbers(first) ? len : 0;
+}
+
+static bool is_value(struct cell cell)
+{
+    return cell_is_number(cell) || cell_boolean(cell) >= 0;
+}
+
+static int gather(struct evidence *out, const struct load *load, const struct record *first,
+                  struct csv below)
+{
+    const char *markers = load->options->csv.missing;
+    int *balance = calloc(first->count, sizeof *balance); /* values minus texts */
+    struct record row = {.count = 0};
+    double value;
+
+    *out = (struct evidence){.numbers = record_numbers(first), .sequence = sequence_len(first)};
+    if (!balance)
+        return load_no_memory(load);
+    for (size_t rows = 0; rows < DIALECT_SAMPLE_ROWS &&
+                          rows * first->count < DIALECT_SAMPLE_CELLS && csv_next(&below, &row);
+         rows++) {
+        for (size_t i = 0; i < first->used && i < row.used; i++) {
+            const struct cell cell = row.cells[i], top = first->cells[i];
+
+            if (cell_is_missing(cell, markers, true))
+                continue;
+            balance[i] += is_value(cell) ? 1 : -1;
+            out->recurs |= cell.len == top.len && memcmp(cell.at, top.at, top.len) == 0;
+            out->fractions |= cell_is_number(top) && cell_number(cell, '.', &value) != NUMBER_WHOLE;
+        }
+    }
+    for (size_t i = 0; i < first->used; i++)
+        out->text += balance[i] > 0 && !is_value(first->cells[i]) &&
+                     !cell_is_missing(first->cells[i], markers, true);
+    record_close(&row);
+    free(balance);
+    return NN_OK;
+}
+
+/* Does it repeat the training file's header?  Numbers count only if every cell is a known name. */
+static bool has_known_names(const struct nn_schema *schema, const struct record *first)
+{
+    const size_t most = first->used < schema->names.count ? first->used : schema->names.count;
+    struct names seen = {.count = 0};
+    char text[CELL_TEXT_MAX];
+    size_t words = 0;
+
+    for (size_t i = 0; schema->has_header && i < first->used; i++) {
+        const bool number = cell_is_number(first->cells[i]);
+
+        if ((number ? names_find_exact
+                    : names_find)(&schema->names, cell_text(first->cells[i], text)) == NAMES_NONE)
+            continue;
+        words += !number;
+        names_add(&seen, text);
+    }
+    const bool known = 2 * words > most || seen.count == first->used;
+    names_close(&seen);
+    return known;
+}
+
+/* "#3" is 3; anything else is 0. */
+static size_t position_of(const char *name)
+{
+    char *end;
+
+    if (name[0] != '#' || name[1] < '1' || name[1] > '9')
+        return 0;
+    const size_t position = strtoul(name + 1, &end, 10);
+    return *end == '\0' ? position : 0;
+}
+
+static bool names_its_answers(const struct nn_source *source)
+{
+    const char *columns = source->columns;
+
+    return source->answers != NN_UNLABELLED && strcmp(columns, "first") != 0 &&
+           strcmp(columns, "last") != 0 && columns[0] != '#';
+}
+
+static bool is_header(const struct load *load, const struct record *first,
+                      const struct evidence *evidence)
+{
+    const bool known = has_known_names(load->schema, first);
+    const char *doubt;
+    bool header;
+
+    if (load->options->csv.header != NN_HEADER_AUTO)
+        return load->options->csv.header == NN_HEADER_YES;
+    if (names_its_answers(load->source) || (known && evidence->numbers < first->used) ||
+        (evidence->text > 0 && evidence->numbers == evidence->sequence && evidence->numbers != 1))
+        return true;
+    if (known || evidence->text > 0) {
+        header = true;
+        doubt = known ? "matches the numeric column names used in training"
+                      : "mixes numbers with text above a numeric column";
+    } else if (evidence->sequence >= 2) {
+        header = !load->is_matrix &&
+                 evidence->sequence >= (evidence->fractions ? NUMBERED_LIKELY : NUMBERED_CERTAIN);
+        header = header || (first->cells[0].len == 0 && evidence->sequence + 1 == first->used);
+        doubt = "counts 0,1,... like pandas' default column names";
+    } else if (evidence->numbers > 0) {
+        return false;
+    } else {
+        header = !evidence->recurs && load->schema->names.count == 0;
+        doubt = "is text like the rows below it";
+    }
+    note_warning(load->notes, load->path, "line %" PRIu64 " %s; it was read as %s%s", first->line,
+                 doubt, header ? "a header" : "a row of data",
+                 load->is_matrix ? "" : " (set data.csv.header to yes or no)");
+    return header;
+}
+
+/* record NULL: no names.  The first `shift` columns have none either. */
+static int take_names(struct header *header, const struct record *record, size_t shift,
+                      size_t count)
+{
+    char name[CELL_TEXT_MAX + 24];
+
+    header->present = record != NULL;
+    header->has_index = record && (shift > 0 || record->cells[0].len == 0 ||
+                                   cell_is_in(record->cells[0], "Unnamed: 0"));
+    for (size_t i = 0; i < count; i++) {
+        name[0] = '\0';
+        if (record && i >= shift)
+            cell_text(record->cells[i - shift], name);
+        for (char *c = name; *c; c++)
+            *c = (unsigned char)*c < ' ' || *c == '\x7f' ? ' ' : *c;
+        const bool taken = names_find_exact(&header->names, name) != NAMES_NONE;
+        const size_t len = strlen(name);
+
+        if (taken && names_add(&header->duplicates, name) == NAMES_NONE)
+            return NN_ENOMEM;
+        for (size_t n = i + 1; !name[0] || names_find_exact(&header->names, name) != NAMES_NONE;
+             n += count)
+            snprintf(name + len, sizeof name - len, "#%zu", n);
+        if (names_add(&header->names, name) == NAMES_NONE)
+            return NN_ENOMEM;
+    }
+    return NN_OK;
+}
+
+/* numpy.savetxt writes its header as a comment. */
+static bool read_comment(struct csv csv, const struct record *first, size_t count,
+                         struct record *out)
+{
+    csv.at = csv.comment;
+    csv.end = first->start;
+    return csv.at && csv_next(&csv, out) && out->used == count && record_numbers(out) < count;
+}
+
+/* R's write.table gives its quoted row names no header cell. */
+static bool has_row_names(struct csv below, const struct record *first, struct record *row)
+{
+    return csv_next(&below, row) && row->used == first->count + 1 && row->cells[0].quoted;
+}
+
+static int choose_names(struct header *header, const struct load *load, struct csv *csv,
+                        size_t width, struct record records[2])
+{
+    struct record *first = &records[0], *other = &records[1];
+    struct csv below = *csv;
+    struct evidence evidence;
+
+    if (!csv_next(&below, first))
+        return first->fault ? load_fail_at(load, first->line, 1, "%s", first->fault)
+                            : load_fail(load, "has no rows");
+    const size_t count = width > first->used && width <= first->count ? width : first->used;
+    int err = gather(&evidence, load, first, below);
+    if (err)
+        return err;
+    if (load->options->csv.header != NN_HEADER_NO && evidence.text == 0 &&
+        (evidence.numbers > 0 || evidence.recurs) && read_comment(below, first, count, other)) {
+        note(load->notes, load->path,
+             "column names were taken from the comment above line %" PRIu64, first->line);
+        csv->at = first->start;
+        csv->line = first->line;
+        err = take_names(header, other, 0, count);
+    } else if (is_header(load, first, &evidence)) {
+        const size_t shift = has_row_names(below, first, other);
+
+        *csv = below;
+        header->numbered = evidence.sequence >= 2;
+        err = take_names(header, first, shift, count + shift);
+    } else {
+        err = take_names(header, NULL, 0, count);
+    }
+    return err ? load_no_memory(load) : NN_OK;
+}
+
+int header_read(struct header *header, const struct load *load, struct csv *csv, size_t width)
+{
+    struct record records[2] = {{.count = 0}, {.count = 0}};
+    const int err = choose_names(header, load, csv, width, records);
+
+    record_close(&records[0]);
+    record_close(&records[1]);
+    return err;
+}
+
+void header_close(struct header *header)
+{
+    names_close(&header->names);
+    names_close(&header->duplicates);
+}
+
+size_t header_find(const struct header *header, const char *name)
+{
+    const size_t idx = names_find(&header->names, name), position = position_of(name);
+
+    return idx == NAMES_NONE && position > 0 && position <= header->names.count ? position - 1
+                                                                                : idx;
+}

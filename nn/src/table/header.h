@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_HEADER_H
+#define NN_HEADER_H
+
+/* Decides whether a table's first record names its columns.  Every guess leaves a note. */
+
+#include "../data/load.h"
+#include "csv.h"
+
+struct header {
+    struct names names;      /* one per column: "#3" if unnamed, "x#3" if "x" came before */
+    struct names duplicates; /* the names that occur more than once */
+    bool present;
+    bool numbered;  /* 0,1,2 as pandas writes for unnamed columns */
+    bool has_index; /* the first column is a pandas or R row index */
+};
+
+/* Leaves the cursor at the first row of data.  width: from dialect_detect.  Close the header even
+ * after a failure. */
+int header_read(struct header *header, const struct load *load, struct csv *csv, size_t width);
+void header_close(struct header *header);
+
+/* The column with this name or position ("#3"), or NAMES_NONE. */
+size_t header_find(const struct header *header, const char *name);
+
+#endif

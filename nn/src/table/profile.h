@@ -1,0 +1,11 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_PROFILE_H
+#define NN_PROFILE_H
+
+#include "frame.h"
+
+/* The column of a parsed frame that most likely holds the labels or targets, among those that are
+ * not answers already; or NAMES_NONE. */
+size_t profile_likely_answer(const struct frame *frame);
+
+#endif

@@ -1,0 +1,369 @@
+/* SPDX-License-Identifier: MIT */
+#include "selection.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static int find_column(const struct frame *frame, const char *name, size_t *out)
+{
+    char shown[NAMES_SHOWN_MAX];
+
+    *out = header_find(&frame->header, name);
+    if (*out == NAMES_NONE)
+        return load_fail(frame->load, "no column is named '%.60s'; the columns are: %s", name,
+                         names_show(&frame->header.names, shown));
+    return NN_OK;
+}
+
+/* ---------- answers ---------- */
+
+static int add_answer(struct selection *selection, struct frame *frame, size_t idx)
+{
+    struct frame_column *column = &frame->columns[idx];
+
+    if (column->is_answer)
+        return load_fail(frame->load, "column '%.60s' is listed twice", frame_name(frame, idx));
+    column->is_answer = true;
+    column->type = frame->load->source->answers == NN_LABELS ? COLUMN_TEXT : COLUMN_NUMBER;
+    selection->answers[selection->answer_count++] = idx;
+    return NN_OK;
+}
+
+/* wanted 0: any number.  A single name may contain commas. */
+static int add_named_answers(struct selection *selection, struct frame *frame, size_t wanted)
+{
+    const char *list = frame->load->source->columns, *at = list;
+    const bool single = wanted == 1 || header_find(&frame->header, list) != NAMES_NONE;
+    char name[CELL_TEXT_MAX];
+    size_t idx;
+    int err;
+
+    do {
+        at += strspn(at, " ");
+        const struct cell item = {.at = at, .len = single ? strlen(at) : strcspn(at, ",")};
+
+        err = find_column(frame, cell_text(item, name), &idx);
+        if (!err && names_find(&frame->header.duplicates, name) != NAMES_NONE)
+            err = load_fail(frame->load,
+                            "'%.60s' names more than one column; use a position such as '#%zu'",
+                            name, idx + 1);
+        if (!err)
+            err = add_answer(selection, frame, idx);
+        at += item.len;
+    } while (!err && *at++ == ',');
+    if (!err && wanted > 0 && selection->answer_count != wanted)
+        return load_fail(frame->load, "'%.60s' names %zu column%s, but the model has %zu outputs",
+                         list, selection->answer_count, plural(selection->answer_count), wanted);
+    return err;
+}
+
+static bool has_names(const struct frame *frame)
+{
+    return frame->header.present && frame->load->schema->has_header;
+}
+
+static bool has_trained_answers(const struct frame *frame, size_t count)
+{
+    const struct names *trained = &frame->load->schema->answers;
+    bool found = has_names(frame) && trained->count == count;
+
+    for (size_t i = 0; found && i < count; i++)
+        found = names_find(&frame->header.names, names_at(trained, i)) != NAMES_NONE;
+    return found;
+}
+
+static int add_answers(struct selection *selection, struct frame *frame)
+{
+    const struct load *load = frame->load;
+    const char *columns = load->source->columns;
+    const size_t wanted = load->source->answers == NN_LABELS ? 1 : load->options->outputs;
+    const size_t count = wanted > 0 ? wanted : 1;
+    const bool first = strcmp(columns, "first") == 0,
+               placed = first || strcmp(columns, "last") == 0;
+    /* A position refers to the training file, whose columns may be in a different order. */
+    const bool by_name = (placed || columns[0] == '#') && has_trained_answers(frame, count);
+    int err = NN_OK;
+
+    if (frame->width <= count)
+        return load_fail(load,
+                         "has %zu column%s; expected at least %zu for the features and the label "
+                         "or targets (see data.csv.separator)",
+                         frame->width, plural(frame->width), count + 1);
+    if (!placed && !by_name)
+        return add_named_answers(selection, frame, wanted);
+    for (size_t i = 0; !err && i < count; i++) {
+        const size_t position = first ? i : frame->width - count + i;
+
+        err = add_answer(selection, frame,
+                         by_name
+                             ? names_find(&frame->header.names, names_at(&load->schema->answers, i))
+                             : position);
+    }
+    return err;
+}
+
+int selection_open(struct selection *selection, struct frame *frame)
+{
+    *selection = (struct selection){.features = calloc(frame->width, sizeof *selection->features),
+                                    .answers = calloc(frame->width, sizeof *selection->answers)};
+    if (!selection->features || !selection->answers)
+        return load_no_memory(frame->load);
+    return frame->load->source->answers == NN_UNLABELLED ? NN_OK : add_answers(selection, frame);
+}
+
+void selection_close(struct selection *selection)
+{
+    free(selection->features);
+    free(selection->answers);
+}
+
+/* ---------- the features of training data ---------- */
+
+static void skip_all(struct frame *frame)
+{
+    for (size_t i = 0; i < frame->width; i++) {
+        if (!frame->columns[i].is_answer)
+            frame->columns[i].type = COLUMN_SKIPPED;
+    }
+}
+
+static int set_types(struct frame *frame, const char *list, enum column_type type)
+{
+    char name[CELL_TEXT_MAX];
+    size_t idx;
+
+    for (struct cell item; cell_next(&list, &item);) {
+        const int err = find_column(frame, cell_text(item, name), &idx);
+
+        if (err)
+            return err;
+        struct frame_column *column = &frame->columns[idx];
+        if (!column->is_answer && (type != COLUMN_TEXT || column->type != COLUMN_SKIPPED))
+            column->type = type;
+        if (idx == 0)
+            frame->header.has_index = false; /* the user has decided what it is */
+    }
+    return NN_OK;
+}
+
+/* A row index is left out, unless the model has an input for every column of a numeric table. */
+static void settle_index(const struct selection *selection, struct frame *frame)
+{
+    const struct load *load = frame->load;
+    bool counted = load_inputs(load) == frame->width - selection->answer_count;
+
+    if (!frame->header.has_index || frame->columns[0].is_answer ||
+        frame->columns[0].type == COLUMN_SKIPPED)
+        return;
+    for (size_t i = 0; i < frame->width; i++)
+        counted =
+            counted && (frame->columns[i].is_answer || frame->columns[i].type == COLUMN_NUMBER);
+    if (counted) {
+        note_warning(load->notes, load->path,
+                     "the unnamed first column looks like a row index but is used as a feature; "
+                     "reduce model.input by 1 to leave it out");
+    } else {
+        note(load->notes, load->path, "left out the unnamed first column (a row index)");
+        frame->columns[0].type = COLUMN_SKIPPED;
+    }
+}
+
+static void add_feature(struct selection *selection, struct frame *frame, size_t idx,
+                        const struct schema_column *trained)
+{
+    const bool text = trained && trained->role == ROLE_CATEGORY;
+
+    frame->columns[idx].type = text ? COLUMN_TEXT : COLUMN_NUMBER;
+    selection->features[selection->feature_count++] =
+        (struct feature){idx, text ? &trained->categories : NULL};
+}
+
+static int fit_column(struct selection *selection, struct frame *frame, size_t idx)
+{
+    const struct load *load = frame->load;
+    const struct frame_column *column = &frame->columns[idx];
+    struct schema_column *fitted = &load->fit->columns[idx];
+
+    if (names_add(&load->fit->names, frame_name(frame, idx)) == NAMES_NONE)
+        return load_no_memory(load);
+    fitted->role = column->is_answer ? ROLE_ANSWER : ROLE_IGNORED;
+    if (column->is_answer || column->type == COLUMN_SKIPPED)
+        return NN_OK;
+    if (column->values.count > NN_CATEGORIES_MAX)
+        return load_fail(load,
+                         "column '%.60s' has more than %d categories, which is the limit; add it "
+                         "to data.columns.drop",
+                         frame_name(frame, idx), NN_CATEGORIES_MAX);
+    fitted->role = column->type == COLUMN_TEXT ? ROLE_CATEGORY : ROLE_NUMBER;
+    if (!names_sort(&fitted->categories, &column->values))
+        return load_no_memory(load);
+    const char *lookalike = names_lookalike(&fitted->categories);
+    if (lookalike)
+        note_warning(
+            load->notes, load->path,
+            "column '%s' has '%s' in several spellings, which count as different categories",
+            frame_name(frame, idx), lookalike);
+    add_feature(selection, frame, idx, fitted);
+    return NN_OK;
+}
+
+int selection_fit(struct selection *selection, struct frame *frame)
+{
+    const struct nn_data_options *options = frame->load->options;
+    struct nn_schema *schema = frame->load->fit;
+
+    if (options->keep && *options->keep)
+        skip_all(frame);
+    int err = set_types(frame, options->keep, COLUMN_AUTO);
+    if (!err)
+        err = set_types(frame, options->drop, COLUMN_SKIPPED);
+    if (!err)
+        err = set_types(frame, options->categorical, COLUMN_TEXT);
+    if (!err)
+        err = frame_parse(frame);
+    if (err)
+        return err;
+    schema->has_header = frame->header.present;
+    schema->decimal = frame->decimal_seen ? frame->decimal : options->csv.decimal;
+    schema->columns = calloc(frame->width, sizeof *schema->columns);
+    if (!schema->columns)
+        return load_no_memory(frame->load);
+    settle_index(selection, frame);
+    for (size_t i = 0; !err && i < frame->width; i++)
+        err = fit_column(selection, frame, i);
+    for (size_t i = 0; !err && i < selection->answer_count; i++) {
+        if (names_add(&schema->answers, frame_name(frame, selection->answers[i])) == NAMES_NONE)
+            err = load_no_memory(frame->load);
+    }
+    return err;
+}
+
+/* ---------- the features of test data and new samples ---------- */
+
+/* Returns the first feature that the table lacks, or NULL. */
+static const char *match_names(struct selection *selection, struct frame *frame)
+{
+    const struct nn_schema *schema = frame->load->schema;
+
+    for (size_t i = 0; i < schema->names.count; i++) {
+        const char *name = names_at(&schema->names, i);
+        const size_t idx = names_find(&frame->header.names, name);
+
+        if (schema_width(&schema->columns[i]) == 0)
+            continue;
+        if (idx == NAMES_NONE || frame->columns[idx].type != COLUMN_SKIPPED)
+            return name;
+        add_feature(selection, frame, idx, &schema->columns[i]);
+    }
+    return NULL;
+}
+
+/* Tries whether the columns from `from` on, without the answers, are the schema's columns whose
+ * role is at most `last`. */
+static bool match_roles(struct selection *selection, struct frame *frame, size_t from,
+                        enum role last)
+{
+    const struct nn_schema *schema = frame->load->schema;
+    size_t count = 0;
+
+    for (size_t i = 0; i < schema->names.count; i++)
+        count += schema->columns[i].role <= last;
+    if (from + count + selection->answer_count != frame->width)
+        return false;
+    for (size_t i = 0, idx = from; i < schema->names.count; i++) {
+        if (schema->columns[i].role > last)
+            continue;
+        while (frame->columns[idx].is_answer)
+            idx++;
+        if (schema_width(&schema->columns[i]) > 0)
+            add_feature(selection, frame, idx, &schema->columns[i]);
+        idx++;
+    }
+    return true;
+}
+
+static bool match_positions(struct selection *selection, struct frame *frame)
+{
+    const size_t index = frame->header.has_index && !frame->columns[0].is_answer;
+
+    selection->feature_count = 0;
+    skip_all(frame);
+    for (size_t from = index + 1; from-- > 0;) {
+        if (match_roles(selection, frame, from, ROLE_IGNORED) ||
+            match_roles(selection, frame, from, ROLE_CATEGORY) ||
+            (selection->answer_count == 0 && match_roles(selection, frame, from, ROLE_ANSWER)))
+            return true;
+    }
+    return false;
+}
+
+/* After matching by position: is no feature read from a column that has another one's name? */
+static bool is_only_renamed(const struct selection *selection, const struct frame *frame)
+{
+    const struct nn_schema *schema = frame->load->schema;
+
+    for (size_t i = 0, k = 0; i < schema->names.count; i++) {
+        if (schema_width(&schema->columns[i]) == 0)
+            continue;
+        const size_t known =
+            names_find(&schema->names, frame_name(frame, selection->features[k++].column));
+        if (known != NAMES_NONE && known != i)
+            return false;
+    }
+    return true;
+}
+
+static int match_schema(struct selection *selection, struct frame *frame)
+{
+    const struct load *load = frame->load;
+    const char *lacking = has_names(frame) ? match_names(selection, frame) : NULL;
+    char shown[NAMES_SHOWN_MAX];
+
+    if (has_names(frame) && !lacking)
+        return NN_OK;
+    const bool matched = match_positions(selection, frame);
+    if (!lacking && !matched)
+        return load_fail(
+            load, "has %zu column%s and cannot be matched by name; the training file has %zu: %s",
+            frame->width, plural(frame->width), load->schema->names.count,
+            names_show(&load->schema->names, shown));
+    if (!lacking || (matched && frame->header.numbered))
+        return NN_OK;
+    /* Labelled data shows a wrong match in its score; predictions would not. */
+    if (!matched || selection->answer_count == 0 || !is_only_renamed(selection, frame))
+        return load_fail(load,
+                         "lacks the column '%.60s' that was used in training; the columns are: %s",
+                         lacking, names_show(&frame->header.names, shown));
+    note_warning(load->notes, load->path,
+                 "has no column '%s'; its columns were matched to the training file by position",
+                 lacking);
+    return NN_OK;
+}
+
+/* Without trained columns, every column is a numeric feature. */
+static void match_all(struct selection *selection, struct frame *frame)
+{
+    const struct load *load = frame->load;
+    const bool index =
+        frame->header.has_index &&
+        (load->is_matrix || load_inputs(load) + 1 == frame->width - selection->answer_count);
+
+    if (index)
+        note(load->notes, load->path, "left out the unnamed first column (a row index)");
+    for (size_t i = index; i < frame->width; i++) {
+        if (!frame->columns[i].is_answer)
+            add_feature(selection, frame, i, NULL);
+    }
+}
+
+int selection_match(struct selection *selection, struct frame *frame)
+{
+    int err = NN_OK;
+
+    skip_all(frame);
+    if (frame->load->schema->names.count > 0)
+        err = match_schema(selection, frame);
+    else
+        match_all(selection, frame);
+    return err ? err : frame_parse(frame);
+}

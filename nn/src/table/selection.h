@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_SELECTION_H
+#define NN_SELECTION_H
+
+/* Which columns of a table are the features and the answers, and in which order. */
+
+#include "frame.h"
+
+struct feature {
+    size_t column;
+    const struct names *categories; /* in the schema; NULL: a number */
+};
+
+struct selection {
+    struct feature *features;
+    size_t *answers; /* the label's column, or one for each output */
+    size_t feature_count, answer_count;
+};
+
+/* Finds the answers.  Close the selection even after a failure. */
+int selection_open(struct selection *selection, struct frame *frame);
+void selection_close(struct selection *selection);
+
+/* For training data: applies keep, drop and categorical, parses the frame and records its columns
+ * in the schema. */
+int selection_fit(struct selection *selection, struct frame *frame);
+
+/* For other data: finds the schema's features, by name where both files have a header, and parses
+ * the frame. */
+int selection_match(struct selection *selection, struct frame *frame);
+
+#endif

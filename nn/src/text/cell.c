@@ -1,0 +1,261 @@
+/* SPDX-License-Identifier: MIT */
+#include "cell.h"
+
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { DIGITS_EXACT = 15, DIGITS_MAX = 400, GROUP = 3, EXPONENT_MAX = 100000 };
+
+struct cell cell_of(const char *text)
+{
+    return (struct cell){.at = text, .len = strlen(text)};
+}
+
+bool cell_next(const char **list, struct cell *item)
+{
+    if (!*list || **list == '\0')
+        return false;
+    *item = (struct cell){.at = *list, .len = strcspn(*list, "\n")};
+    *list += item->len + (item->at[item->len] == '\n');
+    return true;
+}
+
+char *cell_text(struct cell cell, char out[CELL_TEXT_MAX])
+{
+    size_t len = 0;
+
+    if (cell.len >= CELL_TEXT_MAX) {
+        cell.len = CELL_TEXT_MAX - 1;
+        while (cell.len > 0 && (cell.at[cell.len] & 0xc0) == 0x80)
+            cell.len--;
+    }
+    for (size_t i = 0; i < cell.len; i++) {
+        out[len++] = cell.at[i];
+        i += cell.quoted && cell.at[i] == '"';
+    }
+    out[len] = '\0';
+    return out;
+}
+
+static bool is_digit(char c)
+{
+    return c >= '0' && c <= '9';
+}
+
+/* The common case, such as -12.5.  Both operands of the division are exact, so the quotient is
+ * correctly rounded (Clinger, "How to read floating point numbers accurately"). */
+static enum number_form parse_short(struct cell cell, char decimal, double *out)
+{
+    static const double powers[DIGITS_EXACT + 1] = {1e0, 1e1, 1e2,  1e3,  1e4,  1e5,  1e6,  1e7,
+                                                    1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15};
+    static const double signs[2] = {1, -1};
+    const bool negative = cell.at[0] == '-';
+    const char *first = cell.at + negative, *end = cell.at + cell.len, *mark = NULL;
+    int64_t digits = 0;
+
+    if (end - first > DIGITS_EXACT)
+        return NUMBER_NONE;
+    for (const char *at = first; at < end; at++) {
+        if (is_digit(*at))
+            digits = digits * 10 + (*at - '0');
+        else if (*at == decimal && !mark)
+            mark = at;
+        else
+            return NUMBER_NONE;
+    }
+    if (end - first == (mark != NULL))
+        return NUMBER_NONE;
+    *out = signs[negative] * (double)digits;
+    if (!mark)
+        return NUMBER_WHOLE;
+    *out /= powers[end - mark - 1];
+    return end - mark - 1 == GROUP && mark > first && mark - first <= GROUP && *first != '0'
+               ? NUMBER_AMBIGUOUS
+               : NUMBER_DECIMAL;
+}
+
+/* Consumes one of the listed prefixes, none of which starts with a digit. */
+static bool take(struct cell *rest, const char *list)
+{
+    struct cell word;
+
+    while (rest->len > 0 && !is_digit(*rest->at) && cell_next(&list, &word)) {
+        if (word.len <= rest->len && memcmp(rest->at, word.at, word.len) == 0) {
+            rest->at += word.len;
+            rest->len -= word.len;
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool take_char(struct cell *rest, char c)
+{
+    if (rest->len == 0 || *rest->at != c)
+        return false;
+    rest->at++;
+    rest->len--;
+    return true;
+}
+
+#define SPACES     " \n\u00a0\n\u202f"
+#define CURRENCIES "$\n\u20ac\n\u00a3\n\u00a5\n\u20b9"
+#define MINUS      "-\n\u2212"
+
+/* A number rewritten for strtod as digits and an exponent, which every locale reads alike. */
+struct digits {
+    char text[DIGITS_MAX + 16];
+    size_t len;
+    int exponent;
+};
+
+static size_t take_digits(struct cell *rest, struct digits *digits)
+{
+    size_t count = 0;
+
+    while (count < rest->len && is_digit(rest->at[count]))
+        count++;
+    memcpy(digits->text + digits->len, rest->at, count);
+    digits->len += count;
+    rest->at += count;
+    rest->len -= count;
+    return count;
+}
+
+static enum number_form take_mantissa(struct cell *rest, char decimal, struct digits *digits)
+{
+    const size_t lead = take_digits(rest, digits);
+    const bool may_group = lead > 0 && lead <= GROUP && digits->text[0] != '0';
+    enum number_form form = NUMBER_WHOLE;
+
+    while (may_group && rest->len > GROUP && *rest->at != decimal) {
+        struct cell next = *rest;
+        const bool marked = take_char(&next, decimal == '.' ? ',' : '.');
+
+        if ((!marked && !take(&next, SPACES "\n'\n\u2019")) || !is_digit(*next.at))
+            break;
+        if (take_digits(&next, digits) != GROUP)
+            return NUMBER_NONE;
+        if (marked)
+            form = form == NUMBER_WHOLE ? NUMBER_GROUPED : NUMBER_DECIMAL;
+        *rest = next;
+    }
+    if (take_char(rest, decimal)) {
+        digits->exponent = -(int)take_digits(rest, digits);
+        form = may_group && digits->len == lead + GROUP && digits->exponent == -GROUP
+                   ? NUMBER_AMBIGUOUS
+                   : NUMBER_DECIMAL;
+    }
+    return digits->len > 0 ? form : NUMBER_NONE;
+}
+
+static bool take_exponent(struct cell *rest, struct digits *digits)
+{
+    const bool negative = !take_char(rest, '+') && take_char(rest, '-');
+    const size_t before = rest->len;
+    int exponent = 0;
+
+    for (; rest->len > 0 && is_digit(*rest->at); rest->at++, rest->len--) {
+        if (exponent < EXPONENT_MAX)
+            exponent = exponent * 10 + (*rest->at - '0');
+    }
+    digits->exponent += negative ? -exponent : exponent;
+    return rest->len < before;
+}
+
+static double value_of(struct digits *digits)
+{
+    const int size = abs(digits->exponent);
+    char *to = digits->text + digits->len;
+
+    *to++ = 'e';
+    *to++ = digits->exponent < 0 ? '-' : '+';
+    for (int unit = size < 100 ? 10 : 10 * EXPONENT_MAX; unit > 0; unit /= 10)
+        *to++ = (char)('0' + size / unit % 10);
+    *to = '\0';
+    return strtod(digits->text, NULL);
+}
+
+static enum number_form parse_any(struct cell rest, char decimal, double *out)
+{
+    const bool bracketed = take_char(&rest, '(');
+    bool negative = bracketed || (!take_char(&rest, '+') && take(&rest, MINUS));
+    struct digits digits;
+
+    digits.len = 0;
+    digits.exponent = 0;
+    if (take(&rest, CURRENCIES)) {
+        take(&rest, SPACES);
+        negative = negative || take(&rest, MINUS);
+    }
+    enum number_form form = take_mantissa(&rest, decimal, &digits);
+    if (form == NUMBER_NONE)
+        return form;
+    if (take_char(&rest, 'e') || take_char(&rest, 'E')) {
+        if (form == NUMBER_GROUPED || !take_exponent(&rest, &digits))
+            return NUMBER_NONE;
+        form = form == NUMBER_AMBIGUOUS ? NUMBER_DECIMAL : form;
+    }
+    take(&rest, SPACES);
+    if (take_char(&rest, '%'))
+        digits.exponent -= 2;
+    else
+        take(&rest, CURRENCIES);
+    if (bracketed != take_char(&rest, ')') || rest.len > 0)
+        return NUMBER_NONE;
+    *out = (negative ? -1 : 1) * value_of(&digits);
+    return form;
+}
+
+enum number_form cell_number(struct cell cell, char decimal, double *out)
+{
+    if (cell.len == 0 || cell.len > DIGITS_MAX || (cell.at[0] >= 'A' && cell.at[0] <= 'z'))
+        return NUMBER_NONE;
+    const enum number_form form = parse_short(cell, decimal, out);
+    return form != NUMBER_NONE ? form : parse_any(cell, decimal, out);
+}
+
+bool cell_is_number(struct cell cell)
+{
+    double value;
+
+    return cell_number(cell, '.', &value) || cell_number(cell, ',', &value);
+}
+
+static int lower(char c)
+{
+    return c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c;
+}
+
+bool cell_is_in(struct cell cell, const char *list)
+{
+    for (struct cell word; cell_next(&list, &word);) {
+        size_t i = 0;
+
+        if (word.len != cell.len)
+            continue;
+        while (i < cell.len && lower(cell.at[i]) == lower(word.at[i]))
+            i++;
+        if (i == cell.len)
+            return true;
+    }
+    return false;
+}
+
+int cell_boolean(struct cell cell)
+{
+    return cell_is_in(cell, "true\nyes") ? 1 : cell_is_in(cell, "false\nno") ? 0 : -1;
+}
+
+bool cell_is_missing(struct cell cell, const char *markers, bool numeric)
+{
+    if (cell.len == 0)
+        return true;
+    if (markers && *markers)
+        return cell_is_in(cell, markers);
+    return cell.len <= 4 && !is_digit(cell.at[0]) &&
+           (cell_is_in(cell, "?\nNA\nN/A\n#N/A\n<NA>\nNaN\nnull\n\\N") ||
+            (numeric && cell_is_in(cell, "None\n-\n--\n.\n\u2013\n\u2014")));
+}

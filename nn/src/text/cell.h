@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_CELL_H
+#define NN_CELL_H
+
+/* Interprets the text of one table cell.  Nothing here depends on the locale. */
+
+#include <stdbool.h>
+#include <stddef.h>
+
+enum { CELL_TEXT_MAX = 1024 };
+
+/* Borrowed UTF-8, without surrounding quotes or spaces. */
+struct cell {
+    const char *at;
+    size_t len;
+    bool quoted; /* two quotes in it stand for one */
+};
+
+enum number_form {
+    NUMBER_NONE,
+    NUMBER_WHOLE,     /* has neither a point nor a comma */
+    NUMBER_DECIMAL,   /* valid only with this decimal mark: 1.5, 1,234.5 */
+    NUMBER_AMBIGUOUS, /* 1.234: the decimal mark could be a thousands separator */
+    NUMBER_GROUPED    /* 1,234: the thousands separator could be a decimal mark */
+};
+
+struct cell cell_of(const char *text);
+
+/* Takes the next item of a list (see nn/data.h), which may be NULL.  false: there is none. */
+bool cell_next(const char **list, struct cell *item);
+
+/* The text as a string, cut at a character boundary if it is too long. */
+char *cell_text(struct cell cell, char out[CELL_TEXT_MAX]);
+
+/* Parses a decimal number, correctly rounded.  Accepts spreadsheet formats: thousands separators,
+ * currency signs, percentages and negative numbers in parentheses. */
+enum number_form cell_number(struct cell cell, char decimal, double *out);
+
+/* Is it a number with either decimal mark? */
+bool cell_is_number(struct cell cell);
+
+/* Is it an item of a list, ignoring ASCII case? */
+bool cell_is_in(struct cell cell, const char *list);
+
+/* 1 for true and yes, 0 for false and no, else -1. */
+int cell_boolean(struct cell cell);
+
+/* markers: a list; NULL or "" selects the defaults, of which numeric columns have more. */
+bool cell_is_missing(struct cell cell, const char *markers, bool numeric);
+
+#endif

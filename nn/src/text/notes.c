@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: MIT */
+#include "notes.h"
+
+#include "../base/fail.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+/* Ends a line that was cut short with "...", at a character boundary. */
+static void mark_cut(struct nn_error *line)
+{
+    size_t end = sizeof line->text - sizeof "...";
+
+    if (strlen(line->text) + 1 < sizeof line->text)
+        return;
+    while (end > 0 && (line->text[end] & 0xc0) == 0x80)
+        end--;
+    memcpy(line->text + end, "...", sizeof "...");
+}
+
+__attribute__((format(printf, 4, 0))) static void
+add(struct nn_notes *notes, const char *prefix, const char *path, const char *format, va_list args)
+{
+    const char *slash = strrchr(path, '/');
+    struct nn_error line;
+    char text[sizeof line.text];
+
+    if (!notes || notes->count == NN_NOTES_MAX)
+        return;
+    vsnprintf(text, sizeof text, format, args);
+    nn_fail(&line, NN_OK, NULL, "%s%s: %s", prefix, slash && slash[1] ? slash + 1 : path, text);
+    mark_cut(&line);
+    for (size_t i = 0; i < notes->count; i++) {
+        if (strcmp(notes->lines[i].text, line.text) == 0)
+            return;
+    }
+    if (notes->count == NN_NOTES_MAX - 1)
+        nn_fail(&line, NN_OK, NULL, "warning: further notes on the data are not shown");
+    notes->lines[notes->count++] = line;
+}
+
+void note(struct nn_notes *notes, const char *path, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    add(notes, "", path, format, args);
+    va_end(args);
+}
+
+void note_warning(struct nn_notes *notes, const char *path, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    add(notes, "warning: ", path, format, args);
+    va_end(args);
+}

@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_NOTES_H
+#define NN_NOTES_H
+
+#include "nn/data.h"
+
+/* Adds "FILE: text", or "warning: FILE: text", unless notes is NULL or has that line already. */
+void note(struct nn_notes *notes, const char *path, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+void note_warning(struct nn_notes *notes, const char *path, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+/* "" or "s". */
+static inline const char *plural(uint64_t count)
+{
+    return count == 1 ? "" : "s";
+}
+
+#endif

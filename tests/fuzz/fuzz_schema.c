@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: MIT */
+/* Saved preprocessing.  An accepted schema either refuses a table or encodes it as finite values.
+ */
+#include "fuzz.h"
+
+#include <nn/data.h>
+#include <nn/src/data/dataset.h>
+
+#include <assert.h>
+
+int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
+{
+    static const uint8_t table[] = "a,b,y\n1.5,p,1\n,q,2\n3,r,1\n";
+    struct nn_source source = {NN_TABLE, fuzz_file(1, table, sizeof table - 1), .columns = "last"};
+    struct nn_schema *schema;
+
+    if (nn_schema_read(&schema, fuzz_file(0, bytes, len), NULL) != NN_OK)
+        return 0;
+    for (int answers = NN_UNLABELLED; answers <= NN_TARGETS; answers++) {
+        const struct nn_data_options options = {.outputs = answers == NN_LABELS ? 2 : 1,
+                                                .split = nn_schema_split(schema)};
+        struct nn_data data;
+
+        source.answers = (enum nn_answers)answers;
+        if (nn_data_load(&data, schema, &source, &options, NULL, NULL) != NN_OK)
+            continue;
+        assert(nn_all_finite(dataset_floats(data.samples),
+                             data.samples->count * data.samples->inputs));
+        assert(answers != NN_LABELS || dataset_labels(data.samples)[0] < options.outputs);
+        nn_data_free(&data);
+    }
+    nn_schema_free(schema);
+    return 0;
+}

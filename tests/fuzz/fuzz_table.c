@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * A table with every kind of preprocessing.  The first byte selects options; the rest is the file.
+ * Accepted data is finite, and its schema survives being saved and read back.
+ */
+#include "fuzz.h"
+
+#include <nn/data.h>
+#include <nn/src/data/dataset.h>
+
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+
+static void expect_finite(const struct nn_dataset *data)
+{
+    assert(data->count > 0);
+    assert(nn_all_finite(dataset_floats(data), data->count * data->inputs));
+    assert(nn_all_finite(dataset_targets(data), data->count * data->targets));
+}
+
+static struct nn_schema *round_trip(const struct nn_schema *schema)
+{
+    char *text = nn_schema_json(schema);
+    struct nn_schema *copy = NULL;
+
+    assert(text);
+    nn_schema_read(&copy, fuzz_file(1, (const uint8_t *)text, strlen(text)), NULL);
+    assert(copy);
+    char *again = nn_schema_json(copy);
+    assert(strcmp(text, again) == 0);
+    free(again);
+    free(text);
+    return copy;
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
+{
+    struct fuzz_input input = {.at = bytes, .left = len};
+    const uint8_t flags = fuzz_u8(&input);
+    const struct nn_data_options options = {.standardize_features = flags & 1,
+                                            .standardize_targets = flags & 1,
+                                            .split = {flags & 2 ? 0.3 : 0, 1},
+                                            .drop = flags & 16 ? "#2" : NULL};
+    struct nn_source source = {NN_TABLE, fuzz_file(0, input.at, input.left),
+                               flags & 4 ? NN_TARGETS : NN_LABELS,
+                               .columns = flags & 8 ? "first" : "last"};
+    struct nn_error error = {.key = ""};
+    struct nn_notes notes = {.count = 0};
+    struct nn_profile profile;
+    struct nn_data data;
+
+    if (nn_data_fit(&data, &source, &options, &notes, &error) != NN_OK) {
+        assert(error.text[0] != '\0');
+        return 0;
+    }
+    expect_finite(data.samples);
+    struct nn_schema *schema = round_trip(data.schema);
+    nn_data_free(&data);
+    source.answers = flags & 32 ? source.answers : NN_UNLABELLED;
+    if (nn_profile_open(&profile, &source, &options.csv, NULL) == NN_OK)
+        nn_profile_close(&profile);
+    /* The second half of the file stands in for new data with different columns. */
+    if (flags & 64)
+        source.path = fuzz_file(0, input.at + input.left / 2, input.left - input.left / 2);
+    if (nn_data_load(&data, schema, &source, &options, &notes, NULL) == NN_OK)
+        expect_finite(data.samples);
+    nn_data_free(&data);
+    nn_schema_free(schema);
+    return 0;
+}
