@@ -96,7 +96,7 @@ class Bench(unittest.TestCase):
         done = subprocess.run([BENCH, "recv", "--mode", "segments", "--impair", "loss=1%"],
                               capture_output=True, text=True, timeout=30)
         self.assertEqual(done.returncode, 2)
-        self.assertIn("does not go with", done.stderr)
+        self.assertIn("cannot be used with", done.stderr)
 
     def test_threads_share_a_port(self):
         count, port = 40_000_001, free_port()
@@ -198,7 +198,7 @@ class Bench(unittest.TestCase):
                 (["recv", "--threads", "0"], 2, "--threads: bad value: 0"),
                 (["recv", "--secs", "x"], 2, "--secs: bad value: x"),
                 (["recv", "--cc", "reno"], 2, "no such congestion control: reno"),
-                (["recv", "--mode", "spin,epol"], 2, "--mode: no such word: epol"),
+                (["recv", "--mode", "spin,epol"], 2, "--mode: unknown mode: epol"),
                 (["recv", "--ip", "127.0.0.1", "--port", port], 1, f"cannot open a socket at 127.0.0.1, port {port}: "),
                 (["recv", "--pcap", "/nowhere/x.pcap"], 1, "/nowhere/x.pcap: No such file")):
             done = subprocess.run([BENCH, *wrong], capture_output=True, text=True, timeout=20)
@@ -258,18 +258,18 @@ class Failing(unittest.TestCase):
             relay.wait_for_transfer()
             receiver.kill()
             receiver.communicate()
-            self.assertIn("it is dead", self.said(sender))
+            self.assertIn("the peer stopped responding", self.said(sender))
 
     def test_the_sides_differ(self):
         receiver, sender = self.pair(("--bytes", 3_000_000), ("--bytes", 1_000_000))
-        self.assertIn("1000000 of 3000000 bytes have come: the other side ended", self.said(receiver))
+        self.assertIn("1000000 of 3000000 bytes received: the peer closed early", self.said(receiver))
         sender.communicate(timeout=60)
         receiver, sender = self.pair(("--bytes", 10 ** 8), ("--bytes", 10 ** 8, "--endpoints", 2))
-        self.assertIn("has recv --peers", self.said(sender))
+        self.assertIn("recv --peers", self.said(sender))
         receiver.communicate(timeout=60)
 
     def test_nobody_is_there(self):
-        roles = {"recv": "0 of 1 connections came to 127.0.0.1", "idle": "0 of 3 connections at",
+        roles = {"recv": "0 of 1 connections reached 127.0.0.1", "idle": "0 of 3 connections at",
                  "send": "was it started with that --ip"}
         running = {role: start(BENCH, role, "--port", free_port(), "--secs", 0.1, "--count", 3,
                                stderr=subprocess.PIPE, text=True) for role in roles}

@@ -19,10 +19,9 @@ enum {
 static const uint64_t linger_ns = 300000000; /* for the last acknowledgement */
 
 /* Why it was not all, on either side. */
-static const char time_is_over[] = "--secs are over";
-static const char ended_first[] =
-    "the other side ended first: are --bytes and --secs the same there, and has recv --peers or "
-    "--threads for all connections?";
+static const char time_is_over[] = "reached the --secs limit";
+static const char ended_first[] = "the peer closed early: check that --bytes and --secs match, and "
+                                  "that recv --peers or --threads covers all senders";
 
 static size_t chunk_of(const struct args *args)
 {
@@ -130,7 +129,7 @@ static void on_receiver_event(struct receiver *r, const struct rdt_event *event)
     case RDT_EV_OFFER: /* the first messages may come with the handshake, before our posts */
         if (event->len <= r->chunk && event->tag < r->ahead + (source ? source->posted : 0))
             break;
-        fprintf(stderr, "rdt-bench: a message of %zu bytes: --chunk or --bytes differs\n",
+        fprintf(stderr, "rdt-bench: unexpected message size %zu: --chunk and --bytes must match\n",
                 event->len);
         exit(1);
     case RDT_EV_CLOSED:
@@ -213,11 +212,11 @@ int bulk_result(const struct args *args, size_t connected, size_t closed, uint64
         return 0;
     if (connected < args->peers) {
         fprintf(stderr,
-                "rdt-bench: %zu of %zu connections came to %s, port %u: does send have the same "
+                "rdt-bench: %zu of %zu connections reached %s, port %u: does send have the same "
                 "--ip and --port?\n",
                 connected, args->peers, args->ip, args->port);
     } else {
-        fprintf(stderr, "rdt-bench: %llu of %llu bytes have come: %s\n", (unsigned long long)bytes,
+        fprintf(stderr, "rdt-bench: %llu of %llu bytes received: %s\n", (unsigned long long)bytes,
                 (unsigned long long)args->bytes, closed < connected ? time_is_over : ended_first);
     }
     return 1;
@@ -231,7 +230,7 @@ int bulk_receive(const struct args *args)
     uint64_t now;
 
     if (args->threads > 1 && settle_ns > 0) {
-        fprintf(stderr, "rdt-bench: --settle does not go with --threads\n");
+        fprintf(stderr, "rdt-bench: --settle cannot be used with --threads\n");
         return 2;
     }
     if (args->threads > 1)
@@ -346,11 +345,11 @@ static void say_why(const struct sender *s)
     else if (s->reason == RDT_CLOSED_PEER)
         why = ended_first;
     else if (s->reason == RDT_CLOSED_DEAD)
-        why = "it is dead, or the way to it: nothing comes from there any more";
+        why = "the peer stopped responding";
     else if (s->reason == RDT_CLOSED_RESET)
-        why = "it was started anew";
+        why = "the peer restarted";
     rdt_addr_format(&s->host.address, text);
-    fprintf(stderr, "rdt-bench: not all has arrived at %s: %s\n", text, why);
+    fprintf(stderr, "rdt-bench: incomplete transfer to %s: %s\n", text, why);
 }
 
 /* A peer that has all may go before it acknowledges the last: its end releases that, too.  But what

@@ -133,7 +133,7 @@ static enum rdt_cc parse_cc(const struct args *args)
     }
     fprintf(stderr,
             "rdt-bench: --cc: no such congestion control: %s\n"
-            "it is auto, bbr, cubic or lan; --wnd N keeps a constant window\n",
+            "choose auto, bbr, cubic or lan; --wnd N keeps a constant window\n",
             args->cc);
     exit(2);
 }
@@ -145,7 +145,7 @@ static void open_links(struct host *h, const struct args *args)
     int err;
 
     if (args_mode_has(args, "segments")) {
-        fprintf(stderr, "rdt-bench: --mode segments does not go with --impair\n");
+        fprintf(stderr, "rdt-bench: --mode segments cannot be used with --impair\n");
         exit(2);
     }
     if (rdt_link_parse(&config, args->impair, why, sizeof why)) {
@@ -199,7 +199,7 @@ static struct rdt_config configure(struct host *h, const struct args *args, bool
         config.busy_max = args->count < IDLE_BUSY ? (uint32_t)args->count : IDLE_BUSY;
     }
     if (args->mss && (args->mss < DATAGRAM_LEAST || args->mss > DATAGRAM_MOST)) {
-        fprintf(stderr, "rdt-bench: --mss is %d to %d\n", DATAGRAM_LEAST, DATAGRAM_MOST);
+        fprintf(stderr, "rdt-bench: --mss must be %d to %d\n", DATAGRAM_LEAST, DATAGRAM_MOST);
         exit(2);
     }
     if (rdt_uring_entropy(config.entropy))
@@ -237,7 +237,7 @@ static void open_files(struct host *h, const struct args *args, struct rdt_confi
     int err = RDT_OK;
 
     if ((args->trace || args->pcap) && args->threads > 1) {
-        fputs("rdt-bench: --trace and --pcap are of one endpoint: without --threads\n", stderr);
+        fputs("rdt-bench: --trace and --pcap cannot be used with --threads\n", stderr);
         exit(2);
     }
     if (args->trace)
@@ -442,7 +442,7 @@ bool host_take_one(struct host *h)
 static const char *hint(enum rdt_closed reason)
 {
     if (reason == RDT_CLOSED_REFUSED)
-        return ": too many for the other side (recv: --peers or --threads)";
+        return ": too many connections (raise --peers or --threads of recv)";
     if (reason == RDT_CLOSED_TIMEOUT)
         return ": is the other side running, and was it started with that --ip and --port, too?";
     return "";

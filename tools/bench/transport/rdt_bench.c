@@ -31,11 +31,10 @@ static void check_mode(const char *mode)
         while (i < count && (strlen(words[i]) != len || memcmp(words[i], mode, len) != 0))
             i++;
         if (i == count) {
-            fprintf(
-                stderr,
-                "rdt-bench: --mode: no such word: %.*s\n"
-                "it is a comma list of spin, no-gso, no-gro, epoll, segments, rounds and arrival\n",
-                (int)len, mode);
+            fprintf(stderr,
+                    "rdt-bench: --mode: unknown mode: %.*s\n"
+                    "choose from spin, no-gso, no-gro, epoll, segments, rounds and arrival\n",
+                    (int)len, mode);
             exit(2);
         }
         mode += len;
