@@ -14,7 +14,7 @@ enum {
     COUNT = 10000,
     BUF_BYTES = 65536,
     AT_ONCE = 64,        /* handshakes */
-    RESIDENT_MAX = 4096, /* bytes of one connection; docs/idle.md says of what */
+    RESIDENT_MAX = 4096, /* bytes of one connection; see docs/design/transport-costs.md */
     TALKED_MAX = 16384,  /* ... and of one that has carried a message each way */
 };
 
@@ -240,7 +240,8 @@ START_TEST(t40__ten_thousand_idle_connections)
 }
 END_TEST
 
-/* What a connection keeps of its first message in each direction: docs/idle.md says of what. */
+/* What a connection keeps of its first message in each direction: see
+ * docs/design/transport-costs.md. */
 START_TEST(t40__ten_thousand_connections_that_have_talked)
 {
     static struct idle t = {.now_ns = second};

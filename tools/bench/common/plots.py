@@ -36,7 +36,8 @@ def bar_chart(path: Path, title: str, groups: Mapping[str, Mapping[str, Rounds]]
     if not shutil.which("gnuplot"):
         sys.exit("plots need gnuplot: apt-get install gnuplot-nox")
     script = [f"set terminal svg size 760,{int(80 + 19 * y)} font 'sans-serif,13' noenhanced background 'white'",
-              f"set title {quoted(title)}", "unset key; unset ytics; set border 3; set xtics nomirror; set lmargin 19",
+              f"set title {quoted(title)}; set lmargin 20",
+              "unset key; unset ytics; set border 3; set xtics out nomirror",
               f"set xrange [0:{largest * 1.14}]; set yrange [{y - 0.7}:-0.7]; set style fill solid noborder",
               *labels, "$bars << END", *data, "END",
               "plot $bars using 2:1:(0):2:($1-0.4):($1+0.4):5 with boxxyerror lc rgb variable, "
