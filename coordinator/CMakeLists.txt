@@ -11,10 +11,10 @@ add_library(coordinator_core STATIC
 target_link_libraries(coordinator_core PUBLIC cluster nn PRIVATE gradwire_options m)
 
 add_library(coordinator_run STATIC
-  store/checkpoint.c store/checkpoint_state.c store/finished.c store/room.c store/rundir.c
+  store/checkpoint.c store/checkpoint_state.c store/csv_writer.c store/finished.c store/room.c store/rundir.c
   run/args.c run/driver.c run/executor.c run/matmul.c run/matmul_job.c run/progress.c run/remote.c
-  run/resume.c run/session.c run/setup.c run/standalone.c run/training.c
-  cmd/eval.c cmd/eval_targets.c cmd/plan.c cmd/verify.c)
+  run/datasets.c run/operands.c run/resume.c run/session.c run/setup.c run/standalone.c run/training.c
+  cmd/eval.c cmd/eval_targets.c cmd/init.c cmd/init_config.c cmd/plan.c cmd/predict.c cmd/verify.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_run PUBLIC coordinator_core node_core PRIVATE gradwire_options)
 
