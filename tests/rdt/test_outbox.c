@@ -128,6 +128,25 @@ START_TEST(outbox__lower_channels_first_and_turns_within)
 }
 END_TEST
 
+START_TEST(outbox__fifo_finishes_one_message_before_the_next)
+{
+    struct outbox_config fifo = config;
+    struct piece piece;
+
+    fifo.fifo = true;
+    set_up();
+    outbox_init(&outbox, memory, &fifo);
+    open_wide();
+    for (int i = 0; i < 3; i++)
+        ck_assert_int_eq(put(3000, 5), 0);
+    for (uint32_t i = 0; i < 9; i++) {
+        ck_assert(next(1024, &piece));
+        ck_assert_uint_eq(piece.chunk.message_id, i / 3);
+    }
+    free(memory);
+}
+END_TEST
+
 /* It is the one whose turn it is that has to be short. */
 START_TEST(outbox__urgent_is_what_would_go)
 {
@@ -567,6 +586,7 @@ int main(int argc, char **argv)
         outbox__nothing_begins_without_credit,
         outbox__large_ones_wait_for_their_grant,
         outbox__lower_channels_first_and_turns_within,
+        outbox__fifo_finishes_one_message_before_the_next,
         outbox__urgent_is_what_would_go,
         outbox__what_begins_together_does_not_end_together,
         outbox__lost_bytes_go_first_and_are_repeats,
