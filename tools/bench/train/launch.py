@@ -93,7 +93,7 @@ def measure(case: Case, side: str, seed: int, options: argparse.Namespace) -> di
                      else cleanup.enter_context(tempfile.TemporaryDirectory()))
         config = training.write_config(Path(directory).resolve(), case.model, sum(case.length(side)))
         net = network.up(f"train-{os.getpid()}", len(case.cpu_limits), [f"{link_text(case)},seed={seed}"], "ours",
-                         stay=False, batching=not options.no_batching)
+                         stay=False, batching=options.batching)
         try:
             result = (run_ddp(case, net, config, options.python) if side == "ddp"
                       else run_gradwire(case, side, net, config, options))

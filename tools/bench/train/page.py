@@ -45,8 +45,8 @@ set. An optimal all-reduce sends 2(N-1)/N vectors. Delays are one-way.
   than on separate machines. `--cpu-limit` models slow machines.
 - DDP uses Gloo over TCP with BBR, float32 gradients, fused optimizers, channels-last convolutions, flushed denormals
   and raised malloc thresholds, without `torch.compile`.
-- The emulator can pass UDP in batches, but not TCP. Where CPU time is the limit, batching favours Gradwire;
-  `--no-batching` turns it off.
+- The emulator moves UDP and TCP alike, one packet at a time. `--batching` lets it batch UDP, which saves CPU time for
+  Gradwire alone.
 
 To repeat it, as root on an idle machine:
 
