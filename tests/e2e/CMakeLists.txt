@@ -3,7 +3,7 @@
 # Real processes over the loopback interface.
 foreach(case quickstart b03_stops_early b07_prime_samples b08_b17_unequal_shares b10_evaluation
              b07_averaging b15_dropout averaging_costs_fewer_bytes trained_weights_go_on
-             b24_one_line_a_step json_lines both_protocols bad_links samples_are_sent samples_too_large_to_send
+             b24_one_line_a_step json_lines both_protocols bad_links samples_are_sent
              verify_names_the_difference a_run_stands_for_its_weights examples plan_counts_weights)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/training.py ${case})
@@ -44,6 +44,27 @@ foreach(case nohup cpu_quota renamed_directory)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/environment.py ${case})
 endforeach()
+foreach(case reductions ring peers_with_a_token large_samples)
+  gradwire_script_test(NAME e2e_exchange_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/exchange.py ${case})
+endforeach()
+foreach(case standby use_all_nodes bad_cpu_limits shares_follow_speed straggler)
+  gradwire_script_test(NAME e2e_scheduling_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/scheduling.py ${case})
+endforeach()
+foreach(case from_nodes_sync from_nodes_local from_nodes_early_stopping all_nodes_lost)
+  gradwire_script_test(NAME e2e_recovery_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/recovery.py ${case})
+endforeach()
+foreach(case firewall outbound_firewall firewall_mid_run hole_punching symmetric_nat loopback_node)
+  gradwire_script_test(NAME e2e_reachability_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/reachability.py ${case})
+endforeach()
+# These add no code paths for a sanitizer.
+set_property(TEST e2e_scheduling_use_all_nodes e2e_scheduling_shares_follow_speed
+    e2e_recovery_from_nodes_sync e2e_recovery_from_nodes_local e2e_recovery_all_nodes_lost
+    e2e_reachability_firewall e2e_reachability_hole_punching e2e_reachability_symmetric_nat
+  APPEND PROPERTY LABELS slow)
 # Sanitizers cannot run under qemu-user.
 if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT GRADWIRE_SANITIZE)
   foreach(case training resume matmul)

@@ -165,11 +165,11 @@ def b09_scale():
     with Place(train=4000, batch=8, leaf=2, epochs=ENDLESS) as place:
         port = free_port()
         run = place.coordinator("train", "run.json", "--out", "live", "--nodes", 2, "--listen",
-                                f"127.0.0.1:{port}")
+                                f"127.0.0.1:{port}", *ALL_NODES)
         nodes = [place.node(port, "--name", name) for name in ("one", "two")]
         steps_done(place, "live", 20)
         nodes.append(place.node(port, "--name", "three"))
-        wait_until(lambda: " joined node=three" in place.events("live"), "the third")
+        wait_until(lambda: "three" in shares(place, "live"), "the third")
         more_steps(place, "live")
         for node in nodes[:2]:
             node.terminate()
@@ -198,7 +198,7 @@ def killed_coordinator():
     with Place(epochs=40, checkpoint_every=10) as place:
         place.train("whole", "--standalone", 0)
         port = free_port()
-        run = begin(place, "parts", 0, "--nodes", 2, "--listen", f"127.0.0.1:{port}")
+        run = begin(place, "parts", 0, "--nodes", 2, "--listen", f"127.0.0.1:{port}", *ALL_NODES)
         nodes = [place.node(port, "--name", name) for name in ("one", "two")]
         steps_done(place, "parts", 30)
         stop(run, signal.SIGKILL)
@@ -217,7 +217,8 @@ def exit_6_is_resumed():
     """The last node dies: the checkpoint that exit code 6 leaves is where the run goes on."""
     with Place(epochs=100) as place:
         place.train("whole", "--standalone", 0)
-        run = begin(place, "parts", 5, "--standalone", 1, "--set", "cluster.wait_s=5")
+        # The first evaluation, after 10 steps, leaves a snapshot.
+        run = begin(place, "parts", 11, "--standalone", 1, "--set", "cluster.wait_s=5")
         rows = [row.split(",") for row in (place.path / "parts/nodes.csv").read_text().splitlines()]
         os.kill(int(rows[1][rows[0].index("pid")]), signal.SIGKILL)
         says_how_to_go_on(run, finish(run, expect=6)[0])

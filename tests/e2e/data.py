@@ -178,7 +178,7 @@ def floats_travel():
         scale = json.loads((place.path / "b/config.json").read_text())["data"]["normalize"]["scale"]
         check(scale == 1, f"floats are scaled by {scale}")
         port = free_port()
-        run = place.coordinator("train", "run.json", "--out", "a", "--nodes", 2, "--listen",
+        run = place.coordinator("train", "run.json", "--out", "a", "--nodes", 2, *ALL_NODES, "--listen",
                                 f"127.0.0.1:{port}")
         wait_for(run, "0/2 nodes joined")
         elsewhere = place.path / "elsewhere"

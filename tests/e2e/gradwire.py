@@ -4,6 +4,7 @@
 Everything happens in a temporary directory and on the loopback interface.  Programs are ended by
 their process id alone.
 """
+import csv
 import fcntl
 import gzip
 import json
@@ -28,6 +29,7 @@ SIDE = 10  # images of SIDE x SIDE
 CLASSES = 5
 PATIENCE = 60  # seconds for anything that should end by itself
 ENDLESS = 1000000  # epochs of a run that lasts until the test stops it
+ALL_NODES = ("--set", "cluster.use_all_nodes=true")  # this model is fastest on one node
 PACED = {}  # the stderr pipe of each paced process; see Place.start
 SANITIZERS = {name: os.environ.get(name, "") for name in ("ASAN_OPTIONS", "TSAN_OPTIONS",
                                                           "UBSAN_OPTIONS")}
@@ -217,6 +219,33 @@ def steps_done(place, out, count):
 
 def more_steps(place, out, count=20):
     steps_done(place, out, steps_logged(place, out) + count)
+
+
+def listen(place, out, nodes, *words, **keys):
+    """Starts a coordinator that waits for this many nodes.  Returns it and its port."""
+    port = free_port()
+    run = place.coordinator("train", "run.json", "--out", out, "--nodes", nodes,
+                            "--listen", f"127.0.0.1:{port}", *words, **keys)
+    wait_for(run, f"0/{nodes} nodes joined")
+    return run, port
+
+
+def node_rows(place, out):
+    """nodes.csv, by name."""
+    lines = (place.path / out / "nodes.csv").read_text().splitlines()
+    return {row["name"]: row for row in csv.DictReader(lines)}
+
+
+def workers(place, out):
+    """The nodes of a finished run that computed at least one leaf."""
+    return {name for name, row in node_rows(place, out).items() if int(row["leaves"]) > 0}
+
+
+def shares(place, out):
+    """Leaves per node in the current plan."""
+    plans = re.findall(r" plan .* shares=(\S+)\n", place.events(out))
+    pairs = re.findall(r"([^,]+):(\d+)", plans[-1]) if plans else []
+    return {name: int(leaves) for name, leaves in pairs}
 
 
 def stop_and_compare(place, run, out):

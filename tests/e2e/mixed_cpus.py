@@ -11,7 +11,7 @@ import shutil
 import struct
 import sys
 
-from gradwire import BIN, CLASSES, SIDE, Place, check, finish, free_port, main
+from gradwire import ALL_NODES, BIN, CLASSES, SIDE, Place, check, finish, free_port, main, workers
 from matrices import Bench, read_npy, write_npy
 
 if "GRADWIRE_AARCH64_BIN" in os.environ:
@@ -47,8 +47,8 @@ def small_cnn():
 
 def training():
     with small_cnn() as place:
-        run_cluster(place, "train", "run.json", "--out", "mixed", native_nodes=1)
-        check(place.steps("mixed")[-1]["nodes"] == len(CPUS) + 1, place.events("mixed"))
+        run_cluster(place, "train", "run.json", "--out", "mixed", *ALL_NODES, native_nodes=1)
+        check(len(workers(place, "mixed")) == len(CPUS) + 1, place.events("mixed"))
         finish(place.coordinator("verify", "native", "mixed"))
 
 

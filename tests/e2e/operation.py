@@ -104,7 +104,7 @@ def b06_right_token():
         port = free_port()
         ours = token_file(place, "ours", "a secret of our cluster")
         theirs = token_file(place, "theirs", "a secret of our cluster\n")
-        run = coordinator_at(place, port, "--nodes", 2, "--token-file", ours,
+        run = coordinator_at(place, port, "--nodes", 2, "--token-file", ours, *ALL_NODES,
                              "--impair", "loss=5%,seed=3")
         nodes = [place.node(port, "--token-file", theirs) for _ in range(2)]
         finish(run)
@@ -128,9 +128,9 @@ def b06_wrong_token():
         run = coordinator_at(place, port, "--nodes", 1, "--token-file", ours)
         wait_for(run, "listening")
         wrong = place.node(port, "--token-file", other, "--name", "wrong")
-        one_line(finish(wrong, expect=3)[1], address, "another token")
+        one_line(finish(wrong, expect=3)[1], address, "token mismatch")
         missing = place.node(port, "--name", "missing")
-        one_line(finish(missing, expect=3)[1], address, "asks for a token", "--token-file")
+        one_line(finish(missing, expect=3)[1], address, "requires a token", "--token-file")
         check(run.poll() is None, "the coordinator did not wait on")
         right = place.node(port, "--token-file", ours)
         finish(run)
@@ -650,7 +650,7 @@ def orphans():
 def killed_remote_node():
     with Place(epochs=ENDLESS) as place:
         port = free_port()
-        run = coordinator_at(place, port, "--nodes", 2, out="b")
+        run = coordinator_at(place, port, "--nodes", 2, *ALL_NODES, out="b")
         nodes = [place.node(port, "--name", name) for name in ("left", "right")]
         steps_done(place, "b", 5)
         nodes[0].kill()
@@ -686,6 +686,7 @@ def frozen_node_comes_back():
             time.sleep(7)  # the rest of the outage under test
         finally:
             os.kill(pid, signal.SIGCONT)
+        wait_for(run, "resumed nodes=2")
         stop_and_compare(place, run, "b")
         events = place.events("b")
         check("lost node=n1 reason=silent" in events, events)
@@ -696,12 +697,13 @@ def frozen_node_comes_back():
 def late_node():
     with Place(epochs=ENDLESS) as place:
         port = free_port()
-        run = coordinator_at(place, port, "--nodes", 1, out="b")
+        run = coordinator_at(place, port, "--nodes", 1, *ALL_NODES, out="b")
         first = place.node(port, "--name", "first")
         steps_done(place, "b", 5)
         late = place.node(port, "--name", "late")
         wait_for(run, "joined node=late .*nodes=2")
         check("joined node=first" not in run.log.read_text(), "what 1/1 has said")
+        wait_until(lambda: "late" in shares(place, "b"), "a share for the late node")
         stop_and_compare(place, run, "b")
         for process in (first, late):
             finish(process)
@@ -715,12 +717,12 @@ def no_node_left():
         # So long the first node has for joining, too.
         run = place.coordinator("train", "run.json", "--out", "a", "--standalone", 1, "--set",
                                 "cluster.wait_s=8")
-        steps_done(place, "a", 5)
+        steps_done(place, "a", 11)  # the first evaluation leaves a snapshot
         begun = time.monotonic()
         os.kill(pid_of(place, "a", "n1"), signal.SIGKILL)
         _, error = finish(run, expect=6)
         check(time.monotonic() - begun > 7.5, "did not wait as told")
-        one_line(error, "n1", "lost", "no other came within 8 s")
+        one_line(error, "n1", "lost", "0 of at least 1 nodes left after waiting 8 s")
         check(place.hash("a") == place.steps("a")[-1]["weights_xxh3"], "weights not saved")
         check(place.summary("a")["steps"] == len(place.steps("a")), "summary.json")
 
@@ -736,7 +738,7 @@ def no_node_left_at_once():
         wait_until(lambda: events.exists() and "all-nodes-ready" in events.read_text(), "the start")
         node.kill()
         out, error = finish(run, expect=6)
-        one_line(error, "node slow lost at step 0", "no other came within 5 s")
+        one_line(error, "node slow lost at step 0", "0 of at least 1 nodes left after waiting 5 s")
         check(out == "" and not (place.path / "a").exists(), "a run directory of a run that never was")
 
 
@@ -750,7 +752,7 @@ def lost_coordinator():
         wait_until(lambda: log.exists() and log.read_text().count("\n") >= 5, "five steps")
         run.kill()
         run.wait()
-        wait_for(node, f"lost coordinator .*joining 127.0.0.1:{port} again; Ctrl-C ends it")
+        wait_for(node, f"lost coordinator .*reconnecting to 127.0.0.1:{port} .Ctrl-C to quit")
         place.config["train"]["epochs"] = 2
         place.write()
         finish(coordinator_at(place, port, "--nodes", 1, out="b"))

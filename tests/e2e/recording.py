@@ -32,7 +32,7 @@ def read_pcap(path):
 
 def recorded():
     """--trace and --pcap: both sides of a run, and both files tell of the same datagrams."""
-    with Place(epochs=1) as place:
+    with Place(epochs=10) as place:
         port = free_port()
         run = place.coordinator("train", "run.json", "--listen", f"127.0.0.1:{port}", "--nodes", 1,
                                 "--trace", "c.jsonl", "--pcap", "c.pcap")

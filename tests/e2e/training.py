@@ -253,7 +253,7 @@ def both_protocols():
         except OSError:
             print("both_protocols: skipped, no IPv6 here")
             sys.exit(77)
-        run = place.coordinator("train", "run.json", "--out", "a", "--nodes", 2, "--listen",
+        run = place.coordinator("train", "run.json", "--out", "a", "--nodes", 2, *ALL_NODES, "--listen",
                                 f"[::]:{port}")
         nodes = [place.node(port),
                  place.start(NODE, "--join", f"[::1]:{port}", "--threads", 1)]
@@ -269,7 +269,7 @@ def bad_links():
     with Place() as place:
         port = free_port()
         spec = "loss=10%,duplicate=2%,reorder=2%,corrupt=2%,seed="
-        run = place.coordinator("train", "run.json", "--out", "a", "--nodes", 2, "--listen",
+        run = place.coordinator("train", "run.json", "--out", "a", "--nodes", 2, *ALL_NODES, "--listen",
                                 f"127.0.0.1:{port}", "--impair", spec + "1")
         nodes = [place.node(port, "--impair", spec + str(i)) for i in (2, 3)]
         finish(run)
@@ -286,7 +286,7 @@ def samples_are_sent():
     with Place() as place:
         place.train("b", "--standalone", 0)
         port = free_port()
-        run = place.coordinator("train", "run.json", "--out", "a", "--nodes", 2, "--listen",
+        run = place.coordinator("train", "run.json", "--out", "a", "--nodes", 2, *ALL_NODES, "--listen",
                                 f"127.0.0.1:{port}")
         wait_for(run, "0/2 nodes joined")
         elsewhere = place.path / "elsewhere"
@@ -310,23 +310,6 @@ def samples_are_sent():
               str(rows))
         check(0 < int(rows["poor"]["samples_sent"]) <= 900, str(rows))
         check(rows["rich"]["samples_sent"] == "0", str(rows))
-
-
-def samples_too_large_to_send():
-    """Said with both sizes to a node that has no copy."""
-    with Place(train=1, test=1) as place:
-        write_idx(place.path / "train-images.gz", (8, 300, 300), bytes(8 * 300 * 300))
-        write_idx(place.path / "train-labels.gz", (8,), bytes(8))
-        place.config["model"]["input"] = [300 * 300]
-        del place.config["data"]["test"]
-        place.write()
-        port = free_port()
-        run = place.coordinator("train", "run.json", "--out", "a", "--nodes", 1, "--listen",
-                                f"127.0.0.1:{port}")
-        wait_for(run, "0/1 nodes joined")
-        (place.path / "train-images.gz").unlink()
-        one_line(finish(place.node(port), expect=3)[1], "no copy of the data .--data DIR.",
-                 "samples of 90004 bytes, their labels included, are too large to send: at most 65452")
 
 
 def verify_names_the_difference():
@@ -408,5 +391,5 @@ if __name__ == "__main__":
         plan_counts_weights,
         quickstart, b03_stops_early, b07_prime_samples, b08_b17_unequal_shares, b10_evaluation,
         b07_averaging, b15_dropout, averaging_costs_fewer_bytes, trained_weights_go_on, b24_one_line_a_step, json_lines, installed, both_protocols,
-        bad_links, samples_are_sent, samples_too_large_to_send, verify_names_the_difference,
+        bad_links, samples_are_sent, verify_names_the_difference,
         a_run_stands_for_its_weights, examples)})

@@ -24,7 +24,7 @@ os.environ["GRADWIRE_BIN"] = str(BUILD / "bin")
 os.environ["GRADWIRE_BUILD"] = str(BUILD)
 sys.dont_write_bytecode = True
 sys.path[:0] = [str(ROOT / "tests/e2e"), str(ROOT / "tools/netem")]
-from gradwire import COORDINATOR, NODE, Place, check, finish, main, wait_until  # noqa: E402
+from gradwire import ALL_NODES, COORDINATOR, NODE, Place, check, finish, main, wait_until  # noqa: E402
 from matrices import write_npy  # noqa: E402
 import json  # noqa: E402
 import kernel  # noqa: E402
@@ -437,7 +437,7 @@ def training():
         place.train("alone", "--standalone", 1)
         _, error = yard.net("run", "--nodes", 3, "--profile", "lossy5", "--logs", place.path / "logs",
                             "--", COORDINATOR, "train", "run.json", "--listen", "10.77.0.1:7171",
-                            "--nodes", 2, "--out", "far", "--", NODE, "--join", "10.77.0.1:7171",
+                            "--nodes", 2, *ALL_NODES, "--out", "far", "--", NODE, "--join", "10.77.0.1:7171",
                             "--threads", 1, cwd=place.path)
         check(place.hash("far") == place.hash("alone"), "the weights differ")
         lost = [int(line.split()[4]) for line in error.splitlines() if line.startswith("node ")]

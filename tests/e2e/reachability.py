@@ -1,0 +1,154 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""Nodes behind firewalls and NATs connect directly where they can, and are relayed otherwise.
+
+The script moves into a user and network namespace of its own.  Each case builds its machines as
+further namespaces around a router, which counts the bytes that nodes send to each other.
+"""
+import os
+import re
+import subprocess
+import sys
+
+from checkpoints import check_whole
+from gradwire import (
+    ALL_NODES,
+    COORDINATOR,
+    ENDLESS,
+    NODE,
+    Place,
+    check,
+    finish,
+    main,
+    steps_done,
+    stop_and_compare,
+    wait_for,
+    workers,
+)
+
+PORT = 700  # below every port that a node or a NAT picks
+VECTOR_BYTES = 4 * (101 * 48 + 49 * 5)
+BETWEEN_NODES = f"udp sport > {PORT} udp dport > {PORT}"
+UNSOLICITED = 'iifname "up0" ct state new drop'
+ENV = {**os.environ, "PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin"}
+
+
+class Machine:
+    """A network namespace, optionally attached to a gateway.  It ends with the test."""
+
+    def __init__(self, place, gateway=None, subnet=None):
+        self.place = place
+        holder = place.start("unshare", "-n", "sh", "-c", "echo; exec cat", stdin=subprocess.PIPE)
+        holder.stdout.readline()
+        self.enter = ("nsenter", "-t", str(holder.pid), "-n")
+        self.shell("ip link set lo up; echo 1 >/proc/sys/net/ipv4/ip_forward")
+        if gateway:
+            self.address, link = f"{subnet}.2", f"to{holder.pid}"
+            gateway.shell(f"ip link add name {link} type veth peer name up0 netns {holder.pid};"
+                          f"ip addr add {subnet}.1/24 dev {link}; ip link set dev {link} up")
+            self.shell(f"ip addr add {self.address}/24 dev up0; ip link set dev up0 up;"
+                       f"ip route add default via {subnet}.1")
+
+    def shell(self, script):
+        return subprocess.check_output([*self.enter, "sh", "-ec", script], text=True, env=ENV)
+
+    def rule(self, hook, rule, kind="filter"):
+        self.shell(f"nft 'table ip test {{ chain {hook} {{ type {kind} hook {hook} priority 0; {rule}; }}; }}'")
+
+    def start(self, *command):
+        return self.place.start(*self.enter, *command)
+
+
+class Network(Place):
+    def __enter__(self):
+        self.router = Machine(self)
+        self.router.rule("postrouting", f"{BETWEEN_NODES} counter")
+        self.server = self.public(0)
+        return self
+
+    def public(self, number):
+        return Machine(self, self.router, f"10.77.{number}")
+
+    def behind_nat(self, number, flags=""):
+        gateway = self.public(number)
+        gateway.rule("postrouting", f'oifname "up0" masquerade {flags}', kind="nat")
+        gateway.rule("input", UNSOLICITED)
+        return Machine(self, gateway, "192.168.1")
+
+    def start_run(self, machines):
+        run = self.server.start(COORDINATOR, "train", "run.json", "--out", "a", "--nodes", len(machines),
+                                "--listen", f"0.0.0.0:{PORT}", "--set", "train.reduce=mesh", *ALL_NODES)
+        for number, machine in enumerate(machines):
+            wait_for(run, f"{number}/{len(machines)} nodes joined")
+            host = "127.0.0.1" if machine is self.server else self.server.address
+            machine.start(NODE, "--join", f"{host}:{PORT}", "--threads", 1, "--name", f"m{number}")
+        return run
+
+    def expect(self, machines, direct, relayed):
+        """Trains with a node on each machine; so many pairs must be connected in each way."""
+        _, error = finish(self.start_run(machines))
+        logged = re.findall(r'relay links=(\d+) node=m\d peer=m\d reason="no direct connection', error)
+        check(logged[-1:] == ([str(relayed)] if relayed else []), error)
+        sent = int(re.search(r"bytes (\d+)", self.router.shell("nft list ruleset"))[1])
+        check(sent > 20 * direct * VECTOR_BYTES if direct else sent < 2 * VECTOR_BYTES,
+              f"{sent} bytes between the nodes in 20 steps")
+        check(len(workers(self, "a")) == len(machines), self.events("a"))
+        self.train("one", "--standalone", 0)
+        check_whole(self, "a", "one")
+
+
+def firewall():
+    """One node can reach only the coordinator; the other two stay directly connected."""
+    with Network() as net:
+        machines = [net.public(number) for number in (1, 2, 3)]
+        machines[1].rule("input", f"{BETWEEN_NODES} drop")
+        net.expect(machines, direct=1, relayed=2)
+
+
+def outbound_firewall():
+    """The node's own firewall makes its sends fail with EPERM."""
+    with Network() as net:
+        machines = [net.public(1), net.public(2)]
+        machines[0].rule("output", f"{BETWEEN_NODES} drop")
+        net.expect(machines, direct=0, relayed=1)
+
+
+def firewall_mid_run():
+    with Network(epochs=ENDLESS) as net:
+        run = net.start_run([net.public(1), net.public(2)])
+        steps_done(net, "a", 5)
+        net.router.rule("forward", f"{BETWEEN_NODES} drop")
+        wait_for(run, "relay links=1 ")
+        stop_and_compare(net, run, "a")
+        check(" lost node=" not in net.events("a"), net.events("a"))
+
+
+def hole_punching():
+    """Both NATs keep a socket's public port for every destination."""
+    with Network() as net:
+        net.expect([net.behind_nat(1), net.behind_nat(2)], direct=1, relayed=0)
+
+
+def symmetric_nat():
+    """With a new public port for each destination, only the public node can be reached."""
+    with Network() as net:
+        net.expect([net.public(1), net.behind_nat(2, "fully-random"), net.behind_nat(3, "fully-random")],
+                   direct=2, relayed=1)
+
+
+def loopback_node():
+    """The remote node accepts no connection, so it must dial a node that joined by 127.0.0.1."""
+    with Network() as net:
+        net.expect([net.server, net.behind_nat(1, "fully-random")], direct=1, relayed=0)
+
+
+if __name__ == "__main__":
+    if "GRADWIRE_UNSHARED" not in os.environ:
+        probe = ("ip link add type veth; echo 1 >/proc/sys/net/ipv4/ip_forward; nft 'table ip test {"
+                 " chain out { type nat hook postrouting priority 0; ct state new masquerade; }; }'")
+        if subprocess.run(["unshare", "-rn", "sh", "-ec", probe], env=ENV, check=False).returncode != 0:
+            print("cannot create network namespaces with veth and nftables: skipped")
+            sys.exit(77)
+        os.execvpe("unshare", ["unshare", "-rn", sys.executable, *sys.argv], {**ENV, "GRADWIRE_UNSHARED": "1"})
+    main({case.__name__: case for case in (firewall, outbound_firewall, firewall_mid_run, hole_punching,
+                                           symmetric_nat, loopback_node)})

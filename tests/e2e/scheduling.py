@@ -1,0 +1,97 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""Which nodes work and how much: standby, --cpu-limit and stragglers."""
+import signal
+
+from checkpoints import check_whole
+from gradwire import (
+    ALL_NODES,
+    CLASSES,
+    ENDLESS,
+    Place,
+    check,
+    finish,
+    free_port,
+    listen,
+    main,
+    more_steps,
+    node_rows,
+    one_line,
+    shares,
+    steps_done,
+    stop_and_compare,
+    wait_for,
+    wait_until,
+)
+
+DISTANT = ("--impair-peers", "delay=50ms")  # hundreds of times the compute time of a step
+
+
+def standby():
+    """The user learns why a node is idle, and the node takes over when the other one leaves."""
+    with Place(epochs=ENDLESS) as place:
+        run, port = listen(place, "a", 2)
+        nodes = {name: place.node(port, "--name", name, *DISTANT) for name in ("left", "right")}
+        wait_for(run, r'standby node=\w+ reason="[^"]* ms[^"]*; [^"]*raise train\.batch')
+        more_steps(place, "a")
+        active = next(iter(shares(place, "a")))
+        nodes.pop(active).terminate()
+        wait_until(lambda: shares(place, "a") == dict.fromkeys(nodes, 8), "the takeover")
+        stop_and_compare(place, run, "a")
+
+
+def use_all_nodes():
+    with Place(train=320, epochs=1) as place:
+        place.train("one", "--standalone", 0)
+        run, port = listen(place, "a", 2, *ALL_NODES)
+        for process in (run, place.node(port, *DISTANT), place.node(port, *DISTANT)):
+            finish(process)
+        check(" standby " not in place.events("a"), place.events("a"))
+        leaves = [int(row["leaves"]) for row in node_rows(place, "a").values()]
+        check(min(leaves) >= 5, f"leaves in 5 steps: {leaves}")
+        check_whole(place, "a", "one")
+
+
+def bad_cpu_limits():
+    with Place(train=1, test=1) as place:
+        for value in ("0", "101", "-5", "12.5", "50%", "half", "", "4294967346"):
+            _, error = finish(place.node(free_port(), "--cpu-limit", value), expect=2)
+            one_line(error, f"--cpu-limit: expected an integer from 1 to 100, got .?{value}")
+        one_line(finish(place.node(free_port(), "--cpu-limit"), expect=2)[1], "--cpu-limit")
+
+
+def shares_follow_speed():
+    """At 2 % the limit outweighs any other load on the machine."""
+    with Place(train=2048, epochs=2, batch=512, leaf=32) as place:
+        place.config["model"]["layers"] = [{"dense": 128}, "tanh", {"dense": CLASSES}]
+        place.write()
+        place.train("one", "--standalone", 0)
+        run, port = listen(place, "a", 2, *ALL_NODES)
+        for process in (run, place.node(port, "--name", "slow", "--cpu-limit", 2),
+                        place.node(port, "--name", "fast", "--cpu-limit", 100)):
+            finish(process)
+        final = shares(place, "a")
+        check(final["fast"] >= 3 * final["slow"] > 0, place.events("a"))
+        check_whole(place, "a", "one")
+
+
+def straggler():
+    """Training continues without a frozen node long before it would be declared dead."""
+    with Place(epochs=ENDLESS) as place:
+        run, port = listen(place, "a", 3, *ALL_NODES, "--set", "cluster.dead_ms=60000", paced=True)
+        nodes = {name: place.node(port, "--name", name) for name in ("one", "two", "three")}
+        steps_done(place, "a", 5)
+        name = next(iter(shares(place, "a")))  # rank 0, which also reports the steps
+        nodes[name].send_signal(signal.SIGSTOP)
+        wait_for(run, f"straggler node={name} ", within=25)
+        more_steps(place, "a")
+        check(name not in shares(place, "a"), place.events("a"))
+        nodes[name].send_signal(signal.SIGCONT)
+        wait_until(lambda: name in shares(place, "a"), "its return")
+        stop_and_compare(place, run, "a")
+        check(" lost node=" not in place.events("a"), place.events("a"))
+
+
+if __name__ == "__main__":
+    main({case.__name__: case for case in (standby, use_all_nodes, bad_cpu_limits,
+                                           shares_follow_speed, straggler)})
