@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/cmd/eval.h>
 
-#include <cluster/schedule/tree.h>
+#include <cluster/collective/tree.h>
 #include <cluster/util/json_text.h>
 #include <cluster/util/text.h>
 #include <coordinator/cmd/eval_targets.h>
