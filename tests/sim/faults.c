@@ -4,97 +4,152 @@
 
 #include "state.h"
 
-/* The place-th member whose process runs; PLAN_PROCESSES_MAX: there is none. */
-static uint32_t victim_of(const struct world *world, uint32_t place)
+static const uint64_t hang_extra_ns = 6000000000;
+
+static bool is_training(const struct world *world)
 {
-    uint32_t found[2 * PLAN_PROCESSES_MAX];
-    uint32_t count = 0;
-
-    for (size_t at = 0; at < coord_nodes(world->coord); at++) {
-        struct coord_node node = coord_node(world->coord, at);
-        uint32_t idx = world_process(world, node.name);
-
-        if (!node.lost && world->nodes[idx].running && !world->nodes[idx].exited &&
-            world->frozen_until[idx] <= world->now)
-            found[count++] = idx;
-    }
-    return count > 0 ? found[place % count] : PLAN_PROCESSES_MAX;
+    return machine_is_alive(world->coordinator) &&
+           coord_lifecycle(world->coord)->phase > LIFECYCLE_GATHER;
 }
 
-static void happen(struct world *world, const struct plan_fault *fault)
+static enum plan_moment moment_of(enum message_kind kind)
 {
-    uint32_t idx = victim_of(world, fault->victim);
-    struct member *node = &world->nodes[idx % PLAN_PROCESSES_MAX];
+    static const enum plan_moment moments[MSG_KIND_END] = {
+        [MSG_CHUNK] = PLAN_COLLECTIVE, [MSG_FETCH] = PLAN_SNAPSHOT,
+        [MSG_STATE] = PLAN_LOAD,       [MSG_EVAL] = PLAN_EVALUATION,
+        [MSG_HALT] = PLAN_REGROUPING,  [MSG_HISTORY] = PLAN_REGROUPING,
+        [MSG_VIEW] = PLAN_REGROUPING};
 
-    if (idx == PLAN_PROCESSES_MAX)
+    return moments[kind];
+}
+
+void faults_on_message(struct machine *node, enum message_kind kind)
+{
+    struct world *world = node->world;
+
+    if (moment_of(kind) == PLAN_ANY_TIME || !is_training(world))
         return;
-    switch (fault->kind) {
+    for (uint32_t i = 0; i < world->plan->faults; i++) {
+        const struct plan_fault *plan = &world->plan->fault[i];
+        struct fault *fault = &world->faults[i];
+
+        if (plan->moment != moment_of(kind) || world->steps < plan->step ||
+            fault->seen++ != plan->skip)
+            continue;
+        fault->victim = node;
+        fault->at_ns = world->now + plan->delay_ns;
+        world->planned_ns = world->now;
+    }
+}
+
+static bool is_awake(const struct machine *node)
+{
+    return machine_is_alive(node) && node->frozen_until <= node->world->now;
+}
+
+/* The first node from `place` on whose process runs; NULL: there is none. */
+static struct machine *pick(const struct world *world, uint32_t place, const struct machine *except)
+{
+    for (uint32_t i = 0; i < world->plan->processes; i++) {
+        struct machine *node = &world->machines[(place + i) % world->plan->processes];
+
+        if (node != except && is_awake(node))
+            return node;
+    }
+    return NULL;
+}
+
+static bool cut(struct world *world, const struct plan_fault *plan, struct fault *fault)
+{
+    const bool with_coordinator = plan->kind == PLAN_CUT_COORDINATOR ||
+                                  (plan->kind == PLAN_CUT_ONE_WAY && plan->victim % 3 == 0);
+    const struct machine *other =
+        with_coordinator ? world->coordinator : pick(world, plan->victim, fault->victim);
+
+    fault->from = plan->victim % 2 ? other : fault->victim;
+    fault->to = plan->victim % 2 ? fault->victim : other;
+    fault->until_ns = world->now + plan->length_ns;
+    return other != NULL;
+}
+
+/* false: it could not happen. */
+static bool happen(struct world *world, const struct plan_fault *plan, struct fault *fault)
+{
+    struct machine *node = fault->victim;
+
+    switch (plan->kind) {
     case PLAN_KILL:
-        world->tally->kills++;
-        world->lost_ns = world->now;
-        world_end_member(world, node);
+        machine_kill(node);
         break;
     case PLAN_RESTART:
-        world->tally->restarts++;
-        world->lost_ns = world->now;
-        world_restart_node(world, idx);
+        machine_start(node);
         break;
     case PLAN_LEAVE:
-        world->tally->leaves++;
-        world->lost_ns = world->now;
-        world->left[idx] = true;
-        member_stop(node, world->now);
+        node->left = true;
+        member_stop(&node->member, world->now);
+        network_send(node);
         break;
     case PLAN_FREEZE:
-        world->tally->freezes++;
-        world->frozen_until[idx] = world->now + fault->length_ns;
-        if (node->watch.stalled_ns < fault->length_ns)
-            node->watch.stalled_ns = fault->length_ns;
+        node->frozen_until = world->now + plan->length_ns;
+        node->member.watch.stalled_ns += plan->length_ns;
         break;
     case PLAN_PARTITION:
-        world->tally->partitions++;
-        world->dark_until[idx] = world->now + fault->length_ns;
+        node->dark_until = world->now + plan->length_ns;
         break;
     case PLAN_HANG:
-        world->tally->hangs++;
-        node->hung_until_ns = world->now + fault->length_ns + 6000000000;
+        node->member.hung_until_ns = world->now + plan->length_ns + hang_extra_ns;
+        break;
+    case PLAN_CUT_COORDINATOR:
+    case PLAN_CUT_PAIR:
+    case PLAN_CUT_ONE_WAY:
+        return cut(world, plan, fault);
+    case PLAN_SPEED:
+        node->member.sample_ns *= plan->factor;
+        break;
+    case PLAN_LOSE_ALL:
+        for (node = world->machines; node < world->coordinator; node++)
+            if (machine_is_alive(node))
+                machine_start(node);
         break;
     case PLAN_FAULT_KINDS:
         break;
     }
+    return true;
 }
 
 void faults_apply(struct world *world)
 {
-    if (world_is_gathering(world) || !world->coordinator.running || world->coordinator.exited)
-        return;
-    for (uint32_t i = 0; i < world->plan->faults; i++) {
-        const struct plan_fault *fault = &world->plan->fault[i];
+    for (uint32_t i = 0; i < world->plan->faults && is_training(world); i++) {
+        const struct plan_fault *plan = &world->plan->fault[i];
+        struct fault *fault = &world->faults[i];
 
-        if (world->fault_at[i] == 0 && world->steps >= fault->step)
-            world->fault_at[i] = world->now + fault->delay_ns + 1;
-        if (world->fault_done[i] || world->fault_at[i] == 0 || world->now < world->fault_at[i])
+        if (plan->moment == PLAN_ANY_TIME && fault->at_ns == 0 && world->steps >= plan->step)
+            fault->at_ns = world->now + plan->delay_ns + 1;
+        if (fault->done || fault->at_ns == 0 || world->now < fault->at_ns)
             continue;
-        world->fault_done[i] = true;
-        happen(world, fault);
+        fault->done = true;
+        if (!fault->victim)
+            fault->victim = pick(world, plan->victim, NULL);
+        if (!fault->victim || !is_awake(fault->victim) || !happen(world, plan, fault))
+            continue;
+        if (plan->kind <= PLAN_LEAVE || plan->kind == PLAN_LOSE_ALL)
+            world->lost_ns = world->now;
+        world->tally->faults[plan->kind][plan->moment]++;
+        verdict_on_event(fault->victim, plan_fault_names[plan->kind], world->now);
     }
 }
 
-static void sooner(const struct world *world, uint64_t *at, uint64_t other)
+bool faults_cut(const struct machine *from, const struct machine *to)
 {
-    if (other > world->now && other < *at)
-        *at = other;
-}
+    const struct world *world = from->world;
 
-uint64_t faults_next(const struct world *world)
-{
-    uint64_t at = UINT64_MAX;
+    for (uint32_t i = 0; i < world->plan->faults; i++) {
+        const struct fault *fault = &world->faults[i];
+        const bool both_ways = world->plan->fault[i].kind != PLAN_CUT_ONE_WAY;
 
-    for (uint32_t i = 0; i < world->plan->faults; i++)
-        sooner(world, &at, world->fault_at[i]);
-    for (uint32_t i = 0; i < world->plan->processes; i++) {
-        sooner(world, &at, world->frozen_until[i]);
-        sooner(world, &at, world->dark_until[i]);
+        if (world->now < fault->until_ns && ((fault->from == from && fault->to == to) ||
+                                             (both_ways && fault->from == to && fault->to == from)))
+            return true;
     }
-    return at;
+    return false;
 }

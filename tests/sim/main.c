@@ -39,7 +39,7 @@ static bool run_seed(uint64_t seed, bool verbose, struct tally *tally)
     struct world_outcome again;
     struct tally ignored = {0};
 
-    plan_make(&plan, seed, PROBLEMS, PROBLEM_ROUNDS);
+    plan_make(&plan, seed);
     if (verbose)
         plan_print(&plan, stdout);
     world_run(&plan, &problems[plan.problem], &files, verbose, tally, &outcome);
@@ -142,6 +142,28 @@ static void run_file(const struct options *options, struct share *share)
 
 /* ---------- report ---------- */
 
+/* false: it should have happened and has not. */
+static bool report_count(const char *name, uint64_t count, bool complete)
+{
+    printf("%s=%" PRIu64 "%s ", name, count, complete && count == 0 ? " (NEVER HAPPENED)" : "");
+    return !complete || count > 0;
+}
+
+static bool report_faults(const struct tally *tally, bool complete)
+{
+    bool ok = true;
+
+    for (int i = 0; i < ROUTE_SCHEDULES; i++)
+        ok &= report_count(route_name((enum route_schedule)i), tally->schedules[i], complete);
+    for (int kind = 0; kind < PLAN_FAULT_KINDS; kind++) {
+        printf("\n%s: ", plan_fault_names[kind]);
+        for (int moment = 0; moment < PLAN_MOMENTS; moment++)
+            ok &= report_count(plan_moment_names[moment], tally->faults[kind][moment], complete);
+    }
+    printf("\nvirtual time %.0f s\n", (double)tally->virtual_ms / 1e3);
+    return ok;
+}
+
 static bool report(const struct tally *tally, bool complete)
 {
     const struct {
@@ -181,13 +203,17 @@ static bool report(const struct tally *tally, bool complete)
         {"too_few_nodes", tally->too_few},
         {"cookies", tally->cookies},
         {"resets", tally->resets},
-        {"nodes_restarted", tally->restarts},
-        {"nodes_killed", tally->kills},
-        {"nodes_left", tally->leaves},
-        {"nodes_hung", tally->hangs},
         {"found_stuck", tally->stuck},
-        {"nodes_frozen", tally->freezes},
-        {"partitions", tally->partitions},
+        {"bucketed", tally->bucketed},
+        {"unreachable", tally->unreachable},
+        {"relayed", tally->relayed},
+        {"links_lost", tally->links_lost},
+        {"stragglers", tally->stragglers},
+        {"standby", tally->standby},
+        {"rewinds", tally->rewinds},
+        {"histories", tally->histories},
+        {"resumed_from_nodes", tally->resumed_from_nodes},
+        {"resumed_best", tally->resumed_best},
         {"late_and_used", tally->late_used},
         {"waits_for_nodes", tally->waits},
         {"resumed", tally->resumed},
@@ -200,15 +226,9 @@ static bool report(const struct tally *tally, bool complete)
     };
     bool ok = true;
 
-    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
-        printf("%s%s=%" PRIu64, i ? " " : "", rows[i].name, rows[i].count);
-        if (complete && rows[i].count == 0) {
-            printf(" (NEVER HAPPENED)");
-            ok = false;
-        }
-    }
-    printf("\nvirtual time %.0f s\n", (double)tally->virtual_ms / 1e3);
-    return ok;
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++)
+        ok &= report_count(rows[i].name, rows[i].count, complete);
+    return report_faults(tally, complete) && ok;
 }
 
 static bool parse(int argc, char **argv, struct options *options)
@@ -250,7 +270,7 @@ static bool make_data(void)
 {
     if (!mkdtemp(right_dir) || !mkdtemp(wrong_dir))
         return false;
-    for (uint32_t i = 0; i < PROBLEMS_ALL; i++) {
+    for (uint32_t i = 0; i < PROBLEM_CURVE; i++) {
         problem_open(&problems[i], i, right_dir);
         problem_write_others(i, wrong_dir);
     }
@@ -285,7 +305,7 @@ static bool run_all(const struct options *options)
     }
     run_file(options, &sum);
     ok = run_jobs(options, &sum) == 0;
-    ok = report(&sum.tally, options->seeds >= 500) && ok && sum.failed == 0;
+    ok = report(&sum.tally, options->seeds >= 1000) && ok && sum.failed == 0;
     printf("%" PRIu64 " seeds, %" PRIu64 " failed\n", options->seeds, sum.failed);
     return ok;
 }
@@ -293,7 +313,6 @@ static bool run_all(const struct options *options)
 int main(int argc, char **argv)
 {
     struct options options;
-    struct nn_error error;
     bool ok;
 
     if (!parse(argc, argv, &options)) {
@@ -304,8 +323,8 @@ int main(int argc, char **argv)
         return 2;
     }
     nn_thread_init();
-    if (nn_blas_open(NULL, &error) < 0 || !make_data()) {
-        fprintf(stderr, "sim: no directory in /tmp, or no OpenBLAS\n");
+    if (!make_data()) {
+        fprintf(stderr, "sim: cannot create a directory in /tmp\n");
         return 1;
     }
     ok = run_all(&options);

@@ -2,7 +2,8 @@
 #include "member.h"
 
 #include "plan.h"
-#include "tests/regions.h"
+
+#include <node/uplink.h>
 
 #include <assert.h>
 #include <stdlib.h>
@@ -10,8 +11,9 @@
 
 /* As long as host.c takes for what is under way when the step function is done. */
 static const uint64_t flush_ns = 2000000000;
+static const double noise_ns = 1e6; /* lets inputs arrive during jobs without samples */
 
-static struct actions actions; /* large; one member moves at a time */
+static struct actions actions; /* one member moves at a time */
 
 static void draw_entropy(uint64_t seed, uint8_t out[32])
 {
@@ -24,19 +26,21 @@ static void draw_entropy(uint64_t seed, uint8_t out[32])
 
 /* ---------- actions ---------- */
 
-static void begin_job(struct member *member, void *job, uint64_t now_ns)
+static void begin_job(struct sim_member *member, void *job, uint64_t now_ns)
 {
     uint64_t begins = now_ns;
-    double cost = member->slowness * (double)(plan_random(&member->random) % 100000);
+    const double samples = member->sample_ns > 0 ? ((const struct job *)job)->samples : 0;
+    const double noise = member->jitter * (double)(plan_random(&member->random) % 1000) / 1000;
+    const double cost = samples * member->sample_ns * (1 + noise) + noise * noise_ns;
 
     assert(member->jobs_count < MEMBER_JOBS_MAX);
     if (member->jobs_count > 0)
         begins = member->jobs[member->jobs_count - 1].done_ns;
-    member->jobs[member->jobs_count++] =
-        (struct member_job){.job = job, .done_ns = begins + 1000 + (uint64_t)cost};
+    member->jobs[member->jobs_count++] = (struct member_job){
+        .job = job, .started_ns = begins, .done_ns = begins + 1000 + (uint64_t)cost};
 }
 
-static void perform(struct member *member, const struct action *action, uint64_t now_ns)
+static void perform(struct sim_member *member, const struct action *action, uint64_t now_ns)
 {
     switch (action->kind) {
     case ACT_COMPUTE:
@@ -58,15 +62,15 @@ static void perform(struct member *member, const struct action *action, uint64_t
     case ACT_ABORT:
     case ACT_SEND:
     case ACT_POST:
-    case ACT_UNPOST:
         watch_action(&member->watch, action);
         wire_perform(member->wire, action, now_ns);
         break;
     }
 }
 
-static void step(struct member *member, const struct input *input, uint64_t now_ns)
+static void step(struct sim_member *member, struct input *input, uint64_t now_ns)
 {
+    input->ep = member->ep;
     watch_input(&member->watch, input, now_ns);
     if (member->exited)
         return;
@@ -83,17 +87,19 @@ static void step(struct member *member, const struct input *input, uint64_t now_
 /* ---------- a turn ---------- */
 
 /* Of the first job. */
-static uint64_t job_done_ns(const struct member *member)
+static uint64_t job_done_ns(const struct sim_member *member)
 {
     uint64_t done_ns = member->jobs[0].done_ns;
 
     return done_ns < member->hung_until_ns ? member->hung_until_ns : done_ns;
 }
 
-static void finish_jobs(struct member *member, uint64_t now_ns)
+static void finish_jobs(struct sim_member *member, uint64_t now_ns)
 {
     while (member->jobs_count > 0 && job_done_ns(member) <= now_ns && !member->exited) {
-        struct input input = {.kind = IN_COMPUTED, .job = member->jobs[0].job};
+        struct input input = {.kind = IN_COMPUTED,
+                              .job = member->jobs[0].job,
+                              .busy_ns = now_ns - member->jobs[0].started_ns};
 
         member->jobs_count--;
         memmove(member->jobs, member->jobs + 1, member->jobs_count * sizeof *member->jobs);
@@ -103,12 +109,12 @@ static void finish_jobs(struct member *member, uint64_t now_ns)
     }
 }
 
-bool member_arrival(struct member *member, const struct rdt_arrival *arrival, uint64_t now_ns)
+bool member_arrival(struct sim_member *member, const struct rdt_arrival *arrival, uint64_t now_ns)
 {
     return watch_arrival(&member->watch, member->ep, arrival, now_ns);
 }
 
-void member_turn(struct member *member, uint64_t now_ns)
+void member_turn(struct sim_member *member, uint64_t now_ns)
 {
     struct input input;
 
@@ -119,11 +125,13 @@ void member_turn(struct member *member, uint64_t now_ns)
     finish_jobs(member, now_ns);
     if (!member->exited && member->client.deadline(member->client.state) <= now_ns)
         step(member, &(struct input){.kind = IN_TIME}, now_ns);
+    while (wire_next(member->wire, &input, now_ns))
+        step(member, &input, now_ns);
     if (member->exited && wire_connections(member->wire) == 0)
         watch_end(&member->watch, member->ep);
 }
 
-uint64_t member_deadline(const struct member *member)
+uint64_t member_deadline(const struct sim_member *member)
 {
     uint64_t at = rdt_deadline(member->ep);
     uint64_t asked = member->leave_ns;
@@ -137,37 +145,30 @@ uint64_t member_deadline(const struct member *member)
     return at;
 }
 
-bool member_is_done(const struct member *member, uint64_t now_ns)
+bool member_is_done(const struct sim_member *member, uint64_t now_ns)
 {
-    bool silent = wire_connections(member->wire) == 0 && rdt_deadline(member->ep) == UINT64_MAX;
-
-    return member->exited && (silent || now_ns >= member->leave_ns);
+    return member->exited &&
+           (now_ns >= member->leave_ns ||
+            (rdt_deadline(member->ep) == UINT64_MAX && wire_connections(member->wire) == 0));
 }
 
-void member_stop(struct member *member, uint64_t now_ns)
+void member_stop(struct sim_member *member, uint64_t now_ns)
 {
     step(member, &(struct input){.kind = IN_STOP}, now_ns);
 }
 
 /* ---------- life ---------- */
 
-void member_start(struct member *member, const struct member_config *config, uint64_t now_ns)
+void member_start(struct sim_member *member, const struct member_config *config, uint64_t now_ns)
 {
-    struct rdt_config rdt = {.size = sizeof rdt,
-                             .allocator = regions_allocator(),
-                             .listen = config->listen,
-                             .cookies = config->cookies,
-                             .busy_max = config->busy_max,
-                             .cc = config->cc,
-                             .datagram_max = 1452,
-                             .connections_max = config->listen ? 24 : 2,
-                             .pool_bytes = config->listen ? 4 << 20 : 1 << 20};
+    struct rdt_config rdt = config->transport;
 
     memset(member, 0, sizeof *member);
     member->name = config->name;
     member->addr = config->addr;
     member->client = config->client;
-    member->slowness = config->slowness;
+    member->sample_ns = config->sample_ns;
+    member->jitter = config->jitter;
     member->random = config->seed;
     draw_entropy(config->seed, rdt.entropy);
     assert(rdt.connections_max <= WATCH_SLOTS);
@@ -179,7 +180,7 @@ void member_start(struct member *member, const struct member_config *config, uin
     member_turn(member, now_ns);
 }
 
-void member_end(struct member *member)
+void member_end(struct sim_member *member)
 {
     if (!member->running)
         return;

@@ -13,21 +13,21 @@
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/wire.h>
 
-enum { MEMBER_JOBS_MAX = 16 };
+enum { MEMBER_JOBS_MAX = 32 };
 
 struct member_job {
     void *job;
-    uint64_t done_ns;
+    uint64_t started_ns, done_ns;
 };
 
-struct member {
+struct sim_member {
     const char *name;
     struct rdt_addr addr;
     struct host_client client;
     struct rdt_endpoint *ep;
     struct wire *wire;
     uint64_t random;
-    double slowness;
+    double sample_ns, jitter; /* as in struct plan_node; 0 for the coordinator */
     struct member_job jobs[MEMBER_JOBS_MAX];
     uint32_t jobs_count;
     uint64_t hung_until_ns; /* its compute thread does nothing */
@@ -43,28 +43,25 @@ struct member_config {
     const char *name;
     struct rdt_addr addr;
     struct host_client client;
-    bool listen;
-    enum rdt_cookies cookies;
-    uint32_t busy_max;
-    enum rdt_cc cc;
+    struct rdt_config transport;
     uint64_t seed;
-    double slowness;
+    double sample_ns, jitter;
 };
 
-void member_start(struct member *member, const struct member_config *config, uint64_t now_ns);
+void member_start(struct sim_member *member, const struct member_config *config, uint64_t now_ns);
 
 /* The process is gone, as after kill -9, or after it was done. */
-void member_end(struct member *member);
+void member_end(struct sim_member *member);
 
 /* A datagram came in.  Was it valid? */
-bool member_arrival(struct member *member, const struct rdt_arrival *arrival, uint64_t now_ns);
-uint64_t member_deadline(const struct member *member);
-void member_turn(struct member *member, uint64_t now_ns);
+bool member_arrival(struct sim_member *member, const struct rdt_arrival *arrival, uint64_t now_ns);
+uint64_t member_deadline(const struct sim_member *member);
+void member_turn(struct sim_member *member, uint64_t now_ns);
 
 /* It has exited and said all it had to say. */
-bool member_is_done(const struct member *member, uint64_t now_ns);
+bool member_is_done(const struct sim_member *member, uint64_t now_ns);
 
 /* A signal. */
-void member_stop(struct member *member, uint64_t now_ns);
+void member_stop(struct sim_member *member, uint64_t now_ns);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 
-/* The links between the nodes and the coordinator, and who throws garbage. */
+/* One switch, with an uplink and a downlink for each machine, and a source of garbage. */
 
 #include "state.h"
 
@@ -9,22 +9,29 @@
 
 static const uint64_t silence_ns = 2500000000; /* rdt's default for dead_ns */
 
-enum { UNLUCKY_DATAGRAMS = 8 };
+enum { UNLUCKY_DATAGRAMS = 8, FIRST_PORT = 9000 };
 
 void network_open(struct world *world)
 {
-    for (uint32_t i = 0; i < world->plan->processes; i++)
-        if (rdt_link_open(&world->up[i], &world->plan->node[i].up, 0) < 0 ||
-            rdt_link_open(&world->down[i], &world->plan->node[i].down, 0) < 0)
+    const struct plan *plan = world->plan;
+
+    for (uint32_t i = 0; i <= plan->processes; i++) {
+        const bool is_node = i < plan->processes;
+
+        if (rdt_link_open(&world->machines[i].up,
+                          is_node ? &plan->node[i].up : &plan->coordinator_link, 0) < 0 ||
+            rdt_link_open(&world->machines[i].down,
+                          is_node ? &plan->node[i].down : &plan->coordinator_link, 0) < 0)
             abort();
+    }
     world->garbage_left = world->plan->garbage;
     world->garbage_next = world->plan->epoch_ns + world->plan->coordinator_start_ns + 1;
 }
 
 void network_close(struct world *world)
 {
-    for (uint32_t i = 0; i < world->plan->processes; i++) {
-        struct rdt_link *links[] = {world->up[i], world->down[i]};
+    for (uint32_t i = 0; i <= world->plan->processes; i++) {
+        struct rdt_link *links[] = {world->machines[i].up, world->machines[i].down};
 
         for (int way = 0; way < 2; way++) {
             struct rdt_link_stats stats = {.size = sizeof stats};
@@ -46,7 +53,7 @@ static bool is_dark(const struct world *world, uint32_t idx)
 {
     uint64_t at = world->now - world->plan->epoch_ns;
 
-    if (world->now < world->dark_until[idx])
+    if (world->now < world->machines[idx].dark_until)
         return true;
     for (uint32_t i = 0; i < world->plan->blackouts; i++) {
         const struct plan_blackout *blackout = &world->plan->blackout[i];
@@ -61,19 +68,9 @@ void network_change(struct world *world)
 {
     for (uint32_t i = 0; i < world->plan->processes; i++) {
         bool dark = is_dark(world, i);
-        struct rdt_link_config up = world->plan->node[i].up;
-        struct rdt_link_config down = world->plan->node[i].down;
 
-        if (dark == world->dark[i])
-            continue;
-        world->dark[i] = dark;
-        world->tally->blackouts += dark;
-        if (dark) {
-            up.loss = down.loss = 1.0;
-            up.burst = down.burst = 0.0;
-        }
-        rdt_link_set(world->up[i], &up);
-        rdt_link_set(world->down[i], &down);
+        world->tally->blackouts += dark && !world->machines[i].dark;
+        world->machines[i].dark = dark;
     }
 }
 
@@ -95,8 +92,8 @@ static void judge(struct world *world, const struct quiet *quiet)
 void network_judge(struct world *world)
 {
     for (uint32_t i = 0; i < world->plan->processes; i++) {
-        judge(world, &world->quiet_up[i]);
-        judge(world, &world->quiet_down[i]);
+        judge(world, &world->machines[i].quiet_up);
+        judge(world, &world->machines[i].quiet_down);
     }
 }
 
@@ -106,59 +103,90 @@ static void heard(struct world *world, struct quiet *quiet)
     *quiet = (struct quiet){.heard = true, .since_ns = world->now};
 }
 
-static void send(struct world *world, uint32_t idx, bool up, const struct rdt_arrival *datagram)
+struct rdt_addr network_addr(uint32_t idx)
 {
-    uint64_t number = up ? ++world->sent_up : ++world->sent_down;
+    return rdt_addr_v4(10, 0, (uint8_t)(idx / 250), (uint8_t)(idx % 250 + 1),
+                       (uint16_t)(FIRST_PORT + idx));
+}
+
+/* NULL: none, as for an answer to garbage. */
+static struct machine *machine_at(const struct world *world, const struct rdt_addr *addr)
+{
+    const uint32_t idx = (uint32_t)addr->port - FIRST_PORT;
+
+    return idx <= world->plan->processes ? &world->machines[idx] : NULL;
+}
+
+/* NULL between two nodes. */
+static struct quiet *quiet_of(struct machine *from, struct machine *to)
+{
+    if (from == from->world->coordinator)
+        return &to->quiet_down;
+    return to == to->world->coordinator ? &from->quiet_up : NULL;
+}
+
+static bool cannot_reach(const struct machine *node, const struct machine *other)
+{
+    return other->idx < 32 && node->world->plan->node[node->idx].unreachable >> other->idx & 1;
+}
+
+static void send(struct machine *from, struct machine *to, const struct rdt_arrival *datagram)
+{
+    struct world *world = from->world;
+    struct quiet *quiet = quiet_of(from, to);
+    const bool up = from != world->coordinator;
+    const uint64_t number = up ? ++world->sent_up : ++world->sent_down;
 
     world->tally->datagrams++;
-    if (up ? world->coordinator.running : world->nodes[idx].running)
-        (up ? &world->quiet_up[idx] : &world->quiet_down[idx])->datagrams++;
+    world->meter.node_bytes += up ? datagram->len : 0;
+    if (quiet) {
+        quiet->datagrams += to->member.running;
+        world->meter.coordinator_bytes += datagram->len;
+    }
     if (is_dropped(up ? &world->plan->drop_up : &world->plan->drop_down, number))
         world->tally->dropped++;
-    else
-        rdt_link_put(up ? world->up[idx] : world->down[idx], datagram, world->now);
+    else if (!quiet && (cannot_reach(from, to) || cannot_reach(to, from)))
+        world->tally->unreachable++;
+    else if (!from->dark && !to->dark && !faults_cut(from, to))
+        rdt_link_put(from->up, datagram, world->now);
 }
 
-static uint32_t node_of(const struct world *world, const struct rdt_addr *addr)
-{
-    uint32_t idx = 0;
-
-    while (idx < world->plan->processes && addr->port != world_node_addr(idx).port)
-        idx++;
-    return idx;
-}
-
-static void send_all(struct world *world, struct member *member, bool up, uint32_t idx)
+void network_send(struct machine *from)
 {
     static uint8_t buf[TRAIN_MAX];
+    struct world *world = from->world;
     struct rdt_train train;
 
-    while (rdt_next_train(member->ep, world->now, buf, sizeof buf, &train)) {
-        for (size_t at = 0; at < train.len; at += train.segment_len) {
+    while (rdt_next_train(from->member.ep, world->now, buf, sizeof buf, &train)) {
+        struct machine *to = machine_at(world, &train.to);
+
+        for (size_t at = 0; to && at < train.len; at += train.segment_len) {
             size_t left = train.len - at;
-            struct rdt_arrival datagram = {.from = member->addr, .local = train.to};
+            struct rdt_arrival datagram = {.from = from->member.addr, .local = train.to};
 
             datagram.bytes = buf + at;
             datagram.len = left < train.segment_len ? left : train.segment_len;
-            if (!up)
-                idx = node_of(world, &train.to);
-            if (idx < world->plan->processes) /* an answer to garbage goes nowhere */
-                send(world, idx, up, &datagram);
+            send(from, to, &datagram);
         }
     }
+    timers_set(&world->uplinks, from->idx, rdt_link_deadline(from->up));
 }
 
-void network_send_up(struct world *world, uint32_t idx)
+void network_switch(struct machine *from)
 {
-    send_all(world, &world->nodes[idx], true, idx);
+    struct world *world = from->world;
+    struct rdt_arrival arrival;
+
+    while (rdt_link_next(from->up, world->now, &arrival)) {
+        const struct machine *to = &world->machines[arrival.local.port - FIRST_PORT];
+
+        rdt_link_put(to->down, &arrival, world->now);
+        machine_schedule(to);
+    }
+    timers_set(&world->uplinks, from->idx, rdt_link_deadline(from->up));
 }
 
-void network_send_down(struct world *world)
-{
-    send_all(world, &world->coordinator, false, 0);
-}
-
-static void keep_sample(struct world *world, struct member *to, const struct rdt_arrival *arrival)
+static void keep_sample(struct world *world, struct machine *to, const struct rdt_arrival *arrival)
 {
     if (arrival->len < 8 || arrival->len > sizeof world->sample ||
         plan_random(&world->random) % 4 != 0)
@@ -168,29 +196,22 @@ static void keep_sample(struct world *world, struct member *to, const struct rdt
     world->sample_to = to;
 }
 
-static void deliver(struct world *world, struct rdt_link *link, struct member *to,
-                    struct quiet *quiet)
+void network_deliver(struct machine *to)
 {
+    struct world *world = to->world;
     struct rdt_arrival arrival;
 
-    while (rdt_link_next(link, world->now, &arrival)) {
-        if (!to->running)
+    while (rdt_link_next(to->down, world->now, &arrival)) {
+        struct quiet *quiet = quiet_of(&world->machines[arrival.from.port - FIRST_PORT], to);
+        const uint64_t seen[] = {world->now, arrival.from.port,
+                                 nn_hash64(arrival.bytes, arrival.len)};
+
+        if (!to->member.running)
             continue;
         keep_sample(world, to, &arrival);
-        world_fold(world, &world->now, sizeof world->now);
-        world_fold(world, &arrival.from.port, sizeof arrival.from.port);
-        world_fold(world, arrival.bytes, arrival.len);
-        if (member_arrival(to, &arrival, world->now))
+        world_fold(world, seen, sizeof seen);
+        if (member_arrival(&to->member, &arrival, world->now) && quiet)
             heard(world, quiet);
-    }
-}
-
-void network_deliver(struct world *world)
-{
-    for (uint32_t i = 0; i < world->plan->processes; i++) {
-        deliver(world, world->up[i], &world->coordinator, &world->quiet_up[i]);
-        if (!world->stalled[i]) /* else they wait in its socket */
-            deliver(world, world->down[i], &world->nodes[i], &world->quiet_down[i]);
     }
 }
 
@@ -217,8 +238,8 @@ static void damage(struct world *world, struct rdt_arrival *arrival)
 void network_throw_garbage(struct world *world)
 {
     uint8_t bytes[2048];
-    struct rdt_arrival arrival = {.local = world_coordinator_addr()};
-    struct member *to = &world->coordinator;
+    struct rdt_arrival arrival = {.local = network_addr(world->coordinator->idx)};
+    struct machine *to = world->coordinator;
 
     if (world->garbage_left == 0 || world->now < world->garbage_next)
         return;
@@ -233,13 +254,16 @@ void network_throw_garbage(struct world *world)
     } else {
         arrival.bytes = bytes;
         arrival.from =
-            world_node_addr((uint32_t)(plan_random(&world->random) % world->plan->processes));
+            network_addr((uint32_t)(plan_random(&world->random) % world->plan->processes));
         arrival.from.port = (uint16_t)plan_random(&world->random);
         arrival.len = plan_random(&world->random) % 1500;
         for (size_t i = 0; i < arrival.len; i++)
             bytes[i] = (uint8_t)plan_random(&world->random);
         world->tally->garbage++;
     }
-    if (to->running)
-        member_arrival(to, &arrival, world->now);
+    if (!to->member.running || to->stalled)
+        return;
+    member_arrival(&to->member, &arrival, world->now);
+    member_turn(&to->member, world->now);
+    network_send(to);
 }

@@ -1,11 +1,20 @@
 /* SPDX-License-Identifier: MIT */
 #include "plan.h"
 
+#include "problem.h"
+
 #include <assert.h>
 #include <inttypes.h>
 #include <string.h>
 
 static const uint64_t ms = 1000000;
+
+const char *const plan_fault_names[] = {"kill",        "restart", "leave",           "freeze",
+                                        "partition",   "hang",    "cut_coordinator", "cut_pair",
+                                        "cut_one_way", "speed",   "lose_all"};
+const char *const plan_moment_names[] = {"any_time", "collective", "snapshot",
+                                         "load",     "evaluation", "regrouping"};
+const char *const plan_reduce_names[] = {"auto", "star", "mesh", "tree", "ring"};
 
 uint64_t plan_random(uint64_t *state)
 {
@@ -63,7 +72,10 @@ static void node_make(struct plan_node *node, uint32_t idx, uint64_t *state)
     node->data = one_in(state, 3) ? PLAN_DATA_NONE : PLAN_DATA_RIGHT;
     if (node->data == PLAN_DATA_NONE && one_in(state, 2))
         node->data = PLAN_DATA_WRONG;
-    node->slowness = (double)(1 + below(state, 200));
+    node->sample_ns = 2e4 * (double)(1 + below(state, 200));
+    node->jitter = 1;
+    if (one_in(state, 12))
+        node->unreachable = (uint32_t)plan_random(state);
     if (one_in(state, 4)) {
         node->stall_from_ns = below(state, 8000) * ms;
         node->stall_ns = (1 + below(state, 1200)) * ms;
@@ -100,15 +112,21 @@ static void extras_make(struct plan *plan, uint64_t *state)
 
 static void faults_make(struct plan *plan, uint64_t *state)
 {
-    plan->faults = one_in(state, 2) ? (uint32_t)below(state, PLAN_FAULTS_MAX + 1) : 0;
+    plan->faults = one_in(state, 4) ? 0 : 1 + (uint32_t)below(state, PLAN_FAULTS_MAX);
     for (uint32_t i = 0; i < plan->faults; i++) {
         struct plan_fault *fault = &plan->fault[i];
 
-        fault->kind = (enum plan_fault_kind)below(state, PLAN_HANG);
-        if (fault->kind == PLAN_FREEZE && plan->seed % 2 == 1)
-            fault->kind = PLAN_HANG; /* not drawn: what follows stays what it was */
+        fault->kind = (enum plan_fault_kind)below(state, PLAN_FAULT_KINDS);
+        fault->moment = (enum plan_moment)below(state, PLAN_MOMENTS);
+        /* Loads are rare, except after a restart. */
+        if (i > 0 && (fault[-1].kind == PLAN_RESTART || fault[-1].kind == PLAN_LOSE_ALL))
+            fault->moment = PLAN_LOAD;
+        fault->skip = (uint32_t)below(state, fault->moment == PLAN_COLLECTIVE ? 24 : 3) / 2;
+        fault->factor = one_in(state, 3) ? 0.1 : 3;
         fault->step = below(state, 5);
         fault->delay_ns = below(state, 200) * below(state, 200) * ms / 100;
+        if (fault->moment != PLAN_ANY_TIME)
+            fault->delay_ns = one_in(state, 2) ? 0 : fault->delay_ns / 50;
         fault->length_ns = (3000 + below(state, 7000)) * ms;
         fault->victim = (uint32_t)below(state, PLAN_PROCESSES_MAX);
     }
@@ -126,15 +144,29 @@ static void end_make(struct plan *plan, uint64_t *state)
 
 static void restart_make(struct plan *plan, uint64_t *state)
 {
-    if (plan->end == PLAN_STOP || !one_in(state, 6))
+    if (plan->end == PLAN_STOP || !one_in(state, plan->problem == PROBLEM_STOPS ? 2 : 5))
         return;
-    plan->restart = (struct plan_restart){.step = 1 + below(state, 6),
-                                          .delay_ns = below(state, 300) * ms,
-                                          .down_ns = below(state, 8000) * ms,
-                                          .keep_every = 1 + (uint32_t)below(state, 3)};
+    plan->restart =
+        (struct plan_restart){.step = 1 + below(state, plan->problem == PROBLEM_STOPS ? 16 : 6),
+                              .delay_ns = below(state, 300) * ms,
+                              .down_ns = below(state, 8000) * ms,
+                              .keep_every = one_in(state, 2) ? 0 : 1 + (uint32_t)below(state, 3)};
 }
 
-void plan_make(struct plan *plan, uint64_t seed, uint32_t problems, uint32_t rounds)
+/* The large models cost far more CPU time than the others, so they are drawn less often. */
+static uint32_t problem_make(uint64_t *state)
+{
+    for (;;) {
+        const uint32_t idx = (uint32_t)below(state, PROBLEMS_SEEDED);
+        const bool is_large =
+            idx == PROBLEM_LARGE || idx == PROBLEM_LARGE_ROUNDS || idx == PROBLEM_BUCKETS;
+
+        if (!is_large || one_in(state, 4))
+            return idx;
+    }
+}
+
+void plan_make(struct plan *plan, uint64_t seed)
 {
     uint64_t state = seed * UINT64_C(0xd1342543de82ef95) + 1;
     static const uint64_t epochs[] = {0, UINT64_C(1) << 32, UINT64_C(4294967296) * 1000000 - 1000,
@@ -146,9 +178,9 @@ void plan_make(struct plan *plan, uint64_t seed, uint32_t problems, uint32_t rou
     plan->cookies = seed % 5 == 0;
     plan->cc = seed % 8 == 5 ? (enum rdt_cc)(1 + seed / 8 % RDT_CC_MAX) : RDT_CC_AUTO;
     plan->busy_max = seed % 4 == 0 ? 1 + (uint32_t)(seed / 4 % 5) : 0;
-    plan->problem = (uint32_t)below(&state, problems);
-    if (seed % 7 == 5)
-        plan->problem = problems + (uint32_t)(seed / 7 % rounds);
+    plan->problem = problem_make(&state);
+    plan->reduce = (enum coord_reduce)below(&state, REDUCE_RING + 1);
+    plan->use_all_nodes = !one_in(&state, 3);
     plan->nodes = 1 + (uint32_t)below(&state, PLAN_NODES_MAX);
     plan->epoch_ns = epochs[below(&state, 4)];
     plan->coordinator_start_ns = below(&state, one_in(&state, 10) ? 40000 : 3000) * ms;
@@ -176,12 +208,13 @@ void plan_make_perfect(struct plan *plan, uint32_t problem, uint32_t nodes)
     plan->problem = problem;
     plan->nodes = nodes;
     plan->min_nodes = 1;
+    plan->use_all_nodes = true;
     plan->processes = nodes;
     for (uint32_t i = 0; i < nodes; i++) {
         plan->node[i] = (struct plan_node){.kill_ns = PLAN_NEVER,
                                            .identity = i,
                                            .data = i % 2 ? PLAN_DATA_NONE : PLAN_DATA_RIGHT,
-                                           .slowness = 1,
+                                           .sample_ns = 5000,
                                            .up.delay_ns = ms / 2,
                                            .down.delay_ns = ms / 2};
     }
@@ -204,8 +237,10 @@ static void node_print(const struct plan_node *node, uint32_t idx, FILE *out)
     static const char *const data[] = {"none", "right", "wrong"};
 
     fprintf(out,
-            "  node %" PRIu32 " starts at %.3f s, identity=%" PRIu32 ", data=%s, slowness=%.0f",
-            idx, (double)node->start_ns / 1e9, node->identity, data[node->data], node->slowness);
+            "  node %" PRIu32 " starts at %.3f s, identity=%" PRIu32 ", data=%s, sample_ns=%.0f",
+            idx, (double)node->start_ns / 1e9, node->identity, data[node->data], node->sample_ns);
+    if (node->unreachable)
+        fprintf(out, ", cannot reach %#" PRIx32, node->unreachable);
     if (node->start_step > 0)
         fprintf(out, ", after step %" PRIu64, node->start_step);
     if (node->kill_ns != PLAN_NEVER)
@@ -221,7 +256,6 @@ static void node_print(const struct plan_node *node, uint32_t idx, FILE *out)
 void plan_print(const struct plan *plan, FILE *out)
 {
     static const char *const ends[] = {"done", "stop"};
-    static const char *const faults[] = {"kill", "restart", "leave", "freeze", "partition", "hang"};
 
     fprintf(out,
             "plan seed=%" PRIu64 " problem=%" PRIu32 " nodes=%" PRIu32 " min_nodes=%" PRIu32
@@ -232,15 +266,16 @@ void plan_print(const struct plan *plan, FILE *out)
             plan->busy_max, rdt_cc_name(plan->cc), plan->token, plan->cookies, plan->garbage,
             ends[plan->end], plan->end_step, (double)plan->end_ns / 1e9,
             (double)plan->coordinator_start_ns / 1e9);
+    fprintf(out, "  reduce=%s standby=%d\n", plan_reduce_names[plan->reduce], !plan->use_all_nodes);
     for (uint32_t i = 0; i < plan->processes; i++)
         node_print(&plan->node[i], i, out);
     for (uint32_t i = 0; i < plan->blackouts; i++)
         fprintf(out, "  blackout of node %" PRIu32 " from %.3f to %.3f s\n", plan->blackout[i].node,
                 (double)plan->blackout[i].from_ns / 1e9, (double)plan->blackout[i].until_ns / 1e9);
     for (uint32_t i = 0; i < plan->faults; i++) {
-        fprintf(out, "  %s of member %" PRIu32 " %.3f s after step %" PRIu64 " (%.3f s)\n",
-                faults[plan->fault[i].kind], plan->fault[i].victim,
-                (double)plan->fault[i].delay_ns / 1e9, plan->fault[i].step,
+        fprintf(out, "  %s@%s of member %" PRIu32 " %.3f s after step %" PRIu64 " (%.3f s)\n",
+                plan_fault_names[plan->fault[i].kind], plan_moment_names[plan->fault[i].moment],
+                plan->fault[i].victim, (double)plan->fault[i].delay_ns / 1e9, plan->fault[i].step,
                 (double)plan->fault[i].length_ns / 1e9);
     }
     if (plan->restart.step > 0) {
@@ -251,7 +286,7 @@ void plan_print(const struct plan *plan, FILE *out)
                 (double)plan->restart.down_ns / 1e9, plan->restart.keep_every);
     }
     if (plan->drop_up.first)
-        fprintf(out, "  loses datagrams %" PRIu64 " and on (%" PRIu64 ") to the coordinator\n",
+        fprintf(out, "  loses datagrams %" PRIu64 " and on (%" PRIu64 ") from the nodes\n",
                 plan->drop_up.first, plan->drop_up.count);
     if (plan->drop_down.first)
         fprintf(out, "  loses datagrams %" PRIu64 " and on (%" PRIu64 ") from the coordinator\n",

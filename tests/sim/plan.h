@@ -7,13 +7,14 @@
  * breaks and when.  Nothing is drawn later, so a plan can be printed and a seed replayed.
  */
 
+#include <coordinator/train/coord.h>
 #include <rdt/link.h>
 
 #include <stdio.h>
 
 enum {
-    PLAN_NODES_MAX = 7,
-    PLAN_PROCESSES_MAX = PLAN_NODES_MAX + 3, /* with those the run does not need */
+    PLAN_NODES_MAX = 7, /* of a seeded plan, which may start three more processes */
+    PLAN_PROCESSES_MAX = COORD_NODES_MAX,
     PLAN_BLACKOUTS_MAX = 3,
     PLAN_FAULTS_MAX = 3
 };
@@ -33,15 +34,38 @@ enum plan_fault_kind {
     PLAN_FREEZE,    /* it does not run for `length_ns`, and goes on then */
     PLAN_PARTITION, /* nothing gets through to it or from it for `length_ns` */
     PLAN_HANG, /* it answers, and its compute thread does nothing, for 6 s more than `length_ns` */
+    PLAN_CUT_COORDINATOR, /* a partition between it and the coordinator only */
+    PLAN_CUT_PAIR,        /* between it and one other node */
+    PLAN_CUT_ONE_WAY,     /* of one direction between it and a node or the coordinator */
+    PLAN_SPEED,           /* its compute time is multiplied by `factor` from now on */
+    PLAN_LOSE_ALL,        /* PLAN_RESTART for every node at once */
     PLAN_FAULT_KINDS
 };
+
+/* Except at PLAN_ANY_TIME, a fault strikes a node that has just received such a message. */
+enum plan_moment {
+    PLAN_ANY_TIME,
+    PLAN_COLLECTIVE, /* CHUNK */
+    PLAN_SNAPSHOT,   /* FETCH */
+    PLAN_LOAD,       /* STATE */
+    PLAN_EVALUATION, /* EVAL */
+    PLAN_REGROUPING, /* HALT, HISTORY or VIEW */
+    PLAN_MOMENTS
+};
+
+extern const char *const plan_fault_names[PLAN_FAULT_KINDS];
+extern const char *const plan_moment_names[PLAN_MOMENTS];
+extern const char *const plan_reduce_names[REDUCE_RING + 1];
 
 struct plan_fault {
     enum plan_fault_kind kind;
     uint64_t step;     /* when so many are done ... */
     uint64_t delay_ns; /* ... and then so much later */
     uint64_t length_ns;
-    uint32_t victim; /* its place among the members of that moment */
+    uint32_t victim; /* the first running node from this one on */
+    enum plan_moment moment;
+    uint32_t skip; /* messages of that moment that pass first */
+    double factor;
 };
 
 /* What lies under the names of the data files in a node's directory. */
@@ -53,17 +77,19 @@ struct plan_node {
     uint64_t kill_ns;    /* it vanishes, unless the run has begun by then; PLAN_NEVER */
     uint32_t identity;   /* two processes with one identity: somebody copied a machine */
     enum plan_data data;
-    double slowness;                  /* virtual nanoseconds of compute for each float it touches */
+    double sample_ns;                 /* compute time of one sample */
+    double jitter;                    /* a job takes up to this fraction longer */
+    uint32_t unreachable;             /* bit i: no datagram ever passes between it and node i */
     uint64_t stall_from_ns, stall_ns; /* the process does not run: SIGSTOP, a busy machine */
     struct rdt_link_config up, down;
 };
 
-/* The coordinator vanishes, and another one goes on from its newest checkpoint. */
+/* The coordinator vanishes, and another one goes on from the nodes or its newest checkpoint. */
 struct plan_restart {
     uint64_t step;       /* when so many are done; 0: never */
     uint64_t delay_ns;   /* and then so much later */
     uint64_t down_ns;    /* for so long there is none */
-    uint32_t keep_every; /* steps between checkpoints */
+    uint32_t keep_every; /* steps between checkpoints; 0: none */
 };
 
 struct plan_blackout {
@@ -87,6 +113,10 @@ struct plan {
     bool cookies;      /* every address has to prove itself, not only in a crowd */
     uint32_t processes; /* nodes that are started: one may stand in for another, or be too many */
     bool token;         /* who joins must prove himself */
+    enum coord_reduce reduce;
+    bool use_all_nodes; /* no standby */
+    bool full_size;     /* endpoints have the programs' limits instead of small ones */
+    struct rdt_link_config coordinator_link; /* each direction */
     uint64_t coordinator_start_ns;
     struct plan_node node[PLAN_PROCESSES_MAX];
     uint32_t blackouts;
@@ -98,12 +128,11 @@ struct plan {
     uint64_t end_ns;
     uint32_t faults;
     struct plan_fault fault[PLAN_FAULTS_MAX];
-    struct plan_drop drop_up, drop_down;
+    struct plan_drop drop_up, drop_down; /* sent by nodes; by the coordinator */
     struct plan_restart restart;
 };
 
-/* One of the first `problems` problems, or in every seventh seed one of the `rounds` after them. */
-void plan_make(struct plan *plan, uint64_t seed, uint32_t problems, uint32_t rounds);
+void plan_make(struct plan *plan, uint64_t seed);
 void plan_print(const struct plan *plan, FILE *out);
 
 /* `nodes` nodes over links without a fault; every second one has no data. */

@@ -4,34 +4,43 @@
 
 /*
  * Small trainings, and what each must come to: the hash of the weights after every step, computed
- * here by one thread without coordinator, node or network.  One of them stops early.
+ * by one thread without coordinator, node or network.  One of them stops early.
  */
 
 #include <cluster/proto/body.h>
 #include <coordinator/train/coord.h>
 
 enum {
-    PROBLEMS = 8,
-    PROBLEM_ROUNDS = 3,
-    PROBLEMS_ALL = PROBLEMS + PROBLEM_ROUNDS,
-    PROBLEM_STEPS_MAX = 32
+    PROBLEM_STOPS = 5, /* early */
+    PROBLEM_LARGE = 6,
+    PROBLEM_LARGE_ROUNDS = 9,
+    PROBLEM_BUCKETS = 11,
+    PROBLEMS_SEEDED = 12,
+    PROBLEM_LONG = PROBLEMS_SEEDED,
+    PROBLEM_WIDE,  /* 1,024 leaves */
+    PROBLEM_CURVE, /* the same with a large model; last, because its oracle is slow */
+    PROBLEMS_ALL,
+    PROBLEM_STEPS_MAX = 128
 };
 
 struct problem {
-    struct coord_config coord; /* but for nodes and wait_ns */
+    struct coord_config coord; /* but for what the plan decides */
     struct nn_model *model;
     struct nn_dataset *train, *test;
     struct nn_optim local; /* of virtual workers */
     uint8_t *welcome;
-    char hashes[PROBLEM_STEPS_MAX][COMMIT_HASH_TEXT]; /* after step i */
-    uint64_t steps;                                   /* when it is done */
-    uint64_t result;                                  /* the weights after so many are its result */
+    struct nn_normalize normalize;
+    uint64_t hashes[PROBLEM_STEPS_MAX]; /* after step i */
+    double losses[PROBLEM_STEPS_MAX];
+    float *weights;  /* the result */
+    uint64_t steps;  /* when it is done */
+    uint64_t result; /* the weights after so many are its result */
     uint64_t evals;
     double eval_loss[PROBLEM_STEPS_MAX];
     uint64_t eval_correct[PROBLEM_STEPS_MAX];
 };
 
-/* Those from PROBLEMS on average weights in rounds.  Makes problem `idx` with its data files in the
+/* Makes problem `idx` with its data files in the
  * directory `dir`.  Dies when that fails. */
 void problem_open(struct problem *problem, uint32_t idx, const char *dir);
 

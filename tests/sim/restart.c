@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 
-/* The coordinator is killed in mid-run, and another process goes on from its newest checkpoint:
- * what session.c does with files, this does with memory. */
+/* The coordinator is killed in mid-run, and another process goes on from its log and newest
+ * checkpoint: what session.c does with files, this does with memory. */
 
 #include "state.h"
 
@@ -27,16 +27,16 @@ static float *copy(const float *floats, size_t count)
     return out;
 }
 
-void restart_save(struct world *world, struct save *save)
+static void save_checkpoint(void *context, struct save *save)
 {
+    struct world *world = context;
     struct checkpoint *kept = &world->checkpoint;
 
     restart_close(world);
     kept->step = save->step;
-    kept->evaluated = save->evaluated;
+    kept->scores = world->saving;
     kept->weights = copy(save->weights, nn_model_parameters(world->problem->coord.model));
     kept->optimizer = copy(save->optimizer, optimizer_floats(world));
-    kept->best = save->best;
     if (save->best_weights)
         kept->best_weights = copy(save->best_weights, nn_model_parameters(world->problem->model));
     save->outcome = SAVE_DONE;
@@ -55,47 +55,40 @@ void restart_apply(struct world *world)
 {
     const struct plan_restart *plan = &world->plan->restart;
 
-    if (world->restarts_coordinator || plan->step == 0 || world->steps < plan->step ||
-        !world->coordinator.running || world->coordinator.exited)
+    if (world->back_at || plan->step == 0 || world->furthest < plan->step ||
+        !machine_is_alive(world->coordinator))
         return;
     if (world->crash_at == 0)
         world->crash_at = world->now + plan->delay_ns;
     if (world->now < world->crash_at)
         return;
-    world->restarts_coordinator++;
     world->back_at = world->now + plan->down_ns + 1; /* this turn is over */
-    world_end_member(world, &world->coordinator);
-    coord_free(world->coord);
-    world->coord = NULL;
-}
-
-/* Evaluations that were recorded when the run was where the checkpoint is. */
-static uint64_t evals_at(const struct world *world, const struct checkpoint *kept)
-{
-    const uint64_t epoch = schedule_epoch_steps(&world->problem->coord.schedule);
-
-    if (!world->problem->coord.test)
-        return 0;
-    return kept->step / epoch - (kept->step > 0 && kept->step % epoch == 0 && !kept->evaluated);
+    verdict_on_event(world->coordinator, "kill", world->now);
+    machine_close(world->coordinator);
 }
 
 void restart_config(struct world *world, struct coord_config *config)
 {
     const struct checkpoint *kept = &world->checkpoint;
 
-    config->keeps = world->plan->restart.step > 0;
-    config->keep_every = world->plan->restart.keep_every;
-    if (world->restarts_coordinator == 0)
+    config->save =
+        world->plan->restart.step > 0 || world->plan->end == PLAN_STOP ? save_checkpoint : NULL;
+    config->save_context = world;
+    config->save_every = world->plan->restart.keep_every;
+    if (world->coordinator->restarts == 0)
         return;
-    config->run_id += world->restarts_coordinator;
-    config->nodes = world->plan->min_nodes;
+    config->lifecycle.members.run_id++;
+    config->lifecycle.nodes = world->plan->min_nodes;
     config->step = kept->step;
-    config->evaluated = kept->evaluated;
+    config->scores = kept->scores;
     config->start_weights = kept->weights;
     config->start_optimizer = kept->optimizer;
-    config->start_best = kept->best;
     config->start_best_weights = kept->best_weights;
-    world->steps = kept->step;
-    world->evals = evals_at(world, kept);
+    config->resumed = true;
+    config->logged_steps = world->steps;
+    config->logged_hash = world->logged[world->steps];
+    config->logged_previous_hash = world->steps > 0 ? world->logged[world->steps - 1] : 0;
+    world->evals = kept->scores.last.step / schedule_epoch_steps(&config->schedule);
+    world->from_nodes = kept->step == 0 && world->steps > 0;
     world->tally->coordinators_resumed += kept->step > 0;
 }

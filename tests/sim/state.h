@@ -2,12 +2,13 @@
 #ifndef TESTS_SIM_STATE_H
 #define TESTS_SIM_STATE_H
 
-/* What the parts of one simulated run share: world.c (processes, verdict) and network.c. */
+/* What the parts of one simulated run share. */
 
 #include "member.h"
 #include "world.h"
 
 #include <node/worker.h>
+#include <rdt/core/util/timers.h>
 
 enum { TRAIN_MAX = 65507 };
 
@@ -21,9 +22,35 @@ struct quiet {
 /* The newest checkpoint of the run. */
 struct checkpoint {
     uint64_t step;
-    bool evaluated;
-    struct best_state best;
+    struct scores scores;
     float *weights, *optimizer, *best_weights; /* NULL: none */
+};
+
+/* A node or the coordinator, across restarts of its process. */
+struct machine {
+    struct world *world;
+    uint32_t idx;
+    char name[16];
+    struct sim_member member;
+    struct worker *worker;
+    struct data_store store;
+    struct token token;
+    struct rdt_link *up, *down;        /* to and from the switch */
+    struct quiet quiet_up, quiet_down; /* between it and the coordinator */
+    uint32_t restarts;
+    bool started, killed, left, dark, stalled;
+    uint64_t frozen_until, dark_until;
+    uint64_t chunk_bytes;
+};
+
+/* The progress of a planned fault. */
+struct fault {
+    uint64_t at_ns; /* 0: not yet known */
+    uint32_t seen;  /* messages of its moment */
+    bool done;
+    struct machine *victim;
+    const struct machine *from, *to; /* a cut: nothing passes this way ... */
+    uint64_t until_ns;               /* ... before this time */
 };
 
 struct world {
@@ -35,33 +62,30 @@ struct world {
     struct world_outcome *outcome;
     uint64_t now;
     struct coord *coord;
-    struct token token, tokens[PLAN_PROCESSES_MAX];
-    struct member coordinator;
-    struct worker *workers[PLAN_PROCESSES_MAX];
-    struct data_store stores[PLAN_PROCESSES_MAX];
-    struct member nodes[PLAN_PROCESSES_MAX];
-    uint32_t restarts[PLAN_PROCESSES_MAX];
-    bool started[PLAN_PROCESSES_MAX], killed[PLAN_PROCESSES_MAX];
-    struct rdt_link *up[PLAN_PROCESSES_MAX], *down[PLAN_PROCESSES_MAX];
-    bool dark[PLAN_PROCESSES_MAX], stalled[PLAN_PROCESSES_MAX];
-    struct quiet quiet_up[PLAN_PROCESSES_MAX], quiet_down[PLAN_PROCESSES_MAX];
-    bool unlucky; /* a link lost many datagrams in a row, for as long as death takes */
+    struct machine *machines, *coordinator; /* the nodes, then the coordinator */
+    struct timers turns, uplinks;           /* when each machine, and its uplink, is next due */
+    uint64_t planned_ns;                    /* when the plan must next be looked at */
+    struct world_meter meter;
+    uint64_t logged[PROBLEM_STEPS_MAX + 1]; /* hash recorded after so many steps */
+    uint64_t furthest;                      /* steps ever recorded */
+    struct applied {
+        uint64_t run_id, view, hash;
+    } applied[PROBLEM_STEPS_MAX]; /* by the last node to take each step */
+    struct scores saving;         /* of the checkpoint being written */
+    bool from_nodes; /* resumed without a checkpoint, and not rewound to the start since */
+    bool unlucky;    /* a link lost many datagrams in a row, for as long as death takes */
     uint64_t sent_up, sent_down; /* datagrams */
     uint64_t steps, evals;       /* recorded */
     bool end_due, end_done;      /* of plan->end */
-    bool fault_done[PLAN_FAULTS_MAX];
-    uint64_t fault_at[PLAN_FAULTS_MAX]; /* 0: its step is not done yet */
-    uint64_t frozen_until[PLAN_PROCESSES_MAX], dark_until[PLAN_PROCESSES_MAX];
-    bool left[PLAN_PROCESSES_MAX];
+    struct fault faults[PLAN_FAULTS_MAX];
     uint32_t left_at_end; /* nodes, before the coordinator said goodbye */
     uint64_t lost_ns;     /* when a node was last killed or told to leave; 0: never */
     struct checkpoint checkpoint;
-    uint32_t restarts_coordinator;
     uint64_t crash_at, back_at; /* of the coordinator; 0: not known yet, it never went */
     uint64_t garbage_left, garbage_next, random;
     uint8_t sample[2048]; /* a datagram that went to `sample_to`, for damaged copies */
     struct rdt_arrival sample_arrival;
-    struct member *sample_to;
+    struct machine *sample_to;
 };
 
 /* For nodes to come back, and for the run to wait. */
@@ -72,29 +96,38 @@ __attribute__((format(printf, 2, 3))) void world_fail(struct world *world, const
 /* Folds bytes into the trace. */
 void world_fold(struct world *world, const void *bytes, size_t len);
 
-struct rdt_addr world_node_addr(uint32_t idx);
-struct rdt_addr world_coordinator_addr(void);
+/* ---------- machine.c ---------- */
+
+/* Starts its process, after killing the previous one. */
+void machine_start(struct machine *machine);
+void machine_kill(struct machine *machine);
+void machine_close(struct machine *machine);
+bool machine_is_alive(const struct machine *machine);
+struct machine *machine_named(const struct world *world, const char *name);
+
+/* Call after anything that may have changed its deadlines. */
+void machine_schedule(const struct machine *machine);
 
 /* ---------- faults.c ---------- */
 
+void faults_on_message(struct machine *node, enum message_kind kind);
 void faults_apply(struct world *world);
-/* The next moment at which one begins or ends; UINT64_MAX: none. */
-uint64_t faults_next(const struct world *world);
-void world_end_member(struct world *world, struct member *member);
-/* Kills a node and starts it anew, as another process under the same address. */
-void world_restart_node(struct world *world, uint32_t idx);
-bool world_is_gathering(const struct world *world);
-/* The process of a node that the coordinator knows. */
-uint32_t world_process(const struct world *world, const char *name);
+bool faults_cut(const struct machine *from, const struct machine *to);
 
 /* ---------- verdict.c ---------- */
 
+struct stepper;
+
+/* For struct host_client; `state` is a struct machine. */
+void verdict_on_event(void *state, const char *text, uint64_t now_ns);
+void verdict_on_record(void *state, const void *bytes, uint64_t now_ns);
+
+void verdict_on_applied(struct machine *node, const struct stepper *stepper);
 void verdict(struct world *world);
 
 /* ---------- restart.c ---------- */
 
 void restart_apply(struct world *world); /* kills the coordinator when it is time */
-void restart_save(struct world *world, struct save *save);
 void restart_config(struct world *world, struct coord_config *config);
 void restart_close(struct world *world);
 
@@ -104,11 +137,13 @@ void network_open(struct world *world);
 void network_close(struct world *world);
 void network_change(struct world *world); /* blackouts that begin or end now */
 void network_judge(struct world *world);  /* sets `unlucky`; also done as time passes */
-void network_deliver(struct world *world);
 void network_throw_garbage(struct world *world);
 
-/* Sends what a member has to send: node `idx`, or the coordinator. */
-void network_send_up(struct world *world, uint32_t idx);
-void network_send_down(struct world *world);
+struct rdt_addr network_addr(uint32_t idx);
+
+/* A datagram's three moves: into its sender's uplink, into its receiver's downlink, and out. */
+void network_send(struct machine *from);
+void network_switch(struct machine *from);
+void network_deliver(struct machine *to);
 
 #endif

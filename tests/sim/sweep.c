@@ -9,7 +9,7 @@
 enum {
     OPENING = 3, /* datagrams of a handshake and its answer, each way */
     SMALL = 0,   /* problem whose messages fit a datagram or two */
-    LARGE = 6,   /* whose weights wait for a landing and a grant */
+    LARGE = 6,   /* whose gradient and state take several large messages */
     WAYS = 3     /* up, down, both */
 };
 
@@ -116,7 +116,7 @@ bool sweep_run(const struct problem *problems, const struct world_files *files, 
 {
     static const struct {
         uint32_t problem, nodes;
-    } runs[] = {{SMALL, 1}, {SMALL, 2}, {LARGE, 1}};
+    } runs[] = {{SMALL, 1}, {SMALL, 2}, {LARGE, 2}};
     bool ok = true;
 
     for (size_t i = 0; i < sizeof runs / sizeof runs[0]; i++) {

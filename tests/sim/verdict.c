@@ -1,20 +1,173 @@
 /* SPDX-License-Identifier: MIT */
 
-/* A run is over: did it end as it had to, and with what it had to come to? */
+/* Checks a run against the oracle, while it runs and when it has ended. */
 
 #include "state.h"
 
+#include <node/train/stepper.h>
+
 #include <inttypes.h>
+#include <math.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* Silence for 2.5 s is death, and goodbyes take up to 2 s. */
 static const uint64_t noticed_within = 6ull * 1000000000;
 
+/* A ring adds in another order than the oracle.  Every other schedule must be exact. */
+static const double ring_tolerance = 1e-4;
+
+static bool is_ring(const struct world *world)
+{
+    return world->plan->reduce == REDUCE_RING;
+}
+
+static bool agrees(const struct world *world, double value, double expected)
+{
+    return fabs(value - expected) <= (is_ring(world) ? ring_tolerance : 0);
+}
+
+/* ---------- while it runs ---------- */
+
+/* Nodes that are there or will be back; two processes with one identity can be one member only. */
+static uint32_t nodes_left(const struct world *world)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < world->plan->processes; i++) {
+        const uint32_t twin = world->plan->node[i].identity;
+
+        count += machine_is_alive(&world->machines[i]) &&
+                 (twin == i || !machine_is_alive(&world->machines[twin]));
+    }
+    return count;
+}
+
+static bool starts(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+void verdict_on_event(void *state, const char *text, uint64_t now_ns)
+{
+    const struct machine *machine = state;
+    struct world *world = machine->world;
+    struct tally *tally = world->tally;
+
+    tally->waits += starts(text, "waiting ");
+    tally->resumed += starts(text, "resumed ");
+    tally->refused += starts(text, "refused ");
+    tally->links_lost += starts(text, "link-lost ");
+    tally->stragglers += starts(text, "straggler ");
+    tally->standby += starts(text, "standby ");
+    tally->rewinds += starts(text, "rewound ");
+    tally->stuck += strstr(text, " reason=stuck ") != NULL;
+    if (starts(text, "view "))
+        world->planned_ns = now_ns;
+    if (starts(text, "end "))
+        world->left_at_end = nodes_left(world);
+    /* No simulated process violates the protocol, so none may be accused of it. */
+    if (strstr(text, "protocol") || (starts(text, "disconnect ") && !strstr(text, "refused by")))
+        world_fail(world, "%s: %s", machine->name, text);
+    if (world->verbose)
+        printf("%10.6f %s: %s\n", (double)(now_ns - world->plan->epoch_ns) / 1e9, machine->name,
+               text);
+}
+
+static void move_to(struct world *world, uint64_t steps, const char *hash)
+{
+    world->steps = steps;
+    world->logged[steps] = strtoull(hash, NULL, 16);
+    world->from_nodes &= steps > 0;
+    if (steps > world->furthest)
+        world->furthest = steps;
+    if (steps > 0 && !is_ring(world) && world->logged[steps] != world->problem->hashes[steps - 1])
+        world_fail(world, "weights differ from the oracle's after %" PRIu64 " steps", steps);
+    world->planned_ns = world->now;
+}
+
+static void on_step(struct world *world, const struct record *record)
+{
+    if (record->step != world->steps || record->step >= world->problem->steps) {
+        world_fail(world, "step %" PRIu64 " recorded after %" PRIu64 " steps", record->step,
+                   world->steps);
+        return;
+    }
+    if (!agrees(world, record->loss, world->problem->losses[record->step]))
+        world_fail(world, "the loss of step %" PRIu64 " differs from the oracle's", record->step);
+    world->outcome->repeated += record->step < world->furthest;
+    move_to(world, record->step + 1, record->hash);
+    world->tally->steps++;
+    if (world->plan->end == PLAN_STOP && world->steps == world->plan->end_step)
+        world->end_due = true;
+}
+
+static void on_eval(struct world *world, const struct record *record)
+{
+    const uint64_t at = world->evals++;
+
+    world->tally->evals++;
+    if (at >= world->problem->evals || at != record->epoch)
+        world_fail(world, "epoch %" PRIu32 " evaluated after %" PRIu64 " evaluations",
+                   record->epoch, at);
+    else if (record->correct != world->problem->eval_correct[at] ||
+             !agrees(world, record->loss, world->problem->eval_loss[at]))
+        world_fail(world, "evaluation %" PRIu64 " differs from the oracle's", at);
+}
+
+void verdict_on_record(void *state, const void *bytes, uint64_t now_ns)
+{
+    struct world *world = ((struct machine *)state)->world;
+    const struct record *record = bytes;
+
+    world_fold(world, &now_ns, sizeof now_ns);
+    world_fold(world, record->hash, strlen(record->hash));
+    if (record->kind == RECORD_STEP) {
+        on_step(world, record);
+    } else if (record->kind == RECORD_EVAL) {
+        on_eval(world, record);
+    } else if (record->kind == RECORD_SAVE) {
+        world->saving = record->scores;
+    } else if (record->kind == RECORD_POSITION) {
+        if (record->step > world->steps)
+            world_fail(world, "the log skips to step %" PRIu64, record->step);
+        move_to(world, record->step, record->hash);
+        world->evals =
+            record->scores.last.step / schedule_epoch_steps(&world->problem->coord.schedule);
+    }
+}
+
+void verdict_on_applied(struct machine *node, const struct stepper *stepper)
+{
+    struct world *world = node->world;
+    const uint64_t step = stepper->work.step;
+    const struct applied own = {stepper->uplink->run_id, stepper->uplink->view, stepper->hash};
+    struct applied *other = &world->applied[step];
+    struct world_step *first = &world->outcome->steps[step];
+
+    if (!is_ring(world) && own.hash != world->problem->hashes[step])
+        world_fail(world, "%s differs from the oracle after step %" PRIu64, node->name, step);
+    if (other->run_id == own.run_id && other->view == own.view && other->hash != own.hash)
+        world_fail(world, "%s differs from its peers after step %" PRIu64, node->name, step);
+    *other = own;
+    world->meter.at_ns = world->now;
+    if (first->group.size == 0)
+        *first = (struct world_step){.meter = world->meter, .group = stepper->view.group};
+    if (node->idx == 0)
+        first->share = stepper->work.share.count;
+    if (stepper->view.group.size > 1) {
+        world->tally->schedules[stepper->view.group.schedule]++;
+        world->tally->bucketed += stepper->buckets_count > 1;
+    }
+}
+
+/* ---------- at the end ---------- */
+
 /* The run ended for want of nodes, of which so many are left: rightly?  It has said goodbye to
  * them, so they are counted when it gave up. */
 static int expected_code(const struct world *world)
 {
-    const int code = world->coordinator.code;
+    const int code = world->coordinator->member.code;
     const bool all = world->steps == world->problem->steps;
 
     /* What ends a run after its last step finds it over. */
@@ -23,26 +176,36 @@ static int expected_code(const struct world *world)
     if (world->left_at_end < world->plan->min_nodes && code == 6)
         return 6;
     /* Who resumes may find too few nodes left to begin. */
-    if (world->restarts_coordinator > 0 && world->left_at_end < world->plan->min_nodes && code == 3)
+    if (world->coordinator->restarts > 0 && world->left_at_end < world->plan->min_nodes &&
+        code == 3)
         return 3;
     return world->plan->end == PLAN_STOP && world->end_done ? 4 : 0;
 }
 
-/* The weights that a run which is done leaves behind. */
-static void check_result(struct world *world)
+/* The weights that a run leaves behind. */
+static void check_result(struct world *world, bool is_done)
 {
     const struct problem *problem = world->problem;
-    char hash[COMMIT_HASH_TEXT];
+    const float *weights = coord_result(world->coord);
+    const size_t count = nn_model_parameters(problem->model);
+    const uint64_t steps = is_done ? problem->result : coord_steps(world->coord);
 
-    nn_weights_hash(coord_result(world->coord), nn_model_parameters(problem->model), hash);
-    if (strcmp(hash, problem->hashes[problem->result - 1]) != 0)
-        world_fail(world, "the result is not the weights after %" PRIu64 " steps", problem->result);
+    world->outcome->weights_hash = nn_hash64(weights, count * sizeof *weights);
+    if (steps > 0 && world->outcome->weights_hash != world->logged[steps])
+        world_fail(world, "the result is not the weights after %" PRIu64 " steps", steps);
+    if (!is_done)
+        return;
+    for (size_t i = 0; i < count; i++)
+        if (!agrees(world, (double)weights[i], (double)problem->weights[i]))
+            world_fail(world, "weight %zu differs from the oracle's", i);
     world->tally->no_better += problem->result < problem->steps;
+    world->tally->resumed_from_nodes += world->from_nodes;
+    world->tally->resumed_best += world->from_nodes && problem->result < problem->steps;
 }
 
 static void check_end(struct world *world)
 {
-    const struct member *coordinator = &world->coordinator;
+    const struct sim_member *coordinator = &world->coordinator->member;
     const int expected = expected_code(world);
 
     if (coordinator->code != expected)
@@ -52,12 +215,13 @@ static void check_end(struct world *world)
         world_fail(world, "%" PRIu64 " steps recorded", world->steps);
     if (expected == 0 && world->evals != world->problem->evals)
         world_fail(world, "%" PRIu64 " evaluations recorded", world->evals);
-    if (coordinator->code == 0)
-        check_result(world);
-    if (coord_steps(world->coord) != world->steps)
+    check_result(world, coordinator->code == 0);
+    if (expected == EXIT_STOPPED && world->checkpoint.step != world->steps)
+        world_fail(world, "stopped without a checkpoint of step %" PRIu64, world->steps);
+    if (expected != EXIT_NOT_STARTED && coord_steps(world->coord) != world->steps)
         world_fail(world, "%" PRIu64 " steps committed, %" PRIu64 " recorded",
                    coord_steps(world->coord), world->steps);
-    if (expected == 6 && !world->unlucky && world->restarts_coordinator == 0 &&
+    if (expected == 6 && !world->unlucky && world->coordinator->restarts == 0 &&
         world->now - world->lost_ns > noticed_within + world_wait_ns)
         world_fail(world, "the death was noticed after %.1f s",
                    (double)(world->now - world->lost_ns) / 1e9 - (double)world_wait_ns / 1e9);
@@ -70,12 +234,12 @@ static void check_end(struct world *world)
 
 static void check_data(struct world *world, const struct coord_node *node)
 {
-    uint32_t idx = world_process(world, node->name);
+    uint32_t idx = machine_named(world, node->name)->idx;
     bool own = world->plan->node[idx].data == PLAN_DATA_RIGHT;
 
     /* Who was sent samples, was lost and came back may have all by now. */
     if (own != node->has_train &&
-        (own || (node->samples_sent == 0 && world->restarts_coordinator == 0)))
+        (own || (node->samples_sent == 0 && world->coordinator->restarts == 0)))
         world_fail(world, "%s says it has the data: %d", node->name, node->has_train);
     if (own && node->has_test && node->samples_sent > 0)
         world_fail(world, "%s has the data and was sent samples", node->name);
@@ -84,14 +248,13 @@ static void check_data(struct world *world, const struct coord_node *node)
 
 static void check_nodes(struct world *world)
 {
-    for (size_t i = 0; i < coord_nodes(world->coord); i++) {
-        struct coord_node node = coord_node(world->coord, i);
+    const struct roster *roster = coord_roster(world->coord);
 
-        check_data(world, &node);
-    }
+    for (size_t i = 0; i < roster->rows_count; i++)
+        check_data(world, &roster->rows[i]);
     for (uint32_t i = 0; i < world->plan->processes; i++) {
-        const struct member *node = &world->nodes[i];
-        const bool may_stop = world->left[i] && node->code == WORKER_STOPPED;
+        const struct sim_member *node = &world->machines[i].member;
+        const bool may_stop = world->machines[i].left && node->code == WORKER_STOPPED;
 
         if (node->exited && node->code != WORKER_DONE && !may_stop)
             world_fail(world, "node %" PRIu32 " exited with %d: %s", i, node->code, node->text);

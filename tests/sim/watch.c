@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "watch.h"
 
-#include <cluster/util/hash.h>
+#include <nn/nn.h>
 #include <rdt/core/endpoint/endpoint.h>
 #include <rdt/core/util/bytes.h>
 
@@ -45,6 +45,8 @@ bool watch_arrival(struct watch *watch, struct rdt_endpoint *ep, const struct rd
 
 void watch_action(struct watch *watch, const struct action *action)
 {
+    const void *lent = action->owned ? NULL : action->body;
+
     if (action->kind != ACT_SEND || !action->user)
         return;
     if (watch->loans_count == WATCH_LOANS_MAX) {
@@ -54,9 +56,9 @@ void watch_action(struct watch *watch, const struct action *action)
     watch->loans[watch->loans_count++] =
         (struct watch_loan){.conn = action->conn,
                             .user = action->user,
-                            .body = action->body,
+                            .body = lent,
                             .len = action->body_len,
-                            .hash = hash64(action->body, action->body_len)};
+                            .hash = lent ? nn_hash64(lent, action->body_len) : 0};
 }
 
 static void on_released(struct watch *watch, const struct input *input)
@@ -66,7 +68,7 @@ static void on_released(struct watch *watch, const struct input *input)
 
         if (loan->user != input->user || !same(loan->conn, input->conn))
             continue;
-        if (hash64(loan->body, loan->len) != loan->hash)
+        if (loan->body && nn_hash64(loan->body, loan->len) != loan->hash)
             fault(watch, "a body was changed before it came back");
         watch->loans[i] = watch->loans[--watch->loans_count];
         watch->releases++;

@@ -11,11 +11,11 @@
  *   - when all connections are over, all memory of the pool is free.
  */
 
-#include <cluster/runtime/step.h>
+#include <cluster/runtime/wire.h>
 
 struct rdt_endpoint;
 
-enum { WATCH_LOANS_MAX = 1024, WATCH_SLOTS = 32 /* connections of an endpoint */ };
+enum { WATCH_LOANS_MAX = 1024, WATCH_SLOTS = WIRE_SLOTS /* connections of an endpoint */ };
 
 struct watch_loan {
     struct rdt_conn conn;

@@ -20,12 +20,32 @@ struct tally {
     uint64_t retransmits, spurious, ptos, rejected; /* as the endpoints saw it */
     uint64_t deaths, releases;
     uint64_t stops, stops_early, done, too_few;
-    uint64_t cookies, resets, restarts;
-    uint64_t kills, leaves, freezes, partitions, hangs, stuck, late_used, waits, resumed;
+    uint64_t cookies, resets;
+    uint64_t faults[PLAN_FAULT_KINDS][PLAN_MOMENTS];
+    uint64_t schedules[ROUTE_SCHEDULES], bucketed; /* steps that a node took with peers */
+    uint64_t unreachable, relayed, links_lost, stragglers, standby, rewinds, histories;
+    uint64_t resumed_from_nodes, resumed_best; /* without a checkpoint; and with early stopping */
+    uint64_t stuck, late_used, waits, resumed;
     uint64_t checkpoints, coordinators_resumed;
     uint64_t no_better; /* runs that ended for it */
     uint64_t steps, evals, rounds;
     uint64_t virtual_ms;
+};
+
+/* Counters since the start of a run. */
+struct world_meter {
+    uint64_t at_ns;
+    uint64_t node_bytes;         /* UDP payload that all nodes have sent */
+    uint64_t coordinator_bytes;  /* sent and received */
+    uint64_t coordinator_work;   /* inputs and actions of its step function */
+    uint64_t coordinator_cpu_ns; /* real time in its step function; only with plan.full_size */
+};
+
+/* When the first node applied a step. */
+struct world_step {
+    struct world_meter meter;
+    struct route_group group;
+    uint32_t share; /* leaves of node 0 */
 };
 
 struct world_outcome {
@@ -34,6 +54,11 @@ struct world_outcome {
     uint64_t trace;    /* hash of every datagram delivered, when and where */
     uint64_t taken_ns; /* virtual */
     uint64_t sent_up, sent_down;
+    uint64_t weights_hash;
+    uint64_t repeated; /* steps recorded more than once */
+    uint64_t chunk_bytes,
+        chunk_bytes_max; /* of floats sent to peers: by all nodes, by the busiest */
+    struct world_step steps[PROBLEM_STEPS_MAX];
 };
 
 /* Directories of data files: those of the problems, and others under the same names. */

@@ -1,0 +1,244 @@
+/* SPDX-License-Identifier: MIT */
+
+/* Starts and ends the processes of a run, and observes their step functions. */
+
+#include "state.h"
+#include "tests/regions.h"
+
+#include <node/train/stepper.h>
+
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+static const uint64_t second = 1000000000;
+
+enum { SMALL_CONNECTIONS = 32, SMALL_POOL = 4 << 20, SOCKET_BUFFER = 4 << 20 };
+
+/* ---------- the coordinator ---------- */
+
+static struct lifecycle *life_of(const void *state)
+{
+    return coord_lifecycle(((const struct machine *)state)->world->coord);
+}
+
+static uint64_t cpu_ns(const struct world *world)
+{
+    struct timespec time = {0};
+
+    if (world->plan->full_size)
+        clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+    return (uint64_t)time.tv_sec * second + (uint64_t)time.tv_nsec;
+}
+
+static void coordinator_step(void *state, const struct input *input, uint64_t now_ns,
+                             struct actions *out)
+{
+    struct world *world = ((struct machine *)state)->world;
+    const uint64_t before_ns = cpu_ns(world);
+
+    lifecycle_step(life_of(state), input, now_ns, out);
+    world->meter.coordinator_cpu_ns += cpu_ns(world) - before_ns;
+    world->meter.coordinator_work += (input->kind != IN_TIME) + out->count;
+    world->tally->relayed += input->kind == IN_MESSAGE && input->head.kind == MSG_CHUNK;
+}
+
+static uint64_t coordinator_deadline(const void *state)
+{
+    return lifecycle_deadline(life_of(state));
+}
+
+static void coordinator_run(void *state, void *job)
+{
+    lifecycle_run(life_of(state), job);
+}
+
+static void open_coordinator(struct world *world, struct token *token, struct member_config *member)
+{
+    const struct plan *plan = world->plan;
+    struct coord_config config = world->problem->coord;
+
+    config.lifecycle.nodes = plan->nodes;
+    config.lifecycle.min_nodes = plan->min_nodes;
+    config.lifecycle.wait_ns = world_wait_ns;
+    config.lifecycle.members.stuck_ns = 5 * second;
+    config.lifecycle.members.token = token;
+    config.reduce = plan->reduce;
+    config.use_all_nodes = plan->use_all_nodes;
+    restart_config(world, &config);
+    if (coord_open(&world->coord, &config) < 0)
+        abort();
+    member->client.step = coordinator_step;
+    member->client.deadline = coordinator_deadline;
+    member->client.run = coordinator_run;
+    member->jitter = 50; /* a checkpoint is written while steps go on */
+    world->tally->tokens += plan->token;
+    world->tally->late_coordinators += plan->coordinator_start_ns > 10 * second;
+}
+
+/* ---------- nodes ---------- */
+
+static void node_step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
+{
+    struct machine *node = state;
+
+    if (input->kind == IN_MESSAGE) {
+        if (node->world->verbose && input->head.kind != MSG_CHUNK)
+            printf("%10.6f %s receives %s\n", (double)(now_ns - node->world->plan->epoch_ns) / 1e9,
+                   node->name, message_name(input->head.kind));
+        node->world->tally->histories += input->head.kind == MSG_HISTORY;
+        faults_on_message(node, input->head.kind);
+    }
+    worker_step(node->worker, input, now_ns, out);
+    for (size_t i = 0; i < out->count; i++)
+        if (out->items[i].kind == ACT_SEND && out->items[i].head.kind == MSG_CHUNK)
+            node->chunk_bytes += out->items[i].body_len - COLLECTIVE_HEADER;
+}
+
+static uint64_t node_deadline(const void *state)
+{
+    return worker_deadline(((const struct machine *)state)->worker);
+}
+
+static void node_run(void *state, void *job)
+{
+    struct machine *node = state;
+
+    worker_run(node->worker, job);
+    if (((const struct job *)job)->kind == JOB_APPLY)
+        verdict_on_applied(node, ((const struct stepper_job *)job)->stepper);
+}
+
+static void open_node(struct machine *node, struct token *token, struct member_config *member)
+{
+    const struct world *world = node->world;
+    const struct plan_node *plan = &world->plan->node[node->idx];
+    const char *const dirs[] = {
+        [PLAN_DATA_RIGHT] = world->files->right, [PLAN_DATA_WRONG] = world->files->wrong};
+    struct worker_config config = {.peers = {network_addr(world->coordinator->idx)},
+                                   .peers_count = 1,
+                                   .instance = member->seed - node->idx + plan->identity,
+                                   .threads = 1,
+                                   .data_dir = dirs[plan->data],
+                                   .store = &node->store,
+                                   .token = token,
+                                   .wait_ns = UINT64_MAX};
+
+    memcpy(config.name, node->name, sizeof node->name);
+    if (worker_open(&node->worker, &config) < 0)
+        abort();
+    member->client.step = node_step;
+    member->client.deadline = node_deadline;
+    member->client.run = node_run;
+    member->sample_ns = plan->sample_ns;
+    member->jitter = plan->jitter;
+    world->tally->late_nodes += plan->start_ns > world->plan->coordinator_start_ns;
+    world->tally->without_data += plan->data == PLAN_DATA_NONE;
+    world->tally->with_wrong_data += plan->data == PLAN_DATA_WRONG;
+    world->tally->copied += plan->identity != node->idx;
+    world->tally->stand_ins += node->idx >= world->plan->nodes && plan->identity == node->idx;
+}
+
+/* ---------- both ---------- */
+
+static struct rdt_config transport_of(const struct plan *plan, bool is_node)
+{
+    struct rdt_config config = host_transport_config(is_node ? PEERS_LINKS_MAX : MEMBERS_MAX);
+
+    config.listen = true;
+    config.cookies = plan->cookies ? RDT_COOKIES_ALWAYS : RDT_COOKIES_AUTO;
+    config.cc = plan->cc;
+    config.datagram_max = 1452;
+    if (plan->full_size) {
+        config.receive_buffer_bytes = SOCKET_BUFFER;
+    } else {
+        config.allocator = regions_allocator();
+        config.busy_max = plan->busy_max;
+        config.connections_max = SMALL_CONNECTIONS;
+        config.pool_bytes = SMALL_POOL;
+    }
+    return config;
+}
+
+void machine_start(struct machine *machine)
+{
+    static const char secret[] = "known to all of them";
+    struct world *world = machine->world;
+    const bool is_node = machine != world->coordinator;
+    struct token *token = world->plan->token ? &machine->token : NULL;
+    uint8_t token_seed[TOKEN_SEED] = {0};
+    struct member_config member = {
+        .name = machine->name,
+        .addr = network_addr(machine->idx),
+        .transport = transport_of(world->plan, is_node),
+        .client = {.state = machine, .on_event = verdict_on_event, .on_record = verdict_on_record}};
+
+    machine_close(machine);
+    machine->restarts += machine->started;
+    machine->started = true;
+    machine->frozen_until = 0;
+    member.seed =
+        (world->plan->seed << 16) + ((uint64_t)machine->restarts << 12) + machine->idx + 1;
+    memcpy(token_seed, &member.seed, sizeof member.seed);
+    if (token)
+        token_init(token, secret, sizeof secret - 1, token_seed);
+    if (is_node)
+        open_node(machine, token, &member);
+    else
+        open_coordinator(world, token, &member);
+    member_start(&machine->member, &member, world->now);
+    machine->member.watch.stalled_ns = is_node ? world->plan->node[machine->idx].stall_ns : 0;
+    network_send(machine);
+}
+
+void machine_kill(struct machine *machine)
+{
+    struct sim_member *member = &machine->member;
+    struct tally *tally = machine->world->tally;
+    struct rdt_stats stats = {.size = sizeof stats};
+
+    if (!member->running)
+        return;
+    rdt_endpoint_stats(member->ep, &stats);
+    tally->retransmits += stats.datagrams_retransmitted;
+    tally->spurious += stats.spurious;
+    tally->ptos += stats.ptos;
+    tally->rejected += stats.corrupt + stats.malformed + stats.stray;
+    tally->cookies += stats.cookies_sent;
+    tally->resets += stats.resets_sent;
+    tally->deaths += member->watch.deaths;
+    tally->releases += member->watch.releases;
+    member_end(member);
+}
+
+void machine_close(struct machine *machine)
+{
+    machine_kill(machine);
+    worker_free(machine->worker);
+    machine->worker = NULL;
+    data_store_close(&machine->store);
+    if (machine == machine->world->coordinator) {
+        coord_free(machine->world->coord);
+        machine->world->coord = NULL;
+    }
+}
+
+bool machine_is_alive(const struct machine *machine)
+{
+    return machine->member.running && !machine->member.exited;
+}
+
+struct machine *machine_named(const struct world *world, const char *name)
+{
+    return &world->machines[strtoul(name + 1, NULL, 10)];
+}
+
+void machine_schedule(const struct machine *machine)
+{
+    const uint64_t own = machine->member.running ? member_deadline(&machine->member) : UINT64_MAX;
+    const uint64_t arrival = rdt_link_deadline(machine->down);
+    const uint64_t due = own < arrival ? own : arrival;
+
+    /* While it is stalled, datagrams wait in its socket. */
+    timers_set(&machine->world->turns, machine->idx, machine->stalled ? UINT64_MAX : due);
+}
