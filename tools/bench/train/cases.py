@@ -2,7 +2,8 @@
 """The clusters that are measured, and what each is compared with."""
 from dataclasses import dataclass
 
-SIDES = {"gradwire": "Gradwire, all nodes", "ddp": "PyTorch DDP", "default": "Gradwire, defaults", "single": "One node"}
+SIDES = {"gradwire": "Gradwire, all nodes", "batched": "Gradwire, batched", "ddp": "PyTorch DDP",
+         "default": "Gradwire, defaults", "single": "One node"}
 OWN_SIDES = ("gradwire", "default", "single")
 
 
@@ -31,7 +32,7 @@ CASES = {
     "lenet-wifi-2": Case("LeNet-5, wifi, 2 nodes", "lenet", "wifi", (100,) * 2, 40),
     "lenet-wan-4": Case("LeNet-5, wan, 4 nodes", "lenet", "wan", (100,) * 4, 20),
     "lenet-lossy5-4": Case("LeNet-5, lossy5, 4 nodes", "lenet", "lossy5", (100,) * 4, 40),
-    "lenet-lan-2": Case("LeNet-5, lan, 2 nodes", "lenet", "lan", (100,) * 2, 150, OWN_SIDES),
+    "lenet-lan-2": Case("LeNet-5, lan, 2 nodes", "lenet", "lan", (100,) * 2, 150, (*OWN_SIDES, "batched")),
     "cnn-slow-8": Case("CNN, lan, 8 nodes at 15 % of a core", "cnn", "lan", (15,) * 8, 12, OWN_SIDES),
     "cnn-unequal-2": Case("CNN, lan, a full-speed and a quarter-speed node", "cnn", "lan", (100, 25), 12, OWN_SIDES),
 }

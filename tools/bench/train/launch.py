@@ -64,7 +64,7 @@ def run_gradwire(case: Case, side: str, net: network.Network, config: Path,
     run, address = config.with_name("run"), f"{net.address(0)}:7171"
     limits = case.cpu_limits[:1] if side == "single" else case.cpu_limits
     coordinator = [*net.node(0), options.build / "bin/gradwire-coordinator", "train", config, "--out", run]
-    for setting in (["cluster.use_all_nodes=true"] if side == "gradwire" else []) + options.set:
+    for setting in (["cluster.use_all_nodes=true"] if side in ("gradwire", "batched") else []) + options.set:
         coordinator += ["--set", setting]
     if limits == (100,):
         commands = [[*coordinator, "--standalone", "0", "--threads", "1"]]
@@ -75,7 +75,7 @@ def run_gradwire(case: Case, side: str, net: network.Network, config: Path,
                              "--wait", "60", *(["--cpu-limit", str(limit)] if limit < 100 else [])])
     run_together(commands, config.parent)
     warmup, steps = case.length(side)
-    sent = max(row["bytes"] for row in net.counters()[1:])  # the first link also carries the data set
+    sent = max(row["bytes"] for row in net.counters()[1:])  # the first link also carries the coordinator
     return {"sps": training.samples_per_second(run, warmup),
             "vectors": sent / (warmup + steps) / vector_bytes(run / "model.safetensors")}
 
@@ -93,7 +93,7 @@ def measure(case: Case, side: str, seed: int, options: argparse.Namespace) -> di
                      else cleanup.enter_context(tempfile.TemporaryDirectory()))
         config = training.write_config(Path(directory).resolve(), case.model, sum(case.length(side)))
         net = network.up(f"train-{os.getpid()}", len(case.cpu_limits), [f"{link_text(case)},seed={seed}"], "ours",
-                         stay=False, batching=options.batching)
+                         stay=False, batching=side == "batched")
         try:
             result = (run_ddp(case, net, config, options.python) if side == "ddp"
                       else run_gradwire(case, side, net, config, options))

@@ -29,8 +29,8 @@ not pay. By default, Gradwire leaves a node on standby if it would slow the step
 ## Links and traffic
 
 Traffic is what the busiest node sends per step with all nodes in use, in parameter vectors. It includes packet headers
-(about 5 %), acknowledgements and retransmissions. The coordinator's machine is excluded, since it also sends the data
-set. An optimal all-reduce sends 2(N-1)/N vectors. Delays are one-way.
+(about 5 %), acknowledgements and retransmissions. The coordinator's machine is excluded, since it also carries control
+traffic. An optimal all-reduce sends 2(N-1)/N vectors. Delays are one-way.
 
 {traffic}
 
@@ -45,8 +45,9 @@ set. An optimal all-reduce sends 2(N-1)/N vectors. Delays are one-way.
   than on separate machines. `--cpu-limit` models slow machines.
 - DDP uses Gloo over TCP with BBR, float32 gradients, fused optimizers, channels-last convolutions, flushed denormals
   and raised malloc thresholds, without `torch.compile`.
-- The emulator moves UDP and TCP alike, one packet at a time. `--batching` lets it batch UDP, which saves CPU time for
-  Gradwire alone.
+- The emulator moves UDP and TCP alike, one packet at a time. At gigabit rates that saturates the cores, for both
+  systems. For "batched" (all nodes in use) it passes UDP in batches, like a network card with offloads. It cannot do that for TCP,
+  so that column favours Gradwire over DDP.
 
 To repeat it, as root on an idle machine:
 
@@ -96,6 +97,6 @@ def traffic(results: Results) -> str:
 
 
 def write(page: Path, results: Results) -> None:
-    page.write_text(PAGE.format(ddp=comparison(page, results, "ddp", ["gradwire"]),
-                                single=comparison(page, results, "single", ["gradwire", "default"]),
+    page.write_text(PAGE.format(ddp=comparison(page, results, "ddp", ["gradwire", "batched"]),
+                                single=comparison(page, results, "single", ["gradwire", "batched", "default"]),
                                 traffic=traffic(results), setup=tables.setup_table(results.values())))
