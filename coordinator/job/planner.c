@@ -14,9 +14,11 @@ static const double margin = 1.02;
 
 enum { EVERY_SIZE_UP_TO = 16, BISECTIONS = 40 };
 
-static double compute_ns(const struct planner_node *node)
+static double compute_ns(const struct planner_node *node, bool alone)
 {
-    return ceil((double)node->leaves / node->threads) * node->leaf_ns + node->apply_ns;
+    const double leaf_ns = alone && node->alone_leaf_ns > 0 ? node->alone_leaf_ns : node->leaf_ns;
+
+    return ceil((double)node->leaves / node->threads) * leaf_ns + node->apply_ns;
 }
 
 /* Vectors through a rank's link in its busier direction, when it has `own` of `all` partial sums.
@@ -61,7 +63,7 @@ void planner_estimate(const struct planner_problem *problem, struct step_plan *p
                                        spans);
         all += parts[i];
         rtt_ns = fmax(rtt_ns, plan->ranks[i].rtt_ns);
-        plan->compute_ns = fmax(plan->compute_ns, compute_ns(&plan->ranks[i]));
+        plan->compute_ns = fmax(plan->compute_ns, compute_ns(&plan->ranks[i], plan->size == 1));
     }
     for (uint32_t i = 0; i < plan->size; i++)
         transfer_ns = fmax(transfer_ns, 1e9 * vectors_of(plan, i, parts[i], all) *

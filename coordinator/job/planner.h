@@ -14,8 +14,9 @@
 
 struct planner_node {
     uint32_t id;
-    uint32_t threads; /* leaves that it computes at once */
-    double leaf_ns;   /* for that many; > 0 */
+    uint32_t threads;     /* leaves that it computes at once */
+    double leaf_ns;       /* for that many; > 0 */
+    double alone_leaf_ns; /* the same when no exchange competes for its CPU; 0: no different */
     double apply_ns;
     double rtt_ns;
     double rate_bps; /* bytes a second; > 0 */

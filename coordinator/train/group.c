@@ -9,6 +9,8 @@
 /* Unmeasured links count as fast, so that a node gets a trial before it is put on standby. */
 static const double assumed_rate_bps = 1.25e9;
 static const double worthwhile = 1.05;   /* speed-up for which a working plan is changed */
+static const double worth_a_swap = 1.5;  /* the same, when nodes are replaced and state must move */
+static const double contention_max = 2;  /* factor by which exchanging may slow computing */
 static const double rehearsal_error = 2; /* factor by which one cold synthetic leaf may be off */
 static const double run_ns = 5e8, timeout_ns = 1e9, retry_ns = 2e9;
 
@@ -45,16 +47,15 @@ static struct planner_node describe(const struct group *group, const struct rost
                                .threads = group->rounds ? 1 : node->member->threads,
                                .leaf_ns = fmax((double)node->leaf_ns, 1),
                                .apply_ns = (double)node->apply_ns,
+                               .rtt_ns = node->rtt_ns,
                                .rate_bps = has_rate ? (double)node->rate_bps : assumed_rate_bps};
 
     if (node->apply_ns == 0 && out.leaf_ns < rehearsal_error * group->fastest_leaf_ns)
         out.leaf_ns = group->fastest_leaf_ns;
-    /* The nearest peer shows the node's own distance from the network. */
-    for (uint32_t i = 0; i < node->status.links_count; i++) {
-        const double rtt_ns = link_rtt_ns(group, node, &node->status.links[i]);
-
-        out.rtt_ns = i == 0 ? rtt_ns : fmin(out.rtt_ns, rtt_ns);
-    }
+    out.alone_leaf_ns =
+        fmin(out.leaf_ns, fmax((double)node->alone_leaf_ns, out.leaf_ns / contention_max));
+    if (node->status.step < group->step)
+        out.alone_leaf_ns *= worth_a_swap;
     return out;
 }
 
@@ -209,6 +210,16 @@ static void log_relays(struct group *group)
     group->relayed = (ends + 1) / 2;
 }
 
+static bool swaps_nodes(const struct group *group)
+{
+    if (group->candidate.size != group->plan.size || group->plan.size == 1)
+        return false; /* for a single node, `describe` has counted it */
+    for (uint32_t rank = 0; rank < group->plan.size; rank++)
+        if (roster_by_id(group->roster, group->candidate.ranks[rank].id)->view != group->view)
+            return true;
+    return false;
+}
+
 /* A new plan may be revised once before it runs, when its round trips have been measured. */
 static bool should_change(const struct group *group)
 {
@@ -216,19 +227,28 @@ static bool should_change(const struct group *group)
         return true;
     if (group->plan.schedule == ROUTE_RING)
         return group->changes == 1 && group->plan.size > 3;
-    return group->changes < 2 && worthwhile * group->candidate.step_ns < group->plan.step_ns;
+    return group->changes < 2 &&
+           (swaps_nodes(group) ? worth_a_swap : worthwhile) * group->candidate.step_ns <
+               group->plan.step_ns;
 }
 
 /* Fills group->nodes with those that are available, and returns their number. */
-static uint32_t survey(struct group *group)
+static uint32_t survey(struct group *group, uint64_t step)
 {
     uint32_t count = 0;
 
+    group->step = step;
     group->fastest_leaf_ns = INFINITY;
     group->problem.rates_unknown = false;
-    for (const struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
+    for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
         if (node->request != 0)
             continue;
+        /* The nearest peer shows the node's own distance from the network. */
+        for (uint32_t i = 0; node->view == group->view && i < node->status.links_count; i++) {
+            const double rtt_ns = link_rtt_ns(group, node, &node->status.links[i]);
+
+            node->rtt_ns = i == 0 ? rtt_ns : fmin(node->rtt_ns, rtt_ns);
+        }
         group->fastest_leaf_ns = fmin(group->fastest_leaf_ns, fmax((double)node->leaf_ns, 1));
         group->problem.rates_unknown |=
             node->rate_bps == 0 && group->problem.vector_bytes >= RATE_BYTES_MIN;
@@ -242,7 +262,7 @@ static uint32_t survey(struct group *group)
 
 enum group_state group_update(struct group *group, uint64_t step)
 {
-    const uint32_t count = survey(group);
+    const uint32_t count = survey(group, step);
 
     if (count == 0)
         return GROUP_EMPTY;
@@ -330,8 +350,10 @@ void group_retry_standby(struct group *group, uint64_t step, uint64_t load_ns)
     if (group->plan.size == 1)
         group->problem.correction = 1;
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
-        if (node->on_standby || group->plan.size == 1)
+        if (node->on_standby || group->plan.size == 1) {
             node->rate_bps = 0;
+            node->rtt_ns = 0;
+        }
         if (node->on_standby && node->request == 0)
             roster_set_aside(group->roster, node, step);
     }

@@ -21,6 +21,7 @@ struct group {
     bool on_trial;    /* its size is new, and no step has been measured */
     double step_ns;   /* measured; 0: not yet */
     double trial_ns;  /* the slowest step measured since standby nodes were last reconsidered */
+    uint64_t step;    /* that is being planned */
     double fastest_leaf_ns;
     uint64_t retried_ns;
     uint32_t retries;

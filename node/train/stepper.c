@@ -180,7 +180,7 @@ static void start_step(struct stepper *stepper)
         (struct replica_work){stepper->engine->step, {own[0], own[1] - own[0]}, group->size > 1};
     stepper->state = STEPPER_REDUCING;
     stepper->computed = stepper->contributed = stepper->held_idx = 0;
-    stepper->busy_ns = 0;
+    stepper->busy_ns = stepper->uplink->now - stepper->started_ns; /* waiting for samples counts */
     stepper->err = 0;
     for (uint32_t i = 0; i < stepper->buckets_count; i += buckets_per_job(stepper)) {
         const double samples =
