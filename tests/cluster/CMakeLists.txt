@@ -12,3 +12,5 @@ gradwire_test(NAME test_caution SOURCES test_caution.c LIBS cluster LABELS clust
 gradwire_test(NAME test_host SOURCES test_host.c LIBS cluster LABELS cluster e2e threads)
 gradwire_test(NAME test_schedule SOURCES test_schedule.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_text SOURCES test_text.c LIBS cluster LABELS cluster)
+gradwire_test(NAME test_collective SOURCES test_collective.c LIBS collective LABELS cluster)
+gradwire_test(NAME test_training_bodies SOURCES test_training.c LIBS cluster LABELS cluster)

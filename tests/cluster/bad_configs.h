@@ -91,7 +91,8 @@ static const struct bad_config bad_configs[] = {
     {17, "\"optimizer\": {\"name\": \"adam\", \"beta\": 0.1}", NULL, 17, "train.optimizer.beta",
      "closest match is train.optimizer.beta1"},
     {20, "\"node\": 2,", NULL, 20, "cluster.node",
-     "closest match is cluster.nodes (allowed: nodes, min_nodes, wait_s, dead_ms, stuck_s, "
+     "closest match is cluster.nodes (allowed: nodes, min_nodes, use_all_nodes, wait_s, dead_ms, "
+     "stuck_s, "
      "kernel)"},
     {21, "\"minnodes\": 2,", NULL, 21, "cluster.minnodes", "closest match is cluster.min_nodes"},
     {22, "\"wait\": 2,", NULL, 22, "cluster.wait", "closest match is cluster.wait_s"},
@@ -151,8 +152,8 @@ static const struct bad_config bad_configs[] = {
      "65 workers cannot share a batch of 64 (allowed: at most train.batch)"},
     {11, "even */ \"strategy\": \"local\", \"outer\": {\"momentum\": 1},", NULL, 11,
      "train.outer.momentum", "1 is not allowed (allowed: a number from 0 and below 1)"},
-    {11, "even */ \"reduce\": \"ring\",", NULL, 11, "train.reduce",
-     "\"ring\" is not allowed (allowed: star)"},
+    {11, "even */ \"reduce\": \"gossip\",", NULL, 11, "train.reduce",
+     "\"gossip\" is not allowed (allowed: one of auto star mesh tree ring)"},
     {12, "\"epochs\": \"3\",", NULL, 12, "train.epochs",
      "\"3\" is not allowed (allowed: an integer from 1 to 1000000)"},
     {12, "\"epochs\": true,", NULL, 12, "train.epochs", "true is not allowed"},

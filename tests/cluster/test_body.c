@@ -34,7 +34,6 @@ static struct body_welcome welcome_example(void)
                   .targets = 258,
                   .images = "/data/train-images.gz",
                   .labels = "/data/train-labels.gz"},
-        .kernel = "SkylakeX",
         .model = model,
         .model_len = sizeof model - 1,
     };
@@ -81,20 +80,6 @@ static bool ready_decodes(const uint8_t *body, size_t len)
     struct body_ready out;
 
     return body_ready_decode(&out, body, len);
-}
-
-static bool samples_decodes(const uint8_t *body, size_t len)
-{
-    struct body_samples out;
-
-    return body_samples_decode(&out, body, len);
-}
-
-static bool partial_decodes(const uint8_t *body, size_t len)
-{
-    struct body_trailer out;
-
-    return body_partial_decode(&out, 3, body, len);
 }
 
 START_TEST(body__join_round_trip_and_golden_bytes)
@@ -229,7 +214,6 @@ START_TEST(body__welcome_round_trip)
     ck_assert_str_eq(out.train.labels, in.train.labels);
     ck_assert_uint_eq(out.test.count, 0);
     ck_assert_str_eq(out.test.images, "");
-    ck_assert_str_eq(out.kernel, "SkylakeX");
     ck_assert_uint_eq(out.model_len, in.model_len);
     ck_assert_mem_eq(out.model, in.model, in.model_len);
     check_lengths(welcome_decodes, len);
@@ -266,86 +250,43 @@ START_TEST(body__welcome_with_senseless_numbers_is_garbage)
 }
 END_TEST
 
-static const struct body_rounds rounds_example = {.workers = 4,
-                                                  .sync_every = 10,
-                                                  .optimizer = 2,
-                                                  .rate = 1,
-                                                  .lr = 0.5,
-                                                  .momentum = 0.25,
-                                                  .beta1 = 2,
-                                                  .beta2 = 4,
-                                                  .epsilon = 8,
-                                                  .weight_decay = 0,
-                                                  .clip = 16,
-                                                  .rate_factor = 1,
-                                                  .warmup = 258,
-                                                  .rate_every = 3};
+static const struct body_rounds rounds_example = {
+    .workers = 4, .sync_every = 10, .outer_momentum = 0.5};
+static const struct body_optim optim_example = {.optimizer = 2,
+                                                .rate = 1,
+                                                .lr = 0.5,
+                                                .momentum = 0.25,
+                                                .beta1 = 2,
+                                                .beta2 = 4,
+                                                .epsilon = 8,
+                                                .weight_decay = 0,
+                                                .clip = 16,
+                                                .rate_factor = 1,
+                                                .warmup = 258,
+                                                .rate_every = 3};
 
-START_TEST(body__welcome_of_a_run_that_averages_has_rounds_behind_the_model)
+START_TEST(body__welcome_ends_with_optimizer_and_rounds)
 {
     static const uint8_t golden[] = {
-        4,    0,    0, 0, 10, 0, 0, 0, 2, 1,    0, 0, 0, 0, 0, 0, 0xe0, 0x3f, 0, 0, 0, 0, 0, 0,
-        0xd0, 0x3f, 0, 0, 0,  0, 0, 0, 0, 0x40, 0, 0, 0, 0, 0, 0, 0x10, 0x40, 0, 0, 0, 0, 0, 0,
-        0x20, 0x40, 0, 0, 0,  0, 0, 0, 0, 0,    0, 0, 0, 0, 0, 0, 0x30, 0x40, 0, 0, 0, 0, 0, 0,
-        0xf0, 0x3f, 2, 1, 0,  0, 0, 0, 0, 0,    3, 0, 0, 0, 0, 0, 0,    0};
+        2,    1,    0, 0, 0,    0,    0,  0, 0xe0, 0x3f, 0, 0, 0,    0,    0, 0, 0xd0, 0x3f, 0, 0,
+        0,    0,    0, 0, 0,    0x40, 0,  0, 0,    0,    0, 0, 0x10, 0x40, 0, 0, 0,    0,    0, 0,
+        0x20, 0x40, 0, 0, 0,    0,    0,  0, 0,    0,    0, 0, 0,    0,    0, 0, 0x30, 0x40, 0, 0,
+        0,    0,    0, 0, 0xf0, 0x3f, 2,  1, 0,    0,    0, 0, 0,    0,    3, 0, 0,    0,    0, 0,
+        0,    0,    4, 0, 0,    0,    10, 0, 0,    0,    0, 0, 0,    0,    0, 0, 0xe0, 0x3f, 1};
     static struct body_welcome out;
     static uint8_t again[BODY_MAX];
     struct body_welcome in = welcome_example();
-    size_t without = body_welcome_encode(&in, buffer), len;
+    size_t len;
 
-    ck_assert(body_welcome_decode(&out, buffer, without));
-    ck_assert_uint_eq(out.rounds.workers, 0);
+    in.optim = optim_example;
     in.rounds = rounds_example;
+    in.keeps_best = true;
     len = body_welcome_encode(&in, buffer);
-    ck_assert_uint_eq(len, without + sizeof golden);
-    ck_assert_mem_eq(buffer + without, golden, sizeof golden);
+    ck_assert_mem_eq(buffer + len - sizeof golden, golden, sizeof golden);
     ck_assert(body_welcome_decode(&out, buffer, len));
     ck_assert_uint_eq(body_welcome_encode(&out, again), len);
     ck_assert_mem_eq(again, buffer, len);
-    for (size_t n = without + 1; n <= len + 1; n++)
-        ck_assert_int_eq(welcome_decodes(buffer, n), n == len);
-}
-END_TEST
-
-static bool rounds_decode(struct body_rounds rounds)
-{
-    struct body_welcome in = welcome_example();
-
-    in.rounds = rounds;
-    return welcome_decodes(buffer, body_welcome_encode(&in, buffer));
-}
-
-START_TEST(body__senseless_rounds_are_garbage)
-{
-    static const double bad[] = {NAN, INFINITY, -INFINITY};
-    struct body_rounds rounds = rounds_example;
-
-    rounds.workers = BODY_WORKERS_MAX;
-    rounds.sync_every = UINT32_MAX / 256;
-    ck_assert(rounds_decode(rounds));
-    rounds.sync_every++;
-    ck_assert(!rounds_decode(rounds));
-    rounds.sync_every = 0;
-    ck_assert(!rounds_decode(rounds));
-    rounds = rounds_example;
-    rounds.workers = BODY_WORKERS_MAX + 1;
-    ck_assert(!rounds_decode(rounds));
-    rounds = rounds_example;
-    rounds.optimizer = BODY_OPTIMIZER_MAX + 1;
-    ck_assert(!rounds_decode(rounds));
-    rounds = rounds_example;
-    rounds.rate = BODY_RATE_MAX + 1;
-    ck_assert(!rounds_decode(rounds));
-    for (size_t i = 0; i < 8 * sizeof bad / sizeof *bad; i++) {
-        rounds = rounds_example;
-        (&rounds.lr)[i % 8] = bad[i / 8];
-        ck_assert(!rounds_decode(rounds));
-    }
-    rounds = rounds_example;
-    rounds.rate_every = 0;
-    ck_assert(rounds_decode(rounds));
-    rounds.rate = 3; /* goes by it */
-    ck_assert(!rounds_decode(rounds));
+    check_lengths(welcome_decodes, len);
 }
 END_TEST
 
@@ -365,11 +306,9 @@ START_TEST(body__the_largest_welcome_fits)
     memset(in.train.labels, 'x', BODY_PATH_MAX - 1);
     memset(in.test.images, 'x', BODY_PATH_MAX - 1);
     memset(in.test.labels, 'x', BODY_PATH_MAX - 1);
-    memset(in.kernel, 'x', BODY_NAME_MAX - 1);
     len = body_welcome_encode(&in, buffer);
     ck_assert(body_welcome_decode(&out, buffer, len));
     ck_assert_str_eq(out.test.labels, in.test.labels);
-    ck_assert_str_eq(out.kernel, in.kernel);
 }
 END_TEST
 
@@ -407,94 +346,6 @@ START_TEST(body__ready_round_trip)
 }
 END_TEST
 
-START_TEST(body__samples_round_trip)
-{
-    uint8_t sample[5];
-    struct body_samples out;
-    size_t len = body_samples_len(3, sizeof sample);
-
-    body_samples_start(buffer, BODY_TEST, 3, sizeof sample);
-    for (uint32_t i = 0; i < 3; i++) {
-        memset(body_samples_put(buffer, i, UINT64_C(10000000000) * i), (int)('a' + i),
-               sizeof sample);
-    }
-    ck_assert(body_samples_decode(&out, buffer, len));
-    ck_assert_int_eq(out.which, BODY_TEST);
-    ck_assert_uint_eq(out.count, 3);
-    ck_assert_uint_eq(out.sample_bytes, 5);
-    for (uint32_t i = 0; i < 3; i++) {
-        memset(sample, (int)('a' + i), sizeof sample);
-        ck_assert_uint_eq(body_samples_id(&out, i), UINT64_C(10000000000) * i);
-        ck_assert_mem_eq(body_samples_at(&out, i), sample, sizeof sample);
-    }
-    check_lengths(samples_decodes, len);
-}
-END_TEST
-
-START_TEST(body__samples_fill_a_message_and_not_more)
-{
-    ck_assert_uint_eq(body_samples_max(788), 82);
-    ck_assert_uint_le(body_samples_len(82, 788), BODY_MAX);
-    ck_assert_uint_eq(body_samples_max(1), (BODY_MAX - 12) / 9);
-    ck_assert_uint_eq(body_samples_max(BODY_MAX), 0);
-    ck_assert_uint_eq(body_samples_max(UINT32_MAX), 0);
-}
-END_TEST
-
-/* Counts and sizes whose product wraps must not pass. */
-START_TEST(body__samples_with_hostile_counts_are_garbage)
-{
-    static const uint32_t hostile[] = {0,          1,          2,          0x10000,    0x20000000,
-                                       0x55555556, 0x7fffffff, 0x80000000, 0xfffffffb, UINT32_MAX};
-    size_t n = sizeof hostile / sizeof *hostile;
-
-    for (size_t a = 0; a < n; a++) {
-        for (size_t b = 0; b < n; b++) {
-            memset(buffer, 0, 64);
-            memcpy(buffer + 4, &hostile[a], 4);
-            memcpy(buffer + 8, &hostile[b], 4);
-            for (size_t len = 0; len <= 64; len++) {
-                bool fits = len >= 12 && hostile[a] > 0 && hostile[b] > 0 && hostile[a] < 64 &&
-                            hostile[b] < 64 && len - 12 == hostile[a] * (8 + (size_t)hostile[b]);
-
-                ck_assert_int_eq(samples_decodes(buffer, len), fits);
-            }
-        }
-    }
-    memset(buffer, 0, 64);
-    body_samples_start(buffer, BODY_TRAIN, 1, 1);
-    buffer[0] = 2;
-    ck_assert(!samples_decodes(buffer, body_samples_len(1, 1)));
-}
-END_TEST
-
-START_TEST(body__partial_is_floats_and_a_trailer)
-{
-    struct body_trailer in = {.loss = 1.25, .correct = 17, .finite = true};
-    struct body_trailer out;
-    size_t len = body_partial_len(3);
-
-    memset(buffer, 0, len);
-    ck_assert_uint_eq(len, 28);
-    body_trailer_encode(&in, buffer + 12);
-    ck_assert(body_partial_decode(&out, 3, buffer, len));
-    ck_assert_double_eq(out.loss, 1.25);
-    ck_assert_uint_eq(out.correct, 17);
-    ck_assert(out.finite);
-    check_lengths(partial_decodes, len);
-    ck_assert(!body_partial_decode(&out, 2, buffer, len));
-    ck_assert(!body_partial_decode(&out, UINT64_MAX / 4, buffer, len));
-    buffer[24] = 2;
-    ck_assert(!partial_decodes(buffer, len));
-    in = (struct body_trailer){.loss = NAN};
-    body_trailer_encode(&in, buffer + 12);
-    ck_assert(body_partial_decode(&out, 3, buffer, len));
-    ck_assert(!out.finite);
-    buffer[24] = 1;
-    ck_assert(!partial_decodes(buffer, len));
-}
-END_TEST
-
 START_TEST(body__evaluated_round_trip)
 {
     struct body_result in = {.loss = 2.5, .correct = 9};
@@ -516,21 +367,10 @@ END_TEST
 
 static void decode_all(const uint8_t *body, size_t len)
 {
-    struct body_samples samples;
-
     join_decodes(body, len);
     welcome_decodes(body, len);
     refuse_decodes(body, len);
     ready_decodes(body, len);
-    partial_decodes(body, len);
-    if (!body_samples_decode(&samples, body, len))
-        return;
-    for (uint32_t i = 0; i < samples.count; i++) {
-        const uint8_t *sample = body_samples_at(&samples, i);
-
-        body_samples_id(&samples, i);
-        ck_assert(sample >= body && sample + samples.sample_bytes <= body + len);
-    }
 }
 
 /* Random bytes, and good bodies with some bytes changed, in blocks of exactly their size. */
@@ -561,6 +401,42 @@ START_TEST(body__hostile_bytes_never_crash)
 }
 END_TEST
 
+START_TEST(body__optimizer_and_rounds_out_of_range_are_rejected)
+{
+    static const struct {
+        struct body_optim optim;
+        struct body_rounds rounds;
+        bool valid;
+    } cases[] = {
+        {.rounds = {BODY_WORKERS_MAX, UINT32_MAX / 256, 0}, .valid = true},
+        {.rounds = {1, UINT32_MAX / 256 + 1, 0}},
+        {.rounds = {BODY_WORKERS_MAX + 1, 1, 0}},
+        {.rounds = {1, 0, 0}},
+        {.rounds = {1, 1, NAN}},
+        {.optim.optimizer = BODY_OPTIMIZER_MAX + 1},
+        {.optim.rate = BODY_RATE_MAX + 1},
+        {.optim.rate = 3},
+        {.optim = {.rate = 3, .rate_every = 1}, .valid = true},
+        {.optim.lr = NAN},
+        {.optim.momentum = INFINITY},
+        {.optim.beta1 = -INFINITY},
+        {.optim.beta2 = NAN},
+        {.optim.epsilon = NAN},
+        {.optim.weight_decay = NAN},
+        {.optim.clip = INFINITY},
+        {.optim.rate_factor = NAN},
+    };
+    struct body_welcome in = welcome_example();
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        in.optim = cases[i].optim;
+        in.rounds = cases[i].rounds;
+        ck_assert_msg(welcome_decodes(buffer, body_welcome_encode(&in, buffer)) == cases[i].valid,
+                      "case %zu", i);
+    }
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("body");
@@ -573,19 +449,15 @@ int main(void)
     tcase_add_test(tcase, body__join_with_a_bad_name_or_no_threads_is_garbage);
     tcase_add_test(tcase, body__welcome_round_trip);
     tcase_add_test(tcase, body__welcome_with_senseless_numbers_is_garbage);
-    tcase_add_test(tcase, body__welcome_of_a_run_that_averages_has_rounds_behind_the_model);
-    tcase_add_test(tcase, body__senseless_rounds_are_garbage);
+    tcase_add_test(tcase, body__welcome_ends_with_optimizer_and_rounds);
     tcase_add_test(tcase, body__the_largest_welcome_fits);
     tcase_add_test(tcase, body__refuse_round_trip_cuts_and_cleans);
     tcase_add_test(tcase, body__ready_round_trip);
-    tcase_add_test(tcase, body__samples_round_trip);
-    tcase_add_test(tcase, body__samples_fill_a_message_and_not_more);
-    tcase_add_test(tcase, body__samples_with_hostile_counts_are_garbage);
-    tcase_add_test(tcase, body__partial_is_floats_and_a_trailer);
     tcase_add_test(tcase, body__evaluated_round_trip);
     tcase_add_test(tcase, body__hostile_bytes_never_crash);
     tcase_add_test(tcase, body__a_whole_proof_or_none_follows_join);
     tcase_add_test(tcase, body__hello_and_challenge_are_bytes_of_one_length);
+    tcase_add_test(tcase, body__optimizer_and_rounds_out_of_range_are_rejected);
     suite_add_tcase(suite, tcase);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

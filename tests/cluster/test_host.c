@@ -63,13 +63,13 @@ static void server_message(struct server *server, const struct input *input, str
         server->conn = input->conn;
         action = actions_add(out, ACT_POST);
         action->conn = input->conn;
-        action->head = (struct message){.kind = MSG_PARTIAL, .step = 1, .count = 1};
+        action->head = (struct message){.kind = MSG_RESULT, .step = 1, .count = 1};
         action->buf = landing;
         action->cap = sizeof landing;
         action->user = landing;
         send_kind(out, input->conn, MSG_WELCOME);
         snprintf(actions_add(out, ACT_EVENT)->text, ACTION_TEXT_MAX, "joined node=guest");
-    } else if (input->head.kind == MSG_PARTIAL) {
+    } else if (input->head.kind == MSG_RESULT) {
         ck_assert_ptr_eq(input->user, landing);
         ck_assert_uint_eq(input->body_len, BODY);
         actions_add(out, ACT_COMPUTE)->job = &server->job;
@@ -88,7 +88,7 @@ static void server_step(void *state, const struct input *input, uint64_t now_ns,
         leave(out, SERVER_DONE, "closed");
     if (input->kind == IN_COMPUTED) {
         ck_assert_ptr_eq(input->job, &server->job);
-        actions_add(out, ACT_RECORD)->record = &server->job;
+        memcpy(actions_add(out, ACT_RECORD)->record, &server->job, sizeof server->job);
         send_kind(out, server->conn, MSG_BYE);
         leave(out, SERVER_DONE, "all is well");
     }
@@ -125,7 +125,7 @@ static void server_record(void *state, const void *record, uint64_t now_ns)
     struct server *server = state;
 
     (void)now_ns;
-    server->records += record == &server->job;
+    server->records += memcmp(record, &server->job, sizeof server->job) == 0;
 }
 
 static void server_turn(void *state, uint64_t now_ns)
@@ -163,7 +163,7 @@ static void guest_step(void *state, const struct input *input, uint64_t now_ns, 
             return;
         action = actions_add(out, ACT_SEND);
         action->conn = input->conn;
-        action->head = (struct message){.kind = MSG_PARTIAL, .step = 1, .count = 1};
+        action->head = (struct message){.kind = MSG_RESULT, .step = 1, .count = 1};
         action->body = body;
         action->body_len = sizeof body;
         action->user = body;

@@ -5,13 +5,14 @@
 #include <cluster/proto/message.h>
 #include <cluster/runtime/step.h>
 
+#include "actions.h"
 #include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
 /* The example of docs/protocol.md. */
 static const struct message example = {
-    .kind = MSG_PARTIAL,
+    .kind = MSG_CHUNK,
     .run_id = UINT64_C(0x1122334455667788),
     .view = 3,
     .step = 0x0102030405,
@@ -103,7 +104,7 @@ START_TEST(message__version_kind_and_zero_bytes_are_checked)
         ck_assert_int_eq(message_decode(&out, bytes, sizeof bytes),
                          kind > 0 && kind < MSG_KIND_END);
     }
-    bytes[1] = MSG_PARTIAL;
+    bytes[1] = MSG_CHUNK;
     for (size_t i = 0; i < sizeof reserved / sizeof *reserved; i++) {
         bytes[reserved[i]] = 1;
         ck_assert(!message_decode(&out, bytes, sizeof bytes));
@@ -138,7 +139,7 @@ END_TEST
 
 START_TEST(message__tags_are_unique_for_bulk_and_zero_for_control)
 {
-    struct message a = {.kind = MSG_PARTIAL, .first = 4095, .count = 1, .step = 7};
+    struct message a = {.kind = MSG_CHUNK, .first = 4095, .count = 1, .step = 7};
     struct message b = a;
 
     ck_assert_uint_ne(message_tag(&a), 0);
@@ -151,11 +152,11 @@ START_TEST(message__tags_are_unique_for_bulk_and_zero_for_control)
     b.count = TREE_LEAVES_MAX;
     ck_assert_uint_ne(message_tag(&a), message_tag(&b));
     b = a;
-    b.kind = MSG_WEIGHTS;
+    b.kind = MSG_BLOCK;
     ck_assert_uint_ne(message_tag(&a), message_tag(&b));
     for (unsigned kind = 1; kind < MSG_KIND_END; kind++) {
         a.kind = (enum message_kind)kind;
-        ck_assert_int_eq(message_tag(&a) == 0, message_channel(a.kind) == CHANNEL_CONTROL);
+        ck_assert_int_eq(message_tag(&a) == 0, message_channel(a.kind) != CHANNEL_BULK);
     }
 }
 END_TEST
@@ -163,36 +164,35 @@ END_TEST
 START_TEST(message__names_and_types_are_those_of_the_protocol)
 {
     static const char *const names[MSG_KIND_END] = {
-        "unknown", "JOIN",    "WELCOME", "REFUSE",    "READY",    "SAMPLES", "WEIGHTS",
-        "STEP",    "PARTIAL", "EVAL",    "EVALUATED", "OPERAND",  "BLOCK",   "RESULT",
-        "STATS",   "LEAVE",   "BYE",     "HELLO",     "CHALLENGE"};
+        "unknown",  "JOIN",       "WELCOME",    "REFUSE",    "READY",     "SAMPLES", "WANT",
+        "RUN",      "CHUNK",      "EVAL",       "EVALUATED", "OPERAND",   "BLOCK",   "RESULT",
+        "STATUS",   "LEAVE",      "BYE",        "HELLO",     "CHALLENGE", "HALT",    "VIEW",
+        "REPORT",   "HISTORY",    "FETCH",      "STATE",     "LOADED",    "FAULT",   "POLL",
+        "ACTIVITY", "PEER_HELLO", "PEER_PROOF", "PEER_READY"};
 
     for (unsigned kind = 0; kind < MSG_KIND_END; kind++) {
         ck_assert_str_eq(message_name((enum message_kind)kind), names[kind]);
         ck_assert_int_eq(message_is_update((enum message_kind)kind),
-                         kind == MSG_WEIGHTS || kind == MSG_PARTIAL);
+                         kind == MSG_STATE || kind == MSG_CHUNK);
     }
 }
 END_TEST
 
-START_TEST(actions__add_gives_zeroed_actions_in_order)
+START_TEST(actions__queue_grows_and_keeps_order_and_bodies)
 {
-    struct actions *actions = malloc(sizeof *actions);
+    struct actions actions = {.count = 0};
 
-    ck_assert_ptr_nonnull(actions);
-    memset(actions, 0xCC, sizeof *actions);
-    actions->count = 0;
-    for (size_t i = 0; i < ACTIONS_MAX; i++) {
-        struct action *action = actions_add(actions, ACT_SEND);
+    for (uint64_t i = 0; i < 10000; i++) {
+        struct action *action = actions_add(&actions, ACT_SEND);
 
-        ck_assert_ptr_eq(action, &actions->items[i]);
-        ck_assert_int_eq(action->kind, ACT_SEND);
-        ck_assert_ptr_null(action->body);
-        ck_assert_uint_eq(action->conn.generation, 0);
-        ck_assert_str_eq(action->text, "");
+        ck_assert(!action->body && !action->user && action->text[0] == '\0');
+        actions_copy_body(&actions, action, &i, sizeof i);
     }
-    ck_assert_uint_eq(actions->count, ACTIONS_MAX);
-    free(actions);
+    ck_assert(!actions.failed);
+    ck_assert_uint_eq(actions.count, 10000);
+    for (uint64_t i = 0; i < actions.count; i++)
+        ck_assert_mem_eq(actions.items[i].body, &i, sizeof i);
+    actions_discard(&actions);
 }
 END_TEST
 
@@ -210,7 +210,7 @@ int main(void)
     tcase_add_test(tcase, message__random_bytes_never_crash);
     tcase_add_test(tcase, message__tags_are_unique_for_bulk_and_zero_for_control);
     tcase_add_test(tcase, message__names_and_types_are_those_of_the_protocol);
-    tcase_add_test(tcase, actions__add_gives_zeroed_actions_in_order);
+    tcase_add_test(tcase, actions__queue_grows_and_keeps_order_and_bodies);
     suite_add_tcase(suite, tcase);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

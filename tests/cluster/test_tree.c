@@ -123,89 +123,6 @@ static void check_partition(unsigned leaves, size_t members, const struct span *
     ck_assert_uint_eq(at, leaves);
 }
 
-START_TEST(tree__equal_shares_partition_and_none_is_too_long)
-{
-    for (unsigned leaves = 0; leaves <= LEAVES; leaves++) {
-        for (size_t members = 1; members <= MEMBERS; members++) {
-            struct span shares[MEMBERS];
-
-            tree_shares(leaves, NULL, members, shares);
-            check_partition(leaves, members, shares);
-            for (size_t i = 0; i < members; i++) {
-                ck_assert_uint_le(3 * shares[i].count, 4 * ((leaves + members - 1) / members));
-                if (leaves >= members)
-                    ck_assert_uint_ge(shares[i].count, 1);
-            }
-        }
-    }
-}
-END_TEST
-
-START_TEST(tree__equal_shares_are_cut_on_tree_boundaries)
-{
-    struct span shares[8];
-
-    for (size_t members = 1; members <= 8; members *= 2) {
-        tree_shares(8, NULL, members, shares);
-        for (size_t i = 0; i < members; i++)
-            ck_assert(tree_has(8, shares[i]));
-    }
-    tree_shares(8, NULL, 5, shares);
-    for (size_t i = 0; i < 5; i++)
-        ck_assert(tree_has(8, shares[i]));
-    tree_shares(8, NULL, 3, shares);
-    ck_assert_uint_eq(shares[0].count, 4);
-    ck_assert_uint_eq(shares[1].count, 2);
-    ck_assert_uint_eq(shares[2].count, 2);
-    /* 8 and 1 would be whole subtrees, but far from equal. */
-    tree_shares(9, NULL, 2, shares);
-    ck_assert_uint_eq(shares[0].count, 4);
-}
-END_TEST
-
-START_TEST(tree__speeds_within_ten_percent_count_as_equal)
-{
-    static const double speeds[] = {1.0, 1.09, 0.995, 1.05};
-    struct span equal[4];
-    struct span shares[4];
-
-    tree_shares(64, NULL, 4, equal);
-    tree_shares(64, speeds, 4, shares);
-    ck_assert_mem_eq(equal, shares, sizeof shares);
-}
-END_TEST
-
-START_TEST(tree__unequal_shares_partition_and_follow_speed)
-{
-    static const double speeds[] = {1, 3};
-    uint64_t state = random_seed();
-    struct span shares[MEMBERS];
-
-    tree_shares(64, speeds, 2, shares);
-    ck_assert_uint_eq(shares[0].count, 16);
-    ck_assert_uint_eq(shares[1].count, 48);
-    for (int i = 0; i < 2000; i++) {
-        unsigned leaves = (unsigned)random_below(&state, LEAVES + 1);
-        size_t members = 1 + random_below(&state, MEMBERS);
-        double weights[MEMBERS];
-        double total = 0;
-        double slowest = 100;
-        double fastest = 0;
-
-        for (size_t m = 0; m < members; m++) {
-            total += weights[m] = 0.1 + (double)random_below(&state, 1000) / 100;
-            slowest = weights[m] < slowest ? weights[m] : slowest;
-            fastest = weights[m] > fastest ? weights[m] : fastest;
-        }
-        tree_shares(leaves, weights, members, shares);
-        check_partition(leaves, members, shares);
-        /* No share takes longer than the ideal and one leaf more. */
-        for (size_t m = 0; m < members && leaves >= 2 * members && fastest > slowest * 1.1; m++)
-            ck_assert_double_le((shares[m].count - 1.0) / weights[m], leaves / total * 1.10 + 1e-9);
-    }
-}
-END_TEST
-
 /* Sums the parts of a share as its member would: each subtree as the tree over its own leaves. */
 static size_t member_partials(float (*leaves)[FLOATS], const struct span *parts, size_t count,
                               struct partial *out, float (*sums)[FLOATS])
@@ -258,14 +175,14 @@ START_TEST(tree__sum_has_the_same_bits_for_any_cut)
         for (size_t members = 1; members <= MEMBERS; members++) {
             struct span shares[MEMBERS];
             struct partial partials[LEAVES];
-            double weights[MEMBERS];
             size_t count = 0;
             float got[FLOATS];
             double loss;
 
-            for (size_t m = 0; m < members; m++)
-                weights[m] = 1 + (double)random_below(&state, 5);
-            tree_shares(n, random_below(&state, 2) ? weights : NULL, members, shares);
+            for (uint32_t m = 0, first = 0; m < members; first += shares[m++].count)
+                shares[m] = (struct span){
+                    first,
+                    m + 1 == members ? n - first : (uint32_t)random_below(&state, n - first + 1)};
             for (size_t m = 0; m < members; m++) {
                 struct span parts[TREE_PARTS_MAX];
 
@@ -348,10 +265,6 @@ int main(void)
     tcase_add_test(tcase, tree__has_exactly_its_nodes);
     tcase_add_test(tcase, tree__parts_are_nodes_and_make_up_the_span);
     tcase_add_test(tcase, tree__parts_fit_their_array_at_the_largest_size);
-    tcase_add_test(tcase, tree__equal_shares_partition_and_none_is_too_long);
-    tcase_add_test(tcase, tree__equal_shares_are_cut_on_tree_boundaries);
-    tcase_add_test(tcase, tree__speeds_within_ten_percent_count_as_equal);
-    tcase_add_test(tcase, tree__unequal_shares_partition_and_follow_speed);
     tcase_add_test(tcase, tree__sum_has_the_same_bits_for_any_cut);
     tcase_add_test(tcase, tree__sum_goes_over_long_vectors_in_blocks);
     tcase_add_test(tcase, tree__covered_sees_gaps_overlaps_and_strangers);

@@ -21,7 +21,7 @@ static struct fake {
     struct rdt_message sent[CALLS_MAX];
     uint8_t heads[CALLS_MAX][RDT_HEAD_MAX];
     struct rdt_landing posted;
-    unsigned posts, unposts, aborts, closes, releases;
+    unsigned posts, aborts, closes, releases;
     uint64_t closed_after; /* sends before the last close */
     struct rdt_conn aborted;
     const void *released;
@@ -36,8 +36,8 @@ static const struct rdt_conn other = {.slot = 4, .generation = 1};
 int rdt_send(struct rdt_endpoint *ep, struct rdt_conn c, const struct rdt_message *message,
              uint64_t now_ns)
 {
-    ck_assert_ptr_eq(ep, (void *)&nobody);
-    ck_assert_uint_eq(now_ns, now);
+    if (ep != (void *)&nobody || now_ns != now)
+        ck_abort_msg("wrong endpoint or time");
     (void)c;
     if (fake.send_err)
         return fake.send_err;
@@ -58,13 +58,6 @@ int rdt_post(struct rdt_endpoint *ep, struct rdt_conn c, const struct rdt_landin
     fake.posts++;
     fake.posted = *landing;
     return fake.post_err;
-}
-
-int rdt_unpost(struct rdt_endpoint *ep, struct rdt_conn c, uint16_t channel, uint64_t tag)
-{
-    (void)ep, (void)c;
-    fake.unposts += channel == fake.posted.channel && tag == fake.posted.tag;
-    return 0;
 }
 
 int rdt_close(struct rdt_endpoint *ep, struct rdt_conn c, uint64_t flush_ns, uint64_t now_ns)
@@ -97,6 +90,12 @@ void rdt_release(struct rdt_endpoint *ep, const void *bytes, uint64_t now_ns)
     (void)ep, (void)now_ns;
     fake.releases++;
     fake.released = bytes;
+}
+
+int rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn c, struct rdt_stats *out)
+{
+    (void)ep, (void)c, (void)out;
+    return RDT_ECONN;
 }
 
 bool rdt_next_event(struct rdt_endpoint *ep, struct rdt_event *out)
@@ -158,6 +157,7 @@ static void send_to(struct rdt_conn to, enum message_kind kind, uint64_t step, v
 
 static void closes(struct rdt_conn which)
 {
+    fake.send_err = RDT_ECONN;
     happens((struct rdt_event){.kind = RDT_EV_CLOSED, .conn = which, .reason = RDT_CLOSED_DEAD});
 }
 
@@ -183,13 +183,12 @@ START_TEST(wire__send_carries_header_channel_and_tag)
 {
     struct message head;
 
-    send_to(conn, MSG_PARTIAL, 9, &fake);
-    send_to(conn, MSG_STEP, 9, NULL);
+    send_to(conn, MSG_CHUNK, 9, &fake);
+    send_to(conn, MSG_POLL, 9, NULL);
     ck_assert_uint_eq(fake.sent_count, 2);
     ck_assert_uint_eq(fake.sent[0].channel, CHANNEL_BULK);
     ck_assert(!fake.sent[0].ordered);
     ck_assert_int_eq(fake.sent[0].kind, RDT_UPDATE);
-    ck_assert_ptr_eq(fake.sent[0].user, &fake);
     ck_assert_uint_eq(fake.sent[0].head_len, MESSAGE_HEADER);
     ck_assert_uint_eq(fake.sent[0].body_len, 4);
     memcpy(arrived, fake.heads[0], MESSAGE_HEADER);
@@ -226,7 +225,7 @@ END_TEST
 
 START_TEST(wire__a_posted_message_comes_with_its_landing_and_is_not_released)
 {
-    struct message head = {.kind = MSG_PARTIAL, .step = 4, .first = 2, .count = 2, .body_len = 8};
+    struct message head = {.kind = MSG_CHUNK, .step = 4, .first = 2, .count = 2, .body_len = 8};
 
     happens(arrives(&head, false));
     ck_assert_ptr_eq(next(IN_MESSAGE).user, &fake);
@@ -266,7 +265,7 @@ END_TEST
 
 START_TEST(wire__B18_garbage_in_a_posted_buffer_costs_the_connection)
 {
-    struct message head = {.kind = MSG_PARTIAL, .count = 1, .body_len = 8};
+    struct message head = {.kind = MSG_CHUNK, .count = 1, .body_len = 8};
     struct rdt_event event = arrives(&head, false);
 
     arrived[0] = 99;
@@ -283,15 +282,12 @@ START_TEST(wire__a_full_transport_delays_sends_in_their_order)
 {
     fake.sends_until_full = 1;
     for (uint64_t step = 0; step < 5; step++)
-        send_to(conn, MSG_STEP, step, NULL);
+        send_to(conn, MSG_POLL, step, NULL);
     ck_assert_uint_eq(fake.sent_count, 1);
     ck_assert_uint_eq(wire_stats(wire).backlog, 4);
     /* There is room again, but what waits goes first. */
     fake.sends_until_full = 2;
-    send_to(conn, MSG_STEP, 5, NULL);
-    ck_assert_uint_eq(fake.sent_count, 1);
-    happens((struct rdt_event){.kind = RDT_EV_WRITABLE, .conn = conn});
-    no_more();
+    send_to(conn, MSG_POLL, 5, NULL);
     ck_assert_uint_eq(fake.sent_count, 3);
     ck_assert_uint_eq(wire_stats(wire).backlog, 3);
     fake.sends_until_full = SIZE_MAX;
@@ -306,9 +302,9 @@ END_TEST
 START_TEST(wire__one_full_connection_does_not_delay_another)
 {
     fake.sends_until_full = 0;
-    send_to(conn, MSG_STEP, 0, NULL);
+    send_to(conn, MSG_POLL, 0, NULL);
     fake.sends_until_full = SIZE_MAX;
-    send_to(other, MSG_STEP, 1, NULL);
+    send_to(other, MSG_POLL, 1, NULL);
     ck_assert_uint_eq(fake.sent_count, 1);
     ck_assert_uint_eq(fake.heads[0][24], 1);
     happens((struct rdt_event){.kind = RDT_EV_WRITABLE, .conn = other});
@@ -321,6 +317,8 @@ START_TEST(wire__a_close_does_not_overtake_waiting_sends)
 {
     struct action close = {.kind = ACT_CLOSE, .conn = conn, .flush_ns = 5};
 
+    happens((struct rdt_event){.kind = RDT_EV_CONNECTED, .conn = conn});
+    next(IN_CONNECTED);
     fake.sends_until_full = 0;
     send_to(conn, MSG_BYE, 0, NULL);
     ck_assert(wire_perform(wire, &close, now));
@@ -343,15 +341,15 @@ START_TEST(wire__bodies_come_back_before_the_connection_is_closed)
 
     fake.sends_until_full = 1;
     for (size_t i = 0; i < 3; i++)
-        send_to(conn, MSG_PARTIAL, i, &users[i]);
+        send_to(conn, MSG_CHUNK, i, &users[i]);
     happens((struct rdt_event){
-        .kind = RDT_EV_RELEASED, .conn = conn, .user = &users[0], .status = RDT_ABORTED});
+        .kind = RDT_EV_RELEASED, .conn = conn, .user = fake.sent[0].user, .status = RDT_ABORTED});
     closes(conn);
     ck_assert_ptr_eq(next(IN_RELEASED).user, &users[0]);
     ck_assert_ptr_eq(next(IN_RELEASED).user, &users[1]);
     /* The step function has not heard of it yet and sends again. */
     fake.send_err = RDT_ECONN;
-    send_to(conn, MSG_PARTIAL, 3, &users[3]);
+    send_to(conn, MSG_CHUNK, 3, &users[3]);
     ck_assert_ptr_eq(next(IN_RELEASED).user, &users[2]);
     ck_assert_int_eq(next(IN_RELEASED).status, RDT_ABORTED);
     ck_assert_int_eq(next(IN_CLOSED).reason, RDT_CLOSED_DEAD);
@@ -365,8 +363,8 @@ START_TEST(wire__a_send_to_a_gone_connection_comes_back_aborted)
     struct input input;
 
     fake.send_err = RDT_ECONN;
-    send_to(conn, MSG_PARTIAL, 0, &fake);
-    send_to(conn, MSG_PARTIAL, 1, NULL); /* nobody asked for it back */
+    send_to(conn, MSG_CHUNK, 0, &fake);
+    send_to(conn, MSG_CHUNK, 1, NULL); /* nobody asked for it back */
     input = next(IN_RELEASED);
     ck_assert_ptr_eq(input.user, &fake);
     ck_assert_int_eq(input.status, RDT_ABORTED);
@@ -378,8 +376,11 @@ END_TEST
 
 START_TEST(wire__releases_pass_with_their_status)
 {
-    happens((struct rdt_event){.kind = RDT_EV_RELEASED, .conn = conn});
-    happens((struct rdt_event){.kind = RDT_EV_RELEASED, .conn = conn, .user = &fake});
+    send_to(conn, MSG_CHUNK, 0, NULL);
+    send_to(conn, MSG_CHUNK, 1, &fake);
+    for (size_t i = 0; i < 2; i++)
+        happens(
+            (struct rdt_event){.kind = RDT_EV_RELEASED, .conn = conn, .user = fake.sent[i].user});
     ck_assert_int_eq(next(IN_RELEASED).status, RDT_OK);
     no_more();
 }
@@ -387,17 +388,19 @@ END_TEST
 
 START_TEST(wire__a_backlog_without_end_costs_the_connection)
 {
+    struct input input;
+
     fake.sends_until_full = 0;
     for (uint64_t i = 0; i < WIRE_BACKLOG_MAX; i++)
-        send_to(conn, MSG_STEP, i, &fake);
+        send_to(conn, MSG_POLL, i, &fake);
     ck_assert_uint_eq(fake.aborts, 0);
-    send_to(conn, MSG_STEP, 0, &nobody);
+    send_to(conn, MSG_POLL, 0, &nobody);
     ck_assert_uint_eq(fake.aborts, 1);
     ck_assert_uint_eq(wire_stats(wire).overflows, 1);
-    ck_assert_ptr_eq(next(IN_RELEASED).user, &nobody);
     closes(conn);
     for (uint64_t i = 0; i < WIRE_BACKLOG_MAX; i++)
-        ck_assert_ptr_eq(next(IN_RELEASED).user, &fake);
+        ck_assert(wire_next(wire, &input, now) && input.user == &fake);
+    ck_assert_ptr_eq(next(IN_RELEASED).user, &nobody);
     next(IN_CLOSED);
     no_more();
 }
@@ -405,7 +408,7 @@ END_TEST
 
 START_TEST(wire__offers_nobody_wants_cost_the_connection_in_the_end)
 {
-    struct message head = {.kind = MSG_PARTIAL, .count = 1, .body_len = 8};
+    struct message head = {.kind = MSG_CHUNK, .count = 1, .body_len = 8};
 
     for (int i = 0; i < WIRE_OFFERS_MAX; i++) {
         happens((struct rdt_event){.kind = RDT_EV_OFFER, .conn = conn, .tag = 1, .len = 1 << 20});
@@ -425,11 +428,11 @@ START_TEST(wire__offers_nobody_wants_cost_the_connection_in_the_end)
 }
 END_TEST
 
-START_TEST(wire__post_and_unpost_name_the_landing_by_the_header)
+START_TEST(wire__post_names_the_landing_by_the_header)
 {
     struct action action = {.kind = ACT_POST,
                             .conn = conn,
-                            .head = {.kind = MSG_PARTIAL, .step = 4, .first = 2, .count = 2},
+                            .head = {.kind = MSG_CHUNK, .step = 4, .first = 2, .count = 2},
                             .buf = arrived,
                             .cap = sizeof arrived,
                             .user = &fake};
@@ -440,10 +443,7 @@ START_TEST(wire__post_and_unpost_name_the_landing_by_the_header)
     ck_assert_ptr_eq(fake.posted.buf, arrived);
     ck_assert_uint_eq(fake.posted.cap, sizeof arrived);
     ck_assert_ptr_eq(fake.posted.user, &fake);
-    action.kind = ACT_UNPOST;
-    ck_assert(wire_perform(wire, &action, now));
-    ck_assert_uint_eq(fake.unposts, 1);
-    action.kind = ACT_POST;
+
     fake.post_err = RDT_ECONN;
     wire_perform(wire, &action, now);
     ck_assert_uint_eq(fake.aborts, 0);
@@ -503,6 +503,20 @@ START_TEST(wire__other_actions_are_not_its_business)
 }
 END_TEST
 
+START_TEST(wire__control_overtakes_a_waiting_stream)
+{
+    fake.sends_until_full = 0;
+    send_to(conn, MSG_STATE, 0, NULL);
+    send_to(conn, MSG_POLL, 0, NULL);
+    fake.sends_until_full = SIZE_MAX;
+    happens((struct rdt_event){.kind = RDT_EV_WRITABLE, .conn = conn});
+    no_more();
+    ck_assert_uint_eq(fake.sent[0].channel, CHANNEL_CONTROL);
+    ck_assert_uint_eq(fake.sent[1].channel, CHANNEL_STREAM);
+    ck_assert(fake.sent[1].ordered);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("wire");
@@ -524,10 +538,11 @@ int main(void)
     tcase_add_test(tcase, wire__releases_pass_with_their_status);
     tcase_add_test(tcase, wire__a_backlog_without_end_costs_the_connection);
     tcase_add_test(tcase, wire__offers_nobody_wants_cost_the_connection_in_the_end);
-    tcase_add_test(tcase, wire__post_and_unpost_name_the_landing_by_the_header);
+    tcase_add_test(tcase, wire__post_names_the_landing_by_the_header);
     tcase_add_test(tcase, wire__connections_are_counted_and_all_can_be_closed);
     tcase_add_test(tcase, wire__a_connect_that_cannot_begin_is_closed);
     tcase_add_test(tcase, wire__other_actions_are_not_its_business);
+    tcase_add_test(tcase, wire__control_overtakes_a_waiting_stream);
     suite_add_tcase(suite, tcase);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

@@ -1,19 +1,16 @@
 # SPDX-License-Identifier: MIT
-gradwire_test(NAME test_coord SOURCES test_coord.c arena.c arena_run.c problem.c
-  LIBS coordinator_core node_core fingerprint_once LABELS coordinator TIMEOUT 300)
-gradwire_test(NAME test_run_rounds SOURCES test_rounds.c arena.c arena_run.c problem.c
-  LIBS coordinator_core node_core fingerprint_once LABELS coordinator TIMEOUT 300)
-gradwire_test(NAME test_members SOURCES test_members.c bench.c problem.c LIBS coordinator_core node_core
-  LABELS coordinator TIMEOUT 300)
-gradwire_test(NAME test_door SOURCES test_door.c bench.c problem.c
-  LIBS coordinator_core node_core LABELS coordinator TIMEOUT 300)
-gradwire_test(NAME test_failure SOURCES test_failure.c bench.c problem.c
-  LIBS coordinator_core node_core LABELS coordinator TIMEOUT 300)
-gradwire_test(NAME test_best SOURCES test_best.c LIBS coordinator_core LABELS coordinator)
+add_library(coordinator_bench STATIC bench.c fake_node.c problem.c)
+target_link_libraries(coordinator_bench PUBLIC coordinator_core
+  PRIVATE gradwire_options gradwire_test_options)
+target_link_options(coordinator_bench INTERFACE LINKER:--wrap=rdt_conn_stats)
+foreach(module coord door failure members saving)
+  gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS coordinator_bench LABELS coordinator)
+endforeach()
+foreach(module best planner tasks)
+  gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS coordinator_core LABELS coordinator)
+endforeach()
 set_source_files_properties(test_standalone.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 gradwire_test(NAME test_standalone SOURCES test_standalone.c LIBS coordinator_run LABELS coordinator)
-gradwire_test(NAME test_saving SOURCES test_saving.c bench.c problem.c
-  LIBS coordinator_core node_core LABELS coordinator)
 set_source_files_properties(test_run.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 gradwire_test(NAME test_run SOURCES test_run.c LIBS coordinator_run LABELS coordinator)
 set_source_files_properties(test_checkpoint.c disk_calls.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)

@@ -1,77 +1,113 @@
 /* SPDX-License-Identifier: MIT */
 #include "bench.h"
 
-#include <train/rounds.h>
+#include <cluster/util/text.h>
 
 #include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
 struct bench bench;
-struct token *bench_token;
-uint32_t bench_keep_every;
-
-const struct arena_config bench_config = {
+const struct problem_config bench_config = {
     .samples = 90, .batch = 40, .leaf = 8, .epochs = 2, .hidden = 16, .lr = 0.1};
 
-/* The bodies of refusals come back before anything else happens. */
-static void give_back(void)
+/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's name. */
+int __wrap_rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn,
+                          struct rdt_stats *out);
+int __wrap_rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn,
+                          struct rdt_stats *out)
 {
-    const size_t count = bench.actions.count;
-
-    for (size_t i = 0; i < count; i++) {
-        const struct action action = bench.actions.items[i];
-        const struct input input = {.kind = IN_RELEASED, .conn = action.conn, .user = action.user};
-
-        bench.actions.count = count;
-        if (action.kind == ACT_SEND && action.head.kind == MSG_REFUSE)
-            coord_step(bench.coord, &input, bench.now, &bench.actions);
-    }
-    bench.actions.count = 0;
+    (void)ep;
+    out->payload_received = bench.payload[conn.slot];
+    return 0;
 }
+/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
 
 void feed(struct input input)
 {
-    give_back();
-    coord_step(bench.coord, &input, bench.now, &bench.actions);
+    actions_discard(&bench.actions);
+    input.ep = (const void *)&bench; /* only passed to the function above */
+    lifecycle_step(bench.life, &input, bench.now, &bench.actions);
+    for (size_t i = 0; i < bench.actions.count; i++) {
+        const struct action *action = &bench.actions.items[i];
+        struct record record;
+
+        if (action->kind == ACT_SEND)
+            fake_node_receive(&bench.nodes[action->conn.slot], action);
+        if (action->kind == ACT_EVENT)
+            text_append(bench.events, sizeof bench.events, "%s; ", action->text);
+        if (action->kind == ACT_COMPUTE)
+            bench.save = action->job;
+        if (action->kind != ACT_RECORD)
+            continue;
+        memcpy(&record, action->record, sizeof record);
+        bench.records[record.kind] = record;
+        bench.steps_recorded += record.kind == RECORD_STEP;
+    }
 }
 
-void open_bench_for(const struct arena_config *chosen, uint32_t nodes)
+void configure_bench(const struct problem_config *chosen, uint32_t nodes)
 {
-    struct coord_config coord = {.run_id = 99,
-                                 .seed = 7,
-                                 .nodes = nodes,
-                                 .min_nodes = chosen->min_nodes,
-                                 .token = bench_token,
-                                 .keeps = bench_keep_every > 0,
-                                 .keep_every = bench_keep_every,
-                                 .stuck_ns = 5000000000,
-                                 .wait_ns = 60000000000};
+    struct problem *problem = calloc(1, sizeof *problem);
 
     memset(&bench, 0, sizeof bench);
-    bench.problem = calloc(1, sizeof *bench.problem);
-    problem_open(bench.problem, chosen);
-    coord.welcome = bench.problem->welcome;
-    coord.welcome_len = bench.problem->welcome_len;
-    coord.model = bench.problem->model;
-    coord.train = bench.problem->train;
-    coord.test = bench.problem->test;
-    coord.schedule = bench.problem->schedule;
-    coord.optim = bench.problem->optim;
-    coord.fingerprint = bench.problem->fingerprint;
-    ck_assert_int_eq(coord_open(&bench.coord, &coord), 0);
+    problem_open(problem, chosen);
+    bench.problem = problem;
+    bench.config =
+        (struct coord_config){.lifecycle = {.members = {.run_id = 99, .stuck_ns = 5000000000},
+                                            .nodes = nodes,
+                                            .wait_ns = 60000000000},
+                              .welcome = problem->welcome,
+                              .welcome_len = problem->welcome_len,
+                              .model = problem->model,
+                              .train = problem->train,
+                              .test = problem->test,
+                              .schedule = problem->schedule,
+                              .optim = problem->optim,
+                              .seed = 7,
+                              .fingerprint = problem->fingerprint,
+                              .use_all_nodes = true};
+}
+
+void start_bench(void)
+{
+    uint64_t hash;
+
+    ck_assert_int_eq(coord_open(&bench.coord, &bench.config), 0);
+    hash = nn_hash64(coord_result(bench.coord),
+                     nn_model_parameters(bench.config.model) * sizeof(float));
+    for (size_t i = 0; i < MEMBERS_MAX; i++)
+        fake_node_init(&bench.nodes[i], hash);
+    bench.life = coord_lifecycle(bench.coord);
     bench.now = 1000;
     feed((struct input){.kind = IN_TIME});
 }
 
 void open_bench(uint32_t nodes)
 {
-    open_bench_for(&bench_config, nodes);
+    configure_bench(&bench_config, nodes);
+    start_bench();
+}
+
+void start_running(void)
+{
+    start_bench();
+    for (uint32_t i = 0; i < bench.config.lifecycle.nodes; i++) {
+        join(i, 1 + i);
+        ready(i);
+    }
+    ck_assert(run_until(MSG_RUN));
+}
+
+void open_running(uint32_t nodes)
+{
+    configure_bench(&bench_config, nodes);
+    start_running();
 }
 
 void close_bench(void)
 {
-    give_back();
+    actions_discard(&bench.actions);
     coord_free(bench.coord);
     problem_close(bench.problem);
 }
@@ -83,10 +119,7 @@ struct rdt_conn conn_of(uint32_t idx)
 
 const struct action *did(enum action_kind kind)
 {
-    for (size_t i = 0; i < bench.actions.count; i++)
-        if (bench.actions.items[i].kind == kind)
-            return &bench.actions.items[i];
-    return NULL;
+    return actions_find(&bench.actions, kind);
 }
 
 /* The end that must be there. */
@@ -108,10 +141,7 @@ const struct action *must(const struct action *action)
 
 bool sent(enum message_kind kind)
 {
-    for (size_t i = 0; i < bench.actions.count; i++)
-        if (bench.actions.items[i].kind == ACT_SEND && bench.actions.items[i].head.kind == kind)
-            return true;
-    return false;
+    return actions_sent(&bench.actions, kind) != NULL;
 }
 
 void hear(uint32_t idx, struct message head, const void *body, size_t len)
@@ -126,13 +156,15 @@ void hear(uint32_t idx, struct message head, const void *body, size_t len)
 void join_from(uint32_t idx, uint64_t instance, uint8_t host)
 {
     static uint8_t body[BODY_MAX];
-    struct body_join join = {.instance = instance, .threads = 1, .name = "someone"};
+    struct body_join join = {.instance = instance, .threads = 1};
 
+    text_format(join.name, sizeof join.name, "n%u", (unsigned)instance - 1);
     feed((struct input){.kind = IN_CONNECTED,
                         .conn = conn_of(idx),
                         .peer = rdt_addr_v4(10, 0, 0, host, 1),
                         .incoming = true});
-    hear(idx, (struct message){.kind = MSG_JOIN}, body, body_join_encode(&join, body));
+    hear(idx, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body,
+         body_join_encode(&join, body));
 }
 
 void join(uint32_t idx, uint64_t instance)
@@ -148,94 +180,62 @@ void ready(uint32_t idx)
     hear(idx, (struct message){.kind = MSG_READY}, body, body_ready_encode(&ready, body));
 }
 
-void take_weights(uint32_t but)
-{
-    struct input inputs[COORD_NODES_MAX];
-    size_t count = 0;
-
-    for (size_t i = 0; i < bench.actions.count; i++) {
-        const struct action *action = &bench.actions.items[i];
-
-        if (action->kind == ACT_SEND && action->head.kind == MSG_WEIGHTS &&
-            action->conn.slot != but)
-            inputs[count++] =
-                (struct input){.kind = IN_RELEASED, .conn = action->conn, .user = action->user};
-    }
-    ck_assert_uint_gt(count, 0);
-    for (size_t i = 0; i < count; i++)
-        feed(inputs[i]);
-}
-
-/* The gradient sum of a subtree, as a node would send it; `twist` spoils it. */
-size_t partial_body(uint8_t *body, struct span span, float twist, uint64_t *hash)
-{
-    const struct leaves_config leaves_config = {.model = bench.problem->model,
-                                                .train = bench.problem->train,
-                                                .schedule = bench.problem->schedule,
-                                                .normalize = bench.problem->normalize,
-                                                .seed = 7,
-                                                .threads = 1};
-    size_t parameters = nn_model_parameters(bench.problem->model);
-    float *grad = nn_floats(parameters);
-    struct body_trailer trailer = {.finite = true};
-    struct nn_error error;
-    struct leaves *leaves;
-    struct leaves_sum sum;
-
-    ck_assert_int_eq(leaves_open(&leaves, &leaves_config, &error), 0);
-    leaves_gradient(leaves, coord_weights(bench.coord), coord_steps(bench.coord), span, grad, &sum);
-    trailer.loss = sum.loss;
-    grad[0] += twist;
-    memcpy(body, grad, parameters * sizeof *grad);
-    body_trailer_encode(&trailer, body + parameters * sizeof *grad);
-    *hash = nn_hash64(body, body_partial_len(parameters));
-    leaves_free(leaves);
-    nn_floats_free(grad);
-    return body_partial_len(parameters);
-}
-
-struct landing_of landing_of(struct span span)
-{
-    for (size_t i = 0; i < bench.actions.count; i++) {
-        const struct action *action = &bench.actions.items[i];
-
-        if (action->kind == ACT_POST && action->head.first == span.first &&
-            action->head.count == span.count)
-            return (struct landing_of){action->buf, action->user};
-    }
-    ck_abort_msg("no landing");
-    return (struct landing_of){NULL, NULL};
-}
-
-void land(uint32_t idx, struct landing_of landing, struct span span, float twist)
-{
-    uint8_t *body = (uint8_t *)landing.buf + MESSAGE_HEADER;
-    struct message head = {.kind = MSG_PARTIAL,
-                           .run_id = 99,
-                           .step = coord_steps(bench.coord),
-                           .first = span.first,
-                           .count = span.count};
-    size_t len = partial_body(body, span, twist, &head.hash);
-
-    head.body_len = (uint32_t)len;
-    feed((struct input){.kind = IN_MESSAGE,
-                        .conn = conn_of(idx),
-                        .head = head,
-                        .body = body,
-                        .body_len = len,
-                        .user = landing.user});
-}
-
-void open_three(const struct arena_config *chosen)
-{
-    open_bench_for(chosen, 3);
-    for (uint32_t i = 0; i < 3; i++) {
-        join(i, 1 + i);
-        ready(i);
-    }
-}
-
 void lose(uint32_t idx)
 {
+    bench.muted[idx] = true;
     feed((struct input){.kind = IN_CLOSED, .conn = conn_of(idx), .reason = RDT_CLOSED_DEAD});
+}
+
+bool said(const char *text)
+{
+    return strstr(bench.events, text) != NULL;
+}
+
+void pass_seconds(uint64_t seconds)
+{
+    for (uint64_t i = 0; i < 10 * seconds; i++) {
+        bench.now += 100000000;
+        feed((struct input){.kind = IN_TIME});
+        if (did(ACT_ABORT))
+            return;
+    }
+}
+
+void answer(uint32_t idx)
+{
+    static uint8_t body[BODY_MAX];
+    const struct message head = fake_node_next(&bench.nodes[idx], body);
+
+    if (head.kind != 0)
+        hear(idx, head, body, head.body_len);
+}
+
+static enum message_kind request_of(uint32_t idx)
+{
+    if (bench.muted[idx])
+        return 0;
+    return bench.nodes[idx].evals_count > 0 ? MSG_EVAL : bench.nodes[idx].request.kind;
+}
+
+bool run_until(enum message_kind kind)
+{
+    for (;;) {
+        uint32_t busy = MEMBERS_MAX;
+
+        for (uint32_t i = bench.life->members.end; i-- > 0;) {
+            if (request_of(i) == kind)
+                return true;
+            busy = request_of(i) != 0 ? i : busy;
+        }
+        if (busy == MEMBERS_MAX)
+            return false;
+        answer(busy);
+    }
+}
+
+void expect_exit(enum exit_code code)
+{
+    run_until(MSG_KIND_END);
+    pass_seconds(2);
+    ck_assert_msg(did(ACT_EXIT) && the_exit()->code == (int)code, "%.2000s", bench.events);
 }

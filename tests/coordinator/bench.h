@@ -2,24 +2,39 @@
 #ifndef TESTS_COORDINATOR_BENCH_H
 #define TESTS_COORDINATOR_BENCH_H
 
+#include "fake_node.h"
 #include "problem.h"
+#include "tests/cluster/actions.h"
+
+#include <coordinator/train/coord.h>
 
 /* The coordinator alone: the test is host, compute thread and every node. */
 struct bench {
     struct problem *problem;
     struct coord *coord;
+    struct coord_config config;
+    struct lifecycle *life;
     struct actions actions;
     uint64_t now;
+    struct fake_node nodes[MEMBERS_MAX]; /* by the connection's slot, like the next two */
+    bool muted[MEMBERS_MAX];             /* run_until does not let it answer */
+    uint64_t payload[MEMBERS_MAX];       /* bytes that the transport has received from it */
+    char events[1 << 16];
+    struct record records[RECORD_POSITION + 1]; /* the last of each kind */
+    uint64_t steps_recorded;
+    struct save *save; /* on the compute thread */
 };
 
 extern struct bench bench;
-extern struct token *bench_token;              /* of what is opened next; NULL: none */
-extern uint32_t bench_keep_every;              /* 0: it keeps no checkpoints */
-extern const struct arena_config bench_config; /* five leaves a step */
+extern const struct problem_config bench_config; /* six steps of up to five leaves */
 
-void open_bench_for(const struct arena_config *chosen, uint32_t nodes);
+/* bench.config may be changed between these two. */
+void configure_bench(const struct problem_config *chosen, uint32_t nodes);
+void start_bench(void);
+
 void open_bench(uint32_t nodes);
-void open_three(const struct arena_config *chosen); /* ready: leaves 0-1, 2-3 and 4 are theirs */
+void start_running(void); /* start_bench; nodes n0, n1 ... join and get their first RUN */
+void open_running(uint32_t nodes);
 void close_bench(void);
 
 /* One call of the step function; its actions are in bench.actions. */
@@ -36,19 +51,18 @@ void join_from(uint32_t idx, uint64_t instance, uint8_t host);
 void ready(uint32_t idx);
 void lose(uint32_t idx);
 
-/* Whom the call at hand has sent weights has taken them, but for node `but`. */
-enum { BENCH_NOBODY = UINT32_MAX >> 1 };
-void take_weights(uint32_t but);
+bool said(const char *text); /* in any event so far */
 
-/* The gradient sum of a subtree, as a node would send it; `twist` spoils it. */
-size_t partial_body(uint8_t *body, struct span span, float twist, uint64_t *hash);
+/* Ticks ten times a second, and stops early when a connection is aborted. */
+void pass_seconds(uint64_t seconds);
 
-/* Where the call at hand posted a landing for this span; asserts that it did. */
-struct landing_of {
-    void *buf, *user;
-};
+/* The node does its next piece of work. */
+void answer(uint32_t idx);
 
-struct landing_of landing_of(struct span span);
-void land(uint32_t idx, struct landing_of landing, struct span span, float twist);
+/* Nodes answer until one of them holds a request of this kind; false: all fell idle first. */
+bool run_until(enum message_kind kind);
+
+/* Runs to the exit, which must come with this code. */
+void expect_exit(enum exit_code code);
 
 #endif

@@ -1,428 +1,143 @@
 /* SPDX-License-Identifier: MIT */
-#include "arena.h"
-
+/* What the coordinator asks of scripted nodes in a run without failures. */
 #include <check.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
-static struct arena_config small(void)
+#include "bench.h"
+
+static void configure_with_test_set(uint32_t nodes)
 {
-    return (struct arena_config){.seed = 1,
-                                 .nodes = 2,
-                                 .samples = 211,
-                                 .test_samples = 700,
-                                 .batch = 60,
-                                 .leaf = 8,
-                                 .epochs = 2,
-                                 .hidden = 16,
-                                 .lr = 0.05};
+    struct problem_config config = bench_config;
+
+    config.test_samples = 1000; /* four leaves */
+    config.epochs = 4;
+    configure_bench(&config, nodes);
 }
 
-static bool is_spared(const struct arena_config *config, uint32_t node)
+START_TEST(coord__a_node_that_joins_late_gets_the_state_and_a_share)
 {
-    for (size_t i = 0; i < ARENA_FAULTS_MAX; i++)
-        if (config->faults[i].kind != FAULT_NONE && config->faults[i].node == node)
-            return false;
-    return true;
-}
-
-static void expect_same(const struct arena_config *config, const struct arena_result *local)
-{
-    struct arena_result run;
-
-    arena_run(config, &run);
-    ck_assert_msg(run.code == 0, "nodes %u seed %llu: %s", config->nodes,
-                  (unsigned long long)config->seed, run.text);
-    ck_assert_msg(strcmp(run.hash, local->hash) == 0, "nodes %u seed %llu: %s, in process %s",
-                  config->nodes, (unsigned long long)config->seed, run.hash, local->hash);
-    ck_assert_str_eq(run.last_hash, local->hash);
-    ck_assert_uint_eq(run.steps, local->steps);
-    ck_assert_uint_eq(run.records, local->steps);
-    ck_assert(run.records_in_order);
-    ck_assert(run.last_loss == local->last_loss);
-    ck_assert_uint_eq(run.evals, local->evals);
-    ck_assert_uint_eq(run.correct, local->correct);
-    ck_assert(run.eval_loss == local->eval_loss);
-    for (uint32_t i = 0; i < config->nodes; i++)
-        if (is_spared(config, i))
-            ck_assert_int_eq(run.node_codes[i], WORKER_DONE);
-}
-
-START_TEST(coord__weights_are_the_same_for_any_number_of_nodes)
-{
-    struct arena_config config = small();
-    struct arena_result local;
-
-    arena_local(&config, 1, &local);
-    for (uint64_t seed = 1; seed <= 3; seed++) {
-        for (config.nodes = 1; config.nodes <= 7; config.nodes++) {
-            config.seed = seed * 1000 + config.nodes;
-            expect_same(&config, &local);
-        }
-    }
-}
-END_TEST
-
-START_TEST(coord__threads_do_not_change_bits)
-{
-    struct arena_config config = small();
-    struct arena_result one, other;
-
-    arena_local(&config, 1, &one);
-    for (uint32_t threads = 2; threads <= 5; threads++) {
-        arena_local(&config, threads, &other);
-        ck_assert_str_eq(one.hash, other.hash);
-        ck_assert(one.last_loss == other.last_loss);
-    }
-}
-END_TEST
-
-START_TEST(coord__large_messages_wait_for_their_landing)
-{
-    struct arena_config config = small();
-    struct arena_result local;
-
-    config.hidden = 1200; /* 86 KB of weights: never pooled */
-    config.epochs = 1;
-    arena_local(&config, 1, &local);
-    for (config.nodes = 1; config.nodes <= 5; config.nodes += 2)
-        expect_same(&config, &local);
-}
-END_TEST
-
-START_TEST(coord__nodes_without_data_get_each_sample_once)
-{
-    struct arena_config config = small();
-    struct arena_result local, run;
-
-    arena_local(&config, 1, &local);
-    for (config.nodes = 1; config.nodes <= 4; config.nodes++) {
-        config.without_data = config.nodes;
-        expect_same(&config, &local);
-    }
-    config.nodes = 1;
-    config.without_data = 1;
-    arena_run(&config, &run);
-    ck_assert_uint_eq(run.samples_sent, config.samples + config.test_samples);
-}
-END_TEST
-
-START_TEST(coord__uneven_batches_and_dropped_rest)
-{
-    struct arena_config config = small();
-    struct arena_result local;
-
-    config.samples = 101;
-    config.batch = 37;
-    config.leaf = 5;
-    for (int drop = 0; drop < 2; drop++) {
-        config.drop_last = drop;
-        arena_local(&config, 1, &local);
-        for (config.nodes = 1; config.nodes <= 7; config.nodes += 3)
-            expect_same(&config, &local);
-    }
+    open_running(1);
+    join(1, 2);
+    ready(1);
+    answer(1);
+    ck_assert_int_eq(bench.nodes[0].request.kind, MSG_RUN);
+    ck_assert(run_until(MSG_LOADED) && sent(MSG_STATE));
+    expect_exit(EXIT_DONE);
+    ck_assert_uint_eq(bench.nodes[1].status.step, 6);
+    ck_assert_uint_eq(bench.steps_recorded, 6);
+    ck_assert_uint_eq(bench.records[RECORD_STEP].samples, 10);
+    ck_assert_float_eq(coord_result(bench.coord)[0], 6);
+    close_bench();
 }
 END_TEST
 
 START_TEST(coord__more_nodes_than_leaves_is_a_warning)
 {
-    struct arena_config config = small();
-    struct arena_result run;
-
-    config.nodes = 5;
-    config.leaf = 30;
-    arena_run(&config, &run);
-    ck_assert_int_eq(run.code, 0);
-    ck_assert(arena_said(&run, "warning nodes=5 leaves=2 idle=3 hint=train.leaf=12"));
+    configure_bench(&bench_config, 6);
+    bench.config.schedule.workers = _i ? 5 : 0;
+    bench.config.schedule.sync_every = 1;
+    start_running();
+    ck_assert(said(_i ? "warning nodes=6 workers=5 idle=1" : "warning nodes=6 leaves=5 idle=1"));
+    ck_assert(said("standby node=n5"));
+    expect_exit(EXIT_DONE);
+    close_bench();
 }
 END_TEST
 
-/* Every node, at every step: the others compute its leaves in the same step. */
-START_TEST(coord__a_killed_node_changes_nothing)
+START_TEST(coord__evaluation_survives_a_lost_or_silent_node)
 {
-    struct arena_config config = small();
-    struct arena_result local;
+    configure_with_test_set(2);
+    start_running();
+    ck_assert(run_until(MSG_EVAL));
+    bench.muted[1] = true;
+    if (_i)
+        lose(1);
+    for (int i = 0; i < 8 && !run_until(MSG_RUN); i++)
+        pass_seconds(1);
+    ck_assert_uint_eq(bench.records[RECORD_EVAL].correct, 4);
+    ck_assert_double_eq(bench.records[RECORD_EVAL].loss, 4.0 / 1000);
+    expect_exit(EXIT_DONE);
+    close_bench();
+}
+END_TEST
 
-    arena_local(&config, 1, &local);
-    for (config.nodes = 2; config.nodes <= 5; config.nodes++) {
-        for (uint64_t step = 0; step < local.steps; step++) {
-            config.seed = config.nodes * 100 + step;
-            config.faults[0] = (struct arena_fault){
-                .kind = FAULT_KILL, .node = (uint32_t)(step % config.nodes), .step = step};
-            expect_same(&config, &local);
+START_TEST(coord__more_correct_samples_than_there_are_cost_the_connection)
+{
+    uint8_t body[BODY_RESULT];
+    struct message head;
+
+    configure_with_test_set(1);
+    start_running();
+    ck_assert(run_until(MSG_EVAL));
+    head = bench.nodes[0].evals[0];
+    head.kind = MSG_EVALUATED;
+    ck_assert_uint_eq(head.count, 1);
+    body_evaluated_put(body, 0, &(struct body_result){1, SCHEDULE_EVAL_LEAF + 1});
+    hear(0, head, body, sizeof body);
+    ck_assert_ptr_nonnull(did(ACT_ABORT));
+    close_bench();
+}
+END_TEST
+
+START_TEST(coord__early_stopping_fetches_the_best_weights)
+{
+    configure_with_test_set(1);
+    bench.config.stop = (struct best_config){BEST_TEST_LOSS, 1, 0};
+    start_running();
+    expect_exit(EXIT_DONE);
+    ck_assert_str_eq(the_exit()->text, "stopped early");
+    ck_assert_uint_eq(coord_steps(bench.coord), 6);
+    ck_assert_uint_eq(bench.nodes[0].status.scores.best.step, 3);
+    /* The last FETCH ended with the third vector of the state. */
+    ck_assert_uint_eq(bench.nodes[0].request.hash, 3 * nn_model_parameters(bench.config.model));
+    close_bench();
+}
+END_TEST
+
+START_TEST(coord__chunks_are_relayed_within_their_view)
+{
+    struct message head = {.kind = MSG_CHUNK};
+
+    open_running(2);
+    head.first = bench.nodes[0].view.peers[0].id;
+    head.view = bench.nodes[0].request.view;
+    hear(0, head, "body", 4);
+    ck_assert_uint_eq(must(did(ACT_SEND))->conn.slot, 1);
+    ck_assert_mem_eq(must(did(ACT_SEND))->body, "body", 4);
+    head.view--;
+    hear(0, head, "body", 4);
+    ck_assert_uint_eq(bench.actions.count, 0);
+    close_bench();
+}
+END_TEST
+
+START_TEST(coord__a_ring_is_ordered_by_measured_round_trips)
+{
+    static const int places[] = {0, 3, 1, 4, 2}; /* on a line */
+
+    configure_bench(&bench_config, 5);
+    bench.config.reduce = REDUCE_RING;
+    start_bench();
+    for (uint32_t i = 0; i < 5; i++) {
+        join(i, 1 + i);
+        ready(i);
+    }
+    ck_assert(run_until(MSG_VIEW));
+    for (uint32_t i = 0; i < 5; i++) {
+        struct fake_node *node = &bench.nodes[i];
+
+        node->status.links_count = node->view.peers_count;
+        for (uint32_t k = 0; k < node->view.peers_count; k++) {
+            const struct view_peer *peer = &node->view.peers[k];
+
+            node->status.links[k] = (struct status_link){
+                peer->id, 1000 * (uint32_t)abs(places[i] - places[peer->addr.ip[15]])};
         }
     }
-}
-END_TEST
-
-START_TEST(coord__large_partials_of_a_killed_node_are_asked_of_others)
-{
-    struct arena_config config = small();
-    struct arena_result local;
-
-    config.hidden = 1200;
-    config.epochs = 1;
-    arena_local(&config, 1, &local);
-    for (config.nodes = 2; config.nodes <= 4; config.nodes++) {
-        config.seed = config.nodes;
-        config.faults[0] = (struct arena_fault){.kind = FAULT_KILL, .node = 1, .step = 1};
-        expect_same(&config, &local);
-    }
-}
-END_TEST
-
-START_TEST(coord__two_killed_nodes_change_nothing)
-{
-    struct arena_config config = small();
-    struct arena_result local;
-
-    config.without_data = 2;
-    arena_local(&config, 1, &local);
-    for (config.nodes = 3; config.nodes <= 7; config.nodes += 2) {
-        for (uint64_t step = 0; step < local.steps; step++) {
-            config.seed = config.nodes * 100 + step;
-            config.faults[0] = (struct arena_fault){.kind = FAULT_KILL, .node = 0, .step = step};
-            config.faults[1] = (struct arena_fault){
-                .kind = FAULT_KILL, .node = config.nodes - 1, .step = step + step % 2};
-            expect_same(&config, &local);
-        }
-    }
-}
-END_TEST
-
-START_TEST(coord__a_node_that_leaves_changes_nothing)
-{
-    struct arena_config config = small();
-    struct arena_result local, run;
-
-    arena_local(&config, 1, &local);
-    config.nodes = 3;
-    for (uint64_t step = 0; step < local.steps; step++) {
-        config.seed = step;
-        config.faults[0] = (struct arena_fault){.kind = FAULT_LEAVE, .node = 2, .step = step};
-        expect_same(&config, &local);
-    }
-    arena_run(&config, &run);
-    ck_assert(arena_said(&run, "left node=n3 reason=left"));
-}
-END_TEST
-
-START_TEST(coord__evaluation_survives_a_killed_node)
-{
-    struct arena_config config = small();
-    struct arena_result local;
-
-    config.test_samples = 2000;
-    arena_local(&config, 1, &local);
-    for (config.nodes = 2; config.nodes <= 5; config.nodes++) {
-        for (uint32_t node = 0; node < config.nodes; node++) {
-            config.seed = config.nodes * 100 + node;
-            config.faults[0] =
-                (struct arena_fault){.kind = FAULT_KILL, .node = node, .step = 1, .eval = true};
-            expect_same(&config, &local);
-        }
-    }
-}
-END_TEST
-
-START_TEST(coord__without_any_node_it_waits_then_ends)
-{
-    struct arena_config config = small();
-    struct arena_result run;
-
-    config.nodes = 1;
-    for (uint64_t step = 0; step < 8; step += 3) {
-        config.faults[0] = (struct arena_fault){.kind = FAULT_KILL, .step = step};
-        arena_run(&config, &run);
-        ck_assert_int_eq(run.code, EXIT_NODES);
-        ck_assert_msg(strstr(run.text, "node n1 lost at step") != NULL, "%s", run.text);
-        ck_assert_msg(strstr(run.text, "0 of at least 1 nodes left") != NULL, "%s", run.text);
-        ck_assert(arena_said(&run, "waiting nodes=0 min_nodes=1 seconds=60"));
-        ck_assert_uint_ge(run.ended_ms, 62500);
-        ck_assert_uint_le(run.ended_ms, 70000);
-        ck_assert_uint_ge(run.steps, step);
-        ck_assert_uint_eq(run.records, run.steps);
-        if (run.records > 0)
-            ck_assert_str_eq(run.hash, run.last_hash);
-    }
-}
-END_TEST
-
-START_TEST(coord__the_last_node_is_replaced_by_one_that_comes_late)
-{
-    struct arena_config config = small();
-    struct arena_result local;
-
-    config.wanted = 1;
-    config.late = 1;
-    config.late_ms = 30000;
-    config.hidden = 1200;
-    config.epochs = 6;
-    arena_local(&config, 1, &local);
-    for (uint64_t step = 0; step < local.steps / 2; step += 2) {
-        config.seed = step;
-        config.without_data = step % 2;
-        config.faults[0] = (struct arena_fault){.kind = FAULT_KILL, .step = step};
-        expect_same(&config, &local);
-    }
-}
-END_TEST
-
-START_TEST(coord__a_node_that_joins_late_is_used)
-{
-    struct arena_config config = small();
-    struct arena_result local, run;
-
-    config.epochs = 10;
-    config.nodes = 3;
-    config.wanted = 2;
-    config.late = 1;
-    config.without_data = 1;
-    arena_local(&config, 1, &local);
-    for (config.late_ms = 5; config.late_ms <= 85; config.late_ms += 20) {
-        for (config.seed = 0; config.seed < 3; config.seed++)
-            expect_same(&config, &local);
-        arena_run(&config, &run);
-        ck_assert_uint_gt(run.leaves[2], 0);
-    }
-}
-END_TEST
-
-/* Ten seconds of silence are death; who comes back is a new member with the old identity. */
-START_TEST(coord__a_frozen_node_comes_back)
-{
-    struct arena_config config = small();
-    struct arena_result local, run;
-
-    arena_local(&config, 1, &local);
-    config.min_nodes = 2;
-    for (uint64_t step = 0; step < local.steps; step++) {
-        config.seed = step;
-        config.faults[0] =
-            (struct arena_fault){.kind = FAULT_FREEZE, .node = 1, .step = step, .freeze_ms = 10000};
-        expect_same(&config, &local);
-    }
-    config.faults[0].step = 1;
-    arena_run(&config, &run);
-    ck_assert(arena_said(&run, "lost node=n2 reason=silent"));
-    ck_assert(arena_said(&run, "resumed nodes=2"));
-    config.nodes = 1;
-    config.min_nodes = 1;
-    config.faults[0].node = 0;
-    expect_same(&config, &local);
-}
-END_TEST
-
-START_TEST(coord__short_silence_is_not_death)
-{
-    struct arena_config config = small();
-    struct arena_result local, run;
-
-    arena_local(&config, 1, &local);
-    config.faults[0] =
-        (struct arena_fault){.kind = FAULT_FREEZE, .node = 1, .step = 2, .freeze_ms = 2000};
-    expect_same(&config, &local);
-    arena_run(&config, &run);
-    ck_assert(!arena_said(&run, "lost node"));
-}
-END_TEST
-
-START_TEST(coord__with_fewer_than_min_nodes_it_waits)
-{
-    struct arena_config config = small();
-    struct arena_result run;
-
-    config.nodes = 3;
-    config.min_nodes = 3;
-    config.faults[0] = (struct arena_fault){.kind = FAULT_KILL, .node = 1, .step = 3};
-    arena_run(&config, &run);
-    ck_assert_int_eq(run.code, EXIT_NODES);
-    ck_assert_msg(strstr(run.text, "node n2 lost at step") != NULL, "%s", run.text);
-    ck_assert_msg(strstr(run.text, "(silent); 2 of at least 3 nodes left") != NULL, "%s", run.text);
-    ck_assert_uint_ge(run.steps, 3);
-    ck_assert_str_eq(run.hash, run.last_hash);
-    ck_assert_int_eq(run.node_codes[0], WORKER_DONE);
-    ck_assert_int_eq(run.node_codes[2], WORKER_DONE);
-}
-END_TEST
-
-START_TEST(coord__stop_keeps_the_weights_of_the_last_step)
-{
-    struct arena_config config = small();
-    struct arena_result run;
-
-    config.stop = true;
-    config.nodes = 3;
-    for (config.stop_at_step = 0; config.stop_at_step < 7; config.stop_at_step++) {
-        arena_run(&config, &run);
-        ck_assert_int_eq(run.code, EXIT_STOPPED);
-        ck_assert_uint_ge(run.steps, config.stop_at_step + 1);
-        ck_assert_uint_le(run.steps, config.stop_at_step + 2);
-        ck_assert_uint_eq(run.records, run.steps);
-        ck_assert_str_eq(run.hash, run.last_hash);
-        for (uint32_t i = 0; i < config.nodes; i++)
-            ck_assert_int_eq(run.node_codes[i], WORKER_DONE);
-    }
-}
-END_TEST
-
-START_TEST(coord__numbers_that_are_not_finite_end_the_run)
-{
-    struct arena_config config = small();
-    struct arena_result run;
-
-    config.lr = 1e30;
-    arena_run(&config, &run);
-    ck_assert_int_eq(run.code, EXIT_NUMERIC);
-    ck_assert_msg(strstr(run.text, "step") != NULL && strstr(run.text, "finite") != NULL, "%s",
-                  run.text);
-    ck_assert_uint_eq(run.records, run.steps);
-    if (run.records > 0)
-        ck_assert_str_eq(run.hash, run.last_hash);
-}
-END_TEST
-
-START_TEST(coord__missing_nodes_are_named_after_the_wait)
-{
-    struct arena_config config = small();
-    struct arena_result run;
-
-    config.nodes = 2;
-    config.wanted = 3;
-    arena_run(&config, &run);
-    ck_assert_int_eq(run.code, EXIT_NOT_STARTED);
-    ck_assert_msg(strstr(run.text, "2 of 3 nodes joined within 60 s; missing 1") != NULL, "%s",
-                  run.text);
-    ck_assert(strstr(run.text, "n1") && strstr(run.text, "n2"));
-    ck_assert_uint_eq(run.records, 0);
-}
-END_TEST
-
-START_TEST(coord__other_numerics_are_refused)
-{
-    struct arena_config config = small();
-    struct arena_result run;
-
-    config.nodes = 2;
-    config.liar = 2;
-    arena_run(&config, &run);
-    ck_assert_int_eq(run.code, EXIT_NOT_STARTED);
-    ck_assert(arena_said(&run, "refused node=n2 reason=\"its numerics differ"));
-    ck_assert_int_eq(run.node_codes[1], WORKER_NOT_STARTED);
-}
-END_TEST
-
-START_TEST(coord__one_node_more_than_wanted_is_used_too)
-{
-    struct arena_config config = small();
-    struct arena_result local;
-
-    config.nodes = 3;
-    config.wanted = 2;
-    arena_local(&config, 1, &local);
-    for (config.seed = 0; config.seed < 5; config.seed++)
-        expect_same(&config, &local);
+    ck_assert(run_until(MSG_RUN));
+    for (uint32_t i = 0; i < 5; i++)
+        ck_assert_int_eq(bench.nodes[i].view.group.rank, places[i]);
+    close_bench();
 }
 END_TEST
 
@@ -430,34 +145,17 @@ int main(void)
 {
     Suite *suite = suite_create("coord");
     TCase *tcase = tcase_create("coord");
-    SRunner *runner;
+    SRunner *runner = srunner_create(suite);
     int failed;
 
+    tcase_add_test(tcase, coord__a_node_that_joins_late_gets_the_state_and_a_share);
+    tcase_add_loop_test(tcase, coord__more_nodes_than_leaves_is_a_warning, 0, 2);
+    tcase_add_loop_test(tcase, coord__evaluation_survives_a_lost_or_silent_node, 0, 2);
+    tcase_add_test(tcase, coord__more_correct_samples_than_there_are_cost_the_connection);
+    tcase_add_test(tcase, coord__early_stopping_fetches_the_best_weights);
+    tcase_add_test(tcase, coord__chunks_are_relayed_within_their_view);
+    tcase_add_test(tcase, coord__a_ring_is_ordered_by_measured_round_trips);
     suite_add_tcase(suite, tcase);
-    tcase_set_timeout(tcase, 60);
-    tcase_add_test(tcase, coord__weights_are_the_same_for_any_number_of_nodes);
-    tcase_add_test(tcase, coord__threads_do_not_change_bits);
-    tcase_add_test(tcase, coord__large_messages_wait_for_their_landing);
-    tcase_add_test(tcase, coord__nodes_without_data_get_each_sample_once);
-    tcase_add_test(tcase, coord__uneven_batches_and_dropped_rest);
-    tcase_add_test(tcase, coord__more_nodes_than_leaves_is_a_warning);
-    tcase_add_test(tcase, coord__a_killed_node_changes_nothing);
-    tcase_add_test(tcase, coord__large_partials_of_a_killed_node_are_asked_of_others);
-    tcase_add_test(tcase, coord__two_killed_nodes_change_nothing);
-    tcase_add_test(tcase, coord__a_node_that_leaves_changes_nothing);
-    tcase_add_test(tcase, coord__evaluation_survives_a_killed_node);
-    tcase_add_test(tcase, coord__without_any_node_it_waits_then_ends);
-    tcase_add_test(tcase, coord__the_last_node_is_replaced_by_one_that_comes_late);
-    tcase_add_test(tcase, coord__a_node_that_joins_late_is_used);
-    tcase_add_test(tcase, coord__a_frozen_node_comes_back);
-    tcase_add_test(tcase, coord__short_silence_is_not_death);
-    tcase_add_test(tcase, coord__with_fewer_than_min_nodes_it_waits);
-    tcase_add_test(tcase, coord__stop_keeps_the_weights_of_the_last_step);
-    tcase_add_test(tcase, coord__numbers_that_are_not_finite_end_the_run);
-    tcase_add_test(tcase, coord__missing_nodes_are_named_after_the_wait);
-    tcase_add_test(tcase, coord__other_numerics_are_refused);
-    tcase_add_test(tcase, coord__one_node_more_than_wanted_is_used_too);
-    runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);
     srunner_free(runner);

@@ -16,9 +16,9 @@ static void open_with_token(void)
 
     token_init(&ours, secret, strlen(secret), seeds[0]);
     token_init(&theirs, secret, strlen(secret), seeds[1]);
-    bench_token = &ours;
-    open_bench(1);
-    bench_token = NULL;
+    configure_bench(&bench_config, 1);
+    bench.config.lifecycle.members.token = &ours;
+    start_bench();
 }
 
 static void connect_to(uint32_t idx)
@@ -57,14 +57,6 @@ static size_t proven_join(uint8_t body[BODY_MAX], uint64_t instance,
     return len + TOKEN_PROOF;
 }
 
-static bool said(const char *text)
-{
-    for (size_t i = 0; i < bench.actions.count; i++)
-        if (bench.actions.items[i].kind == ACT_EVENT && strstr(bench.actions.items[i].text, text))
-            return true;
-    return false;
-}
-
 static void refused_for_good(const char *with)
 {
     char text[BODY_TEXT_MAX] = "";
@@ -88,10 +80,11 @@ START_TEST(door__B06_who_holds_the_token_comes_in)
 
     open_with_token();
     nonces = greet(0);
-    hear(0, (struct message){.kind = MSG_JOIN}, body, proven_join(body, 1, &nonces));
+    hear(0, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body,
+         proven_join(body, 1, &nonces));
     ck_assert(sent(MSG_WELCOME));
     ready(0);
-    ck_assert(sent(MSG_STEP));
+    ck_assert(run_until(MSG_RUN));
     close_bench();
 }
 END_TEST
@@ -104,18 +97,19 @@ START_TEST(door__B06_without_or_with_a_wrong_proof_it_stays_outside)
 
     open_with_token();
     join(0, 1);
-    refused_for_good("asks for a token");
-    ck_assert(said("refused node=someone reason=token"));
+    refused_for_good("requires a token");
+    ck_assert(said("refused node=n0 reason=token"));
     nonces = greet(1);
     len = proven_join(body, 2, &nonces);
     body[0] ^= 1; /* another instance than the proof vouches for */
-    hear(1, (struct message){.kind = MSG_JOIN}, body, len);
-    refused_for_good("another");
+    hear(1, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body, len);
+    refused_for_good("token mismatch");
     ck_assert(said("refused node=someone reason=token"));
     /* A proof without a challenge: it cannot be of this connection. */
     connect_to(2);
-    hear(2, (struct message){.kind = MSG_JOIN}, body, proven_join(body, 3, &nonces));
-    refused_for_good("asks for a token");
+    hear(2, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body,
+         proven_join(body, 3, &nonces));
+    refused_for_good("requires a token");
     ck_assert_ptr_null(did(ACT_EXIT));
     close_bench();
 }
@@ -130,15 +124,15 @@ START_TEST(door__B06_a_repeated_proof_is_worth_nothing)
     open_with_token();
     nonces = greet(0);
     len = proven_join(body, 1, &nonces);
-    hear(0, (struct message){.kind = MSG_JOIN}, body, len);
+    hear(0, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body, len);
     ck_assert(sent(MSG_WELCOME));
     lose(0);
     /* The same bytes on a new connection, with the same HELLO. */
     connect_to(1);
     hear(1, (struct message){.kind = MSG_HELLO}, nonces.node, sizeof nonces.node);
     ck_assert(sent(MSG_CHALLENGE));
-    hear(1, (struct message){.kind = MSG_JOIN}, body, len);
-    refused_for_good("another");
+    hear(1, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body, len);
+    refused_for_good("token mismatch");
     close_bench();
 }
 END_TEST
@@ -171,12 +165,6 @@ END_TEST
 
 /* ---------- in time ---------- */
 
-static void pass_seconds(uint64_t seconds)
-{
-    bench.now += seconds * 1000000000;
-    feed((struct input){.kind = IN_TIME});
-}
-
 static void join_named(uint32_t idx, const char *name)
 {
     static uint8_t body[BODY_MAX];
@@ -184,14 +172,14 @@ static void join_named(uint32_t idx, const char *name)
 
     memcpy(join.name, name, strlen(name));
     connect_to(idx);
-    hear(idx, (struct message){.kind = MSG_JOIN}, body, body_join_encode(&join, body));
+    hear(idx, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body,
+         body_join_encode(&join, body));
 }
 
 START_TEST(door__who_never_joins_makes_room)
 {
     open_bench(1);
     connect_to(0);
-    ck_assert_uint_eq(coord_deadline(bench.coord), bench.now + 10000000000);
     pass_seconds(9);
     ck_assert_ptr_null(did(ACT_ABORT));
     pass_seconds(1);
@@ -221,16 +209,15 @@ START_TEST(door__who_is_never_ready_is_lost)
     join(1, 2);
     pass_seconds(49);
     ck_assert_ptr_null(did(ACT_ABORT));
-    ck_assert_uint_eq(coord_deadline(bench.coord), bench.now + 1000000000);
     pass_seconds(1);
     ck_assert_uint_eq(must(did(ACT_ABORT))->conn.slot, 1);
     feed((struct input){.kind = IN_CLOSED, .conn = conn_of(1), .reason = RDT_CLOSED_LOCAL});
-    ck_assert(said("lost node=someone reason=stuck"));
+    ck_assert(said("lost node=n1 reason=stuck"));
     /* It may try again, and the one that is ready is asked for nothing. */
     join(2, 2);
     ck_assert(sent(MSG_WELCOME));
     ready(2);
-    ck_assert(sent(MSG_STEP));
+    ck_assert(run_until(MSG_RUN));
     close_bench();
 }
 END_TEST
@@ -241,13 +228,37 @@ START_TEST(door__two_processes_may_end_at_once)
     join_named(0, "n1");
     join_named(1, "n2");
     join_named(2, "n3");
-    coord_drop(bench.coord, "n1");
-    coord_drop(bench.coord, "n3");
-    ck_assert_uint_eq(coord_deadline(bench.coord), 0);
-    feed((struct input){.kind = IN_TIME});
+    members_ended(&bench.life->members, "n1");
+    members_ended(&bench.life->members, "n3");
+    pass_seconds(1);
     ck_assert_uint_eq(must(did(ACT_ABORT))->conn.slot, 0);
     ck_assert_uint_eq(bench.actions.count, 2);
     ck_assert_uint_eq(bench.actions.items[1].conn.slot, 2);
+    close_bench();
+}
+END_TEST
+
+START_TEST(door__another_protocol_version_is_refused)
+{
+    static uint8_t body[BODY_MAX];
+    const struct body_join join = {.instance = 1, .threads = 1, .name = "other"};
+
+    open_bench(1);
+    connect_to(0);
+    hear(0, (struct message){.kind = MSG_JOIN, .first = _i ? MESSAGE_PROTOCOL + 1 : 0}, body,
+         body_join_encode(&join, body));
+    refused_for_good("version mismatch");
+    close_bench();
+}
+END_TEST
+
+START_TEST(door__other_numerics_are_refused)
+{
+    open_bench(1);
+    join(0, 1);
+    bench.problem->fingerprint ^= 1;
+    ready(0);
+    refused_for_good("numerics differ");
     close_bench();
 }
 END_TEST
@@ -268,6 +279,8 @@ int main(void)
     tcase_add_test(tcase, door__who_only_says_hello_makes_room_as_well);
     tcase_add_test(tcase, door__who_is_never_ready_is_lost);
     tcase_add_test(tcase, door__two_processes_may_end_at_once);
+    tcase_add_loop_test(tcase, door__another_protocol_version_is_refused, 0, 2);
+    tcase_add_test(tcase, door__other_numerics_are_refused);
     suite_add_tcase(suite, tcase);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

@@ -4,370 +4,8 @@
 #include <coordinator/membership/patience.h>
 
 #include <check.h>
-#include <math.h>
 #include <stdlib.h>
 #include <string.h>
-
-static size_t steps_sent(void)
-{
-    size_t count = 0;
-
-    for (size_t i = 0; i < bench.actions.count; i++)
-        count +=
-            bench.actions.items[i].kind == ACT_SEND && bench.actions.items[i].head.kind == MSG_STEP;
-    return count;
-}
-
-/* What a lost node has sent is kept; the rest goes to the others in the same step. */
-START_TEST(failure__only_what_is_missing_is_asked_again)
-{
-    struct landing_of pieces[3];
-
-    open_three(&bench_config);
-    pieces[0] = landing_of((struct span){0, 2});
-    pieces[1] = landing_of((struct span){2, 2});
-    pieces[2] = landing_of((struct span){4, 1});
-    land(0, pieces[0], (struct span){0, 2}, 0);
-    lose(0);
-    ck_assert(!sent(MSG_STEP));
-    lose(1);
-    ck_assert_uint_eq(steps_sent(), 1);
-    ck_assert_uint_eq(must(did(ACT_POST))->head.first, 2);
-    ck_assert_uint_eq(must(did(ACT_POST))->head.count, 2);
-    ck_assert_uint_eq(must(did(ACT_POST))->conn.slot, 2);
-    ck_assert(!sent(MSG_WEIGHTS));
-    pieces[1] = landing_of((struct span){2, 2});
-    land(2, pieces[2], (struct span){4, 1}, 0);
-    ck_assert_ptr_null(did(ACT_COMPUTE));
-    land(2, pieces[1], (struct span){2, 2}, 0);
-    ck_assert_ptr_nonnull(did(ACT_COMPUTE));
-    close_bench();
-}
-END_TEST
-
-/* The leaves of one node are shared by all others. */
-START_TEST(failure__leaves_of_a_lost_node_are_shared)
-{
-    open_three(&bench_config);
-    lose(1);
-    ck_assert_uint_eq(steps_sent(), 2);
-    landing_of((struct span){2, 1});
-    landing_of((struct span){3, 1});
-    close_bench();
-}
-END_TEST
-
-START_TEST(failure__who_joins_in_mid_step_is_used_in_the_next_one)
-{
-    open_bench(1);
-    join(0, 1);
-    ready(0);
-    join(1, 2);
-    ready(1);
-    ck_assert(!sent(MSG_STEP));
-    ck_assert(!sent(MSG_WEIGHTS));
-    lose(0); /* unless nobody else is left */
-    ck_assert(sent(MSG_WEIGHTS));
-    ck_assert_uint_eq(steps_sent(), 2); /* from here on; these leaves */
-    landing_of((struct span){0, 5});
-    close_bench();
-}
-END_TEST
-
-START_TEST(failure__a_covering_partial_takes_the_place_of_lost_ones)
-{
-    static uint8_t body[BODY_MAX];
-    struct message head = {.kind = MSG_PARTIAL, .first = 0, .count = 4};
-    struct arena_config strict = bench_config;
-    struct landing_of first, last;
-    size_t len;
-
-    strict.min_nodes = 3;
-    open_three(&strict);
-    first = landing_of((struct span){0, 2});
-    last = landing_of((struct span){4, 1});
-    land(0, first, (struct span){0, 2}, 0);
-    len = partial_body(body, (struct span){0, 4}, 0, &head.hash);
-    hear(2, head, body, len); /* its right half is about to land elsewhere */
-    land(2, last, (struct span){4, 1}, 0);
-    ck_assert_ptr_null(did(ACT_COMPUTE));
-    lose(1);
-    ck_assert(!sent(MSG_STEP)); /* too few to go on, but not too few to take what comes */
-    hear(2, head, body, len);
-    ck_assert_ptr_nonnull(did(ACT_COMPUTE));
-    close_bench();
-}
-END_TEST
-
-START_TEST(failure__too_few_nodes_end_the_run_after_a_wait)
-{
-    open_bench(1);
-    join(0, 1);
-    ready(0);
-    bench.now += 1000;
-    lose(0);
-    ck_assert_ptr_null(did(ACT_EXIT));
-    ck_assert_uint_eq(coord_deadline(bench.coord), bench.now + 60000000000);
-    bench.now += 60000000000;
-    feed((struct input){.kind = IN_TIME});
-    ck_assert_int_eq(the_exit()->code, EXIT_NODES);
-    ck_assert_ptr_nonnull(strstr(the_exit()->text, "node someone lost at step 0 (silent)"));
-    close_bench();
-}
-END_TEST
-
-START_TEST(failure__a_stop_does_not_wait_for_nodes)
-{
-    open_bench(1);
-    join(0, 1);
-    ready(0);
-    feed((struct input){.kind = IN_STOP});
-    ck_assert_ptr_null(did(ACT_EXIT));
-    lose(0);
-    ck_assert_int_eq(the_exit()->code, EXIT_STOPPED);
-    close_bench();
-}
-END_TEST
-
-START_TEST(failure__all_processes_that_ended_are_dropped_at_once)
-{
-    size_t aborts = 0;
-
-    open_three(&bench_config); /* all of one name */
-    coord_drop(bench.coord, "nobody");
-    coord_drop(bench.coord, "someone");
-    ck_assert_uint_eq(coord_deadline(bench.coord), 0);
-    feed((struct input){.kind = IN_TIME});
-    for (size_t i = 0; i < bench.actions.count; i++)
-        aborts += bench.actions.items[i].kind == ACT_ABORT;
-    ck_assert_uint_eq(aborts, 3);
-    close_bench();
-}
-END_TEST
-
-/* ---------- alive, and of no use ---------- */
-
-static void pass_seconds(uint64_t seconds)
-{
-    for (uint64_t i = 0; i < seconds; i++) {
-        bench.now += 1000000000;
-        feed((struct input){.kind = IN_TIME});
-        if (did(ACT_ABORT))
-            return;
-    }
-}
-
-START_TEST(failure__who_never_delivers_is_lost_and_others_compute)
-{
-    struct landing_of left, middle, again;
-
-    open_three(&bench_config);
-    left = landing_of((struct span){0, 2});
-    middle = landing_of((struct span){2, 2});
-    take_weights(BENCH_NOBODY);
-    pass_seconds(30); /* nobody has delivered anything: nobody can be called slow */
-    ck_assert_ptr_null(did(ACT_ABORT));
-    land(0, left, (struct span){0, 2}, 0);
-    land(1, middle, (struct span){2, 2}, 0);
-    /* 30 s for two leaves: 20 times 15 s for the one that is missing. */
-    pass_seconds(200);
-    ck_assert_ptr_null(did(ACT_ABORT));
-    pass_seconds(101);
-    ck_assert_uint_eq(must(did(ACT_ABORT))->conn.slot, 2);
-    feed((struct input){.kind = IN_CLOSED, .conn = conn_of(2), .reason = RDT_CLOSED_LOCAL});
-    ck_assert_ptr_nonnull(strstr(must(did(ACT_EVENT))->text, "lost node=someone reason=stuck"));
-    again = landing_of((struct span){4, 1});
-    ck_assert(sent(MSG_STEP));
-    land(0, again, (struct span){4, 1}, 0);
-    ck_assert_ptr_nonnull(did(ACT_COMPUTE));
-    close_bench();
-}
-END_TEST
-
-/* What the weights come back with. */
-static void *loan_of_weights(void)
-{
-    for (size_t i = 0; i < bench.actions.count; i++)
-        if (bench.actions.items[i].head.kind == MSG_WEIGHTS)
-            return bench.actions.items[i].user;
-    return NULL;
-}
-
-static void land_three(const struct landing_of pieces[3])
-{
-    land(0, pieces[0], (struct span){0, 2}, 0);
-    land(1, pieces[1], (struct span){2, 2}, 0);
-    land(2, pieces[2], (struct span){4, 1}, 0);
-}
-
-static void landings_of_three(struct landing_of pieces[3])
-{
-    pieces[0] = landing_of((struct span){0, 2});
-    pieces[1] = landing_of((struct span){2, 2});
-    pieces[2] = landing_of((struct span){4, 1});
-}
-
-/* It computes, but the place of the weights of step 0 is that of those after step 1. */
-START_TEST(failure__who_never_takes_weights_holds_up_no_commit_for_good)
-{
-    struct landing_of pieces[3];
-    void *kept, *job;
-
-    open_three(&bench_config);
-    landings_of_three(pieces);
-    kept = loan_of_weights();
-    take_weights(2);
-    land_three(pieces);
-    job = must(did(ACT_COMPUTE))->job;
-    coord_run(bench.coord, job);
-    feed((struct input){.kind = IN_COMPUTED, .job = job});
-    landings_of_three(pieces);
-    take_weights(BENCH_NOBODY);
-    land_three(pieces);
-    ck_assert_ptr_null(did(ACT_COMPUTE));
-    pass_seconds(4);
-    ck_assert_ptr_null(did(ACT_ABORT));
-    pass_seconds(2);
-    ck_assert_uint_eq(must(did(ACT_ABORT))->conn.slot, 2);
-    feed((struct input){.kind = IN_RELEASED, .conn = conn_of(2), .user = kept});
-    ck_assert_ptr_nonnull(did(ACT_COMPUTE));
-    close_bench();
-}
-END_TEST
-
-START_TEST(failure__a_slow_node_that_delivers_is_kept)
-{
-    struct landing_of left, middle;
-
-    open_three(&bench_config);
-    left = landing_of((struct span){0, 2});
-    middle = landing_of((struct span){2, 2});
-    take_weights(BENCH_NOBODY);
-    bench.now += 10000000;
-    land(0, left, (struct span){0, 2}, 0);
-    pass_seconds(4); /* the configured limit is 5 s, the others are done in no time */
-    land(1, middle, (struct span){2, 2}, 0);
-    ck_assert_ptr_null(did(ACT_ABORT));
-    pass_seconds(35); /* 20 times 2 s now, 4 of them have passed */
-    ck_assert_ptr_null(did(ACT_ABORT));
-    close_bench();
-}
-END_TEST
-
-static uint64_t moved; /* bytes of the last node; the others say a word now and then */
-
-static uint64_t payload(void *context, struct rdt_conn conn)
-{
-    (void)context;
-    return conn.slot == 2 ? moved : moved / 100;
-}
-
-START_TEST(failure__bytes_on_their_way_are_a_sign_of_life)
-{
-    struct landing_of left;
-
-    open_three(&bench_config);
-    left = landing_of((struct span){0, 2});
-    take_weights(BENCH_NOBODY);
-    land(0, left, (struct span){0, 2}, 0);
-    coord_watch(bench.coord, payload, NULL, bench.now);
-    for (int i = 0; i < 4; i++) {
-        pass_seconds(1);
-        moved += 10000;
-        coord_watch(bench.coord, payload, NULL, bench.now);
-    }
-    pass_seconds(3);
-    ck_assert_uint_eq(must(did(ACT_ABORT))->conn.slot, 1); /* not the one that still sends */
-    close_bench();
-}
-END_TEST
-
-/* What counts is how long it computed, not how long ago the last bytes of the sum came. */
-START_TEST(failure__a_sum_that_takes_its_time_to_arrive_was_slow)
-{
-    struct landing_of left, middle;
-
-    open_three(&bench_config);
-    left = landing_of((struct span){0, 2});
-    middle = landing_of((struct span){2, 2});
-    take_weights(BENCH_NOBODY);
-    land(0, left, (struct span){0, 2}, 0);
-    pass_seconds(4);
-    moved += 10000000;
-    coord_watch(bench.coord, payload, NULL, bench.now);
-    land(1, middle, (struct span){2, 2}, 0);
-    pass_seconds(35); /* 20 times 2 s for the leaf that is missing */
-    ck_assert_ptr_null(did(ACT_ABORT));
-    close_bench();
-}
-END_TEST
-
-START_TEST(failure__what_was_delivered_already_is_nothing)
-{
-    static uint8_t body[BODY_MAX];
-    struct message head = {.kind = MSG_PARTIAL, .count = 2};
-    struct landing_of pieces[3];
-    size_t len;
-
-    open_three(&bench_config);
-    landings_of_three(pieces);
-    take_weights(BENCH_NOBODY);
-    land(0, pieces[0], (struct span){0, 2}, 0);
-    land(1, pieces[1], (struct span){2, 2}, 0);
-    lose(2);
-    ck_assert_uint_eq(must(did(ACT_POST))->conn.slot, 0);
-    len = partial_body(body, (struct span){0, 2}, 0, &head.hash);
-    for (int i = 0; i < 4; i++) {
-        pass_seconds(1);
-        ck_assert_ptr_null(did(ACT_ABORT));
-        hear(0, head, body, len);
-    }
-    pass_seconds(2);
-    ck_assert_uint_eq(must(did(ACT_ABORT))->conn.slot, 0);
-    close_bench();
-}
-END_TEST
-
-START_TEST(failure__a_coordinator_that_slept_blames_nobody)
-{
-    struct landing_of left;
-
-    open_three(&bench_config);
-    left = landing_of((struct span){0, 2});
-    take_weights(BENCH_NOBODY);
-    land(0, left, (struct span){0, 2}, 0);
-    pass_seconds(2);
-    bench.now += 3600000000000;
-    feed((struct input){.kind = IN_TIME});
-    ck_assert_ptr_null(did(ACT_ABORT));
-    pass_seconds(4);
-    ck_assert_ptr_null(did(ACT_ABORT));
-    pass_seconds(2);
-    ck_assert_ptr_nonnull(did(ACT_ABORT));
-    close_bench();
-}
-END_TEST
-
-START_TEST(failure__who_lies_about_finite_numbers_is_named)
-{
-    struct landing_of left;
-    float *floats;
-
-    open_bench(1);
-    join(0, 1);
-    ready(0);
-    left = landing_of((struct span){0, 5});
-    land(0, left, (struct span){0, 5}, 0);
-    floats = (float *)(void *)((uint8_t *)left.buf + MESSAGE_HEADER);
-    floats[3] = (float)NAN;
-    coord_run(bench.coord, must(did(ACT_COMPUTE))->job);
-    feed((struct input){.kind = IN_COMPUTED});
-    pass_seconds(3);
-    ck_assert_int_eq(the_exit()->code, EXIT_NUMERIC);
-    ck_assert_ptr_nonnull(strstr(the_exit()->text, "node someone sent a sum of leaves 0 to 4"));
-    close_bench();
-}
-END_TEST
 
 START_TEST(patience__follows_what_was_measured)
 {
@@ -389,6 +27,261 @@ START_TEST(patience__follows_what_was_measured)
 }
 END_TEST
 
+/* ---------- lost nodes ---------- */
+
+START_TEST(failure__leaves_of_a_lost_node_are_shared)
+{
+    open_running(3);
+    lose(1);
+    ck_assert(sent(MSG_HALT));
+    ck_assert(run_until(MSG_RUN));
+    ck_assert_uint_eq(bench.nodes[2].view.group.size, 2);
+    ck_assert_uint_eq(bench.nodes[2].view.cuts[2], 5);
+    expect_exit(EXIT_DONE);
+    close_bench();
+}
+END_TEST
+
+START_TEST(failure__a_lost_link_halts_the_group_once)
+{
+    struct message fault = {.kind = MSG_FAULT, .first = FAULT_LINK};
+
+    open_running(2);
+    fault.view = bench.nodes[0].request.view;
+    hear(0, fault, NULL, 0);
+    ck_assert(sent(MSG_HALT) && run_until(MSG_RUN));
+    hear(1, fault, NULL, 0);
+    ck_assert(!sent(MSG_HALT));
+    close_bench();
+}
+END_TEST
+
+START_TEST(failure__too_few_nodes_end_the_run_after_a_wait)
+{
+    configure_bench(&bench_config, 2);
+    bench.config.lifecycle.min_nodes = 2;
+    start_running();
+    answer(0);
+    lose(1);
+    ck_assert(!run_until(MSG_RUN));
+    pass_seconds(59);
+    ck_assert(!run_until(MSG_FETCH));
+    pass_seconds(1);
+    expect_exit(EXIT_NODES);
+    ck_assert(said("node n1 lost at step 1 (silent)"));
+    ck_assert_float_eq(coord_result(bench.coord)[0], 1);
+    close_bench();
+}
+END_TEST
+
+START_TEST(failure__a_stop_does_not_wait_for_nodes)
+{
+    open_running(1);
+    feed((struct input){.kind = IN_STOP});
+    ck_assert_ptr_null(did(ACT_EXIT));
+    lose(0);
+    ck_assert_int_eq(the_exit()->code, EXIT_STOPPED);
+    close_bench();
+}
+END_TEST
+
+START_TEST(journal__unreported_steps_come_from_a_node_that_is_ahead)
+{
+    open_running(2);
+    answer(0);
+    answer(1);
+    answer(1);
+    lose(0);
+    ck_assert(run_until(MSG_HISTORY) && run_until(MSG_RUN));
+    ck_assert_uint_eq(bench.nodes[1].request.step, 2);
+    ck_assert_uint_eq(bench.steps_recorded, 2);
+    close_bench();
+}
+END_TEST
+
+START_TEST(journal__a_step_that_only_the_lost_node_finished_is_repeated)
+{
+    open_running(2);
+    answer(0);
+    answer(1);
+    answer(0);
+    lose(0);
+    ck_assert(run_until(MSG_RUN) && said("rewound step=1 from=2"));
+    ck_assert_uint_eq(bench.records[RECORD_POSITION].step, 1);
+    close_bench();
+}
+END_TEST
+
+START_TEST(journal__without_a_holder_the_run_returns_to_the_snapshot)
+{
+    open_running(1);
+    ck_assert(run_until(MSG_FETCH) && run_until(MSG_RUN));
+    answer(0);
+    answer(0);
+    lose(0);
+    /* A node with a state of another history is of no use. */
+    bench.nodes[1].status.step = 6;
+    bench.nodes[1].hash_offset = 100;
+    join(1, 2);
+    ready(1);
+    ck_assert(run_until(MSG_LOADED) && said("rewound step=3 from=5"));
+    ck_assert_uint_eq(bench.nodes[1].status.step, 3);
+    close_bench();
+}
+END_TEST
+
+/* ---------- stalls ---------- */
+
+/* Passes time.  Node i answers polls as roles[i] says: computing, waiting, receiving, or silent. */
+static void poll_for(uint64_t seconds, const char *roles)
+{
+    for (uint32_t tick = 1; tick <= 10 * seconds; tick++) {
+        bench.now += 100000000;
+        feed((struct input){.kind = IN_TIME});
+        if (did(ACT_ABORT) || sent(MSG_HALT))
+            return;
+        if (!sent(MSG_POLL))
+            continue;
+        for (uint32_t i = 0; roles[i]; i++) {
+            const struct message head = {.kind = MSG_ACTIVITY,
+                                         .view = bench.nodes[i].request.view,
+                                         .first = roles[i] == 'c',
+                                         .count = roles[i] == 'r' ? tick : 0,
+                                         .aux = roles[i] == 'c' ? 0 : tick * UINT64_C(100000000)};
+
+            if (roles[i] != 's')
+                hear(i, head, NULL, 0);
+        }
+    }
+}
+
+START_TEST(watchdog__a_straggler_is_set_aside_and_returns)
+{
+    open_running(3);
+    poll_for(3, _i ? "wws" : "wwc");
+    ck_assert(said("straggler node=n2") && !said("straggler node=n0"));
+    bench.muted[2] = true;
+    ck_assert(run_until(MSG_RUN));
+    ck_assert_uint_eq(bench.nodes[0].view.group.size, 2);
+    bench.muted[2] = false;
+    answer(2);
+    expect_exit(EXIT_DONE);
+    ck_assert_uint_eq(bench.nodes[2].status.step, 6);
+    close_bench();
+}
+END_TEST
+
+START_TEST(watchdog__slow_nodes_a_slow_network_and_a_ring_have_no_straggler)
+{
+    static const char *const roles[] = {"ccc", "wwr", "wwc"};
+
+    configure_bench(&bench_config, 3);
+    bench.config.reduce = _i == 2 ? REDUCE_RING : REDUCE_AUTO;
+    start_running();
+    poll_for(_i == 1 ? 200 : 45, roles[_i]);
+    ck_assert(!did(ACT_ABORT) && !sent(MSG_HALT));
+    close_bench();
+}
+END_TEST
+
+START_TEST(watchdog__a_deadlocked_group_is_dropped)
+{
+    open_running(2);
+    poll_for(55, "ww");
+    ck_assert_ptr_nonnull(did(ACT_ABORT));
+    close_bench();
+}
+END_TEST
+
+START_TEST(failure__a_node_that_stalls_three_times_is_banned)
+{
+    open_running(1);
+    answer(0);
+    for (uint32_t i = 0; i < 3; i++) {
+        pass_seconds((5u << i) - 1);
+        ck_assert_ptr_null(did(ACT_ABORT));
+        pass_seconds(2);
+        ck_assert_uint_eq(must(did(ACT_ABORT))->conn.slot, i);
+        lose(i);
+        ck_assert(said("lost node=n0 reason=stuck"));
+        join(i + 1, 1);
+        ck_assert_int_eq(sent(MSG_REFUSE), i == 2);
+        ready(i + 1);
+    }
+    close_bench();
+}
+END_TEST
+
+START_TEST(failure__a_slow_node_that_delivers_is_kept)
+{
+    open_running(1);
+    pass_seconds(4);
+    answer(0);
+    pass_seconds(79); /* the limit is now 20 times 4 s */
+    ck_assert_ptr_null(did(ACT_ABORT));
+    pass_seconds(3);
+    ck_assert_ptr_nonnull(did(ACT_ABORT));
+    close_bench();
+}
+END_TEST
+
+START_TEST(failure__bytes_on_their_way_are_a_sign_of_life)
+{
+    open_running(1);
+    ck_assert(run_until(MSG_FETCH));
+    for (int i = 0; i < 20 && !did(ACT_ABORT); i++) {
+        bench.payload[0] += _i ? 10000 : 100;
+        pass_seconds(1);
+    }
+    ck_assert_int_eq(!did(ACT_ABORT), _i);
+    close_bench();
+}
+END_TEST
+
+START_TEST(failure__a_coordinator_that_slept_blames_nobody)
+{
+    open_running(1);
+    answer(0);
+    pass_seconds(2);
+    bench.now += 3600000000000;
+    pass_seconds(4);
+    ck_assert_ptr_null(did(ACT_ABORT));
+    pass_seconds(2);
+    ck_assert_ptr_nonnull(did(ACT_ABORT));
+    close_bench();
+}
+END_TEST
+
+/* ---------- wrong numbers ---------- */
+
+START_TEST(failure__nodes_with_different_weights_are_named)
+{
+    open_running(2);
+    bench.nodes[1].hash_offset = 1;
+    expect_exit(EXIT_NUMERIC);
+    ck_assert(said("nodes n0 and n1 computed different weights"));
+    close_bench();
+}
+END_TEST
+
+START_TEST(failure__a_gradient_that_is_not_finite_names_node_leaf_and_layer)
+{
+    configure_bench(&bench_config, 2);
+    bench.config.schedule.workers = _i ? 5 : 0;
+    bench.config.schedule.sync_every = 1;
+    start_running();
+    answer(0);
+    hear(1,
+         (struct message){
+             .kind = MSG_FAULT, .step = 1, .first = FAULT_GRADIENT, .aux = UINT64_C(3) << 32 | 4},
+         NULL, 0);
+    expect_exit(EXIT_NUMERIC);
+    ck_assert(said(_i ? "(node n1, worker 4, layers[2])" : "(node n1, leaf 4, layers[2])"));
+    ck_assert_float_eq(coord_result(bench.coord)[0], 1);
+    close_bench();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("failure");
@@ -396,23 +289,26 @@ int main(void)
     SRunner *runner;
     int failed;
 
-    tcase_add_test(tcase, failure__who_never_delivers_is_lost_and_others_compute);
-    tcase_add_test(tcase, failure__who_never_takes_weights_holds_up_no_commit_for_good);
     tcase_add_test(tcase, failure__a_slow_node_that_delivers_is_kept);
-    tcase_add_test(tcase, failure__bytes_on_their_way_are_a_sign_of_life);
-    tcase_add_test(tcase, failure__a_sum_that_takes_its_time_to_arrive_was_slow);
-    tcase_add_test(tcase, failure__what_was_delivered_already_is_nothing);
+    tcase_add_loop_test(tcase, failure__bytes_on_their_way_are_a_sign_of_life, 0, 2);
     tcase_add_test(tcase, failure__a_coordinator_that_slept_blames_nobody);
-    tcase_add_test(tcase, failure__who_lies_about_finite_numbers_is_named);
     tcase_add_test(tcase, patience__follows_what_was_measured);
+    tcase_add_test(tcase, failure__a_lost_link_halts_the_group_once);
+    tcase_add_test(tcase, journal__unreported_steps_come_from_a_node_that_is_ahead);
+    tcase_add_test(tcase, journal__a_step_that_only_the_lost_node_finished_is_repeated);
+    tcase_add_test(tcase, journal__without_a_holder_the_run_returns_to_the_snapshot);
+    tcase_add_loop_test(tcase, watchdog__a_straggler_is_set_aside_and_returns, 0, 2);
+    tcase_add_loop_test(tcase, watchdog__slow_nodes_a_slow_network_and_a_ring_have_no_straggler, 0,
+                        3);
+    tcase_add_test(tcase, watchdog__a_deadlocked_group_is_dropped);
+    tcase_add_test(tcase, failure__a_node_that_stalls_three_times_is_banned);
+    tcase_add_test(tcase, failure__nodes_with_different_weights_are_named);
+    tcase_add_loop_test(tcase, failure__a_gradient_that_is_not_finite_names_node_leaf_and_layer, 0,
+                        2);
     suite_add_tcase(suite, tcase);
-    tcase_add_test(tcase, failure__only_what_is_missing_is_asked_again);
     tcase_add_test(tcase, failure__leaves_of_a_lost_node_are_shared);
-    tcase_add_test(tcase, failure__who_joins_in_mid_step_is_used_in_the_next_one);
-    tcase_add_test(tcase, failure__a_covering_partial_takes_the_place_of_lost_ones);
     tcase_add_test(tcase, failure__too_few_nodes_end_the_run_after_a_wait);
     tcase_add_test(tcase, failure__a_stop_does_not_wait_for_nodes);
-    tcase_add_test(tcase, failure__all_processes_that_ended_are_dropped_at_once);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);

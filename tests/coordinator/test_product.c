@@ -109,7 +109,7 @@ START_TEST(product__with_no_node_left_it_waits_then_ends)
                        .kills = 2});
     ck_assert_int_eq(result.code, EXIT_NODES);
     ck_assert_ptr_nonnull(strstr(result.text, "no node is left"));
-    ck_assert(said("waiting 5 s"));
+    ck_assert(said("waiting nodes=0 min_nodes=1 seconds=5"));
     yard_free(&result);
 }
 END_TEST

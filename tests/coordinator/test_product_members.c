@@ -5,6 +5,7 @@
 #include <cluster/util/text.h>
 #include <coordinator/matmul/product.h>
 
+#include "tests/cluster/actions.h"
 #include <check.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,8 +20,8 @@ static uint32_t threads;
 
 static void feed(struct input input)
 {
-    actions.count = 0;
-    product_step(product, &input, now, &actions);
+    actions_discard(&actions);
+    lifecycle_step(product_lifecycle(product), &input, now, &actions);
 }
 
 static const struct action *did(enum action_kind kind, enum message_kind message)
@@ -57,7 +58,8 @@ static void join(uint32_t idx, const char *name)
 
     text_format(join.name, sizeof join.name, "%s", name);
     feed((struct input){.kind = IN_CONNECTED, .conn = conn_of(idx), .incoming = true});
-    hear(idx, (struct message){.kind = MSG_JOIN}, body, body_join_encode(&join, body), NULL);
+    hear(idx, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body,
+         body_join_encode(&join, body), NULL);
 }
 
 static void ready(uint32_t idx)
@@ -70,21 +72,20 @@ static void ready(uint32_t idx)
 
 static void open_rows(uint32_t nodes, uint64_t rows)
 {
-    const struct product_config config = {.run_id = 77,
-                                          .shape = {.op = BODY_MULTIPLY,
-                                                    .rows = rows,
-                                                    .inner = 2,
-                                                    .cols = COLS,
-                                                    .block_rows = BLOCK_ROWS,
-                                                    .depth = 1,
-                                                    .kernel = "Zen"},
-                                          .a = a,
-                                          .b = b,
-                                          .c = c,
-                                          .fingerprint = 5,
-                                          .nodes = nodes,
-                                          .stuck_ns = 5000000000,
-                                          .wait_ns = 1000};
+    const struct product_config config = {
+        .shape = {.op = BODY_MULTIPLY,
+                  .rows = rows,
+                  .inner = 2,
+                  .cols = COLS,
+                  .block_rows = BLOCK_ROWS,
+                  .depth = 1,
+                  .kernel = "Zen"},
+        .a = a,
+        .b = b,
+        .c = c,
+        .fingerprint = 5,
+        .lifecycle = {
+            .members = {.run_id = 77, .stuck_ns = 5000000000}, .nodes = nodes, .wait_ns = 1000}};
 
     now = 1;
     threads = 1;
@@ -308,10 +309,10 @@ START_TEST(product__copies_that_differ_end_the_run)
 }
 END_TEST
 
-/* Sixty-four nodes are ready at once: more actions than one step may take. */
-START_TEST(product__a_full_step_goes_on_in_the_next)
+/* One call of the step function then has thousands of actions. */
+START_TEST(product__many_nodes_get_all_blocks_at_once)
 {
-    size_t blocks = 0, steps = 0;
+    size_t blocks = 0;
 
     open_rows(64, MANY_ROWS);
     threads = 30;
@@ -320,16 +321,9 @@ START_TEST(product__a_full_step_goes_on_in_the_next)
     for (uint32_t i = 1; i <= 64; i++) {
         ready(i);
         blocks += sent(MSG_BLOCK);
-        ck_assert_uint_le(actions.count, ACTIONS_MAX - 200);
     }
-    for (; steps < 100 && product_deadline(product) <= now; steps++) {
-        feed((struct input){.kind = IN_TIME});
-        blocks += sent(MSG_BLOCK);
-        ck_assert_uint_le(actions.count, ACTIONS_MAX - 200);
-    }
-    ck_assert_uint_ge(steps, 2);
     ck_assert_uint_eq(blocks, MANY_ROWS / BLOCK_ROWS);
-    ck_assert_uint_gt(product_deadline(product), now);
+    ck_assert_uint_gt(lifecycle_deadline(product_lifecycle(product)), now);
     product_free(product);
 }
 END_TEST
@@ -381,7 +375,7 @@ START_TEST(members__who_returns_no_block_is_lost)
         feed((struct input){.kind = IN_TIME});
         ck_assert_ptr_null(did(ACT_ABORT, MSG_KIND_END));
     }
-    ck_assert_uint_le(product_deadline(product), now + 1000000000);
+    ck_assert_uint_le(lifecycle_deadline(product_lifecycle(product)), now + 1000000000);
     now += 2000000000;
     feed((struct input){.kind = IN_TIME});
     ck_assert_uint_eq(must(ACT_ABORT, MSG_KIND_END).conn.slot, 1);
@@ -409,7 +403,7 @@ int main(void)
     tcase_add_test(tcase, product__blocks_of_the_slow_are_stolen);
     tcase_add_test(tcase, product__what_was_stolen_is_not_missed);
     tcase_add_test(tcase, product__copies_that_differ_end_the_run);
-    tcase_add_test(tcase, product__a_full_step_goes_on_in_the_next);
+    tcase_add_test(tcase, product__many_nodes_get_all_blocks_at_once);
     tcase_add_test(tcase, product__strangers_change_nothing);
     suite_add_tcase(suite, tcase);
     runner = srunner_create(suite);

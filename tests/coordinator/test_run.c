@@ -2,7 +2,6 @@
 #include <cluster/util/cpus.h>
 #include <coordinator/run/args.h>
 #include <coordinator/store/rundir.h>
-#include <coordinator/train/commit.h>
 
 #include <check.h>
 #include <stdio.h>
@@ -427,73 +426,6 @@ START_TEST(summary__one_line_or_many)
 }
 END_TEST
 
-/* ---------- the commit ---------- */
-
-enum { PARAMETERS = 9001, LEAVES = 7 }; /* more than a block */
-
-static float gradient[LEAVES][PARAMETERS];
-
-/* The tree over seven leaves: ((0 1) (2 3)) ((4 5) 6). */
-static float tree_of(size_t i)
-{
-    float left = (gradient[0][i] + gradient[1][i]) + (gradient[2][i] + gradient[3][i]);
-
-    return left + ((gradient[4][i] + gradient[5][i]) + gradient[6][i]);
-}
-
-START_TEST(commit__adds_in_tree_order_and_divides_once)
-{
-    static const char json[] = "{\"input\":[9000],\"layers\":[{\"dense\":1}],\"loss\":\"mse\"}";
-    const struct nn_optim optim = {.kind = NN_SGD, .lr = 0.5};
-    struct nn_error error;
-    struct nn_model *model;
-    struct partial partials[LEAVES];
-    struct committer *committer;
-    float *weights = nn_floats(PARAMETERS), *next = nn_floats(PARAMETERS);
-    float *expected = nn_floats(PARAMETERS), *sum = nn_floats(PARAMETERS);
-    char why[128];
-    struct commit commit = {.samples = 50,
-                            .leaves = LEAVES,
-                            .partials = partials,
-                            .partials_count = LEAVES,
-                            .weights = weights,
-                            .next = next};
-
-    ck_assert_int_eq(nn_model_open(&model, json, sizeof json - 1, &error), 0);
-    ck_assert_uint_eq(nn_model_parameters(model), PARAMETERS);
-    srand(1);
-    for (size_t leaf = 0; leaf < LEAVES; leaf++) {
-        for (size_t i = 0; i < PARAMETERS; i++)
-            gradient[leaf][i] = (float)rand() / 1e7f - 100;
-        partials[leaf] = (struct partial){
-            .span = {(uint32_t)leaf, 1}, .floats = gradient[leaf], .loss = (double)leaf + 0.1};
-    }
-    for (size_t i = 0; i < PARAMETERS; i++) {
-        weights[i] = expected[i] = (float)i / 1000;
-        sum[i] = tree_of(i);
-    }
-    nn_optim_apply(&optim, model, 1, 50, expected, sum, NULL);
-    ck_assert_int_eq(committer_open(&committer, model, &optim), 0);
-    commit_run(committer, &commit);
-    ck_assert(commit.finite);
-    ck_assert_mem_eq(next, expected, PARAMETERS * sizeof *next);
-    ck_assert(commit.loss > 0.43 && commit.loss < 0.4341);
-    ck_assert_uint_eq(strlen(commit.hash), 16);
-    ck_assert_str_eq(commit.bad, "");
-    gradient[3][PARAMETERS - 1] = 1.0f / 0.0f;
-    commit_run(committer, &commit);
-    ck_assert(!commit.finite);
-    commit_say_not_finite(&commit, why, sizeof why);
-    ck_assert_ptr_nonnull(strstr(why, "step 0: the new weights are not finite (0.bias, loss 0.4"));
-    committer_free(committer);
-    nn_model_free(model);
-    nn_floats_free(weights);
-    nn_floats_free(next);
-    nn_floats_free(expected);
-    nn_floats_free(sum);
-}
-END_TEST
-
 int main(void)
 {
     Suite *suite = suite_create("run");
@@ -515,7 +447,6 @@ int main(void)
     tcase_add_test(tcase, rundir__discarded_it_was_never_there);
     tcase_add_test(tcase, rundir__full_disk_is_an_error_once);
     tcase_add_test(tcase, summary__one_line_or_many);
-    tcase_add_test(tcase, commit__adds_in_tree_order_and_divides_once);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);

@@ -4,122 +4,74 @@
 #include <coordinator/train/save.h>
 
 #include <check.h>
+#include <stdlib.h>
 #include <string.h>
 
-static const struct span all = {0, 5};
+static enum save_outcome outcome;
 
-/* One node that is ready and has the weights of step 0, which are ours again.  Where its sum of all
- * leaves lands. */
-static struct landing_of open_keeping(uint32_t every)
+static void write_checkpoint(void *context, struct save *save)
 {
-    struct landing_of landing;
-
-    bench_keep_every = every;
-    open_bench(1);
-    join(0, 1);
-    ready(0);
-    landing = landing_of(all);
-    take_weights(BENCH_NOBODY);
-    return landing;
-}
-
-/* The node computes the step; the job that commits it is run and comes back. */
-static void make_step(struct landing_of landing)
-{
-    void *job;
-
-    land(0, landing, all, 0);
-    job = must(did(ACT_COMPUTE))->job;
-    ck_assert_ptr_null(coord_save(bench.coord, job));
-    coord_run(bench.coord, job);
-    feed((struct input){.kind = IN_COMPUTED, .job = job});
-}
-
-/* The checkpoint that is asked for, announced before; asserts that it is. */
-static struct save *the_save(void)
-{
-    const struct action *job = must(did(ACT_COMPUTE));
-    struct save *save = coord_save(bench.coord, job->job);
-    bool announced = false;
-
-    ck_assert_ptr_nonnull(save);
-    for (const struct action *action = bench.actions.items; action < job; action++)
-        announced |= action->kind == ACT_RECORD &&
-                     ((const struct record *)action->record)->kind == RECORD_SAVE;
-    ck_assert(announced);
-    ck_assert_uint_eq(save->step, coord_steps(bench.coord));
-    ck_assert_ptr_eq(save->weights, coord_weights(bench.coord));
-    return save;
-}
-
-static void come_back(struct save *save, enum save_outcome outcome, const char *why)
-{
+    (void)context;
+    ck_assert_uint_eq(bench.records[RECORD_SAVE].step, save->step);
+    ck_assert_float_eq(save->weights[0], (float)save->step);
+    ck_assert_float_eq(save->optimizer[0], (float)save->step);
     save->outcome = outcome;
-    memcpy(save->why, why, strlen(why) + 1);
-    feed((struct input){.kind = IN_COMPUTED, .job = save});
+    strcpy(save->why, "no room");
 }
 
-START_TEST(saving__a_commit_waits_for_the_checkpoint)
+/* Runs as far as it can while the first checkpoint is being written.  0: stops in the first step.
+ */
+static void open_saving(uint32_t every)
 {
-    struct landing_of landing = open_keeping(1);
-    struct save *save;
+    configure_bench(&bench_config, 1);
+    bench.config.save = write_checkpoint;
+    bench.config.save_every = every;
+    start_running();
+    if (every == 0)
+        feed((struct input){.kind = IN_STOP});
+    run_until(MSG_KIND_END);
+}
 
-    make_step(landing);
-    save = the_save();
-    ck_assert(sent(MSG_STEP)); /* the nodes do not wait */
-    landing = landing_of(all);
-    land(0, landing, all, 0);
-    ck_assert_ptr_null(did(ACT_COMPUTE));
-    come_back(save, SAVE_DONE, "");
-    ck_assert_str_eq(must(did(ACT_EVENT))->text, "checkpoint step=1");
-    ck_assert_ptr_nonnull(did(ACT_COMPUTE));
-    ck_assert_ptr_null(coord_save(bench.coord, must(did(ACT_COMPUTE))->job));
+static void finish_save(enum save_outcome result)
+{
+    ck_assert_ptr_nonnull(bench.save);
+    outcome = result;
+    lifecycle_run(bench.life, bench.save);
+    feed((struct input){.kind = IN_COMPUTED, .job = bench.save});
+}
+
+START_TEST(saving__steps_continue_up_to_the_next_checkpoint)
+{
+    open_saving(2);
+    ck_assert_uint_eq(bench.steps_recorded, 4);
+    finish_save(SAVE_DONE);
+    run_until(MSG_KIND_END);
+    finish_save(SAVE_DONE);
+    expect_exit(EXIT_DONE);
+    ck_assert(said("checkpoint step=2") && said("checkpoint step=4"));
     close_bench();
 }
 END_TEST
 
 START_TEST(saving__the_end_waits_for_the_checkpoint)
 {
-    struct landing_of landing;
-    struct save *save;
-
-    open_keeping(1000);
-    feed((struct input){.kind = IN_STOP});
-    ck_assert_ptr_null(did(ACT_COMPUTE)); /* nothing is lost yet */
-    close_bench();
-
-    landing = open_keeping(1000);
-    feed((struct input){.kind = IN_STOP});
-    make_step(landing);
-    save = the_save();
+    open_saving(0);
     lose(0);
+    pass_seconds(5);
     ck_assert_ptr_null(did(ACT_EXIT));
-    come_back(save, SAVE_DONE, "");
-    ck_assert_int_eq(the_exit()->code, EXIT_STOPPED);
+    finish_save(SAVE_DONE);
+    expect_exit(EXIT_STOPPED);
+    ck_assert(said("checkpoint step=1"));
     close_bench();
 }
 END_TEST
 
+/* Also after a stop request: exit code 4 would promise a checkpoint. */
 START_TEST(saving__a_full_disk_ends_the_run)
 {
-    struct landing_of landing = open_keeping(1); /* while it goes on */
-    struct save *save;
-
-    make_step(landing);
-    come_back(the_save(), SAVE_FAILED, "no room");
-    ck_assert(sent(MSG_BYE));
-    lose(0);
-    ck_assert_int_eq(the_exit()->code, EXIT_OTHER);
-    ck_assert_str_eq(the_exit()->text, "no room");
-    close_bench();
-
-    landing = open_keeping(1000); /* at its end: exit code 4 would promise a checkpoint */
-    feed((struct input){.kind = IN_STOP});
-    make_step(landing);
-    save = the_save();
-    lose(0);
-    come_back(save, SAVE_FAILED, "no room");
-    ck_assert_int_eq(the_exit()->code, EXIT_OTHER);
+    open_saving((uint32_t)_i);
+    finish_save(SAVE_FAILED);
+    expect_exit(EXIT_OTHER);
     ck_assert_str_eq(the_exit()->text, "no room");
     close_bench();
 }
@@ -127,11 +79,10 @@ END_TEST
 
 START_TEST(saving__what_is_refused_costs_a_warning)
 {
-    make_step(open_keeping(1));
-    come_back(the_save(), SAVE_REFUSED, "not finite");
-    ck_assert_str_eq(must(did(ACT_EVENT))->text,
-                     "warning checkpoint=none step=1 reason=\"not finite\"");
-    ck_assert(!sent(MSG_BYE));
+    open_saving(4);
+    finish_save(SAVE_REFUSED);
+    ck_assert(said("warning checkpoint=none step=4 reason="));
+    expect_exit(EXIT_DONE);
     close_bench();
 }
 END_TEST
@@ -139,17 +90,17 @@ END_TEST
 int main(void)
 {
     Suite *suite = suite_create("saving");
-    TCase *tests = tcase_create("saving");
+    TCase *tcase = tcase_create("saving");
     SRunner *runner = srunner_create(suite);
     int failed;
 
-    suite_add_tcase(suite, tests);
-    tcase_add_test(tests, saving__a_commit_waits_for_the_checkpoint);
-    tcase_add_test(tests, saving__the_end_waits_for_the_checkpoint);
-    tcase_add_test(tests, saving__a_full_disk_ends_the_run);
-    tcase_add_test(tests, saving__what_is_refused_costs_a_warning);
-    srunner_run_all(runner, CK_ENV);
+    tcase_add_test(tcase, saving__steps_continue_up_to_the_next_checkpoint);
+    tcase_add_test(tcase, saving__the_end_waits_for_the_checkpoint);
+    tcase_add_loop_test(tcase, saving__a_full_disk_ends_the_run, 0, 2);
+    tcase_add_test(tcase, saving__what_is_refused_costs_a_warning);
+    suite_add_tcase(suite, tcase);
+    srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);
     srunner_free(runner);
-    return failed > 0;
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
 }

@@ -6,6 +6,7 @@
 #include <cluster/util/text.h>
 #include <node/worker.h>
 
+#include "tests/cluster/actions.h"
 #include <check.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -192,9 +193,8 @@ static void act(uint32_t proc, const struct action *action)
     case ACT_EXIT:
         leave(proc, action);
         break;
-    case ACT_UNPOST:
     case ACT_RECORD:
-        ck_abort_msg("nobody does this here");
+        break;
     }
 }
 
@@ -202,13 +202,13 @@ static void feed(uint32_t proc, struct input input)
 {
     if (yard.gone[proc])
         return;
-    yard.actions.count = 0;
     if (proc == 0)
-        product_step(yard.product, &input, yard.now, &yard.actions);
+        lifecycle_step(product_lifecycle(yard.product), &input, yard.now, &yard.actions);
     else
         worker_step(yard.workers[proc], &input, yard.now, &yard.actions);
     for (size_t i = 0; i < yard.actions.count; i++)
         act(proc, &yard.actions.items[i]);
+    actions_discard(&yard.actions);
 }
 
 static void start_node(void)
@@ -328,7 +328,9 @@ static void take(struct item *item)
         if (!yard.conns[item->conn].open)
             break;
         feed(0, (struct input){.kind = IN_CONNECTED, .conn = conn, .incoming = true});
-        feed(yard.conns[item->conn].node, (struct input){.kind = IN_CONNECTED, .conn = conn});
+        feed(yard.conns[item->conn].node, (struct input){.kind = IN_CONNECTED,
+                                                         .conn = conn,
+                                                         .peer = rdt_addr_v4(10, 0, 0, 1, 7)});
         break;
     case ITEM_MESSAGE:
         deliver(item);
@@ -345,7 +347,7 @@ static void take(struct item *item)
         if (yard.gone[item->to])
             break;
         if (item->to == 0)
-            product_run(yard.product, item->job);
+            lifecycle_run(product_lifecycle(yard.product), item->job);
         else
             worker_run(yard.workers[item->to], item->job);
         feed(item->to, (struct input){.kind = IN_COMPUTED, .job = item->job});
@@ -364,7 +366,7 @@ static void take(struct item *item)
 /* Nothing is under way: time goes on to what somebody waits for. */
 static void wait_on(void)
 {
-    uint64_t next = product_deadline(yard.product);
+    uint64_t next = lifecycle_deadline(product_lifecycle(yard.product));
 
     for (uint32_t i = 1; i < yard.procs; i++)
         if (!yard.gone[i] && worker_deadline(yard.workers[i]) < next)
@@ -376,7 +378,7 @@ static void wait_on(void)
 
 static void fire_timers(void)
 {
-    if (product_deadline(yard.product) <= yard.now)
+    if (lifecycle_deadline(product_lifecycle(yard.product)) <= yard.now)
         feed(0, (struct input){.kind = IN_TIME});
     for (uint32_t i = 1; i < yard.procs; i++)
         if (!yard.gone[i] && worker_deadline(yard.workers[i]) <= yard.now)
@@ -414,17 +416,18 @@ static void compute_here(const struct body_product *shape)
 
 static void open_yard(const struct plan *plan, struct yard_result *result)
 {
-    struct product_config config = {.run_id = 77,
-                                    .shape = {.op = plan->op,
-                                              .rows = plan->rows,
-                                              .inner = plan->inner,
-                                              .cols = plan->cols,
-                                              .depth = 1,
-                                              .x = 0.25,
-                                              .y = 0.75},
-                                    .nodes = plan->wanted ? plan->wanted : plan->nodes,
-                                    .wait_ns = UINT64_C(5000000000),
-                                    .check = plan->check};
+    struct product_config config = {
+        .lifecycle = {.members.run_id = 77,
+                      .nodes = plan->wanted ? plan->wanted : plan->nodes,
+                      .wait_ns = UINT64_C(5000000000)},
+        .shape = {.op = plan->op,
+                  .rows = plan->rows,
+                  .inner = plan->inner,
+                  .cols = plan->cols,
+                  .depth = 1,
+                  .x = 0.25,
+                  .y = 0.75},
+        .check = plan->check};
     uint64_t b_rows = plan->op == BODY_MULTIPLY ? plan->inner : plan->rows;
 
     memset(&yard, 0, sizeof yard);
@@ -484,7 +487,7 @@ void yard_run(const struct plan *plan, struct yard_result *out)
         struct item *item = draw();
 
         ck_assert_msg(turns < TURNS_MAX, "no end, seed %llu", (unsigned long long)plan->seed);
-        if (product_is_gathering(yard.product) && plan->kills > 0)
+        if (product_lifecycle(yard.product)->phase == LIFECYCLE_GATHER && plan->kills > 0)
             kill_at = turns + 1 + (kill_at % 150); /* nobody dies before it begins */
         if (turns >= kill_at && yard.kills_left > 0)
             kill_one();

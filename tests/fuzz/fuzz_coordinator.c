@@ -1,419 +1,285 @@
 /* SPDX-License-Identifier: MIT */
-/*
- * The coordinator's step function among nodes that say what they like, as a host would bring it:
- * messages whose header is sound, in the buffers that were posted for them or in the pool.  Every
- * body that it lends stays as it is until it comes back, it asks for one job at a time and exits
- * once; the weights stay finite as long as what is added up is.
- */
-#include "fuzz.h"
-
-#include <cluster/proto/body.h>
-#include <cluster/util/hash.h>
-#include <coordinator/train/coord.h>
-#include <nn/nn.h>
-
+/* The coordinator's step function among nodes that join, answer, stall, vanish and forge messages
+ * in any order.  It never sends an honest node a request that the node would reject.  Unless a
+ * message was forged, every checkpoint and the result hold the state of their step, and the run can
+ * end. */
 #include <assert.h>
-#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { CONNS = 4, LOANS = 256, POSTS = 64, OPS_MAX = 300, SAMPLES = 24, RUN = 99, PRINT = 7 };
+#include "fuzz.h"
+#include "tests/cluster/actions.h"
+#include "tests/coordinator/fake_node.h"
+#include <coordinator/train/coord.h>
 
-struct loan {
-    struct rdt_conn conn;
-    const void *body;
-    size_t len;
-    void *user;
-    uint64_t hash;
+enum { CONNS = 4, OPS_MAX = 300, SAMPLES = 24, STEPS = 12, RUN = 99, FINGERPRINT = 7 };
+enum op {
+    OP_JOIN,
+    OP_READY,
+    OP_ANSWER,
+    OP_ANSWER_ALL,
+    OP_DAMAGE,
+    OP_FORGE,
+    OP_SAVE,
+    OP_TIME,
+    OP_CLOSE,
+    OP_STOP
 };
+enum { OPS = OP_STOP + 1 };
 
-struct play {
+static struct {
     struct coord *coord;
-    struct rdt_conn conns[CONNS];
-    bool live[CONNS];
-    struct message eval[CONNS]; /* the last EVAL it was sent; kind 0: none */
-    struct loan loans[LOANS];
-    size_t loans_count;
-    struct action posts[POSTS];
-    size_t posts_count;
+    struct peer {
+        struct fake_node node;
+        struct rdt_conn conn;
+        bool live, closing, forged;
+    } peers[CONNS];
     void *job;
-    uint64_t now;
-    bool over;
-    struct actions actions;
-};
+    uint64_t now, initial_hash;
+    bool over, forged;
+    int code;
+} play;
+static uint8_t body[BODY_MAX];
 
-static bool same(struct rdt_conn a, struct rdt_conn b)
+static void perform(const struct action *action)
 {
-    return a.slot == b.slot && a.generation == b.generation;
-}
+    struct peer *peer = &play.peers[action->conn.slot];
 
-static void feed(struct play *play, struct input input);
-
-/* ---------- what the coordinator asks for ---------- */
-
-static void release(struct play *play, size_t at)
-{
-    const struct loan loan = play->loans[at];
-
-    assert(hash64(loan.body, loan.len) == loan.hash);
-    play->loans[at] = play->loans[--play->loans_count];
-    feed(play, (struct input){.kind = IN_RELEASED, .conn = loan.conn, .user = loan.user});
-}
-
-static void close_conn(struct play *play, uint32_t slot)
-{
-    const struct rdt_conn conn = play->conns[slot];
-
-    if (!play->live[slot])
-        return;
-    play->live[slot] = false;
-    for (size_t i = play->posts_count; i-- > 0;)
-        if (same(play->posts[i].conn, conn))
-            play->posts[i] = play->posts[--play->posts_count];
-    for (size_t i = 0; i < play->loans_count;) {
-        if (same(play->loans[i].conn, conn)) {
-            release(play, i);
-            i = 0;
-        } else
-            i++;
-    }
-    feed(play, (struct input){.kind = IN_CLOSED, .conn = conn, .reason = RDT_CLOSED_DEAD});
-}
-
-static void lend(struct play *play, const struct action *action)
-{
-    struct message head = action->head;
-
-    assert(head.kind > 0 && head.kind < MSG_KIND_END);
-    if (action->head.kind == MSG_EVAL)
-        play->eval[action->conn.slot] = action->head;
-    if (!action->user)
-        return;
-    assert(play->loans_count < LOANS);
-    play->loans[play->loans_count++] =
-        (struct loan){.conn = action->conn,
-                      .body = action->body,
-                      .len = action->body_len,
-                      .user = action->user,
-                      .hash = hash64(action->body, action->body_len)};
-}
-
-static void unpost(struct play *play, const struct action *action)
-{
-    for (size_t i = play->posts_count; i-- > 0;)
-        if (same(play->posts[i].conn, action->conn) &&
-            message_tag(&play->posts[i].head) == message_tag(&action->head))
-            play->posts[i] = play->posts[--play->posts_count];
-}
-
-static void perform(struct play *play, const struct action *action)
-{
-    switch (action->kind) {
-    case ACT_SEND:
-        lend(play, action);
-        break;
-    case ACT_POST:
-        assert(play->posts_count < POSTS);
-        assert(action->cap >= MESSAGE_HEADER);
-        memset(action->buf, 0xa5, action->cap);
-        play->posts[play->posts_count++] = *action;
-        break;
-    case ACT_UNPOST:
-        unpost(play, action);
-        break;
-    case ACT_COMPUTE:
-        assert(!play->job);
-        play->job = action->job;
-        break;
-    case ACT_EXIT:
-        assert(!play->over);
-        play->over = true;
-        break;
-    case ACT_CONNECT:
-    case ACT_CLOSE:
-    case ACT_ABORT:
-    case ACT_EVENT:
-    case ACT_RECORD:
-        break;
+    if (action->kind == ACT_SEND) {
+        assert(action->body_len <= BODY_MAX);
+        if (peer->forged) { /* it has misled the coordinator, so it must take any request */
+            peer->node.request.kind = 0;
+            peer->node.evals_count = 0;
+            peer->node.status.step = action->head.step;
+        }
+        fake_node_receive(&peer->node, action);
+    } else if (action->kind == ACT_COMPUTE) {
+        assert(!play.job);
+        play.job = action->job;
+    } else if (action->kind == ACT_EXIT) {
+        assert(!play.job);
+        play.over = true;
+        play.code = action->code;
+    } else if (action->kind == ACT_CLOSE || action->kind == ACT_ABORT) {
+        peer->closing = true;
     }
 }
 
-static void feed(struct play *play, struct input input)
+static void feed(struct input input)
 {
-    bool ends[CONNS] = {false};
+    struct actions actions = {.count = 0};
 
-    play->actions.count = 0;
-    coord_step(play->coord, &input, play->now, &play->actions);
-    for (size_t i = 0; i < play->actions.count; i++) {
-        const struct action *action = &play->actions.items[i];
-
-        perform(play, action);
-        if ((action->kind == ACT_CLOSE || action->kind == ACT_ABORT) &&
-            same(action->conn, play->conns[action->conn.slot % CONNS]))
-            ends[action->conn.slot % CONNS] = true;
-    }
-    for (uint32_t slot = 0; slot < CONNS; slot++)
-        if (ends[slot])
-            close_conn(play, slot);
-    for (size_t i = 0; i < play->loans_count;) {
-        if (!play->live[play->loans[i].conn.slot]) {
-            release(play, i); /* it went nowhere */
-            i = 0;
-        } else
-            i++;
-    }
+    if (!play.over)
+        lifecycle_step(coord_lifecycle(play.coord), &input, play.now, &actions);
+    for (size_t i = 0; i < actions.count; i++)
+        perform(&actions.items[i]);
+    actions_discard(&actions);
 }
 
-/* ---------- what nodes say ---------- */
-
-static void hear(struct play *play, uint32_t slot, struct message head, const void *body,
-                 size_t len)
+static void hear(const struct peer *peer, struct message head, const void *bytes, size_t len)
 {
-    uint8_t *copy = fuzz_copy(body, len);
+    uint8_t *copy = fuzz_copy(bytes, len);
 
+    head.run_id = RUN;
     head.body_len = (uint32_t)len;
-    if (play->live[slot]) {
-        feed(play, (struct input){.kind = IN_MESSAGE,
-                                  .conn = play->conns[slot],
-                                  .head = head,
-                                  .body = copy,
-                                  .body_len = len});
-    }
+    if (peer->live && head.kind != 0)
+        feed((struct input){
+            .kind = IN_MESSAGE, .conn = peer->conn, .head = head, .body = copy, .body_len = len});
     free(copy);
 }
 
-static void connect_conn(struct play *play, uint32_t slot)
+/* A node that returns still has its state. */
+static void join(struct peer *peer, uint8_t shape)
 {
-    if (play->live[slot])
-        return;
-    play->conns[slot].slot = slot;
-    play->conns[slot].generation++;
-    play->eval[slot].kind = (enum message_kind)0;
-    play->live[slot] = true;
-    feed(play, (struct input){.kind = IN_CONNECTED,
-                              .conn = play->conns[slot],
-                              .peer = rdt_addr_v4(10, 0, 0, (uint8_t)(slot + 1), 7),
-                              .incoming = true});
-}
-
-static void join(struct play *play, uint32_t slot, uint8_t shape)
-{
-    static uint8_t body[BODY_MAX];
     const struct body_join join = {
-        .instance = 1 + shape % 8, .threads = 1 + shape / 8 % 4, .name = "node"};
+        .instance = shape % 8, .threads = 1 + shape / 8 % 4, .name = "node"};
 
-    hear(play, slot, (struct message){.kind = MSG_JOIN, .run_id = RUN}, body,
+    if (!peer->live) {
+        if (peer->conn.generation++ == 0 || shape >= 128)
+            fake_node_init(&peer->node, play.initial_hash);
+        peer->conn.slot = (uint32_t)(peer - play.peers);
+        peer->live = true;
+        feed((struct input){.kind = IN_CONNECTED, .conn = peer->conn, .incoming = true});
+    }
+    hear(peer, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body,
          body_join_encode(&join, body));
 }
 
-static void ready(struct play *play, uint32_t slot, uint8_t shape)
+static void close_peer(struct peer *peer)
 {
-    static uint8_t body[BODY_MAX];
-    const struct body_ready ready = {
-        .fingerprint = shape == 255 ? 0 : PRINT, .has_train = shape & 1, .has_test = shape & 2};
-
-    hear(play, slot, (struct message){.kind = MSG_READY, .run_id = RUN}, body,
-         body_ready_encode(&ready, body));
+    if (peer->live)
+        feed((struct input){.kind = IN_CLOSED, .conn = peer->conn, .reason = RDT_CLOSED_DEAD});
+    peer->live = peer->closing = false;
+    peer->node.request.kind = 0;
+    peer->node.evals_count = 0;
 }
 
-/* A partial in the buffer that was posted for it, right or nearly so. */
-static void land(struct play *play, struct fuzz_input *input)
+/* `damage` may be NULL. */
+static void answer(struct peer *peer, struct fuzz_input *damage)
 {
-    const size_t at = fuzz_u8(input) % play->posts_count;
-    const uint8_t shape = fuzz_u8(input);
-    const struct action post = play->posts[at];
-    const size_t len = post.cap - MESSAGE_HEADER;
-    struct body_trailer trailer = {.loss = 1, .correct = 1, .finite = true};
-    struct message head = post.head;
-    uint8_t *body = (uint8_t *)post.buf + MESSAGE_HEADER;
+    const struct message head = fake_node_next(&peer->node, body);
 
-    play->posts[at] = play->posts[--play->posts_count];
-    memset(body, 0, len);
-    if (shape & 1)
-        memset(body, 0x3e, len - BODY_TRAILER); /* small floats */
-    trailer.finite = (shape & 2) == 0;
-    if (shape & 4)
-        trailer.loss = (double)NAN;
-    body_trailer_encode(&trailer, body + len - BODY_TRAILER);
-    if (shape & 8)
-        body[fuzz_u8(input) % len] = fuzz_u8(input);
-    head.run_id = RUN;
-    head.hash = (shape & 16) ? fuzz_u64(input) : nn_hash64(body, len);
-    head.body_len = (uint32_t)((shape & 32) ? fuzz_u8(input) % len : len);
-    feed(play, (struct input){.kind = IN_MESSAGE,
-                              .conn = post.conn,
-                              .head = head,
-                              .body = body,
-                              .body_len = head.body_len,
-                              .user = post.user});
+    if (damage) {
+        const uint8_t at = fuzz_u8(damage);
+
+        body[at] = fuzz_u8(damage);
+        play.forged = peer->forged = true;
+    }
+    hear(peer, head, body, head.body_len);
 }
 
-static void evaluated(struct play *play, uint32_t slot, uint8_t correct)
+static void answer_all(void)
 {
-    static uint8_t body[BODY_MAX];
-    struct message head = play->eval[slot];
-    const struct body_result result = {.loss = 0.5, .correct = correct};
-
-    if (head.kind != MSG_EVAL || head.count > BODY_RESULTS_MAX)
-        return;
-    head.kind = MSG_EVALUATED;
-    for (uint32_t i = 0; i < head.count; i++)
-        body_evaluated_put(body, i, &result);
-    hear(play, slot, head, body, body_evaluated_len(head.count));
+    for (struct peer *peer = play.peers; peer < play.peers + CONNS; peer++)
+        if (peer->closing)
+            close_peer(peer);
+        else
+            answer(peer, NULL);
 }
 
-/* Any sound header, any body. */
-static void anything(struct play *play, uint32_t slot, struct fuzz_input *input)
+static void forge(struct peer *peer, uint8_t kind, struct fuzz_input *input)
 {
-    struct message head = {.run_id = RUN};
-    struct fuzz_input body;
+    struct message head = {.kind = (enum message_kind)(kind % MSG_KIND_END),
+                           .view = peer->node.request.view};
+    struct fuzz_input bytes;
 
-    head.kind = (enum message_kind)(1 + fuzz_u8(input) % (MSG_KIND_END - 1));
-    head.step = fuzz_u8(input);
-    head.first = fuzz_u8(input);
-    head.count = fuzz_u8(input);
-    head.aux = fuzz_u16(input);
-    if (head.step == 255)
-        head.step = fuzz_u64(input);
-    if (head.first == 255)
-        head.first = fuzz_u32(input);
-    if (head.count == 255)
-        head.count = fuzz_u32(input);
-    if (head.aux == 65535)
-        head.run_id = fuzz_u64(input);
-    body = fuzz_take(input, fuzz_u8(input));
-    head.hash = body.left > 0 ? nn_hash64(body.at, body.left) : 0;
-    hear(play, slot, head, body.at, body.left);
+    head.step = fuzz_u64(input);
+    head.first = fuzz_u32(input);
+    head.count = fuzz_u32(input);
+    head.aux = fuzz_u64(input);
+    bytes = fuzz_take(input, fuzz_u8(input));
+    /* An honest node may send these at any time. */
+    peer->forged |= head.kind != MSG_ACTIVITY && head.kind != MSG_FAULT;
+    play.forged |= peer->forged;
+    hear(peer, head, bytes.at, bytes.left);
 }
 
-static void compute(struct play *play)
+static void check_save(void *context, struct save *save)
 {
-    void *job = play->job;
+    (void)context;
+    assert(play.forged || save->step == 0 || (uint64_t)save->weights[0] == save->step);
+    save->outcome = SAVE_DONE;
+}
+
+static void finish_save(void)
+{
+    void *job = play.job;
 
     if (!job)
         return;
-    play->job = NULL;
-    coord_run(play->coord, job);
-    feed(play, (struct input){.kind = IN_COMPUTED, .job = job});
+    play.job = NULL;
+    lifecycle_run(coord_lifecycle(play.coord), job);
+    feed((struct input){.kind = IN_COMPUTED, .job = job});
 }
 
-static void pass_time(struct play *play, uint64_t ns)
+static void pass_ms(uint64_t ms)
 {
-    play->now += ns;
-    if (coord_deadline(play->coord) <= play->now)
-        feed(play, (struct input){.kind = IN_TIME});
+    play.now += ms * 1000000;
+    feed((struct input){.kind = IN_TIME});
 }
 
-static void one_call(struct play *play, struct fuzz_input *input)
+static void one_call(struct fuzz_input *input)
 {
-    const uint8_t op = fuzz_u8(input);
-    const uint32_t slot = op / 16 % CONNS;
+    const uint8_t op = fuzz_u8(input), arg = fuzz_u8(input);
+    const struct body_ready ready = {.fingerprint = arg == 255 ? 0 : FINGERPRINT};
+    struct peer *peer = &play.peers[op / OPS % CONNS];
 
-    switch (op % 12) {
-    case 0:
-        connect_conn(play, slot);
+    switch ((enum op)(op % OPS)) {
+    case OP_JOIN:
+        join(peer, arg);
         break;
-    case 1:
-        connect_conn(play, slot);
-        join(play, slot, fuzz_u8(input));
+    case OP_READY:
+        hear(peer, (struct message){.kind = MSG_READY}, body, body_ready_encode(&ready, body));
         break;
-    case 2:
-        ready(play, slot, fuzz_u8(input));
+    case OP_ANSWER:
+        answer(peer, NULL);
         break;
-    case 3:
-    case 4:
-        if (play->posts_count > 0)
-            land(play, input);
+    case OP_ANSWER_ALL:
+        for (int i = 0; i < arg % 32; i++)
+            answer_all();
         break;
-    case 5:
-        evaluated(play, slot, fuzz_u8(input));
+    case OP_DAMAGE:
+        answer(peer, input);
         break;
-    case 6:
-        anything(play, slot, input);
+    case OP_FORGE:
+        forge(peer, arg, input);
         break;
-    case 7:
-        if (play->loans_count > 0)
-            release(play, fuzz_u8(input) % play->loans_count);
+    case OP_SAVE:
+        finish_save();
         break;
-    case 8:
-        compute(play);
+    case OP_TIME:
+        pass_ms(25 * (uint64_t)arg);
         break;
-    case 9:
-        pass_time(play, (uint64_t)fuzz_u16(input) * 1000000);
+    case OP_CLOSE:
+        close_peer(peer);
         break;
-    case 10:
-        close_conn(play, slot);
-        break;
-    case 11:
-        if (fuzz_u8(input) == 1)
-            feed(play, (struct input){.kind = IN_STOP});
+    case OP_STOP:
+        feed((struct input){.kind = IN_STOP});
         break;
     }
 }
 
-/* ---------- the run ---------- */
-
-static struct nn_dataset *make_set(void)
-{
-    struct nn_dataset *data = NULL;
-    uint8_t sample[2 + 4] = {0};
-    const int err = nn_dataset_open(&data, SAMPLES, sizeof sample, NN_U8, 0);
-
-    assert(err == 0);
-    for (uint64_t id = 0; id < SAMPLES; id++) {
-        sample[0] = (uint8_t)id;
-        sample[2] = id % 2;
-        nn_dataset_put(data, id, sample);
-    }
-    return data;
-}
-
-static void open_run(struct play *play, struct fuzz_input *input)
+static void open_run(uint8_t shape)
 {
     static const char json[] =
         "{\"input\": [2], \"layers\": [{\"dense\": 2}], \"loss\": \"cross_entropy\"}";
+    static const uint8_t sample[2 + 4];
     static struct nn_model *model;
     static struct nn_dataset *data;
-    const uint8_t shape = fuzz_u8(input);
     struct coord_config config = {
-        .run_id = RUN,
-        .welcome = json, /* nobody reads it here */
-        .welcome_len = sizeof json - 1,
-        .schedule = {.samples = SAMPLES, .batch = 8, .leaf = 2, .epochs = 2},
-        .optim = {.kind = NN_MOMENTUM, .lr = 0.1, .momentum = 0.9},
-        .fingerprint = PRINT,
-        .nodes = 1 + shape % 3,
-        .wait_ns = 60000000000};
-    struct nn_error error = {.key = ""};
-    int err;
+        .lifecycle = {.members = {.run_id = RUN, .stuck_ns = 2000000000},
+                      .nodes = 1 + shape % 4,
+                      .min_nodes = shape % 4 == 3 ? 2 : 1,
+                      .wait_ns = 10000000000},
+        .schedule = {.samples = SAMPLES, .batch = 8, .leaf = 2, .epochs = 4},
+        .optim = {.kind = NN_MOMENTUM},
+        .fingerprint = FINGERPRINT,
+        .use_all_nodes = shape & 4,
+        .save = check_save,
+        .save_every = shape & 16 ? 2 : 0,
+        .reduce = shape & 32 ? REDUCE_RING : REDUCE_AUTO,
+        .stop = {shape & 64 ? BEST_TEST_LOSS : BEST_NONE, 3, 0}};
+    struct nn_error error;
 
-    if (!model && nn_model_open(&model, json, sizeof json - 1, &error) != NN_OK)
+    if (!model && (nn_model_open(&model, json, sizeof json - 1, &error) < 0 ||
+                   nn_dataset_open(&data, SAMPLES, sizeof sample, NN_U8, 0) < 0))
         abort();
-    if (!data)
-        data = make_set();
+    for (uint64_t id = 0; id < SAMPLES; id++)
+        nn_dataset_put(data, id, sample);
     config.model = model;
     config.train = data;
-    config.test = (shape & 8) ? data : NULL;
-    err = coord_open(&play->coord, &config);
-    assert(err == 0);
-    play->now = 1000000000;
-    feed(play, (struct input){.kind = IN_TIME});
+    config.test = shape & 8 ? data : NULL;
+    if (shape & 128) { /* resumed, with a log that is ahead of the checkpoint */
+        config.logged_steps = config.logged_hash = 5;
+        config.logged_previous_hash = 4;
+    }
+    memset(&play, 0, sizeof play);
+    if (coord_open(&play.coord, &config) < 0)
+        abort();
+    play.initial_hash =
+        nn_hash64(coord_result(play.coord), nn_model_parameters(model) * sizeof(float));
+    pass_ms(1000);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    static struct play play;
     struct fuzz_input input = {.at = bytes, .left = len};
 
-    memset(&play, 0, sizeof play);
-    open_run(&play, &input);
+    open_run(fuzz_u8(&input));
     for (int ops = 0; input.left > 0 && ops < OPS_MAX && !play.over; ops++)
-        one_call(&play, &input);
-    for (uint32_t slot = 0; slot < CONNS && !play.over; slot++)
-        close_conn(&play, slot);
-    while (play.job && !play.over)
-        compute(&play);
-    assert(play.over || play.loans_count == 0);
+        one_call(&input);
+    for (int i = 0; i < 400 && !play.over; i++) {
+        answer_all();
+        finish_save();
+        pass_ms(100);
+    }
+    if (!play.forged) {
+        const uint64_t steps = coord_steps(play.coord);
+
+        assert(play.over);
+        assert(play.code != EXIT_DONE || steps == STEPS);
+        assert(steps == 0 || (uint64_t)coord_result(play.coord)[0] == steps);
+    }
     coord_free(play.coord);
     return 0;
 }

@@ -7,6 +7,7 @@
 
 #include <cluster/proto/body.h>
 #include <cluster/proto/message.h>
+#include <cluster/proto/training.h>
 
 #include <assert.h>
 #include <stdlib.h>
@@ -48,28 +49,28 @@ static void try_welcome(const struct message *head, const uint8_t *body, size_t 
     }
 }
 
-static void try_samples(const uint8_t *body, size_t len)
+static void try_training(const struct message *head, const uint8_t *body, size_t len)
 {
-    struct body_samples samples;
-    uint8_t sum = 0;
+    struct wire_writer w = wire_writer(encoded, TRAINING_BODY_MAX);
+    struct route_ranks peers;
+    struct status status;
+    struct view view;
 
-    if (!body_samples_decode(&samples, body, len))
+    if (head->kind == MSG_VIEW && view_decode(&view, body, len)) {
+        route_peers(&view.group, &peers);
+        view_write(&w, &view);
+    } else if (head->kind == MSG_STATUS && status_decode(&status, body, len)) {
+        status_write(&w, &status);
+    } else {
         return;
-    assert(samples.count >= 1 && samples.sample_bytes >= 1);
-    assert(body_samples_len(samples.count, samples.sample_bytes) == len);
-    for (uint32_t i = 0; i < samples.count; i++) {
-        const uint8_t *sample = body_samples_at(&samples, i);
-
-        sum = (uint8_t)(sum + sample[0] + sample[samples.sample_bytes - 1]);
-        sum = (uint8_t)(sum + body_samples_id(&samples, i));
     }
-    *(volatile uint8_t *)encoded = sum; /* every byte was read */
+    assert(w.len == len && memcmp(encoded, body, len) == 0);
 }
 
 static void try_small(const struct message *head, const uint8_t *body, size_t len)
 {
     struct body_ready ready;
-    struct body_trailer trailer;
+
     char text[BODY_TEXT_MAX];
 
     if (head->kind == MSG_REFUSE && body_refuse_decode(text, body, len))
@@ -78,8 +79,6 @@ static void try_small(const struct message *head, const uint8_t *body, size_t le
         len = body_ready_encode(&ready, encoded);
         assert(memcmp(encoded, body, len) == 0);
     }
-    if (head->kind == MSG_PARTIAL && body_partial_decode(&trailer, head->aux % 256, body, len))
-        assert(len == body_partial_len(head->aux % 256));
     if (head->kind == MSG_EVALUATED && body_evaluated_ok(head->count, len)) {
         for (uint32_t i = 0; i < head->count; i++)
             assert(body_evaluated_get(body, i).correct <= UINT32_MAX);
@@ -92,8 +91,8 @@ static void try_body(const struct message *head, const uint8_t *body, size_t len
         try_join(body, len);
     else if (head->kind == MSG_WELCOME)
         try_welcome(head, body, len);
-    else if (head->kind == MSG_SAMPLES)
-        try_samples(body, len);
+    else if (head->kind == MSG_VIEW || head->kind == MSG_STATUS)
+        try_training(head, body, len);
     else
         try_small(head, body, len);
 }
@@ -106,7 +105,7 @@ static void try_header(const struct message *head, const uint8_t *bytes)
     assert(message_name(head->kind)[0] != '\0');
     message_encode(head, again);
     assert(memcmp(again, bytes, MESSAGE_HEADER) == 0);
-    if (message_channel(head->kind) == CHANNEL_CONTROL)
+    if (message_channel(head->kind) != CHANNEL_BULK)
         assert(message_tag(head) == 0);
 }
 

@@ -213,43 +213,64 @@ def welcome():
                     for n in (1, 2))
     return (struct.pack("<QQIIIIBddd", 17, 7, 2, 16, 4, 32, 0, 1 / 255, 0.5, 0.25)
             + struct.pack("<IIIId", 1, 2, 3, 1, 0.5) + sets
-            + text("Haswell") + struct.pack("<I", len(MODEL)) + MODEL.encode())
+            + struct.pack("<I", len(MODEL)) + MODEL.encode()
+            + struct.pack("<BB8dQQIIdB", 2, 1, *[0.5] * 8, 10, 3, 4, 10, 0.2, 1))
 
 
 def cluster_messages():
     join = struct.pack("<QI", 77, 4) + text("node-1")
-    samples = struct.pack("<III", 0, 2, 6) + struct.pack("<QQ", 3, 9) + bytes(range(12))
+    view = struct.pack("<BHHBHHHI16xH", 2, 1, 2, 1, 4, 1, 0, 2048, 7171)
+    status = struct.pack("<BQ124xBII", 1, 9, 1, 2048, 250)
     put("message", {
         "join": message(1, join), "welcome": message(2, welcome()),
-        "product": message(2, struct.pack("<IQQQQIdd", 0, 8, 8, 8, 2, 2, 0.5, 0.5) + text("Zen"),
+        "product": message(2, struct.pack("<BQQQQIdd", 0, 8, 8, 8, 2, 2, 0.5, 0.5) + text("Zen"),
                            aux=1),
-        "refuse": message(3, b"the run is full"), "ready": message(4, bytes(8) + b"\1\0\0\0"),
-        "samples": message(5, samples), "weights": message(6, bytes(68)),
-        "step": message(7, step=3, first=1, count=2),
-        "partial": message(8, bytes(68) + struct.pack("<dII", 1.5, 3, 1), first=0, count=2, aux=17),
+        "refuse": message(3, text("the run is full")), "ready": message(4, bytes(8) + b"\1\0"),
+        "view": message(20, view), "status": message(14, status), "chunk": message(8, bytes(40)),
         "evaluated": message(10, struct.pack("<dI", 0.5, 3) * 2, count=2), "bye": message(16),
     })
 
 
+def collective() -> None:
+    def part(kind: int, first: int, count: int) -> bytes:
+        return struct.pack("<BHQIIIId", 5, 32 + (12 if kind in (0, 3) else 4), 0, kind, 0, first, count, 1)
+
+    def group(schedule: int, rank: int) -> bytes:  # three ranks, leaves and floats
+        return struct.pack("<BBBH3B", schedule, 2, rank, 2, 0, 1, 1)
+
+    put("collective", {
+        **{f"owner-{s}": group(s, 0) + part(0, 1, 1) + bytes([0]) + part(0, 2, 1) for s in range(5)},
+        **{f"total-{k}": group(2, 1) + bytes([k]) + part(k, 0, 0) for k in range(5)},
+    })
+
+
 def coordinator():
-    def op(slot, kind):
-        return next(v for v in range(slot * 16, slot * 16 + 16) if v % 12 == kind)
+    join, ready, answer, answer_all, damage, forge, save, time, close, stop = range(10)
 
-    def joined(slot, instance):
-        return bytes([op(slot, 1), instance, op(slot, 2), 3])
+    def op(kind: int, slot: int = 0, arg: int = 0) -> bytes:
+        return bytes([10 * slot + kind, arg])
 
-    landing, job = b"\3\0\1", b"\x08"
-    step = landing * 4 + job
+    def joined(slot: int, instance: int) -> bytes:
+        return op(join, slot, instance) + op(ready, slot)
+
+    def running(nodes: int, options: int = 0) -> bytes:
+        return bytes([nodes - 1 + 4 + options]) + b"".join(joined(n, n) for n in range(nodes)) + work(3)
+
+    def work(rounds: int) -> bytes:
+        return op(answer_all, 0, rounds)
+
+    def forged(kind: int, first: int = 0, count: int = 0, aux: int = 0, body: bytes = b"") -> bytes:
+        return op(forge, 0, kind) + struct.pack("<QIIQB", 0, first, count, aux, len(body)) + body
+
     put("coordinator", {
-        "one": b"\0" + joined(0, 1) + step * 8,
-        "evaluated": b"\x08" + joined(0, 1) + step * 3 + b"\5\2" + step * 3 + b"\5\2",
-        "two": b"\1" + joined(0, 1) + joined(1, 2) + step * 4 + bytes([op(1, 10)]) + step * 4,
-        "wrong-sum": b"\1" + joined(0, 1) + joined(1, 2) + landing + b"\3\0\x11" + bytes(8),
-        "not-finite": b"\0" + joined(0, 1) + b"\3\0\6" + landing * 3 + job,
-        "strange": b"\0" + joined(0, 1) + bytes([op(0, 6), 7, 0, 0, 4, 0, 0, 20]) + bytes(20),
-        "same-instance": b"\1" + joined(0, 1) + joined(1, 1) + joined(2, 2) + step,
-        "silence": b"\0" + joined(0, 1) + b"\x09\xff\xff" * 3, "stop": b"\0" + joined(0, 1)
-                   + landing + b"\x0b\1" + step,
+        "one": running(1), "evaluated": running(2, 8 + 64), "ring": running(4, 32),
+        "two": running(2) + op(answer, 1) * 2 + op(close),
+        "rewound": running(1, 8 + 16) + work(12) + op(save) + op(close) + joined(1, 1) + joined(0, 0),
+        "damaged": running(2) + work(2) + op(damage, 1) + bytes([9, 77]),
+        "not-finite": running(1) + forged(26, 1), "samples": running(1) + forged(6, 0, 1, body=bytes(8)),
+        "straggler": running(3) + op(time, 0, 50) + forged(28, aux=10**9) + op(time, 0, 50),
+        "same-instance": running(2) + joined(2, 1), "silence": running(1) + op(time, 0, 160) * 8,
+        "stop": running(1, 16) + op(stop),
     })
 
 
@@ -412,8 +433,8 @@ def images():
 
 
 def main():
-    for write in (frame, handshake, endpoint, texts, cluster_messages, coordinator, configs, arrays,
-                  safetensors, idx, csv, tables, schemas, archives, images):
+    for write in (frame, handshake, endpoint, texts, cluster_messages, collective, coordinator, configs,
+                  arrays, safetensors, idx, csv, tables, schemas, archives, images):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 

@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: MIT
-foreach(module worker joining assignments)
+foreach(module worker joining trainer)
   gradwire_test(NAME test_${module}
     SOURCES test_${module}.c bench.c ${PROJECT_SOURCE_DIR}/tests/coordinator/problem.c
-    LIBS coordinator_core node_core LABELS node threads TIMEOUT 300)
+    LIBS node_core LABELS node threads TIMEOUT 300)
 endforeach()
 gradwire_test(NAME test_matrix SOURCES test_matrix.c LIBS node_core LABELS node threads TIMEOUT 120)
 gradwire_test(NAME test_data SOURCES test_data.c LIBS node_core LABELS node)
+gradwire_test(NAME test_peers SOURCES test_peers.c LIBS node_core LABELS node)
+gradwire_test(NAME test_supply SOURCES test_supply.c LIBS coordinator_core node_core LABELS node)

@@ -9,13 +9,13 @@ struct bench bench;
 struct token *bench_token;
 size_t bench_peers;
 
-const struct arena_config bench_config = {.samples = 90,
-                                          .test_samples = 300,
-                                          .batch = 40,
-                                          .leaf = 8,
-                                          .epochs = 2,
-                                          .hidden = 16,
-                                          .lr = 0.1};
+struct problem_config bench_config = {.samples = 90,
+                                      .test_samples = 300,
+                                      .batch = 40,
+                                      .leaf = 8,
+                                      .epochs = 2,
+                                      .hidden = 16,
+                                      .lr = 0.1};
 
 void open_bench(void)
 {
@@ -42,6 +42,7 @@ void open_bench(void)
 
 void close_bench(void)
 {
+    actions_discard(&bench.actions);
     worker_free(bench.worker);
     data_store_close(&bench.store);
     problem_close(bench.problem);
@@ -49,24 +50,27 @@ void close_bench(void)
 
 void feed(struct input input)
 {
-    bench.actions.count = 0;
+    actions_discard(&bench.actions);
+    input.peer = bench.dialled;
     worker_step(bench.worker, &input, bench.now, &bench.actions);
+    for (size_t i = 0; i < bench.actions.count; i++) {
+        const struct action *action = &bench.actions.items[i];
+
+        if (action->kind == ACT_CONNECT)
+            bench.dialled = action->peer;
+        if (action->kind == ACT_COMPUTE)
+            bench.jobs[bench.jobs_count++] = action->job;
+    }
 }
 
 const struct action *did(enum action_kind kind)
 {
-    for (size_t i = 0; i < bench.actions.count; i++)
-        if (bench.actions.items[i].kind == kind)
-            return &bench.actions.items[i];
-    return NULL;
+    return actions_find(&bench.actions, kind);
 }
 
 const struct action *sent(enum message_kind kind)
 {
-    for (size_t i = 0; i < bench.actions.count; i++)
-        if (bench.actions.items[i].kind == ACT_SEND && bench.actions.items[i].head.kind == kind)
-            return &bench.actions.items[i];
-    return NULL;
+    return actions_sent(&bench.actions, kind);
 }
 
 /* The action that must be there. */
@@ -103,14 +107,12 @@ void connect_bench(void)
     feed((struct input){.kind = IN_CONNECTED, .conn = bench.conn});
 }
 
-/* Runs the job that the worker has just given out, and hands it back. */
 void compute(void)
 {
-    const struct action *action = did(ACT_COMPUTE);
-    void *job;
+    void *job = bench.jobs[0];
 
-    ck_assert_ptr_nonnull(action);
-    job = action->job;
+    ck_assert_uint_gt(bench.jobs_count, 0);
+    memmove(bench.jobs, bench.jobs + 1, --bench.jobs_count * sizeof *bench.jobs);
     worker_run(bench.worker, job);
     feed((struct input){.kind = IN_COMPUTED, .job = job});
 }
@@ -119,25 +121,7 @@ void prepare(void)
 {
     tick();
     connect_bench();
-    hear((struct message){.kind = MSG_WELCOME}, bench.problem->welcome, bench.problem->welcome_len,
-         NULL);
+    hear((struct message){.kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL}, bench.problem->welcome,
+         bench.problem->welcome_len, NULL);
     compute();
-}
-
-void get_ready(void)
-{
-    prepare();
-    hear((struct message){.kind = MSG_STEP}, NULL, 0, NULL);
-}
-
-/* Initial weights land where the worker wants those of this step. */
-void give_weights(const struct action *post)
-{
-    size_t parameters = nn_model_parameters(bench.problem->model);
-    uint8_t *body = (uint8_t *)post->buf + MESSAGE_HEADER;
-
-    ck_assert_uint_eq(post->cap, MESSAGE_HEADER + parameters * sizeof(float));
-    nn_model_init(bench.problem->model, 7, (float *)(void *)body);
-    hear((struct message){.kind = MSG_WEIGHTS, .step = post->head.step}, body,
-         parameters * sizeof(float), post->user);
 }

@@ -2,7 +2,10 @@
 #ifndef TESTS_NODE_BENCH_H
 #define TESTS_NODE_BENCH_H
 
+#include "tests/cluster/actions.h"
 #include "tests/coordinator/problem.h"
+
+#include <node/worker.h>
 
 /* A node on a bench: the test is host, compute thread and coordinator. */
 struct bench {
@@ -12,12 +15,15 @@ struct bench {
     struct actions actions;
     uint64_t now;
     struct rdt_conn conn;
+    struct rdt_addr dialled;
+    struct job *jobs[REPLICA_BUCKETS_MAX]; /* on the compute thread, oldest first */
+    size_t jobs_count;
 };
 
 extern struct bench bench;
 extern struct token *bench_token; /* of what is opened next; NULL: none */
 extern size_t bench_peers;        /* addresses of the coordinator: 10.0.0.1, 10.0.0.2 ...; 0: one */
-extern const struct arena_config bench_config; /* five leaves a step */
+extern struct problem_config bench_config; /* five leaves a step */
 
 void open_bench(void);
 void close_bench(void);
@@ -31,14 +37,10 @@ const struct action *did(enum action_kind kind);
 const struct action *sent(enum message_kind kind);
 const struct action *must(const struct action *action); /* asserts that it is there */
 
-/* Runs the job that the worker has just given out, and hands it back. */
+/* Runs the oldest job and hands it back. */
 void compute(void);
 
-/* Up to READY, and up to the news of the step it begins with. */
+/* Up to READY. */
 void prepare(void);
-void get_ready(void);
-
-/* Initial weights land where the worker wants those of this step. */
-void give_weights(const struct action *post);
 
 #endif

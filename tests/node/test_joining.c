@@ -88,7 +88,7 @@ START_TEST(joining__silence_is_said_once)
     tick();
     nobody_answers();
     ck_assert_ptr_nonnull(
-        strstr(must(did(ACT_EVENT))->text, "nobody answers yet at 10.0.0.1:7 or 1 other:"));
+        strstr(must(did(ACT_EVENT))->text, "no response from 10.0.0.1:7 or 1 other;"));
     nobody_answers();
     ck_assert_ptr_null(did(ACT_EVENT));
     bench.now += 5 * second;
@@ -128,7 +128,8 @@ START_TEST(joining__B25_a_model_larger_than_the_machine_is_refused_with_its_size
     snprintf(said, sizeof said, "not enough memory: %zu parameters and leaves of %d samples",
              nn_model_parameters(model), LEAF);
     nn_model_free(model);
-    hear((struct message){.kind = MSG_WELCOME}, body, body_welcome_encode(&welcome, body), NULL);
+    hear((struct message){.kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL}, body,
+         body_welcome_encode(&welcome, body), NULL);
     compute();
     ck_assert_int_eq(must(did(ACT_EXIT))->code, WORKER_NOT_STARTED);
     ck_assert_ptr_nonnull(strstr(must(did(ACT_EXIT))->text, said));
@@ -150,10 +151,25 @@ START_TEST(joining__memory_for_the_evaluation_counts)
     welcome.test.count = 1000;
     memory = 12 * (double)welcome.parameters +
              2 * (double)nn_model_cost(bench.problem->model, 100, false).arena_bytes;
-    hear((struct message){.kind = MSG_WELCOME}, body, body_welcome_encode(&welcome, body), NULL);
+    hear((struct message){.kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL}, body,
+         body_welcome_encode(&welcome, body), NULL);
     compute();
     ck_assert_int_eq(must(did(ACT_EXIT))->code, WORKER_NOT_STARTED);
     ck_assert_ptr_nonnull(strstr(must(did(ACT_EXIT))->text, "leaves of 256 samples"));
+    close_bench();
+}
+END_TEST
+
+START_TEST(joining__a_coordinator_of_another_protocol_version_is_an_end)
+{
+    open_with(1);
+    connect_bench();
+    ck_assert_uint_eq(must(sent(MSG_JOIN))->head.first, MESSAGE_PROTOCOL);
+    hear((struct message){.kind = MSG_WELCOME}, bench.problem->welcome, bench.problem->welcome_len,
+         NULL);
+    ck_assert_ptr_nonnull(sent(MSG_LEAVE));
+    ck_assert_int_eq(must(did(ACT_EXIT))->code, WORKER_NOT_STARTED);
+    ck_assert_ptr_nonnull(strstr(must(did(ACT_EXIT))->text, "version mismatch"));
     close_bench();
 }
 END_TEST
@@ -165,6 +181,7 @@ int main(void)
     SRunner *runner;
     int failed;
 
+    tcase_add_test(tcase, joining__a_coordinator_of_another_protocol_version_is_an_end);
     suite_add_tcase(suite, tcase);
     tcase_add_test(tcase, joining__every_address_is_tried_before_a_pause);
     tcase_add_test(tcase, joining__an_address_that_answered_is_kept);

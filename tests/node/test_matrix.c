@@ -6,6 +6,7 @@
 #include <cluster/util/text.h>
 #include <node/worker.h>
 
+#include "tests/cluster/actions.h"
 #include <check.h>
 #include <stdlib.h>
 #include <string.h>
@@ -33,7 +34,7 @@ static struct bench bench;
 
 static void feed(struct input input)
 {
-    bench.actions.count = 0;
+    actions_discard(&bench.actions);
     worker_step(bench.worker, &input, bench.now, &bench.actions);
     for (size_t i = 0; i < bench.actions.count; i++) {
         const struct action *action = &bench.actions.items[i];
@@ -102,7 +103,10 @@ static void welcome(const struct body_product *shape)
     len = body_product_encode(&copy, body);
     feed((struct input){.kind = IN_MESSAGE,
                         .conn = bench.conn,
-                        .head = {.kind = MSG_WELCOME, .run_id = run_id, .aux = PURPOSE_PRODUCT},
+                        .head = {.kind = MSG_WELCOME,
+                                 .run_id = run_id,
+                                 .first = MESSAGE_PROTOCOL,
+                                 .aux = PURPOSE_PRODUCT},
                         .body = body,
                         .body_len = len});
 }
@@ -120,7 +124,8 @@ static void open_bench(void)
     bench.now = 1;
     bench.conn = (struct rdt_conn){.slot = 3, .generation = 1};
     feed((struct input){.kind = IN_TIME});
-    feed((struct input){.kind = IN_CONNECTED, .conn = bench.conn});
+    feed((struct input){
+        .kind = IN_CONNECTED, .conn = bench.conn, .peer = rdt_addr_v4(10, 0, 0, 1, 7)});
 }
 
 static void get_ready(const struct body_product *shape)
@@ -133,6 +138,7 @@ static void get_ready(const struct body_product *shape)
 
 static void close_bench(void)
 {
+    actions_discard(&bench.actions);
     worker_free(bench.worker);
 }
 
@@ -262,11 +268,12 @@ START_TEST(matrix__a_lost_connection_begins_anew)
     bench.now += UINT64_C(60000000000);
     bench.posts_count = 0;
     bench.conn.generation++;
-    feed((struct input){.kind = IN_TIME});
-    feed((struct input){.kind = IN_CONNECTED, .conn = bench.conn});
-    welcome(&wider);
-    compute(); /* the old block: its result goes nowhere, and now there is room to prepare */
+    compute(); /* the old block: its result is dropped, and only then does it connect again */
     ck_assert_uint_eq(bench.results_count, 0);
+    feed((struct input){.kind = IN_TIME});
+    feed((struct input){
+        .kind = IN_CONNECTED, .conn = bench.conn, .peer = rdt_addr_v4(10, 0, 0, 1, 7)});
+    welcome(&wider);
     compute();
     ck_assert_ptr_nonnull(post_of(MSG_OPERAND, 0));
     ck_assert_uint_eq(post_of(MSG_OPERAND, 0)->cap, MESSAGE_HEADER + 6 * 50 * sizeof(float));

@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: MIT */
+#include "fake_node.h"
+
+#include <assert.h>
+
+void fake_node_init(struct fake_node *node, uint64_t initial_hash)
+{
+    *node =
+        (struct fake_node){.status = {.has_state = true, .hash = initial_hash, .leaf_ns = 1000000},
+                           .initial_hash = initial_hash,
+                           .test_loss = 1};
+}
+
+void fake_node_receive(struct fake_node *node, const struct action *action)
+{
+    const enum message_kind kind = action->head.kind;
+    struct wire_reader r = wire_reader(action->body, action->body_len);
+
+    if (message_channel(kind) != CHANNEL_STREAM || kind == MSG_SAMPLES || kind == MSG_STATE)
+        return;
+    assert(kind == MSG_HALT || node->request.kind == 0);
+    if (kind == MSG_RUN || kind == MSG_FETCH || kind == MSG_EVAL)
+        assert(action->head.step == node->status.step);
+    if (kind == MSG_EVAL) {
+        assert(node->evals_count < TRAINING_EVALS_MAX);
+        node->evals[node->evals_count++] = action->head;
+        return;
+    }
+    assert(kind == MSG_HALT || node->evals_count == 0);
+    node->evals_count = 0;
+    node->request = action->head;
+    if (kind == MSG_VIEW)
+        r.failed = !view_decode(&node->view, action->body, action->body_len);
+    if (kind == MSG_RUN || kind == MSG_LOADED) {
+        node->status.scores = scores_read(&r);
+        node->status.step = action->head.step;
+        node->status.hash = action->head.hash;
+    }
+    assert(!r.failed);
+}
+
+static uint64_t hash_at(const struct fake_node *node, uint64_t step)
+{
+    return step == 0 ? node->initial_hash : step + node->hash_offset;
+}
+
+static struct message report(const struct fake_node *node, uint64_t step, struct wire_writer *w)
+{
+    step_report_write(w, &(struct step_report){1, hash_at(node, step + 1), UINT32_MAX});
+    return (struct message){.kind = MSG_REPORT, .step = step, .count = 1};
+}
+
+static struct message work(struct fake_node *node, struct wire_writer *w)
+{
+    struct message *request = &node->request;
+    struct status *status = &node->status;
+
+    if (request->kind == MSG_RUN && status->step < request->step + request->count) {
+        status->hash = hash_at(node, ++status->step);
+        return node->view.group.rank == 0 ? report(node, status->step - 1, w)
+                                          : (struct message){.kind = 0};
+    }
+    if (request->kind == MSG_HISTORY && request->step < status->step)
+        return report(node, request->step++, w);
+    if (request->kind == MSG_FETCH && request->aux < request->hash) {
+        const uint64_t first = request->aux;
+        const float value = (float)status->step;
+
+        for (; request->aux < request->hash && request->aux - first < TRAINING_STATE_FLOATS;
+             request->aux++)
+            write_bytes(w, &value, sizeof value);
+        return (struct message){.kind = MSG_STATE, .aux = first};
+    }
+    status->asked_hash = request->kind == MSG_HALT && request->step <= status->step
+                             ? hash_at(node, request->step)
+                             : 0;
+    request->kind = 0;
+    status_write(w, status);
+    return (struct message){.kind = MSG_STATUS};
+}
+
+struct message fake_node_next(struct fake_node *node, uint8_t body[BODY_MAX])
+{
+    struct wire_writer w = wire_writer(body, BODY_MAX);
+    struct message head = {.kind = 0};
+
+    if (node->evals_count > 0) {
+        head = node->evals[--node->evals_count];
+        head.kind = MSG_EVALUATED;
+        head.body_len = (uint32_t)body_evaluated_len(head.count);
+        for (uint32_t i = 0; i < head.count; i++)
+            body_evaluated_put(body, i, &(struct body_result){node->test_loss, 1});
+    } else if (node->request.kind != 0) {
+        head = work(node, &w);
+        head.run_id = node->request.run_id;
+        head.view = node->request.view;
+        head.body_len = (uint32_t)w.len;
+    }
+    return head;
+}
