@@ -25,6 +25,7 @@ static void halt(struct trainer *trainer)
 {
     stepper_halt(&trainer->stepper);
     trainer->request.kind = 0;
+    trainer->job.request.kind = 0; /* the result of an evaluation in progress is not wanted */
     trainer->evals_count = 0;
     trainer->loaded_floats = 0;
 }
@@ -123,7 +124,7 @@ void trainer_on_computed(struct trainer *trainer, const struct input *input)
         stepper_on_computed(&trainer->stepper, input);
     else if (job->job.kind == JOB_MEASURE)
         trainer->measured_ns = (input->busy_ns + 1) * rehearsals_per_leaf(&trainer->engine);
-    else if (job->request.view == trainer->uplink->view)
+    else if (job->request.kind == MSG_EVAL)
         send_evaluated(trainer);
 }
 
