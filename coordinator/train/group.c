@@ -238,7 +238,7 @@ static uint32_t survey(struct group *group, uint64_t step)
     uint32_t count = 0;
 
     group->step = step;
-    group->fastest_leaf_ns = INFINITY;
+    group->fastest_leaf_ns = (double)INFINITY;
     group->problem.rates_unknown = false;
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
         if (node->request != 0)
@@ -320,7 +320,7 @@ uint64_t group_timeout_ns(const struct group *group)
 /* The rank that waits least waits for the network alone, and not for slower ranks. */
 void group_on_run_done(struct group *group, double step_ns)
 {
-    double wait_ns = INFINITY;
+    double wait_ns = (double)INFINITY;
 
     group->step_ns = step_ns;
     group->trial_ns = fmax(group->trial_ns, step_ns);
