@@ -2,10 +2,10 @@
 #
 # The cluster simulator: one program; 2000 seeds and the ones that failed once are a test.
 add_executable(sim main.c world.c faults.c network.c member.c watch.c problem.c plan.c restart.c sweep.c verdict.c
-  machine.c oracle.c)
+  machine.c oracle.c scale.c scenarios.c ${PROJECT_SOURCE_DIR}/rdt/core/util/timers.c)
 target_include_directories(sim PRIVATE ${PROJECT_SOURCE_DIR})
 target_compile_definitions(sim PRIVATE _GNU_SOURCE)
-target_link_libraries(sim PRIVATE coordinator_core node_core cluster nn rdt_inside fingerprint_once
+target_link_libraries(sim PRIVATE coordinator_core node_core cluster nn rdt fingerprint_once
   gradwire_options)
 set_target_properties(sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 
@@ -20,7 +20,11 @@ gradwire_script_test(NAME sim_new LABELS sim slow TIMEOUT 120 COMMAND sh -c
 set_tests_properties(sim_new PROPERTIES PROCESSORS 4)
 # A sanitizer looks at memory, not at how late a run is over: the beginning is enough for it.
 set(sweep 300)
+set(nodes 1024)
 if(GRADWIRE_SANITIZE)
   set(sweep 12)
+  set(nodes 16)
 endif()
 gradwire_script_test(NAME sim_sweep COMMAND sim --sweep ${sweep} LABELS sim TIMEOUT 600)
+gradwire_script_test(NAME sim_scenarios COMMAND sim --scenarios LABELS sim TIMEOUT 120)
+gradwire_script_test(NAME sim_scale COMMAND sim --scale ${nodes} LABELS sim TIMEOUT 300)

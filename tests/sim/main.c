@@ -6,14 +6,20 @@
  *   sim [--seeds N] [--from S] [--jobs J] [--seeds-file F]   seeds S ... S + N - 1, and those in F
  *   sim --seed S [--verbose]                                  one seed, its plan and its events
  *   sim --sweep N        small runs over perfect links that lose the n-th datagrams, n = 1 ... N
+ *   sim --scenarios      shares, recovery times and lost work on clean links
+ *   sim --scale N        one run on N nodes, of which one is killed
+ *   sim --curve N        step time and traffic for 1, 2, 4 ... N nodes, as JSON lines
  *
  * The same seed gives the same trace; every 16th seed is run twice to see it.  Exit 1: a seed
  * failed (printed with its plan), or a kind of fault never happened.
  */
+#include "scale.h"
+#include "scenarios.h"
 #include "sweep.h"
 #include "world.h"
 
 #include <inttypes.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
@@ -21,9 +27,9 @@
 
 struct options {
     uint64_t from, seeds;
-    uint64_t sweep; /* 0: none */
+    uint64_t sweep, scale, curve; /* 0: none */
     unsigned jobs;
-    bool single, verbose;
+    bool single, verbose, scenarios;
     const char *seeds_file;
 };
 
@@ -32,6 +38,13 @@ static char right_dir[] = "/tmp/gradwire-sim-XXXXXX";
 static char wrong_dir[] = "/tmp/gradwire-sim-XXXXXX";
 static const struct world_files files = {.right = right_dir, .wrong = wrong_dir};
 
+static char crash_text[64];
+
+static void on_abort(int number)
+{
+    _exit(write(STDOUT_FILENO, crash_text, strlen(crash_text)) < 0 ? 1 : 128 + number);
+}
+
 static bool run_seed(uint64_t seed, bool verbose, struct tally *tally)
 {
     struct plan plan;
@@ -39,6 +52,7 @@ static bool run_seed(uint64_t seed, bool verbose, struct tally *tally)
     struct world_outcome again;
     struct tally ignored = {0};
 
+    snprintf(crash_text, sizeof crash_text, "FAILED seed %" PRIu64 ": aborted\n", seed);
     plan_make(&plan, seed);
     if (verbose)
         plan_print(&plan, stdout);
@@ -244,6 +258,10 @@ static bool parse(int argc, char **argv, struct options *options)
             options->verbose = true;
             continue;
         }
+        if (strcmp(argv[i], "--scenarios") == 0) {
+            options->scenarios = true;
+            continue;
+        }
         if (strcmp(argv[i], "--seeds") == 0)
             options->seeds = number;
         else if (strcmp(argv[i], "--from") == 0)
@@ -254,6 +272,10 @@ static bool parse(int argc, char **argv, struct options *options)
             options->seeds_file = value;
         else if (strcmp(argv[i], "--sweep") == 0)
             options->sweep = number;
+        else if (strcmp(argv[i], "--scale") == 0 && number >= 2 && number <= COORD_NODES_MAX)
+            options->scale = number;
+        else if (strcmp(argv[i], "--curve") == 0 && number >= 1 && number <= COORD_NODES_MAX)
+            options->curve = number;
         else if (strcmp(argv[i], "--seed") == 0) {
             options->single = true;
             options->from = number;
@@ -266,11 +288,11 @@ static bool parse(int argc, char **argv, struct options *options)
     return options->jobs > 0;
 }
 
-static bool make_data(void)
+static bool make_data(uint32_t count)
 {
     if (!mkdtemp(right_dir) || !mkdtemp(wrong_dir))
         return false;
-    for (uint32_t i = 0; i < PROBLEM_CURVE; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         problem_open(&problems[i], i, right_dir);
         problem_write_others(i, wrong_dir);
     }
@@ -298,6 +320,14 @@ static bool run_all(const struct options *options)
 
     if (options->sweep)
         return sweep_run(problems, &files, options->sweep);
+    if (options->scenarios)
+        return scenarios_run(problems, &files, options->verbose);
+    if (options->scale)
+        return scale_check(&problems[PROBLEM_WIDE], &files, (uint32_t)options->scale,
+                           options->verbose);
+    if (options->curve)
+        return scale_curve(&problems[PROBLEM_CURVE], &files, (uint32_t)options->curve,
+                           options->verbose);
     if (options->single) {
         ok = run_seed(options->from, options->verbose, &sum.tally);
         report(&sum.tally, false);
@@ -318,12 +348,14 @@ int main(int argc, char **argv)
     if (!parse(argc, argv, &options)) {
         fprintf(stderr,
                 "usage: %s [--seeds N] [--from S] [--jobs J] [--seeds-file F] | --seed S "
-                "[--verbose] | --sweep N\n",
+                "[--verbose] | --sweep N | --scenarios | --scale 2..1024 | --curve 1..1024\n",
                 argv[0]);
         return 2;
     }
+    setvbuf(stdout, NULL, _IOLBF, 0);
+    signal(SIGABRT, on_abort);
     nn_thread_init();
-    if (!make_data()) {
+    if (!make_data(options.curve ? PROBLEMS_ALL : PROBLEM_CURVE)) {
         fprintf(stderr, "sim: cannot create a directory in /tmp\n");
         return 1;
     }

@@ -26,10 +26,16 @@ static void draw_entropy(uint64_t seed, uint8_t out[32])
 
 /* ---------- actions ---------- */
 
+/* A test sample costs a tenth of a training sample, so that evaluations do not dominate a run. */
+static double samples_of(const struct job *job)
+{
+    return job->kind == JOB_EVALUATE ? job->samples / 10 : job->samples;
+}
+
 static void begin_job(struct sim_member *member, void *job, uint64_t now_ns)
 {
     uint64_t begins = now_ns;
-    const double samples = member->sample_ns > 0 ? ((const struct job *)job)->samples : 0;
+    const double samples = member->sample_ns > 0 ? samples_of(job) : 0;
     const double noise = member->jitter * (double)(plan_random(&member->random) % 1000) / 1000;
     const double cost = samples * member->sample_ns * (1 + noise) + noise * noise_ns;
 

@@ -110,6 +110,12 @@ static void extras_make(struct plan *plan, uint64_t *state)
     }
 }
 
+/* Faults are planned within the first so many steps. */
+static uint64_t horizon(const struct plan *plan)
+{
+    return plan->problem == PROBLEM_LONG ? 100 : plan->problem == PROBLEM_STOPS ? 16 : 5;
+}
+
 static void faults_make(struct plan *plan, uint64_t *state)
 {
     plan->faults = one_in(state, 4) ? 0 : 1 + (uint32_t)below(state, PLAN_FAULTS_MAX);
@@ -123,7 +129,11 @@ static void faults_make(struct plan *plan, uint64_t *state)
             fault->moment = PLAN_LOAD;
         fault->skip = (uint32_t)below(state, fault->moment == PLAN_COLLECTIVE ? 24 : 3) / 2;
         fault->factor = one_in(state, 3) ? 0.1 : 3;
-        fault->step = below(state, 5);
+        fault->step = below(state, horizon(plan));
+        if (fault->moment == PLAN_COLLECTIVE)
+            fault->step /= 2; /* nodes are ahead of the log */
+        else if (i > 0 && one_in(state, 2))
+            fault->step = fault[-1].step; /* during the recovery from that one */
         fault->delay_ns = below(state, 200) * below(state, 200) * ms / 100;
         if (fault->moment != PLAN_ANY_TIME)
             fault->delay_ns = one_in(state, 2) ? 0 : fault->delay_ns / 50;
@@ -136,7 +146,7 @@ static void faults_make(struct plan *plan, uint64_t *state)
 static void end_make(struct plan *plan, uint64_t *state)
 {
     plan->end = one_in(state, 12) ? PLAN_STOP : PLAN_DONE;
-    plan->end_step = 1 + below(state, 3);
+    plan->end_step = 1 + below(state, horizon(plan) - 2);
     if (plan->end == PLAN_STOP && one_in(state, 2))
         plan->end_step = 0;
     plan->end_ns = plan->coordinator_start_ns + below(state, 6000) * ms;
@@ -147,21 +157,21 @@ static void restart_make(struct plan *plan, uint64_t *state)
     if (plan->end == PLAN_STOP || !one_in(state, plan->problem == PROBLEM_STOPS ? 2 : 5))
         return;
     plan->restart =
-        (struct plan_restart){.step = 1 + below(state, plan->problem == PROBLEM_STOPS ? 16 : 6),
+        (struct plan_restart){.step = 1 + below(state, horizon(plan) + 1),
                               .delay_ns = below(state, 300) * ms,
                               .down_ns = below(state, 8000) * ms,
                               .keep_every = one_in(state, 2) ? 0 : 1 + (uint32_t)below(state, 3)};
 }
 
-/* The large models cost far more CPU time than the others, so they are drawn less often. */
+/* The large problems cost far more CPU time than the others, so they are drawn less often. */
 static uint32_t problem_make(uint64_t *state)
 {
     for (;;) {
         const uint32_t idx = (uint32_t)below(state, PROBLEMS_SEEDED);
         const bool is_large =
-            idx == PROBLEM_LARGE || idx == PROBLEM_LARGE_ROUNDS || idx == PROBLEM_BUCKETS;
+            idx == PROBLEM_LARGE || idx == PROBLEM_LARGE_ROUNDS || idx >= PROBLEM_BUCKETS;
 
-        if (!is_large || one_in(state, 4))
+        if (!is_large || one_in(state, 3))
             return idx;
     }
 }

@@ -15,9 +15,9 @@ enum {
     PROBLEM_LARGE = 6,
     PROBLEM_LARGE_ROUNDS = 9,
     PROBLEM_BUCKETS = 11,
-    PROBLEMS_SEEDED = 12,
-    PROBLEM_LONG = PROBLEMS_SEEDED,
-    PROBLEM_WIDE,  /* 1,024 leaves */
+    PROBLEM_LONG,
+    PROBLEMS_SEEDED,
+    PROBLEM_WIDE = PROBLEMS_SEEDED, /* 1,024 leaves */
     PROBLEM_CURVE, /* the same with a large model; last, because its oracle is slow */
     PROBLEMS_ALL,
     PROBLEM_STEPS_MAX = 128

@@ -39,14 +39,14 @@ static uint64_t allowed_ns(const struct sweep *sweep, size_t burst)
 {
     uint64_t number = sweep->plan.drop_up.first + sweep->plan.drop_down.first;
     uint64_t lost = sweep->plan.drop_up.count + sweep->plan.drop_down.count;
-    uint64_t wait_ns = 0;
+    uint64_t wait_ns = HANDSHAKE_FIRST_NS;
     uint64_t sum_ns = 0;
 
     if (number > 2 * (uint64_t)OPENING * sweep->plan.nodes)
         return bursts[burst].late_ns;
     for (uint64_t i = 0; i < lost; i++) {
-        wait_ns = handshake_next_wait(wait_ns);
-        sum_ns += wait_ns;
+        sum_ns += wait_ns < HANDSHAKE_LAST_NS ? wait_ns : HANDSHAKE_LAST_NS;
+        wait_ns = wait_ns / 2 * 3;
     }
     return bursts[burst].late_ns + sum_ns;
 }

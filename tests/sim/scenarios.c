@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: MIT */
+#include "scenarios.h"
+
+#include <math.h>
+
+static const uint64_t ms = 1000000;
+
+enum { NODES = 4, LAST_STEP = 119 /* of PROBLEM_LONG, which has 32 leaves */ };
+
+struct scenario {
+    const struct problem *problems;
+    const struct world_files *files;
+    bool verbose, failed;
+    struct plan plan;
+    struct tally tally;
+    struct world_outcome outcome;
+};
+
+static void prepare(struct scenario *s, uint32_t problem)
+{
+    plan_make_perfect(&s->plan, problem, NODES);
+    s->plan.use_all_nodes = false;
+    for (uint32_t i = 0; i < NODES; i++)
+        s->plan.node[i].sample_ns = 1e7;
+}
+
+static void add_fault(struct scenario *s, struct plan_fault fault)
+{
+    s->plan.fault[s->plan.faults++] = fault;
+}
+
+static void expect(struct scenario *s, const char *what, double value, double low, double high)
+{
+    if (value >= low && value <= high)
+        return;
+    s->failed = true;
+    printf("FAILED: %s: %g, expected %g to %g\n", what, value, low, high);
+    plan_print(&s->plan, stdout);
+}
+
+static void run(struct scenario *s)
+{
+    s->tally = (struct tally){0};
+    world_run(&s->plan, &s->problems[s->plan.problem], s->files, s->verbose, &s->tally,
+              &s->outcome);
+    expect(s, s->outcome.why, s->outcome.ok, 1, 1);
+    for (const struct plan_fault *at = s->plan.fault; at < s->plan.fault + s->plan.faults; at++)
+        expect(s, "planned faults", (double)s->tally.faults[at->kind][at->moment], 1,
+               PLAN_FAULTS_MAX);
+}
+
+static double longest_pause_s(const struct scenario *s)
+{
+    const struct world_step *steps = s->outcome.steps;
+    double longest = 0;
+
+    for (size_t i = 1; i <= LAST_STEP; i++)
+        longest = fmax(longest, (double)(steps[i].meter.at_ns - steps[i - 1].meter.at_ns) / 1e9);
+    return longest;
+}
+
+static void shares_follow_speed(struct scenario *s, bool use_all_nodes)
+{
+    prepare(s, PROBLEM_LONG);
+    s->plan.use_all_nodes = use_all_nodes;
+    s->plan.node[0].sample_ns /= 3;
+    add_fault(s, (struct plan_fault){.kind = PLAN_SPEED, .step = 20, .factor = 9});
+    add_fault(s, (struct plan_fault){.kind = PLAN_SPEED, .step = 60, .factor = 1.0 / 3});
+    run(s);
+    expect(s, "leaves at three times the speed", s->outcome.steps[15].share, 15, 17);
+    expect(s, "leaves at a third of the speed", s->outcome.steps[45].share, 2, 4);
+    expect(s, "leaves at equal speed", s->outcome.steps[LAST_STEP].share, 7, 9);
+}
+
+static void slow_node_returns_from_standby(struct scenario *s)
+{
+    prepare(s, PROBLEM_LONG);
+    s->plan.node[0].sample_ns *= 30;
+    add_fault(s, (struct plan_fault){.kind = PLAN_SPEED, .step = 10, .factor = 1.0 / 30});
+    run(s);
+    expect(s, "leaves on standby", s->outcome.steps[9].share, 0, 0);
+    expect(s, "leaves after standby", s->outcome.steps[LAST_STEP].share, 7, 9);
+}
+
+/* The fault outlasts the run.  The others must go on without the progress timeout. */
+static void recovery_is_prompt(struct scenario *s, enum plan_fault_kind kind, double limit_s)
+{
+    for (uint32_t i = 0; i < 24; i++) {
+        prepare(s, PROBLEM_LONG);
+        s->plan.reduce = (enum coord_reduce)(i / 6);
+        add_fault(s, (struct plan_fault){.kind = kind,
+                                         .moment = i % 6 == 5 ? PLAN_EVALUATION : PLAN_COLLECTIVE,
+                                         .step = 20,
+                                         .skip = i % 6 == 5 ? i % 4 : 7 * i,
+                                         .victim = i,
+                                         .length_ns = 100000 * ms});
+        run(s);
+        expect(s, "longest pause in seconds", longest_pause_s(s), 0, limit_s);
+        expect(s, "repeated steps", (double)s->outcome.repeated, 0, 1);
+    }
+}
+
+static void unreachable_node_is_relayed(struct scenario *s, enum coord_reduce reduce)
+{
+    prepare(s, PROBLEM_BUCKETS);
+    s->plan.reduce = reduce;
+    s->plan.use_all_nodes = true;
+    s->plan.node[1].unreachable = UINT32_MAX;
+    run(s);
+    expect(s, "relayed chunks", (double)s->tally.relayed, 1, INFINITY);
+    expect(s, "steps with several buckets", (double)s->tally.bucketed, 4 * NODES, 4 * NODES);
+}
+
+/* Start order, speeds and delays change which node has which rank, but not the bits. */
+static void ring_is_reproducible(struct scenario *s)
+{
+    uint64_t first = 0, random = 1;
+
+    for (uint32_t i = 0; i < 6; i++) {
+        prepare(s, PROBLEM_BUCKETS);
+        s->plan.reduce = REDUCE_RING;
+        for (struct plan_node *node = s->plan.node; node < s->plan.node + NODES; node++) {
+            node->start_ns = plan_random(&random) % (100 * ms);
+            node->sample_ns = (double)(1 + plan_random(&random) % (10 * ms));
+            node->up.delay_ns = plan_random(&random) % (10 * ms);
+        }
+        run(s);
+        first = i == 0 ? s->outcome.weights_hash : first;
+        expect(s, "a ring repeats its weights", s->outcome.weights_hash == first, 1, 1);
+    }
+}
+
+/* With a slow node, which is on standby and holds no recent state. */
+static void resuming_loses_no_work(struct scenario *s, uint32_t problem)
+{
+    for (uint32_t i = 0; i < 12; i++) {
+        prepare(s, problem);
+        s->plan.node[i % NODES].sample_ns *= 30;
+        s->plan.min_nodes = NODES;
+        s->plan.restart = (struct plan_restart){.step = problem == PROBLEM_LONG ? 9 * i + 4 : i + 1,
+                                                .delay_ns = 7 * ms * i,
+                                                .down_ns = 700 * ms * i};
+        run(s);
+        expect(s, "runs resumed from the nodes", (double)s->tally.resumed_from_nodes, 1, 1);
+        expect(s, "repeated steps", (double)s->outcome.repeated, 0, 0);
+    }
+}
+
+bool scenarios_run(const struct problem *problems, const struct world_files *files, bool verbose)
+{
+    static struct scenario s;
+
+    s.problems = problems;
+    s.files = files;
+    s.verbose = verbose;
+    shares_follow_speed(&s, false);
+    shares_follow_speed(&s, true);
+    slow_node_returns_from_standby(&s);
+    recovery_is_prompt(&s, PLAN_HANG, 3);
+    recovery_is_prompt(&s, PLAN_KILL, 4);
+    /* The deaf side gives up after 2.5 s and falls silent, which the other notices 2.5 s later. */
+    recovery_is_prompt(&s, PLAN_CUT_ONE_WAY, 5.5);
+    recovery_is_prompt(&s, PLAN_LEAVE, 1);
+    for (int reduce = REDUCE_AUTO; reduce <= REDUCE_RING; reduce++)
+        unreachable_node_is_relayed(&s, (enum coord_reduce)reduce);
+    ring_is_reproducible(&s);
+    resuming_loses_no_work(&s, PROBLEM_LONG);
+    resuming_loses_no_work(&s, PROBLEM_STOPS);
+    return !s.failed;
+}
