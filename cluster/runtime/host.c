@@ -20,6 +20,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/random.h>
 #include <time.h>
 #include <unistd.h>
@@ -60,6 +61,7 @@ struct host {
     struct host_client client;
     struct rdt_uring *uring;
     struct rdt_endpoint *ep;
+    size_t ep_len; /* of its one allocation */
     struct wire *wire;
     struct impair *impair; /* NULL: datagrams pass */
     struct mailbox mailbox;
@@ -221,10 +223,31 @@ struct rdt_config host_transport_config(uint32_t connections_max)
         .pool_bytes = POOL_BYTES + (uint64_t)connections_max * POOL_BYTES_EACH};
 }
 
+/* An endpoint touches little of its memory, which is gigabytes for a coordinator.  Without
+ * MAP_NORESERVE, Linux refuses a block that is larger than the machine's RAM and swap. */
+static void *map_endpoint(void *context, size_t len)
+{
+    struct host *host = context;
+    void *memory =
+        mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+
+    assert(host->ep_len == 0);
+    host->ep_len = len;
+    return memory == MAP_FAILED ? NULL : memory;
+}
+
+static void unmap_endpoint(void *context, void *memory)
+{
+    const struct host *host = context;
+
+    munmap(memory, host->ep_len);
+}
+
 static int open_endpoint(struct host *host)
 {
     struct rdt_config config = host_transport_config(host->config.connections_max);
 
+    config.allocator = (struct rdt_allocator){map_endpoint, unmap_endpoint, host};
     config.listen = host->config.listen;
     config.datagram_max = datagram_max(&host->config);
     config.dead_ns = host->config.dead_ns;

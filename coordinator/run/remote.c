@@ -7,8 +7,11 @@
 #include <errno.h>
 #include <string.h>
 #include <sys/random.h>
+#include <sys/resource.h>
 
 static const char default_listen[] = "[::]:7171";
+
+enum { CONNECTIONS_MIN = 80, ADDRESS_SPACE_EACH = 16 << 20 };
 
 static int read_token(struct remote_config *config, const char *path, char *why, size_t cap)
 {
@@ -79,6 +82,19 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
     return err > 0 ? 0 : err == RDT_EINVAL ? EXIT_USAGE : EXIT_NOT_STARTED;
 }
 
+/* A connection takes 2.5 MB of address space.  Under `ulimit -v`, most must remain for the job. */
+static uint32_t connections_max(void)
+{
+    struct rlimit limit = {.rlim_cur = RLIM_INFINITY};
+    rlim_t count;
+
+    getrlimit(RLIMIT_AS, &limit);
+    count = limit.rlim_cur / ADDRESS_SPACE_EACH;
+    if (count < CONNECTIONS_MIN)
+        return CONNECTIONS_MIN;
+    return count < MEMBERS_MAX ? (uint32_t)count : MEMBERS_MAX;
+}
+
 int remote_listen(struct host **out, const struct remote_config *config,
                   const struct host_client *client, uint64_t dead_ns, char *why, size_t cap)
 {
@@ -90,7 +106,7 @@ int remote_listen(struct host **out, const struct remote_config *config,
         .impaired = config->impaired,
         .impair = config->impair,
         .dead_ns = dead_ns,
-        .connections_max = MEMBERS_MAX,
+        .connections_max = connections_max(),
         .recorder = config->recorder,
         .reset_key = config->has_token ? reset_key : NULL,
         .why = reason,

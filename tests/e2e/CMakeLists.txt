@@ -107,6 +107,8 @@ if(NOT GRADWIRE_SANITIZE)
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/matrices.py b25_too_large)
   gradwire_script_test(NAME e2e_b25_too_many_parameters TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/operation.py b25_too_many_parameters)
+  gradwire_script_test(NAME e2e_little_ram TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/environment.py little_ram)
 endif()
 gradwire_script_test(NAME one_curve TIMEOUT 600 LABELS e2e slow
   COMMAND python3 ${PROJECT_SOURCE_DIR}/tools/one-curve --quick --bin ${PROJECT_BINARY_DIR}/bin)

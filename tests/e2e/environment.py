@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""Runs under nohup, under a CPU quota, and in a directory that is renamed."""
+"""Runs under nohup, under a CPU quota, with little RAM, and in a directory that is renamed."""
 import csv
+import pathlib
+import re
 import signal
 import subprocess
 import sys
@@ -14,6 +16,7 @@ from gradwire import (
     check,
     finish,
     free_port,
+    listen,
     main,
     steps_done,
     stop_and_compare,
@@ -55,6 +58,19 @@ def cpu_quota():
             check([node["threads"] for node in nodes] == ["1"], str(nodes))
 
 
+def little_ram():
+    """The capacity for 1,024 nodes is not charged to the kernel's overcommit accounting."""
+    if pathlib.Path("/proc/sys/vm/overcommit_memory").read_text().strip() == "2":
+        print("strict overcommit charges every mapping: skipped")
+        sys.exit(77)
+    with Place() as place:
+        run, _ = listen(place, "a", 1)
+        maps = re.findall(r"(?ms)^Size: +(\d+) kB.*?^VmFlags:(.*?)$",
+                          pathlib.Path(f"/proc/{run.pid}/smaps").read_text())
+        charged = sum(int(size) for size, flags in maps if "ac" in flags.split())
+        check(0 < charged < 256 << 10, f"{charged} KiB are charged")
+
+
 def renamed_directory():
     """Output follows the directory, even when a new one takes the old name."""
     with Place(epochs=10, checkpoint_every=5) as place:
@@ -75,4 +91,4 @@ def renamed_directory():
 
 
 if __name__ == "__main__":
-    main({function.__name__: function for function in (nohup, cpu_quota, renamed_directory)})
+    main({function.__name__: function for function in (nohup, cpu_quota, little_ram, renamed_directory)})

@@ -36,6 +36,8 @@ def train(setting: str, kills: int, rng: random.Random) -> str:
 
         for count in counts:
             wait_until(all_are_working, "a plan with all nodes")
+            if rng.random() < 0.75:  # otherwise the group may still be forming
+                more_steps(place, "a", 4)
             time.sleep(rng.uniform(0, 0.1))
             if count == 0:
                 run.kill()
