@@ -19,8 +19,7 @@ struct hand {
 };
 
 struct crew {
-    pthread_mutex_t lock;   /* rounds, busy, quit, work */
-    pthread_mutex_t shared; /* crew_lock */
+    pthread_mutex_t lock; /* rounds, busy, quit, work */
     pthread_cond_t start, done;
     _Atomic uint64_t rounds; /* calls of crew_run so far */
     _Atomic uint32_t busy;   /* hands other than 0 still at work */
@@ -99,7 +98,6 @@ int crew_open(struct crew **out, uint32_t hands, void (*start)(void))
     if (!crew)
         return -1;
     pthread_mutex_init(&crew->lock, NULL);
-    pthread_mutex_init(&crew->shared, NULL);
     pthread_cond_init(&crew->start, NULL);
     pthread_cond_init(&crew->done, NULL);
     crew->first = start;
@@ -130,7 +128,6 @@ void crew_free(struct crew *crew)
     pthread_cond_destroy(&crew->start);
     pthread_cond_destroy(&crew->done);
     pthread_mutex_destroy(&crew->lock);
-    pthread_mutex_destroy(&crew->shared);
     free(crew);
 }
 
@@ -157,14 +154,4 @@ void crew_run(struct crew *crew, void (*work)(void *arg, uint32_t hand), void *a
     while (crew->busy > 0)
         pthread_cond_wait(&crew->done, &crew->lock);
     pthread_mutex_unlock(&crew->lock);
-}
-
-void crew_lock(struct crew *crew)
-{
-    pthread_mutex_lock(&crew->shared);
-}
-
-void crew_unlock(struct crew *crew)
-{
-    pthread_mutex_unlock(&crew->shared);
 }

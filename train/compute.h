@@ -23,8 +23,4 @@ uint32_t crew_hands(const struct crew *crew);
 /* work(arg, hand) on every hand at once; returns when all have returned. */
 void crew_run(struct crew *crew, void (*work)(void *arg, uint32_t hand), void *arg);
 
-/* One lock for what the hands share while they work. */
-void crew_lock(struct crew *crew);
-void crew_unlock(struct crew *crew);
-
 #endif

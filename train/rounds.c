@@ -163,26 +163,3 @@ void rounds_sum(struct rounds *rounds, struct leaves *leaves, const struct round
     assert(tree_has(schedule_step(&rounds->schedule, work->round).leaves, work->span));
     subtree(rounds, leaves, work, ways, 0, sum);
 }
-
-void leaves_gradient(struct leaves *leaves, const float *weights, uint64_t step, struct span span,
-                     float *grad, struct leaves_sum *sum)
-{
-    const struct schedule_step at = schedule_step(&leaves_config(leaves)->schedule, step);
-    const struct leaves_work work = {
-        .weights = weights, .step = step, .epoch = at.epoch, .batch = at.slice, .span = span};
-    const struct rounds_work round = {.weights = weights, .round = step, .span = span};
-    struct rounds *rounds;
-    int err = rounds_open(&rounds, leaves);
-
-    assert(err == 0);
-    if (rounds) {
-        rounds_sum(rounds, leaves, &round, grad, sum);
-        rounds_free(rounds);
-        return;
-    }
-    assert(tree_has(at.leaves, span));
-    err = leaves_reserve(leaves, &work);
-    assert(err == 0);
-    leaves_begin(leaves, &work, &grad);
-    leaves_advance(leaves, 0, sum);
-}

@@ -36,8 +36,4 @@ struct rounds_work {
 void rounds_sum(struct rounds *rounds, struct leaves *leaves, const struct rounds_work *work,
                 float *ways, struct leaves_sum *sum);
 
-/* One subtree of a step or round, for callers without a replica.  Aborts without memory. */
-void leaves_gradient(struct leaves *leaves, const float *weights, uint64_t step, struct span span,
-                     float *grad, struct leaves_sum *sum);
-
 #endif

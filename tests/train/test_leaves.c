@@ -186,7 +186,7 @@ END_TEST
 struct tally {
     struct crew *crew;
     uint32_t calls[CREW_MAX];
-    uint32_t total;
+    _Atomic uint32_t total;
 };
 
 static void count(void *arg, uint32_t hand)
@@ -194,9 +194,7 @@ static void count(void *arg, uint32_t hand)
     struct tally *tally = arg;
 
     tally->calls[hand]++;
-    crew_lock(tally->crew);
     tally->total++;
-    crew_unlock(tally->crew);
 }
 
 START_TEST(crew__every_hand_works_once_a_round)
