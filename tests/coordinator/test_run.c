@@ -129,7 +129,7 @@ START_TEST(args__mistakes_are_named)
         {"verify a b c", "c: unexpected argument"},
         {"hash a b", "b: unexpected argument"},
         {"train r --standalone", "--standalone: missing value"},
-        {"train r --standalone 1025", "from 0 to 1024"},
+        {"train r --standalone 257", "from 0 to 256"},
         {"train r --standalone x", "--standalone x"},
         {"train r --nodes 0", "from 1 to 1024"},
         {"train r --nodes -1", "--nodes -1"},
