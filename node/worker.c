@@ -13,6 +13,9 @@ static const uint64_t second_ns = 1000000000;
 static const uint64_t retry_max_ns = 5 * 1000000000ull;
 static const uint64_t silence_ns = 10 * 1000000000ull; /* and a person should hear of it */
 
+static const uint64_t handover_ns =
+    120 * 1000000000ull; /* for the coordinator to fetch the state */
+
 enum { PEERS_TEXT_MAX = RDT_ADDR_TEXT_MAX + 16 };
 
 enum worker_state {
@@ -39,6 +42,7 @@ struct worker {
     size_t tried; /* addresses since the last pause */
     bool told_addresses, told_silence;
     uint64_t alone_since; /* without a coordinator */
+    uint64_t stop_at;     /* after a signal: when it exits at the latest; 0: no signal */
     uint64_t retry_at;
     uint64_t retry_ns; /* the next pause */
     struct token_nonces nonces;
@@ -96,6 +100,13 @@ static void worker_leave(struct worker *worker, enum worker_exit code, const cha
     worker->exiting = true;
     peers_close_all(&worker->trainer.peers);
     actions_exit(worker->uplink.out, (int)code, text);
+}
+
+static void stop_now(struct worker *worker)
+{
+    if (worker->uplink.conn.generation != 0 && worker->state != WORKER_CLOSING)
+        send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
+    worker_leave(worker, WORKER_STOPPED, "stopped by the user");
 }
 
 static bool is_alone(const struct worker *worker)
@@ -270,6 +281,10 @@ static void on_closed(struct worker *worker, const struct input *input)
 {
     char text[ACTION_TEXT_MAX], addr[RDT_ADDR_TEXT_MAX];
 
+    if (worker->stop_at != 0) {
+        stop_now(worker);
+        return;
+    }
     if (input->reason == RDT_CLOSED_VERSION) {
         rdt_addr_format(peer_of(worker), addr);
         text_format(text, sizeof text,
@@ -371,6 +386,10 @@ static void on_message(struct worker *worker, const struct input *input)
         on_refuse(worker, input);
         return;
     }
+    if (worker->stop_at != 0 && (kind == MSG_BYE || kind == MSG_HALT))
+        worker->stop_at = worker->uplink.now + (kind == MSG_HALT ? handover_ns : 0);
+    if (kind == MSG_BYE && worker->stop_at != 0)
+        return;
     if (kind == MSG_BYE) {
         worker_leave(worker, WORKER_DONE, "the run is over");
         return;
@@ -441,6 +460,20 @@ static void on_network(struct worker *worker, const struct input *input)
     }
 }
 
+/* This node may hold the only copy of recent steps, so it gives the coordinator a moment to ask. */
+static void on_stop(struct worker *worker)
+{
+    const struct engine *engine = &worker->trainer.engine;
+
+    if (worker->state != WORKER_READY || is_product(worker) || engine->step == engine->loaded) {
+        stop_now(worker);
+        return;
+    }
+    worker->stop_at = worker->uplink.now + second_ns +
+                      2 * step_conn_stats(worker->uplink.ep, worker->uplink.conn).rtt_smoothed_ns;
+    send_message(worker, (struct message){.kind = MSG_FAULT, .first = FAULT_LEAVING}, 0);
+}
+
 static void dispatch(struct worker *worker, const struct input *input)
 {
     switch (input->kind) {
@@ -462,9 +495,7 @@ static void dispatch(struct worker *worker, const struct input *input)
         on_computed(worker, input);
         break;
     case IN_STOP:
-        if (worker->uplink.conn.generation != 0 && worker->state != WORKER_CLOSING)
-            send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
-        worker_leave(worker, WORKER_STOPPED, "stopped by the user");
+        on_stop(worker);
         break;
     }
 }
@@ -477,6 +508,8 @@ void worker_step(void *state, const struct input *input, uint64_t now_ns, struct
     worker->uplink.ep = input->ep;
     worker->uplink.now = now_ns;
     dispatch(worker, input);
+    if (!worker->exiting && worker->stop_at != 0 && now_ns >= worker->stop_at)
+        stop_now(worker);
     if (worker->exiting)
         return;
     peers_on_time(&worker->trainer.peers);
@@ -499,7 +532,7 @@ uint64_t worker_deadline(const void *state)
         deadline = patience_ends(worker);
     if (worker->state == WORKER_IDLE && worker->uplink.jobs == 0 && worker->retry_at < deadline)
         deadline = worker->retry_at;
-    return deadline;
+    return worker->stop_at != 0 && worker->stop_at < deadline ? worker->stop_at : deadline;
 }
 
 void worker_run(void *state, void *job)

@@ -23,7 +23,8 @@ enum {
 enum training_fault {
     FAULT_LINK,     /* a peer connection ended, so chunks may be lost; aux: the peer's id */
     FAULT_GRADIENT, /* not finite; aux: leaves_sum.bad */
-    FAULT_WEIGHTS   /* not finite; body: a text that names the tensor and the loss */
+    FAULT_WEIGHTS,  /* not finite; body: a text that names the tensor and the loss */
+    FAULT_LEAVING   /* the node was told to stop, and waits in case its state is needed */
 };
 
 /* The outcome of one evaluation. */

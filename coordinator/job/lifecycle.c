@@ -286,6 +286,8 @@ void lifecycle_record(struct lifecycle *life, struct record record)
 
 void lifecycle_finish(struct lifecycle *life, enum exit_code code, const char *text)
 {
+    const bool dismisses = has_started(life) || !life->config.nodes_hold_work;
+
     if (life->phase == LIFECYCLE_END)
         return;
     lifecycle_fail(life, code, text);
@@ -294,5 +296,6 @@ void lifecycle_finish(struct lifecycle *life, enum exit_code code, const char *t
     life->until_ns = life->members.now + 2 * goodbye_ns;
     actions_event(life->members.out, "end code=%d step=%" PRIu64 " reason=\"%s\"", (int)life->code,
                   life->step, life->text);
-    members_goodbye(&life->members, (int)life->code, goodbye_ns);
+    if (dismisses)
+        members_goodbye(&life->members, (int)life->code, goodbye_ns);
 }

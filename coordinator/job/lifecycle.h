@@ -46,10 +46,11 @@ struct job_type {
 
 struct lifecycle_config {
     struct members_config members;
-    uint32_t nodes;     /* to wait for before the start; 1 ... COORD_NODES_MAX */
-    uint32_t min_nodes; /* to continue with; 0 is 1 */
-    uint64_t wait_ns;   /* for nodes to join, or to return */
-    bool in_process;    /* the only node is this process, and is not reported as one */
+    uint32_t nodes;       /* to wait for before the start; 1 ... COORD_NODES_MAX */
+    uint32_t min_nodes;   /* to continue with; 0 is 1 */
+    uint64_t wait_ns;     /* for nodes to join, or to return */
+    bool nodes_hold_work; /* if the job does not start, leave them waiting for another attempt */
+    bool in_process;      /* the only node is this process, and is not reported as one */
 };
 
 struct lifecycle {

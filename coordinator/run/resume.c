@@ -81,6 +81,16 @@ static bool fits(struct session *session, uint64_t step, char why[CHECKPOINT_WHY
     return false;
 }
 
+/* Remote nodes outlive a coordinator that was killed, which leaves no model behind. */
+static bool nodes_may_hold_state(const struct session *session)
+{
+    char path[PATH_BYTES];
+
+    text_format(path, sizeof path, "%s/model.safetensors", session->dir.path);
+    return session->args->where != WHERE_STANDALONE && access(path, F_OK) < 0 &&
+           rundir_began_with(&session->dir, " run config=");
+}
+
 /* The newest that can be gone on from; those that cannot are named. */
 static int choose(struct session *session)
 {
@@ -101,8 +111,7 @@ static int choose(struct session *session)
     }
     free(steps);
     session->has_saved = found;
-    /* Nodes that have outlived their coordinator still hold the state. */
-    if (found || session->args->where != WHERE_STANDALONE)
+    if (found || (count == 0 && nodes_may_hold_state(session)))
         return 0;
     return bad(session, count > 0 ? "no valid checkpoint" : "no checkpoint", " to resume from");
 }
@@ -153,6 +162,17 @@ static int check_same(struct session *session, const struct checkpoint_state *wa
     return 0;
 }
 
+/* Without a checkpoint.  Nodes would discard their state for a run that differs. */
+static int check_identity(struct session *session)
+{
+    char identity[ACTION_TEXT_MAX];
+
+    session_identity(session, identity);
+    if (rundir_began_with(&session->dir, identity))
+        return 0;
+    return bad(session, "config.json or the data has changed since the run started", "");
+}
+
 static int load(struct session *session, const struct checkpoint_state *was)
 {
     const struct setup *setup = &session->setup;
@@ -186,6 +206,8 @@ static int trim_log(struct session *session)
 
     start->log = rundir_read_log(
         &session->dir, session->args->where == WHERE_STANDALONE ? start->step : UINT64_MAX);
+    start->unsaved_seconds =
+        start->log.seconds - rundir_read_log(&session->dir, start->step).seconds;
     session->loss = start->log.loss;
     text_format(hash, sizeof hash, "%016" PRIx64, start->log.hash);
     if (rundir_cut(&session->dir, start->log.steps, hash) < 0)
@@ -235,8 +257,8 @@ int resume_open(struct session *session, const struct args *args)
         return code;
     was = session->checkpoint;
     code = session_begin(session);
-    if (code == 0 && session->has_saved)
-        code = check_same(session, &was);
+    if (code == 0)
+        code = session->has_saved ? check_same(session, &was) : check_identity(session);
     if (code == 0)
         code = session->has_saved ? load(session, &was) : session_load_init(session);
     if (code == 0)

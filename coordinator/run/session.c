@@ -241,8 +241,17 @@ static void say_what_is_there(struct session *session)
     }
 }
 
+void session_identity(const struct session *session, char text[ACTION_TEXT_MAX])
+{
+    const struct nn_digest data[] = {session->checkpoint.train, session->checkpoint.test};
+
+    text_format(text, ACTION_TEXT_MAX, "run config=%016" PRIx64 " data=%016" PRIx64,
+                session->checkpoint.config_hash, nn_hash64(data, sizeof data));
+}
+
 int session_open(struct session *session, const struct args *args)
 {
+    char identity[ACTION_TEXT_MAX];
     int code;
 
     memset(session, 0, sizeof *session);
@@ -261,9 +270,13 @@ int session_open(struct session *session, const struct args *args)
     code = write_config(session);
     if (code == 0)
         code = session_begin(session);
-    if (code != 0)
+    if (code != 0) {
         rundir_discard(&session->dir);
-    return code;
+        return code;
+    }
+    session_identity(session, identity);
+    session_event(session, identity);
+    return 0;
 }
 
 void session_free_start(struct session *session)
@@ -393,7 +406,7 @@ void session_event(struct session *session, const char *text)
         starts(text, "lost") || starts(text, "left") || starts(text, "refused") ||
         starts(text, "process") || starts(text, "waiting") || starts(text, "resumed") ||
         starts(text, "standby") || starts(text, "straggler") || starts(text, "relay") ||
-        starts(text, "rewound"))
+        starts(text, "rewound") || starts(text, "state-missing"))
         progress_say(&session->progress, text);
 }
 

@@ -16,6 +16,7 @@
 struct session_start {
     uint64_t step;
     struct rundir_log log;             /* of a resumed run; it may go beyond `step` */
+    double unsaved_seconds;            /* that the logged steps after `step` took */
     float *weights, *optimizer, *best; /* NULL: none */
     struct checkpoint_figures figures;
 };
@@ -52,6 +53,9 @@ int session_begin(struct session *session);
 int session_load_init(struct session *session); /* train.init, if given */
 void session_free_start(struct session *session);
 void session_close(struct session *session);
+
+/* The first event of a run: hashes of its configuration and data.  After session_begin. */
+void session_identity(const struct session *session, char text[ACTION_TEXT_MAX]);
 
 /* One line: there is not enough memory for the run, and how much it takes. */
 void session_no_memory(const struct session *session, char *why, size_t cap);

@@ -138,6 +138,7 @@ static int open_coord(struct training *training, struct remote_config *remote)
         .start_best_weights = start->best,
         .resumed = session->args->command == COMMAND_RESUME,
         .logged_steps = start->log.steps,
+        .logged_ns = (uint64_t)(start->unsaved_seconds * 1e9),
         .logged_hash = start->log.hash,
         .logged_previous_hash = start->log.previous_hash,
     };

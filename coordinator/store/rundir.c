@@ -311,11 +311,26 @@ struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max)
         if (strncmp(line, begin, strlen(begin)) != 0 || !strchr(line, '\n'))
             break;
         log.steps++;
+        log.seconds += strtod(strrchr(line, ':') + 1, NULL);
         log.previous_hash = log.hash;
         log.hash = hash ? strtoull(hash + sizeof hash_key - 1, NULL, 16) : 0;
         log.loss = loss ? strtod(loss + sizeof loss_key - 1, NULL) : 0;
     }
     return log;
+}
+
+bool rundir_began_with(const struct rundir *dir, const char *text)
+{
+    char path[FILE_MAX], head[4096] = "";
+    FILE *file;
+
+    text_format(path, sizeof path, "%s/events.log", dir->stable_path);
+    file = fopen(path, "re");
+    if (!file)
+        return false;
+    head[fread(head, 1, sizeof head - 1, file)] = '\0';
+    fclose(file);
+    return strstr(head, text) != NULL;
 }
 
 int rundir_cut(struct rundir *dir, uint64_t steps, const char *hash)

@@ -49,9 +49,13 @@ struct rundir_log {
     uint64_t steps;
     uint64_t hash, previous_hash; /* of the weights in the last two lines; 0: none */
     double loss;
+    double seconds; /* of all these steps */
 };
 
 struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max);
+
+/* Whether one of the first lines of events.log contains this text. */
+bool rundir_began_with(const struct rundir *dir, const char *text);
 
 /* Cuts run.jsonl back to these lines. */
 int rundir_cut(struct rundir *dir, uint64_t steps, const char *hash);

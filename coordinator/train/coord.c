@@ -17,6 +17,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+/* Longer than a node takes to notice a lost coordinator and reconnect. */
+static const uint64_t return_max_ns = 20000000000;
+
 enum activity {
     ACTIVITY_NONE,
     ACTIVITY_HALT,
@@ -40,6 +43,8 @@ struct coord {
 
     enum activity activity;
     bool must_halt;
+    bool any_leaving;
+    uint64_t rewind_ns; /* when to stop waiting for a node with the newest state; 0: not waiting */
     uint64_t run_from, run_until, run_started_ns;
     uint64_t saved_step; /* of the newest checkpoint; UINT64_MAX: step 0 needs one */
     struct save save;
@@ -210,6 +215,45 @@ static void evaluate(struct coord *coord)
         lifecycle_finish(&coord->life, EXIT_OTHER, "not enough memory for the evaluation");
 }
 
+/* A node that holds the newest state may be about to return.  Waiting for it is worth as long as
+ * repeating the steps would take. */
+static bool awaits_holder(struct coord *coord)
+{
+    const struct snapshot *snapshot = &coord->snapshot;
+    const uint64_t now = coord->life.members.now, clock_ns = coord->journal.clock_ns;
+    uint64_t lost_ns = snapshot->position.step == coord->config.step ? coord->config.logged_ns : 0;
+
+    if (coord->end_code != EXIT_DONE ||
+        !journal_is_lost(&coord->journal, &coord->roster, &snapshot->position)) {
+        coord->rewind_ns = 0;
+        return false;
+    }
+    if (coord->rewind_ns == 0) {
+        lost_ns += clock_ns > snapshot->taken_ns ? clock_ns - snapshot->taken_ns : 0;
+        coord->rewind_ns = now + (lost_ns < return_max_ns ? lost_ns : return_max_ns);
+        actions_event(coord->life.members.out,
+                      "state-missing step=%" PRIu64
+                      " reason=\"waiting %.1f s for a node that holds it\"",
+                      coord->journal.position.step, (double)(coord->rewind_ns - now) / 1e9);
+    }
+    return now < coord->rewind_ns;
+}
+
+/* Lets the nodes go that were told to stop, once the state is safe without them. */
+static void release_leaving(struct coord *coord)
+{
+    bool is_safe = false;
+
+    for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
+        is_safe |= !node->leaving && roster_holds(node, &coord->journal.position);
+    if (!is_safe && !has_snapshot(coord))
+        return;
+    for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
+        if (node->leaving)
+            member_drop(&coord->life.members, node->member, MEMBER_LEFT);
+    coord->any_leaving = false;
+}
+
 static void decide(struct coord *coord)
 {
     const struct coord_config *config = &coord->config;
@@ -231,6 +275,8 @@ static void decide(struct coord *coord)
         coord->run_until = steps;
         roster_ask(&coord->roster, ahead, (struct message){.kind = MSG_HISTORY, .step = at->step});
         begin(coord, ACTIVITY_PREPARE);
+    } else if (coord->any_leaving) {
+        release_leaving(coord);
     } else if (coord->end_code != EXIT_DONE || is_done) {
         wind_down(coord);
     } else if (wants_checkpoint && !has_checkpoint(coord)) {
@@ -305,8 +351,11 @@ static void on_advance(void *job)
         (coord->activity == ACTIVITY_EVALUATE && tasks->done < tasks->count))
         return;
     conclude(coord);
-    if (coord->life.phase == LIFECYCLE_RUN ||
-        (coord->life.phase == LIFECYCLE_WAIT && coord->end_code != EXIT_DONE))
+    if (coord->life.phase == LIFECYCLE_END)
+        return;
+    if ((coord->life.phase == LIFECYCLE_RUN || coord->end_code != EXIT_DONE ||
+         coord->any_leaving) &&
+        !awaits_holder(coord))
         decide(coord);
 }
 
@@ -404,17 +453,38 @@ static bool on_report(struct coord *coord, const struct roster_node *node,
         return false;
     watchdog_reset(&coord->watchdog, coord->life.members.now);
     coord->must_halt |= is_rank_0 && coord->end_code != EXIT_DONE;
+    if (is_rank_0 && coord->journal.position.step < coord->run_until &&
+        group_has_slowed(&coord->group, coord->run_until - coord->run_from,
+                         coord->life.members.now - coord->run_started_ns))
+        coord->must_halt = coord->group.on_trial = true;
     if (coord->saved_step == 0)
         coord->saved_step = UINT64_MAX;
     return true;
 }
 
-static bool on_fault(struct coord *coord, const struct roster_node *node, const struct input *input)
+static void on_leaving(struct coord *coord, struct roster_node *node)
+{
+    bool is_needed = coord->life.phase != LIFECYCLE_GATHER && !node->on_standby;
+
+    node->leaving = true;
+    for (const struct roster_node *other = NULL; (other = roster_next(&coord->roster, other));)
+        is_needed &= other->leaving || other->request != MSG_RUN;
+    if (is_needed)
+        coord->must_halt = coord->any_leaving = true;
+    else
+        member_drop(&coord->life.members, node->member, MEMBER_LEFT);
+}
+
+static bool on_fault(struct coord *coord, struct roster_node *node, const struct input *input)
 {
     const struct message *head = &input->head;
     const bool is_here = coord->config.lifecycle.in_process;
     char text[ACTION_TEXT_MAX], what[BODY_TEXT_MAX] = "";
 
+    if (head->first == FAULT_LEAVING) {
+        on_leaving(coord, node);
+        return true;
+    }
     if (head->first == FAULT_LINK) {
         const struct roster_node *peer = roster_by_id(&coord->roster, (uint32_t)head->aux);
 
@@ -628,6 +698,7 @@ int coord_open(struct coord **out, const struct coord_config *config)
     coord->config = *config;
     coord->parameters = parameters;
     lifecycle_init(&coord->life, &config->lifecycle, &training, coord);
+    coord->life.config.nodes_hold_work = config->logged_steps > config->step;
     coord->roster.members = &coord->life.members;
     coord->roster.waits_for_stragglers = config->reduce == REDUCE_RING;
     coord->group.roster = coord->evaluation.roster = &coord->roster;

@@ -47,6 +47,7 @@ struct coord_config {
     /* A resumed run may continue from its nodes' state, if that agrees with the end of its log. */
     bool resumed;
     uint64_t logged_steps; /* ignored unless above `step` */
+    uint64_t logged_ns;    /* that the steps after `step` took */
     uint64_t logged_hash, logged_previous_hash;
 };
 

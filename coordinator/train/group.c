@@ -50,11 +50,12 @@ static struct planner_node describe(const struct group *group, const struct rost
                                .rtt_ns = node->rtt_ns,
                                .rate_bps = has_rate ? (double)node->rate_bps : assumed_rate_bps};
 
-    if (node->apply_ns == 0 && out.leaf_ns < rehearsal_error * group->fastest_leaf_ns)
+    if (!group->may_swap && node->apply_ns == 0 &&
+        out.leaf_ns < rehearsal_error * group->fastest_leaf_ns)
         out.leaf_ns = group->fastest_leaf_ns;
     out.alone_leaf_ns =
         fmin(out.leaf_ns, fmax((double)node->alone_leaf_ns, out.leaf_ns / contention_max));
-    if (node->status.step < group->step)
+    if (!group->may_swap && node->status.step < group->step)
         out.alone_leaf_ns *= worth_a_swap;
     return out;
 }
@@ -228,7 +229,8 @@ static bool should_change(const struct group *group)
     if (group->plan.schedule == ROUTE_RING)
         return group->changes == 1 && group->plan.size > 3;
     return group->changes < 2 &&
-           (swaps_nodes(group) ? worth_a_swap : worthwhile) * group->candidate.step_ns <
+           (!group->may_swap && swaps_nodes(group) ? worth_a_swap : worthwhile) *
+                   group->candidate.step_ns <
                group->plan.step_ns;
 }
 
@@ -281,6 +283,7 @@ enum group_state group_update(struct group *group, uint64_t step)
         order_ring(group);
     group->on_trial |= group->candidate.size > group->plan.size;
     group->step_ns = 0;
+    group->may_swap &= group->candidate.size != group->plan.size;
     group->changes++;
     group->plan = group->candidate;
     send_views(group);
@@ -317,6 +320,13 @@ uint64_t group_timeout_ns(const struct group *group)
         1e18);
 }
 
+bool group_has_slowed(const struct group *group, uint64_t planned_steps, uint64_t elapsed_ns)
+{
+    return planned_steps > TRIAL_STEPS &&
+           (double)elapsed_ns >
+               timeout_ns + 4 * (double)planned_steps * fmax(group->step_ns, group->plan.step_ns);
+}
+
 /* The rank that waits least waits for the network alone, and not for slower ranks. */
 void group_on_run_done(struct group *group, double step_ns)
 {
@@ -346,6 +356,7 @@ void group_retry_standby(struct group *group, uint64_t step, uint64_t load_ns)
         return;
     group->retried_ns = now;
     group->retries += group->retries < RETRY_DOUBLINGS;
+    group->may_swap = true;
     group->trial_ns = 0;
     if (group->plan.size == 1)
         group->problem.correction = 1;

@@ -25,6 +25,7 @@ struct group {
     double fastest_leaf_ns;
     uint64_t retried_ns;
     uint32_t retries;
+    bool may_swap;    /* once for each retry, even a small gain justifies moving the state */
     uint32_t relayed; /* links, as last logged */
     struct step_plan candidate;
     struct planner_node nodes[ROUTE_RANKS_MAX];
@@ -46,6 +47,9 @@ uint32_t group_run_steps(const struct group *group);
 
 /* After this long without progress, a node may be holding the others up. */
 uint64_t group_timeout_ns(const struct group *group);
+
+/* Whether steps have become so much slower that the group should be measured and planned anew. */
+bool group_has_slowed(const struct group *group, uint64_t planned_steps, uint64_t elapsed_ns);
 
 /* Learns from steps that all ranks have finished. */
 void group_on_run_done(struct group *group, double step_ns);

@@ -67,6 +67,24 @@ void journal_evaluated(struct journal *journal, uint64_t samples)
     journal->clock_ns = now;
 }
 
+/* The rank that reported a step may have been the only one to finish it. */
+static struct position previous_of(const struct journal *journal)
+{
+    return (struct position){.step = journal->position.step - 1, .hash = journal->previous_hash};
+}
+
+bool journal_is_lost(const struct journal *journal, struct roster *roster,
+                     const struct position *snapshot)
+{
+    const struct position *at = &journal->position, previous = previous_of(journal);
+
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        if (roster_holds(node, at) || roster_is_ahead(node, at) ||
+            (previous.hash != 0 && roster_holds(node, &previous)))
+            return false;
+    return snapshot->step != at->step;
+}
+
 static void take_newer(struct position *position, const struct scores *scores)
 {
     if (scores->last.step > position->scores.last.step && scores->last.step <= position->step)
@@ -77,7 +95,6 @@ struct roster_node *journal_reconcile(struct journal *journal, struct roster *ro
                                       const struct position *snapshot)
 {
     const struct position from = journal->position;
-    const struct position previous = {.step = from.step - 1, .hash = journal->previous_hash};
     struct position to = from;
     struct roster_node *ahead = NULL;
 
@@ -87,8 +104,7 @@ struct roster_node *journal_reconcile(struct journal *journal, struct roster *ro
     if (ahead)
         return ahead;
     if (snapshot->step != from.step && roster_holders(roster, &from) == 0) {
-        /* The rank that reported a step may have been the only one to finish it. */
-        to = previous.hash != 0 && roster_holders(roster, &previous) > 0 ? previous : *snapshot;
+        to = journal_is_lost(journal, roster, snapshot) ? *snapshot : previous_of(journal);
         journal->previous_hash = 0;
         actions_event(roster->members->out,
                       "rewound step=%" PRIu64 " from=%" PRIu64

@@ -25,6 +25,10 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
 /* Records the evaluation in position.scores.last. */
 void journal_evaluated(struct journal *journal, uint64_t samples);
 
+/* Whether journal_reconcile would have to go back to the snapshot. */
+bool journal_is_lost(const struct journal *journal, struct roster *roster,
+                     const struct position *snapshot);
+
 /* Makes the position one that a node or the snapshot holds, with the newest scores known for it.
  * Returns a node that is ahead instead, if there is one: ask it for the missing reports first. */
 struct roster_node *journal_reconcile(struct journal *journal, struct roster *roster,

@@ -138,6 +138,7 @@ void roster_halt(struct roster *roster, struct roster_node *node, uint64_t step)
 
 void roster_set_aside(struct roster *roster, struct roster_node *node, uint64_t step)
 {
+    roster->members->view++; /* the current one may be the group's */
     node->leaf_ns = node->apply_ns = 0;
     roster_halt(roster, node, step);
     node->background = !roster->waits_for_stragglers;

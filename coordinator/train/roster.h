@@ -40,6 +40,7 @@ struct roster_node {
     uint64_t leaf_ns, apply_ns, rate_bps; /* smoothed; 0: unknown */
     uint64_t alone_leaf_ns;               /* as measured without peers, or the least seen since */
     double rtt_ns;                        /* to its nearest peer when it last had any; 0: unknown */
+    bool leaving;                         /* waits to be released */
     bool on_standby;                      /* the user has been told */
     uint64_t fetch_at, fetch_end;         /* floats of a snapshot that it still owes */
     uint32_t evals;                       /* unanswered */

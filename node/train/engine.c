@@ -231,10 +231,23 @@ static int build(struct engine *engine, const uint8_t *body, size_t len, struct 
     return err < 0 ? err : open_replica(engine, error);
 }
 
+/* The hash of WELCOME without the files' paths, which `resume` may change; 0: it is malformed. */
+static uint64_t identity_of(const uint8_t *body, size_t len)
+{
+    struct body_welcome welcome;
+    uint8_t bytes[BODY_MAX];
+
+    if (!body_welcome_decode(&welcome, body, len))
+        return 0;
+    welcome.train.images[0] = welcome.train.labels[0] = '\0';
+    welcome.test.images[0] = welcome.test.labels[0] = '\0';
+    return nn_hash64(bytes, body_welcome_encode(&welcome, bytes));
+}
+
 int engine_prepare(struct engine *engine, const struct message *head, const uint8_t *body,
                    struct nn_error *error)
 {
-    const uint64_t hash = nn_hash64(body, head->body_len);
+    const uint64_t hash = identity_of(body, head->body_len);
     const bool continues = hash == engine->welcome_hash &&
                            (head->run_id == engine->run_id || head->aux == PURPOSE_RESUMED);
     int err = 0;
