@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * predict RUN SAMPLES: a model that was trained on a cluster, in a program of yours.  RUN is the
- * directory of the run, SAMPLES a file of new samples, IDX or .npy; prints the class of each.
+ * directory of the run, SAMPLES a table, array or image folder; prints the class of each.
  */
 #include <jansson.h>
-#include <nn/nn.h>
+#include <nn/data.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -38,11 +38,29 @@ static struct nn_model *open_model(const char *path, struct nn_normalize *normal
     return model;
 }
 
+/* The weights carry the preprocessing that was fitted in training. */
+static struct nn_data load_samples(const char *path, const char *trained,
+                                   const struct nn_model *model)
+{
+    const struct nn_source source = {.format = nn_data_format(path), .path = path, .is_test = true};
+    const struct nn_data_options options = {.input = nn_model_shape(model)};
+    struct nn_notes notes = {.count = 0};
+    struct nn_schema *schema = NULL;
+    struct nn_data data;
+    const int err = nn_schema_of_weights(&schema, trained, &error);
+
+    must(err == NN_EMISSING ? 0 : err, trained);
+    must(nn_data_load(&data, schema, &source, &options, &notes, &error), path);
+    for (size_t i = 0; i < notes.count; i++)
+        fprintf(stderr, "%s\n", notes.lines[i].text);
+    data.schema = schema;
+    return data;
+}
+
 int main(int argc, char **argv)
 {
     char config[NN_PATH_MAX], trained[NN_PATH_MAX];
     struct nn_normalize normalize;
-    struct nn_dataset *samples;
     struct nn_scratch *scratch;
 
     if (argc != 3) {
@@ -58,12 +76,8 @@ int main(int argc, char **argv)
     float *weights = nn_floats(nn_model_parameters(model)), *x = nn_floats(inputs * TOGETHER);
 
     must(nn_safetensors_read(trained, model, weights, &error), trained);
-    must(nn_dataset_read(&samples, argv[2], NULL, 0, (uint32_t)classes, &error), argv[2]);
-    if (nn_dataset_inputs(samples) != inputs) {
-        fprintf(stderr, "%s: each sample has %zu values; the model expects %zu\n", argv[2],
-                nn_dataset_inputs(samples), inputs);
-        exit(1);
-    }
+    struct nn_data data = load_samples(argv[2], trained, model);
+    const struct nn_dataset *samples = data.samples;
     must(nn_scratch_open(&scratch, model, TOGETHER), "working memory");
 
     for (uint64_t first = 0; first < nn_dataset_count(samples); first += TOGETHER) {
@@ -81,11 +95,14 @@ int main(int argc, char **argv)
 
             for (size_t k = 1; k < classes; k++)
                 best = y[k * batch.count + i] > y[best * batch.count + i] ? k : best;
-            printf("%zu\n", best);
+            if (nn_schema_class(data.schema, best))
+                puts(nn_schema_class(data.schema, best));
+            else
+                printf("%zu\n", best);
         }
     }
     nn_scratch_free(scratch);
-    nn_dataset_free(samples);
+    nn_data_free(&data);
     nn_floats_free(x);
     nn_floats_free(weights);
     nn_model_free(model);

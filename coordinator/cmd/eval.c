@@ -218,14 +218,15 @@ static int check_request(const struct args *args, const struct setup *setup,
                                                                  args->first, args->samples)
                                           : NULL;
 
-    if (input)
+    if (input) {
         text_format(why, SETUP_WHY_MAX,
                     "--predictions %s: would replace %s (allowed: a different file)",
                     args->predictions, input);
-    else if (schedule_eval_leaves(nn_dataset_count(setup->test)) > TREE_LEAVES_MAX)
+    } else if (schedule_eval_leaves(nn_dataset_count(setup->test)) > TREE_LEAVES_MAX) {
         text_format(why, SETUP_WHY_MAX, "--samples: more than a million samples: use predict");
-    else
+    } else {
         return 0;
+    }
     return EXIT_USAGE;
 }
 

@@ -330,9 +330,11 @@ static void report(const struct init *init)
     const struct init_task *task = &init->task;
 
     for (size_t i = 0; i < init->notes.count; i++) {
+        const char *text = init->notes.lines[i].text;
+
         /* The configuration turns standardization on, so the advice to do so no longer applies. */
-        if (!strstr(init->notes.lines[i].text, "data.standardize"))
-            puts(init->notes.lines[i].text);
+        if (!strstr(text, "data.standardize"))
+            fprintf(strstr(text, "warning: ") == text ? stderr : stdout, "%s\n", text);
     }
     printf("%s: input ",
            config_has_targets(&init->config.data.train) ? "regression" : "classification");

@@ -145,14 +145,15 @@ static void print_data(FILE *out, const struct config_data *data, const char *di
     if (data->validation > 0)
         fprintf(out, "    \"validation\": %g,  // held out and reported as %s\n", data->validation,
                 config_has_targets(&data->train) ? "test_loss" : "test_accuracy");
-    if (data->standardize)
+    if (data->standardize) {
         fputs(
             "    \"standardize\": true  // mean 0 and variance 1, fitted on the training samples\n",
             out);
-    else
+    } else {
         fputs("    \"normalize\": {\"mean\": 0.5, \"deviation\": 0.25}  // after scaling pixels to "
               "0..1\n",
               out);
+    }
     fputs("  },\n", out);
 }
 

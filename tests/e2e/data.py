@@ -165,7 +165,7 @@ def predicted_in_c():
         said = finish(place.start(predict, "a", "test-images.gz"))[0]
         check(list(map(int, said.split())) == classes, said)
         for words, error in ((("none", "test-images.gz"), "none/config.json: "),
-                             (("a", "none"), "none: "), (("a", "out.npy"), "the model expects")):
+                             (("a", "none"), "none: "), (("a", "out.npy"), "but model.input has 100")):
             check(error in finish(place.start(predict, *words), expect=1)[1], error)
 
 

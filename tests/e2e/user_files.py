@@ -21,7 +21,7 @@ HEADER = ["glow", "tilt", "hum", "kind"]
 RNG = np.random.default_rng(1)
 Y = np.arange(40) % 2
 X = (np.outer(2 * Y - 1, [1.2, -0.7, 0]) + RNG.uniform(-0.3, 0.3, (40, 3))).round(2)
-ROWS = [[*map(str, x), str(y)] for x, y in zip(X, Y)]
+ROWS = [[*map(str, x), str(y)] for x, y in zip(X, Y, strict=True)]
 NAMES = ["fern", "moss"]
 
 
@@ -129,14 +129,15 @@ def spellings():
         "case": clean.replace("kind", " KIND "), "gzip": gzip.compress(clean.encode()),
         "pandas": [["", *HEADER]] + [[i, *r] for i, r in enumerate(ROWS)],
         "R": [HEADER] + [[f'"{i}"', *r] for i, r in enumerate(ROWS)],
-        "unlabelled row": clean + "1,2,3,\n",
+        "totals": clean + "Total,1,2,20\n", "unlabelled row": clean + "1,2,3,\n",
         **{e: accented.encode(e) for e in ("utf-8-sig", "utf-16", "utf-16-be", "utf-32", "cp1252")},
-        **{str(pair): [HEADER] + [[*x, pair[y]] for x, y in zip(X, Y)]
+        **{str(pair): [HEADER] + [[*x, pair[y]] for x, y in zip(X, Y, strict=True)]
            for pair in (NAMES, (1, 2), (-1, 1), (9, 10), (0.0, 1.0), (False, True))}}
     expected = train(arrays(X)).hash
     for name, content in named.items():
         assert train(table(content, label="kind")).hash == expected, name
-    for content in (ROWS, clean, text_of(ROWS, " "), [range(4), *ROWS], "Plants\n" + text_of(ROWS)):
+    for content in (ROWS, clean, text_of(ROWS, " "), [range(4), *ROWS], "Plants\n" + text_of(ROWS),
+                    [[1, 2, "no", "yes"], *ROWS]):
         assert train(table(content)).hash == expected, content
     wide = table([["id", *HEADER]] + [[f"p{i}", *r] for i, r in enumerate(ROWS)])
     for columns in ({"drop": ["ID"]}, {"drop": "#1"}, {"keep": HEADER[:3]}):
@@ -155,16 +156,19 @@ def mistakes():
     refused(table('a,b,c,d\n"1,234",1,1,0\n2,2,2,1\n'), "t.csv:2:", "data.csv.decimal")
     refused(table([HEADER, *ROWS], label="sort"), "glow, tilt, hum, kind")
     refused({**table(ROWS), "validation": 0.001}, "too few samples")
+    refused(table([[f"{r[0]} mm", *r[1:]] for r in ROWS]), "t.csv:1:1:", "with a unit")
+    refused(table([HEADER] + [[*r[:3], ""] for r in ROWS]), "'kind' is empty")
+    assert "'b.' occurs only once" in train(table([["ab"[y], y] for y in Y] + [["b.", 1]])).log
     refused(table(b"PK\3\4 workbook"), "export the table as CSV")
     refused(table(ROWS), "batch_norm over one value", layers=["batch_norm", {"dense": 2}], leaf=1)
     assert "read as a header" in train(table(changed(0, 1, "x"))).log
     assert "read as a row of data" in train(table([[0, 1], [3, 0], [4, 1]]), shape=[1]).log
-    scales = {**table([[*(x * [0.01, 0.01, 900] + [0, 0, 3000]), y] for x, y in zip(X, Y)]),
+    scales = {**table([[*(x * [0.01, 0.01, 900] + [0, 0, 3000]), y] for x, y in zip(X, Y, strict=True)]),
               "validation": 0.25}
     assert "set data.standardize" in train(scales).log
     assert train({**scales, "standardize": True}).summary["test_accuracy"] == 1
     logits = train(table(ROWS, target="last"), layers=[{"dense": 1}], loss="bce")
-    fused = train(table([[*x, NAMES[y]] for x, y in zip(X, Y)]), layers=[{"dense": 1}, "sigmoid"],
+    fused = train(table([[*x, NAMES[y]] for x, y in zip(X, Y, strict=True)]), layers=[{"dense": 1}, "sigmoid"],
                   loss="bce")
     assert fused.hash == logits.hash
     assert [row["prediction"] for row in fused.predict("t.csv")] == [NAMES[y] for y in Y]
@@ -254,6 +258,8 @@ def dtypes():
     np.savez_compressed("a.npz", X_test=x[:7], y_test=Y[:7], X_train=x, y_train=Y)
     model = train({"train": npz, "test": npz})
     assert model.hash == expected and model.evaluate()["samples"] == 7
+    np.savez("a.npz", x_train=x, y_train=Y)
+    assert "has no test arrays" in train({"train": npz, "test": npz}).log
     np.savez("a.npz", q=Y, p=x)
     refused({"train": npz}, "(q, p)")
     assert train({"train": {**npz, "arrays": ["p", "q"]}}).hash == expected

@@ -140,7 +140,7 @@ enum nn_kind {
     NN_FLATTEN,     /* to {values, 1, 1}; dense layers do so by themselves */
     NN_RELU,
     NN_LEAKY_RELU, /* value: slope below 0 (0: 0.01) */
-    NN_SIGMOID,    /* value: what it is multiplied by (0: 1) */
+    NN_SIGMOID,    /* value: its scale (0: 1); last and unscaled, it is part of NN_BCE */
     NN_TANH,       /* likewise */
     NN_GELU,       /* x Phi(x), by its tanh form */
     NN_SILU,       /* x sigmoid(x) */
@@ -399,12 +399,12 @@ enum { NN_PATH_MAX = 1024 };
 /* What the values of a sample are. */
 enum nn_element { NN_U8, NN_F32 };
 
-/* Samples and labels from two files, each IDX (bytes; also gzipped) or .npy: samples of u1, f4 or
- * f8 (narrowed) in C or Fortran order, labels of any numbers.  A plain file of bytes or f4 in C
- * order is mapped, not copied: it must stay as it is until nn_dataset_free.  limit 0: all.  NN_EIO,
- * NN_EFORMAT with file and reason: truncated, counts of samples and labels differ, a value that is
- * not finite, a label that is no whole number below classes.  NN_EINVAL: classes is 0.  labels
- * NULL: there are none, and all are 0. */
+/* Samples and labels from two files, each IDX (bytes; also gzipped) or .npy: samples of any real
+ * dtype (u1 stays bytes) in C or Fortran order, labels of any numbers.  A plain file of bytes or f4
+ * in C order is mapped, not copied: it must stay as it is until nn_dataset_free.  limit 0: all.
+ * NN_EIO, NN_EFORMAT with file and reason: truncated, counts of samples and labels differ, a value
+ * that is not finite, a label that is no whole number below classes.  NN_EINVAL: classes is 0.
+ * labels NULL: there are none, and all are 0. */
 int nn_dataset_read(struct nn_dataset **out, const char *samples, const char *labels,
                     uint64_t limit, uint32_t classes, struct nn_error *error);
 
@@ -412,10 +412,9 @@ int nn_dataset_read(struct nn_dataset **out, const char *samples, const char *la
 int nn_dataset_read_targets(struct nn_dataset **out, const char *samples, const char *targets,
                             uint64_t limit, uint32_t outputs, struct nn_error *error);
 
-/* The same from one table, CSV or TSV, also gzipped: a line for each sample, numbers alone, which
- * become f32.  column: of the labels, "first", "last", or its name; then the first line has names,
- * and so it has when there is anything but numbers in it; NULL: there are no labels.  Errors say
- * file, line and column. */
+/* The same from one table of numbers, which become f32; nn/data.h also reads text and missing
+ * values.  column: of the labels, "first", "last", or its name in the header; NULL: there are no
+ * labels.  Errors give the file, line and column. */
 int nn_dataset_read_table(struct nn_dataset **out, const char *path, const char *column,
                           uint64_t limit, uint32_t classes, struct nn_error *error);
 
@@ -494,7 +493,8 @@ void nn_augment(const struct nn_augment *augment, const struct nn_normalize *nor
 /* ---------- files ---------- */
 
 /* Writes {name: tensor} of the model's table, f32, to path by temporary name, fsync and rename;
- * text metadata pairs ("key", "value", ..., NULL) may be NULL. */
+ * text metadata pairs ("key", "value", ..., NULL) may be NULL.  If every layer with weights has a
+ * unique name, tensors are saved under it ("fc1.weight"); reading accepts either form. */
 int nn_safetensors_write(const char *path, const struct nn_model *model, const float *vector,
                          const char *const *metadata, struct nn_error *error);
 
@@ -534,7 +534,7 @@ struct nn_matrix {
     float *data; /* row-major, 64-byte aligned; free with nn_matrix_free */
 };
 
-/* .npy, version 1-3, '<f4' (and '<f8', narrowed), C or Fortran order, one or two dimensions (one: a
+/* .npy, version 1-3, any real dtype (as f32), C or Fortran order, one or two dimensions (one: a
  * row).  nn_npy_shape reads the header alone: data stays NULL; the file is as long as it says. */
 int nn_npy_shape(struct nn_matrix *out, const char *path, struct nn_error *error);
 int nn_npy_read(struct nn_matrix *out, const char *path, struct nn_error *error);

@@ -51,11 +51,12 @@ static int fit(struct class_map *map, const struct load *load, const struct name
     }
     if (outputs == 0 || classes->count == class_count(load)) {
         note(load->notes, load->path, "%zu classes: %s", classes->count, shown);
-        if (names_lookalike(classes))
+        if (names_lookalike(classes)) {
             note_warning(
                 load->notes, load->path,
                 "the label '%s' occurs in several spellings, which count as different classes",
                 names_lookalike(classes));
+        }
         return NN_OK;
     }
     if (!numeric)

@@ -55,6 +55,7 @@ static double whole(const uint8_t *at, size_t item, bool is_signed)
     const size_t above = 64 - 8 * item; /* bits */
     uint64_t bits = 0;
 
+    assert(item >= 1);
     memcpy(&bits, at, item);
     return is_signed ? (double)((int64_t)(bits << above) >> above) : (double)bits;
 }

@@ -108,11 +108,12 @@ int encoding_decode(struct file_bytes *text, const char *encoding, const char *p
     const int err = replace(text, encoding);
     if (err == NN_ENOMEM)
         return file_no_memory(error, path);
-    if (err)
+    if (err) {
         return file_fail(
             error, err, path,
             "cannot be decoded as UTF-8 or %s; set data.csv.encoding to a name from 'iconv -l'",
             encoding);
+    }
     return NN_OK;
 }
 

@@ -3,6 +3,7 @@
 
 #include "file.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -213,6 +214,7 @@ static void write_pixel(const struct image *image, const uint64_t *sums, uint64_
         for (size_t c = 0; c < COLORS; c++)
             rgb[c] += overlap(at, image->width, x, shape.width) * sums[at * COLORS + c];
     }
+    assert(area > 0);
     if (shape.channels == 1)
         rgb[0] = (299 * rgb[0] + 587 * rgb[1] + 114 * rgb[2] + 500) / 1000;
     for (size_t c = 0; c < shape.channels && c < COLORS; c++)

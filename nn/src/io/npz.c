@@ -105,7 +105,7 @@ static size_t find(const struct npz *npz, const struct npz_request *request)
     const size_t idx = find_usual(npz, stems, test_names);
     return idx != NAMES_NONE || find_usual(npz, sample_names, test_names) != NAMES_NONE
                ? idx
-               : find_usual(npz, stems, "_");
+               : find_usual(npz, stems, "_\ntrain");
 }
 
 bool npz_has_test(const char *path)
@@ -159,7 +159,10 @@ int npz_load(struct file_bytes *out, const char *path, const struct npz_request 
     const size_t idx = err ? NAMES_NONE : find(&npz, request);
 
     if (idx != NAMES_NONE) {
-        if (!request->name)
+        if (request->test && !request->name && idx == find_usual(&npz, sample_names, "train"))
+            note_warning(notes, path, "has no test arrays; using '%s'",
+                         names_at(&npz.members, idx));
+        else if (!request->name)
             note(notes, path, "%s from array '%s'", what, names_at(&npz.members, idx));
         err = extract(out, &npz, idx, path, error);
     } else if (!err) {

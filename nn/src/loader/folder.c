@@ -194,11 +194,12 @@ static int read_images(struct nn_dataset *data, struct listing *listing)
              listing->skipped, plural(listing->skipped), labelled ? " in class subfolders" : "");
     if (shape.channels == 0)
         err = choose_shape(&shape, listing);
-    else if (shape.channels != 1 && shape.channels != 3)
+    else if (shape.channels != 1 && shape.channels != 3) {
         return load_fail(load,
                          "images need a model.input of [1, height, width] or [3, height, width], "
                          "not [%u, %u, %u]",
                          shape.channels, shape.height, shape.width);
+    }
     if (!err)
         err = allocate(data, listing, shape);
     if (!err && labelled)

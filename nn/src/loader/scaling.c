@@ -83,11 +83,12 @@ static void warn_of_scales(const struct load *load, const struct scaling *scalin
             largest = fmax(largest, hypot(moments->mean, moments->deviation));
         }
     }
-    if (largest > SCALES_APART * smallest && largest > 1)
+    if (largest > SCALES_APART * smallest && largest > 1) {
         note_warning(load->notes, load->path,
                      "the columns have very different scales (%.3g to %.3g), which can prevent "
                      "learning; set data.standardize to true",
                      smallest, largest);
+    }
 }
 
 /* A constant column is only centered. */

@@ -35,11 +35,12 @@ static int check_shapes(const struct load *load, const struct source *samples,
         (!targets && each != 1 && (y->rank > 2 || array_is_text(y))))
         return load_fail(load, "the samples have %u dimensions and the %s %u: were they swapped?",
                          x->rank, name, y->rank);
-    if (targets && ((outputs > 0 && each != outputs) || y->rank > 2 || each > UINT32_MAX))
+    if (targets && ((outputs > 0 && each != outputs) || y->rank > 2 || each > UINT32_MAX)) {
         return file_fail(load->error, NN_EFORMAT, answers->path,
                          "%zu targets per sample in %u dimensions; expected the shape (samples, "
                          "%u) to match the model's outputs",
                          each, y->rank, outputs);
+    }
     if (x->shape[0] != y->shape[0])
         return load_fail(load, "%zu samples, but %zu %s in %s", x->shape[0], y->shape[0], name,
                          answers->path);
@@ -141,11 +142,12 @@ static int label_text(const struct load *load, const struct source *answers, siz
         return NN_OK;
     }
     const double label = label_at(answers, id);
-    if (isnan(label) && array_rest(array) > 1)
+    if (isnan(label) && array_rest(array) > 1) {
         return load_fail(load,
                          "row %zu of the labels is not one-hot; use targets for other values, and "
                          "check that samples and labels were not swapped",
                          id);
+    }
     if (!isfinite(label))
         return load_fail(load, "label %g of sample %zu is not finite", label, id);
     snprintf(out, CELL_TEXT_MAX, "%.16g", label);

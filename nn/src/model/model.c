@@ -120,7 +120,7 @@ void nn_model_free(struct nn_model *model)
 {
     if (model == NULL)
         return;
-    for (uint32_t i = 0; i < model->tensor_count; i++)
+    for (uint32_t i = 0; model->aliases && i < model->tensor_count; i++)
         free(model->aliases[i]);
     free(model->aliases);
     free(model->tensors);

@@ -6,6 +6,7 @@
 #include "profile.h"
 #include "selection.h"
 
+#include <assert.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -38,11 +39,12 @@ static int check_cells(const struct frame *frame, size_t idx)
     if (column->missing > 0 &&
         (load->options->refuse_missing || (!load->fit && load->schema->features.count == 0)))
         return frame_fail(frame, column->first_missing, idx, "is a missing value");
-    if (column->overflowed)
+    if (column->overflowed) {
         return load_fail(load,
                          "column '%.60s' has more than %d distinct values, which is the limit; to "
                          "predict a number, use target instead of label",
                          frame_name(frame, idx), NN_CLASSES_MAX);
+    }
     if (column->type == COLUMN_TEXT) {
         if (load->fit && column->is_answer && frame_has_typos(column) && column->texts == 1)
             return frame_fail(frame, column->first_text, idx,
@@ -79,12 +81,15 @@ static int check_answer_varies(const struct frame *frame, size_t idx)
             return NN_OK;
         first = isnan(first) ? value : first;
     }
+    if (isnan(first))
+        return load_fail(load, "the %s column '%.60s' is empty", key, frame_name(frame, idx));
     const size_t likely = profile_likely_answer(frame);
-    if (likely == NAMES_NONE)
+    if (likely == NAMES_NONE) {
         return load_fail(load,
                          "the %s column '%.60s' has the same value in every row; set data.train.%s "
                          "to a different column",
                          key, frame_name(frame, idx), key);
+    }
     return load_fail(load,
                      "the %s column '%.60s' has the same value in every row; did you mean '%.60s'? "
                      "Set data.train.%s",
@@ -98,11 +103,12 @@ static void check_default_label(const struct frame *frame)
     const size_t idx = names_find(&frame->header.names, "label");
 
     if (strcmp(load->source->columns, "last") == 0 && idx != NAMES_NONE &&
-        !frame->columns[idx].is_answer && frame->columns[idx].type != COLUMN_SKIPPED)
+        !frame->columns[idx].is_answer && frame->columns[idx].type != COLUMN_SKIPPED) {
         note_warning(load->notes, load->path,
                      "the model learns the last column, and column '%s' is a feature; check "
                      "data.train.label",
                      frame_name(frame, idx));
+    }
 }
 
 /* Replaces a text column's codes with map[code].  Returns how many cells had no entry. */
@@ -139,6 +145,29 @@ static int recode_labels(struct frame *frame, size_t idx)
     return err;
 }
 
+/* Among a few common categories, one that occurs once is usually a typing error. */
+static void warn_of_rare_category(const struct frame *frame, size_t idx)
+{
+    enum { FEW = 8, ROWS_EACH = 8 };
+    const struct names *values = &frame->columns[idx].values;
+    size_t counts[FEW] = {0};
+
+    if (values->count > FEW || frame->rows < ROWS_EACH * values->count)
+        return;
+    for (size_t row = 0; row < frame->rows; row++) {
+        if (!isnan(*cell_at(frame, row, idx)))
+            counts[(size_t)*cell_at(frame, row, idx)]++;
+    }
+    for (size_t i = 0; i < FEW; i++) {
+        if (counts[i] == 1) {
+            note_warning(frame->load->notes, frame->load->path,
+                         "'%s' occurs only once in column '%s'; check its spelling",
+                         names_at(values, i), frame_name(frame, idx));
+            return;
+        }
+    }
+}
+
 static int recode_categories(struct frame *frame, const struct feature *feature)
 {
     const struct load *load = frame->load;
@@ -152,16 +181,19 @@ static int recode_categories(struct frame *frame, const struct feature *feature)
         map[i] = names_find(feature->categories, names_at(values, i));
         example = map[i] == NAMES_NONE ? names_at(values, i) : example;
     }
+    if (load->fit)
+        warn_of_rare_category(frame, feature->column);
     const uint64_t unknown = recode(frame, feature->column, map);
     free(map);
     if (unknown > 0 && load->options->refuse_missing)
         return load_fail(load, "'%.60s' in column '%.60s' was not seen in training", example,
                          frame_name(frame, feature->column));
-    if (unknown > 0)
+    if (unknown > 0) {
         note_warning(load->notes, load->path,
                      "column '%s' has %" PRIu64
                      " value%s not seen in training, such as '%s'; treated as missing",
                      frame_name(frame, feature->column), unknown, plural(unknown), example);
+    }
     return NN_OK;
 }
 
@@ -231,6 +263,7 @@ static int encode_rows(struct nn_dataset *data, struct frame *frame,
     const bool in_place = data->inputs <= frame->width;
     const float *cells = frame->cells;
 
+    assert(frame->width > 0);
     data->count = frame->rows;
     int err = in_place ? NN_OK : load_check_size(load, data);
     if (err)
@@ -270,13 +303,14 @@ static int check_width(const struct nn_dataset *data, const struct frame *frame,
     for (size_t i = 0; i < selection->feature_count; i++) {
         const struct feature *feature = &selection->features[i];
 
-        if (feature->categories && schema_category_width(feature->categories) > 1)
+        if (feature->categories && schema_category_width(feature->categories) > 1) {
             return load_fail(
                 load,
                 "a sample has %zu values, but model.input has %zu; text columns such as '%.40s' "
                 "(%zu categories, such as '%.30s') take one value per category",
                 data->inputs, wanted, frame_name(frame, feature->column),
                 feature->categories->count, names_at(feature->categories, 0));
+        }
     }
     return load_fail(
         load, "a sample has %zu values, but model.input has %zu%s", data->inputs, wanted,

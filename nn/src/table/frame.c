@@ -4,17 +4,19 @@
 #include "../io/encoding.h"
 #include "dialect.h"
 
+#include <assert.h>
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { RELEASE_BYTES = 1 << 22, TYPOS_FEW = 3, TYPOS_ONE_IN = 20 };
+enum { RELEASE_BYTES = 1 << 22, TYPOS_FEW = 3, TYPOS_ONE_IN = 20, MEASUREMENTS_MIN = 13 };
 
 /* What one pass saw of decimal marks. */
 struct pass {
     uint64_t forms[NUMBER_GROUPED + 1];
     uint64_t other_mark; /* cells that are numbers only with the other decimal mark */
     size_t row, column;  /* of the first such cell, or NUMBER_GROUPED */
+    uint64_t totals;     /* rows that begin like a row of totals */
     struct csv csv;
 };
 
@@ -135,6 +137,8 @@ static int parse_text(struct frame *frame, size_t idx, struct cell cell, float *
 
 static int grow(struct frame *frame)
 {
+    assert(frame->width > 0);
+
     const size_t capacity = frame->capacity + frame->capacity / 2 + 4;
     float *cells = realloc(frame->cells, capacity * frame->width * sizeof *cells);
 
@@ -172,6 +176,22 @@ static int parse_row(struct frame *frame, struct pass *pass, const struct record
     return err;
 }
 
+/* A spreadsheet's totals: the last row of labelled data, and the only one that begins that way. */
+static bool is_totals_row(const struct frame *frame, struct pass *pass, const struct record *record)
+{
+    const struct cell first = record->cells[0];
+    struct record next = {.count = 0};
+    struct csv rest = pass->csv;
+
+    if (first.len == 0 || first.at[0] < 'A' ||
+        !cell_is_in(first, "total\ntotals\ntotal:\ngrand total\nsum") || pass->totals++ > 0 ||
+        frame->rows == 0)
+        return false;
+    const bool last = !next_row(frame, &rest, &next) && !next.fault;
+    record_close(&next);
+    return last && frame->load->source->answers != NN_UNLABELLED;
+}
+
 static int run_pass(struct frame *frame, struct pass *pass)
 {
     const uint64_t limit = frame->load->source->limit;
@@ -185,11 +205,17 @@ static int run_pass(struct frame *frame, struct pass *pass)
         struct frame_column *column = &frame->columns[i];
 
         names_close(&column->values);
-        *column = (struct frame_column){.type = column->type, .is_answer = column->is_answer};
+        *column = (struct frame_column){
+            .type = column->type, .is_answer = column->is_answer, .detected = column->detected};
     }
     while (!err && (limit == 0 || frame->rows < limit) && next_row(frame, &pass->csv, &record)) {
         const size_t done = (size_t)(pass->csv.at - (const char *)frame->text.at);
 
+        if (is_totals_row(frame, pass, &record)) {
+            note_warning(frame->load->notes, frame->load->path,
+                         "skipped line %" PRIu64 ", a row of totals", record.line);
+            break;
+        }
         err = parse_row(frame, pass, &record);
         if (done - released > RELEASE_BYTES)
             file_release(&frame->text, &released, done);
@@ -239,6 +265,7 @@ static bool settle_types(struct frame *frame)
         column->type = words > 0 && words + column->booleans > column->numbers + column->malformed
                            ? COLUMN_TEXT
                            : COLUMN_NUMBER;
+        column->detected = true;
         found |= column->type == COLUMN_TEXT;
     }
     return found;
@@ -276,6 +303,23 @@ bool frame_has_typos(const struct frame_column *column)
 {
     return column->texts > 0 && column->texts <= column->numbers &&
            (column->texts <= TYPOS_FEW || column->texts * TYPOS_ONE_IN <= column->numbers);
+}
+
+bool frame_has_units(const struct frame_column *column)
+{
+    const char *unit = NULL;
+
+    if (!column->detected || column->values.count < MEASUREMENTS_MIN)
+        return false;
+    for (size_t i = 0; i < column->values.count; i++) {
+        const char *text = names_at(&column->values, i);
+        const struct cell number = {.at = text, .len = strspn(text, "+-0123456789.,")};
+
+        if (!cell_is_number(number) || (unit && strcmp(unit, text + number.len) != 0))
+            return false;
+        unit = text + number.len;
+    }
+    return true;
 }
 
 int frame_fail(const struct frame *frame, size_t row, size_t column, const char *problem)

@@ -21,6 +21,7 @@ enum column_type {
 struct frame_column {
     enum column_type type;
     bool is_answer;
+    bool detected;                              /* its type was AUTO */
     bool overflowed;                            /* TEXT: it has too many distinct values to keep */
     uint64_t numbers, booleans, texts, missing; /* counts of cells */
     uint64_t malformed; /* texts that are numbers with the other decimal mark, or out of range */
@@ -52,6 +53,9 @@ const char *frame_name(const struct frame *frame, size_t column);
 
 /* Is it a numeric column with a few typing errors? */
 bool frame_has_typos(const struct frame_column *column);
+
+/* Is it text only because its numbers end in a unit, as in "39.1 mm"? */
+bool frame_has_units(const struct frame_column *column);
 
 /* Reports "FILE:LINE:OFFSET: 'CELL' in column 'NAME' PROBLEM" and returns NN_EFORMAT. */
 int frame_fail(const struct frame *frame, size_t row, size_t column, const char *problem);

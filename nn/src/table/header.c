@@ -56,13 +56,14 @@ static int gather(struct evidence *out, const struct load *load, const struct re
 
             if (cell_is_missing(cell, markers, true))
                 continue;
-            balance[i] += is_value(cell) ? 1 : -1;
+            /* Above booleans, "no" is a value; above numbers, it is a name. */
+            balance[i] += (cell_boolean(top) < 0 ? is_value(cell) : cell_is_number(cell)) ? 1 : -1;
             out->recurs |= cell.len == top.len && memcmp(cell.at, top.at, top.len) == 0;
             out->fractions |= cell_is_number(top) && cell_number(cell, '.', &value) != NUMBER_WHOLE;
         }
     }
     for (size_t i = 0; i < first->used; i++)
-        out->text += balance[i] > 0 && !is_value(first->cells[i]) &&
+        out->text += balance[i] > 0 && !cell_is_number(first->cells[i]) &&
                      !cell_is_missing(first->cells[i], markers, true);
     record_close(&row);
     free(balance);
@@ -113,18 +114,18 @@ static bool names_its_answers(const struct nn_source *source)
 static bool is_header(const struct load *load, const struct record *first,
                       const struct evidence *evidence)
 {
-    const bool known = has_known_names(load->schema, first);
+    const bool known = names_its_answers(load->source) || has_known_names(load->schema, first);
     const char *doubt;
     bool header;
 
     if (load->options->csv.header != NN_HEADER_AUTO)
         return load->options->csv.header == NN_HEADER_YES;
-    if (names_its_answers(load->source) || (known && evidence->numbers < first->used) ||
+    if ((known && evidence->numbers < first->used) ||
         (evidence->text > 0 && evidence->numbers == evidence->sequence && evidence->numbers != 1))
         return true;
     if (known || evidence->text > 0) {
         header = true;
-        doubt = known ? "matches the numeric column names used in training"
+        doubt = known ? "has only numbers, but they are used as column names"
                       : "mixes numbers with text above a numeric column";
     } else if (evidence->sequence >= 2) {
         header = !load->is_matrix &&

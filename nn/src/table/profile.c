@@ -77,7 +77,7 @@ static void describe_text(struct nn_column *out, const struct frame *frame, size
         words += !cell_is_number(cell_of(names_at(&column->values, i)));
     out->distinct = column->values.count;
     out->kind = column->numbers >= column->texts ? NN_COLUMN_MIXED : NN_COLUMN_TEXT;
-    out->is_identifier = words >= IDENTIFIER_ROWS &&
+    out->is_identifier = words >= IDENTIFIER_ROWS && !frame_has_units(column) &&
                          (2 * out->distinct > present || out->distinct > NN_CATEGORIES_MAX);
 }
 

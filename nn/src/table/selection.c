@@ -84,11 +84,12 @@ static int add_answers(struct selection *selection, struct frame *frame)
     const bool by_name = (placed || columns[0] == '#') && has_trained_answers(frame, count);
     int err = NN_OK;
 
-    if (frame->width <= count)
+    if (frame->width <= count) {
         return load_fail(load,
                          "has %zu column%s; expected at least %zu for the features and the label "
                          "or targets (see data.csv.separator)",
                          frame->width, plural(frame->width), count + 1);
+    }
     if (!placed && !by_name)
         return add_named_answers(selection, frame, wanted);
     for (size_t i = 0; !err && i < count; i++) {
@@ -189,20 +190,26 @@ static int fit_column(struct selection *selection, struct frame *frame, size_t i
     fitted->role = column->is_answer ? ROLE_ANSWER : ROLE_IGNORED;
     if (column->is_answer || column->type == COLUMN_SKIPPED)
         return NN_OK;
-    if (column->values.count > NN_CATEGORIES_MAX)
+    if (frame_has_units(column))
+        return frame_fail(
+            frame, column->first_text, idx,
+            "is a number with a unit; remove the units, or see data.columns.categorical");
+    if (column->values.count > NN_CATEGORIES_MAX) {
         return load_fail(load,
                          "column '%.60s' has more than %d categories, which is the limit; add it "
                          "to data.columns.drop",
                          frame_name(frame, idx), NN_CATEGORIES_MAX);
+    }
     fitted->role = column->type == COLUMN_TEXT ? ROLE_CATEGORY : ROLE_NUMBER;
     if (!names_sort(&fitted->categories, &column->values))
         return load_no_memory(load);
     const char *lookalike = names_lookalike(&fitted->categories);
-    if (lookalike)
+    if (lookalike) {
         note_warning(
             load->notes, load->path,
             "column '%s' has '%s' in several spellings, which count as different categories",
             frame_name(frame, idx), lookalike);
+    }
     add_feature(selection, frame, idx, fitted);
     return NN_OK;
 }
@@ -322,11 +329,12 @@ static int match_schema(struct selection *selection, struct frame *frame)
     if (has_names(frame) && !lacking)
         return NN_OK;
     const bool matched = match_positions(selection, frame);
-    if (!lacking && !matched)
+    if (!lacking && !matched) {
         return load_fail(
             load, "has %zu column%s and cannot be matched by name; the training file has %zu: %s",
             frame->width, plural(frame->width), load->schema->names.count,
             names_show(&load->schema->names, shown));
+    }
     if (!lacking || (matched && frame->header.numbered))
         return NN_OK;
     /* Labelled data shows a wrong match in its score; predictions would not. */

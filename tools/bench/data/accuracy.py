@@ -1,8 +1,8 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
 """Compare `init` and `train` with scikit-learn's MLP on five stratified 80/20 splits of a table.
 
-Neither side sees the test rows before it predicts them.  Needs python3-sklearn and python3-pandas.
+Neither side sees the test rows before it predicts them.  Needs scikit-learn and pandas.
 """
 import argparse
 import json
