@@ -14,13 +14,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     uint8_t resized[3 * PLANE];
     struct image image;
 
-    if (image_open(&image, fuzz_file(0, bytes, len), &error) != NN_OK) {
+    if (nn_image_open(&image, fuzz_file(0, bytes, len), &error) != NN_OK) {
         assert(error.text[0] != '\0');
         return 0;
     }
     assert((uint64_t)image.height * image.width <= NN_PIXELS_MAX);
-    if (image_resize(&image, (struct nn_shape){3, HEIGHT, WIDTH}, resized) == NN_OK)
-        assert(image_has_color(&image) || memcmp(resized, resized + PLANE, PLANE) == 0);
-    image_close(&image);
+    if (nn_image_resize(&image, (struct nn_shape){3, HEIGHT, WIDTH}, resized) == NN_OK)
+        assert(nn_image_has_color(&image) || memcmp(resized, resized + PLANE, PLANE) == 0);
+    nn_image_close(&image);
     return 0;
 }

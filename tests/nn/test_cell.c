@@ -39,7 +39,7 @@ START_TEST(cell__reads_spreadsheet_numbers)
 {
     double value = 0;
 
-    ck_assert_int_eq(cell_number(cell_of(numbers[_i].text), numbers[_i].decimal, &value),
+    ck_assert_int_eq(nn_cell_number(nn_cell_of(numbers[_i].text), numbers[_i].decimal, &value),
                      numbers[_i].form);
     ck_assert_double_eq(value, numbers[_i].value);
 }
@@ -57,7 +57,7 @@ START_TEST(cell__rounds_as_strtod_does)
         snprintf(text, sizeof text, i % 2 ? "%.*f" : "%.*g", (int)(words[0] % 20),
                  ldexp((int32_t)words[1], (int)(words[2] % 80) - 60));
         const double expected = strtod(text, NULL);
-        if (!cell_number(cell_of(text), '.', &value) || value != expected ||
+        if (!nn_cell_number(nn_cell_of(text), '.', &value) || value != expected ||
             !signbit(value) != !signbit(expected))
             ck_abort_msg("%s", text);
     }

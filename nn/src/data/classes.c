@@ -10,7 +10,7 @@ static uint32_t class_count(const struct load *load)
     return load->options->binary ? 2 : load->options->outputs;
 }
 
-bool classes_is_index(const struct load *load, double label)
+bool nn_classes_is_index(const struct load *load, double label)
 {
     return label >= 0 && label < class_count(load) && label == floor(label);
 }
@@ -20,7 +20,7 @@ static double number_of(const char *label)
 {
     double value;
 
-    return cell_number(cell_of(label), '.', &value) ? value : (double)NAN;
+    return nn_cell_number(nn_cell_of(label), '.', &value) ? value : (double)NAN;
 }
 
 static int fit(struct class_map *map, const struct load *load, const struct names *labels)
@@ -32,17 +32,17 @@ static int fit(struct class_map *map, const struct load *load, const struct name
     bool numeric = true;
 
     for (size_t i = labels->count; i-- > 0;) {
-        const double value = number_of(names_at(labels, i));
+        const double value = number_of(nn_names_at(labels, i));
 
         numeric = numeric && !isnan(value);
-        outside = classes_is_index(load, value) ? outside : i;
+        outside = nn_classes_is_index(load, value) ? outside : i;
         fraction = value > floor(value) ? i : fraction;
     }
     if (outside == NAMES_NONE)
         return NN_OK;
-    if (!names_sort(classes, labels))
+    if (!nn_names_sort(classes, labels))
         return load_no_memory(load);
-    names_show(classes, shown);
+    nn_names_show(classes, shown);
     if (numeric && fraction != NAMES_NONE && load->source->format != NN_FOLDER) {
         map->bad = fraction;
         snprintf(map->problem, sizeof map->problem,
@@ -50,18 +50,18 @@ static int fit(struct class_map *map, const struct load *load, const struct name
         return NN_EFORMAT;
     }
     if (outputs == 0 || classes->count == class_count(load)) {
-        note(load->notes, load->path, "%zu classes: %s", classes->count, shown);
-        if (names_lookalike(classes)) {
-            note_warning(
+        nn_note(load->notes, load->path, "%zu classes: %s", classes->count, shown);
+        if (nn_names_lookalike(classes)) {
+            nn_note_warning(
                 load->notes, load->path,
                 "the label '%s' occurs in several spellings, which count as different classes",
-                names_lookalike(classes));
+                nn_names_lookalike(classes));
         }
         return NN_OK;
     }
     if (!numeric)
-        return load_fail(load, "has %zu classes (%s), but the model has %u output%s",
-                         classes->count, shown, outputs, plural(outputs));
+        return nn_load_fail(load, "has %zu classes (%s), but the model has %u output%s",
+                            classes->count, shown, outputs, plural(outputs));
     map->bad = outside;
     snprintf(map->problem, sizeof map->problem,
              "is not a label from 0 to %u: the data has %zu classes, but the model has %u output%s",
@@ -77,15 +77,15 @@ static int map_label(struct class_map *map, const struct load *load, const char 
     char shown[NAMES_SHOWN_MAX];
 
     if (classes->count > 0)
-        map->classes[idx] = names_find(classes, label);
+        map->classes[idx] = nn_names_find(classes, label);
     else
-        map->classes[idx] = classes_is_index(load, value) ? (size_t)value : NAMES_NONE;
+        map->classes[idx] = nn_classes_is_index(load, value) ? (size_t)value : NAMES_NONE;
     if (map->classes[idx] != NAMES_NONE)
         return NN_OK;
     map->bad = idx;
     if (classes->count > 0)
         snprintf(map->problem, sizeof map->problem, "is not a class of the training data (%s)",
-                 names_show(classes, shown));
+                 nn_names_show(classes, shown));
     else
         snprintf(map->problem, sizeof map->problem, "is not a label from 0 to %u%s",
                  class_count(load) - 1,
@@ -93,19 +93,19 @@ static int map_label(struct class_map *map, const struct load *load, const char 
     return NN_EFORMAT;
 }
 
-int classes_map(struct class_map *map, const struct load *load, const struct names *labels)
+int nn_classes_map(struct class_map *map, const struct load *load, const struct names *labels)
 {
     *map = (struct class_map){.classes = calloc(labels->count + 1, sizeof *map->classes),
                               .bad = NAMES_NONE};
     if (!map->classes)
         return load_no_memory(load);
     if (labels->count > NN_CLASSES_MAX)
-        return load_fail(load, "has more than %d classes, which is the limit", NN_CLASSES_MAX);
+        return nn_load_fail(load, "has more than %d classes, which is the limit", NN_CLASSES_MAX);
     int err = load->fit ? fit(map, load, labels) : NN_OK;
     if (!err && class_count(load) > 0 && load->schema->classes.count > class_count(load))
-        return load_fail(load, "the saved preprocessing has %zu classes, but the model has %u",
-                         load->schema->classes.count, class_count(load));
+        return nn_load_fail(load, "the saved preprocessing has %zu classes, but the model has %u",
+                            load->schema->classes.count, class_count(load));
     for (size_t i = 0; !err && i < labels->count; i++)
-        err = map_label(map, load, names_at(labels, i), i);
+        err = map_label(map, load, nn_names_at(labels, i), i);
     return err;
 }

@@ -16,9 +16,9 @@ struct class_map {
 };
 
 /* labels: the distinct labels of a file.  Fits the schema's classes first if it is being fitted. */
-int classes_map(struct class_map *map, const struct load *load, const struct names *labels);
+int nn_classes_map(struct class_map *map, const struct load *load, const struct names *labels);
 
 /* Is this number the index of one of the model's classes? */
-bool classes_is_index(const struct load *load, double label);
+bool nn_classes_is_index(const struct load *load, double label);
 
 #endif

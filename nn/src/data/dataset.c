@@ -122,7 +122,7 @@ void nn_dataset_free(struct nn_dataset *data)
     file_unload(&data->contents);
     free(data->answers);
     free(data->present);
-    names_close(&data->files);
+    nn_names_close(&data->files);
     free(data);
 }
 
@@ -144,7 +144,7 @@ uint32_t nn_dataset_shape(const struct nn_dataset *data, const size_t **sizes)
 
 const char *nn_dataset_file(const struct nn_dataset *data, uint64_t id)
 {
-    return names_at(&data->files, (size_t)id);
+    return nn_names_at(&data->files, (size_t)id);
 }
 
 enum nn_element nn_dataset_element(const struct nn_dataset *data)

@@ -4,8 +4,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-struct load load_plain(const struct nn_source *source, const struct nn_data_options *options,
-                       struct nn_error *error)
+struct load nn_load_plain(const struct nn_source *source, const struct nn_data_options *options,
+                          struct nn_error *error)
 {
     static const struct nn_schema empty;
 
@@ -16,22 +16,23 @@ struct load load_plain(const struct nn_source *source, const struct nn_data_opti
                          .error = error};
 }
 
-size_t load_inputs(const struct load *load)
+size_t nn_load_inputs(const struct load *load)
 {
     const struct nn_shape input = load->options->input;
 
     return (size_t)input.channels * input.height * input.width;
 }
 
-int load_check_size(const struct load *load, const struct nn_dataset *data)
+int nn_load_check_size(const struct load *load, const struct nn_dataset *data)
 {
     if (data->count <= FILE_EXPANDED_MAX / dataset_item(data->element) / data->inputs)
         return NN_OK;
-    return load_fail(load, "%" PRIu64 " samples of %zu values exceed the limit of %" PRIu64 " GiB",
-                     data->count, data->inputs, FILE_EXPANDED_MAX >> 30);
+    return nn_load_fail(load,
+                        "%" PRIu64 " samples of %zu values exceed the limit of %" PRIu64 " GiB",
+                        data->count, data->inputs, FILE_EXPANDED_MAX >> 30);
 }
 
-int load_fail_at(const struct load *load, uint64_t line, size_t offset, const char *format, ...)
+int nn_load_fail_at(const struct load *load, uint64_t line, size_t offset, const char *format, ...)
 {
     char where[NN_PATH_MAX + 48], text[sizeof load->error->text];
     va_list args;
@@ -43,7 +44,7 @@ int load_fail_at(const struct load *load, uint64_t line, size_t offset, const ch
     return file_fail(load->error, NN_EFORMAT, where, "%s", text);
 }
 
-int load_fail(const struct load *load, const char *format, ...)
+int nn_load_fail(const struct load *load, const char *format, ...)
 {
     char text[sizeof load->error->text];
     va_list args;

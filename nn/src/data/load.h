@@ -22,19 +22,19 @@ struct load {
 };
 
 /* With an empty schema: plain numbers by position, labels from 0. */
-struct load load_plain(const struct nn_source *source, const struct nn_data_options *options,
-                       struct nn_error *error);
+struct load nn_load_plain(const struct nn_source *source, const struct nn_data_options *options,
+                          struct nn_error *error);
 
 /* Values in a sample of the model; 0: any number. */
-size_t load_inputs(const struct load *load);
+size_t nn_load_inputs(const struct load *load);
 
 /* Refuses samples that would expand to more than FILE_EXPANDED_MAX bytes. */
-int load_check_size(const struct load *load, const struct nn_dataset *data);
+int nn_load_check_size(const struct load *load, const struct nn_dataset *data);
 
 /* Report "FILE:LINE:OFFSET: problem" or "FILE: problem", and return NN_EFORMAT. */
-int load_fail_at(const struct load *load, uint64_t line, size_t offset, const char *format, ...)
+int nn_load_fail_at(const struct load *load, uint64_t line, size_t offset, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
-int load_fail(const struct load *load, const char *format, ...)
+int nn_load_fail(const struct load *load, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
 static inline int load_no_memory(const struct load *load)

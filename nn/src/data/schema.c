@@ -8,17 +8,17 @@ void nn_schema_free(struct nn_schema *schema)
     if (!schema)
         return;
     for (size_t i = 0; i < schema->names.count; i++)
-        names_close(&schema->columns[i].categories);
-    names_close(&schema->names);
-    names_close(&schema->answers);
-    names_close(&schema->classes);
+        nn_names_close(&schema->columns[i].categories);
+    nn_names_close(&schema->names);
+    nn_names_close(&schema->answers);
+    nn_names_close(&schema->classes);
     free(schema->columns);
     free(schema->features.moments);
     free(schema->targets.moments);
     free(schema);
 }
 
-bool schema_standardizes(const struct scaling *scaling)
+bool nn_schema_standardizes(const struct scaling *scaling)
 {
     for (size_t i = 0; i < scaling->count; i++) {
         if (scaling->moments[i].deviation > 0)
@@ -30,7 +30,7 @@ bool schema_standardizes(const struct scaling *scaling)
 static bool has_columns_of(const struct nn_schema *a, const struct nn_schema *b)
 {
     for (size_t i = 0; i < b->names.count; i++) {
-        const size_t idx = names_find(&a->names, names_at(&b->names, i));
+        const size_t idx = nn_names_find(&a->names, nn_names_at(&b->names, i));
 
         if (b->columns[i].role != (idx == NAMES_NONE ? ROLE_IGNORED : a->columns[idx].role))
             return false;
@@ -41,7 +41,7 @@ static bool has_columns_of(const struct nn_schema *a, const struct nn_schema *b)
 bool nn_schema_compatible(const struct nn_schema *a, const struct nn_schema *b)
 {
     return has_columns_of(a, b) && has_columns_of(b, a) && a->bytes == b->bytes &&
-           schema_standardizes(&a->features) == schema_standardizes(&b->features) &&
+           nn_schema_standardizes(&a->features) == nn_schema_standardizes(&b->features) &&
            a->targets.count == b->targets.count;
 }
 
@@ -62,12 +62,12 @@ uint32_t nn_schema_classes(const struct nn_schema *schema)
 
 const char *nn_schema_class(const struct nn_schema *schema, size_t idx)
 {
-    return schema ? names_at(&schema->classes, idx) : NULL;
+    return schema ? nn_names_at(&schema->classes, idx) : NULL;
 }
 
 const char *nn_schema_target(const struct nn_schema *schema, size_t idx)
 {
-    return schema && schema->has_header ? names_at(&schema->answers, idx) : NULL;
+    return schema && schema->has_header ? nn_names_at(&schema->answers, idx) : NULL;
 }
 
 void nn_schema_restore(const struct nn_schema *schema, float *targets, size_t count)

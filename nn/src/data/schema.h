@@ -52,6 +52,6 @@ static inline size_t schema_width(const struct schema_column *column)
 }
 
 /* Does it standardize any value? */
-bool schema_standardizes(const struct scaling *scaling);
+bool nn_schema_standardizes(const struct scaling *scaling);
 
 #endif

@@ -48,7 +48,7 @@ char *nn_schema_json(const struct nn_schema *schema)
         const struct schema_column *column = &schema->columns[i];
 
         columns =
-            append(columns, json_pack("{ss ss sO*}", "name", names_at(&schema->names, i), "role",
+            append(columns, json_pack("{ss ss sO*}", "name", nn_names_at(&schema->names, i), "role",
                                       roles[column->role], "categories", column->categories.list));
     }
     json_t *root = json_pack("{si sI sb sb ss so so so so so s{sf sI}}", "version", VERSION,
@@ -68,7 +68,7 @@ static bool unpack_names(struct names *names, const json_t *list)
     for (size_t i = 0; i < json_array_size(list); i++) {
         const char *name = json_string_value(json_array_get(list, i));
 
-        if (!name || names_add(names, name) != i)
+        if (!name || nn_names_add(names, name) != i)
             return false;
     }
     return json_is_array(list) && names->count <= NN_COLUMNS_MAX;
@@ -104,7 +104,7 @@ static bool unpack_columns(struct nn_schema *schema, const json_t *list)
 
         if (json_unpack(json_array_get(list, i), "{ss ss s?o}", "name", &name, "role", &role,
                         "categories", &categories) ||
-            names_add(&schema->names, name) != i)
+            nn_names_add(&schema->names, name) != i)
             return false;
         while (kind < ROLES && strcmp(roles[kind], role) != 0)
             kind++;

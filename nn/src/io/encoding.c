@@ -76,7 +76,7 @@ static int replace(struct file_bytes *text, const char *encoding)
 
     if (!utf8.at)
         return NN_ENOMEM;
-    if (!encoding_convert(encoding, text->at, text->len, (char *)utf8.at, &utf8.len) ||
+    if (!nn_encoding_convert(encoding, text->at, text->len, (char *)utf8.at, &utf8.len) ||
         !is_utf8(&utf8)) {
         free(utf8.at);
         return NN_EFORMAT;
@@ -86,8 +86,8 @@ static int replace(struct file_bytes *text, const char *encoding)
     return NN_OK;
 }
 
-int encoding_decode(struct file_bytes *text, const char *encoding, const char *path,
-                    struct nn_notes *notes, struct nn_error *error)
+int nn_encoding_decode(struct file_bytes *text, const char *encoding, const char *path,
+                       struct nn_notes *notes, struct nn_error *error)
 {
     const char *wide = wide_encoding(text);
 
@@ -103,7 +103,7 @@ int encoding_decode(struct file_bytes *text, const char *encoding, const char *p
         encoding = wide;
     } else if (!encoding || !*encoding) {
         encoding = "WINDOWS-1252";
-        note(notes, path, "not UTF-8; read as Windows-1252 (see data.csv.encoding)");
+        nn_note(notes, path, "not UTF-8; read as Windows-1252 (see data.csv.encoding)");
     }
     const int err = replace(text, encoding);
     if (err == NN_ENOMEM)
@@ -117,7 +117,8 @@ int encoding_decode(struct file_bytes *text, const char *encoding, const char *p
     return NN_OK;
 }
 
-bool encoding_convert(const char *encoding, uint8_t *bytes, size_t len, char *out, size_t *out_len)
+bool nn_encoding_convert(const char *encoding, uint8_t *bytes, size_t len, char *out,
+                         size_t *out_len)
 {
     iconv_t converter = iconv_open("UTF-8", encoding);
     char *from = (char *)bytes;

@@ -140,7 +140,7 @@ static int decode_jpeg(struct image *image, const struct file_bytes *file, const
     return NN_OK;
 }
 
-int image_open(struct image *out, const char *path, struct nn_error *error)
+int nn_image_open(struct image *out, const char *path, struct nn_error *error)
 {
     struct image image = {.pixels = NULL};
     struct file_bytes file;
@@ -156,19 +156,19 @@ int image_open(struct image *out, const char *path, struct nn_error *error)
         err = file_fail(error, NN_EFORMAT, path, "not a PNG or JPEG image");
     file_unload(&file);
     if (err)
-        image_close(&image);
+        nn_image_close(&image);
     else
         *out = image;
     return err;
 }
 
-void image_close(struct image *image)
+void nn_image_close(struct image *image)
 {
     free(image->pixels);
     image->pixels = NULL;
 }
 
-bool image_has_color(const struct image *image)
+bool nn_image_has_color(const struct image *image)
 {
     for (size_t i = 0; i < (size_t)image->height * image->width; i++) {
         const uint8_t *pixel = image->pixels + i * PIXEL;
@@ -221,7 +221,7 @@ static void write_pixel(const struct image *image, const uint64_t *sums, uint64_
         out[c * shape.height * shape.width] = (uint8_t)((rgb[c] + area / 2) / area);
 }
 
-int image_resize(const struct image *image, struct nn_shape shape, uint8_t *out)
+int nn_image_resize(const struct image *image, struct nn_shape shape, uint8_t *out)
 {
     uint64_t *sums = malloc((size_t)image->width * COLORS * sizeof *sums);
 

@@ -14,13 +14,13 @@ struct image {
 };
 
 /* Transparent pixels are composited onto white. */
-int image_open(struct image *out, const char *path, struct nn_error *error);
-void image_close(struct image *image);
+int nn_image_open(struct image *out, const char *path, struct nn_error *error);
+void nn_image_close(struct image *image);
 
-bool image_has_color(const struct image *image);
+bool nn_image_has_color(const struct image *image);
 
 /* Stretches it to out (channels, height, width) by area averaging, in integers.  One channel is the
  * luma of ITU-R BT.601.  Fails only with NN_ENOMEM. */
-int image_resize(const struct image *image, struct nn_shape shape, uint8_t *out);
+int nn_image_resize(const struct image *image, struct nn_shape shape, uint8_t *out);
 
 #endif

@@ -22,7 +22,7 @@ struct npz {
     struct names members; /* without ".npy", in the archive's order */
 };
 
-bool npz_is_archive(const char *path)
+bool nn_npz_is_archive(const char *path)
 {
     uint8_t magic[2];
 
@@ -51,10 +51,10 @@ static int npz_open(struct npz *npz, const char *path, struct nn_error *error)
                          MEMBERS_MAX);
     for (size_t i = 0; i < count; i++) {
         const char *name = zip_get_name(npz->zip, i, 0);
-        struct cell stem = cell_of(name ? name : "");
+        struct cell stem = nn_cell_of(name ? name : "");
 
         stem.len -= file_has_suffix(stem.at, ".npy") ? strlen(".npy") : 0;
-        if (names_add(&npz->members, cell_text(stem, text)) != i)
+        if (nn_names_add(&npz->members, nn_cell_text(stem, text)) != i)
             return file_fail(error, NN_EFORMAT, path, "array %zu has an invalid or duplicate name",
                              i);
     }
@@ -65,7 +65,7 @@ static void npz_close(struct npz *npz)
 {
     if (npz->zip)
         zip_discard(npz->zip);
-    names_close(&npz->members);
+    nn_names_close(&npz->members);
 }
 
 static size_t find_joined(const struct npz *npz, struct cell a, struct cell b)
@@ -73,7 +73,7 @@ static size_t find_joined(const struct npz *npz, struct cell a, struct cell b)
     char name[64];
 
     snprintf(name, sizeof name, "%.*s_%.*s", (int)a.len, a.at, (int)b.len, b.at);
-    return names_find(&npz->members, name);
+    return nn_names_find(&npz->members, name);
 }
 
 /* The first member named STEM_SPLIT or SPLIT_STEM.  Lookup ignores underscores, so the split "_"
@@ -82,8 +82,8 @@ static size_t find_usual(const struct npz *npz, const char *stems, const char *s
 {
     size_t idx = NAMES_NONE;
 
-    for (struct cell split, stem; cell_next(&splits, &split);) {
-        for (const char *rest = stems; idx == NAMES_NONE && cell_next(&rest, &stem);) {
+    for (struct cell split, stem; nn_cell_next(&splits, &split);) {
+        for (const char *rest = stems; idx == NAMES_NONE && nn_cell_next(&rest, &stem);) {
             idx = find_joined(npz, stem, split);
             idx = idx == NAMES_NONE ? find_joined(npz, split, stem) : idx;
         }
@@ -96,7 +96,7 @@ static size_t find(const struct npz *npz, const struct npz_request *request)
     const char *stems = request->answers ? answer_names : sample_names;
 
     if (request->name)
-        return names_find(&npz->members, request->name);
+        return nn_names_find(&npz->members, request->name);
     if (npz->members.count == 1)
         return 0;
     if (!request->test)
@@ -108,7 +108,7 @@ static size_t find(const struct npz *npz, const struct npz_request *request)
                : find_usual(npz, stems, "_\ntrain");
 }
 
-bool npz_has_test(const char *path)
+bool nn_npz_has_test(const char *path)
 {
     struct npz npz;
     const bool found = npz_open(&npz, path, NULL) == NN_OK &&
@@ -127,7 +127,7 @@ static int extract(struct file_bytes *out, const struct npz *npz, size_t idx, co
 
     if (zip_stat_index(npz->zip, idx, 0, &info) < 0 || info.size == 0)
         return file_fail(error, NN_EFORMAT, path, "array '%.60s' is empty",
-                         names_at(&npz->members, idx));
+                         nn_names_at(&npz->members, idx));
     const int err = file_check_expansion(npz->len, info.size, path, error);
     if (err)
         return err;
@@ -143,14 +143,14 @@ static int extract(struct file_bytes *out, const struct npz *npz, size_t idx, co
     if (!ok) {
         free(bytes);
         return file_fail(error, NN_EFORMAT, path, "array '%.60s' is corrupt or encrypted",
-                         names_at(&npz->members, idx));
+                         nn_names_at(&npz->members, idx));
     }
     *out = (struct file_bytes){.at = bytes, .len = info.size};
     return NN_OK;
 }
 
-int npz_load(struct file_bytes *out, const char *path, const struct npz_request *request,
-             struct nn_notes *notes, struct nn_error *error)
+int nn_npz_load(struct file_bytes *out, const char *path, const struct npz_request *request,
+                struct nn_notes *notes, struct nn_error *error)
 {
     const char *what = request->answers ? "labels or targets" : "samples";
     char shown[NAMES_SHOWN_MAX];
@@ -160,15 +160,15 @@ int npz_load(struct file_bytes *out, const char *path, const struct npz_request 
 
     if (idx != NAMES_NONE) {
         if (request->test && !request->name && idx == find_usual(&npz, sample_names, "train"))
-            note_warning(notes, path, "has no test arrays; using '%s'",
-                         names_at(&npz.members, idx));
+            nn_note_warning(notes, path, "has no test arrays; using '%s'",
+                            nn_names_at(&npz.members, idx));
         else if (!request->name)
-            note(notes, path, "%s from array '%s'", what, names_at(&npz.members, idx));
+            nn_note(notes, path, "%s from array '%s'", what, nn_names_at(&npz.members, idx));
         err = extract(out, &npz, idx, path, error);
     } else if (!err) {
         err = file_fail(error, NN_EFORMAT, path,
                         "cannot find the %s among its arrays (%s); name them in data.%s.arrays",
-                        what, names_show(&npz.members, shown),
+                        what, nn_names_show(&npz.members, shown),
                         request->test ? "train.arrays or data.test" : "train");
     }
     npz_close(&npz);

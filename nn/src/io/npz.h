@@ -14,11 +14,11 @@ struct npz_request {
     bool test;
 };
 
-bool npz_is_archive(const char *path);
-bool npz_has_test(const char *path);
+bool nn_npz_is_archive(const char *path);
+bool nn_npz_has_test(const char *path);
 
 /* The bytes of one member, decompressed and checked against its CRC. */
-int npz_load(struct file_bytes *out, const char *path, const struct npz_request *request,
-             struct nn_notes *notes, struct nn_error *error);
+int nn_npz_load(struct file_bytes *out, const char *path, const struct npz_request *request,
+                struct nn_notes *notes, struct nn_error *error);
 
 #endif

@@ -49,31 +49,31 @@ static int transpose(struct nn_dataset *data)
     return NN_OK;
 }
 
-int channels_arrange(const struct load *load, struct nn_dataset *data)
+int nn_channels_arrange(const struct load *load, struct nn_dataset *data)
 {
     const struct nn_shape input = load->options->input;
     const size_t wanted[] = {input.channels, input.height, input.width}, *sizes = data->shape;
     char text[ARRAY_RANK_MAX * 24] = "";
     int len = 0;
 
-    if (load_inputs(load) == 0)
+    if (nn_load_inputs(load) == 0)
         return NN_OK;
-    if (data->inputs != load_inputs(load))
-        return load_fail(load, "a sample has %zu values, but model.input has %zu", data->inputs,
-                         load_inputs(load));
+    if (data->inputs != nn_load_inputs(load))
+        return nn_load_fail(load, "a sample has %zu values, but model.input has %zu", data->inputs,
+                            nn_load_inputs(load));
     if (subdivides(wanted, 3, sizes, data->rank) || subdivides(sizes, data->rank, wanted, 3))
         return NN_OK;
     if (data->rank == 3 && sizes[0] == input.height && sizes[1] == input.width) {
         if (transpose(data))
             return load_no_memory(load);
         memcpy(data->shape, wanted, sizeof wanted);
-        note(load->notes, load->path, "channels-last images were transposed to [%u, %u, %u]",
-             input.channels, input.height, input.width);
+        nn_note(load->notes, load->path, "channels-last images were transposed to [%u, %u, %u]",
+                input.channels, input.height, input.width);
         return NN_OK;
     }
     for (uint32_t i = 0; i < data->rank; i++)
         len += snprintf(text + len, 24, "%s%zu", i > 0 ? ", " : "", sizes[i]);
-    return load_fail(
+    return nn_load_fail(
         load,
         "a sample has the shape [%s], but model.input is [%u, %u, %u] (channels, height, width)",
         text, input.channels, input.height, input.width);

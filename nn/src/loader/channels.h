@@ -6,6 +6,6 @@
 
 /* Checks the shape of samples from an array against the model's input, and transposes images whose
  * channels come last. */
-int channels_arrange(const struct load *load, struct nn_dataset *data);
+int nn_channels_arrange(const struct load *load, struct nn_dataset *data);
 
 #endif

@@ -35,7 +35,7 @@ static bool is_image(const char *path)
            file_has_suffix(path, ".jpeg");
 }
 
-bool folder_accepts(const char *path)
+bool nn_folder_accepts(const char *path)
 {
     return is_directory(path) || is_image(path);
 }
@@ -56,7 +56,7 @@ static int add_file(struct listing *listing)
 
     if (!is_image(name) || (listing->load->source->answers != NN_UNLABELLED && !strchr(name, '/')))
         listing->skipped++;
-    else if (names_add(&listing->files, name) == NAMES_NONE)
+    else if (nn_names_add(&listing->files, name) == NAMES_NONE)
         return file_fail(listing->load->error, NN_EFORMAT, listing->path, "the name is not UTF-8");
     return NN_OK;
 }
@@ -92,7 +92,7 @@ static int visit(struct listing *listing, unsigned depth)
 static int open_image(struct image *image, struct listing *listing, const char *name)
 {
     snprintf(listing->path + listing->root_len, PATH_BYTES - listing->root_len, "%s", name);
-    return image_open(image, listing->path, listing->load->error);
+    return nn_image_open(image, listing->path, listing->load->error);
 }
 
 /* The mean size of some of the images, scaled down to what trains quickly. */
@@ -105,15 +105,16 @@ static int choose_shape(struct nn_shape *shape, struct listing *listing)
     shape->channels = 1;
     for (size_t i = 0; i < count; i++) {
         struct image image;
-        const int err = open_image(&image, listing, names_at(&listing->files, i * total / count));
+        const int err =
+            open_image(&image, listing, nn_names_at(&listing->files, i * total / count));
 
         if (err)
             return err;
         height += image.height / (double)count;
         width += image.width / (double)count;
-        if (image_has_color(&image))
+        if (nn_image_has_color(&image))
             shape->channels = 3;
-        image_close(&image);
+        nn_image_close(&image);
     }
     const double scale = fmin(1, CHOSEN_SIDE_MAX / fmax(height, width));
     shape->height = (uint32_t)fmax(1, round(height * scale));
@@ -125,8 +126,8 @@ static size_t add_class(struct names *classes, const char *file)
 {
     char name[CELL_TEXT_MAX];
 
-    return names_add(classes,
-                     cell_text((struct cell){.at = file, .len = strcspn(file, "/")}, name));
+    return nn_names_add(classes,
+                        nn_cell_text((struct cell){.at = file, .len = strcspn(file, "/")}, name));
 }
 
 static int take_labels(struct nn_dataset *data, const struct listing *listing)
@@ -137,24 +138,25 @@ static int take_labels(struct nn_dataset *data, const struct listing *listing)
     int err = NN_OK;
 
     for (size_t i = 0; !err && i < listing->files.count; i++)
-        err = add_class(&found, names_at(&listing->files, i)) == NAMES_NONE ? load_no_memory(load)
-                                                                            : NN_OK;
+        err = add_class(&found, nn_names_at(&listing->files, i)) == NAMES_NONE
+                  ? load_no_memory(load)
+                  : NN_OK;
     if (!err && load->fit && found.count < 2)
-        err = load_fail(load,
-                        "has images in only one subfolder, '%s'; expected one subfolder per class",
-                        names_at(&found, 0));
-    if (!err && load->fit && names_find(&found, "train") != NAMES_NONE &&
-        (names_find(&found, "test") != NAMES_NONE || names_find(&found, "val") != NAMES_NONE))
-        err = load_fail(load, "its subfolders are splits, not classes; use the train subfolder");
+        err = nn_load_fail(
+            load, "has images in only one subfolder, '%s'; expected one subfolder per class",
+            nn_names_at(&found, 0));
+    if (!err && load->fit && nn_names_find(&found, "train") != NAMES_NONE &&
+        (nn_names_find(&found, "test") != NAMES_NONE || nn_names_find(&found, "val") != NAMES_NONE))
+        err = nn_load_fail(load, "its subfolders are splits, not classes; use the train subfolder");
     if (!err)
-        err = classes_map(&map, load, &found);
+        err = nn_classes_map(&map, load, &found);
     if (map.bad != NAMES_NONE)
-        load_fail(load, "the subfolder '%.60s' %s", names_at(&found, map.bad), map.problem);
+        nn_load_fail(load, "the subfolder '%.60s' %s", nn_names_at(&found, map.bad), map.problem);
     for (size_t id = 0; !err && id < data->count; id++)
         dataset_labels(data)[id] =
-            (uint32_t)map.classes[add_class(&found, names_at(&data->files, id))];
+            (uint32_t)map.classes[add_class(&found, nn_names_at(&data->files, id))];
     free(map.classes);
-    names_close(&found);
+    nn_names_close(&found);
     return err;
 }
 
@@ -169,11 +171,12 @@ static int allocate(struct nn_dataset *data, const struct listing *listing, stru
     data->inputs = (size_t)shape.channels * shape.height * shape.width;
     data->rank = 3;
     memcpy(data->shape, (size_t[]){shape.channels, shape.height, shape.width}, 3 * sizeof(size_t));
-    const int err = load_check_size(load, data);
+    const int err = nn_load_check_size(load, data);
     if (err)
         return err;
     for (size_t id = 0; id < data->count; id++) {
-        if (names_add(&data->files, names_at(&listing->files, id * total / data->count)) != id)
+        if (nn_names_add(&data->files, nn_names_at(&listing->files, id * total / data->count)) !=
+            id)
             return load_no_memory(load);
     }
     return dataset_take_memory(data) ? load_no_memory(load) : NN_OK;
@@ -187,18 +190,19 @@ static int read_images(struct nn_dataset *data, struct listing *listing)
     int err = NN_OK;
 
     if (listing->files.count == 0)
-        return load_fail(load, "has no PNG or JPEG files%s",
-                         labelled ? " in subfolders; expected one subfolder per class" : "");
+        return nn_load_fail(load, "has no PNG or JPEG files%s",
+                            labelled ? " in subfolders; expected one subfolder per class" : "");
     if (listing->skipped > 0)
-        note(load->notes, load->path, "skipped %zu file%s; only PNG and JPEG files%s are read",
-             listing->skipped, plural(listing->skipped), labelled ? " in class subfolders" : "");
+        nn_note(load->notes, load->path, "skipped %zu file%s; only PNG and JPEG files%s are read",
+                listing->skipped, plural(listing->skipped), labelled ? " in class subfolders" : "");
     if (shape.channels == 0)
         err = choose_shape(&shape, listing);
     else if (shape.channels != 1 && shape.channels != 3) {
-        return load_fail(load,
-                         "images need a model.input of [1, height, width] or [3, height, width], "
-                         "not [%u, %u, %u]",
-                         shape.channels, shape.height, shape.width);
+        return nn_load_fail(
+            load,
+            "images need a model.input of [1, height, width] or [3, height, width], "
+            "not [%u, %u, %u]",
+            shape.channels, shape.height, shape.width);
     }
     if (!err)
         err = allocate(data, listing, shape);
@@ -207,25 +211,25 @@ static int read_images(struct nn_dataset *data, struct listing *listing)
     for (size_t id = 0; !err && id < data->count; id++) {
         struct image image;
 
-        err = open_image(&image, listing, names_at(&data->files, id));
+        err = open_image(&image, listing, nn_names_at(&data->files, id));
         if (err)
             break;
-        if (image_resize(&image, shape, data->values + id * data->inputs))
+        if (nn_image_resize(&image, shape, data->values + id * data->inputs))
             err = load_no_memory(load);
-        image_close(&image);
+        nn_image_close(&image);
     }
     return err;
 }
 
-int folder_read(struct nn_dataset *data, const struct load *load)
+int nn_folder_read(struct nn_dataset *data, const struct load *load)
 {
     struct listing listing = {.load = load};
     const char *slash = strrchr(load->path, '/');
 
     if (load->source->answers == NN_TARGETS)
-        return load_fail(load, "an image folder has labels, not targets");
+        return nn_load_fail(load, "an image folder has labels, not targets");
     if (snprintf(listing.path, NN_PATH_MAX, "%s", load->path) >= NN_PATH_MAX)
-        return load_fail(load, "%s", strerror(ENAMETOOLONG));
+        return nn_load_fail(load, "%s", strerror(ENAMETOOLONG));
     if (is_directory(load->path))
         listing.root_len = strlen(load->path) + 1;
     else if (slash)
@@ -233,6 +237,6 @@ int folder_read(struct nn_dataset *data, const struct load *load)
     int err = visit(&listing, 0);
     if (!err)
         err = read_images(data, &listing);
-    names_close(&listing.files);
+    nn_names_close(&listing.files);
     return err;
 }

@@ -7,10 +7,10 @@
 #include "../data/load.h"
 
 /* Is it a directory, or a single image? */
-bool folder_accepts(const char *path);
+bool nn_folder_accepts(const char *path);
 
 /* Fills an empty dataset with the images in the byte order of their paths, resized to the model's
  * input.  Without a model, a small shape that suits the images is chosen. */
-int folder_read(struct nn_dataset *data, const struct load *load);
+int nn_folder_read(struct nn_dataset *data, const struct load *load);
 
 #endif

@@ -17,7 +17,7 @@ enum nn_format nn_data_format(const char *path)
 {
     uint8_t magic[4];
 
-    if (folder_accepts(path))
+    if (nn_folder_accepts(path))
         return NN_FOLDER;
     if (!file_peek(path, magic, sizeof magic))
         return NN_TABLE;
@@ -29,7 +29,7 @@ enum nn_format nn_data_format(const char *path)
 
 bool nn_data_has_test(const char *path)
 {
-    return npz_has_test(path);
+    return nn_npz_has_test(path);
 }
 
 static int load_array(struct source *array, const struct load *load, bool answers)
@@ -39,11 +39,11 @@ static int load_array(struct source *array, const struct load *load, bool answer
     char name[CELL_TEXT_MAX];
     struct cell item;
 
-    if (!npz_is_archive(array->path))
+    if (!nn_npz_is_archive(array->path))
         return file_load_path(&array->contents, array->path, load->error);
-    if (cell_next(&list, &item) && (!answers || cell_next(&list, &item)) && item.len > 0)
-        request.name = cell_text(item, name);
-    return npz_load(&array->contents, array->path, &request, load->notes, load->error);
+    if (nn_cell_next(&list, &item) && (!answers || nn_cell_next(&list, &item)) && item.len > 0)
+        request.name = nn_cell_text(item, name);
+    return nn_npz_load(&array->contents, array->path, &request, load->notes, load->error);
 }
 
 static int read_arrays(struct nn_dataset *data, const struct load *load)
@@ -54,29 +54,29 @@ static int read_arrays(struct nn_dataset *data, const struct load *load)
 
     if (!err && load->source->answers != NN_UNLABELLED) {
         answers.path = other && *other ? other : load->path;
-        if (answers.path == other || npz_is_archive(answers.path))
+        if (answers.path == other || nn_npz_is_archive(answers.path))
             err = load_array(&answers, load, true);
         else
-            err = load_fail(load, "holds one array; the labels or targets need a second file");
+            err = nn_load_fail(load, "holds one array; the labels or targets need a second file");
     }
     if (!err)
-        err = source_read(data, load, &samples, &answers);
+        err = nn_source_read(data, load, &samples, &answers);
     file_unload(&samples.contents);
     file_unload(&answers.contents);
-    return err ? err : channels_arrange(load, data);
+    return err ? err : nn_channels_arrange(load, data);
 }
 
 static int read_source(struct nn_dataset *data, const struct load *load)
 {
     switch (load->source->format) {
     case NN_TABLE:
-        return encode_table(data, load);
+        return nn_encode_table(data, load);
     case NN_ARRAYS:
         return read_arrays(data, load);
     case NN_FOLDER:
         break;
     }
-    return folder_read(data, load);
+    return nn_folder_read(data, load);
 }
 
 /* A class of one sample is usually a typing error, or a header that was read as data. */
@@ -98,16 +98,16 @@ static int warn_of_labels(const struct load *load, const struct nn_dataset *data
         rare++;
     free(counts);
     if (!varies)
-        note_warning(load->notes, load->path, "every training sample has the same label");
+        nn_note_warning(load->notes, load->path, "every training sample has the same label");
     if (rare < classes->count)
-        note_warning(load->notes, load->path, "class '%s' has only one sample",
-                     names_at(classes, rare));
+        nn_note_warning(load->notes, load->path, "class '%s' has only one sample",
+                        nn_names_at(classes, rare));
     return NN_OK;
 }
 
 static int finish(const struct load *load, struct nn_dataset *data)
 {
-    const int err = scaling_apply(load, data);
+    const int err = nn_scaling_apply(load, data);
 
     if (err || !load->options->binary || load->source->answers != NN_LABELS)
         return err;
@@ -128,19 +128,19 @@ static int run_stages(struct nn_data *data, const struct load *load)
     if (!err && load->fit && load->source->answers == NN_LABELS)
         err = warn_of_labels(load, data->samples);
     if (!err && data->held_out)
-        err = split_samples(load, data->samples, data->held_out);
+        err = nn_split_samples(load, data->samples, data->held_out);
     if (err)
         return err;
     if (load->fit) {
         load->fit->inputs = data->samples->inputs;
         load->fit->bytes = bytes;
         load->fit->split = load->options->split;
-        err = scaling_fit(load, data->samples);
+        err = nn_scaling_fit(load, data->samples);
     } else if (load->schema->inputs > 0 && load->schema->bytes != bytes) {
-        note_warning(load->notes, load->path,
-                     "holds %s, but the training data held %s; check that the ranges match (see "
-                     "data.normalize.scale)",
-                     bytes ? "bytes" : "floats", bytes ? "floats" : "bytes");
+        nn_note_warning(load->notes, load->path,
+                        "holds %s, but the training data held %s; check that the ranges match (see "
+                        "data.normalize.scale)",
+                        bytes ? "bytes" : "floats", bytes ? "floats" : "bytes");
     }
     if (!err)
         err = finish(load, data->samples);
@@ -171,7 +171,7 @@ int nn_data_fit(struct nn_data *out, const struct nn_source *source,
                 const struct nn_data_options *options, struct nn_notes *notes,
                 struct nn_error *error)
 {
-    struct load load = load_plain(source, options, error);
+    struct load load = nn_load_plain(source, options, error);
 
     load.notes = notes;
     load.schema = load.fit = calloc(1, sizeof *load.fit);
@@ -182,7 +182,7 @@ int nn_data_load(struct nn_data *out, const struct nn_schema *schema,
                  const struct nn_source *source, const struct nn_data_options *options,
                  struct nn_notes *notes, struct nn_error *error)
 {
-    struct load load = load_plain(source, options, error);
+    struct load load = nn_load_plain(source, options, error);
 
     load.notes = notes;
     if (schema)

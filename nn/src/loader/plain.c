@@ -13,7 +13,7 @@ static int read_arrays(struct nn_dataset *data, const struct load *load)
     if (!err && answers.path)
         err = file_load_path(&answers.contents, answers.path, load->error);
     if (!err)
-        err = source_read(data, load, &samples, &answers);
+        err = nn_source_read(data, load, &samples, &answers);
     file_unload(&samples.contents);
     file_unload(&answers.contents);
     return err;
@@ -23,7 +23,7 @@ static int read_plain(struct nn_dataset **out, const struct nn_source *source, u
                       struct nn_error *error)
 {
     const struct nn_data_options options = {.outputs = outputs};
-    const struct load load = load_plain(source, &options, error);
+    const struct load load = nn_load_plain(source, &options, error);
 
     if (outputs == 0 && (source->columns || source->answers_path))
         return file_fail(error, NN_EINVAL, source->path,
@@ -32,7 +32,7 @@ static int read_plain(struct nn_dataset **out, const struct nn_source *source, u
     if (!data)
         return load_no_memory(&load);
     const int err =
-        source->format == NN_TABLE ? encode_table(data, &load) : read_arrays(data, &load);
+        source->format == NN_TABLE ? nn_encode_table(data, &load) : read_arrays(data, &load);
     if (err)
         nn_dataset_free(data);
     else
@@ -91,12 +91,12 @@ static int read_matrix_table(struct nn_operand *out, const char *path, struct nn
 {
     const struct nn_source source = {.format = NN_TABLE, .path = path};
     const struct nn_data_options options = {.outputs = 0};
-    struct load load = load_plain(&source, &options, error);
+    struct load load = nn_load_plain(&source, &options, error);
     struct nn_dataset *data = dataset_new();
 
     load.is_matrix = true;
     load.notes = notes;
-    int err = data ? encode_table(data, &load) : load_no_memory(&load);
+    int err = data ? nn_encode_table(data, &load) : load_no_memory(&load);
     float *values = err ? NULL : nn_floats(data->count * data->inputs);
     if (values) {
         memcpy(values, data->values, data->count * data->inputs * sizeof *values);

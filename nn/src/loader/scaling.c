@@ -84,10 +84,10 @@ static void warn_of_scales(const struct load *load, const struct scaling *scalin
         }
     }
     if (largest > SCALES_APART * smallest && largest > 1) {
-        note_warning(load->notes, load->path,
-                     "the columns have very different scales (%.3g to %.3g), which can prevent "
-                     "learning; set data.standardize to true",
-                     smallest, largest);
+        nn_note_warning(load->notes, load->path,
+                        "the columns have very different scales (%.3g to %.3g), which can prevent "
+                        "learning; set data.standardize to true",
+                        smallest, largest);
     }
 }
 
@@ -120,7 +120,7 @@ static int fit_features(const struct load *load, struct nn_dataset *data)
     const struct nn_data_options *options = load->options;
     const bool is_table = load->source->format == NN_TABLE;
     const size_t groups =
-        is_table || load_inputs(load) == 0 ? data->inputs : options->input.channels;
+        is_table || nn_load_inputs(load) == 0 ? data->inputs : options->input.channels;
     struct scaling *features = &load->fit->features;
 
     if (!is_table && !options->standardize_features)
@@ -140,7 +140,7 @@ static int fit_features(const struct load *load, struct nn_dataset *data)
     return NN_OK;
 }
 
-int scaling_fit(const struct load *load, struct nn_dataset *data)
+int nn_scaling_fit(const struct load *load, struct nn_dataset *data)
 {
     int err = fit_features(load, data);
 
@@ -164,7 +164,7 @@ static int transform(const struct load *load, const struct scaling *scaling, flo
 {
     const size_t span = width / scaling->count;
 
-    if (!schema_standardizes(scaling) && nn_all_finite(values, rows * width))
+    if (!nn_schema_standardizes(scaling) && nn_all_finite(values, rows * width))
         return NN_OK;
     for (size_t row = 0; row < rows; row++, values += width) {
         for (size_t i = 0; i < scaling->count; i++) {
@@ -172,26 +172,26 @@ static int transform(const struct load *load, const struct scaling *scaling, flo
                 values[k] = transformed(values[k], &scaling->moments[i]);
         }
         if (!nn_all_finite(values, width))
-            return load_fail(load, "sample %zu is outside the float32 range after standardization",
-                             row);
+            return nn_load_fail(
+                load, "sample %zu is outside the float32 range after standardization", row);
     }
     return NN_OK;
 }
 
-int scaling_apply(const struct load *load, struct nn_dataset *data)
+int nn_scaling_apply(const struct load *load, struct nn_dataset *data)
 {
     const struct nn_schema *schema = load->schema;
     const bool scales_targets = schema->targets.count > 0 && data->targets > 0;
     int err = NN_OK;
 
     if (schema->inputs > 0 && schema->inputs != data->inputs)
-        return load_fail(load, "a sample has %zu values, but the training data had %zu",
-                         data->inputs, schema->inputs);
+        return nn_load_fail(load, "a sample has %zu values, but the training data had %zu",
+                            data->inputs, schema->inputs);
     if (scales_targets && schema->targets.count != data->targets)
-        return load_fail(load, "a sample has %u targets, but the training data had %zu",
-                         data->targets, schema->targets.count);
+        return nn_load_fail(load, "a sample has %u targets, but the training data had %zu",
+                            data->targets, schema->targets.count);
     if (load->source->format == NN_TABLE ? schema->features.count > 0
-                                         : schema_standardizes(&schema->features)) {
+                                         : nn_schema_standardizes(&schema->features)) {
         if (dataset_make_writable(data, NN_F32))
             return load_no_memory(load);
         err = transform(load, &schema->features, dataset_floats(data), (size_t)data->count,

@@ -7,9 +7,9 @@
 #include "../data/load.h"
 
 /* Fits the schema's statistics to the training samples. */
-int scaling_fit(const struct load *load, struct nn_dataset *data);
+int nn_scaling_fit(const struct load *load, struct nn_dataset *data);
 
 /* Replaces missing values with the schema's means and standardizes, in place. */
-int scaling_apply(const struct load *load, struct nn_dataset *data);
+int nn_scaling_apply(const struct load *load, struct nn_dataset *data);
 
 #endif

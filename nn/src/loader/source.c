@@ -26,15 +26,16 @@ static int check_shapes(const struct load *load, const struct source *samples,
     const size_t each = array_rest(y);
 
     if (array_is_text(x) || (targets && array_is_text(y)))
-        return load_fail(load, "the %s are strings; expected numbers",
-                         array_is_text(x) ? "samples" : name);
+        return nn_load_fail(load, "the %s are strings; expected numbers",
+                            array_is_text(x) ? "samples" : name);
     if (!answers->path)
         return NN_OK;
-    if ((x->rank < 2 && load_inputs(load) != 1 &&
-         (load_inputs(load) > 0 || !load->fit || each > 1)) ||
+    if ((x->rank < 2 && nn_load_inputs(load) != 1 &&
+         (nn_load_inputs(load) > 0 || !load->fit || each > 1)) ||
         (!targets && each != 1 && (y->rank > 2 || array_is_text(y))))
-        return load_fail(load, "the samples have %u dimensions and the %s %u: were they swapped?",
-                         x->rank, name, y->rank);
+        return nn_load_fail(load,
+                            "the samples have %u dimensions and the %s %u: were they swapped?",
+                            x->rank, name, y->rank);
     if (targets && ((outputs > 0 && each != outputs) || y->rank > 2 || each > UINT32_MAX)) {
         return file_fail(load->error, NN_EFORMAT, answers->path,
                          "%zu targets per sample in %u dimensions; expected the shape (samples, "
@@ -42,8 +43,8 @@ static int check_shapes(const struct load *load, const struct source *samples,
                          each, y->rank, outputs);
     }
     if (x->shape[0] != y->shape[0])
-        return load_fail(load, "%zu samples, but %zu %s in %s", x->shape[0], y->shape[0], name,
-                         answers->path);
+        return nn_load_fail(load, "%zu samples, but %zu %s in %s", x->shape[0], y->shape[0], name,
+                            answers->path);
     return NN_OK;
 }
 
@@ -72,8 +73,8 @@ static int check_finite(const struct nn_dataset *data, const struct load *load)
     for (size_t i = 0; data->element == NN_F32 && i < count; i++) {
         memcpy(&value, data->values + i * sizeof value, sizeof value);
         if (!isfinite(value))
-            return load_fail(load, "value %zu of sample %zu is %g", i % data->inputs,
-                             i / data->inputs, (double)value);
+            return nn_load_fail(load, "value %zu of sample %zu is %g", i % data->inputs,
+                                i / data->inputs, (double)value);
     }
     return NN_OK;
 }
@@ -98,8 +99,8 @@ static int take_targets(struct nn_dataset *data, const struct load *load,
 
             *to = (float)value;
             if (!isfinite(*to))
-                return load_fail(load, "target %u of sample %zu is %g%s", i, id, value,
-                                 isfinite(value) ? ", outside the float32 range" : "");
+                return nn_load_fail(load, "target %u of sample %zu is %g%s", i, id, value,
+                                    isfinite(value) ? ", outside the float32 range" : "");
         }
     }
     return NN_OK;
@@ -135,21 +136,22 @@ static int label_text(const struct load *load, const struct source *answers, siz
                                : array->swapped   ? "UTF-32BE"
                                                   : "UTF-32LE";
 
-        if (!encoding_convert(encoding, answers->contents.at + array->at + id * array->item,
-                              array->item, out, &len))
-            return load_fail(load, "the label of sample %zu is not valid Unicode", id);
+        if (!nn_encoding_convert(encoding, answers->contents.at + array->at + id * array->item,
+                                 array->item, out, &len))
+            return nn_load_fail(load, "the label of sample %zu is not valid Unicode", id);
         out[len] = '\0';
         return NN_OK;
     }
     const double label = label_at(answers, id);
     if (isnan(label) && array_rest(array) > 1) {
-        return load_fail(load,
-                         "row %zu of the labels is not one-hot; use targets for other values, and "
-                         "check that samples and labels were not swapped",
-                         id);
+        return nn_load_fail(
+            load,
+            "row %zu of the labels is not one-hot; use targets for other values, and "
+            "check that samples and labels were not swapped",
+            id);
     }
     if (!isfinite(label))
-        return load_fail(load, "label %g of sample %zu is not finite", label, id);
+        return nn_load_fail(load, "label %g of sample %zu is not finite", label, id);
     snprintf(out, CELL_TEXT_MAX, "%.16g", label);
     return NN_OK;
 }
@@ -163,7 +165,7 @@ static bool take_indices(struct nn_dataset *data, const struct load *load,
     for (size_t id = 0; id < data->count; id++) {
         const double label = label_at(answers, id);
 
-        if (!classes_is_index(load, label))
+        if (!nn_classes_is_index(load, label))
             return false;
         dataset_labels(data)[id] = (uint32_t)label;
     }
@@ -183,29 +185,29 @@ static int take_labels(struct nn_dataset *data, const struct load *load,
         return NN_OK;
     for (size_t id = 0; !err && id < data->count && found.count <= NN_CLASSES_MAX; id++) {
         err = label_text(load, answers, id, text);
-        const size_t code = err ? 0 : names_add(&found, text);
+        const size_t code = err ? 0 : nn_names_add(&found, text);
 
         labels[id] = (uint32_t)code;
         if (code == NAMES_NONE)
             err = load_no_memory(load);
     }
     if (!err)
-        err = classes_map(&map, load, &found);
+        err = nn_classes_map(&map, load, &found);
     for (size_t id = 0; id < data->count; id++) {
         if (labels[id] == map.bad) {
-            load_fail(load, "label %.40s of sample %zu %s", names_at(&found, map.bad), id,
-                      map.problem);
+            nn_load_fail(load, "label %.40s of sample %zu %s", nn_names_at(&found, map.bad), id,
+                         map.problem);
             break;
         }
         labels[id] = err ? 0 : (uint32_t)map.classes[labels[id]];
     }
     free(map.classes);
-    names_close(&found);
+    nn_names_close(&found);
     return err;
 }
 
-int source_read(struct nn_dataset *data, const struct load *load, struct source *samples,
-                struct source *answers)
+int nn_source_read(struct nn_dataset *data, const struct load *load, struct source *samples,
+                   struct source *answers)
 {
     const struct array *array = &samples->array;
     const uint64_t limit = load->source->limit;

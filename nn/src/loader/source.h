@@ -13,7 +13,7 @@ struct source {
 };
 
 /* Fills an empty dataset, which may take over samples->contents. */
-int source_read(struct nn_dataset *data, const struct load *load, struct source *samples,
-                struct source *answers);
+int nn_source_read(struct nn_dataset *data, const struct load *load, struct source *samples,
+                   struct source *answers);
 
 #endif

@@ -65,11 +65,11 @@ static int move(struct nn_dataset *data, struct nn_dataset *held_out, const bool
         memmove(to->answers + to->count * answer_len, data->answers + id * answer_len, answer_len);
         to->count++;
     }
-    names_close(&data->files);
+    nn_names_close(&data->files);
     return NN_OK;
 }
 
-int split_samples(const struct load *load, struct nn_dataset *data, struct nn_dataset *held_out)
+int nn_split_samples(const struct load *load, struct nn_dataset *data, struct nn_dataset *held_out)
 {
     const struct nn_split split = load->options->split;
     bool *held = calloc((size_t)data->count, sizeof *held);
@@ -81,10 +81,10 @@ int split_samples(const struct load *load, struct nn_dataset *data, struct nn_da
     if (err)
         return load_no_memory(load);
     if (held_out->count == 0)
-        return load_fail(
+        return nn_load_fail(
             load, "has too few samples (%" PRIu64 "), or too few per class, to hold out %g of them",
             data->count, split.fraction);
-    note(load->notes, load->path, "%" PRIu64 " samples for training, %" PRIu64 " held out",
-         data->count, held_out->count);
+    nn_note(load->notes, load->path, "%" PRIu64 " samples for training, %" PRIu64 " held out",
+            data->count, held_out->count);
     return NN_OK;
 }

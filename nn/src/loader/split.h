@@ -6,6 +6,6 @@
 
 /* Moves a seeded random share of each class from `data` to the empty dataset `held_out`.  Both keep
  * the file's order, and every class keeps at least one training sample. */
-int split_samples(const struct load *load, struct nn_dataset *data, struct nn_dataset *held_out);
+int nn_split_samples(const struct load *load, struct nn_dataset *data, struct nn_dataset *held_out);
 
 #endif

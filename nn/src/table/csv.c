@@ -113,20 +113,20 @@ static bool at_comment(const struct csv *csv)
     return csv->end - csv->at >= 2 && memcmp(csv->at, "# ", 2) == 0;
 }
 
-bool csv_next(struct csv *csv, struct record *record)
+bool nn_csv_next(struct csv *csv, struct record *record)
 {
     record->fault = NULL;
     while (csv->at < csv->end) {
         if (at_comment(csv)) {
             csv->comment = csv->at + 2;
             csv->comments++;
-            csv_skip_line(csv);
+            nn_csv_skip_line(csv);
             continue;
         }
         record->fault = take_record(csv, record);
         if (record->fault)
             return false;
-        csv_skip_line(csv);
+        nn_csv_skip_line(csv);
         if (record->used > 0)
             return true;
         csv->empty_rows += record->count > 1 || record->cells[0].quoted;
@@ -134,7 +134,7 @@ bool csv_next(struct csv *csv, struct record *record)
     return false;
 }
 
-void csv_skip_line(struct csv *csv)
+void nn_csv_skip_line(struct csv *csv)
 {
     while (!at_line_end(csv))
         csv->at++;
@@ -143,17 +143,17 @@ void csv_skip_line(struct csv *csv)
     csv->line++;
 }
 
-void record_close(struct record *record)
+void nn_record_close(struct record *record)
 {
     free(record->cells);
     *record = (struct record){.count = 0};
 }
 
-size_t record_numbers(const struct record *record)
+size_t nn_record_numbers(const struct record *record)
 {
     size_t count = 0;
 
     for (size_t i = 0; i < record->used; i++)
-        count += cell_is_number(record->cells[i]);
+        count += nn_cell_is_number(record->cells[i]);
     return count;
 }

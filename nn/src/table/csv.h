@@ -29,12 +29,12 @@ struct record {
 };
 
 /* Reads the next record that is neither blank nor a comment.  false: the end, or record->fault. */
-bool csv_next(struct csv *csv, struct record *record);
-void csv_skip_line(struct csv *csv);
+bool nn_csv_next(struct csv *csv, struct record *record);
+void nn_csv_skip_line(struct csv *csv);
 
-void record_close(struct record *record);
+void nn_record_close(struct record *record);
 
 /* How many of its cells are numbers. */
-size_t record_numbers(const struct record *record);
+size_t nn_record_numbers(const struct record *record);
 
 #endif

@@ -15,7 +15,7 @@ static bool has_other_separator(const struct record *record)
     for (size_t i = 0; i < record->used; i++) {
         const struct cell cell = record->cells[i];
 
-        if (!cell.quoted && !cell_is_number(cell) &&
+        if (!cell.quoted && !nn_cell_is_number(cell) &&
             (memchr(cell.at, ',', cell.len) || memchr(cell.at, ';', cell.len)))
             return true;
     }
@@ -29,11 +29,12 @@ static struct fit try_separator(struct csv csv, struct record *record)
     size_t rows = 0, cells = 0, numbers = 0, suspect = 0, most = 0, mode = 0;
     struct fit fit = {.width = 0};
 
-    while (rows < DIALECT_SAMPLE_ROWS && cells < DIALECT_SAMPLE_CELLS && csv_next(&csv, record)) {
+    while (rows < DIALECT_SAMPLE_ROWS && cells < DIALECT_SAMPLE_CELLS &&
+           nn_csv_next(&csv, record)) {
         counts[rows] = record->count;
         used[rows++] = record->used;
         cells += record->used;
-        numbers += record_numbers(record);
+        numbers += nn_record_numbers(record);
         suspect += csv.separator == ' ' && has_other_separator(record);
     }
     for (size_t i = 0; i < rows; i++) {
@@ -80,17 +81,17 @@ static void take_sep_line(struct csv *csv)
 {
     const char *at = csv->at + (csv->at < csv->end && *csv->at == '"');
 
-    if (csv->end - at < 5 || !cell_is_in((struct cell){.at = at, .len = 4}, "sep=") ||
+    if (csv->end - at < 5 || !nn_cell_is_in((struct cell){.at = at, .len = 4}, "sep=") ||
         !strchr("\t;,|: ", at[4]))
         return;
     if (!csv->separator)
         csv->separator = at[4];
-    csv_skip_line(csv);
+    nn_csv_skip_line(csv);
 }
 
 static bool may_be_title(const struct csv *csv, const struct record *record, size_t width)
 {
-    if (width < 2 || cell_is_number(record->cells[0]))
+    if (width < 2 || nn_cell_is_number(record->cells[0]))
         return false;
     if (csv->separator == ' ')
         return record->count != width;
@@ -104,24 +105,24 @@ static void skip_titles(const struct load *load, struct csv *csv, size_t width,
     struct csv next = *csv, start = *csv;
     bool single = true;
 
-    for (unsigned titles = 0; titles <= TITLES_MAX && csv_next(&next, record); titles++) {
+    for (unsigned titles = 0; titles <= TITLES_MAX && nn_csv_next(&next, record); titles++) {
         if (may_be_title(csv, record, width)) {
-            single = single &&
-                     (record->count == 1 || (csv->separator == ' ' && record_numbers(record) == 0));
+            single = single && (record->count == 1 ||
+                                (csv->separator == ' ' && nn_record_numbers(record) == 0));
             start = next;
             continue;
         }
-        if (titles > 0 && (single || record_numbers(record) == 0)) {
-            note(load->notes, load->path,
-                 "skipped %u title line%s; the table starts at line %" PRIu64, titles,
-                 plural(titles), record->line);
+        if (titles > 0 && (single || nn_record_numbers(record) == 0)) {
+            nn_note(load->notes, load->path,
+                    "skipped %u title line%s; the table starts at line %" PRIu64, titles,
+                    plural(titles), record->line);
             *csv = start;
         }
         return;
     }
 }
 
-struct csv dialect_detect(const struct load *load, const struct file_bytes *text, size_t *width)
+struct csv nn_dialect_detect(const struct load *load, const struct file_bytes *text, size_t *width)
 {
     const struct nn_csv *options = &load->options->csv;
     struct csv csv = {.at = (const char *)text->at,
@@ -134,13 +135,13 @@ struct csv dialect_detect(const struct load *load, const struct file_bytes *text
         csv.at += 3;
     csv.end -= csv.at < csv.end && csv.end[-1] == '\x1a'; /* DOS end-of-file mark */
     for (uint32_t i = 0; i < options->skip_lines && csv.at < csv.end; i++)
-        csv_skip_line(&csv);
+        nn_csv_skip_line(&csv);
     take_sep_line(&csv);
     if (!csv.separator)
         csv.separator = detect_separator(csv, &record);
     *width = try_separator(csv, &record).width;
     if (options->skip_lines == 0)
         skip_titles(load, &csv, *width, &record);
-    record_close(&record);
+    nn_record_close(&record);
     return csv;
 }

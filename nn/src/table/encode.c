@@ -38,17 +38,18 @@ static int check_cells(const struct frame *frame, size_t idx)
         return NN_OK;
     if (column->missing > 0 &&
         (load->options->refuse_missing || (!load->fit && load->schema->features.count == 0)))
-        return frame_fail(frame, column->first_missing, idx, "is a missing value");
+        return nn_frame_fail(frame, column->first_missing, idx, "is a missing value");
     if (column->overflowed) {
-        return load_fail(load,
-                         "column '%.60s' has more than %d distinct values, which is the limit; to "
-                         "predict a number, use target instead of label",
-                         frame_name(frame, idx), NN_CLASSES_MAX);
+        return nn_load_fail(
+            load,
+            "column '%.60s' has more than %d distinct values, which is the limit; to "
+            "predict a number, use target instead of label",
+            nn_frame_name(frame, idx), NN_CLASSES_MAX);
     }
     if (column->type == COLUMN_TEXT) {
-        if (load->fit && column->is_answer && frame_has_typos(column) && column->texts == 1)
-            return frame_fail(frame, column->first_text, idx,
-                              "is not a number, unlike the other labels");
+        if (load->fit && column->is_answer && nn_frame_has_typos(column) && column->texts == 1)
+            return nn_frame_fail(frame, column->first_text, idx,
+                                 "is not a number, unlike the other labels");
         return NN_OK;
     }
     if (column->malformed > 0 && column->malformed == column->texts)
@@ -60,9 +61,9 @@ static int check_cells(const struct frame *frame, size_t idx)
         problem = "is not a number; correct it, or see data.csv.missing, data.columns.categorical "
                   "and data.columns.drop";
     if (column->texts > 0)
-        return frame_fail(frame, column->first_text, idx, problem);
+        return nn_frame_fail(frame, column->first_text, idx, problem);
     if (column->booleans > 0 && !is_binary(frame, idx))
-        return frame_fail(frame, column->first_boolean, idx, problem);
+        return nn_frame_fail(frame, column->first_boolean, idx, problem);
     return NN_OK;
 }
 
@@ -82,32 +83,34 @@ static int check_answer_varies(const struct frame *frame, size_t idx)
         first = isnan(first) ? value : first;
     }
     if (isnan(first))
-        return load_fail(load, "the %s column '%.60s' is empty", key, frame_name(frame, idx));
-    const size_t likely = profile_likely_answer(frame);
+        return nn_load_fail(load, "the %s column '%.60s' is empty", key, nn_frame_name(frame, idx));
+    const size_t likely = nn_profile_likely_answer(frame);
     if (likely == NAMES_NONE) {
-        return load_fail(load,
-                         "the %s column '%.60s' has the same value in every row; set data.train.%s "
-                         "to a different column",
-                         key, frame_name(frame, idx), key);
+        return nn_load_fail(
+            load,
+            "the %s column '%.60s' has the same value in every row; set data.train.%s "
+            "to a different column",
+            key, nn_frame_name(frame, idx), key);
     }
-    return load_fail(load,
-                     "the %s column '%.60s' has the same value in every row; did you mean '%.60s'? "
-                     "Set data.train.%s",
-                     key, frame_name(frame, idx), frame_name(frame, likely), key);
+    return nn_load_fail(
+        load,
+        "the %s column '%.60s' has the same value in every row; did you mean '%.60s'? "
+        "Set data.train.%s",
+        key, nn_frame_name(frame, idx), nn_frame_name(frame, likely), key);
 }
 
 /* Catches a wrong default even where the last column is not quite constant. */
 static void check_default_label(const struct frame *frame)
 {
     const struct load *load = frame->load;
-    const size_t idx = names_find(&frame->header.names, "label");
+    const size_t idx = nn_names_find(&frame->header.names, "label");
 
     if (strcmp(load->source->columns, "last") == 0 && idx != NAMES_NONE &&
         !frame->columns[idx].is_answer && frame->columns[idx].type != COLUMN_SKIPPED) {
-        note_warning(load->notes, load->path,
-                     "the model learns the last column, and column '%s' is a feature; check "
-                     "data.train.label",
-                     frame_name(frame, idx));
+        nn_note_warning(load->notes, load->path,
+                        "the model learns the last column, and column '%s' is a feature; check "
+                        "data.train.label",
+                        nn_frame_name(frame, idx));
     }
 }
 
@@ -132,14 +135,14 @@ static int recode_labels(struct frame *frame, size_t idx)
 {
     struct class_map map;
     size_t row = 0;
-    int err = classes_map(&map, frame->load, &frame->columns[idx].values);
+    int err = nn_classes_map(&map, frame->load, &frame->columns[idx].values);
 
     if (!err)
         recode(frame, idx, map.classes);
     if (err && map.bad != NAMES_NONE) {
         while (*cell_at(frame, row, idx) != (float)map.bad)
             row++;
-        err = frame_fail(frame, row, idx, map.problem);
+        err = nn_frame_fail(frame, row, idx, map.problem);
     }
     free(map.classes);
     return err;
@@ -160,9 +163,9 @@ static void warn_of_rare_category(const struct frame *frame, size_t idx)
     }
     for (size_t i = 0; i < FEW; i++) {
         if (counts[i] == 1) {
-            note_warning(frame->load->notes, frame->load->path,
-                         "'%s' occurs only once in column '%s'; check its spelling",
-                         names_at(values, i), frame_name(frame, idx));
+            nn_note_warning(frame->load->notes, frame->load->path,
+                            "'%s' occurs only once in column '%s'; check its spelling",
+                            nn_names_at(values, i), nn_frame_name(frame, idx));
             return;
         }
     }
@@ -178,21 +181,21 @@ static int recode_categories(struct frame *frame, const struct feature *feature)
     if (!map)
         return load_no_memory(load);
     for (size_t i = values->count; i-- > 0;) {
-        map[i] = names_find(feature->categories, names_at(values, i));
-        example = map[i] == NAMES_NONE ? names_at(values, i) : example;
+        map[i] = nn_names_find(feature->categories, nn_names_at(values, i));
+        example = map[i] == NAMES_NONE ? nn_names_at(values, i) : example;
     }
     if (load->fit)
         warn_of_rare_category(frame, feature->column);
     const uint64_t unknown = recode(frame, feature->column, map);
     free(map);
     if (unknown > 0 && load->options->refuse_missing)
-        return load_fail(load, "'%.60s' in column '%.60s' was not seen in training", example,
-                         frame_name(frame, feature->column));
+        return nn_load_fail(load, "'%.60s' in column '%.60s' was not seen in training", example,
+                            nn_frame_name(frame, feature->column));
     if (unknown > 0) {
-        note_warning(load->notes, load->path,
-                     "column '%s' has %" PRIu64
-                     " value%s not seen in training, such as '%s'; treated as missing",
-                     frame_name(frame, feature->column), unknown, plural(unknown), example);
+        nn_note_warning(load->notes, load->path,
+                        "column '%s' has %" PRIu64
+                        " value%s not seen in training, such as '%s'; treated as missing",
+                        nn_frame_name(frame, feature->column), unknown, plural(unknown), example);
     }
     return NN_OK;
 }
@@ -206,24 +209,25 @@ static void summarize(const struct frame *frame, const struct selection *selecti
 
     for (size_t i = 0; i < selection->feature_count; i++) {
         const struct feature *feature = &selection->features[i];
-        const char *name = frame_name(frame, feature->column);
+        const char *name = nn_frame_name(frame, feature->column);
         const uint64_t count = frame->columns[feature->column].missing;
 
         missing += count;
         if (count > 0 && snprintf(text, sizeof text, "%s (%" PRIu64 ")", name, count) > 0)
-            names_add(&gaps, text);
+            nn_names_add(&gaps, text);
         if (feature->categories &&
             snprintf(text, sizeof text, "%s (%zu)", name, feature->categories->count) > 0)
-            names_add(&categorical, text);
+            nn_names_add(&categorical, text);
     }
     if (load->fit && categorical.count > 0)
-        note(load->notes, load->path, "categorical columns: %s", names_show(&categorical, text));
+        nn_note(load->notes, load->path, "categorical columns: %s",
+                nn_names_show(&categorical, text));
     if (missing > 0)
-        note(load->notes, load->path,
-             "imputed %" PRIu64 " missing value%s with the training mean: %s", missing,
-             plural(missing), names_show(&gaps, text));
-    names_close(&gaps);
-    names_close(&categorical);
+        nn_note(load->notes, load->path,
+                "imputed %" PRIu64 " missing value%s with the training mean: %s", missing,
+                plural(missing), nn_names_show(&gaps, text));
+    nn_names_close(&gaps);
+    nn_names_close(&categorical);
 }
 
 static void encode_row(const struct selection *selection, const float *row, float *to)
@@ -265,7 +269,7 @@ static int encode_rows(struct nn_dataset *data, struct frame *frame,
 
     assert(frame->width > 0);
     data->count = frame->rows;
-    int err = in_place ? NN_OK : load_check_size(load, data);
+    int err = in_place ? NN_OK : nn_load_check_size(load, data);
     if (err)
         return err;
     err = in_place ? dataset_take_answers(data) : dataset_take_memory(data);
@@ -285,34 +289,35 @@ static int encode_rows(struct nn_dataset *data, struct frame *frame,
     free(row);
     const uint64_t skipped = frame->rows - data->count;
     if (skipped > 0)
-        note_warning(load->notes, load->path, "skipped %" PRIu64 " row%s without a label or target",
-                     skipped, plural(skipped));
-    return data->count > 0 ? NN_OK : load_fail(load, "no row has a label or target");
+        nn_note_warning(load->notes, load->path,
+                        "skipped %" PRIu64 " row%s without a label or target", skipped,
+                        plural(skipped));
+    return data->count > 0 ? NN_OK : nn_load_fail(load, "no row has a label or target");
 }
 
 static int check_width(const struct nn_dataset *data, const struct frame *frame,
                        const struct selection *selection)
 {
     const struct load *load = frame->load;
-    const size_t wanted = load_inputs(load);
+    const size_t wanted = nn_load_inputs(load);
 
     if (data->inputs == 0)
-        return load_fail(load, "no feature columns are left");
+        return nn_load_fail(load, "no feature columns are left");
     if (wanted == 0 || wanted == data->inputs)
         return NN_OK;
     for (size_t i = 0; i < selection->feature_count; i++) {
         const struct feature *feature = &selection->features[i];
 
         if (feature->categories && schema_category_width(feature->categories) > 1) {
-            return load_fail(
+            return nn_load_fail(
                 load,
                 "a sample has %zu values, but model.input has %zu; text columns such as '%.40s' "
                 "(%zu categories, such as '%.30s') take one value per category",
-                data->inputs, wanted, frame_name(frame, feature->column),
-                feature->categories->count, names_at(feature->categories, 0));
+                data->inputs, wanted, nn_frame_name(frame, feature->column),
+                feature->categories->count, nn_names_at(feature->categories, 0));
         }
     }
-    return load_fail(
+    return nn_load_fail(
         load, "a sample has %zu values, but model.input has %zu%s", data->inputs, wanted,
         load->fit ? "; every column but the label or targets is a feature (see data.columns.drop)"
                   : "");
@@ -349,19 +354,20 @@ static int encode_frame(struct nn_dataset *data, struct frame *frame,
     return encode_rows(data, frame, selection);
 }
 
-int encode_table(struct nn_dataset *data, const struct load *load)
+int nn_encode_table(struct nn_dataset *data, const struct load *load)
 {
     struct selection selection = {.features = NULL};
     struct frame frame;
-    int err = frame_open(&frame, load);
+    int err = nn_frame_open(&frame, load);
 
     if (!err)
-        err = selection_open(&selection, &frame);
+        err = nn_selection_open(&selection, &frame);
     if (!err)
-        err = load->fit ? selection_fit(&selection, &frame) : selection_match(&selection, &frame);
+        err = load->fit ? nn_selection_fit(&selection, &frame)
+                        : nn_selection_match(&selection, &frame);
     if (!err)
         err = encode_frame(data, &frame, &selection);
-    selection_close(&selection);
-    frame_close(&frame);
+    nn_selection_close(&selection);
+    nn_frame_close(&frame);
     return err;
 }

@@ -5,7 +5,7 @@
 #include "../data/load.h"
 
 /* Fills an empty dataset from a table.  Missing values and unknown categories are NaN until
- * scaling_apply. */
-int encode_table(struct nn_dataset *data, const struct load *load);
+ * nn_scaling_apply. */
+int nn_encode_table(struct nn_dataset *data, const struct load *load);
 
 #endif

@@ -20,7 +20,7 @@ struct pass {
     struct csv csv;
 };
 
-int frame_open(struct frame *frame, const struct load *load)
+int nn_frame_open(struct frame *frame, const struct load *load)
 {
     const struct nn_csv *options = &load->options->csv;
     size_t width;
@@ -28,12 +28,12 @@ int frame_open(struct frame *frame, const struct load *load)
     *frame = (struct frame){.load = load, .decimal = options->decimal ? options->decimal : '.'};
     int err = file_load_path(&frame->text, load->path, load->error);
     if (!err)
-        err =
-            encoding_decode(&frame->text, options->encoding, load->path, load->notes, load->error);
+        err = nn_encoding_decode(&frame->text, options->encoding, load->path, load->notes,
+                                 load->error);
     if (err)
         return err;
-    frame->body = dialect_detect(load, &frame->text, &width);
-    err = header_read(&frame->header, load, &frame->body, width);
+    frame->body = nn_dialect_detect(load, &frame->text, &width);
+    err = nn_header_read(&frame->header, load, &frame->body, width);
     if (err)
         return err;
     frame->columns = calloc(frame->header.names.count, sizeof *frame->columns);
@@ -43,19 +43,19 @@ int frame_open(struct frame *frame, const struct load *load)
     return NN_OK;
 }
 
-void frame_close(struct frame *frame)
+void nn_frame_close(struct frame *frame)
 {
     for (size_t i = 0; i < frame->width; i++)
-        names_close(&frame->columns[i].values);
+        nn_names_close(&frame->columns[i].values);
     free(frame->columns);
     free(frame->cells);
-    header_close(&frame->header);
+    nn_header_close(&frame->header);
     file_unload(&frame->text);
 }
 
 static bool next_row(const struct frame *frame, struct csv *csv, struct record *record)
 {
-    while (csv_next(csv, record)) {
+    while (nn_csv_next(csv, record)) {
         if (*record->start != '#' || record->count >= frame->width)
             return true;
         csv->comments++;
@@ -82,9 +82,9 @@ static float parse_number(struct frame *frame, struct pass *pass, size_t idx, st
     struct frame_column *column = &frame->columns[idx];
     const char *markers = frame->load->options->csv.missing;
     double value = 0;
-    const enum number_form form = cell_number(cell, frame->decimal, &value);
+    const enum number_form form = nn_cell_number(cell, frame->decimal, &value);
 
-    if ((!form || (markers && *markers)) && cell_is_missing(cell, markers, true)) {
+    if ((!form || (markers && *markers)) && nn_cell_is_missing(cell, markers, true)) {
         count_cell(&column->missing, &column->first_missing, frame->rows);
         return NAN;
     }
@@ -95,12 +95,12 @@ static float parse_number(struct frame *frame, struct pass *pass, size_t idx, st
             mark_doubt(pass, frame->rows, idx);
         return (float)value;
     }
-    if (cell_boolean(cell) >= 0) {
+    if (nn_cell_boolean(cell) >= 0) {
         count_cell(&column->booleans, &column->first_boolean, frame->rows);
-        return (float)cell_boolean(cell);
+        return (float)nn_cell_boolean(cell);
     }
     count_cell(&column->texts, &column->first_text, frame->rows);
-    if (cell_is_number(cell)) {
+    if (nn_cell_is_number(cell)) {
         column->malformed++;
         pass->other_mark += !form;
         mark_doubt(pass, frame->rows, idx);
@@ -115,12 +115,12 @@ static int parse_text(struct frame *frame, size_t idx, struct cell cell, float *
     double value;
 
     *out = NAN;
-    if (cell_is_missing(cell, frame->load->options->csv.missing, false)) {
+    if (nn_cell_is_missing(cell, frame->load->options->csv.missing, false)) {
         count_cell(&column->missing, &column->first_missing, frame->rows);
         return NN_OK;
     }
-    cell_text(cell, text);
-    if (cell_number(cell, frame->decimal, &value)) {
+    nn_cell_text(cell, text);
+    if (nn_cell_number(cell, frame->decimal, &value)) {
         column->numbers++;
         for (char *c = text; frame->decimal == ',' && *c; c++)
             *c = *c == ',' ? '.' : *c == '.' ? ',' : *c;
@@ -130,7 +130,7 @@ static int parse_text(struct frame *frame, size_t idx, struct cell cell, float *
     column->overflowed = column->values.count > NN_CLASSES_MAX;
     if (column->overflowed)
         return NN_OK;
-    const size_t code = names_add(&column->values, text);
+    const size_t code = nn_names_add(&column->values, text);
     *out = (float)code;
     return code == NAMES_NONE ? load_no_memory(frame->load) : NN_OK;
 }
@@ -155,12 +155,12 @@ static int parse_row(struct frame *frame, struct pass *pass, const struct record
     int err = frame->rows == frame->capacity ? grow(frame) : NN_OK;
 
     if (record->count < frame->width || record->used > frame->width) {
-        return load_fail_at(frame->load, record->line, 1,
-                            "the row has %zu field%s; expected %zu, separated by %s", record->count,
-                            plural(record->count), frame->width,
-                            separator[1] == '\t'  ? "tabs"
-                            : separator[1] == ' ' ? "whitespace"
-                                                  : separator);
+        return nn_load_fail_at(frame->load, record->line, 1,
+                               "the row has %zu field%s; expected %zu, separated by %s",
+                               record->count, plural(record->count), frame->width,
+                               separator[1] == '\t'  ? "tabs"
+                               : separator[1] == ' ' ? "whitespace"
+                                                     : separator);
     }
     for (size_t i = 0; !err && i < frame->width; i++) {
         float *to = &frame->cells[frame->rows * frame->width + i];
@@ -184,11 +184,11 @@ static bool is_totals_row(const struct frame *frame, struct pass *pass, const st
     struct csv rest = pass->csv;
 
     if (first.len == 0 || first.at[0] < 'A' ||
-        !cell_is_in(first, "total\ntotals\ntotal:\ngrand total\nsum") || pass->totals++ > 0 ||
+        !nn_cell_is_in(first, "total\ntotals\ntotal:\ngrand total\nsum") || pass->totals++ > 0 ||
         frame->rows == 0)
         return false;
     const bool last = !next_row(frame, &rest, &next) && !next.fault;
-    record_close(&next);
+    nn_record_close(&next);
     return last && frame->load->source->answers != NN_UNLABELLED;
 }
 
@@ -204,7 +204,7 @@ static int run_pass(struct frame *frame, struct pass *pass)
     for (size_t i = 0; i < frame->width; i++) {
         struct frame_column *column = &frame->columns[i];
 
-        names_close(&column->values);
+        nn_names_close(&column->values);
         *column = (struct frame_column){
             .type = column->type, .is_answer = column->is_answer, .detected = column->detected};
     }
@@ -212,8 +212,8 @@ static int run_pass(struct frame *frame, struct pass *pass)
         const size_t done = (size_t)(pass->csv.at - (const char *)frame->text.at);
 
         if (is_totals_row(frame, pass, &record)) {
-            note_warning(frame->load->notes, frame->load->path,
-                         "skipped line %" PRIu64 ", a row of totals", record.line);
+            nn_note_warning(frame->load->notes, frame->load->path,
+                            "skipped line %" PRIu64 ", a row of totals", record.line);
             break;
         }
         err = parse_row(frame, pass, &record);
@@ -221,10 +221,10 @@ static int run_pass(struct frame *frame, struct pass *pass)
             file_release(&frame->text, &released, done);
     }
     if (record.fault)
-        err = load_fail_at(frame->load, record.line, 1, "%s", record.fault);
+        err = nn_load_fail_at(frame->load, record.line, 1, "%s", record.fault);
     else if (!err && frame->rows == 0)
-        err = load_fail(frame->load, "has a header but no rows");
-    record_close(&record);
+        err = nn_load_fail(frame->load, "has a header but no rows");
+    nn_record_close(&record);
     return err;
 }
 
@@ -243,11 +243,11 @@ static int settle_decimal(struct frame *frame, struct pass *pass)
     if (commas == 0 && trained == '.' && frame->body.separator == ',')
         return NN_OK;
     if (commas > 0 ? ambiguous > 2 * (commas + grouped) : trained != ',')
-        return frame_fail(
+        return nn_frame_fail(
             frame, pass->row, pass->column,
             "is ambiguous: the decimal mark may be a point or a comma; set data.csv.decimal");
     frame->decimal = ',';
-    note(frame->load->notes, frame->load->path, "numbers were read with decimal commas");
+    nn_note(frame->load->notes, frame->load->path, "numbers were read with decimal commas");
     return run_pass(frame, pass);
 }
 
@@ -271,7 +271,7 @@ static bool settle_types(struct frame *frame)
     return found;
 }
 
-int frame_parse(struct frame *frame)
+int nn_frame_parse(struct frame *frame)
 {
     const struct load *load = frame->load;
     struct pass pass;
@@ -282,47 +282,47 @@ int frame_parse(struct frame *frame)
     if (!err && settle_types(frame))
         err = run_pass(frame, &pass);
     if (pass.forms[NUMBER_GROUPED] > 0)
-        note(load->notes, load->path,
-             "'%c' was read as a thousands separator (see data.csv.decimal)",
-             frame->decimal == '.' ? ',' : '.');
+        nn_note(load->notes, load->path,
+                "'%c' was read as a thousands separator (see data.csv.decimal)",
+                frame->decimal == '.' ? ',' : '.');
     if (pass.csv.comments > 0)
-        note(load->notes, load->path, "skipped %" PRIu64 " comment line%s", pass.csv.comments,
-             plural(pass.csv.comments));
+        nn_note(load->notes, load->path, "skipped %" PRIu64 " comment line%s", pass.csv.comments,
+                plural(pass.csv.comments));
     if (pass.csv.empty_rows > 0)
-        note(load->notes, load->path, "skipped %" PRIu64 " empty row%s", pass.csv.empty_rows,
-             plural(pass.csv.empty_rows));
+        nn_note(load->notes, load->path, "skipped %" PRIu64 " empty row%s", pass.csv.empty_rows,
+                plural(pass.csv.empty_rows));
     return err;
 }
 
-const char *frame_name(const struct frame *frame, size_t column)
+const char *nn_frame_name(const struct frame *frame, size_t column)
 {
-    return names_at(&frame->header.names, column);
+    return nn_names_at(&frame->header.names, column);
 }
 
-bool frame_has_typos(const struct frame_column *column)
+bool nn_frame_has_typos(const struct frame_column *column)
 {
     return column->texts > 0 && column->texts <= column->numbers &&
            (column->texts <= TYPOS_FEW || column->texts * TYPOS_ONE_IN <= column->numbers);
 }
 
-bool frame_has_units(const struct frame_column *column)
+bool nn_frame_has_units(const struct frame_column *column)
 {
     const char *unit = NULL;
 
     if (!column->detected || column->values.count < MEASUREMENTS_MIN)
         return false;
     for (size_t i = 0; i < column->values.count; i++) {
-        const char *text = names_at(&column->values, i);
+        const char *text = nn_names_at(&column->values, i);
         const struct cell number = {.at = text, .len = strspn(text, "+-0123456789.,")};
 
-        if (!cell_is_number(number) || (unit && strcmp(unit, text + number.len) != 0))
+        if (!nn_cell_is_number(number) || (unit && strcmp(unit, text + number.len) != 0))
             return false;
         unit = text + number.len;
     }
     return true;
 }
 
-int frame_fail(const struct frame *frame, size_t row, size_t column, const char *problem)
+int nn_frame_fail(const struct frame *frame, size_t row, size_t column, const char *problem)
 {
     struct record record = {.count = 0};
     struct csv csv = frame->body;
@@ -334,12 +334,12 @@ int frame_fail(const struct frame *frame, size_t row, size_t column, const char 
     if (found && column < record.count) {
         const struct cell cell = record.cells[column];
 
-        load_fail_at(frame->load, record.line, (size_t)(cell.at - record.start) + 1,
-                     "'%.40s' in column '%.40s' %s", cell_text(cell, text),
-                     frame_name(frame, column), problem);
+        nn_load_fail_at(frame->load, record.line, (size_t)(cell.at - record.start) + 1,
+                        "'%.40s' in column '%.40s' %s", nn_cell_text(cell, text),
+                        nn_frame_name(frame, column), problem);
     } else {
-        load_fail(frame->load, "changed while it was being read");
+        nn_load_fail(frame->load, "changed while it was being read");
     }
-    record_close(&record);
+    nn_record_close(&record);
     return NN_EFORMAT;
 }

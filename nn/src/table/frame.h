@@ -12,7 +12,7 @@
 #include "header.h"
 
 enum column_type {
-    COLUMN_AUTO, /* frame_parse makes it NUMBER or TEXT */
+    COLUMN_AUTO, /* nn_frame_parse makes it NUMBER or TEXT */
     COLUMN_NUMBER,
     COLUMN_TEXT,
     COLUMN_SKIPPED
@@ -43,21 +43,21 @@ struct frame {
 };
 
 /* Reads the header.  Close the frame even after a failure. */
-int frame_open(struct frame *frame, const struct load *load);
-void frame_close(struct frame *frame);
+int nn_frame_open(struct frame *frame, const struct load *load);
+void nn_frame_close(struct frame *frame);
 
 /* Parses the rows according to the types of the columns.  Invalid cells are only counted. */
-int frame_parse(struct frame *frame);
+int nn_frame_parse(struct frame *frame);
 
-const char *frame_name(const struct frame *frame, size_t column);
+const char *nn_frame_name(const struct frame *frame, size_t column);
 
 /* Is it a numeric column with a few typing errors? */
-bool frame_has_typos(const struct frame_column *column);
+bool nn_frame_has_typos(const struct frame_column *column);
 
 /* Is it text only because its numbers end in a unit, as in "39.1 mm"? */
-bool frame_has_units(const struct frame_column *column);
+bool nn_frame_has_units(const struct frame_column *column);
 
 /* Reports "FILE:LINE:OFFSET: 'CELL' in column 'NAME' PROBLEM" and returns NN_EFORMAT. */
-int frame_fail(const struct frame *frame, size_t row, size_t column, const char *problem);
+int nn_frame_fail(const struct frame *frame, size_t row, size_t column, const char *problem);
 
 #endif

@@ -20,21 +20,21 @@ struct evidence {
 
 static size_t sequence_len(const struct record *first)
 {
-    const size_t from = !cell_is_number(first->cells[0]);
+    const size_t from = !nn_cell_is_number(first->cells[0]);
     size_t len = 0;
     char text[24];
 
     for (; from + len < first->used; len++) {
         snprintf(text, sizeof text, "%zu", len);
-        if (!cell_is_in(first->cells[from + len], text))
+        if (!nn_cell_is_in(first->cells[from + len], text))
             break;
     }
-    return len == record_numbers(first) ? len : 0;
+    return len == nn_record_numbers(first) ? len : 0;
 }
 
 static bool is_value(struct cell cell)
 {
-    return cell_is_number(cell) || cell_boolean(cell) >= 0;
+    return nn_cell_is_number(cell) || nn_cell_boolean(cell) >= 0;
 }
 
 static int gather(struct evidence *out, const struct load *load, const struct record *first,
@@ -45,27 +45,29 @@ static int gather(struct evidence *out, const struct load *load, const struct re
     struct record row = {.count = 0};
     double value;
 
-    *out = (struct evidence){.numbers = record_numbers(first), .sequence = sequence_len(first)};
+    *out = (struct evidence){.numbers = nn_record_numbers(first), .sequence = sequence_len(first)};
     if (!balance)
         return load_no_memory(load);
     for (size_t rows = 0; rows < DIALECT_SAMPLE_ROWS &&
-                          rows * first->count < DIALECT_SAMPLE_CELLS && csv_next(&below, &row);
+                          rows * first->count < DIALECT_SAMPLE_CELLS && nn_csv_next(&below, &row);
          rows++) {
         for (size_t i = 0; i < first->used && i < row.used; i++) {
             const struct cell cell = row.cells[i], top = first->cells[i];
 
-            if (cell_is_missing(cell, markers, true))
+            if (nn_cell_is_missing(cell, markers, true))
                 continue;
             /* Above booleans, "no" is a value; above numbers, it is a name. */
-            balance[i] += (cell_boolean(top) < 0 ? is_value(cell) : cell_is_number(cell)) ? 1 : -1;
+            balance[i] +=
+                (nn_cell_boolean(top) < 0 ? is_value(cell) : nn_cell_is_number(cell)) ? 1 : -1;
             out->recurs |= cell.len == top.len && memcmp(cell.at, top.at, top.len) == 0;
-            out->fractions |= cell_is_number(top) && cell_number(cell, '.', &value) != NUMBER_WHOLE;
+            out->fractions |=
+                nn_cell_is_number(top) && nn_cell_number(cell, '.', &value) != NUMBER_WHOLE;
         }
     }
     for (size_t i = 0; i < first->used; i++)
-        out->text += balance[i] > 0 && !cell_is_number(first->cells[i]) &&
-                     !cell_is_missing(first->cells[i], markers, true);
-    record_close(&row);
+        out->text += balance[i] > 0 && !nn_cell_is_number(first->cells[i]) &&
+                     !nn_cell_is_missing(first->cells[i], markers, true);
+    nn_record_close(&row);
     free(balance);
     return NN_OK;
 }
@@ -79,16 +81,16 @@ static bool has_known_names(const struct nn_schema *schema, const struct record 
     size_t words = 0;
 
     for (size_t i = 0; schema->has_header && i < first->used; i++) {
-        const bool number = cell_is_number(first->cells[i]);
+        const bool number = nn_cell_is_number(first->cells[i]);
 
-        if ((number ? names_find_exact
-                    : names_find)(&schema->names, cell_text(first->cells[i], text)) == NAMES_NONE)
+        if ((number ? nn_names_find_exact : nn_names_find)(
+                &schema->names, nn_cell_text(first->cells[i], text)) == NAMES_NONE)
             continue;
         words += !number;
-        names_add(&seen, text);
+        nn_names_add(&seen, text);
     }
     const bool known = 2 * words > most || seen.count == first->used;
-    names_close(&seen);
+    nn_names_close(&seen);
     return known;
 }
 
@@ -138,9 +140,9 @@ static bool is_header(const struct load *load, const struct record *first,
         header = !evidence->recurs && load->schema->names.count == 0;
         doubt = "is text like the rows below it";
     }
-    note_warning(load->notes, load->path, "line %" PRIu64 " %s; it was read as %s%s", first->line,
-                 doubt, header ? "a header" : "a row of data",
-                 load->is_matrix ? "" : " (set data.csv.header to yes or no)");
+    nn_note_warning(load->notes, load->path, "line %" PRIu64 " %s; it was read as %s%s",
+                    first->line, doubt, header ? "a header" : "a row of data",
+                    load->is_matrix ? "" : " (set data.csv.header to yes or no)");
     return header;
 }
 
@@ -152,22 +154,22 @@ static int take_names(struct header *header, const struct record *record, size_t
 
     header->present = record != NULL;
     header->has_index = record && (shift > 0 || record->cells[0].len == 0 ||
-                                   cell_is_in(record->cells[0], "Unnamed: 0"));
+                                   nn_cell_is_in(record->cells[0], "Unnamed: 0"));
     for (size_t i = 0; i < count; i++) {
         name[0] = '\0';
         if (record && i >= shift)
-            cell_text(record->cells[i - shift], name);
+            nn_cell_text(record->cells[i - shift], name);
         for (char *c = name; *c; c++)
             *c = (unsigned char)*c < ' ' || *c == '\x7f' ? ' ' : *c;
-        const bool taken = names_find_exact(&header->names, name) != NAMES_NONE;
+        const bool taken = nn_names_find_exact(&header->names, name) != NAMES_NONE;
         const size_t len = strlen(name);
 
-        if (taken && names_add(&header->duplicates, name) == NAMES_NONE)
+        if (taken && nn_names_add(&header->duplicates, name) == NAMES_NONE)
             return NN_ENOMEM;
-        for (size_t n = i + 1; !name[0] || names_find_exact(&header->names, name) != NAMES_NONE;
+        for (size_t n = i + 1; !name[0] || nn_names_find_exact(&header->names, name) != NAMES_NONE;
              n += count)
             snprintf(name + len, sizeof name - len, "#%zu", n);
-        if (names_add(&header->names, name) == NAMES_NONE)
+        if (nn_names_add(&header->names, name) == NAMES_NONE)
             return NN_ENOMEM;
     }
     return NN_OK;
@@ -179,13 +181,13 @@ static bool read_comment(struct csv csv, const struct record *first, size_t coun
 {
     csv.at = csv.comment;
     csv.end = first->start;
-    return csv.at && csv_next(&csv, out) && out->used == count && record_numbers(out) < count;
+    return csv.at && nn_csv_next(&csv, out) && out->used == count && nn_record_numbers(out) < count;
 }
 
 /* R's write.table gives its quoted row names no header cell. */
 static bool has_row_names(struct csv below, const struct record *first, struct record *row)
 {
-    return csv_next(&below, row) && row->used == first->count + 1 && row->cells[0].quoted;
+    return nn_csv_next(&below, row) && row->used == first->count + 1 && row->cells[0].quoted;
 }
 
 static int choose_names(struct header *header, const struct load *load, struct csv *csv,
@@ -195,17 +197,17 @@ static int choose_names(struct header *header, const struct load *load, struct c
     struct csv below = *csv;
     struct evidence evidence;
 
-    if (!csv_next(&below, first))
-        return first->fault ? load_fail_at(load, first->line, 1, "%s", first->fault)
-                            : load_fail(load, "has no rows");
+    if (!nn_csv_next(&below, first))
+        return first->fault ? nn_load_fail_at(load, first->line, 1, "%s", first->fault)
+                            : nn_load_fail(load, "has no rows");
     const size_t count = width > first->used && width <= first->count ? width : first->used;
     int err = gather(&evidence, load, first, below);
     if (err)
         return err;
     if (load->options->csv.header != NN_HEADER_NO && evidence.text == 0 &&
         (evidence.numbers > 0 || evidence.recurs) && read_comment(below, first, count, other)) {
-        note(load->notes, load->path,
-             "column names were taken from the comment above line %" PRIu64, first->line);
+        nn_note(load->notes, load->path,
+                "column names were taken from the comment above line %" PRIu64, first->line);
         csv->at = first->start;
         csv->line = first->line;
         err = take_names(header, other, 0, count);
@@ -221,25 +223,25 @@ static int choose_names(struct header *header, const struct load *load, struct c
     return err ? load_no_memory(load) : NN_OK;
 }
 
-int header_read(struct header *header, const struct load *load, struct csv *csv, size_t width)
+int nn_header_read(struct header *header, const struct load *load, struct csv *csv, size_t width)
 {
     struct record records[2] = {{.count = 0}, {.count = 0}};
     const int err = choose_names(header, load, csv, width, records);
 
-    record_close(&records[0]);
-    record_close(&records[1]);
+    nn_record_close(&records[0]);
+    nn_record_close(&records[1]);
     return err;
 }
 
-void header_close(struct header *header)
+void nn_header_close(struct header *header)
 {
-    names_close(&header->names);
-    names_close(&header->duplicates);
+    nn_names_close(&header->names);
+    nn_names_close(&header->duplicates);
 }
 
-size_t header_find(const struct header *header, const char *name)
+size_t nn_header_find(const struct header *header, const char *name)
 {
-    const size_t idx = names_find(&header->names, name), position = position_of(name);
+    const size_t idx = nn_names_find(&header->names, name), position = position_of(name);
 
     return idx == NAMES_NONE && position > 0 && position <= header->names.count ? position - 1
                                                                                 : idx;

@@ -15,12 +15,12 @@ struct header {
     bool has_index; /* the first column is a pandas or R row index */
 };
 
-/* Leaves the cursor at the first row of data.  width: from dialect_detect.  Close the header even
- * after a failure. */
-int header_read(struct header *header, const struct load *load, struct csv *csv, size_t width);
-void header_close(struct header *header);
+/* Leaves the cursor at the first row of data.  width: from nn_dialect_detect.  Close the header
+ * even after a failure. */
+int nn_header_read(struct header *header, const struct load *load, struct csv *csv, size_t width);
+void nn_header_close(struct header *header);
 
 /* The column with this name or position ("#3"), or NAMES_NONE. */
-size_t header_find(const struct header *header, const char *name);
+size_t nn_header_find(const struct header *header, const char *name);
 
 #endif

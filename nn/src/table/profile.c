@@ -28,10 +28,10 @@ static bool is_key_name(const char *name)
 {
     const size_t len = strlen(name);
 
-    if (cell_is_in(cell_of(name),
-                   "id\nindex\nidx\nkey\nno\nno.\nnr\nrow\nrowid\nrownames\nid number\n#"))
+    if (nn_cell_is_in(nn_cell_of(name),
+                      "id\nindex\nidx\nkey\nno\nno.\nnr\nrow\nrowid\nrownames\nid number\n#"))
         return true;
-    return len > 2 && cell_is_in(cell_of(name + len - 2), "id") &&
+    return len > 2 && nn_cell_is_in(nn_cell_of(name + len - 2), "id") &&
            (strchr(" _-.", name[len - 3]) || (name[len - 2] == 'I' && name[len - 3] >= 'a'));
 }
 
@@ -62,7 +62,7 @@ static void describe_numbers(struct nn_column *out, const struct frame *frame, s
         return;
     /* Without names, a key is recognized as a first column of large, nearly unique numbers. */
     const bool key = frame->header.present
-                         ? is_key_name(frame_name(frame, idx)) && 2 * out->distinct > count
+                         ? is_key_name(nn_frame_name(frame, idx)) && 2 * out->distinct > count
                          : idx == 0 && sample[0] >= KEY_SMALLEST && 10 * out->distinct >= 9 * count;
     out->is_identifier = counts_rows || key;
 }
@@ -74,10 +74,10 @@ static void describe_text(struct nn_column *out, const struct frame *frame, size
     size_t words = 0;
 
     for (size_t i = 0; i < column->values.count; i++)
-        words += !cell_is_number(cell_of(names_at(&column->values, i)));
+        words += !nn_cell_is_number(nn_cell_of(nn_names_at(&column->values, i)));
     out->distinct = column->values.count;
     out->kind = column->numbers >= column->texts ? NN_COLUMN_MIXED : NN_COLUMN_TEXT;
-    out->is_identifier = words >= IDENTIFIER_ROWS && !frame_has_units(column) &&
+    out->is_identifier = words >= IDENTIFIER_ROWS && !nn_frame_has_units(column) &&
                          (2 * out->distinct > present || out->distinct > NN_CATEGORIES_MAX);
 }
 
@@ -101,7 +101,7 @@ bool nn_column_has_classes(const struct nn_column *column, uint64_t rows)
     if (column->kind != NN_COLUMN_INTEGER)
         return column->kind != NN_COLUMN_REAL;
     return (column->distinct <= CLASSES_LIKELY && 2 * column->distinct <= rows) ||
-           (column->name && cell_is_in(cell_of(column->name), "label\nlabels\nclass"));
+           (column->name && nn_cell_is_in(nn_cell_of(column->name), "label\nlabels\nclass"));
 }
 
 static bool may_be_answer(const struct frame *frame, size_t idx, bool classes_only)
@@ -113,14 +113,14 @@ static bool may_be_answer(const struct frame *frame, size_t idx, bool classes_on
            (!classes_only || nn_column_has_classes(&column, frame->rows));
 }
 
-size_t profile_likely_answer(const struct frame *frame)
+size_t nn_profile_likely_answer(const struct frame *frame)
 {
     static const char *const usual[] = {"label",    "labels",    "target",  "outcome",
                                         "survived", "diagnosis", "species", "class"};
     const size_t first = describe(frame, 0).is_identifier, last = frame->width - 1;
 
     for (size_t i = 0; i < sizeof usual / sizeof *usual; i++) {
-        const size_t idx = names_find(&frame->header.names, usual[i]);
+        const size_t idx = nn_names_find(&frame->header.names, usual[i]);
 
         if (may_be_answer(frame, idx, false))
             return idx;
@@ -141,23 +141,24 @@ static int parse(struct frame *frame)
 
     for (size_t i = 0; i < frame->width; i++)
         frame->columns[i].type = COLUMN_AUTO;
-    const int err = frame_parse(frame);
+    const int err = nn_frame_parse(frame);
     for (size_t i = 0; !err && i < frame->width; i++) {
         struct frame_column *column = &frame->columns[i];
 
         if (column->type == COLUMN_NUMBER && column->texts > column->malformed &&
-            !frame_has_typos(column)) {
+            !nn_frame_has_typos(column)) {
             column->type = COLUMN_TEXT;
             mixed = true;
         }
     }
-    return mixed ? frame_parse(frame) : err;
+    return mixed ? nn_frame_parse(frame) : err;
 }
 
 static int describe_all(struct nn_profile *out, const struct frame *frame)
 {
-    const size_t likely =
-        frame->load->source->answers == NN_UNLABELLED ? profile_likely_answer(frame) : NAMES_NONE;
+    const size_t likely = frame->load->source->answers == NN_UNLABELLED
+                              ? nn_profile_likely_answer(frame)
+                              : NAMES_NONE;
     struct nn_profile profile = {.rows = frame->rows,
                                  .columns = calloc(frame->width + 1, sizeof *profile.columns)};
 
@@ -168,7 +169,7 @@ static int describe_all(struct nn_profile *out, const struct frame *frame)
 
         *column = describe(frame, i);
         column->is_answer |= i == likely;
-        column->name = strdup(frame_name(frame, i));
+        column->name = strdup(nn_frame_name(frame, i));
         if (!column->name) {
             nn_profile_close(&profile);
             return load_no_memory(frame->load);
@@ -182,19 +183,19 @@ int nn_profile_open(struct nn_profile *out, const struct nn_source *source,
                     const struct nn_csv *csv, struct nn_error *error)
 {
     const struct nn_data_options options = {.csv = *csv};
-    const struct load load = load_plain(source, &options, error);
+    const struct load load = nn_load_plain(source, &options, error);
     struct selection selection = {.features = NULL};
     struct frame frame;
-    int err = frame_open(&frame, &load);
+    int err = nn_frame_open(&frame, &load);
 
     if (!err)
-        err = selection_open(&selection, &frame);
+        err = nn_selection_open(&selection, &frame);
     if (!err)
         err = parse(&frame);
     if (!err)
         err = describe_all(out, &frame);
-    selection_close(&selection);
-    frame_close(&frame);
+    nn_selection_close(&selection);
+    nn_frame_close(&frame);
     return err;
 }
 

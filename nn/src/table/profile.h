@@ -6,6 +6,6 @@
 
 /* The column of a parsed frame that most likely holds the labels or targets, among those that are
  * not answers already; or NAMES_NONE. */
-size_t profile_likely_answer(const struct frame *frame);
+size_t nn_profile_likely_answer(const struct frame *frame);
 
 #endif

@@ -8,10 +8,10 @@ static int find_column(const struct frame *frame, const char *name, size_t *out)
 {
     char shown[NAMES_SHOWN_MAX];
 
-    *out = header_find(&frame->header, name);
+    *out = nn_header_find(&frame->header, name);
     if (*out == NAMES_NONE)
-        return load_fail(frame->load, "no column is named '%.60s'; the columns are: %s", name,
-                         names_show(&frame->header.names, shown));
+        return nn_load_fail(frame->load, "no column is named '%.60s'; the columns are: %s", name,
+                            nn_names_show(&frame->header.names, shown));
     return NN_OK;
 }
 
@@ -22,7 +22,8 @@ static int add_answer(struct selection *selection, struct frame *frame, size_t i
     struct frame_column *column = &frame->columns[idx];
 
     if (column->is_answer)
-        return load_fail(frame->load, "column '%.60s' is listed twice", frame_name(frame, idx));
+        return nn_load_fail(frame->load, "column '%.60s' is listed twice",
+                            nn_frame_name(frame, idx));
     column->is_answer = true;
     column->type = frame->load->source->answers == NN_LABELS ? COLUMN_TEXT : COLUMN_NUMBER;
     selection->answers[selection->answer_count++] = idx;
@@ -33,7 +34,7 @@ static int add_answer(struct selection *selection, struct frame *frame, size_t i
 static int add_named_answers(struct selection *selection, struct frame *frame, size_t wanted)
 {
     const char *list = frame->load->source->columns, *at = list;
-    const bool single = wanted == 1 || header_find(&frame->header, list) != NAMES_NONE;
+    const bool single = wanted == 1 || nn_header_find(&frame->header, list) != NAMES_NONE;
     char name[CELL_TEXT_MAX];
     size_t idx;
     int err;
@@ -42,18 +43,19 @@ static int add_named_answers(struct selection *selection, struct frame *frame, s
         at += strspn(at, " ");
         const struct cell item = {.at = at, .len = single ? strlen(at) : strcspn(at, ",")};
 
-        err = find_column(frame, cell_text(item, name), &idx);
-        if (!err && names_find(&frame->header.duplicates, name) != NAMES_NONE)
-            err = load_fail(frame->load,
-                            "'%.60s' names more than one column; use a position such as '#%zu'",
-                            name, idx + 1);
+        err = find_column(frame, nn_cell_text(item, name), &idx);
+        if (!err && nn_names_find(&frame->header.duplicates, name) != NAMES_NONE)
+            err = nn_load_fail(frame->load,
+                               "'%.60s' names more than one column; use a position such as '#%zu'",
+                               name, idx + 1);
         if (!err)
             err = add_answer(selection, frame, idx);
         at += item.len;
     } while (!err && *at++ == ',');
     if (!err && wanted > 0 && selection->answer_count != wanted)
-        return load_fail(frame->load, "'%.60s' names %zu column%s, but the model has %zu outputs",
-                         list, selection->answer_count, plural(selection->answer_count), wanted);
+        return nn_load_fail(frame->load,
+                            "'%.60s' names %zu column%s, but the model has %zu outputs", list,
+                            selection->answer_count, plural(selection->answer_count), wanted);
     return err;
 }
 
@@ -68,7 +70,7 @@ static bool has_trained_answers(const struct frame *frame, size_t count)
     bool found = has_names(frame) && trained->count == count;
 
     for (size_t i = 0; found && i < count; i++)
-        found = names_find(&frame->header.names, names_at(trained, i)) != NAMES_NONE;
+        found = nn_names_find(&frame->header.names, nn_names_at(trained, i)) != NAMES_NONE;
     return found;
 }
 
@@ -85,25 +87,26 @@ static int add_answers(struct selection *selection, struct frame *frame)
     int err = NN_OK;
 
     if (frame->width <= count) {
-        return load_fail(load,
-                         "has %zu column%s; expected at least %zu for the features and the label "
-                         "or targets (see data.csv.separator)",
-                         frame->width, plural(frame->width), count + 1);
+        return nn_load_fail(
+            load,
+            "has %zu column%s; expected at least %zu for the features and the label "
+            "or targets (see data.csv.separator)",
+            frame->width, plural(frame->width), count + 1);
     }
     if (!placed && !by_name)
         return add_named_answers(selection, frame, wanted);
     for (size_t i = 0; !err && i < count; i++) {
         const size_t position = first ? i : frame->width - count + i;
 
-        err = add_answer(selection, frame,
-                         by_name
-                             ? names_find(&frame->header.names, names_at(&load->schema->answers, i))
-                             : position);
+        err = add_answer(
+            selection, frame,
+            by_name ? nn_names_find(&frame->header.names, nn_names_at(&load->schema->answers, i))
+                    : position);
     }
     return err;
 }
 
-int selection_open(struct selection *selection, struct frame *frame)
+int nn_selection_open(struct selection *selection, struct frame *frame)
 {
     *selection = (struct selection){.features = calloc(frame->width, sizeof *selection->features),
                                     .answers = calloc(frame->width, sizeof *selection->answers)};
@@ -112,7 +115,7 @@ int selection_open(struct selection *selection, struct frame *frame)
     return frame->load->source->answers == NN_UNLABELLED ? NN_OK : add_answers(selection, frame);
 }
 
-void selection_close(struct selection *selection)
+void nn_selection_close(struct selection *selection)
 {
     free(selection->features);
     free(selection->answers);
@@ -133,8 +136,8 @@ static int set_types(struct frame *frame, const char *list, enum column_type typ
     char name[CELL_TEXT_MAX];
     size_t idx;
 
-    for (struct cell item; cell_next(&list, &item);) {
-        const int err = find_column(frame, cell_text(item, name), &idx);
+    for (struct cell item; nn_cell_next(&list, &item);) {
+        const int err = find_column(frame, nn_cell_text(item, name), &idx);
 
         if (err)
             return err;
@@ -151,7 +154,7 @@ static int set_types(struct frame *frame, const char *list, enum column_type typ
 static void settle_index(const struct selection *selection, struct frame *frame)
 {
     const struct load *load = frame->load;
-    bool counted = load_inputs(load) == frame->width - selection->answer_count;
+    bool counted = nn_load_inputs(load) == frame->width - selection->answer_count;
 
     if (!frame->header.has_index || frame->columns[0].is_answer ||
         frame->columns[0].type == COLUMN_SKIPPED)
@@ -160,11 +163,11 @@ static void settle_index(const struct selection *selection, struct frame *frame)
         counted =
             counted && (frame->columns[i].is_answer || frame->columns[i].type == COLUMN_NUMBER);
     if (counted) {
-        note_warning(load->notes, load->path,
-                     "the unnamed first column looks like a row index but is used as a feature; "
-                     "reduce model.input by 1 to leave it out");
+        nn_note_warning(load->notes, load->path,
+                        "the unnamed first column looks like a row index but is used as a feature; "
+                        "reduce model.input by 1 to leave it out");
     } else {
-        note(load->notes, load->path, "left out the unnamed first column (a row index)");
+        nn_note(load->notes, load->path, "left out the unnamed first column (a row index)");
         frame->columns[0].type = COLUMN_SKIPPED;
     }
 }
@@ -185,36 +188,37 @@ static int fit_column(struct selection *selection, struct frame *frame, size_t i
     const struct frame_column *column = &frame->columns[idx];
     struct schema_column *fitted = &load->fit->columns[idx];
 
-    if (names_add(&load->fit->names, frame_name(frame, idx)) == NAMES_NONE)
+    if (nn_names_add(&load->fit->names, nn_frame_name(frame, idx)) == NAMES_NONE)
         return load_no_memory(load);
     fitted->role = column->is_answer ? ROLE_ANSWER : ROLE_IGNORED;
     if (column->is_answer || column->type == COLUMN_SKIPPED)
         return NN_OK;
-    if (frame_has_units(column))
-        return frame_fail(
+    if (nn_frame_has_units(column))
+        return nn_frame_fail(
             frame, column->first_text, idx,
             "is a number with a unit; remove the units, or see data.columns.categorical");
     if (column->values.count > NN_CATEGORIES_MAX) {
-        return load_fail(load,
-                         "column '%.60s' has more than %d categories, which is the limit; add it "
-                         "to data.columns.drop",
-                         frame_name(frame, idx), NN_CATEGORIES_MAX);
+        return nn_load_fail(
+            load,
+            "column '%.60s' has more than %d categories, which is the limit; add it "
+            "to data.columns.drop",
+            nn_frame_name(frame, idx), NN_CATEGORIES_MAX);
     }
     fitted->role = column->type == COLUMN_TEXT ? ROLE_CATEGORY : ROLE_NUMBER;
-    if (!names_sort(&fitted->categories, &column->values))
+    if (!nn_names_sort(&fitted->categories, &column->values))
         return load_no_memory(load);
-    const char *lookalike = names_lookalike(&fitted->categories);
+    const char *lookalike = nn_names_lookalike(&fitted->categories);
     if (lookalike) {
-        note_warning(
+        nn_note_warning(
             load->notes, load->path,
             "column '%s' has '%s' in several spellings, which count as different categories",
-            frame_name(frame, idx), lookalike);
+            nn_frame_name(frame, idx), lookalike);
     }
     add_feature(selection, frame, idx, fitted);
     return NN_OK;
 }
 
-int selection_fit(struct selection *selection, struct frame *frame)
+int nn_selection_fit(struct selection *selection, struct frame *frame)
 {
     const struct nn_data_options *options = frame->load->options;
     struct nn_schema *schema = frame->load->fit;
@@ -227,7 +231,7 @@ int selection_fit(struct selection *selection, struct frame *frame)
     if (!err)
         err = set_types(frame, options->categorical, COLUMN_TEXT);
     if (!err)
-        err = frame_parse(frame);
+        err = nn_frame_parse(frame);
     if (err)
         return err;
     schema->has_header = frame->header.present;
@@ -239,7 +243,8 @@ int selection_fit(struct selection *selection, struct frame *frame)
     for (size_t i = 0; !err && i < frame->width; i++)
         err = fit_column(selection, frame, i);
     for (size_t i = 0; !err && i < selection->answer_count; i++) {
-        if (names_add(&schema->answers, frame_name(frame, selection->answers[i])) == NAMES_NONE)
+        if (nn_names_add(&schema->answers, nn_frame_name(frame, selection->answers[i])) ==
+            NAMES_NONE)
             err = load_no_memory(frame->load);
     }
     return err;
@@ -253,8 +258,8 @@ static const char *match_names(struct selection *selection, struct frame *frame)
     const struct nn_schema *schema = frame->load->schema;
 
     for (size_t i = 0; i < schema->names.count; i++) {
-        const char *name = names_at(&schema->names, i);
-        const size_t idx = names_find(&frame->header.names, name);
+        const char *name = nn_names_at(&schema->names, i);
+        const size_t idx = nn_names_find(&frame->header.names, name);
 
         if (schema_width(&schema->columns[i]) == 0)
             continue;
@@ -313,7 +318,7 @@ static bool is_only_renamed(const struct selection *selection, const struct fram
         if (schema_width(&schema->columns[i]) == 0)
             continue;
         const size_t known =
-            names_find(&schema->names, frame_name(frame, selection->features[k++].column));
+            nn_names_find(&schema->names, nn_frame_name(frame, selection->features[k++].column));
         if (known != NAMES_NONE && known != i)
             return false;
     }
@@ -330,21 +335,21 @@ static int match_schema(struct selection *selection, struct frame *frame)
         return NN_OK;
     const bool matched = match_positions(selection, frame);
     if (!lacking && !matched) {
-        return load_fail(
+        return nn_load_fail(
             load, "has %zu column%s and cannot be matched by name; the training file has %zu: %s",
             frame->width, plural(frame->width), load->schema->names.count,
-            names_show(&load->schema->names, shown));
+            nn_names_show(&load->schema->names, shown));
     }
     if (!lacking || (matched && frame->header.numbered))
         return NN_OK;
     /* Labelled data shows a wrong match in its score; predictions would not. */
     if (!matched || selection->answer_count == 0 || !is_only_renamed(selection, frame))
-        return load_fail(load,
-                         "lacks the column '%.60s' that was used in training; the columns are: %s",
-                         lacking, names_show(&frame->header.names, shown));
-    note_warning(load->notes, load->path,
-                 "has no column '%s'; its columns were matched to the training file by position",
-                 lacking);
+        return nn_load_fail(
+            load, "lacks the column '%.60s' that was used in training; the columns are: %s",
+            lacking, nn_names_show(&frame->header.names, shown));
+    nn_note_warning(load->notes, load->path,
+                    "has no column '%s'; its columns were matched to the training file by position",
+                    lacking);
     return NN_OK;
 }
 
@@ -354,17 +359,17 @@ static void match_all(struct selection *selection, struct frame *frame)
     const struct load *load = frame->load;
     const bool index =
         frame->header.has_index &&
-        (load->is_matrix || load_inputs(load) + 1 == frame->width - selection->answer_count);
+        (load->is_matrix || nn_load_inputs(load) + 1 == frame->width - selection->answer_count);
 
     if (index)
-        note(load->notes, load->path, "left out the unnamed first column (a row index)");
+        nn_note(load->notes, load->path, "left out the unnamed first column (a row index)");
     for (size_t i = index; i < frame->width; i++) {
         if (!frame->columns[i].is_answer)
             add_feature(selection, frame, i, NULL);
     }
 }
 
-int selection_match(struct selection *selection, struct frame *frame)
+int nn_selection_match(struct selection *selection, struct frame *frame)
 {
     int err = NN_OK;
 
@@ -373,5 +378,5 @@ int selection_match(struct selection *selection, struct frame *frame)
         err = match_schema(selection, frame);
     else
         match_all(selection, frame);
-    return err ? err : frame_parse(frame);
+    return err ? err : nn_frame_parse(frame);
 }

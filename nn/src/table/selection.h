@@ -18,15 +18,15 @@ struct selection {
 };
 
 /* Finds the answers.  Close the selection even after a failure. */
-int selection_open(struct selection *selection, struct frame *frame);
-void selection_close(struct selection *selection);
+int nn_selection_open(struct selection *selection, struct frame *frame);
+void nn_selection_close(struct selection *selection);
 
 /* For training data: applies keep, drop and categorical, parses the frame and records its columns
  * in the schema. */
-int selection_fit(struct selection *selection, struct frame *frame);
+int nn_selection_fit(struct selection *selection, struct frame *frame);
 
 /* For other data: finds the schema's features, by name where both files have a header, and parses
  * the frame. */
-int selection_match(struct selection *selection, struct frame *frame);
+int nn_selection_match(struct selection *selection, struct frame *frame);
 
 #endif

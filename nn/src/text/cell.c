@@ -8,12 +8,12 @@
 
 enum { DIGITS_EXACT = 15, DIGITS_MAX = 400, GROUP = 3, EXPONENT_MAX = 100000 };
 
-struct cell cell_of(const char *text)
+struct cell nn_cell_of(const char *text)
 {
     return (struct cell){.at = text, .len = strlen(text)};
 }
 
-bool cell_next(const char **list, struct cell *item)
+bool nn_cell_next(const char **list, struct cell *item)
 {
     if (!*list || **list == '\0')
         return false;
@@ -22,7 +22,7 @@ bool cell_next(const char **list, struct cell *item)
     return true;
 }
 
-char *cell_text(struct cell cell, char out[CELL_TEXT_MAX])
+char *nn_cell_text(struct cell cell, char out[CELL_TEXT_MAX])
 {
     size_t len = 0;
 
@@ -81,7 +81,7 @@ static bool take(struct cell *rest, const char *list)
 {
     struct cell word;
 
-    while (rest->len > 0 && !is_digit(*rest->at) && cell_next(&list, &word)) {
+    while (rest->len > 0 && !is_digit(*rest->at) && nn_cell_next(&list, &word)) {
         if (word.len <= rest->len && memcmp(rest->at, word.at, word.len) == 0) {
             rest->at += word.len;
             rest->len -= word.len;
@@ -209,7 +209,7 @@ static enum number_form parse_any(struct cell rest, char decimal, double *out)
     return form;
 }
 
-enum number_form cell_number(struct cell cell, char decimal, double *out)
+enum number_form nn_cell_number(struct cell cell, char decimal, double *out)
 {
     if (cell.len == 0 || cell.len > DIGITS_MAX || (cell.at[0] >= 'A' && cell.at[0] <= 'z'))
         return NUMBER_NONE;
@@ -217,11 +217,11 @@ enum number_form cell_number(struct cell cell, char decimal, double *out)
     return form != NUMBER_NONE ? form : parse_any(cell, decimal, out);
 }
 
-bool cell_is_number(struct cell cell)
+bool nn_cell_is_number(struct cell cell)
 {
     double value;
 
-    return cell_number(cell, '.', &value) || cell_number(cell, ',', &value);
+    return nn_cell_number(cell, '.', &value) || nn_cell_number(cell, ',', &value);
 }
 
 static int lower(char c)
@@ -229,9 +229,9 @@ static int lower(char c)
     return c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c;
 }
 
-bool cell_is_in(struct cell cell, const char *list)
+bool nn_cell_is_in(struct cell cell, const char *list)
 {
-    for (struct cell word; cell_next(&list, &word);) {
+    for (struct cell word; nn_cell_next(&list, &word);) {
         size_t i = 0;
 
         if (word.len != cell.len)
@@ -244,18 +244,18 @@ bool cell_is_in(struct cell cell, const char *list)
     return false;
 }
 
-int cell_boolean(struct cell cell)
+int nn_cell_boolean(struct cell cell)
 {
-    return cell_is_in(cell, "true\nyes") ? 1 : cell_is_in(cell, "false\nno") ? 0 : -1;
+    return nn_cell_is_in(cell, "true\nyes") ? 1 : nn_cell_is_in(cell, "false\nno") ? 0 : -1;
 }
 
-bool cell_is_missing(struct cell cell, const char *markers, bool numeric)
+bool nn_cell_is_missing(struct cell cell, const char *markers, bool numeric)
 {
     if (cell.len == 0)
         return true;
     if (markers && *markers)
-        return cell_is_in(cell, markers);
+        return nn_cell_is_in(cell, markers);
     return cell.len <= 4 && !is_digit(cell.at[0]) &&
-           (cell_is_in(cell, "?\nNA\nN/A\n#N/A\n<NA>\nNaN\nnull\n\\N") ||
-            (numeric && cell_is_in(cell, "None\n-\n--\n.\n\u2013\n\u2014")));
+           (nn_cell_is_in(cell, "?\nNA\nN/A\n#N/A\n<NA>\nNaN\nnull\n\\N") ||
+            (numeric && nn_cell_is_in(cell, "None\n-\n--\n.\n\u2013\n\u2014")));
 }

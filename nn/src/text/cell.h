@@ -24,28 +24,28 @@ enum number_form {
     NUMBER_GROUPED    /* 1,234: the thousands separator could be a decimal mark */
 };
 
-struct cell cell_of(const char *text);
+struct cell nn_cell_of(const char *text);
 
 /* Takes the next item of a list (see nn/data.h), which may be NULL.  false: there is none. */
-bool cell_next(const char **list, struct cell *item);
+bool nn_cell_next(const char **list, struct cell *item);
 
 /* The text as a string, cut at a character boundary if it is too long. */
-char *cell_text(struct cell cell, char out[CELL_TEXT_MAX]);
+char *nn_cell_text(struct cell cell, char out[CELL_TEXT_MAX]);
 
 /* Parses a decimal number, correctly rounded.  Accepts spreadsheet formats: thousands separators,
  * currency signs, percentages and negative numbers in parentheses. */
-enum number_form cell_number(struct cell cell, char decimal, double *out);
+enum number_form nn_cell_number(struct cell cell, char decimal, double *out);
 
 /* Is it a number with either decimal mark? */
-bool cell_is_number(struct cell cell);
+bool nn_cell_is_number(struct cell cell);
 
 /* Is it an item of a list, ignoring ASCII case? */
-bool cell_is_in(struct cell cell, const char *list);
+bool nn_cell_is_in(struct cell cell, const char *list);
 
 /* 1 for true and yes, 0 for false and no, else -1. */
-int cell_boolean(struct cell cell);
+int nn_cell_boolean(struct cell cell);
 
 /* markers: a list; NULL or "" selects the defaults, of which numeric columns have more. */
-bool cell_is_missing(struct cell cell, const char *markers, bool numeric);
+bool nn_cell_is_missing(struct cell cell, const char *markers, bool numeric);
 
 #endif

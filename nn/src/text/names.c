@@ -8,7 +8,7 @@
 
 #include <jansson.h>
 
-void names_close(struct names *names)
+void nn_names_close(struct names *names)
 {
     json_decref(names->list);
     json_decref(names->exact);
@@ -23,7 +23,8 @@ static double value_of(const char *name)
 
     if (strpbrk(name, "eE") && !strpbrk(name, ".+-"))
         return HUGE_VAL;
-    return cell_number(cell_of(name), '.', &value) && fabs(value) < 1e15 ? value + 0.0 : HUGE_VAL;
+    return nn_cell_number(nn_cell_of(name), '.', &value) && fabs(value) < 1e15 ? value + 0.0
+                                                                               : HUGE_VAL;
 }
 
 static const char *fold(const char *name, char out[CELL_TEXT_MAX])
@@ -47,16 +48,16 @@ static const char *fold(const char *name, char out[CELL_TEXT_MAX])
     return out;
 }
 
-size_t names_add(struct names *names, const char *name)
+size_t nn_names_add(struct names *names, const char *name)
 {
-    const size_t known = names_find_exact(names, name);
+    const size_t known = nn_names_find_exact(names, name);
     const json_int_t idx = (json_int_t)names->count;
     char key[CELL_TEXT_MAX];
 
     if (known != NAMES_NONE)
         return known;
     if (!names->list) {
-        names_close(names);
+        nn_names_close(names);
         *names = (struct names){0, json_array(), json_object(), json_object()};
     }
     const bool collides = json_object_get(names->folded, fold(name, key)) != NULL;
@@ -67,7 +68,7 @@ size_t names_add(struct names *names, const char *name)
     return names->count++;
 }
 
-const char *names_at(const struct names *names, size_t idx)
+const char *nn_names_at(const struct names *names, size_t idx)
 {
     return json_string_value(json_array_get(names->list, idx));
 }
@@ -79,26 +80,26 @@ static size_t lookup(const json_t *index, const char *key)
     return json_is_integer(idx) ? (size_t)json_integer_value(idx) : NAMES_NONE;
 }
 
-size_t names_find_exact(const struct names *names, const char *name)
+size_t nn_names_find_exact(const struct names *names, const char *name)
 {
     return lookup(names->exact, name);
 }
 
-size_t names_find(const struct names *names, const char *name)
+size_t nn_names_find(const struct names *names, const char *name)
 {
-    const size_t idx = names_find_exact(names, name);
+    const size_t idx = nn_names_find_exact(names, name);
     char key[CELL_TEXT_MAX];
 
     return idx != NAMES_NONE ? idx : lookup(names->folded, fold(name, key));
 }
 
-const char *names_lookalike(const struct names *names)
+const char *nn_names_lookalike(const struct names *names)
 {
     char key[CELL_TEXT_MAX];
 
     for (size_t i = 0; i < names->count; i++) {
-        if (lookup(names->folded, fold(names_at(names, i), key)) == NAMES_NONE)
-            return names_at(names, i);
+        if (lookup(names->folded, fold(nn_names_at(names, i), key)) == NAMES_NONE)
+            return nn_names_at(names, i);
     }
     return NULL;
 }
@@ -115,7 +116,7 @@ static int compare(const void *left, const void *right)
     return a->value < b->value ? -1 : a->value > b->value ? 1 : strcmp(a->name, b->name);
 }
 
-bool names_sort(struct names *out, const struct names *names)
+bool nn_names_sort(struct names *out, const struct names *names)
 {
     const size_t count = names->count;
     struct sort_key *keys = calloc(count + 1, sizeof *keys);
@@ -124,23 +125,23 @@ bool names_sort(struct names *out, const struct names *names)
     if (!keys)
         return false;
     for (size_t i = 0; i < count; i++)
-        keys[i] = (struct sort_key){value_of(names_at(names, i)), names_at(names, i)};
+        keys[i] = (struct sort_key){value_of(nn_names_at(names, i)), nn_names_at(names, i)};
     qsort(keys, count, sizeof *keys, compare);
     for (size_t i = 0; ok && i < count; i++) {
         if (i == 0 || !isfinite(keys[i].value) || keys[i].value > keys[i - 1].value)
-            ok = names_add(out, keys[i].name) != NAMES_NONE;
+            ok = nn_names_add(out, keys[i].name) != NAMES_NONE;
     }
     free(keys);
     return ok;
 }
 
-const char *names_show(const struct names *names, char out[NAMES_SHOWN_MAX])
+const char *nn_names_show(const struct names *names, char out[NAMES_SHOWN_MAX])
 {
     size_t len = 0;
 
     out[0] = '\0';
     for (size_t i = 0; i < names->count; i++) {
-        const char *name = names_at(names, i);
+        const char *name = nn_names_at(names, i);
         const bool fits = len + strlen(name) + sizeof ", , ..." < NAMES_SHOWN_MAX;
 
         len += (size_t)snprintf(out + len, NAMES_SHOWN_MAX - len, "%s%s", i ? ", " : "",

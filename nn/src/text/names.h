@@ -16,28 +16,28 @@ struct names {
     struct json_t *exact, *folded; /* objects from string to index */
 };
 
-void names_close(struct names *names);
+void nn_names_close(struct names *names);
 
 /* The index of the name, which is appended if new.  NAMES_NONE: not UTF-8, or out of memory. */
-size_t names_add(struct names *names, const char *name);
+size_t nn_names_add(struct names *names, const char *name);
 
 /* NULL beyond the last. */
-const char *names_at(const struct names *names, size_t idx);
+const char *nn_names_at(const struct names *names, size_t idx);
 
-size_t names_find_exact(const struct names *names, const char *name);
+size_t nn_names_find_exact(const struct names *names, const char *name);
 
 /* Falls back to the only name that differs just in case, spacing or the spelling of a number. */
-size_t names_find(const struct names *names, const char *name);
+size_t nn_names_find(const struct names *names, const char *name);
 
 /* A name that differs from a later one only in that way, or NULL. */
-const char *names_lookalike(const struct names *names);
+const char *nn_names_lookalike(const struct names *names);
 
 /* Fills the empty set `out`: numbers by value (1 and 1.0 merge), then text by code point.  false:
  * out of memory. */
-bool names_sort(struct names *out, const struct names *names);
+bool nn_names_sort(struct names *out, const struct names *names);
 
 /* "a, b, c, ..." for a message. */
 enum { NAMES_SHOWN_MAX = 128 };
-const char *names_show(const struct names *names, char out[NAMES_SHOWN_MAX]);
+const char *nn_names_show(const struct names *names, char out[NAMES_SHOWN_MAX]);
 
 #endif

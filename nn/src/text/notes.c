@@ -40,7 +40,7 @@ add(struct nn_notes *notes, const char *prefix, const char *path, const char *fo
     notes->lines[notes->count++] = line;
 }
 
-void note(struct nn_notes *notes, const char *path, const char *format, ...)
+void nn_note(struct nn_notes *notes, const char *path, const char *format, ...)
 {
     va_list args;
 
@@ -49,7 +49,7 @@ void note(struct nn_notes *notes, const char *path, const char *format, ...)
     va_end(args);
 }
 
-void note_warning(struct nn_notes *notes, const char *path, const char *format, ...)
+void nn_note_warning(struct nn_notes *notes, const char *path, const char *format, ...)
 {
     va_list args;
 

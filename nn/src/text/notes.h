@@ -5,9 +5,9 @@
 #include "nn/data.h"
 
 /* Adds "FILE: text", or "warning: FILE: text", unless notes is NULL or has that line already. */
-void note(struct nn_notes *notes, const char *path, const char *format, ...)
+void nn_note(struct nn_notes *notes, const char *path, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-void note_warning(struct nn_notes *notes, const char *path, const char *format, ...)
+void nn_note_warning(struct nn_notes *notes, const char *path, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
 /* "" or "s". */
