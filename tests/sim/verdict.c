@@ -48,6 +48,14 @@ static bool starts(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
+/* The progress timeout would otherwise hide deadlocks: their nodes are dropped and join again. */
+static void on_stuck(const struct machine *node)
+{
+    node->world->tally->stuck++;
+    if (node->member.hung_until_ns == 0)
+        world_fail(node->world, "%s was dropped as stuck, but never hung", node->name);
+}
+
 void verdict_on_event(void *state, const char *text, uint64_t now_ns)
 {
     const struct machine *machine = state;
@@ -61,7 +69,8 @@ void verdict_on_event(void *state, const char *text, uint64_t now_ns)
     tally->stragglers += starts(text, "straggler ");
     tally->standby += starts(text, "standby ");
     tally->rewinds += starts(text, "rewound ");
-    tally->stuck += strstr(text, " reason=stuck ") != NULL;
+    if (strstr(text, " reason=stuck "))
+        on_stuck(machine_named(world, text + strlen("lost node=")));
     if (starts(text, "view "))
         world->planned_ns = now_ns;
     if (starts(text, "end "))
