@@ -85,14 +85,24 @@ static void share_subtrees(uint32_t leaves, struct step_plan *plan)
 {
     uint32_t shares[ROUTE_RANKS_MAX] = {leaves};
 
-    for (uint32_t count = 1; count < plan->size; count++) {
-        uint32_t at = 0;
+    /* One pass for each size of subtree, of which there are only O(log leaves). */
+    for (uint32_t count = 1; count < plan->size;) {
+        uint32_t largest = 0, splits = 0, from = count;
 
-        for (uint32_t i = 1; i < count; i++)
-            at = shares[i] >= shares[at] ? i : at;
-        memmove(shares + at + 1, shares + at, (count - at) * sizeof *shares);
-        shares[at] = tree_split(shares[at]);
-        shares[at + 1] -= shares[at];
+        for (uint32_t i = 0; i < count; i++)
+            largest = shares[i] > largest ? shares[i] : largest;
+        for (uint32_t i = 0; i < count && count + splits < plan->size; i++)
+            splits += shares[i] == largest;
+        count += splits;
+        for (uint32_t to = count; to > from;) {
+            uint32_t share = shares[--from];
+
+            if (share == largest) {
+                share = tree_split(largest);
+                shares[--to] = largest - share;
+            }
+            shares[--to] = share;
+        }
     }
     for (uint32_t i = 0; i < plan->size; i++)
         plan->ranks[i].leaves = shares[i];
