@@ -337,7 +337,9 @@ static struct operation *new_operation(struct route_group group, enum kind kind,
     for (uint32_t i = 0; i < chunks; i++) {
         op->chunks[i].first = collective_slice(count, chunks, i);
         op->chunks[i].count = collective_slice(count, chunks, i + 1) - op->chunks[i].first;
-        op->chunks[i].owner = root + i / per_slice * group.size / slices;
+        /* Adjacent owners differ in their last turns, so a tree halves the vector from its first
+         * hop on even when there are fewer slices than ranks. */
+        op->chunks[i].owner = root + i / per_slice;
     }
     return op;
 }

@@ -188,6 +188,7 @@ void machine_start(struct machine *machine)
         open_coordinator(world, token, &member);
     member_start(&machine->member, &member, world->now);
     machine->member.watch.stalled_ns = is_node ? world->plan->node[machine->idx].stall_ns : 0;
+    machine->member.watch.all_valid = world->plan->full_size;
     network_send(machine);
 }
 

@@ -115,7 +115,7 @@ struct plan {
     bool token;         /* who joins must prove himself */
     enum coord_reduce reduce;
     bool use_all_nodes; /* no standby */
-    bool full_size;     /* endpoints have the programs' limits instead of small ones */
+    bool full_size;     /* clean links, and endpoints with the programs' limits */
     struct rdt_link_config coordinator_link; /* each direction */
     uint64_t coordinator_start_ns;
     struct plan_node node[PLAN_PROCESSES_MAX];

@@ -67,6 +67,8 @@ static const struct kind kinds[PROBLEMS_ALL] = {
      NN_MOMENTUM, 0, 0},
     {"{\"input\":[12],\"layers\":[{\"dense\":3}],\"loss\":\"cross_entropy\"}", 8192, 1024, 1, 1,
      false, NN_MOMENTUM, 0, 0},
+    {"{\"input\":[12],\"layers\":[{\"dense\":260},\"relu\",{\"dense\":3}],\"loss\":\"mse\"}", 64,
+     32, 1, 1, false, NN_SGD, 0, 0},
     {"{\"input\":[12],\"layers\":[{\"dense\":168},\"relu\",{\"dense\":180},\"relu\",{\"dense\":3}],"
      "\"loss\":\"cross_entropy\"}",
      10240, 1024, 1, 1, false, NN_SGD, 0, 0},

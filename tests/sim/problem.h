@@ -18,7 +18,8 @@ enum {
     PROBLEM_LONG,
     PROBLEMS_SEEDED,
     PROBLEM_WIDE = PROBLEMS_SEEDED, /* 1,024 leaves */
-    PROBLEM_CURVE, /* the same with a large model; last, because its oracle is slow */
+    PROBLEM_SLICES,                 /* 32 leaves, and a vector of 4 slices */
+    PROBLEM_CURVE,                  /* 1,024 leaves of a large model; last, as it is slow */
     PROBLEMS_ALL,
     PROBLEM_STEPS_MAX = 128
 };

@@ -146,6 +146,17 @@ static void resuming_loses_no_work(struct scenario *s, uint32_t problem)
     }
 }
 
+/* Also when the vector has fewer slices than there are ranks. */
+static void tree_spreads_its_traffic(struct scenario *s)
+{
+    plan_make_perfect(&s->plan, PROBLEM_SLICES, 32);
+    s->plan.reduce = REDUCE_TREE;
+    s->plan.full_size = true;
+    run(s);
+    expect(s, "the busiest node's bytes over the mean",
+           32 * (double)s->outcome.chunk_bytes_max / (double)s->outcome.chunk_bytes, 1, 1.25);
+}
+
 bool scenarios_run(const struct problem *problems, const struct world_files *files, bool verbose)
 {
     static struct scenario s;
@@ -164,6 +175,7 @@ bool scenarios_run(const struct problem *problems, const struct world_files *fil
     for (int reduce = REDUCE_AUTO; reduce <= REDUCE_RING; reduce++)
         unreachable_node_is_relayed(&s, (enum coord_reduce)reduce);
     ring_is_reproducible(&s);
+    tree_spreads_its_traffic(&s);
     resuming_loses_no_work(&s, PROBLEM_LONG);
     resuming_loses_no_work(&s, PROBLEM_STOPS);
     return !s.failed;

@@ -29,14 +29,14 @@ static uint64_t valid_datagrams(const struct rdt_endpoint *ep)
 bool watch_arrival(struct watch *watch, struct rdt_endpoint *ep, const struct rdt_arrival *arrival,
                    uint64_t now_ns)
 {
-    const uint64_t before = valid_datagrams(ep);
+    const uint64_t before = watch->all_valid ? 0 : valid_datagrams(ep);
     uint32_t cid = 0;
 
     /* RESET carries a CID of the other side. */
     if (arrival->len >= FRAME_PREFIX && ((const uint8_t *)arrival->bytes)[8] != FRAME_RESET)
         cid = load_le32((const uint8_t *)arrival->bytes + 12);
     rdt_input(ep, arrival, now_ns);
-    if (valid_datagrams(ep) == before)
+    if (!watch->all_valid && valid_datagrams(ep) == before)
         return false;
     if (cid != 0)
         watch->heard_ns[cid & ((1u << ep->slot_bits) - 1)] = now_ns;

@@ -29,6 +29,7 @@ struct watch {
     struct watch_loan loans[WATCH_LOANS_MAX];
     uint64_t heard_ns[WATCH_SLOTS]; /* something valid, by slot of the connection */
     uint64_t stalled_ns;            /* it did not run for so long at once */
+    bool all_valid; /* spares counting valid datagrams, which is linear in the connections */
     uint64_t deaths, releases;
     const char *fault; /* NULL: none */
 };
