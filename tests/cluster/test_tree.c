@@ -112,17 +112,6 @@ START_TEST(tree__parts_fit_their_array_at_the_largest_size)
 }
 END_TEST
 
-static void check_partition(unsigned leaves, size_t members, const struct span *shares)
-{
-    unsigned at = 0;
-
-    for (size_t i = 0; i < members; i++) {
-        ck_assert_uint_eq(shares[i].first, at);
-        at += shares[i].count;
-    }
-    ck_assert_uint_eq(at, leaves);
-}
-
 /* Sums the parts of a share as its member would: each subtree as the tree over its own leaves. */
 static size_t member_partials(float (*leaves)[FLOATS], const struct span *parts, size_t count,
                               struct partial *out, float (*sums)[FLOATS])

@@ -130,11 +130,12 @@ static void answer(struct peer *peer, struct fuzz_input *damage)
 
 static void answer_all(void)
 {
-    for (struct peer *peer = play.peers; peer < play.peers + CONNS; peer++)
+    for (struct peer *peer = play.peers; peer < play.peers + CONNS; peer++) {
         if (peer->closing)
             close_peer(peer);
         else
             answer(peer, NULL);
+    }
 }
 
 static void forge(struct peer *peer, uint8_t kind, struct fuzz_input *input)
