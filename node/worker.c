@@ -41,8 +41,9 @@ struct worker {
     size_t peer;  /* index of the coordinator's address in use */
     size_t tried; /* addresses since the last pause */
     bool told_addresses, told_silence;
-    uint64_t alone_since; /* without a coordinator */
-    uint64_t stop_at;     /* after a signal: when it exits at the latest; 0: no signal */
+    uint64_t alone_since;          /* without a coordinator */
+    uint64_t stop_at;              /* after a signal: when it exits at the latest; 0: no signal */
+    char refusal[ACTION_TEXT_MAX]; /* the last one since it was a member; "": none */
     uint64_t retry_at;
     uint64_t retry_ns; /* the next pause */
     struct token_nonces nonces;
@@ -206,7 +207,7 @@ static void on_time(struct worker *worker)
         name_peers(worker, peers);
         text_format(text, sizeof text, "no coordinator at %s within %llu s", peers,
                     (unsigned long long)(worker->config.wait_ns / second_ns));
-        worker_leave(worker, WORKER_NOT_STARTED, text);
+        worker_leave(worker, WORKER_NOT_STARTED, worker->refusal[0] ? worker->refusal : text);
         return;
     }
     if (worker->state == WORKER_IDLE && worker->uplink.jobs == 0 &&
@@ -347,6 +348,7 @@ static void on_welcome(struct worker *worker, const struct input *input)
         return;
     }
     worker->uplink.id = input->head.count;
+    worker->refusal[0] = '\0';
     worker->welcome = input->head;
     worker->welcome.body_len = (uint32_t)input->body_len;
     memcpy(worker->body, input->body, input->body_len);
@@ -364,6 +366,7 @@ static void on_refuse(struct worker *worker, const struct input *input)
         return;
     rdt_addr_format(peer_of(worker), addr);
     text_format(text, sizeof text, "refused by the coordinator at %s: %s", addr, reason);
+    text_format(worker->refusal, sizeof worker->refusal, "%s", text);
     if (input->head.aux)
         worker_leave(worker, WORKER_NOT_STARTED, text);
     else

@@ -1,0 +1,70 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""State that exists only on the nodes, or only in checkpoints, is not given up."""
+import shutil
+
+from checkpoints import ADAM, check_whole, checkpoints, resume
+from gradwire import ALL_NODES, Place, check, finish, listen, main, make_set, steps_done, steps_logged, wait_for
+from operation import token_file
+
+
+def all_stopped():
+    """A service manager signals every process at once."""
+    with Place(epochs=100000, optimizer=ADAM) as place:
+        run, port = listen(place, "run", 2, *ALL_NODES)
+        nodes = [place.node(port) for _ in range(2)]
+        steps_done(place, "run", 35)
+        logged = steps_logged(place, "run")
+        for process in (*nodes, run):
+            process.terminate()
+        _, error = finish(run, expect=4)
+        steps = steps_logged(place, "run")
+        check(steps >= logged and checkpoints(place, "run") == [f"ckpt-{steps:06}"], error)
+        check("state-missing" not in error, error)
+
+
+def second_attempt():
+    """The nodes' state survives a refused resume, an abandoned one, and moving the data."""
+    with Place(epochs=15, optimizer=ADAM) as place:
+        place.train("whole", "--standalone", 0)
+        token = ("--token-file", token_file(place, "token", "a secret of our cluster"))
+        run, port = listen(place, "parts", 1, *token, paced=True)
+        node = place.node(port, *token)
+        steps_done(place, "parts", 35)
+        run.kill()
+        run.wait()
+        again = ("--listen", f"127.0.0.1:{port}", *token)
+
+        make_set(place.path, "other", 600, 3)
+        other = f"data.train.images={place.path}/other-images.gz"
+        _, error = finish(place.coordinator("resume", "parts", *again, "--set", other), expect=2)
+        check("has changed" in error, error)
+
+        run = place.coordinator("resume", "parts", *again, "--nodes", 2)
+        wait_for(run, "1/2 nodes joined")
+        run.terminate()
+        finish(run, expect=4)
+
+        moved = shutil.move(place.path / "train-images.gz", place.path / "moved.gz")
+        _, error = resume(place, "parts", *again, "--set", f"data.train.images={moved}")
+        finish(node)
+        check("rewound" not in error, error)
+        check_whole(place, "parts", "whole")
+
+
+def damaged_log():
+    """Starting over would delete the checkpoints."""
+    with Place(checkpoint_every=5) as place:
+        place.train("run", "--standalone", 0)
+        for name in ("summary.json", "model.safetensors"):
+            (place.path / "run" / name).unlink()
+        log = place.path / "run/run.jsonl"
+        log.write_text("damaged" + log.read_text())
+        before = log.read_text(), checkpoints(place, "run")
+        _, error = finish(place.coordinator("resume", "run", "--listen", "127.0.0.1:0"), expect=2)
+        check("no valid checkpoint" in error, error)
+        check((log.read_text(), checkpoints(place, "run")) == before, "the run was changed")
+
+
+if __name__ == "__main__":
+    main({case.__name__: case for case in (all_stopped, second_attempt, damaged_log)})
