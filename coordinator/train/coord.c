@@ -46,6 +46,7 @@ struct coord {
     bool any_leaving;
     uint64_t rewind_ns; /* when to stop waiting for a node with the newest state; 0: not waiting */
     uint64_t run_from, run_until, run_started_ns;
+    uint64_t lineage;    /* of the ring's ranks; 0: none has been formed */
     uint64_t saved_step; /* of the newest checkpoint; UINT64_MAX: step 0 needs one */
     struct save save;
 
@@ -154,20 +155,38 @@ static void wind_down(struct coord *coord)
         fetch(coord, ACTIVITY_RESULT, result_offset(coord), coord->parameters);
 }
 
+/* Rings of different sizes can reach equal weights with different optimizer states, which the hash
+ * does not show.  So when one rank's state has another origin, all ranks get the same copy. */
+static bool is_mixed_ring(const struct coord *coord)
+{
+    for (uint32_t rank = 0; coord->config.reduce == REDUCE_RING && rank < coord->group.plan.size;
+         rank++) {
+        const struct roster_node *node = group_rank(&coord->group, rank);
+
+        if (node->lineage == 0 || node->lineage != coord->lineage ||
+            !roster_holds(node, &coord->journal.position))
+            return true;
+    }
+    return false;
+}
+
 /* true: the group is formed, and all its ranks hold the state. */
 static bool has_group(struct coord *coord)
 {
     const struct position *at = &coord->journal.position;
     const enum group_state state = group_update(&coord->group, at->step);
+    const bool is_mixed = state == GROUP_READY && is_mixed_ring(coord);
 
+    coord->lineage += is_mixed;
     for (uint32_t rank = 0; state == GROUP_READY && rank < coord->group.plan.size; rank++) {
         struct roster_node *node = group_rank(&coord->group, rank);
 
-        if (roster_holds(node, at))
-            continue;
-        if (!has_snapshot(coord))
-            return false;
-        snapshot_send(&coord->snapshot, &coord->roster, node);
+        if (!roster_holds(node, at) || (is_mixed && at->step > 0)) {
+            if (!has_snapshot(coord))
+                return false;
+            snapshot_send(&coord->snapshot, &coord->roster, node);
+        }
+        node->lineage = coord->lineage;
     }
     if (coord->roster.awaited > 0)
         begin(coord, ACTIVITY_PREPARE);

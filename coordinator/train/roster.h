@@ -40,12 +40,13 @@ struct roster_node {
     uint64_t leaf_ns, apply_ns, rate_bps; /* smoothed; 0: unknown */
     uint64_t alone_leaf_ns;               /* as measured without peers, or the least seen since */
     double rtt_ns;                        /* to its nearest peer when it last had any; 0: unknown */
-    bool leaving;                         /* waits to be released */
-    bool on_standby;                      /* the user has been told */
-    uint64_t fetch_at, fetch_end;         /* floats of a snapshot that it still owes */
-    uint32_t evals;                       /* unanswered */
-    uint32_t wants;                       /* answers to WANT in flight */
-    struct message activity;              /* its answer to the last POLL; kind 0: none yet */
+    uint64_t lineage; /* in a ring, nodes with the same number share their whole state */
+    bool leaving;     /* waits to be released */
+    bool on_standby;  /* the user has been told */
+    uint64_t fetch_at, fetch_end; /* floats of a snapshot that it still owes */
+    uint32_t evals;               /* unanswered */
+    uint32_t wants;               /* answers to WANT in flight */
+    struct message activity;      /* its answer to the last POLL; kind 0: none yet */
 };
 
 struct roster {

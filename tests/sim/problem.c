@@ -69,6 +69,8 @@ static const struct kind kinds[PROBLEMS_ALL] = {
      false, NN_MOMENTUM, 0, 0},
     {"{\"input\":[12],\"layers\":[{\"dense\":260},\"relu\",{\"dense\":3}],\"loss\":\"mse\"}", 64,
      32, 1, 1, false, NN_SGD, 0, 0},
+    {"{\"input\":[12],\"layers\":[{\"dense\":3}],\"loss\":\"mse\"}", 128, 16, 1, 1, false,
+     NN_MOMENTUM, 0, 0},
     {"{\"input\":[12],\"layers\":[{\"dense\":168},\"relu\",{\"dense\":180},\"relu\",{\"dense\":3}],"
      "\"loss\":\"cross_entropy\"}",
      10240, 1024, 1, 1, false, NN_SGD, 0, 0},
@@ -202,6 +204,8 @@ void problem_open(struct problem *problem, uint32_t idx, const char *dir)
                                         .workers = kind->workers,
                                         .sync_every = kind->sync_every};
     welcome.optim = optim_of(kind->optim);
+    if (idx == PROBLEM_STILL)
+        welcome.optim.lr = 1e-60;
     problem->local = optimizer_of(&welcome.optim, &coord->schedule);
     coord->optim = problem->local;
     if (kind->workers > 0)

@@ -19,6 +19,7 @@ enum {
     PROBLEMS_SEEDED,
     PROBLEM_WIDE = PROBLEMS_SEEDED, /* 1,024 leaves */
     PROBLEM_SLICES,                 /* 32 leaves, and a vector of 4 slices */
+    PROBLEM_STILL,                  /* steps change only the optimizer's state */
     PROBLEM_CURVE,                  /* 1,024 leaves of a large model; last, as it is slow */
     PROBLEMS_ALL,
     PROBLEM_STEPS_MAX = 128

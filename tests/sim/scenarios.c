@@ -130,6 +130,20 @@ static void ring_is_reproducible(struct scenario *s)
     }
 }
 
+/* Rings of different sizes can reach equal weights with different optimizer states.  Here a new
+ * node repeats the steps alone, and then the old ring returns. */
+static void ring_replaces_foreign_state(struct scenario *s)
+{
+    prepare(s, PROBLEM_STILL);
+    s->plan.reduce = REDUCE_RING;
+    s->plan.nodes = NODES - 1;
+    s->plan.node[NODES - 1].start_ns = 1000 * ms;
+    s->plan.node[NODES - 1].sample_ns = 1e8;
+    s->plan.restart = (struct plan_restart){.step = 2};
+    run(s);
+    expect(s, "rewinds", (double)s->tally.rewinds, 1, 1);
+}
+
 /* With a slow node, which is on standby and holds no recent state. */
 static void resuming_loses_no_work(struct scenario *s, uint32_t problem)
 {
@@ -175,6 +189,7 @@ bool scenarios_run(const struct problem *problems, const struct world_files *fil
     for (int reduce = REDUCE_AUTO; reduce <= REDUCE_RING; reduce++)
         unreachable_node_is_relayed(&s, (enum coord_reduce)reduce);
     ring_is_reproducible(&s);
+    ring_replaces_foreign_state(&s);
     tree_spreads_its_traffic(&s);
     resuming_loses_no_work(&s, PROBLEM_LONG);
     resuming_loses_no_work(&s, PROBLEM_STOPS);

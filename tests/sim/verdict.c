@@ -150,11 +150,15 @@ void verdict_on_applied(struct machine *node, const struct stepper *stepper)
 {
     struct world *world = node->world;
     const uint64_t step = stepper->work.step;
-    const struct applied own = {stepper->uplink->run_id, stepper->uplink->view, stepper->hash};
+    const size_t floats =
+        stepper->engine->parameters * (1 + nn_optim_vectors(&world->problem->coord.optim));
+    const struct applied own = {
+        stepper->uplink->run_id, stepper->uplink->view,
+        nn_hash64(replica_state(stepper->engine->replica), floats * sizeof(float))};
     struct applied *other = &world->applied[step];
     struct world_step *first = &world->outcome->steps[step];
 
-    if (!is_ring(world) && own.hash != world->problem->hashes[step])
+    if (!is_ring(world) && stepper->hash != world->problem->hashes[step])
         world_fail(world, "%s differs from the oracle after step %" PRIu64, node->name, step);
     if (other->run_id == own.run_id && other->view == own.view && other->hash != own.hash)
         world_fail(world, "%s differs from its peers after step %" PRIu64, node->name, step);
