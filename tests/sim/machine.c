@@ -153,7 +153,9 @@ static struct rdt_config transport_of(const struct plan *plan, bool is_node)
         config.receive_buffer_bytes = SOCKET_BUFFER;
     } else {
         config.allocator = regions_allocator();
-        config.busy_max = plan->busy_max;
+        /* A real node can keep all its peers busy, whereas a coordinator has more nodes than that.
+         */
+        config.busy_max = is_node ? 0 : plan->busy_max;
         config.connections_max = SMALL_CONNECTIONS;
         config.pool_bytes = SMALL_POOL;
     }

@@ -108,9 +108,9 @@ struct plan {
     uint32_t problem;
     uint32_t nodes;     /* the run waits for so many */
     uint32_t min_nodes; /* it goes on with so many */
-    uint32_t busy_max; /* connections of a member with packets in flight; 0: all that it may have */
-    enum rdt_cc cc;    /* of all members */
-    bool cookies;      /* every address has to prove itself, not only in a crowd */
+    uint32_t busy_max;  /* the coordinator's connections with packets in flight; 0: all */
+    enum rdt_cc cc;     /* of all members */
+    bool cookies;       /* every address has to prove itself, not only in a crowd */
     uint32_t processes; /* nodes that are started: one may stand in for another, or be too many */
     bool token;         /* who joins must prove himself */
     enum coord_reduce reduce;

@@ -86,6 +86,9 @@ void restart_config(struct world *world, struct coord_config *config)
     config->start_best_weights = kept->best_weights;
     config->resumed = true;
     config->logged_steps = world->steps;
+    if (world->steps > kept->step)
+        config->logged_ns = world->outcome->steps[world->steps - 1].meter.at_ns -
+                            world->outcome->steps[kept->step].meter.at_ns;
     config->logged_hash = world->logged[world->steps];
     config->logged_previous_hash = world->steps > 0 ? world->logged[world->steps - 1] : 0;
     world->evals = kept->scores.last.step / schedule_epoch_steps(&config->schedule);

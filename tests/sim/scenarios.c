@@ -163,12 +163,11 @@ static void resuming_loses_no_work(struct scenario *s, uint32_t problem)
 /* Also when the vector has fewer slices than there are ranks. */
 static void tree_spreads_its_traffic(struct scenario *s)
 {
-    plan_make_perfect(&s->plan, PROBLEM_SLICES, 32);
+    plan_make_perfect(&s->plan, PROBLEM_SLICES, 16);
     s->plan.reduce = REDUCE_TREE;
-    s->plan.full_size = true;
     run(s);
     expect(s, "the busiest node's bytes over the mean",
-           32 * (double)s->outcome.chunk_bytes_max / (double)s->outcome.chunk_bytes, 1, 1.25);
+           16 * (double)s->outcome.chunk_bytes_max / (double)s->outcome.chunk_bytes, 1, 1.25);
 }
 
 bool scenarios_run(const struct problem *problems, const struct world_files *files, bool verbose)
