@@ -282,6 +282,21 @@ START_TEST(failure__a_gradient_that_is_not_finite_names_node_leaf_and_layer)
 }
 END_TEST
 
+START_TEST(failure__the_last_node_hands_its_state_over_before_it_leaves)
+{
+    open_running(1);
+    answer(0);
+    hear(0, (struct message){.kind = MSG_FAULT, .first = FAULT_LEAVING}, NULL, 0);
+    ck_assert(run_until(MSG_FETCH) && !run_until(MSG_RUN) && did(ACT_ABORT));
+    lose(0);
+    join(1, 2);
+    ready(1);
+    ck_assert(run_until(MSG_RUN) && !said("rewound"));
+    ck_assert_uint_eq(bench.nodes[1].request.step, 1);
+    close_bench();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("failure");
@@ -305,6 +320,7 @@ int main(void)
     tcase_add_test(tcase, failure__nodes_with_different_weights_are_named);
     tcase_add_loop_test(tcase, failure__a_gradient_that_is_not_finite_names_node_leaf_and_layer, 0,
                         2);
+    tcase_add_test(tcase, failure__the_last_node_hands_its_state_over_before_it_leaves);
     suite_add_tcase(suite, tcase);
     tcase_add_test(tcase, failure__leaves_of_a_lost_node_are_shared);
     tcase_add_test(tcase, failure__too_few_nodes_end_the_run_after_a_wait);
