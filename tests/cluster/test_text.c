@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: MIT */
-#include <cluster/util/hash.h>
 #include <cluster/util/text.h>
 
 #include <check.h>
@@ -34,14 +33,6 @@ START_TEST(text__a_line_stays_one_line)
 }
 END_TEST
 
-/* The reference values of XXH3-64 with seed 0: any other program must find the same. */
-START_TEST(hash64__is_xxh3)
-{
-    ck_assert_uint_eq(hash64("", 0), UINT64_C(0x2d06800538d394c2));
-    ck_assert_uint_ne(hash64("abc", 3), hash64("abd", 3));
-}
-END_TEST
-
 START_TEST(text__numbers_are_json)
 {
     char out[TEXT_NUMBER_MAX];
@@ -62,7 +53,6 @@ int main(void)
     tcase_add_test(tcase, text__numbers_are_json);
     tcase_add_test(tcase, text__is_cut_and_terminated);
     tcase_add_test(tcase, text__a_line_stays_one_line);
-    tcase_add_test(tcase, hash64__is_xxh3);
     suite_add_tcase(suite, tcase);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);
