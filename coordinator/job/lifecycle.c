@@ -141,13 +141,23 @@ static void end_gathering(struct lifecycle *life)
     lifecycle_finish(life, EXIT_NOT_STARTED, text);
 }
 
+/* Nodes that connected in time may finish preparing, which has a time limit of its own. */
+static bool is_wait_over(const struct lifecycle *life, uint32_t needed)
+{
+    const struct members *members = &life->members;
+
+    return members->now >= life->until_ns &&
+           members->able + members_in(members, MEMBER_JOINING) < needed;
+}
+
 static void check_quorum(struct lifecycle *life)
 {
     const struct members *members = &life->members;
     const struct lifecycle_config *config = &life->config;
     char text[ACTION_TEXT_MAX];
 
-    if (life->phase == LIFECYCLE_GATHER && members->now >= life->until_ns && !config->in_process) {
+    if (life->phase == LIFECYCLE_GATHER && is_wait_over(life, config->nodes) &&
+        !config->in_process) {
         end_gathering(life);
     } else if (life->phase == LIFECYCLE_RUN && members->able < config->min_nodes) {
         life->phase = LIFECYCLE_WAIT;
@@ -161,7 +171,7 @@ static void check_quorum(struct lifecycle *life)
         actions_event(members->out,
                       "resumed nodes=%" PRIu32 " step=%" PRIu64 " reason=enough-nodes",
                       members->able, life->step);
-    } else if (life->phase == LIFECYCLE_WAIT && members->now >= life->until_ns) {
+    } else if (life->phase == LIFECYCLE_WAIT && is_wait_over(life, config->min_nodes)) {
         life->until_ns = UINT64_MAX;
         text_format(text, sizeof text,
                     "%s; %" PRIu32 " of at least %" PRIu32 " nodes left after waiting %" PRIu64

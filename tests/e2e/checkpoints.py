@@ -201,6 +201,7 @@ def killed_coordinator():
         run = begin(place, "parts", 0, "--nodes", 2, "--listen", f"127.0.0.1:{port}", *ALL_NODES)
         nodes = [place.node(port, "--name", name) for name in ("one", "two")]
         steps_done(place, "parts", 30)
+        wait_until(lambda: " checkpoint step=20\n" in place.events("parts"), "the second checkpoint")
         stop(run, signal.SIGKILL)
         run = place.coordinator("resume", "parts", "--listen", f"127.0.0.1:{port}", "--set",
                                 "train.checkpoint_every=0")

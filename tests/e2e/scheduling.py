@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: MIT
 """Which nodes work and how much: standby, --cpu-limit and stragglers."""
 import signal
+import time
 
 from checkpoints import check_whole
 from gradwire import (
@@ -75,6 +76,20 @@ def shares_follow_speed():
         check_whole(place, "a", "one")
 
 
+def slow_to_prepare():
+    """A node that has connected may take longer than cluster.wait_s to build its model."""
+    with Place(train=8, test=1, epochs=1) as place:
+        run, port = listen(place, "a", 1, "--set", "cluster.wait_s=3", "--set", "cluster.dead_ms=60000")
+        end = time.monotonic() + 3.5
+        node = place.node(port, "--cpu-limit", 1)
+        wait_for(run, "1 node is loading")
+        node.send_signal(signal.SIGSTOP)
+        time.sleep(max(end - time.monotonic(), 0))  # the delay under test
+        node.send_signal(signal.SIGCONT)
+        finish(run)
+        finish(node)
+
+
 def straggler():
     """Training continues without a frozen node long before it would be declared dead."""
     with Place(epochs=ENDLESS) as place:
@@ -94,4 +109,4 @@ def straggler():
 
 if __name__ == "__main__":
     main({case.__name__: case for case in (standby, use_all_nodes, bad_cpu_limits,
-                                           shares_follow_speed, straggler)})
+                                           shares_follow_speed, slow_to_prepare, straggler)})
