@@ -28,8 +28,6 @@
 enum {
     PATH_SHOWN = 200, /* of a path in an error: the end is the telling part */
     REASON_BYTES = 400,
-    EXPANSION_FREE = 256 << 20, /* bytes that a file of any size may expand to */
-    EXPANSION_RATIO = 200,
     UNPACK_CHUNK = 1 << 24,
     GZIP_RATIO = 4,               /* a first guess: that of images */
     IO_CHUNK = 1 << 30,           /* Linux moves at most 2 GiB a call */
@@ -78,13 +76,20 @@ bool file_peek(const char *path, void *bytes, unsigned len)
 int file_check_expansion(uint64_t packed, uint64_t unpacked, const char *path,
                          struct nn_error *error)
 {
-    if (unpacked <= EXPANSION_FREE ||
-        (unpacked <= FILE_EXPANDED_MAX && unpacked / EXPANSION_RATIO <= packed))
-        return NN_OK;
-    return file_fail(error, NN_EFORMAT, path,
-                     "exceeds the decompression limit (%d MiB, or %d times its size up to %d GiB); "
-                     "decompress it first",
-                     EXPANSION_FREE >> 20, EXPANSION_RATIO, (int)(FILE_EXPANDED_MAX >> 30));
+    /* Sparse data reaches ratios of several hundred; only constant bytes exceed 1000. */
+    static const struct {
+        unsigned mib, ratio;
+    } limits[] = {{256, 1000}, {2048, 200}, {16384, 20}};
+
+    for (size_t i = 0; i < sizeof limits / sizeof *limits; i++) {
+        if (unpacked > (uint64_t)limits[i].mib << 20 && unpacked / limits[i].ratio > packed) {
+            return file_fail(
+                error, NN_EFORMAT, path,
+                "exceeds the decompression limit (a ratio of %u above %u MiB); decompress it first",
+                limits[i].ratio, limits[i].mib);
+        }
+    }
+    return NN_OK;
 }
 
 int file_open(struct file_in *file, const char *path, struct nn_error *error)
@@ -160,7 +165,7 @@ static int unpack(struct file_bytes *out, const struct file_in *file, gzFile gz,
         got = gzread(gz, out->at + out->len,
                      (unsigned)(room - out->len < UNPACK_CHUNK ? room - out->len : UNPACK_CHUNK));
         out->len += got > 0 ? (size_t)got : 0;
-        if (file_check_expansion(file->len, out->len, file->path, error))
+        if (file_check_expansion((uint64_t)gzoffset(gz), out->len, file->path, error))
             return NN_EFORMAT;
     } while (got > 0);
     text = gzerror(gz, &code);

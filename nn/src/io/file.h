@@ -26,10 +26,10 @@ bool file_has_suffix(const char *path, const char *suffix);
  */
 bool file_peek(const char *path, void *bytes, unsigned len);
 
-/* The most bytes that decompression, one-hot encoding or image decoding may produce. */
+/* The most bytes that one-hot encoding or image decoding may produce. */
 #define FILE_EXPANDED_MAX (UINT64_C(16) << 30)
 
-/* NN_EFORMAT: a file of `packed` bytes may not expand to `unpacked`. */
+/* NN_EFORMAT: `packed` bytes may not expand to `unpacked`. */
 int file_check_expansion(uint64_t packed, uint64_t unpacked, const char *path,
                          struct nn_error *error);
 
