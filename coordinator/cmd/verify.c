@@ -55,7 +55,7 @@ struct steps {
     FILE *file;
     char path[PATH_MAX_HERE];
     char step[32], hash[32]; /* of the line at hand */
-    bool strange;            /* it is invalid step record */
+    bool strange;            /* it is not a step record */
 };
 
 static bool open_steps(struct steps *steps, const char *dir)
@@ -126,10 +126,12 @@ static enum verdict compare_steps(const struct run *run_a, const struct run *run
     return verdict;
 }
 
+/* Names and trailing sizes of 1 depend on the version that saved the model. */
 static bool same_shape(const struct nn_tensor *a, const struct nn_tensor *b)
 {
-    return strcmp(a->name, b->name) == 0 && a->rank == b->rank &&
-           memcmp(a->shape, b->shape, a->rank * sizeof a->shape[0]) == 0;
+    const uint32_t rank = a->rank < b->rank ? a->rank : b->rank;
+
+    return a->count == b->count && memcmp(a->shape, b->shape, rank * sizeof a->shape[0]) == 0;
 }
 
 /* Bits, not numbers: 0 and -0 differ, a NaN equals itself. */
@@ -154,7 +156,7 @@ static void name_element(const struct run *a, const struct run *b)
         const struct nn_tensor *ta = &a->file.table[i], *tb = &b->file.table[i];
 
         if (!same_shape(ta, tb)) {
-            printf("tensor %s vs %s: name or shape mismatch\n", ta->name, tb->name);
+            printf("tensor %s vs %s: shape mismatch\n", ta->name, tb->name);
             return;
         }
         for (size_t at = 0; at < ta->count; at++) {

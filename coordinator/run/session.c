@@ -41,7 +41,7 @@ int session_setup(struct session *session, const char *path)
     text_format(text, sizeof text, "cluster.nodes=%u", nodes);
     if (nodes > 0)
         sets[count++] = text;
-    code = setup_open(setup, path, sets, count);
+    code = setup_open(setup, path, sets, count, session->has_saved ? &session->checkpoint : NULL);
     setup->sets = args->sets; /* ours end here */
     setup->sets_count = args->sets_count;
     return code == 0 ? 0 : session_give_up(session, code, setup->why);

@@ -58,18 +58,19 @@ static int check_test_size(struct setup *setup)
                       "holds out more than a million samples: use a smaller fraction");
 }
 
-static int open_data(struct setup *setup)
+static int open_data(struct setup *setup, const struct checkpoint_state *saved)
 {
     struct nn_error error = {.key = ""};
 
-    if (datasets_open_training(setup, &error) < 0)
+    if (!(saved && datasets_reopen_tables(setup, saved)) &&
+        datasets_open_training(setup, &error) < 0)
         return setup_fail(setup, error.key, error.text);
     const int code = check_test_size(setup);
     return code ? code : take_normalize(setup, nn_dataset_element(setup->train));
 }
 
 /* Settings that run, but cannot learn what the user means. */
-static int check_layers(struct setup *setup)
+static void warn_of_layers(struct setup *setup)
 {
     const struct nn_shape input = nn_model_shape(setup->model);
     const struct schedule *schedule = &setup->schedule;
@@ -84,11 +85,10 @@ static int check_layers(struct setup *setup)
             strcmp(layer.kind, "batch_norm") == 0 && layer.out.height * layer.out.width == 1;
     }
     if (normalizes_vectors && schedule->leaf == 1)
-        return setup_fail(setup, "train.leaf",
-                          "batch_norm over one value erases its input (allowed: a leaf and a batch "
-                          "of at least 2, or layer_norm)");
-    if (normalizes_vectors && (schedule_gradient_max(schedule) % schedule->leaf == 1 ||
-                               (schedule->workers == 0 && last_batch % schedule->leaf == 1)))
+        datasets_note(setup, "warning: batch_norm over one value erases its input; set train.leaf "
+                             "and train.batch to at least 2, or use layer_norm");
+    else if (normalizes_vectors && (schedule_gradient_max(schedule) % schedule->leaf == 1 ||
+                                    (schedule->workers == 0 && last_batch % schedule->leaf == 1)))
         datasets_note(setup, "warning: some batches end in a leaf of one sample, which batch_norm "
                              "erases; adjust train.batch or set train.drop_last");
     if (convolves && input.channels > 4 && input.height > 4 &&
@@ -103,7 +103,17 @@ static int check_layers(struct setup *setup)
                     input.channels, input.height);
         datasets_note(setup, text);
     }
-    return 0;
+}
+
+static void warn_of_corrected_loss(struct setup *setup, const struct checkpoint_state *saved)
+{
+    const struct nn_layer_report last =
+        nn_model_layer(setup->model, nn_model_layers(setup->model) - 1);
+
+    if (strcmp(saved->kernel, CHECKPOINT_KERNEL) != 0 && strcmp(last.kind, "sigmoid") == 0 &&
+        last.step == UINT32_MAX)
+        datasets_note(setup, "warning: version 0.1 applied the final sigmoid twice with bce; the "
+                             "remaining steps apply it once");
 }
 
 static int plan_steps(struct setup *setup)
@@ -224,18 +234,20 @@ int setup_test(struct setup *setup, const char *path, const char *const *sets, s
     return take_normalize(setup, nn_dataset_element(setup->test));
 }
 
-int setup_open(struct setup *setup, const char *path, const char *const *sets, size_t sets_count)
+int setup_open(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
+               const struct checkpoint_state *saved)
 {
     int code = setup_model(setup, path, sets, sets_count, "data.");
 
     if (code == 0)
-        code = open_data(setup);
+        code = open_data(setup, saved);
     if (code == 0)
         code = plan_steps(setup);
-    if (code == 0)
-        code = check_layers(setup);
     if (code != 0)
         return code;
+    warn_of_layers(setup);
+    if (saved)
+        warn_of_corrected_loss(setup, saved);
     const struct body_optim optim = describe_optim(setup);
 
     setup->optim = setup->schedule.workers > 0 ? optimizer_outer(setup->config.train.outer_momentum)
@@ -246,16 +258,10 @@ int setup_open(struct setup *setup, const char *path, const char *const *sets, s
 
 void setup_close(struct setup *setup)
 {
-    nn_dataset_free(setup->train);
-    nn_dataset_free(setup->test);
-    nn_schema_free(setup->schema);
-    free(setup->schema_json);
-    setup->schema = NULL;
-    setup->schema_json = NULL;
+    datasets_close(setup);
     nn_model_free(setup->model);
     config_free(&setup->config);
     free(setup->welcome);
-    setup->train = setup->test = NULL;
     setup->model = NULL;
     setup->welcome = NULL;
 }

@@ -7,6 +7,7 @@
 #include <cluster/config/config.h>
 #include <cluster/proto/body.h>
 #include <cluster/schedule/schedule.h>
+#include <coordinator/store/checkpoint_state.h>
 #include <coordinator/train/best.h>
 #include <nn/data.h>
 
@@ -23,6 +24,7 @@ struct setup {
     struct nn_schema *schema; /* the fitted preprocessing; NULL: none is known */
     char *schema_json;        /* the same as it is saved, when training */
     bool schema_inherited;    /* from train.init */
+    bool legacy_tables;       /* as in nn_data_options */
     struct nn_notes notes;    /* on the data and the model, for the user */
     bool has_accuracy;        /* they have labels, or targets of yes and no */
     struct schedule schedule;
@@ -36,8 +38,9 @@ struct setup {
 };
 
 /* Reads configuration and data and checks that they fit.  Returns 0 or an exit code
- * with one line in `why`. */
-int setup_open(struct setup *setup, const char *path, const char *const *sets, size_t sets_count);
+ * with one line in `why`.  saved: the checkpoint to resume from, or NULL. */
+int setup_open(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
+               const struct checkpoint_state *saved);
 
 /* Fills `why` with what is wrong with a key, and where it was given.  Returns the exit code. */
 int setup_fail(struct setup *setup, const char *key, const char *text);

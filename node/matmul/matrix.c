@@ -61,7 +61,7 @@ static const char *piece_arrived(struct matrix *matrix, const struct input *inpu
 
     if (idx >= engine->pieces || engine->here[idx] ||
         input->body_len != blocks_piece_floats(&engine->shape, idx) * sizeof(float))
-        return "received an unexpected piece of B";
+        return "received an unexpected part of B";
     memcpy(engine->b + idx * BODY_PIECE_FLOATS, input->body, input->body_len);
     engine->here[idx] = true;
     matrix->pieces_here++;

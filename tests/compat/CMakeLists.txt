@@ -6,7 +6,7 @@ function(compat_test case)
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
 endfunction()
 
-foreach(case configs resume finished_run matmul cluster exit_codes)
+foreach(case configs resume edges finished_run matmul cluster exit_codes)
   compat_test(${case} e2e)
 endforeach()
 foreach(case configs_on_nodes examples)

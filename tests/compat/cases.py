@@ -102,6 +102,26 @@ def resume(work):
     return seen
 
 
+def edges(work):
+    seen = {}
+    train(work, "edges/named.json", "longer")
+    assert "elements differ" in work.run("verify longer edges/named", 1)
+    for index, name in enumerate(work.names("edges/*.json")):
+        run = f"edges/{name}"
+        work.run(f"eval {run} {run}.json")
+        log = finish(work.coordinator(f"resume {run} --standalone {index % 2} {moved_data(work, run)}"))[1]
+        seen[name] = outcome(work, run)
+        if name in ("named", "norm_of_one", "constant_target"):
+            train(work, f"{run}.json", name)
+            work.run(f"verify {run} {name}")
+        if name == "sigmoid_bce":
+            config = work.path / f"{run}.json"
+            config.write_text(config.read_text().replace('"sigmoid"', '"sigmoid", "flatten"'))
+            resumed, seen[name] = seen[name], train(work, f"{run}.json", name)
+            assert (resumed["hashes"] != seen[name]["hashes"]) == ("sigmoid twice" in log), log
+    return seen
+
+
 def finished_run(work):
     run, config = "finished/nesterov_cnn", "configs/nesterov_cnn.json"
     model = f"{run}/model.safetensors"
@@ -206,6 +226,9 @@ def libraries(work):
     for name, packages in (("api", "rdt nn"), ("message", "rdt"), ("network", "nn"), ("predict", "nn jansson")):
         flags = shlex.split(finish(work.start("pkg-config", "--cflags", "--libs", packages, env=env))[0])
         finish(work.start("cc", "-std=c17", "-Wall", "-Werror", f"programs/{name}.c", "-o", name, *flags))
+    finish(work.start("cc", "programs/api.c", "-o", "by-hand", "-Iprefix/include", f"-L{env['PKG_CONFIG_PATH']}/..",
+                      "-lnn", "-ljansson", "-lxxhash", "-lz", "-ldl", "-lm",
+                      *shlex.split(finish(work.start("pkg-config", "--libs", "rdt", env=env))[0])))
     listener = work.start("./message")
     finish(work.start("./message", listener.stdout.readline().strip(), "hello"))
     return {"api_checks": len(lines), "message": finish(listener)[0], "network": finish(work.start("./network"))[0],
@@ -220,4 +243,4 @@ def wire(work):
 
 
 CASES = {case.__name__: case for case in (configs, configs_on_nodes, examples, resume, finished_run, matmul, cluster,
-                                          exit_codes, libraries, wire)}
+                                          edges, exit_codes, libraries, wire)}

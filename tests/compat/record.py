@@ -69,6 +69,18 @@ CONFIGS = {
                                      stop={"metric": "test_accuracy", "patience": 2}),
 }
 STOPPED = ("adam_clip", "nesterov_cnn", "stop_on_loss", "local")
+# Configurations that later versions save, read or check differently, and some close to those.
+EDGES = {
+    "named": config(CSV, [{"dense": 4, "name": "fc"}, {"layer_norm": True, "name": "norm"},
+                          {"dense": 3, "name": "1"}], {"name": "adam"}, stop={"metric": "test_loss"}),
+    "norm_of_one": config(IDX, [{"conv": 1, "kernel": 5}, "batch_norm", *REGULARIZED], {}, leaf=1),
+    "constant_label": config(files(table="*-constant.csv"), MLP, {}),
+    "constant_target": config(files(table="*-constant.csv", target="d,class"), [{"dense": 2}], {}, "mse"),
+    "misread": config(files(table="*-misread.csv"), [{"dense": 5}], {}),
+    "reordered": config({**CSV, "test": {"table": "../data/test-reordered.csv"}}, MLP, {}),
+    "sigmoid_bce": config(CSV, [{"dense": 3}, "sigmoid"], {}, "bce"),
+}
+EDGES["constant_target"]["model"]["input"] = [3]
 
 
 def write(name, content):
@@ -115,17 +127,40 @@ def copy_sources(release):
     write("declarations.txt", "".join(api.declarations(path.read_text()) for path in headers))
 
 
-def write_runs(work):
-    work.run("train configs/nesterov_cnn.json --standalone 1 --out finished/nesterov_cnn")
-    for name in STOPPED:
-        # The delay leaves time to stop the run in the middle.
-        process = work.coordinator(f"train configs/{name}.json --standalone 1 --impair delay=30ms --out stopped/{name}")
-        work.wait_for_steps(process, f"stopped/{name}", 6)
-        process.send_signal(signal.SIGTERM)
-        finish(process, 4)
-    for path in (*work.path.glob("finished/**/*"), *work.path.glob("stopped/**/*")):
+def copy_run(work, run):
+    for path in work.path.glob(f"{run}/**/*"):
         if path.is_file():
             write(str(path.relative_to(work.path)), path.read_bytes())
+
+
+def write_stopped(work, source, run):
+    # The delay leaves time to stop the run in the middle.
+    process = work.coordinator(f"train {source} --standalone 1 --impair delay=30ms --out {run}")
+    work.wait_for_steps(process, run, 6)
+    process.send_signal(signal.SIGTERM)
+    finish(process, 4)
+    copy_run(work, run)
+
+
+def write_runs(work):
+    work.run("train configs/nesterov_cnn.json --standalone 1 --out finished/nesterov_cnn")
+    copy_run(work, "finished/nesterov_cnn")
+    for name in STOPPED:
+        write_stopped(work, f"configs/{name}.json", f"stopped/{name}")
+
+
+def write_edges(release):
+    shutil.rmtree(FIXTURES / "edges", ignore_errors=True)
+    for part, first_row in (("train", "0,1,2,3,4"), ("test", "1,,1,1,1")):
+        text = (FIXTURES / f"data/{part}.csv").read_text()
+        write(f"data/{part}-constant.csv", re.sub(r"\d\n", "0\n", text))
+        write(f"data/{part}-misread.csv", text.replace("a,b,c,d,class", first_row))
+    write("data/test-reordered.csv", text.replace("a,b", "b,a"))
+    for name, value in EDGES.items():
+        write_json(f"edges/{name}.json", value)
+    with Workspace(release, release / "build") as work:
+        for name in EDGES:
+            write_stopped(work, f"edges/{name}.json", f"edges/{name}")
 
 
 def main():
@@ -141,6 +176,8 @@ def main():
         copy_sources(release)
         with Workspace(release, release / "build") as work:
             write_runs(work)
+    if not names or "edges" in names:
+        write_edges(release)
     for name in names or CASES:
         with Workspace(release, release / "build") as work:
             write_json(f"expected/{name}.json", CASES[name](work))

@@ -129,6 +129,7 @@ def spellings():
         "case": clean.replace("kind", " KIND "), "gzip": gzip.compress(clean.encode()),
         "pandas": [["", *HEADER]] + [[i, *r] for i, r in enumerate(ROWS)],
         "R": [HEADER] + [[f'"{i}"', *r] for i, r in enumerate(ROWS)],
+        "shift-jis": clean.replace("glow", "重さ").encode("shift-jis"),
         "totals": clean + "Total,1,2,20\n", "unlabelled row": clean + "1,2,3,\n",
         **{e: accented.encode(e) for e in ("utf-8-sig", "utf-16", "utf-16-be", "utf-32", "cp1252")},
         **{str(pair): [HEADER] + [[*x, pair[y]] for x, y in zip(X, Y, strict=True)]
@@ -137,7 +138,8 @@ def spellings():
     for name, content in named.items():
         assert train(table(content, label="kind")).hash == expected, name
     for content in (ROWS, clean, text_of(ROWS, " "), [range(4), *ROWS], "Plants\n" + text_of(ROWS),
-                    [[1, 2, "no", "yes"], *ROWS]):
+                    [[1, 2, "no", "yes"], *ROWS],
+                    [["", 400, 410, 420, 430]] + [[i, *r] for i, r in enumerate(ROWS)]):
         assert train(table(content)).hash == expected, content
     wide = table([["id", *HEADER]] + [[f"p{i}", *r] for i, r in enumerate(ROWS)])
     for columns in ({"drop": ["ID"]}, {"drop": "#1"}, {"keep": HEADER[:3]}):
@@ -160,7 +162,7 @@ def mistakes():
     refused(table([HEADER] + [[*r[:3], ""] for r in ROWS]), "'kind' is empty")
     assert "'b.' occurs only once" in train(table([["ab"[y], y] for y in Y] + [["b.", 1]])).log
     refused(table(b"PK\3\4 workbook"), "export the table as CSV")
-    refused(table(ROWS), "batch_norm over one value", layers=["batch_norm", {"dense": 2}], leaf=1)
+    assert "batch_norm over one value" in train(table(ROWS), layers=["batch_norm", {"dense": 2}], leaf=1).log
     assert "read as a header" in train(table(changed(0, 1, "x"))).log
     assert "read as a row of data" in train(table([[0, 1], [3, 0], [4, 1]]), shape=[1]).log
     scales = {**table([[*(x * [0.01, 0.01, 900] + [0, 0, 3000]), y] for x, y in zip(X, Y, strict=True)]),
@@ -177,7 +179,12 @@ def mistakes():
 def limits():
     refused(table("1," * 2**20 + "1\n"), "too many columns", "1048576")
     refused(table([[f"v{i}", i % 2] for i in range(1001)]), "more than 1000 categories")
-    refused(table(gzip.compress(bytes(2**20)) * 300), "decompression limit")
+    refused(table(gzip.compress(bytes(2**23)) * 2000), "decompression limit", "256 MiB")
+    sparse = gzip.compress(np.eye(2048, dtype="u1").tobytes())
+    assert 2048**2 / len(sparse) > 400
+    data = arrays(X, np.arange(66 * 2048) % 2)
+    data["train"]["images"] = put("x.gz", gzip.compress(struct.pack(">3I", 0x802, 66 * 2048, 2048)) + 66 * sparse)
+    assert train({**data, "train_limit": 8}, shape=[2048]).summary["steps"] == 10
     np.savez_compressed("a.npz", x=X, y=Y)
     data = bytearray(pathlib.Path("a.npz").read_bytes())
     struct.pack_into("<I", data, data.index(b"PK\1\2") + 24, 2**31)
@@ -188,6 +195,12 @@ def limits():
     struct.pack_into(">I", data, 29, zlib.crc32(data[12:29]))
     put("images/fern/00.png", data)
     refused({"train": {"folder": "images"}}, "00.png", "9000 x 9000", shape=[3, 4, 4])
+
+
+def close(a, b):
+    """The last bits of a prediction depend on the number of rows."""
+    a, b = (np.array([list(row.values()) for row in rows], float) for rows in (a, b))
+    return a.shape == b.shape and np.allclose(a, b)
 
 
 def columns_by_name():
@@ -203,6 +216,11 @@ def columns_by_name():
     assert "read as a header" in model.log
     assert len(model.predict(put("new.csv", changed(0, 1, "")))) == 40
     assert "imputed 1 missing value" in model.log
+    for gap in (["", "", ""], ["NA"] * 3, ["", 0, 1], [1, "", ""]):
+        filled = model.predict(put("new.csv", [HEADER[:3], gap]))
+        for at in (0, 7, 40):
+            found = model.predict(put("new.csv", [*features[:at], gap, *features[at:], []]))
+            assert close(found, expected[:at] + filled + expected[at:]) and "imputed" in model.log, (gap, at)
     put("new.csv", [["glow", "tilt", "buzz"], *features])
     assert "lacks the column 'hum'" in run("predict", model.dir, "new.csv", code=2).stderr
     assert "would replace" in run("predict", model.dir, "t.csv", "-o", "t.csv", code=2).stderr
@@ -210,6 +228,19 @@ def columns_by_name():
     assert model.predict("test.csv") == expected
     put("test.csv", [["tilt", "glow", "buzz", "kind"], *ROWS])
     refused(data, "lacks the column 'hum'")
+    model = train(table([r[::3] for r in [HEADER, *ROWS]]), shape=[1])
+    expected = model.predict(put("new.csv", "glow\n1\nNA\n-1\nNA\n"))
+    for end in ("\n", "\r\n", "\r\r\n"):
+        assert model.predict(put("new.csv", 'glow\n1\n\n-1\n""\n\n'.replace("\n", end))) == expected
+    for values in (["0,25", "0,75"], ["Old Town", "New Town"]):
+        rows = [["the place", "kind"]] + [[values[y], y] for y in Y]
+        model = train(table(text_of(rows, ";")), shape=[1])
+        for start in (0, 1):
+            assert model.predict(put("new.csv", [r[:1] for r in rows[start:]])) == model.predict("t.csv"), values
+    model = train(table([["ab"[y], "cd"[y], y] for y in Y]), shape=[2])
+    expected = model.predict(put("new.csv", "b,d\na,\n"))
+    assert model.predict(put("new.csv", "a,\nb,d\n")) == expected[::-1]
+    assert close(model.predict(put("new.csv", "a,\n")), expected[1:])
 
 
 def preprocessing():
@@ -340,8 +371,11 @@ def matmul():
     for a, b in ((m, v), (v, v), (v[:, None], v)):
         assert np.array_equal(compute(a, b, "--op", "add")[0], a + b), (a, b)
     tiny, huge = np.float32([[1e-39]]), np.float32([[1e30]])
-    for nodes in (0, 1):
-        assert compute(tiny, huge, "--check", nodes=nodes)[0] == tiny @ huge != 0
+    for nodes in (0, 2):
+        assert compute(tiny, huge, nodes=nodes)[0] == tiny @ huge != 0
+        column, row = np.full((600, 1), 1e-39), huge.repeat(600, 1)
+        found, log = compute(column, row, "--check", "--threads", 2, nodes=nodes)
+        assert (found == tiny @ huge).all() and "incorrect" not in log, log
     assert compute(tiny, tiny, "--op", "add")[0] == tiny + tiny != 0
     assert "are rounded" in compute([4097], [4097])[1]
     run("matmul", put("a.csv", "0,1,2\n3.5,4,5\n"), put("b.csv", "v\n1\n2\n3\n"), "-o", "c.csv",

@@ -38,10 +38,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct fuzz_input input = {.at = bytes, .left = len};
     const uint8_t flags = fuzz_u8(&input);
-    const struct nn_data_options options = {.standardize_features = flags & 1,
-                                            .standardize_targets = flags & 1,
-                                            .split = {flags & 2 ? 0.3 : 0, 1},
-                                            .drop = flags & 16 ? "#2" : NULL};
+    struct nn_data_options options = {.standardize_features = flags & 1,
+                                      .standardize_targets = flags & 1,
+                                      .split = {flags & 2 ? 0.3 : 0, 1},
+                                      .drop = flags & 16 ? "#2" : NULL};
     struct nn_source source = {NN_TABLE, fuzz_file(0, input.at, input.left),
                                flags & 4 ? NN_TARGETS : NN_LABELS,
                                .columns = flags & 8 ? "first" : "last"};
@@ -55,6 +55,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         return 0;
     }
     expect_finite(data.samples);
+    options.input.channels = (uint32_t)data.samples->inputs;
     struct nn_schema *schema = round_trip(data.schema);
     nn_data_free(&data);
     source.answers = flags & 32 ? source.answers : NN_UNLABELLED;

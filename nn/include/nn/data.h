@@ -75,6 +75,8 @@ struct nn_data_options {
     bool binary;           /* one output decides between two classes: labels become targets */
     struct nn_csv csv;
     bool refuse_missing; /* a missing value is an error instead of being imputed */
+    bool legacy_tables; /* as version 0.1: columns by position, a header unless the first row is all
+                           numbers, and labels may be constant */
     struct nn_split split;
 
     /* Used only to fit a schema. */

@@ -54,4 +54,13 @@ static inline size_t schema_width(const struct schema_column *column)
 /* Does it standardize any value? */
 bool nn_schema_standardizes(const struct scaling *scaling);
 
+static inline size_t schema_feature_columns(const struct nn_schema *schema)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < schema->names.count; i++)
+        count += schema_width(&schema->columns[i]) > 0;
+    return count;
+}
+
 #endif

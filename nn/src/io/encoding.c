@@ -99,13 +99,15 @@ int nn_encoding_decode(struct file_bytes *text, const char *encoding, const char
         return NN_OK;
     if (!wide && memchr(text->at, 0, text->len))
         return file_fail(error, NN_EFORMAT, path, "contains NUL bytes; expected a text table");
-    if (wide) {
-        encoding = wide;
-    } else if (!encoding || !*encoding) {
-        encoding = "WINDOWS-1252";
-        nn_note(notes, path, "not UTF-8; read as Windows-1252 (see data.csv.encoding)");
+    const bool guessed = !wide && (!encoding || !*encoding);
+    encoding = wide ? wide : guessed ? "Windows-1252" : encoding;
+    int err = replace(text, encoding);
+    if (guessed && err == NN_EFORMAT) {
+        encoding = "ISO-8859-1"; /* has every byte, so the numbers load whatever the names are */
+        err = replace(text, encoding);
     }
-    const int err = replace(text, encoding);
+    if (guessed)
+        nn_note(notes, path, "not UTF-8; read as %s (see data.csv.encoding)", encoding);
     if (err == NN_ENOMEM)
         return file_no_memory(error, path);
     if (err) {

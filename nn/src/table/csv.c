@@ -127,7 +127,7 @@ bool nn_csv_next(struct csv *csv, struct record *record)
         if (record->fault)
             return false;
         nn_csv_skip_line(csv);
-        if (record->used > 0)
+        if (record->used > 0 || (csv->empty_width > 0 && record->count >= csv->empty_width))
             return true;
         csv->empty_rows += record->count > 1 || record->cells[0].quoted;
     }
@@ -138,6 +138,8 @@ void nn_csv_skip_line(struct csv *csv)
 {
     while (!at_line_end(csv))
         csv->at++;
+    /* Python's csv module writes this line ending to a text file on Windows. */
+    csv->at += csv->end - csv->at >= 3 && memcmp(csv->at, "\r\r\n", 3) == 0;
     csv->at += csv->at < csv->end && *csv->at == '\r';
     csv->at += csv->at < csv->end && *csv->at == '\n';
     csv->line++;

@@ -13,6 +13,7 @@ struct csv {
     const char *at, *end;
     uint64_t line;       /* of `at`, from 1 */
     char separator;      /* ' ': any run of spaces and tabs */
+    size_t empty_width;  /* an empty row of at least this many cells is a record; 0: none is */
     uint64_t comments;   /* lines skipped so far */
     uint64_t empty_rows; /* likewise: lines of nothing but separators */
     const char *comment; /* the text of the last comment, or NULL */

@@ -76,6 +76,26 @@ static char detect_separator(struct csv csv, struct record *record)
     return separator;
 }
 
+/* A model of one feature may get just that column, whose commas and spaces separate nothing. */
+static bool is_single_column(const struct load *load, struct csv csv, struct record *record)
+{
+    const struct nn_schema *schema = load->schema;
+    char text[CELL_TEXT_MAX];
+    size_t idx = 0;
+    double value;
+
+    csv.separator = '\t';
+    if (load->source->answers != NN_UNLABELLED || schema_feature_columns(schema) != 1 ||
+        !nn_csv_next(&csv, record) || record->count != 1)
+        return false;
+    while (schema_width(&schema->columns[idx]) == 0)
+        idx++;
+    nn_cell_text(record->cells[0], text);
+    return nn_names_find(&schema->names, text) == idx ||
+           nn_names_find(&schema->columns[idx].categories, text) != NAMES_NONE ||
+           (schema->decimal == ',' && nn_cell_number(record->cells[0], ',', &value));
+}
+
 /* Excel's "sep=;" line. */
 static void take_sep_line(struct csv *csv)
 {
@@ -98,6 +118,17 @@ static bool may_be_title(const struct csv *csv, const struct record *record, siz
     return record->count < width || 2 * record->used <= width;
 }
 
+/* A row of trained categories has no numbers either. */
+static bool may_be_header(const struct nn_schema *schema, const struct record *record)
+{
+    char text[CELL_TEXT_MAX];
+    bool known = schema->names.count == 0;
+
+    for (size_t i = 0; !known && i < record->used; i++)
+        known = nn_names_find(&schema->names, nn_cell_text(record->cells[i], text)) != NAMES_NONE;
+    return known && nn_record_numbers(record) == 0;
+}
+
 /* Short lines of text are titles if a header follows, or if each is a single cell. */
 static void skip_titles(const struct load *load, struct csv *csv, size_t width,
                         struct record *record)
@@ -112,7 +143,7 @@ static void skip_titles(const struct load *load, struct csv *csv, size_t width,
             start = next;
             continue;
         }
-        if (titles > 0 && (single || nn_record_numbers(record) == 0)) {
+        if (titles > 0 && (single || may_be_header(load->schema, record))) {
             nn_note(load->notes, load->path,
                     "skipped %u title line%s; the table starts at line %" PRIu64, titles,
                     plural(titles), record->line);
@@ -138,7 +169,8 @@ struct csv nn_dialect_detect(const struct load *load, const struct file_bytes *t
         nn_csv_skip_line(&csv);
     take_sep_line(&csv);
     if (!csv.separator)
-        csv.separator = detect_separator(csv, &record);
+        csv.separator =
+            is_single_column(load, csv, &record) ? '\t' : detect_separator(csv, &record);
     *width = try_separator(csv, &record).width;
     if (options->skip_lines == 0)
         skip_titles(load, &csv, *width, &record);

@@ -20,6 +20,19 @@ struct pass {
     struct csv csv;
 };
 
+/* Predictions must line up with the rows, so a row of empty cells is a sample.  In a table of one
+ * column that is a blank line, except at the end of the file. */
+static void keep_empty_rows(struct frame *frame)
+{
+    struct csv *body = &frame->body;
+
+    if (frame->width == 1 && frame->load->schema->features.count == 0)
+        return;
+    body->empty_width = frame->width;
+    while (frame->width == 1 && body->end > body->at && strchr(" \t\r\n", body->end[-1]))
+        body->end--;
+}
+
 int nn_frame_open(struct frame *frame, const struct load *load)
 {
     const struct nn_csv *options = &load->options->csv;
@@ -40,6 +53,8 @@ int nn_frame_open(struct frame *frame, const struct load *load)
     if (!frame->columns)
         return load_no_memory(load);
     frame->width = frame->header.names.count;
+    if (load->source->answers == NN_UNLABELLED && nn_load_inputs(load) > 0)
+        keep_empty_rows(frame);
     return NN_OK;
 }
 

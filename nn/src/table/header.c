@@ -3,6 +3,7 @@
 
 #include "dialect.h"
 
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +17,8 @@ struct evidence {
     size_t sequence; /* leading cells that count 0,1,2 ..., if no other cell is a number */
     bool recurs;     /* one of its texts recurs in its column */
     bool fractions;  /* the sequence stands above something other than integers */
+    size_t counted;  /* rows whose first cell is their number, from 0 */
+    bool measured;   /* the first column has fractions, so it is not a row index */
 };
 
 static size_t sequence_len(const struct record *first)
@@ -51,6 +54,10 @@ static int gather(struct evidence *out, const struct load *load, const struct re
     for (size_t rows = 0; rows < DIALECT_SAMPLE_ROWS &&
                           rows * first->count < DIALECT_SAMPLE_CELLS && nn_csv_next(&below, &row);
          rows++) {
+        const bool numeric = nn_cell_number(row.cells[0], '.', &value) != NUMBER_NONE;
+
+        out->counted += numeric && out->counted == rows && value == (double)rows;
+        out->measured |= numeric && value > floor(value);
         for (size_t i = 0; i < first->used && i < row.used; i++) {
             const struct cell cell = row.cells[i], top = first->cells[i];
 
@@ -122,6 +129,8 @@ static bool is_header(const struct load *load, const struct record *first,
 
     if (load->options->csv.header != NN_HEADER_AUTO)
         return load->options->csv.header == NN_HEADER_YES;
+    if (load->options->legacy_tables)
+        return names_its_answers(load->source) || evidence->numbers < first->count;
     if ((known && evidence->numbers < first->used) ||
         (evidence->text > 0 && evidence->numbers == evidence->sequence && evidence->numbers != 1))
         return true;
@@ -129,7 +138,10 @@ static bool is_header(const struct load *load, const struct record *first,
         header = true;
         doubt = known ? "has only numbers, but they are used as column names"
                       : "mixes numbers with text above a numeric column";
-    } else if (evidence->sequence >= 2) {
+    } else if (first->cells[0].len == 0 && evidence->counted >= NUMBERED_CERTAIN) {
+        header = true;
+        doubt = "starts with an empty cell above a row index";
+    } else if (evidence->sequence >= 2 && (first->cells[0].len > 0 || !evidence->measured)) {
         header = !load->is_matrix &&
                  evidence->sequence >= (evidence->fractions ? NUMBERED_LIKELY : NUMBERED_CERTAIN);
         header = header || (first->cells[0].len == 0 && evidence->sequence + 1 == first->used);
@@ -200,6 +212,10 @@ static int choose_names(struct header *header, const struct load *load, struct c
     if (!nn_csv_next(&below, first))
         return first->fault ? nn_load_fail_at(load, first->line, 1, "%s", first->fault)
                             : nn_load_fail(load, "has no rows");
+    /* An empty last column is not a trailing separator if the model needs it. */
+    const size_t needed = schema_feature_columns(load->schema);
+    if (width < needed && needed <= first->count)
+        width = needed;
     const size_t count = width > first->used && width <= first->count ? width : first->used;
     int err = gather(&evidence, load, first, below);
     if (err)

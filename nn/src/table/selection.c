@@ -61,7 +61,8 @@ static int add_named_answers(struct selection *selection, struct frame *frame, s
 
 static bool has_names(const struct frame *frame)
 {
-    return frame->header.present && frame->load->schema->has_header;
+    return frame->header.present && frame->load->schema->has_header &&
+           !frame->load->options->legacy_tables;
 }
 
 static bool has_trained_answers(const struct frame *frame, size_t count)
