@@ -170,6 +170,19 @@ static void tree_spreads_its_traffic(struct scenario *s)
            16 * (double)s->outcome.chunk_bytes_max / (double)s->outcome.chunk_bytes, 1, 1.25);
 }
 
+/* A node that is suspended during its handshake must still repair a loss quickly afterwards. */
+static void suspension_is_no_round_trip(struct scenario *s)
+{
+    for (uint64_t number = 2; number < 16; number++) {
+        plan_make_perfect(&s->plan, 0, 1);
+        s->plan.node[0].stall_from_ns = 1;
+        s->plan.node[0].stall_ns = 8000 * ms;
+        s->plan.drop_up = (struct plan_drop){number, 1};
+        run(s);
+        expect(s, "seconds in all", (double)s->outcome.taken_ns / 1e9, 8, 9);
+    }
+}
+
 bool scenarios_run(const struct problem *problems, const struct world_files *files, bool verbose)
 {
     static struct scenario s;
@@ -187,6 +200,7 @@ bool scenarios_run(const struct problem *problems, const struct world_files *fil
     recovery_is_prompt(&s, PLAN_LEAVE, 1);
     for (int reduce = REDUCE_AUTO; reduce <= REDUCE_RING; reduce++)
         unreachable_node_is_relayed(&s, (enum coord_reduce)reduce);
+    suspension_is_no_round_trip(&s);
     ring_is_reproducible(&s);
     ring_replaces_foreign_state(&s);
     tree_spreads_its_traffic(&s);

@@ -223,7 +223,8 @@ void conn_on_init_again(struct conn *c, size_t bytes)
 
 void conn_open(struct conn *c, uint64_t now_ns)
 {
-    if (c->handshake_tries == 1)
+    /* A process that was running would have tried again by then; a suspension is no round trip. */
+    if (c->handshake_tries == 1 && now_ns - c->handshake_sent_ns <= HANDSHAKE_LAST_NS)
         rtt_sample(&c->rtt, now_ns - c->handshake_sent_ns, 0);
     conn_set_state(c, CONN_OPEN);
     granter_open(&c->env->granter, c->slot);
