@@ -129,6 +129,21 @@ static void worker_give_up(struct worker *worker, const char *why)
     trainer_on_lost(&worker->trainer);
 }
 
+/* A mistake in the command that resumes a run must not cost the steps that this node holds. */
+static void on_rejected(struct worker *worker, const struct input *input, const char *text,
+                        bool for_good)
+{
+    const struct engine *engine = &worker->trainer.engine;
+    const bool holds_work = is_alone(worker) && engine->has_state && engine->step > 0 &&
+                            engine->run_id != input->head.run_id;
+
+    text_format(worker->refusal, sizeof worker->refusal, "%s", text);
+    if (for_good && !holds_work)
+        worker_leave(worker, WORKER_NOT_STARTED, text);
+    else
+        worker_give_up(worker, text);
+}
+
 /* ---------- connecting ---------- */
 
 static const struct rdt_addr *peer_of(const struct worker *worker)
@@ -275,7 +290,7 @@ static void on_challenge(struct worker *worker, const struct input *input)
     text_format(text, sizeof text,
                 "authentication failed: token mismatch with the coordinator at %s (--token-file)",
                 addr);
-    worker_leave(worker, WORKER_NOT_STARTED, text);
+    on_rejected(worker, input, text, true);
 }
 
 static void on_closed(struct worker *worker, const struct input *input)
@@ -366,11 +381,7 @@ static void on_refuse(struct worker *worker, const struct input *input)
         return;
     rdt_addr_format(peer_of(worker), addr);
     text_format(text, sizeof text, "refused by the coordinator at %s: %s", addr, reason);
-    text_format(worker->refusal, sizeof worker->refusal, "%s", text);
-    if (input->head.aux)
-        worker_leave(worker, WORKER_NOT_STARTED, text);
-    else
-        worker_give_up(worker, text); /* another run may want us */
+    on_rejected(worker, input, text, input->head.aux != 0);
 }
 
 static void on_message(struct worker *worker, const struct input *input)

@@ -36,7 +36,7 @@ struct config_files {
 /* In the order of nn's enums. */
 #define CONFIG_OPTIMIZERS "sgd momentum adam nesterov adamw rmsprop"
 #define CONFIG_SCHEDULES  "constant linear cosine step"
-#define CONFIG_REDUCTIONS "auto star mesh tree ring"     /* enum coord_reduce */
+#define CONFIG_REDUCTIONS "auto star mesh tree ring" /* enum coord_reduce */
 #define CONFIG_HEADERS    "auto yes no"
 #define CONFIG_METRICS    "none test_loss test_accuracy" /* enum best_metric */
 

@@ -394,12 +394,13 @@ static void step(struct host *host, struct input *input, uint64_t now)
     host->client.step(host->client.state, input, now, &host->actions);
     for (size_t i = 0; i < host->actions.count; i++)
         perform(host, &host->actions.items[i], now);
-    if (host->actions.failed || wire_stats(host->wire).out_of_memory)
+    if (host->actions.failed || wire_stats(host->wire).out_of_memory) {
         perform(host,
                 &(struct action){.kind = ACT_EXIT,
                                  .code = HOST_EXIT_FAILED,
                                  .text = "not enough memory for messages"},
                 now);
+    }
 }
 
 /* Everything that has happened, in turn.  true: there may be more. */

@@ -50,7 +50,7 @@ enum action_kind {
     ACT_EXIT     /* code, text: flush, say why, leave with this exit code */
 };
 
-enum { ACTION_TEXT_MAX = 256 };
+enum { ACTION_TEXT_MAX = 320 };
 
 struct action {
     enum action_kind kind;

@@ -128,12 +128,13 @@ static bool assign(struct product *product, struct member *member, bool may_copy
     if (node->blocks + node->pieces == 0)
         member_moved(&product->life.members, member);
     for (; node->next_piece < blocks_pieces(shape) && node->pieces < PIECES_IN_FLIGHT;
-         node->next_piece++, node->pieces++)
+         node->next_piece++, node->pieces++) {
         send_floats(product, member,
                     (struct message){.kind = MSG_OPERAND, .step = node->next_piece},
                     product->config.b + node->next_piece * BODY_PIECE_FLOATS,
                     blocks_piece_floats(shape, node->next_piece))
             ->user = node;
+    }
     if (node->next_piece < blocks_pieces(shape) || node->blocks == node->depth ||
         !has_spare(product))
         return false;
@@ -312,11 +313,12 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
     struct product *product = job;
     const bool differs = ready->fingerprint != product->config.fingerprint;
 
-    if (differs && product->config.shape.op == BODY_MULTIPLY)
+    if (differs && product->config.shape.op == BODY_MULTIPLY) {
         actions_event(product->life.members.out,
                       "warning node=%s reason=\"its OpenBLAS kernel rounds differently; the "
                       "low-order bits of the result may differ between runs\"",
                       member->name);
+    }
     details[0] = '\0';
     product->mixed |= differs;
     product->status.helped++;
@@ -371,14 +373,15 @@ static void on_interrupt(void *job, enum exit_code code, const char *text)
     struct product *product = job;
     char line[ACTION_TEXT_MAX];
 
-    if (code == EXIT_NODES)
+    if (code == EXIT_NODES) {
         text_format(line, sizeof line,
                     "no node is left, and none joined within %" PRIu64 " s: %" PRIu64 " of %" PRIu64
                     " blocks done",
                     product->config.lifecycle.wait_ns / 1000000000, product->status.done,
                     product->status.blocks);
-    else
+    } else {
         text_format(line, sizeof line, "%s; nothing was written", text);
+    }
     lifecycle_finish(&product->life, code, line);
 }
 

@@ -225,11 +225,12 @@ static void say_where(struct session *session, const struct checkpoint_state *wa
                 " checkpoint=%s",
                 was->step, schedule_steps(&session->setup.schedule), was->epoch, was->cursor,
                 session->has_saved ? name : "none");
-    if (session->start.log.steps > was->step)
+    if (session->start.log.steps > was->step) {
         text_append(text, sizeof text,
                     " logged=%" PRIu64
                     " note=\"continues from the nodes' state if they still hold it\"",
                     session->start.log.steps);
+    }
     session_event(session, text);
 }
 

@@ -405,8 +405,8 @@ void session_event(struct session *session, const char *text)
     if ((session->begun && starts(text, "joined")) || starts(text, "warning") ||
         starts(text, "lost") || starts(text, "left") || starts(text, "refused") ||
         starts(text, "process") || starts(text, "waiting") || starts(text, "resumed") ||
-        starts(text, "standby") || starts(text, "straggler") || starts(text, "relay") ||
-        starts(text, "rewound") || starts(text, "state-missing"))
+        starts(text, "standby") || starts(text, "active") || starts(text, "straggler") ||
+        starts(text, "relay") || starts(text, "rewound") || starts(text, "state-missing"))
         progress_say(&session->progress, text);
 }
 

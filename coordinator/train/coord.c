@@ -405,11 +405,12 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
 
     if (ready->fingerprint == coord->config.fingerprint || coord->config.lifecycle.in_process)
         node = roster_add(&coord->roster, member, ready);
-    else
+    else {
         text_format(why, sizeof why,
                     "its numerics differ: fingerprint %016" PRIx64
                     ", the coordinator's is %016" PRIx64,
                     ready->fingerprint, coord->config.fingerprint);
+    }
     if (!node) {
         member_refuse(&coord->life.members, member, why, true);
         return false;
@@ -451,12 +452,13 @@ static void on_start(void *job)
     const uint32_t nodes = coord->config.lifecycle.in_process ? 0 : members->able;
     const bool rounds = coord->group.rounds;
 
-    if (nodes > leaves && batch >= nodes)
+    if (nodes > leaves && batch >= nodes) {
         actions_event(members->out,
                       "warning nodes=%" PRIu32 " %s=%" PRIu32 " idle=%" PRIu32
                       " hint=train.%s=%" PRIu32 "-would-use-all-nodes",
                       nodes, rounds ? "workers" : "leaves", leaves, nodes - leaves,
                       rounds ? "workers" : "leaf", rounds ? nodes : batch / nodes);
+    }
     actions_event(members->out, "view view=%" PRIu64 " nodes=%" PRIu32 " reason=%s", members->view,
                   nodes, nodes > 0 ? "all-nodes-ready" : "in-process");
     coord->journal.clock_ns = coord->snapshot.taken_ns = members->now;

@@ -136,6 +136,9 @@ static void send_views(struct group *group)
         }
         view_write(&w, &view);
         node->view = group->view;
+        if (node->on_standby)
+            actions_event(group->roster->members->out,
+                          "active node=%s reason=\"back from standby\"", node->member->name);
         node->on_standby = false;
         actions_copy_body(group->roster->members->out,
                           roster_ask(group->roster, node, (struct message){.kind = MSG_VIEW}), body,
@@ -171,16 +174,19 @@ static void log_standby(const struct group *group, const struct roster_node *nod
 
     if (group->plan.size == group->problem.leaves)
         text_format(why, sizeof why, "every %s already has a node; to use it, %s", unit, finer);
-    else if (leaf_ms * worthwhile >= compute_ms)
+    else if (leaf_ms * worthwhile >= compute_ms) {
         text_format(why, sizeof why,
                     "it needs %.3g ms for one %s and the others finish in %.3g ms; to use it, %s",
                     leaf_ms, unit, compute_ms, finer);
-    else
+    } else {
         text_format(why, sizeof why,
-                    "exchanging %.3g MB with it costs more than it saves of %.3g ms of compute; %s",
-                    group->problem.vector_bytes / 1e6, compute_ms,
+                    "exchanging %.0f kB with it costs more than it saves of %.3g ms of compute; %s",
+                    ceil(group->problem.vector_bytes / 1e3), compute_ms,
                     group->rounds ? "raise train.sync_every or use a faster link"
                                   : "raise train.batch, use train.strategy local or a faster link");
+    }
+    if (group->plan.size < group->problem.leaves)
+        text_append(why, sizeof why, " (cluster.use_all_nodes overrides this)");
     actions_event(group->roster->members->out, "standby node=%s reason=\"%s\"", node->member->name,
                   why);
 }
@@ -202,12 +208,13 @@ static void log_relays(struct group *group)
             }
         }
     }
-    if ((ends + 1) / 2 != group->relayed && ends > 0)
+    if ((ends + 1) / 2 != group->relayed && ends > 0) {
         actions_event(group->roster->members->out,
                       "relay links=%" PRIu32
                       " node=%s peer=%s reason=\"no direct connection; the coordinator forwards "
                       "their traffic, which is slower\"",
                       (ends + 1) / 2, from, to);
+    }
     group->relayed = (ends + 1) / 2;
 }
 

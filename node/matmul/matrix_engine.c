@@ -154,10 +154,11 @@ int matrix_prepare(struct matrix *matrix, const uint8_t *body, size_t len, struc
     if (err == 0)
         err = matrix_engine_open(&matrix->engine,
                                  matrix->threads < shape->depth ? matrix->threads : shape->depth);
-    if (err < 0)
+    if (err < 0) {
         text_format(error->text, sizeof error->text,
                     "not enough memory: B (%llu x %llu) and %u blocks of %llu rows need %.0f bytes",
                     (unsigned long long)shape->inner, (unsigned long long)shape->cols, shape->depth,
                     (unsigned long long)shape->block_rows, matrix_engine_bytes(shape));
+    }
     return err;
 }

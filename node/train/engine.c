@@ -109,26 +109,29 @@ static int check_samples(const struct body_welcome *welcome, const struct nn_mod
     const struct body_augment *augment = &welcome->augment;
     const size_t inputs = nn_model_inputs(model);
 
-    if (!nn_normalize_ok(&normalize))
+    if (!nn_normalize_ok(&normalize)) {
         return invalid(
             error,
             "data.normalize (scale %g, mean %g, deviation %g) gives values that are not finite",
             welcome->scale, welcome->mean, welcome->deviation);
-    if (!answers_fit(model, train))
+    }
+    if (!answers_fit(model, train)) {
         return invalid(error,
                        "samples have %u targets; expected labels, or %zu targets with a loss other "
                        "than cross_entropy",
                        train->targets, nn_model_outputs(model));
+    }
     const size_t bytes = nn_sample_bytes(inputs, train->element, train->targets);
     if (train->sample_bytes != bytes)
         return invalid(error, "a sample has %u bytes; the model expects %zu", train->sample_bytes,
                        bytes);
     if (test->count > 0 && (test->sample_bytes != bytes || test->element != train->element ||
-                            test->targets != train->targets))
+                            test->targets != train->targets)) {
         return invalid(error,
                        "test samples (%u bytes, %u targets) must have the size and element type of "
                        "training samples (%zu bytes, %u targets)",
                        test->sample_bytes, test->targets, bytes, train->targets);
+    }
     if (!augment_fits(augment, inputs))
         return invalid(error, "data.augment expects %u x %u x %u images; a sample has %zu values",
                        augment->channels, augment->height, augment->width, inputs);
@@ -161,11 +164,12 @@ static int check(const struct engine *engine, struct nn_error *error)
     if (welcome->leaf > SCHEDULE_LEAF_MAX)
         return invalid(error, "train.leaf is %u; the maximum is %d", welcome->leaf,
                        SCHEDULE_LEAF_MAX);
-    if (floats > LEAVES_FLOATS_MAX)
+    if (floats > LEAVES_FLOATS_MAX) {
         return invalid(error,
                        "input buffers need %" PRIu64
                        " bytes; the maximum is 1 GiB (reduce --threads or train.leaf)",
                        floats * sizeof(float));
+    }
     return check_samples(welcome, engine->model, error);
 }
 

@@ -24,7 +24,7 @@ def all_stopped():
 
 
 def second_attempt():
-    """The nodes' state survives a refused resume, an abandoned one, and moving the data."""
+    """The nodes' state survives a refused resume, a forgotten token, an abandoned resume and moving the data."""
     with Place(epochs=15, optimizer=ADAM) as place:
         place.train("whole", "--standalone", 0)
         token = ("--token-file", token_file(place, "token", "a secret of our cluster"))
@@ -39,6 +39,11 @@ def second_attempt():
         other = f"data.train.images={place.path}/other-images.gz"
         _, error = finish(place.coordinator("resume", "parts", *again, "--set", other), expect=2)
         check("has changed" in error, error)
+
+        run = place.coordinator("resume", "parts", *again[:2])
+        wait_for(node, "this run has no token")
+        run.terminate()
+        finish(run, expect=4)
 
         run = place.coordinator("resume", "parts", *again, "--nodes", 2)
         wait_for(run, "1/2 nodes joined")

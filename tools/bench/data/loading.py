@@ -38,7 +38,7 @@ def measure(command: list[str]) -> tuple[float, float]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("coordinator", nargs="+", type=os.path.abspath)
+    parser.add_argument("coordinator", nargs="+", type=lambda path: os.path.abspath(str(path)))
     programs = parser.parse_args().coordinator
     with tempfile.TemporaryDirectory() as directory:
         os.chdir(directory)
