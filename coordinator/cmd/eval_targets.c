@@ -6,6 +6,7 @@
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 /* Means over the samples; the last is of yes and no, the others of any numbers. */
 enum { ABSOLUTE, SQUARED, RIGHT, FIGURES };
@@ -67,27 +68,52 @@ static void print_json(const struct errors *errors)
     printf("}\n");
 }
 
-static void print_table(const struct errors *errors)
+/* The name of its column or array, or else its number.  Returns the length. */
+static int name_output(const struct setup *setup, size_t idx, char out[CONFIG_TEXT_MAX])
 {
-    char number[TEXT_NUMBER_MAX];
+    const char *column = nn_schema_target(setup->schema, idx);
+    const char *array = strchr(setup->config.data.train.arrays, '\n');
+    const int len = array ? (int)strcspn(array + 1, "\n") : 0;
 
+    if (column)
+        text_format(out, CONFIG_TEXT_MAX, "%s", column);
+    else if (len > 0 && nn_model_outputs(setup->model) == 1)
+        text_format(out, CONFIG_TEXT_MAX, "%.*s", len, array + 1);
+    else
+        text_format(out, CONFIG_TEXT_MAX, "%zu", idx);
+    return (int)strlen(out);
+}
+
+static void print_table(const struct setup *setup, const struct errors *errors)
+{
+    char number[TEXT_NUMBER_MAX], name[CONFIG_TEXT_MAX];
+    int width = (int)strlen("output");
+
+    for (size_t i = 0; i < errors->outputs; i++) {
+        const int len = name_output(setup, i, name);
+
+        width = len > width ? len : width;
+    }
     text_number(errors->loss, 9, number);
     if (errors->has_accuracy) {
-        printf("test accuracy %.6f  loss %s  (%llu of %llu)\n\noutput        %s\n",
+        printf("test accuracy %.6f  loss %s  (%llu of %llu)\n\n%*s        %s\n",
                (double)errors->correct / (double)errors->samples, number,
-               (unsigned long long)errors->correct, (unsigned long long)errors->samples,
-               names[RIGHT]);
+               (unsigned long long)errors->correct, (unsigned long long)errors->samples, width,
+               "output", names[RIGHT]);
     } else {
-        printf("test loss %s  (%llu samples)\n\noutput  %s   %s\n", number,
-               (unsigned long long)errors->samples, names[ABSOLUTE], names[SQUARED]);
+        printf("test loss %s%s  (%llu samples)\n\n%*s  %s   %s\n", number,
+               nn_schema_scales_targets(setup->schema) ? " in standardized units" : "",
+               (unsigned long long)errors->samples, width, "output", names[ABSOLUTE],
+               names[SQUARED]);
     }
     for (size_t i = 0; i < errors->outputs; i++) {
         const double *figures = errors->figures[i];
 
+        name_output(setup, i, name);
         if (errors->has_accuracy)
-            printf("%6zu  %14.6f\n", i, figures[RIGHT]);
+            printf("%*s  %14.6f\n", width, name, figures[RIGHT]);
         else
-            printf("%6zu  %14.6g  %14.6g\n", i, figures[ABSOLUTE], figures[SQUARED]);
+            printf("%*s  %14.6g  %14.6g\n", width, name, figures[ABSOLUTE], figures[SQUARED]);
     }
 }
 
@@ -109,7 +135,7 @@ int eval_targets(const struct setup *setup, const float *outputs, double loss, b
         if (json)
             print_json(&errors);
         else
-            print_table(&errors);
+            print_table(setup, &errors);
     }
     const int err = targets && errors.figures ? 0 : -1;
     free(errors.figures);

@@ -88,8 +88,11 @@ static bool add_to_list(char list[CONFIG_LIST_MAX], const char *name)
     return true;
 }
 
+static const char identifier_use[] = "left out: looks like an identifier or free text";
+
 /* Returns how the column is used, or NULL for an ordinary feature. */
-static const char *choose_use(struct config_data *data, const struct nn_column *column, size_t idx)
+static const char *choose_use(struct config_data *data, const struct nn_column *column, size_t idx,
+                              bool drops_identifiers)
 {
     if (column->is_answer)
         return data->train.target[0] ? "target" : "label";
@@ -98,8 +101,8 @@ static const char *choose_use(struct config_data *data, const struct nn_column *
         return "left out as requested";
     if (is_listed(data->categorical, column, idx))
         return "categorical feature";
-    if (!data->keep[0] && column->is_identifier && add_to_list(data->drop, column->name))
-        return "left out: looks like an identifier or free text";
+    if (drops_identifiers && column->is_identifier && add_to_list(data->drop, column->name))
+        return identifier_use;
     if (!data->keep[0] && column->kind == NN_COLUMN_EMPTY && add_to_list(data->drop, column->name))
         return "left out: empty";
     if (column->kind == NN_COLUMN_MIXED && column->distinct <= MIXED_CATEGORIES_MAX &&
@@ -108,16 +111,21 @@ static const char *choose_use(struct config_data *data, const struct nn_column *
     return NULL;
 }
 
-static void choose_columns(struct config_data *data, const struct nn_profile *profile)
+static void choose_columns(const struct args *args, struct config_data *data,
+                           const struct nn_profile *profile)
 {
     static const char *const kinds[] = {"empty", "integer", "number", "boolean", "text", "mixed"};
+    const bool keeps_all =
+        !data->drop[0] && config_set_of(args->sets, args->sets_count, "data.columns.drop");
+    bool dropped = false;
     size_t hidden = 0;
 
     printf("  %-24s %-8s %8s  %s\n", "column", "type", "missing", "use");
     for (size_t i = 0; i < profile->count; i++) {
         const struct nn_column *column = &profile->columns[i];
-        const char *use = choose_use(data, column, i);
+        const char *use = choose_use(data, column, i, !keeps_all && !data->keep[0]);
 
+        dropped |= use == identifier_use;
         if (use || i < COLUMNS_SHOWN)
             printf("  %-24s %-8s %8" PRIu64 "  %s\n", column->name, kinds[column->kind],
                    column->missing, use ? use : "feature");
@@ -126,6 +134,9 @@ static void choose_columns(struct config_data *data, const struct nn_profile *pr
     }
     if (hidden > 0)
         printf("  ... and %zu more features\n", hidden);
+    if (dropped)
+        puts("to keep such columns, run init with --set 'data.columns.drop=[]', or list all "
+             "features with --set data.columns.keep=A,B");
 }
 
 static int guess_answer(struct init *init, const struct nn_profile *profile)
@@ -175,7 +186,7 @@ static int inspect_table(struct init *init, const char *path)
     printf("%s: %" PRIu64 " rows, %zu columns\n", args->first, profile.rows, profile.count);
     const int err = columns ? 0 : guess_answer(init, &profile);
     if (!err)
-        choose_columns(data, &profile);
+        choose_columns(args, data, &profile);
     nn_profile_close(&profile);
     return err;
 }

@@ -212,6 +212,13 @@ int predict_run(const struct args *args, char why[SETUP_WHY_MAX])
     memcpy(sets + 1, args->sets, sizeof args->sets);
     text_format(config, sizeof config, "%.*sconfig.json",
                 slash ? (int)(slash + 1 - args->first) : 0, args->first);
+    const char *suffix = strrchr(args->first, '.');
+    if (access(config, F_OK) < 0 && !(suffix && strcmp(suffix, ".safetensors") == 0)) {
+        text_format(why, SETUP_WHY_MAX,
+                    "%s: not a trained model; expected the run directory that train wrote",
+                    args->first);
+        return EXIT_USAGE;
+    }
     int code = setup_test(&setup, config, sets, args->sets_count + 1, args->first, args->second);
     const char *message = code == 0 ? error.text : setup.why;
     if (code == 0)

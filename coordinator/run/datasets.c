@@ -274,10 +274,14 @@ static bool is_set(const struct setup *setup, const char *key)
 static int load_samples(struct setup *setup, const char *path, struct nn_error *error)
 {
     const struct config_data *config = &setup->config.data;
+    const bool test_names =
+        is_set(setup, "data.test.arrays") ||
+        (!is_set(setup, "data.train.arrays") && room_replaces(path, config->test.images));
     const struct nn_source source = {
         .format = nn_data_format(path),
         .path = path,
-        .arrays = is_set(setup, "data.train.arrays") ? config->train.arrays : NULL,
+        .arrays = test_names ? config->test.arrays : config->train.arrays,
+        .arrays_optional = !is_set(setup, test_names ? "data.test.arrays" : "data.train.arrays"),
         .is_test = true,
         .limit = config->test_limit};
     struct nn_data_options options = model_options(setup);

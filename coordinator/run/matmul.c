@@ -373,9 +373,14 @@ static void say(const struct matmul *matmul, const struct matmul_result *result)
                result->blocks, result->again, result->wrong);
         return;
     }
-    printf("%s %zu x %zu: %s of %zu x %zu and %zu x %zu in %.4g s, %.2f GFLOP/s, %.1f MB moved, ",
-           args->out, c->rows, c->cols, op, a->rows, a->cols, b->rows, b->cols, result->seconds,
-           gflops, (double)result->bytes * 1e-6);
+    if (matmul->operands.result_rank == 2)
+        printf("%s %zu x %zu", args->out, c->rows, c->cols);
+    else if (matmul->operands.result_rank == 1)
+        printf("%s, a vector of %zu", args->out, c->rows * c->cols);
+    else
+        printf("%s, a scalar", args->out);
+    printf(": %s of %zu x %zu and %zu x %zu in %.4g s, %.2f GFLOP/s, %.1f MB moved, ", op, a->rows,
+           a->cols, b->rows, b->cols, result->seconds, gflops, (double)result->bytes * 1e-6);
     if (result->nodes > 0)
         printf("%u node%s, %" PRIu64 " blocks\n", result->nodes, result->nodes == 1 ? "" : "s",
                result->blocks);

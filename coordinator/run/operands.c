@@ -17,6 +17,9 @@ static bool fit_product(struct operands *operands)
     if (operands->files[1].rank == 1 && b->cols == a->cols) {
         *b = (struct nn_matrix){.rows = b->cols, .cols = 1};
         operands->result_rank--;
+    } else if (operands->files[0].is_column && operands->files[1].rank == 2 && b->rows == 1) {
+        *a = (struct nn_matrix){.rows = a->cols, .cols = 1};
+        operands->result_rank = 2;
     }
     return a->cols == b->rows;
 }

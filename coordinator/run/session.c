@@ -466,8 +466,9 @@ static void say_test(const struct session *session, const struct summary *summar
     if (summary->has_accuracy)
         printf("test accuracy %.2f %%", 100 * summary->test_accuracy);
     else
-        printf("test loss %.6g%s", summary->test_loss,
-               nn_model_loss(session->setup.model) == NN_MSE ? " (mean squared error)" : "");
+        printf("test loss %.6g%s%s", summary->test_loss,
+               nn_model_loss(session->setup.model) == NN_MSE ? " (mean squared error)" : "",
+               nn_schema_scales_targets(session->setup.schema) ? " in standardized units" : "");
     if (!summary->stop_metric && step != summary->steps)
         printf(" after epoch %u, %s %llu: the saved weights are newer",
                schedule_step(&session->setup.schedule, step - 1).epoch + 1,

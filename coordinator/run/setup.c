@@ -201,6 +201,18 @@ static int check_answers(struct setup *setup)
     return 0;
 }
 
+static bool is_data_name(const char *path)
+{
+    static const char *const suffixes[] = {".csv", ".tsv", ".data", ".gz", ".npy", ".npz"};
+    const char *suffix = strrchr(path, '.');
+
+    for (size_t i = 0; suffix && i < sizeof suffixes / sizeof *suffixes; i++) {
+        if (strcasecmp(suffix, suffixes[i]) == 0)
+            return true;
+    }
+    return false;
+}
+
 int setup_model(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
                 const char *needed)
 {
@@ -210,8 +222,15 @@ int setup_model(struct setup *setup, const char *path, const char *const *sets, 
     setup->path = path;
     setup->sets = sets;
     setup->sets_count = sets_count;
-    if (config_read(&setup->config, path, sets, sets_count, needed, setup->why) < 0)
+    if (config_read(&setup->config, path, sets, sets_count, needed, setup->why) < 0) {
+        if (is_data_name(path)) {
+            text_format(setup->why, sizeof setup->why,
+                        "%s: expected a JSON configuration, not data; write one with "
+                        "gradwire-coordinator init DATA -o run.json",
+                        path);
+        }
         return EXIT_USAGE;
+    }
     nn_thread_init();
     if (nn_model_open(&setup->model, setup->config.model, setup->config.model_len, &error) < 0)
         return fail_model(setup, &error);

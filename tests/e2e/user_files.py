@@ -146,6 +146,7 @@ def spellings():
         assert train({**wide, "columns": columns}).hash == expected, columns
     explicit = {"header": True, "skip_lines": 1}
     assert train({**table([[5], [7, 8, 9, 1], *ROWS]), "csv": explicit}).hash == expected
+    comment_marks()
 
 
 def mistakes():
@@ -155,7 +156,7 @@ def mistakes():
     refused({**table(changed(0, 1, "")), "impute": False}, "t.csv:1:", "missing value")
     refused(table([["label", "a", "b", "c"]] + [[r[3], *r[:2], 0] for r in ROWS]),
             "same value in every row", "did you mean 'label'")
-    refused(table('a,b,c,d\n"1,234",1,1,0\n2,2,2,1\n'), "t.csv:2:", "data.csv.decimal")
+    refused(table('a,b,c,d\n"1,234",1,1,0\n2,2,2,1\n'), "t.csv:2:", "--set data.csv.decimal=point")
     refused(table([HEADER, *ROWS], label="sort"), "glow, tilt, hum, kind")
     refused({**table(ROWS), "validation": 0.001}, "too few samples")
     refused(table([[f"{r[0]} mm", *r[1:]] for r in ROWS]), "t.csv:1:1:", "with a unit")
@@ -271,6 +272,8 @@ def preprocessing():
     tuned = Run("--set", f"train.init={model.model}")
     assert tuned.schema["features"] == model.schema["features"]
     assert json.loads((tuned.dir / "preprocessing.json").read_text()) == tuned.schema
+    os.remove("run.json")
+    regression_files()
 
 
 def dtypes():
@@ -356,6 +359,11 @@ def state_dicts():
         for name, tensor in tensors.items():
             np.testing.assert_array_equal(found[name], tensor.astype("f4"))
     refused(table(ROWS), "0.weight of the model is missing", "fc1.weight", **frozen)
+    write_tensors("w", {f"{i}.{part}": RNG.normal(size=shape) for i in (0, 1)
+                        for part, shape in (("weight", (3, 3)), ("bias", 3))})
+    plain = train(table(ROWS), layers=[{"dense": 3}] * 2, **frozen)
+    crossed = train(table(ROWS), layers=[{"dense": 3, "name": name} for name in "10"], **frozen)
+    assert crossed.hash == plain.hash and crossed.predict("t.csv") == plain.predict("t.csv")
 
 
 def matmul():
@@ -381,6 +389,56 @@ def matmul():
     run("matmul", put("a.csv", "0,1,2\n3.5,4,5\n"), put("b.csv", "v\n1\n2\n3\n"), "-o", "c.csv",
         "--standalone", 0)
     assert pathlib.Path("c.csv").read_text() == "8\n26.5\n"
+
+    def tables(a, b, *words, code=0):
+        return run("matmul", a, b, "-o", "c.csv", "--standalone", 0, *words, code=code)
+
+    np.save("v.npy", v)
+    assert "c.csv, a vector of 3:" in tables("v.npy", "b.csv", "--op", "add").stdout
+    assert np.array_equal(np.loadtxt("c.csv"), v + v)
+    tables("b.csv", put("a.csv", "4,5,6\n"))
+    assert np.array_equal(np.loadtxt("c.csv", delimiter=","), np.outer(v, [4, 5, 6]))
+    assert "are rounded" in tables(put("a.csv", "16777217,1,1\n"), "v.npy").stderr
+    for text in ("1,2O,3\n4,5,6\n", "0,1,2O\n4,5,6\n", "2O\n1\n2\n3\n"):
+        assert "'2O'" in tables(put("a.csv", text), "v.npy", code=2).stderr
+
+
+def comment_marks():
+    def weights(mark, marked, head):
+        rows = [[f"{mark} {i % 2}" if i in marked else "z", *row[1:]] for i, row in enumerate(ROWS)]
+        notes = "# a note\n# one, two, three, four\n# padded,,,\n" if len(marked) < 40 else ""
+        return train(table(head + text_of(rows) + notes)).hash
+
+    header = "# version,1,2,3\n" + text_of([HEADER])
+    for marked, head in (((0, 8), header), ((0, 8), ""), (range(40), header)):
+        assert weights("#", marked, head) == weights("a", marked, head), (marked, head)
+    assert train(table([*ROWS, ["# 1", 2, 3, 0]])).hash == train(table(ROWS)).hash
+
+
+def regression_files():
+    np.savez("o.npz", price=X[:, 0], feats=X)
+    np.savez("usual.npz", x=X, z=Y)
+    for words in ([], ["--set", "data.train.arrays=feats,price"]):
+        run("init", "o.npz", "--target", "price", *words)
+        model = Run("--set", "train.epochs=1")
+        assert model.predict("o.npz") == model.predict("usual.npz") != []
+    run("predict", model.dir, "usual.npz", "--set", "data.train.arrays=typo", code=2)
+    assert "\n price " in run("eval", model.dir, "run.json").stdout
+    np.save("one.npy", X[0])
+    assert "shape [3] (save a single" in run("predict", model.dir, "one.npy", code=2).stderr
+    np.save("bytes.npy", np.ones((2, 3), "u1"))
+    assert "values are uint8" in run("predict", model.dir, "bytes.npy").stderr
+
+    put("y.csv", [["n", "year", "sales"], *([i + 1, 1950 + i, x[0]] for i, x in enumerate(X))])
+    out = run("init", "y.csv", "--target", "sales").stdout
+    assert "input [1]" in out and "data.columns.drop=[]" in out, out
+    out = run("init", "y.csv", "--target", "sales", "--set", "data.columns.drop=[]").stdout
+    assert "input [2]" in out, out
+    out = run("train", "run.json", "--standalone", 0, "--out", "r", "--set", "train.epochs=1").stdout
+    assert "in standardized units" in out, out
+    assert "\n sales " in run("eval", "r", "run.json").stdout
+    assert "run.json: not a trained model" in run("predict", "run.json", "y.csv", code=2).stderr
+    assert " init " in run("train", "y.csv", "--standalone", 0, code=2).stderr
 
 
 def people():

@@ -60,6 +60,7 @@ struct nn_source {
     const char *columns; /* table: of the answers; "first", "last", or names separated by commas */
     const char *answers_path; /* arrays: NULL or "" if they are in the same .npz file */
     const char *arrays;       /* .npz: list of the names of the samples and the answers */
+    bool arrays_optional;     /* .npz: if it lacks those names, look for the usual ones */
     bool is_test;             /* .npz: prefer x_test to x_train */
     uint64_t limit;           /* load only this many samples; 0: all */
 };
@@ -131,6 +132,7 @@ void nn_schema_set_split(struct nn_schema *schema, struct nn_split split);
 uint32_t nn_schema_classes(const struct nn_schema *schema); /* 0: they have no names */
 const char *nn_schema_class(const struct nn_schema *schema, size_t idx);
 const char *nn_schema_target(const struct nn_schema *schema, size_t idx);
+bool nn_schema_scales_targets(const struct nn_schema *schema);
 
 /* Converts one sample's outputs or targets back to the units of the training file. */
 void nn_schema_restore(const struct nn_schema *schema, float *targets, size_t count);
@@ -174,7 +176,8 @@ bool nn_column_has_classes(const struct nn_column *column, uint64_t rows);
 struct nn_operand {
     struct nn_matrix matrix; /* a vector is one row */
     uint32_t rank;           /* 0, 1 or 2 */
-    bool is_integer;         /* the file's dtype was */
+    bool is_integer;         /* the dtype is, or every value of a table */
+    bool is_column;          /* a vector from a table of one column */
 };
 
 /* Opens .npy or a table of numbers.  A table is read at once; for .npy matrix.data stays NULL until

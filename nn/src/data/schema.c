@@ -70,6 +70,11 @@ const char *nn_schema_target(const struct nn_schema *schema, size_t idx)
     return schema && schema->has_header ? nn_names_at(&schema->answers, idx) : NULL;
 }
 
+bool nn_schema_scales_targets(const struct nn_schema *schema)
+{
+    return schema && nn_schema_standardizes(&schema->targets);
+}
+
 void nn_schema_restore(const struct nn_schema *schema, float *targets, size_t count)
 {
     for (size_t i = 0; schema && i < count && i < schema->targets.count; i++) {

@@ -81,7 +81,7 @@ int array_open_operand(struct nn_operand *out, const char *path, struct nn_error
     err = read_header(&array, &shape, &file, error);
     file_close(&file);
     if (!err)
-        *out = (struct nn_operand){shape, array.rank, array.type != 'f'};
+        *out = (struct nn_operand){shape, array.rank, .is_integer = array.type != 'f'};
     return err;
 }
 

@@ -94,9 +94,13 @@ static size_t find_usual(const struct npz *npz, const char *stems, const char *s
 static size_t find(const struct npz *npz, const struct npz_request *request)
 {
     const char *stems = request->answers ? answer_names : sample_names;
+    const size_t named = request->name ? nn_names_find(&npz->members, request->name) : NAMES_NONE;
+    const size_t other = request->other ? nn_names_find(&npz->members, request->other) : NAMES_NONE;
 
-    if (request->name)
-        return nn_names_find(&npz->members, request->name);
+    if (named != NAMES_NONE || (request->name && !request->optional))
+        return named;
+    if (npz->members.count == 2 && other != NAMES_NONE)
+        return 1 - other;
     if (npz->members.count == 1)
         return 0;
     if (!request->test)
@@ -162,7 +166,7 @@ int nn_npz_load(struct file_bytes *out, const char *path, const struct npz_reque
         if (request->test && !request->name && idx == find_usual(&npz, sample_names, "train"))
             nn_note_warning(notes, path, "has no test arrays; using '%s'",
                             nn_names_at(&npz.members, idx));
-        else if (!request->name)
+        else if (!request->name || request->optional)
             nn_note(notes, path, "%s from array '%s'", what, nn_names_at(&npz.members, idx));
         err = extract(out, &npz, idx, path, error);
     } else if (!err) {

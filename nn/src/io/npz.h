@@ -10,7 +10,9 @@
 /* Which array to load: by name, or else by the usual names (x_train, y, images, arr_0 ...). */
 struct npz_request {
     const char *name;
-    bool answers; /* labels or targets rather than samples */
+    const char *other; /* the name of the other array of the pair, or NULL */
+    bool optional;     /* the file may lack `name` */
+    bool answers;      /* labels or targets rather than samples */
     bool test;
 };
 

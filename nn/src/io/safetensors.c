@@ -56,14 +56,27 @@ static uint32_t stored_rank(const struct nn_tensor *tensor)
     return tensor->rank == 3 && tensor->count == tensor->shape[0] ? 1 : tensor->rank;
 }
 
-/* Weights are saved under layer names if every layer that has weights is named. */
+static bool is_position(const struct nn_model *model, const char *name)
+{
+    for (uint32_t i = 0; i < model->tensor_count; i++) {
+        if (strcmp(model->tensors[i].name, name) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Weights are saved under layer names if every layer that has weights is named.  Names that only
+ * permute the positions are ignored: the file would look like one saved by position. */
 static bool is_named(const struct nn_model *model)
 {
+    bool distinct = false;
+
     for (uint32_t i = 0; i < model->tensor_count; i++) {
         if (!model->aliases[i])
             return false;
+        distinct = distinct || !is_position(model, model->aliases[i]);
     }
-    return true;
+    return distinct;
 }
 
 static json_t *entry_of(const struct nn_tensor *tensor)
@@ -371,13 +384,14 @@ static const char *shape_text(const struct nn_tensor *tensor, char out[NN_RANK_M
 /* Layer names apply if they find at least as many tensors as positions do. */
 static bool uses_names(const struct matching *m)
 {
+    const bool named = is_named(m->model);
     int lead = 0;
 
     for (uint32_t i = 0; i < m->model->tensor_count; i++) {
         const char *alias = m->model->aliases[i];
 
         /* A number as the name of only some layers could be another layer's position. */
-        if (alias && alias[strspn(alias, "0123456789")] == '.' && !is_named(m->model))
+        if (alias && alias[strspn(alias, "0123456789")] == '.' && !named)
             return false;
         if (alias)
             lead += (find(&m->index, alias) != NULL) -

@@ -58,9 +58,17 @@ int nn_channels_arrange(const struct load *load, struct nn_dataset *data)
 
     if (nn_load_inputs(load) == 0)
         return NN_OK;
-    if (data->inputs != nn_load_inputs(load))
-        return nn_load_fail(load, "a sample has %zu values, but model.input has %zu", data->inputs,
-                            nn_load_inputs(load));
+    for (uint32_t i = 0; i < data->rank; i++)
+        len += snprintf(text + len, 24, "%s%zu", i > 0 ? ", " : "", sizes[i]);
+    if (data->inputs != nn_load_inputs(load)) {
+        return nn_load_fail(
+            load,
+            "a sample has %zu values, but model.input has %zu; the array has the shape [%zu%s%s]%s",
+            data->inputs, nn_load_inputs(load), (size_t)data->count, len > 0 ? ", " : "", text,
+            data->count * data->inputs == nn_load_inputs(load)
+                ? " (save a single sample as x[None])"
+                : "");
+    }
     if (subdivides(wanted, 3, sizes, data->rank) || subdivides(sizes, data->rank, wanted, 3))
         return NN_OK;
     if (data->rank == 3 && sizes[0] == input.height && sizes[1] == input.width) {
@@ -71,8 +79,6 @@ int nn_channels_arrange(const struct load *load, struct nn_dataset *data)
                 input.channels, input.height, input.width);
         return NN_OK;
     }
-    for (uint32_t i = 0; i < data->rank; i++)
-        len += snprintf(text + len, 24, "%s%zu", i > 0 ? ", " : "", sizes[i]);
     return nn_load_fail(
         load,
         "a sample has the shape [%s], but model.input is [%u, %u, %u] (channels, height, width)",

@@ -34,15 +34,19 @@ bool nn_data_has_test(const char *path)
 
 static int load_array(struct source *array, const struct load *load, bool answers)
 {
-    struct npz_request request = {.answers = answers, .test = load->source->is_test};
+    struct npz_request request = {.answers = answers,
+                                  .test = load->source->is_test,
+                                  .optional = load->source->arrays_optional};
     const char *list = load->source->arrays;
-    char name[CELL_TEXT_MAX];
+    char names[2][CELL_TEXT_MAX] = {"", ""};
     struct cell item;
 
     if (!nn_npz_is_archive(array->path))
         return file_load_path(&array->contents, array->path, load->error);
-    if (nn_cell_next(&list, &item) && (!answers || nn_cell_next(&list, &item)) && item.len > 0)
-        request.name = nn_cell_text(item, name);
+    for (size_t i = 0; i < 2 && nn_cell_next(&list, &item); i++)
+        nn_cell_text(item, names[i]);
+    request.name = names[answers][0] ? names[answers] : NULL;
+    request.other = names[!answers][0] ? names[!answers] : NULL;
     return nn_npz_load(&array->contents, array->path, &request, load->notes, load->error);
 }
 
@@ -138,9 +142,10 @@ static int run_stages(struct nn_data *data, const struct load *load)
         err = nn_scaling_fit(load, data->samples);
     } else if (load->schema->inputs > 0 && load->schema->bytes != bytes) {
         nn_note_warning(load->notes, load->path,
-                        "holds %s, but the training data held %s; check that the ranges match (see "
+                        "its values are %s, but those of the training data were %s; check that the "
+                        "ranges match (see "
                         "data.normalize.scale)",
-                        bytes ? "bytes" : "floats", bytes ? "floats" : "bytes");
+                        bytes ? "uint8" : "not uint8", bytes ? "not" : "uint8");
     }
     if (!err)
         err = finish(load, data->samples);

@@ -3,6 +3,7 @@
 #include "../table/encode.h"
 #include "source.h"
 
+#include <math.h>
 #include <string.h>
 
 static int read_arrays(struct nn_dataset *data, const struct load *load)
@@ -86,6 +87,21 @@ int nn_dataset_read_table_targets(struct nn_dataset **out, const char *path, con
     return NN_OK;
 }
 
+/* One column is a vector, as numpy.savetxt writes it. */
+static struct nn_operand operand_of(struct nn_matrix table)
+{
+    struct nn_operand operand = {.matrix = table, .rank = 2, .is_integer = true};
+
+    for (size_t i = 0; operand.is_integer && i < table.rows * table.cols; i++)
+        operand.is_integer = table.data[i] == floorf(table.data[i]);
+    if (table.cols == 1) {
+        operand.matrix = (struct nn_matrix){1, table.rows, table.data};
+        operand.rank = 1;
+        operand.is_column = true;
+    }
+    return operand;
+}
+
 static int read_matrix_table(struct nn_operand *out, const char *path, struct nn_notes *notes,
                              struct nn_error *error)
 {
@@ -100,7 +116,7 @@ static int read_matrix_table(struct nn_operand *out, const char *path, struct nn
     float *values = err ? NULL : nn_floats(data->count * data->inputs);
     if (values) {
         memcpy(values, data->values, data->count * data->inputs * sizeof *values);
-        *out = (struct nn_operand){.matrix = {data->count, data->inputs, values}, .rank = 2};
+        *out = operand_of((struct nn_matrix){data->count, data->inputs, values});
     } else if (!err) {
         err = load_no_memory(&load);
     }

@@ -107,17 +107,35 @@ static const char *take_record(struct csv *csv, struct record *record)
     }
 }
 
-/* "#ff0000,1" and "#,name" are records, so a comment needs a space after its mark. */
-static bool at_comment(const struct csv *csv)
+bool nn_record_fits(const struct record *record, const struct row_pattern *pattern)
 {
-    return csv->end - csv->at >= 2 && memcmp(csv->at, "# ", 2) == 0;
+    /* A spreadsheet pads a comment with empty cells. */
+    if (record->count < pattern->width || record->used > pattern->width ||
+        (record->used == 1 && pattern->width > 1))
+        return false;
+    for (size_t i = 0; i < record->used && i < CSV_PATTERN_COLUMNS; i++) {
+        if ((pattern->numeric >> i & 1) && !cell_is_value(record->cells[i]) &&
+            !nn_cell_is_missing(record->cells[i], pattern->missing, true))
+            return false;
+    }
+    return true;
+}
+
+/* "#ff0000,1" and "#,name" are records, so a comment needs a space after its mark. */
+static bool at_comment(const struct csv *csv, struct record *scratch)
+{
+    if (csv->end - csv->at < 2 || memcmp(csv->at, "# ", 2) != 0)
+        return false;
+    struct csv ahead = *csv;
+    return !csv->pattern.from || csv->at < csv->pattern.from || take_record(&ahead, scratch) ||
+           !nn_record_fits(scratch, &csv->pattern);
 }
 
 bool nn_csv_next(struct csv *csv, struct record *record)
 {
     record->fault = NULL;
     while (csv->at < csv->end) {
-        if (at_comment(csv)) {
+        if (at_comment(csv, record)) {
             csv->comment = csv->at + 2;
             csv->comments++;
             nn_csv_skip_line(csv);

@@ -8,6 +8,16 @@
 
 #include <stdint.h>
 
+enum { CSV_PATTERN_COLUMNS = 64 };
+
+/* What rows of data look like, to tell those that start with "# " from comments. */
+struct row_pattern {
+    const char *from; /* where the data starts; NULL: every such line is a comment */
+    size_t width;
+    uint64_t numeric;    /* a bit for each leading column that holds numbers or booleans */
+    const char *missing; /* list of markers */
+};
+
 /* A position in the text.  Copy it to read the same records again. */
 struct csv {
     const char *at, *end;
@@ -17,6 +27,7 @@ struct csv {
     uint64_t comments;   /* lines skipped so far */
     uint64_t empty_rows; /* likewise: lines of nothing but separators */
     const char *comment; /* the text of the last comment, or NULL */
+    struct row_pattern pattern;
 };
 
 /* Zero it first. */
@@ -34,6 +45,8 @@ bool nn_csv_next(struct csv *csv, struct record *record);
 void nn_csv_skip_line(struct csv *csv);
 
 void nn_record_close(struct record *record);
+
+bool nn_record_fits(const struct record *record, const struct row_pattern *pattern);
 
 /* How many of its cells are numbers. */
 size_t nn_record_numbers(const struct record *record);

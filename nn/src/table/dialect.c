@@ -153,6 +153,32 @@ static void skip_titles(const struct load *load, struct csv *csv, size_t width,
     }
 }
 
+static struct row_pattern find_pattern(const struct load *load, struct csv csv, size_t width,
+                                       struct record *record)
+{
+    struct row_pattern pattern = {.width = width, .missing = load->options->csv.missing};
+    int balance[CSV_PATTERN_COLUMNS] = {0}; /* values minus texts */
+    const char *start = csv.at;
+    struct csv sample = csv;
+
+    for (size_t row = 0; row < DIALECT_SAMPLE_ROWS && row * width < DIALECT_SAMPLE_CELLS &&
+                         nn_csv_next(&sample, record);
+         row++) {
+        for (size_t i = 0; i < record->used && i < CSV_PATTERN_COLUMNS; i++) {
+            if (cell_is_value(record->cells[i]))
+                balance[i]++;
+            else if (row > 0 && !nn_cell_is_missing(record->cells[i], pattern.missing, true))
+                balance[i]--;
+        }
+    }
+    for (size_t i = 0; i < CSV_PATTERN_COLUMNS; i++)
+        pattern.numeric |= (uint64_t)(balance[i] > 0) << i;
+    /* Nothing above a possible header is data. */
+    if (nn_csv_next(&csv, record))
+        pattern.from = pattern.numeric && nn_record_fits(record, &pattern) ? start : csv.at;
+    return pattern;
+}
+
 struct csv nn_dialect_detect(const struct load *load, const struct file_bytes *text, size_t *width)
 {
     const struct nn_csv *options = &load->options->csv;
@@ -174,6 +200,7 @@ struct csv nn_dialect_detect(const struct load *load, const struct file_bytes *t
     *width = try_separator(csv, &record).width;
     if (options->skip_lines == 0)
         skip_titles(load, &csv, *width, &record);
+    csv.pattern = find_pattern(load, csv, *width, &record);
     nn_record_close(&record);
     return csv;
 }

@@ -257,10 +257,14 @@ static int settle_decimal(struct frame *frame, struct pass *pass)
         return NN_OK;
     if (commas == 0 && trained == '.' && frame->body.separator == ',')
         return NN_OK;
-    if (commas > 0 ? ambiguous > 2 * (commas + grouped) : trained != ',')
+    if (commas > 0 ? ambiguous > 2 * (commas + grouped) : trained != ',') {
         return nn_frame_fail(
             frame, pass->row, pass->column,
-            "is ambiguous: the decimal mark may be a point or a comma; set data.csv.decimal");
+            frame->load->is_matrix
+                ? "is ambiguous: save the matrix with decimal points and no thousands separators"
+                : "is ambiguous: choose the decimal mark with --set data.csv.decimal=point or "
+                  "--set data.csv.decimal=comma");
+    }
     frame->decimal = ',';
     nn_note(frame->load->notes, frame->load->path, "numbers were read with decimal commas");
     return run_pass(frame, pass);

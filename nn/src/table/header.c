@@ -35,11 +35,6 @@ static size_t sequence_len(const struct record *first)
     return len == nn_record_numbers(first) ? len : 0;
 }
 
-static bool is_value(struct cell cell)
-{
-    return nn_cell_is_number(cell) || nn_cell_boolean(cell) >= 0;
-}
-
 static int gather(struct evidence *out, const struct load *load, const struct record *first,
                   struct csv below)
 {
@@ -65,7 +60,7 @@ static int gather(struct evidence *out, const struct load *load, const struct re
                 continue;
             /* Above booleans, "no" is a value; above numbers, it is a name. */
             balance[i] +=
-                (nn_cell_boolean(top) < 0 ? is_value(cell) : nn_cell_is_number(cell)) ? 1 : -1;
+                (nn_cell_boolean(top) < 0 ? cell_is_value(cell) : nn_cell_is_number(cell)) ? 1 : -1;
             out->recurs |= cell.len == top.len && memcmp(cell.at, top.at, top.len) == 0;
             out->fractions |=
                 nn_cell_is_number(top) && nn_cell_number(cell, '.', &value) != NUMBER_WHOLE;
@@ -120,6 +115,15 @@ static bool names_its_answers(const struct nn_source *source)
            strcmp(columns, "last") != 0 && columns[0] != '#';
 }
 
+/* A matrix has no setting for its header, so "1,2O,3" must fail as a row of data. */
+static bool is_mistyped_row(const struct record *first, const struct evidence *evidence)
+{
+    const struct cell cell = first->cells[0];
+
+    return evidence->text > 0 &&
+           (evidence->numbers > 0 || (first->used == 1 && strchr("+-.0123456789", cell.at[0])));
+}
+
 static bool is_header(const struct load *load, const struct record *first,
                       const struct evidence *evidence)
 {
@@ -131,6 +135,8 @@ static bool is_header(const struct load *load, const struct record *first,
         return load->options->csv.header == NN_HEADER_YES;
     if (load->options->legacy_tables)
         return names_its_answers(load->source) || evidence->numbers < first->count;
+    if (load->is_matrix && is_mistyped_row(first, evidence))
+        return false;
     if ((known && evidence->numbers < first->used) ||
         (evidence->text > 0 && evidence->numbers == evidence->sequence && evidence->numbers != 1))
         return true;

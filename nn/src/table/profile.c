@@ -13,7 +13,9 @@ enum {
     SAMPLE_ROWS = 2048,   /* in which distinct numbers are counted */
     CLASSES_LIKELY = 20,  /* an integer column with more values is a measurement */
     IDENTIFIER_ROWS = 10, /* with fewer, any column may be unique */
-    KEY_SMALLEST = 1000
+    KEY_SMALLEST = 1000,
+    YEAR_MIN = 1500,
+    YEAR_MAX = 2200
 };
 
 static int compare(const void *left, const void *right)
@@ -64,7 +66,11 @@ static void describe_numbers(struct nn_column *out, const struct frame *frame, s
     const bool key = frame->header.present
                          ? is_key_name(nn_frame_name(frame, idx)) && 2 * out->distinct > count
                          : idx == 0 && sample[0] >= KEY_SMALLEST && 10 * out->distinct >= 9 * count;
-    out->is_identifier = counts_rows || key;
+    /* Consecutive years or ages are measurements. */
+    const bool years = sample[0] >= YEAR_MIN && sample[count - 1] <= YEAR_MAX;
+    const bool serial =
+        sample[0] >= KEY_SMALLEST || frame->cells[idx] == 0 || frame->cells[idx] == 1;
+    out->is_identifier = years ? key && frame->header.present : key || (counts_rows && serial);
 }
 
 static void describe_text(struct nn_column *out, const struct frame *frame, size_t idx)

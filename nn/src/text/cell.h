@@ -45,6 +45,11 @@ bool nn_cell_is_in(struct cell cell, const char *list);
 /* 1 for true and yes, 0 for false and no, else -1. */
 int nn_cell_boolean(struct cell cell);
 
+static inline bool cell_is_value(struct cell cell)
+{
+    return nn_cell_is_number(cell) || nn_cell_boolean(cell) >= 0;
+}
+
 /* markers: a list; NULL or "" selects the defaults, of which numeric columns have more. */
 bool nn_cell_is_missing(struct cell cell, const char *markers, bool numeric);
 
