@@ -403,9 +403,9 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
     struct roster_node *node = NULL;
     char why[BODY_TEXT_MAX] = "the coordinator is out of memory";
 
-    if (ready->fingerprint == coord->config.fingerprint || coord->config.lifecycle.in_process)
+    if (ready->fingerprint == coord->config.fingerprint || coord->config.lifecycle.in_process) {
         node = roster_add(&coord->roster, member, ready);
-    else {
+    } else {
         text_format(why, sizeof why,
                     "its numerics differ: fingerprint %016" PRIx64
                     ", the coordinator's is %016" PRIx64,
@@ -617,6 +617,25 @@ static void skip_slow_halts(struct coord *coord)
             watchdog_set_aside(&coord->roster, node, at->step);
 }
 
+/* Between runs, a silent node is not waited for if another can take its place.  One that is being
+ * sent the state is, since the transport borrows the snapshot until then. */
+static void skip_silent_nodes(struct coord *coord, uint64_t timeout_ns)
+{
+    bool any_idle = false;
+
+    for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
+        any_idle |= node->request == 0;
+    if (!any_idle || journal_is_lost(&coord->journal, &coord->roster, &coord->snapshot.position))
+        return;
+    for (struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));) {
+        const bool is_replaceable =
+            node->request == MSG_FETCH || node->request == MSG_HISTORY || node->request == MSG_VIEW;
+
+        if (is_replaceable && coord->life.members.now - node->member->moved_ns >= timeout_ns)
+            watchdog_set_aside(&coord->roster, node, coord->journal.position.step);
+    }
+}
+
 static void on_tick(void *job)
 {
     struct coord *coord = job;
@@ -631,6 +650,8 @@ static void on_tick(void *job)
         skip_slow_halts(coord);
     else if (coord->activity == ACTIVITY_EVALUATE)
         evaluation_assign(&coord->evaluation);
+    else if (!coord->roster.waits_for_stragglers)
+        skip_silent_nodes(coord, 2 * timeout_ns); /* VIEW may first wait for unreachable peers */
     for (struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));) {
         if (node->evals > 0)
             member_judge(members, node->member, PATIENCE_EVAL, coord->evaluation.task_leaves);

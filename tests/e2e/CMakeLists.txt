@@ -48,7 +48,8 @@ foreach(case reductions ring peers_with_a_token large_samples)
   gradwire_script_test(NAME e2e_exchange_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/exchange.py ${case})
 endforeach()
-foreach(case standby use_all_nodes bad_cpu_limits shares_follow_speed slow_to_prepare straggler)
+foreach(case standby use_all_nodes bad_cpu_limits shares_follow_speed slow_to_prepare straggler
+             straggler_between_steps)
   gradwire_script_test(NAME e2e_scheduling_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/scheduling.py ${case})
 endforeach()
@@ -66,6 +67,7 @@ foreach(case firewall outbound_firewall firewall_mid_run hole_punching symmetric
 endforeach()
 # These add no code paths for a sanitizer.
 set_property(TEST e2e_scheduling_use_all_nodes e2e_scheduling_shares_follow_speed e2e_scheduling_slow_to_prepare
+    e2e_scheduling_straggler_between_steps
     e2e_recovery_from_nodes_sync e2e_recovery_from_nodes_local e2e_recovery_all_nodes_lost
     e2e_reachability_firewall e2e_reachability_hole_punching e2e_reachability_symmetric_nat
   APPEND PROPERTY LABELS slow)

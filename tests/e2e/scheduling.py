@@ -22,6 +22,7 @@ from gradwire import (
     steps_done,
     stop_and_compare,
     wait_for,
+    wait_for_state,
     wait_until,
 )
 
@@ -93,20 +94,50 @@ def slow_to_prepare():
 def straggler():
     """Training continues without a frozen node long before it would be declared dead."""
     with Place(epochs=ENDLESS) as place:
-        run, port = listen(place, "a", 3, *ALL_NODES, "--set", "cluster.dead_ms=60000", paced=True)
+        del place.config["data"]["test"]  # an evaluation sets a node aside without a message
+        place.write()
+        run, port = listen(place, "a", 3, *ALL_NODES, "--set", "cluster.dead_ms=60000")
         nodes = {name: place.node(port, "--name", name) for name in ("one", "two", "three")}
         steps_done(place, "a", 5)
         name = next(iter(shares(place, "a")))  # rank 0, which also reports the steps
         nodes[name].send_signal(signal.SIGSTOP)
         wait_for(run, f"straggler node={name} ", within=25)
+        wait_until(lambda: name not in shares(place, "a"), "a plan without it", within=25)
         more_steps(place, "a")
-        check(name not in shares(place, "a"), place.events("a"))
         nodes[name].send_signal(signal.SIGCONT)
         wait_until(lambda: name in shares(place, "a"), "its return")
         stop_and_compare(place, run, "a")
         check(" lost node=" not in place.events("a"), place.events("a"))
 
 
+def straggler_between_steps():
+    """A node freezes while the run is paused.  It is then asked for its state, or to join a group."""
+    with Place(epochs=ENDLESS) as place:
+        del place.config["data"]["test"]  # an evaluation waits for the only holder of its weights
+        place.write()
+        for out in ("state", "group"):
+            run, port = listen(place, out, 3, *ALL_NODES, "--set", "cluster.dead_ms=60000",
+                               "--set", "cluster.min_nodes=3")
+            first = place.node(port, "--name", "first")
+            wait_for(run, "1/3 nodes joined")
+            others = [place.node(port) for _ in range(2)]
+            steps_done(place, out, 25)
+            others[0].terminate()
+            wait_for(run, "waiting nodes=2")
+            for process in (run, first):
+                wait_for_state(process.pid, "S")
+            first.send_signal(signal.SIGSTOP)
+            if out == "group":
+                place.node(port)
+                wait_until(lambda: "first" not in shares(place, "group"), "a plan without it", within=25)
+                stop_and_compare(place, run, out)
+            else:
+                run.terminate()
+                finish(run, expect=4, within=20)
+                check(place.hash(out) == place.steps(out)[-1]["weights_xxh3"], "not the last weights")
+
+
 if __name__ == "__main__":
     main({case.__name__: case for case in (standby, use_all_nodes, bad_cpu_limits,
-                                           shares_follow_speed, slow_to_prepare, straggler)})
+                                           shares_follow_speed, slow_to_prepare, straggler,
+                                           straggler_between_steps)})
