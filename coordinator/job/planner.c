@@ -14,6 +14,12 @@ static const double margin = 1.02;
 
 enum { EVERY_SIZE_UP_TO = 16, BISECTIONS = 40 };
 
+/* GCC 12 for AArch64 crashes when it vectorizes a loop that reduces with fmax. */
+static double larger(double a, double b)
+{
+    return a > b ? a : b;
+}
+
 static double compute_ns(const struct planner_node *node, bool alone)
 {
     const double leaf_ns = alone && node->alone_leaf_ns > 0 ? node->alone_leaf_ns : node->leaf_ns;
@@ -26,10 +32,10 @@ static double compute_ns(const struct planner_node *node, bool alone)
 static double vectors_of(const struct step_plan *plan, uint32_t rank, double own, double all)
 {
     const double n = plan->size;
-    const double mesh = (fmax(own * (n - 1), all - own) + n - 1) / n;
+    const double mesh = (larger(own * (n - 1), all - own) + n - 1) / n;
 
     if (plan->schedule == ROUTE_DIRECT)
-        return fmax(own * (n - 1), all - own);
+        return larger(own * (n - 1), all - own);
     if (plan->schedule == ROUTE_STAR) /* the two phases overlap only in part */
         return rank == 0 ? all - own + (n - 1) / 2 : own + 0.5;
     if (plan->schedule == ROUTE_RING)
@@ -62,12 +68,12 @@ void planner_estimate(const struct planner_problem *problem, struct step_plan *p
         parts[i] = (uint8_t)tree_parts(problem->leaves, (struct span){first, plan->ranks[i].leaves},
                                        spans);
         all += parts[i];
-        rtt_ns = fmax(rtt_ns, plan->ranks[i].rtt_ns);
-        plan->compute_ns = fmax(plan->compute_ns, compute_ns(&plan->ranks[i], plan->size == 1));
+        rtt_ns = larger(rtt_ns, plan->ranks[i].rtt_ns);
+        plan->compute_ns = larger(plan->compute_ns, compute_ns(&plan->ranks[i], plan->size == 1));
     }
     for (uint32_t i = 0; i < plan->size; i++)
-        transfer_ns = fmax(transfer_ns, 1e9 * vectors_of(plan, i, parts[i], all) *
-                                            problem->vector_bytes / plan->ranks[i].rate_bps);
+        transfer_ns = larger(transfer_ns, 1e9 * vectors_of(plan, i, parts[i], all) *
+                                              problem->vector_bytes / plan->ranks[i].rate_bps);
     plan->exchange_ns = plan->size > 1 ? transfer_ns + latency_ns(plan, rtt_ns) : 0;
     plan->step_ns = plan->compute_ns + problem->correction * plan->exchange_ns;
 }
@@ -115,7 +121,7 @@ static uint32_t fill(uint32_t leaves, struct step_plan *plan, double limit_ns)
         struct planner_node *node = &plan->ranks[i];
         const double fit = floor((limit_ns - node->apply_ns) / node->leaf_ns) * node->threads;
 
-        node->leaves = (uint32_t)fmin(fmax(fit, 1), leaves - (plan->size - 1 - i));
+        node->leaves = (uint32_t)fmin(larger(fit, 1), leaves - (plan->size - 1 - i));
         leaves -= node->leaves;
     }
     return leaves;
