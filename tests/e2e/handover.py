@@ -1,10 +1,13 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
 """State that exists only on the nodes, or only in checkpoints, is not given up."""
+import os
 import shutil
+import signal
 
 from checkpoints import ADAM, check_whole, checkpoints, resume
-from gradwire import ALL_NODES, Place, check, finish, listen, main, make_set, steps_done, steps_logged, wait_for
+from gradwire import (ALL_NODES, Place, check, finish, listen, main, make_set, node_rows, steps_done, steps_logged,
+                      stop_and_compare, wait_for)
 from operation import token_file
 
 
@@ -57,6 +60,21 @@ def second_attempt():
         check_whole(place, "parts", "whole")
 
 
+def lost_before_a_snapshot():
+    """The run keeps its directory, with a checkpoint that can be resumed."""
+    with Place(epochs=100000, optimizer={"name": "adam"}) as place:
+        del place.config["data"]["test"]
+        place.config["model"]["layers"][0]["dense"] = 2000
+        place.write()
+        run = place.coordinator("train", "run.json", "--out", "run", "--standalone", 1, "--threads", 1,
+                                "--set", "cluster.wait_s=4")
+        steps_done(place, "run", 3)
+        os.kill(int(node_rows(place, "run")["n1"]["pid"]), signal.SIGKILL)
+        _, error = finish(run, expect=6)
+        check(checkpoints(place, "run") == [f"ckpt-{steps_logged(place, 'run'):06}"], error)
+        stop_and_compare(place, place.coordinator("resume", "run", "--standalone", 0, "--threads", 1), "run")
+
+
 def damaged_log():
     """Starting over would delete the checkpoints."""
     with Place(checkpoint_every=5) as place:
@@ -72,4 +90,4 @@ def damaged_log():
 
 
 if __name__ == "__main__":
-    main({case.__name__: case for case in (all_stopped, second_attempt, damaged_log)})
+    main({case.__name__: case for case in (all_stopped, second_attempt, lost_before_a_snapshot, damaged_log)})
