@@ -46,8 +46,8 @@ traffic. An optimal all-reduce sends 2(N-1)/N vectors. Delays are one-way.
 - DDP uses Gloo over TCP with BBR, float32 gradients, fused optimizers, channels-last convolutions, flushed denormals
   and raised malloc thresholds, without `torch.compile`.
 - The emulator moves UDP and TCP alike, one packet at a time. At gigabit rates that saturates the cores, for both
-  systems. For "batched" (all nodes in use) it passes UDP in batches, like a network card with offloads. It cannot do that for TCP,
-  so that column favours Gradwire over DDP.
+  systems. For "batched" (all nodes in use) it passes UDP in batches, like a network card with offloads. It cannot
+  do that for TCP, so that column favours Gradwire over DDP.
 
 To repeat it, as root on an idle machine:
 
