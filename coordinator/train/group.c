@@ -6,10 +6,11 @@
 #include <inttypes.h>
 #include <math.h>
 
-/* Unmeasured links count as fast, so that a node gets a trial before it is put on standby. */
+/* An unmeasured link counts as the fastest measured one, or as this if there is none, so that a
+ * node gets a trial before it is put on standby. */
 static const double assumed_rate_bps = 1.25e9;
 static const double worthwhile = 1.05;   /* speed-up for which a working plan is changed */
-static const double worth_a_swap = 1.5;  /* the same, when nodes are replaced and state must move */
+static const double worth_a_swap = 1.5;  /* the same, for calling a node back from standby */
 static const double contention_max = 2;  /* factor by which exchanging may slow computing */
 static const double rehearsal_error = 2; /* factor by which one cold synthetic leaf may be off */
 static const double run_ns = 5e8, timeout_ns = 1e9, retry_ns = 2e9;
@@ -42,13 +43,14 @@ static double link_rtt_ns(const struct group *group, const struct roster_node *n
 
 static struct planner_node describe(const struct group *group, const struct roster_node *node)
 {
-    const bool has_rate = node->rate_bps > 0 && group->problem.vector_bytes >= RATE_BYTES_MIN;
+    const double rate_bps = node->rate_bps > 0 ? (double)node->rate_bps : group->fastest_rate_bps;
+    const bool has_rate = rate_bps > 0 && group->problem.vector_bytes >= RATE_BYTES_MIN;
     struct planner_node out = {.id = node->member->id,
                                .threads = group->rounds ? 1 : node->member->threads,
                                .leaf_ns = fmax((double)node->leaf_ns, 1),
                                .apply_ns = (double)node->apply_ns,
                                .rtt_ns = node->rtt_ns,
-                               .rate_bps = has_rate ? (double)node->rate_bps : assumed_rate_bps};
+                               .rate_bps = has_rate ? rate_bps : assumed_rate_bps};
 
     if (!group->may_swap && node->apply_ns == 0 &&
         out.leaf_ns < rehearsal_error * group->fastest_leaf_ns)
@@ -218,12 +220,14 @@ static void log_relays(struct group *group)
     group->relayed = (ends + 1) / 2;
 }
 
-static bool swaps_nodes(const struct group *group)
+/* Without a higher threshold for this, a cluster near break-even would change plans all the time.
+ */
+static bool recalls_standby(const struct group *group)
 {
-    if (group->candidate.size != group->plan.size || group->plan.size == 1)
-        return false; /* for a single node, `describe` has counted it */
-    for (uint32_t rank = 0; rank < group->plan.size; rank++)
-        if (roster_by_id(group->roster, group->candidate.ranks[rank].id)->view != group->view)
+    if (group->candidate.size == 1)
+        return false; /* `describe` has counted it */
+    for (uint32_t rank = 0; rank < group->candidate.size; rank++)
+        if (roster_by_id(group->roster, group->candidate.ranks[rank].id)->on_standby)
             return true;
     return false;
 }
@@ -236,7 +240,7 @@ static bool should_change(const struct group *group)
     if (group->plan.schedule == ROUTE_RING)
         return group->changes == 1 && group->plan.size > 3;
     return group->changes < 2 &&
-           (!group->may_swap && swaps_nodes(group) ? worth_a_swap : worthwhile) *
+           (!group->may_swap && recalls_standby(group) ? worth_a_swap : worthwhile) *
                    group->candidate.step_ns <
                group->plan.step_ns;
 }
@@ -248,6 +252,7 @@ static uint32_t survey(struct group *group, uint64_t step)
 
     group->step = step;
     group->fastest_leaf_ns = (double)INFINITY;
+    group->fastest_rate_bps = 0;
     group->problem.rates_unknown = false;
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
         if (node->request != 0)
@@ -259,6 +264,7 @@ static uint32_t survey(struct group *group, uint64_t step)
             node->rtt_ns = i == 0 ? rtt_ns : fmin(node->rtt_ns, rtt_ns);
         }
         group->fastest_leaf_ns = fmin(group->fastest_leaf_ns, fmax((double)node->leaf_ns, 1));
+        group->fastest_rate_bps = fmax(group->fastest_rate_bps, (double)node->rate_bps);
         group->problem.rates_unknown |=
             node->rate_bps == 0 && group->problem.vector_bytes >= RATE_BYTES_MIN;
     }
@@ -288,7 +294,7 @@ enum group_state group_update(struct group *group, uint64_t step)
     }
     if (group->candidate.schedule == ROUTE_RING)
         order_ring(group);
-    group->on_trial |= group->candidate.size > group->plan.size;
+    group->on_trial |= group->candidate.size != group->plan.size || group->problem.rates_unknown;
     group->step_ns = 0;
     group->may_swap &= group->candidate.size != group->plan.size;
     group->changes++;
@@ -341,6 +347,7 @@ void group_on_run_done(struct group *group, double step_ns)
 
     group->step_ns = step_ns;
     group->trial_ns = fmax(group->trial_ns, step_ns);
+    group->may_swap &= !group->on_trial;
     group->on_trial = false;
     group->changes = 0;
     if (group->plan.size == 1 || !refresh(group))

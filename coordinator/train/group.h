@@ -18,11 +18,11 @@ struct group {
     struct step_plan plan;
     uint64_t view;    /* in which the nodes were told the plan */
     uint32_t changes; /* since steps last ran */
-    bool on_trial;    /* its size is new, and no step has been measured */
+    bool on_trial;    /* it is new, and no step has been measured */
     double step_ns;   /* measured; 0: not yet */
     double trial_ns;  /* the slowest step measured since standby nodes were last reconsidered */
     uint64_t step;    /* that is being planned */
-    double fastest_leaf_ns;
+    double fastest_leaf_ns, fastest_rate_bps; /* of the available nodes; a rate of 0: unknown */
     uint64_t retried_ns;
     uint32_t retries;
     bool may_swap;    /* once for each retry, even a small gain justifies moving the state */

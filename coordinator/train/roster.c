@@ -166,7 +166,8 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
         return false;
     /* Real steps replace the estimate from a synthetic leaf. */
     smooth(&node->leaf_ns, status.leaf_ns, node->apply_ns == 0);
-    if (status.links_count == 0 || node->alone_leaf_ns == 0 || node->leaf_ns < node->alone_leaf_ns)
+    if (status.leaf_ns > 0 && (status.links_count == 0 || node->alone_leaf_ns == 0 ||
+                               node->leaf_ns < node->alone_leaf_ns))
         node->alone_leaf_ns = node->leaf_ns;
     if (node->request == MSG_RUN) {
         smooth(&node->apply_ns, status.apply_ns, false);

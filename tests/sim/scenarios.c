@@ -82,6 +82,22 @@ static void slow_node_returns_from_standby(struct scenario *s)
     expect(s, "leaves after standby", s->outcome.steps[LAST_STEP].share, 7, 9);
 }
 
+/* Any exchange takes 0.1 s a step, far longer than the fastest node needs alone. */
+static void slow_links_leave_one_node(struct scenario *s)
+{
+    prepare(s, PROBLEM_LONG);
+    for (uint32_t i = 0; i < NODES; i++) {
+        s->plan.node[i].sample_ns = i < 2 ? 1e5 : 3e6;
+        s->plan.node[i].up.delay_ns = s->plan.node[i].down.delay_ns = 50 * ms;
+    }
+    run(s);
+    expect(s, "seconds for the last 100 steps",
+           (double)(s->outcome.steps[LAST_STEP].meter.at_ns -
+                    s->outcome.steps[LAST_STEP - 100].meter.at_ns) /
+               1e9,
+           0, 5);
+}
+
 /* The fault outlasts the run.  The others must go on without the progress timeout. */
 static void recovery_is_prompt(struct scenario *s, enum plan_fault_kind kind, double limit_s)
 {
@@ -193,6 +209,7 @@ bool scenarios_run(const struct problem *problems, const struct world_files *fil
     shares_follow_speed(&s, false);
     shares_follow_speed(&s, true);
     slow_node_returns_from_standby(&s);
+    slow_links_leave_one_node(&s);
     recovery_is_prompt(&s, PLAN_HANG, 3);
     recovery_is_prompt(&s, PLAN_KILL, 4);
     /* The deaf side gives up after 2.5 s and falls silent, which the other notices 2.5 s later. */
