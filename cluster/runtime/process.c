@@ -112,12 +112,17 @@ static char lost_data[160]; /* said by a handler: made before */
 /* Files of samples are mapped: where one has no bytes any more, reading them is this signal. */
 static void on_bus_error(int number, siginfo_t *info, void *context)
 {
+    static atomic_flag reported = ATOMIC_FLAG_INIT;
+
     (void)context;
     if (info->si_code != BUS_ADRERR) {
         signal(number, SIG_DFL); /* our fault, or the memory's, or somebody's wish */
         raise(number);
         return;
     }
+    /* Several threads may fault at once; the first reports it and ends the process. */
+    while (atomic_flag_test_and_set(&reported))
+        pause();
     if (write(STDERR_FILENO, lost_data, strlen(lost_data)) < 0)
         errno = 0;
     _exit(PROCESS_EXIT_DATA);
