@@ -104,7 +104,7 @@ static void put_packet(struct node *from, void *packet, size_t len, uint64_t now
 }
 
 /* false: there was nothing. */
-static bool take_packets(struct node *from, uint64_t now)
+static bool take_packets(struct node *from)
 {
     static uint8_t bytes[TRAIN_BYTES + 1];
     static uint8_t packet[TRAIN_BYTES];
@@ -114,6 +114,7 @@ static bool take_packets(struct node *from, uint64_t now)
 
     for (; taken < TAKE_MAX; taken++) {
         const ssize_t n = readv(from->place.tun, pieces, 2);
+        const uint64_t now = now_ns(); /* an earlier time would shorten the delay */
         struct train train;
         size_t len;
 
@@ -243,7 +244,7 @@ static void forward(void)
         if (ppoll(watched, (nfds_t)node_count + 1, &wait, NULL) > 0) {
             for (int i = 0; i < node_count; i++) {
                 if (watched[i].revents & POLLIN)
-                    busy |= take_packets(&nodes[i], now_ns());
+                    busy |= take_packets(&nodes[i]);
             }
             if (watched[node_count].revents & POLLIN)
                 answer();
