@@ -6,10 +6,8 @@
 #include <assert.h>
 #include <check.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 static atomic_ulong allocations, float_bytes;
 
@@ -140,34 +138,21 @@ START_TEST(step__takes_no_memory_after_the_second)
 }
 END_TEST
 
-static long resident_pages(void)
-{
-    FILE *file = fopen("/proc/self/statm", "r");
-    char line[100];
-    char *resident;
-
-    ck_assert_ptr_nonnull(file);
-    ck_assert_ptr_nonnull(fgets(line, sizeof line, file));
-    fclose(file);
-    strtol(line, &resident, 10); /* all of them come first */
-    return strtol(resident, NULL, 10);
-}
-
 START_TEST(run__of_ten_thousand_steps_stays_as_large_and_is_repeated)
 {
     char hashes[2][17];
 
     for (uint32_t threads = 1; threads <= 2; threads++) {
         struct run run;
-        long early = 0;
+        unsigned long early = 0;
 
         open_run(&run, 5000, threads);
         for (uint64_t step = 0; step < 10000; step++) {
             take_step(&run, step);
             if (step == 99)
-                early = resident_pages();
+                early = atomic_load(&allocations);
         }
-        ck_assert_int_le(resident_pages(), early + 16);
+        ck_assert_uint_eq(atomic_load(&allocations), early);
         nn_weights_hash(replica_state(run.replica), nn_model_parameters(run.problem->model),
                         hashes[threads - 1]);
         close_run(&run);
