@@ -1,0 +1,35 @@
+# SPDX-License-Identifier: MIT
+"""Finds the programs and shared libraries: in the installed package, or else in a build directory."""
+import ctypes
+import functools
+import os
+from pathlib import Path
+
+from .errors import Error
+
+_PACKAGE = Path(__file__).resolve().parent
+
+
+def _find(relative: str) -> Path:
+    root = _PACKAGE
+    if not (root / "bin").is_dir():
+        root = Path(os.environ.get("GRADWIRE_BIN") or _PACKAGE.parents[1] / "build/bin").resolve().parent
+    if not (root / relative).exists():
+        raise Error(f"{root / relative} not found; install the package with pip, or build the project "
+                    "and set GRADWIRE_BIN to the build's bin directory")
+    return root / relative
+
+
+def program(name: str) -> Path:
+    """The path of gradwire-NAME."""
+    return _find(f"bin/gradwire-{name}")
+
+
+@functools.cache
+def library(name: str = "gradwire") -> ctypes.CDLL:
+    """Loads libNAME. Calls into it release the GIL."""
+    path = _find(f"lib/lib{name}.so")
+    try:
+        return ctypes.CDLL(str(path), use_errno=True)
+    except OSError as error:
+        raise Error(f"cannot load {path}: {error}") from None

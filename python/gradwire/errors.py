@@ -1,0 +1,28 @@
+# SPDX-License-Identifier: MIT
+"""The exceptions that this package raises."""
+
+
+class Error(RuntimeError):
+    """The base class. `exit_code` is set if one of the programs failed."""
+
+    exit_code: int | None = None
+
+
+class InputError(Error, ValueError):
+    """An argument, the configuration or the data is invalid."""
+
+
+class NumericError(Error):
+    """A loss, gradient, weight or output is not finite."""
+
+
+class PeerError(Error):
+    """A peer is unreachable or has gone, or too few nodes remain."""
+
+
+class MismatchError(Error):
+    """The ranks of a group made different calls."""
+
+
+class Timeout(Error, TimeoutError):
+    """An operation did not finish in time."""
