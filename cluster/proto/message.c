@@ -10,7 +10,7 @@
  * count, 40 aux, 48 hash, 56 zero (8).
  */
 
-enum { TAG_KIND_BITS = 5, TAG_FIRST_BITS = 12, TAG_COUNT_BITS = 13, TAG_STEP_BITS = 34 };
+enum { TAG_KIND_BITS = 8, TAG_FIRST_BITS = 12, TAG_COUNT_BITS = 13, TAG_STEP_BITS = 31 };
 
 static_assert(TAG_KIND_BITS + TAG_FIRST_BITS + TAG_COUNT_BITS + TAG_STEP_BITS == 64, "one u64");
 static_assert(MSG_KIND_END <= 1 << TAG_KIND_BITS, "a kind fits the tag");
