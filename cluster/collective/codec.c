@@ -1,0 +1,447 @@
+/* SPDX-License-Identifier: MIT */
+#include <cluster/collective/codec.h>
+
+#include <assert.h>
+#include <string.h>
+
+/*
+ * DESIGN: CPUs differ in subnormal modes, NaN payloads and conversion instructions, so no result
+ * depends on any of them.  Inputs below 2^-100 are zeroed by their bits, which makes every sum and
+ * difference a multiple of 2^-123 and thus normal or zero.  NaNs are replaced by one constant.
+ * The loops have no branches, so the compiler vectorises the one portable version.
+ */
+
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the formats are little-endian");
+
+/* Sanitizers cannot run the resolver that chooses a clone at load time. */
+#if defined(__x86_64__) && defined(__GLIBC__) && !defined(__clang__) && !defined(GRADWIRE_SANITIZED)
+#define VECTORISED __attribute__((flatten, target_clones("avx2", "default")))
+#else
+#define VECTORISED
+#endif
+
+/* Bit patterns of floats.  Magnitudes compare like their patterns. */
+enum {
+    F32_MAGNITUDE = 0x7fffffff,
+    F32_NAN = 0x7fc00000,
+    F32_INF = 0x7f800000,
+    F32_TINY = (127 - 100) << 23,
+    F32_BF16_MAX = 0x7f7f0000,
+    F32_INT8_MAX = 0x7f7e0000, /* 127 * 2^121 */
+    F32_F16_MAX = 0x477fe000,
+    F32_F16_NORMAL = (127 - 14) << 23,
+    F16_REBIAS = (127 - 15) << 23,
+    F16_INF = 0x7c00,
+    F16_NORMAL = 0x0400,
+    BF16_NAN = F32_NAN >> 16,
+    BF16_NORMAL = 0x0080,
+    BF16_SCALE_MAX = (127 + 121) << 7,
+    HALF_SIGN = 0x8000,
+    HALF_MAGNITUDE = 0x7fff,
+};
+
+enum { TILE = CODEC_INT8_BLOCK, HALF_LEN = 2, ENTRY_LEN = 4 };
+
+static const char *const names[CODEC_KINDS] = {"f32", "bf16", "f16", "int8", "topk"};
+
+static size_t min_size(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint32_t bits_of(float value)
+{
+    uint32_t bits;
+
+    memcpy(&bits, &value, sizeof bits);
+    return bits;
+}
+
+static float float_of(uint32_t bits)
+{
+    float value;
+
+    memcpy(&value, &bits, sizeof value);
+    return value;
+}
+
+static uint16_t load16(const uint8_t *bytes)
+{
+    uint16_t half;
+
+    memcpy(&half, bytes, sizeof half);
+    return half;
+}
+
+static void store16(uint8_t *bytes, uint32_t value)
+{
+    uint16_t half = (uint16_t)value;
+
+    memcpy(bytes, &half, sizeof half);
+}
+
+/* Signed, because SSE2 and AVX2 only compare signed lanes. */
+static int32_t magnitude(float value)
+{
+    return (int32_t)(bits_of(value) & F32_MAGNITUDE);
+}
+
+static uint32_t sign16(float value)
+{
+    return bits_of(value) >> 16 & HALF_SIGN;
+}
+
+static float flush_tiny(float value)
+{
+    return float_of(magnitude(value) < F32_TINY ? 0 : bits_of(value));
+}
+
+static float canonical(float value)
+{
+    return float_of(magnitude(value) > F32_INF ? F32_NAN : bits_of(flush_tiny(value)));
+}
+
+static float finite_or_zero(float value)
+{
+    return float_of(magnitude(value) < F32_INF ? bits_of(value) : 0);
+}
+
+static uint32_t saturate(float value, int32_t max)
+{
+    return (uint32_t)(magnitude(value) < max ? magnitude(value) : max);
+}
+
+/* Shifts right, rounding to nearest even. */
+static uint32_t round_shift(uint32_t bits, unsigned shift)
+{
+    return (bits + (1U << (shift - 1)) - 1 + (bits >> shift & 1)) >> shift;
+}
+
+static uint32_t to_bf16(float value)
+{
+    uint32_t finite = sign16(value) | round_shift(saturate(value, F32_BF16_MAX), 16);
+
+    return magnitude(value) < F32_INF ? finite : bits_of(value) >> 16;
+}
+
+static float from_bf16(uint32_t half)
+{
+    return float_of(half << 16);
+}
+
+static uint32_t to_f16(float value)
+{
+    uint32_t bits = saturate(value, F32_F16_MAX);
+    /* Floats next to 0.5 are 2^-24 apart, like f16 subnormals, so the addition rounds. */
+    uint32_t subnormal = bits_of(float_of(bits) + 0.5F) - bits_of(0.5F);
+    uint32_t normal = round_shift(bits - F16_REBIAS, 13);
+    uint32_t finite = magnitude(value) < F32_F16_NORMAL ? subnormal : normal;
+    uint32_t special = bits_of(value) >> 13 & HALF_MAGNITUDE;
+
+    return sign16(value) | (magnitude(value) < F32_INF ? finite : special);
+}
+
+static float from_f16(uint32_t half)
+{
+    int32_t size = (int32_t)(half & HALF_MAGNITUDE);
+    uint32_t subnormal = bits_of((float)size * 0x1p-24F);
+    uint32_t normal = ((uint32_t)size << 13) + (size < F16_INF ? F16_REBIAS : 2U * F16_REBIAS);
+
+    return float_of((half & HALF_SIGN) << 16 | (size < F16_NORMAL ? subnormal : normal));
+}
+
+const char *codec_name(enum codec_kind kind)
+{
+    assert((unsigned)kind < CODEC_KINDS);
+    return names[kind];
+}
+
+bool codec_parse(const char *name, enum codec_kind *kind)
+{
+    for (unsigned i = 0; i < CODEC_KINDS; i++) {
+        if (strcmp(name, names[i]) == 0) {
+            *kind = (enum codec_kind)i;
+            return true;
+        }
+    }
+    return false;
+}
+
+bool codec_is_valid(struct codec codec)
+{
+    if (codec.kind == CODEC_TOPK)
+        return codec.keep_ppm >= 1 && codec.keep_ppm <= CODEC_PPM;
+    return (unsigned)codec.kind < CODEC_KINDS;
+}
+
+size_t codec_block(struct codec codec)
+{
+    assert(codec_is_valid(codec));
+    if (codec.kind == CODEC_TOPK)
+        return CODEC_TOPK_BLOCK;
+    return codec.kind == CODEC_INT8 ? CODEC_INT8_BLOCK : 1;
+}
+
+/* Entries that top-k sends for one block of `count` floats. */
+static size_t kept(struct codec codec, size_t count)
+{
+    return (size_t)(((uint64_t)count * codec.keep_ppm + CODEC_PPM - 1) / CODEC_PPM);
+}
+
+size_t codec_len(struct codec codec, size_t count)
+{
+    assert(codec_is_valid(codec));
+    assert(count <= SIZE_MAX / sizeof(float));
+    switch (codec.kind) {
+    case CODEC_F32:
+        break;
+    case CODEC_BF16:
+    case CODEC_F16:
+        return count * HALF_LEN;
+    case CODEC_INT8:
+        return count + (count + CODEC_INT8_BLOCK - 1) / CODEC_INT8_BLOCK * HALF_LEN;
+    case CODEC_TOPK:
+        return ENTRY_LEN * (count / CODEC_TOPK_BLOCK * kept(codec, CODEC_TOPK_BLOCK) +
+                            kept(codec, count % CODEC_TOPK_BLOCK));
+    }
+    return count * sizeof(float);
+}
+
+/* Floats handled at a time: a whole block, or a tile that stays in the cache. */
+static size_t stride(struct codec codec)
+{
+    return codec.kind == CODEC_TOPK ? CODEC_TOPK_BLOCK : TILE;
+}
+
+static void decode_int8(const uint8_t *restrict bytes, float *restrict values, size_t count)
+{
+    float scale = from_bf16(load16(bytes));
+
+    for (size_t i = 0; i < count; i++)
+        values[i] = (float)(int8_t)bytes[HALF_LEN + i] * scale;
+}
+
+VECTORISED static void decode_block(struct codec codec, const uint8_t *restrict bytes,
+                                    float *restrict values, size_t count)
+{
+    switch (codec.kind) {
+    case CODEC_F32:
+        memcpy(values, bytes, count * sizeof *values);
+        break;
+    case CODEC_BF16:
+        for (size_t i = 0; i < count; i++)
+            values[i] = from_bf16(load16(bytes + i * HALF_LEN));
+        break;
+    case CODEC_F16:
+        for (size_t i = 0; i < count; i++)
+            values[i] = from_f16(load16(bytes + i * HALF_LEN));
+        break;
+    case CODEC_INT8:
+        decode_int8(bytes, values, count);
+        break;
+    case CODEC_TOPK:
+        memset(values, 0, count * sizeof *values);
+        for (size_t left = kept(codec, count); left > 0; left--, bytes += ENTRY_LEN)
+            values[load16(bytes)] = from_bf16(load16(bytes + HALF_LEN));
+        break;
+    }
+}
+
+static float compensated(float value, float residual)
+{
+    return canonical(flush_tiny(value) + flush_tiny(residual));
+}
+
+static void encode_int8(const float *restrict values, size_t count, uint8_t *restrict bytes)
+{
+    /* Adding this leaves the nearest integer, in two's complement, in the low bits. */
+    const float rounder = 0x1.8p23F;
+    int32_t max = 0;
+
+    for (size_t i = 0; i < count; i++)
+        max = magnitude(values[i]) > max ? magnitude(values[i]) : max;
+    if (max == 0 || max >= F32_INF) {
+        store16(bytes, max == 0 ? 0 : BF16_NAN);
+        memset(bytes + HALF_LEN, 0, count);
+        return;
+    }
+
+    /* The scale is rounded up, so only values above F32_INT8_MAX are clipped. */
+    float largest = float_of(saturate(float_of((uint32_t)max), F32_INT8_MAX));
+    uint32_t scale = (bits_of(largest / INT8_MAX) + UINT16_MAX) >> 16;
+    float inverse = 1.0F / from_bf16(scale);
+
+    store16(bytes, scale);
+    for (size_t i = 0; i < count; i++) {
+        float value = float_of(sign16(values[i]) << 16 | saturate(values[i], F32_INT8_MAX));
+
+        bytes[HALF_LEN + i] = (uint8_t)bits_of(value * inverse + rounder);
+    }
+}
+
+VECTORISED static void encode_dense(struct codec codec, const float *restrict values,
+                                    float *restrict residual, size_t count, uint8_t *restrict bytes)
+{
+    float wanted[TILE];
+
+    for (size_t i = 0; i < count; i++)
+        wanted[i] = residual ? compensated(values[i], residual[i]) : canonical(values[i]);
+    if (codec.kind == CODEC_INT8) {
+        encode_int8(wanted, count, bytes);
+    } else if (codec.kind == CODEC_BF16) {
+        for (size_t i = 0; i < count; i++)
+            store16(bytes + i * HALF_LEN, to_bf16(wanted[i]));
+    } else {
+        for (size_t i = 0; i < count; i++)
+            store16(bytes + i * HALF_LEN, to_f16(wanted[i]));
+    }
+    if (!residual)
+        return;
+    decode_block(codec, bytes, residual, count);
+    for (size_t i = 0; i < count; i++)
+        residual[i] = finite_or_zero(wanted[i] - residual[i]);
+}
+
+static size_t count_above(const uint16_t *halves, size_t count, int16_t threshold)
+{
+    enum { RUN = 1 << 15 }; /* short enough for a 16-bit counter, which doubles the lanes */
+    size_t total = 0;
+
+    for (size_t at = 0; at < count; at += RUN) {
+        size_t end = min_size(at + RUN, count);
+        uint16_t above = 0;
+
+        for (size_t i = at; i < end; i++)
+            above = (uint16_t)(above + ((int16_t)(halves[i] & HALF_MAGNITUDE) > threshold));
+        total += above;
+    }
+    return total;
+}
+
+/* The k-th largest magnitude, by bisection: 15 vector passes, whatever the data. */
+static int16_t kth_magnitude(const uint16_t *halves, size_t count, size_t k)
+{
+    int found = 0;
+
+    for (int bit = HALF_SIGN >> 1; bit > 0; bit >>= 1) {
+        if (count_above(halves, count, (int16_t)(found + bit - 1)) >= k)
+            found += bit;
+    }
+    return (int16_t)found;
+}
+
+/* Ranks by the rounded magnitude, with NaN highest.  The lower index wins a tie. */
+VECTORISED static void encode_topk(size_t k, const float *restrict values, float *restrict residual,
+                                   size_t count, uint8_t *restrict bytes)
+{
+    uint16_t halves[CODEC_TOPK_BLOCK];
+
+    if (residual) {
+        for (size_t i = 0; i < count; i++) {
+            float wanted = compensated(values[i], residual[i]);
+
+            halves[i] = (uint16_t)to_bf16(wanted);
+            residual[i] = finite_or_zero(wanted);
+        }
+    } else {
+        for (size_t i = 0; i < count; i++)
+            halves[i] = (uint16_t)to_bf16(canonical(values[i]));
+    }
+
+    int16_t threshold = kth_magnitude(halves, count, k);
+    size_t ties = k - count_above(halves, count, threshold);
+
+    for (size_t i = 0; i < count; i++) {
+        int size = halves[i] & HALF_MAGNITUDE;
+
+        if (size < threshold || (size == threshold && ties == 0))
+            continue;
+        ties -= size == threshold;
+        store16(bytes, (uint32_t)i);
+        store16(bytes + HALF_LEN, halves[i]);
+        bytes += ENTRY_LEN;
+        if (residual)
+            residual[i] = finite_or_zero(residual[i] - from_bf16(halves[i]));
+    }
+}
+
+/* A residual is left over when a run changes from a lossy codec to this one. */
+VECTORISED static void encode_f32(const float *restrict values, float *restrict residual,
+                                  size_t count, uint8_t *restrict bytes)
+{
+    if (!residual) {
+        memcpy(bytes, values, count * sizeof *values);
+        return;
+    }
+    for (size_t i = 0; i < count; i++) {
+        uint32_t sum = bits_of(compensated(values[i], residual[i]));
+        uint32_t bits = magnitude(residual[i]) == 0 ? bits_of(values[i]) : sum;
+
+        memcpy(bytes + i * sizeof bits, &bits, sizeof bits);
+        residual[i] = 0;
+    }
+}
+
+void codec_encode(struct codec codec, const float *values, float *residual, size_t count,
+                  void *bytes)
+{
+    for (size_t at = 0; at < count; at += stride(codec)) {
+        size_t block = min_size(stride(codec), count - at);
+        float *error = residual ? residual + at : NULL;
+        uint8_t *out = (uint8_t *)bytes + codec_len(codec, at);
+
+        if (codec.kind == CODEC_F32)
+            encode_f32(values + at, error, block, out);
+        else if (codec.kind == CODEC_TOPK)
+            encode_topk(kept(codec, block), values + at, error, block, out);
+        else
+            encode_dense(codec, values + at, error, block, out);
+    }
+}
+
+static bool is_scale(uint16_t half)
+{
+    return half == 0 || half == BF16_NAN || (half >= BF16_NORMAL && half <= BF16_SCALE_MAX);
+}
+
+static bool has_rising_indices(const uint8_t *entries, size_t k, size_t count)
+{
+    size_t next = 0;
+
+    for (size_t i = 0; i < k; i++) {
+        size_t idx = load16(entries + i * ENTRY_LEN);
+
+        if (idx < next || idx >= count)
+            return false;
+        next = idx + 1;
+    }
+    return true;
+}
+
+bool codec_check(struct codec codec, const void *bytes, size_t len, size_t count)
+{
+    if (len != codec_len(codec, count))
+        return false;
+    if (codec.kind != CODEC_INT8 && codec.kind != CODEC_TOPK)
+        return true;
+    for (size_t at = 0; at < count; at += stride(codec)) {
+        size_t block = min_size(stride(codec), count - at);
+        const uint8_t *in = (const uint8_t *)bytes + codec_len(codec, at);
+
+        if (codec.kind == CODEC_INT8 ? !is_scale(load16(in))
+                                     : !has_rising_indices(in, kept(codec, block), block))
+            return false;
+    }
+    return true;
+}
+
+bool codec_decode(struct codec codec, const void *bytes, size_t len, float *values, size_t count)
+{
+    if (!codec_check(codec, bytes, len, count))
+        return false;
+    for (size_t at = 0; at < count; at += stride(codec)) {
+        decode_block(codec, (const uint8_t *)bytes + codec_len(codec, at), values + at,
+                     min_size(stride(codec), count - at));
+    }
+    return true;
+}

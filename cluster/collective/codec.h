@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_CODEC_H
+#define CLUSTER_CODEC_H
+
+/*
+ * Compression of float vectors.  No state, allocation or randomness: the output depends only on
+ * the arguments, on every CPU and whether or not the thread flushes subnormals to zero.
+ *
+ * CODEC_F32 copies bits.  All other codecs round to nearest even, and:
+ *  - treat magnitudes below 2^-100 as +0;
+ *  - saturate finite values (CODEC_F16 at 65504) instead of overflowing;
+ *  - keep divergence visible: a block with a NaN or an infinity decodes to a block with one.
+ *    CODEC_INT8 turns that whole block into NaN.
+ *
+ * Encoded bytes need no alignment and carry no header: the receiver must know the codec and count.
+ * The buffers of one call must not overlap.
+ */
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+enum codec_kind {
+    CODEC_F32,
+    CODEC_BF16,
+    CODEC_F16,
+    CODEC_INT8, /* per block: a bf16 scale, then one signed byte per value */
+    CODEC_TOPK, /* per block: the largest magnitudes as (u16 index, bf16 value), by rising index */
+};
+
+enum {
+    CODEC_KINDS = CODEC_TOPK + 1,
+    CODEC_INT8_BLOCK = 128,
+    CODEC_TOPK_BLOCK = 65536,
+    CODEC_PPM = 1000000,
+};
+
+struct codec {
+    enum codec_kind kind;
+    uint32_t keep_ppm; /* CODEC_TOPK only: share of each block sent, rounded up; 1 to CODEC_PPM */
+};
+
+/* "f32", "bf16", "f16", "int8" or "topk". */
+const char *codec_name(enum codec_kind kind);
+bool codec_parse(const char *name, enum codec_kind *kind);
+
+/* Check a codec that came from outside; the functions below assert this. */
+bool codec_is_valid(struct codec codec);
+
+/*
+ * Floats per block.  Any count can be encoded.  Chunks cut at multiples of the block give the same
+ * bytes as the whole vector, and the chunk that starts at float i starts at byte codec_len(i).
+ */
+size_t codec_block(struct codec codec);
+
+/* The exact encoded size of `count` floats; at most 4 * count. */
+size_t codec_len(struct codec codec, size_t count);
+
+/*
+ * Writes codec_len() bytes.  With a `residual` (count floats, initially zero; may be NULL), encodes
+ * values + residual and stores the error of that encoding in it, or 0 where the error is not
+ * finite.  CODEC_F32 sends the whole residual and clears it.  CODEC_TOPK uses 128 KiB of stack.
+ */
+void codec_encode(struct codec codec, const float *values, float *residual, size_t count,
+                  void *bytes);
+
+/* Whether codec_decode() would accept these bytes.  Safe on any input. */
+bool codec_check(struct codec codec, const void *bytes, size_t len, size_t count);
+
+/* Writes all `count` values.  Returns false and writes nothing if the bytes are malformed. */
+bool codec_decode(struct codec codec, const void *bytes, size_t len, float *values, size_t count);
+
+#endif
