@@ -6,11 +6,14 @@
 #   rdt_core    the protocol without I/O, an archive of its own so that its symbols can be checked
 #   rdt_inside  the core, the writers of traces and the driver, static: what tests of its parts link
 #   rdt         the same with only the public names: what a program links
-#   rdt_shared  the same as librdt.so.0 (RDT_SHARED)
+#   rdt_shared  the same as librdt.so.1 (RDT_SHARED)
 cmake_minimum_required(VERSION 3.25)
-project(rdt VERSION 0.1.0 LANGUAGES C DESCRIPTION "Reliable messages over UDP")
+file(STRINGS include/rdt/rdt.h version REGEX "^#define RDT_VERSION ")
+string(REGEX MATCH "[0-9.]+" version "${version}")
+project(rdt VERSION ${version} LANGUAGES C DESCRIPTION "Reliable messages over UDP")
+set(abi 1) # the SONAME; docs/integration.md has the rule
 
-option(RDT_SHARED "Build librdt.so, too" OFF)
+option(RDT_SHARED "Build librdt.so, too" ON)
 option(RDT_URING "Build the io_uring driver (needs liburing)" ON)
 option(RDT_EXAMPLES "Build the examples" ${PROJECT_IS_TOP_LEVEL})
 option(RDT_INSTALL "Install library, headers, CMake and pkg-config files" ON)
@@ -39,7 +42,7 @@ endif()
 # What every object of the library is compiled with.
 function(rdt_compile target)
   target_include_directories(${target}
-    PUBLIC $<BUILD_INTERFACE:${rdt_SOURCE_DIR}/include>
+    PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>
            $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
   target_include_directories(${target} SYSTEM PRIVATE ${XXHASH_INCLUDE_DIRS} ${SODIUM_INCLUDE_DIRS})
   target_compile_definitions(${target} PRIVATE RDT_BUILDING_LIBRARY)
@@ -58,7 +61,7 @@ endfunction()
 
 set(core
   util/addr util/complaint util/copy util/error util/extents util/keyed util/pool util/prng
-  util/ranges util/timers
+  util/ranges util/sized util/timers util/version
   wire/ack wire/cookie wire/ecn wire/frame wire/handshake wire/message wire/reset
   recovery/acker recovery/loss recovery/rate recovery/rtt recovery/sent
   cc/cc cc/cc_bbr cc/cc_cubic cc/cc_cut cc/cc_fixed cc/cc_lan
@@ -113,8 +116,12 @@ list(APPEND parts rdt_trace_objects)
 
 set(uring_sources)
 if(RDT_URING)
-  set(uring_sources coalesce loop pages poller port receiver refusal ring route sender socket)
+  set(uring_sources coalesce loop pages poller port receiver refusal resolve ring route sender
+    socket)
   list(TRANSFORM uring_sources REPLACE "(.+)" "uring/\\1.c")
+  foreach(name connect rxqueue service thread transfer)
+    list(APPEND uring_sources blocking/${name}.c)
+  endforeach()
 endif()
 if(uring_sources)
   pkg_check_modules(URING REQUIRED IMPORTED_TARGET liburing>=2.3)
@@ -143,7 +150,10 @@ if(CMAKE_EXECUTABLE_FORMAT STREQUAL "ELF" AND CMAKE_OBJCOPY
   if(whole)
     set(link_whole ${whole} $<$<CONFIG:Release>:-O3> $<$<CONFIG:Release>:-flinker-output=nolto-rel>)
   endif()
-  set(archived ${CMAKE_CURRENT_BINARY_DIR}/rdt-$<CONFIG>.o)
+  set(archived ${CMAKE_CURRENT_BINARY_DIR}/rdt.o)
+  if(CMAKE_CONFIGURATION_TYPES)
+    set(archived ${CMAKE_CURRENT_BINARY_DIR}/rdt-$<CONFIG>.o)
+  endif()
   add_custom_command(OUTPUT ${archived}
     COMMAND ${CMAKE_C_COMPILER} ${machine} ${link_whole} -r -nostdlib -o ${archived} ${objects}
     COMMAND ${CMAKE_OBJCOPY} --localize-hidden ${archived}
@@ -153,19 +163,24 @@ add_library(rdt STATIC ${archived})
 add_dependencies(rdt ${parts}) # which make does not learn from the command
 set(libraries rdt)
 if(RDT_SHARED)
-  add_library(rdt_shared SHARED ${objects})
+  add_library(rdt_shared SHARED ${archived})
+  add_dependencies(rdt_shared rdt) # so that only one of them runs the command above
   list(APPEND libraries rdt_shared)
   set(script ${CMAKE_CURRENT_SOURCE_DIR}/rdt.map)
-  target_link_options(rdt_shared PRIVATE ${whole} -Wl,--version-script=${script} -Wl,--no-undefined)
+  target_link_options(rdt_shared PRIVATE -Wl,--version-script=${script})
+  if(NOT GRADWIRE_SANITIZE AND NOT GRADWIRE_FUZZ AND NOT CMAKE_C_FLAGS MATCHES "-fsanitize")
+    target_link_options(rdt_shared PRIVATE -Wl,--no-undefined)
+  endif()
   set_target_properties(rdt_shared PROPERTIES
-    OUTPUT_NAME rdt VERSION ${PROJECT_VERSION} SOVERSION 0 LINK_DEPENDS ${script})
+    OUTPUT_NAME rdt VERSION ${abi}.${PROJECT_VERSION_MINOR}.${PROJECT_VERSION_PATCH}
+    SOVERSION ${abi} LINK_DEPENDS ${script})
 endif()
 foreach(library rdt_inside ${libraries})
   rdt_compile(${library})
   set_target_properties(${library} PROPERTIES LINKER_LANGUAGE C)
   target_link_libraries(${library} PRIVATE PkgConfig::SODIUM)
   if(uring_sources)
-    target_link_libraries(${library} PRIVATE PkgConfig::URING)
+    target_link_libraries(${library} PRIVATE PkgConfig::URING -pthread)
   endif()
   add_library(rdt::${library} ALIAS ${library})
 endforeach()
@@ -219,16 +234,20 @@ if(RDT_INSTALL)
   configure_file(rdt.pc.in rdt.pc @ONLY)
   configure_package_config_file(rdtConfig.cmake.in rdtConfig.cmake
     INSTALL_DESTINATION ${config_dir})
-  write_basic_package_version_file(rdtConfigVersion.cmake COMPATIBILITY SameMinorVersion)
-  install(TARGETS ${libraries} EXPORT rdtTargets)
-  install(EXPORT rdtTargets NAMESPACE rdt:: DESTINATION ${config_dir})
+  write_basic_package_version_file(rdtConfigVersion.cmake COMPATIBILITY SameMajorVersion)
+  install(TARGETS ${libraries} EXPORT rdtTargets
+    ARCHIVE COMPONENT rdt_development
+    LIBRARY COMPONENT rdt_runtime NAMELINK_COMPONENT rdt_development)
+  install(EXPORT rdtTargets NAMESPACE rdt:: DESTINATION ${config_dir} COMPONENT rdt_development)
   set(absent)
   if(NOT uring_sources)
-    set(absent PATTERN uring.h EXCLUDE) # who includes it learns when compiling that there is no driver
+    set(absent REGEX "/(uring|thread|socket)[.]h$" EXCLUDE) # they need the driver
   endif()
-  install(DIRECTORY include/rdt DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} ${absent})
+  install(DIRECTORY include/rdt DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}
+    COMPONENT rdt_development ${absent})
   install(FILES ${CMAKE_CURRENT_BINARY_DIR}/rdtConfig.cmake
-    ${CMAKE_CURRENT_BINARY_DIR}/rdtConfigVersion.cmake DESTINATION ${config_dir})
+    ${CMAKE_CURRENT_BINARY_DIR}/rdtConfigVersion.cmake DESTINATION ${config_dir}
+    COMPONENT rdt_development)
   install(FILES ${CMAKE_CURRENT_BINARY_DIR}/rdt.pc
-    DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
+    DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig COMPONENT rdt_development)
 endif()

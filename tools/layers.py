@@ -25,7 +25,8 @@ LAYERS = {
     # prefix                may include layers               may include <system>
     "rdt/include/":         (set(),                          PURE),
     "rdt/core/":            ({"rdt/include/"},               PURE),
-    "rdt/uring/":           ({"rdt/include/"},               ANY),
+    "rdt/uring/":           ({"rdt/include/", "rdt/core/"},  ANY),
+    "rdt/blocking/":        ({"rdt/include/", "rdt/core/", "rdt/uring/"}, ANY),
     "rdt/trace/":           ({"rdt/include/"},               FILES),
     "rdt/examples/":        ({"rdt/include/"},               ANY),
     "rdt/core/util/copy.c":      ({"rdt/core/", "rdt/include/"}, PURE | {"emmintrin.h"}),
@@ -89,9 +90,9 @@ DOORS = {
     "jansson.h":   ("cluster/config", "nn/src/graph/spec.c", "nn/src/io/table.c", "nn/src/io/safetensors.c",
                     "nn/src/text/names.c", "nn/src/data/schema_json.c", "examples/", "tests/"),
     "check.h":     ("tests/",),
-    "pthread.h":   ("cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
+    "pthread.h":   ("rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),
-    "rdt/uring.h": ("rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "tools/", "tests/"),
+    "rdt/uring.h": ("rdt/include/", "rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "tools/", "tests/"),
 }
 
 # Where an #include "name" is looked for, after the directory of the file itself.

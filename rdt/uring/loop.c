@@ -5,6 +5,9 @@
  * sends: submitting and sleeping is one system call of an io_uring.  Completions are moved out of
  * the port as soon as they are seen, into the sender's free slots and the receiver's queue.
  */
+#include "loop.h"
+
+#include "../core/util/sized.h"
 #include "coalesce.h"
 #include "receiver.h"
 #include "refusal.h"
@@ -12,6 +15,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <limits.h>
 #include <poll.h>
 #include <rdt/uring.h>
 #include <stdio.h>
@@ -22,6 +26,7 @@
 #include <unistd.h>
 
 enum {
+    MILLISECOND_NS = 1000000,
     RECEIVE_BUFFERS_DEFAULT = 16,
     RECEIVE_BUFFERS_MAX = 4096,
     SEND_BUFFERS_DEFAULT = 16,
@@ -153,9 +158,8 @@ int rdt_uring_open(struct rdt_uring **out, const struct rdt_uring_config *config
 
     assert(out);
     assert(config);
-    if (config->size < sizeof config->size)
-        return RDT_EINVAL;
-    memcpy(&own, config, config->size < sizeof own ? config->size : sizeof own);
+    if (!sized_read(&own, sizeof own, config))
+        return sized_reject("rdt_uring_config", own.why, own.why_cap);
     if (!is_valid(&own))
         return RDT_EINVAL;
     u = calloc(1, sizeof *u);
@@ -512,10 +516,9 @@ static int catch_up(struct rdt_uring *u, struct rdt_endpoint *ep)
     return 0;
 }
 
-int rdt_uring_turn(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t until_ns, bool sleep)
+int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns)
 {
     uint64_t now = rdt_uring_now(u);
-    uint64_t deadline;
     struct rdt_addr peer;
     uint32_t datagram_bytes;
     int err = 0;
@@ -534,17 +537,35 @@ int rdt_uring_turn(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t until_
             now = u->looked_ns;
         }
         rdt_on_timeout(ep, now);
-        sleep = false; /* it may have made events */
+        *until_ns = 0; /* it may have made events */
     }
     u->is_due = !send_trains(u, ep, now) && u->sender.stalled == 0;
     if (u->is_due)
-        sleep = false;
-    u->due_ns = deadline = rdt_deadline(ep);
-    if (deadline > until_ns)
-        deadline = until_ns;
-    err = rdt_uring_wait(u, sleep ? deadline : 0);
-    if (!err && (take_arrivals(u, ep) > 0 || u->has_room))
+        *until_ns = 0;
+    u->due_ns = rdt_deadline(ep);
+    if (u->due_ns < *until_ns)
+        *until_ns = u->due_ns;
+    return 0;
+}
+
+bool loop_receive(struct rdt_uring *u, struct rdt_endpoint *ep)
+{
+    const bool has_received = take_arrivals(u, ep) > 0;
+
+    if (has_received || u->has_room)
         u->is_due = true; /* perhaps: an answer, or what had no room */
+    return has_received;
+}
+
+int rdt_uring_turn(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t until_ns, bool sleep)
+{
+    int err = loop_send(u, ep, &until_ns);
+
+    if (err || rdt_has_segments(ep))
+        return err;
+    err = rdt_uring_wait(u, sleep ? until_ns : 0);
+    if (!err)
+        loop_receive(u, ep);
     return err;
 }
 
@@ -552,4 +573,50 @@ bool rdt_uring_is_due(const struct rdt_uring *u, uint64_t now_ns)
 {
     return u->is_due || now_ns >= u->due_ns || !receiver_is_empty(&u->receiver) ||
            !u->receiver.armed || port_has_work(u->port);
+}
+
+int rdt_uring_close(struct rdt_uring *u, struct rdt_endpoint *ep, struct rdt_conn conn,
+                    uint64_t timeout_ns)
+{
+    const uint64_t until_ns = loop_deadline(rdt_uring_now(u), timeout_ns);
+    int status;
+
+    rdt_shutdown(ep, conn, rdt_uring_now(u)); /* it may be closing already */
+    while ((status = rdt_close_status(ep, conn)) == RDT_EAGAIN && !rdt_has_segments(ep)) {
+        const bool is_late = rdt_uring_now(u) >= until_ns;
+        int err;
+
+        if (is_late)
+            rdt_abort(ep, conn, rdt_uring_now(u));
+        err = rdt_uring_turn(u, ep, until_ns, true);
+        if (err || is_late)
+            return err ? err : RDT_ETIMEDOUT;
+    }
+    return status;
+}
+
+/* ---------- inside another event loop ---------- */
+
+int rdt_uring_fd(const struct rdt_uring *u)
+{
+    return u->port->fd;
+}
+
+int rdt_uring_timeout_ms(struct rdt_uring *u, const struct rdt_endpoint *ep)
+{
+    const uint64_t now = rdt_uring_now(u);
+    const uint64_t deadline = rdt_deadline(ep);
+    uint64_t ms;
+
+    if (u->is_due || now >= deadline || rdt_has_events(ep) || !receiver_is_empty(&u->receiver) ||
+        (rdt_has_output(ep) && u->sender.stalled == 0))
+        return 0;
+    if (u->receiver.paused)
+        return RECEIVE_PAUSE_NS / MILLISECOND_NS;
+    if (!u->receiver.armed || !port_arm(u->port))
+        return 0;
+    if (deadline == RDT_FOREVER)
+        return -1;
+    ms = (deadline - now - 1) / MILLISECOND_NS + 1;
+    return ms < INT_MAX ? (int)ms : INT_MAX;
 }

@@ -311,6 +311,14 @@ static bool poller_has_work(struct port *port)
     return look(p, 0) < 0 || has_event(p); /* an error is for poller_enter to tell */
 }
 
+static bool poller_arm(struct port *port)
+{
+    struct poller *p = poller_of(port);
+
+    p->questions = 0; /* the next one also clears a wake */
+    return set_interest(p) == 0 && p->done_count == 0 && !has_event(p);
+}
+
 static unsigned poller_reap(struct port *port, struct port_done *out, unsigned max)
 {
     struct poller *p = poller_of(port);
@@ -360,6 +368,7 @@ static const struct port_ops poller_ops = {
     .watch = poller_watch,
     .enter = poller_enter,
     .has_work = poller_has_work,
+    .arm = poller_arm,
     .reap = poller_reap,
 };
 
@@ -409,6 +418,7 @@ int poller_open(struct port **out, const struct port_config *config)
         poller_close(&p->port);
         return err;
     }
+    p->port.fd = p->epoll_fd;
     *out = &p->port;
     return 0;
 }

@@ -61,6 +61,7 @@ struct port_ops {
     int (*watch)(struct port *p, int fd);
     int (*enter)(struct port *p, unsigned completions, uint64_t timeout_ns);
     bool (*has_work)(struct port *p);
+    bool (*arm)(struct port *p);
     unsigned (*reap)(struct port *p, struct port_done *out, unsigned max);
 };
 
@@ -69,6 +70,7 @@ struct port {
     const struct port_ops *ops;
     struct pages pages;
     uint32_t buffer_count;
+    int fd; /* see port_arm */
 };
 
 /*
@@ -137,6 +139,12 @@ static inline int port_enter(struct port *p, unsigned completions, uint64_t time
 static inline bool port_has_work(struct port *p)
 {
     return p->ops->has_work(p);
+}
+
+/* Makes `fd` become readable when there is work.  false: there is work already. */
+static inline bool port_arm(struct port *p)
+{
+    return p->ops->arm(p);
 }
 
 /* Takes completions, at most `max` of them: how many. */

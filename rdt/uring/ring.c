@@ -202,6 +202,13 @@ static bool ring_has_work(struct port *p)
            (__atomic_load_n(r->io.sq.kflags, __ATOMIC_RELAXED) & wants_enter) != 0;
 }
 
+static bool ring_arm(struct port *p)
+{
+    arm_wake(ring_of(p));
+    arm_watches(ring_of(p));
+    return !ring_has_work(p);
+}
+
 static struct port_done read_completion(struct ring *r, const struct io_uring_cqe *cqe)
 {
     const uint32_t index = (uint32_t)cqe->user_data;
@@ -348,6 +355,7 @@ static const struct port_ops ring_ops = {
     .watch = ring_watch,
     .enter = ring_enter,
     .has_work = ring_has_work,
+    .arm = ring_arm,
     .reap = ring_reap,
 };
 
@@ -378,6 +386,7 @@ int ring_open(struct port **out, const struct port_config *config)
         ring_close(&r->port);
         return err;
     }
+    r->port.fd = r->io.ring_fd;
     *out = &r->port;
     return 0;
 }

@@ -19,7 +19,7 @@ foreach(name sleep shared incast)
 endforeach()
 set(sources_pair peers.c)
 set(sources_open filter.c)
-foreach(name driver sleep open pair segments crowd shared incast)
+foreach(name driver sleep open pair segments crowd shared incast socket)
   gradwire_test(NAME test_uring_${name} SOURCES test_${name}.c backend.c ${sources_${name}}
     LIBS rdt::rdt LABELS e2e threads ${labels_${name}} TIMEOUT 120)
   target_compile_definitions(test_uring_${name} PRIVATE _GNU_SOURCE)

@@ -406,8 +406,10 @@ void conn_end(struct conn *c, enum conn_state next, enum rdt_closed reason, uint
     conn_set_state(c, next);
     c->close_code = reason == RDT_CLOSED_PROTOCOL ? RDT_CLOSED_PROTOCOL : RDT_CLOSED_LOCAL;
     conn_release_given_up(c);
-    while ((slot = outbox_abort_next(&c->outbox)) != UINT32_MAX)
+    while ((slot = outbox_abort_next(&c->outbox)) != UINT32_MAX) {
+        c->has_aborted = true;
         conn_release(c, slot, RDT_ABORTED);
+    }
     inbox_close(&c->inbox);
     granter_remove(&c->env->granter, c->slot);
     c->reason = reason;
@@ -450,11 +452,16 @@ void conn_on_reset(struct conn *c, uint64_t now_ns)
     }
 }
 
+static bool is_flushed(const struct conn *c)
+{
+    return c->outbox.unfinished == 0 && c->news.known_version >= c->flush_news;
+}
+
 int conn_close(struct conn *c, uint64_t flush_ns, uint64_t now_ns)
 {
     if (!conn_is_usable(c))
         return RDT_ECONN;
-    if (flush_ns > 0 && (c->outbox.unfinished > 0 || c->state == CONN_CONNECTING)) {
+    if (flush_ns > 0 && (!is_flushed(c) || c->state == CONN_CONNECTING)) {
         c->flush_end_ns = conn_wait_end(now_ns, flush_ns);
         if (c->flush_end_ns == UINT64_MAX)
             c->flush_end_ns--; /* for ever, and yet flushing */
@@ -464,6 +471,16 @@ int conn_close(struct conn *c, uint64_t flush_ns, uint64_t now_ns)
         conn_end(c, c->state == CONN_OPEN ? CONN_CLOSING : CONN_DEAD, RDT_CLOSED_LOCAL, now_ns);
     }
     return 0;
+}
+
+/* CLOSE acknowledges nothing, but an ACK block with news is repeated until it has arrived. */
+int conn_shutdown(struct conn *c, uint64_t now_ns)
+{
+    if (conn_is_usable(c) && c->inbox.messages_whole > 0) {
+        c->flush_news = c->news.version + 1;
+        news_hurry(&c->news);
+    }
+    return conn_close(c, RDT_FOREVER, now_ns);
 }
 
 int conn_abort(struct conn *c, uint64_t now_ns)
@@ -488,7 +505,7 @@ int conn_abort(struct conn *c, uint64_t now_ns)
 
 void conn_on_idle(struct conn *c, uint64_t now_ns)
 {
-    if (c->state == CONN_FLUSHING && c->outbox.unfinished == 0)
+    if (c->state == CONN_FLUSHING && is_flushed(c))
         conn_end(c, CONN_CLOSING, RDT_CLOSED_LOCAL, now_ns);
 }
 

@@ -99,6 +99,7 @@ struct conn_env {
 
 struct conn {
     struct conn_env *env;
+    void *user;       /* rdt_set_user */
     uint8_t *memory;  /* conn_bytes long */
     uint8_t *desk;    /* what is lent, NULL: nothing */
     uint64_t desk_ns; /* since when */
@@ -119,6 +120,7 @@ struct conn {
     bool ping_due;
     bool close_due;             /* send CLOSE */
     bool closed_owed;           /* RDT_EV_CLOSED follows when the farewell has been written */
+    bool has_aborted;           /* messages were unacknowledged when it ended */
     bool is_half_open;          /* endpoint's: it is counted as such */
     bool is_loud;               /* a probe left that a peer which has forgotten us answers */
     bool is_echo;               /* what goes next goes the second time, see echo_tail */
@@ -159,6 +161,7 @@ struct conn {
     uint64_t close_wait_ns;
     uint64_t close_end_ns;
     uint64_t flush_end_ns; /* UINT64_MAX: not flushing */
+    uint64_t flush_news;   /* version of the news that the peer must have before CLOSE is sent */
 
     uint64_t valid_ns;    /* the last valid packet came */
     uint64_t passed_ns;   /* a round trip was not measured then; 0: the newest was */
@@ -245,6 +248,7 @@ static inline bool conn_is_open(const struct conn *c)
 
 bool conn_is_usable(const struct conn *c);
 int conn_close(struct conn *c, uint64_t flush_ns, uint64_t now_ns);
+int conn_shutdown(struct conn *c, uint64_t now_ns);
 int conn_abort(struct conn *c, uint64_t now_ns);
 
 /* What this side lets the peer send; the limits of a handshake. */

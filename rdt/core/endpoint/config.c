@@ -13,7 +13,6 @@
 #include "../wire/message.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 enum {
     EVENTS_PER_CONN = 3, /* CONNECTED, WRITABLE, CLOSED */
@@ -50,9 +49,8 @@ static uint64_t or64(uint64_t value, uint64_t fallback)
 
 struct rdt_config config_complete(const struct rdt_config *given)
 {
-    struct rdt_config c = {0};
+    struct rdt_config c = *given;
 
-    memcpy(&c, given, given->size < sizeof c ? given->size : sizeof c);
     if (!c.allocator.alloc)
         c.allocator = (struct rdt_allocator){.alloc = default_alloc, .free = default_free};
     c.connections_max = or32(c.connections_max, 64);

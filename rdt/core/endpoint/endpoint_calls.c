@@ -41,6 +41,30 @@ int rdt_close(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t flush_ns, 
     return err;
 }
 
+int rdt_shutdown(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t now_ns)
+{
+    struct conn *c = endpoint_find(ep, conn);
+    int err;
+
+    if (!c)
+        return RDT_ECONN;
+    ep->now_ns = now_ns;
+    err = conn_shutdown(c, now_ns);
+    endpoint_settle(ep, c);
+    return err;
+}
+
+int rdt_close_status(const struct rdt_endpoint *ep, struct rdt_conn conn)
+{
+    const struct conn *c = endpoint_find(ep, conn);
+
+    if (!c)
+        return RDT_ECONN;
+    if (c->state < CONN_DRAINING || c->closed_owed)
+        return RDT_EAGAIN;
+    return c->has_aborted ? RDT_ABORTED : 0;
+}
+
 int rdt_abort(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t now_ns)
 {
     struct conn *c = endpoint_find(ep, conn);
@@ -72,6 +96,28 @@ int rdt_peer(const struct rdt_endpoint *ep, struct rdt_conn conn, struct rdt_add
         return RDT_ECONN;
     *out = c->peer;
     return 0;
+}
+
+int rdt_set_user(struct rdt_endpoint *ep, struct rdt_conn conn, void *user)
+{
+    struct conn *c = endpoint_find(ep, conn);
+
+    if (!c)
+        return RDT_ECONN;
+    c->user = user;
+    return 0;
+}
+
+void *rdt_user(const struct rdt_endpoint *ep, struct rdt_conn conn)
+{
+    const struct conn *c = endpoint_find(ep, conn);
+
+    return c ? c->user : NULL;
+}
+
+void rdt_set_listen(struct rdt_endpoint *ep, bool listen)
+{
+    ep->env.config.listen = listen;
 }
 
 int rdt_send(struct rdt_endpoint *ep, struct rdt_conn conn, const struct rdt_message *message,
@@ -182,6 +228,11 @@ static void fill_segment(struct rdt_endpoint *ep, struct rdt_event *out)
     out->len = segment.len;
 }
 
+bool rdt_has_events(const struct rdt_endpoint *ep)
+{
+    return ep->env.events.count > 0;
+}
+
 bool rdt_has_segments(const struct rdt_endpoint *ep)
 {
     return ep->env.segments.borrowed > 0;
@@ -194,6 +245,7 @@ static void fill_event(struct rdt_endpoint *ep, struct conn *c, const struct eve
                               .conn = {.slot = c->slot, .generation = c->generation}};
     switch (note->kind) {
     case RDT_EV_CONNECTED:
+        out->user = c->user;
         out->peer = c->peer;
         out->incoming = note->detail != 0;
         break;
@@ -216,9 +268,11 @@ static void fill_event(struct rdt_endpoint *ep, struct conn *c, const struct eve
         conn_on_room(c);
         break;
     case RDT_EV_WRITABLE:
+        out->user = c->user;
         c->writable_queued = false;
         break;
     case RDT_EV_CLOSED:
+        out->user = c->user;
         out->peer = c->peer;
         out->reason = (enum rdt_closed)note->detail;
         out->version = c->peer_version;

@@ -2,6 +2,7 @@
 /*
  * What an endpoint is made of: one region for everything.
  */
+#include "../util/sized.h"
 #include "config.h"
 #include "endpoint.h"
 
@@ -144,7 +145,9 @@ int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
 
     if (given->size < offsetof(struct rdt_config, allocator))
         return RDT_EINVAL;
-    config = config_complete(given);
+    if (!sized_read(&config, sizeof config, given))
+        return sized_reject("rdt_config", config.why, config.why_cap);
+    config = config_complete(&config);
     if (!config_is_sound(&config))
         return RDT_EINVAL;
     carve_all(&measure, &config);

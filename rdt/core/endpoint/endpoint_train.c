@@ -158,3 +158,8 @@ bool rdt_next_train_lent(struct rdt_endpoint *ep, uint64_t now_ns, void *buf, si
     ep->env.may_lend = true;
     return next_train(ep, now_ns, buf, cap, out);
 }
+
+bool rdt_has_output(const struct rdt_endpoint *ep)
+{
+    return ep->queue_head != NIL || ep->replies.count > 0 || ep->held_train.len > 0;
+}

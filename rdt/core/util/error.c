@@ -31,6 +31,12 @@ const char *rdt_strerror(int err)
         return "refused by the peer";
     case RDT_ELOST:
         return "message abandoned before enough of it was acknowledged";
+    case RDT_ETIMEDOUT:
+        return "timed out";
+    case RDT_ECLOSED:
+        return "connection closed";
+    case RDT_ERESOLVE:
+        return "cannot resolve the host name";
     default:
         return "unknown error";
     }

@@ -40,6 +40,16 @@ enum {
     RDT_PROTOCOL_VERSION = 3, /* of what goes over the wire: docs/protocol.md */
 };
 
+/* The version of these headers.  The number is major * 10000 + minor * 100 + patch. */
+#define RDT_VERSION        "0.2.0"
+#define RDT_VERSION_NUMBER 200
+
+/* The version of the library in use. */
+RDT_API const char *rdt_version(void);
+RDT_API int rdt_version_number(void);
+
+#define RDT_FOREVER UINT64_MAX /* as a timeout or deadline: none */
+
 /* ---------- errors ---------- */
 
 enum rdt_err {
@@ -55,8 +65,11 @@ enum rdt_err {
     RDT_ABORTED = -9,   /* status of a release: cancelled, or the connection ended before the peer
                            acknowledged */
     RDT_EREFUSED = -10, /* status of a release: the peer refused the message (rdt_refuse) */
-    RDT_ELOST = -11 /* status of a release: the message was given up before the peer acknowledged
+    RDT_ELOST = -11, /* status of a release: the message was given up before the peer acknowledged
                        enough of it (deadline_ns, loss_budget) */
+    RDT_ETIMEDOUT = -12, /* a call that waits ran out of time */
+    RDT_ECLOSED = -13,   /* the connection was closed by either side (rdt/socket.h) */
+    RDT_ERESOLVE = -14   /* a host name could not be resolved */
 };
 
 RDT_API const char *rdt_strerror(int err);
@@ -253,6 +266,12 @@ RDT_API bool rdt_next_train_lent(struct rdt_endpoint *ep, uint64_t now_ns, void 
 RDT_API void rdt_route_limit(struct rdt_endpoint *ep, const struct rdt_addr *peer,
                              uint32_t datagram_bytes);
 
+/* Whether rdt_next_train should be called before sleeping.  It may still find nothing to send. */
+RDT_API bool rdt_has_output(const struct rdt_endpoint *ep);
+
+/* Whether rdt_next_event should be called before sleeping.  It may still find no event. */
+RDT_API bool rdt_has_events(const struct rdt_endpoint *ep);
+
 /* When rdt_on_timeout wants to be called; UINT64_MAX: never, until something else happens. */
 RDT_API uint64_t rdt_deadline(const struct rdt_endpoint *ep);
 RDT_API void rdt_on_timeout(struct rdt_endpoint *ep, uint64_t now_ns);
@@ -273,11 +292,28 @@ RDT_API int rdt_connect(struct rdt_endpoint *ep, const struct rdt_addr *peer, ui
 RDT_API int rdt_close(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t flush_ns,
                       uint64_t now_ns);
 
+/* Like rdt_close with RDT_FOREVER, but also waits until the peer has the acknowledgements of what
+ * was received so far, so that both sides agree on what was delivered.  RDT_ECONN. */
+RDT_API int rdt_shutdown(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t now_ns);
+
+/* RDT_EAGAIN until the connection has ended and its CLOSE needs no more repeating.  Then 0, or
+ * RDT_ABORTED if messages were unacknowledged at the end.  RDT_ECONN once RDT_EV_CLOSED is taken.
+ */
+RDT_API int rdt_close_status(const struct rdt_endpoint *ep, struct rdt_conn conn);
+
 /* Ends it now, telling the peer once.  RDT_EV_RELEASED (RDT_ABORTED) and RDT_EV_CLOSED follow. */
 RDT_API int rdt_abort(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t now_ns);
 
 /* The peer's address.  RDT_ECONN. */
 RDT_API int rdt_peer(const struct rdt_endpoint *ep, struct rdt_conn conn, struct rdt_addr *out);
+
+/* A pointer of yours for the connection; NULL at first.  Taking RDT_EV_CLOSED ends the handle, so
+ * that event carries the pointer in `user`, as do RDT_EV_CONNECTED and RDT_EV_WRITABLE. */
+RDT_API int rdt_set_user(struct rdt_endpoint *ep, struct rdt_conn conn, void *user);
+RDT_API void *rdt_user(const struct rdt_endpoint *ep, struct rdt_conn conn);
+
+/* Changes rdt_config.listen.  Existing connections are not affected. */
+RDT_API void rdt_set_listen(struct rdt_endpoint *ep, bool listen);
 
 /* ---------- messages ---------- */
 
@@ -449,7 +485,7 @@ struct rdt_event {
     uint8_t *bytes;   /* MESSAGE: 64-byte aligned when pooled; CANCELLED: your posted buffer,
                          or NULL when it was only offered */
     size_t len;       /* MESSAGE, OFFER, CANCELLED: of the message; SEGMENT: of the stretch */
-    void *user;       /* of the landing; RELEASED: of the message */
+    void *user;       /* of the landing; RELEASED: of the message; see also rdt_set_user */
     const uint8_t *segment; /* SEGMENT: valid until the next rdt_next_event or rdt_input */
     size_t offset;          /* SEGMENT: of its first byte in the message */
     size_t message_len;     /* as channel: of the whole message */

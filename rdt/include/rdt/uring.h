@@ -106,6 +106,31 @@ RDT_API int rdt_uring_turn(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_
  * last turn, needs none.  With an io_uring it costs no system call. */
 RDT_API bool rdt_uring_is_due(const struct rdt_uring *u, uint64_t now_ns);
 
+/*
+ * Closes a connection as rdt_shutdown does and runs the loop until that is done, so the program may
+ * exit afterwards.  Events stay queued, RDT_EV_CLOSED too.  0: the peer acknowledged everything
+ * that was queued.  RDT_ABORTED: it did not.  RDT_ETIMEDOUT: unknown; the connection was aborted.
+ * RDT_EAGAIN: take the pending RDT_EV_SEGMENT events and call again.  RDT_ECONN, RDT_ESYS.
+ */
+RDT_API int rdt_uring_close(struct rdt_uring *u, struct rdt_endpoint *ep, struct rdt_conn conn,
+                            uint64_t timeout_ns);
+
+/* Resolves "HOST:PORT", "[IPV6]:PORT" or ":PORT" (any address) to at most `cap` addresses and
+ * returns their count.  May block.  RDT_EINVAL or RDT_ERESOLVE, explained in `why` unless NULL. */
+RDT_API int rdt_resolve(struct rdt_addr *out, size_t cap, const char *text, char *why,
+                        size_t why_cap);
+
+/* ---------- inside another event loop ---------- */
+
+/* A descriptor to poll for reading, level-triggered, on the thread that takes the turns.  It
+ * belongs to the driver.  When it is readable or the timeout has passed, call
+ * rdt_uring_turn(u, ep, 0, false) and take the events. */
+RDT_API int rdt_uring_fd(const struct rdt_uring *u);
+
+/* Arms the descriptor and returns how long the loop may sleep, as poll(2) takes it: -1 is no limit.
+ * Call it before every sleep, after the last call on the endpoint. */
+RDT_API int rdt_uring_timeout_ms(struct rdt_uring *u, const struct rdt_endpoint *ep);
+
 /* ---------- the parts, for loops that put something in between ---------- */
 
 /* The next received datagram (GRO trains come apart here).  Its bytes stay valid until the next

@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: MIT */
+/* The calls of rdt/socket.h that create sockets. */
+#include "../core/util/sized.h"
+#include "service.h"
+
+#include <stdio.h>
+
+enum {
+    ADDRESSES_MAX = 8,
+    FIRST_ATTEMPT_NS = 250000000, /* RFC 8305, section 5 */
+};
+
+static int read_config(struct rdt_socket_config *own, const struct rdt_socket_config *given)
+{
+    if (!sized_read(own, sizeof *own, given))
+        return sized_reject("rdt_socket_config", own->why, own->why_cap);
+    if (!own->why)
+        own->why_cap = 0;
+    return 0;
+}
+
+int rdt_listen(struct rdt_listener **out, const char *address,
+               const struct rdt_socket_config *config)
+{
+    struct rdt_socket_config own;
+    struct service *service;
+    struct rdt_addr bind;
+    int err = read_config(&own, config);
+
+    if (!err)
+        err = rdt_resolve(&bind, 1, address, own.why, own.why_cap);
+    if (err < 0)
+        return err;
+    err = service_open(&service, &own, &bind);
+    if (!err)
+        *out = (struct rdt_listener *)service;
+    return err;
+}
+
+void rdt_listener_address(const struct rdt_listener *l, struct rdt_addr *out)
+{
+    *out = rdt_thread_local(l->service.thread);
+}
+
+static struct rdt_socket *pop_backlog(struct service *service)
+{
+    struct rdt_socket *s = TAILQ_FIRST(&service->backlog);
+
+    TAILQ_REMOVE(&service->backlog, s, link);
+    service->backlog_count--;
+    return s;
+}
+
+int rdt_accept(struct rdt_listener *l, struct rdt_socket **out, uint64_t timeout_ns)
+{
+    struct service *service = &l->service;
+    const uint64_t until_ns = service_deadline(service, timeout_ns);
+    int err = 0;
+
+    rdt_thread_lock(service->thread);
+    while (!err && service->backlog_count == 0)
+        err = rdt_thread_wait(service->thread, until_ns);
+    if (!err) {
+        *out = pop_backlog(service);
+        atomic_fetch_add(&service->references, 1);
+    }
+    rdt_thread_unlock(service->thread);
+    return err;
+}
+
+void rdt_listener_close(struct rdt_listener *l)
+{
+    if (!l)
+        return;
+    rdt_set_listen(rdt_thread_lock(l->service.thread), false);
+    l->service.is_listening = false;
+    while (l->service.backlog_count > 0)
+        service_detach(pop_backlog(&l->service));
+    rdt_thread_unlock(l->service.thread);
+    service_unref(&l->service);
+}
+
+static int await_handshake(struct rdt_socket *s, uint64_t until_ns)
+{
+    int err = 0;
+
+    rdt_thread_wake(s->service->thread);
+    while (!err && !s->is_connected && !s->has_ended)
+        err = rdt_thread_wait(s->service->thread, until_ns);
+    if (s->is_connected)
+        return 0;
+    if (!err)
+        err = s->reason == RDT_CLOSED_TIMEOUT ? RDT_ETIMEDOUT : RDT_EREFUSED;
+    service_detach(s);
+    return err;
+}
+
+static int dial_one(struct service *service, const struct rdt_addr *peer, uint64_t until_ns,
+                    struct rdt_socket **out)
+{
+    struct rdt_endpoint *ep = rdt_thread_lock(service->thread);
+    struct rdt_conn conn;
+    int err = rdt_connect(ep, peer, rdt_thread_now(service->thread), &conn);
+
+    if (!err) {
+        struct rdt_socket *s = service_attach(service, ep, conn);
+
+        err = s ? await_handshake(s, until_ns) : RDT_ENOMEM;
+        if (!err)
+            *out = s;
+    }
+    rdt_thread_unlock(service->thread);
+    return err;
+}
+
+/* One address at a time, for longer in each round.  Parallel attempts would give a dual-stack
+ * listener two connections. */
+static int dial_any(struct service *service, const struct rdt_addr *peers, int count,
+                    uint64_t until_ns, struct rdt_socket **out)
+{
+    uint64_t attempt_ns = count > 1 ? FIRST_ATTEMPT_NS : RDT_FOREVER;
+
+    for (int i = 0;; i = (i + 1) % count) {
+        const uint64_t end_ns = service_deadline(service, attempt_ns);
+        const int err = dial_one(service, &peers[i], end_ns < until_ns ? end_ns : until_ns, out);
+
+        if (err != RDT_ETIMEDOUT || rdt_thread_now(service->thread) >= until_ns)
+            return err;
+        if (i == count - 1 && attempt_ns < RDT_FOREVER / 2)
+            attempt_ns *= 2;
+    }
+}
+
+int rdt_dial(struct rdt_socket **out, const char *address, const struct rdt_socket_config *config,
+             uint64_t timeout_ns)
+{
+    struct rdt_addr peers[ADDRESSES_MAX];
+    struct rdt_socket_config own;
+    struct service *service;
+    int err = read_config(&own, config);
+    int count;
+
+    if (err)
+        return err;
+    count = rdt_resolve(peers, ADDRESSES_MAX, address, own.why, own.why_cap);
+    if (count < 0)
+        return count;
+    if (address[0] == ':' || peers[0].port == 0) {
+        snprintf(own.why, own.why_cap, "%s: connecting needs a host and a port from 1 to 65535",
+                 address);
+        return RDT_EINVAL;
+    }
+    err = service_open(&service, &own, NULL);
+    if (err)
+        return err;
+    err = dial_any(service, peers, count, service_deadline(service, timeout_ns), out);
+    if (err) {
+        snprintf(own.why, own.why_cap, "cannot connect to %s: %s", address,
+                 err == RDT_ETIMEDOUT ? "no response; check the listener, port and firewall"
+                                      : rdt_strerror(err));
+        service_unref(service);
+    }
+    return err;
+}

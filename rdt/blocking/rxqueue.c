@@ -1,0 +1,172 @@
+/* SPDX-License-Identifier: MIT */
+#include "rxqueue.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+void rxqueue_init(struct rxqueue *q)
+{
+    TAILQ_INIT(&q->offered);
+    TAILQ_INIT(&q->posted);
+    TAILQ_INIT(&q->ready);
+}
+
+static void free_all(struct rxlist *list)
+{
+    for (struct rxmsg *m = TAILQ_FIRST(list), *next; m; m = next) {
+        next = TAILQ_NEXT(m, link);
+        free(m);
+    }
+    TAILQ_INIT(list);
+}
+
+void rxqueue_fini(struct rxqueue *q)
+{
+    free_all(&q->offered);
+    free_all(&q->posted);
+    free_all(&q->ready);
+}
+
+static int add_offer(struct rxqueue *q, const struct rxmsg *offer)
+{
+    struct rxmsg *m = malloc(sizeof *m);
+
+    if (!m)
+        return RDT_ENOMEM;
+    *m = *offer;
+    TAILQ_INSERT_TAIL(&q->offered, m, link);
+    return 0;
+}
+
+static void remove_posted(struct rxqueue *q, struct rxmsg *m)
+{
+    TAILQ_REMOVE(&q->posted, m, link);
+    q->posted_bytes -= m->len;
+}
+
+int rxqueue_on_message(struct rxqueue *q, const struct rdt_event *event, uint64_t now_ns)
+{
+    struct rxmsg *m = event->user;
+    int err = 0;
+
+    if (event->pooled) {
+        m = event->len <= q->message_max ? malloc(sizeof *m + event->len) : NULL;
+        if (!m) {
+            rdt_release(q->ep, event->bytes, now_ns);
+            return event->len > q->message_max ? RDT_ELIMIT : RDT_ENOMEM;
+        }
+        m->pooled = event->bytes;
+        memcpy(m->bytes, event->bytes, event->len);
+        q->holding_count++;
+    } else {
+        remove_posted(q, m);
+        if (event->len != m->len) /* a shorter message with the same tag took the buffer */
+            err = add_offer(q, m);
+    }
+    m->len = event->len;
+    TAILQ_INSERT_TAIL(&q->ready, m, link);
+    q->ready_bytes += sizeof *m + m->len;
+    q->delivered_count++;
+    return err;
+}
+
+int rxqueue_on_offer(struct rxqueue *q, const struct rdt_event *event)
+{
+    const struct rxmsg offer = {.tag = event->tag, .len = event->len, .channel = event->channel};
+
+    return event->len > q->message_max ? RDT_ELIMIT : add_offer(q, &offer);
+}
+
+void rxqueue_on_cancelled(struct rxqueue *q, const struct rdt_event *event)
+{
+    if (event->user) {
+        remove_posted(q, event->user);
+        free(event->user);
+        return;
+    }
+    for (struct rxmsg *m = TAILQ_FIRST(&q->offered); m; m = TAILQ_NEXT(m, link)) {
+        if (m->tag == event->tag && m->channel == event->channel && m->len == event->len) {
+            TAILQ_REMOVE(&q->offered, m, link);
+            free(m);
+            return;
+        }
+    }
+}
+
+static void return_credit(struct rxqueue *q, struct rxmsg *m, uint64_t now_ns)
+{
+    if (!m->pooled)
+        return;
+    rdt_release(q->ep, m->pooled, now_ns);
+    m->pooled = NULL;
+    q->holding_count--;
+}
+
+static void return_all_credit(struct rxqueue *q, uint64_t now_ns)
+{
+    for (struct rxmsg *m = TAILQ_LAST(&q->ready, rxlist); m && q->holding_count > 0;
+         m = TAILQ_PREV(m, rxlist, link))
+        return_credit(q, m, now_ns);
+}
+
+void rxqueue_on_closed(struct rxqueue *q, uint64_t now_ns)
+{
+    return_all_credit(q, now_ns);
+    free_all(&q->offered);
+    free_all(&q->posted);
+}
+
+/* Later messages that overtook the next one cannot be delivered, so they must not lock it out. */
+static bool may_post(const struct rxqueue *q, const struct rxmsg *offer)
+{
+    const bool is_next = offer->tag <= q->delivered_count;
+
+    return q->posted_bytes < q->buffer_bytes ||
+           (is_next && q->posted_bytes - q->buffer_bytes < q->message_max);
+}
+
+static int post(struct rxqueue *q, struct rxmsg *offer, uint64_t now_ns)
+{
+    struct rxmsg *m = malloc(sizeof *m + offer->len);
+    struct rdt_landing buffer = {
+        .cap = offer->len, .tag = offer->tag, .channel = offer->channel, .user = m};
+
+    if (!m)
+        return RDT_ENOMEM;
+    *m = *offer;
+    buffer.buf = m->bytes;
+    if (rdt_post(q->ep, q->conn, &buffer, now_ns)) {
+        free(m); /* the connection is closing, or an older offer with this tag comes first */
+        return 0;
+    }
+    TAILQ_REMOVE(&q->offered, offer, link);
+    free(offer);
+    TAILQ_INSERT_TAIL(&q->posted, m, link);
+    q->posted_bytes += m->len;
+    return 0;
+}
+
+int rxqueue_admit(struct rxqueue *q, uint64_t now_ns)
+{
+    int err = 0;
+
+    if (q->ready_bytes >= q->buffer_bytes)
+        return 0;
+    return_all_credit(q, now_ns);
+    for (struct rxmsg *m = TAILQ_FIRST(&q->offered), *next; m && !err; m = next) {
+        next = TAILQ_NEXT(m, link);
+        if (may_post(q, m))
+            err = post(q, m, now_ns);
+    }
+    return err;
+}
+
+struct rxmsg *rxqueue_pop(struct rxqueue *q, uint64_t now_ns)
+{
+    struct rxmsg *m = TAILQ_FIRST(&q->ready);
+
+    TAILQ_REMOVE(&q->ready, m, link);
+    q->ready_bytes -= sizeof *m + m->len;
+    return_credit(q, m, now_ns);
+    return m;
+}

@@ -1,0 +1,220 @@
+/* SPDX-License-Identifier: MIT */
+#include "service.h"
+
+#include "../core/util/sized.h"
+#include "../uring/loop.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    BUFFER_BYTES_DEFAULT = 16 << 20,
+    MESSAGE_MAX_DEFAULT = 1 << 30,
+    POOL_BYTES_DEFAULT = 32 << 20,
+    BACKLOG_MAX = 128,
+    DIAL_CONNECTIONS = 2,   /* an attempt, and the one before it while that closes */
+    LINGER_NS = 2000000000, /* to repeat a lost CLOSE */
+};
+
+uint64_t service_deadline(const struct service *service, uint64_t timeout_ns)
+{
+    return loop_deadline(rdt_thread_now(service->thread), timeout_ns);
+}
+
+/* ---------- sockets ---------- */
+
+struct rdt_socket *service_attach(struct service *service, struct rdt_endpoint *ep,
+                                  struct rdt_conn conn)
+{
+    struct rdt_socket *s = malloc(sizeof *s);
+
+    if (!s) {
+        rdt_abort(ep, conn, rdt_thread_now(service->thread));
+        return NULL;
+    }
+    *s = (struct rdt_socket){.service = service,
+                             .conn = conn,
+                             .rx = {.ep = ep,
+                                    .conn = conn,
+                                    .buffer_bytes = service->buffer_bytes,
+                                    .message_max = service->message_max}};
+    rxqueue_init(&s->rx);
+    rdt_peer(ep, conn, &s->peer);
+    rdt_set_user(ep, conn, s);
+    return s;
+}
+
+void service_abort(struct rdt_socket *s, int error)
+{
+    struct rdt_thread *t = s->service->thread;
+
+    if (s->error)
+        return;
+    s->error = error;
+    rdt_abort(s->rx.ep, s->conn, rdt_thread_now(t));
+    rdt_thread_wake(t);
+    rdt_thread_notify(t);
+}
+
+void service_detach(struct rdt_socket *s)
+{
+    service_abort(s, RDT_ECLOSED);
+    while (!s->has_ended && rdt_thread_wait(s->service->thread, RDT_FOREVER) == 0)
+        continue;
+    for (struct txmsg *m = LIST_FIRST(&s->unacked), *next; m; m = next) {
+        next = LIST_NEXT(m, link); /* left only if the thread has failed */
+        free(m);
+    }
+    rxqueue_fini(&s->rx);
+    free(s);
+}
+
+/* ---------- events ---------- */
+
+static void on_incoming(struct service *service, struct rdt_endpoint *ep, struct rdt_conn conn)
+{
+    struct rdt_socket *s;
+
+    if (!service->is_listening || service->backlog_count == BACKLOG_MAX) {
+        rdt_abort(ep, conn, rdt_thread_now(service->thread));
+        return;
+    }
+    s = service_attach(service, ep, conn);
+    if (!s)
+        return;
+    TAILQ_INSERT_TAIL(&service->backlog, s, link);
+    service->backlog_count++;
+}
+
+static void on_released(struct rdt_socket *s, struct txmsg *m, int status)
+{
+    s->has_undelivered = s->has_undelivered || status != RDT_OK;
+    s->unacked_bytes -= m->len;
+    LIST_REMOVE(m, link);
+    free(m);
+}
+
+static void on_closed(struct rdt_socket *s, enum rdt_closed reason, uint64_t now_ns)
+{
+    const bool is_orderly = reason == RDT_CLOSED_LOCAL || reason == RDT_CLOSED_PEER;
+
+    s->has_ended = true;
+    s->reason = reason;
+    if (!s->error)
+        s->error = is_orderly ? RDT_ECLOSED : RDT_ECONN;
+    rxqueue_on_closed(&s->rx, now_ns);
+}
+
+static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_t now_ns)
+{
+    int err = 0;
+
+    switch (event->kind) {
+    case RDT_EV_MESSAGE:
+        err = rxqueue_on_message(&s->rx, event, now_ns);
+        break;
+    case RDT_EV_OFFER:
+        err = rxqueue_on_offer(&s->rx, event);
+        break;
+    case RDT_EV_CANCELLED:
+        rxqueue_on_cancelled(&s->rx, event);
+        break;
+    case RDT_EV_CONNECTED:
+        s->is_connected = true;
+        return 0;
+    case RDT_EV_RELEASED:
+        on_released(s, event->user, event->status);
+        return 0;
+    case RDT_EV_CLOSED:
+        on_closed(s, event->reason, now_ns);
+        return 0;
+    case RDT_EV_WRITABLE:
+    case RDT_EV_SEGMENT:
+        return 0;
+    }
+    return err ? err : rxqueue_admit(&s->rx, now_ns);
+}
+
+static uint64_t step(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns)
+{
+    struct service *service = ctx;
+    struct rdt_event event;
+
+    while (rdt_next_event(ep, &event)) {
+        struct rdt_socket *s = event.kind == RDT_EV_CLOSED ? event.user : rdt_user(ep, event.conn);
+        int err = 0;
+
+        /* After a dropped message the later ones are dropped too, so that there is no gap. */
+        if (s && !(s->error && event.kind == RDT_EV_MESSAGE))
+            err = on_event(s, &event, now_ns);
+        else if (event.kind == RDT_EV_CONNECTED)
+            on_incoming(service, ep, event.conn);
+        else if (event.pooled)
+            rdt_release(ep, event.bytes, now_ns);
+        if (err)
+            service_abort(s, err);
+        rdt_thread_notify(service->thread);
+    }
+    return RDT_FOREVER;
+}
+
+/* ---------- open and close ---------- */
+
+static int start(struct service *service, const struct rdt_socket_config *config,
+                 const struct rdt_addr *bind)
+{
+    struct rdt_config endpoint;
+    struct rdt_uring_config driver;
+    const struct rdt_thread_config thread = {.size = sizeof thread,
+                                             .endpoint = &endpoint,
+                                             .driver = &driver,
+                                             .step = step,
+                                             .ctx = service,
+                                             .why = config->why,
+                                             .why_cap = config->why_cap};
+
+    if (!sized_read(&endpoint, sizeof endpoint, config->endpoint))
+        return sized_reject("rdt_config", config->why, config->why_cap);
+    if (!sized_read(&driver, sizeof driver, config->driver))
+        return sized_reject("rdt_uring_config", config->why, config->why_cap);
+    endpoint.listen = bind != NULL;
+    endpoint.send_fifo = true;
+    if (endpoint.pool_bytes == 0)
+        endpoint.pool_bytes = POOL_BYTES_DEFAULT;
+    if (bind)
+        driver.bind = *bind;
+    else
+        endpoint.connections_max = DIAL_CONNECTIONS;
+    return rdt_thread_start(&service->thread, &thread);
+}
+
+int service_open(struct service **out, const struct rdt_socket_config *config,
+                 const struct rdt_addr *bind)
+{
+    struct service *service = calloc(1, sizeof *service);
+    int err;
+
+    if (!service) {
+        snprintf(config->why, config->why_cap, "%s", rdt_strerror(RDT_ENOMEM));
+        return RDT_ENOMEM;
+    }
+    service->buffer_bytes = config->buffer_bytes ? config->buffer_bytes : BUFFER_BYTES_DEFAULT;
+    service->message_max = config->message_max ? config->message_max : MESSAGE_MAX_DEFAULT;
+    service->is_listening = bind != NULL;
+    atomic_init(&service->references, 1);
+    TAILQ_INIT(&service->backlog);
+    err = start(service, config, bind);
+    if (err)
+        free(service);
+    else
+        *out = service;
+    return err;
+}
+
+void service_unref(struct service *service)
+{
+    if (atomic_fetch_sub(&service->references, 1) > 1)
+        return;
+    rdt_thread_stop(service->thread, LINGER_NS);
+    free(service);
+}

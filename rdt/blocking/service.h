@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef RDT_BLOCKING_SERVICE_H
+#define RDT_BLOCKING_SERVICE_H
+
+/*
+ * The background side of the blocking interface: one thread and UDP port, shared by a listener and
+ * the sockets it accepted, or owned by one dialled socket.  The thread's lock guards everything.
+ */
+
+#include "rxqueue.h"
+
+#include <rdt/socket.h>
+#include <rdt/thread.h>
+#include <stdatomic.h>
+
+/* A copy of a sent message, kept until the endpoint releases it. */
+struct txmsg {
+    LIST_ENTRY(txmsg) link;
+    size_t len;
+    uint8_t bytes[];
+};
+
+struct rdt_socket {
+    struct service *service;
+    TAILQ_ENTRY(rdt_socket) link; /* in the backlog */
+    struct rdt_conn conn;
+    struct rdt_addr peer;
+    struct rxqueue rx;
+    LIST_HEAD(, txmsg) unacked;
+    uint64_t unacked_bytes;
+    uint64_t sent_count;
+    enum rdt_closed reason;
+    int error; /* what calls return; set when the connection ends or is aborted */
+    bool is_connected;
+    bool has_ended; /* the endpoint no longer refers to the socket */
+    bool has_undelivered;
+};
+
+struct service {
+    struct rdt_thread *thread;
+    uint64_t buffer_bytes;
+    uint64_t message_max;
+    atomic_uint references; /* the listener and the sockets that the program holds */
+    TAILQ_HEAD(, rdt_socket) backlog;
+    uint32_t backlog_count;
+    bool is_listening;
+};
+
+struct rdt_listener {
+    struct service service;
+};
+
+/* Without the lock.  Listens on `bind` unless it is NULL.  Starts with one reference. */
+int service_open(struct service **out, const struct rdt_socket_config *config,
+                 const struct rdt_addr *bind);
+void service_unref(struct service *service);
+
+uint64_t service_deadline(const struct service *service, uint64_t timeout_ns);
+
+/* A socket for the connection.  NULL: out of memory, and the connection was aborted. */
+struct rdt_socket *service_attach(struct service *service, struct rdt_endpoint *ep,
+                                  struct rdt_conn conn);
+
+/* Ends the connection; later calls return `error` unless it had ended before. */
+void service_abort(struct rdt_socket *s, int error);
+
+/* Aborts, waits until the endpoint has returned the socket's buffers, and frees the socket. */
+void service_detach(struct rdt_socket *s);
+
+#endif

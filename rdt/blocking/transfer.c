@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: MIT */
+/* The calls of rdt/socket.h on a connected socket.  They copy messages outside the lock. */
+#include "service.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static int try_send(struct rdt_socket *s, struct rdt_endpoint *ep, struct txmsg *m)
+{
+    const struct rdt_message message = {
+        .body = m->bytes, .body_len = m->len, .ordered = true, .tag = s->sent_count, .user = m};
+    int err;
+
+    if (s->error)
+        return s->error;
+    if (s->unacked_bytes >= s->service->buffer_bytes)
+        return RDT_EAGAIN;
+    err = rdt_send(ep, s->conn, &message, rdt_thread_now(s->service->thread));
+    if (err)
+        return err == RDT_ECONN ? RDT_EAGAIN : err; /* RDT_EV_CLOSED will bring the reason */
+    LIST_INSERT_HEAD(&s->unacked, m, link);
+    s->unacked_bytes += m->len;
+    s->sent_count++;
+    rdt_thread_wake(s->service->thread);
+    return 0;
+}
+
+int rdt_socket_send(struct rdt_socket *s, const void *bytes, size_t len, uint64_t timeout_ns)
+{
+    const uint64_t until_ns = service_deadline(s->service, timeout_ns);
+    struct rdt_thread *t = s->service->thread;
+    struct rdt_endpoint *ep;
+    struct txmsg *m;
+    int err;
+
+    if (len > RDT_MESSAGE_MAX)
+        return RDT_EMSGSIZE;
+    if (len > 0 && !bytes)
+        return RDT_EINVAL;
+    m = malloc(sizeof *m + len);
+    if (!m)
+        return RDT_ENOMEM;
+    m->len = len;
+    if (len > 0)
+        memcpy(m->bytes, bytes, len);
+    ep = rdt_thread_lock(t);
+    while ((err = try_send(s, ep, m)) == RDT_EAGAIN) {
+        err = rdt_thread_wait(t, until_ns);
+        if (err)
+            break;
+    }
+    rdt_thread_unlock(t);
+    if (err)
+        free(m);
+    return err;
+}
+
+static struct rxmsg *take_message(struct rdt_socket *s)
+{
+    const uint64_t now_ns = rdt_thread_now(s->service->thread);
+    struct rxmsg *m = rxqueue_pop(&s->rx, now_ns);
+    const int err = rxqueue_admit(&s->rx, now_ns);
+
+    if (err)
+        service_abort(s, err);
+    if (rdt_has_output(s->rx.ep))
+        rdt_thread_wake(s->service->thread);
+    return m;
+}
+
+int rdt_socket_receive(struct rdt_socket *s, void *buf, size_t cap, size_t *len,
+                       uint64_t timeout_ns)
+{
+    const uint64_t until_ns = service_deadline(s->service, timeout_ns);
+    struct rdt_thread *t = s->service->thread;
+    struct rxmsg *m = NULL;
+    int err = 0;
+
+    if (cap > 0 && !buf)
+        return RDT_EINVAL;
+    rdt_thread_lock(t);
+    while (!err && TAILQ_EMPTY(&s->rx.ready))
+        err = s->error ? s->error : rdt_thread_wait(t, until_ns);
+    if (!err) {
+        *len = TAILQ_FIRST(&s->rx.ready)->len;
+        if (*len <= cap)
+            m = take_message(s);
+        else
+            err = RDT_EMSGSIZE;
+    }
+    rdt_thread_unlock(t);
+    if (m && cap > 0)
+        memcpy(buf, m->bytes, m->len);
+    free(m);
+    return err;
+}
+
+int rdt_socket_flush(struct rdt_socket *s, uint64_t timeout_ns)
+{
+    const uint64_t until_ns = service_deadline(s->service, timeout_ns);
+    int err = 0;
+
+    rdt_thread_lock(s->service->thread);
+    while (!err && !LIST_EMPTY(&s->unacked))
+        err = rdt_thread_wait(s->service->thread, until_ns);
+    if (s->has_undelivered)
+        err = RDT_ABORTED;
+    rdt_thread_unlock(s->service->thread);
+    return err;
+}
+
+void rdt_socket_abort(struct rdt_socket *s)
+{
+    rdt_thread_lock(s->service->thread);
+    service_abort(s, RDT_ECLOSED);
+    rdt_thread_unlock(s->service->thread);
+}
+
+int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns)
+{
+    struct rdt_endpoint *ep;
+    struct service *service;
+    uint64_t until_ns;
+    int err;
+
+    if (!s)
+        return 0;
+    service = s->service;
+    until_ns = service_deadline(service, timeout_ns);
+    err = rdt_socket_flush(s, timeout_ns);
+    ep = rdt_thread_lock(service->thread);
+    if (!err && rdt_shutdown(ep, s->conn, rdt_thread_now(service->thread)) == 0) {
+        rdt_thread_wake(service->thread);
+        while (!s->has_ended && rdt_thread_wait(service->thread, until_ns) == 0)
+            continue;
+    }
+    service_detach(s);
+    rdt_thread_unlock(service->thread);
+    service_unref(service);
+    return err;
+}
+
+void rdt_socket_peer(const struct rdt_socket *s, struct rdt_addr *out)
+{
+    *out = s->peer;
+}
+
+bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason)
+{
+    bool has_ended;
+
+    rdt_thread_lock(s->service->thread);
+    has_ended = s->error != 0;
+    if (has_ended && reason)
+        *reason = s->reason;
+    rdt_thread_unlock(s->service->thread);
+    return has_ended;
+}
+
+int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out)
+{
+    const int err = rdt_conn_stats(rdt_thread_lock(s->service->thread), s->conn, out);
+
+    rdt_thread_unlock(s->service->thread);
+    return err;
+}

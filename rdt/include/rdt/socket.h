@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef RDT_SOCKET_H
+#define RDT_SOCKET_H
+
+/*
+ * The blocking interface: reliable, ordered messages without an event loop.  A background thread
+ * keeps connections alive between calls, and a slow receiver slows its sender down.
+ *
+ * Any thread may make any call, but the two close functions free their object and must be its last
+ * call.  Timeouts are durations: 0 does not wait and RDT_FOREVER has no limit.  Signals do not
+ * interrupt a call.  Every call that waits may return RDT_ETIMEDOUT or RDT_ESYS.
+ */
+
+#include <rdt/uring.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+struct rdt_listener; /* opaque */
+struct rdt_socket;   /* opaque: one connection */
+
+/* Zero in a field selects the default beside it; a NULL config selects all defaults. */
+struct rdt_socket_config {
+    size_t size; /* sizeof(struct rdt_socket_config) */
+    char *why;   /* NULL, or a buffer for a one-line error message */
+    size_t why_cap;
+    uint64_t buffer_bytes; /* 16 MiB queued per connection and direction, plus one message */
+    uint64_t message_max;  /* 1 GiB; receiving a longer message ends the connection */
+    const struct rdt_config *endpoint;     /* tuning; `listen` and `send_fifo` are overridden */
+    const struct rdt_uring_config *driver; /* tuning; rdt_listen overrides `bind` */
+};
+
+/* `address` is "HOST:PORT", "[IPV6]:PORT" or ":PORT" for all interfaces; port 0 picks a free one.
+ * RDT_EINVAL, RDT_ERESOLVE, RDT_ENOMEM, RDT_ESYS. */
+RDT_API int rdt_listen(struct rdt_listener **out, const char *address,
+                       const struct rdt_socket_config *config);
+RDT_API void rdt_listener_address(const struct rdt_listener *l, struct rdt_addr *out);
+RDT_API int rdt_accept(struct rdt_listener *l, struct rdt_socket **out, uint64_t timeout_ns);
+
+/* Sockets that were accepted stay open. */
+RDT_API void rdt_listener_close(struct rdt_listener *l);
+
+/* Connects to the first address of the host that answers.  RDT_EREFUSED, or as rdt_listen. */
+RDT_API int rdt_dial(struct rdt_socket **out, const char *address,
+                     const struct rdt_socket_config *config, uint64_t timeout_ns);
+
+/*
+ * After a connection has ended, calls return RDT_ECLOSED if either side closed it, RDT_ELIMIT if
+ * the peer exceeded message_max, RDT_ENOMEM if a message found no memory, and otherwise RDT_ECONN.
+ * Messages that arrived before the end can still be received.
+ */
+
+/* Copies one message, which may be empty, into the send queue; waits while that is full.  Nothing
+ * is queued on failure.  RDT_EMSGSIZE: longer than RDT_MESSAGE_MAX. */
+RDT_API int rdt_socket_send(struct rdt_socket *s, const void *bytes, size_t len,
+                            uint64_t timeout_ns);
+
+/* Takes the next message and sets *len.  RDT_EMSGSIZE: *len exceeds cap, and the message stays. */
+RDT_API int rdt_socket_receive(struct rdt_socket *s, void *buf, size_t cap, size_t *len,
+                               uint64_t timeout_ns);
+
+/* Waits until the peer has acknowledged every message.  RDT_ABORTED: it never will. */
+RDT_API int rdt_socket_flush(struct rdt_socket *s, uint64_t timeout_ns);
+
+/* Ends the connection now, which also ends calls that wait in other threads. */
+RDT_API void rdt_socket_abort(struct rdt_socket *s);
+
+/* Flushes, ends the connection and frees the socket whatever the result, which is the flush's. */
+RDT_API int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns);
+
+RDT_API void rdt_socket_peer(const struct rdt_socket *s, struct rdt_addr *out);
+
+/* false: the connection has not ended. */
+RDT_API bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason);
+
+/* RDT_ECONN after the connection has ended. */
+RDT_API int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out);
+
+#ifdef __cplusplus
+}
+#endif
+#endif

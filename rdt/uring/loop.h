@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef RDT_URING_LOOP_H
+#define RDT_URING_LOOP_H
+
+/* rdt_uring_turn in two halves.  The rdt_uring_wait between them does not use the endpoint. */
+
+#include <rdt/uring.h>
+
+/* Runs timers and sends.  Lowers *until_ns to the end of the wait.  If segments are pending
+ * afterwards, the iteration is over: neither wait nor receive.  RDT_ESYS. */
+int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns);
+
+/* Passes received datagrams to the endpoint.  false: there were none. */
+bool loop_receive(struct rdt_uring *u, struct rdt_endpoint *ep);
+
+/* The end of a timeout that starts now; saturates at RDT_FOREVER. */
+static inline uint64_t loop_deadline(uint64_t now_ns, uint64_t timeout_ns)
+{
+    return timeout_ns < RDT_FOREVER - now_ns ? now_ns + timeout_ns : RDT_FOREVER;
+}
+
+#endif

@@ -1,0 +1,242 @@
+/* SPDX-License-Identifier: MIT */
+/* The blocking interface over loopback. */
+#include "backend.h"
+
+#include <check.h>
+#include <pthread.h>
+#include <rdt/socket.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { LARGEST = 700001, MESSAGES = 120, BRIEF_NS = 20000000 };
+
+static char why[256];
+static char address[RDT_ADDR_TEXT_MAX];
+static struct rdt_config endpoint;
+static struct rdt_uring_config driver;
+static struct rdt_socket_config config;
+static struct rdt_listener *listener;
+static struct rdt_socket *client;
+static struct rdt_socket *server;
+static uint8_t pattern[LARGEST + MESSAGES];
+static uint8_t received[LARGEST];
+
+static void start(uint64_t buffer_bytes, uint64_t message_max)
+{
+    struct rdt_addr local;
+
+    for (size_t i = 0; i < sizeof pattern; i++)
+        pattern[i] = (uint8_t)(i % 251);
+    endpoint = (struct rdt_config){.size = sizeof endpoint,
+                                   .dead_ns = RDT_FOREVER,
+                                   .connections_max = 4,
+                                   .pool_bytes = 1 << 20};
+    driver = (struct rdt_uring_config){.size = sizeof driver, .backend = wanted_backend()};
+    config = (struct rdt_socket_config){.size = sizeof config,
+                                        .why = why,
+                                        .why_cap = sizeof why,
+                                        .buffer_bytes = buffer_bytes,
+                                        .message_max = message_max,
+                                        .endpoint = &endpoint,
+                                        .driver = &driver};
+    ck_assert_msg(rdt_listen(&listener, "127.0.0.1:0", &config) == 0, "%s", why);
+    rdt_listener_address(listener, &local);
+    rdt_addr_format(&local, address);
+    ck_assert_int_eq(rdt_accept(listener, &server, 0), RDT_ETIMEDOUT);
+    ck_assert_msg(rdt_dial(&client, address, &config, RDT_FOREVER) == 0, "%s", why);
+    ck_assert_int_eq(rdt_accept(listener, &server, RDT_FOREVER), 0);
+}
+
+static void stop(void)
+{
+    rdt_socket_close(client, 0);
+    rdt_socket_close(server, 0);
+    rdt_listener_close(listener);
+}
+
+static void expect(struct rdt_socket *s, const void *bytes, size_t expected_len)
+{
+    size_t len;
+
+    ck_assert_int_eq(rdt_socket_receive(s, received, sizeof received, &len, RDT_FOREVER), 0);
+    ck_assert_uint_eq(len, expected_len);
+    ck_assert(memcmp(received, bytes, len) == 0);
+}
+
+static void expect_end(struct rdt_socket *s, int error, enum rdt_closed expected_reason)
+{
+    enum rdt_closed reason;
+    size_t len;
+
+    ck_assert_int_eq(rdt_socket_receive(s, received, sizeof received, &len, RDT_FOREVER), error);
+    ck_assert_int_eq(rdt_socket_send(s, "x", 1, RDT_FOREVER), error);
+    ck_assert(rdt_socket_ended(s, &reason));
+    ck_assert_int_eq(reason, expected_reason);
+}
+
+static size_t len_of(int message)
+{
+    static const size_t lengths[] = {0, 1, 1400, 65536, 65537, LARGEST, 9};
+
+    return lengths[message % 7];
+}
+
+static void *send_all(void *result)
+{
+    int err = 0;
+
+    for (int i = 0; i < MESSAGES && !err; i++)
+        err = rdt_socket_send(client, pattern + i, len_of(i), RDT_FOREVER);
+    *(int *)result = err ? err : rdt_socket_close(client, RDT_FOREVER);
+    client = NULL;
+    return NULL;
+}
+
+START_TEST(socket__messages_of_every_size_arrive_in_order)
+{
+    static const uint64_t buffers[] = {0, 1, 200000};
+    pthread_t sender;
+    int result;
+
+    start(buffers[_i], 0);
+    ck_assert_int_eq(pthread_create(&sender, NULL, send_all, &result), 0);
+    for (int i = 0; i < MESSAGES; i++)
+        expect(server, pattern + i, len_of(i));
+    expect_end(server, RDT_ECLOSED, RDT_CLOSED_PEER);
+    pthread_join(sender, NULL);
+    ck_assert_int_eq(result, 0);
+    stop();
+}
+END_TEST
+
+START_TEST(socket__a_receiver_that_does_not_read_stops_the_sender)
+{
+    const size_t len = _i ? LARGEST : 60000;
+    int count = 0;
+
+    start(100000, 0);
+    while (count < MESSAGES && rdt_socket_send(client, pattern + count, len, BRIEF_NS) == 0)
+        count++;
+    ck_assert_int_lt(count, 30);
+    for (int i = 0; i < count; i++)
+        expect(server, pattern + i, len);
+    ck_assert_int_eq(rdt_socket_flush(client, RDT_FOREVER), 0);
+    stop();
+}
+END_TEST
+
+START_TEST(socket__a_message_outlives_a_short_buffer_and_the_connection)
+{
+    size_t len;
+
+    start(0, 0);
+    ck_assert_int_eq(rdt_socket_receive(server, NULL, 0, &len, BRIEF_NS), RDT_ETIMEDOUT);
+    ck_assert_int_eq(rdt_socket_send(client, "hello", 5, 0), 0);
+    ck_assert_int_eq(rdt_socket_close(client, RDT_FOREVER), 0);
+    client = NULL;
+    ck_assert_int_eq(rdt_socket_receive(server, received, 4, &len, 0), RDT_EMSGSIZE);
+    ck_assert_uint_eq(len, 5);
+    expect(server, "hello", 5);
+    stop();
+}
+END_TEST
+
+START_TEST(socket__a_message_above_the_limit_ends_the_connection)
+{
+    start(0, 1000);
+    ck_assert_int_eq(rdt_socket_send(client, pattern, 1000, 0), 0);
+    expect(server, pattern, 1000);
+    ck_assert_int_eq(rdt_socket_send(client, pattern, _i ? LARGEST : 1001, 0), 0);
+    expect_end(server, RDT_ELIMIT, RDT_CLOSED_LOCAL);
+    ck_assert_int_eq(rdt_socket_flush(client, RDT_FOREVER), RDT_ABORTED);
+    stop();
+}
+END_TEST
+
+static void *abort_socket(void *s)
+{
+    rdt_socket_abort(s);
+    return NULL;
+}
+
+START_TEST(socket__abort_ends_a_call_in_another_thread)
+{
+    pthread_t other;
+
+    start(0, 0);
+    ck_assert_int_eq(pthread_create(&other, NULL, abort_socket, server), 0);
+    expect_end(server, RDT_ECLOSED, RDT_CLOSED_LOCAL);
+    pthread_join(other, NULL);
+    stop();
+}
+END_TEST
+
+START_TEST(socket__a_closed_listener_keeps_only_accepted_connections)
+{
+    struct rdt_socket *other;
+
+    start(0, 0);
+    ck_assert_int_eq(rdt_dial(&other, address, &config, RDT_FOREVER), 0);
+    rdt_listener_close(listener);
+    listener = NULL;
+    expect_end(other, RDT_ECLOSED, RDT_CLOSED_PEER);
+    ck_assert_int_eq(rdt_socket_close(other, 0), 0);
+    ck_assert_int_eq(rdt_dial(&other, address, &config, RDT_FOREVER), RDT_EREFUSED);
+    ck_assert_int_eq(rdt_socket_send(server, "still", 5, 0), 0);
+    expect(client, "still", 5);
+    stop();
+}
+END_TEST
+
+START_TEST(socket__bad_input_is_explained)
+{
+    struct {
+        struct rdt_socket_config known;
+        uint64_t future;
+    } newer;
+    struct rdt_listener *l;
+    struct rdt_socket *s;
+
+    start(0, 0);
+    ck_assert_int_eq(rdt_listen(&l, address, &config), RDT_ESYS);
+    ck_assert_ptr_nonnull(strstr(why, "in use"));
+    ck_assert_int_eq(rdt_dial(&s, "localhost", &config, 0), RDT_EINVAL);
+    ck_assert_ptr_nonnull(strstr(why, "HOST:PORT"));
+    ck_assert_int_eq(rdt_dial(&s, "127.0.0.1:0", NULL, 0), RDT_EINVAL);
+    newer.known = config;
+    newer.known.size = sizeof newer;
+    newer.future = 1;
+    ck_assert_int_eq(rdt_listen(&l, "127.0.0.1:0", &newer.known), RDT_EINVAL);
+    ck_assert_ptr_nonnull(strstr(why, "unknown to librdt " RDT_VERSION));
+    newer.future = 0;
+    ck_assert_int_eq(rdt_listen(&l, "127.0.0.1:0", &newer.known), 0);
+    rdt_listener_close(l);
+    endpoint.datagram_max = 1;
+    ck_assert_int_eq(rdt_dial(&s, address, &config, 0), RDT_EINVAL);
+    ck_assert_ptr_nonnull(strstr(why, "datagram_max"));
+    stop();
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("socket");
+    TCase *tcase = tcase_create("socket");
+    SRunner *runner = srunner_create(suite);
+    const bool can_run = backend_is_possible();
+    int failed;
+
+    tcase_add_loop_test(tcase, socket__messages_of_every_size_arrive_in_order, 0, 3);
+    tcase_add_loop_test(tcase, socket__a_receiver_that_does_not_read_stops_the_sender, 0, 2);
+    tcase_add_test(tcase, socket__a_message_outlives_a_short_buffer_and_the_connection);
+    tcase_add_loop_test(tcase, socket__a_message_above_the_limit_ends_the_connection, 0, 2);
+    tcase_add_test(tcase, socket__abort_ends_a_call_in_another_thread);
+    tcase_add_test(tcase, socket__a_closed_listener_keeps_only_accepted_connections);
+    tcase_add_test(tcase, socket__bad_input_is_explained);
+    suite_add_tcase(suite, tcase);
+    if (can_run)
+        srunner_run_all(runner, CK_NORMAL);
+    failed = srunner_ntests_failed(runner);
+    srunner_free(runner);
+    return can_run ? failed > 0 : 77;
+}
