@@ -3,6 +3,7 @@ gradwire_test(NAME test_message SOURCES test_message.c LIBS cluster LABELS clust
 gradwire_test(NAME test_body SOURCES test_body.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_blocks SOURCES test_blocks.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_tree SOURCES test_tree.c LIBS cluster LABELS cluster)
+gradwire_test(NAME test_codec SOURCES test_codec.c LIBS collective nn LABELS cluster)
 gradwire_test(NAME test_config SOURCES test_config.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_token SOURCES test_token.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_wire SOURCES test_wire.c LIBS cluster LABELS cluster)

@@ -432,9 +432,16 @@ def images():
         ("png", "RGBA"), ("png", "L"), ("jpeg", "RGB"), ("jpeg", "CMYK"))})
 
 
+def codecs():
+    payload = struct.pack("<2H", 0x3f80, 0x4000) + struct.pack("<2H", 2, 0xc000) + struct.pack("<f", -0.3) * 40
+    counts = {"f32": 9, "bf16": 33, "f16": 33, "int8": 100, "topk": 65540}
+    put("codec", {name: struct.pack("<BII", kind, 0, count - 1) + payload
+                  for kind, (name, count) in enumerate(counts.items())})
+
+
 def main():
     for write in (frame, handshake, endpoint, texts, cluster_messages, collective, coordinator, configs,
-                  arrays, safetensors, idx, csv, tables, schemas, archives, images):
+                  arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 
