@@ -20,3 +20,7 @@ foreach(case two_at_once speed crash holder_frozen damaged_note not_ours run_to_
   gradwire_script_test(NAME netem_${case} LABELS netns slow TIMEOUT 120
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/networks.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()
+gradwire_script_test(NAME netem_judgement LABELS netem slow
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/judgement.py)
+gradwire_script_test(NAME netem_real_kernel LABELS integration TIMEOUT 600
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/real_kernel.py ${PROJECT_BINARY_DIR})

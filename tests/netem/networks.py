@@ -29,6 +29,7 @@ from matrices import write_npy  # noqa: E402
 import json  # noqa: E402
 import kernel  # noqa: E402
 import network as nets  # noqa: E402
+import qdiscs  # noqa: E402
 from links import Link, profiles  # noqa: E402
 
 NET = str(ROOT / "tools/netem/net")
@@ -377,9 +378,9 @@ def profiles_parse():
     for text in texts:
         subprocess.run([LINKEMU, "--check", "--link", text], check=True)
         link = Link(text)
-        for words in [link.netem()] + ([link.netem_down()] if link.rate else []):
-            done = subprocess.run(["unshare", "-n", "tc", "qdisc", "add", "dev", "lo", "root", "netem",
-                                   *words], capture_output=True, text=True, check=False)
+        for words in qdiscs.uplink(link, False).values():
+            done = subprocess.run(["unshare", "-n", "tc", "qdisc", "add", "dev", "lo", "root",
+                                   *words.split()], capture_output=True, text=True, check=False)
             check(done.returncode == 0 or "qdisc kind is unknown" in done.stderr,
                   f"{words}\n{done.stderr}")
     check(Link(table["lossy20"][0]).loss == 0.2 and Link("delay=3ms").delay == 0.003, "numbers")

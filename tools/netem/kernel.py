@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: MIT
 """The kernel's engine: veth pairs, bridges and netem, in namespaces that a holder keeps.
 
-A node's link0 leads to a bridge of its own in the hub, and from there a second pair leads to the
-other node, or to the switch when there are more than two.  netem sits on that second pair: what a
-program sends with UDP_SEGMENT is cut into packets where it leaves link0, and netem, which would
-lose a whole train at once, never sees one.
+A node's link0 leads to a bridge of its own in the hub.  From there, one veth pair for each stage of
+its link (qdiscs.py) leads to the other node, or to the switch when there are more than two.  GSO
+batches are split where they leave link0, because netem would lose a whole batch at once.
 """
 import json
 import os
@@ -12,26 +11,40 @@ import re
 import shutil
 import subprocess
 
+import qdiscs
 from links import Failure, Link
 
 QUIET = "/proc/sys/net/ipv6/conf/all/disable_ipv6"  # whose chatter the counters would show
+TOOLS = ("ip", "tc", "ethtool")
 NO_OFFLOADS = "tso off gso off gro off tx-udp-segmentation off"
-ETHERNET = 14  # bytes of a header that the devices count and TUN has not
+
+
+def environment():
+    """tc and ethtool are in sbin, which Debian leaves out of an ordinary user's PATH."""
+    path = os.get_exec_path()
+    path += [folder.removesuffix("bin") + "sbin" for folder in path if folder.endswith("/bin")]
+    return {**os.environ, "PATH": os.pathsep.join(path)}
+
+
+def has_tool(name):
+    return bool(shutil.which(name, path=environment()["PATH"]))
 
 
 def has_netem():
-    """Whether this kernel gives us the qdisc, tried in a namespace of its own."""
-    if not shutil.which("tc"):
+    """Whether this kernel gives us netem and tbf, tried in a namespace of its own."""
+    if not has_tool("tc"):
         return False
     own = ["unshare", "-n"] if os.geteuid() == 0 else ["unshare", "-rn"]
-    tried = subprocess.run([*own, "tc", "qdisc", "add", "dev", "lo", "root", "netem", "loss", "1%"],
+    batch = ("qdisc add dev lo root handle 1: netem loss 1%\n"
+             "qdisc replace dev lo root handle 2: tbf rate 1mbit burst 100k limit 100k\n")
+    tried = subprocess.run([*own, "tc", "-batch", "-"], input=batch, text=True, env=environment(),
                            capture_output=True, check=False)
     return tried.returncode == 0
 
 
-def need_tools(names):
-    for name in names:
-        if not shutil.which(name):
+def need_tools():
+    for name in TOOLS:
+        if not has_tool(name):
             package = "ethtool" if name == "ethtool" else "iproute2"
             raise Failure(f"{name} is missing: apt-get install {package}", 3)
 
@@ -55,18 +68,16 @@ class Builder:
     def run(self, namespace):
         script = "\n".join(self.scripts[namespace])
         done = subprocess.run([*self.enter(namespace), "sh", "-exc", script], capture_output=True,
-                              text=True, check=False)
+                              text=True, env=environment(), check=False)
         if done.returncode != 0:
             command, _, said = done.stderr.rpartition("\n+ ")[2].partition("\n")
             raise Failure(f"{command}: {(said.splitlines() or ['no reason given'])[0]}", 3)
 
     def up_device(self, device, bridge, mtu):
-        self.add(self.hub, f"ethtool -K {device} {NO_OFFLOADS}")
         self.add(self.hub, f"ip link set {device} mtu {mtu} master {bridge} up")
 
     def bridge(self, name):
-        self.add(self.hub, f"ip link add {name} type bridge mcast_snooping 0")
-        self.add(self.hub, f"ip link set {name} up")
+        self.add(self.hub, f"ip link add {name} up type bridge mcast_snooping 0")
 
     def node(self, i, path, link):
         self.bridge(f"bridge{i}")
@@ -84,11 +95,22 @@ class Builder:
             "ip -batch - <<END", *(f"neighbour add 10.77.0.{j + 1} lladdr {hardware(j)} dev link0"
                                   for j in range(len(self.nodes)) if j != i), "END"]))
 
-    def impair(self, device, words):
-        self.add(self.hub, f"tc qdisc add dev {device} root netem {' '.join(words)}")
+    def impair(self, device, qdisc):
+        self.add(self.hub, f"tc qdisc add dev {device} root {qdisc}")
+
+    def uplink(self, i, link, switch_queues):
+        bridge = f"bridge{i}"
+        for stage, qdisc in qdiscs.uplink(link, switch_queues).items():
+            device = f"{stage}{i}"
+            self.add(self.hub, f"ip link add {device} mtu {link.mtu} master {bridge} up "
+                               f"type veth peer name {device}-peer")
+            self.impair(device, qdisc)
+            bridge = f"{device}-bridge"
+            self.bridge(bridge)
+            self.up_device(f"{device}-peer", bridge, link.mtu)
+        self.up_device(f"up{i}", bridge, link.mtu)
 
     def build(self):
-        need_tools(("ip", "tc", "ethtool"))
         for i, path in enumerate(self.nodes):
             self.node(i, path, self.links[i])
         switched = len(self.nodes) > 2
@@ -100,11 +122,10 @@ class Builder:
             if switched:
                 self.add(self.hub, f"ip link add up{i} type veth peer name trunk{i}")
                 self.up_device(f"trunk{i}", "switch", 65535)
-            self.up_device(f"up{i}", f"bridge{i}", link.mtu)
-            if not link.is_perfect():
-                self.impair(f"up{i}", link.netem())
+            self.uplink(i, link, switched and any(other.rate for other in self.links))
             if switched and link.rate:
-                self.impair(f"port{i}", link.netem_down())
+                self.impair(f"trunk{i}", qdiscs.queue(link))
+                self.impair(f"port{i}", qdiscs.wire(link, 0, 0))
         for namespace in self.scripts:
             self.run(namespace)
 
@@ -112,21 +133,22 @@ class Builder:
 def counters(enter, hub, count):
     """What netem and the devices have counted, in the words of our emulator."""
     def ask(*words):
-        done = subprocess.run([*enter(hub), *words], capture_output=True, text=True, check=False)
+        done = subprocess.run([*enter(hub), *words], capture_output=True, text=True,
+                              env=environment(), check=False)
         if done.returncode != 0:
             raise Failure(f"{' '.join(words)}: {done.stderr.strip()}")
         return json.loads(done.stdout or "[]")
 
-    queues = {q["dev"]: q for q in ask("tc", "-s", "-j", "qdisc", "show") if q["kind"] == "netem"}
+    drops = {q["dev"]: q["drops"] for q in ask("tc", "-s", "-j", "qdisc", "show") if q.get("root")}
     devices = {d["ifname"]: d["stats64"] for d in ask("ip", "-s", "-j", "link", "show")}
     table = []
     for i in range(count):
         put, sent = devices[f"port{i}"]["rx"], devices[f"up{i}"]["tx"]
-        up, down = queues.get(f"up{i}", {}), queues.get(f"port{i}", {})
-        dropped = up.get("drops", 0)
-        table.append({"put": put["packets"], "delivered": sent["packets"], "lost": dropped,
-                      "bytes": put["bytes"] - ETHERNET * put["packets"],
-                      "switch_dropped": down.get("drops", 0)})
+        overflow = sum(drops.get(f"{stage}{i}", 0) for stage in ("queue", "wire", "faults"))
+        table.append({"put": put["packets"], "delivered": sent["packets"],
+                      "lost": drops.get(f"loss{i}", 0), "queue_dropped": overflow,
+                      "bytes": put["bytes"] - qdiscs.ETHERNET * put["packets"],
+                      "switch_dropped": drops.get(f"trunk{i}", 0)})
     return table
 
 

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: MIT
-"""Links as text: the profiles, and the words of the kernel's netem for the same thing.
+"""Links as text: the profiles, and their settings as numbers.
 
 The text is that of rdt/link.h ("loss=5%,delay=2ms,...").  Whether it makes sense is for rdt's own
 parser to say, which every text passes before anything is built.
 """
-import math
 import pathlib
 
 TABLE = pathlib.Path(__file__).with_name("profiles")
@@ -75,6 +74,7 @@ class Link:
         self.loss, self.reorder, self.duplicate, self.corrupt = (
             share(keys.get(key, "0").partition(":")[0]) for key in ("loss", "reorder", "duplicate", "corrupt"))
         self.delay, self.jitter = (number(keys.get(key, "0s"), TIMES) for key in ("delay", "jitter"))
+        self.reorder_delay = number(keys.get("reorder", "").partition(":")[2] or "1ms", TIMES)
         self.rate = number(keys.get("rate", "0bit"), RATES)
         self.mtu = int(keys.get("mtu", MTU_DEFAULT))
         self.queue = number(keys["queue"], SIZES) if "queue" in keys else max(65536, self.rate / 80)
@@ -90,40 +90,12 @@ class Link:
         return not (self.loss or self.reorder or self.duplicate or self.corrupt or self.delay or
                     self.jitter or self.rate)
 
-    def limit(self):
-        """Packets that netem may hold: those that wait for the rate and those under way."""
-        if not self.rate:
-            return 100000
-        return math.ceil((self.queue + self.rate * (self.delay + self.jitter) / 8) / self.mtu) + 1
+    def transitions(self):
+        """The probabilities of a loss after a delivery, and of a delivery after a loss."""
+        if self.burst <= 1 or self.loss >= 1:
+            return self.loss, 1 - self.loss
+        return min(1, self.loss / self.burst / (1 - self.loss)), 1 / self.burst
 
-    def netem(self):
-        """The arguments of `tc qdisc add ... netem`.
-
-        netem's jitter lies on both sides of the delay, ours on top of it.  A packet that it
-        reorders overtakes the others, where ours falls back.
-        """
-        if self.ecn:
-            raise Failure("ecn=: the kernel's netem cannot mark packets by queue length; use "
-                          "--engine ours", 3)
-        words = ["limit", str(self.limit())]
-        if self.delay or self.jitter or self.reorder:
-            middle = (self.delay + self.jitter / 2) * 1e6
-            words += ["delay", f"{max(middle, 1):.0f}us"]
-            if self.jitter:
-                words += [f"{self.jitter / 2 * 1e6:.0f}us"]
-        if self.loss and self.burst > 1 and self.loss < 1:
-            leave = 1 / self.burst
-            enter = self.loss * leave / (1 - self.loss)
-            words += ["loss", "gemodel", f"{enter * 100:.6g}%", f"{leave * 100:.6g}%"]
-        elif self.loss:
-            words += ["loss", f"{self.loss * 100:.6g}%"]
-        for key in ("duplicate", "corrupt", "reorder"):
-            if getattr(self, key):
-                words += [key, f"{getattr(self, key) * 100:.6g}%"]
-        if self.rate:
-            words += ["rate", f"{self.rate:.0f}bit"]
-        return words
-
-    def netem_down(self):
-        """The receiver's end of a switch: its rate and its queue alone."""
-        return ["limit", str(math.ceil(self.queue / self.mtu) + 1), "rate", f"{self.rate:.0f}bit"]
+    def serialization(self, size):
+        """Seconds that an IP packet of this size occupies the link."""
+        return size * 8 / self.rate if self.rate else 0

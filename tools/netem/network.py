@@ -275,9 +275,11 @@ def choose(engine, links):
         return engine
     netem = kernel.has_netem()
     if engine == "auto":
-        return "kernel" if netem and not any(link.ecn for link in links) else "ours"
+        usable = netem and all(map(kernel.has_tool, kernel.TOOLS))
+        return "kernel" if usable and not any(link.ecn for link in links) else "ours"
+    kernel.need_tools()
     if not netem and not all(link.is_perfect() for link in links):
-        raise Failure("this kernel has no netem (sch_netem); use --engine ours", 3)
+        raise Failure("this kernel has no netem (sch_netem, sch_tbf); use --engine ours", 3)
     return "kernel"
 
 

@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: MIT
 """Measures a link from outside: datagrams with a number and a time, and what became of them.
 
-    probe.py receive PORT SECONDS        prints one JSON object when nothing came for SECONDS
+    probe.py receive PORT SECONDS        prints the arrivals as JSON, once standard input has ended
+                                         and nothing has come for SECONDS
     probe.py send ADDRESS PORT COUNT BYTES PER_SECOND
     probe.py flood ADDRESS PORT SECONDS  trains of full packets, as fast as they go
 """
 import json
+import os
+import select
 import socket
 import struct
 import sys
@@ -16,6 +19,7 @@ UDP_SEGMENT = 103
 RECEIVE_BUFFER_FORCED = 33
 FULL = 1400
 TRAIN = 40
+CATCH_UP = 0.002  # seconds; a longer burst after a stall could overflow the link's queue
 
 
 def open_socket():
@@ -28,35 +32,39 @@ def open_socket():
 
 
 def receive(port, seconds):
-    numbers, delays = [], []
+    arrivals, sender_done = [], False
     with open_socket() as door:
         door.bind(("", port))
+        door.settimeout(seconds)
         print("ready", flush=True)
         while True:
             try:
-                datagram = door.recv(65536)
+                datagram = door.recv(2 * HEAD.size)
             except TimeoutError:
-                break
+                if sender_done:
+                    break
+                sender_done = bool(select.select([sys.stdin], [], [], 0)[0])
+                continue
             now = time.clock_gettime(time.CLOCK_MONOTONIC)
-            door.settimeout(seconds)
-            number, sent = HEAD.unpack_from(datagram)
-            numbers.append(number)
-            delays.append(now - sent)
-    print(json.dumps({"numbers": numbers, "delays": delays}))
+            if datagram[:HEAD.size] == datagram[HEAD.size:]:  # sent twice, to detect corruption
+                number, sent = HEAD.unpack_from(datagram)
+                arrivals.append((number, sent, now - sent))
+    print(json.dumps(arrivals))
 
 
 def send(address, port, count, size, per_second):
-    filler = bytes(size - HEAD.size)
+    # veth has one queue for each CPU, so a sender that migrates can reorder its own packets.
+    os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
+    filler = bytes(size - 2 * HEAD.size)
     with open_socket() as door:
-        door.connect((address, port))
-        begun = time.clock_gettime(time.CLOCK_MONOTONIC)
+        due = time.clock_gettime(time.CLOCK_MONOTONIC)
         for number in range(count):
             now = time.clock_gettime(time.CLOCK_MONOTONIC)
-            early = begun + number / per_second - now
-            if early > 0.001:
-                time.sleep(early)
+            if due - now > 0.001:
+                time.sleep(due - now)
                 now = time.clock_gettime(time.CLOCK_MONOTONIC)
-            door.send(HEAD.pack(number, now) + filler)
+            door.sendto(2 * HEAD.pack(number, now) + filler, (address, port))
+            due = max(due, now - CATCH_UP) + 1 / per_second
 
 
 def flood(address, port, seconds):
