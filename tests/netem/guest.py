@@ -72,7 +72,7 @@ def switch_queue():
 
 
 def training():
-    with Place(train=256, test=16) as place:
+    with Place(train=512, test=16) as place:
         place.train("alone", "--standalone", 0)
         subprocess.run(
             [NETEM / "net", "run", "--engine=kernel", "--nodes=3", "--link=loss=10%,delay=1ms",

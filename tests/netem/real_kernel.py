@@ -90,13 +90,14 @@ def main():
         work = Path(name)
         fill_root(work / "root", build, kernel, sys.argv[2:])
         output("sh", "-c", "find . | busybox cpio -o -H newc >../initramfs", cwd=work / "root")
+        # norandmaps lets qemu reuse translated code from one process to the next.
         console = output(
             "qemu-system-x86_64", "-nodefaults", "-display", "none", "-nic", "none", "-no-reboot",
             "-m", "512", "-accel", "tcg", "-icount", "shift=0,sleep=off", "-rtc", "clock=vm",
             "-cpu", "qemu64,+rdrand", "-serial", "stdio", "-kernel", kernel / "vmlinuz",
             "-initrd", work / "initramfs", "-append",
             "console=ttyS0 quiet panic=-1 mitigations=off cryptomgr.notests init_on_alloc=0 "
-            "tsc=reliable no_timer_check", stdin=subprocess.DEVNULL, timeout=540)
+            "norandmaps tsc=reliable no_timer_check", stdin=subprocess.DEVNULL, timeout=540)
     print(console)
     return 0 if "guest exit status 0" in console else 1
 
