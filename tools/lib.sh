@@ -43,13 +43,48 @@ is_installed() {
     [ "$(dpkg-query -W -f='${db:Status-Status}' "$1" 2>/dev/null)" = installed ]
 }
 
+# look_for KIND NAME: prints found, missing, or unknown when there is no means to check.
+look_for() {
+    local status=0
+    case $1 in
+    program) command -v "$2" ;;
+    library) pkg-config --exists "$2" ;;
+    header) "${CC:-cc}" -E - <<<"#include <$2>" ;;
+    folder) [ -d "$2" ] ;;
+    *) status=127 ;;
+    esac >/dev/null 2>&1 || status=$?
+    case $status in
+    0) echo found ;;
+    127) echo unknown ;;
+    *) echo missing ;;
+    esac
+}
+
+# name_missing GROUP...: lists what a system without apt lacks, and stops if the build needs it.
+name_missing() {
+    local group package kind name unknown=() can_build=true
+    while read -r group package kind name; do
+        [[ " $* " == *" $group "* ]] || continue
+        case $(look_for "$kind" "$name") in
+        unknown) unknown+=("$package") ;;
+        missing)
+            printf 'missing: %s %s (Debian: %s)\n' "$kind" "$name" "$package" >&2
+            [ "$group" != build ] || can_build=false
+            ;;
+        esac
+    done <tools/packages
+    [ ${#unknown[@]} -eq 0 ] || say "cannot check for the equivalents of Debian's ${unknown[*]}"
+    $can_build || die "apt is not available: install the above with your package manager, \
+including the libraries' development files, and run this again"
+}
+
 # need GROUP...: installs what is missing of these groups.  Asks the network for nothing
 # when nothing is missing, so an offline machine that is set up stays usable.
 need() {
     local name as_root=()
     local missing=()
-    if ! command -v dpkg-query >/dev/null; then
-        say "not a Debian system: install the equivalents of: $(packages "$@" | xargs)"
+    if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
+        name_missing "$@"
         return 0
     fi
     for name in $(packages "$@"); do
