@@ -16,6 +16,10 @@ foreach(part rdt nn cluster train node coordinator tools)
   add_subdirectory(${part})
 endforeach()
 
+if(PROJECT_IS_TOP_LEVEL AND NOT SKBUILD)
+  add_subdirectory(packaging)
+endif()
+
 if(GRADWIRE_TESTS)
   enable_testing()
   include(tests)

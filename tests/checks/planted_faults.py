@@ -158,7 +158,7 @@ def configuration(root):
 
 def linters(root):
     """In an almost empty tree, so that they have little to read."""
-    for part in (*PARTS, ".ci"):
+    for part in (*PARTS, ".ci", "packaging"):
         (root / part).mkdir(parents=True)
     for file in ("tools/check", "tools/lib.sh", ".clang-format", "ruff.toml", "mypy.ini"):
         shutil.copy(SOURCE / file, root / file)

@@ -29,7 +29,10 @@ import time
 import kernel
 from links import Failure, Link
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+HERE = pathlib.Path(__file__).resolve().parent
+ROOT = HERE.parent.parent
+INSTALLED = (HERE / "linkemu").exists()
+NET = "gradwire-net" if INSTALLED else "tools/netem/net"
 NODES_MAX = 64
 SUFFIX = ".net"  # of what is ours in the directory
 PATIENCE = 3.0  # seconds between asking a program to end and ending it
@@ -57,12 +60,18 @@ def build_directory():
     return pathlib.Path(os.environ.get("GRADWIRE_BUILD") or ROOT / "build").resolve()
 
 
-def emulator():
-    path = build_directory() / "bin-tools" / "linkemu"
+def program(name, folder="bin"):
+    """One of our programs: installed beside this file, or in that folder of the build."""
+    path = HERE / name if INSTALLED else build_directory() / folder / name
     if not path.exists():
-        raise Failure(f"{path} is missing: cmake --preset release && cmake --build --preset release "
-                      "(or set GRADWIRE_BUILD)", 3)
+        raise Failure(f"{path} is missing: " + ("reinstall Gradwire" if INSTALLED else
+                      "cmake --preset release && cmake --build --preset release "
+                      "(or set GRADWIRE_BUILD)"), 3)
     return str(path)
+
+
+def emulator():
+    return program("linkemu", "bin-tools")
 
 
 # ---------- processes that may be somebody else's by now ----------
@@ -158,9 +167,9 @@ class Network:
     def need(self):
         if not self.load():
             if self.is_damaged:
-                raise Failure(f"{self.damage()}; run tools/netem/net down {self.name}")
+                raise Failure(f"{self.damage()}; run {NET} down {self.name}")
             if self.state:
-                raise Failure(f"{self.died()}; run tools/netem/net down {self.name}", 2)
+                raise Failure(f"{self.died()}; run {NET} down {self.name}", 2)
             up = " ".join(network.name for network in networks() if network.load())
             raise Failure(f"no network '{self.name}' is up{' (available: ' + up + ')' if up else ''}", 2)
         return self
@@ -318,7 +327,7 @@ def up(name, count, texts, engine="auto", stay=True, batching=True):
     with locked():
         sweep()
         if network.path.exists():
-            raise Failure(f"'{name}' is already up; run tools/netem/net down {name}", 3)
+            raise Failure(f"'{name}' is already up; run {NET} down {name}", 3)
         network.path.mkdir(mode=0o700)
         holder = None
         try:

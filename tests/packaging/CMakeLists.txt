@@ -1,0 +1,7 @@
+# SPDX-License-Identifier: MIT
+gradwire_script_test(NAME packaging_help LABELS checks
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/from_help.py)
+gradwire_script_test(NAME packaging_without_apt LABELS checks
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/without_apt.py)
+gradwire_script_test(NAME packaging_debian LABELS integration TIMEOUT 600
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/debian_root.py)
