@@ -5,7 +5,7 @@
 add_library(coordinator_core STATIC
   membership/members.c membership/patience.c
   job/lifecycle.c job/planner.c job/tasks.c
-  train/best.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c
+  train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c
   train/service.c train/snapshot.c train/watchdog.c
   matmul/product.c matmul/product_check.c)
 target_link_libraries(coordinator_core PUBLIC cluster nn PRIVATE gradwire_options m)

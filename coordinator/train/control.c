@@ -1,0 +1,335 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * DESIGN: the coordinator does one thing at a time.  It sends requests, and when all are answered
+ * `decide` derives the next action from the journal and from what each node holds.  Any failure
+ * leads to the same recovery: halt all nodes, learn their states, and decide again.
+ */
+#include <coordinator/train/control.h>
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+
+/* Longer than a node takes to notice a lost coordinator and reconnect. */
+static const uint64_t return_max_ns = 20000000000;
+
+static void begin(struct coord *coord, enum activity activity)
+{
+    coord->activity = activity;
+    watchdog_reset(&coord->watchdog, coord->life.members.now);
+}
+
+void control_interrupt(struct coord *coord, enum exit_code code, const char *text)
+{
+    if (coord->end_code != EXIT_DONE && code != EXIT_NUMERIC)
+        return;
+    coord->end_code = code;
+    text_format(coord->end_text, sizeof coord->end_text, "%s", text);
+    /* A stop request lets the step in progress finish. */
+    coord->must_halt |= coord->activity == ACTIVITY_EVALUATE ||
+                        (coord->activity == ACTIVITY_RUN && code != EXIT_STOPPED);
+}
+
+static void fetch(struct coord *coord, enum activity activity, size_t first, size_t count)
+{
+    if (snapshot_fetch(&coord->snapshot, &coord->roster, &coord->journal.position, first, count))
+        begin(coord, activity);
+    else
+        lifecycle_finish(&coord->life, EXIT_OTHER,
+                         "not enough memory for a copy of the training state");
+}
+
+/* false: it is being fetched, or will be once the checkpoint in progress is written. */
+static bool has_snapshot(struct coord *coord)
+{
+    if (coord->snapshot.position.step == coord->journal.position.step)
+        return true;
+    if (!coord->life.computing)
+        fetch(coord, ACTIVITY_SNAPSHOT, 0, coord->snapshot.floats);
+    return false;
+}
+
+/* Where the best weights are in the state: they move to its last vector with the next step. */
+static size_t best_offset(const struct coord *coord)
+{
+    const struct position *at = &coord->journal.position;
+
+    return at->scores.best.step == 0 || at->scores.best.step == at->step
+               ? 0
+               : coord->snapshot.floats - coord->parameters;
+}
+
+static size_t result_offset(const struct coord *coord)
+{
+    return coord->end_code == EXIT_DONE ? best_offset(coord) : 0;
+}
+
+/* true: the checkpoint of this step is written or being written. */
+static bool has_checkpoint(struct coord *coord)
+{
+    const struct position *at = &coord->journal.position;
+    const float *state = coord->snapshot.state;
+
+    if (!coord->config.save || coord->saved_step == at->step)
+        return true;
+    if (!has_snapshot(coord) || coord->life.computing)
+        return false;
+    coord->saved_step = at->step;
+    coord->save =
+        (struct save){.step = at->step,
+                      .evaluated = at->step > 0 && at->scores.last.step == at->step,
+                      .weights = state,
+                      .optimizer = state + coord->parameters,
+                      .best = best_state_of(&at->scores),
+                      .best_weights = at->scores.best.step > 0 ? state + best_offset(coord) : NULL};
+    lifecycle_record(&coord->life,
+                     (struct record){.kind = RECORD_SAVE, .step = at->step, .scores = at->scores});
+    lifecycle_compute(&coord->life, &coord->save);
+    return true;
+}
+
+static void finish(struct coord *coord, const float *state)
+{
+    const bool is_early = coord->journal.position.step < schedule_steps(&coord->config.schedule);
+
+    coord->result = state + result_offset(coord);
+    lifecycle_finish(&coord->life, coord->end_code,
+                     coord->end_code != EXIT_DONE ? coord->end_text
+                     : is_early                   ? "stopped early"
+                                                  : "done");
+}
+
+static void wind_down(struct coord *coord)
+{
+    const bool resumable = coord->end_code == EXIT_STOPPED || coord->end_code == EXIT_NODES;
+
+    if ((resumable && !has_checkpoint(coord)) || coord->life.computing)
+        return;
+    if (coord->snapshot.position.step == coord->journal.position.step)
+        finish(coord, coord->snapshot.state);
+    else
+        fetch(coord, ACTIVITY_RESULT, result_offset(coord), coord->parameters);
+}
+
+/* Rings of different sizes can reach equal weights with different optimizer states, which the hash
+ * does not show.  So when one rank's state has another origin, all ranks get the same copy. */
+static bool is_mixed_ring(const struct coord *coord)
+{
+    for (uint32_t rank = 0; coord->config.reduce == REDUCE_RING && rank < coord->group.plan.size;
+         rank++) {
+        const struct roster_node *node = group_rank(&coord->group, rank);
+
+        if (node->lineage == 0 || node->lineage != coord->lineage ||
+            !roster_holds(node, &coord->journal.position))
+            return true;
+    }
+    return false;
+}
+
+/* true: the group is formed, and all its ranks hold the state. */
+static bool has_group(struct coord *coord)
+{
+    const struct position *at = &coord->journal.position;
+    const enum group_state state = group_update(&coord->group, at->step);
+    const bool is_mixed = state == GROUP_READY && is_mixed_ring(coord);
+
+    coord->lineage += is_mixed;
+    for (uint32_t rank = 0; state == GROUP_READY && rank < coord->group.plan.size; rank++) {
+        struct roster_node *node = group_rank(&coord->group, rank);
+
+        if (!roster_holds(node, at) || (is_mixed && at->step > 0)) {
+            if (!has_snapshot(coord))
+                return false;
+            snapshot_send(&coord->snapshot, &coord->roster, node);
+        }
+        node->lineage = coord->lineage;
+    }
+    if (coord->roster.awaited > 0)
+        begin(coord, ACTIVITY_PREPARE);
+    return state == GROUP_READY && coord->roster.awaited == 0;
+}
+
+static uint64_t up_to_multiple(uint64_t step, uint64_t count, uint64_t of)
+{
+    return of > 0 && of - step % of < count ? of - step % of : count;
+}
+
+static void run_steps(struct coord *coord)
+{
+    const struct coord_config *config = &coord->config;
+    const struct position *at = &coord->journal.position;
+    uint64_t count = up_to_multiple(at->step, group_run_steps(&coord->group), config->save_every);
+
+    count = up_to_multiple(at->step, count,
+                           config->test ? schedule_epoch_steps(&config->schedule)
+                                        : schedule_steps(&config->schedule));
+    coord->run_from = at->step;
+    coord->run_until = at->step + count;
+    coord->run_started_ns = coord->life.members.now;
+    for (uint32_t rank = 0; rank < coord->group.plan.size; rank++)
+        roster_ask_at(&coord->roster, group_rank(&coord->group, rank),
+                      (struct message){.kind = MSG_RUN, .count = (uint32_t)count}, at);
+    group_retry_standby(&coord->group, at->step, coord->snapshot.cost_ns);
+    begin(coord, ACTIVITY_RUN);
+}
+
+static void evaluate(struct coord *coord)
+{
+    const struct position *at = &coord->journal.position;
+    const bool is_first =
+        at->scores.last.step == 0 && at->step < schedule_steps(&coord->config.schedule);
+
+    /* From here on, a run that loses all its nodes ends with evaluated weights. */
+    if (is_first && !coord->config.lifecycle.in_process && !has_snapshot(coord))
+        return;
+    if (roster_holders(&coord->roster, at) == 0 && !has_group(coord))
+        return;
+    if (evaluation_start(&coord->evaluation, at))
+        begin(coord, ACTIVITY_EVALUATE);
+    else
+        lifecycle_finish(&coord->life, EXIT_OTHER, "not enough memory for the evaluation");
+}
+
+/* A node that holds the newest state may be about to return.  Waiting for it is worth as long as
+ * repeating the steps would take. */
+static bool awaits_holder(struct coord *coord)
+{
+    const struct snapshot *snapshot = &coord->snapshot;
+    const uint64_t now = coord->life.members.now, clock_ns = coord->journal.clock_ns;
+    uint64_t lost_ns = snapshot->position.step == coord->config.step ? coord->config.logged_ns : 0;
+
+    if (coord->end_code != EXIT_DONE ||
+        !journal_is_lost(&coord->journal, &coord->roster, &snapshot->position)) {
+        coord->rewind_ns = 0;
+        return false;
+    }
+    if (coord->rewind_ns == 0) {
+        lost_ns += clock_ns > snapshot->taken_ns ? clock_ns - snapshot->taken_ns : 0;
+        coord->rewind_ns = now + (lost_ns < return_max_ns ? lost_ns : return_max_ns);
+        actions_event(coord->life.members.out,
+                      "state-missing step=%" PRIu64
+                      " reason=\"waiting %.1f s for a node that holds it\"",
+                      coord->journal.position.step, (double)(coord->rewind_ns - now) / 1e9);
+    }
+    return now < coord->rewind_ns;
+}
+
+/* Lets the nodes go that were told to stop, once the state is safe without them. */
+static void release_leaving(struct coord *coord)
+{
+    bool is_safe = false;
+
+    for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
+        is_safe |= !node->leaving && roster_holds(node, &coord->journal.position);
+    if (!is_safe && !has_snapshot(coord))
+        return;
+    for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
+        if (node->leaving)
+            member_drop(&coord->life.members, node->member, MEMBER_LEFT);
+    coord->any_leaving = false;
+}
+
+static void decide(struct coord *coord)
+{
+    const struct coord_config *config = &coord->config;
+    const struct position *at = &coord->journal.position;
+    const uint64_t steps = schedule_steps(&config->schedule);
+    struct roster_node *ahead =
+        journal_reconcile(&coord->journal, &coord->roster, &coord->snapshot.position);
+    const bool wants_checkpoint = config->save_every > 0 && at->step % config->save_every == 0 &&
+                                  at->step > 0 && at->step < steps;
+    const bool wants_evaluation = config->test &&
+                                  at->step % schedule_epoch_steps(&config->schedule) == 0 &&
+                                  at->scores.last.step != at->step;
+    const bool wants_snapshot = !config->lifecycle.in_process && !coord->life.computing &&
+                                snapshot_is_due(&coord->snapshot, coord->life.members.now);
+    const bool is_done =
+        !wants_evaluation && (at->step == steps || best_is_over(&config->stop, &at->scores));
+
+    if (ahead) {
+        coord->run_until = steps;
+        roster_ask(&coord->roster, ahead, (struct message){.kind = MSG_HISTORY, .step = at->step});
+        begin(coord, ACTIVITY_PREPARE);
+    } else if (coord->any_leaving) {
+        release_leaving(coord);
+    } else if (coord->end_code != EXIT_DONE || is_done) {
+        wind_down(coord);
+    } else if (wants_checkpoint && !has_checkpoint(coord)) {
+        return;
+    } else if (wants_evaluation) {
+        evaluate(coord);
+    } else if ((!wants_snapshot || has_snapshot(coord)) && has_group(coord)) {
+        run_steps(coord);
+    }
+}
+
+static void on_run_done(struct coord *coord)
+{
+    const struct roster_node *first = group_rank(&coord->group, 0);
+    char text[ACTION_TEXT_MAX];
+
+    for (uint32_t rank = 0; first && rank < coord->group.plan.size; rank++) {
+        const struct roster_node *node = group_rank(&coord->group, rank);
+
+        if (!node ||
+            (roster_holds(node, &coord->journal.position) && node->status.step == coord->run_until))
+            continue;
+        if (rank == 0 || node->status.step != coord->run_until) {
+            member_drop(&coord->life.members, node->member, MEMBER_PROTOCOL);
+            return;
+        }
+        text_format(text, sizeof text,
+                    "step %" PRIu64
+                    ": nodes %s and %s computed different weights; one of the machines is faulty",
+                    coord->run_until - 1, first->member->name, node->member->name);
+        control_interrupt(coord, EXIT_NUMERIC, text);
+    }
+    group_on_run_done(&coord->group, (double)(coord->life.members.now - coord->run_started_ns) /
+                                         (double)(coord->run_until - coord->run_from));
+}
+
+/* All requests of the activity have been answered. */
+static void conclude(struct coord *coord)
+{
+    const enum activity activity = coord->activity;
+    struct position *at = &coord->journal.position;
+
+    coord->activity = ACTIVITY_NONE;
+    if (activity == ACTIVITY_RUN) {
+        on_run_done(coord);
+    } else if (activity == ACTIVITY_EVALUATE) {
+        best_judge(&coord->config.stop, &at->scores, evaluation_finish(&coord->evaluation),
+                   coord->evaluation.samples);
+        journal_evaluated(&coord->journal, coord->evaluation.samples);
+        if (coord->snapshot.position.step == at->step)
+            coord->snapshot.position = *at;
+    } else if (activity == ACTIVITY_SNAPSHOT && coord->snapshot.missing == 0) {
+        snapshot_commit(&coord->snapshot, at, coord->life.members.now);
+    } else if (activity == ACTIVITY_RESULT && coord->snapshot.missing == 0) {
+        finish(coord, coord->snapshot.incoming);
+    }
+}
+
+void control_advance(void *job)
+{
+    struct coord *coord = job;
+    const struct tasks *tasks = &coord->evaluation.tasks;
+
+    if (coord->must_halt) {
+        coord->must_halt = false;
+        for (struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
+            if (!node->background)
+                roster_halt(&coord->roster, node, coord->journal.position.step);
+        begin(coord, ACTIVITY_HALT);
+    }
+    if (coord->roster.awaited > 0 ||
+        (coord->activity == ACTIVITY_EVALUATE && tasks->done < tasks->count))
+        return;
+    conclude(coord);
+    if (coord->life.phase == LIFECYCLE_END)
+        return;
+    if ((coord->life.phase == LIFECYCLE_RUN || coord->end_code != EXIT_DONE ||
+         coord->any_leaving) &&
+        !awaits_holder(coord))
+        decide(coord);
+}
