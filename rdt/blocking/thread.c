@@ -162,6 +162,8 @@ static void *run(void *arg)
         if (iterate(t, now_ns, until_ns < t->stop_ns ? until_ns : t->stop_ns))
             t->failure = errno;
     }
+    if (t->failure && t->config.on_failure)
+        t->config.on_failure(t->config.ctx, t->failure);
     rdt_thread_notify(t);
     rdt_thread_unlock(t);
 

@@ -17,7 +17,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <poll.h>
-#include <rdt/uring.h>
+#include <rdt/link.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -47,6 +47,7 @@ struct rdt_uring {
     struct sender sender;
     struct receiver receiver;
     struct coalesce coalesce;
+    struct rdt_link *link; /* NULL: not impaired */
     enum rdt_uring_backend backend;
     int refused; /* errno that io_uring was refused with */
     bool spin;
@@ -152,6 +153,7 @@ int rdt_uring_open(struct rdt_uring **out, const struct rdt_uring_config *config
 {
     struct rdt_uring_config own = {.size = 0};
     enum refusal what = REFUSAL_MEMORY;
+    struct rdt_link_config link;
     struct rdt_uring *u;
     int err = RDT_ENOMEM;
     int saved;
@@ -160,14 +162,16 @@ int rdt_uring_open(struct rdt_uring **out, const struct rdt_uring_config *config
     assert(config);
     if (!sized_read(&own, sizeof own, config))
         return sized_reject("rdt_uring_config", own.why, own.why_cap);
-    if (!is_valid(&own))
+    if (!is_valid(&own) || (own.impair && rdt_link_parse(&link, own.impair, own.why, own.why_cap)))
         return RDT_EINVAL;
     u = calloc(1, sizeof *u);
     if (u) {
         u->spin = own.spin;
         u->socket.fd = -1;
         u->wake_fd = -1;
-        err = open_parts(u, &own, &what);
+        err = own.impair ? rdt_link_open(&u->link, &link, 0) : 0;
+        if (!err)
+            err = open_parts(u, &own, &what);
     }
     if (err == 0) {
         *out = u;
@@ -204,6 +208,8 @@ void rdt_uring_free(struct rdt_uring *u)
         close(u->wake_fd);
     receiver_close(&u->receiver);
     sender_close(&u->sender);
+    if (u->link)
+        rdt_link_free(u->link);
     free(u);
 }
 
@@ -309,7 +315,7 @@ bool rdt_uring_next_narrow(struct rdt_uring *u, struct rdt_addr *peer, uint32_t 
     return true;
 }
 
-bool rdt_uring_next_arrival(struct rdt_uring *u, struct rdt_arrival *out)
+static bool next_from_socket(struct rdt_uring *u, struct rdt_arrival *out)
 {
     while (!receiver_next_datagram(&u->receiver, out)) {
         receiver_release(&u->receiver);
@@ -319,6 +325,26 @@ bool rdt_uring_next_arrival(struct rdt_uring *u, struct rdt_arrival *out)
     u->taken += out->len;
     coalesce_on_datagram(&u->coalesce, out->len);
     return true;
+}
+
+bool rdt_uring_next_arrival(struct rdt_uring *u, struct rdt_arrival *out)
+{
+    uint64_t now;
+
+    if (!u->link)
+        return next_from_socket(u, out);
+    now = rdt_uring_now(u);
+    while (next_from_socket(u, out))
+        rdt_link_put(u->link, out, now);
+    return rdt_link_next(u->link, now, out);
+}
+
+/* The earlier of until_ns and the time at which the simulated link delivers. */
+static uint64_t until_link(const struct rdt_uring *u, uint64_t until_ns)
+{
+    const uint64_t due_ns = u->link ? rdt_link_deadline(u->link) : RDT_FOREVER;
+
+    return due_ns < until_ns ? due_ns : until_ns;
 }
 
 /* ---------- wait ---------- */
@@ -432,6 +458,7 @@ int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns)
     uint64_t now;
     int err = 0;
 
+    until_ns = until_link(u, until_ns);
     receiver_release(&u->receiver);
     if (u->receiver.paused)
         until_ns = end_of_pause(u, until_ns);
@@ -571,7 +598,7 @@ int rdt_uring_turn(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t until_
 
 bool rdt_uring_is_due(const struct rdt_uring *u, uint64_t now_ns)
 {
-    return u->is_due || now_ns >= u->due_ns || !receiver_is_empty(&u->receiver) ||
+    return u->is_due || now_ns >= until_link(u, u->due_ns) || !receiver_is_empty(&u->receiver) ||
            !u->receiver.armed || port_has_work(u->port);
 }
 
@@ -605,7 +632,7 @@ int rdt_uring_fd(const struct rdt_uring *u)
 int rdt_uring_timeout_ms(struct rdt_uring *u, const struct rdt_endpoint *ep)
 {
     const uint64_t now = rdt_uring_now(u);
-    const uint64_t deadline = rdt_deadline(ep);
+    const uint64_t deadline = until_link(u, rdt_deadline(ep));
     uint64_t ms;
 
     if (u->is_due || now >= deadline || rdt_has_events(ep) || !receiver_is_empty(&u->receiver) ||

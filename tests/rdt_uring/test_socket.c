@@ -10,6 +10,7 @@
 
 enum { LARGEST = 700001, MESSAGES = 120, BRIEF_NS = 20000000 };
 
+static const char *impair;
 static char why[256];
 static char address[RDT_ADDR_TEXT_MAX];
 static struct rdt_config endpoint;
@@ -31,7 +32,8 @@ static void start(uint64_t buffer_bytes, uint64_t message_max)
                                    .dead_ns = RDT_FOREVER,
                                    .connections_max = 4,
                                    .pool_bytes = 1 << 20};
-    driver = (struct rdt_uring_config){.size = sizeof driver, .backend = wanted_backend()};
+    driver = (struct rdt_uring_config){
+        .size = sizeof driver, .backend = wanted_backend(), .impair = impair};
     config = (struct rdt_socket_config){.size = sizeof config,
                                         .why = why,
                                         .why_cap = sizeof why,
@@ -94,10 +96,11 @@ static void *send_all(void *result)
 
 START_TEST(socket__messages_of_every_size_arrive_in_order)
 {
-    static const uint64_t buffers[] = {0, 1, 200000};
+    static const uint64_t buffers[] = {0, 1, 200000, 1};
     pthread_t sender;
     int result;
 
+    impair = _i == 3 ? "reorder=10%,duplicate=5%" : NULL;
     start(buffers[_i], 0);
     ck_assert_int_eq(pthread_create(&sender, NULL, send_all, &result), 0);
     for (int i = 0; i < MESSAGES; i++)
@@ -226,7 +229,7 @@ int main(void)
     const bool can_run = backend_is_possible();
     int failed;
 
-    tcase_add_loop_test(tcase, socket__messages_of_every_size_arrive_in_order, 0, 3);
+    tcase_add_loop_test(tcase, socket__messages_of_every_size_arrive_in_order, 0, 4);
     tcase_add_loop_test(tcase, socket__a_receiver_that_does_not_read_stops_the_sender, 0, 2);
     tcase_add_test(tcase, socket__a_message_outlives_a_short_buffer_and_the_connection);
     tcase_add_loop_test(tcase, socket__a_message_above_the_limit_ends_the_connection, 0, 2);

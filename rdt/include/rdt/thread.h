@@ -39,6 +39,8 @@ struct rdt_thread_config {
     uint64_t spin_ns; /* poll this long after a datagram or a wake before sleeping again */
     char *why;        /* NULL, or a buffer for a one-line error message */
     size_t why_cap;
+    /* NULL, or called like `step`, once, with the errno of a socket failure that ended the loop. */
+    void (*on_failure)(void *ctx, int error);
 };
 
 /* *out is set before the first `step`.  RDT_EINVAL, RDT_ENOMEM, RDT_ESYS. */

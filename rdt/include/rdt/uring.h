@@ -44,7 +44,8 @@ struct rdt_uring_config {
                   the system would help */
     size_t why_cap;
     enum rdt_uring_backend backend;
-    bool reuse_port; /* share `bind` with other drivers, see below */
+    bool reuse_port;    /* share `bind` with other drivers, see below */
+    const char *impair; /* NULL, or a simulated link for received datagrams: see rdt_link_parse */
 };
 
 /*
