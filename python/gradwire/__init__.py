@@ -1,12 +1,24 @@
 # SPDX-License-Identifier: MIT
 """Train neural networks and run collectives across ordinary machines."""
+from . import layers, rdt
+from ._communicator import Request
 from .errors import Error, InputError, MismatchError, NumericError, PeerError, Timeout
+from .group import Group
+from .model import Model
+from .run import Nodes, Run
 
 __all__ = [
     "Error",
+    "Group",
     "InputError",
     "MismatchError",
+    "Model",
+    "Nodes",
     "NumericError",
     "PeerError",
+    "Request",
+    "Run",
     "Timeout",
+    "layers",
+    "rdt",
 ]

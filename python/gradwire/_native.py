@@ -8,11 +8,12 @@ from pathlib import Path
 from .errors import Error
 
 _PACKAGE = Path(__file__).resolve().parent
+_INSTALLED = (_PACKAGE / "bin").is_dir()
 
 
 def _find(relative: str) -> Path:
     root = _PACKAGE
-    if not (root / "bin").is_dir():
+    if not _INSTALLED:
         root = Path(os.environ.get("GRADWIRE_BIN") or _PACKAGE.parents[1] / "build/bin").resolve().parent
     if not (root / relative).exists():
         raise Error(f"{root / relative} not found; install the package with pip, or build the project "
@@ -28,7 +29,7 @@ def program(name: str) -> Path:
 @functools.cache
 def library(name: str = "gradwire") -> ctypes.CDLL:
     """Loads libNAME. Calls into it release the GIL."""
-    path = _find(f"lib/lib{name}.so")
+    path = _find("rdt/librdt.so" if name == "rdt" and not _INSTALLED else f"lib/lib{name}.so")
     try:
         return ctypes.CDLL(str(path), use_errno=True)
     except OSError as error:

@@ -1,0 +1,232 @@
+# SPDX-License-Identifier: MIT
+"""A libgradwire group on raw memory. Owns the C handles, and keeps buffers alive while C uses them."""
+import atexit
+import collections
+import ctypes
+import math
+import os
+import threading
+from collections.abc import Sequence
+from ctypes import c_char_p, c_size_t, c_void_p
+from typing import NamedTuple
+
+from ._binding import DTYPES, FOREVER, PENDING, REDUCTIONS, Args, Options, api, check
+from ._waiting import slices
+from .errors import Error, InputError, Timeout
+
+_COMPLEX_PARTS = {"complex32": "float16", "complex64": "float32", "complex128": "float64"}
+_open: set["Communicator"] = set()
+
+
+class Block(NamedTuple):
+    """Contiguous memory, and the array or tensor that owns it."""
+
+    address: int
+    nbytes: int
+    dtype: str
+    itemsize: int
+    owner: object
+
+    def split(self, shares: Sequence[int]) -> list["Block"]:
+        """Consecutive parts with sizes in these proportions."""
+        unit, rest = divmod(self.nbytes // self.itemsize, sum(shares) or 1)
+        if rest:
+            raise InputError(f"cannot divide {self.nbytes // self.itemsize} elements among {len(shares)} ranks")
+        parts, address = [], self.address
+        for share in shares:
+            parts.append(self._replace(address=address, nbytes=share * unit * self.itemsize))
+            address += parts[-1].nbytes
+        return parts
+
+
+Side = Block | list[Block] | None  # of an operation: one block, one for each rank, or nothing on this rank
+
+
+def _int32(name: str, value: int) -> int:
+    """ctypes would truncate silently."""
+    if not -2**31 <= value < 2**31:
+        raise InputError(f"{name} is {value}; expected a 32-bit integer")
+    return value
+
+
+def _milliseconds(name: str, seconds: float | None) -> int:
+    if seconds is None:
+        return 0
+    if not seconds > 0:
+        raise InputError(f"{name} is {seconds}; expected a positive number of seconds")
+    return FOREVER if seconds > 1e9 else math.ceil(seconds * 1000)
+
+
+def _text(value: str | None) -> bytes | None:
+    return value.encode() if value else None
+
+
+def _element(block: Block, reduction: str | None) -> tuple[int, int]:
+    """The library's dtype and its size. Types that it lacks can still be moved, as bytes."""
+    if block.dtype in DTYPES:
+        return DTYPES[block.dtype], block.itemsize
+    if block.dtype in _COMPLEX_PARTS and reduction in (None, "sum", "avg"):
+        return DTYPES[_COMPLEX_PARTS[block.dtype]], block.itemsize // 2
+    if reduction is None:
+        return DTYPES["uint8"], 1
+    raise InputError(f"cannot take the {reduction} of {block.dtype} (allowed: {', '.join(DTYPES)})")
+
+
+def _describe(source: Side, target: Side, reduction: str | None, ranks: int) -> Args:
+    args = Args(ctypes.sizeof(Args))
+    if reduction is not None:
+        if reduction not in REDUCTIONS:
+            raise InputError(f"unknown reduction {reduction!r} (allowed: {', '.join(REDUCTIONS)})")
+        args.reduction = REDUCTIONS[reduction]
+    blocks: list[Block] = []
+    for side in (source, target):
+        if isinstance(side, list):
+            if len(side) != ranks:
+                raise InputError(f"got a list of {len(side)} buffers; expected {ranks}, one for each rank")
+            blocks += side
+        elif side:
+            blocks.append(side)
+    if not blocks:
+        return args
+    for block in blocks:
+        if block.dtype != blocks[0].dtype:
+            raise InputError(f"got both {blocks[0].dtype} and {block.dtype}; expected one dtype in a call")
+    args.dtype, size = _element(blocks[0], reduction)
+    if isinstance(source, list):
+        args.in_blocks = (c_void_p * ranks)(*(block.address for block in source))
+        args.in_counts = (c_size_t * ranks)(*(block.nbytes // size for block in source))
+    elif source:
+        args.in_, args.count = source.address, source.nbytes // size
+    if isinstance(target, list):
+        args.out_blocks = (c_void_p * ranks)(*(block.address for block in target))
+        args.out_counts = (c_size_t * ranks)(*(block.nbytes // size for block in target))
+    elif target:
+        args.out, args.count = target.address, target.nbytes // size
+    return args
+
+
+class Request:
+    """An operation that has started. Its buffers must not be touched until it is done."""
+
+    def __init__(self, communicator: "Communicator", buffers: object) -> None:
+        self._communicator, self._buffers, self._api = communicator, buffers, api()
+        self._handle = c_void_p()
+
+    def _status(self, wait_s: float) -> int:
+        self._communicator.check_process()
+        return int(self._api.gradwire_wait(self._handle, math.ceil(wait_s * 1000)))
+
+    def done(self) -> bool:
+        """Whether `wait` would return or raise at once."""
+        return self._status(0) != PENDING
+
+    def wait(self, timeout: float | None = None) -> None:
+        """Raises the operation's error. If `timeout` seconds pass first, raises Timeout and can be called again."""
+        for wait_s in slices(timeout):
+            if check(self._status(wait_s)) != PENDING:
+                return
+        raise Timeout(f"the operation is still pending after a timeout of {timeout} s")
+
+    @property
+    def source(self) -> int:
+        """The rank whose message completed a receive."""
+        self.wait()
+        return int(self._api.gradwire_source(self._handle))
+
+    def __del__(self) -> None:
+        if self._handle and not self._communicator.forked:
+            self._communicator.release(self._handle, self._buffers)
+
+
+class Communicator:
+    def __init__(self, rank: int, size: int, *, rendezvous: str | None = None, route_to: str | None = None,
+                 bind: str | None = None, timeout: float | None = None, impair: str | None = None) -> None:
+        dead_ms = os.environ.get("GRADWIRE_DEAD_MS") or "0"
+        if not dead_ms.isdecimal():
+            raise InputError(f"GRADWIRE_DEAD_MS is {dead_ms!r}; expected a whole number of milliseconds")
+        options = Options(ctypes.sizeof(Options), _int32("rank", rank), _int32("world_size", size), _text(rendezvous),
+                          _text(bind or os.environ.get("GRADWIRE_BIND")), _text(route_to),
+                          _milliseconds("timeout", timeout), _int32("GRADWIRE_DEAD_MS", int(dead_ms)),
+                          _text(impair or os.environ.get("GRADWIRE_IMPAIR")))
+        self.rank, self.size, self.forked = rank, size, False
+        self._api, self._handle = api(), c_void_p()
+        self._lock = threading.RLock()  # keeps close() from freeing the group under another call
+        self._abandoned: collections.deque[tuple[c_void_p, object]] = collections.deque()
+        check(self._api.gradwire_open(self._handle, options))
+        _open.add(self)
+        self.address: str = self._api.gradwire_address(self._handle).decode()
+
+    def check_process(self) -> None:
+        if self.forked:
+            raise Error("a group cannot be used in a forked child; create a new one there")
+
+    def _submit(self, function: str, argument: object, buffers: object) -> Request:
+        self.check_process()
+        request = Request(self, buffers)
+        with self._lock:
+            if not self._handle:
+                raise Error("the group is closed")
+            for _ in range(min(2, len(self._abandoned))):  # faster than they can accumulate
+                self.release(*self._abandoned.popleft())
+            check(getattr(self._api, f"gradwire_{function}")(self._handle, argument, request._handle))
+        return request
+
+    def connect(self, addresses: Sequence[str] | None) -> None:
+        if addresses is not None and len(addresses) != self.size:
+            raise InputError(f"got {len(addresses)} addresses; expected {self.size}, one for each rank")
+        self._submit("connect", addresses and (c_char_p * self.size)(*map(str.encode, addresses)), None).wait()
+
+    def start(self, operation: str, source: Side = None, target: Side = None, *, reduction: str | None = None,
+              peer: int = 0, tag: int = 0, timeout: float | None = None, codec: str | None = None,
+              residual: Block | None = None) -> Request:
+        args = _describe(source, target, reduction, self.size)
+        for single, listed in ((source, target), (target, source)):
+            if isinstance(single, Block) and isinstance(listed, list) and single.nbytes != listed[self.rank].nbytes:
+                raise InputError(f"{operation}: the buffer has {single.nbytes // single.itemsize} elements; expected "
+                                 f"{listed[self.rank].nbytes // single.itemsize}, the size of rank {self.rank}'s part")
+        args.peer, args.tag = _int32("the rank", peer), _int32("tag", tag)
+        args.timeout_ms, args.codec = _milliseconds("timeout", timeout), _text(codec)
+        if residual:
+            if (residual.dtype, residual.nbytes) != ("float32", 4 * args.count):
+                raise InputError(f"residual has {residual.nbytes // residual.itemsize} {residual.dtype} values; "
+                                 f"expected {args.count} of float32")
+            args.residual = residual.address
+        return self._submit(operation, args, (source, target, residual))
+
+    def release(self, request: c_void_p, buffers: object) -> None:
+        """Frees a request, or keeps it with its buffers if it is still pending."""
+        if self._api.gradwire_wait(request, 0) == PENDING:
+            self._abandoned.append((request, buffers))
+        else:
+            self._api.gradwire_request_free(request)
+
+    def abort(self) -> None:
+        self.check_process()
+        with self._lock:
+            if self._handle:
+                self._api.gradwire_abort(self._handle)
+
+    def close(self) -> None:
+        if self.forked:
+            return
+        with self._lock:
+            handle, self._handle = self._handle, c_void_p()
+            if handle:
+                self._api.gradwire_close(handle)
+            _open.discard(self)
+            while self._abandoned:
+                self._api.gradwire_request_free(self._abandoned.popleft()[0])
+
+
+@atexit.register
+def _close_all() -> None:
+    for communicator in list(_open):
+        communicator.close()
+
+
+def _disown_all() -> None:
+    while _open:
+        _open.pop().forked = True
+
+
+os.register_at_fork(after_in_child=_disown_all)

@@ -1,0 +1,64 @@
+# SPDX-License-Identifier: MIT
+"""Runs gradwire-coordinator and turns its failures into exceptions."""
+import json
+import os
+import re
+import subprocess
+import warnings
+from pathlib import Path
+from typing import Any
+
+from ._native import program
+from .errors import Error, InputError, NumericError, PeerError
+
+Json = dict[str, Any]
+FilePath = str | os.PathLike[str]
+_ERRORS: dict[int, type[Error]] = {2: InputError, 3: PeerError, 5: NumericError, 6: PeerError}
+# A position in a generated configuration means nothing to the caller.
+_PREFIX = re.compile(r"^gradwire-coordinator: (.*/gradwire-\w+/config\.json(:\d+)*: )?", re.MULTILINE)
+
+
+def _plain(value: Any) -> Any:
+    if isinstance(value, os.PathLike):
+        return os.path.abspath(value)
+    if hasattr(value, "tolist"):
+        return value.tolist()
+    raise InputError(f"{value!r} cannot be part of a configuration; expected numbers, strings, lists or dicts")
+
+
+def to_json(value: object) -> str:
+    return json.dumps(value, default=_plain)
+
+
+def write_config(directory: Path, config: Json) -> Path:
+    path = directory / "config.json"
+    path.write_text(to_json(config))
+    return path
+
+
+def failure(exit_code: int, stderr: str) -> Error:
+    message = _PREFIX.sub("", stderr).strip()
+    if exit_code < 0 or not message:
+        message = f"gradwire-coordinator ended with status {exit_code}\n{message}".strip()
+    error = _ERRORS.get(exit_code, Error)(message)
+    error.exit_code = exit_code
+    return error
+
+
+def parse_event(line: str) -> Json | None:
+    """One line of --json progress, or None for plain text."""
+    try:
+        return json.loads(line, strict=False) if line.startswith("{") else None
+    except ValueError:
+        return None
+
+
+def call(*arguments: FilePath) -> str:
+    """Returns the command's output. Its notes about the data become warnings."""
+    done = subprocess.run([program("coordinator"), *arguments], stdin=subprocess.DEVNULL, capture_output=True)
+    stderr = done.stderr.decode(errors="replace")
+    if done.returncode != 0:
+        raise failure(done.returncode, stderr)
+    for line in stderr.splitlines():
+        warnings.warn((parse_event(line) or {}).get("note", line), stacklevel=3)
+    return done.stdout.decode(errors="replace")

@@ -1,0 +1,60 @@
+# SPDX-License-Identifier: MIT
+"""Describes arrays and files as the `data.train` or `data.test` section of a configuration."""
+import os
+from pathlib import Path
+from typing import TypeAlias
+
+import numpy as np
+from numpy.typing import ArrayLike
+
+from ._coordinator import FilePath, Json
+from .errors import InputError
+
+Data: TypeAlias = ArrayLike | FilePath
+_PATH_KEYS = ("images", "labels", "targets", "table", "folder")
+
+
+def as_file(data: Data, path: Path) -> str:
+    """Saves an array as `path`. A file stays where it is."""
+    if isinstance(data, str | os.PathLike):
+        return os.path.abspath(data)
+    try:
+        array = np.asarray(data)
+        if array.dtype == object:  # as pandas gives for text
+            array = array.astype(str if all(isinstance(value, str) for value in array.flat) else float)
+    except (TypeError, ValueError) as error:
+        raise InputError(f"{path.stem}: expected a rectangular array of numbers, or labels: {error}") from None
+    np.save(path, array)
+    return str(path)
+
+
+def has_classes(loss: str | Json, y: Data | None) -> bool:
+    """Whether the answers are labels rather than numeric targets."""
+    name = loss if isinstance(loss, str) else next(iter(loss))
+    if name == "bce":
+        return np.ndim(y) < 2 and np.asarray(y).dtype.kind != "f" and not (isinstance(y, str) and "," in y)
+    return name == "cross_entropy"
+
+
+def section(x: Data, y: Data | None, classes: bool, prefix: Path) -> Json:
+    """Arrays are saved in files whose names begin with `prefix`."""
+    samples, answer = as_file(x, Path(f"{prefix}-x.npy")), "label" if classes else "target"
+    if os.path.isdir(samples):
+        if y is not None:
+            raise InputError(f"{samples}: an image folder takes its labels from its subfolders; omit y")
+        return {"folder": samples}
+    is_name = y is None or (isinstance(y, str) and not os.path.isfile(y))
+    if is_name and samples.lower().endswith(".npz"):
+        return {"images": samples, f"{answer}s": samples} | ({"arrays": y} if y else {})
+    if is_name and not samples.lower().endswith((".npy", ".npy.gz", "ubyte", "ubyte.gz")):
+        return {"table": samples, answer: y or "last"}
+    if y is None:
+        raise InputError(f"y is missing; expected one {answer} for each sample")
+    return {"images": samples, f"{answer}s": as_file(y, Path(f"{prefix}-y.npy"))}
+
+
+def without_files(data: Json) -> Json:
+    """A `data` section that still says how to read samples, but names none of this machine's files."""
+    train = {key: "unavailable" if key in _PATH_KEYS else value for key, value in data["train"].items()}
+    return {key: value for key, value in data.items()
+            if key not in ("test", "test_limit", "train_limit", "validation")} | {"train": train}

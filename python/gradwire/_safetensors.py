@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: MIT
+"""Reads and changes the header of a safetensors file. The programs validate and use the tensors."""
+import json
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ._coordinator import Json
+from .errors import InputError
+
+
+def _split(content: bytes) -> tuple[Json, memoryview]:
+    end = 8 + int.from_bytes(content[:8], "little")
+    return json.loads(content[8:end]), memoryview(content)[end:]
+
+
+def metadata(content: bytes) -> dict[str, str]:
+    return dict(_split(content)[0].get("__metadata__", {}))
+
+
+def with_metadata(content: bytes, key: str, value: str) -> bytes:
+    header, body = _split(content)
+    header.setdefault("__metadata__", {})[key] = value
+    text = json.dumps(header, separators=(",", ":")).encode()
+    text += b" " * (-len(text) % 8)
+    return len(text).to_bytes(8, "little") + text + body
+
+
+def tensors(content: bytes) -> dict[str, NDArray[np.float32]]:
+    header, body = _split(content)
+    header.pop("__metadata__", None)
+    arrays = {}
+    for name, entry in header.items():
+        if entry["dtype"] != "F32":
+            raise InputError(f"tensor {name} has dtype {entry['dtype']}; expected F32")
+        arrays[name] = np.frombuffer(body[slice(*entry["data_offsets"])], "<f4").reshape(entry["shape"]).copy()
+    return arrays

@@ -1,0 +1,170 @@
+# SPDX-License-Identifier: MIT
+"""Reliable, ordered messages over UDP: the blocking interface of librdt. Timeouts are in seconds."""
+import contextlib
+import ctypes
+import os
+import threading
+import weakref
+from collections.abc import Callable, Iterator
+from ctypes import byref, c_char_p, c_size_t, c_uint64, c_void_p
+from typing import Any, Self
+
+from ._native import library
+from ._waiting import slices
+from .errors import Error, InputError, PeerError, Timeout
+
+_EMSGSIZE, _ETIMEDOUT, _ECLOSED = -5, -12, -13
+_ERRORS: dict[int, type[Error]] = {-2: InputError, -4: PeerError, _EMSGSIZE: InputError, -9: PeerError,
+                                   -10: PeerError, _ETIMEDOUT: Timeout, _ECLOSED: PeerError, -14: InputError}
+_TEXT_MAX = 256
+_LINGER_S = 5
+_DIAL_S = 2  # each attempt starts a new handshake, so it must outlast a few round trips
+
+
+class _Config(ctypes.Structure):
+    _fields_ = [("size", c_size_t), ("why", c_char_p), ("why_cap", c_size_t)]
+
+    def __init__(self) -> None:
+        super().__init__(ctypes.sizeof(self), ctypes.cast(ctypes.create_string_buffer(_TEXT_MAX), c_char_p), _TEXT_MAX)
+
+
+def _function(name: str) -> Any:
+    return getattr(library("rdt"), f"rdt_{name}")
+
+
+def _nanoseconds(seconds: float) -> c_uint64:
+    return c_uint64(round(seconds * 1e9))
+
+
+def _check(status: int, action: str, why: bytes = b"") -> None:
+    if status < 0:
+        describe = _function("strerror")
+        describe.restype = c_char_p
+        raise _ERRORS.get(status, Error)(f"cannot {action}: {(why or describe(status)).decode(errors='replace')}")
+
+
+def _address(getter: str, handle: c_void_p) -> str:
+    address, text = (ctypes.c_uint32 * 6)(), ctypes.create_string_buffer(_TEXT_MAX)  # struct rdt_addr
+    _function(getter)(handle, address)
+    _function("addr_format")(address, text)
+    return text.value.decode()
+
+
+class _Handle:
+    """A C object that several threads may use, and that is freed only when none does."""
+
+    def __init__(self, pointer: c_void_p, free: Callable[[], object]) -> None:
+        self.closed = False
+        self._pointer, self._free, self._pid = pointer, free, os.getpid()
+        self._users, self._changed = 0, threading.Condition()
+
+    @contextlib.contextmanager
+    def _use(self) -> Iterator[c_void_p]:
+        if self._pid != os.getpid():
+            raise Error("an endpoint cannot be used in a forked child; create a new one there")
+        with self._changed:
+            if self.closed:
+                raise Error("the endpoint is closed")
+            self._users += 1
+        try:
+            yield self._pointer
+        finally:
+            with self._changed:
+                self._users -= 1
+                self._changed.notify_all()
+
+    def call(self, name: str, timeout: float | None, *arguments: object) -> int:
+        for wait_s in slices(timeout):
+            with self._use() as pointer:
+                status: int = _function(name)(pointer, *arguments, _nanoseconds(wait_s))
+            if status != _ETIMEDOUT:
+                return status
+        return _ETIMEDOUT
+
+    def close(self) -> None:
+        if self._pid == os.getpid():
+            with self._changed:
+                self.closed = True
+                self._changed.wait_for(lambda: self._users == 0)
+            self._free()
+
+
+class Endpoint:
+    """One end of a connection, from `Endpoint.connect` or `Listener.accept`. Iterating yields its messages."""
+
+    def __init__(self, pointer: c_void_p) -> None:
+        self.peer = _address("socket_peer", pointer)
+        self._handle = _Handle(pointer, lambda: _function("socket_close")(pointer, _nanoseconds(_LINGER_S)))
+        self._close = weakref.finalize(self, self._handle.close)
+
+    @classmethod
+    def connect(cls, address: str, timeout: float | None = 10) -> Self:
+        pointer, config = c_void_p(), _Config()
+        for wait_s in slices(timeout, _DIAL_S):
+            status = _function("dial")(byref(pointer), address.encode(), byref(config), _nanoseconds(wait_s))
+            if status != _ETIMEDOUT:
+                break
+        _check(status, f"connect to {address}", config.why)
+        return cls(pointer)
+
+    def send(self, message: bytes | bytearray | memoryview, timeout: float | None = None) -> None:
+        """Queues one message, waiting while the queue is full."""
+        data = message if isinstance(message, bytes) else memoryview(message).tobytes()
+        _check(self._handle.call("socket_send", timeout, data, c_size_t(len(data))), f"send to {self.peer}")
+
+    def receive(self, timeout: float | None = None) -> bytes | None:
+        """The next message, or None once the peer has closed the connection."""
+        length, status = c_size_t(2048), _EMSGSIZE
+        while status == _EMSGSIZE:
+            buffer = ctypes.create_string_buffer(length.value)
+            status = self._handle.call("socket_receive", timeout, buffer, c_size_t(len(buffer)), byref(length))
+        if status == _ECLOSED:
+            return None
+        _check(status, f"receive from {self.peer}")
+        return ctypes.string_at(buffer, length.value)
+
+    def close(self, timeout: float | None = None) -> None:
+        """Waits until the peer has every message, and raises if it does not. Closes in either case."""
+        try:
+            if not self._handle.closed:
+                _check(self._handle.call("socket_flush", timeout), f"deliver all messages to {self.peer}")
+        finally:
+            self._close()
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self.receive, None)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, error_type: object, *_: object) -> None:
+        if error_type:
+            self._close()
+        else:
+            self.close()
+
+
+class Listener:
+    """Accepts connections at "HOST:PORT" or ":PORT". Port 0 picks a free port; `address` says which."""
+
+    def __init__(self, address: str) -> None:
+        pointer, config = c_void_p(), _Config()
+        _check(_function("listen")(byref(pointer), address.encode(), byref(config)), f"listen at {address}", config.why)
+        self.address = _address("listener_address", pointer)
+        self._handle = _Handle(pointer, lambda: _function("listener_close")(pointer))
+        self._close = weakref.finalize(self, self._handle.close)
+
+    def accept(self, timeout: float | None = None) -> Endpoint:
+        pointer = c_void_p()
+        _check(self._handle.call("accept", timeout, byref(pointer)), f"accept at {self.address}")
+        return Endpoint(pointer)
+
+    def close(self) -> None:
+        """Accepted endpoints stay open."""
+        self._close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

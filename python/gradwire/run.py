@@ -1,0 +1,156 @@
+# SPDX-License-Identifier: MIT
+"""A training run in the background: one gradwire-coordinator process."""
+import atexit
+import json
+import os
+import queue
+import signal
+import subprocess
+import threading
+import warnings
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
+
+from ._coordinator import FilePath, Json, failure, parse_event
+from ._native import program
+from .errors import InputError
+
+Progress = Callable[[Json], object]
+_STOPPED = 4
+
+
+@dataclass(frozen=True)
+class Nodes:
+    """Where a run computes: on `count` nodes started on this machine, or on as many that join at `listen`.
+
+    With a count of 0, the coordinator computes. The other fields are its command-line options.
+    """
+
+    count: int = 0
+    listen: str | None = None
+    threads: int | None = None
+    token_file: FilePath | None = None
+    impair: str | None = None
+
+    def arguments(self) -> list[str]:
+        options = {"--nodes" if self.listen else "--standalone": self.count, "--listen": self.listen,
+                   "--threads": self.threads, "--token-file": self.token_file, "--impair": self.impair}
+        return [str(word) for option in options.items() if option[1] is not None for word in option]
+
+
+class Run:
+    """Comes from `Model.start`. Iterating yields the progress events; leaving a `with` block stops the run."""
+
+    def __init__(self, arguments: Sequence[FilePath], nodes: int | Nodes, directory: Path,
+                 on_end: Callable[[Json | None], None]) -> None:
+        self.directory = directory
+        self._on_end: Callable[[Json | None], None] | None = on_end
+        self._events: queue.SimpleQueue[Json | None] = queue.SimpleQueue()
+        self._errors: list[str] = []
+        self._summary: Json | None = None
+        self._address: str | None = None
+        self._stopping = False
+        self._address_known, self._ended = threading.Event(), threading.Event()
+        self._nodes = nodes if isinstance(nodes, Nodes) else Nodes(nodes)
+        self._process = subprocess.Popen([program("coordinator"), *arguments, *self._nodes.arguments(), "--json"],
+                                         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                         encoding="utf-8", errors="replace")
+        atexit.register(self._at_exit, os.getpid())
+        threading.Thread(target=self._read, name="gradwire-run", daemon=True).start()
+
+    def _read(self) -> None:
+        """Drains the output, so that the run never waits for the caller."""
+        with self._process:
+            for line in self._process.stdout or ():
+                event = parse_event(line)
+                if event is None:
+                    self._errors.append(line)
+                elif "outcome" in event:
+                    self._summary = event
+                else:
+                    note = event.get("note", "")
+                    if note.startswith("listening at "):
+                        self._address = note.split()[2]
+                        self._address_known.set()
+                    elif note.startswith("stopping "):  # the terminal's Ctrl-C reaches the coordinator too
+                        self._stopping = True
+                    self._events.put(event)
+        self._ended.set()
+        self._address_known.set()
+        self._events.put(None)
+
+    @property
+    def address(self) -> str:
+        """Where remote nodes join. Waits until the coordinator listens."""
+        if not self._nodes.listen:
+            raise InputError("a local run has no address; pass nodes=Nodes(count, listen=...)")
+        self._address_known.wait()
+        if self._address is None:
+            raise failure(self._process.returncode, "".join(self._errors))
+        return self._address
+
+    def __iter__(self) -> Iterator[Json]:
+        while (event := self._events.get()) is not None:
+            if event.get("note", "").startswith("warning"):
+                warnings.warn(event["note"].removeprefix("warning: "), stacklevel=2)
+            yield event
+        self._events.put(None)
+
+    def done(self) -> bool:
+        return self._ended.is_set()
+
+    def _halt(self) -> None:
+        """Stops the run if it still runs, and hands its weights to the model."""
+        if self._process.poll() is None and not self._stopping:  # a second signal would discard the checkpoint
+            self._stopping = True
+            self._process.terminate()
+        try:
+            self._process.wait()
+        except KeyboardInterrupt:
+            self._process.terminate()
+            raise
+        self._ended.wait()
+        atexit.unregister(self._at_exit)
+        on_end, self._on_end = self._on_end, None
+        if on_end:
+            if self._summary:
+                self._summary.update(json.loads((self.directory / "summary.json").read_bytes()))
+                with open(self.directory / "run.jsonl", "rb") as steps:
+                    self._summary["losses"] = [step["loss"] for step in map(json.loads, steps) if "loss" in step]
+            on_end(self._summary)
+
+    def _at_exit(self, owner: int) -> None:
+        if os.getpid() == owner:
+            self._halt()
+
+    def wait(self, progress: Progress | None = None) -> Json:
+        """Passes each event to `progress` and returns the summary. Any exception, Ctrl-C too, stops the run first."""
+        try:
+            for event in self:
+                if progress:
+                    progress(event)
+        except BaseException as error:
+            self._halt()
+            if self._summary and self._summary.get("checkpoint"):
+                error.add_note(f"The run has a checkpoint; continue with model.resume({str(self.directory)!r}).")
+            raise
+        self._halt()
+        code = self._process.returncode
+        if code in (0, _STOPPED) or (self._stopping and code == -signal.SIGTERM):
+            return self._summary or {"outcome": "stopped", "steps": 0, "losses": []}
+        raise failure(code, "".join(self._errors))
+
+    def stop(self) -> Json:
+        """Ends the run after the current step, with a checkpoint, and returns the summary."""
+        self._halt()
+        return self.wait()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, error_type: object, *_: object) -> None:
+        self._halt()
+        if not error_type:
+            self.wait()

@@ -1,0 +1,161 @@
+# SPDX-License-Identifier: MIT
+"""gradwire.Model against the command line and NumPy."""
+import json
+import os
+import signal
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+import gradwire
+import numpy as np
+from gradwire import layers
+from gradwire._native import program
+
+X = np.random.default_rng(1).normal(size=(256, 4)).astype(np.float32)
+Y = X[:, :3].argmax(1)
+ENDLESS = {"epochs": 1000000, "batch": len(X), "test": (X, Y)}  # one step and one event per epoch
+
+
+def classifier():
+    return gradwire.Model(4, [layers.dense(512), layers.relu(), layers.dense(3)])
+
+
+class ModelTest(unittest.TestCase):
+    def setUp(self):
+        self.dir = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.scratch = self.dir / "scratch"
+        self.scratch.mkdir()
+        tempfile.tempdir = str(self.scratch)
+        self.addCleanup(setattr, tempfile, "tempdir", None)
+        np.save(self.dir / "x.npy", X)
+        np.save(self.dir / "y.npy", Y)
+
+    def command_line_hash(self, **train):
+        config = {"model": {"input": [4], "layers": [{"dense": 512}, "relu", {"dense": 3}], "loss": "cross_entropy"},
+                  "data": {"train": {"images": "x.npy", "labels": "y.npy"}}, "train": train}
+        (self.dir / "run.json").write_text(json.dumps(config))
+        command = [program("coordinator"), *"train run.json --standalone 0 --json --out cli".split()]
+        return json.loads(subprocess.run(command, cwd=self.dir, check=True, capture_output=True).stdout)["weights_xxh3"]
+
+    def test_arrays_and_files_give_the_command_lines_hash(self):
+        expected = self.command_line_hash(epochs=2, optimizer={"name": "adam", "lr": 0.01})
+        np.savez(self.dir / "both.npz", x=X, y=Y)
+        for data, nodes in (((X, Y), 0), ((X.tolist(), list(Y)), 2), ((self.dir / "both.npz",), 0),
+                            ((self.dir / "x.npy", str(self.dir / "y.npy")), 0)):
+            model = classifier()
+            summary = model.fit(*data, epochs=np.int64(2), optimizer="adam", lr=0.01, nodes=nodes)
+            self.assertEqual((summary["weights_xxh3"], model.weights_xxh3), (expected, expected))
+            self.assertEqual(len(summary["losses"]), 8)
+        self.assertEqual(list(self.scratch.iterdir()), [])
+
+    def test_remote_node(self):
+        with classifier().start(X, Y, nodes=gradwire.Nodes(1, listen="127.0.0.1:0")) as run:
+            node = self.enterContext(subprocess.Popen([program("node"), "--join", run.address, "--wait", "60"]))
+            self.addCleanup(node.kill)
+            self.assertEqual(run.wait()["weights_xxh3"], self.command_line_hash())
+
+    def test_second_fit_starts_from_the_weights(self):
+        model = classifier()
+        model.fit(X, Y)
+        model.save(self.dir / "first.safetensors")
+        self.assertEqual(model.fit(X, Y)["weights_xxh3"], self.command_line_hash(init="first.safetensors"))
+
+    def test_predictions_match_numpy_after_saving(self):
+        model = classifier()
+        model.fit(X, Y, data={"normalize": {"deviation": 2}})
+        model.save(self.dir / "m.safetensors")
+        self.assertNotIn(bytes(self.dir), (self.dir / "m.safetensors").read_bytes())
+        w = model.state_dict()
+        odds = np.exp(np.maximum(X / 2 @ w["0.weight"].T + w["0.bias"], 0) @ w["2.weight"].T + w["2.bias"])
+        rebuilt = classifier()
+        rebuilt.load_weights(self.dir / "m.safetensors")
+        for loaded in (gradwire.Model.load(self.dir / "m.safetensors"), rebuilt):
+            np.testing.assert_allclose(loaded.predict_proba(X), odds / odds.sum(1, keepdims=True), atol=1e-5)
+            np.testing.assert_array_equal(loaded.predict(X), odds.argmax(1))
+        self.assertAlmostEqual(model.evaluate(X, Y)["test_accuracy"], (odds.argmax(1) == Y).mean(), 5)
+
+    def test_class_names_survive(self):
+        names = np.array(["=a", "b, c", "é"], object)[Y]
+        table = self.dir / "t.csv"
+        table.write_text("kind,a,b,c,d\n" + "".join(f'"{name}",{",".join(map(str, row))}\n'
+                                                    for name, row in zip(names, X, strict=True)), "utf-8")
+        for x, y, test in ((table, "kind", table), (X, names, (X, names))):
+            model = classifier()
+            accuracy = model.fit(x, y, epochs=5, test=test)["test_accuracy"]
+            self.assertGreater(accuracy, 0.9)
+            self.assertAlmostEqual((model.predict(x) == names).mean(), accuracy, 5)
+
+    def test_targets(self):
+        for outputs, y in ((1, 100 * X[:, 0] + 7), (2, X[:, :2] - 3)):
+            model = gradwire.Model(4, [layers.dense(outputs)], "mse")
+            model.fit(X, y, epochs=40, data={"standardize": True})
+            np.testing.assert_allclose(model.predict(X), y, atol=1e-2)
+        for outputs, y in ((1, X[:, 0] > 0), (2, X[:, :2] > 0)):
+            model = gradwire.Model(4, [layers.dense(outputs)], "bce")
+            model.fit(X, y, epochs=20, lr=1)
+            self.assertGreater((model.predict(X) == y).mean(), 0.95)
+
+    def test_every_layer_is_accepted(self):
+        plain = "relu leaky_relu sigmoid tanh gelu silu batch_norm layer_norm global_pool flatten softmax".split()
+        model = gradwire.Model((1, 8, 8), [
+            layers.conv(2, 3, name="a"), layers.conv(2, (1, 1), from_="a"), layers.add("a"), layers.concat("a"),
+            layers.max_pool(2), layers.avg_pool((1, 3)), layers.dropout(0.1), *(getattr(layers, n)() for n in plain)])
+        self.assertIn("concat", model.plan())
+
+    def test_stop_resume_and_ctrl_c_lose_nothing(self):
+        model = classifier()
+        with model.start(X, Y, **ENDLESS) as run:
+            next(event for event in run if "test_loss" in event)
+            stopped = run.stop()
+        self.assertEqual((stopped["outcome"], stopped["weights_xxh3"]), ("stopped", model.weights_xxh3))
+
+        def interrupt(event):
+            if event.get("epoch", 0) > stopped["steps"]:
+                signal.raise_signal(signal.SIGINT)
+
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        with self.assertRaises(KeyboardInterrupt) as caught:
+            model.resume(progress=interrupt)
+        self.assertIn(str(run.directory), caught.exception.__notes__[0])
+        steps = json.loads((run.directory / "summary.json").read_text())["steps"]
+        self.assertGreater(steps, stopped["steps"])
+        self.assertEqual(model.weights_xxh3, self.command_line_hash(epochs=steps, batch=len(X)))
+
+    def test_stop_before_the_first_step(self):
+        run = classifier().start(X, Y, nodes=gradwire.Nodes(1, listen="127.0.0.1:0"))
+        self.assertEqual(run.stop()["steps"], 0)
+        self.assertEqual(list(self.scratch.iterdir()), [])
+
+    def test_run_directory_resumes_and_is_never_overwritten(self):
+        out = self.dir / "run"
+        expected = classifier().fit(X, Y, out=out, checkpoint_every=3)["weights_xxh3"]
+        files = sorted(os.listdir(out))
+        self.assertRaises(gradwire.Error, classifier().fit, -X, Y, out=out)
+        self.assertEqual(sorted(os.listdir(out)), files)
+        (out / "model.safetensors").unlink()
+        (out / "summary.json").unlink()
+        self.assertEqual(classifier().resume(out)["weights_xxh3"], expected)
+        self.assertEqual(gradwire.Model.load(out).resume()["weights_xxh3"], expected)
+
+    def test_errors(self):
+        model = classifier()
+        for text, call in (("^model.layers.*dence", lambda: gradwire.Model(4, [{"dence": 3}])),
+                           ("^train.epoch.*epochs", lambda: model.fit(X, Y, epoch=1)),
+                           ("255", lambda: model.fit(X, Y[1:])),
+                           ("y is missing", lambda: model.fit(X)),
+                           ("rectangular", lambda: model.fit([[1], [1, 2]], [0, 1])),
+                           ("absent.csv", lambda: model.fit("absent.csv")),
+                           ("no weights", lambda: model.predict(X)),
+                           ("no interrupted run", model.resume),
+                           ("not a valid model", lambda: gradwire.Model.load(self.dir / "x.npy"))):
+            with self.subTest(text):
+                self.assertRaisesRegex(gradwire.InputError, text, call)
+        with self.assertRaises(gradwire.NumericError):
+            gradwire.Model(4, [layers.dense(4)], "mse").fit(X, X, lr=1000, epochs=50)
+        self.assertEqual(list(self.scratch.iterdir()), [])
+
+
+if __name__ == "__main__":
+    unittest.main()
