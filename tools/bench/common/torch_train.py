@@ -88,15 +88,21 @@ class Job:
             print(json.dumps({"sps": self.batches[self.warmup:].numel() / seconds}), flush=True)
 
 
-def run_rank(rank: int, job: Job, namespaces: list[str], store: Path, finished: Any) -> None:
+def run_rank(rank: int, job: Job, namespaces: list[str], store: Path, finished: Any, backend: str = "gloo") -> None:
     with open(namespaces[rank]) as namespace:
         if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
             raise OSError(ctypes.get_errno(), f"cannot enter {namespaces[rank]}")
     os.environ["GLOO_SOCKET_IFNAME"] = "link0"
-    distributed.init_process_group("gloo", store.as_uri(), rank=rank, world_size=len(namespaces))
+    distributed.init_process_group(backend, store.as_uri(), rank=rank, world_size=len(namespaces))
     job.model = nn.parallel.DistributedDataParallel(job.model, broadcast_buffers=False, gradient_as_bucket_view=True)
     job.train(rank, len(namespaces))
     finished.wait()  # exiting earlier would reset connections that still have data to retransmit
+
+
+def configure() -> None:
+    torch.set_num_threads(1)
+    torch.set_flush_denormal(True)
+    torch.manual_seed(1)
 
 
 def main() -> None:
@@ -105,9 +111,7 @@ def main() -> None:
     parser.add_argument("warmup", type=int, help="steps that are not timed")
     parser.add_argument("namespaces", nargs="*", help="paths of network namespaces")
     args = parser.parse_args()
-    torch.set_num_threads(1)
-    torch.set_flush_denormal(True)
-    torch.manual_seed(1)
+    configure()
     job = Job(json.loads(args.config.read_text()), args.warmup)
     if not args.namespaces:
         job.train(0, 1)
