@@ -26,7 +26,7 @@ class EndpointTest(unittest.TestCase):
     def test_timeouts_and_bad_addresses(self):
         self.assertRaises(TimeoutError, self.server.receive, 0.01)
         self.assertRaises(TimeoutError, self.listener.accept, 0)
-        self.assertRaisesRegex(gradwire.InputError, "port", rdt.Listener, "127.0.0.1:99999")
+        self.assertRaisesRegex(gradwire.InputError, "HOST:PORT", rdt.Listener, "127.0.0.1:99999")
         self.assertRaisesRegex(gradwire.Error, "in use", rdt.Listener, self.listener.address)
 
     def test_ctrl_c_ends_a_wait(self):
