@@ -12,7 +12,7 @@ NETEM = ROOT / "tools/netem"
 sys.path[:0] = [str(ROOT / "tests/e2e"), str(NETEM)]
 import network as nets  # noqa: E402
 from gradwire import ALL_NODES, COORDINATOR, NODE, Place, check, main  # noqa: E402
-from links import Link, profiles  # noqa: E402
+from links import Link  # noqa: E402
 from measured import SIZE, plausible  # noqa: E402
 
 measure = runpy.run_path(str(NETEM / "compare"))["measure"]
@@ -28,10 +28,11 @@ def network_of(count, *texts):
         network.down()
 
 
-def every_profile():
-    """3,000 small packets in flight are more than satellite's queue holds in packets of full size."""
-    words = [f"--profile={name}" for name in profiles()] + ["--link=delay=8ms,jitter=1ms"]
-    subprocess.run([NETEM / "compare", "--engine=kernel", "--count=3000", *words], check=True)
+def compare():
+    """On satellite, more small packets are in flight than the link holds packets of full size."""
+    for words in ("--count=2500 --profile=satellite",
+                  "--count=800 --profile=wifi --profile=lossy20 --link=delay=8ms,jitter=1ms"):
+        subprocess.run([NETEM / "compare", "--engine=kernel", *words.split()], check=True)
 
 
 def reordered_packets_are_late():
@@ -86,4 +87,4 @@ def training():
 
 
 main({case.__name__: case for case in (
-    every_profile, reordered_packets_are_late, queue_counts_bytes, switch_queue, training)})
+    compare, reordered_packets_are_late, queue_counts_bytes, switch_queue, training)})

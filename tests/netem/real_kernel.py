@@ -97,7 +97,8 @@ def main():
             "-cpu", "qemu64,+rdrand", "-serial", "stdio", "-kernel", kernel / "vmlinuz",
             "-initrd", work / "initramfs", "-append",
             "console=ttyS0 quiet panic=-1 mitigations=off cryptomgr.notests init_on_alloc=0 "
-            "norandmaps tsc=reliable no_timer_check", stdin=subprocess.DEVNULL, timeout=540)
+            "norandmaps tsc=reliable tsc_early_khz=1000000 no_timer_check",
+            stdin=subprocess.DEVNULL, timeout=540)
     print(console)
     return 0 if "guest exit status 0" in console else 1
 
