@@ -12,6 +12,7 @@ and the time it was started, so a number that was given to somebody else is neve
     DIR/NAME.net/exec-PID    the start time of a program that runs in it
 """
 import contextlib
+import ctypes
 import fcntl
 import json
 import os
@@ -86,16 +87,27 @@ def started(pid):
     return None if fields[0] in "ZX" else int(fields[19])
 
 
+# Conda's Python has no wrappers for these.  The numbers are the same on x86-64 and AArch64.
+SYS_PIDFD_SEND_SIGNAL, SYS_PIDFD_OPEN = 424, 434
+
+
+def syscall(*arguments):
+    result = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, arguments))
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
+
+
 class Process:
     """A process of ours: the handle is taken first and compared after, so it cannot change hands."""
 
     def __init__(self, pid, start):
         self.handle = None
         try:
-            self.handle = os.pidfd_open(pid)
-        except (OSError, OverflowError):
+            self.handle = syscall(SYS_PIDFD_OPEN, pid, 0)
+        except OSError:
             return
-        if started(pid) != start:
+        if start is None or started(pid) != start:
             self.close()
 
     def close(self):
@@ -105,7 +117,7 @@ class Process:
 
     def send(self, number):
         with contextlib.suppress(ProcessLookupError, PermissionError):
-            signal.pidfd_send_signal(self.handle, number)
+            syscall(SYS_PIDFD_SEND_SIGNAL, self.handle, number, 0, 0)
 
     def wait(self, seconds):
         return bool(select.select([self.handle], [], [], seconds)[0])
