@@ -3,25 +3,24 @@
  * DESIGN: an operation is cut into chunks that travel independently, each along its route.  A rank
  * collects the partial sums that the route brings to it, adds them as far as they form whole
  * subtrees, and passes them on; the total then takes the route down.  All-reduce has both phases,
- * reduce-scatter only the first, all-gather and broadcast only the second.
+ * reduce and reduce-scatter only the first, all-gather and broadcast only the second.  The chunks
+ * of an exchange are totals for one rank.
  */
 #include <cluster/collective/collective.h>
 
 #include <assert.h>
+#include <cluster/collective/buffers.h>
+#include <cluster/collective/operation.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum {
-    SLICE_MIN = 1024,   /* floats; an all-reduce uses fewer owners rather than smaller messages */
-    AHEAD_MAX = 1 << 16 /* operations by which another rank may lead */
-};
-
-enum kind { ALL_REDUCE, REDUCE_SCATTER, ALL_GATHER, BROADCAST };
+enum { AHEAD_MAX = 1 << 16 }; /* operations by which another rank may lead */
 
 /* As on the wire.  An empty span marks a total. */
 struct header {
     uint64_t sequence;
-    uint32_t kind, chunk;
+    uint16_t kind, is_encoded;
+    uint32_t chunk;
     struct span span;
     double loss;
 };
@@ -33,36 +32,18 @@ static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are sent as th
 struct piece {
     struct piece *next;
     struct header header;
-    size_t count;
-    float floats[];
-};
-
-struct chunk {
-    enum { CHUNK_COLLECTING, CHUNK_AWAITING_TOTAL, CHUNK_DONE } state;
-    uint32_t owner;
-    uint32_t missing; /* leaves still to arrive; in a ring, messages */
-    size_t first, count;
-    struct piece *pieces;
-};
-
-struct operation {
-    struct operation *next;
-    enum kind kind;
-    uint64_t sequence;
-    struct route_group group;
-    struct collective_sum sum;
-    struct partial parts[TREE_PARTS_MAX];
-    uint32_t chunks_count, unfinished;
-    struct chunk chunks[];
+    size_t len;
+    uint8_t bytes[];
 };
 
 struct collective {
     struct collective_config config;
-    int err;           /* the first one */
-    uint64_t sequence; /* of the next operation */
-    struct operation *pending;
-    struct piece *early;
-    float scratch[COLLECTIVE_CHUNK];
+    int err;                   /* the first one */
+    uint64_t sequence;         /* of the next operation */
+    struct operation *pending; /* oldest first */
+    struct piece *early, **early_end;
+    struct buffers buffers;
+    uint8_t scratch[COLLECTIVE_CHUNK_LEN];
     struct partial terms[TREE_LEAVES_MAX];
 };
 
@@ -75,18 +56,9 @@ int collective_open(struct collective **out, const struct collective_config *con
     if (!collective)
         return COLLECTIVE_ENOMEM;
     collective->config = *config;
+    collective->early_end = &collective->early;
     *out = collective;
     return 0;
-}
-
-static void free_pieces(struct piece **list)
-{
-    while (*list) {
-        struct piece *piece = *list;
-
-        *list = piece->next;
-        free(piece);
-    }
 }
 
 static void remove_operation(struct operation **at)
@@ -94,8 +66,6 @@ static void remove_operation(struct operation **at)
     struct operation *op = *at;
 
     *at = op->next;
-    for (uint32_t i = 0; i < op->chunks_count; i++)
-        free_pieces(&op->chunks[i].pieces);
     free(op);
 }
 
@@ -105,41 +75,32 @@ void collective_free(struct collective *collective)
         return;
     while (collective->pending)
         remove_operation(&collective->pending);
-    free_pieces(&collective->early);
+    buffers_close(&collective->buffers);
     free(collective);
 }
 
-size_t collective_slice(size_t count, uint32_t size, uint32_t rank)
-{
-    return (size_t)((uint64_t)count * rank / size);
-}
-
 /* ---------- one chunk ---------- */
-
-static struct span leaves_of(const struct operation *op, uint32_t first_rank, uint32_t end_rank)
-{
-    const uint32_t *cuts = op->sum.cuts;
-
-    if (!cuts)
-        return (struct span){first_rank, end_rank - first_rank};
-    return (struct span){cuts[first_rank], cuts[end_rank] - cuts[first_rank]};
-}
 
 static struct partial own_part(const struct operation *op, const struct chunk *chunk, size_t idx)
 {
     struct partial part = op->parts[idx];
 
-    part.floats += chunk->first;
+    if (!op->sum.parts)
+        return (struct partial){{op->group.rank, 1}, chunk->in, 0};
+    part.values = (const uint8_t *)part.values + chunk->first * op->width;
     return part;
 }
 
-static void send_to(struct collective *c, const struct operation *op, const struct chunk *chunk,
-                    const struct route_ranks *ranks, struct partial partial)
+static struct header header_of(const struct operation *op, const struct chunk *chunk,
+                               struct partial partial)
 {
-    const struct header header = {op->sequence, op->kind, (uint32_t)(chunk - op->chunks),
-                                  partial.span, partial.loss};
-    const size_t len = chunk->count * sizeof(float);
+    return (struct header){op->sequence, (uint16_t)op->call.kind, false, chunk->idx, partial.span,
+                           partial.loss};
+}
 
+static void send_bytes(struct collective *c, const struct route_ranks *ranks, struct header header,
+                       const void *body, size_t len)
+{
     for (uint32_t i = 0; i < ranks->count; i++) {
         uint8_t *bytes = c->config.message(c->config.context, ranks->ranks[i], sizeof header + len);
 
@@ -148,8 +109,15 @@ static void send_to(struct collective *c, const struct operation *op, const stru
             return;
         }
         memcpy(bytes, &header, sizeof header);
-        memcpy(bytes + sizeof header, partial.floats, len);
+        if (len > 0)
+            memcpy(bytes + sizeof header, body, len);
     }
+}
+
+static void send_to(struct collective *c, const struct operation *op, const struct chunk *chunk,
+                    const struct route_ranks *ranks, struct partial partial)
+{
+    send_bytes(c, ranks, header_of(op, chunk, partial), partial.values, chunk->count * op->width);
 }
 
 static void finish(struct operation *op, struct chunk *chunk)
@@ -161,16 +129,21 @@ static void finish(struct operation *op, struct chunk *chunk)
 static void deliver(struct collective *c, struct operation *op, struct chunk *chunk,
                     const void *total, double loss)
 {
-    float *out = op->sum.out + chunk->first;
+    const enum collective_kind kind = op->call.kind;
     struct route route;
 
-    memmove(out, total, chunk->count * sizeof(float));
+    if (chunk->count > 0 && total != chunk->out)
+        memmove(chunk->out, total, chunk->count * op->width);
+    if (op->call.op.reduction == ELEMENT_AVG && chunk->owner == op->group.rank)
+        element_divide(op->call.op.type, chunk->out, chunk->count, op->group.size);
     /* In a ring every chunk adds the losses in a different order. */
-    if (op->sum.loss && (chunk == op->chunks || op->kind == REDUCE_SCATTER))
+    if (op->sum.loss && (chunk == op->chunks || kind == COLLECTIVE_REDUCE_SCATTER))
         *op->sum.loss = loss;
-    route_find(&op->group, chunk->owner, &route);
-    if (op->kind != REDUCE_SCATTER)
-        send_to(c, op, chunk, &route.down, (struct partial){.floats = out, .loss = loss});
+    if (kind == COLLECTIVE_ALL_REDUCE || kind == COLLECTIVE_ALL_GATHER ||
+        kind == COLLECTIVE_BROADCAST) {
+        route_find(&op->group, chunk->owner, &route);
+        send_to(c, op, chunk, &route.down, (struct partial){.values = chunk->out, .loss = loss});
+    }
     finish(op, chunk);
 }
 
@@ -178,7 +151,7 @@ static void pass_on(struct collective *c, struct operation *op, struct chunk *ch
                     const struct route *route, struct partial sum)
 {
     if (chunk->owner == op->group.rank)
-        deliver(c, op, chunk, sum.floats, sum.loss);
+        deliver(c, op, chunk, sum.values, sum.loss);
     else
         send_to(c, op, chunk, &route->up, sum);
 }
@@ -194,8 +167,10 @@ static void add_in_tree_order(struct collective *c, struct operation *op, struct
                               const struct route *route, size_t count)
 {
     struct span subtrees[TREE_PARTS_MAX];
-    const size_t subtrees_count = tree_parts(leaves_of(op, 0, op->group.size).count,
-                                             leaves_of(op, route->first, route->end), subtrees);
+    const size_t subtrees_count =
+        tree_parts(operation_leaves(op, 0, op->group.size).count,
+                   operation_leaves(op, route->first, route->end), subtrees);
+    void *sum = chunk->owner == op->group.rank ? chunk->out : c->scratch;
     size_t at = 0;
 
     qsort(c->terms, count, sizeof *c->terms, by_first_leaf);
@@ -211,234 +186,303 @@ static void add_in_tree_order(struct collective *c, struct operation *op, struct
             return;
         }
         if (used > 1)
-            tree_sum(span.count, terms, used, 0, chunk->count, c->scratch);
+            tree_reduce(span.count, terms, used, op->call.op, chunk->count, sum);
         pass_on(c, op, chunk, route,
-                (struct partial){span, used > 1 ? c->scratch : terms->floats,
+                (struct partial){span, used > 1 ? sum : terms->values,
                                  tree_sum_loss(span.count, terms, used)});
     }
 }
 
-static struct partial add_in_list_order(struct collective *c, size_t terms, size_t floats)
+static struct partial add_in_list_order(struct collective *c, const struct operation *op,
+                                        size_t terms, size_t count)
 {
-    struct partial sum = {.span = {0, 1}, .floats = c->scratch};
+    struct partial sum = {.span = {0, 1}, .values = c->scratch};
 
-    memset(c->scratch, 0, floats * sizeof(float));
+    assert(op->call.op.reduction == ELEMENT_SUM);
+    memset(c->scratch, 0, count * op->width);
     for (size_t term = 0; term < terms; term++) {
-        const float *from = c->terms[term].floats;
-
-        for (size_t i = 0; i < floats; i++)
-            c->scratch[i] += from[i];
+        element_combiner(op->call.op)(c->scratch, c->scratch, c->terms[term].values, count);
         sum.loss += c->terms[term].loss;
     }
     return sum;
 }
 
-/* Everything that the route brings here has arrived. */
-static void reduce(struct collective *c, struct operation *op, struct chunk *chunk)
+/* Everything that the route brings here has arrived: the chunk's pieces, and `last` unless NULL. */
+static void reduce(struct collective *c, struct operation *op, struct chunk *chunk,
+                   const struct partial *last)
 {
     struct route route;
     size_t count = 0;
 
-    for (; count < op->sum.parts_count; count++)
+    for (; op->call.codec.kind == CODEC_F32 && count < op->sum.parts_count; count++)
         c->terms[count] = own_part(op, chunk, count);
+    if (last)
+        c->terms[count++] = *last;
     for (const struct piece *piece = chunk->pieces; piece; piece = piece->next)
-        c->terms[count++] = (struct partial){piece->header.span, piece->floats, piece->header.loss};
+        c->terms[count++] = (struct partial){piece->header.span, piece->bytes, piece->header.loss};
     chunk->state = CHUNK_AWAITING_TOTAL;
     route_find(&op->group, chunk->owner, &route);
     if (op->group.schedule == ROUTE_RING)
-        pass_on(c, op, chunk, &route, add_in_list_order(c, count, chunk->count));
+        pass_on(c, op, chunk, &route, add_in_list_order(c, op, count, chunk->count));
     else
         add_in_tree_order(c, op, chunk, &route, count);
-    free_pieces(&chunk->pieces);
-    if (op->kind == REDUCE_SCATTER && chunk->state != CHUNK_DONE)
+    for (struct piece *piece; (piece = chunk->pieces); buffers_give(&c->buffers, piece))
+        chunk->pieces = piece->next;
+    if (op->call.kind != COLLECTIVE_ALL_REDUCE && chunk->state != CHUNK_DONE)
         finish(op, chunk);
+}
+
+/* Returns the bytes of a new piece, or NULL. */
+static void *keep(struct collective *c, struct piece **list, const struct header *header,
+                  size_t len)
+{
+    struct piece *piece = buffers_take(&c->buffers, sizeof *piece + len);
+
+    if (!piece) {
+        c->err = COLLECTIVE_ENOMEM;
+        return NULL;
+    }
+    *piece = (struct piece){.next = *list, .header = *header, .len = len};
+    *list = piece;
+    return piece->bytes;
+}
+
+static void add_term(struct collective *c, struct operation *op, struct chunk *chunk,
+                     const struct header *header, const void *bytes, size_t len)
+{
+    const bool is_last = chunk->missing == 0 && chunk->is_started;
+    void *values;
+
+    if (is_last && !header->is_encoded && (uintptr_t)bytes % op->width == 0) {
+        reduce(c, op, chunk, &(struct partial){header->span, bytes, header->loss});
+        return;
+    }
+    values = keep(c, &chunk->pieces, header, chunk->count * op->width);
+    if (!values)
+        return;
+    if (!header->is_encoded)
+        memcpy(values, bytes, len);
+    else if (!codec_decode(op->call.codec, bytes, len, values, chunk->count))
+        c->err = COLLECTIVE_EPROTOCOL;
+    if (is_last && c->err == 0)
+        reduce(c, op, chunk, NULL);
+}
+
+/* This rank adds its own term as the others decode it, so that all get the same total. */
+static void start_encoded(struct collective *c, struct operation *op, struct chunk *chunk,
+                          const struct route *route)
+{
+    const struct partial own = own_part(op, chunk, 0);
+    const size_t len = codec_len(op->call.codec, chunk->count);
+    const bool only_sends = chunk->owner != op->group.rank && route->end - route->first == 1;
+    float *residual = op->call.residual ? op->call.residual + chunk->first : NULL;
+    struct header header = header_of(op, chunk, own);
+
+    header.is_encoded = true;
+    codec_encode(op->call.codec, own.values, residual, chunk->count, c->scratch);
+    if (only_sends || op->group.schedule == ROUTE_DIRECT)
+        send_bytes(c, &route->up, header, c->scratch, len);
+    if (only_sends)
+        chunk->state = CHUNK_AWAITING_TOTAL;
+    else
+        add_term(c, op, chunk, &header, c->scratch, len);
+}
+
+static void start_reduction(struct collective *c, struct operation *op, struct chunk *chunk)
+{
+    struct route route;
+
+    route_find(&op->group, chunk->owner, &route);
+    if (op->call.codec.kind != CODEC_F32) {
+        start_encoded(c, op, chunk, &route);
+        return;
+    }
+    for (size_t i = 0; op->group.schedule == ROUTE_DIRECT && i < op->sum.parts_count; i++)
+        send_to(c, op, chunk, &route.up, own_part(op, chunk, i));
+    if (chunk->missing == 0)
+        reduce(c, op, chunk, NULL);
 }
 
 static void start_chunk(struct collective *c, struct operation *op, struct chunk *chunk)
 {
-    const uint32_t rank = op->group.rank;
-    struct route route;
-
-    if (op->kind == ALL_GATHER || op->kind == BROADCAST) {
-        chunk->state = CHUNK_AWAITING_TOTAL;
-        if (chunk->owner == rank)
-            deliver(c, op, chunk, op->sum.out + chunk->first, 0);
-        return;
+    chunk->is_started = true;
+    if (operation_reduces(op)) {
+        start_reduction(c, op, chunk);
+    } else if (chunk->owner == op->group.rank) {
+        deliver(c, op, chunk, chunk->in, 0);
+    } else if (op->call.kind == COLLECTIVE_EXCHANGE && chunk->in) {
+        send_to(c, op, chunk, &(struct route_ranks){1, {(uint16_t)chunk->owner}},
+                (struct partial){{op->group.rank, 0}, chunk->in, 0});
+        finish(op, chunk);
     }
-    route_find(&op->group, chunk->owner, &route);
-    chunk->missing =
-        leaves_of(op, route.first, route.end).count - leaves_of(op, rank, rank + 1).count;
-    if (op->group.schedule == ROUTE_RING)
-        chunk->missing = rank != (chunk->owner + 1) % op->group.size;
-    for (size_t i = 0; op->group.schedule == ROUTE_DIRECT && i < op->sum.parts_count; i++)
-        send_to(c, op, chunk, &route.up, own_part(op, chunk, i));
-    if (chunk->missing == 0)
-        reduce(c, op, chunk);
 }
 
-static bool keep(struct collective *c, struct piece **list, const struct header *header,
-                 const void *floats, size_t count)
+static bool fits(const struct operation *op, const struct chunk *chunk, const struct header *header,
+                 size_t len)
 {
-    struct piece *piece = malloc(sizeof *piece + count * sizeof(float));
+    const bool is_total = header->span.count == 0;
 
-    if (!piece) {
-        c->err = COLLECTIVE_ENOMEM;
+    if (header->kind != op->call.kind || header->span.count > chunk->missing ||
+        chunk->state != (is_total ? CHUNK_AWAITING_TOTAL : CHUNK_COLLECTING) ||
+        (is_total && chunk->owner == op->group.rank))
         return false;
-    }
-    *piece = (struct piece){.next = *list, .header = *header, .count = count};
-    memcpy(piece->floats, floats, count * sizeof(float));
-    *list = piece;
-    return true;
+    if (header->is_encoded)
+        return !is_total && op->call.codec.kind != CODEC_F32;
+    return len == chunk->count * op->width;
 }
 
 static void receive(struct collective *c, struct operation *op, const struct header *header,
-                    const void *floats, size_t count)
+                    const void *bytes, size_t len)
 {
-    struct chunk *chunk = header->chunk < op->chunks_count ? &op->chunks[header->chunk] : NULL;
-    const bool is_total = header->span.count == 0;
+    struct chunk *chunk = operation_find_chunk(op, header->chunk, header->span.first);
 
-    if (!chunk || header->kind != op->kind || count != chunk->count ||
-        header->span.count > chunk->missing ||
-        chunk->state != (is_total ? CHUNK_AWAITING_TOTAL : CHUNK_COLLECTING)) {
+    if (!chunk || !fits(op, chunk, header, len)) {
         c->err = COLLECTIVE_EPROTOCOL;
-    } else if (is_total) {
-        deliver(c, op, chunk, floats, header->loss);
-    } else if (keep(c, &chunk->pieces, header, floats, count)) {
+    } else if (header->span.count == 0) {
+        deliver(c, op, chunk, bytes, header->loss);
+    } else {
         chunk->missing -= header->span.count;
-        if (chunk->missing == 0)
-            reduce(c, op, chunk);
+        add_term(c, op, chunk, header, bytes, len);
     }
 }
 
 /* ---------- operations ---------- */
 
-static uint32_t slices_of(const struct route_group *group, enum kind kind, size_t count)
+/* The link to the pending operation with this number, or the end of the list. */
+static struct operation **find(struct collective *c, uint64_t sequence)
 {
-    if (kind == BROADCAST || group->schedule == ROUTE_STAR || group->schedule == ROUTE_DIRECT)
-        return 1;
-    if (kind != ALL_REDUCE || count / SLICE_MIN >= group->size)
-        return group->size;
-    return count < SLICE_MIN ? 1 : (uint32_t)(count / SLICE_MIN);
+    struct operation **at = &c->pending;
+
+    while (*at && (*at)->sequence != sequence)
+        at = &(*at)->next;
+    return at;
 }
 
-static struct operation *new_operation(struct route_group group, enum kind kind, size_t count,
-                                       uint32_t root)
+static bool receive_early(struct collective *c, struct operation *op)
 {
-    const uint32_t slices = slices_of(&group, kind, count);
-    const uint32_t per_slice = (uint32_t)(count / slices / COLLECTIVE_CHUNK + 1);
-    const uint32_t chunks = slices * per_slice;
-    struct operation *op = calloc(1, sizeof *op + chunks * sizeof *op->chunks);
+    struct piece **at = &c->early, *piece;
 
-    if (!op)
-        return NULL;
-    op->kind = kind;
-    op->group = group;
-    op->chunks_count = op->unfinished = chunks;
-    for (uint32_t i = 0; i < chunks; i++) {
-        op->chunks[i].first = collective_slice(count, chunks, i);
-        op->chunks[i].count = collective_slice(count, chunks, i + 1) - op->chunks[i].first;
-        /* Adjacent owners differ in their last turns, so a tree halves the vector from its first
-         * hop on even when there are fewer slices than ranks. */
-        op->chunks[i].owner = root + i / per_slice;
-    }
-    return op;
+    while (*at && (*at)->header.sequence != op->sequence)
+        at = &(*at)->next;
+    piece = *at;
+    if (!piece)
+        return false;
+    *at = piece->next;
+    if (!*at)
+        c->early_end = at;
+    receive(c, op, &piece->header, piece->bytes, piece->len);
+    buffers_give(&c->buffers, piece);
+    return true;
 }
 
-static void receive_early(struct collective *c, struct operation *op)
+static int add_operation(struct collective *c, struct operation *op)
 {
-    for (struct piece **at = &c->early; *at && c->err == 0;) {
-        struct piece *piece = *at;
+    struct operation **end = find(c, c->sequence);
 
-        if (piece->header.sequence != op->sequence) {
-            at = &piece->next;
-            continue;
-        }
-        *at = piece->next;
-        receive(c, op, &piece->header, piece->floats, piece->count);
-        free(piece);
-    }
-}
-
-static int start(struct collective *c, enum kind kind, const struct collective_sum *sum,
-                 uint32_t root)
-{
-    struct route_group group = c->config.group;
-    struct operation *op;
-
-    assert(sum->parts_count <= TREE_PARTS_MAX);
-    assert(root < group.size);
-    /* Only an all-reduce is free to choose the owners. */
-    if (kind != ALL_REDUCE && (group.schedule == ROUTE_STAR || group.schedule == ROUTE_DIRECT))
-        group.schedule = ROUTE_MESH;
-    op = new_operation(group, kind, sum->count, group.schedule == ROUTE_DIRECT ? group.rank : root);
     if (!op)
         return c->err = COLLECTIVE_ENOMEM;
     op->sequence = c->sequence++;
-    op->sum = *sum;
-    for (size_t i = 0; i < sum->parts_count; i++)
-        op->parts[i] = sum->parts[i];
-    op->next = c->pending;
-    c->pending = op;
-    for (uint32_t i = 0; i < op->chunks_count; i++)
-        start_chunk(c, op, &op->chunks[i]);
-    receive_early(c, op);
+    *end = op;
     if (op->unfinished == 0)
-        remove_operation(&c->pending);
+        remove_operation(end);
+    return c->err;
+}
+
+int collective_start(struct collective *collective, const struct collective_call *call)
+{
+    const bool is_all_reduce = call->kind == COLLECTIVE_ALL_REDUCE;
+
+    assert(call->codec.kind == CODEC_F32 || (is_all_reduce && call->schedule != ROUTE_RING));
+    return add_operation(collective,
+                         operation_new(collective->config.group, call, NULL, is_all_reduce));
+}
+
+/* Early messages wait for this rank's own chunks, which the other ranks need more urgently. */
+bool collective_advance(struct collective *collective)
+{
+    for (struct operation **at = &collective->pending; *at && collective->err == 0;
+         at = &(*at)->next) {
+        struct operation *op = *at;
+        struct chunk *chunk;
+
+        if (op->has_caught_up)
+            continue;
+        chunk = operation_next_chunk(op);
+        if (chunk)
+            start_chunk(collective, op, chunk);
+        else
+            op->has_caught_up = !receive_early(collective, op);
+        if (op->unfinished == 0)
+            remove_operation(at);
+        return true;
+    }
+    return false;
+}
+
+static int start_floats(struct collective *c, enum collective_kind kind,
+                        const struct collective_sum *sum, uint32_t root)
+{
+    struct collective_block block = {sum->out, sum->out, sum->count};
+    const struct collective_call call = {
+        .kind = kind, .schedule = c->config.group.schedule, .root = root, .blocks = &block};
+
+    add_operation(c, operation_new(c->config.group, &call, sum, true));
+    while (collective_advance(c))
+        continue;
     return c->err;
 }
 
 int collective_all_reduce(struct collective *collective, const struct collective_sum *sum)
 {
-    return start(collective, ALL_REDUCE, sum, 0);
+    return start_floats(collective, COLLECTIVE_ALL_REDUCE, sum, 0);
 }
 
 int collective_reduce_scatter(struct collective *collective, const struct collective_sum *sum)
 {
-    return start(collective, REDUCE_SCATTER, sum, 0);
+    return start_floats(collective, COLLECTIVE_REDUCE_SCATTER, sum, 0);
 }
 
 int collective_all_gather(struct collective *collective, float *floats, size_t count)
 {
-    return start(collective, ALL_GATHER, &(struct collective_sum){.out = floats, .count = count},
-                 0);
+    return start_floats(collective, COLLECTIVE_ALL_GATHER,
+                        &(struct collective_sum){.out = floats, .count = count}, 0);
 }
 
 int collective_broadcast(struct collective *collective, float *floats, size_t count, uint32_t root)
 {
-    return start(collective, BROADCAST, &(struct collective_sum){.out = floats, .count = count},
-                 root);
+    return start_floats(collective, COLLECTIVE_BROADCAST,
+                        &(struct collective_sum){.out = floats, .count = count}, root);
 }
 
 int collective_barrier(struct collective *collective)
 {
     const struct partial empty = {{collective->config.group.rank, 1}, collective->scratch, 0};
-    const struct collective_sum sum = {
-        .parts = &empty, .parts_count = 1, .out = collective->scratch};
 
-    return collective_all_reduce(collective, &sum);
+    return collective_all_reduce(collective,
+                                 &(struct collective_sum){.parts = &empty, .parts_count = 1});
 }
 
 int collective_on_message(struct collective *collective, const uint8_t *bytes, size_t len)
 {
-    const size_t count = (len - COLLECTIVE_HEADER) / sizeof(float);
-    struct operation **at = &collective->pending;
+    const size_t body_len = len - COLLECTIVE_HEADER;
+    struct operation **at;
     struct header header;
 
-    if (len < COLLECTIVE_HEADER || len % sizeof(float) != 0 || count > COLLECTIVE_CHUNK)
+    if (len < COLLECTIVE_HEADER || body_len > COLLECTIVE_CHUNK_LEN)
         collective->err = COLLECTIVE_EPROTOCOL;
     if (collective->err < 0)
         return collective->err;
     memcpy(&header, bytes, sizeof header);
-    while (*at && (*at)->sequence != header.sequence)
-        at = &(*at)->next;
+    at = find(collective, header.sequence);
     if (*at) {
-        receive(collective, *at, &header, bytes + sizeof header, count);
+        receive(collective, *at, &header, bytes + sizeof header, body_len);
         if ((*at)->unfinished == 0)
             remove_operation(at);
-    } else if (header.sequence - collective->sequence < AHEAD_MAX) {
-        keep(collective, &collective->early, &header, bytes + sizeof header, count);
-    } else {
+    } else if (header.sequence - collective->sequence >= AHEAD_MAX) {
         collective->err = COLLECTIVE_EPROTOCOL;
+    } else if (keep(collective, collective->early_end, &header, body_len)) {
+        memcpy((*collective->early_end)->bytes, bytes + sizeof header, body_len);
+        collective->early_end = &(*collective->early_end)->next;
     }
     return collective->err;
 }
@@ -446,4 +490,14 @@ int collective_on_message(struct collective *collective, const uint8_t *bytes, s
 bool collective_is_pending(const struct collective *collective)
 {
     return collective->pending != NULL;
+}
+
+uint64_t collective_finished(const struct collective *collective)
+{
+    return collective->pending ? collective->pending->sequence : collective->sequence;
+}
+
+int collective_status(const struct collective *collective)
+{
+    return collective->err;
 }

@@ -3,7 +3,7 @@
 #define CLUSTER_COLLECTIVE_COLLECTIVE_H
 
 /*
- * Collective operations on float vectors, as a state machine without I/O, clocks or globals.  The
+ * Collective operations on vectors, as a state machine without I/O, clocks or globals.  The
  * caller carries its messages between the ranks: reliably, once each, in any order.
  *
  * All ranks start the same operations in the same order, and several may be pending at once.  Sums
@@ -12,12 +12,14 @@
  * mode.  After an error or the loss of a rank, free the group and form a new one.
  */
 
+#include <cluster/collective/codec.h>
 #include <cluster/collective/route.h>
 #include <cluster/collective/tree.h>
 
 enum {
     COLLECTIVE_HEADER = 32,   /* bytes of a message before its floats */
     COLLECTIVE_CHUNK = 16320, /* floats of a message at most; rdt then needs no posted buffer */
+    COLLECTIVE_CHUNK_LEN = COLLECTIVE_CHUNK * sizeof(float),
     COLLECTIVE_ENOMEM = -1,
     COLLECTIVE_EPROTOCOL = -2 /* a message does not fit the operations started here */
 };
@@ -34,6 +36,48 @@ struct collective; /* opaque */
 
 int collective_open(struct collective **out, const struct collective_config *config);
 void collective_free(struct collective *collective);
+
+/* ---------- any element type, one leaf per rank, sent at the caller's pace ---------- */
+
+/* With the blocks that each takes.  Buffers that a rank does not use are NULL. */
+enum collective_kind {
+    COLLECTIVE_ALL_REDUCE,     /* one */
+    COLLECTIVE_REDUCE_SCATTER, /* block r is reduced into `out` of rank r */
+    COLLECTIVE_ALL_GATHER,     /* block r comes from `in` of rank r */
+    COLLECTIVE_BROADCAST,      /* one */
+    COLLECTIVE_REDUCE,         /* one */
+    COLLECTIVE_EXCHANGE        /* block r goes to rank r; block size + r comes from it */
+};
+
+/* Borrowed while the operation is pending.  A block's `out` may be its `in`; nothing else overlaps.
+ */
+struct collective_block {
+    const void *in;
+    void *out;
+    size_t count;
+};
+
+/* All ranks must agree on everything but the pointers. */
+struct collective_call {
+    enum collective_kind kind;
+    enum route_schedule schedule; /* a ring has no reduction but the sum, and no codec */
+    struct element_op op;
+    uint32_t root;
+    struct collective_block *blocks; /* collective_blocks() of them */
+    size_t chunk_len;                /* 0: the maximum */
+    struct codec codec;              /* encodes each rank's term of an all-reduce of floats */
+    float *residual;                 /* as for codec_encode */
+};
+
+uint32_t collective_blocks(enum collective_kind kind, uint32_t size);
+
+/* Adds an operation.  Returns 0 or a negative code. */
+int collective_start(struct collective *collective, const struct collective_call *call);
+
+/* Starts one chunk, or takes one message that came early.  false: neither is left. */
+bool collective_advance(struct collective *collective);
+
+/* ---------- floats, any leaves per rank, sent at once with the group's schedule ---------- */
 
 /* The terms of a sum.  The floats, `out`, `loss` and `cuts` are borrowed while it is pending. */
 struct collective_sum {
@@ -57,10 +101,18 @@ int collective_all_gather(struct collective *collective, float *floats, size_t c
 int collective_broadcast(struct collective *collective, float *floats, size_t count, uint32_t root);
 int collective_barrier(struct collective *collective);
 
+/* ---------- progress ---------- */
+
 /* Takes a message from another rank.  One for an operation not yet started is kept until then. */
 int collective_on_message(struct collective *collective, const uint8_t *bytes, size_t len);
 
 /* Whether an operation has not yet finished on this rank. */
 bool collective_is_pending(const struct collective *collective);
+
+/* The number of operations before the oldest pending one. */
+uint64_t collective_finished(const struct collective *collective);
+
+/* 0, or the first error. */
+int collective_status(const struct collective *collective);
 
 #endif

@@ -11,8 +11,8 @@
  * given by the trailing zeros of p, and the roundest cut costs the fewest partials.
  */
 
-/* Floats of a block: with the sums that wait for their right halves it stays in the cache. */
-enum { BLOCK = 1024, DEPTH_MAX = 13 };
+/* Bytes of a block: with the sums that wait for their right halves it stays in the cache. */
+enum { BLOCK = 4096, DEPTH_MAX = 13 };
 
 static_assert(TREE_LEAVES_MAX <= 1 << (DEPTH_MAX - 1), "one sum waits at each level");
 
@@ -99,58 +99,56 @@ bool tree_covered(uint32_t leaves, const struct partial *partials, size_t partia
 /* One block of the vector on its way through the tree. */
 struct sum {
     const struct partial *next; /* partials are used up from left to right */
-    size_t from;
+    element_combine *combine;
+    size_t offset; /* bytes */
     size_t count;
 };
 
-/* Two loops, each without aliases, so that both become vector code. */
-static void add_to(float *restrict left, const float *restrict right, size_t count)
+/* The sum of a node: a partial where it lies, or left + right in dst.  The left sum waits on the
+ * stack, so dst is written only after every partial below the node has been read. */
+static const void *sum_node(struct sum *sum, struct span node, void *dst, uint8_t *stack)
 {
-    for (size_t i = 0; i < count; i++)
-        left[i] += right[i];
-}
-
-static void add_into(float *restrict out, const float *restrict left, const float *restrict right,
-                     size_t count)
-{
-    for (size_t i = 0; i < count; i++)
-        out[i] = left[i] + right[i];
-}
-
-/* The sum of a node: a partial where it lies, or left + right in dst.  The left sum waits there
- * while the right one uses the stack. */
-static const float *sum_node(struct sum *sum, struct span node, float *dst, float *stack)
-{
-    const float *left;
-    const float *right;
+    const void *left;
+    const void *right;
 
     if (same(sum->next->span, node))
-        return (sum->next++)->floats + sum->from;
-    left = sum_node(sum, left_of(node), dst, stack);
-    right = sum_node(sum, right_of(node), stack, stack + sum->count);
-    if (left == dst)
-        add_to(dst, right, sum->count);
-    else
-        add_into(dst, left, right, sum->count);
+        return (const uint8_t *)(sum->next++)->values + sum->offset;
+    left = sum_node(sum, left_of(node), stack, stack);
+    right = sum_node(sum, right_of(node), stack + BLOCK, stack + BLOCK);
+    sum->combine(dst, left, right, sum->count);
     return dst;
+}
+
+static void sum_blocks(uint32_t leaves, const struct partial *partials, struct element_op op,
+                       size_t from, size_t count, uint8_t *out)
+{
+    const size_t width = element_width(op.type), len = count * width;
+    _Alignas(64) uint8_t stack[DEPTH_MAX * BLOCK];
+
+    assert(leaves > 0);
+    for (size_t done = 0; done < len; done += BLOCK) {
+        const size_t block = len - done < BLOCK ? len - done : BLOCK;
+        struct sum sum = {partials, element_combiner(op), from * width + done, block / width};
+        const void *values = sum_node(&sum, (struct span){0, leaves}, out + done, stack);
+
+        if (values != out + done)
+            memcpy(out + done, values, block);
+    }
 }
 
 void tree_sum(uint32_t leaves, const struct partial *partials, size_t partials_count, size_t from,
               size_t count, float *out)
 {
-    float stack[DEPTH_MAX * BLOCK];
-
     assert(tree_covered(leaves, partials, partials_count));
-    assert(partials_count > 0);
-    for (size_t done = 0; done < count; done += BLOCK) {
-        size_t block = count - done < BLOCK ? count - done : BLOCK;
-        struct sum sum = {.next = partials, .from = from + done, .count = block};
-        const float *floats = sum_node(&sum, (struct span){0, leaves}, out + done, stack);
+    sum_blocks(leaves, partials, (struct element_op){ELEMENT_F32, ELEMENT_SUM}, from, count,
+               (uint8_t *)out);
+}
 
-        if (floats != out + done)
-            memcpy(out + done, floats, block * sizeof *out);
-        assert(sum.next == partials + partials_count);
-    }
+void tree_reduce(uint32_t leaves, const struct partial *partials, size_t partials_count,
+                 struct element_op op, size_t count, void *out)
+{
+    assert(tree_covered(leaves, partials, partials_count));
+    sum_blocks(leaves, partials, op, 0, count, out);
 }
 
 static double loss_node(const struct partial **next, struct span node)

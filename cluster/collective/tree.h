@@ -10,6 +10,7 @@
  * the same for any number of members.
  */
 
+#include <cluster/collective/element.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -34,7 +35,7 @@ size_t tree_parts(uint32_t leaves, struct span span, struct span parts[TREE_PART
 /* One subtree's sum that a reduction starts from. */
 struct partial {
     struct span span;
-    const float *floats;
+    const void *values;
     double loss;
 };
 
@@ -48,6 +49,11 @@ struct partial {
  */
 void tree_sum(uint32_t leaves, const struct partial *partials, size_t partials_count, size_t from,
               size_t count, float *out);
+
+/* The same from the start of vectors of any type.  `out` may be the values of one of the partials.
+ */
+void tree_reduce(uint32_t leaves, const struct partial *partials, size_t partials_count,
+                 struct element_op op, size_t count, void *out);
 
 /* The same for the losses. */
 double tree_sum_loss(uint32_t leaves, const struct partial *partials, size_t partials_count);

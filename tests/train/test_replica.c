@@ -95,7 +95,7 @@ static struct leaves_sum sum_terms(const struct reference *ref, term_fn *term, s
         const struct leaves_sum one = term(ref, span.first + i, vectors + i * parameters);
 
         partials[i] =
-            (struct partial){.span = {i, 1}, .floats = vectors + i * parameters, .loss = one.loss};
+            (struct partial){.span = {i, 1}, .values = vectors + i * parameters, .loss = one.loss};
         leaves_sum_add(&sum, &one);
     }
     tree_sum(span.count, partials, span.count, 0, parameters, out);

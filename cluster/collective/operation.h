@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_COLLECTIVE_OPERATION_H
+#define CLUSTER_COLLECTIVE_OPERATION_H
+
+/* How an operation is cut: into slices, each with one owner, and those into chunks. */
+
+#include <cluster/collective/collective.h>
+
+struct chunk {
+    enum { CHUNK_COLLECTING, CHUNK_AWAITING_TOTAL, CHUNK_DONE } state;
+    bool is_started;
+    uint32_t idx;        /* as on the wire */
+    uint32_t owner;      /* in an exchange, the other rank */
+    uint32_t missing;    /* leaves still to arrive; in a ring, messages */
+    size_t first, count; /* elements of its block */
+    const uint8_t *in;
+    uint8_t *out;
+    struct piece *pieces;
+};
+
+struct operation {
+    struct operation *next;
+    uint64_t sequence;
+    struct route_group group;
+    struct collective_call call;
+    size_t width;
+    /* The terms of a collective_sum.  Without `parts`, this rank's only leaf is the chunk's input.
+     */
+    struct collective_sum sum;
+    struct partial parts[TREE_PARTS_MAX];
+    uint32_t slices_count, rounds;
+    uint32_t *slice_starts; /* (slices_count + 1) indices of chunks */
+    uint64_t cursor;
+    bool has_caught_up; /* all chunks are started and all early messages received */
+    uint32_t chunks_count, unfinished;
+    struct chunk chunks[];
+};
+
+/* With `is_whole`, the call's only block holds the slices of all ranks.  `sum` may be NULL.
+ * Returns memory to free(), or NULL. */
+struct operation *operation_new(struct route_group group, const struct collective_call *call,
+                                const struct collective_sum *sum, bool is_whole);
+
+bool operation_reduces(const struct operation *op);
+struct span operation_leaves(const struct operation *op, uint32_t first_rank, uint32_t end_rank);
+
+/* Each chunk once, from the slices in turn so that all links carry data; then NULL. */
+struct chunk *operation_next_chunk(struct operation *op);
+
+/* The chunk that a message names, or NULL.  Only an exchange looks at `sender`. */
+struct chunk *operation_find_chunk(struct operation *op, uint32_t idx, uint32_t sender);
+
+#endif
