@@ -12,7 +12,7 @@ set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
 
 set(RDT_EXAMPLES ON)
 # Pull in the parts bottom up; who may include whom is checked by tools/layers.py.
-foreach(part rdt nn cluster train node coordinator tools)
+foreach(part rdt nn cluster lib train node coordinator tools)
   add_subdirectory(${part})
 endforeach()
 

@@ -45,6 +45,9 @@ LAYERS = {
     "cluster/runtime/process.c":    ({"cluster/"},                   ANY),
     "cluster/proto/token_file.c": ({"cluster/"},                   TEXT | {"fcntl.h", "sys/stat.h", "unistd.h"}),
     "cluster/collective/":  (set(),                          PURE),
+    "lib/include/":         (set(),                          PURE),
+    "lib/src/":             ({"lib/include/", "cluster/collective/", "rdt/include/"}, ANY),
+    "lib/examples/":        ({"lib/include/"},               FILES),
     "coordinator/":         ({"coordinator/", "cluster/", "train/"} | PUBLIC, ANY),
     # --standalone 0 runs a node inside the coordinator's process.
     "coordinator/run/executor.c": ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
@@ -52,10 +55,10 @@ LAYERS = {
     "train/compute.c":      ({"train/"},                     ANY),
     "node/":                ({"cluster/", "train/"} | PUBLIC, ANY),
     "examples/":            ({"nn/include/"},                ANY),
-    "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "train/", "node/", "tools/"}, ANY),
+    "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "train/", "node/", "lib/", "tools/"}, ANY),
     "tools/bench/core/":    ({"rdt/"},                       ANY),
     "tools/bench/nn/":      ({"train/"} | PUBLIC,            ANY),
-    "tools/":               ({"cluster/"} | PUBLIC,          ANY),
+    "tools/":               ({"cluster/", "lib/include/"} | PUBLIC, ANY),
 }
 # The step functions: no clock, socket, file or thread.
 for folder in ("membership", "job", "train", "matmul"):
@@ -63,6 +66,8 @@ for folder in ("membership", "job", "train", "matmul"):
 for stem in ("worker", "uplink", "matmul/matrix", "train/peers", "train/stepper", "train/supply",
              "train/trainer"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "cluster/"} | PUBLIC, PURE)
+for stem in ("bootstrap", "links", "mailbox", "member", "sequencer"):
+    LAYERS[f"lib/src/{stem}.c"] = ({"lib/"}, FILES)
 
 # Subfolders, lowest layer first.  A file may include only its own folder and those before it.
 FOLDER_ORDER = {
@@ -92,11 +97,12 @@ DOORS = {
     "check.h":     ("tests/",),
     "pthread.h":   ("rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),
-    "rdt/uring.h": ("rdt/include/", "rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "tools/", "tests/"),
+    "rdt/uring.h": ("rdt/include/", "rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "lib/src/",
+                    "tools/", "tests/"),
 }
 
 # Where an #include "name" is looked for, after the directory of the file itself.
-ROOTS = ("", "rdt/include/", "nn/include/")
+ROOTS = ("", "rdt/include/", "nn/include/", "lib/include/")
 INCLUDE = re.compile(r'^\s*#\s*include\s*([<"])([^>"]+)[>"]')
 NOT_OURS = re.compile(r"build.*|runs|node_modules|\..*")
 

@@ -1,0 +1,43 @@
+# SPDX-License-Identifier: MIT
+#
+# libgradwire, the public C library.  It contains rdt and exports only gradwire_*.
+include(CMakePackageConfigHelpers)
+
+# Tests link these objects to run a member in virtual time.
+add_library(gradwire_objects OBJECT src/address.c src/api.c src/bootstrap.c src/call.c src/error.c
+  src/group.c src/links.c src/mailbox.c src/member.c src/request.c src/sequencer.c src/subgroup.c)
+target_include_directories(gradwire_objects PUBLIC include)
+target_compile_definitions(gradwire_objects PRIVATE GRADWIRE_VERSION="${PROJECT_VERSION}")
+target_link_libraries(gradwire_objects PUBLIC collective rdt m PRIVATE gradwire_options)
+set_target_properties(gradwire_objects PROPERTIES
+  POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
+
+add_library(gradwire SHARED)
+add_library(gradwire::gradwire ALIAS gradwire)
+target_include_directories(gradwire PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>
+  $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
+target_link_libraries(gradwire PRIVATE gradwire_objects gradwire_options)
+set(script ${CMAKE_CURRENT_SOURCE_DIR}/gradwire.map)
+target_link_options(gradwire PRIVATE LINKER:--version-script=${script})
+set_target_properties(gradwire PROPERTIES
+  VERSION ${PROJECT_VERSION} SOVERSION 0 LINK_DEPENDS ${script})
+
+add_executable(all_reduce examples/all_reduce.c)
+target_link_libraries(all_reduce PRIVATE gradwire gradwire_options)
+set_target_properties(all_reduce PROPERTIES
+  RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-examples)
+
+set(config_dir ${CMAKE_INSTALL_LIBDIR}/cmake/gradwire)
+file(RELATIVE_PATH GRADWIRE_PC_INCLUDEDIR
+  ${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig ${CMAKE_INSTALL_FULL_INCLUDEDIR})
+configure_file(gradwire.pc.in gradwire.pc @ONLY)
+write_basic_package_version_file(gradwireConfigVersion.cmake COMPATIBILITY SameMajorVersion)
+install(TARGETS gradwire EXPORT gradwire
+  LIBRARY COMPONENT gradwire NAMELINK_COMPONENT gradwire_development)
+install(EXPORT gradwire NAMESPACE gradwire:: FILE gradwireConfig.cmake
+  DESTINATION ${config_dir} COMPONENT gradwire_development)
+install(FILES ${CMAKE_CURRENT_BINARY_DIR}/gradwireConfigVersion.cmake
+  DESTINATION ${config_dir} COMPONENT gradwire_development)
+install(FILES ${CMAKE_CURRENT_BINARY_DIR}/gradwire.pc
+  DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig COMPONENT gradwire_development)
+install(DIRECTORY include/gradwire TYPE INCLUDE COMPONENT gradwire_development)

@@ -1,0 +1,185 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef GRADWIRE_GRADWIRE_H
+#define GRADWIRE_GRADWIRE_H
+
+/*
+ * libgradwire: collective operations between processes, over reliable UDP.
+ *
+ * A group is one process's membership: a UDP socket and a background thread.  All ranks start the
+ * same collectives in the same order.  Results have the same bits on every rank and in every run.
+ *
+ * A dead peer, a timeout or mismatched calls fail the group on all ranks: every pending and later
+ * call returns that error.  Any thread may call any function.  A group does not survive fork().
+ *
+ * Structs begin with their size and grow only at the end.  Zero in a field selects the default.
+ */
+
+#include <stddef.h>
+#include <stdint.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+#define GRADWIRE_API __attribute__((visibility("default")))
+
+enum { GRADWIRE_RANKS_MAX = 256, GRADWIRE_ANY_SOURCE = -1, GRADWIRE_FOREVER = -1 };
+
+/* What functions that return int return, unless stated otherwise. */
+enum gradwire_status {
+    GRADWIRE_PENDING = 1, /* only from gradwire_wait */
+    GRADWIRE_OK = 0,
+    GRADWIRE_EINVAL = -1, /* a bad argument; nothing was started and the group still works */
+    GRADWIRE_ENOMEM = -2,
+    GRADWIRE_ESYS = -3,
+    GRADWIRE_EPEER = -4, /* a peer died, left or cannot be reached */
+    GRADWIRE_ETIMEOUT = -5,
+    GRADWIRE_EMISMATCH = -6, /* the ranks made different calls */
+    GRADWIRE_EABORTED = -7   /* gradwire_abort or gradwire_close on this rank */
+};
+
+/* One line that explains the calling thread's latest error and names the ranks involved. */
+GRADWIRE_API const char *gradwire_last_error(void);
+
+GRADWIRE_API const char *gradwire_version(void);
+
+/* ---------- requests ---------- */
+
+/* A function with a `request` parameter blocks if that is NULL.  Otherwise it stores a handle there
+ * and returns at once.  If it returns an error, there is no handle. */
+struct gradwire_request;
+
+/* Returns the result of the call, or GRADWIRE_PENDING after wait_ms (0 polls, GRADWIRE_FOREVER) or
+ * after a signal handler has run.  May be repeated, also by several threads at once. */
+GRADWIRE_API int gradwire_wait(struct gradwire_request *request, int64_t wait_ms);
+
+/* The rank whose message completed a gradwire_receive. */
+GRADWIRE_API int gradwire_source(const struct gradwire_request *request);
+
+/* Frees the handle, before or after gradwire_close.  A pending call continues to use its buffers.
+ */
+GRADWIRE_API void gradwire_request_free(struct gradwire_request *request);
+
+/* ---------- groups ---------- */
+
+struct gradwire_group;
+
+struct gradwire_options {
+    size_t size; /* sizeof(struct gradwire_options) */
+    int32_t rank;
+    int32_t world_size;
+    const char *rendezvous; /* "host:port" at which rank 0 listens; NULL: exchange addresses */
+    const char *bind;       /* local "host:port", where port 0 is any; default: all interfaces */
+    const char *route_to;   /* gradwire_address names the interface that leads to this host;
+                               default: the first interface other than loopback */
+    int64_t timeout_ms;     /* of each call, or GRADWIRE_FOREVER; default 30 minutes */
+    int64_t dead_ms;        /* a peer that is silent for this long is dead; default 5000 */
+    const char *impair;     /* simulates a bad incoming link: "loss=5%,delay=10ms" */
+};
+
+GRADWIRE_API int gradwire_open(struct gradwire_group **out, const struct gradwire_options *options);
+
+/* Text that tells other ranks how to reach this one.  Valid until gradwire_close. */
+GRADWIRE_API const char *gradwire_address(const struct gradwire_group *group);
+
+/* Connects to all other ranks, and must complete before any operation starts.  `addresses` holds
+ * the gradwire_address of every rank, or is NULL with a rendezvous. */
+GRADWIRE_API int gradwire_connect(struct gradwire_group *group, const char *const *addresses,
+                                  struct gradwire_request **request);
+
+/* Forms an independent, connected group whose rank i is ranks[i] of the parent.  Only those ranks
+ * call it.  Blocks. */
+GRADWIRE_API int gradwire_subgroup(struct gradwire_group *parent, const int32_t *ranks,
+                                   int32_t count, struct gradwire_group **out);
+
+GRADWIRE_API int gradwire_rank(const struct gradwire_group *group);
+GRADWIRE_API int gradwire_world_size(const struct gradwire_group *group);
+
+/* Fails the group on all ranks.  No buffer of this rank is in use after it returns. */
+GRADWIRE_API void gradwire_abort(struct gradwire_group *group);
+
+/* Aborts pending calls, delivers what completed calls have sent, and frees the group.  Call it
+ * before the process exits, or slower ranks may miss the last messages. */
+GRADWIRE_API void gradwire_close(struct gradwire_group *group);
+
+/* ---------- operations ---------- */
+
+enum gradwire_dtype {
+    GRADWIRE_F32 = 0,
+    GRADWIRE_F64 = 1,
+    GRADWIRE_F16 = 2,
+    GRADWIRE_BF16 = 3,
+    GRADWIRE_I8 = 4,
+    GRADWIRE_U8 = 5,
+    GRADWIRE_I16 = 6,
+    GRADWIRE_U16 = 7,
+    GRADWIRE_I32 = 8,
+    GRADWIRE_U32 = 9,
+    GRADWIRE_I64 = 10,
+    GRADWIRE_U64 = 11,
+    GRADWIRE_BOOL = 12 /* one byte; SUM is "or" and PROD is "and" */
+};
+
+enum gradwire_reduction {
+    GRADWIRE_SUM = 0, /* integers wrap around */
+    GRADWIRE_PROD = 1,
+    GRADWIRE_MIN = 2, /* MIN and MAX propagate NaN */
+    GRADWIRE_MAX = 3,
+    GRADWIRE_AVG = 4,  /* SUM / world_size, truncated for integers; not for BOOL */
+    GRADWIRE_BAND = 5, /* the bitwise ones are not for floating point */
+    GRADWIRE_BOR = 6,
+    GRADWIRE_BXOR = 7
+};
+
+/*
+ * The struct and its lists are copied.  Buffers are aligned for the dtype and borrowed until the
+ * call completes.  Pending calls run concurrently, so one must not use the output of another.
+ * `in` and `out` of one call may overlap.
+ */
+struct gradwire_args {
+    size_t size; /* sizeof(struct gradwire_args) */
+    const void *in;
+    void *out;
+    size_t count; /* elements of one block */
+    enum gradwire_dtype dtype;
+    enum gradwire_reduction reduction;
+    int32_t peer;       /* the root, destination or source */
+    int32_t tag;        /* send and receive; not negative */
+    int64_t timeout_ms; /* default: the group's */
+    /* For a side that has N blocks, one per rank.  By default they have `count` elements each and
+     * follow each other in `in` or `out`. */
+    const size_t *in_counts;
+    const size_t *out_counts;
+    const void *const *in_blocks;
+    void *const *out_blocks;
+    /* For an all-reduce of F32 with SUM or AVG. */
+    const char *codec; /* compresses each rank's input: "bf16", "f16", "int8" or "topk[:0.01]" */
+    float *residual;   /* optional (count): carries the compression error to the next call */
+};
+
+#define GRADWIRE_ARGS(...)                                                                         \
+    (&(struct gradwire_args){.size = sizeof(struct gradwire_args), __VA_ARGS__})
+
+typedef int gradwire_operation(struct gradwire_group *group, const struct gradwire_args *args,
+                               struct gradwire_request **request);
+
+/* Collectives complete in the order in which they started.  Blocks in `in` -> blocks in `out`: */
+GRADWIRE_API gradwire_operation gradwire_all_reduce;     /* 1 -> 1 */
+GRADWIRE_API gradwire_operation gradwire_reduce;         /* 1 -> 1 on the root */
+GRADWIRE_API gradwire_operation gradwire_reduce_scatter; /* N -> 1 */
+GRADWIRE_API gradwire_operation gradwire_all_gather;     /* 1 -> N */
+GRADWIRE_API gradwire_operation gradwire_broadcast;      /* the root's `out` -> `out` */
+GRADWIRE_API gradwire_operation gradwire_gather;         /* 1 -> N on the root */
+GRADWIRE_API gradwire_operation gradwire_scatter;        /* N on the root -> 1 */
+GRADWIRE_API gradwire_operation gradwire_all_to_all;     /* N -> N */
+GRADWIRE_API gradwire_operation gradwire_barrier;        /* args may be NULL */
+
+/* Messages with the same source and tag are received in the order sent, and both sides must give
+ * the same number of bytes.  A send completes without waiting for the matching receive. */
+GRADWIRE_API gradwire_operation gradwire_send;    /* `in` */
+GRADWIRE_API gradwire_operation gradwire_receive; /* `out`; peer may be GRADWIRE_ANY_SOURCE */
+
+#ifdef __cplusplus
+}
+#endif
+#endif

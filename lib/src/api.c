@@ -1,0 +1,153 @@
+/* SPDX-License-Identifier: MIT */
+/* The entry points that take options, addresses or arguments from the caller. */
+#include "address.h"
+#include "group.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum {
+    TIMEOUT_MS_DEFAULT = 30 * 60 * 1000,
+    DEAD_MS_DEFAULT = 5000,
+    DEAD_MS_MIN = 100,
+    DEAD_MS_MAX = 24 * 3600 * 1000
+};
+
+const char *gradwire_version(void)
+{
+    return GRADWIRE_VERSION;
+}
+
+static int check_timeout(int64_t ms)
+{
+    if (ms < GRADWIRE_FOREVER)
+        return error_set(GRADWIRE_EINVAL,
+                         "timeout_ms is %" PRId64 "; use a positive time, 0 or GRADWIRE_FOREVER",
+                         ms);
+    return 0;
+}
+
+static int take_settings(struct group_config *config, const struct gradwire_options *options)
+{
+    *config = (struct group_config){
+        .rank = (uint32_t)options->rank,
+        .size = (uint32_t)options->world_size,
+        .has_rendezvous = options->rendezvous,
+        .timeout_ms = options->timeout_ms ? options->timeout_ms : TIMEOUT_MS_DEFAULT,
+        .dead_ms = options->dead_ms ? options->dead_ms : DEAD_MS_DEFAULT};
+    if (config->size < 1 || config->size > GRADWIRE_RANKS_MAX)
+        return error_set(GRADWIRE_EINVAL, "world_size is %d; it must be 1 to %d",
+                         options->world_size, GRADWIRE_RANKS_MAX);
+    if (config->rank >= config->size)
+        return error_set(GRADWIRE_EINVAL, "rank is %d; it must be 0 to %u", options->rank,
+                         config->size - 1);
+    if (config->dead_ms < DEAD_MS_MIN || config->dead_ms > DEAD_MS_MAX)
+        return error_set(GRADWIRE_EINVAL, "dead_ms is %" PRId64 "; it must be %d to %d",
+                         config->dead_ms, DEAD_MS_MIN, DEAD_MS_MAX);
+    if (options->impair &&
+        snprintf(config->impair, GROUP_IMPAIR_MAX, "%s", options->impair) >= GROUP_IMPAIR_MAX)
+        return error_set(GRADWIRE_EINVAL, "impair is longer than %d bytes", GROUP_IMPAIR_MAX - 1);
+    return check_timeout(options->timeout_ms);
+}
+
+static int take_addresses(struct group_config *config, const struct gradwire_options *options)
+{
+    const bool listens = options->rendezvous && config->rank == 0;
+
+    if ((options->bind && address_resolve(&config->bind, "bind", options->bind) < 0) ||
+        (options->rendezvous &&
+         address_resolve(&config->rendezvous, "rendezvous", options->rendezvous) < 0))
+        return GRADWIRE_EINVAL;
+    if (options->rendezvous && !listens &&
+        (config->rendezvous.port == 0 || address_is_wildcard(&config->rendezvous)))
+        return error_set(GRADWIRE_EINVAL, "rendezvous is %s; it needs the host and port of rank 0",
+                         options->rendezvous);
+    if (listens && config->bind.port == 0)
+        config->bind.port = config->rendezvous.port;
+    config->advertised =
+        listens && address_is_wildcard(&config->bind) ? config->rendezvous : config->bind;
+    return address_is_wildcard(&config->advertised)
+               ? address_choose(&config->advertised, options->route_to)
+               : 0;
+}
+
+int gradwire_open(struct gradwire_group **out, const struct gradwire_options *options)
+{
+    struct gradwire_options own;
+    struct group_config config;
+    int err = error_check_struct(&own, sizeof own, options, "gradwire_options");
+
+    if (err == 0)
+        err = take_settings(&config, &own);
+    if (err == 0)
+        err = take_addresses(&config, &own);
+    return err == 0 ? group_open(out, &config) : err;
+}
+
+const char *gradwire_address(const struct gradwire_group *group)
+{
+    return group->address;
+}
+
+int gradwire_connect(struct gradwire_group *group, const char *const *addresses,
+                     struct gradwire_request **request)
+{
+    struct rdt_addr resolved[GRADWIRE_RANKS_MAX];
+
+    if (!group)
+        return error_set(GRADWIRE_EINVAL, "connect: group is NULL");
+    if (group->config.size > 1 && group->config.has_rendezvous == (addresses != NULL))
+        return error_set(GRADWIRE_EINVAL,
+                         "connect: give either addresses or the rendezvous option");
+    for (uint32_t r = 0; addresses && r < group->config.size; r++) {
+        if (address_resolve(&resolved[r], "connect", addresses[r]) < 0)
+            return GRADWIRE_EINVAL;
+    }
+    return group_connect(group, addresses ? resolved : NULL, request);
+}
+
+int gradwire_rank(const struct gradwire_group *group)
+{
+    return (int)group->config.rank;
+}
+
+int gradwire_world_size(const struct gradwire_group *group)
+{
+    return (int)group->config.size;
+}
+
+static int start(struct gradwire_group *group, enum call_kind kind,
+                 const struct gradwire_args *args, struct gradwire_request **request)
+{
+    struct gradwire_args own = {0};
+
+    if (!group || (!args && kind != CALL_BARRIER))
+        return error_set(GRADWIRE_EINVAL, "%s: %s is NULL", call_name(kind),
+                         group ? "args" : "group");
+    if ((args && error_check_struct(&own, sizeof own, args, "gradwire_args") < 0) ||
+        check_timeout(own.timeout_ms) < 0)
+        return GRADWIRE_EINVAL;
+    if (own.tag < 0)
+        return error_set(GRADWIRE_EINVAL, "%s: tag is %d; it must not be negative", call_name(kind),
+                         own.tag);
+    return group_call(group, kind, &own, request);
+}
+
+#define OPERATION(name, kind)                                                                      \
+    int name(struct gradwire_group *group, const struct gradwire_args *args,                       \
+             struct gradwire_request **request)                                                    \
+    {                                                                                              \
+        return start(group, kind, args, request);                                                  \
+    }
+
+OPERATION(gradwire_all_reduce, CALL_ALL_REDUCE)
+OPERATION(gradwire_reduce, CALL_REDUCE)
+OPERATION(gradwire_reduce_scatter, CALL_REDUCE_SCATTER)
+OPERATION(gradwire_all_gather, CALL_ALL_GATHER)
+OPERATION(gradwire_broadcast, CALL_BROADCAST)
+OPERATION(gradwire_gather, CALL_GATHER)
+OPERATION(gradwire_scatter, CALL_SCATTER)
+OPERATION(gradwire_all_to_all, CALL_ALL_TO_ALL)
+OPERATION(gradwire_barrier, CALL_BARRIER)
+OPERATION(gradwire_send, CALL_SEND)
+OPERATION(gradwire_receive, CALL_RECEIVE)

@@ -1,0 +1,367 @@
+/* SPDX-License-Identifier: MIT */
+#include "call.h"
+
+#include "error.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    DIRECT_EXTRA_MAX = 48 << 10,    /* bytes that a rank sends in addition to save a hop */
+    RING_BROADCAST_MIN = 128 << 10, /* bytes per rank; from here the root's link is the limit */
+    PIPELINE_DEPTH = 8, /* chunks of a slice, so that totals follow partial sums at once */
+    CHUNK_LEN_MIN = 8 << 10,
+    TOPK_PPM_DEFAULT = CODEC_PPM / 100
+};
+
+static const uint64_t block_len_max = (uint64_t)1 << 38;
+
+static_assert((int)GRADWIRE_BOOL == ELEMENT_BOOL, "the enums have the same order");
+static_assert((int)GRADWIRE_BXOR == ELEMENT_BXOR, "the enums have the same order");
+static_assert(sizeof(struct signature) == 56, "no padding");
+
+static const struct {
+    const char *name;
+    enum collective_kind engine;
+    bool reduces, has_peer;
+} kinds[CALL_KINDS] = {
+    [CALL_ALL_REDUCE] = {"all_reduce", COLLECTIVE_ALL_REDUCE, true, false},
+    [CALL_REDUCE] = {"reduce", COLLECTIVE_REDUCE, true, true},
+    [CALL_REDUCE_SCATTER] = {"reduce_scatter", COLLECTIVE_REDUCE_SCATTER, true, false},
+    [CALL_ALL_GATHER] = {"all_gather", COLLECTIVE_ALL_GATHER, false, false},
+    [CALL_BROADCAST] = {"broadcast", COLLECTIVE_BROADCAST, false, true},
+    [CALL_GATHER] = {"gather", COLLECTIVE_EXCHANGE, false, true},
+    [CALL_SCATTER] = {"scatter", COLLECTIVE_EXCHANGE, false, true},
+    [CALL_ALL_TO_ALL] = {"all_to_all", COLLECTIVE_EXCHANGE, false, false},
+    [CALL_BARRIER] = {"barrier", COLLECTIVE_EXCHANGE, false, false},
+    [CALL_SEND] = {.name = "send", .has_peer = true},
+    [CALL_RECEIVE] = {.name = "receive", .has_peer = true},
+    [CALL_CONNECT] = {.name = "connect"},
+};
+
+const char *call_name(enum call_kind kind)
+{
+    return (unsigned)kind < CALL_KINDS ? kinds[kind].name : "unknown";
+}
+
+/* ---------- arguments ---------- */
+
+/* A decimal fraction in parts per million, or 0.  strtod would depend on the program's locale. */
+static uint32_t parse_ppm(const char *text)
+{
+    uint32_t ppm = 0;
+
+    if (*text == '0' || *text == '1')
+        ppm = *text++ == '1' ? CODEC_PPM : 0;
+    if (*text != '\0' && *text++ != '.')
+        return 0;
+    for (uint32_t unit = CODEC_PPM / 10; *text >= '0' && *text <= '9'; unit /= 10)
+        ppm += (uint32_t)(*text++ - '0') * unit;
+    return *text == '\0' ? ppm : 0;
+}
+
+static int take_codec(struct call *call, const struct gradwire_args *args)
+{
+    static const char topk[] = "topk:";
+    struct codec codec = {CODEC_TOPK, TOPK_PPM_DEFAULT};
+
+    if (!args->codec)
+        return args->residual ? error_set(GRADWIRE_EINVAL, "a residual needs a codec") : 0;
+    if (call->kind != CALL_ALL_REDUCE || args->dtype != GRADWIRE_F32 ||
+        (args->reduction != GRADWIRE_SUM && args->reduction != GRADWIRE_AVG))
+        return error_set(GRADWIRE_EINVAL, "a codec needs an all_reduce of f32 with sum or avg");
+    if (strncmp(args->codec, topk, strlen(topk)) == 0)
+        codec.keep_ppm = parse_ppm(args->codec + strlen(topk));
+    else if (!codec_parse(args->codec, &codec.kind))
+        codec.keep_ppm = 0;
+    if (!codec_is_valid(codec)) {
+        return error_set(GRADWIRE_EINVAL,
+                         "codec is \"%.40s\"; use f32, bf16, f16, int8, topk or topk:F with F from "
+                         "0.000001 to 1",
+                         args->codec);
+    }
+    if (codec.kind == CODEC_TOPK)
+        snprintf(call->codec, sizeof call->codec, "topk:%u.%06u", codec.keep_ppm / CODEC_PPM,
+                 codec.keep_ppm % CODEC_PPM);
+    else if (codec.kind != CODEC_F32)
+        snprintf(call->codec, sizeof call->codec, "%s", codec_name(codec.kind));
+    call->collective.codec = codec;
+    call->collective.residual = args->residual;
+    return 0;
+}
+
+static int take_settings(struct call *call, const struct gradwire_args *args)
+{
+    const char *name = call_name(call->kind);
+    struct element_op *op = &call->collective.op;
+
+    if ((unsigned)args->dtype >= ELEMENT_TYPES || (unsigned)args->reduction >= ELEMENT_REDUCTIONS) {
+        return error_set(GRADWIRE_EINVAL,
+                         "%s: dtype is %d and reduction is %d; the maxima are %d and %d", name,
+                         (int)args->dtype, (int)args->reduction, GRADWIRE_BOOL, GRADWIRE_BXOR);
+    }
+    if (call->kind != CALL_BARRIER)
+        op->type = (enum element_type)args->dtype;
+    if (kinds[call->kind].reduces)
+        op->reduction = (enum element_reduction)args->reduction;
+    if (!element_combiner(*op)) {
+        return error_set(GRADWIRE_EINVAL, "%s: %s is not defined for %s", name,
+                         element_reduction_name(op->reduction), element_type_name(op->type));
+    }
+    call->tag = args->tag;
+    call->peer = kinds[call->kind].has_peer ? args->peer : 0;
+    if ((uint32_t)call->peer >= call->size &&
+        (call->kind != CALL_RECEIVE || call->peer != GRADWIRE_ANY_SOURCE)) {
+        return error_set(GRADWIRE_EINVAL, "%s: peer is %d; the ranks are 0 to %u", name, call->peer,
+                         call->size - 1);
+    }
+    if (call->kind >= CALL_SEND && (call->size == 1 || (uint32_t)call->peer == call->rank))
+        return error_set(GRADWIRE_EINVAL, "%s: rank %u cannot be its own peer", name, call->rank);
+    return take_codec(call, args);
+}
+
+static int check_buffer(const struct call *call, const char *side, const void *buffer, size_t count)
+{
+    const size_t width = element_width(call->collective.op.type);
+    const char *name = call_name(call->kind);
+
+    if (count > block_len_max / width)
+        return error_set(GRADWIRE_EINVAL, "%s: %s has %zu elements; the limit is 256 GiB", name,
+                         side, count);
+    if (count > 0 && !buffer)
+        return error_set(GRADWIRE_EINVAL, "%s: %s is NULL but has %zu elements", name, side, count);
+    if (count > 0 && (uintptr_t)buffer % width != 0)
+        return error_set(GRADWIRE_EINVAL, "%s: %s is not aligned to %zu bytes", name, side, width);
+    return 0;
+}
+
+/* Fills in the input of `count` blocks.  This and take_outputs return false after an error. */
+static bool take_inputs(const struct call *call, const struct gradwire_args *args,
+                        struct collective_block *blocks, uint32_t count)
+{
+    const uint8_t *next = args->in;
+
+    for (uint32_t i = 0; i < count; i++) {
+        blocks[i].count = args->in_counts ? args->in_counts[i] : args->count;
+        blocks[i].in = args->in_blocks ? args->in_blocks[i] : next;
+        if (check_buffer(call, "in", blocks[i].in, blocks[i].count) < 0)
+            return false;
+        if (next)
+            next += blocks[i].count * element_width(call->collective.op.type);
+    }
+    return true;
+}
+
+static bool take_outputs(const struct call *call, const struct gradwire_args *args,
+                         struct collective_block *blocks, uint32_t count)
+{
+    uint8_t *next = args->out;
+
+    for (uint32_t i = 0; i < count; i++) {
+        blocks[i].count = args->out_counts ? args->out_counts[i] : args->count;
+        blocks[i].out = args->out_blocks ? args->out_blocks[i] : next;
+        if (check_buffer(call, "out", blocks[i].out, blocks[i].count) < 0)
+            return false;
+        if (next)
+            next += blocks[i].count * element_width(call->collective.op.type);
+    }
+    return true;
+}
+
+static bool own_counts_agree(const struct call *call, size_t in_count, size_t out_count)
+{
+    if (in_count != out_count) {
+        error_set(GRADWIRE_EINVAL,
+                  "%s: this rank's own block has %zu elements in `in` but %zu in `out`",
+                  call_name(call->kind), in_count, out_count);
+    }
+    return in_count == out_count;
+}
+
+static bool take_blocks(const struct call *call, const struct gradwire_args *args)
+{
+    const struct gradwire_args one = {.in = args->in, .out = args->out, .count = args->count};
+    const uint32_t rank = call->rank, n = call->size;
+    const bool is_root = (uint32_t)call->peer == rank;
+    struct collective_block *blocks = call->collective.blocks;
+    bool ok = true;
+
+    switch (call->kind) {
+    case CALL_ALL_REDUCE:
+        return take_inputs(call, &one, blocks, 1) && take_outputs(call, &one, blocks, 1);
+    case CALL_REDUCE:
+    case CALL_SEND:
+        return take_inputs(call, &one, blocks, 1) &&
+               (!is_root || take_outputs(call, &one, blocks, 1));
+    case CALL_BROADCAST:
+    case CALL_RECEIVE:
+        blocks->in = args->out;
+        return take_outputs(call, &one, blocks, 1);
+    case CALL_REDUCE_SCATTER:
+        return take_inputs(call, args, blocks, n) &&
+               own_counts_agree(call, blocks[rank].count, one.count) &&
+               take_outputs(call, &one, blocks + rank, 1);
+    case CALL_ALL_GATHER:
+        return take_outputs(call, args, blocks, n) &&
+               own_counts_agree(call, one.count, blocks[rank].count) &&
+               take_inputs(call, &one, blocks + rank, 1);
+    case CALL_GATHER:
+        ok = take_inputs(call, &one, blocks + call->peer, 1) &&
+             (!is_root || take_outputs(call, args, blocks + n, n));
+        break;
+    case CALL_SCATTER:
+        ok = take_outputs(call, &one, blocks + n + call->peer, 1) &&
+             (!is_root || take_inputs(call, args, blocks, n));
+        break;
+    case CALL_ALL_TO_ALL:
+        ok = take_inputs(call, args, blocks, n) && take_outputs(call, args, blocks + n, n);
+        break;
+    case CALL_BARRIER:
+    case CALL_CONNECT:
+    case CALL_KINDS:
+        break;
+    }
+    return ok && own_counts_agree(call, blocks[rank].count, blocks[n + rank].count);
+}
+
+static bool has_overlap(const struct collective_block *blocks, uint32_t count, size_t width)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        const uintptr_t in = (uintptr_t)blocks[i].in;
+
+        for (uint32_t k = 0; in && k < count; k++) {
+            const uintptr_t out = (uintptr_t)blocks[k].out;
+            const bool is_in_place = i == k && in == out;
+
+            if (out && !is_in_place && in < out + blocks[k].count * width &&
+                out < in + blocks[i].count * width)
+                return true;
+        }
+    }
+    return false;
+}
+
+static int copy_inputs(struct call *call, uint32_t count, size_t width)
+{
+    struct collective_block *blocks = call->collective.blocks;
+    size_t len = 0;
+    uint8_t *next;
+
+    for (uint32_t i = 0; i < count; i++)
+        len += blocks[i].in ? blocks[i].count * width : 0;
+    next = call->input_copy = malloc(len + 1);
+    if (!next)
+        return error_set(GRADWIRE_ENOMEM, "not enough memory to copy %zu overlapping bytes", len);
+    for (uint32_t i = 0; i < count; i++) {
+        if (blocks[i].in) {
+            blocks[i].in = memcpy(next, blocks[i].in, blocks[i].count * width);
+            next += blocks[i].count * width;
+        }
+    }
+    return 0;
+}
+
+/* Uses only what the signatures compare, so all ranks choose alike. */
+static void choose_schedule(struct call *call)
+{
+    struct collective_call *c = &call->collective;
+    const uint64_t n = call->size, len = c->blocks->count * element_width(c->op.type);
+
+    c->schedule = n > ROUTE_FULL_MAX ? ROUTE_TREE : ROUTE_MESH;
+    if (call->kind == CALL_BROADCAST && len >= n * RING_BROADCAST_MIN)
+        c->schedule = ROUTE_RING;
+    if (call->kind == CALL_ALL_REDUCE && c->schedule == ROUTE_MESH) {
+        const uint64_t encoded = call->codec[0] ? codec_len(c->codec, c->blocks->count) : len;
+
+        if ((n - 1) * encoded <= (n - 1) * (encoded + len) / n + DIRECT_EXTRA_MAX)
+            c->schedule = ROUTE_DIRECT;
+        else
+            c->chunk_len = len / n / PIPELINE_DEPTH + CHUNK_LEN_MIN;
+    }
+}
+
+int call_open(struct call *call, const struct gradwire_args *args)
+{
+    struct collective_call *c = &call->collective;
+    const uint32_t count = collective_blocks(kinds[call->kind].engine, call->size);
+    const int err = take_settings(call, args);
+
+    if (err < 0)
+        return err;
+    c->kind = kinds[call->kind].engine;
+    c->root = (uint32_t)call->peer;
+    c->blocks = calloc(count, sizeof *c->blocks);
+    if (!c->blocks)
+        return error_set(GRADWIRE_ENOMEM, "not enough memory for a call");
+    if (!take_blocks(call, args))
+        return GRADWIRE_EINVAL;
+    choose_schedule(call);
+    if (has_overlap(c->blocks, count, element_width(c->op.type)))
+        return copy_inputs(call, count, element_width(c->op.type));
+    return 0;
+}
+
+void call_close(struct call *call)
+{
+    free(call->collective.blocks);
+    free(call->input_copy);
+}
+
+/* ---------- signatures ---------- */
+
+struct signature call_signature(const struct call *call, uint64_t sequence, uint32_t peer)
+{
+    const struct collective_call *c = &call->collective;
+    struct signature out = {.sequence = sequence,
+                            .kind = (uint16_t)call->kind,
+                            .dtype = (uint16_t)c->op.type,
+                            .reduction = (uint16_t)c->op.reduction,
+                            .root = (uint16_t)c->root};
+    uint32_t sent = 0, received = 0;
+
+    if (c->kind == COLLECTIVE_REDUCE_SCATTER || c->kind == COLLECTIVE_EXCHANGE) {
+        sent = peer;
+        received = c->kind == COLLECTIVE_EXCHANGE ? call->size + peer : call->rank;
+    } else if (c->kind == COLLECTIVE_ALL_GATHER) {
+        sent = call->rank;
+        received = peer;
+    }
+    out.send_count = c->blocks[sent].count;
+    out.receive_count = c->blocks[received].count;
+    memcpy(out.codec, call->codec, sizeof out.codec);
+    return out;
+}
+
+bool signature_matches(const struct signature *own, const struct signature *other)
+{
+    struct signature expected = *own;
+
+    expected.send_count = own->receive_count;
+    expected.receive_count = own->send_count;
+    return memcmp(&expected, other, sizeof expected) == 0;
+}
+
+void signature_format(const struct signature *signature, char text[CALL_TEXT_MAX])
+{
+    const struct signature *s = signature;
+    char counts[64], root[16] = "";
+
+    if (s->kind >= CALL_BARRIER) {
+        snprintf(text, CALL_TEXT_MAX, "%s()", call_name(s->kind));
+        return;
+    }
+    if (s->send_count == s->receive_count)
+        snprintf(counts, sizeof counts, "%" PRIu64, s->send_count);
+    else
+        snprintf(counts, sizeof counts, "send %" PRIu64 ", receive %" PRIu64, s->send_count,
+                 s->receive_count);
+    if (kinds[s->kind].has_peer)
+        snprintf(root, sizeof root, ", root %d", s->root);
+    snprintf(text, CALL_TEXT_MAX, "%s(%s %s%s%s%s%s%.*s)", call_name(s->kind), counts,
+             element_type_name(s->dtype), kinds[s->kind].reduces ? ", " : "",
+             kinds[s->kind].reduces ? element_reduction_name(s->reduction) : "", root,
+             s->codec[0] ? ", codec " : "", CALL_CODEC_MAX, s->codec);
+}

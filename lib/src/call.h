@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_CALL_H
+#define LIB_CALL_H
+
+/* Checks the arguments of an operation and translates them for the collective engine. */
+
+#include <cluster/collective/collective.h>
+#include <gradwire/gradwire.h>
+
+/* The values of the collectives are on the wire. */
+enum call_kind {
+    CALL_ALL_REDUCE,
+    CALL_REDUCE,
+    CALL_REDUCE_SCATTER,
+    CALL_ALL_GATHER,
+    CALL_BROADCAST,
+    CALL_GATHER,
+    CALL_SCATTER,
+    CALL_ALL_TO_ALL,
+    CALL_BARRIER,
+    CALL_SEND,
+    CALL_RECEIVE,
+    CALL_CONNECT,
+    CALL_KINDS
+};
+
+enum { CALL_CODEC_MAX = 24, CALL_TEXT_MAX = 128 };
+
+/* A call as it concerns one peer, as on the wire.  Unused fields are zero. */
+struct signature {
+    uint64_t sequence;
+    uint64_t send_count, receive_count; /* elements */
+    uint16_t kind, dtype, reduction, root;
+    char codec[CALL_CODEC_MAX];
+};
+
+struct call {
+    enum call_kind kind;
+    uint32_t rank, size;
+    int32_t peer, tag;
+    char codec[CALL_CODEC_MAX];
+    struct collective_call collective; /* send and receive use its type and its only block */
+    void *input_copy;                  /* if the input overlaps the output */
+};
+
+/* `call` has its kind, rank and size, and is otherwise zero.  Sets the thread's error message.
+ * Needs call_close even after an error. */
+int call_open(struct call *call, const struct gradwire_args *args);
+void call_close(struct call *call);
+
+const char *call_name(enum call_kind kind);
+
+struct signature call_signature(const struct call *call, uint64_t sequence, uint32_t peer);
+
+/* Whether two ranks' signatures for each other describe the same operation. */
+bool signature_matches(const struct signature *own, const struct signature *other);
+
+/* Accepts any bytes. */
+void signature_format(const struct signature *signature, char text[CALL_TEXT_MAX]);
+
+#endif

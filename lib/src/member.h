@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_MEMBER_H
+#define LIB_MEMBER_H
+
+/* One rank of a group, as a state machine over an rdt endpoint: no socket, clock or thread. */
+
+#include "bootstrap.h"
+#include "mailbox.h"
+#include "sequencer.h"
+
+struct member {
+    struct links links;
+    struct bootstrap bootstrap;
+    struct sequencer sequencer;
+    struct mailbox mailbox;
+    struct requests submitted, connecting, done;
+    uint64_t timeout_check_ns;
+    bool has_announced_failure, is_leaving;
+};
+
+/* The endpoint that a member of a group of `size` needs, without its entropy. */
+struct rdt_config member_endpoint_config(uint32_t size, uint64_t dead_ns);
+
+/* `member` is zeroed.  `rendezvous` may be NULL.  false: no memory. */
+bool member_open(struct member *member, uint32_t rank, uint32_t size,
+                 const struct rdt_addr *rendezvous);
+
+/* Only after the endpoint has been freed. */
+void member_close(struct member *member);
+
+/* Takes a reference to the request, which starts in the next step. */
+void member_submit(struct member *member, struct gradwire_request *request);
+
+/* Handles the endpoint's events and does a bounded amount of work.  Returns when to step again. */
+uint64_t member_step(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns);
+
+/* Fails the group with "rank R `what`" and completes every request. */
+void member_abort(struct member *member, int code, const char *what);
+
+/* Aborts pending requests, and closes each connection once its messages are delivered. */
+void member_leave(struct member *member);
+bool member_has_left(const struct member *member);
+
+#endif

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_REQUEST_H
+#define LIB_REQUEST_H
+
+/* A call in progress.  The caller and the group each hold a reference, so either may end first. */
+
+#include "call.h"
+#include "error.h"
+
+#include <stdatomic.h>
+
+struct gradwire_request {
+    struct gradwire_request *next;
+    struct call call;
+    int64_t timeout_ms;
+    uint64_t deadline_ns;
+    bool matched[GRADWIRE_RANKS_MAX]; /* ranks known to have started this collective */
+    uint32_t matched_count;
+    struct failure failure;
+    atomic_uint references;
+    atomic_uint state; /* a futex */
+};
+
+/* NULL, with the thread's error message set, if there is no memory. */
+struct gradwire_request *request_new(enum call_kind kind, uint32_t rank, uint32_t size);
+
+/* First in, first out.  Starts zeroed. */
+struct requests {
+    struct gradwire_request *head, *tail;
+};
+
+void requests_push(struct requests *list, struct gradwire_request *request);
+void requests_remove(struct requests *list, const struct gradwire_request *request);
+struct gradwire_request *requests_pop(struct requests *list);
+
+/* Empties the list: wakes the waiters and drops the group's references.  NULL means success. */
+void requests_complete(struct requests *list, const struct failure *failure);
+
+#endif

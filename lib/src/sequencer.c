@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: MIT */
+#include "sequencer.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+struct early_signature {
+    struct early_signature *next;
+    uint32_t rank;
+    struct signature signature;
+};
+
+static uint8_t *new_chunk(void *links, uint32_t rank, size_t len)
+{
+    return links_message(links, rank, LINK_CHUNK, len);
+}
+
+bool sequencer_open(struct sequencer *sequencer, struct links *links)
+{
+    const struct collective_config config = {
+        {ROUTE_MESH, links->rank, links->size}, new_chunk, links};
+
+    *sequencer = (struct sequencer){.links = links};
+    return collective_open(&sequencer->engine, &config) == 0;
+}
+
+void sequencer_close(struct sequencer *sequencer)
+{
+    collective_free(sequencer->engine);
+    sequencer->engine = NULL;
+    requests_complete(&sequencer->active, &sequencer->links->failure);
+    requests_complete(&sequencer->waiting, &sequencer->links->failure);
+}
+
+static void compare(struct links *links, struct gradwire_request *request, uint32_t rank,
+                    const struct signature *other)
+{
+    const struct signature own = call_signature(&request->call, other->sequence, rank);
+    char own_text[CALL_TEXT_MAX], other_text[CALL_TEXT_MAX];
+
+    if (signature_matches(&own, other)) {
+        request->matched_count += !request->matched[rank];
+        request->matched[rank] = true;
+        return;
+    }
+    signature_format(&own, own_text);
+    signature_format(other, other_text);
+    failure_set(&links->failure, GRADWIRE_EMISMATCH,
+                "mismatch in collective %" PRIu64 ": rank %u called %s but rank %u called %s",
+                own.sequence + 1, links->rank, own_text, rank, other_text);
+}
+
+void sequencer_on_signature(struct sequencer *sequencer, uint32_t rank, const uint8_t *bytes,
+                            size_t len)
+{
+    struct links *links = sequencer->links;
+    struct signature signature = {.sequence = UINT64_MAX};
+
+    if (len == sizeof signature)
+        memcpy(&signature, bytes, len);
+    if (signature.sequence < sequencer->completed ||
+        signature.sequence >= sequencer->started + SEQUENCER_ACTIVE_MAX) {
+        links_on_malformed(links, rank);
+    } else if (signature.sequence < sequencer->started) {
+        struct gradwire_request *request = sequencer->active.head;
+
+        for (uint64_t i = sequencer->completed; i < signature.sequence; i++)
+            request = request->next;
+        compare(links, request, rank, &signature);
+    } else {
+        struct early_signature **list =
+            &sequencer->early[signature.sequence % SEQUENCER_ACTIVE_MAX];
+        struct early_signature *early = buffers_take(&links->buffers, sizeof *early);
+
+        if (!early) {
+            links_on_no_memory(links);
+            return;
+        }
+        *early = (struct early_signature){*list, rank, signature};
+        *list = early;
+    }
+}
+
+static void start(struct sequencer *sequencer, struct gradwire_request *request)
+{
+    struct early_signature **list = &sequencer->early[sequencer->started % SEQUENCER_ACTIVE_MAX];
+    struct links *links = sequencer->links;
+
+    requests_push(&sequencer->active, request);
+    request->matched[links->rank] = true;
+    request->matched_count = 1;
+    for (uint32_t r = 0; r < links->size; r++) {
+        const struct signature signature = call_signature(&request->call, sequencer->started, r);
+
+        if (r != links->rank)
+            links_send(links, r, LINK_SIGNATURE, &signature, sizeof signature);
+    }
+    while (*list) {
+        struct early_signature *early = *list;
+
+        *list = early->next;
+        compare(links, request, early->rank, &early->signature);
+        buffers_give(&links->buffers, early);
+    }
+    sequencer->started++;
+    collective_start(sequencer->engine, &request->call.collective);
+}
+
+bool sequencer_advance(struct sequencer *sequencer)
+{
+    while (sequencer->waiting.head &&
+           sequencer->started - sequencer->completed < SEQUENCER_ACTIVE_MAX)
+        start(sequencer, requests_pop(&sequencer->waiting));
+    return links_has_room(sequencer->links) && collective_advance(sequencer->engine);
+}
+
+void sequencer_collect(struct sequencer *sequencer, struct requests *done)
+{
+    struct links *links = sequencer->links;
+    const int err = collective_status(sequencer->engine);
+    bool all_matched = true;
+
+    while (err == 0 && sequencer->completed < collective_finished(sequencer->engine) &&
+           sequencer->active.head->matched_count == links->size) {
+        requests_push(done, requests_pop(&sequencer->active));
+        sequencer->completed++;
+    }
+    if (err == 0 && links->closed_count == 0)
+        return;
+    for (const struct gradwire_request *at = sequencer->active.head; at; at = at->next) {
+        all_matched = all_matched && at->matched_count == links->size;
+        for (uint32_t r = 0; r < links->size; r++) {
+            if (links->to[r].state == LINK_CLOSED && !at->matched[r])
+                links_blame(links, r, GRADWIRE_EPEER, "has left the group");
+        }
+    }
+    /* A chunk that does not fit usually means a mismatch, which a signature will explain better. */
+    if (err == COLLECTIVE_ENOMEM)
+        links_on_no_memory(links);
+    else if (err < 0 && all_matched)
+        failure_set(&links->failure, GRADWIRE_EMISMATCH,
+                    "rank %u received data that does not fit its calls", links->rank);
+}

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_SEQUENCER_H
+#define LIB_SEQUENCER_H
+
+/*
+ * Runs a group's collectives on the engine and completes them in order.  With each call a rank
+ * sends its signature to all others, and the call completes only when all of theirs match.  The
+ * data does not wait for the signatures, so the check adds no round trip.
+ */
+
+#include "links.h"
+#include "request.h"
+
+enum { SEQUENCER_ACTIVE_MAX = 128 };
+
+struct sequencer {
+    struct links *links;
+    struct collective *engine;
+    struct requests waiting, active;
+    uint64_t started, completed;
+    struct early_signature *early[SEQUENCER_ACTIVE_MAX]; /* by sequence, modulo the length */
+};
+
+/* false: no memory. */
+bool sequencer_open(struct sequencer *sequencer, struct links *links);
+
+/* Fails all its requests with the group's failure.  May be repeated. */
+void sequencer_close(struct sequencer *sequencer);
+
+void sequencer_on_signature(struct sequencer *sequencer, uint32_t rank, const uint8_t *bytes,
+                            size_t len);
+
+/* Starts waiting calls and sends one chunk.  false: there was no chunk or no room for it. */
+bool sequencer_advance(struct sequencer *sequencer);
+
+/* Moves finished requests to `done`, and fails the group if one can never finish. */
+void sequencer_collect(struct sequencer *sequencer, struct requests *done);
+
+#endif

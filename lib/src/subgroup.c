@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: MIT */
+/* A subgroup is a new group whose ranks exchange their ports through the parent. */
+#include "group.h"
+
+#include <string.h>
+
+enum { TAG_INVITATION = -1 };
+
+/* As on the wire. */
+struct invitation {
+    uint16_t port, count;
+    uint16_t ranks[GRADWIRE_RANKS_MAX];
+};
+
+/* Returns the caller's rank in the subgroup, or an error. */
+static int take_ranks(struct invitation *out, const struct group_config *parent,
+                      const int32_t *ranks, int32_t count)
+{
+    bool seen[GRADWIRE_RANKS_MAX] = {false};
+    int own = -1;
+
+    for (int32_t i = 0; ranks && i < count; i++) {
+        if ((uint32_t)ranks[i] >= parent->size || seen[ranks[i]]) {
+            return error_set(GRADWIRE_EINVAL,
+                             "subgroup: ranks[%d] is %d; the ranks must be distinct and 0 to %u", i,
+                             ranks[i], parent->size - 1);
+        }
+        seen[ranks[i]] = true;
+        out->ranks[out->count++] = (uint16_t)ranks[i];
+        if ((uint32_t)ranks[i] == parent->rank)
+            own = i;
+    }
+    return own >= 0 ? own
+                    : error_set(GRADWIRE_EINVAL, "subgroup: the list must include this rank, %u",
+                                parent->rank);
+}
+
+static int exchange(struct gradwire_group *parent, const struct invitation *own,
+                    struct rdt_addr *addresses)
+{
+    struct invitation other = *own;
+    struct gradwire_args args = {.in = own,
+                                 .out = &other,
+                                 .count = sizeof other,
+                                 .dtype = GRADWIRE_U8,
+                                 .tag = TAG_INVITATION};
+    int err = 0;
+
+    for (uint32_t i = 0; err == 0 && i < own->count; i++) {
+        args.peer = own->ranks[i];
+        if (own->ranks[i] != parent->config.rank)
+            err = group_call(parent, CALL_SEND, &args, NULL);
+    }
+    for (uint32_t i = 0; err == 0 && i < own->count; i++) {
+        args.peer = own->ranks[i];
+        if (own->ranks[i] == parent->config.rank)
+            continue;
+        err = group_call(parent, CALL_RECEIVE, &args, NULL);
+        if (err < 0)
+            break;
+        rdt_thread_lock(parent->thread);
+        addresses[i] = parent->member.links.to[args.peer].address;
+        addresses[i].port = other.port;
+        other.port = own->port;
+        if (memcmp(&other, own, sizeof other) != 0) {
+            member_abort(&parent->member, GRADWIRE_EMISMATCH,
+                         "was sent a different list of ranks for a subgroup");
+            rdt_thread_wake(parent->thread);
+            err = error_set(GRADWIRE_EMISMATCH, "subgroup: ranks %u and %d gave different lists",
+                            parent->config.rank, args.peer);
+        }
+        rdt_thread_unlock(parent->thread);
+    }
+    return err;
+}
+
+int gradwire_subgroup(struct gradwire_group *parent, const int32_t *ranks, int32_t count,
+                      struct gradwire_group **out)
+{
+    struct group_config config = parent->config;
+    struct rdt_addr addresses[GRADWIRE_RANKS_MAX];
+    struct invitation own = {0};
+    struct gradwire_group *group;
+    const int rank = take_ranks(&own, &config, ranks, count);
+    int err;
+
+    if (rank < 0)
+        return rank;
+    config.rank = (uint32_t)rank;
+    config.size = own.count;
+    config.has_rendezvous = false;
+    config.bind.port = 0;
+    err = group_open(&group, &config);
+    if (err < 0)
+        return err;
+    own.port = group->config.advertised.port;
+    err = exchange(parent, &own, addresses);
+    if (err == 0)
+        err = group_connect(group, addresses, NULL);
+    if (err == 0)
+        *out = group;
+    else
+        gradwire_close(group);
+    return err;
+}
