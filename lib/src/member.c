@@ -219,7 +219,6 @@ static bool advance(struct member *member)
 {
     bool has_more = true;
 
-    start_submitted(member);
     for (int i = 0; has_more && i < CHUNKS_PER_STEP; i++) {
         has_more = sequencer_advance(&member->sequencer);
         has_more = mailbox_advance(&member->mailbox) || has_more;
@@ -257,6 +256,8 @@ uint64_t member_step(struct member *member, struct rdt_endpoint *ep, uint64_t no
     requests_complete(&member->done, NULL);
     for (struct rdt_event event; rdt_next_event(ep, &event);)
         on_event(member, &event);
+    if (links->failure.code == 0)
+        start_submitted(member);
     if (member->connecting.head && bootstrap_is_done(&member->bootstrap))
         requests_push(&member->done, requests_pop(&member->connecting));
     if (links->failure.code == 0)

@@ -1,0 +1,9 @@
+# SPDX-License-Identifier: MIT
+foreach(part operations groups)
+  gradwire_test(NAME test_lib_${part} SOURCES test_${part}.c ranks.c LIBS gradwire
+    LABELS lib threads e2e TIMEOUT 180)
+endforeach()
+if(NOT GRADWIRE_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
+  gradwire_script_test(NAME lib_installed LABELS lib e2e TIMEOUT 180
+    COMMAND python3 tests/lib/installed.py ${PROJECT_BINARY_DIR}/lib)
+endif()
