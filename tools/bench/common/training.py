@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from records import ROOT
+from records import ROOT, Record
 
 EXAMPLES = {"mlp": "fashion-mlp.json", "lenet": "lenet5-fashion.json", "cnn": "fashion-cnn.json"}
 BATCH, LEAF = 256, 32
@@ -16,10 +16,14 @@ TORCH_ENVIRONMENT = {**os.environ, "OMP_NUM_THREADS": "1", "MALLOC_TRIM_THRESHOL
                      "MALLOC_MMAP_THRESHOLD_": str(32 << 20)}
 
 
+def read_example(model: str) -> Record:
+    lines = (ROOT / "examples" / EXAMPLES[model]).read_text().splitlines()
+    return json.loads("\n".join(line.partition("//")[0] for line in lines))
+
+
 def write_config(directory: Path, model: str, steps: int) -> Path:
     """One epoch of `steps` batches, without evaluation or augmentation."""
-    lines = (ROOT / "examples" / EXAMPLES[model]).read_text().splitlines()
-    config = json.loads("\n".join(line.partition("//")[0] for line in lines))
+    config = read_example(model)
     config["data"] = {key: config["data"][key] for key in ("train", "normalize")} | {"train_limit": steps * BATCH}
     config["train"] |= {"epochs": 1, "batch": BATCH, "leaf": LEAF}
     path = directory / "config.json"

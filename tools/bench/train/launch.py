@@ -33,7 +33,8 @@ def stop(process: subprocess.Popen[bytes]) -> None:
         process.wait()
 
 
-def run_together(commands: Sequence[Command], directory: Path, environment: Mapping[str, str] = os.environ) -> str:
+def run_together(commands: Sequence[Command], directory: Path, environment: Mapping[str, str] = os.environ,
+                 timeout_s: int = TIMEOUT_S) -> str:
     """Runs all commands until the first one ends or any fails. Returns the first one's output."""
     with contextlib.ExitStack() as cleanup:
         processes = []
@@ -42,7 +43,7 @@ def run_together(commands: Sequence[Command], directory: Path, environment: Mapp
                 processes.append(subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=log,
                                                   env=environment, start_new_session=True))
             cleanup.callback(stop, processes[-1])
-        for _ in range(TIMEOUT_S):
+        for _ in range(timeout_s):
             with contextlib.suppress(subprocess.TimeoutExpired):
                 processes[0].wait(1)
             for i, process in enumerate(processes):
@@ -50,7 +51,7 @@ def run_together(commands: Sequence[Command], directory: Path, environment: Mapp
                     raise RunFailed(f"exit code {process.returncode}: {(directory / f'{i}.log').read_text()[-600:]}")
             if processes[0].returncode == 0:
                 return (directory / "0.out").read_text()
-    raise RunFailed(f"not finished after {TIMEOUT_S} s: {(directory / '0.log').read_text()[-600:]}")
+    raise RunFailed(f"not finished after {timeout_s} s: {(directory / '0.log').read_text()[-600:]}")
 
 
 def vector_bytes(model: Path) -> int:
@@ -59,21 +60,32 @@ def vector_bytes(model: Path) -> int:
     return len(content) - 8 - int.from_bytes(content[:8], "little")
 
 
+def cluster_commands(coordinator: Command, limits: Sequence[int], net: network.Network, build: Path) -> list[Command]:
+    """The coordinator, and one node for each CPU limit."""
+    address = f"{net.address(0)}:7171"
+    commands: list[Command] = [[*coordinator, "--listen", address, "--nodes", str(len(limits))]]
+    for i, limit in enumerate(limits):
+        commands.append([*net.node(i), build / "bin/gradwire-node", "--join", address, "--threads", "1",
+                         "--wait", "60", *(["--cpu-limit", str(limit)] if limit < 100 else [])])
+    return commands
+
+
+def use_bbr(net: network.Network, directory: Path) -> None:
+    for i in range(len(net.state["nodes"])):
+        run_together([[*net.node(i), *"ip route change 10.77.0.0/24 dev link0 congctl bbr".split()]], directory)
+
+
 def run_gradwire(case: Case, side: str, net: network.Network, config: Path,
                  options: argparse.Namespace) -> dict[str, float]:
-    run, address = config.with_name("run"), f"{net.address(0)}:7171"
+    run = config.with_name("run")
     limits = case.cpu_limits[:1] if side == "single" else case.cpu_limits
     coordinator = [*net.node(0), options.build / "bin/gradwire-coordinator", "train", config, "--out", run]
     for setting in (["cluster.use_all_nodes=true"] if side in ("gradwire", "batched") else []) + options.set:
         coordinator += ["--set", setting]
     if limits == (100,):
-        commands = [[*coordinator, "--standalone", "0", "--threads", "1"]]
+        run_together([[*coordinator, "--standalone", "0", "--threads", "1"]], config.parent)
     else:
-        commands = [[*coordinator, "--listen", address, "--nodes", str(len(limits))]]
-        for i, limit in enumerate(limits):
-            commands.append([*net.node(i), options.build / "bin/gradwire-node", "--join", address, "--threads", "1",
-                             "--wait", "60", *(["--cpu-limit", str(limit)] if limit < 100 else [])])
-    run_together(commands, config.parent)
+        run_together(cluster_commands(coordinator, limits, net, options.build), config.parent)
     warmup, steps = case.length(side)
     sent = max(row["bytes"] for row in net.counters()[1:])  # the first link also carries the coordinator
     return {"sps": training.samples_per_second(run, warmup),
@@ -81,8 +93,7 @@ def run_gradwire(case: Case, side: str, net: network.Network, config: Path,
 
 
 def run_ddp(case: Case, net: network.Network, config: Path, python: str) -> dict[str, float]:
-    for i in range(len(case.cpu_limits)):
-        run_together([[*net.node(i), *"ip route change 10.77.0.0/24 dev link0 congctl bbr".split()]], config.parent)
+    use_bbr(net, config.parent)
     command = [*net.node(0), python, training.TORCH_TRAIN, config, str(case.length("ddp")[0]), *net.state["nodes"]]
     return json.loads(run_together([command], config.parent, training.TORCH_ENVIRONMENT).splitlines()[-1])
 
