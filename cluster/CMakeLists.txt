@@ -24,9 +24,11 @@ add_library(cluster STATIC
   config/config_print.c
   config/config_reading.c
   config/config_source.c
+  config/config_strategy.c
   config/config_value.c
   util/cgroup.c
   util/cpus.c
+  proto/strategy.c
   proto/training.c
   runtime/host.c
   runtime/impair.c

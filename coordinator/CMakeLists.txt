@@ -5,13 +5,16 @@
 add_library(coordinator_core STATIC
   membership/members.c membership/patience.c
   job/lifecycle.c job/planner.c job/tasks.c
+  strategy/async.c strategy/auto.c strategy/compression.c strategy/local.c strategy/ssp.c
+  strategy/switch.c strategy/sync.c
   train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c
-  train/service.c train/snapshot.c train/watchdog.c
+  train/placement.c train/segments.c train/service.c train/snapshot.c train/watchdog.c
   matmul/product.c matmul/product_check.c)
 target_link_libraries(coordinator_core PUBLIC cluster nn PRIVATE gradwire_options m)
 
 add_library(coordinator_run STATIC
   store/checkpoint.c store/checkpoint_state.c store/csv_writer.c store/finished.c store/room.c store/rundir.c
+  store/step_notes.c
   run/args.c run/driver.c run/executor.c run/matmul.c run/matmul_job.c run/progress.c run/remote.c
   run/datasets.c run/operands.c run/resume.c run/session.c run/setup.c run/standalone.c run/training.c
   cmd/eval.c cmd/eval_targets.c cmd/init.c cmd/init_config.c cmd/plan.c cmd/predict.c cmd/verify.c)

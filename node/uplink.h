@@ -15,6 +15,7 @@ struct job {
         JOB_MEASURE,
         JOB_GRADIENT,
         JOB_APPLY,
+        JOB_EXCHANGE,
         JOB_EVALUATE,
         JOB_BLOCKS
     } kind;

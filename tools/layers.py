@@ -61,10 +61,10 @@ LAYERS = {
     "tools/":               ({"cluster/", "lib/include/"} | PUBLIC, ANY),
 }
 # The step functions: no clock, socket, file or thread.
-for folder in ("membership", "job", "train", "matmul"):
+for folder in ("membership", "job", "strategy", "train", "matmul"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
 for stem in ("worker", "uplink", "matmul/matrix", "train/peers", "train/stepper", "train/supply",
-             "train/trainer"):
+             "train/trainer", "train/runner", "train/transfer"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "cluster/"} | PUBLIC, PURE)
 for stem in ("bootstrap", "links", "mailbox", "member", "sequencer"):
     LAYERS[f"lib/src/{stem}.c"] = ({"lib/"}, FILES)
@@ -74,7 +74,7 @@ FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
     "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
     "cluster/":  ("collective", "util", "schedule", "proto", "config", "runtime"),
-    "coordinator/": ("membership", "job", "train", "matmul", "store", "run", "cmd"),
+    "coordinator/": ("membership", "job", "strategy", "train", "matmul", "store", "run", "cmd"),
 }
 
 # One door per outside thing: the header, and the only files that may include it.

@@ -23,10 +23,17 @@ struct nn_optim optimizer_of(const struct body_optim *optim, const struct schedu
                              .steps = schedule_epoch_batches(schedule) * schedule->epochs};
 }
 
-struct nn_optim optimizer_outer(double momentum)
+struct nn_optim optimizer_outer(const struct strategy_settings *settings, double momentum)
 {
-    return (struct nn_optim){.kind = momentum > 0 ? NN_MOMENTUM : NN_SGD,
-                             .lr = 1,
+    const enum nn_optim_kind kind = settings->nesterov ? NN_NESTEROV : NN_MOMENTUM;
+
+    return (struct nn_optim){.kind = momentum > 0 ? kind : NN_SGD,
+                             .lr = settings->outer_lr > 0 ? settings->outer_lr : 1,
                              .momentum = momentum,
                              .moving_rate = 1};
+}
+
+bool optimizer_is_normalized(const struct nn_optim *optim)
+{
+    return optim->kind == NN_ADAM || optim->kind == NN_ADAMW || optim->kind == NN_RMSPROP;
 }

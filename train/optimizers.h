@@ -12,6 +12,10 @@
 struct nn_optim optimizer_of(const struct body_optim *optim, const struct schedule *schedule);
 
 /* Of rounds: averaging is a step of length 1 along the mean weight delta. */
-struct nn_optim optimizer_outer(double momentum);
+struct nn_optim optimizer_outer(const struct strategy_settings *settings, double momentum);
+
+/* Whether it divides by the gradient's magnitude, as Adam does.  Its rate then scales with the
+ * square root of the batch size. */
+bool optimizer_is_normalized(const struct nn_optim *optim);
 
 #endif

@@ -86,6 +86,11 @@ float *replica_state(struct replica *replica)
     return replica->state;
 }
 
+struct leaves *replica_leaves(struct replica *replica)
+{
+    return replica->leaves;
+}
+
 uint32_t replica_buckets(const struct replica *replica, struct bucket out[REPLICA_BUCKETS_MAX])
 {
     memcpy(out, replica->buckets, replica->buckets_count * sizeof *out);

@@ -30,6 +30,9 @@ void replica_free(struct replica *replica);
 /* Weights, the optimizer's vectors, then the best weights if kept: one array without gaps. */
 float *replica_state(struct replica *replica);
 
+/* For work that is not a step of the replica, between such steps. */
+struct leaves *replica_leaves(struct replica *replica);
+
 /* The buckets cover the vector once, in the order in which the backward pass finishes them.  They
  * depend on the model and the strategy alone, so all nodes agree.  Returns their number. */
 uint32_t replica_buckets(const struct replica *replica, struct bucket out[REPLICA_BUCKETS_MAX]);

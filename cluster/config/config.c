@@ -72,6 +72,14 @@ static void set_defaults(struct config *config)
                  .csv = {.header = "auto", .separator = "auto", .decimal = "auto"}},
         .train = {.strategy = "sync",
                   .reduce = "auto",
+                  .codec = "f32",
+                  .topk = 0.01,
+                  .inner_state = "reset",
+                  .outer_lr = 1,
+                  .servers = 1,
+                  .staleness = 3,
+                  .switch_window = 200,
+                  .switch_threshold = 0.01,
                   .sync_every = 10,
                   .workers = 4,
                   .optimizer = "sgd",
@@ -195,11 +203,11 @@ static int check_meaning(const struct config_reading *r, const json_t *root)
         bool section;
 
         if (config_field_is_read(field, r->config) || !lookup(root, field->key) ||
-            (every && train->sync_every == 1))
+            (every && train->sync_every == 1 && strcmp(train->strategy, "sync") == 0))
             continue;
         by = config_field_find(field->by, &section);
         assert(by);
-        if (every) {
+        if (every && train->sync_every > 0 && strcmp(train->strategy, "sync") == 0) {
             return config_fail(r, field->key,
                                "is %" PRIu32
                                ", but %s synchronizes after every batch (allowed: 1, or with "
@@ -223,33 +231,6 @@ static void fill_optimizer(struct config_train *train, const json_t *root)
         train->beta2 = 0.99;
     if (!lookup(root, "train.optimizer.weight_decay") && strcmp(train->optimizer, "adamw") == 0)
         train->weight_decay = 0.01;
-}
-
-/* The rounds of a run that averages; of one that does not: none. */
-static int check_rounds(const struct config_reading *r, const json_t *root)
-{
-    struct config_train *train = &r->config->train;
-
-    if (strcmp(train->strategy, "local") != 0) {
-        train->sync_every = 1;
-        train->workers = 0;
-        return 0;
-    }
-    if (train->workers > train->batch && !lookup(root, "train.workers"))
-        train->workers = train->batch;
-    if (train->workers > train->batch) {
-        return config_fail(r, "train.workers",
-                           "%" PRIu32 " workers cannot share a batch of %" PRIu32
-                           " (allowed: at most train.batch)",
-                           train->workers, train->batch);
-    }
-    if ((uint64_t)train->sync_every * train->batch > UINT32_MAX) {
-        return config_fail(r, "train.sync_every",
-                           "a round of %" PRIu32 " batches of %" PRIu32
-                           " (allowed: fewer than 2^32 samples)",
-                           train->sync_every, train->batch);
-    }
-    return 0;
 }
 
 /* The sides of a sample, which has to be an image when it is to be moved. */
@@ -297,7 +278,10 @@ static int check_together(const struct config_reading *r, const json_t *root)
     uint32_t batch; /* what one gradient is of */
     uint64_t leaves;
 
-    if (check_meaning(r, root) || check_augment(r, root) || check_rounds(r, root) ||
+    if (strcmp(train->strategy, "auto") == 0 && !lookup(root, "train.codec"))
+        snprintf(train->codec, sizeof train->codec, "auto");
+    if (check_meaning(r, root) || check_augment(r, root) ||
+        config_check_strategy(r, lookup(root, "train.workers") != NULL) ||
         check_preprocessing(r, root))
         return -1;
     if (strcmp(train->stop_metric, "none") != 0 && !lookup(root, "data.test") &&
@@ -305,8 +289,9 @@ static int check_together(const struct config_reading *r, const json_t *root)
         return config_fail(r, "train.stop.metric",
                            "%s requires data.test or data.validation (allowed: none)",
                            train->stop_metric);
-    batch =
-        train->workers > 0 ? (train->batch + train->workers - 1) / train->workers : train->batch;
+    batch = train->workers > 0 && config_strategy(train).servers == 0
+                ? (train->batch + train->workers - 1) / train->workers
+                : train->batch;
     fill_optimizer(train, root);
     if (train->leaf == 0)
         train->leaf = batch < 256 ? 32 : 64;

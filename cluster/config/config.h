@@ -36,7 +36,9 @@ struct config_files {
 /* In the order of nn's enums. */
 #define CONFIG_OPTIMIZERS "sgd momentum adam nesterov adamw rmsprop"
 #define CONFIG_SCHEDULES  "constant linear cosine step"
-#define CONFIG_REDUCTIONS "auto star mesh tree ring" /* enum coord_reduce */
+#define CONFIG_REDUCTIONS "auto star mesh tree ring"         /* enum coord_reduce */
+#define CONFIG_STRATEGIES "sync local ssp async switch auto" /* enum strategy_kind */
+#define CONFIG_CODECS     "f32 bf16 f16 int8 topk auto"
 #define CONFIG_HEADERS    "auto yes no"
 #define CONFIG_METRICS    "none test_loss test_accuracy" /* enum best_metric */
 
@@ -44,16 +46,24 @@ struct config_files {
 int config_choice(const char *choices, const char *word);
 
 struct config_train {
-    char strategy[CONFIG_NAME_MAX]; /* "sync", or "local": averages weights in rounds */
-    uint32_t sync_every;            /* batches of a round; sync: 1, local: 10 */
-    uint32_t workers;               /* virtual ones of a round; sync: 0, local: 4, at most batch */
-    double outer_momentum;          /* of the averages, local: 0 */
-    char reduce[CONFIG_NAME_MAX];   /* "auto" */
-    uint32_t epochs;                /* 1 */
-    uint32_t batch;                 /* 64 */
-    uint32_t leaf;                  /* 0 in the file or absent: 32 below batch 256, else 64 */
-    uint64_t seed;                  /* 1 */
-    bool drop_last;                 /* false */
+    char strategy[CONFIG_NAME_MAX]; /* "sync" */
+    uint32_t sync_every;            /* batches of a round; local: 10, else 1; 0: auto */
+    uint32_t workers;      /* virtual ones; local and sync with a codec: 4; 0: none, or auto */
+    double outer_momentum; /* of the averages, local: 0 */
+    double outer_lr;       /* 1 */
+    bool outer_nesterov, overlap;      /* false */
+    char inner_state[CONFIG_NAME_MAX]; /* "reset" */
+    char codec[CONFIG_NAME_MAX];       /* "f32"; strategy auto: "auto" */
+    double topk;                       /* 0.01 */
+    uint32_t servers, staleness;       /* 1, 3 */
+    uint32_t switch_window;            /* 200 */
+    double switch_threshold;           /* 0.01 */
+    char reduce[CONFIG_NAME_MAX];      /* "auto" */
+    uint32_t epochs;                   /* 1 */
+    uint32_t batch;                    /* 64 */
+    uint32_t leaf;                     /* 0 in the file or absent: 32 below batch 256, else 64 */
+    uint64_t seed;                     /* 1 */
+    bool drop_last;                    /* false */
     char init[CONFIG_PATH_MAX]; /* the first weights; "": new ones.  Nothing looks for it here */
     uint32_t checkpoint_every;  /* steps; 0: only when the run stops before its end */
     uint32_t checkpoint_keep;   /* the newest so many checkpoints; 2 */
@@ -123,6 +133,8 @@ int config_read(struct config *out, const char *path, const char *const *sets, s
 int config_read_sets(struct config *out, const char *const *sets, size_t sets_count,
                      char why[CONFIG_WHY_MAX]);
 void config_free(struct config *config);
+
+struct strategy_settings config_strategy(const struct config_train *train);
 
 /* The file that has the samples; that of their labels or targets, and the columns, or "". */
 const char *config_samples(const struct config_files *files);

@@ -49,7 +49,10 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("data.csv.encoding", FIELD_TEXT, data.csv.encoding)},
     {FIELD("data.csv.skip_lines", FIELD_U32, data.csv.skip_lines), .high = 1e6},
     {FIELD("data.csv.missing", FIELD_LIST, data.csv.missing)},
-    {FIELD("train.strategy", FIELD_ONE, train.strategy), .choices = "sync local"},
+    {FIELD("train.strategy", FIELD_ONE, train.strategy), .choices = CONFIG_STRATEGIES},
+    {FIELD("train.codec", FIELD_ONE, train.codec), .choices = CONFIG_CODECS},
+    {FIELD("train.topk", FIELD_REAL, train.topk), .high = 1, .low_open = true,
+     BY("train.codec", "topk auto")},
     {FIELD("train.reduce", FIELD_ONE, train.reduce), .choices = CONFIG_REDUCTIONS},
     {FIELD("train.epochs", FIELD_U32, train.epochs), .low = 1, .high = 1e6},
     {FIELD("train.batch", FIELD_U32, train.batch), .low = 1, .high = 1048576},
@@ -83,8 +86,23 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("train.stop.min_delta", FIELD_REAL, train.stop_min_delta), .high = 1000,
      BY("train.stop.metric", "test_loss test_accuracy")},
     {FIELD("train.sync_every", FIELD_U32, train.sync_every), .low = 1, .high = 1e6,
+     .may_be_auto = true, BY("train.strategy", "local")},
+    {FIELD("train.workers", FIELD_U32, train.workers), .low = 1, .high = 4096, .may_be_auto = true,
+     BY("train.strategy", "local ssp async switch, or sync and a train.codec")},
+    {FIELD("train.inner_state", FIELD_ONE, train.inner_state), .choices = "reset keep",
      BY("train.strategy", "local")},
-    {FIELD("train.workers", FIELD_U32, train.workers), .low = 1, .high = 4096,
+    {FIELD("train.overlap", FIELD_BOOL, train.overlap), BY("train.strategy", "local")},
+    {FIELD("train.servers", FIELD_U32, train.servers), .low = 1, .high = STRATEGY_WORKERS_MAX,
+     BY("train.strategy", "ssp async switch")},
+    {FIELD("train.staleness", FIELD_U32, train.staleness), .high = 1000,
+     BY("train.strategy", "ssp switch")},
+    {FIELD("train.switch.window", FIELD_U32, train.switch_window), .low = 1, .high = 1e6,
+     BY("train.strategy", "switch")},
+    {FIELD("train.switch.threshold", FIELD_REAL, train.switch_threshold), .high = 1,
+     BY("train.strategy", "switch")},
+    {FIELD("train.outer.lr", FIELD_REAL, train.outer_lr), .high = 10, .low_open = true,
+     BY("train.strategy", "local")},
+    {FIELD("train.outer.nesterov", FIELD_BOOL, train.outer_nesterov),
      BY("train.strategy", "local")},
     {FIELD("train.outer.momentum", FIELD_REAL, train.outer_momentum), .high = 1, .high_open = true,
      BY("train.strategy", "local")},
@@ -118,6 +136,10 @@ bool config_field_is_read(const struct config_field *field, const struct config 
 
     if (!field->by)
         return true;
+    if (field->offset == offsetof(struct config, train.workers))
+        return strcmp(config->train.strategy, "auto") != 0 &&
+               (strcmp(config->train.strategy, "sync") != 0 ||
+                strcmp(config->train.codec, "f32") != 0);
     by = config_field_find(field->by, &section);
     assert(by);
     return config_choice(field->with, (const char *)config + by->offset) >= 0;
@@ -129,8 +151,9 @@ void config_field_allowed(const struct config_field *field, char out[CONFIG_KEY_
     case FIELD_U32:
     case FIELD_U64:
         /* SEED_MAX as a real is one more than it says. */
-        snprintf(out, CONFIG_KEY_MAX, "an integer from %.0f to %" PRId64, field->low,
-                 field->high >= SEED_MAX ? INT64_MAX : (int64_t)field->high);
+        snprintf(out, CONFIG_KEY_MAX, "an integer from %.0f to %" PRId64 "%s", field->low,
+                 field->high >= SEED_MAX ? INT64_MAX : (int64_t)field->high,
+                 field->may_be_auto ? ", or auto" : "");
         return;
     case FIELD_REAL:
         snprintf(out, CONFIG_KEY_MAX, "a number %s %g and %s %g",

@@ -9,7 +9,7 @@
 
 #include <cluster/config/config.h>
 
-enum { CONFIG_KEY_MAX = 128, CONFIG_PROBLEM_MAX = 768, CONFIG_FIELDS = 70 };
+enum { CONFIG_KEY_MAX = 128, CONFIG_PROBLEM_MAX = 768, CONFIG_FIELDS = 80 };
 
 enum field_type {
     FIELD_U32,
@@ -29,6 +29,7 @@ struct config_field {
     size_t offset; /* in struct config */
     double low, high;
     bool low_open, high_open; /* the bound itself is not allowed */
+    bool may_be_auto;         /* FIELD_U32: "auto" is stored as 0 */
     bool is_directory;        /* FIELD_PATH */
     const char *choices;      /* FIELD_ONE: "a b c" */
     const char *by;           /* a FIELD_ONE that decides whether this one is read ... */

@@ -23,6 +23,8 @@ static json_t *value_of(const struct config_field *field, const struct config *c
 
     switch (field->type) {
     case FIELD_U32:
+        if (field->may_be_auto && *(const uint32_t *)at == 0)
+            return json_string("auto");
         return json_integer((json_int_t) * (const uint32_t *)at);
     case FIELD_U64:
         return json_integer((json_int_t) * (const uint64_t *)at);

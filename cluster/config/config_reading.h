@@ -42,4 +42,7 @@ json_t *config_parse(const struct config_reading *r);
 /* ... and applies one "a.b=v" of --set.  v is JSON, or else a text. */
 int config_apply_set(const struct config_reading *r, json_t *root, const char *set);
 
+/* Fills in the defaults that depend on train.strategy, and refuses meaningless combinations. */
+int config_check_strategy(const struct config_reading *r, bool has_workers);
+
 #endif

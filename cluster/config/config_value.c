@@ -35,6 +35,11 @@ static int take_number(const struct config_reading *r, const struct config_field
     double number = json_number_value(value);
     bool whole = field->type == FIELD_U32 || field->type == FIELD_U64;
 
+    if (field->may_be_auto && json_is_string(value) &&
+        strcmp(json_string_value(value), "auto") == 0) {
+        *(uint32_t *)out = 0;
+        return 0;
+    }
     if (!json_is_number(value) || (whole && !json_is_integer(value)) || !isfinite(number))
         return fail_value(r, field, value);
     if (number < field->low || number > field->high)

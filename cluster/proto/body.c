@@ -232,12 +232,18 @@ size_t body_welcome_encode(const struct body_welcome *welcome, uint8_t out[BODY_
     write_u32(&w, welcome->rounds.sync_every);
     write_f64(&w, welcome->rounds.outer_momentum);
     write_u8(&w, welcome->keeps_best);
+    strategy_write(&w, &welcome->strategy);
     return w.len;
 }
 
 static bool welcome_sane(const struct body_welcome *welcome)
 {
-    return welcome->batch > 0 && welcome->leaf > 0 && welcome->eval_leaf > 0 &&
+    const struct strategy_settings *strategy = &welcome->strategy;
+    const bool rounds_fit = welcome->rounds.workers == 0 || strategy_is_plain(strategy) ||
+                            (strategy->kind == STRATEGY_LOCAL && !strategy_is_adaptive(strategy) &&
+                             strategy->workers == welcome->rounds.workers);
+
+    return rounds_fit && welcome->batch > 0 && welcome->leaf > 0 && welcome->eval_leaf > 0 &&
            isfinite(welcome->scale) && isfinite(welcome->mean) && isfinite(welcome->deviation) &&
            fabs(welcome->deviation) > 0 && welcome->augment.flip >= 0 &&
            welcome->augment.flip <= 1 && welcome->model_len <= BODY_MODEL_MAX;
@@ -269,6 +275,7 @@ bool body_welcome_decode(struct body_welcome *out, const uint8_t *body, size_t l
     read_optim(&r, &welcome.optim);
     read_rounds(&r, welcome.batch, &welcome.rounds);
     welcome.keeps_best = read_bool(&r);
+    welcome.strategy = strategy_read(&r);
     if (!read_done(&r) || !welcome_sane(&welcome))
         return false;
     *out = welcome;

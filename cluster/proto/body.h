@@ -10,6 +10,7 @@
  * come out terminated and printable; spans ("model") are borrowed from the message.
  */
 
+#include <cluster/proto/strategy.h>
 #include <cluster/proto/token.h>
 
 #include <stdbool.h>
@@ -108,6 +109,7 @@ struct body_welcome {
     struct body_optim optim; /* of steps; in rounds, of local steps */
     struct body_rounds rounds;
     bool keeps_best;
+    struct strategy_settings strategy;
 };
 
 size_t body_welcome_encode(const struct body_welcome *welcome, uint8_t out[BODY_MAX]);

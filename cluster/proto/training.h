@@ -8,16 +8,21 @@
  */
 
 #include <cluster/collective/route.h>
+#include <cluster/collective/tree.h>
+#include <cluster/proto/strategy.h>
 #include <cluster/util/bytes.h>
 #include <rdt/rdt.h>
 
 enum {
-    TRAINING_RUN_MAX = 2048,       /* steps of one RUN; a node remembers the results of this many */
+    TRAINING_RUN_MAX = 1800,       /* steps of one RUN; a node remembers the results of this many */
     TRAINING_STATE_FLOATS = 16320, /* of one STATE message at most */
     TRAINING_WANT_BYTES = 1 << 18, /* of the samples of one WANT, unless it asks for only one */
     TRAINING_EVALS_MAX = 2,        /* unanswered EVAL messages of a node */
     TRAINING_BODY_MAX = 8192       /* of VIEW, RUN, LOADED and STATUS */
 };
+
+/* `aux` of CHUNK. */
+enum chunk_format { CHUNK_OF_COLLECTIVE, CHUNK_OF_SEGMENT };
 
 /* `first` of FAULT. */
 enum training_fault {
@@ -69,6 +74,9 @@ struct status {
     uint64_t wait_ns;  /* of a step, between the end of the backward pass and the total */
     uint64_t rate_bps; /* bytes a second while sending to peers */
     uint64_t leaves, bytes_sent, bytes_retransmitted; /* since the previous STATUS */
+    uint64_t exchange_bytes;                          /* of CHUNK bodies, likewise */
+    struct span workers;                              /* whose state it holds */
+    uint32_t divergence_ppm; /* the workers' distance from their mean, relative to the weights */
     uint32_t links_count;
     struct status_link {
         uint32_t id;
@@ -84,9 +92,10 @@ struct step_report {
     double loss;   /* mean */
     uint64_t hash; /* of the weights after it */
     uint64_t taken_ns;
+    struct step_note note;
 };
 
-enum { STEP_REPORT_BYTES = 24 };
+enum { STEP_REPORT_BYTES = 36 };
 
 void step_report_write(struct wire_writer *w, const struct step_report *report);
 struct step_report step_report_read(struct wire_reader *r);

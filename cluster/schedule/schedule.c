@@ -19,8 +19,7 @@ static struct slice piece_of(uint64_t whole, uint32_t piece, uint64_t idx)
     return (struct slice){.position = start, .count = rest < piece ? (uint32_t)rest : piece};
 }
 
-/* The idx-th of so many parts that are equal, the first ones longer by one where they cannot be. */
-static struct slice part_of(struct slice whole, uint32_t parts, uint32_t idx)
+struct slice schedule_part(struct slice whole, uint32_t parts, uint32_t idx)
 {
     uint32_t each = whole.count / parts;
     uint32_t longer = whole.count % parts;
@@ -83,7 +82,7 @@ struct slice schedule_leaf(const struct schedule *schedule, uint64_t step, uint3
     struct schedule_step at = schedule_step(schedule, step);
 
     if (schedule->workers > 0)
-        return part_of(at.slice, at.leaves, leaf);
+        return schedule_part(at.slice, at.leaves, leaf);
     return schedule_piece(schedule, at.slice, leaf);
 }
 
@@ -135,7 +134,7 @@ struct schedule_work schedule_work(const struct schedule *schedule, uint64_t rou
     assert(schedule->workers > 0);
     work.first =
         at.epoch * schedule_epoch_batches(schedule) + in_epoch * (uint64_t)schedule->sync_every;
-    work.slice = part_of(at.slice, at.leaves, worker);
+    work.slice = schedule_part(at.slice, at.leaves, worker);
     /* In the last round of an epoch there may be fewer samples than that. */
     work.steps = batches < work.slice.count ? (uint32_t)batches : work.slice.count;
     return work;
@@ -143,7 +142,7 @@ struct schedule_work schedule_work(const struct schedule *schedule, uint64_t rou
 
 struct slice schedule_local(const struct schedule_work *work, uint32_t idx)
 {
-    return part_of(work->slice, work->steps, idx);
+    return schedule_part(work->slice, work->steps, idx);
 }
 
 uint64_t schedule_eval_leaves(uint64_t samples)

@@ -38,6 +38,9 @@ struct slice {
     uint32_t count;
 };
 
+/* The idx-th of so many parts that are equal, the first ones longer by one where they cannot be. */
+struct slice schedule_part(struct slice whole, uint32_t parts, uint32_t idx);
+
 struct schedule_step {
     uint32_t epoch;
     bool last_of_epoch;

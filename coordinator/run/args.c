@@ -51,6 +51,9 @@ static const char help_text[] =
     "                       data file paths; init only data.csv.*, data.columns.*,\n"
     "                       data.train.arrays, data.validation and train.seed\n"
     "\n"
+    "train options:\n"
+    "  --replay DIR         repeat the decisions and update order of the run in DIR\n"
+    "\n"
     "init options:\n"
     "  --label COLUMN       column of classes: a name, first, last or '#3'\n"
     "  --target COLUMNS     columns of numbers to predict, separated by commas\n"
@@ -183,6 +186,7 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
         {"--nodes", FOR_NODES, NULL, &args->nodes, 1, COORD_NODES_MAX, &args->has_nodes},
         {"--standalone", FOR_NODES, NULL, &args->standalone, 0, STANDALONE_MAX, NULL},
         {"--threads", FOR_NODES | FOR_EVAL, NULL, &args->threads, 1, THREADS_MAX, NULL},
+        {"--replay", FOR_TRAIN, .text = &args->replay},
         {"--out", FOR_TRAIN, .text = &args->out},
         {"--set", FOR_RUN | FOR_EVAL | FOR_PLAN | FOR_INIT | FOR_PREDICT, .text = &set},
         {"--impair", FOR_NODES, .text = &args->impair},

@@ -42,6 +42,7 @@ struct args {
     const char *trace; /* files, as the next one */
     const char *pcap;
     const char *token_file;
+    const char *replay; /* a run directory */
     const char *sets[ARGS_SETS_MAX];
     size_t sets_count;
     bool json;

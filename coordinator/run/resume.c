@@ -178,8 +178,11 @@ static int load(struct session *session, const struct checkpoint_state *was)
     const struct setup *setup = &session->setup;
     struct session_start *start = &session->start;
     size_t parameters = nn_model_parameters(setup->model);
-    const struct checkpoint_place place = {
-        .dir = session->dir.path, .model = setup->model, .optim = &setup->optim};
+    const struct checkpoint_place place = {.dir = session->dir.path,
+                                           .model = setup->model,
+                                           .optim = &setup->optim,
+                                           .workers = setup->strategy.workers,
+                                           .worker_floats = setup->worker_floats};
     char why[CHECKPOINT_WHY_MAX];
 
     session->saved_step = start->step = was->step;
@@ -193,7 +196,8 @@ static int load(struct session *session, const struct checkpoint_state *was)
     start->optimizer = nn_floats(parameters * nn_optim_vectors(&setup->optim) + 1);
     if (!start->weights || !start->optimizer || !start->best)
         return session_give_up(session, EXIT_OTHER, "not enough memory for the checkpoint");
-    if (checkpoint_load(&place, was, start->weights, start->optimizer, start->best, why) < 0)
+    if (checkpoint_load(&place, was, start->weights, start->optimizer, start->best, why) < 0 ||
+        checkpoint_load_workers(&place, was->step, &start->workers, why) < 0)
         return session_give_up(session, EXIT_USAGE, why);
     return 0;
 }
@@ -209,6 +213,9 @@ static int trim_log(struct session *session)
     start->unsaved_seconds =
         start->log.seconds - rundir_read_log(&session->dir, start->step).seconds;
     session->loss = start->log.loss;
+    if (start->log.mode.exchange != EXCHANGE_ALL_REDUCE &&
+        !mode_fits(&start->log.mode, &session->setup.strategy))
+        return bad(session, "run.jsonl: the last step does not fit config.json", "");
     text_format(hash, sizeof hash, "%016" PRIx64, start->log.hash);
     if (rundir_cut(&session->dir, start->log.steps, hash) < 0)
         return session_give_up(session, EXIT_USAGE, session->dir.why);

@@ -2,6 +2,7 @@
 #include <coordinator/run/session.h>
 #include <coordinator/store/finished.h>
 #include <coordinator/store/room.h>
+#include <coordinator/store/step_notes.h>
 
 #include <cluster/runtime/process.h>
 #include <cluster/util/memory.h>
@@ -64,6 +65,7 @@ static int check_room(struct session *session)
     bytes = vector +
             checkpoints * vector *
                 (1 + nn_optim_vectors(&setup->optim) + (setup->stop.metric != BEST_NONE)) +
+            checkpoints * setup->strategy.workers * setup->worker_floats * sizeof(float) +
             schedule_epoch_steps(&setup->schedule) * STEP_LINE_BYTES;
     if (room_for(session->dir.path, bytes, room, sizeof room))
         return 0;
@@ -261,6 +263,10 @@ int session_open(struct session *session, const struct args *args)
         code = session_load_init(session);
     if (code != 0)
         return code;
+    if (args->replay &&
+        !replay_read(&session->replay, args->replay, &session->setup.strategy,
+                     &session->setup.schedule, session->setup.why, sizeof session->setup.why))
+        return session_give_up(session, EXIT_USAGE, session->setup.why);
     code = rundir_open(&session->dir, args->out, args->first);
     if (code == RUNDIR_TAKEN)
         say_what_is_there(session);
@@ -284,6 +290,7 @@ void session_free_start(struct session *session)
     nn_floats_free(session->start.weights);
     nn_floats_free(session->start.optimizer);
     nn_floats_free(session->start.best);
+    nn_matrix_free(&session->start.workers);
     session->start.weights = session->start.optimizer = session->start.best = NULL;
 }
 
@@ -292,6 +299,8 @@ void session_close(struct session *session)
     session_free_start(session);
     rundir_close(&session->dir);
     setup_close(&session->setup);
+    free(session->replay.steps);
+    session->replay.steps = NULL;
 }
 
 /* ---------- checkpoints ---------- */
@@ -305,6 +314,7 @@ static struct checkpoint_figures figures_of(const struct session *session)
     figures.taken_ns += session->ended_ns - session->begun_ns;
     figures.bytes_sent += session->bytes_sent;
     figures.bytes_retransmitted += session->bytes_retransmitted;
+    figures.exchange_bytes += session->exchange_bytes;
     figures.loss = session->loss;
     figures.has_eval = session->setup.test && session->scores.last.step > 0;
     figures.eval_step = session->scores.last.step;
@@ -335,7 +345,9 @@ void session_save(struct session *session, struct save *save)
 {
     const struct checkpoint_place place = {.dir = session->dir.stable_path,
                                            .model = session->setup.model,
-                                           .optim = &session->setup.optim};
+                                           .optim = &session->setup.optim,
+                                           .workers = session->setup.strategy.workers,
+                                           .worker_floats = session->setup.worker_floats};
     char why[CHECKPOINT_WHY_MAX] = "";
 
     session->checkpoint.evaluated = save->evaluated;
@@ -406,7 +418,8 @@ void session_event(struct session *session, const char *text)
         starts(text, "lost") || starts(text, "left") || starts(text, "refused") ||
         starts(text, "process") || starts(text, "waiting") || starts(text, "resumed") ||
         starts(text, "standby") || starts(text, "active") || starts(text, "straggler") ||
-        starts(text, "relay") || starts(text, "rewound") || starts(text, "state-missing"))
+        starts(text, "relay") || starts(text, "decision") || starts(text, "hint") ||
+        starts(text, "rewound") || starts(text, "state-missing"))
         progress_say(&session->progress, text);
 }
 
@@ -445,6 +458,7 @@ static void fill_summary(const struct session *session, int code, const float *w
         .samples_per_s = seconds > 0 ? (double)figures.samples / seconds : 0,
         .nodes = session->nodes,
         .bytes_sent = figures.bytes_sent,
+        .exchange_bytes = figures.exchange_bytes,
         .bytes_retransmitted = figures.bytes_retransmitted,
         .kernel = CHECKPOINT_KERNEL,
     };

@@ -18,6 +18,7 @@ struct session_start {
     struct rundir_log log;             /* of a resumed run; it may go beyond `step` */
     double unsaved_seconds;            /* that the logged steps after `step` took */
     float *weights, *optimizer, *best; /* NULL: none */
+    struct nn_matrix workers;
     struct checkpoint_figures figures;
 };
 
@@ -25,20 +26,21 @@ struct session {
     const struct args *args;
     struct session_start start;
     struct setup setup;
+    struct replay replay;
     struct rundir dir;
     struct progress progress;
     uint64_t begun_ns; /* first record of a step, minus what it took */
     uint64_t ended_ns; /* last record */
     double loss;       /* of the last step */
     struct scores scores;
-    bool begun;                               /* all nodes have come; who joins now is said */
-    uint32_t nodes;                           /* 0: in process */
-    uint64_t bytes_sent, bytes_retransmitted; /* since this process started */
-    struct checkpoint_state checkpoint;       /* the one at hand */
-    char config_path[RUNDIR_PATH_MAX + 16];   /* `resume`: DIR/config.json */
-    bool has_saved;                           /* there is a checkpoint ... */
-    uint64_t saved_step;                      /* ... of so many steps */
-    char save_why[CHECKPOINT_WHY_MAX];        /* why one could not be written; "": none so far */
+    bool begun;     /* all nodes have come; who joins now is said */
+    uint32_t nodes; /* 0: in process */
+    uint64_t bytes_sent, bytes_retransmitted, exchange_bytes; /* since this process started */
+    struct checkpoint_state checkpoint;                       /* the one at hand */
+    char config_path[RUNDIR_PATH_MAX + 16];                   /* `resume`: DIR/config.json */
+    bool has_saved;                                           /* there is a checkpoint ... */
+    uint64_t saved_step;                                      /* ... of so many steps */
+    char save_why[CHECKPOINT_WHY_MAX]; /* why one could not be written; "": none so far */
 };
 
 /* 0 or an exit code, said on stderr. */

@@ -122,12 +122,16 @@ static int plan_steps(struct setup *setup)
     uint32_t most;
     char text[256];
 
+    setup->strategy = config_strategy(train);
+    const bool has_rounds =
+        setup->strategy.kind == STRATEGY_LOCAL && !strategy_is_adaptive(&setup->strategy);
+
     setup->schedule = (struct schedule){.samples = nn_dataset_count(setup->train),
                                         .batch = train->batch,
                                         .leaf = train->leaf,
                                         .epochs = train->epochs,
                                         .drop_last = train->drop_last,
-                                        .workers = train->workers,
+                                        .workers = has_rounds ? train->workers : 0,
                                         .sync_every = train->sync_every};
     most = schedule_gradient_max(&setup->schedule);
     if (setup->schedule.leaf > most)
@@ -268,9 +272,13 @@ int setup_open(struct setup *setup, const char *path, const char *const *sets, s
     if (saved)
         warn_of_corrected_loss(setup, saved);
     const struct body_optim optim = describe_optim(setup);
+    const struct nn_optim inner = optimizer_of(&optim, &setup->schedule);
 
-    setup->optim = setup->schedule.workers > 0 ? optimizer_outer(setup->config.train.outer_momentum)
-                                               : optimizer_of(&optim, &setup->schedule);
+    setup->optim = setup->strategy.kind == STRATEGY_LOCAL
+                       ? optimizer_outer(&setup->strategy, setup->config.train.outer_momentum)
+                       : inner;
+    setup->worker_floats = strategy_saved_floats(
+        &setup->strategy, nn_model_parameters(setup->model), nn_optim_vectors(&inner));
     setup->stop = stop_of(&setup->config.train);
     return 0;
 }
@@ -318,7 +326,8 @@ int setup_welcome(struct setup *setup, bool in_process)
         .model = setup->config.model,
         .model_len = in_process ? 0 : (uint32_t)setup->config.model_len,
         .optim = describe_optim(setup),
-        .rounds = {train->workers, train->sync_every, train->outer_momentum},
+        .strategy = setup->strategy,
+        .rounds = {setup->schedule.workers, train->sync_every, train->outer_momentum},
         .keeps_best = setup->stop.metric != BEST_NONE,
     };
 

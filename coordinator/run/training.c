@@ -2,6 +2,7 @@
 #include <coordinator/run/training.h>
 
 #include <cluster/util/text.h>
+#include <train/optimizers.h>
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -77,6 +78,7 @@ static void count_bytes(void *context, uint64_t now_ns)
     const struct rdt_stats stats = driver_stats(&training->driver);
 
     (void)now_ns;
+    training->session->exchange_bytes = roster->exchange_bytes;
     training->session->bytes_sent = stats.bytes_sent + roster->bytes_sent;
     training->session->bytes_retransmitted =
         stats.payload_retransmitted + roster->bytes_retransmitted;
@@ -123,6 +125,11 @@ static int open_coord(struct training *training, struct remote_config *remote)
         .test = setup->test,
         .schedule = setup->schedule,
         .optim = setup->optim,
+        .strategy = setup->strategy,
+        .switching = {setup->config.train.switch_window, setup->config.train.switch_threshold},
+        .rate_scales = optimizer_is_normalized(&setup->optim),
+        .worker_floats = setup->worker_floats,
+        .replay = session->replay,
         .seed = setup->config.train.seed,
         .fingerprint = setup->fingerprint,
         .stop = setup->stop,
@@ -136,9 +143,11 @@ static int open_coord(struct training *training, struct remote_config *remote)
         .start_weights = start->weights,
         .start_optimizer = start->optimizer,
         .start_best_weights = start->best,
+        .start_workers = start->workers.data,
         .resumed = session->args->command == COMMAND_RESUME,
         .logged_steps = start->log.steps,
         .logged_ns = (uint64_t)(start->unsaved_seconds * 1e9),
+        .logged_mode = start->log.mode,
         .logged_hash = start->log.hash,
         .logged_previous_hash = start->log.previous_hash,
     };

@@ -21,6 +21,7 @@ static const char unfinished[] = ".tmp";
 static const char weights_file[] = "weights.safetensors";
 static const char optimizer_file[] = "optimizer.safetensors";
 static const char best_file[] = "best.safetensors";
+static const char workers_file[] = "workers.npy";
 static const char state_file[] = "state.json";
 static const char manifest_file[] = "MANIFEST";
 
@@ -276,6 +277,13 @@ static int write_vectors(const struct checkpoint_place *place, const char *dir,
     if (save->best_weights &&
         nn_safetensors_write(path, place->model, save->best_weights, NULL, &error) < 0)
         return fail_nn(why, &error);
+    text_format(path, sizeof path, "%s/%s", dir, workers_file);
+    if (place->worker_floats > 0 && nn_npy_write(path,
+                                                 &(struct nn_matrix){.rows = place->workers,
+                                                                     .cols = place->worker_floats,
+                                                                     .data = save->workers},
+                                                 &error) < 0)
+        return fail_nn(why, &error);
     return 0;
 }
 
@@ -292,6 +300,7 @@ static int fill(const struct checkpoint_place *place, const char *dir,
         add_file(&manifest, dir, weights_file, why) < 0 ||
         (nn_optim_vectors(place->optim) > 0 && add_file(&manifest, dir, optimizer_file, why) < 0) ||
         (save->best_weights && add_file(&manifest, dir, best_file, why) < 0) ||
+        (place->worker_floats > 0 && add_file(&manifest, dir, workers_file, why) < 0) ||
         add_file(&manifest, dir, state_file, why) < 0)
         return -1;
     checkpoint_manifest_print(&manifest, text);
@@ -485,4 +494,23 @@ int checkpoint_load(const struct checkpoint_place *place, const struct checkpoin
     if (nn_hash64(optimizer, optimizer_count(place) * sizeof(float)) != state->optimizer_hash)
         return differs(why, path);
     return 0;
+}
+
+int checkpoint_load_workers(const struct checkpoint_place *place, uint64_t step,
+                            struct nn_matrix *out, char why[CHECKPOINT_WHY_MAX])
+{
+    struct nn_error error = {.key = ""};
+    char path[PATH_BYTES];
+
+    if (place->worker_floats == 0)
+        return 0;
+    path_of(place->dir, step, "/", path);
+    text_append(path, sizeof path, "%s", workers_file);
+    if (nn_npy_read(out, path, &error) < 0)
+        return fail_nn(why, &error);
+    if (out->rows == place->workers && out->cols == place->worker_floats)
+        return 0;
+    text_format(why, CHECKPOINT_WHY_MAX, "%s: has %zu x %zu values; expected %zu x %zu", path,
+                out->rows, out->cols, place->workers, place->worker_floats);
+    return -1;
 }

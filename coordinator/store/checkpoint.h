@@ -5,9 +5,10 @@
 /*
  * Checkpoints of a run: directories ckpt-NNNNNN in its run directory, NNNNNN the number of steps,
  * with weights.safetensors, optimizer.safetensors (unless the optimiser has no state),
- * best.safetensors (of a run that keeps its best weights, once it has any), state.json and
- * MANIFEST.  Each is filled under a temporary name, MANIFEST last, made durable and renamed:
- * whoever is killed at any moment, or loses power, leaves the checkpoints there were, or one more.
+ * best.safetensors (of a run that keeps its best weights, once it has any), workers.npy (residuals
+ * and optimizer state of virtual workers, if any), state.json and MANIFEST.  Each is filled under a
+ * temporary name, MANIFEST last, made durable and renamed: whoever is killed at any moment, or
+ * loses power, leaves the checkpoints there were, or one more.
  */
 
 #include <coordinator/store/checkpoint_state.h>
@@ -20,6 +21,7 @@ struct checkpoint_place {
     const char *dir; /* of the run */
     const struct nn_model *model;
     const struct nn_optim *optim;
+    size_t workers, worker_floats; /* the shape of workers.npy; no floats: there is none */
 };
 
 /* "ckpt-000120". */
@@ -51,5 +53,9 @@ int checkpoint_open(const char *dir, uint64_t step, struct checkpoint_state *out
  * state knows of a best one. */
 int checkpoint_load(const struct checkpoint_place *place, const struct checkpoint_state *state,
                     float *weights, float *optimizer, float *best, char why[CHECKPOINT_WHY_MAX]);
+
+/* The caller frees `out`, also after a failure. */
+int checkpoint_load_workers(const struct checkpoint_place *place, uint64_t step,
+                            struct nn_matrix *out, char why[CHECKPOINT_WHY_MAX]);
 
 #endif

@@ -61,6 +61,7 @@ void checkpoint_state_print(const struct checkpoint_state *state, char out[CHECK
         figures->taken_ns);
     put(out, "  \"bytes_sent\": %" PRIu64 ",\n  \"bytes_retransmitted\": %" PRIu64 ",\n",
         figures->bytes_sent, figures->bytes_retransmitted);
+    put(out, "  \"exchange_bytes\": %" PRIu64 ",\n", figures->exchange_bytes);
     put(out, "  \"loss\": %s,\n  \"evaluations\": %d,\n", text_number(figures->loss, 17, number),
         figures->has_eval);
     put(out, "  \"eval_step\": %" PRIu64 ",\n  \"eval_correct\": %" PRIu64 ",\n",
@@ -179,6 +180,8 @@ static bool parse_figures(struct checkpoint_figures *out, const char *text)
            take_count(text, "taken_ns", &out->taken_ns) &&
            take_count(text, "bytes_sent", &out->bytes_sent) &&
            take_count(text, "bytes_retransmitted", &out->bytes_retransmitted) &&
+           (!value_of(text, "exchange_bytes") ||
+            take_count(text, "exchange_bytes", &out->exchange_bytes)) &&
            take_number(text, "loss", &out->loss) &&
            take_flag(text, "evaluations", &out->has_eval) &&
            take_count(text, "eval_step", &out->eval_step) &&

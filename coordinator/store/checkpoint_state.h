@@ -9,7 +9,7 @@
 #include <coordinator/train/best.h>
 #include <nn/nn.h>
 
-enum { CHECKPOINT_KERNEL_MAX = 64, CHECKPOINT_FILES_MAX = 4, CHECKPOINT_TEXT_MAX = 2048 };
+enum { CHECKPOINT_KERNEL_MAX = 64, CHECKPOINT_FILES_MAX = 5, CHECKPOINT_TEXT_MAX = 2048 };
 
 /* The "kernel" of state.json and summary.json.  Checkpoints of version 0.1.0 name an OpenBLAS
  * kernel instead: it did not affect their weights, but their fingerprint includes it. */
@@ -18,7 +18,7 @@ enum { CHECKPOINT_KERNEL_MAX = 64, CHECKPOINT_FILES_MAX = 4, CHECKPOINT_TEXT_MAX
 /* Numbers of a whole run up to here, for its summary. */
 struct checkpoint_figures {
     uint64_t samples, taken_ns; /* computed; in so much time */
-    uint64_t bytes_sent, bytes_retransmitted;
+    uint64_t bytes_sent, bytes_retransmitted, exchange_bytes;
     double loss; /* of the last step */
     bool has_eval;
     uint64_t eval_step, eval_correct, eval_samples; /* of the last evaluation */

@@ -2,6 +2,7 @@
 #include <coordinator/store/rundir.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/store/step_notes.h>
 #include <nn/data.h>
 
 #include <dirent.h>
@@ -311,6 +312,7 @@ struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max)
         if (strncmp(line, begin, strlen(begin)) != 0 || !strchr(line, '\n'))
             break;
         log.steps++;
+        log.mode = step_note_parse(line).mode;
         log.seconds += strtod(strrchr(line, ':') + 1, NULL);
         log.previous_hash = log.hash;
         log.hash = hash ? strtoull(hash + sizeof hash_key - 1, NULL, 16) : 0;
@@ -390,15 +392,16 @@ static void end_line(struct rundir *dir, FILE *file, long *whole, const char *na
 
 void rundir_step(struct rundir *dir, const struct record *record)
 {
-    char loss[TEXT_NUMBER_MAX];
+    char loss[TEXT_NUMBER_MAX], note[STEP_NOTE_TEXT_MAX];
 
     if (dir->failed)
         return;
+    step_note_print(&record->note, note);
     fprintf(dir->steps,
             "{\"step\":%" PRIu64 ",\"epoch\":%" PRIu32 ",\"loss\":%s,\"samples\":%" PRIu64
-            ",\"weights_xxh3\":\"%s\",\"nodes\":%" PRIu32 ",\"seconds\":%.6f}\n",
+            ",\"weights_xxh3\":\"%s\",\"nodes\":%" PRIu32 "%s,\"seconds\":%.6f}\n",
             record->step, record->epoch, text_number(record->loss, 17, loss), record->samples,
-            record->hash, record->nodes, (double)record->taken_ns * 1e-9);
+            record->hash, record->nodes, note, (double)record->taken_ns * 1e-9);
     end_line(dir, dir->steps, &dir->steps_len, "run.jsonl");
 }
 
@@ -532,6 +535,7 @@ void summary_print(const struct summary *summary, bool one_line, char *out, size
         summary->seconds);
     put(out, cap, "%s\"nodes\": %" PRIu32 "%s\"bytes_sent\": %" PRIu64, sep, summary->nodes, sep,
         summary->bytes_sent);
+    put(out, cap, "%s\"exchange_bytes\": %" PRIu64, sep, summary->exchange_bytes);
     put(out, cap, "%s\"bytes_retransmitted\": %" PRIu64 "%s\"kernel\": \"%s\"", sep,
         summary->bytes_retransmitted, sep, summary->kernel);
     if (summary->checkpoint && one_line) {

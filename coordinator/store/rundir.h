@@ -49,7 +49,8 @@ struct rundir_log {
     uint64_t steps;
     uint64_t hash, previous_hash; /* of the weights in the last two lines; 0: none */
     double loss;
-    double seconds; /* of all these steps */
+    double seconds;   /* of all these steps */
+    struct mode mode; /* of the last one */
 };
 
 struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max);
@@ -98,7 +99,7 @@ struct summary {
     uint32_t workers, sync_every; /* of its rounds; workers 0: none */
     double samples_per_s, seconds;
     uint32_t nodes;
-    uint64_t bytes_sent, bytes_retransmitted;
+    uint64_t bytes_sent, bytes_retransmitted, exchange_bytes;
     char hash[COMMIT_HASH_TEXT];
     const char *kernel;
     const char *checkpoint; /* its path, where the run can be taken up again; NULL: none */

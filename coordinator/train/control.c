@@ -39,13 +39,29 @@ static void fetch(struct coord *coord, enum activity activity, size_t first, siz
                          "not enough memory for a copy of the training state");
 }
 
+/* Once `auto` takes local steps, it never reads the shared optimizer state again. */
+static size_t floats_in_use(const struct coord *coord)
+{
+    const bool only_weights =
+        coord->config.strategy.kind == STRATEGY_AUTO && coord->journal.at_mode &&
+        coord->journal.mode.exchange == EXCHANGE_DELTAS && coord->config.stop.metric == BEST_NONE;
+
+    return only_weights ? coord->parameters : coord->snapshot.floats;
+}
+
 /* false: it is being fetched, or will be once the checkpoint in progress is written. */
 static bool has_snapshot(struct coord *coord)
 {
     if (coord->snapshot.position.step == coord->journal.position.step)
         return true;
-    if (!coord->life.computing)
-        fetch(coord, ACTIVITY_SNAPSHOT, 0, coord->snapshot.floats);
+    if (coord->life.computing)
+        return false;
+    if (coord->snapshot.replica_step == coord->journal.position.step) {
+        snapshot_fetch_workers(&coord->snapshot, &coord->roster, &coord->journal.position);
+        begin(coord, ACTIVITY_SNAPSHOT);
+    } else {
+        fetch(coord, ACTIVITY_SNAPSHOT, 0, floats_in_use(coord));
+    }
     return false;
 }
 
@@ -68,7 +84,7 @@ static size_t result_offset(const struct coord *coord)
 static bool has_checkpoint(struct coord *coord)
 {
     const struct position *at = &coord->journal.position;
-    const float *state = coord->snapshot.state;
+    float *state = coord->snapshot.state;
 
     if (!coord->config.save || coord->saved_step == at->step)
         return true;
@@ -80,6 +96,7 @@ static bool has_checkpoint(struct coord *coord)
                       .evaluated = at->step > 0 && at->scores.last.step == at->step,
                       .weights = state,
                       .optimizer = state + coord->parameters,
+                      .workers = state + coord->snapshot.floats,
                       .best = best_state_of(&at->scores),
                       .best_weights = at->scores.best.step > 0 ? state + best_offset(coord) : NULL};
     lifecycle_record(&coord->life,
@@ -130,17 +147,21 @@ static bool is_mixed_ring(const struct coord *coord)
 static bool has_group(struct coord *coord)
 {
     const struct position *at = &coord->journal.position;
-    const enum group_state state = group_update(&coord->group, at->step);
+    const enum group_state state = segments_prepare(&coord->segments);
     const bool is_mixed = state == GROUP_READY && is_mixed_ring(coord);
 
     coord->lineage += is_mixed;
     for (uint32_t rank = 0; state == GROUP_READY && rank < coord->group.plan.size; rank++) {
         struct roster_node *node = group_rank(&coord->group, rank);
+        const bool needs_workers = coord->roster.saved_workers > 0 && at->step > 0;
+        const struct span workers =
+            needs_workers ? group_share(&coord->group, rank) : (struct span){0, 0};
 
-        if (!roster_holds(node, at) || (is_mixed && at->step > 0)) {
+        if (!roster_holds(node, at) || (is_mixed && at->step > 0) ||
+            (needs_workers && !roster_has_workers(node, workers))) {
             if (!has_snapshot(coord))
                 return false;
-            snapshot_send(&coord->snapshot, &coord->roster, node);
+            snapshot_send(&coord->snapshot, &coord->roster, node, workers);
         }
         node->lineage = coord->lineage;
     }
@@ -158,17 +179,16 @@ static void run_steps(struct coord *coord)
 {
     const struct coord_config *config = &coord->config;
     const struct position *at = &coord->journal.position;
-    uint64_t count = up_to_multiple(at->step, group_run_steps(&coord->group), config->save_every);
+    uint64_t count = up_to_multiple(
+        at->step, config->replay.count > 0 ? config->replay.count - at->step : UINT64_MAX,
+        config->save_every);
 
     count = up_to_multiple(at->step, count,
                            config->test ? schedule_epoch_steps(&config->schedule)
                                         : schedule_steps(&config->schedule));
     coord->run_from = at->step;
-    coord->run_until = at->step + count;
+    coord->run_until = at->step + segments_start(&coord->segments, count);
     coord->run_started_ns = coord->life.members.now;
-    for (uint32_t rank = 0; rank < coord->group.plan.size; rank++)
-        roster_ask_at(&coord->roster, group_rank(&coord->group, rank),
-                      (struct message){.kind = MSG_RUN, .count = (uint32_t)count}, at);
     group_retry_standby(&coord->group, at->step, coord->snapshot.cost_ns);
     begin(coord, ACTIVITY_RUN);
 }
@@ -221,7 +241,7 @@ static void release_leaving(struct coord *coord)
 
     for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
         is_safe |= !node->leaving && roster_holds(node, &coord->journal.position);
-    if (!is_safe && !has_snapshot(coord))
+    if ((!is_safe || coord->roster.saved_workers > 0) && !has_snapshot(coord))
         return;
     for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
         if (node->leaving)
@@ -246,6 +266,8 @@ static void decide(struct coord *coord)
     const bool is_done =
         !wants_evaluation && (at->step == steps || best_is_over(&config->stop, &at->scores));
 
+    if (!is_done && !wants_evaluation && at->step > 0 && at->step == config->replay.count)
+        control_interrupt(coord, EXIT_STOPPED, "the replayed run ends here");
     if (ahead) {
         coord->run_until = steps;
         roster_ask(&coord->roster, ahead, (struct message){.kind = MSG_HISTORY, .step = at->step});
@@ -286,6 +308,7 @@ static void on_run_done(struct coord *coord)
     }
     group_on_run_done(&coord->group, (double)(coord->life.members.now - coord->run_started_ns) /
                                          (double)(coord->run_until - coord->run_from));
+    segments_on_done(&coord->segments, (uint32_t)(coord->run_until - coord->run_from));
 }
 
 /* All requests of the activity have been answered. */
@@ -304,7 +327,10 @@ static void conclude(struct coord *coord)
         if (coord->snapshot.position.step == at->step)
             coord->snapshot.position = *at;
     } else if (activity == ACTIVITY_SNAPSHOT && coord->snapshot.missing == 0) {
-        snapshot_commit(&coord->snapshot, at, coord->life.members.now);
+        if (coord->snapshot.workers > 0 && coord->snapshot.replica_step != at->step)
+            coord->snapshot.replica_step = at->step;
+        else
+            snapshot_commit(&coord->snapshot, at, coord->life.members.now);
     } else if (activity == ACTIVITY_RESULT && coord->snapshot.missing == 0) {
         finish(coord, coord->snapshot.incoming);
     }

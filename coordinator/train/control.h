@@ -9,6 +9,7 @@
 #include <coordinator/train/evaluation.h>
 #include <coordinator/train/group.h>
 #include <coordinator/train/journal.h>
+#include <coordinator/train/segments.h>
 #include <coordinator/train/snapshot.h>
 #include <coordinator/train/watchdog.h>
 
@@ -30,6 +31,7 @@ struct coord {
     struct journal journal;
     struct snapshot snapshot;
     struct group group;
+    struct segments segments;
     struct evaluation evaluation;
     struct watchdog watchdog;
 

@@ -82,7 +82,7 @@ static void on_start(void *job)
     const uint32_t nodes = coord->config.lifecycle.in_process ? 0 : members->able;
     const bool rounds = coord->group.rounds;
 
-    if (nodes > leaves && batch >= nodes) {
+    if (nodes > leaves && batch >= nodes && strategy_is_plain(&coord->config.strategy)) {
         actions_event(members->out,
                       "warning nodes=%" PRIu32 " %s=%" PRIu32 " idle=%" PRIu32
                       " hint=train.%s=%" PRIu32 "-would-use-all-nodes",
@@ -103,7 +103,17 @@ static bool on_report(struct coord *coord, const struct roster_node *node,
         !journal_on_report(&coord->journal, input, coord->run_until))
         return false;
     watchdog_reset(&coord->watchdog, coord->life.members.now);
-    coord->must_halt |= is_rank_0 && coord->end_code != EXIT_DONE;
+    if (coord->journal.differs_at > 0) {
+        char text[ACTION_TEXT_MAX];
+
+        text_format(text, sizeof text,
+                    "--replay: the weights differ after step %" PRIu64
+                    "; a replay needs the same configuration and data, and must not lose its node",
+                    coord->journal.differs_at - 1);
+        control_interrupt(coord, EXIT_OTHER, text);
+    }
+    /* The other ranks are about to finish a segment that is reported. */
+    coord->must_halt |= is_rank_0 && coord->end_code != EXIT_DONE && !coord->group.has_workers;
     if (is_rank_0 && coord->journal.position.step < coord->run_until &&
         group_has_slowed(&coord->group, coord->run_until - coord->run_from,
                          coord->life.members.now - coord->run_started_ns))
@@ -119,7 +129,7 @@ static void on_leaving(struct coord *coord, struct roster_node *node)
 
     node->leaving = true;
     for (const struct roster_node *other = NULL; (other = roster_next(&coord->roster, other));)
-        is_needed &= other->leaving || other->request != MSG_RUN;
+        is_needed &= coord->roster.saved_workers > 0 || other->leaving || other->request != MSG_RUN;
     if (is_needed)
         coord->must_halt = coord->any_leaving = true;
     else
@@ -153,7 +163,8 @@ static bool on_fault(struct coord *coord, struct roster_node *node, const struct
                     "step %" PRIu64 ": loss or gradient is not finite (%s%s, %s %" PRIu32
                     "%s): lower train.optimizer.lr or check the data",
                     head->step, is_here ? "this process" : "node ",
-                    is_here ? "" : node->member->name, coord->group.rounds ? "worker" : "leaf",
+                    is_here ? "" : node->member->name,
+                    coord->group.rounds || coord->group.has_workers ? "worker" : "leaf",
                     (uint32_t)head->aux, what);
     } else if (head->first == FAULT_WEIGHTS &&
                body_refuse_decode(what, input->body, input->body_len)) {
@@ -338,14 +349,22 @@ static void set_start(struct coord *coord)
     if (config->scores.best.step > 0)
         memcpy(snapshot->state + snapshot->floats - coord->parameters, config->start_best_weights,
                len);
+    if (config->step > 0 && snapshot->workers > 0)
+        memcpy(snapshot->state + snapshot->floats, config->start_workers,
+               snapshot->workers * snapshot->worker_floats * sizeof(float));
     snapshot->position =
         (struct position){config->step, nn_hash64(snapshot->state, len), config->scores};
     coord->saved_step = config->step;
-    coord->journal = (struct journal){
-        .life = &coord->life, .schedule = config->schedule, .position = snapshot->position};
+    coord->journal = (struct journal){.life = &coord->life,
+                                      .schedule = config->schedule,
+                                      .position = snapshot->position,
+                                      .mode = config->logged_mode,
+                                      .settings = config->strategy,
+                                      .replay = config->replay};
     if (config->logged_steps > config->step) {
         coord->journal.position.step = config->logged_steps;
         coord->journal.position.hash = config->logged_hash;
+        coord->journal.previous_step = config->logged_steps - 1;
         coord->journal.previous_hash = config->logged_previous_hash;
     }
     coord->life.step = coord->journal.position.step;
@@ -359,11 +378,13 @@ int coord_open(struct coord **out, const struct coord_config *config)
                                                     [REDUCE_TREE] = ROUTE_TREE,
                                                     [REDUCE_RING] = ROUTE_RING};
     const size_t parameters = nn_model_parameters(config->model);
+    const uint32_t saved_workers = config->worker_floats > 0 ? config->strategy.workers : 0;
     struct coord *coord = calloc(1, sizeof *coord);
 
-    if (!coord ||
-        !snapshot_open(&coord->snapshot, parameters * (1 + nn_optim_vectors(&config->optim) +
-                                                       (config->stop.metric != BEST_NONE)))) {
+    if (!coord || !snapshot_open(&coord->snapshot,
+                                 parameters * (1 + nn_optim_vectors(&config->optim) +
+                                               (config->stop.metric != BEST_NONE)),
+                                 saved_workers, config->worker_floats)) {
         free(coord);
         return NN_ENOMEM;
     }
@@ -372,7 +393,8 @@ int coord_open(struct coord **out, const struct coord_config *config)
     lifecycle_init(&coord->life, &config->lifecycle, &training, coord);
     coord->life.config.nodes_hold_work = config->logged_steps > config->step;
     coord->roster.members = &coord->life.members;
-    coord->roster.waits_for_stragglers = config->reduce == REDUCE_RING;
+    coord->roster.waits_for_stragglers = config->reduce == REDUCE_RING || saved_workers > 0;
+    coord->roster.saved_workers = saved_workers;
     coord->group.roster = coord->evaluation.roster = &coord->roster;
     coord->group.rounds = config->schedule.workers > 0;
     coord->group.problem = (struct planner_problem){
@@ -382,6 +404,13 @@ int coord_open(struct coord **out, const struct coord_config *config)
         .schedule = schedules[config->reduce],
         .correction = 1};
     coord->evaluation.samples = config->test ? nn_dataset_count(config->test) : 0;
+    coord->segments = (struct segments){.group = &coord->group,
+                                        .journal = &coord->journal,
+                                        .context = {.settings = config->strategy,
+                                                    .switching = config->switching,
+                                                    .schedule = config->schedule,
+                                                    .parameters = parameters,
+                                                    .rate_scales = config->rate_scales}};
     set_start(coord);
     *out = coord;
     return 0;

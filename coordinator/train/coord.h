@@ -7,11 +7,13 @@
  * themselves; the coordinator forms their group, lets it run a number of steps, and between such
  * runs evaluates, takes snapshots and plans again.  No clock, socket, file or thread.
  *
- * With the `local` strategy a step is a round and a leaf is a virtual worker; nothing else differs.
+ * With `local` and fixed settings, a step is a round and a leaf is a virtual worker.
  */
 
 #include <cluster/schedule/schedule.h>
 #include <coordinator/job/lifecycle.h>
+#include <coordinator/strategy/strategy.h>
+#include <coordinator/train/journal.h>
 #include <coordinator/train/roster.h>
 #include <coordinator/train/save.h>
 #include <nn/nn.h>
@@ -28,6 +30,11 @@ struct coord_config {
     const struct nn_dataset *test; /* NULL: no evaluation */
     struct schedule schedule;
     struct nn_optim optim; /* applied to the sum of a step */
+    struct strategy_settings strategy;
+    struct switch_config switching;
+    bool rate_scales;     /* as in struct strategy_context */
+    size_t worker_floats; /* strategy_saved_floats */
+    struct replay replay; /* borrowed */
     uint64_t seed;
     uint64_t fingerprint;
     struct best_config stop;
@@ -42,13 +49,14 @@ struct coord_config {
     /* The state to start from, which is copied.  Weights NULL: the model's initial ones. */
     uint64_t step;
     struct scores scores;
-    const float *start_weights, *start_optimizer, *start_best_weights;
+    const float *start_weights, *start_optimizer, *start_best_weights, *start_workers;
 
     /* A resumed run may continue from its nodes' state, if that agrees with the end of its log. */
     bool resumed;
     uint64_t logged_steps; /* ignored unless above `step` */
     uint64_t logged_ns;    /* that the steps after `step` took */
     uint64_t logged_hash, logged_previous_hash;
+    struct mode logged_mode; /* of the last logged step */
 };
 
 struct coord; /* opaque */

@@ -30,15 +30,15 @@ struct roster_node *group_rank(const struct group *group, uint32_t rank)
     return roster_by_id(group->roster, group->plan.ranks[rank].id);
 }
 
-static double uplink_rtt_ns(const struct group *group, const struct roster_node *node)
+double group_uplink_rtt_ns(const struct group *group, const struct roster_node *node)
 {
     return (double)step_conn_stats(group->roster->members->ep, node->member->conn).rtt_min_ns;
 }
 
-static double link_rtt_ns(const struct group *group, const struct roster_node *node,
-                          const struct status_link *link)
+double group_link_rtt_ns(const struct group *group, const struct roster_node *node,
+                         const struct status_link *link)
 {
-    return link->rtt_us > 0 ? 1e3 * link->rtt_us : 2 * uplink_rtt_ns(group, node);
+    return link->rtt_us > 0 ? 1e3 * link->rtt_us : 2 * group_uplink_rtt_ns(group, node);
 }
 
 static struct planner_node describe(const struct group *group, const struct roster_node *node)
@@ -87,9 +87,9 @@ static double distance_ns(const struct group *group, uint32_t from_id, uint32_t 
     for (uint32_t i = 0; group->candidate.size <= RING_MEASURED_MAX && i < from->status.links_count;
          i++)
         if (from->status.links[i].id == to_id)
-            return link_rtt_ns(group, from, &from->status.links[i]);
-    return fabs(uplink_rtt_ns(group, from) -
-                uplink_rtt_ns(group, roster_by_id(group->roster, to_id)));
+            return group_link_rtt_ns(group, from, &from->status.links[i]);
+    return fabs(group_uplink_rtt_ns(group, from) -
+                group_uplink_rtt_ns(group, roster_by_id(group->roster, to_id)));
 }
 
 /* Each rank is followed by the nearest remaining node.  The shares stay with the ranks. */
@@ -174,7 +174,10 @@ static void log_standby(const struct group *group, const struct roster_node *nod
                  leaf_ms = (double)(node->leaf_ns + node->apply_ns) / 1e6;
     char why[ACTION_TEXT_MAX];
 
-    if (group->plan.size == group->problem.leaves)
+    if (group->has_workers)
+        text_format(why, sizeof why,
+                    "the other nodes finish the virtual workers as soon without it");
+    else if (group->plan.size == group->problem.leaves)
         text_format(why, sizeof why, "every %s already has a node; to use it, %s", unit, finer);
     else if (leaf_ms * worthwhile >= compute_ms) {
         text_format(why, sizeof why,
@@ -185,9 +188,9 @@ static void log_standby(const struct group *group, const struct roster_node *nod
                     "exchanging %.0f kB with it costs more than it saves of %.3g ms of compute; %s",
                     ceil(group->problem.vector_bytes / 1e3), compute_ms,
                     group->rounds ? "raise train.sync_every or use a faster link"
-                                  : "raise train.batch, use train.strategy local or a faster link");
+                                  : "raise train.batch, use train.strategy auto or a faster link");
     }
-    if (group->plan.size < group->problem.leaves)
+    if (!group->has_workers && group->plan.size < group->problem.leaves)
         text_append(why, sizeof why, " (cluster.use_all_nodes overrides this)");
     actions_event(group->roster->members->out, "standby node=%s reason=\"%s\"", node->member->name,
                   why);
@@ -245,8 +248,7 @@ static bool should_change(const struct group *group)
                group->plan.step_ns;
 }
 
-/* Fills group->nodes with those that are available, and returns their number. */
-static uint32_t survey(struct group *group, uint64_t step)
+uint32_t group_survey(struct group *group, uint64_t step)
 {
     uint32_t count = 0;
 
@@ -259,7 +261,7 @@ static uint32_t survey(struct group *group, uint64_t step)
             continue;
         /* The nearest peer shows the node's own distance from the network. */
         for (uint32_t i = 0; node->view == group->view && i < node->status.links_count; i++) {
-            const double rtt_ns = link_rtt_ns(group, node, &node->status.links[i]);
+            const double rtt_ns = group_link_rtt_ns(group, node, &node->status.links[i]);
 
             node->rtt_ns = i == 0 ? rtt_ns : fmin(node->rtt_ns, rtt_ns);
         }
@@ -275,25 +277,20 @@ static uint32_t survey(struct group *group, uint64_t step)
     return count;
 }
 
-enum group_state group_update(struct group *group, uint64_t step)
+enum group_state group_keep_plan(struct group *group)
 {
-    const uint32_t count = survey(group, step);
-
-    if (count == 0)
-        return GROUP_EMPTY;
-    planner_choose(&group->problem, group->nodes, count, &group->candidate);
-    if (refresh(group) && !should_change(group)) {
-        log_relays(group);
-        for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
-            if (node->request == 0 && node->view != group->view && !node->on_standby) {
-                log_standby(group, node);
-                node->on_standby = true;
-            }
+    log_relays(group);
+    for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
+        if (node->request == 0 && node->view != group->view && !node->on_standby) {
+            log_standby(group, node);
+            node->on_standby = true;
         }
-        return GROUP_READY;
     }
-    if (group->candidate.schedule == ROUTE_RING)
-        order_ring(group);
+    return GROUP_READY;
+}
+
+void group_adopt_candidate(struct group *group, uint64_t step)
+{
     group->on_trial |= group->candidate.size != group->plan.size || group->problem.rates_unknown;
     group->step_ns = 0;
     group->may_swap &= group->candidate.size != group->plan.size;
@@ -302,6 +299,22 @@ enum group_state group_update(struct group *group, uint64_t step)
     send_views(group);
     if (group->roster->members->ep)
         log_plan(group, step);
+}
+
+enum group_state group_update(struct group *group, uint64_t step)
+{
+    const uint32_t count = group_survey(group, step);
+
+    if (count == 0)
+        return GROUP_EMPTY;
+    planner_choose(&group->problem, group->nodes, count, &group->candidate);
+    if (!group->has_workers && refresh(group) && !should_change(group))
+        return group_keep_plan(group);
+    if (group->candidate.schedule == ROUTE_RING)
+        order_ring(group);
+    group->on_trial |= group->has_workers;
+    group->has_workers = false;
+    group_adopt_candidate(group, step);
     return GROUP_FORMING;
 }
 
@@ -313,14 +326,27 @@ static double farthest_rtt_ns(const struct group *group)
 
     for (uint32_t rank = 0; rank < group->plan.size; rank++)
         if (group_rank(group, rank))
-            rtt_ns = fmax(rtt_ns, uplink_rtt_ns(group, group_rank(group, rank)));
+            rtt_ns = fmax(rtt_ns, group_uplink_rtt_ns(group, group_rank(group, rank)));
     return rtt_ns;
+}
+
+struct span group_share(const struct group *group, uint32_t rank)
+{
+    struct span share = {0, group->plan.ranks[rank].leaves};
+
+    for (uint32_t i = 0; i < rank; i++)
+        share.first += group->plan.ranks[i].leaves;
+    return share;
+}
+
+double group_run_ns(const struct group *group)
+{
+    return fmax(run_ns, RUN_RTTS * farthest_rtt_ns(group));
 }
 
 uint32_t group_run_steps(const struct group *group)
 {
-    const double steps =
-        fmax(run_ns, RUN_RTTS * farthest_rtt_ns(group)) / fmax(group->step_ns, group->plan.step_ns);
+    const double steps = group_run_ns(group) / fmax(group->step_ns, group->plan.step_ns);
 
     return (uint32_t)fmin(fmax(steps, TRIAL_STEPS),
                           group->on_trial ? TRIAL_STEPS : TRAINING_RUN_MAX);
@@ -335,7 +361,7 @@ uint64_t group_timeout_ns(const struct group *group)
 
 bool group_has_slowed(const struct group *group, uint64_t planned_steps, uint64_t elapsed_ns)
 {
-    return planned_steps > TRIAL_STEPS &&
+    return !group->has_workers && planned_steps > TRIAL_STEPS &&
            (double)elapsed_ns >
                timeout_ns + 4 * (double)planned_steps * fmax(group->step_ns, group->plan.step_ns);
 }
@@ -350,7 +376,7 @@ void group_on_run_done(struct group *group, double step_ns)
     group->may_swap &= !group->on_trial;
     group->on_trial = false;
     group->changes = 0;
-    if (group->plan.size == 1 || !refresh(group))
+    if (group->plan.size == 1 || group->has_workers || !refresh(group))
         return;
     for (uint32_t rank = 0; rank < group->plan.size; rank++)
         wait_ns = fmin(wait_ns, (double)group_rank(group, rank)->status.wait_ns);

@@ -16,6 +16,7 @@ struct group {
     bool rounds; /* leaves are virtual workers */
 
     struct step_plan plan;
+    bool has_workers; /* the plan is from placement.h, and its leaves are the workers of a mode */
     uint64_t view;    /* in which the nodes were told the plan */
     uint32_t changes; /* since steps last ran */
     bool on_trial;    /* it is new, and no step has been measured */
@@ -39,10 +40,23 @@ enum group_state {
 
 enum group_state group_update(struct group *group, uint64_t step);
 
+/* The parts of group_update.  The first fills group->nodes with those available, and counts them.
+ */
+uint32_t group_survey(struct group *group, uint64_t step);
+enum group_state group_keep_plan(struct group *group);
+void group_adopt_candidate(struct group *group, uint64_t step);
+
+double group_uplink_rtt_ns(const struct group *group, const struct roster_node *node);
+double group_link_rtt_ns(const struct group *group, const struct roster_node *node,
+                         const struct status_link *link);
+
+struct span group_share(const struct group *group, uint32_t rank);
+
 /* NULL: it is no longer a member. */
 struct roster_node *group_rank(const struct group *group, uint32_t rank);
 
-/* How many steps to run before the plan is looked at again. */
+/* For how long, and how many steps, to run before the plan is looked at again. */
+double group_run_ns(const struct group *group);
 uint32_t group_run_steps(const struct group *group);
 
 /* After this long without progress, a node may be holding the others up. */

@@ -5,12 +5,31 @@
 
 #include <inttypes.h>
 
+static const struct step_note no_note;
+
 static void record_at_position(struct journal *journal, struct record record)
 {
     text_format(record.hash, sizeof record.hash, "%016" PRIx64, journal->position.hash);
     record.scores = journal->position.scores;
     journal->life->step = journal->position.step;
     lifecycle_record(journal->life, record);
+}
+
+static void advance(struct journal *journal, const struct step_report *report)
+{
+    const uint64_t step = journal->position.step++;
+
+    if (!report->note.continues) {
+        journal->previous_step = step;
+        journal->previous_hash = journal->position.hash;
+    }
+    journal->position.hash = report->hash;
+    journal->mode = report->note.mode;
+    journal->at_mode = true;
+    journal->loss_sum += report->loss;
+    if (journal->differs_at == 0 && step < journal->replay.count &&
+        journal->replay.steps[step].hash != report->hash)
+        journal->differs_at = step + 1;
 }
 
 /* The coordinator's time since the last report is divided in the proportions that the node
@@ -26,8 +45,13 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
         head->step + head->count > until ||
         input->body_len != (size_t)head->count * STEP_REPORT_BYTES)
         return false;
-    for (uint32_t i = 0; i < head->count; i++)
-        total_ns += (double)step_report_read(&r).taken_ns;
+    for (uint32_t i = 0; i < head->count; i++) {
+        const struct step_report report = step_report_read(&r);
+
+        if (!mode_fits(&report.note.mode, &journal->settings))
+            return false;
+        total_ns += (double)report.taken_ns;
+    }
     r = wire_reader(input->body, input->body_len);
     for (uint64_t step = head->step; step < head->step + head->count; step++) {
         const struct step_report report = step_report_read(&r);
@@ -35,9 +59,7 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
         const uint64_t taken_ns =
             (uint64_t)((double)report.taken_ns / total_ns * (double)(now - journal->clock_ns));
 
-        journal->previous_hash = journal->position.hash;
-        journal->position.step = step + 1;
-        journal->position.hash = report.hash;
+        advance(journal, &report);
         patience_took(&journal->life->members.patience, PATIENCE_WORK, 1,
                       taken_ns < report.taken_ns ? taken_ns : report.taken_ns);
         record_at_position(journal, (struct record){.kind = RECORD_STEP,
@@ -45,6 +67,9 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
                                                     .epoch = at.epoch,
                                                     .samples = at.slice.count,
                                                     .loss = report.loss,
+                                                    .note = strategy_is_adaptive(&journal->settings)
+                                                                ? report.note
+                                                                : no_note,
                                                     .taken_ns = taken_ns});
     }
     journal->clock_ns = now;
@@ -70,7 +95,7 @@ void journal_evaluated(struct journal *journal, uint64_t samples)
 /* The rank that reported a step may have been the only one to finish it. */
 static struct position previous_of(const struct journal *journal)
 {
-    return (struct position){.step = journal->position.step - 1, .hash = journal->previous_hash};
+    return (struct position){.step = journal->previous_step, .hash = journal->previous_hash};
 }
 
 bool journal_is_lost(const struct journal *journal, struct roster *roster,
@@ -94,22 +119,25 @@ static void take_newer(struct position *position, const struct scores *scores)
 struct roster_node *journal_reconcile(struct journal *journal, struct roster *roster,
                                       const struct position *snapshot)
 {
-    const struct position from = journal->position;
+    const struct position from = journal->position, previous = previous_of(journal);
     struct position to = from;
     struct roster_node *ahead = NULL;
 
     for (struct roster_node *node = NULL; (node = roster_next(roster, node));)
-        if (roster_is_ahead(node, &from) && (!ahead || node->status.step > ahead->status.step))
+        if (roster_is_ahead(node, &from) && (!ahead || node->status.step > ahead->status.step) &&
+            roster_covers(roster,
+                          &(struct position){.step = node->status.step, .hash = node->status.hash}))
             ahead = node;
     if (ahead)
         return ahead;
-    if (snapshot->step != from.step && roster_holders(roster, &from) == 0) {
-        to = journal_is_lost(journal, roster, snapshot) ? *snapshot : previous_of(journal);
+    if (snapshot->step != from.step && !roster_covers(roster, &from)) {
+        to = previous.hash != 0 && roster_covers(roster, &previous) ? previous : *snapshot;
         journal->previous_hash = 0;
+        journal->at_mode = false;
         actions_event(roster->members->out,
-                      "rewound step=%" PRIu64 " from=%" PRIu64
-                      " reason=\"no node holds a later state\"",
-                      to.step, from.step);
+                      "rewound step=%" PRIu64 " from=%" PRIu64 " reason=\"%s\"", to.step, from.step,
+                      roster_holders(roster, &from) > 0 ? "the state of a virtual worker was lost"
+                                                        : "no node holds a later state");
     }
     take_newer(&to, &from.scores);
     for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)

@@ -11,12 +11,25 @@
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/train/roster.h>
 
+/* The log of a run that is to be repeated. */
+struct replay {
+    struct step_report *steps; /* their hashes and notes */
+    uint64_t count;            /* 0: there is none */
+};
+
 struct journal {
     struct lifecycle *life;
     struct schedule schedule;
     struct position position;
-    uint64_t previous_hash; /* of the weights one step earlier; 0: unknown */
-    uint64_t clock_ns;      /* time up to here has been attributed to steps and evaluations */
+    uint64_t previous_step, previous_hash; /* before the last step or segment; hash 0: unknown */
+    struct mode mode;                      /* of the last step that was reported */
+    bool at_mode;    /* the position is that step: it has not been rewound since */
+    double loss_sum; /* of the steps reported since it was zeroed */
+    struct strategy_settings settings;
+    struct replay replay;
+    uint64_t
+        differs_at;    /* the first step, from 1, whose weights differ from the replay's; 0: none */
+    uint64_t clock_ns; /* time up to here has been attributed to steps and evaluations */
 };
 
 /* Records the steps of a REPORT.  false: they do not follow the position, or go beyond `until`. */

@@ -86,6 +86,30 @@ uint32_t roster_holders(struct roster *roster, const struct position *position)
     return count;
 }
 
+bool roster_has_workers(const struct roster_node *node, struct span workers)
+{
+    return node->status.workers.first == workers.first &&
+           node->status.workers.count == workers.count;
+}
+
+struct roster_node *roster_worker_holder(struct roster *roster, const struct position *position,
+                                         uint32_t worker)
+{
+    for (struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        if (roster_holds(node, position) &&
+            worker - node->status.workers.first < node->status.workers.count)
+            return node;
+    return NULL;
+}
+
+bool roster_covers(struct roster *roster, const struct position *position)
+{
+    for (uint32_t worker = 0; worker < roster->saved_workers; worker++)
+        if (!roster_worker_holder(roster, position, worker))
+            return false;
+    return roster_holders(roster, position) > 0;
+}
+
 bool roster_is_ahead(const struct roster_node *node, const struct position *position)
 {
     return node->request == 0 && node->status.has_state && node->status.step > position->step &&
@@ -159,6 +183,7 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
         return false;
     roster->rows[node->row].leaves += status.leaves;
     roster->bytes_sent += status.bytes_sent;
+    roster->exchange_bytes += status.exchange_bytes;
     roster->bytes_retransmitted += status.bytes_retransmitted;
     if (input->head.view != node->view)
         return true;

@@ -46,6 +46,7 @@ struct roster_node {
     uint64_t fetch_at, fetch_end; /* floats of a snapshot that it still owes */
     uint32_t evals;               /* unanswered */
     uint32_t wants;               /* answers to WANT in flight */
+    uint64_t jobs_done;           /* in a segment, at the POLL before */
     struct message activity;      /* its answer to the last POLL; kind 0: none yet */
 };
 
@@ -53,10 +54,11 @@ struct roster {
     struct members *members;
     struct roster_node nodes[MEMBERS_MAX]; /* by member index */
     uint32_t awaited;                      /* requests that the run waits for */
-    bool waits_for_stragglers; /* a ring's bits follow its size, so timing must not change that */
+    bool waits_for_stragglers; /* the bits of a ring, or a worker's state, depend on them */
+    uint32_t saved_workers;    /* virtual workers whose state is part of a snapshot */
     struct coord_node *rows;   /* every node that has ever been ready */
     size_t rows_count;
-    uint64_t bytes_sent, bytes_retransmitted; /* by the nodes */
+    uint64_t bytes_sent, bytes_retransmitted, exchange_bytes; /* by the nodes */
 };
 
 void roster_close(struct roster *roster);
@@ -75,6 +77,15 @@ struct roster_node *roster_by_id(struct roster *roster, uint32_t id);
 /* Whether it is idle and holds the state of this position. */
 bool roster_holds(const struct roster_node *node, const struct position *position);
 uint32_t roster_holders(struct roster *roster, const struct position *position);
+
+bool roster_has_workers(const struct roster_node *node, struct span workers);
+
+/* A holder of the position that has this worker's state, or NULL. */
+struct roster_node *roster_worker_holder(struct roster *roster, const struct position *position,
+                                         uint32_t worker);
+
+/* Whether the nodes together hold the whole state, with that of every saved worker. */
+bool roster_covers(struct roster *roster, const struct position *position);
 
 /* Whether it is idle and has continued from this position. */
 bool roster_is_ahead(const struct roster_node *node, const struct position *position);

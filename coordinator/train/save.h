@@ -23,6 +23,7 @@ struct save {
     bool evaluated; /* the evaluation that is due after it has been done */
     const float *weights;
     const float *optimizer; /* its state: nn_optim_vectors of them */
+    float *workers;         /* their state, if the run has any; only read */
     struct best_state best;
     const float *best_weights; /* NULL: there are none yet, or the run keeps none */
     /* out */

@@ -11,14 +11,16 @@ enum {
 };
 
 /* calloc leaves large blocks untouched, so the event loop never stalls to clear one. */
-bool snapshot_open(struct snapshot *snapshot, size_t floats)
+bool snapshot_open(struct snapshot *snapshot, size_t floats, size_t workers, size_t worker_floats)
 {
-    const uint64_t cost_ns =
-        floats > TRAINING_STATE_FLOATS ? (uint64_t)floats * ASSUMED_NS_PER_FLOAT : 0;
+    const size_t all = floats + workers * worker_floats;
+    const uint64_t cost_ns = all > TRAINING_STATE_FLOATS ? (uint64_t)all * ASSUMED_NS_PER_FLOAT : 0;
 
     *snapshot =
         (struct snapshot){.floats = floats,
-                          .state = calloc(floats + 1, sizeof(float)),
+                          .worker_floats = worker_floats,
+                          .workers = workers,
+                          .state = calloc(all + 1, sizeof(float)),
                           .cost_ns = cost_ns < ASSUMED_COST_MAX_NS ? cost_ns : ASSUMED_COST_MAX_NS};
     return snapshot->state != NULL;
 }
@@ -27,6 +29,21 @@ void snapshot_close(struct snapshot *snapshot)
 {
     free(snapshot->state);
     free(snapshot->incoming);
+}
+
+static size_t worker_offset(const struct snapshot *snapshot, size_t worker)
+{
+    return snapshot->floats + worker * snapshot->worker_floats;
+}
+
+static void ask(struct roster *roster, struct roster_node *node, const struct position *position,
+                size_t first, size_t end)
+{
+    node->fetch_at = first;
+    node->fetch_end = end;
+    roster_ask(
+        roster, node,
+        (struct message){.kind = MSG_FETCH, .step = position->step, .aux = first, .hash = end});
 }
 
 bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
@@ -38,23 +55,33 @@ bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
     const size_t end = first + count;
 
     if (!snapshot->incoming)
-        snapshot->incoming = calloc(snapshot->floats + 1, sizeof(float));
+        snapshot->incoming = calloc(worker_offset(snapshot, snapshot->workers) + 1, sizeof(float));
     if (!snapshot->incoming)
         return false;
-    snapshot->count = snapshot->missing = count;
+    snapshot->missing = count;
+    snapshot->replica_step = 0;
     snapshot->started_ns = roster->members->now;
     for (struct roster_node *node = NULL; first < end && (node = roster_next(roster, node));) {
         if (!roster_holds(node, position))
             continue;
-        node->fetch_at = first;
-        node->fetch_end = first = end - first < slice ? end : first + slice;
-        roster_ask(roster, node,
-                   (struct message){.kind = MSG_FETCH,
-                                    .step = position->step,
-                                    .aux = node->fetch_at,
-                                    .hash = node->fetch_end});
+        ask(roster, node, position, first, end - first < slice ? end : first + slice);
+        first = node->fetch_end;
     }
     return true;
+}
+
+void snapshot_fetch_workers(struct snapshot *snapshot, struct roster *roster,
+                            const struct position *position)
+{
+    snapshot->missing = snapshot->workers * snapshot->worker_floats;
+    for (uint32_t worker = 0; worker < snapshot->workers;) {
+        struct roster_node *node = roster_worker_holder(roster, position, worker);
+        const uint32_t end = node->status.workers.first + node->status.workers.count;
+
+        ask(roster, node, position, worker_offset(snapshot, worker),
+            worker_offset(snapshot, end < snapshot->workers ? end : snapshot->workers));
+        worker = end;
+    }
 }
 
 bool snapshot_on_state(struct snapshot *snapshot, struct roster_node *node,
@@ -75,7 +102,7 @@ void snapshot_commit(struct snapshot *snapshot, const struct position *position,
     float *old = snapshot->state;
 
     assert(snapshot->missing == 0);
-    assert(snapshot->count == snapshot->floats);
+    snapshot->replica_step = 0;
     snapshot->state = snapshot->incoming;
     snapshot->incoming = old;
     snapshot->position = *position;
@@ -88,16 +115,28 @@ bool snapshot_is_due(const struct snapshot *snapshot, uint64_t now_ns)
     return now_ns - snapshot->taken_ns >= INTERVAL_COSTS * snapshot->cost_ns;
 }
 
-void snapshot_send(const struct snapshot *snapshot, struct roster *roster, struct roster_node *node)
+static void send_range(const struct snapshot *snapshot, struct roster *roster,
+                       const struct roster_node *node, struct span workers, size_t first,
+                       size_t count)
 {
-    for (size_t at = 0; at < snapshot->floats; at += TRAINING_STATE_FLOATS) {
-        struct action *action =
-            roster_send(roster, node, (struct message){.kind = MSG_STATE, .aux = at});
-        const size_t left = snapshot->floats - at;
+    for (size_t at = first; at < first + count; at += TRAINING_STATE_FLOATS) {
+        struct action *action = roster_send(
+            roster, node,
+            (struct message){
+                .kind = MSG_STATE, .first = workers.first, .count = workers.count, .aux = at});
+        const size_t left = first + count - at;
 
         action->body = snapshot->state + at;
         action->body_len =
             sizeof(float) * (left < TRAINING_STATE_FLOATS ? left : TRAINING_STATE_FLOATS);
     }
+}
+
+void snapshot_send(const struct snapshot *snapshot, struct roster *roster, struct roster_node *node,
+                   struct span workers)
+{
+    send_range(snapshot, roster, node, workers, 0, snapshot->floats);
+    send_range(snapshot, roster, node, workers, worker_offset(snapshot, workers.first),
+               workers.count * snapshot->worker_floats);
     roster_ask_at(roster, node, (struct message){.kind = MSG_LOADED}, &snapshot->position);
 }

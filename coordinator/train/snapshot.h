@@ -11,24 +11,30 @@
 #include <coordinator/train/roster.h>
 
 struct snapshot {
-    size_t floats; /* of the state, laid out as in train/replica.h */
+    size_t floats;                 /* of the state, laid out as in train/replica.h */
+    size_t worker_floats, workers; /* the state of the virtual workers follows it */
     float *state;
     struct position position;
     uint64_t cost_ns;  /* of a complete fetch: estimated, then measured */
     uint64_t taken_ns; /* when the last one ended */
 
     float *incoming; /* of the fetch in progress, or of a finished partial one */
-    size_t count, missing;
+    size_t missing;
+    uint64_t replica_step; /* its replicated part is complete for this step; 0: for none */
     uint64_t started_ns;
 };
 
 /* The state starts as zeros.  false: out of memory. */
-bool snapshot_open(struct snapshot *snapshot, size_t floats);
+bool snapshot_open(struct snapshot *snapshot, size_t floats, size_t workers, size_t worker_floats);
 void snapshot_close(struct snapshot *snapshot);
 
 /* Asks nodes that hold `position` for `count` floats of their state.  false: out of memory. */
 bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
                     const struct position *position, size_t first, size_t count);
+
+/* Continues a fetch with the workers, which the roster must cover. */
+void snapshot_fetch_workers(struct snapshot *snapshot, struct roster *roster,
+                            const struct position *position);
 
 /* false: the message was not asked for. */
 bool snapshot_on_state(struct snapshot *snapshot, struct roster_node *node,
@@ -40,7 +46,7 @@ void snapshot_commit(struct snapshot *snapshot, const struct position *position,
 /* Whether a new copy would keep the time spent on them under 2 %. */
 bool snapshot_is_due(const struct snapshot *snapshot, uint64_t now_ns);
 
-void snapshot_send(const struct snapshot *snapshot, struct roster *roster,
-                   struct roster_node *node);
+void snapshot_send(const struct snapshot *snapshot, struct roster *roster, struct roster_node *node,
+                   struct span workers);
 
 #endif

@@ -21,6 +21,7 @@ void engine_close(struct engine *engine)
     supply_close(&engine->supplies[BODY_TRAIN]);
     supply_close(&engine->supplies[BODY_TEST]);
     replica_free(engine->replica);
+    engine_drop_workers(engine);
     if (engine->model != engine->loan.model)
         nn_model_free(engine->model);
     engine->replica = NULL;
@@ -42,8 +43,9 @@ static int open_replica(struct engine *engine, struct nn_error *error)
                    .optim = optim,
                    .seed = welcome->seed,
                    .threads = engine->threads},
-        .update =
-            welcome->rounds.workers > 0 ? optimizer_outer(welcome->rounds.outer_momentum) : optim,
+        .update = welcome->rounds.workers > 0 || welcome->strategy.kind == STRATEGY_LOCAL
+                      ? optimizer_outer(&welcome->strategy, welcome->rounds.outer_momentum)
+                      : optim,
         .keeps_best = welcome->keeps_best,
     };
     const int err = replica_open(&engine->replica, &config, error);
@@ -52,6 +54,8 @@ static int open_replica(struct engine *engine, struct nn_error *error)
         return err;
     engine->state_floats =
         engine->parameters * (1 + nn_optim_vectors(&config.update) + config.keeps_best);
+    engine->worker_floats =
+        strategy_saved_floats(&welcome->strategy, engine->parameters, nn_optim_vectors(&optim));
     /* Most runs start from these weights, which then need not be sent. */
     nn_model_init(engine->model, welcome->seed, replica_state(engine->replica));
     engine_set_state(engine, 0,
@@ -276,6 +280,33 @@ void engine_set_state(struct engine *engine, uint64_t step, uint64_t hash,
     engine->step = engine->loaded = step;
     engine->scores = *scores;
     engine_report(engine, step)->hash = hash;
+}
+
+void engine_drop_workers(struct engine *engine)
+{
+    free(engine->workers.floats);
+    engine->workers = (struct worker_set){.floats = NULL};
+}
+
+void engine_keep_best(const struct engine *engine, uint64_t step)
+{
+    float *state = replica_state(engine->replica);
+
+    if (engine->welcome.keeps_best && engine->scores.best.step == step)
+        memcpy(state + engine->state_floats - engine->parameters, state,
+               engine->parameters * sizeof *state);
+}
+
+void engine_send_reports(struct engine *engine, struct uplink *uplink, uint64_t first)
+{
+    const struct message head = {
+        .kind = MSG_REPORT, .step = first, .count = (uint32_t)(engine->step - first)};
+    const size_t len = (size_t)head.count * STEP_REPORT_BYTES;
+    struct wire_writer w =
+        wire_writer(actions_new_body(uplink->out, uplink_send(uplink, head), len), len);
+
+    for (uint32_t i = 0; w.start && i < head.count; i++)
+        step_report_write(&w, engine_report(engine, first + i + 1));
 }
 
 struct step_report *engine_report(struct engine *engine, uint64_t steps)

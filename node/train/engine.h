@@ -11,6 +11,7 @@
 #include <node/train/data.h>
 #include <node/train/supply.h>
 #include <train/replica.h>
+#include <train/segment/segment.h>
 
 /* What a node inside the coordinator's process borrows instead of loading it. */
 struct engine_loan {
@@ -33,6 +34,7 @@ struct engine {
     struct supply supplies[2];       /* by enum body_which */
     struct replica *replica;
     size_t parameters, state_floats;
+    size_t worker_floats; /* of each virtual worker in a snapshot, where they follow the state */
     uint64_t fingerprint;
 
     bool has_state;
@@ -40,6 +42,7 @@ struct engine {
     uint64_t step;   /* steps applied */
     uint64_t loaded; /* of these, not computed here */
     struct scores scores;
+    struct worker_set workers; /* that this node last computed or was sent */
     struct step_report history[TRAINING_RUN_MAX + 1];
 };
 
@@ -52,6 +55,14 @@ void engine_close(struct engine *engine);
 /* Declares that the state is that after `step` steps. */
 void engine_set_state(struct engine *engine, uint64_t step, uint64_t hash,
                       const struct scores *scores);
+
+void engine_drop_workers(struct engine *engine);
+
+/* Call before the weights after `step` steps change: keeps them if they are the best so far. */
+void engine_keep_best(const struct engine *engine, uint64_t step);
+
+/* Sends the results of the steps from `first` on, which it must still remember. */
+void engine_send_reports(struct engine *engine, struct uplink *uplink, uint64_t first);
 
 /* The history entry of the step that brought the count to `steps`, and whether it is still valid.
  */

@@ -258,9 +258,8 @@ bool peers_on_input(struct peers *peers, const struct input *input)
 
 /* ---------- chunks ---------- */
 
-uint8_t *peers_message(void *context, uint32_t rank, size_t len)
+uint8_t *peers_send(struct peers *peers, uint32_t rank, enum chunk_format format, size_t len)
 {
-    struct peers *peers = context;
     struct peer *peer = peers->list;
     struct action *action;
 
@@ -268,7 +267,8 @@ uint8_t *peers_message(void *context, uint32_t rank, size_t len)
         peer++;
     if (peer == peers->list + peers->count)
         return NULL;
-    action = uplink_send(peers->uplink, (struct message){.kind = MSG_CHUNK, .first = peer->of.id});
+    action = uplink_send(peers->uplink,
+                         (struct message){.kind = MSG_CHUNK, .first = peer->of.id, .aux = format});
     if (peer->link)
         action->conn = peer->link->conn;
     action->user = peer;
@@ -277,6 +277,11 @@ uint8_t *peers_message(void *context, uint32_t rank, size_t len)
     peers->unacknowledged++;
     peer->bytes += len;
     return actions_new_body(peers->uplink->out, action, len);
+}
+
+uint8_t *peers_message(void *context, uint32_t rank, size_t len)
+{
+    return peers_send(context, rank, CHUNK_OF_COLLECTIVE, len);
 }
 
 void peers_on_released(struct peers *peers, const struct input *input)
@@ -309,6 +314,7 @@ void peers_report(struct peers *peers, struct status *status)
             status->links[i].rtt_us =
                 (uint32_t)(step_conn_stats(uplink->ep, peer->link->conn).rtt_min_ns / 1000 + 1);
         used += peer->bytes > 0;
+        status->exchange_bytes += peer->bytes;
         fastest = rate > fastest ? rate : fastest;
         peer->bytes = peer->busy_ns = 0;
         peer->busy_since_ns = uplink->now;

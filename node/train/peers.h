@@ -15,6 +15,9 @@
 
 enum { PEERS_LINKS_MAX = 2 * ROUTE_FULL_MAX + 32 }; /* a node's connections, of all kinds */
 
+/* With this many chunks in flight senders wait, which bounds the memory for their copies. */
+enum { PEERS_UNACKNOWLEDGED_MAX = 256 };
+
 struct peer_link {
     enum {
         LINK_FREE,
@@ -62,6 +65,9 @@ void peers_on_time(struct peers *peers);
 
 /* Takes an input of any connection but the coordinator's.  true: it is a verified peer's CHUNK. */
 bool peers_on_input(struct peers *peers, const struct input *input);
+
+/* Sends a CHUNK, and returns its body for filling, or NULL. */
+uint8_t *peers_send(struct peers *peers, uint32_t rank, enum chunk_format format, size_t len);
 
 /* The `message` function of a collective, with a struct peers as its context. */
 uint8_t *peers_message(void *context, uint32_t rank, size_t len);

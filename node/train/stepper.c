@@ -8,10 +8,6 @@
 
 static const uint64_t report_every_ns = 20000000;
 
-/* With this many chunks in flight the next bucket waits, which bounds the memory for their copies.
- */
-enum { UNACKNOWLEDGED_MAX = 256 };
-
 static const char *collective_error(int err)
 {
     if (err == 0)
@@ -158,8 +154,7 @@ static void run_apply(struct job *job)
     float *state = replica_state(engine->replica);
     const size_t len = engine->parameters * sizeof(float);
 
-    if (engine->welcome.keeps_best && engine->scores.best.step == stepper->work.step)
-        memcpy(state + engine->state_floats - engine->parameters, state, len);
+    engine_keep_best(engine, stepper->work.step);
     stepper->bad[0] = '\0';
     stepper->finite =
         isfinite(stepper->loss) && replica_apply(engine->replica, stepper->work.step, stepper->bad);
@@ -268,15 +263,18 @@ static void on_applied(struct stepper *stepper)
         on_weights_not_finite(stepper, loss);
         return;
     }
-    *engine_report(engine, ++engine->step) =
-        (struct step_report){loss, stepper->hash, now - stepper->started_ns};
+    *engine_report(engine, ++engine->step) = (struct step_report){
+        .loss = loss, .hash = stepper->hash, .taken_ns = now - stepper->started_ns};
     stepper->started_ns = now;
     if (stepper->state != STEPPER_APPLYING)
         return;
     stepper->state = engine->step == stepper->until ? STEPPER_IDLE : STEPPER_NEEDS_SAMPLES;
     if (stepper->view.group.rank == 0 &&
-        (stepper->state == STEPPER_IDLE || now - stepper->reported_ns >= report_every_ns))
-        stepper_send_reports(stepper, stepper->reported);
+        (stepper->state == STEPPER_IDLE || now - stepper->reported_ns >= report_every_ns)) {
+        engine_send_reports(engine, stepper->uplink, stepper->reported);
+        stepper->reported = engine->step;
+        stepper->reported_ns = now;
+    }
 }
 
 const char *stepper_on_chunk(struct stepper *stepper, const struct input *input)
@@ -313,7 +311,7 @@ const char *stepper_advance(struct stepper *stepper)
         return NULL;
     err = stepper->err < 0 ? COLLECTIVE_ENOMEM : 0;
     while (err == 0 && stepper->contributed < stepper->computed &&
-           stepper->peers->unacknowledged < UNACKNOWLEDGED_MAX)
+           stepper->peers->unacknowledged < PEERS_UNACKNOWLEDGED_MAX)
         err = contribute(stepper);
     if (err == 0 && stepper->contributed == stepper->buckets_count &&
         !collective_is_pending(stepper->collective)) {
@@ -323,20 +321,6 @@ const char *stepper_advance(struct stepper *stepper)
         uplink_compute(stepper->uplink, &stepper->apply.job);
     }
     return collective_error(err);
-}
-
-void stepper_send_reports(struct stepper *stepper, uint64_t first)
-{
-    const struct message head = {
-        .kind = MSG_REPORT, .step = first, .count = (uint32_t)(stepper->engine->step - first)};
-    const size_t len = (size_t)head.count * STEP_REPORT_BYTES;
-    struct wire_writer w = wire_writer(
-        actions_new_body(stepper->uplink->out, uplink_send(stepper->uplink, head), len), len);
-
-    for (uint32_t i = 0; w.start && i < head.count; i++)
-        step_report_write(&w, engine_report(stepper->engine, first + i + 1));
-    stepper->reported = stepper->engine->step;
-    stepper->reported_ns = stepper->uplink->now;
 }
 
 uint64_t stepper_waited_ns(const struct stepper *stepper)

@@ -74,9 +74,6 @@ void stepper_on_computed(struct stepper *stepper, const struct input *input);
 /* Call after every input. */
 const char *stepper_advance(struct stepper *stepper);
 
-/* Sends the results of the steps from `first` on, which the engine must still remember. */
-void stepper_send_reports(struct stepper *stepper, uint64_t first);
-
 /* For how long it has been waiting for other nodes; 0: it is not. */
 uint64_t stepper_waited_ns(const struct stepper *stepper);
 

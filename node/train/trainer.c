@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/train/trainer.h>
 
+#include <node/train/transfer.h>
+
 #include <stdlib.h>
 
 static const char bad_request[] = "the coordinator sent a request that does not fit the run";
@@ -11,12 +13,16 @@ void trainer_init(struct trainer *trainer, struct uplink *uplink)
     trainer->peers.deadline_ns = UINT64_MAX;
     trainer->stepper.engine = &trainer->engine;
     trainer->stepper.peers = &trainer->peers;
+    trainer->runner.uplink = uplink;
+    trainer->runner.engine = &trainer->engine;
+    trainer->runner.peers = &trainer->peers;
     trainer->job.trainer = trainer;
 }
 
 void trainer_close(struct trainer *trainer)
 {
     stepper_halt(&trainer->stepper);
+    runner_close(&trainer->runner);
     engine_close(&trainer->engine);
     free(trainer->job.results);
 }
@@ -24,6 +30,7 @@ void trainer_close(struct trainer *trainer)
 static void halt(struct trainer *trainer)
 {
     stepper_halt(&trainer->stepper);
+    runner_halt(&trainer->runner);
     trainer->request.kind = 0;
     trainer->job.request.kind = 0; /* the result of an evaluation in progress is not wanted */
     trainer->evals_count = 0;
@@ -120,7 +127,9 @@ void trainer_on_computed(struct trainer *trainer, const struct input *input)
 {
     const struct trainer_job *job = &trainer->job;
 
-    if (input->job != job)
+    if (input->job == &trainer->runner.job)
+        runner_on_computed(&trainer->runner, input);
+    else if (input->job != job)
         stepper_on_computed(&trainer->stepper, input);
     else if (job->job.kind == JOB_MEASURE)
         trainer->measured_ns = (input->busy_ns + 1) * rehearsals_per_leaf(&trainer->engine);
@@ -135,13 +144,20 @@ static bool holds(const struct engine *engine, uint64_t step)
     return engine->has_state && engine->step == step;
 }
 
+static bool shares_leaves(const struct engine *engine, const struct view *view)
+{
+    return view->cuts[view->group.size] == schedule_leaves_max(&engine->schedule);
+}
+
 static const char *on_view(struct trainer *trainer, const struct input *input)
 {
     struct view view;
 
     if (!view_decode(&view, input->body, input->body_len) ||
-        view.cuts[view.group.size] != schedule_leaves_max(&trainer->engine.schedule))
+        (strategy_is_plain(&trainer->engine.welcome.strategy) &&
+         !shares_leaves(&trainer->engine, &view)))
         return bad_request;
+    runner_halt(&trainer->runner);
     trainer->uplink->view = input->head.view;
     peers_set_view(&trainer->peers, &view);
     return stepper_set_view(&trainer->stepper, &view);
@@ -154,61 +170,19 @@ static const char *on_run(struct trainer *trainer, const struct input *input)
     struct wire_reader r = wire_reader(input->body, input->body_len);
     const struct scores scores = scores_read(&r);
 
-    if (!read_done(&r) || !trainer->stepper.collective || !holds(engine, head->step) ||
+    if (r.failed || !trainer->stepper.collective || !holds(engine, head->step) ||
         head->count == 0 || head->count > TRAINING_RUN_MAX ||
         head->count > schedule_steps(&engine->schedule) - head->step)
         return bad_request;
     engine->scores = scores;
+    if (r.left > 0)
+        return runner_start(&trainer->runner, &trainer->stepper.view, head->count, &r)
+                   ? NULL
+                   : bad_request;
+    if (!shares_leaves(engine, &trainer->stepper.view))
+        return bad_request;
+    engine_drop_workers(engine);
     stepper_run(&trainer->stepper, head->count);
-    return NULL;
-}
-
-/* The state is lent, not copied: STATUS follows it on an ordered channel, and nothing changes the
- * state until the coordinator has answered that. */
-static const char *on_fetch(struct trainer *trainer, const struct message *head)
-{
-    const struct engine *engine = &trainer->engine;
-    const uint64_t end = head->hash;
-
-    if (!holds(engine, head->step) || end > engine->state_floats)
-        return bad_request;
-    for (uint64_t at = head->aux; at < end; at += TRAINING_STATE_FLOATS) {
-        struct action *action =
-            uplink_send(trainer->uplink, (struct message){.kind = MSG_STATE, .aux = at});
-
-        action->body = replica_state(engine->replica) + at;
-        action->body_len =
-            sizeof(float) * (end - at < TRAINING_STATE_FLOATS ? end - at : TRAINING_STATE_FLOATS);
-    }
-    return NULL;
-}
-
-static const char *on_state(struct trainer *trainer, const struct input *input)
-{
-    struct engine *engine = &trainer->engine;
-    const size_t count = input->body_len / sizeof(float);
-
-    if (input->head.aux != trainer->loaded_floats ||
-        count > engine->state_floats - trainer->loaded_floats)
-        return bad_request;
-    engine->has_state = false;
-    memcpy(replica_state(engine->replica) + trainer->loaded_floats, input->body,
-           count * sizeof(float));
-    trainer->loaded_floats += count;
-    return NULL;
-}
-
-static const char *on_loaded(struct trainer *trainer, const struct input *input)
-{
-    struct engine *engine = &trainer->engine;
-    struct wire_reader r = wire_reader(input->body, input->body_len);
-    const struct scores scores = scores_read(&r);
-
-    if (!read_done(&r) || trainer->loaded_floats != engine->state_floats ||
-        input->head.step > schedule_steps(&engine->schedule))
-        return bad_request;
-    trainer->loaded_floats = 0;
-    engine_set_state(engine, input->head.step, input->head.hash, &scores);
     return NULL;
 }
 
@@ -232,19 +206,21 @@ static const char *on_request(struct trainer *trainer, const struct input *input
     if (trainer->request.kind != 0 || trainer->uplink->jobs > 0 || trainer->evals_count > 0)
         return bad_request;
     if (head->kind == MSG_STATE)
-        return on_state(trainer, input);
+        return transfer_on_state(&trainer->engine, &trainer->loaded_floats, input) ? NULL
+                                                                                   : bad_request;
     trainer->request = *head;
     if (head->kind == MSG_VIEW)
         return on_view(trainer, input);
     if (head->kind == MSG_RUN)
         return on_run(trainer, input);
     if (head->kind == MSG_FETCH)
-        return on_fetch(trainer, head);
+        return transfer_on_fetch(&trainer->engine, trainer->uplink, head) ? NULL : bad_request;
     if (head->kind == MSG_LOADED)
-        return on_loaded(trainer, input);
+        return transfer_on_loaded(&trainer->engine, &trainer->loaded_floats, input) ? NULL
+                                                                                    : bad_request;
     if (head->kind != MSG_HISTORY || !engine_remembers(&trainer->engine, head->step))
         return bad_request;
-    stepper_send_reports(&trainer->stepper, head->step);
+    engine_send_reports(&trainer->engine, trainer->uplink, head->step);
     return NULL;
 }
 
@@ -253,6 +229,9 @@ const char *trainer_on_message(struct trainer *trainer, const struct input *inpu
     const struct message *head = &input->head;
 
     trainer->messages += head->kind == MSG_CHUNK || head->kind == MSG_SAMPLES;
+    if (head->kind == MSG_CHUNK && head->aux == CHUNK_OF_SEGMENT)
+        return head->view == trainer->uplink->view ? runner_on_chunk(&trainer->runner, input)
+                                                   : NULL;
     if (head->kind == MSG_CHUNK)
         return stepper_on_chunk(&trainer->stepper, input);
     if (head->kind == MSG_SAMPLES && head->first <= BODY_TEST)
@@ -264,7 +243,9 @@ const char *trainer_on_message(struct trainer *trainer, const struct input *inpu
         uplink_send(trainer->uplink, (struct message){.kind = MSG_ACTIVITY,
                                                       .first = trainer->uplink->jobs > 0,
                                                       .count = (uint32_t)trainer->messages,
-                                                      .aux = stepper_waited_ns(&trainer->stepper)});
+                                                      .aux = stepper_waited_ns(&trainer->stepper) +
+                                                             runner_waited_ns(&trainer->runner),
+                                                      .hash = trainer->runner.jobs_done});
         return NULL;
     }
     if (head->kind != MSG_HALT)
@@ -284,13 +265,15 @@ static void send_status(struct trainer *trainer)
     struct status status = {.has_state = engine->has_state,
                             .step = engine->step,
                             .hash = engine_report(engine, engine->step)->hash,
-                            .scores = engine->scores};
+                            .scores = engine->scores,
+                            .workers = engine->workers.span};
     uint8_t body[TRAINING_BODY_MAX];
     struct wire_writer w = wire_writer(body, sizeof body);
 
     if (trainer->request.kind == MSG_HALT && engine_remembers(engine, trainer->request.step))
         status.asked_hash = engine_report(engine, trainer->request.step)->hash;
     stepper_report(&trainer->stepper, &status);
+    runner_report(&trainer->runner, &status);
     peers_report(&trainer->peers, &status);
     if (trainer->measured_ns > 0)
         status.leaf_ns = trainer->measured_ns;
@@ -310,7 +293,10 @@ const char *trainer_advance(struct trainer *trainer)
 {
     const char *error = stepper_advance(&trainer->stepper);
 
-    if (error || trainer->uplink->jobs > 0 || trainer->stepper.state != STEPPER_IDLE)
+    if (!error)
+        error = runner_advance(&trainer->runner);
+    if (error || trainer->uplink->jobs > 0 || trainer->runner.state != RUNNER_IDLE ||
+        trainer->stepper.state != STEPPER_IDLE)
         return error;
     if (trainer->evals_count > 0)
         return has_test_samples(trainer, trainer->evals) ? start_eval(trainer) : NULL;

@@ -7,6 +7,7 @@
  * answers each with STATUS.  HALT replaces the request in progress.
  */
 
+#include <node/train/runner.h>
 #include <node/train/stepper.h>
 
 struct trainer_job {
@@ -21,6 +22,7 @@ struct trainer {
     struct engine engine;
     struct peers peers;
     struct stepper stepper;
+    struct runner runner;
     struct trainer_job job;
 
     struct message request; /* kind 0: none */

@@ -268,11 +268,15 @@ static const struct body_optim optim_example = {.optimizer = 2,
 START_TEST(body__welcome_ends_with_optimizer_and_rounds)
 {
     static const uint8_t golden[] = {
-        2,    1,    0, 0, 0,    0,    0,  0, 0xe0, 0x3f, 0, 0, 0,    0,    0, 0, 0xd0, 0x3f, 0, 0,
-        0,    0,    0, 0, 0,    0x40, 0,  0, 0,    0,    0, 0, 0x10, 0x40, 0, 0, 0,    0,    0, 0,
-        0x20, 0x40, 0, 0, 0,    0,    0,  0, 0,    0,    0, 0, 0,    0,    0, 0, 0x30, 0x40, 0, 0,
-        0,    0,    0, 0, 0xf0, 0x3f, 2,  1, 0,    0,    0, 0, 0,    0,    3, 0, 0,    0,    0, 0,
-        0,    0,    4, 0, 0,    0,    10, 0, 0,    0,    0, 0, 0,    0,    0, 0, 0xe0, 0x3f, 1};
+        2, 1,    0,    0,    0,    0,    0,    0,    0xe0, 0x3f, 0,    0,    0,    0, 0,
+        0, 0xd0, 0x3f, 0,    0,    0,    0,    0,    0,    0,    0x40, 0,    0,    0, 0,
+        0, 0,    0x10, 0x40, 0,    0,    0,    0,    0,    0,    0x20, 0x40, 0,    0, 0,
+        0, 0,    0,    0,    0,    0,    0,    0,    0,    0,    0,    0x30, 0x40, 0, 0,
+        0, 0,    0,    0,    0xf0, 0x3f, 2,    1,    0,    0,    0,    0,    0,    0, 3,
+        0, 0,    0,    0,    0,    0,    0,    4,    0,    0,    0,    10,   0,    0, 0,
+        0, 0,    0,    0,    0,    0,    0xe0, 0x3f, 1,    1,    4,    5,    2,    4, 0,
+        0, 0,    10,   0,    0,    0,    3,    0,    0,    0,    0,    0,    0,    0, 0,
+        0, 0xd0, 0x3f, 0,    0,    0,    0,    0,    0,    0xe0, 0x3f};
     static struct body_welcome out;
     static uint8_t again[BODY_MAX];
     struct body_welcome in = welcome_example();
@@ -281,6 +285,8 @@ START_TEST(body__welcome_ends_with_optimizer_and_rounds)
     in.optim = optim_example;
     in.rounds = rounds_example;
     in.keeps_best = true;
+    in.strategy = (struct strategy_settings){STRATEGY_LOCAL, CODEC_TOPK, 4,    10,   2,  3,
+                                             true,           false,      true, 0.25, 0.5};
     len = body_welcome_encode(&in, buffer);
     ck_assert_mem_eq(buffer + len - sizeof golden, golden, sizeof golden);
     ck_assert(body_welcome_decode(&out, buffer, len));

@@ -12,7 +12,10 @@ static const struct view view_example = {
     .cuts = {0, 4, 5},
     .peers_count = 1,
     .peers = {{0, 2048, {.ip = {[10] = 0xff, 0xff, 10, 0, 0, 1}, .port = 7171}}}};
-static const struct status status_example = {.has_state = true,
+static const struct status status_example = {.exchange_bytes = 8,
+                                             .workers = {1, 2},
+                                             .divergence_ppm = 3,
+                                             .has_state = true,
                                              .step = 9,
                                              .hash = 0xaa,
                                              .asked_hash = 0xbb,
@@ -88,7 +91,8 @@ START_TEST(training__status_has_its_golden_bytes_and_one_length)
                                  "004600000000000000000000000000e03f030000000000000050000000000000"
                                  "00000000000000d03f0100000001000000000000000200000000000000030000"
                                  "0000000000040000000000000005000000000000000600000000000000070000"
-                                 "00000000000100080000fa000000";
+                                 "00000000000100080000fa000000"
+                                 "0800000000000000010203000000";
     const size_t len = encode_status(&status_example);
     struct status out;
 
@@ -128,16 +132,18 @@ END_TEST
 
 START_TEST(training__report_has_its_golden_bytes)
 {
-    const struct step_report in = {0.5, 0xaa, 1000};
+    const struct step_report in = {0.5, 0xaa, 1000, {{3, 4, 5, 2, 1, true, 258}, true, 4, 9}};
     struct wire_writer w = wire_writer(bytes, sizeof bytes);
     struct wire_reader r = wire_reader(bytes, STEP_REPORT_BYTES);
     struct step_report out;
 
     step_report_write(&w, &in);
-    expect_bytes(w.len, "000000000000e03faa00000000000000e803000000000000");
+    expect_bytes(w.len, "000000000000e03faa00000000000000e803000000000000"
+                        "030405020101020101040900");
     out = step_report_read(&r);
     ck_assert(read_done(&r) && out.hash == in.hash && out.taken_ns == in.taken_ns);
     ck_assert_double_eq(out.loss, in.loss);
+    ck_assert_mem_eq(&out.note, &in.note, sizeof in.note);
 }
 END_TEST
 

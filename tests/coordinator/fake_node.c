@@ -46,7 +46,8 @@ static uint64_t hash_at(const struct fake_node *node, uint64_t step)
 
 static struct message report(const struct fake_node *node, uint64_t step, struct wire_writer *w)
 {
-    step_report_write(w, &(struct step_report){1, hash_at(node, step + 1), UINT32_MAX});
+    step_report_write(w, &(struct step_report){
+                             .loss = 1, .hash = hash_at(node, step + 1), .taken_ns = UINT32_MAX});
     return (struct message){.kind = MSG_REPORT, .step = step, .count = 1};
 }
 

@@ -188,7 +188,7 @@ START_TEST(trainer__B03_the_best_weights_stay)
     const uint64_t want = hash_after(3);
 
     open_bench();
-    bench.problem->welcome[bench.problem->welcome_len - 1] = 1; /* keeps_best */
+    bench.problem->welcome[bench.problem->welcome_len - 33] = 1; /* keeps_best */
     prepare();
     set_view(1);
     run(0, 3);

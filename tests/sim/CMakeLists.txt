@@ -2,7 +2,7 @@
 #
 # The cluster simulator: one program; 2000 seeds and the ones that failed once are a test.
 add_executable(sim main.c world.c faults.c network.c member.c watch.c problem.c plan.c restart.c sweep.c verdict.c
-  machine.c oracle.c scale.c scenarios.c ${PROJECT_SOURCE_DIR}/rdt/core/util/timers.c)
+  machine.c oracle.c oracle_segments.c scale.c scenarios.c ${PROJECT_SOURCE_DIR}/rdt/core/util/timers.c)
 target_include_directories(sim PRIVATE ${PROJECT_SOURCE_DIR})
 target_compile_definitions(sim PRIVATE _GNU_SOURCE)
 target_link_libraries(sim PRIVATE coordinator_core node_core cluster nn rdt fingerprint_once
@@ -18,6 +18,8 @@ set_tests_properties(sim PROPERTIES PROCESSORS 4 COST 200) # it takes two proces
 gradwire_script_test(NAME sim_new LABELS sim slow TIMEOUT 120 COMMAND sh -c
   "exec '$<TARGET_FILE:sim>' --seeds 200 --from $((20001 + 200 * $(git rev-list --count HEAD || echo 0)))")
 set_tests_properties(sim_new PROPERTIES PROCESSORS 4)
+gradwire_script_test(NAME sim_strategies COMMAND sim --seeds 200 --from 1000000000 --jobs 1
+  LABELS sim TIMEOUT 300)
 # A sanitizer looks at memory, not at how late a run is over: the beginning is enough for it.
 set(sweep 300)
 set(nodes 1024)

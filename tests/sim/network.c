@@ -71,6 +71,13 @@ void network_change(struct world *world)
 
         world->tally->blackouts += dark && !world->machines[i].dark;
         world->machines[i].dark = dark;
+        if (world->plan->slow_until > 0) {
+            struct rdt_link_config link = world->plan->node[i].up;
+
+            if (world->steps >= world->plan->slow_from && world->steps < world->plan->slow_until)
+                link.delay_ns += 100000000;
+            rdt_link_set(world->machines[i].up, &link);
+        }
     }
 }
 

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "oracle.h"
 
+#include "oracle_segments.h"
+
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
@@ -100,6 +102,18 @@ static double worker_delta(const struct terms *terms, uint32_t idx, float *out)
     return loss;
 }
 
+static double batch_gradient(void *context, const float *weights, uint64_t step, struct slice batch,
+                             float *out)
+{
+    struct terms terms = *(const struct terms *)context;
+
+    terms.term = leaf_gradient;
+    terms.weights = weights;
+    terms.step = step;
+    terms.batch = batch;
+    return sum(&terms, 0, schedule_pieces(&terms.problem->coord.schedule, batch), out);
+}
+
 static void evaluate(const struct terms *terms)
 {
     struct problem *problem = terms->problem;
@@ -121,23 +135,35 @@ void oracle_run(struct problem *problem)
                           .problem = problem,
                           .parameters = count,
                           .weights = weights};
+    struct oracle_segments segments = {.problem = problem,
+                                       .gradient = batch_gradient,
+                                       .context = &terms,
+                                       .weights = weights,
+                                       .state = state,
+                                       .count = count};
     uint32_t best = 0;
 
     assert(schedule_steps(&run->schedule) <= PROBLEM_STEPS_MAX);
     if (nn_scratch_open(&terms.scratch, problem->model, SCHEDULE_EVAL_LEAF) < 0)
         abort();
     problem->weights = zeros(count);
+    problem->steps = problem->evals = 0;
     nn_model_init(problem->model, run->seed, weights);
     for (; terms.step < schedule_steps(&run->schedule); terms.step++) {
         const struct schedule_step at = schedule_step(&run->schedule, terms.step);
 
         terms.epoch = at.epoch;
         terms.batch = at.slice;
-        problem->losses[terms.step] = sum(&terms, 0, at.leaves, total) / at.slice.count;
-        nn_optim_apply(&run->optim, problem->model, ++problem->steps, at.slice.count, weights,
-                       total, state);
+        if (problem->notes[terms.step].mode.exchange == EXCHANGE_ALL_REDUCE) {
+            problem->losses[terms.step] = sum(&terms, 0, at.leaves, total) / at.slice.count;
+            nn_optim_apply(&run->optim, problem->model, ++problem->steps, at.slice.count, weights,
+                           total, state);
+        } else {
+            problem->steps += oracle_segment(&segments, terms.step);
+            terms.step = problem->steps - 1;
+        }
         problem->hashes[terms.step] = nn_hash64(weights, count * sizeof *weights);
-        if (!at.last_of_epoch)
+        if (!schedule_step(&run->schedule, terms.step).last_of_epoch)
             continue;
         evaluate(&terms);
         if (run->stop.metric == BEST_NONE || at.epoch == 0 ||

@@ -113,6 +113,8 @@ static void extras_make(struct plan *plan, uint64_t *state)
 /* Faults are planned within the first so many steps. */
 static uint64_t horizon(const struct plan *plan)
 {
+    if (plan->problem >= PROBLEM_PERIOD)
+        return 30;
     return plan->problem == PROBLEM_LONG ? 100 : plan->problem == PROBLEM_STOPS ? 16 : 5;
 }
 
@@ -190,6 +192,10 @@ void plan_make(struct plan *plan, uint64_t seed)
     plan->busy_max = seed % 4 == 0 ? 1 + (uint32_t)(seed / 4 % 5) : 0;
     plan->problem = problem_make(&state);
     plan->reduce = (enum coord_reduce)below(&state, REDUCE_RING + 1);
+    if (seed >= PLAN_STRATEGY_SEEDS) {
+        plan->problem = PROBLEM_INT8 + (uint32_t)below(&state, PROBLEM_CURVE - PROBLEM_INT8);
+        plan->reduce = REDUCE_AUTO;
+    }
     plan->use_all_nodes = !one_in(&state, 3);
     plan->nodes = 1 + (uint32_t)below(&state, PLAN_NODES_MAX);
     plan->epoch_ns = epochs[below(&state, 4)];

@@ -15,6 +15,7 @@
 enum {
     PLAN_NODES_MAX = 7, /* of a seeded plan, which may start three more processes */
     PLAN_PROCESSES_MAX = COORD_NODES_MAX,
+    PLAN_STRATEGY_SEEDS = 1000000000, /* from here on, seeds draw the strategies with workers */
     PLAN_BLACKOUTS_MAX = 3,
     PLAN_FAULTS_MAX = 3
 };
@@ -130,6 +131,7 @@ struct plan {
     struct plan_fault fault[PLAN_FAULTS_MAX];
     struct plan_drop drop_up, drop_down; /* sent by nodes; by the coordinator */
     struct plan_restart restart;
+    uint64_t slow_from, slow_until; /* steps during which every uplink has 100 ms more delay */
 };
 
 void plan_make(struct plan *plan, uint64_t seed);

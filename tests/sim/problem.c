@@ -24,6 +24,37 @@ struct kind {
     uint32_t workers, sync_every; /* rounds; workers 0: none */
 };
 
+static const char small_model[] =
+    "{\"input\":[12],\"layers\":[{\"dense\":5},\"tanh\",{\"dense\":3}],\"loss\":\"cross_entropy\"}";
+
+static const struct strategy_settings strategies[PROBLEMS_ALL] = {
+    [PROBLEM_INT8] = {.codec = CODEC_INT8, .workers = 5},
+    [PROBLEM_TOPK] = {.codec = CODEC_TOPK, .topk = 0.25, .workers = 3},
+    [PROBLEM_KEEP] = {.kind = STRATEGY_LOCAL,
+                      .codec = CODEC_BF16,
+                      .workers = 4,
+                      .period = 2,
+                      .keeps_inner = true,
+                      .nesterov = true,
+                      .outer_lr = 0.75},
+    [PROBLEM_OVERLAP] = {.kind = STRATEGY_LOCAL,
+                         .codec = CODEC_TOPK,
+                         .topk = 0.25,
+                         .workers = 3,
+                         .period = 2,
+                         .keeps_inner = true,
+                         .overlap = true},
+    [PROBLEM_PERIOD] = {.kind = STRATEGY_LOCAL, .codec = CODEC_F16, .workers = 4},
+    [PROBLEM_SSP] = {.kind = STRATEGY_SSP, .servers = 2, .staleness = 1},
+    [PROBLEM_ASYNC] = {.kind = STRATEGY_ASYNC, .codec = CODEC_TOPK, .topk = 0.25, .servers = 3},
+    [PROBLEM_SWITCH] = {.kind = STRATEGY_SWITCH, .servers = 1, .staleness = 2},
+    [PROBLEM_AUTO] = {.kind = STRATEGY_AUTO,
+                      .codec = STRATEGY_CODEC_AUTO,
+                      .topk = 0.25,
+                      .keeps_inner = true,
+                      .overlap = true},
+};
+
 /* Batches that leaves divide and do not, odd and prime sample counts, trees of 1 to 11 leaves. */
 static const struct kind kinds[PROBLEMS_ALL] = {
     {"{\"input\":[12],\"layers\":[{\"dense\":7},\"relu\",{\"dense\":3}],\"loss\":\"cross_"
@@ -71,6 +102,16 @@ static const struct kind kinds[PROBLEMS_ALL] = {
      32, 1, 1, false, NN_SGD, 0, 0},
     {"{\"input\":[12],\"layers\":[{\"dense\":3}],\"loss\":\"mse\"}", 128, 16, 1, 1, false,
      NN_MOMENTUM, 0, 0},
+    [PROBLEM_INT8] = {small_model, 38, 12, 2, 3, false, NN_MOMENTUM, 0, 0},
+    [PROBLEM_TOPK] = {small_model, 37, 12, 2, 6, false, NN_ADAM, 0, 0},
+    [PROBLEM_KEEP] = {small_model, 50, 12, 2, 3, false, NN_ADAM, 4, 2},
+    [PROBLEM_OVERLAP] = {small_model, 73, 12, 2, 3, false, NN_MOMENTUM, 3, 2},
+    [PROBLEM_PERIOD] = {small_model, 97, 8, 2, 3, false, NN_ADAM, 0, 0},
+    [PROBLEM_SSP] = {small_model, 97, 4, 2, 3, false, NN_ADAM, 0, 0},
+    [PROBLEM_ASYNC] = {small_model, 61, 4, 2, 3, false, NN_MOMENTUM, 0, 0},
+    [PROBLEM_SWITCH] = {small_model, 161, 8, 2, 4, false, NN_ADAM, 0, 0},
+    [PROBLEM_AUTO] = {small_model, 241, 8, 2, 3, false, NN_ADAM, 0, 0},
+
     {"{\"input\":[12],\"layers\":[{\"dense\":168},\"relu\",{\"dense\":180},\"relu\",{\"dense\":3}],"
      "\"loss\":\"cross_entropy\"}",
      10240, 1024, 1, 1, false, NN_SGD, 0, 0},
@@ -160,7 +201,8 @@ static void make_welcome(struct problem *problem, struct body_welcome *welcome,
     welcome->eval_leaf = SCHEDULE_EVAL_LEAF;
     welcome->drop_last = kind->drop_last;
     welcome->keeps_best = coord->stop.metric != BEST_NONE;
-    if (kind->workers > 0)
+    welcome->strategy = coord->strategy;
+    if (kind->workers > 0 || coord->strategy.kind == STRATEGY_LOCAL)
         welcome->rounds =
             (struct body_rounds){kind->workers, kind->sync_every, coord->optim.momentum};
     welcome->model = kind->model;
@@ -169,6 +211,31 @@ static void make_welcome(struct problem *problem, struct body_welcome *welcome,
     assert(problem->welcome);
     problem->coord.welcome_len = body_welcome_encode(welcome, problem->welcome);
     problem->coord.welcome = problem->welcome;
+}
+
+static void set_strategy(struct problem *problem, const struct strategy_settings *settings)
+{
+    struct coord_config *coord = &problem->coord;
+    const struct mode fixed = {.exchange = settings->kind == STRATEGY_LOCAL ? EXCHANGE_DELTAS
+                                                                            : EXCHANGE_GRADIENTS,
+                               .codec = (uint8_t)settings->codec,
+                               .workers = (uint8_t)settings->workers,
+                               .batch_scale = 1,
+                               .period = 1};
+
+    coord->strategy = *settings;
+    coord->switching = (struct switch_config){.window = 8, .threshold = 0.3};
+    coord->rate_scales = problem->local.kind == NN_ADAM;
+    coord->worker_floats = strategy_saved_floats(settings, nn_model_parameters(problem->model),
+                                                 nn_optim_vectors(&problem->local));
+    if (coord->schedule.workers > 0 || settings->kind == STRATEGY_LOCAL) {
+        coord->optim = (struct nn_optim){.kind = settings->nesterov ? NN_NESTEROV : NN_MOMENTUM,
+                                         .lr = settings->nesterov ? settings->outer_lr : 1,
+                                         .momentum = 0.25};
+    }
+    if (!strategy_is_plain(settings) && !strategy_is_adaptive(settings))
+        for (size_t i = 0; i < PROBLEM_STEPS_MAX; i++)
+            problem->notes[i].mode = fixed;
 }
 
 void problem_open(struct problem *problem, uint32_t idx, const char *dir)
@@ -208,9 +275,8 @@ void problem_open(struct problem *problem, uint32_t idx, const char *dir)
         welcome.optim.lr = 1e-60;
     problem->local = optimizer_of(&welcome.optim, &coord->schedule);
     coord->optim = problem->local;
-    if (kind->workers > 0)
-        coord->optim = (struct nn_optim){.kind = NN_MOMENTUM, .lr = 1, .momentum = 0.25};
-    if (idx == PROBLEM_STOPS)
+    set_strategy(problem, &strategies[idx]);
+    if (idx == PROBLEM_STOPS || idx == PROBLEM_TOPK)
         coord->stop = stop;
     coord->seed = 1000 + idx;
     if (nn_fingerprint(problem->model, coord->seed, kind->leaf, &coord->fingerprint) < 0)

@@ -20,7 +20,16 @@ enum {
     PROBLEM_WIDE = PROBLEMS_SEEDED, /* 1,024 leaves */
     PROBLEM_SLICES,                 /* 32 leaves, and a vector of 4 slices */
     PROBLEM_STILL,                  /* steps change only the optimizer's state */
-    PROBLEM_CURVE,                  /* 1,024 leaves of a large model; last, as it is slow */
+    PROBLEM_INT8,                   /* this and the following have a strategy with workers */
+    PROBLEM_TOPK,
+    PROBLEM_KEEP,
+    PROBLEM_OVERLAP,
+    PROBLEM_PERIOD,
+    PROBLEM_SSP,
+    PROBLEM_ASYNC,
+    PROBLEM_SWITCH,
+    PROBLEM_AUTO,
+    PROBLEM_CURVE, /* 1,024 leaves of a large model; last, as it is slow */
     PROBLEMS_ALL,
     PROBLEM_STEPS_MAX = 128
 };
@@ -32,7 +41,8 @@ struct problem {
     struct nn_optim local; /* of virtual workers */
     uint8_t *welcome;
     struct nn_normalize normalize;
-    uint64_t hashes[PROBLEM_STEPS_MAX]; /* after step i */
+    uint64_t hashes[PROBLEM_STEPS_MAX];            /* after step i */
+    struct step_note notes[PROBLEM_STEPS_MAX + 1]; /* how the oracle is to take each step */
     double losses[PROBLEM_STEPS_MAX];
     float *weights;  /* the result */
     uint64_t steps;  /* when it is done */

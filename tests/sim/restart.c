@@ -37,6 +37,8 @@ static void save_checkpoint(void *context, struct save *save)
     kept->scores = world->saving;
     kept->weights = copy(save->weights, nn_model_parameters(world->problem->coord.model));
     kept->optimizer = copy(save->optimizer, optimizer_floats(world));
+    kept->workers = copy(save->workers, world->problem->coord.strategy.workers *
+                                            world->problem->coord.worker_floats);
     if (save->best_weights)
         kept->best_weights = copy(save->best_weights, nn_model_parameters(world->problem->model));
     save->outcome = SAVE_DONE;
@@ -46,6 +48,7 @@ static void save_checkpoint(void *context, struct save *save)
 void restart_close(struct world *world)
 {
     nn_floats_free(world->checkpoint.weights);
+    nn_floats_free(world->checkpoint.workers);
     nn_floats_free(world->checkpoint.optimizer);
     nn_floats_free(world->checkpoint.best_weights);
     memset(&world->checkpoint, 0, sizeof world->checkpoint);
@@ -84,6 +87,9 @@ void restart_config(struct world *world, struct coord_config *config)
     config->start_weights = kept->weights;
     config->start_optimizer = kept->optimizer;
     config->start_best_weights = kept->best_weights;
+    config->start_workers = kept->workers;
+    if (world->steps > 0)
+        config->logged_mode = world->outcome->log[world->steps - 1].note.mode;
     config->resumed = true;
     config->logged_steps = world->steps;
     if (world->steps > kept->step)

@@ -38,15 +38,19 @@ static void expect(struct scenario *s, const char *what, double value, double lo
     plan_print(&s->plan, stdout);
 }
 
-static void run(struct scenario *s)
+static void run_problem(struct scenario *s, const struct problem *problem)
 {
     s->tally = (struct tally){0};
-    world_run(&s->plan, &s->problems[s->plan.problem], s->files, s->verbose, &s->tally,
-              &s->outcome);
+    world_run(&s->plan, problem, s->files, s->verbose, &s->tally, &s->outcome);
     expect(s, s->outcome.why, s->outcome.ok, 1, 1);
     for (const struct plan_fault *at = s->plan.fault; at < s->plan.fault + s->plan.faults; at++)
         expect(s, "planned faults", (double)s->tally.faults[at->kind][at->moment], 1,
                PLAN_FAULTS_MAX);
+}
+
+static void run(struct scenario *s)
+{
+    run_problem(s, &s->problems[s->plan.problem]);
 }
 
 static double longest_pause_s(const struct scenario *s)
@@ -199,6 +203,90 @@ static void suspension_is_no_round_trip(struct scenario *s)
     }
 }
 
+/* ---------- strategies ---------- */
+
+static void expect_exchange(struct scenario *s, const char *what, uint64_t step,
+                            enum exchange_kind kind)
+{
+    expect(s, what, s->outcome.log[step].note.mode.exchange, kind, kind);
+}
+
+/* The oracle, which carries weights and optimizer state across, agrees with every step. */
+static void switch_fires_and_returns(struct scenario *s)
+{
+    struct problem problem = s->problems[PROBLEM_SWITCH];
+
+    prepare(s, PROBLEM_SWITCH);
+    problem.coord.switching.threshold = 1;
+    run_problem(s, &problem);
+    expect_exchange(s, "before the plateau", 15, EXCHANGE_ALL_REDUCE);
+    expect_exchange(s, "on the plateau", 16, EXCHANGE_SERVERS);
+    expect(s, "weights across the switch", s->outcome.log[16].hash == s->outcome.log[15].hash, 1,
+           1);
+
+    problem.coord.switching.threshold = -1;
+    s->plan.slow_from = 8;
+    s->plan.slow_until = 24;
+    run_problem(s, &problem);
+    expect_exchange(s, "on a good link", 7, EXCHANGE_ALL_REDUCE);
+    expect_exchange(s, "on a degraded link", 22, EXCHANGE_SERVERS);
+    expect_exchange(s, "on a recovered link", problem.steps - 1, EXCHANGE_ALL_REDUCE);
+}
+
+static void auto_follows_the_link(struct scenario *s)
+{
+    uint64_t sync_ns;
+    const uint64_t last = s->problems[PROBLEM_AUTO].steps - 1;
+
+    prepare(s, PROBLEM_AUTO);
+    run(s);
+    expect_exchange(s, "auto on a fast link", last, EXCHANGE_ALL_REDUCE);
+    sync_ns = s->outcome.taken_ns;
+    for (uint32_t i = 0; i < NODES; i++)
+        s->plan.node[i].up.delay_ns = 30 * ms;
+    run(s);
+    expect_exchange(s, "auto on a slow link", 0, EXCHANGE_DELTAS);
+    expect(s, "workers", s->outcome.log[last].note.mode.workers, NODES, NODES);
+    expect(s, "time on a slow link over that on a fast one",
+           (double)s->outcome.taken_ns / (double)sync_ns, 0, 1.4);
+}
+
+static void server_is_the_nearest_node_and_may_die(struct scenario *s)
+{
+    struct problem problem = s->problems[PROBLEM_SSP];
+
+    problem.coord.strategy.servers = 1;
+    for (uint32_t nearest = 0; nearest < NODES; nearest++) {
+        prepare(s, PROBLEM_SSP);
+        for (uint32_t i = 0; i < NODES; i++)
+            s->plan.node[i].up.delay_ns = i == nearest ? ms : 50 * ms;
+        run_problem(s, &problem);
+        expect(s, "the server", s->outcome.server, nearest, nearest);
+        add_fault(s, (struct plan_fault){
+                         .kind = PLAN_KILL, .step = 25, .delay_ns = 600 * ms, .victim = nearest});
+        run_problem(s, &problem);
+        expect(s, "the server was replaced", s->outcome.server != nearest, 1, 1);
+        expect(s, "repeated steps", (double)s->outcome.repeated, 0, 0);
+    }
+}
+
+/* The coordinator fails the run if a step differs from the log. */
+static void replay_repeats_a_run(struct scenario *s, uint32_t idx)
+{
+    static struct world_outcome first;
+    struct problem problem = s->problems[idx];
+
+    prepare(s, idx);
+    s->plan.node[1].up.delay_ns = 30 * ms;
+    add_fault(s, (struct plan_fault){.kind = PLAN_KILL, .step = 10});
+    run(s);
+    first = s->outcome;
+    problem.coord.replay = (struct replay){first.log, problem.steps};
+    plan_make_perfect(&s->plan, idx, 2);
+    run_problem(s, &problem);
+    expect(s, "a replay has the same weights", s->outcome.weights_hash == first.weights_hash, 1, 1);
+}
+
 bool scenarios_run(const struct problem *problems, const struct world_files *files, bool verbose)
 {
     static struct scenario s;
@@ -223,5 +311,10 @@ bool scenarios_run(const struct problem *problems, const struct world_files *fil
     tree_spreads_its_traffic(&s);
     resuming_loses_no_work(&s, PROBLEM_LONG);
     resuming_loses_no_work(&s, PROBLEM_STOPS);
+    switch_fires_and_returns(&s);
+    auto_follows_the_link(&s);
+    server_is_the_nearest_node_and_may_die(&s);
+    for (uint32_t problem = PROBLEM_PERIOD; problem <= PROBLEM_AUTO; problem++)
+        replay_repeats_a_run(&s, problem);
     return !s.failed;
 }

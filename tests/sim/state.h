@@ -23,7 +23,7 @@ struct quiet {
 struct checkpoint {
     uint64_t step;
     struct scores scores;
-    float *weights, *optimizer, *best_weights; /* NULL: none */
+    float *weights, *optimizer, *best_weights, *workers; /* NULL: none */
 };
 
 /* A node or the coordinator, across restarts of its process. */

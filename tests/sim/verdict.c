@@ -2,6 +2,7 @@
 
 /* Checks a run against the oracle, while it runs and when it has ended. */
 
+#include "oracle.h"
 #include "state.h"
 
 #include <node/train/stepper.h>
@@ -22,9 +23,15 @@ static bool is_ring(const struct world *world)
     return world->plan->reduce == REDUCE_RING;
 }
 
+/* Then the oracle can follow only when the run's log is complete. */
+static bool is_adaptive(const struct world *world)
+{
+    return strategy_is_adaptive(&world->problem->coord.strategy);
+}
+
 static bool agrees(const struct world *world, double value, double expected)
 {
-    return fabs(value - expected) <= (is_ring(world) ? ring_tolerance : 0);
+    return is_adaptive(world) || fabs(value - expected) <= (is_ring(world) ? ring_tolerance : 0);
 }
 
 /* ---------- while it runs ---------- */
@@ -71,6 +78,8 @@ void verdict_on_event(void *state, const char *text, uint64_t now_ns)
     tally->rewinds += starts(text, "rewound ");
     if (strstr(text, " reason=stuck "))
         on_stuck(machine_named(world, text + strlen("lost node=")));
+    if (starts(text, "server "))
+        world->outcome->server = machine_named(world, text + strlen("server node="))->idx;
     if (starts(text, "view "))
         world->planned_ns = now_ns;
     if (starts(text, "end "))
@@ -90,7 +99,8 @@ static void move_to(struct world *world, uint64_t steps, const char *hash)
     world->from_nodes &= steps > 0;
     if (steps > world->furthest)
         world->furthest = steps;
-    if (steps > 0 && !is_ring(world) && world->logged[steps] != world->problem->hashes[steps - 1])
+    if (steps > 0 && !is_ring(world) && !is_adaptive(world) &&
+        world->logged[steps] != world->problem->hashes[steps - 1])
         world_fail(world, "weights differ from the oracle's after %" PRIu64 " steps", steps);
     world->planned_ns = world->now;
 }
@@ -107,6 +117,10 @@ static void on_step(struct world *world, const struct record *record)
     world->outcome->repeated += record->step < world->furthest;
     move_to(world, record->step + 1, record->hash);
     world->tally->steps++;
+    world->outcome->log[record->step] = (struct step_report){
+        .loss = record->loss, .hash = world->logged[world->steps], .note = record->note};
+    if (!strategy_is_plain(&world->problem->coord.strategy))
+        world->outcome->steps[record->step].meter.at_ns = world->now;
     if (world->plan->end == PLAN_STOP && world->steps == world->plan->end_step)
         world->end_due = true;
 }
@@ -116,10 +130,11 @@ static void on_eval(struct world *world, const struct record *record)
     const uint64_t at = world->evals++;
 
     world->tally->evals++;
+    world->outcome->eval_loss[record->epoch] = record->loss;
     if (at >= world->problem->evals || at != record->epoch)
         world_fail(world, "epoch %" PRIu32 " evaluated after %" PRIu64 " evaluations",
                    record->epoch, at);
-    else if (record->correct != world->problem->eval_correct[at] ||
+    else if ((!is_adaptive(world) && record->correct != world->problem->eval_correct[at]) ||
              !agrees(world, record->loss, world->problem->eval_loss[at]))
         world_fail(world, "evaluation %" PRIu64 " differs from the oracle's", at);
 }
@@ -158,7 +173,7 @@ void verdict_on_applied(struct machine *node, const struct stepper *stepper)
     struct applied *other = &world->applied[step];
     struct world_step *first = &world->outcome->steps[step];
 
-    if (!is_ring(world) && stepper->hash != world->problem->hashes[step])
+    if (!is_ring(world) && !is_adaptive(world) && stepper->hash != world->problem->hashes[step])
         world_fail(world, "%s differs from the oracle after step %" PRIu64, node->name, step);
     if (other->run_id == own.run_id && other->view == own.view && other->hash != own.hash)
         world_fail(world, "%s differs from its peers after step %" PRIu64, node->name, step);
@@ -274,8 +289,28 @@ static void check_nodes(struct world *world)
     }
 }
 
+static void check_log(struct world *world)
+{
+    const struct world_outcome *outcome = world->outcome;
+    struct problem oracle = *world->problem;
+
+    for (uint64_t i = 0; i < world->steps; i++)
+        oracle.notes[i] = outcome->log[i].note;
+    oracle_run(&oracle);
+    nn_floats_free(oracle.weights);
+    for (uint64_t i = 0; i < world->steps; i++)
+        if (fabs(oracle.losses[i] - outcome->log[i].loss) > 0 ||
+            (!oracle.notes[i + 1].continues && oracle.hashes[i] != outcome->log[i].hash))
+            world_fail(world, "step %" PRIu64 " differs from the oracle's replay", i);
+    for (uint64_t i = 0; i < world->evals; i++)
+        if (fabs(oracle.eval_loss[i] - outcome->eval_loss[i]) > 0)
+            world_fail(world, "evaluation %" PRIu64 " differs from the oracle's replay", i);
+}
+
 void verdict(struct world *world)
 {
+    if (world->outcome->ok && is_adaptive(world))
+        check_log(world);
     if (world->outcome->ok)
         check_end(world);
     if (world->outcome->ok)

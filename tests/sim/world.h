@@ -59,6 +59,9 @@ struct world_outcome {
     uint64_t chunk_bytes,
         chunk_bytes_max; /* of floats sent to peers: by all nodes, by the busiest */
     struct world_step steps[PROBLEM_STEPS_MAX];
+    struct step_report log[PROBLEM_STEPS_MAX];
+    double eval_loss[PROBLEM_STEPS_MAX];
+    uint32_t server; /* the node that was last made one */
 };
 
 /* Directories of data files: those of the problems, and others under the same names. */

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_PROTO_STRATEGY_H
+#define CLUSTER_PROTO_STRATEGY_H
+
+/*
+ * How a run exchanges its updates: the settings of its strategy, which never change, and the mode
+ * that the strategy chooses for each segment, that is, for the steps of one RUN.
+ */
+
+#include <cluster/collective/codec.h>
+#include <cluster/util/bytes.h>
+
+enum strategy_kind {
+    STRATEGY_SYNC,
+    STRATEGY_LOCAL,
+    STRATEGY_SSP,
+    STRATEGY_ASYNC,
+    STRATEGY_SWITCH,
+    STRATEGY_AUTO,
+    STRATEGY_KINDS
+};
+
+enum {
+    STRATEGY_CODEC_AUTO = CODEC_KINDS,
+    STRATEGY_WORKERS_MAX = 64, /* outside EXCHANGE_ALL_REDUCE, where all talk to each other */
+    STRATEGY_PERIOD_MAX = 1000 /* batches of a round, in an adaptive run */
+};
+
+/* All zero: plain `sync`. */
+struct strategy_settings {
+    enum strategy_kind kind;
+    uint32_t codec;           /* enum codec_kind, or STRATEGY_CODEC_AUTO */
+    uint32_t workers, period; /* 0: chosen at run time */
+    uint32_t servers, staleness;
+    bool keeps_inner, overlap, nesterov;
+    double topk;
+    double outer_lr; /* 0: 1 */
+};
+
+void strategy_write(struct wire_writer *w, const struct strategy_settings *settings);
+struct strategy_settings strategy_read(struct wire_reader *r);
+
+/* Whether the weights depend on timing.  A step of such a run is always one batch. */
+bool strategy_is_adaptive(const struct strategy_settings *settings);
+
+/* Whether every step is an EXCHANGE_ALL_REDUCE. */
+bool strategy_is_plain(const struct strategy_settings *settings);
+
+/* What a virtual worker carries from one segment to the next: lengths in floats, in this order. */
+struct worker_layout {
+    size_t residual;       /* what it has not sent yet */
+    size_t total_residual; /* the same for the totals of the slice that it owns */
+    size_t inner;          /* its optimizer's state */
+    size_t floats;
+};
+
+struct worker_layout strategy_worker_layout(const struct strategy_settings *settings,
+                                            uint32_t workers, size_t parameters,
+                                            uint32_t inner_vectors);
+
+/* Floats of each worker in snapshots.  An adaptive run has none: it resets its workers instead. */
+size_t strategy_saved_floats(const struct strategy_settings *settings, size_t parameters,
+                             uint32_t inner_vectors);
+
+enum exchange_kind {
+    EXCHANGE_ALL_REDUCE, /* f32 sums; the rest of the mode is zero */
+    EXCHANGE_GRADIENTS,  /* encoded gradients of workers, every step */
+    EXCHANGE_DELTAS,     /* encoded weight deltas of workers, every round */
+    EXCHANGE_SERVERS,    /* parameter servers apply gradients as they arrive */
+    EXCHANGE_KINDS
+};
+
+struct mode {
+    uint8_t exchange; /* enum exchange_kind */
+    uint8_t codec;    /* enum codec_kind */
+    uint8_t workers, servers;
+    uint8_t batch_scale; /* batches that all workers together take in one local step */
+    bool reset;          /* the workers' state starts from zero */
+    uint16_t period;     /* steps of a round, at most */
+};
+
+const char *exchange_name(enum exchange_kind kind);
+bool mode_fits(const struct mode *mode, const struct strategy_settings *settings);
+void mode_write(struct wire_writer *w, const struct mode *mode);
+struct mode mode_read(struct wire_reader *r);
+
+/* How a step was taken: enough to repeat it.  All zero with EXCHANGE_ALL_REDUCE. */
+struct step_note {
+    struct mode mode;
+    bool continues;     /* the segment of the previous step */
+    uint8_t worker;     /* whose gradient the servers applied ... */
+    uint16_t staleness; /* ... so many steps after it had read the weights */
+};
+
+#endif

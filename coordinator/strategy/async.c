@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: MIT */
+/* Parameter servers apply each gradient when it arrives; no worker waits for another. */
+#include <cluster/util/text.h>
+#include <coordinator/strategy/compression.h>
+
+/* While one worker of a node waits for the servers, the other computes. */
+enum { WORKERS_PER_NODE = 2 };
+
+static uint32_t smaller(uint32_t a, uint32_t b)
+{
+    return a < b ? a : b;
+}
+
+static void choose(const struct strategy_context *context, struct decision *out)
+{
+    const uint32_t nodes = context->now.nodes;
+    uint32_t workers = context->settings.workers;
+
+    if (workers == 0)
+        workers = nodes == 1 ? 1 : smaller(WORKERS_PER_NODE * nodes, STRATEGY_WORKERS_MAX);
+    out->mode = (struct mode){
+        .exchange = EXCHANGE_SERVERS,
+        .workers = (uint8_t)workers,
+        .servers = (uint8_t)smaller(context->settings.servers, smaller(nodes, workers)),
+        .batch_scale = 1,
+        .period = 1};
+    text_format(out->reason, sizeof out->reason, "available nodes: %u", nodes);
+    compression_choose(context, context->now.alone_ns, out);
+}
+
+const struct strategy strategy_async = {.choose = choose};

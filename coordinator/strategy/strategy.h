@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_STRATEGY_STRATEGY_H
+#define COORDINATOR_STRATEGY_STRATEGY_H
+
+/*
+ * A strategy chooses the mode of each segment from what has been measured.  Each has its own file.
+ * Pure arithmetic: the coordinator places the workers, and the nodes carry the mode out.
+ */
+
+#include <cluster/proto/strategy.h>
+#include <cluster/schedule/schedule.h>
+
+enum { STRATEGY_REASON_MAX = 176 };
+
+/* The cluster now.  Times are estimates until steps have run. */
+struct conditions {
+    uint32_t nodes;
+    uint32_t workers; /* equal parts into which a step divides best among the nodes */
+    double alone_ns;  /* to compute a step on the fastest node ... */
+    double shared_ns; /* ... and in those parts */
+    double rtt_ns;
+};
+
+/* The last segment. */
+struct observation {
+    struct mode mode;
+    uint32_t steps; /* 0: nothing but the mode is known */
+    uint32_t nodes;
+    double loss; /* mean */
+    double step_ns;
+    double wait_ns;    /* of one exchange, without waiting for slower nodes */
+    double codec_ns;   /* CPU time of one exchange */
+    double divergence; /* of the workers' weights from their mean, relative to the weights */
+};
+
+struct switch_config {
+    uint32_t window; /* steps */
+    double threshold;
+};
+
+struct switch_state {
+    enum { SWITCH_ALL_REDUCE, SWITCH_FOR_PLATEAU, SWITCH_FOR_LINK } phase;
+    uint32_t steps;                /* of the current window */
+    double loss_sum, earlier_loss; /* of that window; mean of the one to compare with, or 0 */
+    uint32_t nodes;
+    double best_wait_ns;      /* with so many nodes */
+    uint32_t windows, probes; /* since the last switch; returns that found the link still slow */
+    char reason[STRATEGY_REASON_MAX];
+};
+
+struct strategy_context {
+    struct strategy_settings settings;
+    struct switch_config switching;
+    struct schedule schedule;
+    size_t parameters;
+    bool rate_scales; /* the optimizer's rate can safely follow the batch size */
+    struct conditions now;
+    struct observation last;
+    struct switch_state switch_state;
+};
+
+struct decision {
+    struct mode mode;   /* without `reset` */
+    uint32_t steps_max; /* 0: any */
+    char reason[STRATEGY_REASON_MAX];
+};
+
+struct strategy {
+    /* Fills a zeroed decision.  It may be asked again before a segment runs. */
+    void (*choose)(const struct strategy_context *context, struct decision *out);
+    /* Called once after each segment; may be NULL. */
+    void (*observe)(struct strategy_context *context);
+};
+
+extern const struct strategy strategy_sync, strategy_local, strategy_ssp, strategy_async,
+    strategy_switch, strategy_auto;
+
+#endif

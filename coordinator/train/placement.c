@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/train/placement.h>
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdlib.h>
+
+/* Moving a worker moves or resets its state, so it must gain this factor; likewise for a server. */
+static const double worth_a_move = 1.15, worth_a_server = 1.5;
+static const double rehearsal_error = 4;
+
+/* To compute a whole step alone. */
+static double step_ns(const struct planner_node *node)
+{
+    return node->leaf_ns;
+}
+
+static int by_speed(const void *left, const void *right)
+{
+    const struct planner_node *a = left, *b = right;
+
+    if (step_ns(a) < step_ns(b) || step_ns(a) > step_ns(b))
+        return step_ns(a) < step_ns(b) ? -1 : 1;
+    return (a->id > b->id) - (a->id < b->id);
+}
+
+/* Its mean distance from its peers, or until it has any, from the coordinator. */
+static double rtt_ns(const struct group *group, const struct roster_node *node)
+{
+    double sum = 0;
+
+    for (uint32_t i = 0; i < node->status.links_count; i++)
+        sum += group_link_rtt_ns(group, node, &node->status.links[i]);
+    return node->status.links_count > 0 ? sum / node->status.links_count
+                                        : group_uplink_rtt_ns(group, node);
+}
+
+/* Describes the available nodes in group->nodes, fastest first, as if a step had one leaf. */
+static uint32_t survey(struct group *group, uint64_t step)
+{
+    const uint32_t count = group_survey(group, step);
+
+    for (struct planner_node *at = group->nodes; at < group->nodes + count; at++) {
+        const struct roster_node *node = roster_by_id(group->roster, at->id);
+
+        if (node->apply_ns == 0 && at->leaf_ns < rehearsal_error * group->fastest_leaf_ns)
+            at->leaf_ns = group->fastest_leaf_ns;
+        at->leaf_ns *= ceil((double)group->problem.leaves / at->threads);
+        at->rtt_ns = rtt_ns(group, node);
+    }
+    qsort(group->nodes, count, sizeof *group->nodes, by_speed);
+    return count;
+}
+
+static double slowest_ns(const struct planner_node *nodes, uint32_t count, uint32_t workers)
+{
+    double slowest = 0;
+
+    for (const struct planner_node *at = nodes; at < nodes + count; at++)
+        slowest = at->leaves * step_ns(at) > slowest ? at->leaves * step_ns(at) : slowest;
+    return slowest / workers;
+}
+
+/* Gives each worker to the node that finishes it first.  Returns the time of a step. */
+static double share(struct planner_node *nodes, uint32_t count, uint32_t workers, bool use_all)
+{
+    for (uint32_t i = 0; i < count; i++)
+        nodes[i].leaves = 0;
+    for (uint32_t worker = 0; worker < workers; worker++) {
+        struct planner_node *best = nodes;
+
+        for (struct planner_node *at = nodes; at < nodes + count && at <= nodes + worker; at++)
+            best = (at->leaves + 1) * step_ns(at) < (best->leaves + 1) * step_ns(best) ? at : best;
+        (use_all && worker < count ? &nodes[worker] : best)->leaves++;
+    }
+    return slowest_ns(nodes, count, workers);
+}
+
+struct conditions placement_survey(struct group *group, uint64_t step, uint32_t workers,
+                                   uint32_t workers_max)
+{
+    struct conditions out = {.nodes = survey(group, step), .alone_ns = 0};
+    double best_ns = (double)INFINITY;
+
+    out.alone_ns = step_ns(group->nodes);
+    for (uint32_t count = 1; count <= 2 * out.nodes && count <= workers_max; count++) {
+        const double shared_ns =
+            share(group->nodes, out.nodes, count, group->problem.use_all_nodes);
+        /* More workers than nodes balance unequal speeds, but cost bytes and accuracy. */
+        const double cost_ns = shared_ns * (count > out.nodes ? worth_a_move * worth_a_move : 1) *
+                               (count != workers ? worth_a_move : 1);
+
+        if (cost_ns < best_ns || (group->problem.use_all_nodes && count <= out.nodes)) {
+            best_ns = cost_ns;
+            out.workers = count;
+            out.shared_ns = shared_ns;
+        }
+    }
+    for (uint32_t i = 0; i < out.nodes; i++)
+        out.rtt_ns = group->nodes[i].rtt_ns > out.rtt_ns ? group->nodes[i].rtt_ns : out.rtt_ns;
+    return out;
+}
+
+/* How long a worker waits for it.  A server answers between its own gradients. */
+static double server_ns(const struct group *group, const struct planner_node *node)
+{
+    return node->rtt_ns + 1e9 * group->problem.vector_bytes / node->rate_bps + step_ns(node) / 2;
+}
+
+static double servers_ns(const struct group *group, const struct step_plan *plan, uint32_t servers)
+{
+    double sum = 0;
+
+    for (uint32_t rank = 0; rank < servers && rank < plan->size; rank++)
+        sum += server_ns(group, &plan->ranks[rank]);
+    return sum;
+}
+
+/* The best servers come first.  Other ranks go by id, so that workers tend to stay where they are.
+ */
+static void order_ranks(struct group *group, uint32_t servers)
+{
+    struct planner_node *ranks = group->candidate.ranks;
+
+    for (uint32_t i = 0; i < group->candidate.size; i++) {
+        for (uint32_t j = i + 1; j < group->candidate.size; j++) {
+            const struct planner_node other = ranks[j];
+
+            if (i < servers ? server_ns(group, &other) < server_ns(group, &ranks[i])
+                            : other.id < ranks[i].id) {
+                ranks[j] = ranks[i];
+                ranks[i] = other;
+            }
+        }
+    }
+}
+
+/* Gives the current plan today's measurements.  false: it cannot run this mode. */
+static bool refresh(struct group *group, uint32_t count, const struct mode *mode)
+{
+    struct step_plan *plan = &group->plan;
+    uint32_t workers = 0;
+
+    for (uint32_t rank = 0; group->has_workers && rank < plan->size; rank++) {
+        const struct roster_node *node = group_rank(group, rank);
+        const uint32_t leaves = plan->ranks[rank].leaves;
+
+        if (!node || node->request != 0 || node->view != group->view)
+            return false;
+        for (uint32_t i = 0; i < count; i++)
+            if (group->nodes[i].id == node->member->id)
+                plan->ranks[rank] = group->nodes[i];
+        workers += plan->ranks[rank].leaves = leaves;
+    }
+    plan->step_ns = plan->compute_ns = slowest_ns(plan->ranks, plan->size, mode->workers);
+    return workers == mode->workers;
+}
+
+/* Servers hand out batches on demand, so there the shares do not matter. */
+static bool should_change(const struct group *group, uint32_t servers)
+{
+    const struct step_plan *plan = &group->plan, *other = &group->candidate;
+
+    if ((group->problem.use_all_nodes || servers > 0) && other->size != plan->size)
+        return true;
+    if (group->changes >= 2)
+        return false;
+    return servers > 0 ? worth_a_server * servers_ns(group, other, servers) <
+                             servers_ns(group, plan, servers)
+                       : worth_a_move * other->step_ns < plan->step_ns;
+}
+
+static void log_servers(const struct group *group, uint64_t step, uint32_t servers)
+{
+    for (uint32_t rank = 0; rank < servers && rank < group->plan.size; rank++) {
+        actions_event(
+            group->roster->members->out,
+            "server node=%s step=%" PRIu64 " slice=%" PRIu32 " rtt_ms=%.2f response_ms=%.2f",
+            group_rank(group, rank)->member->name, step, rank, group->plan.ranks[rank].rtt_ns / 1e6,
+            server_ns(group, &group->plan.ranks[rank]) / 1e6);
+    }
+}
+
+enum group_state placement_update(struct group *group, uint64_t step, const struct mode *mode,
+                                  uint32_t nodes_max)
+{
+    const uint32_t count = survey(group, step), used = count < nodes_max ? count : nodes_max;
+    struct step_plan *plan = &group->candidate;
+
+    if (count == 0)
+        return GROUP_EMPTY;
+    plan->schedule = ROUTE_MESH;
+    plan->step_ns = plan->compute_ns =
+        share(group->nodes, used, mode->workers, group->problem.use_all_nodes || mode->servers > 0);
+    for (plan->size = 0; plan->size < used && group->nodes[plan->size].leaves > 0; plan->size++)
+        plan->ranks[plan->size] = group->nodes[plan->size];
+    order_ranks(group, mode->servers);
+    if (refresh(group, count, mode) && (nodes_max == 1 || !should_change(group, mode->servers)))
+        return group_keep_plan(group);
+    group->has_workers = true;
+    group_adopt_candidate(group, step);
+    log_servers(group, step, mode->servers);
+    return GROUP_FORMING;
+}

@@ -1,0 +1,222 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/train/segments.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/train/placement.h>
+
+#include <inttypes.h>
+#include <math.h>
+
+/* The end of a segment costs an exchange; its length delays reports and a requested stop. */
+static const double segment_ns = 3e9;
+static const double suggest_after_ns = 3e9; /* of waiting for the network */
+
+enum { ROUNDS_MIN = 4, TRIAL_ROUNDS = 12, BATCHES_PER_WORKER = 16 };
+
+static const struct strategy *const strategies[STRATEGY_KINDS] = {&strategy_sync,   &strategy_local,
+                                                                  &strategy_ssp,    &strategy_async,
+                                                                  &strategy_switch, &strategy_auto};
+
+static bool is_replayed(const struct segments *segments)
+{
+    return segments->journal->position.step < segments->journal->replay.count &&
+           strategy_is_adaptive(&segments->context.settings);
+}
+
+static void choose(struct segments *segments)
+{
+    struct strategy_context *context = &segments->context;
+    const struct journal *journal = segments->journal;
+
+    segments->next = (struct decision){.steps_max = 0};
+    if (is_replayed(segments)) {
+        segments->next = (struct decision){
+            .mode = journal->replay.steps[journal->position.step].note.mode, .reason = "replay"};
+        return;
+    }
+    if (context->last.mode.exchange != journal->mode.exchange) /* it was resumed or interrupted */
+        context->last = (struct observation){.mode = journal->mode};
+    strategies[context->settings.kind]->choose(context, &segments->next);
+}
+
+enum group_state segments_prepare(struct segments *segments)
+{
+    struct strategy_context *context = &segments->context;
+    const uint64_t step = segments->journal->position.step;
+
+    if (!strategy_is_plain(&context->settings)) {
+        context->now =
+            placement_survey(segments->group, step, segments->next.mode.workers,
+                             (uint32_t)fmin(context->schedule.batch, STRATEGY_WORKERS_MAX));
+        if (context->now.nodes == 0)
+            return GROUP_EMPTY;
+    }
+    /* Each view brings new round trips, which must not keep the decision open for ever. */
+    if (segments->group->changes < 2 || is_replayed(segments) ||
+        context->last.mode.exchange != segments->journal->mode.exchange)
+        choose(segments);
+    if (segments->next.mode.exchange == EXCHANGE_ALL_REDUCE)
+        return group_update(segments->group, step);
+    /* A replay keeps its workers on one node, since moving them would reset them. */
+    return placement_update(segments->group, step, &segments->next.mode,
+                            is_replayed(segments) ? 1 : STRATEGY_WORKERS_MAX);
+}
+
+static uint32_t planned_steps(const struct segments *segments, uint64_t steps_max)
+{
+    const struct group *group = segments->group;
+    const struct mode *mode = &segments->next.mode;
+    const uint64_t epoch_steps = schedule_epoch_steps(&segments->context.schedule);
+    double left = fmin((double)steps_max,
+                       segments->next.steps_max > 0 ? segments->next.steps_max : UINT32_MAX),
+           steps;
+
+    if (mode->exchange == EXCHANGE_ALL_REDUCE)
+        return (uint32_t)fmin(left, group_run_steps(group));
+    left = fmin(left, (double)(epoch_steps - segments->journal->position.step % epoch_steps));
+    steps = fmax(segment_ns, group_run_ns(group)) / fmax(group->step_ns, group->plan.step_ns);
+    if (group->step_ns <= 0)
+        steps = fmin(steps, TRIAL_ROUNDS * mode->period);
+    if (strategy_is_adaptive(&segments->context.settings))
+        steps = fmax(steps, mode->servers > 0 ? BATCHES_PER_WORKER * mode->workers
+                                              : ROUNDS_MIN * mode->period);
+    /* Equal parts of what is left, so that no short segment remains. */
+    return (uint32_t)ceil(left / fmax(round(left / steps), ceil(left / TRAINING_RUN_MAX)));
+}
+
+static uint32_t replayed_steps(const struct segments *segments, uint64_t steps_max)
+{
+    const struct replay *replay = &segments->journal->replay;
+    const uint64_t step = segments->journal->position.step;
+    const bool is_all_reduce = segments->next.mode.exchange == EXCHANGE_ALL_REDUCE;
+    const uint32_t limit = is_all_reduce ? planned_steps(segments, steps_max) : TRAINING_RUN_MAX;
+    uint32_t count = 1;
+
+    for (; count < limit && step + count < replay->count; count++) {
+        const struct step_note *note = &replay->steps[step + count].note;
+
+        if (is_all_reduce ? note->mode.exchange != EXCHANGE_ALL_REDUCE : !note->continues)
+            break;
+    }
+    return count;
+}
+
+static bool must_reset(const struct segments *segments)
+{
+    const struct group *group = segments->group;
+    const struct position *at = &segments->journal->position;
+
+    if (!strategy_is_adaptive(&segments->context.settings))
+        return at->step == 0 || group->roster->saved_workers == 0;
+    for (uint32_t rank = 0; rank < group->plan.size; rank++)
+        if (!roster_has_workers(group_rank(group, rank), group_share(group, rank)))
+            return true;
+    return segments->finished.step != at->step || segments->finished.hash != at->hash ||
+           segments->context.last.mode.workers != segments->next.mode.workers ||
+           segments->context.last.mode.batch_scale != segments->next.mode.batch_scale;
+}
+
+static void log_decision(struct segments *segments)
+{
+    const struct strategy_context *context = &segments->context;
+    struct mode mode = segments->next.mode;
+    const char *servers = context->settings.kind == STRATEGY_ASYNC ? "async" : "ssp";
+    char text[ACTION_TEXT_MAX] = "";
+
+    mode.reset = false;
+    if (!strategy_is_adaptive(&context->settings) ||
+        (segments->has_logged && memcmp(&mode, &segments->logged, sizeof mode) == 0))
+        return;
+    segments->logged = mode;
+    segments->has_logged = true;
+    if (mode.workers > 0)
+        text_append(text, sizeof text, " workers=%u", mode.workers);
+    if (mode.servers > 0)
+        text_append(text, sizeof text, " servers=%u", mode.servers);
+    if (mode.exchange == EXCHANGE_DELTAS)
+        text_append(text, sizeof text, " sync_every=%u", mode.period);
+    if (mode.batch_scale > 1)
+        text_append(text, sizeof text, " batch=%" PRIu32 " lr_factor=%.2f",
+                    mode.batch_scale * context->schedule.batch, sqrt(mode.batch_scale));
+    actions_event(segments->group->roster->members->out,
+                  "decision step=%" PRIu64 " strategy=%s codec=%s%s reason=\"%s\"",
+                  segments->journal->position.step,
+                  mode.servers > 0                   ? servers
+                  : mode.exchange == EXCHANGE_DELTAS ? "local"
+                                                     : "sync",
+                  codec_name(mode.codec), text, segments->next.reason);
+}
+
+uint32_t segments_start(struct segments *segments, uint64_t steps_max)
+{
+    struct group *group = segments->group;
+    struct journal *journal = segments->journal;
+    struct mode mode = segments->next.mode;
+    const struct message head = {.kind = MSG_RUN,
+                                 .step = journal->position.step,
+                                 .hash = journal->position.hash,
+                                 .count = is_replayed(segments)
+                                              ? replayed_steps(segments, steps_max)
+                                              : planned_steps(segments, steps_max)};
+    uint8_t body[TRAINING_BODY_MAX];
+    struct wire_writer w = wire_writer(body, sizeof body);
+
+    scores_write(&w, &journal->position.scores);
+    if (mode.exchange != EXCHANGE_ALL_REDUCE) {
+        mode.reset |= must_reset(segments);
+        mode_write(&w, &mode);
+    }
+    for (uint32_t i = 0; is_replayed(segments) && mode.servers > 0 && i < head.count; i++)
+        write_u8(&w, journal->replay.steps[head.step + i].note.worker);
+    log_decision(segments);
+    journal->loss_sum = 0;
+    for (uint32_t rank = 0; rank < group->plan.size; rank++)
+        actions_copy_body(group->roster->members->out,
+                          roster_ask(group->roster, group_rank(group, rank), head), body, w.len);
+    return head.count;
+}
+
+static void suggest_auto(struct segments *segments)
+{
+    const struct observation *last = &segments->context.last;
+
+    segments->waited_ns += last->steps * fmin(last->wait_ns, last->step_ns);
+    segments->elapsed_ns += last->steps * last->step_ns;
+    if (segments->has_suggested ||
+        segments->waited_ns < fmax(suggest_after_ns, segments->elapsed_ns / 2))
+        return;
+    segments->has_suggested = true;
+    actions_event(segments->group->roster->members->out,
+                  "hint reason=\"the nodes wait for the network %.0f %% of the time; try --set "
+                  "train.strategy=auto\"",
+                  100 * segments->waited_ns / segments->elapsed_ns);
+}
+
+void segments_on_done(struct segments *segments, uint32_t steps)
+{
+    const struct group *group = segments->group;
+    struct strategy_context *context = &segments->context;
+    struct observation seen = {.mode = segments->next.mode,
+                               .steps = steps,
+                               .nodes = group->plan.size,
+                               .loss = segments->journal->loss_sum / steps,
+                               .step_ns = group->step_ns};
+
+    for (uint32_t rank = 0; rank < seen.nodes; rank++) {
+        const struct roster_node *node = group_rank(group, rank);
+
+        if (!node)
+            return;
+        /* The least wait is for the network alone, but a server's own workers may not need that. */
+        if (rank == 0 || rank == seen.mode.servers || (double)node->status.wait_ns < seen.wait_ns)
+            seen.wait_ns = (double)node->status.wait_ns;
+        seen.codec_ns += group->has_workers ? (double)node->status.apply_ns / seen.nodes : 0;
+        seen.divergence += node->status.divergence_ppm / 1e6 / seen.nodes;
+    }
+    context->last = seen;
+    segments->finished = segments->journal->position;
+    if (strategies[context->settings.kind]->observe)
+        strategies[context->settings.kind]->observe(context);
+    if (context->settings.kind == STRATEGY_SYNC && seen.nodes > 1)
+        suggest_auto(segments);
+}

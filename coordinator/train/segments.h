@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_TRAIN_SEGMENTS_H
+#define COORDINATOR_TRAIN_SEGMENTS_H
+
+/* Asks the strategy, or the log of a run that is replayed, how to take the next steps, and starts
+ * them. */
+
+#include <coordinator/strategy/strategy.h>
+#include <coordinator/train/group.h>
+#include <coordinator/train/journal.h>
+
+struct segments {
+    struct group *group;
+    struct journal *journal;
+    struct strategy_context context;
+    struct decision next;
+    struct mode logged;
+    bool has_logged;
+    struct position finished;     /* after the last segment that was observed */
+    double waited_ns, elapsed_ns; /* of plain all-reduce steps */
+    bool has_suggested;
+};
+
+/* Decides the next mode, and forms the group for it. */
+enum group_state segments_prepare(struct segments *segments);
+
+/* Sends RUN for at most so many steps, unless a replay needs more.  Returns their number. */
+uint32_t segments_start(struct segments *segments, uint64_t steps_max);
+
+/* All ranks have finished them. */
+void segments_on_done(struct segments *segments, uint32_t steps);
+
+#endif

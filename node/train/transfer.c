@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: MIT */
+#include <node/train/transfer.h>
+
+#include <stdlib.h>
+
+/* Floats first ... end - 1 of a snapshot; NULL: they are not held here in one piece. */
+static float *locate(const struct engine *engine, uint64_t first, uint64_t end)
+{
+    const struct worker_set *workers = &engine->workers;
+    const size_t base = engine->state_floats + workers->span.first * engine->worker_floats;
+
+    if (first > end)
+        return NULL;
+    if (end <= engine->state_floats)
+        return replica_state(engine->replica) + first;
+    if (first < base || end > base + workers->span.count * engine->worker_floats)
+        return NULL;
+    return workers->floats + (first - base);
+}
+
+/* The replicated state is lent, not copied: STATUS follows it on an ordered channel, and nothing
+ * changes it until the coordinator has answered that.  The workers' memory does not live that long.
+ */
+bool transfer_on_fetch(const struct engine *engine, struct uplink *uplink,
+                       const struct message *head)
+{
+    const uint64_t end = head->hash;
+
+    if (!engine->has_state || engine->step != head->step || !locate(engine, head->aux, end))
+        return false;
+    for (uint64_t at = head->aux; at < end; at += TRAINING_STATE_FLOATS) {
+        struct action *action = uplink_send(uplink, (struct message){.kind = MSG_STATE, .aux = at});
+
+        action->body = locate(engine, at, end);
+        action->body_len =
+            sizeof(float) * (end - at < TRAINING_STATE_FLOATS ? end - at : TRAINING_STATE_FLOATS);
+        if (at >= engine->state_floats)
+            actions_copy_body(uplink->out, action, action->body, action->body_len);
+    }
+    return true;
+}
+
+static bool open_workers(struct engine *engine, struct span span)
+{
+    const uint32_t workers = engine->welcome.strategy.workers;
+    float *floats;
+
+    engine_drop_workers(engine);
+    if (span.count == 0)
+        return true;
+    if (engine->worker_floats == 0 || (uint64_t)span.first + span.count > workers)
+        return false;
+    floats = calloc(span.count * engine->worker_floats, sizeof *floats);
+    if (floats)
+        engine->workers = (struct worker_set){.span = span, .workers = workers, .floats = floats};
+    return floats != NULL;
+}
+
+bool transfer_on_state(struct engine *engine, size_t *loaded, const struct input *input)
+{
+    const struct message *head = &input->head;
+    const size_t count = input->body_len / sizeof(float);
+    const size_t skipped =
+        *loaded < engine->state_floats ? 0 : engine->workers.span.first * engine->worker_floats;
+    float *to =
+        head->aux == *loaded + skipped ? locate(engine, head->aux, head->aux + count) : NULL;
+
+    if (!to || (*loaded == 0 && !open_workers(engine, (struct span){head->first, head->count})))
+        return false;
+    engine->has_state = false;
+    memcpy(to, input->body, count * sizeof(float));
+    *loaded += count;
+    return true;
+}
+
+bool transfer_on_loaded(struct engine *engine, size_t *loaded, const struct input *input)
+{
+    struct wire_reader r = wire_reader(input->body, input->body_len);
+    const struct scores scores = scores_read(&r);
+
+    if (!read_done(&r) ||
+        *loaded != engine->state_floats + engine->workers.span.count * engine->worker_floats ||
+        input->head.step > schedule_steps(&engine->schedule))
+        return false;
+    *loaded = 0;
+    engine_set_state(engine, input->head.step, input->head.hash, &scores);
+    return true;
+}

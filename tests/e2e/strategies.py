@@ -1,0 +1,126 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""Codecs, local steps, parameter servers and the adaptive strategies, with real processes."""
+import os
+import re
+import signal
+
+from checkpoints import ADAM, check_whole, checkpoints, resume, stop
+from gradwire import Place, check, finish, main, node_rows, one_line, steps_done
+
+DILOCO = {"strategy": "local", "workers": 3, "sync_every": 2, "inner_state": "keep", "overlap": True,
+          "codec": "int8", "outer": {"lr": 0.7, "momentum": 0.5, "nesterov": True}}
+
+
+def sets(*pairs):
+    return [word for pair in pairs for word in ("--set", f"train.{pair}")]
+
+
+def start(place, out, steps):
+    run = place.coordinator("train", "run.json", "--out", out, "--standalone", 3, paced=True)
+    steps_done(place, out, steps)
+    return run
+
+
+def kill(place, out, name):
+    os.kill(int(node_rows(place, out)[name]["pid"]), signal.SIGKILL)
+
+
+def check_replay(place, out):
+    place.train(f"{out}-replay", "--standalone", 0, "--replay", out)
+    check_whole(place, f"{out}-replay", out)
+
+
+def codecs():
+    """batch_norm's running variance must survive them too."""
+    with Place(epochs=4) as place:
+        place.config["model"]["layers"].insert(1, "batch_norm")
+        place.write()
+        vector = 4 * (101 * 48 + 4 * 48 + 49 * 5)
+        for codec, ratio in (("bf16", 1.9), ("f16", 1.9), ("int8", 3.5), ("topk", 20)):
+            words = sets(f"codec={codec}", "workers=2")
+            place.train(f"{codec}-0", "--standalone", 0, *words)
+            place.train(codec, "--standalone", 2, "--impair", "loss=3%", *words)
+            check_whole(place, codec, f"{codec}-0")
+            summary = place.summary(codec)
+            check(0 < summary["exchange_bytes"] < 2 * vector * summary["steps"] / ratio, f"{summary}")
+            check(summary["test_accuracy"] > 0.9, f"{summary}")
+
+
+def worker_state_survives():
+    for keys in (DILOCO, {"codec": "topk", "topk": 0.1}):
+        with Place(epochs=14, optimizer=ADAM, **keys) as place:
+            place.train("whole", "--standalone", 0)
+            stop(start(place, "parts", 12))
+            saved = place.path / "parts" / checkpoints(place, "parts")[-1]
+            check("workers.npy" in (saved / "MANIFEST").read_text(), "no workers in the checkpoint")
+            resume(place, "parts", "--standalone", 2)
+            check_whole(place, "parts", "whole")
+            run = start(place, "killed", 12)
+            kill(place, "killed", "n2")
+            finish(run)
+            check_whole(place, "killed", "whole")
+
+
+def one_worker_is_sync():
+    with Place(optimizer={**ADAM, "clip": 0.5, "schedule": "cosine"}) as place:
+        place.train("sync", "--standalone", 0)
+        place.train("async", "--standalone", 0, *sets("strategy=async"))
+        check(place.hash("sync") == place.hash("async"), "a server with one worker differs from sync")
+
+
+def server_dies():
+    with Place(epochs=12, batch=16, optimizer=ADAM, strategy="ssp", staleness=1, servers=2) as place:
+        run = start(place, "run", 50)
+        kill(place, "run", re.findall(r" server node=(\w+) ", place.events("run"))[-1])
+        finish(run)
+        check(" lost node=" in place.events("run"), place.events("run"))
+        worst = max(step["staleness"] for step in place.steps("run"))
+        check(0 < worst <= 3 * 5, f"staleness {worst} with six workers")
+        check_replay(place, "run")
+
+
+def stop_resume_replay():
+    for keys in ({"strategy": "async", "codec": "int8"}, {**DILOCO, "sync_every": "auto"},
+                 {"strategy": "switch", "switch": {"window": 5, "threshold": 1}},
+                 {"strategy": "auto"}, {"codec": "auto"}):
+        with Place(epochs=10, batch=32, optimizer=ADAM, **keys) as place:
+            stop(start(place, "run", 25))
+            place.train("part", "--standalone", 0, "--replay", "run", expect=4)
+            check(place.hash("part") == place.hash("run"), f"{keys}: the replay ends elsewhere")
+            resume(place, "run", "--standalone", 2)
+            events = place.events("run")
+            check(re.search(r' decision step=0 strategy=\w+ .*reason="\w', events), events)
+            check("switch" not in keys or " strategy=ssp " in events, f"no switch:\n{events}")
+            check_replay(place, "run")
+
+
+def refusals():
+    with Place() as place:
+        for pairs, text in (
+                (["staleness=2", "strategy=async"], "train.staleness: does not apply to train.strategy async"),
+                (["servers=2"], "train.servers: does not apply to train.strategy sync"),
+                (["workers=2"], "train.workers: does not apply to train.strategy sync"),
+                (["sync_every=auto"], "train.sync_every: does not apply"),
+                (["strategy=auto", "workers=2"], "train.workers: does not apply to train.strategy auto"),
+                (["strategy=ssp", "overlap=true"], "train.overlap: does not apply"),
+                (["codec=int8", "topk=0.1"], "train.topk: does not apply to train.codec int8"),
+                (["codec=int8", "reduce=ring"], "train.reduce: ring cannot be combined with train.codec"),
+                (["strategy=ssp", "workers=65"], "train.workers: .*at most 64"),
+                (["strategy=ssp", "workers=2", "servers=3"], "train.servers: .*at most train.workers"),
+                (["strategy=local", "codec=auto", "sync_every=1001"], "train.sync_every: .*at most 1000"),
+                (["strategy=local", "outer.nesterov=true"], "train.outer.nesterov: .*momentum")):
+            one_line(place.train("no", "--standalone", 0, *sets(*pairs), expect=2)[1], text)
+        words = ("--standalone", 0, "--replay", "run")
+        one_line(place.train("no", *words, expect=2)[1], "expected a run directory")
+        place.train("run", "--standalone", 0, *sets("strategy=async"))
+        one_line(place.train("no", *words, expect=2)[1], "run.jsonl:1: .*does not fit")
+        one_line(place.train("other", *words, *sets("strategy=async", "seed=6"), expect=1)[1], "weights differ")
+        for pair in ("strategy=async", "codec=int8"):
+            words = ("--standalone", 2, "--set", "model.loss=mse", *sets(pair, "optimizer.lr=1000"))
+            one_line(place.train(pair, *words, "--set", "data.normalize.scale=1e9", expect=5)[1], "not finite")
+
+
+if __name__ == "__main__":
+    main({case.__name__: case for case in (codecs, worker_state_survives, one_worker_is_sync, server_dies,
+                                           stop_resume_replay, refusals)})

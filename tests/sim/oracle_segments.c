@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: MIT */
+#include "oracle_segments.h"
+
+#include <math.h>
+#include <stdlib.h>
+
+/* What arrives of a vector.  Each owner's slice is encoded on its own. */
+static void transmit(const struct oracle_segments *o, float *values)
+{
+    const struct codec codec = {o->mode.codec,
+                                (uint32_t)(o->problem->coord.strategy.topk * CODEC_PPM)};
+    const size_t owners = o->mode.servers > 0 ? o->mode.servers : o->mode.workers;
+    float bytes[ORACLE_FLOATS_MAX];
+
+    for (size_t i = 0; i < owners; i++) {
+        const size_t first = o->count * i / owners, count = o->count * (i + 1) / owners - first;
+
+        codec_encode(codec, values + first, NULL, count, bytes);
+        if (!codec_decode(codec, bytes, codec_len(codec, count), values + first, count))
+            abort();
+    }
+}
+
+static void add(const struct oracle_segments *o, float *to, float factor, const float *from)
+{
+    for (size_t i = 0; i < o->count; i++) {
+        const volatile float term = factor * from[i]; /* not fused with the addition */
+
+        to[i] += term;
+    }
+}
+
+static void transmit_with_feedback(const struct oracle_segments *o, float *values, float *residual)
+{
+    if (o->mode.codec == CODEC_TOPK) {
+        add(o, residual, 1, values);
+        memcpy(values, residual, o->count * sizeof *values);
+    }
+    transmit(o, values);
+    if (o->mode.codec == CODEC_TOPK)
+        add(o, residual, -1, values);
+}
+
+/* ---------- averaging ---------- */
+
+static bool has_residual(const struct oracle_segments *o)
+{
+    return o->problem->coord.strategy.codec >= CODEC_TOPK || o->problem->coord.strategy.overlap;
+}
+
+static void exchange(struct oracle_segments *o, uint64_t step, uint32_t samples, float fraction)
+{
+    const struct coord_config *run = &o->problem->coord;
+    const struct nn_optim mean = {.kind = NN_SGD, .lr = 1};
+    const bool is_local = o->mode.exchange == EXCHANGE_DELTAS;
+    float total[ORACLE_FLOATS_MAX] = {0};
+
+    for (struct oracle_worker *w = o->workers; w < o->workers + o->mode.workers; w++) {
+        const float share =
+            run->strategy.overlap ? 1 / (float)o->mode.workers : (float)w->samples / (float)samples;
+
+        for (size_t i = 0; has_residual(o) && i < o->count; i++)
+            w->update[i] = fraction * w->residual[i];
+        transmit(o, w->update);
+        if (has_residual(o))
+            add(o, w->residual, -1, w->update);
+        add(o, total, is_local ? share : 1, w->update);
+    }
+    transmit_with_feedback(o, total, o->total_residual);
+    nn_optim_apply(run->strategy.kind == STRATEGY_AUTO ? &mean : &run->optim, run->model, step + 1,
+                   is_local ? 1 : samples, o->weights, total, o->state);
+}
+
+static double local_steps(struct oracle_segments *o, struct oracle_worker *w, uint64_t first,
+                          struct slice own, uint32_t steps)
+{
+    const bool keeps = o->problem->coord.strategy.keeps_inner;
+    const uint64_t scale = o->mode.batch_scale;
+    struct nn_optim optim = o->problem->local;
+    double loss = 0;
+
+    optim.lr *= sqrt((double)scale);
+    if (!keeps)
+        memset(w->inner, 0, sizeof w->inner);
+    if (has_residual(o))
+        add(o, w->residual, 1, w->weights);
+    for (uint32_t i = 0; i < steps; i++) {
+        const struct slice batch = schedule_part(own, steps, i);
+
+        loss += o->gradient(o->context, w->weights, first + i * scale, batch, w->update);
+        nn_optim_apply(&optim, o->problem->model,
+                       (keeps ? (first - o->reset_step) / scale : 0) + i + 1, batch.count,
+                       w->weights, w->update, w->inner);
+    }
+    if (has_residual(o))
+        add(o, w->residual, -1, w->weights);
+    for (size_t i = 0; i < o->count; i++)
+        w->update[i] = o->weights[i] - w->weights[i];
+    return loss;
+}
+
+static void one_round(struct oracle_segments *o, uint64_t first, uint64_t end, bool is_first,
+                      bool is_last)
+{
+    const struct coord_config *run = &o->problem->coord;
+    struct schedule_step at = schedule_step(&run->schedule, first);
+    const uint64_t batch =
+        at.epoch * schedule_epoch_batches(&run->schedule) + at.slice.position / run->schedule.batch;
+    double mean = 0;
+
+    for (uint64_t step = first + 1; step < end; step++)
+        at.slice.count += schedule_step(&run->schedule, step).slice.count;
+    for (struct oracle_worker *w = o->workers; w < o->workers + o->mode.workers; w++)
+        for (size_t i = 0; i < o->count; i++)
+            w->weights[i] = o->weights[i] - w->residual[i];
+    if (run->strategy.overlap && !is_first)
+        exchange(o, first, at.slice.count, 0.5f);
+    for (uint32_t i = 0; i < o->mode.workers; i++) {
+        struct oracle_worker *w = &o->workers[i];
+        const struct slice own = schedule_part(at.slice, o->mode.workers, i);
+        const double steps =
+            ceil((double)at.slice.count / run->schedule.batch / o->mode.batch_scale);
+
+        w->samples = own.count;
+        memset(w->update, 0, sizeof w->update);
+        if (own.count > 0 && o->mode.exchange == EXCHANGE_DELTAS) {
+            mean +=
+                local_steps(o, w, batch, own, (uint32_t)fmin(steps, own.count)) / at.slice.count;
+        } else if (own.count > 0) {
+            mean += o->gradient(o->context, o->weights, batch, own, w->update) / at.slice.count;
+            add(o, w->residual, has_residual(o), w->update);
+        }
+    }
+    if (!run->strategy.overlap || is_last)
+        exchange(o, first, at.slice.count, 1);
+    for (uint64_t step = first; step < end; step++)
+        o->problem->losses[step] = mean;
+}
+
+/* ---------- servers ---------- */
+
+static void pull(const struct oracle_segments *o, struct oracle_worker *w, bool is_exact)
+{
+    for (size_t i = 0; i < o->count; i++)
+        w->update[i] = o->weights[i] - w->weights[i];
+    transmit(o, w->update);
+    add(o, w->weights, 1, w->update);
+    if (is_exact)
+        memcpy(w->weights, o->weights, o->count * sizeof(float));
+}
+
+static void serve(struct oracle_segments *o, uint64_t first, uint64_t end)
+{
+    const struct coord_config *run = &o->problem->coord;
+    struct {
+        bool busy;
+        uint64_t batch, read_at, done;
+    } jobs[ORACLE_WORKERS_MAX] = {0};
+    uint64_t next = first;
+
+    for (uint64_t step = first; step < end; step++) {
+        const struct step_note *note = &o->problem->notes[step];
+        struct oracle_worker *w = &o->workers[note->worker];
+        struct nn_optim optim = run->optim;
+
+        for (uint32_t i = 0; i < o->mode.workers && next < end; i++) {
+            bool may_start = !jobs[i].busy;
+
+            for (uint32_t k = 0; run->strategy.kind != STRATEGY_ASYNC && k < o->mode.workers; k++)
+                may_start &= jobs[i].done <= jobs[k].done + run->strategy.staleness;
+            if (!may_start)
+                continue;
+            pull(o, &o->workers[i], step == first || o->mode.codec == CODEC_F32);
+            jobs[i].busy = true;
+            jobs[i].batch = next++;
+            jobs[i].read_at = step;
+        }
+        assert(jobs[note->worker].busy);
+        assert(note->staleness == step - jobs[note->worker].read_at);
+        assert(run->strategy.kind == STRATEGY_ASYNC ||
+               note->staleness <= (2 * run->strategy.staleness + 1) * (o->mode.workers - 1u));
+        const struct slice batch = schedule_step(&run->schedule, jobs[note->worker].batch).slice;
+        const double delay = fmax(note->staleness, 1);
+
+        o->problem->losses[step] =
+            o->gradient(o->context, w->weights, jobs[note->worker].batch, batch, w->update) /
+            batch.count;
+        transmit_with_feedback(o, w->update, w->residual);
+        optim.lr /= optim.kind == NN_ADAM ? sqrt(delay) : delay;
+        nn_optim_apply(&optim, run->model, step + 1, batch.count, o->weights, w->update, o->state);
+        jobs[note->worker].busy = false;
+        jobs[note->worker].done++;
+    }
+}
+
+uint32_t oracle_segment(struct oracle_segments *o, uint64_t step)
+{
+    const struct problem *problem = o->problem;
+    const struct schedule_step at = schedule_step(&problem->coord.schedule, step);
+    uint32_t count = 1;
+
+    o->mode = problem->notes[step].mode;
+    assert(o->count <= ORACLE_FLOATS_MAX);
+    assert(o->mode.workers <= ORACLE_WORKERS_MAX);
+    while (problem->notes[step + count].continues)
+        count++;
+    if (o->mode.reset) {
+        memset(o->workers, 0, sizeof o->workers);
+        memset(o->total_residual, 0, sizeof o->total_residual);
+        o->reset_step = step;
+    }
+    if (o->mode.servers > 0) {
+        serve(o, step, step + count);
+    } else if (!strategy_is_adaptive(&problem->coord.strategy)) {
+        one_round(o, step, step + 1, at.slice.position == 0, at.last_of_epoch);
+    } else {
+        const uint32_t rounds = (count - 1) / o->mode.period + 1;
+
+        for (uint32_t i = 0; i < rounds; i++)
+            one_round(o, step + count * i / rounds, step + count * (i + 1) / rounds, i == 0,
+                      i + 1 == rounds);
+    }
+    return count;
+}
