@@ -17,6 +17,7 @@ add_library(coordinator_run STATIC
   store/step_notes.c
   run/args.c run/driver.c run/executor.c run/matmul.c run/matmul_job.c run/progress.c run/remote.c
   run/datasets.c run/operands.c run/resume.c run/session.c run/setup.c run/standalone.c run/training.c
+  run/dismiss.c run/launcher.c cmd/launch.c
   cmd/eval.c cmd/eval_targets.c cmd/init.c cmd/init_config.c cmd/plan.c cmd/predict.c cmd/verify.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_run PUBLIC coordinator_core node_core PRIVATE gradwire_options)

@@ -297,7 +297,7 @@ int host_open(struct host **out, const struct host_config *config, const struct 
         snprintf(config->why, config->why_cap, "%s", rdt_strerror(RDT_ENOMEM));
     if (!host)
         return RDT_ENOMEM;
-    assert(client->step && client->deadline && client->run);
+    assert(client->step && client->deadline);
     assert(config->connections_max <= WIRE_SLOTS);
     host->config = *config;
     host->client = *client;

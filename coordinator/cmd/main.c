@@ -4,6 +4,7 @@
 #include <cluster/util/text.h>
 #include <coordinator/cmd/eval.h>
 #include <coordinator/cmd/init.h>
+#include <coordinator/cmd/launch.h>
 #include <coordinator/cmd/plan.h>
 #include <coordinator/cmd/predict.h>
 #include <coordinator/cmd/verify.h>
@@ -136,6 +137,11 @@ static int resume(const struct args *args)
     return EXIT_DONE;
 }
 
+static int train_or_resume(const struct args *args)
+{
+    return args->command == COMMAND_RESUME ? resume(args) : train(args);
+}
+
 /* A run directory stands for its trained weights; `path` has room for where they are. */
 static int find_weights(struct args *args, char path[PATH_MAX])
 {
@@ -225,6 +231,8 @@ int main(int argc, char **argv)
         return train(&args);
     case COMMAND_RESUME:
         return resume(&args);
+    case COMMAND_LAUNCH:
+        return launch_run(&args, train_or_resume);
     case COMMAND_EVAL:
         return printed(eval(&args));
     case COMMAND_VERIFY:

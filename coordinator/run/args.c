@@ -22,6 +22,7 @@ static const char help_text[] =
     "                       configuration for it\n"
     "  train RUN.json       train a model\n"
     "  resume DIR           resume a run from its newest valid checkpoint\n"
+    "  launch RUN.json      train or resume as one rank of srun, mpirun or torchrun\n"
     "  eval MODEL RUN.json  evaluate a model on data.test\n"
     "  predict DIR DATA     apply a trained run to new data and write CSV\n"
     "  plan RUN.json        print layer shapes and estimated costs\n"
@@ -51,9 +52,6 @@ static const char help_text[] =
     "                       data file paths; init only data.csv.*, data.columns.*,\n"
     "                       data.train.arrays, data.validation and train.seed\n"
     "\n"
-    "train options:\n"
-    "  --replay DIR         repeat the decisions and update order of the run in DIR\n"
-    "\n"
     "init options:\n"
     "  --label COLUMN       column of classes: a name, first, last or '#3'\n"
     "  --target COLUMNS     columns of numbers to predict, separated by commas\n"
@@ -64,6 +62,11 @@ static const char help_text[] =
     "\n"
     "train options:\n"
     "  --out DIR            run directory (default runs/NAME-TIME)\n"
+    "  --replay DIR         repeat the decisions and update order of the run in DIR\n"
+    "\n"
+    "launch options (also --set, --threads and --token-file):\n"
+    "  --out DIR            run directory (default runs/NAME-JOB)\n"
+    "  --wait SECONDS       time to wait for rank 0 (default 300)\n"
     "\n"
     "eval options:\n"
     "  --predictions F.npy  write the model's outputs, one row per sample (logits\n"
@@ -113,8 +116,8 @@ static int to_count(const char *text, uint32_t max, uint32_t *out)
     return 0;
 }
 
-static const char *const names[] = {"train",  "eval", "verify", "hash",   "matmul",
-                                    "resume", "plan", "init",   "predict"};
+static const char *const names[] = {"train",  "eval", "verify", "hash",    "matmul",
+                                    "resume", "plan", "init",   "predict", "launch"};
 
 /* Which commands an option is for. */
 enum {
@@ -124,6 +127,7 @@ enum {
     FOR_NODES = FOR_RUN | FOR_MATMUL,
     FOR_EVAL = 1 << COMMAND_EVAL,
     FOR_PLAN = 1 << COMMAND_PLAN,
+    FOR_LAUNCH = 1 << COMMAND_LAUNCH,
     FOR_INIT = 1 << COMMAND_INIT,
     FOR_PREDICT = 1 << COMMAND_PREDICT
 };
@@ -185,15 +189,17 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
         {"--listen", FOR_NODES, .text = &args->listen},
         {"--nodes", FOR_NODES, NULL, &args->nodes, 1, COORD_NODES_MAX, &args->has_nodes},
         {"--standalone", FOR_NODES, NULL, &args->standalone, 0, STANDALONE_MAX, NULL},
-        {"--threads", FOR_NODES | FOR_EVAL, NULL, &args->threads, 1, THREADS_MAX, NULL},
+        {"--threads", FOR_LAUNCH | FOR_NODES | FOR_EVAL, NULL, &args->threads, 1, THREADS_MAX,
+         NULL},
         {"--replay", FOR_TRAIN, .text = &args->replay},
-        {"--out", FOR_TRAIN, .text = &args->out},
-        {"--set", FOR_RUN | FOR_EVAL | FOR_PLAN | FOR_INIT | FOR_PREDICT, .text = &set},
+        {"--out", FOR_LAUNCH | FOR_TRAIN, .text = &args->out},
+        {"--set", FOR_LAUNCH | FOR_RUN | FOR_EVAL | FOR_PLAN | FOR_INIT | FOR_PREDICT,
+         .text = &set},
         {"--impair", FOR_NODES, .text = &args->impair},
         {"--trace", FOR_NODES, .text = &args->trace},
         {"--pcap", FOR_NODES, .text = &args->pcap},
-        {"--token-file", FOR_NODES, .text = &args->token_file},
-        {"--json", FOR_NODES | FOR_EVAL | FOR_PLAN, .flag = &args->json},
+        {"--token-file", FOR_LAUNCH | FOR_NODES, .text = &args->token_file},
+        {"--json", FOR_LAUNCH | FOR_NODES | FOR_EVAL | FOR_PLAN, .flag = &args->json},
         {"--predictions", FOR_EVAL, .text = &args->predictions},
         {"--samples", FOR_EVAL, .text = &args->samples},
         {"--label", FOR_INIT, .text = &args->label},
@@ -202,7 +208,7 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
         {"--op", FOR_MATMUL, .text = &args->op},
         {"--weights", FOR_MATMUL, .text = &args->weights},
         {"--check", FOR_MATMUL, .flag = &args->check},
-        {"--wait", FOR_MATMUL, NULL, &args->wait_s, 0, 1 << 30, &args->has_wait},
+        {"--wait", FOR_LAUNCH | FOR_MATMUL, NULL, &args->wait_s, 0, 1 << 30, &args->has_wait},
     };
 
     for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
@@ -241,7 +247,7 @@ static int read_command(struct args *args, const char *word, char why[ARGS_WHY_M
     }
     text_format(why, ARGS_WHY_MAX,
                 "%s: unknown command; expected one of train, resume, eval, plan, verify, hash, "
-                "matmul, init, predict (see "
+                "matmul, init, predict, launch (see "
                 "gradwire-coordinator --help)",
                 word);
     return -1;
@@ -252,7 +258,8 @@ static int check_options(const struct args *args, char why[ARGS_WHY_MAX])
 {
     if (args->command == COMMAND_MATMUL && !args->out)
         return bad(why, "matmul needs -o C.npy", "");
-    if (args->command == COMMAND_TRAIN && args->out && !args->out[0])
+    if ((args->command == COMMAND_TRAIN || args->command == COMMAND_LAUNCH) && args->out &&
+        !args->out[0])
         return bad(why, "--out \"\": expected a directory name", "");
     if (args->label && args->target)
         return bad(why, "--label and --target", " cannot be used together");
@@ -275,7 +282,7 @@ static int check(struct args *args, char why[ARGS_WHY_MAX])
             "verify needs DIR_A and DIR_B", "hash needs MODEL.safetensors or DIR",
             "matmul needs A.npy and B.npy", "resume needs DIR",
             "plan needs RUN.json",          "init needs DATA",
-            "predict needs DIR and DATA"};
+            "predict needs DIR and DATA",   "launch needs RUN.json"};
 
         return bad(why, needs[args->command], "");
     }
@@ -292,9 +299,9 @@ int args_read(struct args *args, int argc, char **argv, char why[ARGS_WHY_MAX])
 {
     memset(args, 0, sizeof *args);
     if (argc < 2)
-        return bad(
-            why, "missing command",
-            "; expected one of train, resume, eval, plan, verify, hash, matmul, init, predict");
+        return bad(why, "missing command",
+                   "; expected one of train, resume, eval, plan, verify, hash, matmul, init, "
+                   "predict, launch");
     args->program = argv[0];
     if (read_command(args, argv[1], why) < 0)
         return -1;

@@ -20,6 +20,7 @@ enum command {
     COMMAND_PLAN,
     COMMAND_INIT,
     COMMAND_PREDICT,
+    COMMAND_LAUNCH,
     COMMAND_HELP, /* what follows is not looked at, nor after the next */
     COMMAND_VERSION
 };

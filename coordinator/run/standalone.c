@@ -22,7 +22,7 @@ struct order {
     char log[ORDER_PATH_MAX];
 };
 
-static int node_program(char *out, size_t cap)
+int standalone_program(char *out, size_t cap)
 {
     ssize_t len = readlink("/proc/self/exe", out, cap - 1);
     char *slash;
@@ -91,7 +91,7 @@ int standalone_fork(struct standalone *nodes, const struct standalone_config *co
     pid_t parent = getpid();
 
     memset(nodes, 0, sizeof *nodes);
-    if (node_program(program, sizeof program) < 0) {
+    if (standalone_program(program, sizeof program) < 0) {
         text_format(why, why_cap, "--standalone cannot run %s: %s", program, strerror(errno));
         return -1;
     }

@@ -28,6 +28,9 @@ struct standalone_config {
     const char *token_file; /* they read it themselves; NULL: none */
 };
 
+/* The path of the gradwire-node beside this program.  Negative, with errno: it cannot be run. */
+int standalone_program(char *out, size_t cap);
+
 /* Negative: `why` is one line. */
 int standalone_fork(struct standalone *nodes, const struct standalone_config *config, char *why,
                     size_t why_cap);

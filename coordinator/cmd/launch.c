@@ -1,0 +1,238 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/cmd/launch.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/run/dismiss.h>
+#include <coordinator/run/launcher.h>
+#include <coordinator/run/resume.h>
+#include <coordinator/run/standalone.h>
+#include <coordinator/store/finished.h>
+
+#include <errno.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+enum {
+    NODE_WAIT_S = 300, /* rank 0 reads all the data before it listens */
+    DISMISS_WAIT_S = 30,
+    THREADS_MAX = 256,
+    WORD_MAX = 32,
+};
+
+static int fail(int code, const char *why)
+{
+    fprintf(stderr, "gradwire-coordinator: %s\n", why);
+    return code;
+}
+
+static int cannot_start(const char *program)
+{
+    char why[PATH_MAX];
+
+    text_format(why, sizeof why, "launch cannot run %s: %s", program, strerror(errno));
+    return fail(EXIT_NOT_STARTED, why);
+}
+
+static bool is_loopback(const struct launcher *launcher)
+{
+    return strcmp(launcher->host, "127.0.0.1") == 0;
+}
+
+/* Returns only on failure. */
+static int exec_node(const char *program, const struct args *args, const struct launcher *launcher)
+{
+    const uint32_t cpus = launcher->cpus < THREADS_MAX ? launcher->cpus : THREADS_MAX;
+    char join[LAUNCHER_HOST_MAX + WORD_MAX], name[WORD_MAX], threads[WORD_MAX], wait[WORD_MAX];
+    const char *extra[4] = {NULL}, **next = extra;
+
+    text_format(join, sizeof join, "%s:%u", launcher->host, launcher->port);
+    text_format(name, sizeof name, "rank%u", launcher->rank);
+    text_format(threads, sizeof threads, "%u", args->threads ? args->threads : cpus);
+    text_format(wait, sizeof wait, "%u", args->has_wait ? args->wait_s : NODE_WAIT_S);
+    if (is_loopback(launcher)) {
+        *next++ = "--bind";
+        *next++ = launcher->host;
+    }
+    if (args->token_file) {
+        *next++ = "--token-file";
+        *next = args->token_file;
+    }
+    execl(program, "gradwire-node", "--join", join, "--name", name, "--threads", threads, "--wait",
+          wait, extra[0], extra[1], extra[2], extra[3], (char *)NULL);
+    return cannot_start(program);
+}
+
+static pid_t fork_node(const char *program, const struct args *args,
+                       const struct launcher *launcher)
+{
+    const pid_t parent = getpid(), pid = fork();
+
+    if (pid != 0)
+        return pid;
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    _exit(getppid() == parent ? exec_node(program, args, launcher) : EXIT_STOPPED);
+}
+
+/* Has no time stamp, so that a restarted job finds it again. */
+static void name_directory(const char *config_path, const char *job, char dir[PATH_MAX])
+{
+    const char *name = basename(config_path), *dot = strrchr(name, '.');
+    const int len = dot && dot > name ? (int)(dot - name) : (int)strlen(name);
+
+    text_format(dir, PATH_MAX, "runs/%.*s%s%s", len, name, job[0] ? "-" : "", job);
+}
+
+static int read_config(struct config *config, const char *path, const struct args *args, char *why)
+{
+    const char *sets[ARGS_SETS_MAX + 1];
+    char nodes[WORD_MAX];
+
+    memcpy(sets, args->sets, sizeof args->sets);
+    text_format(nodes, sizeof nodes, "cluster.nodes=%u", args->nodes);
+    sets[args->sets_count] = nodes;
+    return config_read(config, path, sets, args->sets_count + 1, "data.", why);
+}
+
+/* Appends the line of `text` that holds byte `at`, without its indent and comma. */
+static void append_line(char *why, const char *text, size_t at)
+{
+    while (at > 0 && text[at - 1] != '\n')
+        at--;
+    at += strspn(text + at, " ");
+    text_append(why, CONFIG_WHY_MAX, "%.*s", (int)strcspn(text + at, ",\n"), text + at);
+}
+
+static int compare_texts(const char *wanted, const char *saved, const char *dir, char *why)
+{
+    size_t at = 0;
+
+    if (!wanted || !saved) {
+        text_format(why, CONFIG_WHY_MAX, "not enough memory for the configuration");
+        return -1;
+    }
+    while (wanted[at] && wanted[at] == saved[at])
+        at++;
+    if (wanted[at] == saved[at])
+        return 0;
+    text_format(why, CONFIG_WHY_MAX, "%s: holds a run with a different configuration (", dir);
+    append_line(why, saved, at);
+    text_append(why, CONFIG_WHY_MAX, ", now ");
+    append_line(why, wanted, at);
+    text_append(why, CONFIG_WHY_MAX, "); undo the change or choose a different --out");
+    return -1;
+}
+
+static int compare_configs(struct config *wanted, const struct config *saved, const char *dir,
+                           char *why)
+{
+    char init[PATH_MAX];
+
+    /* Starting a run resolves these two. */
+    if (wanted->data.scale <= 0)
+        wanted->data.scale = saved->data.scale;
+    if (realpath(wanted->train.init, init))
+        text_format(wanted->train.init, sizeof wanted->train.init, "%s", init);
+
+    char *wanted_text = config_print(wanted), *saved_text = config_print(saved);
+    const int err = compare_texts(wanted_text, saved_text, dir, why);
+
+    free(wanted_text);
+    free(saved_text);
+    return err;
+}
+
+/* Other overrides must match the saved run.  That includes relative paths, which `resume` would
+ * look up in the run directory instead of beside RUN.json. */
+static bool applies_to_resume(const char *set)
+{
+    const struct args one = {.sets = {set}, .sets_count = 1};
+    char why[CONFIG_WHY_MAX];
+
+    if (strncmp(set, "data.", strlen("data.")) == 0 && !strstr(set, "=/"))
+        return false;
+    return resume_check(&one, why, sizeof why) == 0;
+}
+
+/* Turns `train` arguments into `resume` arguments if the directory holds this very run. */
+static int resume_if_started(struct args *args, char why[CONFIG_WHY_MAX])
+{
+    const struct args train = *args;
+    struct config wanted, saved;
+    char path[PATH_MAX];
+    int err;
+
+    text_format(path, sizeof path, "%s/config.json", train.out);
+    if (access(path, F_OK) < 0)
+        return 0;
+    args->command = COMMAND_RESUME;
+    args->first = train.out;
+    args->out = NULL;
+    args->sets_count = 0;
+    for (size_t i = 0; i < train.sets_count; i++) {
+        if (applies_to_resume(train.sets[i]))
+            args->sets[args->sets_count++] = train.sets[i];
+    }
+    if (read_config(&wanted, train.first, &train, why) < 0)
+        return -1;
+    err = read_config(&saved, path, args, why);
+    if (err == 0) {
+        err = compare_configs(&wanted, &saved, train.out, why);
+        config_free(&saved);
+    }
+    config_free(&wanted);
+    return err;
+}
+
+static int lead(struct args args, const struct launcher *launcher,
+                int (*coordinate)(const struct args *args))
+{
+    char dir[PATH_MAX], listen[WORD_MAX], why[CONFIG_WHY_MAX];
+    uint64_t steps;
+
+    name_directory(args.first, launcher->job, dir);
+    /* Not the host's name, which often resolves to 127.0.1.1 on the host itself. */
+    text_format(listen, sizeof listen, "%s:%u", is_loopback(launcher) ? launcher->host : "",
+                launcher->port);
+    args.command = COMMAND_TRAIN;
+    args.out = args.out ? args.out : dir;
+    args.listen = listen;
+    args.has_nodes = true;
+    args.nodes = launcher->size;
+
+    const bool was_finished = run_is_finished(args.out, &steps);
+    const int code = resume_if_started(&args, why) < 0 ? fail(EXIT_USAGE, why) : coordinate(&args);
+
+    if (code == EXIT_STOPPED && !args.json)
+        puts(
+            "to resume under the launcher, requeue the job or launch with this directory as --out");
+    fflush(stdout);
+    if (was_finished || code == EXIT_USAGE)
+        dismiss_nodes(&args, DISMISS_WAIT_S);
+    return code;
+}
+
+int launch_run(const struct args *args, int (*coordinate)(const struct args *args))
+{
+    char program[PATH_MAX] = "gradwire-node", why[LAUNCHER_WHY_MAX];
+    struct standalone node = {.count = 1, .pipes = {-1}};
+    struct launcher launcher;
+    int code;
+
+    if (launcher_read(&launcher, why) < 0)
+        return fail(EXIT_USAGE, why);
+    if (standalone_program(program, sizeof program) < 0)
+        return cannot_start(program);
+    if (launcher.rank > 0)
+        return exec_node(program, args, &launcher);
+    node.pids[0] = fork_node(program, args, &launcher);
+    if (node.pids[0] < 0)
+        return cannot_start(program);
+    code = lead(*args, &launcher, coordinate);
+    standalone_end(&node);
+    return code;
+}
