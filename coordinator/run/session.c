@@ -311,7 +311,7 @@ static struct checkpoint_figures figures_of(const struct session *session)
     struct checkpoint_figures figures = session->start.figures;
 
     figures.samples += session->progress.samples;
-    figures.taken_ns += session->ended_ns - session->begun_ns;
+    figures.taken_ns += session->taken_ns;
     figures.bytes_sent += session->bytes_sent;
     figures.bytes_retransmitted += session->bytes_retransmitted;
     figures.exchange_bytes += session->exchange_bytes;
@@ -385,9 +385,7 @@ void session_record(struct session *session, const struct record *record, uint64
     }
     if (record->kind != RECORD_STEP && record->kind != RECORD_EVAL)
         return;
-    if (session->ended_ns == 0)
-        session->begun_ns = now_ns - record->taken_ns;
-    session->ended_ns = now_ns;
+    session->taken_ns += record->taken_ns;
     if (record->kind == RECORD_STEP) {
         session->loss = record->loss;
         rundir_step(&session->dir, record);

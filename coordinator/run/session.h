@@ -29,8 +29,7 @@ struct session {
     struct replay replay;
     struct rundir dir;
     struct progress progress;
-    uint64_t begun_ns; /* first record of a step, minus what it took */
-    uint64_t ended_ns; /* last record */
+    uint64_t taken_ns; /* by the steps and evaluations of this process, with all pauses */
     double loss;       /* of the last step */
     struct scores scores;
     bool begun;     /* all nodes have come; who joins now is said */

@@ -45,6 +45,8 @@ def codecs():
             summary = place.summary(codec)
             check(0 < summary["exchange_bytes"] < 2 * vector * summary["steps"] / ratio, f"{summary}")
             check(summary["test_accuracy"] > 0.9, f"{summary}")
+            logged = sum(step["seconds"] for step in place.steps(codec))
+            check(summary["seconds"] >= logged - 0.001, f"the summary leaves out steps: {logged}, {summary}")
 
 
 def worker_state_survives():
