@@ -162,8 +162,9 @@ static void on_timeout(struct links *links, const struct gradwire_request *reque
                                     len ? "," : " waiting for rank", r);
     }
     failure_set(&links->failure, GRADWIRE_ETIMEOUT,
-                "%s on rank %u timed out after %" PRId64 " ms%s%s", call_name(request->call.kind),
-                links->rank, request->timeout_ms, ranks, len < RANKS_TEXT_MAX ? "" : " ...");
+                "%s on rank %u timed out%s%s; the timeout is %" PRId64 " ms",
+                call_name(request->call.kind), links->rank, ranks,
+                len < RANKS_TEXT_MAX ? "" : " ...", request->timeout_ms);
 }
 
 static void check_timeouts(struct member *member)

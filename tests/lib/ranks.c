@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "ranks.h"
 
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -32,12 +33,25 @@ void ranks_open(int size, const char *impair)
     ranks_expect(0, "");
 }
 
+static void *close_group(void *group)
+{
+    gradwire_close(group);
+    return NULL;
+}
+
+/* All at once, because each close takes a few round trips. */
 void ranks_close(void)
 {
+    pthread_t threads[GRADWIRE_RANKS_MAX];
+    int count = 0;
+
     for (int r = 0; r < GRADWIRE_RANKS_MAX; r++) {
-        gradwire_close(groups[r]);
+        if (groups[r] && pthread_create(&threads[count++], NULL, close_group, groups[r]) != 0)
+            abort();
         groups[r] = NULL;
     }
+    while (count > 0)
+        pthread_join(threads[--count], NULL);
 }
 
 void ranks_start(int rank, gradwire_operation *operation, const struct gradwire_args *args)

@@ -43,8 +43,7 @@ START_TEST(a_rendezvous__reports_different_sizes_and_missing_ranks)
     ranks_expect(GRADWIRE_EMISMATCH, "world_size is 2 on rank 1 but 3 on rank 0");
     options.timeout_ms = 10;
     join(2, options, "127.0.0.1:0");
-    ranks_expect(GRADWIRE_ETIMEOUT,
-                 "connect on rank 0 timed out after 10 ms waiting for rank 1, 2");
+    ranks_expect(GRADWIRE_ETIMEOUT, "connect on rank 0 timed out waiting for rank 1, 2");
 }
 END_TEST
 
@@ -92,7 +91,8 @@ START_TEST(a_timeout__names_the_missing_rank_and_fails_the_group)
     ranks_open(2, NULL);
     ranks_start(1, gradwire_receive, GRADWIRE_ARGS(.peer = 0));
     ranks_start(0, gradwire_barrier, GRADWIRE_ARGS(.timeout_ms = 10));
-    ranks_expect(GRADWIRE_ETIMEOUT, "barrier on rank 0 timed out after 10 ms waiting for rank 1");
+    ranks_expect(GRADWIRE_ETIMEOUT,
+                 "barrier on rank 0 timed out waiting for rank 1; the timeout is 10 ms");
 }
 END_TEST
 

@@ -8,6 +8,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* The shadow memory of 65 endpoints would take gigabytes. */
+#ifdef GRADWIRE_SANITIZED
+enum { IS_SANITIZED = true };
+#else
+enum { IS_SANITIZED = false };
+#endif
+
 enum { RANKS = 5, COUNT = 170000 };
 
 static float in[RANKS][COUNT], out[RANKS][COUNT], total[COUNT];
@@ -272,6 +279,28 @@ START_TEST(messages__match_by_source_and_tag_and_outlive_their_sender)
 }
 END_TEST
 
+START_TEST(more_than_64_ranks__use_the_tree_schedule)
+{
+    enum { SIZE = 65, FLOATS = 2100 };
+    static float sums[SIZE][FLOATS], gathered[SIZE][SIZE];
+
+    ranks_open(SIZE, NULL);
+    for (int r = 0; r < SIZE; r++) {
+        sums[r][0] = sums[r][FLOATS - 1] = gathered[r][r] = (float)r;
+        ranks_start(r, gradwire_all_reduce,
+                    GRADWIRE_ARGS(.in = sums[r], .out = sums[r], .count = FLOATS,
+                                  .reduction = GRADWIRE_AVG, .codec = "bf16"));
+        ranks_start(r, gradwire_all_gather,
+                    GRADWIRE_ARGS(.in = &gathered[r][r], .out = gathered[r], .count = 1));
+    }
+    ranks_expect(0, "");
+    for (int r = 0; r < SIZE; r++) {
+        ck_assert(sums[r][0] == 32 && sums[r][FLOATS - 1] == 32);
+        ck_assert(gathered[0][r] == (float)r && same(gathered[r], gathered[0], SIZE));
+    }
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("operations");
@@ -282,5 +311,7 @@ int main(void)
     tcase_add_loop_test(tcase, codecs__agree_on_all_ranks_and_keep_their_error, 0, 2);
     tcase_add_test(tcase, a_late_rank__catches_up_with_more_than_the_windows_hold);
     tcase_add_loop_test(tcase, messages__match_by_source_and_tag_and_outlive_their_sender, 0, 2);
+    if (!IS_SANITIZED)
+        tcase_add_test(tcase, more_than_64_ranks__use_the_tree_schedule);
     return run_tests(tcase);
 }

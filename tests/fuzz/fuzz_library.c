@@ -1,0 +1,84 @@
+/* SPDX-License-Identifier: MIT */
+/* A rank of libgradwire makes calls and receives arbitrary messages.  It stays inside its buffers
+ * and completes every request. */
+#include "fuzz.h"
+
+#include <assert.h>
+#include <lib/src/member.h>
+#include <stdlib.h>
+
+enum { RANKS = 3, STEPS_MAX = 24 };
+
+struct started {
+    struct gradwire_request *request;
+    void *buffer;
+};
+
+static struct started start(struct member *member, enum call_kind kind, struct fuzz_input *input)
+{
+    static const char *const codecs[] = {NULL, "f16", "int8", "topk"};
+    struct gradwire_args args = {.count = fuzz_u8(input)};
+    struct gradwire_request *request = request_new(kind, 0, RANKS);
+
+    args.dtype = (enum gradwire_dtype)(fuzz_u8(input) % ELEMENT_TYPES);
+    args.reduction = (enum gradwire_reduction)(fuzz_u8(input) % ELEMENT_REDUCTIONS);
+    args.peer = fuzz_u8(input) % (RANKS + 1) - 1;
+    args.codec = codecs[fuzz_u8(input) % 4];
+    args.in = args.out =
+        calloc(RANKS * args.count * element_width((enum element_type)args.dtype) + 1, 1);
+    if (call_open(&request->call, &args) < 0) {
+        gradwire_request_free(request);
+        return (struct started){NULL, args.out};
+    }
+    request->references++;
+    if (kind == CALL_RECEIVE)
+        mailbox_receive(&member->mailbox, request);
+    else
+        requests_push(kind == CALL_SEND ? &member->mailbox.sends : &member->sequencer.waiting,
+                      request);
+    return (struct started){request, args.out};
+}
+
+static void receive(struct member *member, uint8_t choice, struct fuzz_input *input)
+{
+    const struct fuzz_input message = fuzz_take(input, fuzz_u8(input));
+    const uint32_t rank = 1 + choice % 2u;
+    uint8_t *bytes = fuzz_copy(message.at, message.left);
+    struct fuzz_input header = message;
+
+    if (choice % 3 == 0)
+        collective_on_message(member->sequencer.engine, bytes, message.left);
+    else if (choice % 3 == 1)
+        sequencer_on_signature(&member->sequencer, rank, bytes, message.left);
+    else if ((int64_t)fuzz_u64(&header) < 1 << 20) /* libFuzzer treats a large malloc as a fault */
+        mailbox_on_fragment(&member->mailbox, rank, bytes, message.left);
+    free(bytes);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
+{
+    struct fuzz_input input = {.at = bytes, .left = len};
+    struct started calls[STEPS_MAX] = {{0}};
+    struct member member = {0};
+
+    if (!member_open(&member, 0, RANKS, NULL))
+        abort();
+    for (int i = 0; i < STEPS_MAX && input.left > 0 && member.links.failure.code == 0; i++) {
+        const uint8_t choice = fuzz_u8(&input) % 18;
+
+        if (choice < CALL_CONNECT)
+            calls[i] = start(&member, (enum call_kind)choice, &input);
+        else
+            receive(&member, choice, &input);
+        while (sequencer_advance(&member.sequencer) || mailbox_advance(&member.mailbox))
+            continue;
+        sequencer_collect(&member.sequencer, &member.done);
+    }
+    member_close(&member);
+    for (int i = 0; i < STEPS_MAX; i++) {
+        assert(!calls[i].request || gradwire_wait(calls[i].request, 0) != GRADWIRE_PENDING);
+        gradwire_request_free(calls[i].request);
+        free(calls[i].buffer);
+    }
+    return 0;
+}
