@@ -60,7 +60,8 @@ endfunction()
 # ---------- the core ----------
 
 set(core
-  util/addr util/complaint util/copy util/error util/extents util/keyed util/pool util/prng
+  util/addr util/complaint util/copy util/error util/extent_store util/extents
+  util/keyed util/pool util/prng
   util/ranges util/sized util/timers util/version
   wire/ack wire/cookie wire/ecn wire/frame wire/handshake wire/message wire/reset
   recovery/acker recovery/loss recovery/rate recovery/rtt recovery/sent

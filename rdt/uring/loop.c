@@ -38,6 +38,8 @@ enum {
     LEAVE_NS = 10000000,        /* ... and how long each time */
     RECEIVE_PAUSE_NS = 1000000, /* after an error: the next one may come at once */
     ABSENCE_NS = 10000000,      /* so long without a look at the socket, and it may be full */
+    TICK_NS = 1000000,          /* a turn that follows so late and does not sleep is a tick */
+    TICK_WORK_NS = 4000000,     /* for how long a tick refills the send buffers */
     ABSENCE_WAITS = 1024,       /* so often it is emptied then */
 };
 
@@ -584,16 +586,43 @@ bool loop_receive(struct rdt_uring *u, struct rdt_endpoint *ep)
     return has_received;
 }
 
-int rdt_uring_turn(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t until_ns, bool sleep)
+static int iterate(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t until_ns)
 {
     int err = loop_send(u, ep, &until_ns);
 
     if (err || rdt_has_segments(ep))
         return err;
-    err = rdt_uring_wait(u, sleep ? until_ns : 0);
+    err = rdt_uring_wait(u, until_ns);
     if (!err)
         loop_receive(u, ep);
     return err;
+}
+
+/* The next turn is far off, so this one empties the socket first, and then sends all that is due
+ * even if that is more than the send buffers hold. */
+static int tick(struct rdt_uring *u, struct rdt_endpoint *ep)
+{
+    const uint64_t end_ns = rdt_uring_now(u) + TICK_WORK_NS;
+    int err;
+
+    u->is_due = true;
+    u->behind = 2 * u->socket.receive_bytes;
+    err = catch_up(u, ep);
+    while (!err && !rdt_has_segments(ep)) {
+        err = iterate(u, ep, 0);
+        if (!rdt_has_output(ep) || u->sender.stalled > 0 || rdt_uring_now(u) >= end_ns)
+            break;
+    }
+    return err;
+}
+
+int rdt_uring_turn(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t until_ns, bool sleep)
+{
+    assert(!rdt_has_segments(ep));
+    if (sleep && until_ns > 0)
+        return iterate(u, ep, until_ns);
+    return u->looked_ns && rdt_uring_now(u) - u->looked_ns >= TICK_NS ? tick(u, ep)
+                                                                      : iterate(u, ep, 0);
 }
 
 bool rdt_uring_is_due(const struct rdt_uring *u, uint64_t now_ns)

@@ -36,6 +36,10 @@ gradwire_test(NAME test_rdt_paths SOURCES test_paths.c LIBS rdt_harness rdt_core
 gradwire_test(NAME test_rdt_fair SOURCES test_fair.c LIBS rdt_harness rdt_core LABELS rdt slow
   TIMEOUT 120)
 
+# Fixed ticks, narrow return paths and small messages.
+gradwire_test(NAME test_rdt_streams SOURCES test_streams.c LIBS rdt_harness rdt_core LABELS rdt slow
+  TIMEOUT 120)
+
 # Figures by hand; no test.
 add_executable(rdt-explore explore.c)
 target_include_directories(rdt-explore PRIVATE ${PROJECT_SOURCE_DIR})

@@ -207,13 +207,32 @@ static bool send(struct sim_pair *sim, int side)
     return any;
 }
 
+/* The first time from due_ns on at which this side runs. */
+static uint64_t next_run(const struct sim_pair *sim, int side, uint64_t due_ns)
+{
+    const uint64_t tick_ns = sim->tick_ns[side];
+
+    if (tick_ns == 0 || due_ns == UINT64_MAX)
+        return due_ns;
+    if (due_ns < sim->now_ns)
+        due_ns = sim->now_ns;
+    return (due_ns + tick_ns - 1) / tick_ns * tick_ns;
+}
+
+static bool runs_now(const struct sim_pair *sim, int side)
+{
+    return next_run(sim, side, sim->now_ns) == sim->now_ns;
+}
+
 static bool instant(struct sim_pair *sim)
 {
     bool any = false;
 
     for (int side = 0; side < 2; side++)
-        any = deliver(sim, side) || any;
+        any = (runs_now(sim, !side) && deliver(sim, side)) || any;
     for (int side = 0; side < 2; side++) {
+        if (!runs_now(sim, side))
+            continue;
         if (rdt_deadline(sim->ep[side]) <= sim->now_ns) {
             rdt_on_timeout(sim->ep[side], sim->now_ns);
             any = true;
@@ -240,13 +259,14 @@ bool sim_step(struct sim_pair *sim, uint64_t until_ns)
 
     settle(sim);
     for (int side = 0; side < 2; side++) {
-        uint64_t due = rdt_link_deadline(sim->link[side]);
+        uint64_t due = next_run(sim, !side, rdt_link_deadline(sim->link[side]));
 
         next = due < next ? due : next;
-        due = rdt_deadline(sim->ep[side]);
+        due = next_run(sim, side, rdt_deadline(sim->ep[side]));
         next = due < next ? due : next;
-        if (sim->app.on_turn && !sim->is_deaf[side] && sim->app_next_ns[side] < next)
-            next = sim->app_next_ns[side];
+        due = next_run(sim, side, sim->app_next_ns[side]);
+        if (sim->app.on_turn && !sim->is_deaf[side] && due < next)
+            next = due;
     }
     if (next > until_ns)
         sim->now_ns = until_ns;

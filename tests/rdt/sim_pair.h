@@ -51,10 +51,11 @@ struct sim_pair {
     struct sim_app app;
     uint64_t now_ns;
     uint64_t app_next_ns[2];
-    uint64_t trace;     /* hash of every datagram and event, with its time */
-    uint64_t datagrams; /* put into the links, both ways */
-    uint64_t lent;      /* of these, how many had their body elsewhere */
-    bool is_deaf[2];    /* this side's program does not run: no events, no turns */
+    uint64_t trace;      /* hash of every datagram and event, with its time */
+    uint64_t datagrams;  /* put into the links, both ways */
+    uint64_t lent;       /* of these, how many had their body elsewhere */
+    bool is_deaf[2];     /* this side's program does not run: no events, no turns */
+    uint64_t tick_ns[2]; /* not 0: this endpoint runs only at multiples of it */
     uint8_t *buf;
 };
 

@@ -108,7 +108,7 @@ static void expect_nothing_left(struct sim_pair *sim)
     ck_assert_uint_eq(conn_at(sim, 0)->outbox.unfinished, 0);
     ck_assert_uint_eq(conn_at(sim, 0)->outbox.pending_bytes, 0);
     ck_assert_uint_eq(inbox->credit.begun, inbox->credit.returned);
-    ck_assert_uint_eq(inbox->messages_limit - inbox->messages_begun, 256);
+    ck_assert_uint_eq(inbox->messages_limit - inbox->messages_begun, inbox->config.incoming_max);
     ck_assert_uint_eq(inbox->grant_count, 0);
     ck_assert_uint_eq(sim_stats(sim, 1).malformed + sim_stats(sim, 1).pool_full, 0);
 }
@@ -128,7 +128,7 @@ static void send_many(struct sim_pair *sim)
  * pending, and is done before anybody could notice. */
 START_TEST(t66__cancel_everything_to_a_dead_peer)
 {
-    struct sim_config config = {.endpoint[0] = {.messages_max = MANY}};
+    struct sim_config config = {.endpoint[0] = {.messages_max = MANY}, .endpoint[1] = {.incoming_max = 256}};
     struct sim_pair sim;
     struct log log;
     double start;

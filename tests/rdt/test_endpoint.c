@@ -266,7 +266,7 @@ START_TEST(endpoint__message_outlives_its_connection)
         ck_assert(sim_matches(b->held[0], 5000, 0));
     }
     bulk_give_back(b);
-    ck_assert_uint_eq(b->sim.ep[1]->env.pool.free_bytes, 8u << 20);
+    ck_assert_uint_eq(b->sim.ep[1]->env.pool.free_bytes, 16u << 20);
     bulk_free(b);
 }
 END_TEST
@@ -289,7 +289,7 @@ START_TEST(endpoint__credit_is_backed_by_the_pool)
         ck_assert_uint_ge(credit_window(&server->conns[i].inbox.credit), 65536);
         promised += credit_window(&server->conns[i].inbox.credit);
     }
-    ck_assert_uint_le(promised, 8u << 20);
+    ck_assert_uint_le(promised, 16u << 20);
     rdt_free(client);
     rdt_free(server);
 }

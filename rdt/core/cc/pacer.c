@@ -18,6 +18,8 @@ enum {
     BURST_LEAST_NS = 200000, /* a timer is no more exact */
     BURST_RTT = 10,          /* one part in so many */
     BURST_DATAGRAMS = 2,     /* more overflow the short queue of a slow link */
+    TICK_MOST_NS = 50000000,
+    TICK_WAITS = 4,
     OWED_BURSTS = 4,
 };
 
@@ -56,6 +58,28 @@ uint64_t pacer_budget(const struct pacer *pacer, uint64_t now_ns)
     return now_ns >= pacer->next_ns ? pacer->burst_bytes : 0;
 }
 
+/* One late wake-up is a stall, and a burst after it would only fill queues. */
+static void on_wait_over(struct pacer *pacer, uint64_t late_ns)
+{
+    if (late_ns > LATE_MOST_NS) {
+        if (pacer->tick_waits > 0)
+            pacer->tick_ns = late_ns < TICK_MOST_NS ? late_ns : TICK_MOST_NS;
+        pacer->tick_waits = TICK_WAITS;
+    } else if (pacer->tick_waits > 0 && --pacer->tick_waits == 0) {
+        pacer->tick_ns = 0;
+    }
+}
+
+bool pacer_admits(struct pacer *pacer, uint64_t now_ns)
+{
+    const bool admits = pacer_budget(pacer, now_ns) > 0;
+
+    if (admits && pacer->is_waiting && pacer->rate_bps > 0)
+        on_wait_over(pacer, now_ns - pacer->next_ns);
+    pacer->is_waiting = !admits;
+    return admits;
+}
+
 void pacer_spend(struct pacer *pacer, uint64_t bytes, uint64_t now_ns)
 {
     uint64_t made_up;
@@ -65,6 +89,7 @@ void pacer_spend(struct pacer *pacer, uint64_t bytes, uint64_t now_ns)
     made_up = rate_time_of(pacer->rate_bps, pacer->burst_bytes);
     if (made_up < LATE_MOST_NS)
         made_up = LATE_MOST_NS;
+    made_up += pacer->tick_ns;
     if (now_ns > made_up && pacer->next_ns < now_ns - made_up)
         pacer->next_ns = now_ns - made_up;
     pacer->next_ns += rate_time_of(pacer->rate_bps, bytes);

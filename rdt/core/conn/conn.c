@@ -35,14 +35,18 @@ static size_t rounded(size_t bytes)
 
 static struct outbox_config outbox_config_of(const struct rdt_config *config)
 {
-    return (struct outbox_config){.messages_max = config->messages_max,
+    return (struct outbox_config){.messages_max =
+                                      config->messages_max + (uint32_t)config->small_messages_max,
+                                  .small_only = (uint32_t)config->small_messages_max,
                                   .bytes_max = config->send_bytes_max,
                                   .fifo = config->send_fifo};
 }
 
 static struct inbox_config inbox_config_of(const struct rdt_config *config)
 {
-    return (struct inbox_config){.incoming_max = config->incoming_max,
+    return (struct inbox_config){.incoming_max =
+                                     config->incoming_max + (uint32_t)config->small_messages_max,
+                                 .small_only = (uint32_t)config->small_messages_max,
                                  .posts_max = config->posts_max,
                                  .message_max = config->pool_message_max};
 }
@@ -528,7 +532,7 @@ static bool peer_has_room(const struct conn *c)
     const int32_t messages = (int32_t)(c->news.known.messages - c->inbox.messages_begun);
 
     return c->news.known.credit >= credit->begun + enough && messages > 0 &&
-           (uint32_t)messages > c->env->config.incoming_max / 2;
+           (uint32_t)messages > c->inbox.config.incoming_max / 2;
 }
 
 void conn_on_allowance(struct conn *c, uint64_t now_ns)
@@ -536,13 +540,14 @@ void conn_on_allowance(struct conn *c, uint64_t now_ns)
     const struct allowance allowance = conn_allowance(c);
     const struct news_step step = {
         .credit = credit_window(&c->inbox.credit) / ACKER_NEWS_SHARE,
-        .messages = c->env->config.incoming_max / ACKER_NEWS_SHARE + 1,
+        .messages = c->inbox.config.incoming_max / ACKER_NEWS_SHARE + 1,
     };
 
     if (c->inbox.grant_fresh)
         news_hurry(&c->news);
     if (!peer_has_room(c))
-        news_update(&c->news, allowance, step, now_ns + c->env->config.max_ack_delay_ns);
+        news_update(&c->news, allowance, step,
+                    now_ns + acker_news_delay(&c->acker, c->env->config.max_ack_delay_ns));
 }
 
 void conn_release(struct conn *c, uint32_t slot, int status)

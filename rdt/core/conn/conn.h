@@ -165,6 +165,7 @@ struct conn {
 
     uint64_t valid_ns;    /* the last valid packet came */
     uint64_t passed_ns;   /* a round trip was not measured then; 0: the newest was */
+    uint64_t ack_now_seq; /* the newest packet with data and ACK_NOW */
     uint64_t share_seq;   /* the packet that said what the share is */
     uint64_t hold_end_ns; /* in a share of nothing a packet leaves again */
     uint64_t pto_from_ns; /* the PTO runs from here: a packet left, or the PTO before ended */

@@ -379,9 +379,13 @@ static uint64_t ack_wait_ns(const struct conn *c)
 }
 
 /* Remembers the packet and decides how soon it is acknowledged. */
-static void note_packet(struct conn *c, const struct frame *frame, bool urgent, uint64_t now_ns)
+static void note_packet(struct conn *c, const struct frame *frame, size_t bytes, bool urgent,
+                        uint64_t now_ns)
 {
+    const bool is_thin = frame_has_chunks((enum frame_type)frame->type) &&
+                         acker_on_data(&c->acker, (uint32_t)bytes, c->rtt.min_ns, now_ns);
     const bool gap = frame->seq != c->received.end;
+    bool is_needed = frame->type == FRAME_CONFIRM || (frame->flags & FRAME_ACK_NOW);
 
     if (frame->seq < c->received.end)
         c->stats.reordered++;
@@ -394,11 +398,12 @@ static void note_packet(struct conn *c, const struct frame *frame, bool urgent, 
         return;
     if (c->hurried > 0) {
         c->hurried--;
-        urgent = true;
+        is_needed = true;
     }
-    if (frame->type == FRAME_CONFIRM || (frame->flags & FRAME_ACK_NOW))
-        urgent = true;
-    acker_on_packet(&c->acker, urgent, now_ns, ack_wait_ns(c));
+    if (is_thin && !is_needed)
+        acker_on_thin_packet(&c->acker, now_ns, ack_wait_ns(c));
+    else
+        acker_on_packet(&c->acker, urgent || is_needed, now_ns, ack_wait_ns(c));
 }
 
 /* Whether the peer could send more.  In the middle of a flight it says neither.  How much more
@@ -465,7 +470,7 @@ static void on_open_packet(struct conn *c, const struct frame *frame, struct rea
     c->valid_ns = now_ns;
     granter_moved(&c->env->granter, c->slot, body.left + FRAME_PREFIX, c->rtt.min_ns, now_ns);
     note_want(c, frame);
-    note_packet(c, frame, c->inbox.messages_whole != whole, now_ns);
+    note_packet(c, frame, body.left + FRAME_PREFIX, c->inbox.messages_whole != whole, now_ns);
     if (frame->type == FRAME_CLOSE) {
         on_close(c, now_ns);
         return;

@@ -212,7 +212,10 @@ static uint32_t full_datagram(const struct conn *c)
  * slow way back: one for each packet makes them later, and the window is full the more often. */
 static bool would_crowd_acks(const struct conn *c)
 {
-    return c->sent.in_flight_count >= CONN_LONG_FLIGHT &&
+    const bool is_answer_due =
+        c->ack_now_seq >= c->sent.oldest && c->sent.next_seq - c->ack_now_seq < ACKER_THIN_PACKETS;
+
+    return (c->sent.in_flight_count >= CONN_LONG_FLIGHT || is_answer_due) &&
            c->rtt.latest_ns > c->rtt.min_ns + c->rtt.min_ns / 4;
 }
 
@@ -264,6 +267,8 @@ static size_t write_data(struct conn *c, uint64_t now_ns, uint8_t *buf)
     if (d.repeat)
         d.frame.type = FRAME_RETRANSMIT;
     d.frame.flags |= (uint8_t)last_flags(c);
+    if (d.frame.flags & FRAME_ACK_NOW)
+        c->ack_now_seq = c->sent.next_seq;
     c->hold_end_ns = now_ns + CONN_HOLD_NS;
     return draft_finish(c, &d, &c->key, now_ns);
 }
@@ -355,7 +360,7 @@ static bool may_send_data(struct conn *c, uint64_t now_ns)
     }
     if (!conn_has_desk(c) || conn_yields(c))
         return false; /* it waits for one, or lets others */
-    c->pace_blocked = pacer_budget(&c->pacer, now_ns) == 0;
+    c->pace_blocked = !pacer_admits(&c->pacer, now_ns);
     return !c->pace_blocked;
 }
 
@@ -455,6 +460,8 @@ static size_t open_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t c
         if (most - len < c->datagram || (len > 0 && len >= budget && c->probes == 0))
             break;
         may_data = may_send_data(c, now_ns);
+        if (!may_data && !c->pace_blocked)
+            pacer_on_blocked(&c->pacer);
         if (len > 0 && (!may_data || data_room(c) < c->datagram))
             break; /* a train may be dropped as one: what is to pass alone is alone */
         part = next_datagram(c, now_ns, buf + len, may_data);

@@ -18,6 +18,9 @@ enum {
     EVENTS_PER_CONN = 3, /* CONNECTED, WRITABLE, CLOSED */
     DATAGRAM_MAX = 65507,
     COUNT_LIMIT = 1 << 20,
+    SMALL_MESSAGES_TOTAL = 1 << 19, /* by default, over all connections */
+    SMALL_MESSAGES_EACH = 1 << 14,
+    SMALL_CONNECTIONS_MAX = 1024,
     LOSS_PERMILLE_MAX = 500,
     RECEIVE_BUFFER = 212992, /* Linux's own default */
 };
@@ -47,6 +50,14 @@ static uint64_t or64(uint64_t value, uint64_t fallback)
     return value != 0 ? value : fallback;
 }
 
+/* A program that sets a queue limit gets exactly that limit. */
+static uint64_t default_small_messages(const struct rdt_config *c)
+{
+    if (c->messages_max || c->incoming_max || c->connections_max > SMALL_CONNECTIONS_MAX)
+        return 0;
+    return cc_least(SMALL_MESSAGES_TOTAL / c->connections_max, SMALL_MESSAGES_EACH);
+}
+
 struct rdt_config config_complete(const struct rdt_config *given)
 {
     struct rdt_config c = *given;
@@ -54,6 +65,7 @@ struct rdt_config config_complete(const struct rdt_config *given)
     if (!c.allocator.alloc)
         c.allocator = (struct rdt_allocator){.alloc = default_alloc, .free = default_free};
     c.connections_max = or32(c.connections_max, 64);
+    c.small_messages_max = or64(c.small_messages_max, default_small_messages(&c));
     c.datagram_max = or32(c.datagram_max, 65507);
     c.datagram_first = or32(c.datagram_first, MTU_BASE);
     c.train_segments_max = or32(c.train_segments_max, 44);
@@ -63,7 +75,7 @@ struct rdt_config config_complete(const struct rdt_config *given)
     c.incoming_max = or32(c.incoming_max, 256);
     c.posts_max = or32(c.posts_max, 256);
     c.pool_message_max = or32(c.pool_message_max, 65536);
-    c.pool_bytes = or64(c.pool_bytes, 8ull << 20);
+    c.pool_bytes = or64(c.pool_bytes, 16ull << 20);
     c.fixed_window = or64(c.fixed_window, 1ull << 20);
     c.dead_ns = or64(c.dead_ns, 2500000000u);
     c.ping_ns = or64(c.ping_ns, c.dead_ns / 5 < ping_most_ns ? c.dead_ns / 5 : ping_most_ns);
@@ -114,6 +126,7 @@ bool config_is_sound(const struct rdt_config *c)
         {"connections_max", c->connections_max, 1, COUNT_LIMIT},
         {"messages_max", c->messages_max, 1, COUNT_LIMIT},
         {"incoming_max", c->incoming_max, 1, COUNT_LIMIT},
+        {"small_messages_max", c->small_messages_max, 0, COUNT_LIMIT},
         {"posts_max", c->posts_max, 1, COUNT_LIMIT},
         {"cookies", (unsigned)c->cookies, 0, RDT_COOKIES_NEVER},
         {"loss_permille", c->loss_permille, 0, LOSS_PERMILLE_MAX},
@@ -141,6 +154,7 @@ bool config_is_sound(const struct rdt_config *c)
 uint64_t config_events(const struct rdt_config *c)
 {
     return (uint64_t)c->connections_max *
-               (EVENTS_PER_CONN + (uint64_t)c->messages_max + 2 * (uint64_t)c->incoming_max) +
+               (EVENTS_PER_CONN + (uint64_t)c->messages_max + 2 * (uint64_t)c->incoming_max +
+                3 * c->small_messages_max) +
            SEGMENTS_MAX;
 }

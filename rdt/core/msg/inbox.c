@@ -10,20 +10,30 @@
 
 #define NIL CHAIN_NIL
 
+static struct extent_store_config store_config(const struct inbox_config *config)
+{
+    return (struct extent_store_config){.slot_count = config->incoming_max,
+                                        .long_count = config->incoming_max - config->small_only,
+                                        .long_capacity = INBOX_EXTENTS,
+                                        .short_capacity = INBOX_SMALL_EXTENTS};
+}
+
 size_t inbox_bytes(const struct inbox_config *config)
 {
-    size_t per_message =
-        sizeof(struct inmsg) + INBOX_EXTENTS * sizeof(struct extent) + sizeof(uint32_t);
+    const struct extent_store_config store = store_config(config);
+    const size_t per_message = sizeof(struct inmsg) + sizeof(uint32_t);
 
     return MESSAGE_LANES * (INLANE_WORDS * sizeof(uint64_t) + sizeof(struct inlane)) +
            posts_bytes(config->posts_max) + config->incoming_max * per_message +
-           timers_bytes(config->incoming_max) +
+           extent_store_bytes(&store) + timers_bytes(config->incoming_max) +
            chain_buckets(config->incoming_max) * sizeof(uint32_t) +
            PROMISES_MAX * sizeof(struct promise);
 }
 
 void inbox_init(struct inbox *inbox, void *memory, const struct inbox_config *config)
 {
+    const struct extent_store_config store = store_config(config);
+
     memset(inbox, 0, sizeof *inbox);
     inbox->config = *config;
     /* What the first message touches comes first: it is on few pages. */
@@ -34,9 +44,9 @@ void inbox_init(struct inbox *inbox, void *memory, const struct inbox_config *co
     inbox->lanes = (struct inlane *)(void *)(inbox->message_buckets + inbox->message_mask + 1);
     inbox->messages = (struct inmsg *)(void *)(inbox->lanes + MESSAGE_LANES);
     inbox->finished = (uint64_t *)(void *)(inbox->messages + config->incoming_max);
-    inbox->extents =
-        (struct extent *)(void *)(inbox->finished + (size_t)MESSAGE_LANES * INLANE_WORDS);
-    posts_init(&inbox->posts, inbox->extents + (size_t)INBOX_EXTENTS * config->incoming_max,
+    extent_store_init(&inbox->extents, inbox->finished + (size_t)MESSAGE_LANES * INLANE_WORDS,
+                      &store);
+    posts_init(&inbox->posts, (uint8_t *)inbox->extents.memory + extent_store_bytes(&store),
                config->posts_max);
     inbox->promises.at =
         (struct promise *)(void *)((uint8_t *)inbox->posts.at + posts_bytes(config->posts_max));
@@ -62,8 +72,6 @@ static uint32_t take_slot(struct inbox *inbox)
     timers_add_slot(&inbox->patience, slot);
     inbox->messages[slot].state = INMSG_FREE;
     inbox->messages[slot].holds_pool = false;
-    extents_init(&inbox->messages[slot].got, inbox->extents + (size_t)INBOX_EXTENTS * slot,
-                 INBOX_EXTENTS);
     return slot;
 }
 
@@ -71,6 +79,7 @@ void inbox_free_slot(struct inbox *inbox, uint32_t slot)
 {
     inbox->messages[slot].state = INMSG_FREE;
     inbox->free_messages[inbox->free_message_count++] = slot;
+    extent_store_give(&inbox->extents, inbox->messages[slot].got.at);
     inbox->messages_limit++;
 }
 
@@ -140,11 +149,11 @@ static uint32_t begin(struct inbox *inbox, unsigned channel, const struct chunk 
     m->offered = false;
     m->offer_queued = false;
     m->grant_listed = false;
-    m->got.count = 0;
     if (!inbox_find_room(inbox, slot, chunk)) {
         inbox->free_messages[inbox->free_message_count++] = slot;
         return NIL;
     }
+    m->got = extent_store_take(&inbox->extents, slot, m->len > RDT_SMALL_MAX || m->segments);
     m->state = INMSG_ARRIVING;
     inbox->messages_begun++;
     bucket = message_bucket(inbox, message_lane(channel, m->ordered), m->id);

@@ -25,7 +25,7 @@
 #include "../flow/credit.h"
 #include "../flow/promises.h"
 #include "../util/chain.h"
-#include "../util/extents.h"
+#include "../util/extent_store.h"
 #include "../util/pool.h"
 #include "../util/timers.h"
 #include "../wire/ack.h"
@@ -36,6 +36,7 @@
 #include "segments.h"
 
 enum {
+    INBOX_SMALL_EXTENTS = 4,            /* for a message of up to RDT_SMALL_MAX */
     INBOX_EXTENTS = 512,                /* stretches of one message that have arrived */
     INBOX_GAPS_MAX = INBOX_EXTENTS + 1, /* and those that have not */
     INBOX_PATIENCE_MAX = 1000000,       /* us that a sender can make us wait for stragglers */
@@ -84,6 +85,7 @@ struct inmsg {
 struct inbox_config {
     uint32_t connection; /* named in events and as owner of pool blocks */
     uint32_t incoming_max;
+    uint32_t small_only; /* of those, slots that are sized for small messages */
     uint32_t posts_max;
     uint32_t message_max;
     uint64_t largest_cost; /* of a message that the pool takes */
@@ -101,7 +103,7 @@ struct inbox {
     struct inmsg *messages;
     struct posts posts;
     struct promises promises; /* of those, large ones that the peer is to hear of */
-    struct extent *extents;
+    struct extent_store extents;
     uint32_t *free_messages;
     uint32_t *message_buckets; /* by (lane, id); not written before the first message */
     uint32_t message_mask;

@@ -19,18 +19,27 @@ enum {
     SMALL_SHARE = 16, /* one message in so many is kept for small ones, and CREDIT_SMALL */
 };
 
+static struct extent_store_config store_config(const struct outbox_config *config)
+{
+    return (struct extent_store_config){.slot_count = config->messages_max,
+                                        .long_count = config->messages_max - config->small_only,
+                                        .long_capacity = 2 * OUTBOX_EXTENTS,
+                                        .short_capacity = 2 * OUTBOX_SMALL_EXTENTS};
+}
+
 size_t outbox_bytes(const struct outbox_config *config)
 {
-    size_t per_message =
-        sizeof(struct outmsg) + 2 * OUTBOX_EXTENTS * sizeof(struct extent) + sizeof(uint32_t);
+    const struct extent_store_config store = store_config(config);
+    const size_t per_message = sizeof(struct outmsg) + sizeof(uint32_t);
 
     return sizeof(struct outbox_lists) + config->messages_max * per_message +
-           timers_bytes(config->messages_max) +
+           extent_store_bytes(&store) + timers_bytes(config->messages_max) +
            chain_buckets(config->messages_max / NAMES_SHARE) * sizeof(struct chain);
 }
 
 void outbox_init(struct outbox *outbox, void *memory, const struct outbox_config *config)
 {
+    const struct extent_store_config store = store_config(config);
     const uint32_t count = config->messages_max;
 
     memset(outbox, 0, sizeof *outbox);
@@ -42,7 +51,7 @@ void outbox_init(struct outbox *outbox, void *memory, const struct outbox_config
     outbox->lists = (struct outbox_lists *)(void *)(outbox->names + outbox->names_mask + 1);
     outbox->promises.at = outbox->lists->promises;
     outbox->messages = (struct outmsg *)(void *)(outbox->lists + 1);
-    outbox->extents = (struct extent *)(void *)(outbox->messages + count);
+    extent_store_init(&outbox->extents, outbox->messages + count, &store);
     outbox->capacity = count;
     outbox->bytes_max = config->bytes_max;
     outbox->fifo = config->fifo;
@@ -67,7 +76,6 @@ static void init_lists(struct outbox *outbox)
 /* A slot; there must be one. */
 static uint32_t take_slot(struct outbox *outbox)
 {
-    struct extent *extents;
     uint32_t slot;
 
     if (outbox->free_count > 0)
@@ -76,11 +84,8 @@ static uint32_t take_slot(struct outbox *outbox)
     slot = outbox->touched++;
     if (slot == 0)
         init_lists(outbox);
-    extents = outbox->extents + 2 * (size_t)OUTBOX_EXTENTS * slot;
     timers_add_slot(&outbox->deadlines, slot);
     outbox->messages[slot].generation = 0;
-    extents_init(&outbox->messages[slot].acked, extents, OUTBOX_EXTENTS);
-    extents_init(&outbox->messages[slot].lost, extents + OUTBOX_EXTENTS, OUTBOX_EXTENTS);
     return slot;
 }
 
@@ -336,10 +341,12 @@ int outbox_check(const struct rdt_message *message)
 static bool has_room(const struct outbox *outbox, uint64_t len)
 {
     const uint32_t slots = outbox->free_count + outbox->capacity - outbox->touched;
+    const uint32_t large_max = outbox->extents.config.long_count;
+    const uint32_t reserved = large_max / SMALL_SHARE;
 
     if (len <= RDT_SMALL_MAX)
         return slots > 0;
-    if (slots <= outbox->capacity / SMALL_SHARE)
+    if (slots <= reserved || outbox->extents.lent_count >= large_max - reserved)
         return false;
     return outbox->pending_bytes == 0 || outbox->pending_bytes + len <= outbox->bytes_max;
 }
@@ -390,8 +397,9 @@ int outbox_put(struct outbox *outbox, const struct rdt_message *message, uint64_
     m->bare_repeat = false;
     m->released = false;
     m->told = false;
-    m->acked.count = 0;
-    m->lost.count = 0;
+    m->acked = extent_store_take(&outbox->extents, slot, len > RDT_SMALL_MAX);
+    m->acked.capacity /= 2;
+    extents_init(&m->lost, m->acked.at + m->acked.capacity, m->acked.capacity);
     if (message->head_len > 0)
         memcpy(m->head, message->head, message->head_len);
     chain_push_back(&outbox->lists->lanes[lane], outbox_siblings(outbox), slot);
@@ -504,7 +512,8 @@ static bool has_overtaken(const struct outbox *outbox, const struct outmsg *m)
     return m->turn.next != NIL && next->ordered == m->ordered && (int32_t)(m->id - next->id) > 0;
 }
 
-/* It has had its turn. */
+/* It has had its turn.  A small message keeps its place: behind thousands of others, its last bytes
+ * would hold up their ordered delivery. */
 static void take_turn(struct outbox *outbox, uint32_t slot)
 {
     struct outmsg *m = &outbox->messages[slot];
@@ -516,7 +525,8 @@ static void take_turn(struct outbox *outbox, uint32_t slot)
         outbox->younger_turn = !outbox->fifo && slot == ready->head;
     if (!outmsg_has_work(m)) {
         outbox_ready_unlink(outbox, slot);
-    } else if (!outbox->fifo && (slot != ready->head || has_overtaken(outbox, m))) {
+    } else if (!outbox->fifo && m->len > RDT_SMALL_MAX &&
+               (slot != ready->head || has_overtaken(outbox, m))) {
         chain_unlink(ready, turns(outbox), slot);
         chain_push_back(ready, turns(outbox), slot);
     }
@@ -629,6 +639,7 @@ void outbox_release(struct outbox *outbox, uint32_t slot)
 static void free_slot(struct outbox *outbox, uint32_t slot)
 {
     outbox->messages[slot].state = OUTMSG_FREE;
+    extent_store_give(&outbox->extents, outbox->messages[slot].acked.at);
     outbox->free_slots[outbox->free_count++] = slot;
 }
 

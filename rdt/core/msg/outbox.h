@@ -28,13 +28,14 @@
 #include "../flow/promises.h"
 #include "../recovery/sent.h"
 #include "../util/chain.h"
-#include "../util/extents.h"
+#include "../util/extent_store.h"
 #include "../util/timers.h"
 #include "../wire/message.h"
 
 enum {
-    OUTBOX_EXTENTS = 256,  /* in each set of each message */
-    OUTBOX_GAPS_MAX = 128, /* stretches lost and not sent again, for a budget's sake */
+    OUTBOX_SMALL_EXTENTS = 4, /* for a message of up to RDT_SMALL_MAX */
+    OUTBOX_EXTENTS = 256,     /* in each set of each message */
+    OUTBOX_GAPS_MAX = 128,    /* stretches lost and not sent again, for a budget's sake */
 };
 
 enum outmsg_state {
@@ -93,7 +94,7 @@ struct outbox_lists {
 struct outbox {
     struct outbox_lists *lists;
     struct outmsg *messages;
-    struct extent *extents;
+    struct extent_store extents;
     struct chain *names; /* unfinished, by `user`; not written before the first message */
     uint32_t *free_slots;
     uint32_t names_mask;
@@ -125,6 +126,7 @@ struct outbox {
 
 struct outbox_config {
     uint32_t messages_max;
+    uint32_t small_only; /* of those, slots that are sized for small messages */
     uint64_t bytes_max;
     bool fifo;
 };

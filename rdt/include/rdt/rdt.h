@@ -177,7 +177,7 @@ struct rdt_config {
     uint32_t posts_max;        /* 256 posted buffers per connection */
     uint32_t pool_message_max; /* 65536: larger messages need a posted buffer, and what is beyond
                                   this leaves a round trip later, when it was granted; at least 8 */
-    uint64_t pool_bytes;       /* 8 MiB for messages that nobody posted, all connections; a message
+    uint64_t pool_bytes;       /* 16 MiB for messages without a posted buffer, in all; a message
                                   of pool_message_max has to fit.  With less than 4/3 of that for
                                   each of connections_max, what finds no room has to be sent again
                                   when many send at once */
@@ -221,6 +221,10 @@ struct rdt_config {
     bool
         send_fifo; /* Send the messages of a channel one after the other instead of interleaved. The
                       first then arrive sooner, but a small one waits for a large one before it. */
+    /* Messages up to RDT_SMALL_MAX per connection and direction in addition to messages_max and
+     * incoming_max.  None if one of those is set or connections_max exceeds 1024; otherwise
+     * 524288 / connections_max, at most 16384. */
+    uint64_t small_messages_max;
 };
 
 struct rdt_endpoint; /* opaque */
