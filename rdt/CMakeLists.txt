@@ -16,6 +16,7 @@ set(abi 1) # the SONAME; docs/integration.md has the rule
 option(RDT_SHARED "Build librdt.so, too" ON)
 option(RDT_URING "Build the io_uring driver (needs liburing)" ON)
 option(RDT_EXAMPLES "Build the examples" ${PROJECT_IS_TOP_LEVEL})
+option(RDT_TOOLS "Build rdt-cat" ${PROJECT_IS_TOP_LEVEL})
 option(RDT_INSTALL "Install library, headers, CMake and pkg-config files" ON)
 
 include(GNUInstallDirs)
@@ -186,19 +187,31 @@ foreach(library rdt_inside ${libraries})
   add_library(rdt::${library} ALIAS ${library})
 endforeach()
 
-# ---------- examples ----------
+# ---------- programs ----------
+
+function(rdt_program target name directory)
+  add_executable(${target} ${ARGN})
+  target_link_libraries(${target} PRIVATE rdt $<TARGET_NAME_IF_EXISTS:gradwire_options>)
+  set_target_properties(${target} PROPERTIES OUTPUT_NAME ${name}
+    C_STANDARD 17 C_STANDARD_REQUIRED ON C_EXTENSIONS OFF
+    RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/${directory})
+endfunction()
+
+if(RDT_TOOLS AND uring_sources)
+  rdt_program(rdt-cat rdt-cat bin tools/rdt_cat.c tools/relay.c tools/progress.c)
+  target_compile_definitions(rdt-cat PRIVATE _GNU_SOURCE)
+endif()
 
 if(RDT_EXAMPLES AND uring_sources)
-  foreach(example hello message)
-    add_executable(rdt_${example} examples/${example}.c)
-    target_link_libraries(rdt_${example} PRIVATE rdt)
-    if(TARGET gradwire_options)
-      target_link_libraries(rdt_${example} PRIVATE gradwire_options)
-    endif()
-    set_target_properties(rdt_${example} PROPERTIES OUTPUT_NAME ${example}
-      C_STANDARD 17 C_STANDARD_REQUIRED ON C_EXTENSIONS OFF
-      RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin-examples)
+  foreach(example hello message request)
+    rdt_program(rdt_${example} ${example} bin-examples examples/${example}.c)
   endforeach()
+  pkg_check_modules(UV QUIET IMPORTED_TARGET libuv)
+  if(UV_FOUND)
+    rdt_program(rdt_uv_echo uv_echo bin-examples examples/uv_echo.c)
+    target_compile_definitions(rdt_uv_echo PRIVATE _GNU_SOURCE)
+    target_link_libraries(rdt_uv_echo PRIVATE PkgConfig::UV)
+  endif()
 endif()
 
 # ---------- installing ----------
@@ -239,6 +252,10 @@ if(RDT_INSTALL)
   install(TARGETS ${libraries} EXPORT rdtTargets
     ARCHIVE COMPONENT rdt_development
     LIBRARY COMPONENT rdt_runtime NAMELINK_COMPONENT rdt_development)
+  if(TARGET rdt-cat)
+    install(TARGETS rdt-cat COMPONENT rdt_tools)
+  endif()
+  add_subdirectory(man)
   install(EXPORT rdtTargets NAMESPACE rdt:: DESTINATION ${config_dir} COMPONENT rdt_development)
   set(absent)
   if(NOT uring_sources)

@@ -1,12 +1,16 @@
 # SPDX-License-Identifier: MIT
 #
 # A foreign project; `run` puts the program of rdt/README.md beside it.  With RDT_DIRECTORY it takes
-# rdt's source in, else it finds the installed one.
+# rdt's source in, with RDT_GIT it fetches it, else it finds the installed one.
 cmake_minimum_required(VERSION 3.25)
 project(embed LANGUAGES C CXX)
 
 if(RDT_DIRECTORY)
   add_subdirectory(${RDT_DIRECTORY} rdt)
+elseif(RDT_GIT)
+  include(FetchContent)
+  FetchContent_Declare(rdt GIT_REPOSITORY ${RDT_GIT} GIT_TAG main SOURCE_SUBDIR ${RDT_SUBDIR})
+  FetchContent_MakeAvailable(rdt)
 else()
   find_package(rdt 0.1 REQUIRED)
 endif()

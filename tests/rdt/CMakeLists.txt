@@ -10,7 +10,7 @@ target_link_libraries(rdt_harness PRIVATE gradwire_options gradwire_test_options
 # Without I/O: they link the core alone, which proves that it needs nothing else.
 foreach(module mtu copy frame ack ranges rtt sent loss rate pacer addr link golden pool extents message
     handshake keyed cookie replies credit granter lender timers events acker posts segments inbox outbox cc_cubic ecn
-    inbox_bounded outbox_bounded)
+    inbox_bounded outbox_bounded extent_store)
   gradwire_test(NAME test_rdt_${module} SOURCES test_${module}.c LIBS rdt_core LABELS rdt)
 endforeach()
 
@@ -60,8 +60,10 @@ gradwire_script_test(NAME test_rdt_embed TIMEOUT 900 LABELS rdt slow
   COMMAND ${PROJECT_SOURCE_DIR}/tests/embed/run ${PROJECT_SOURCE_DIR}
     ${CMAKE_CURRENT_BINARY_DIR}/embed)
 
+gradwire_script_test(NAME rdt_abi LABELS rdt checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/abi.py)
+
 # One of them seen from inside.
-foreach(module conn endpoint ecn_pair)
+foreach(module conn endpoint ecn_pair shutdown)
   gradwire_test(NAME test_rdt_${module} SOURCES test_${module}.c
     LIBS rdt_harness rdt_core LABELS rdt TIMEOUT 120)
 endforeach()

@@ -19,7 +19,7 @@ foreach(name sleep shared incast)
 endforeach()
 set(sources_pair peers.c)
 set(sources_open filter.c)
-foreach(name driver sleep open pair segments crowd shared incast socket)
+foreach(name driver sleep open pair segments crowd shared incast socket embedded)
   gradwire_test(NAME test_uring_${name} SOURCES test_${name}.c backend.c ${sources_${name}}
     LIBS rdt::rdt LABELS e2e threads ${labels_${name}} TIMEOUT 120)
   target_compile_definitions(test_uring_${name} PRIVATE _GNU_SOURCE)
@@ -69,3 +69,5 @@ gradwire_script_test(NAME rdt_benchmarks LABELS slow TIMEOUT 120
   COMMAND ${here}/benchmarks.py ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME rdt_t49_clocks LABELS netns
   COMMAND ${here}/clocks.py ${PROJECT_BINARY_DIR})
+gradwire_script_test(NAME rdt_blocking_programs LABELS e2e TIMEOUT 180
+  COMMAND ${here}/blocking_programs.py ${PROJECT_BINARY_DIR})

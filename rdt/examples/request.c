@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: MIT */
+/* "request HOST:PORT TEXT" sends TEXT and prints the reply, using the blocking interface. */
+#include <rdt/socket.h>
+#include <stdio.h>
+#include <string.h>
+
+int main(int argc, char **argv)
+{
+    const uint64_t timeout_ns = 30000000000;
+    struct rdt_socket *s = NULL;
+    char reply[65536];
+    size_t len = 0;
+    int err;
+
+    if (argc != 3) {
+        fprintf(stderr, "usage: %s HOST:PORT TEXT\n", argv[0]);
+        return 2;
+    }
+    err = rdt_dial(&s, argv[1], NULL, timeout_ns);
+    if (!err)
+        err = rdt_socket_send(s, argv[2], strlen(argv[2]), timeout_ns);
+    if (!err)
+        err = rdt_socket_receive(s, reply, sizeof reply, &len, timeout_ns);
+    rdt_socket_close(s, timeout_ns);
+    if (err)
+        fprintf(stderr, "%s: %s\n", argv[1], rdt_strerror(err));
+    else
+        printf("%.*s\n", (int)len, reply);
+    return err != 0;
+}

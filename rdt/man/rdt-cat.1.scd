@@ -1,0 +1,66 @@
+rdt-cat(1) "librdt"
+
+; SPDX-License-Identifier: MIT
+
+# NAME
+
+rdt-cat - copy data between two machines over reliable UDP
+
+# SYNOPSIS
+
+```
+rdt-cat [OPTION]... HOST:PORT
+rdt-cat [OPTION]... --listen [HOST]:PORT
+```
+
+# DESCRIPTION
+
+Copies standard input to the peer and the peer's data to standard output. It
+exits when both inputs have ended and both sides have written everything. Data
+is neither encrypted nor authenticated. Write an IPv6 address in brackets.
+
+A terminal is read only if standard output is a terminal too; Ctrl-D ends the
+input. If standard error is a terminal, it shows the progress, unless data is
+typed or printed there.
+
+# OPTIONS
+
+*-l*, *--listen*
+	Print the bound address and accept one connection. Port 0 picks a free port.
+
+*-n*, *--no-input*
+	Do not read standard input. Use it for a receiver in a script or under ssh.
+
+*-w*, *--timeout* _SECONDS_
+	Give up on a peer that does not respond, from 0.1 to 86400; the default is 10.
+	A peer whose input or output is blocked still responds.
+
+*-q*, *--quiet*
+	Print only errors.
+
+*--impair* _LINK_
+	Pass received packets through a simulated link; see *rdt_link_parse*(3).
+
+*-h*, *--help*, *--version*
+	Show the usage or the version.
+
+# EXIT STATUS
+
+0 if all data was written on both sides, 1 if the transfer is incomplete, 2 for
+a usage error, and 3 if no connection was made.
+
+# PROTOCOL
+
+Data travels in ordered messages of up to 65536 bytes. An empty message ends it.
+A second empty message confirms that the peer's data has been written.
+
+# EXAMPLE
+
+```
+server$ rdt-cat --listen :7700 | tar x
+client$ tar c photos | rdt-cat server:7700
+```
+
+# SEE ALSO
+
+*rdt*(7)

@@ -1,0 +1,61 @@
+rdt_connect(3) "librdt"
+
+; SPDX-License-Identifier: MIT
+
+# NAME
+
+rdt_connect - open and close connections
+
+# SYNOPSIS
+
+```
+#include <rdt/rdt.h>
+
+int rdt_connect(struct rdt_endpoint *ep, const struct rdt_addr *peer,
+        uint64_t now_ns, struct rdt_conn *out);
+void rdt_set_listen(struct rdt_endpoint *ep, bool listen);
+int rdt_peer(const struct rdt_endpoint *ep, struct rdt_conn conn,
+        struct rdt_addr *out);
+int rdt_set_user(struct rdt_endpoint *ep, struct rdt_conn conn,
+        void *user);
+void *rdt_user(const struct rdt_endpoint *ep, struct rdt_conn conn);
+int rdt_close(struct rdt_endpoint *ep, struct rdt_conn conn,
+        uint64_t flush_ns, uint64_t now_ns);
+int rdt_shutdown(struct rdt_endpoint *ep, struct rdt_conn conn,
+        uint64_t now_ns);
+int rdt_abort(struct rdt_endpoint *ep, struct rdt_conn conn,
+        uint64_t now_ns);
+int rdt_close_status(const struct rdt_endpoint *ep,
+        struct rdt_conn conn);
+const char *rdt_closed_name(enum rdt_closed reason);
+```
+
+# DESCRIPTION
+
+None of these calls blocks. *rdt_connect*() starts a handshake;
+*RDT_EV_CONNECTED* or *RDT_EV_CLOSED* follows. Messages may be queued at once.
+*rdt_set_listen*() starts or stops accepting connections. *rdt_peer*() gives the
+peer's address.
+
+*rdt_set_user*() attaches a pointer to a connection, and *rdt_user*() returns it
+or NULL. It is also the _user_ field of *RDT_EV_CONNECTED*, *RDT_EV_WRITABLE*
+and *RDT_EV_CLOSED*.
+
+*rdt_close*() ends the connection once queued messages are acknowledged, or
+after _flush_ns_. *rdt_shutdown*() has no time limit, and also waits until the
+peer has the acknowledgements of its own messages. *rdt_abort*() ends it now.
+Unacknowledged messages are released with *RDT_ABORTED*. Taking *RDT_EV_CLOSED*
+invalidates the handle; *rdt_closed_name*() names its _reason_.
+
+# RETURN VALUE
+
+0, or *RDT_ECONN* for a handle that is invalid or already closing.
+*rdt_connect*() fails with *RDT_ELIMIT* at _connections_max_ and *RDT_EINVAL*
+for port 0.
+
+*rdt_close_status*() returns *RDT_EAGAIN* until closing is complete, then 0, or
+*RDT_ABORTED* if messages were left unacknowledged.
+
+# SEE ALSO
+
+*rdt*(7), *rdt_uring_close*(3)

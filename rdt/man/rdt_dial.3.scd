@@ -1,0 +1,83 @@
+rdt_dial(3) "librdt"
+
+; SPDX-License-Identifier: MIT
+
+# NAME
+
+rdt_dial - the blocking interface
+
+# SYNOPSIS
+
+```
+#include <rdt/socket.h>
+
+int rdt_listen(struct rdt_listener **out, const char *address,
+        const struct rdt_socket_config *config);
+int rdt_accept(struct rdt_listener *l, struct rdt_socket **out,
+        uint64_t timeout_ns);
+int rdt_dial(struct rdt_socket **out, const char *address,
+        const struct rdt_socket_config *config, uint64_t timeout_ns);
+void rdt_listener_address(const struct rdt_listener *l,
+        struct rdt_addr *out);
+void rdt_listener_close(struct rdt_listener *l);
+int rdt_socket_send(struct rdt_socket *s, const void *bytes,
+        size_t len, uint64_t timeout_ns);
+int rdt_socket_receive(struct rdt_socket *s, void *buf, size_t cap,
+        size_t *len, uint64_t timeout_ns);
+int rdt_socket_flush(struct rdt_socket *s, uint64_t timeout_ns);
+void rdt_socket_abort(struct rdt_socket *s);
+int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns);
+void rdt_socket_peer(const struct rdt_socket *s,
+        struct rdt_addr *out);
+bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason);
+int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out);
+```
+
+# DESCRIPTION
+
+These calls exchange ordered messages while a background thread keeps the
+connection alive. They are thread-safe, but a close must be the last call on its
+object. A timeout of 0 does not wait, and *RDT_FOREVER* has no limit. Signals do
+not interrupt them. _config_ may be NULL.
+
+*rdt_listen*() binds to "HOST:PORT" or ":PORT", and *rdt_listener_address*()
+gives the result. *rdt_accept*() takes the next connection.
+*rdt_listener_close*() leaves accepted sockets open. *rdt_dial*() tries the
+host's addresses in turn.
+
+*rdt_socket_send*() copies a message into the queue, and waits while
+_buffer_bytes_ (16 MiB) are unacknowledged. *rdt_socket_receive*() takes the
+next message, even after the connection has ended.
+
+*rdt_socket_flush*() waits until everything is acknowledged.
+*rdt_socket_close*() flushes, closes, and frees the socket whatever the result.
+The last close on a port may take up to 2 s longer to notify the peer.
+*rdt_socket_abort*() ends the connection and waiting calls at once; the socket
+must still be closed.
+
+*rdt_socket_peer*(), *rdt_socket_stats*() and *rdt_socket_ended*() give the
+peer's address, the counters, and whether and why the connection has ended.
+
+# ERRORS
+
+*RDT_ETIMEDOUT*
+	The timeout passed.
+
+*RDT_ECLOSED*, *RDT_ECONN*
+	Either side closed the connection, or it was lost.
+
+*RDT_ABORTED*
+	The connection ended with unacknowledged messages.
+
+*RDT_EMSGSIZE*
+	The buffer is too small. _len_ is set and the message stays queued.
+
+*RDT_ELIMIT*
+	The peer exceeded _message_max_ (1 GiB), which ended the connection.
+
+*RDT_EREFUSED*, *RDT_ERESOLVE*, *RDT_EINVAL*, *RDT_ENOMEM*, *RDT_ESYS*
+	Listening or dialling failed; _why_ has the reason.
+
+# SEE ALSO
+
+*rdt*(7), *rdt-cat*(1)

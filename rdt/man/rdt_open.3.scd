@@ -1,0 +1,57 @@
+rdt_open(3) "librdt"
+
+; SPDX-License-Identifier: MIT
+
+# NAME
+
+rdt_open - create an endpoint; versions and error names
+
+# SYNOPSIS
+
+```
+#include <rdt/rdt.h>
+
+int rdt_open(struct rdt_endpoint **out,
+        const struct rdt_config *config);
+void rdt_free(struct rdt_endpoint *ep);
+const char *rdt_version(void);
+int rdt_version_number(void);
+const char *rdt_strerror(int err);
+const char *rdt_cc_name(enum rdt_cc algorithm);
+```
+
+# DESCRIPTION
+
+*rdt_open*() creates an endpoint and reserves all memory that it will use. An
+endpoint belongs to one thread at a time. *rdt_free*() frees it without
+notifying peers. The main fields of _config_ are:
+
+_size_, _entropy_
+	The struct's size, and 32 random bytes; see *rdt_uring_entropy*(3).
+
+_listen_, _connections_max_
+	Whether to accept connections, and how many may exist (64).
+
+_dead_ns_
+	The silence after which a peer is dead (2.5 s).
+
+_messages_max_, _incoming_max_, _small_messages_max_, _pool_bytes_
+	The sizes of the queues and of the receive pool.
+
+_why_, _why_cap_
+	An optional buffer for a one-line error message.
+
+*rdt_version*() and *rdt_version_number*() give the library's version, and
+*RDT_VERSION* and *RDT_VERSION_NUMBER* that of the headers. Version 1.2.3 has
+the number 10203.
+
+*rdt_strerror*() and *rdt_cc_name*() return static strings. The latter returns
+NULL for an unknown congestion control algorithm.
+
+# RETURN VALUE
+
+*rdt_open*() returns 0, *RDT_EINVAL* or *RDT_ENOMEM*.
+
+# SEE ALSO
+
+*rdt*(7)

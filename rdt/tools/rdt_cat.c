@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: MIT */
+/* rdt-cat's command line and connection setup. */
+#include "relay.h"
+
+#include <fcntl.h>
+#include <getopt.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum { EXIT_USAGE = 2, EXIT_NO_CONNECTION = 3 };
+
+static const char usage[] =
+    "Usage: rdt-cat [OPTION]... HOST:PORT\n"
+    "       rdt-cat [OPTION]... --listen [HOST]:PORT\n"
+    "Copies standard input to the peer, and the peer's data to standard output.\n"
+    "\n"
+    "Options:\n"
+    "  -l, --listen           accept one connection; port 0 picks a free port\n"
+    "  -n, --no-input         do not read standard input\n"
+    "  -w, --timeout SECONDS  give up on a peer that does not respond (default 10)\n"
+    "  -q, --quiet            print only errors\n"
+    "      --impair LINK      impair received packets, e.g. loss=5%,delay=20ms\n"
+    "  -h, --help             show this help\n"
+    "      --version          show the version\n";
+
+struct options {
+    const char *address;
+    const char *impair;
+    uint64_t timeout_ns;
+    bool listen;
+    bool no_input;
+    bool quiet;
+};
+
+static uint64_t parse_timeout(const char *text)
+{
+    char *end;
+    const double seconds = strtod(text, &end);
+
+    if (*end == '\0' && seconds >= 0.1 && seconds <= 86400)
+        return (uint64_t)(seconds * 1e9);
+    fprintf(stderr, "rdt-cat: --timeout is '%s'; it must be from 0.1 to 86400 seconds\n", text);
+    exit(EXIT_USAGE);
+}
+
+static struct options parse(int argc, char **argv)
+{
+    static const struct option names[] = {
+        {"listen", no_argument, NULL, 'l'}, {"no-input", no_argument, NULL, 'n'},
+        {"timeout", required_argument, NULL, 'w'}, {"quiet", no_argument, NULL, 'q'},
+        {"impair", required_argument, NULL, 'i'}, {"help", no_argument, NULL, 'h'},
+        {"version", no_argument, NULL, 'V'}, {NULL, 0, NULL, 0}};
+    struct options o = {.timeout_ns = 10000000000};
+    int option;
+
+    while ((option = getopt_long(argc, argv, "lnw:qh", names, NULL)) != -1) {
+        switch (option) {
+        case 'l':
+            o.listen = true;
+            break;
+        case 'n':
+            o.no_input = true;
+            break;
+        case 'w':
+            o.timeout_ns = parse_timeout(optarg);
+            break;
+        case 'q':
+            o.quiet = true;
+            break;
+        case 'i':
+            o.impair = optarg;
+            break;
+        case 'h':
+            exit(fputs(usage, stdout) < 0);
+        case 'V':
+            exit(printf("rdt-cat %s\n", rdt_version()) < 0);
+        default:
+            exit(EXIT_USAGE);
+        }
+    }
+    if (argc - optind != 1) {
+        fputs("rdt-cat: expected one address, HOST:PORT; see rdt-cat --help\n", stderr);
+        exit(EXIT_USAGE);
+    }
+    o.address = argv[optind];
+    return o;
+}
+
+static int accept_one(struct rdt_socket **out, const struct options *o,
+                      const struct rdt_socket_config *config)
+{
+    char text[RDT_ADDR_TEXT_MAX];
+    struct rdt_listener *listener;
+    struct rdt_addr local;
+    int err = rdt_listen(&listener, o->address, config);
+
+    if (err)
+        return err;
+    rdt_listener_address(listener, &local);
+    rdt_addr_format(&local, text);
+    if (!o->quiet)
+        fprintf(stderr, "listening on %s\n", text);
+    err = rdt_accept(listener, out, RDT_FOREVER);
+    rdt_listener_close(listener);
+    return err;
+}
+
+int main(int argc, char **argv)
+{
+    char why[400] = "";
+    const struct options o = parse(argc, argv);
+    const struct rdt_config endpoint = {
+        .size = sizeof endpoint, .connections_max = 4, .dead_ns = o.timeout_ns};
+    const struct rdt_uring_config driver = {.size = sizeof driver, .impair = o.impair};
+    const struct rdt_socket_config config = {.size = sizeof config, .why = why, .why_cap = sizeof why, .message_max = RELAY_MESSAGE_MAX, .endpoint = &endpoint, .driver = &driver};
+    const bool is_interactive = isatty(STDIN_FILENO) && isatty(STDOUT_FILENO);
+    const struct relay_config relay = {
+        .no_input = o.no_input || (isatty(STDIN_FILENO) && !is_interactive),
+        .shows_progress = !o.quiet && isatty(STDERR_FILENO) && !is_interactive};
+    struct rdt_socket *socket = NULL;
+    int err;
+
+    if (fcntl(STDIN_FILENO, F_GETFD) < 0 || fcntl(STDOUT_FILENO, F_GETFD) < 0) {
+        fputs("rdt-cat: standard input and output must be open; use /dev/null\n", stderr);
+        return EXIT_USAGE;
+    }
+    signal(SIGPIPE, SIG_IGN);
+    err = o.listen ? accept_one(&socket, &o, &config)
+                   : rdt_dial(&socket, o.address, &config, o.timeout_ns);
+    if (err) {
+        fprintf(stderr, "rdt-cat: %s\n", why[0] ? why : rdt_strerror(err));
+        return err == RDT_EINVAL ? EXIT_USAGE : EXIT_NO_CONNECTION;
+    }
+    relay_run(socket, &relay);
+    return 0;
+}

@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: MIT */
+#include "relay.h"
+
+#include "progress.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+struct relay {
+    struct rdt_socket *socket;
+    struct relay_config config;
+    struct progress progress;
+    uint64_t read_bytes; /* the input thread's until it is joined */
+    atomic_int input_errno;
+    atomic_int finished_directions;
+};
+
+/* The input thread may be blocked in read or using the socket, so it is not joined. */
+static _Noreturn void fail(struct relay *r, const char *what, const char *why)
+{
+    if (r->config.shows_progress)
+        progress_draw(&r->progress, true);
+    fprintf(stderr, "rdt-cat: %s: %s\n", what, why);
+    rdt_socket_abort(r->socket);
+    poll(NULL, 0, 50); /* time for CLOSE to leave; without it the peer times out */
+    _exit(1);
+}
+
+/* A shell may hand over non-blocking descriptors. */
+static bool may_retry(int fd, short events)
+{
+    struct pollfd ready = {.fd = fd, .events = events};
+
+    return errno == EINTR || (errno == EAGAIN && poll(&ready, 1, -1) > 0);
+}
+
+/* Any failure ends the connection, which the receiving thread reports. */
+static bool send_message(struct relay *r, const void *bytes, size_t len)
+{
+    const int err = rdt_socket_send(r->socket, bytes, len, RDT_FOREVER);
+
+    if (err == RDT_ENOMEM)
+        r->input_errno = ENOMEM;
+    if (err)
+        rdt_socket_abort(r->socket);
+    return !err;
+}
+
+static void finish_direction(struct relay *r)
+{
+    if (atomic_fetch_add(&r->finished_directions, 1) == 1)
+        send_message(r, NULL, 0);
+}
+
+static void *send_input(void *arg)
+{
+    struct relay *r = arg;
+    uint8_t buf[RELAY_MESSAGE_MAX];
+    ssize_t len;
+
+    do {
+        len = r->config.no_input ? 0 : read(STDIN_FILENO, buf, sizeof buf);
+        if (len >= 0) {
+            if (!send_message(r, buf, (size_t)len))
+                return NULL;
+            r->read_bytes += (uint64_t)len;
+        } else if (!may_retry(STDIN_FILENO, POLLIN)) {
+            r->input_errno = errno;
+            rdt_socket_abort(r->socket);
+            return NULL;
+        }
+    } while (len != 0);
+    finish_direction(r);
+    return NULL;
+}
+
+static const char *describe_end(struct rdt_socket *socket, int err)
+{
+    enum rdt_closed reason;
+
+    if (err == RDT_ECLOSED)
+        return "the peer closed the connection early";
+    if (err == RDT_ELIMIT)
+        return "the peer sent a message of more than 65536 bytes";
+    if (err != RDT_ECONN || !rdt_socket_ended(socket, &reason))
+        return rdt_strerror(err);
+    return reason == RDT_CLOSED_DEAD ? "the peer stopped responding" : rdt_closed_name(reason);
+}
+
+static size_t receive(struct relay *r, uint8_t *buf)
+{
+    struct rdt_stats stats = {.size = sizeof stats};
+    size_t len = 0;
+    int err;
+
+    do {
+        err = rdt_socket_receive(r->socket, buf, RELAY_MESSAGE_MAX, &len, PROGRESS_INTERVAL_NS);
+        if (r->config.shows_progress && rdt_socket_stats(r->socket, &stats) == 0) {
+            r->progress.sent_bytes = stats.payload_sent;
+            progress_draw(&r->progress, false);
+        }
+    } while (err == RDT_ETIMEDOUT);
+    if (r->input_errno)
+        fail(r, "cannot read standard input", strerror(r->input_errno));
+    if (err)
+        fail(r, "transfer incomplete", describe_end(r->socket, err));
+    return len;
+}
+
+static void write_output(struct relay *r, const uint8_t *bytes, size_t len)
+{
+    for (size_t at = 0; at < len;) {
+        const ssize_t n = write(STDOUT_FILENO, bytes + at, len - at);
+
+        if (n >= 0)
+            at += (size_t)n;
+        else if (!may_retry(STDOUT_FILENO, POLLOUT))
+            fail(r, "cannot write standard output", strerror(errno));
+    }
+    r->progress.received_bytes += len;
+    if (r->config.shows_progress && isatty(STDOUT_FILENO))
+        r->config.shows_progress = false; /* it would overwrite the data */
+}
+
+void relay_run(struct rdt_socket *socket, const struct relay_config *config)
+{
+    struct relay r = {.socket = socket, .config = *config};
+    uint8_t buf[RELAY_MESSAGE_MAX];
+    pthread_t input;
+    size_t len;
+    int failure;
+
+    progress_start(&r.progress);
+    failure = pthread_create(&input, NULL, send_input, &r);
+    if (failure)
+        fail(&r, "cannot start a thread", strerror(failure));
+    while ((len = receive(&r, buf)) > 0)
+        write_output(&r, buf, len);
+    if (close(STDOUT_FILENO) < 0) /* the next program of a pipeline may be waiting for the end */
+        fail(&r, "cannot write standard output", strerror(errno));
+    finish_direction(&r);
+    if (receive(&r, buf) > 0)
+        fail(&r, "transfer incomplete", "the peer sent data after its end marker");
+    pthread_join(input, NULL);
+    r.progress.sent_bytes = r.read_bytes;
+    if (config->shows_progress)
+        progress_draw(&r.progress, true);
+    rdt_socket_close(socket, RDT_FOREVER); /* the peer has confirmed the data already */
+}

@@ -1,0 +1,106 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""blocking_programs.py BUILD: rdt-cat and the libuv example as real processes on loopback."""
+import os
+import pathlib
+import random
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+from subprocess import DEVNULL, PIPE
+
+BUILD = pathlib.Path(sys.argv.pop(1)).resolve()
+CAT = [BUILD / "bin/rdt-cat", "--timeout", "30"]
+LISTEN = [*CAT, "--listen", "127.0.0.1:0"]
+
+
+class Programs(unittest.TestCase):
+    def start(self, *command, stdin=DEVNULL, stdout=PIPE, stderr=PIPE):
+        process = self.enterContext(subprocess.Popen(command, stdin=stdin, stdout=stdout, stderr=stderr))
+        self.addCleanup(process.kill)
+        return process
+
+    def listen(self, *command, **streams):
+        process = self.start(*command, **streams)
+        line = process.stderr.readline().decode()
+        self.assertRegex(line, "^listening on ")
+        return process, line.split()[-1]
+
+    def file(self, data=b""):
+        file = self.enterContext(tempfile.TemporaryFile())
+        file.write(data)
+        file.seek(0)
+        return file
+
+    def ends(self, process, status=0, error=None):
+        text = process.stderr.read().decode()
+        self.assertEqual(process.wait(), status, text)
+        self.assertRegex(text, rf"\A.*{error}.*\n\Z" if error else r"\A\Z")
+
+    def test_both_directions_through_loss_by_host_name(self):
+        up, down = random.Random(1).randbytes(700_001), random.Random(2).randbytes(300_000)
+        link = ["--impair", "loss=5%,reorder=5%,corrupt=1%,mtu=1500"]
+        copy = self.file()
+        server, address = self.listen(*LISTEN, *link, stdin=self.file(down), stdout=copy)
+        client = self.start(*CAT, *link, address.replace("127.0.0.1", "localhost"), stdin=self.file(up))
+        self.assertEqual(client.stdout.read(), down)
+        self.ends(client)
+        self.ends(server)
+        copy.seek(0)
+        self.assertEqual(copy.read(), up)
+
+    def test_a_consumer_may_block_for_longer_than_the_timeout(self):
+        data = random.Random(3).randbytes(1_000_000)
+        server, address = self.listen(*LISTEN)
+        client = self.start(*CAT, "-w", "6", address, stdin=self.file(data))
+        first = server.stdout.read(1)
+        time.sleep(7)
+        self.assertEqual(first + server.stdout.read(), data)
+        self.ends(client)
+        self.ends(server)
+
+    def test_a_full_disk_fails_both_sides(self):
+        with open("/dev/full", "wb") as full:
+            server, address = self.listen(*LISTEN, stdout=full)
+        self.ends(self.start(*CAT, address, stdin=self.file(b"x")), 1, "transfer incomplete")
+        self.ends(server, 1, "cannot write standard output")
+
+    def test_unreadable_input_fails_both_sides(self):
+        server, address = self.listen(*LISTEN, stdin=self.enterContext(open(os.devnull, "wb")))
+        self.ends(self.start(*CAT, address), 1, "transfer incomplete")
+        self.ends(server, 1, "cannot read standard input")
+
+    def test_a_terminal_shows_progress_and_is_not_read_by_a_receiver(self):
+        screen, terminal = os.openpty()
+        self.addCleanup(os.close, terminal)
+        server, address = self.listen(*LISTEN, stdin=terminal, stdout=DEVNULL)
+        client = self.start(*CAT, address, stdin=self.file(bytes(500_000)), stderr=terminal)
+        with open(screen, "rb") as lines:
+            self.assertIn(b"\rsent 0.5 MB (100%), received 0.0 MB", lines.readline())
+            self.assertEqual(client.wait(), 0)
+        self.ends(server)
+
+    def test_errors(self):
+        silent = self.enterContext(socket.socket(type=socket.SOCK_DGRAM))
+        silent.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{silent.getsockname()[1]}"
+        for arguments, status, error in (
+                ([], 2, "one address"), (["127.0.0.1:65536"], 2, "HOST:PORT"),
+                (["-w", "nan", address], 2, "0.1 to 86400"), (["--impair", "loss=7", address], 2, "loss"),
+                (["-l", address], 3, "in use"), (["-w", "0.1", address], 3, "no response")):
+            self.ends(self.start(*CAT, *arguments), status, error)
+
+    def test_libuv_example_on_both_backends(self):
+        for wrapper in ([], [BUILD / "bin-tests/without_io_uring"]):
+            server, address = self.listen(*wrapper, BUILD / "bin-examples/uv_echo", "127.0.0.1:0")
+            for text in ("hello", "x" * 60_000):
+                client = self.start(BUILD / "bin-examples/request", address, text)
+                self.assertEqual(client.stdout.read().decode(), text + "\n")
+                self.ends(client)
+                self.assertEqual(server.stderr.readline(), b"connection closed; messages: 1\n")
+
+
+unittest.main()
