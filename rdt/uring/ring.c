@@ -202,11 +202,15 @@ static bool ring_has_work(struct port *p)
            (__atomic_load_n(r->io.sq.kflags, __ATOMIC_RELAXED) & wants_enter) != 0;
 }
 
+/* IORING_SQ_TASKRUN can stay set with nothing to run, which would keep an idle loop busy.  Polling
+ * the descriptor reports deferred work exactly. */
 static bool ring_arm(struct port *p)
 {
-    arm_wake(ring_of(p));
-    arm_watches(ring_of(p));
-    return !ring_has_work(p);
+    struct ring *r = ring_of(p);
+
+    arm_wake(r);
+    arm_watches(r);
+    return io_uring_sq_ready(&r->io) == 0;
 }
 
 static struct port_done read_completion(struct ring *r, const struct io_uring_cqe *cqe)

@@ -58,11 +58,12 @@ def breaks(old, new):
 def check_the_check():
     text = ("enum { RDT_A, RDT_B }; struct fixed { long a; }; struct sized { size_t size; bool b; }; "
             "RDT_API int f(int x);")
+    old = describe(text)
     for before, after, is_allowed in (
             ("bool b;", "bool b; const uint8_t *key;", True), ("RDT_B", "RDT_B, RDT_C", True),
             ("bool b;", "bool b; uint8_t key[32];", False), ("long a;", "long a; long c;", False),
             ("long a;", "double a;", False), ("RDT_B", "RDT_C, RDT_B", False), ("int x", "long x", False)):
-        assert (not breaks(describe(text), describe(text.replace(before, after)))) == is_allowed, after
+        assert (not breaks(old, describe(text.replace(before, after)))) == is_allowed, after
 
 
 def main():
