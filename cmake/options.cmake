@@ -4,7 +4,7 @@
 # Targets opt in with target_link_libraries(x PRIVATE gradwire_options); a header of
 # ours that a foreign project compiles never drags these flags along.
 
-option(GRADWIRE_TESTS "Build the tests" ON)
+option(GRADWIRE_TESTS "Build the tests" ${PROJECT_IS_TOP_LEVEL})
 option(GRADWIRE_WERROR "Warnings are errors (dev presets and CI, not a user's build)" OFF)
 set(GRADWIRE_SANITIZE "" CACHE STRING "address,undefined | thread | empty")
 option(GRADWIRE_FUZZ "Build the libFuzzer targets (needs clang)" OFF)
@@ -13,7 +13,7 @@ set(CMAKE_C_STANDARD 17)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
-if(NOT CMAKE_BUILD_TYPE)
+if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE RelWithDebInfo)
 endif()
 

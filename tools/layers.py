@@ -28,6 +28,7 @@ LAYERS = {
     "rdt/uring/":           ({"rdt/include/", "rdt/core/"},  ANY),
     "rdt/blocking/":        ({"rdt/include/", "rdt/core/", "rdt/uring/"}, ANY),
     "rdt/trace/":           ({"rdt/include/"},               FILES),
+    "rdt/tools/":           ({"rdt/include/"},               ANY),
     "rdt/examples/":        ({"rdt/include/"},               ANY),
     "rdt/core/util/copy.c":      ({"rdt/core/", "rdt/include/"}, PURE | {"emmintrin.h"}),
     "nn/include/":          (set(),                          FILES),

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 
-/* For pthread_sigmask, getaddrinfo and getrandom. */
+/* For pthread_sigmask and getrandom. */
 #define _GNU_SOURCE
 
 #include <cluster/runtime/caution.h>
@@ -13,7 +13,6 @@
 
 #include <assert.h>
 #include <errno.h>
-#include <netdb.h>
 #include <netinet/in.h>
 #include <pthread.h>
 #include <signal.h>
@@ -35,6 +34,7 @@ enum {
     ABSENCE_WAITS = 1024,    /* taken in so many looks */
     NS_PER_MS = 1000000,
     NS_PER_S = 1000000000,
+    MESSAGES_MAX = 256,    /* per connection; unset, rdt reserves thousands more for small ones */
     BUSY_MAX = 96,         /* connections with packets in flight at once */
     POOL_BYTES = 32 << 20, /* for received messages, plus this for each connection: */
     POOL_BYTES_EACH = 112 << 10,
@@ -219,6 +219,7 @@ struct rdt_config host_transport_config(uint32_t connections_max)
         .size = sizeof(struct rdt_config),
         .send_fifo = true, /* a chunk can be added and passed on once it is whole */
         .connections_max = connections_max,
+        .messages_max = MESSAGES_MAX,
         .busy_max = connections_max < BUSY_MAX ? connections_max : BUSY_MAX,
         .pool_bytes = POOL_BYTES + (uint64_t)connections_max * POOL_BYTES_EACH};
 }
@@ -610,75 +611,7 @@ int host_run(struct host *host, char *text)
 
 /* ---------- names ---------- */
 
-static void to_rdt_addr(struct rdt_addr *out, const struct sockaddr *from, uint16_t port)
-{
-    *out = (struct rdt_addr){.port = port};
-    if (from->sa_family == AF_INET) {
-        const struct sockaddr_in *v4 = (const void *)from;
-
-        out->ip[10] = out->ip[11] = 0xff;
-        memcpy(out->ip + 12, &v4->sin_addr, 4);
-    } else {
-        const struct sockaddr_in6 *v6 = (const void *)from;
-
-        memcpy(out->ip, &v6->sin6_addr, 16);
-        out->scope_id = v6->sin6_scope_id;
-    }
-}
-
-/* "name:port" or "[name]:port" into its parts. */
-static bool split(const char *text, char *name, size_t cap, uint16_t *port)
-{
-    const char *colon = strrchr(text, ':');
-    size_t len = colon ? (size_t)(colon - text) : 0;
-    unsigned long number;
-    char *end;
-
-    if (!colon || len >= cap || colon[1] < '0' || colon[1] > '9')
-        return false;
-    errno = 0;
-    number = strtoul(colon + 1, &end, 10);
-    if (errno || *end != '\0' || number > UINT16_MAX)
-        return false;
-    *port = (uint16_t)number;
-    if (len >= 2 && text[0] == '[' && text[len - 1] == ']') {
-        text++;
-        len -= 2;
-    } else if (memchr(text, ':', len)) {
-        return false; /* an IPv6 address without brackets: where does the port begin? */
-    }
-    memcpy(name, text, len);
-    name[len] = '\0';
-    return true;
-}
-
 int host_resolve(struct rdt_addr *out, size_t cap, const char *text, char *why, size_t why_cap)
 {
-    struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_DGRAM};
-    struct addrinfo *found;
-    char name[256];
-    uint16_t port;
-    int err, count = 0;
-
-    assert(cap > 0);
-    if (rdt_addr_parse(out, text) == 0)
-        return 1;
-    if (!split(text, name, sizeof name, &port)) {
-        snprintf(why, why_cap, "%s: invalid address (allowed: HOST:PORT or [IPV6]:PORT)", text);
-        return RDT_EINVAL;
-    }
-    if (name[0] == '\0') {
-        *out = (struct rdt_addr){.port = port};
-        return 1;
-    }
-    err = getaddrinfo(name, NULL, &hints, &found);
-    if (err) {
-        snprintf(why, why_cap, "%s: cannot resolve %s: %s", text, name,
-                 err == EAI_SYSTEM ? strerror(errno) : gai_strerror(err));
-        return RDT_ESYS;
-    }
-    for (const struct addrinfo *at = found; at && (size_t)count < cap; at = at->ai_next)
-        to_rdt_addr(&out[count++], at->ai_addr, port);
-    freeaddrinfo(found);
-    return count;
+    return rdt_resolve(out, cap, text, why, why_cap);
 }

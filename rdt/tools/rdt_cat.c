@@ -48,10 +48,10 @@ static uint64_t parse_timeout(const char *text)
 static struct options parse(int argc, char **argv)
 {
     static const struct option names[] = {
-        {"listen", no_argument, NULL, 'l'}, {"no-input", no_argument, NULL, 'n'},
+        {"listen", no_argument, NULL, 'l'},        {"no-input", no_argument, NULL, 'n'},
         {"timeout", required_argument, NULL, 'w'}, {"quiet", no_argument, NULL, 'q'},
-        {"impair", required_argument, NULL, 'i'}, {"help", no_argument, NULL, 'h'},
-        {"version", no_argument, NULL, 'V'}, {NULL, 0, NULL, 0}};
+        {"impair", required_argument, NULL, 'i'},  {"help", no_argument, NULL, 'h'},
+        {"version", no_argument, NULL, 'V'},       {NULL, 0, NULL, 0}};
     struct options o = {.timeout_ns = 10000000000};
     int option;
 
@@ -114,7 +114,12 @@ int main(int argc, char **argv)
     const struct rdt_config endpoint = {
         .size = sizeof endpoint, .connections_max = 4, .dead_ns = o.timeout_ns};
     const struct rdt_uring_config driver = {.size = sizeof driver, .impair = o.impair};
-    const struct rdt_socket_config config = {.size = sizeof config, .why = why, .why_cap = sizeof why, .message_max = RELAY_MESSAGE_MAX, .endpoint = &endpoint, .driver = &driver};
+    const struct rdt_socket_config config = {.size = sizeof config,
+                                             .why = why,
+                                             .why_cap = sizeof why,
+                                             .message_max = RELAY_MESSAGE_MAX,
+                                             .endpoint = &endpoint,
+                                             .driver = &driver};
     const bool is_interactive = isatty(STDIN_FILENO) && isatty(STDOUT_FILENO);
     const struct relay_config relay = {
         .no_input = o.no_input || (isatty(STDIN_FILENO) && !is_interactive),

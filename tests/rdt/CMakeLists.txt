@@ -4,7 +4,7 @@
 
 # The simulated links and endpoints that many programs share, compiled once.
 add_library(rdt_harness STATIC flow.c forge.c funnel.c sim_bulk.c sim_load.c sim_pair.c town.c)
-target_include_directories(rdt_harness PRIVATE ${PROJECT_SOURCE_DIR} ${rdt_SOURCE_DIR}/include)
+target_include_directories(rdt_harness PRIVATE ${PROJECT_SOURCE_DIR} ${PROJECT_SOURCE_DIR}/rdt/include)
 target_link_libraries(rdt_harness PRIVATE gradwire_options gradwire_test_options)
 
 # Without I/O: they link the core alone, which proves that it needs nothing else.

@@ -128,7 +128,8 @@ static void send_many(struct sim_pair *sim)
  * pending, and is done before anybody could notice. */
 START_TEST(t66__cancel_everything_to_a_dead_peer)
 {
-    struct sim_config config = {.endpoint[0] = {.messages_max = MANY}, .endpoint[1] = {.incoming_max = 256}};
+    struct sim_config config = {.endpoint[0] = {.messages_max = MANY},
+                                .endpoint[1] = {.incoming_max = 256}};
     struct sim_pair sim;
     struct log log;
     double start;

@@ -4,7 +4,8 @@
 
 START_TEST(extent_store__long_arrays_are_shared_and_reused)
 {
-    const struct extent_store_config config = {.slot_count = 4, .long_count = 2, .long_capacity = 10, .short_capacity = 3};
+    const struct extent_store_config config = {
+        .slot_count = 4, .long_count = 2, .long_capacity = 10, .short_capacity = 3};
     struct extent memory[2 * 10 + 4 * 3];
     struct extent_store store;
 

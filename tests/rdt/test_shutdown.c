@@ -18,7 +18,9 @@ START_TEST(shutdown__the_sender_learns_of_the_delivery)
 
     for (unsigned run = 0; run < 100; run++) {
         int status = RDT_EAGAIN;
-        const struct sim_config config = {.link = {link, link}, .app = {.on_event = on_event, .ctx = &status}, .seed = suite_seed(run)};
+        const struct sim_config config = {.link = {link, link},
+                                          .app = {.on_event = on_event, .ctx = &status},
+                                          .seed = suite_seed(run)};
         struct sim_pair sim;
 
         sim_open(&sim, &config);

@@ -38,8 +38,12 @@ static void send_body(size_t len)
 
 static void start(uint64_t buffer_bytes)
 {
-    const struct rdt_config endpoint = {.size = sizeof endpoint, .connections_max = 1, .dead_ns = RDT_FOREVER, .ping_ns = RDT_FOREVER - 1};
-    const struct rdt_socket_config config = {.size = sizeof config, .endpoint = &endpoint, .buffer_bytes = buffer_bytes};
+    const struct rdt_config endpoint = {.size = sizeof endpoint,
+                                        .connections_max = 1,
+                                        .dead_ns = RDT_FOREVER,
+                                        .ping_ns = RDT_FOREVER - 1};
+    const struct rdt_socket_config config = {
+        .size = sizeof config, .endpoint = &endpoint, .buffer_bytes = buffer_bytes};
     const struct rdt_uring_config own = {.size = sizeof own, .backend = wanted_backend()};
     struct rdt_addr address;
 
@@ -134,7 +138,9 @@ END_TEST
 
 int main(int argc, char **argv)
 {
-    const TTest *const tests[] = {embedded__an_idle_loop_sleeps_until_there_is_work, embedded__close_waits_for_delivery, embedded__close_reports_what_was_not_delivered, embedded__the_versions_agree};
+    const TTest *const tests[] = {
+        embedded__an_idle_loop_sleeps_until_there_is_work, embedded__close_waits_for_delivery,
+        embedded__close_reports_what_was_not_delivered, embedded__the_versions_agree};
 
     return backend_is_possible() ? SUITE_MAIN(argc, argv, "embedded", tests) : 77;
 }

@@ -64,7 +64,8 @@ static void run_rdt(const struct transfer *t)
     struct rdt_conn conn;
 
     for (int i = 0; i < 2; i++) {
-        const struct rdt_uring_config driver = {.size = sizeof driver, .bind = rdt_addr_v4(127, 0, 0, 1, 0), .impair = t->links[i]};
+        const struct rdt_uring_config driver = {
+            .size = sizeof driver, .bind = rdt_addr_v4(127, 0, 0, 1, 0), .impair = t->links[i]};
         struct rdt_config config = {.size = sizeof config, .listen = i, .datagram_max = DATAGRAM};
 
         require(rdt_uring_open(&u[i], &driver) == 0, "cannot open the driver");
@@ -116,7 +117,8 @@ static void run_enet(const struct transfer *t)
     require(peer, "cannot connect");
     for (size_t sent = 0, received = 0; received < t->bytes;) {
         for (; sent < t->bytes && peer->state == ENET_PEER_STATE_CONNECTED; sent += t->message_len)
-            enet_peer_send(peer, 0, enet_packet_create(body, t->message_len, ENET_PACKET_FLAG_RELIABLE));
+            enet_peer_send(peer, 0,
+                           enet_packet_create(body, t->message_len, ENET_PACKET_FLAG_RELIABLE));
         poll(NULL, 0, t->tick_ms);
         for (int i = 0; i < 2; i++)
             received += serve_enet(hosts[i]);
@@ -129,7 +131,10 @@ int main(int argc, char **argv)
     enet_uint32 start_ms;
 
     require(argc == 5 || argc == 7, "expected rdt|enet TICK_MS BYTES MESSAGE_BYTES [FORWARD BACK]");
-    t = (struct transfer){.tick_ms = (int)strtol(argv[2], NULL, 10), .bytes = strtoul(argv[3], NULL, 10), .message_len = strtoul(argv[4], NULL, 10), .links = {argc == 7 ? argv[6] : NULL, argc == 7 ? argv[5] : NULL}};
+    t = (struct transfer){.tick_ms = (int)strtol(argv[2], NULL, 10),
+                          .bytes = strtoul(argv[3], NULL, 10),
+                          .message_len = strtoul(argv[4], NULL, 10),
+                          .links = {argc == 7 ? argv[6] : NULL, argc == 7 ? argv[5] : NULL}};
     require(t.message_len > 0 && t.message_len <= sizeof body, "a message has 1 to 65536 bytes");
     require(enet_initialize() == 0, "cannot initialize ENet");
     start_ms = enet_time_get();
