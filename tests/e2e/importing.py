@@ -128,10 +128,10 @@ def trainings():
     """Every way to train, and one line for each thing that is done in another way here."""
     cases = [
         ({}, {}, ["addrs", "all_reduce"]),
-        ({"algorithm": {"parameter_server": SERVERS}}, {"strategy": "sync", "batch": 2},
+        ({"algorithm": {"parameter_server": SERVERS}}, {"strategy": "ssp", "batch": 2},
          ["parameter_server"]),
         ({"algorithm": {"strategy_switch": {**SERVERS, "synchronizer": "non_blocking", "store": "wild"}}},
-         {"strategy": "sync"}, ["strategy_switch"]),
+         {"strategy": "switch"}, ["strategy_switch", "store"]),
         ({"batch_size": 50}, {"batch": 50, "leaf": 16}, []),
         ({"offline_epochs": 2}, {"strategy": "local", "workers": 3, "batch": 6}, ["offline_epochs"]),
         ({"offline_epochs": 2, "algorithm": {"parameter_server": SERVERS}},
@@ -160,6 +160,32 @@ def trainings():
             for key in said:
                 same(sum(f"training.json: {key}" in line or f".{key}: " in line
                          for line in lines.splitlines()), 1, f"{keys}: lines about {key}\n{lines}")
+
+
+def strategies():
+    """Each algorithm and serializer becomes its strategy and codec, and the result learns on two nodes."""
+    free = {**SERVERS, "synchronizer": "non_blocking"}
+    half = {"serializer": {"sparse_capable": {"r": 0.5}}}
+    cases = [
+        ({"serializer": "base"}, {"strategy": "sync", "codec": None, "workers": None}),
+        ({"serializer": {"sparse_capable": {"r": 0.7}}}, {"strategy": "sync", "codec": "topk", "topk": 0.3, "workers": 2}),
+        ({"algorithm": {"parameter_server": SERVERS}}, {"strategy": "ssp", "staleness": 0, "servers": 1, "workers": 2}),
+        ({"algorithm": {"parameter_server": free}, **half}, {"strategy": "async", "codec": "topk"}),
+        ({"algorithm": {"strategy_switch": SERVERS}, **half}, {"strategy": "switch", "staleness": 0, "codec": "topk"}),
+        ({"algorithm": {"strategy_switch": {**free, "nservers": 2}}}, {"staleness": 1000, "servers": 1, "workers": 1}),
+        ({"algorithm": {"parameter_server": free}, "offline_epochs": 1, **half},
+         {"strategy": "local", "servers": None, "codec": "topk"}),
+    ]
+    with desk() as place:
+        for number, (keys, expected) in enumerate(cases):
+            train = place.imported(loss_fn="cross_entropy", max_epochs=50, **keys)[0]["train"]
+            same({key: train.get(key) for key in expected}, expected, keys)
+            trained = subprocess.run([COORDINATOR, "train", "run.json", "--standalone", "2", "--json", "--out", f"{number}"],
+                                     cwd=place.path, capture_output=True, text=True, check=False)
+            same(trained.returncode, 0, trained.stderr)
+            check(json.loads(trained.stdout)["final_loss"] < 0.8, f"{keys}: guessing gives 1.1: {trained.stdout}")
+        train = place.imported(addrs=["node:1"] * 70, batch_size=100, serializer={"sparse_capable": {"r": 1}})[0]["train"]
+        same((train["workers"], train["topk"]), (64, 1e-6), "limits")
 
 
 def read_npy(path):
@@ -292,4 +318,4 @@ def faults():
 
 if __name__ == "__main__":
     main({case.__name__: case for case in (initializers, activations, images, trainings, samples, learned,
-                                                 numbers, faults)})
+                                                 numbers, faults, strategies)})
