@@ -40,6 +40,14 @@ endforeach()
 set_property(TEST e2e_targets_one_curve e2e_formats_are_one_curve e2e_augmented_images_are_one_curve e2e_evaluation
   e2e_b15_dropout e2e_b08_b17_unequal_shares e2e_averaging_costs_fewer_bytes
   APPEND PROPERTY LABELS slow)
+foreach(case runs_once resumes mistakes)
+  gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launch.py ${case})
+endforeach()
+foreach(case slurm mpirun torchrun)
+  gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 300 LABELS e2e integration
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launchers.py ${case})
+endforeach()
 foreach(case nohup cpu_quota renamed_directory)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/environment.py ${case})
@@ -98,7 +106,7 @@ foreach(case b09_scale killed_coordinator exit_6_is_resumed damaged no_room)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e slow
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/checkpoints.py ${case})
 endforeach()
-foreach(case initializers activations images trainings samples learned numbers faults)
+foreach(case initializers activations images trainings samples learned numbers faults strategies)
   gradwire_script_test(NAME e2e_import_${case} TIMEOUT 180 LABELS e2e slow
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/importing.py ${case})
 endforeach()

@@ -1,0 +1,17 @@
+#!/bin/sh
+# Trains on a Slurm cluster.  With both programs on PATH:
+#
+#   sbatch examples/train.sbatch examples/fashion-cnn.json [launch options]
+#
+# The results go to runs/NAME-JOBID.  A requeued or preempted job resumes from there.
+#SBATCH --job-name=gradwire
+#SBATCH --nodes=2
+#SBATCH --ntasks-per-node=1
+#SBATCH --cpus-per-task=4
+#SBATCH --requeue
+#SBATCH --open-mode=append
+
+# Some Slurm versions do not pass --cpus-per-task on to srun.
+# Periodic checkpoints limit what is repeated if the first machine crashes.
+srun --cpus-per-task="$SLURM_CPUS_PER_TASK" \
+    gradwire-coordinator launch --set train.checkpoint_every=1000 "$@"

@@ -1,0 +1,175 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""`gradwire-coordinator launch` under real Slurm, Open MPI and torchrun.
+
+The script moves into network, mount, host name and process namespaces of its own, so the daemons
+reach nothing outside and end with it.
+"""
+import os
+import pathlib
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+
+from gradwire import (
+    ALL_NODES,
+    BIN,
+    ENDLESS,
+    ROOT,
+    Place,
+    check,
+    finish,
+    main,
+    more_steps,
+    node_rows,
+    wait_until,
+)
+from launch import environment
+
+UNSHARE = ("unshare", "--net", "--uts", "--pid", "--mount-proc", "--kill-child")
+LAUNCH = ("gradwire-coordinator", "launch", "run.json", *ALL_NODES)
+SLURM_CONF = """ClusterName=test
+SlurmctldHost=localhost(127.0.0.1)
+SlurmUser=root
+AuthInfo=socket={dir}/munge.sock
+StateSaveLocation={dir}/state
+SlurmdSpoolDir={dir}/spool-%n
+SlurmctldPidFile={dir}/slurmctld.pid
+SlurmdPidFile={dir}/%n.pid
+ProctrackType=proctrack/linuxproc
+SlurmdParameters=config_overrides
+SchedulerParameters=batch_sched_delay=0,sched_interval=1
+NodeName=node01 NodeAddr=127.0.0.1 Port=7001 CPUs=4
+NodeName=node02 NodeAddr=127.0.0.1 Port=7002 CPUs=4
+PartitionName=all Nodes=ALL Default=YES
+"""
+
+
+def require(program):
+    if not shutil.which(program):
+        print(f"{program} not found: skipped")
+        sys.exit(77)
+    return program
+
+
+def run(place, *command):
+    return finish(place.start(*command, stdin=subprocess.DEVNULL))[0]
+
+
+def set_up_host():
+    with tempfile.NamedTemporaryFile("w") as hosts:
+        print("127.0.0.1 localhost node01 node02", file=hosts, flush=True)
+        subprocess.run(["mount", "--bind", hosts.name, "/etc/hosts"], check=True)
+    socket.sethostname("localhost")
+    # Name lookups and Open MPI need an interface other than loopback.  Both ends stay in the namespace.
+    subprocess.run(["ip", "-batch", "-"], check=True, text=True, input="""link set lo up
+        link add near type veth peer name far
+        address add 192.0.2.1/24 dev near
+        link set near up
+        link set far up
+    """)
+
+
+def check_steps(place, out, ranks):
+    """All ranks joined, and every step equals that of one process."""
+    check(set(node_rows(place, out)) == {f"rank{rank}" for rank in range(ranks)}, place.events(out))
+    steps = place.steps(out)
+    place.train(f"{out}-reference", "--standalone", 0, "--threads", 1,
+                "--set", f"train.epochs={steps[-1]['epoch'] + 1}")
+    ours, expected = ([step["weights_xxh3"] for step in log] for log in (steps, place.steps(f"{out}-reference")))
+    check(ours == expected[:len(ours)], f"{out}: the weights differ")
+
+
+def wait_for_event(place, out, pattern, count=1):
+    wait_until(lambda: len(re.findall(pattern, place.events(out))) >= count, f"{count} x {pattern}")
+
+
+def wait_for_checkpoint(place, out):
+    wait_until(lambda: any((place.path / out).glob("ckpt-*[0-9]")), "a checkpoint")
+
+
+def pid_of(argument):
+    """The process in this namespace that has `argument` as its first argument or its --name."""
+    for path in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
+        words = path.read_text().split("\0")
+        if words[1:2] == [argument] or ("--name", argument) in zip(words, words[1:], strict=False):
+            return int(path.parent.name)
+    raise AssertionError(f"no process with {argument}")
+
+
+def start_slurm(place):
+    path = place.path
+    (path / "slurm.conf").write_text(SLURM_CONF.format(dir=path))
+    os.environ["SLURM_CONF"] = str(path / "slurm.conf")
+    path.chmod(0o755)  # munged requires that everyone can reach its socket
+    run(place, "mungekey", "--keyfile", path / "munge.key")
+    place.start("munged", "--foreground", f"--socket={path}/munge.sock",
+                *(f"--{kind}-file={path}/munge.{kind}" for kind in ("key", "pid", "seed")))
+    wait_until((path / "munge.pid").exists, "munged starts")
+    place.start("slurmctld", "-D")
+    for node in ("node01", "node02"):
+        place.start("slurmd", "-D", "-N", node)
+    wait_until(lambda: run(place, "sinfo", "-h", "-o", "%D %t") == "2 idle\n", "both Slurm nodes are idle")
+
+
+def slurm():
+    require("slurmctld")
+    with Place() as place:
+        start_slurm(place)
+        run(place, "srun", "--nodes", 2, "--ntasks", 3, *LAUNCH)
+        check_steps(place, "runs/run-1", 3)
+
+        job = run(place, "sbatch", "--parsable", ROOT / "examples/train.sbatch", "run.json", *ALL_NODES,
+                  "--threads", 1, "--set", f"train.epochs={ENDLESS}", "--set", "train.checkpoint_every=200").strip()
+        out = f"runs/run-{job}"
+        wait_for_checkpoint(place, out)
+        run(place, "scontrol", "requeue", job)
+        wait_until(lambda: run(place, "squeue", "-h", "-o", "%T") == "PENDING\n", "the job is requeued")
+        run(place, "scontrol", "update", f"JobId={job}", "StartTime=now+2")
+        wait_for_event(place, out, "resumed .* checkpoint=ckpt-")
+        more_steps(place, out)
+        run(place, "scancel", job)
+        wait_until(lambda: not run(place, "squeue", "-h"), "the job ends")
+        check_steps(place, out, 2)
+
+
+def mpirun():
+    command = (require("mpirun"), "--allow-run-as-root", "--oversubscribe", "--bind-to", "none", "-n", 3, *LAUNCH)
+    with Place() as place:
+        os.environ["OMPI_MCA_orte_tmpdir_base"] = str(place.path)
+        run(place, *command)
+        check_steps(place, "runs/run", 3)
+        check("nothing to do" in run(place, *command), "the finished run was repeated")
+
+
+def torchrun():
+    python = require(os.environ.get("GRADWIRE_PYTHON") or "$GRADWIRE_PYTHON")
+    with Place(epochs=ENDLESS, checkpoint_every=200) as place:
+        agent = place.start(python, "-m", "torch.distributed.run", "--nproc-per-node", 3, "--max-restarts", 2,
+                            "--master-port", 7000, "--rdzv-id", "job", "--no-python", *LAUNCH)
+        out = "runs/run-job"
+        wait_for_checkpoint(place, out)
+        for restarts, victim in enumerate(("rank2", "launch"), 1):  # a node, then the coordinator
+            more_steps(place, out)
+            os.kill(pid_of(victim), signal.SIGKILL)
+            wait_for_event(place, out, "resumed .* checkpoint=ckpt-", restarts)
+        more_steps(place, out)
+        agent.terminate()
+        finish(agent, expect=1)
+        check_steps(place, out, 3)
+
+
+if __name__ == "__main__":
+    if "GRADWIRE_LAUNCHERS_ISOLATED" not in os.environ:
+        if subprocess.run([*UNSHARE, "true"], check=False).returncode != 0:
+            print("needs root and namespaces: skipped")
+            sys.exit(77)
+        # The shell stays as process 1 and reaps orphans, which Slurm would otherwise wait for.
+        os.execvpe("unshare", [*UNSHARE, "sh", "-c", '"$@"; exit $?', "sh", sys.executable, *sys.argv],
+                   environment(GRADWIRE_LAUNCHERS_ISOLATED=1, PATH=f"{BIN}:{os.environ['PATH']}:/usr/sbin:/sbin"))
+    set_up_host()
+    main({case.__name__: case for case in (slurm, mpirun, torchrun)})
