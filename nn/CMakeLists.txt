@@ -61,6 +61,7 @@ add_library(nn STATIC
   src/ops/finite.c
   src/model/fingerprint.c
   src/blas/gemm.c
+  src/blas/opencl.c
   src/graph/graph.c
   src/io/hash.c
   src/io/idx.c

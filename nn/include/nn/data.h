@@ -105,6 +105,19 @@ int nn_data_load(struct nn_data *out, const struct nn_schema *schema,
                  struct nn_notes *notes, struct nn_error *error);
 void nn_data_free(struct nn_data *data);
 
+/* Unlabelled samples in memory: a table, or a .npy or IDX array, not compressed. */
+struct nn_contents {
+    enum nn_format format;
+    const char *name; /* for messages */
+    const void *bytes;
+    size_t len; /* at least 1 */
+};
+
+/* nn_data_load without a file. */
+int nn_data_parse(struct nn_data *out, const struct nn_schema *schema,
+                  const struct nn_contents *contents, const struct nn_data_options *options,
+                  struct nn_notes *notes, struct nn_error *error);
+
 /* The image that a sample came from, relative to its folder.  NULL for other formats and after a
  * split. */
 const char *nn_dataset_file(const struct nn_dataset *data, uint64_t id);
@@ -133,6 +146,17 @@ uint32_t nn_schema_classes(const struct nn_schema *schema); /* 0: they have no n
 const char *nn_schema_class(const struct nn_schema *schema, size_t idx);
 const char *nn_schema_target(const struct nn_schema *schema, size_t idx);
 bool nn_schema_scales_targets(const struct nn_schema *schema);
+
+/* Were the training samples uint8? */
+bool nn_schema_has_bytes(const struct nn_schema *schema);
+
+struct nn_feature {
+    const char *name;
+    bool is_category;
+};
+
+/* Steps through the feature columns of a table; *at starts as 0.  false: there are no more. */
+bool nn_schema_next_feature(const struct nn_schema *schema, size_t *at, struct nn_feature *out);
 
 /* Converts one sample's outputs or targets back to the units of the training file. */
 void nn_schema_restore(const struct nn_schema *schema, float *targets, size_t count);

@@ -30,12 +30,16 @@ enum { KERNEL_NAME_MAX = 32, NOTE_MAX = 256, BLAS_ROOM = 512 << 20 };
 typedef void sgemm_fn(enum CBLAS_ORDER, enum CBLAS_TRANSPOSE, enum CBLAS_TRANSPOSE, blasint,
                       blasint, blasint, float, const float *, blasint, const float *, blasint,
                       float, float *, blasint);
+typedef void dgemm_fn(enum CBLAS_ORDER, enum CBLAS_TRANSPOSE, enum CBLAS_TRANSPOSE, blasint,
+                      blasint, blasint, double, const double *, blasint, const double *, blasint,
+                      double, double *, blasint);
 typedef char *get_corename_fn(void);
 typedef void set_num_threads_fn(int);
 
 struct library {
     void *handle;
     sgemm_fn *sgemm;
+    dgemm_fn *dgemm;
     char kernel[KERNEL_NAME_MAX];
 };
 
@@ -44,7 +48,7 @@ static struct library blas;
 static char note[NOTE_MAX];
 
 /* A pointer to a function cannot be cast from void * in C; POSIX says that it may be copied. */
-static bool resolve(void *handle, const char *name, void *function, size_t size)
+bool gemm_resolve(void *handle, const char *name, void *function, size_t size)
 {
     void *symbol = dlsym(handle, name);
 
@@ -85,10 +89,11 @@ static int load(struct library *out, struct nn_error *error)
                 dlerror());
         return NN_EMISSING;
     }
-    if (!resolve(lib.handle, "cblas_sgemm", &lib.sgemm, sizeof lib.sgemm) ||
-        !resolve(lib.handle, "openblas_get_corename", &get_corename, sizeof get_corename) ||
-        !resolve(lib.handle, "openblas_set_num_threads", &set_num_threads,
-                 sizeof set_num_threads)) {
+    if (!gemm_resolve(lib.handle, "cblas_sgemm", &lib.sgemm, sizeof lib.sgemm) ||
+        !gemm_resolve(lib.handle, "cblas_dgemm", &lib.dgemm, sizeof lib.dgemm) ||
+        !gemm_resolve(lib.handle, "openblas_get_corename", &get_corename, sizeof get_corename) ||
+        !gemm_resolve(lib.handle, "openblas_set_num_threads", &set_num_threads,
+                      sizeof set_num_threads)) {
         nn_fail(error, NN_EFORMAT, NULL, "libopenblas.so.0 lacks a required function: %s",
                 dlerror());
         dlclose(lib.handle);
@@ -236,23 +241,34 @@ const char *nn_blas_note(void)
     return note;
 }
 
+void nn_gemm(const struct nn_gemm *gemm)
+{
+    const enum CBLAS_TRANSPOSE op_a = gemm->transpose_a ? CblasTrans : CblasNoTrans;
+    const enum CBLAS_TRANSPOSE op_b = gemm->transpose_b ? CblasTrans : CblasNoTrans;
+    const blasint m = (blasint)gemm->m, n = (blasint)gemm->n, k = (blasint)gemm->k;
+    const blasint lda = (blasint)gemm->lda, ldb = (blasint)gemm->ldb, ldc = (blasint)gemm->ldc;
+    const bool flushed = thread_flush_denormals(false);
+
+    assert(blas.handle != NULL);
+    assert((gemm->m | gemm->n | gemm->k | gemm->lda | gemm->ldb | gemm->ldc) <= INT_MAX);
+    if (gemm->f64)
+        blas.dgemm(CblasRowMajor, op_a, op_b, m, n, k, 1, gemm->a, lda, gemm->b, ldb, 0, gemm->c,
+                   ldc);
+    else
+        blas.sgemm(CblasRowMajor, op_a, op_b, m, n, k, 1, gemm->a, lda, gemm->b, ldb, 0, gemm->c,
+                   ldc);
+    thread_flush_denormals(flushed);
+}
+
 void gemm(const struct gemm *shape, const float *a, const float *b, float *c)
 {
-    assert(blas.handle != NULL);
-    assert(shape->m <= INT_MAX && shape->n <= INT_MAX && shape->k <= INT_MAX);
+    const size_t m = shape->m, n = shape->n, k = shape->k;
 
-    blasint m = (blasint)shape->m;
-    blasint n = (blasint)shape->n;
-    blasint k = (blasint)shape->k;
-    blas.sgemm(CblasRowMajor, shape->transpose_a ? CblasTrans : CblasNoTrans,
-               shape->transpose_b ? CblasTrans : CblasNoTrans, m, n, k, 1.0f, a,
-               shape->transpose_a ? m : k, b, shape->transpose_b ? k : n, 0.0f, c, n);
+    nn_gemm(&(struct nn_gemm){m, n, k, false, shape->transpose_a, shape->transpose_b, a, b, c,
+                              shape->transpose_a ? m : k, shape->transpose_b ? k : n, n});
 }
 
 void nn_matmul(size_t m, size_t n, size_t k, const float *a, const float *b, float *c)
 {
-    const bool flushed = thread_flush_denormals(false);
-
     gemm(&(struct gemm){.m = m, .n = n, .k = k}, a, b, c);
-    thread_flush_denormals(flushed);
 }

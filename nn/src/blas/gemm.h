@@ -9,7 +9,7 @@
  * operands lie, not on what other threads compute.
  */
 #include "../base/cpu.h"
-#include "nn/nn.h"
+#include "nn/blas.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -22,6 +22,9 @@ struct gemm {
 
 /* c = op(a) op(b).  c is overwritten and overlaps neither operand. */
 void gemm(const struct gemm *shape, const float *a, const float *b, float *c);
+
+/* Looks a function up in a library from dlopen, and stores it in a pointer of `size` bytes. */
+bool gemm_resolve(void *handle, const char *name, void *function, size_t size);
 
 /* What nn_blas_open does on an invented processor.  `kernel` as there. */
 int gemm_open(const struct cpu *cpu, const char *kernel, struct nn_error *error);

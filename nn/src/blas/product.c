@@ -2,7 +2,7 @@
 /* What the matrix service computes beside the product itself, and the hash by which two machines
  * know that both compute it to the same bits. */
 #include "../base/thread.h"
-#include "nn/nn.h"
+#include "nn/blas.h"
 
 #include <assert.h>
 
@@ -13,14 +13,49 @@ enum {
     C_FLOATS = 128 * 160,
 };
 
+enum { SUM_CHUNK = 512 };
+
+/* Inlined, so that the loops over a whole chunk have a constant length and are vectorized. */
+__attribute__((always_inline)) static inline void sum_chunk(const struct nn_weighted_sum *sum,
+                                                            size_t first, size_t count)
+{
+    const bool f64 = sum->f64;
+    double totals[SUM_CHUNK];
+
+    for (size_t i = 0; i < count; i++)
+        totals[i] = -0.0; /* adding it changes nothing, not even the sign of a zero */
+    for (size_t t = 0; t < sum->count; t++) {
+        const double weight = sum->weights[t], *doubles = sum->terms[t];
+        const float *floats = sum->terms[t];
+
+        for (size_t i = 0; f64 && i < count; i++)
+            totals[i] += weight * doubles[first + i];
+        for (size_t i = 0; !f64 && i < count; i++)
+            totals[i] += weight * (double)floats[first + i];
+    }
+    for (size_t i = 0; f64 && i < count; i++)
+        ((double *)sum->c)[first + i] = totals[i];
+    for (size_t i = 0; !f64 && i < count; i++)
+        ((float *)sum->c)[first + i] = (float)totals[i];
+}
+
+void nn_weighted_sum(const struct nn_weighted_sum *sum)
+{
+    const bool flushed = thread_flush_denormals(false);
+    const size_t rest = sum->elements % SUM_CHUNK;
+
+    for (size_t first = 0; first < sum->elements - rest; first += SUM_CHUNK)
+        sum_chunk(sum, first, SUM_CHUNK);
+    sum_chunk(sum, sum->elements - rest, rest);
+    thread_flush_denormals(flushed);
+}
+
 void nn_combine(const struct nn_combination *combination, const float *a, const float *b, float *c)
 {
-    const double x = combination->x, y = combination->y;
-    const bool flushed = thread_flush_denormals(false);
+    const double weights[] = {combination->x, combination->y};
+    const void *const terms[] = {a, b};
 
-    for (size_t i = 0; i < combination->count; i++)
-        c[i] = (float)(x * (double)a[i] + y * (double)b[i]);
-    thread_flush_denormals(flushed);
+    nn_weighted_sum(&(struct nn_weighted_sum){combination->count, 2, false, weights, terms, c});
 }
 
 static void fill(uint64_t counter, float *out, size_t count)

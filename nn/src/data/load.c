@@ -3,6 +3,8 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 struct load nn_load_plain(const struct nn_source *source, const struct nn_data_options *options,
                           struct nn_error *error)
@@ -14,6 +16,17 @@ struct load nn_load_plain(const struct nn_source *source, const struct nn_data_o
                          .options = options,
                          .schema = &empty,
                          .error = error};
+}
+
+int nn_load_bytes(const struct load *load, const char *path, struct file_bytes *out)
+{
+    if (!load->contents)
+        return file_load_path(out, path, load->error);
+    *out = (struct file_bytes){.at = malloc(load->contents->len), .len = load->contents->len};
+    if (!out->at)
+        return load_no_memory(load);
+    memcpy(out->at, load->contents->bytes, out->len);
+    return NN_OK;
 }
 
 size_t nn_load_inputs(const struct load *load)

@@ -14,9 +14,10 @@ struct load {
     const char *path; /* the file that messages name */
     const struct nn_source *source;
     const struct nn_data_options *options;
-    const struct nn_schema *schema; /* never NULL */
-    struct nn_schema *fit;          /* the same schema while it is being fitted, else NULL */
-    bool is_matrix;                 /* an operand of matmul, not samples */
+    const struct nn_schema *schema;     /* never NULL */
+    struct nn_schema *fit;              /* the same schema while it is being fitted, else NULL */
+    bool is_matrix;                     /* an operand of matmul, not samples */
+    const struct nn_contents *contents; /* instead of the file; or NULL */
     struct nn_notes *notes;
     struct nn_error *error;
 };
@@ -24,6 +25,9 @@ struct load {
 /* With an empty schema: plain numbers by position, labels from 0. */
 struct load nn_load_plain(const struct nn_source *source, const struct nn_data_options *options,
                           struct nn_error *error);
+
+/* The bytes of a file, or a copy of the contents. */
+int nn_load_bytes(const struct load *load, const char *path, struct file_bytes *out);
 
 /* Values in a sample of the model; 0: any number. */
 size_t nn_load_inputs(const struct load *load);

@@ -83,3 +83,21 @@ void nn_schema_restore(const struct nn_schema *schema, float *targets, size_t co
         targets[i] = (float)((double)targets[i] * moments->deviation + moments->mean);
     }
 }
+
+bool nn_schema_has_bytes(const struct nn_schema *schema)
+{
+    return schema && schema->bytes;
+}
+
+bool nn_schema_next_feature(const struct nn_schema *schema, size_t *at, struct nn_feature *out)
+{
+    while (schema && *at < schema->names.count) {
+        const size_t idx = (*at)++;
+
+        *out = (struct nn_feature){nn_names_at(&schema->names, idx),
+                                   schema->columns[idx].role == ROLE_CATEGORY};
+        if (schema_width(&schema->columns[idx]) > 0)
+            return true;
+    }
+    return false;
+}

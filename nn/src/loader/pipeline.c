@@ -41,8 +41,8 @@ static int load_array(struct source *array, const struct load *load, bool answer
     char names[2][CELL_TEXT_MAX] = {"", ""};
     struct cell item;
 
-    if (!nn_npz_is_archive(array->path))
-        return file_load_path(&array->contents, array->path, load->error);
+    if (load->contents || !nn_npz_is_archive(array->path))
+        return nn_load_bytes(load, array->path, &array->contents);
     for (size_t i = 0; i < 2 && nn_cell_next(&list, &item); i++)
         nn_cell_text(item, names[i]);
     request.name = names[answers][0] ? names[answers] : NULL;
@@ -189,6 +189,21 @@ int nn_data_load(struct nn_data *out, const struct nn_schema *schema,
 {
     struct load load = nn_load_plain(source, options, error);
 
+    load.notes = notes;
+    if (schema)
+        load.schema = schema;
+    return run(out, load);
+}
+
+int nn_data_parse(struct nn_data *out, const struct nn_schema *schema,
+                  const struct nn_contents *contents, const struct nn_data_options *options,
+                  struct nn_notes *notes, struct nn_error *error)
+{
+    const struct nn_source source = {.format = contents->format, .path = contents->name};
+    struct load load = nn_load_plain(&source, options, error);
+
+    assert(contents->format != NN_FOLDER && contents->len > 0);
+    load.contents = contents;
     load.notes = notes;
     if (schema)
         load.schema = schema;

@@ -39,7 +39,7 @@ int nn_frame_open(struct frame *frame, const struct load *load)
     size_t width;
 
     *frame = (struct frame){.load = load, .decimal = options->decimal ? options->decimal : '.'};
-    int err = file_load_path(&frame->text, load->path, load->error);
+    int err = nn_load_bytes(load, load->path, &frame->text);
     if (!err)
         err = nn_encoding_decode(&frame->text, options->encoding, load->path, load->notes,
                                  load->error);

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_BLAS_H
+#define NN_BLAS_H
+
+/* Matrix arithmetic in f32 and f64, on OpenBLAS (after nn_blas_open) or on an OpenCL device. */
+
+#include <nn/nn.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* c (m, n) = a (m, k) times b (k, n), row-major.  A transposed operand is stored as (k, m) or
+ * (n, k).  Sizes and strides are 1 to INT_MAX. */
+struct nn_gemm {
+    size_t m, n, k;
+    bool f64, transpose_a, transpose_b;
+    const void *a, *b;
+    void *c;
+    size_t lda, ldb, ldc; /* elements from one stored row to the next */
+};
+
+/* Uses one thread and keeps denormals. */
+void nn_gemm(const struct nn_gemm *gemm);
+
+/* c = the sum of weights[i] times terms[i], added in order in double and rounded once. */
+struct nn_weighted_sum {
+    size_t elements, count;
+    bool f64;
+    const double *weights;
+    const void *const *terms;
+    void *c;
+};
+
+void nn_weighted_sum(const struct nn_weighted_sum *sum);
+
+struct nn_device; /* for one thread at a time */
+
+/* Loads OpenCL and CLBlast, and opens the first GPU or else the first device of any kind.
+ * NN_EMISSING: a library is not installed, or there is no device. */
+int nn_device_open(struct nn_device **out, struct nn_error *error);
+void nn_device_free(struct nn_device *device);
+const char *nn_device_name(const struct nn_device *device);
+
+/* nn_gemm with other low-order bits, for ldc == n.  Returns 0, or the negative status of OpenCL or
+ * CLBlast, for example if the device lacks f64 or memory. */
+int nn_device_gemm(struct nn_device *device, const struct nn_gemm *gemm);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
