@@ -18,6 +18,7 @@ target_link_libraries(collective PRIVATE gradwire_options)
 add_library(cluster STATIC
   proto/blocks.c
   proto/body.c
+  proto/tiling.c
   runtime/caution.c
   config/config.c
   config/config_fields.c

@@ -9,21 +9,39 @@ add_library(coordinator_core STATIC
   strategy/switch.c strategy/sync.c
   train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c
   train/placement.c train/segments.c train/service.c train/snapshot.c train/watchdog.c
-  matmul/product.c matmul/product_check.c)
-target_link_libraries(coordinator_core PUBLIC cluster nn PRIVATE gradwire_options m)
+  matmul/block_plan.c matmul/dispatcher.c matmul/local_task.c matmul/node_queue.c
+  matmul/operand_cache.c matmul/operation.c matmul/product_check.c matmul/scheduler.c matmul/speed.c)
+target_link_libraries(coordinator_core PUBLIC train cluster nn PRIVATE gradwire_options m)
+
+find_package(Threads REQUIRED)
+find_package(PkgConfig REQUIRED)
+pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
+# Not through pkg-config, which would also require the development files of GnuTLS.
+find_library(MICROHTTPD microhttpd REQUIRED)
+add_library(coordinator_listen STATIC listen/http.c listen/unix_listener.c)
+target_compile_definitions(coordinator_listen PRIVATE _GNU_SOURCE)
+target_link_libraries(coordinator_listen PUBLIC cluster nn
+  PRIVATE gradwire_options Threads::Threads PkgConfig::JANSSON ${MICROHTTPD})
 
 add_library(coordinator_run STATIC
   store/checkpoint.c store/checkpoint_state.c store/csv_writer.c store/finished.c store/room.c store/rundir.c
   store/step_notes.c
   run/args.c run/driver.c run/executor.c run/matmul.c run/matmul_job.c run/progress.c run/remote.c
+  run/dispatch_loop.c run/prediction.c
   run/datasets.c run/operands.c run/resume.c run/session.c run/setup.c run/standalone.c run/training.c
   run/dismiss.c run/launcher.c cmd/launch.c
   cmd/eval.c cmd/eval_targets.c cmd/init.c cmd/init_config.c cmd/plan.c cmd/predict.c cmd/verify.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_run PUBLIC coordinator_core node_core PRIVATE gradwire_options)
 
+add_library(coordinator_serve STATIC serve/batcher.c serve/inference_api.c serve/matrix_client.c
+  serve/model_inputs.c serve/model_outputs.c serve/models.c serve/regions.c serve/tensors.c cmd/serve.c)
+target_compile_definitions(coordinator_serve PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
+target_link_libraries(coordinator_serve PUBLIC coordinator_run coordinator_listen
+  PRIVATE gradwire_options PkgConfig::JANSSON)
+
 add_executable(coordinator cmd/main.c)
 target_compile_definitions(coordinator PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
-target_link_libraries(coordinator PRIVATE coordinator_run gradwire_options)
+target_link_libraries(coordinator PRIVATE coordinator_serve coordinator_run gradwire_options)
 set_target_properties(coordinator PROPERTIES OUTPUT_NAME gradwire-coordinator)
 install(TARGETS coordinator RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

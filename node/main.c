@@ -35,6 +35,9 @@ static const char help_text[] =
     "  --threads N        compute threads, 1 to 256 (default: available CPUs)\n"
     "  --cpu-limit PERCENT\n"
     "                     use only this share of each compute thread, 1 to 100\n"
+    "  --memory MIB       memory for matrices and served models (default: half of\n"
+    "                     the machine's for serve, all of it for matmul)\n"
+    "  --device DEVICE    multiply matrices on cpu (default) or opencl (CLBlast)\n"
     "  --data DIR         look for the data files here first; if there is no local\n"
     "                     copy, the coordinator sends the samples\n"
     "  --token-file FILE  shared secret for mutual authentication (16 to 1024 bytes;\n"
@@ -59,7 +62,7 @@ static const char help_text[] =
 
 struct node_args {
     const char *join, *bind, *name, *data, *impair, *impair_peers, *trace, *pcap, *token_file,
-        *cpu_limit;
+        *cpu_limit, *memory, *device;
     uint32_t threads; /* 0: all cores */
     bool waits;
     uint32_t wait_s;
@@ -96,6 +99,8 @@ static int read_args(struct node_args *args, int argc, char **argv, char why[WHY
                             : strcmp(name, "--impair") == 0       ? &args->impair
                             : strcmp(name, "--impair-peers") == 0 ? &args->impair_peers
                             : strcmp(name, "--cpu-limit") == 0    ? &args->cpu_limit
+                            : strcmp(name, "--memory") == 0       ? &args->memory
+                            : strcmp(name, "--device") == 0       ? &args->device
                             : strcmp(name, "--trace") == 0        ? &args->trace
                             : strcmp(name, "--pcap") == 0         ? &args->pcap
                             : strcmp(name, "--token-file") == 0   ? &args->token_file
@@ -195,6 +200,30 @@ static bool is_orphan(pid_t parent)
     int told = 0;
 
     return prctl(PR_GET_PDEATHSIG, &told) == 0 && told != 0 && getppid() != parent;
+}
+
+/* 0 or an exit code. */
+static int configure_blocks(const struct node_args *args, struct worker_config *worker,
+                            char why[WHY_MAX])
+{
+    struct nn_error error;
+    uint32_t mib = 0;
+
+    if (args->memory && (to_count(args->memory, 1u << 30, &mib) < 0 || mib == 0)) {
+        bad(why, "--memory: expected an integer from 1 to 1073741824, got ", args->memory);
+        return EXIT_BAD_USAGE;
+    }
+    worker->memory = (uint64_t)mib << 20;
+    if (!args->device || strcmp(args->device, "cpu") == 0)
+        return 0;
+    if (strcmp(args->device, "opencl") != 0) {
+        bad(why, "--device: expected cpu or opencl, got ", args->device);
+        return EXIT_BAD_USAGE;
+    }
+    if (nn_device_open(&worker->device, &error) == 0)
+        return 0;
+    text_format(why, WHY_MAX, "--device opencl: %s", error.text);
+    return WORKER_NOT_STARTED;
 }
 
 /* From the arguments to what worker and host want.  0 or an exit code. */
@@ -316,6 +345,8 @@ int main(int argc, char **argv)
     }
     process_defer_stop("stopping; press Ctrl-C again to exit immediately\n");
     code = configure(&args, &worker, &host, why);
+    if (code == 0)
+        code = configure_blocks(&args, &worker, why);
     if (code == 0 && args.token_file) {
         code = read_token(&token, args.token_file, why);
         worker.token = &token;
@@ -329,6 +360,7 @@ int main(int argc, char **argv)
         text_format(why, sizeof why, "stopped: the parent process exited");
     if (why[0])
         fprintf(stderr, "gradwire-node: %s\n", why);
+    nn_device_free(worker.device);
     token_fini(&token);
     data_store_close(&store);
     return code;

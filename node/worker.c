@@ -66,12 +66,12 @@ int worker_open(struct worker **out, const struct worker_config *config)
     worker->retry_ns = second_ns;
     trainer_init(&worker->trainer, &worker->uplink);
     worker->trainer.peers.token = config->token;
-    worker->trainer.engine.threads = worker->matrix.threads = config->threads;
+    worker->trainer.engine.threads = config->threads;
     worker->trainer.engine.data_dir = config->data_dir;
     worker->trainer.engine.store = config->store;
     worker->trainer.engine.loan = config->loan;
     worker->matrix.uplink = &worker->uplink;
-    worker->matrix.lent_b = config->lent_b;
+    worker->matrix.config = (struct matrix_config){config->threads, config->memory, config->device};
     *out = worker;
     return 0;
 }
@@ -81,7 +81,7 @@ void worker_free(struct worker *worker)
     if (!worker)
         return;
     trainer_close(&worker->trainer);
-    matrix_engine_close(&worker->matrix.engine);
+    matrix_close(&worker->matrix);
     free(worker);
 }
 
@@ -339,7 +339,7 @@ static void run_prepare(struct job *job)
     struct worker *worker = (struct worker *)job;
 
     worker->error = (struct nn_error){.text = "not enough memory"};
-    matrix_engine_close(&worker->matrix.engine);
+    matrix_close(&worker->matrix);
     if (is_product(worker)) {
         engine_close(&worker->trainer.engine);
         worker->err =
@@ -419,7 +419,7 @@ static void on_message(struct worker *worker, const struct input *input)
 static void on_prepared(struct worker *worker)
 {
     const struct engine *engine = &worker->trainer.engine;
-    struct body_ready ready = {.fingerprint = worker->matrix.fingerprint};
+    struct body_ready ready = {.fingerprint = worker->matrix.engine.fingerprint};
 
     if (worker->err < 0) {
         send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
@@ -449,7 +449,7 @@ static void on_computed(struct worker *worker, const struct input *input)
     else if (!is_product(worker) && input->job != &worker->prepare)
         trainer_on_computed(&worker->trainer, input);
     else if (worker->state == WORKER_READY)
-        matrix_computed(&worker->matrix);
+        worker_give_up(worker, matrix_computed(&worker->matrix, input->busy_ns));
 }
 
 static bool is_coordinator(const struct worker *worker, const struct input *input)

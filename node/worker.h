@@ -12,6 +12,7 @@
  */
 
 #include <cluster/runtime/step.h>
+#include <nn/blas.h>
 #include <node/train/engine.h>
 #include <node/train/peers.h>
 
@@ -27,8 +28,9 @@ struct worker_config {
     struct data_store *store; /* borrowed; outlives the worker */
     struct token *token;      /* borrowed likewise; NULL: none */
     uint64_t wait_ns;         /* give up after so long without a coordinator; UINT64_MAX: never */
-    struct engine_loan loan;  /* inside the coordinator's process: its model and samples ... */
-    const float *lent_b;      /* ... or its matrix B */
+    struct engine_loan loan;  /* inside the coordinator's process: its model and samples */
+    uint64_t memory;          /* as in struct matrix_config, like the next */
+    struct nn_device *device;
 };
 
 enum worker_exit { WORKER_DONE = 0, WORKER_FAILED = 1, WORKER_NOT_STARTED = 3, WORKER_STOPPED = 4 };

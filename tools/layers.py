@@ -47,7 +47,8 @@ LAYERS = {
     "cluster/proto/token_file.c": ({"cluster/"},                   TEXT | {"fcntl.h", "sys/stat.h", "unistd.h"}),
     "cluster/collective/":  (set(),                          PURE),
     "lib/include/":         (set(),                          PURE),
-    "lib/src/":             ({"lib/include/", "cluster/collective/", "rdt/include/"}, ANY),
+    "lib/src/":             ({"lib/include/", "cluster/collective/", "cluster/proto/service.h", "rdt/include/"}, ANY),
+    "cluster/proto/service.h": (set(),                       PURE),
     "lib/examples/":        ({"lib/include/"},               FILES),
     "coordinator/":         ({"coordinator/", "cluster/", "train/"} | PUBLIC, ANY),
     # --standalone 0 runs a node inside the coordinator's process.
@@ -64,6 +65,7 @@ LAYERS = {
 # The step functions: no clock, socket, file or thread.
 for folder in ("membership", "job", "strategy", "train", "matmul"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
+LAYERS["coordinator/matmul/"][0].add("train/")
 for stem in ("worker", "uplink", "matmul/matrix", "train/peers", "train/stepper", "train/supply",
              "train/trainer", "train/runner", "train/transfer"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "cluster/"} | PUBLIC, PURE)
@@ -75,7 +77,7 @@ FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
     "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
     "cluster/":  ("collective", "util", "schedule", "proto", "config", "runtime"),
-    "coordinator/": ("membership", "job", "strategy", "train", "matmul", "store", "run", "cmd"),
+    "coordinator/": ("membership", "job", "strategy", "train", "matmul", "store", "listen", "run", "serve", "cmd"),
 }
 
 # One door per outside thing: the header, and the only files that may include it.
@@ -84,7 +86,7 @@ DOORS = {
     "xxhash.h":    ("rdt/core/wire/frame.c", "nn/src/io/hash.c", "tests/"),
     "sodium.h":    ("rdt/core/util/keyed.c", "cluster/proto/token.c", "tests/"),
     "cblas.h":     ("nn/src/blas/gemm.c", "tests/"),
-    "dlfcn.h":     ("nn/src/blas/gemm.c", "tests/"),
+    "dlfcn.h":     ("nn/src/blas/", "tests/"),
     "cpuid.h":     ("nn/src/base/cpu.c",),
     "immintrin.h": ("nn/src/kernels/lanes.h",),
     "zlib.h":      ("nn/src/io/file.c", "tests/"),
@@ -94,9 +96,12 @@ DOORS = {
     "turbojpeg.h": ("nn/src/io/image.c",),
     "libexif/exif-data.h": ("nn/src/io/image.c",),
     "jansson.h":   ("cluster/config", "nn/src/graph/spec.c", "nn/src/io/table.c", "nn/src/io/safetensors.c",
-                    "nn/src/text/names.c", "nn/src/data/schema_json.c", "examples/", "tests/"),
+                    "nn/src/text/names.c", "nn/src/data/schema_json.c", "coordinator/listen/", "coordinator/serve/",
+                    "examples/", "tests/"),
+    "microhttpd.h": ("coordinator/listen/http.c",),
     "check.h":     ("tests/",),
-    "pthread.h":   ("rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
+    "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/run/dispatch_loop.c", "lib/src/service_link.h",
+                    "rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),
     "rdt/uring.h": ("rdt/include/", "rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "lib/src/",
                     "tools/", "tests/"),

@@ -1,94 +1,131 @@
 /* SPDX-License-Identifier: MIT */
 #include <cluster/proto/blocks.h>
 
-#include <assert.h>
+#include <cluster/util/bytes.h>
 
 enum {
-    /* Enough blocks that two, three, four or six nodes have the same number; enough rows that the
-     * packing of B, which BLAS does anew for every block, does not weigh: of the speed of 512 rows
-     * at n = 2000, 64 rows have 66 %, 128 have 76 %, 256 have 96 %. */
-    BLOCKS_WANTED = 12,
-    ROWS_MIN = 64,
-    ROWS_MAX = 256,
-    ROWS_STEP = 16,
-    /* Small rows: blocks grow until one is worth a message. */
-    TALL_ROWS_MAX = 16384,
-    WORTH_PRODUCTS = 1 << 22, /* multiplications */
-    MESSAGE_FLOATS = 1 << 24, /* 64 MiB, where rows are not longer than that */
-    COMBINE_FLOATS_MIN = 1 << 14,
-    COMBINE_FLOATS_MAX = 1 << 20,
+    FLAG_F64 = 1,
+    FLAG_TRANSPOSE_A = 2,
+    FLAG_TRANSPOSE_B = 4,
+    FLAG_BROADCAST_A = 8,
+    FLAG_BROADCAST_B = 16,
+    FLAG_EXACT = 32,
+    FLAGS_END = 64,
+    COST_PER_BYTE = 12,
+    COST_PER_CALL = 10000
 };
 
-static uint64_t clamp(uint64_t value, uint64_t min, uint64_t max)
+static const double elements_max = 0x1p56;
+
+bool block_ok(const struct block *block)
 {
-    return value < min ? min : value > max ? max : value;
-}
+    const double m = (double)block->m, n = (double)block->n, k = (double)block->k;
+    const bool is_plain =
+        block->batch == 1 && !block->transposed[BLOCK_A] && !block->transposed[BLOCK_B];
 
-static uint64_t part_of(uint64_t all, uint64_t step)
-{
-    uint64_t part = all / BLOCKS_WANTED + (all % BLOCKS_WANTED != 0);
-
-    return (part + step - 1) / step * step;
-}
-
-static uint64_t multiply_rows(const struct body_product *product)
-{
-    uint64_t longest = product->inner > product->cols ? product->inner : product->cols;
-    uint64_t rows = clamp(part_of(product->rows, ROWS_STEP), ROWS_MIN, ROWS_MAX);
-
-    while (rows < TALL_ROWS_MAX && rows * product->inner < WORTH_PRODUCTS / product->cols)
-        rows *= 2;
-    return clamp(rows, 1, clamp(MESSAGE_FLOATS / longest, 1, TALL_ROWS_MAX));
-}
-
-static uint64_t combine_rows(const struct body_product *product)
-{
-    uint64_t floats =
-        clamp(part_of(product->rows, 1) * product->cols, COMBINE_FLOATS_MIN, COMBINE_FLOATS_MAX);
-
-    return clamp(floats / product->cols, 1, UINT64_MAX);
-}
-
-bool blocks_plan(struct body_product *product)
-{
-    uint64_t rows;
-
-    assert(product->rows > 0 && product->inner > 0 && product->cols > 0);
-    /* First the sizes alone: what does not fit with one row, fits with none. */
-    product->block_rows = 1;
-    if (!body_product_ok(product))
+    if (block->batch == 0 || block->m == 0 || block->n == 0 || block->k == 0 ||
+        (double)block->batch * (m * k + k * n + m * n) > elements_max)
         return false;
-    rows = product->op == BODY_MULTIPLY ? multiply_rows(product) : combine_rows(product);
-    product->block_rows = clamp(rows, 1, product->rows);
-    assert(body_product_ok(product));
+    switch (block->op) {
+    case BLOCK_MULTIPLY:
+        return m <= INT32_MAX && n <= INT32_MAX && k <= INT32_MAX;
+    case BLOCK_COMBINE:
+        return is_plain && block->m == 1 && block->k <= BLOCK_TERMS_MAX;
+    case BLOCK_INFER:
+        return is_plain && !block->f64 && block->model_len > 0;
+    }
+    return false;
+}
+
+size_t block_item(const struct block *block)
+{
+    return block->f64 ? sizeof(double) : sizeof(float);
+}
+
+size_t block_len(const struct block *block, enum block_side side)
+{
+    if (side >= BLOCK_C)
+        return block->batch * block->m * block->n * block_item(block);
+    if (side == BLOCK_A && block->op == BLOCK_COMBINE)
+        return block->k * sizeof(double);
+    if (side == BLOCK_B && block->op == BLOCK_INFER)
+        return block->model_len;
+    return (block->broadcast[side] ? 1 : block->batch) * (side == BLOCK_A ? block->m : block->n) *
+           block->k * block_item(block);
+}
+
+double block_cost(const struct block *block)
+{
+    const double m = (double)block->m, n = (double)block->n, k = (double)block->k;
+    const double each = block->op == BLOCK_INFER ? m * (double)block->sample_flops
+                                                 : (block->f64 ? 4 : 2) * m * n * k;
+    const size_t bytes =
+        block_len(block, BLOCK_A) + block_len(block, BLOCK_B) + block_len(block, BLOCK_C);
+
+    return (double)block->batch * (each + COST_PER_CALL) + COST_PER_BYTE * (double)bytes;
+}
+
+size_t block_encode(const struct block *block, uint8_t out[BLOCK_BODY_MAX])
+{
+    struct wire_writer w = wire_writer(out, BLOCK_BODY_MAX);
+
+    assert(block_ok(block));
+    write_u8(&w, (uint8_t)block->op);
+    write_u8(&w, (uint8_t)(block->f64 * FLAG_F64 | block->exact * FLAG_EXACT |
+                           block->transposed[BLOCK_A] * FLAG_TRANSPOSE_A |
+                           block->transposed[BLOCK_B] * FLAG_TRANSPOSE_B |
+                           block->broadcast[BLOCK_A] * FLAG_BROADCAST_A |
+                           block->broadcast[BLOCK_B] * FLAG_BROADCAST_B));
+    write_u64(&w, block->batch);
+    write_u64(&w, block->m);
+    write_u64(&w, block->n);
+    write_u64(&w, block->k);
+    write_u64(&w, block->model_len);
+    write_u64(&w, block->sample_flops);
+    return w.len;
+}
+
+bool block_decode(struct block *out, const uint8_t *body, size_t len)
+{
+    struct wire_reader r = wire_reader(body, len);
+    const uint8_t op = read_u8(&r), flags = read_u8(&r);
+    struct block block = {.op = (enum block_op)op,
+                          .f64 = flags & FLAG_F64,
+                          .transposed = {flags & FLAG_TRANSPOSE_A, flags & FLAG_TRANSPOSE_B},
+                          .broadcast = {flags & FLAG_BROADCAST_A, flags & FLAG_BROADCAST_B},
+                          .exact = flags & FLAG_EXACT};
+
+    block.batch = read_u64(&r);
+    block.m = read_u64(&r);
+    block.n = read_u64(&r);
+    block.k = read_u64(&r);
+    block.model_len = read_u64(&r);
+    block.sample_flops = read_u64(&r);
+    if (!read_done(&r) || flags >= FLAGS_END || !block_ok(&block))
+        return false;
+    *out = block;
     return true;
 }
 
-uint64_t blocks_count(const struct body_product *product)
+size_t block_welcome_encode(const struct block_welcome *welcome, uint8_t out[BLOCK_BODY_MAX])
 {
-    return product->rows / product->block_rows + (product->rows % product->block_rows != 0);
+    struct wire_writer w = wire_writer(out, BLOCK_BODY_MAX);
+
+    write_u64(&w, welcome->needed);
+    write_bytes(&w, welcome->kernel, strlen(welcome->kernel));
+    return w.len;
 }
 
-struct block blocks_at(const struct body_product *product, uint64_t idx)
+bool block_welcome_decode(struct block_welcome *out, const uint8_t *body, size_t len)
 {
-    uint64_t first = idx * product->block_rows;
+    struct wire_reader r = wire_reader(body, len);
+    struct block_welcome welcome = {.needed = read_u64(&r)};
 
-    assert(idx < blocks_count(product));
-    return (struct block){first, clamp(product->rows - first, 1, product->block_rows)};
-}
-
-static uint64_t b_floats(const struct body_product *product)
-{
-    return product->op == BODY_MULTIPLY ? product->inner * product->cols : 0;
-}
-
-uint64_t blocks_pieces(const struct body_product *product)
-{
-    return (b_floats(product) + BODY_PIECE_FLOATS - 1) / BODY_PIECE_FLOATS;
-}
-
-uint64_t blocks_piece_floats(const struct body_product *product, uint64_t idx)
-{
-    assert(idx < blocks_pieces(product));
-    return clamp(b_floats(product) - idx * BODY_PIECE_FLOATS, 1, BODY_PIECE_FLOATS);
+    if (r.failed || r.left >= sizeof welcome.kernel)
+        return false;
+    memcpy(welcome.kernel, r.next, r.left);
+    if (strlen(welcome.kernel) != r.left || !body_name_ok(welcome.kernel))
+        return false;
+    *out = welcome;
+    return true;
 }

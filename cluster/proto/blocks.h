@@ -1,30 +1,57 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef CLUSTER_BLOCKS_H
-#define CLUSTER_BLOCKS_H
+#ifndef CLUSTER_PROTO_BLOCKS_H
+#define CLUSTER_PROTO_BLOCKS_H
 
 /*
- * The blocks of C that a product is computed in.  Pure arithmetic of the shapes: nothing here
- * depends on the number of nodes or threads, and a block is always one call of BLAS, so C has the
- * same bits whoever computes which.
+ * A block is a computation C = op(A, B): a whole request, or the part of one that goes to a node.
+ * Messages: docs/protocol.md, "Blocks".
  */
 
 #include <cluster/proto/body.h>
 
-/* Rows of the blocks of a product with these shapes; fills product->block_rows.  false: even a
- * block of one row is more than a message holds, or BLAS cannot count so far. */
-bool blocks_plan(struct body_product *product);
-
-uint64_t blocks_count(const struct body_product *product);
-
-struct block {
-    uint64_t first; /* row of A and C */
-    uint64_t rows;
+enum {
+    BLOCK_TERMS_MAX = 256,
+    BLOCK_SLOTS = 512,     /* operands that a node holds */
+    BLOCK_DEPTH_MAX = 112, /* unanswered blocks at a node */
+    BLOCK_BODY_MAX = 128   /* of either encoding below */
 };
 
-struct block blocks_at(const struct body_product *product, uint64_t idx);
+enum block_op {
+    BLOCK_MULTIPLY, /* A (batch, m, k) times B (batch, k, n) */
+    BLOCK_COMBINE,  /* the k rows of B (k, n), weighted by the k doubles of A and added; m is 1 */
+    BLOCK_INFER     /* the model B applied to the samples A (m, k), in f32 */
+};
 
-/* Messages that carry B: pieces of BODY_PIECE_FLOATS.  None when B goes along with the blocks. */
-uint64_t blocks_pieces(const struct body_product *product);
-uint64_t blocks_piece_floats(const struct body_product *product, uint64_t idx);
+enum block_side { BLOCK_A, BLOCK_B, BLOCK_C };
+
+struct block {
+    enum block_op op;
+    bool f64;
+    bool transposed[2];               /* MULTIPLY: A or B is stored transposed */
+    bool broadcast[2];                /* MULTIPLY: one A or B serves the whole batch */
+    bool exact;                       /* one BLAS call, so that the bits do not depend on threads */
+    uint64_t batch, m, n, k;          /* C is (batch, m, n) */
+    uint64_t model_len, sample_flops; /* INFER */
+};
+
+/* Are the fields consistent, and small enough for BLAS and for size_t? */
+bool block_ok(const struct block *block);
+
+size_t block_item(const struct block *block); /* bytes of an element */
+size_t block_len(const struct block *block, enum block_side side);
+
+/* The work in f32 operations, including an allowance for memory traffic. */
+double block_cost(const struct block *block);
+
+size_t block_encode(const struct block *block, uint8_t out[BLOCK_BODY_MAX]);
+bool block_decode(struct block *out, const uint8_t *body, size_t len);
+
+struct block_welcome {
+    uint64_t needed;            /* bytes that a node must have; 0: blocks are cut to fit */
+    char kernel[BODY_NAME_MAX]; /* of OpenBLAS */
+};
+
+size_t block_welcome_encode(const struct block_welcome *welcome, uint8_t out[BLOCK_BODY_MAX]);
+bool block_welcome_decode(struct block_welcome *out, const uint8_t *body, size_t len);
 
 #endif

@@ -15,7 +15,7 @@
 enum { MESSAGE_HEADER = 64, MESSAGE_VERSION = 1 };
 
 /* The version of everything after JOIN; `first` of JOIN and WELCOME.  Release 0.1.0 sends 0. */
-enum { MESSAGE_PROTOCOL = 2 };
+enum { MESSAGE_PROTOCOL = 3 };
 
 enum message_kind {
     MSG_JOIN = 1,        /* node: who I am (body: instance, name, threads) */
@@ -28,9 +28,9 @@ enum message_kind {
     MSG_CHUNK = 8,       /* node to node: a message of a collective (first: the receiver's id) */
     MSG_EVAL = 9,        /* coordinator: evaluate test leaves with the weights of `step` */
     MSG_EVALUATED = 10,  /* node: per-leaf losses and counts */
-    MSG_OPERAND = 11,    /* coordinator: a piece of B, or the rows of B that go with a BLOCK */
-    MSG_BLOCK = 12,      /* coordinator: rows of A (step: its number at this node) */
-    MSG_RESULT = 13,     /* node: the same rows of C */
+    MSG_OPERAND = 11,    /* coordinator: bytes from `aux` on, of `hash` in all, for slot `first` */
+    MSG_BLOCK = 12,      /* coordinator: compute block `step` from the slots `first` and `count` */
+    MSG_RESULT = 13,     /* node: bytes from `aux` on of that block's C */
     MSG_STATUS = 14,     /* node: the request is done */
     MSG_LEAVE = 15,      /* node: I am going (a signal) */
     MSG_BYE = 16,        /* coordinator: the run is over (aux: its exit code) */
@@ -49,6 +49,7 @@ enum message_kind {
     MSG_PEER_HELLO = 29, /* node to node: random bytes (first: the sender's id) */
     MSG_PEER_PROOF = 30, /* node to node: proof of the token */
     MSG_PEER_READY = 31, /* node to node: the proof is accepted */
+    MSG_CAPACITY = 32,   /* node: its threads, memory and speed for blocks */
     MSG_KIND_END
 };
 

@@ -318,6 +318,11 @@ int host_open(struct host **out, const struct host_config *config, const struct 
     return 0;
 }
 
+void host_wake(struct host *host)
+{
+    rdt_uring_wake(host->uring);
+}
+
 void host_free(struct host *host)
 {
     if (!host)

@@ -65,6 +65,9 @@ int host_open(struct host **out, const struct host_config *config,
  * bytes).  One host runs at a time: signals belong to the process. */
 int host_run(struct host *host, char *text);
 
+/* From any thread: makes the loop ask for the deadline again. */
+void host_wake(struct host *host);
+
 void host_free(struct host *host);
 struct rdt_addr host_local(const struct host *host);
 uint64_t host_now(const struct host *host);

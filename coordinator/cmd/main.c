@@ -7,6 +7,7 @@
 #include <coordinator/cmd/launch.h>
 #include <coordinator/cmd/plan.h>
 #include <coordinator/cmd/predict.h>
+#include <coordinator/cmd/serve.h>
 #include <coordinator/cmd/verify.h>
 #include <coordinator/run/args.h>
 #include <coordinator/run/matmul.h>
@@ -214,6 +215,21 @@ static int matmul(const struct args *args)
     return code == 0 ? 0 : say(code, why);
 }
 
+static int serve(const struct args *args)
+{
+    struct standalone nodes = {.count = 0};
+    char why[SETUP_WHY_MAX] = "";
+    int code = EXIT_NOT_STARTED;
+
+    if (args->where == WHERE_STANDALONE && args->standalone == 0 && network_option(args))
+        return say_no_network(args);
+    catch_signals(args, "finishing the requests in progress; press Ctrl-C again to exit at once");
+    if (args->standalone == 0 || fork_nodes(&nodes, args, why, sizeof why) == 0)
+        code = serve_run(args, &nodes, why);
+    standalone_end(&nodes);
+    return code == 0 ? 0 : say(code, why);
+}
+
 int main(int argc, char **argv)
 {
     struct args args;
@@ -247,6 +263,8 @@ int main(int argc, char **argv)
         return printed(predict(&args));
     case COMMAND_MATMUL:
         return matmul(&args);
+    case COMMAND_SERVE:
+        return serve(&args);
     case COMMAND_VERSION:
         puts("gradwire-coordinator " GRADWIRE_VERSION);
         return printed(EXIT_DONE);

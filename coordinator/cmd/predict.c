@@ -3,35 +3,17 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/run/datasets.h>
+#include <coordinator/run/prediction.h>
 #include <coordinator/store/csv_writer.h>
 #include <coordinator/train/coord.h>
 
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
-#include <math.h>
 #include <string.h>
 #include <unistd.h>
 
 enum { BATCH = 64, NAME_BYTES = 1100 };
-
-enum task {
-    TASK_CLASSES,    /* one output per class */
-    TASK_BINARY,     /* one output for two classes */
-    TASK_MULTILABEL, /* each output is yes or no */
-    TASK_REGRESSION
-};
-
-static enum task task_of(const struct setup *setup)
-{
-    const bool bce = nn_model_loss(setup->model) == NN_BCE;
-
-    if (bce && nn_model_outputs(setup->model) == 1)
-        return TASK_BINARY;
-    if (!config_has_targets(&setup->config.data.train))
-        return TASK_CLASSES;
-    return bce ? TASK_MULTILABEL : TASK_REGRESSION;
-}
 
 static void write_name(struct csv_writer *csv, const char *prefix, const char *name, size_t idx)
 {
@@ -46,17 +28,16 @@ static void write_name(struct csv_writer *csv, const char *prefix, const char *n
 
 static void write_header(struct csv_writer *csv, const struct setup *setup)
 {
-    const enum task task = task_of(setup);
-    const enum nn_loss_kind loss = nn_model_loss(setup->model);
-    const size_t count = task == TASK_BINARY ? 2 : nn_model_outputs(setup->model);
-    const bool classes = task == TASK_CLASSES || task == TASK_BINARY;
-    const char *prefix = loss == NN_CROSS_ENTROPY || loss == NN_BCE ? "probability_" : "score_";
+    const enum prediction_task task = prediction_task(setup);
+    const size_t count = prediction_width(setup);
+    const bool classes = prediction_has_classes(setup);
+    const char *prefix = prediction_has_probabilities(setup) ? "probability_" : "score_";
 
     if (classes || count == 1)
         csv_writer_text(csv, "prediction");
     for (size_t i = 0; !classes && count > 1 && i < count; i++)
         write_name(csv, "prediction_", nn_schema_target(setup->schema, i), i);
-    for (size_t i = 0; task != TASK_REGRESSION && i < count; i++)
+    for (size_t i = 0; task != PREDICT_REGRESSION && i < count; i++)
         write_name(csv, prefix, (classes ? nn_schema_class : nn_schema_target)(setup->schema, i),
                    i);
     if (nn_dataset_file(setup->test, 0))
@@ -64,54 +45,17 @@ static void write_header(struct csv_writer *csv, const struct setup *setup)
     csv_writer_end_row(csv);
 }
 
-static float sigmoid(float logit)
-{
-    return (float)(1 / (1 + exp(-(double)logit)));
-}
-
-static void write_classes(struct csv_writer *csv, const struct setup *setup, const float *outputs,
-                          size_t count)
-{
-    const enum nn_loss_kind loss = nn_model_loss(setup->model);
-    size_t best = 0;
-    double sum = 0;
-
-    for (size_t i = 1; i < count; i++)
-        best = outputs[i] > outputs[best] ? i : best;
-    for (size_t i = 0; i < count; i++)
-        sum += exp((double)outputs[i] - (double)outputs[best]);
-    write_name(csv, "", nn_schema_class(setup->schema, best), best);
-    for (size_t i = 0; i < count; i++) {
-        if (loss == NN_CROSS_ENTROPY)
-            csv_writer_number(csv, (float)(exp((double)outputs[i] - (double)outputs[best]) / sum));
-        else
-            csv_writer_number(csv, loss == NN_BCE ? sigmoid(outputs[i]) : outputs[i]);
-    }
-}
-
 static void write_row(struct csv_writer *csv, const struct setup *setup, const float *outputs,
-                      uint64_t id)
+                      float *scores, uint64_t id)
 {
-    const size_t count = nn_model_outputs(setup->model);
+    const size_t count = prediction_width(setup), best = prediction_scores(setup, outputs, scores);
 
-    switch (task_of(setup)) {
-    case TASK_CLASSES:
-        write_classes(csv, setup, outputs, count);
-        break;
-    case TASK_BINARY:
-        write_classes(csv, setup, (float[]){-outputs[0], outputs[0]}, 2);
-        break;
-    case TASK_MULTILABEL:
-        for (size_t i = 0; i < count; i++)
-            csv_writer_text(csv, outputs[i] > 0 ? "1" : "0");
-        for (size_t i = 0; i < count; i++)
-            csv_writer_number(csv, sigmoid(outputs[i]));
-        break;
-    case TASK_REGRESSION:
-        for (size_t i = 0; i < count; i++)
-            csv_writer_number(csv, outputs[i]);
-        break;
-    }
+    if (prediction_has_classes(setup))
+        write_name(csv, "", nn_schema_class(setup->schema, best), best);
+    for (size_t i = 0; prediction_task(setup) == PREDICT_MULTILABEL && i < count; i++)
+        csv_writer_text(csv, outputs[i] > 0 ? "1" : "0");
+    for (size_t i = 0; i < count; i++)
+        csv_writer_number(csv, scores[i]);
     if (nn_dataset_file(setup->test, id))
         csv_writer_text(csv, nn_dataset_file(setup->test, id));
     csv_writer_end_row(csv);
@@ -132,10 +76,13 @@ static bool infer(const struct setup *setup, const float *weights, float *output
 
         while (batch.count < BATCH && next < total)
             ids[batch.count++] = next++;
+        const size_t count = batch.count;
+        if (count == 1) /* alone, it would get other low-order bits than in a batch */
+            ids[batch.count++] = ids[0];
         nn_dataset_gather(setup->test, &setup->normalize, ids, batch.count, x, NULL);
         nn_infer(scratch, weights, &batch);
         const float *y = nn_outputs(scratch); /* (width, batch.count) */
-        for (size_t i = 0; i < batch.count; i++, outputs += width) {
+        for (size_t i = 0; i < count; i++, outputs += width) {
             for (size_t k = 0; k < width; k++)
                 outputs[k] = y[k * batch.count + i];
             nn_schema_restore(setup->schema, outputs, width);
@@ -161,11 +108,15 @@ static int write_all(const struct setup *setup, const float *outputs, const char
                     id + 1);
         return EXIT_NUMERIC;
     }
-    if (csv_writer_open(&csv, error) < 0)
+    float *scores = nn_floats(prediction_width(setup));
+    if (!scores || csv_writer_open(&csv, error) < 0) {
+        nn_floats_free(scores);
         return EXIT_OTHER;
+    }
     write_header(&csv, setup);
     for (uint64_t id = 0; id < total; id++)
-        write_row(&csv, setup, outputs + id * width, id);
+        write_row(&csv, setup, outputs + id * width, scores, id);
+    nn_floats_free(scores);
     if (csv_writer_close(&csv, path, error) < 0)
         return EXIT_OTHER;
     if (path)

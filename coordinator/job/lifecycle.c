@@ -13,11 +13,11 @@ static const uint64_t suspended_ns = 5000000000; /* a tick this late: this proce
 void lifecycle_init(struct lifecycle *life, const struct lifecycle_config *config,
                     const struct job_type *type, void *job)
 {
-    assert(config->nodes >= 1);
+    assert(config->nodes >= 1 || config->needs_no_nodes);
     assert(config->nodes <= COORD_NODES_MAX);
     life->config = *config;
-    if (config->min_nodes == 0)
-        life->config.min_nodes = 1;
+    if (config->min_nodes == 0 || config->needs_no_nodes)
+        life->config.min_nodes = !config->needs_no_nodes;
     life->type = type;
     life->job = job;
     members_init(&life->members, &config->members);
@@ -56,6 +56,14 @@ static void on_joined(struct lifecycle *life, struct member *member)
         record_members(life, preparing);
 }
 
+static void start_if_gathered(struct lifecycle *life)
+{
+    if (life->phase == LIFECYCLE_GATHER && life->members.able >= life->config.nodes) {
+        life->phase = LIFECYCLE_RUN;
+        life->type->start(life->job);
+    }
+}
+
 static void on_ready(struct lifecycle *life, struct member *member, const struct body_ready *ready)
 {
     struct members *members = &life->members;
@@ -69,10 +77,7 @@ static void on_ready(struct lifecycle *life, struct member *member, const struct
         actions_event(members->out, "joined node=%s%s nodes=%" PRIu32, member->name, details,
                       members->able);
     record_members(life, 0);
-    if (life->phase == LIFECYCLE_GATHER && members->able >= life->config.nodes) {
-        life->phase = LIFECYCLE_RUN;
-        life->type->start(life->job);
-    }
+    start_if_gathered(life);
 }
 
 static void on_closed(struct lifecycle *life, struct member *member, enum rdt_closed reason)
@@ -243,6 +248,7 @@ void lifecycle_step(void *state, const struct input *input, uint64_t now_ns, str
         life->until_ns = now_ns + life->config.wait_ns;
         life->tick_ns = now_ns;
         record_members(life, 0);
+        start_if_gathered(life);
     }
     if (life->failing)
         lifecycle_finish(life, life->code, life->text);

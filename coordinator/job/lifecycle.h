@@ -50,6 +50,7 @@ struct lifecycle_config {
     uint32_t min_nodes;   /* to continue with; 0 is 1 */
     uint64_t wait_ns;     /* for nodes to join, or to return */
     bool nodes_hold_work; /* if the job does not start, leave them waiting for another attempt */
+    bool needs_no_nodes;  /* the job goes on without any, and `nodes` may be 0 */
     bool in_process;      /* the only node is this process, and is not reported as one */
 };
 

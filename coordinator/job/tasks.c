@@ -19,16 +19,39 @@ void tasks_close(struct tasks *tasks)
 
 bool tasks_take(struct tasks *tasks, uint32_t holder, uint64_t *idx)
 {
-    for (; tasks->first_free < tasks->count; tasks->first_free++) {
-        struct task *task = &tasks->all[tasks->first_free];
+    if (!tasks_peek(tasks, idx))
+        return false;
+    tasks_hold(tasks, holder, *idx);
+    return true;
+}
 
-        if (!task->done && task->holders[0] == 0) {
-            task->holders[0] = holder;
+bool tasks_peek(struct tasks *tasks, uint64_t *idx)
+{
+    for (; tasks->first_free < tasks->count; tasks->first_free++) {
+        if (tasks_is_free(tasks, tasks->first_free)) {
             *idx = tasks->first_free;
             return true;
         }
     }
     return false;
+}
+
+bool tasks_is_free(const struct tasks *tasks, uint64_t idx)
+{
+    return !tasks->all[idx].done && tasks->all[idx].holders[0] == 0;
+}
+
+void tasks_hold(struct tasks *tasks, uint32_t holder, uint64_t idx)
+{
+    tasks->all[idx].holders[0] = holder;
+}
+
+void tasks_complete(struct tasks *tasks, uint64_t idx)
+{
+    tasks->all[idx].done = true;
+    tasks->done++;
+    while (tasks->first_open < tasks->count && tasks->all[tasks->first_open].done)
+        tasks->first_open++;
 }
 
 bool tasks_take_copy(struct tasks *tasks, uint32_t holder, uint64_t *idx)
@@ -64,10 +87,7 @@ enum task_result tasks_finish(struct tasks *tasks, uint32_t holder, uint64_t idx
         return TASK_NOT_HELD;
     if (tasks->all[idx].done)
         return TASK_DUPLICATE;
-    tasks->all[idx].done = true;
-    tasks->done++;
-    while (tasks->first_open < tasks->count && tasks->all[tasks->first_open].done)
-        tasks->first_open++;
+    tasks_complete(tasks, idx);
     return TASK_FIRST;
 }
 

@@ -31,6 +31,14 @@ void tasks_close(struct tasks *tasks);
 /* A task that no member holds; false: there is none. */
 bool tasks_take(struct tasks *tasks, uint32_t holder, uint64_t *idx);
 
+/* For a caller that chooses: the first such task without taking it, and taking any such task. */
+bool tasks_peek(struct tasks *tasks, uint64_t *idx);
+bool tasks_is_free(const struct tasks *tasks, uint64_t idx);
+void tasks_hold(struct tasks *tasks, uint32_t holder, uint64_t idx);
+
+/* Marks an unfinished task as done, whoever holds it. */
+void tasks_complete(struct tasks *tasks, uint64_t idx);
+
 /* The newest unfinished task that exactly one other member holds; false: there is none. */
 bool tasks_take_copy(struct tasks *tasks, uint32_t holder, uint64_t *idx);
 

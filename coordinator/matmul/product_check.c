@@ -1,150 +1,153 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/product_check.h>
 
-#include <nn/nn.h>
-
 #include <float.h>
 #include <math.h>
 #include <stdlib.h>
-#include <string.h>
 
-struct checker {
-    struct checker_config config;
-    double *r;         /* (cols): 1 or -1 */
-    double *br;        /* (inner): B r */
-    double *abs_br;    /* (inner): the same of |B|, for how far rounding may go */
-    double *b_squares; /* (cols): squared norms of the columns of B */
-    bool primed;
-    float *again; /* (block_rows, cols) */
-};
-
-int checker_open(struct checker **out, const struct checker_config *config)
+static double element(const void *values, bool f64, size_t idx)
 {
-    const struct body_product *shape = config->shape;
-    struct checker *checker = calloc(1, sizeof *checker);
-
-    if (!checker)
-        return NN_ENOMEM;
-    checker->config = *config;
-    checker->r = calloc(shape->cols, sizeof *checker->r);
-    checker->br = calloc(shape->inner, sizeof *checker->br);
-    checker->abs_br = calloc(shape->inner, sizeof *checker->abs_br);
-    checker->b_squares = calloc(shape->cols, sizeof *checker->b_squares);
-    checker->again = nn_floats(shape->block_rows * shape->cols);
-    if (!checker->r || !checker->br || !checker->abs_br || !checker->b_squares || !checker->again) {
-        checker_free(checker);
-        return NN_ENOMEM;
-    }
-    *out = checker;
-    return 0;
+    return f64 ? ((const double *)values)[idx] : (double)((const float *)values)[idx];
 }
 
-void checker_free(struct checker *checker)
+static double a_at(const struct nn_gemm *g, size_t row, size_t k)
 {
-    if (!checker)
-        return;
+    return element(g->a, g->f64, g->transpose_a ? k * g->lda + row : row * g->lda + k);
+}
+
+static double epsilon(bool f64)
+{
+    return f64 ? DBL_EPSILON : (double)FLT_EPSILON;
+}
+
+void checker_close(struct checker *checker)
+{
     free(checker->r);
-    free(checker->br);
-    free(checker->abs_br);
-    free(checker->b_squares);
-    nn_floats_free(checker->again);
-    free(checker);
+    *checker = (struct checker){.r = NULL};
 }
 
-static void prime(struct checker *checker)
+static bool prime(struct checker *checker, const struct nn_gemm *g, uint64_t seed)
 {
-    const struct body_product *shape = checker->config.shape;
-
-    for (uint64_t i = 0; i < shape->cols; i++) {
+    if (checker->r && checker->seed == seed && checker->b == g->b)
+        return true;
+    checker_close(checker);
+    double *r = calloc(2 * (g->n + g->k), sizeof *r);
+    if (!r)
+        return false;
+    *checker = (struct checker){seed, g->b, r, r + g->n, r + 2 * g->n, r + 2 * g->n + g->k};
+    for (size_t j = 0; j < g->n; j++) {
         uint32_t words[4];
 
-        nn_philox(checker->config.seed, 0, i, words);
-        checker->r[i] = words[0] & 1 ? 1 : -1;
+        nn_philox(seed, 0, j, words);
+        r[j] = words[0] & 1 ? 1 : -1;
     }
-    for (uint64_t k = 0; k < shape->inner; k++) {
-        const float *row = checker->config.b + k * shape->cols;
+    for (size_t row = 0; row < (g->transpose_b ? g->n : g->k); row++) {
+        for (size_t column = 0; column < (g->transpose_b ? g->k : g->n); column++) {
+            const size_t k = g->transpose_b ? column : row, j = g->transpose_b ? row : column;
+            const double value = element(g->b, g->f64, row * g->ldb + column);
 
-        for (uint64_t i = 0; i < shape->cols; i++) {
-            checker->br[k] += (double)row[i] * checker->r[i];
-            checker->abs_br[k] += fabs((double)row[i]);
-            checker->b_squares[i] += (double)row[i] * (double)row[i];
+            checker->br[k] += value * r[j];
+            checker->abs_br[k] += fabs(value);
+            if (fabs(value) > checker->b_max[j])
+                checker->b_max[j] = fabs(value);
         }
     }
-    checker->primed = true;
+    return true;
 }
 
-/* Sums of f32 products stray by about the square root of their number, seldom by more than a few
- * times that; a false alarm costs one block's time. */
-static bool row_fits(const struct checker *checker, const float *a, const float *c)
+/* Sums of products stray by about the square root of their number, seldom by more than a few times
+ * that; a false alarm costs one tile's time.  A NaN fails, too. */
+static bool fits(const struct checker *checker, const struct nn_gemm *g)
 {
-    const struct body_product *shape = checker->config.shape;
-    double want = 0, have = 0, size = 0, allowed;
+    for (size_t row = 0; row < g->m; row++) {
+        double want = 0, have = 0, size = 0;
 
-    for (uint64_t k = 0; k < shape->inner; k++) {
-        want += (double)a[k] * checker->br[k];
-        size += fabs((double)a[k]) * checker->abs_br[k];
-    }
-    for (uint64_t i = 0; i < shape->cols; i++)
-        have += (double)c[i] * checker->r[i];
-    allowed = size * ldexp(1, -24) * (4 + sqrt((double)shape->inner));
-    return fabs(have - want) <= allowed; /* false for NaN, too: then it is computed anew */
-}
-
-static void compute(const struct checker *checker, const struct block *block)
-{
-    const struct body_product *shape = checker->config.shape;
-    const float *a = checker->config.a + block->first * shape->inner;
-
-    if (shape->op == BODY_MULTIPLY) {
-        nn_matmul(block->rows, shape->cols, shape->inner, a, checker->config.b, checker->again);
-    } else {
-        const struct nn_combination combination = {
-            .count = block->rows * shape->cols, .x = shape->x, .y = shape->y};
-
-        nn_combine(&combination, a, checker->config.b + block->first * shape->cols, checker->again);
-    }
-}
-
-/* Compares a received row with the recomputed one.  Two summation orders of n products differ by
- * at most about n FLT_EPSILON |a| |b|, plus what is flushed to zero.  Where a partial sum can
- * overflow there is no bound.  The sign and payload of a NaN depend on the CPU. */
-static bool row_agrees(const struct checker *checker, const struct check_job *job, uint64_t row)
-{
-    const struct body_product *shape = checker->config.shape;
-    const float *a = checker->config.a + (job->block.first + row) * shape->inner;
-    double a_squares = 0;
-
-    for (uint64_t k = 0; shape->op == BODY_MULTIPLY && k < shape->inner; k++)
-        a_squares += (double)a[k] * (double)a[k];
-    for (uint64_t i = 0; i < shape->cols; i++) {
-        const double have = (double)job->c[row * shape->cols + i];
-        const double want = (double)checker->again[row * shape->cols + i];
-        const double size = sqrt(a_squares * checker->b_squares[i]);
-        const double allowed =
-            (double)shape->inner * (size * (double)FLT_EPSILON + 2 * (double)FLT_MIN);
-
-        if (size < (double)FLT_MAX && (!isnan(have) != !isnan(want) || fabs(have - want) > allowed))
+        for (size_t k = 0; k < g->k; k++) {
+            want += a_at(g, row, k) * checker->br[k];
+            size += fabs(a_at(g, row, k)) * checker->abs_br[k];
+        }
+        for (size_t j = 0; j < g->n; j++)
+            have += element(g->c, g->f64, row * g->ldc + j) * checker->r[j];
+        if (!(fabs(have - want) <= size * epsilon(g->f64) / 2 * (4 + sqrt((double)g->k))))
             return false;
     }
     return true;
 }
 
-void check_run(struct checker *checker, struct check_job *job)
+/* The sign and payload of a NaN depend on the CPU. */
+static bool differ(double have, double want, double allowed)
 {
-    const struct body_product *shape = checker->config.shape;
-    size_t bytes = job->block.rows * shape->cols * sizeof(float);
-    bool fits = shape->op == BODY_MULTIPLY; /* to combine again costs as little as a test */
+    return !isnan(have) != !isnan(want) || fabs(have - want) > allowed;
+}
 
-    if (!checker->primed && fits)
-        prime(checker);
-    for (uint64_t i = 0; i < job->block.rows && fits; i++)
-        fits = row_fits(checker, checker->config.a + (job->block.first + i) * shape->inner,
-                        job->c + i * shape->cols);
-    job->right = true;
-    if (fits)
-        return;
-    compute(checker, &job->block);
-    for (uint64_t i = 0; i < job->block.rows && job->right; i++)
-        job->right = row_agrees(checker, job, i);
-    memcpy(job->c, checker->again, bytes);
+/* Two summation orders of k products differ by at most about k epsilon sum |a b|, plus what a
+ * device flushes to zero.  Where a partial sum can overflow there is no bound. */
+static bool agrees(const struct checker *checker, const struct nn_gemm *g, const void *received)
+{
+    const double tiny = g->f64 ? DBL_MIN : (double)FLT_MIN,
+                 huge = g->f64 ? DBL_MAX : (double)FLT_MAX;
+
+    for (size_t row = 0; row < g->m; row++) {
+        double a_sum = 0;
+
+        for (size_t k = 0; k < g->k; k++)
+            a_sum += fabs(a_at(g, row, k));
+        for (size_t j = 0; j < g->n; j++) {
+            const double size = a_sum * checker->b_max[j];
+            const double flushed = tiny * (2 + a_sum + checker->b_max[j]);
+
+            if (size < huge && differ(element(received, g->f64, row * g->n + j),
+                                      element(g->c, g->f64, row * g->ldc + j),
+                                      (double)g->k * (size * epsilon(g->f64) + flushed)))
+                return false;
+        }
+    }
+    return true;
+}
+
+/* Recomputes one matrix of the batch, and compares it with what was there. */
+static enum check_result recompute(const struct checker *checker, const struct tile *tile,
+                                   const struct block_data *data, size_t idx)
+{
+    const struct block *block = &tile->block;
+    const size_t len = block_len(block, BLOCK_C) / block->batch;
+    uint8_t *received = malloc(len);
+    bool right = true;
+
+    if (!received)
+        return CHECK_NO_MEMORY;
+    tile_read(tile, data, BLOCK_C, idx * len, received, len);
+    if (block->op == BLOCK_MULTIPLY) {
+        const struct nn_gemm gemm = tile_gemm(tile, data, idx);
+
+        nn_gemm(&gemm);
+        right = agrees(checker, &gemm, received);
+    } else {
+        const uint8_t *c = tile_row(tile, data, BLOCK_C, 0);
+
+        tile_compute(&(struct tile_context){.device = NULL}, tile, data);
+        for (size_t j = 0; j < block->n && right; j++)
+            right = !differ(element(received, block->f64, j), element(c, block->f64, j), 0);
+    }
+    free(received);
+    return right ? CHECK_RIGHT : CHECK_WRONG;
+}
+
+enum check_result check_tile(struct checker *checker, const struct tile *tile,
+                             const struct block_data *data, uint64_t seed)
+{
+    enum check_result worst = CHECK_RIGHT;
+
+    if (tile->block.op == BLOCK_COMBINE) /* a test would cost as much as the sum */
+        return recompute(checker, tile, data, 0);
+    for (size_t i = 0; i < tile->block.batch; i++) {
+        const struct nn_gemm gemm = tile_gemm(tile, data, i);
+
+        if (!prime(checker, &gemm, seed))
+            return CHECK_NO_MEMORY;
+        const enum check_result result =
+            fits(checker, &gemm) ? CHECK_RIGHT : recompute(checker, tile, data, i);
+        worst = result > worst ? result : worst;
+    }
+    return worst;
 }

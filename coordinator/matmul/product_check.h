@@ -1,34 +1,29 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef COORDINATOR_PRODUCT_CHECK_H
-#define COORDINATOR_PRODUCT_CHECK_H
+#ifndef COORDINATOR_MATMUL_PRODUCT_CHECK_H
+#define COORDINATOR_MATMUL_PRODUCT_CHECK_H
 
 /*
- * Is this block of C right?  Freivalds: C r = A (B r) for a random r costs O(n^2) where the product
- * costs O(n^3).  A block that fails is recomputed here and replaced.  It counts as wrong only if
- * it differs by more than rounding can explain, since nodes may use different OpenBLAS kernels.
+ * Is this tile of C right?  Freivalds: C r = A (B r) for a random r costs O(n^2) where the product
+ * costs O(n^3).  A tile that fails is recomputed here and replaced.  It counts as wrong only if it
+ * differs by more than rounding can explain, since nodes may use different kernels.
  */
 
-#include <cluster/proto/blocks.h>
+#include <train/tile_compute.h>
 
-struct checker; /* opaque */
-
-struct checker_config {
-    const struct body_product *shape; /* borrowed, as the matrices */
-    const float *a, *b;
-    uint64_t seed; /* of r: nobody who computes may know it */
+/* One thread's state: B r for the latest B.  It starts zeroed. */
+struct checker {
+    uint64_t seed;
+    const void *b;
+    double *r, *b_max;   /* (n): 1 or -1, and the largest magnitude in each column of B */
+    double *br, *abs_br; /* (k): B r, and the sums of |B| that bound its rounding */
 };
 
-/* NN_ENOMEM. */
-int checker_open(struct checker **out, const struct checker_config *config);
-void checker_free(struct checker *checker);
+void checker_close(struct checker *checker);
 
-struct check_job {
-    struct block block;
-    float *c;   /* (rows, cols): made right if it is wrong */
-    bool right; /* out: it was */
-};
+enum check_result { CHECK_RIGHT, CHECK_WRONG, CHECK_NO_MEMORY };
 
-/* On the compute thread. */
-void check_run(struct checker *checker, struct check_job *job);
+/* Each operation needs a seed of its own. */
+enum check_result check_tile(struct checker *checker, const struct tile *tile,
+                             const struct block_data *data, uint64_t seed);
 
 #endif

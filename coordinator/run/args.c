@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { THREADS_MAX = 256 };
+enum { THREADS_MAX = 256, QUEUE_MAX = 256 };
 
 static const char help_text[] =
     "Usage: gradwire-coordinator COMMAND [options]\n"
@@ -30,9 +30,10 @@ static const char help_text[] =
     "  hash MODEL           print the hash of the weights (weights_xxh3)\n"
     "  matmul A.npy B.npy -o C.npy\n"
     "                       multiply matrices or vectors (.npy or CSV)\n"
+    "  serve                stay up as a matrix service and inference server\n"
     "MODEL is a .safetensors file or a run directory.\n"
     "\n"
-    "Cluster options (train, resume, matmul):\n"
+    "Cluster options (train, resume, matmul, serve):\n"
     "  --listen ADDR:PORT   address for nodes to join (default [::]:7171: all IPv4\n"
     "                       and IPv6 addresses)\n"
     "  --nodes N            wait for N nodes, 1 to 1024 (overrides cluster.nodes)\n"
@@ -81,6 +82,19 @@ static const char help_text[] =
     "  --check              verify each block (Freivalds) and report faulty nodes\n"
     "  --wait SECONDS       time to wait for nodes at the start, or after all have\n"
     "                       failed (default 60)\n"
+    "\n";
+
+/* A second string, because C guarantees only 4095 characters in one. */
+static const char help_rest[] =
+    "serve options (also --check and --wait):\n"
+    "  --socket PATH        Unix socket for matrix clients (default gradwire.sock,\n"
+    "                       or none with --model)\n"
+    "  --model NAME=DIR     serve the trained run in DIR over HTTP; repeatable\n"
+    "  --http ADDR:PORT     address for inference (default 127.0.0.1:8000)\n"
+    "  --http-token-file FILE\n"
+    "                       bearer token; required unless ADDR is loopback\n"
+    "  --queue N            requests in progress per model, 1 to 256 (default 128)\n"
+    "  --distribute         use the nodes even when this process would be faster\n"
     "\n"
     "General options:\n"
     "  --json               print progress (stderr) and the result (stdout) as JSON\n"
@@ -100,7 +114,11 @@ static const char help_text[] =
 
 const char *args_help(void)
 {
-    return help_text;
+    static char whole[sizeof help_text + sizeof help_rest];
+
+    memcpy(whole, help_text, sizeof help_text);
+    memcpy(whole + sizeof help_text - 1, help_rest, sizeof help_rest);
+    return whole;
 }
 
 static int to_count(const char *text, uint32_t max, uint32_t *out)
@@ -116,15 +134,16 @@ static int to_count(const char *text, uint32_t max, uint32_t *out)
     return 0;
 }
 
-static const char *const names[] = {"train",  "eval", "verify", "hash",    "matmul",
-                                    "resume", "plan", "init",   "predict", "launch"};
+static const char *const names[] = {"train", "eval", "verify",  "hash",   "matmul", "resume",
+                                    "plan",  "init", "predict", "launch", "serve"};
 
 /* Which commands an option is for. */
 enum {
     FOR_TRAIN = 1 << COMMAND_TRAIN,
     FOR_RUN = FOR_TRAIN | 1 << COMMAND_RESUME,
     FOR_MATMUL = 1 << COMMAND_MATMUL,
-    FOR_NODES = FOR_RUN | FOR_MATMUL,
+    FOR_SERVE = 1 << COMMAND_SERVE,
+    FOR_NODES = FOR_RUN | FOR_MATMUL | FOR_SERVE,
     FOR_EVAL = 1 << COMMAND_EVAL,
     FOR_PLAN = 1 << COMMAND_PLAN,
     FOR_LAUNCH = 1 << COMMAND_LAUNCH,
@@ -184,7 +203,7 @@ static int take_option(struct args *args, const struct option *option, const cha
 /* Returns how many words it took, 0: not an option. */
 static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
 {
-    const char *set = NULL;
+    const char *set = NULL, *model = NULL;
     const struct option options[] = {
         {"--listen", FOR_NODES, .text = &args->listen},
         {"--nodes", FOR_NODES, NULL, &args->nodes, 1, COORD_NODES_MAX, &args->has_nodes},
@@ -207,8 +226,15 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
         {"-o", FOR_MATMUL | FOR_INIT | FOR_PREDICT, .text = &args->out},
         {"--op", FOR_MATMUL, .text = &args->op},
         {"--weights", FOR_MATMUL, .text = &args->weights},
-        {"--check", FOR_MATMUL, .flag = &args->check},
-        {"--wait", FOR_LAUNCH | FOR_MATMUL, NULL, &args->wait_s, 0, 1 << 30, &args->has_wait},
+        {"--check", FOR_MATMUL | FOR_SERVE, .flag = &args->check},
+        {"--wait", FOR_LAUNCH | FOR_MATMUL | FOR_SERVE, NULL, &args->wait_s, 0, 1 << 30,
+         &args->has_wait},
+        {"--socket", FOR_SERVE, .text = &args->socket},
+        {"--http", FOR_SERVE, .text = &args->http},
+        {"--http-token-file", FOR_SERVE, .text = &args->http_token_file},
+        {"--model", FOR_SERVE, .text = &model},
+        {"--queue", FOR_SERVE, NULL, &args->queue, 1, QUEUE_MAX, NULL},
+        {"--distribute", FOR_SERVE, .flag = &args->distribute},
     };
 
     for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
@@ -224,6 +250,12 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
         }
         if (took > 0 && set)
             args->sets[args->sets_count++] = set;
+        if (model && args->models_count == ARGS_MODELS_MAX) {
+            text_format(why, ARGS_WHY_MAX, "--model: too many; the maximum is %d", ARGS_MODELS_MAX);
+            return -1;
+        }
+        if (model)
+            args->models[args->models_count++] = model;
         return took;
     }
     return 0;
@@ -247,7 +279,7 @@ static int read_command(struct args *args, const char *word, char why[ARGS_WHY_M
     }
     text_format(why, ARGS_WHY_MAX,
                 "%s: unknown command; expected one of train, resume, eval, plan, verify, hash, "
-                "matmul, init, predict, launch (see "
+                "matmul, init, predict, launch, serve (see "
                 "gradwire-coordinator --help)",
                 word);
     return -1;
@@ -276,7 +308,9 @@ static int check(struct args *args, char why[ARGS_WHY_MAX])
     bool two = args->command == COMMAND_EVAL || args->command == COMMAND_VERIFY ||
                args->command == COMMAND_MATMUL || args->command == COMMAND_PREDICT;
 
-    if (!args->first || (two && !args->second)) {
+    if (args->command == COMMAND_SERVE && args->first)
+        return bad(why, args->first, ": unexpected argument; a model is given as --model NAME=DIR");
+    if (args->command != COMMAND_SERVE && (!args->first || (two && !args->second))) {
         static const char *const needs[] = {
             "train needs RUN.json",         "eval needs MODEL.safetensors or DIR, and RUN.json",
             "verify needs DIR_A and DIR_B", "hash needs MODEL.safetensors or DIR",
@@ -301,7 +335,7 @@ int args_read(struct args *args, int argc, char **argv, char why[ARGS_WHY_MAX])
     if (argc < 2)
         return bad(why, "missing command",
                    "; expected one of train, resume, eval, plan, verify, hash, matmul, init, "
-                   "predict, launch");
+                   "predict, launch, serve");
     args->program = argv[0];
     if (read_command(args, argv[1], why) < 0)
         return -1;

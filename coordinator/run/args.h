@@ -8,7 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { ARGS_SETS_MAX = 64, ARGS_WHY_MAX = 512 };
+enum { ARGS_SETS_MAX = 64, ARGS_MODELS_MAX = 64, ARGS_WHY_MAX = 512 };
 
 enum command {
     COMMAND_TRAIN,
@@ -21,6 +21,7 @@ enum command {
     COMMAND_INIT,
     COMMAND_PREDICT,
     COMMAND_LAUNCH,
+    COMMAND_SERVE,
     COMMAND_HELP, /* what follows is not looked at, nor after the next */
     COMMAND_VERSION
 };
@@ -56,6 +57,11 @@ struct args {
     bool check;
     bool has_wait;
     uint32_t wait_s;
+    const char *socket, *http, *http_token_file; /* serve, as the next four */
+    const char *models[ARGS_MODELS_MAX];
+    size_t models_count;
+    uint32_t queue; /* 0: the default */
+    bool distribute;
 };
 
 /* Negative: `why` is one line for the user.  COMMAND_HELP: `why` is not touched. */

@@ -243,7 +243,7 @@ bool datasets_reopen_tables(struct setup *setup, const struct checkpoint_state *
 
 /* Checkpoints, imported weights and those of version 0.1 have no schema; the training data gives
  * the same one again.  Without that data, only plain numbers can be read. */
-static int open_schema(struct setup *setup, const char *weights, struct nn_error *error)
+int datasets_open_schema(struct setup *setup, const char *weights, struct nn_error *error)
 {
     const struct config_data *config = &setup->config.data;
     const int err = nn_schema_of_weights(&setup->schema, weights, error);
@@ -324,7 +324,7 @@ static int load_held_out(struct setup *setup, struct nn_error *error)
 int datasets_open_test(struct setup *setup, const char *weights, const char *samples,
                        struct nn_error *error)
 {
-    if (open_schema(setup, weights, error) < 0)
+    if (datasets_open_schema(setup, weights, error) < 0)
         return -1;
     if (samples)
         return load_samples(setup, samples, error);

@@ -30,4 +30,7 @@ const char *datasets_replaced_by(const struct setup *setup, const char *path, co
 void datasets_note(struct setup *setup, const char *text);
 void datasets_print_notes(const struct nn_notes *notes, bool json);
 
+/* Only the preprocessing that goes with these weights. */
+int datasets_open_schema(struct setup *setup, const char *weights, struct nn_error *error);
+
 #endif

@@ -23,12 +23,19 @@ struct lifecycle_config driver_lifecycle(struct remote_config *config,
 
 static void step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
 {
-    lifecycle_step(((struct driver *)state)->life, input, now_ns, out);
+    const struct driver *driver = state;
+
+    if (driver->step)
+        driver->step(driver->context, input, now_ns, out);
+    else
+        lifecycle_step(driver->life, input, now_ns, out);
 }
 
 static uint64_t deadline(const void *state)
 {
-    return lifecycle_deadline(((const struct driver *)state)->life);
+    const struct driver *driver = state;
+
+    return driver->deadline ? driver->deadline(driver->context) : lifecycle_deadline(driver->life);
 }
 
 static void run(void *state, void *job)

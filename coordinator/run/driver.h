@@ -24,6 +24,9 @@ struct driver {
     void (*on_event)(void *context, const char *text);
     void (*on_record)(void *context, const struct record *record, uint64_t now_ns);
     void (*on_turn)(void *context, uint64_t now_ns);
+    /* For a job that wraps the lifecycle's step and deadline; otherwise NULL. */
+    void (*step)(void *context, const struct input *input, uint64_t now_ns, struct actions *out);
+    uint64_t (*deadline)(const void *context);
 
     struct host *host; /* NULL: in process */
 };

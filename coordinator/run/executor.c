@@ -146,8 +146,7 @@ int executor_run(const struct executor_config *config, const struct host_client 
                                        .name = "local",
                                        .threads = config->threads,
                                        .wait_ns = UINT64_MAX,
-                                       .loan = {config->model, config->train, config->test},
-                                       .lent_b = config->b};
+                                       .loan = {config->model, config->train, config->test}};
     struct executor e = {
         .coordinator = {.client = *coordinator, .other = &e.node},
         .node = {.client = {.step = worker_step, .run = worker_run}, .other = &e.coordinator},

@@ -10,12 +10,11 @@
 #include <cluster/runtime/host.h>
 #include <nn/nn.h>
 
-/* The node borrows the model and samples of a training run, or the B of a product. */
+/* The node borrows the model and samples of a training run. */
 struct executor_config {
     uint32_t threads;
     struct nn_model *model;
     struct nn_dataset *train, *test;
-    const float *b;
 };
 
 /* Like host_run. */

@@ -22,6 +22,8 @@ enum { OP_MUL, OP_ADD, OP_SUB, OP_AVG };
 
 enum { PATH_TEXT_MAX = 4096 + 32, CORNER_ROWS = 256, CORNER = 2048, CORNER_ELEMENTS = 1 << 20 };
 
+enum { ROW_FLOATS_MAX = (1 << 30) - 1 };
+
 enum { LINKS_MAX = 40 /* in a row, as many as the kernel follows */ };
 
 /* "X,Y": numbers whose sum is not 0. */
@@ -43,7 +45,7 @@ static int read_op(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 {
     static const char *const names[] = {"mul", "add", "sub", "avg"};
     const struct args *args = matmul->args;
-    struct body_product *shape = &matmul->shape;
+    struct block *shape = &matmul->shape;
     size_t op = OP_MUL;
     double x = 1, y = 1;
 
@@ -62,9 +64,9 @@ static int read_op(struct matmul *matmul, char why[MATMUL_WHY_MAX])
                     "--weights %s: expected two numbers X,Y whose sum is not 0", args->weights);
         return EXIT_USAGE;
     }
-    shape->op = op == OP_MUL ? BODY_MULTIPLY : BODY_COMBINE;
-    shape->x = op == OP_AVG ? x / (x + y) : 1;
-    shape->y = op == OP_AVG ? y / (x + y) : op == OP_SUB ? -1 : 1;
+    shape->op = op == OP_MUL ? BLOCK_MULTIPLY : BLOCK_COMBINE;
+    matmul->weights[0] = op == OP_AVG ? x / (x + y) : 1;
+    matmul->weights[1] = op == OP_AVG ? y / (x + y) : op == OP_SUB ? -1 : 1;
     return 0;
 }
 
@@ -182,8 +184,8 @@ static int read_failed(int err, const struct nn_error *error, char why[MATMUL_WH
 static int fit(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 {
     const struct nn_matrix *a = &matmul->a, *b = &matmul->b;
-    struct body_product *shape = &matmul->shape;
-    bool multiplies = shape->op == BODY_MULTIPLY;
+    struct block *shape = &matmul->shape;
+    bool multiplies = shape->op == BLOCK_MULTIPLY;
     struct nn_error error = {.key = ""};
     const int err = operands_open(&matmul->operands, matmul->args->first, matmul->args->second,
                                   multiplies, &error);
@@ -193,14 +195,15 @@ static int fit(struct matmul *matmul, char why[MATMUL_WHY_MAX])
     matmul->a = matmul->operands.shapes[0];
     matmul->b = matmul->operands.shapes[1];
     matmul->c = (struct nn_matrix){.rows = a->rows, .cols = b->cols};
-    shape->depth = 1;
-    shape->rows = multiplies ? a->rows : a->rows * a->cols;
-    shape->inner = multiplies ? a->cols : 1;
-    shape->cols = multiplies ? b->cols : 1;
-    if (!blocks_plan(shape)) {
+    shape->exact = true;
+    shape->batch = 1;
+    shape->m = multiplies ? a->rows : 1;
+    shape->k = multiplies ? a->cols : 2;
+    shape->n = multiplies ? b->cols : a->rows * a->cols;
+    if (multiplies && (a->cols > ROW_FLOATS_MAX || b->cols > ROW_FLOATS_MAX)) {
         text_format(why, MATMUL_WHY_MAX,
                     "%zu x %zu times %zu x %zu is too large: a row of A (%.0f bytes) and of C "
-                    "(%.0f bytes) must fit in a message (4 GiB), and each matrix in memory",
+                    "(%.0f bytes) must fit in a block (4 GiB), and each matrix in memory",
                     a->rows, a->cols, b->rows, b->cols, 4.0 * (double)a->cols,
                     4.0 * (double)b->cols);
         return EXIT_USAGE;
@@ -268,7 +271,6 @@ int matmul_open(struct matmul *matmul, const struct args *args, char why[MATMUL_
     }
     progress_init(&matmul->progress, args->json, 0, 0);
     progress_say(&matmul->progress, nn_blas_note());
-    text_format(matmul->shape.kernel, sizeof matmul->shape.kernel, "%s", nn_blas_kernel());
     return 0;
 }
 
@@ -298,20 +300,20 @@ static size_t at_most(size_t value, size_t max)
 /* Operations a second of one thread here, from a corner of the problem: the best of three. */
 static double local_rate(const struct matmul *matmul)
 {
-    const struct body_product *shape = &matmul->shape;
-    size_t m = at_most(shape->rows, CORNER_ROWS), n = at_most(shape->cols, CORNER);
-    size_t k = at_most(shape->inner, CORNER), elements = at_most(shape->rows, CORNER_ELEMENTS);
-    float *c = nn_floats(shape->op == BODY_MULTIPLY ? m * n : elements);
+    const struct block *shape = &matmul->shape;
+    size_t m = at_most(shape->m, CORNER_ROWS), n = at_most(shape->n, CORNER);
+    size_t k = at_most(shape->k, CORNER), elements = at_most(shape->n, CORNER_ELEMENTS);
+    float *c = nn_floats(shape->op == BLOCK_MULTIPLY ? m * n : elements);
     double best = 0;
 
     for (int i = 0; c && i < 3; i++) {
         double begun = now_s(), taken, flops = 2.0 * (double)(m * n) * (double)k;
 
-        if (shape->op == BODY_MULTIPLY) {
+        if (shape->op == BLOCK_MULTIPLY) {
             nn_matmul(m, n, k, matmul->a.data, matmul->b.data, c);
         } else {
             const struct nn_combination combination = {
-                .count = elements, .x = shape->x, .y = shape->y};
+                .count = elements, .x = matmul->weights[0], .y = matmul->weights[1]};
 
             nn_combine(&combination, matmul->a.data, matmul->b.data, c);
             flops = (double)elements;
@@ -346,7 +348,7 @@ static void advise(struct matmul *matmul, const struct matmul_result *result)
                 here ? "the nodes share this machine's cores, and " : "",
                 (double)result->bytes * 1e-6);
     progress_say(&matmul->progress, text);
-    if (here || matmul->shape.op != BODY_MULTIPLY || result->nodes < 2)
+    if (here || matmul->shape.op != BLOCK_MULTIPLY || result->nodes < 2)
         return;
     /* Of n x n: 4 (N + 2) n^2 bytes over the link against 2 n^3 (1 - 1/N) operations saved. */
     link = (double)result->bytes / result->seconds;

@@ -19,7 +19,8 @@ struct matmul {
     uint32_t threads;         /* of this process, or of each local node */
     struct operands operands; /* as their files have them */
     struct nn_matrix a, b, c;
-    struct body_product shape; /* element by element: of one long column */
+    struct block shape;
+    double weights[2]; /* of A and B, element by element */
     double flops;
     struct progress progress; /* its voice: one line each */
 };

@@ -35,13 +35,19 @@ static int fail_model(struct setup *setup, const struct nn_error *error)
     return setup_fail(setup, key, error->text);
 }
 
+struct nn_normalize setup_normalize(const struct setup *setup, enum nn_element element)
+{
+    const struct config_data *data = &setup->config.data;
+    const double scale = element == NN_U8 ? 1.0 / 255 : 1;
+
+    return (struct nn_normalize){data->scale > 0 ? data->scale : scale, data->mean,
+                                 data->deviation};
+}
+
 static int take_normalize(struct setup *setup, enum nn_element element)
 {
-    struct config_data *data = &setup->config.data;
-
-    if (data->scale <= 0)
-        data->scale = element == NN_U8 ? 1.0 / 255 : 1;
-    setup->normalize = (struct nn_normalize){data->scale, data->mean, data->deviation};
+    setup->normalize = setup_normalize(setup, element);
+    setup->config.data.scale = setup->normalize.scale;
     if (!nn_normalize_ok(&setup->normalize))
         return setup_fail(setup, "data.normalize",
                           "the normalized samples would not be finite in float32");

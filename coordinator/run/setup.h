@@ -56,6 +56,9 @@ int setup_model(struct setup *setup, const char *path, const char *const *sets, 
 int setup_test(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
                const char *weights, const char *samples);
 
+/* data.normalize for samples of this kind. */
+struct nn_normalize setup_normalize(const struct setup *setup, enum nn_element element);
+
 void setup_close(struct setup *setup);
 
 /* What nodes need to know.  0 or an exit code. */

@@ -2,188 +2,223 @@
 #include <node/matmul/matrix.h>
 
 #include <assert.h>
+#include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
-/* ---------- landings ---------- */
+static const char no_memory[] = "not enough memory for a block";
 
-static void post(struct matrix *matrix, struct message head, uint8_t *buf, uint64_t floats)
+int matrix_prepare(struct matrix *matrix, const uint8_t *body, size_t len, struct nn_error *error)
 {
-    actions_post(matrix->uplink->out, matrix->uplink->conn, head, buf,
-                 MESSAGE_HEADER + floats * sizeof(float));
+    return matrix_engine_open(&matrix->engine, &matrix->config, body, len, error);
 }
 
-static void post_piece(struct matrix *matrix, uint64_t idx)
+static void free_results(struct matrix_session *session, bool also_lent)
 {
-    struct matrix_engine *engine = &matrix->engine;
+    for (struct matrix_result **at = &session->results; *at;) {
+        struct matrix_result *result = *at;
 
-    /* A short last one may have come before its landing. */
-    if (idx >= engine->pieces || engine->here[idx])
+        if (result->lent > 0 && !also_lent) {
+            at = &result->next;
+            continue;
+        }
+        *at = result->next;
+        free(result->bytes);
+        free(result);
+    }
+}
+
+void matrix_close(struct matrix *matrix)
+{
+    struct matrix_session *session = &matrix->session;
+
+    if (matrix->engine.threads == 0)
         return;
-    post(matrix, (struct message){.kind = MSG_OPERAND, .step = idx},
-         engine->stages[idx % MATRIX_STAGES], blocks_piece_floats(&engine->shape, idx));
-}
-
-static void post_slot(struct matrix *matrix, uint32_t idx, uint64_t serial)
-{
-    const struct body_product *shape = &matrix->shape;
-    struct matrix_slot *slot = &matrix->slots[idx];
-
-    slot->serial = serial;
-    slot->has_a = false;
-    slot->has_b = shape->op == BODY_MULTIPLY;
-    post(matrix, (struct message){.kind = MSG_BLOCK, .step = serial}, matrix->engine.a[idx],
-         shape->block_rows * shape->inner);
-    if (shape->op == BODY_COMBINE)
-        post(matrix, (struct message){.kind = MSG_OPERAND, .step = serial},
-             matrix->engine.b_rows[idx], shape->block_rows * shape->cols);
+    matrix_engine_close(&matrix->engine);
+    for (size_t i = 0; i < BLOCK_SLOTS; i++)
+        free(session->slots[i].bytes);
+    for (size_t i = 0; i < session->count; i++)
+        free(session->tasks[i].data.c);
+    free_results(session, true);
+    memset(session, 0, sizeof *session);
 }
 
 void matrix_start(struct matrix *matrix)
 {
-    matrix->pieces_here = 0;
-    memset(matrix->slots, 0, sizeof matrix->slots);
-    for (uint64_t i = 0; i < MATRIX_STAGES; i++)
-        post_piece(matrix, i);
-    for (uint32_t i = 0; i < matrix->shape.depth; i++)
-        post_slot(matrix, i, i);
-    actions_event(matrix->uplink->out, "joined run=%016llx kernel=%s product=%llux%llux%llu",
-                  (unsigned long long)matrix->uplink->run_id, nn_blas_kernel(),
-                  (unsigned long long)matrix->shape.rows, (unsigned long long)matrix->shape.inner,
-                  (unsigned long long)matrix->shape.cols);
+    const struct nn_device *device = matrix->config.device;
+
+    actions_event(matrix->uplink->out, "joined run=%016" PRIx64 " kernel=%s device=\"%s\"",
+                  matrix->uplink->run_id, nn_blas_kernel(),
+                  device ? nn_device_name(device) : "cpu");
+}
+
+void matrix_released(struct matrix_result *result)
+{
+    assert(result->lent > 0);
+    result->lent--;
 }
 
 /* ---------- messages ---------- */
 
-static const char *piece_arrived(struct matrix *matrix, const struct input *input)
+static const char *on_operand(struct matrix *matrix, const struct input *input)
 {
-    struct matrix_engine *engine = &matrix->engine;
-    uint64_t idx = input->head.step;
+    struct matrix_session *session = &matrix->session;
+    const struct message *head = &input->head;
 
-    if (idx >= engine->pieces || engine->here[idx] ||
-        input->body_len != blocks_piece_floats(&engine->shape, idx) * sizeof(float))
-        return "received an unexpected part of B";
-    memcpy(engine->b + idx * BODY_PIECE_FLOATS, input->body, input->body_len);
-    engine->here[idx] = true;
-    matrix->pieces_here++;
-    if (input->user)
-        post_piece(matrix, idx + MATRIX_STAGES);
+    if (head->first >= BLOCK_SLOTS || session->slots[head->first].users > 0)
+        return "received an operand for a slot that is not free";
+    struct matrix_slot *slot = &session->slots[head->first];
+    if (head->aux == 0) {
+        session->held -= slot->len;
+        free(slot->bytes);
+        *slot = (struct matrix_slot){.bytes = NULL};
+        if (head->hash == 0)
+            return NULL;
+        if (head->hash > matrix->engine.memory - session->held)
+            return "received more operands than the memory limit allows";
+        slot->bytes = matrix_engine_alloc(head->hash);
+        if (!slot->bytes)
+            return no_memory;
+        slot->len = head->hash;
+        session->held += slot->len;
+    }
+    if (head->aux != slot->received || input->body_len > slot->len - slot->received)
+        return "received an unexpected part of an operand";
+    memcpy(slot->bytes + slot->received, input->body, input->body_len);
+    slot->received += input->body_len;
     return NULL;
 }
 
-/* Nothing was posted for it, it came twice, or its other half is of other rows. */
-static bool is_out_of_place(const struct matrix_slot *slot, const struct input *input, bool is_a,
-                            bool combines)
+static const char *on_block(struct matrix *matrix, const struct input *input)
 {
-    const struct message *head = &input->head;
+    struct matrix_session *session = &matrix->session;
+    const uint32_t slots[] = {input->head.first, input->head.count};
+    struct matrix_task task = {.data.c = NULL};
 
-    if (!input->user || slot->serial != head->step || (is_a ? slot->has_a : slot->has_b))
-        return true;
-    return combines && (is_a ? slot->has_b : slot->has_a) && slot->first != head->aux;
-}
-
-/* Rows of A, or of B: both name the first row. */
-static const char *rows_arrived(struct matrix *matrix, const struct input *input, uint64_t width)
-{
-    const struct body_product *shape = &matrix->shape;
-    struct matrix_slot *slot = &matrix->slots[input->head.step % shape->depth];
-    bool is_a = input->head.kind == MSG_BLOCK;
-    uint64_t first = input->head.aux;
-    struct block block;
-
-    if (is_out_of_place(slot, input, is_a, shape->op == BODY_COMBINE) || first >= shape->rows ||
-        first % shape->block_rows != 0)
+    if (session->count == BLOCK_DEPTH_MAX ||
+        !block_decode(&task.block, input->body, input->body_len) ||
+        block_len(&task.block, BLOCK_C) > matrix->engine.memory)
         return "received an unexpected block";
-    block = blocks_at(shape, first / shape->block_rows);
-    if (input->body_len != block.rows * width * sizeof(float))
-        return "received a block of the wrong size";
-    slot->first = block.first;
-    slot->rows = block.rows;
-    if (is_a)
-        slot->has_a = true;
-    else
-        slot->has_b = true;
+    for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++) {
+        struct matrix_slot *slot = &session->slots[slots[side] % BLOCK_SLOTS];
+
+        if (slots[side] >= BLOCK_SLOTS || slot->received != block_len(&task.block, side))
+            return "received a block without its operands";
+        slot->users++;
+        task.data.operands[side] = slot->bytes;
+    }
+    task.data.c = matrix_engine_alloc(block_len(&task.block, BLOCK_C));
+    if (!task.data.c)
+        return no_memory;
+    session->heads[session->count] = input->head;
+    session->tasks[session->count++] = task;
     return NULL;
 }
 
 const char *matrix_message(struct matrix *matrix, const struct input *input)
 {
-    const struct body_product *shape = &matrix->shape;
-
-    if (input->head.kind == MSG_BLOCK)
-        return rows_arrived(matrix, input, shape->inner);
-    if (input->head.kind != MSG_OPERAND)
-        return NULL;
-    return shape->op == BODY_MULTIPLY ? piece_arrived(matrix, input)
-                                      : rows_arrived(matrix, input, shape->cols);
-}
-
-void matrix_released(struct matrix_slot *slot)
-{
-    assert(slot->lent);
-    slot->lent = false;
+    if (input->head.kind == MSG_OPERAND)
+        return on_operand(matrix, input);
+    return input->head.kind == MSG_BLOCK ? on_block(matrix, input) : NULL;
 }
 
 /* ---------- computing ---------- */
 
-/* The block that came first among those that can be computed; NULL: none. */
-static struct matrix_slot *next_slot(struct matrix *matrix)
-{
-    struct matrix_slot *best = NULL;
-
-    for (uint32_t i = 0; i < matrix->shape.depth; i++) {
-        struct matrix_slot *slot = &matrix->slots[i];
-
-        if (!slot->has_a || !slot->has_b || slot->computing || slot->lent)
-            continue;
-        if (!best || slot->serial < best->serial)
-            best = slot;
-    }
-    return best;
-}
-
 static void run_blocks(struct job *job)
 {
     struct matrix *matrix = (struct matrix *)job;
+    struct matrix_session *session = &matrix->session;
 
-    matrix_compute(&matrix->engine, matrix->tasks, matrix->tasks_count);
+    if (session->computing == 0)
+        matrix_engine_run(&matrix->engine, &matrix->engine.probe, 1);
+    else
+        session->failed = !matrix_engine_run(&matrix->engine, session->tasks, session->computing);
 }
 
 void matrix_advance(struct matrix *matrix)
 {
-    struct matrix_slot *slot;
+    struct matrix_session *session = &matrix->session;
+    const bool is_measured = session->probes == TILE_PROBES;
+    uint64_t tiles = 0;
 
-    if (matrix->uplink->jobs > 0 || matrix->pieces_here < matrix->engine.pieces)
+    free_results(session, false);
+    if (matrix->uplink->jobs > 0 || (is_measured && session->count == 0))
         return;
-    matrix->tasks_count = 0;
-    while (matrix->tasks_count < crew_hands(matrix->engine.crew) && (slot = next_slot(matrix))) {
-        slot->computing = true;
-        matrix->tasks[matrix->tasks_count++] =
-            (struct matrix_task){(uint32_t)(slot - matrix->slots), slot->rows};
+    for (; is_measured && session->computing < session->count; session->computing++) {
+        const struct block *block = &session->tasks[session->computing].block;
+
+        tiles += tiling_count(block, matrix_engine_tiling(&matrix->engine, block));
+        if (session->computing > 0 && tiles > matrix->engine.threads)
+            break;
+        session->busy_threads = tiles < matrix->engine.threads ? tiles : matrix->engine.threads;
     }
-    if (matrix->tasks_count == 0)
-        return;
     matrix->job = (struct job){run_blocks, JOB_BLOCKS, 0};
     uplink_compute(matrix->uplink, &matrix->job);
 }
 
-static void send_result(struct matrix *matrix, const struct matrix_task *task)
+static void on_probed(struct matrix *matrix, uint64_t busy_ns)
 {
-    struct matrix_slot *slot = &matrix->slots[task->slot];
-    const struct message head = {.kind = MSG_RESULT, .step = slot->serial, .aux = slot->first};
-    struct action *action;
+    struct matrix_session *session = &matrix->session;
 
-    slot->computing = false;
-    slot->lent = true;
-    /* First the landing: the result makes the coordinator send the next block. */
-    post_slot(matrix, task->slot, slot->serial + matrix->shape.depth);
-    action = uplink_send(matrix->uplink, head);
-    action->body = matrix->engine.c[task->slot];
-    action->body_len = task->rows * matrix->shape.cols * sizeof(float);
-    action->user = slot;
+    if (session->probes == 0 || busy_ns < session->probe_ns)
+        session->probe_ns = busy_ns;
+    if (++session->probes < TILE_PROBES)
+        return;
+    uplink_send(matrix->uplink, (struct message){.kind = MSG_CAPACITY,
+                                                 .first = matrix->config.device != NULL,
+                                                 .count = matrix->engine.threads,
+                                                 .aux = matrix->engine.memory,
+                                                 .hash = session->probe_ns});
 }
 
-void matrix_computed(struct matrix *matrix)
+static bool send_result(struct matrix *matrix, uint32_t idx, uint64_t thread_ns)
 {
-    for (uint32_t i = 0; i < matrix->tasks_count; i++)
-        send_result(matrix, &matrix->tasks[i]);
+    struct matrix_session *session = &matrix->session;
+    struct matrix_task *task = &session->tasks[idx];
+    struct message head = {.kind = MSG_RESULT, .step = session->heads[idx].step, .hash = thread_ns};
+    struct matrix_result *result = malloc(sizeof *result);
+    const size_t len = block_len(&task->block, BLOCK_C);
+
+    if (!result)
+        return false;
+    *result = (struct matrix_result){.next = session->results, .bytes = task->data.c};
+    session->results = result;
+    task->data.c = NULL;
+    session->slots[session->heads[idx].first].users--;
+    session->slots[session->heads[idx].count].users--;
+    for (; head.aux < len; head.aux += BODY_MAX, result->lent++) {
+        struct action *action = uplink_send(matrix->uplink, head);
+
+        action->body = result->bytes + head.aux;
+        action->body_len = len - head.aux < BODY_MAX ? len - head.aux : BODY_MAX;
+        action->user = result;
+    }
+    return true;
+}
+
+const char *matrix_computed(struct matrix *matrix, uint64_t busy_ns)
+{
+    struct matrix_session *session = &matrix->session;
+    const int device_error = matrix->engine.contexts[0].device_error;
+    const uint32_t done = session->computing;
+
+    if (device_error != 0 && !session->warned) {
+        session->warned = true;
+        actions_event(
+            matrix->uplink->out,
+            "warning: OpenCL error %d; the CPU computes the blocks that the device cannot",
+            device_error);
+    }
+    if (session->failed)
+        return "cannot build the coordinator's model";
+    if (done == 0)
+        on_probed(matrix, busy_ns);
+    for (uint32_t i = 0; i < done; i++)
+        if (!send_result(matrix, i, busy_ns * session->busy_threads / done))
+            return no_memory;
+    session->computing = 0;
+    session->count -= done;
+    memmove(session->tasks, session->tasks + done, session->count * sizeof *session->tasks);
+    memmove(session->heads, session->heads + done, session->count * sizeof *session->heads);
+    return NULL;
 }

@@ -1,164 +1,133 @@
 /* SPDX-License-Identifier: MIT */
-#include <cluster/proto/message.h>
+#include <node/matmul/matrix_engine.h>
+
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
-#include <node/matmul/matrix.h>
 
-#include <assert.h>
+#include <inttypes.h>
+#include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 
-static uint8_t *take_landing(uint64_t floats)
+enum { ALIGNMENT = 64, HUGE_PAGE = 2 << 20, HEAP_BLOCK_MAX = 32 << 20 };
+
+void *matrix_engine_alloc(size_t len)
 {
-    return (uint8_t *)nn_floats(floats + MESSAGE_HEADER / sizeof(float));
+    const bool is_large = len >= HEAP_BLOCK_MAX;
+    void *memory;
+
+    if (posix_memalign(&memory, is_large ? HUGE_PAGE : ALIGNMENT, len) != 0)
+        return NULL;
+    if (is_large)
+        madvise(memory, len, MADV_HUGEPAGE);
+    return memory;
 }
 
-static void free_landing(uint8_t *bytes)
+/* A service fills its cache over time, so by default it gets only half of the machine. */
+static int set_memory(struct matrix_engine *engine, uint64_t limit, uint64_t needed,
+                      struct nn_error *error)
 {
-    nn_floats_free((float *)(void *)bytes);
-}
+    engine->memory = limit > 0 ? limit : (uint64_t)memory_here() / (needed > 0 ? 1 : 2);
+    void *trial = needed <= engine->memory ? matrix_engine_alloc(needed + 1) : NULL;
 
-static bool take_slot(struct matrix_engine *engine, uint32_t slot)
-{
-    const struct body_product *shape = &engine->shape;
-
-    engine->a[slot] = take_landing(shape->block_rows * shape->inner);
-    engine->c[slot] = nn_floats(shape->block_rows * shape->cols);
-    if (shape->op == BODY_COMBINE)
-        engine->b_rows[slot] = take_landing(shape->block_rows * shape->cols);
-    return engine->a[slot] && engine->c[slot] &&
-           (engine->b_rows[slot] || shape->op == BODY_MULTIPLY);
-}
-
-static bool take_b(struct matrix_engine *engine)
-{
-    const struct body_product *shape = &engine->shape;
-
-    engine->pieces = engine->lent_b ? 0 : blocks_pieces(shape);
-    if (engine->pieces == 0)
-        return true;
-    engine->b = nn_floats(shape->inner * shape->cols);
-    engine->here = calloc(engine->pieces, sizeof *engine->here);
-    if (!engine->b || !engine->here)
-        return false;
-    for (uint32_t i = 0; i < MATRIX_STAGES && i < engine->pieces; i++) {
-        engine->stages[i] = take_landing(blocks_piece_floats(shape, i));
-        if (!engine->stages[i])
-            return false;
-    }
-    return true;
-}
-
-double matrix_engine_bytes(const struct body_product *shape)
-{
-    double rows = (double)shape->block_rows, blocks = rows * (double)shape->inner;
-    double all = 0;
-
-    blocks += rows * (double)shape->cols * (shape->op == BODY_COMBINE ? 2 : 1);
-    if (shape->op == BODY_MULTIPLY)
-        all = (double)shape->inner * (double)shape->cols;
-    return sizeof(float) * (all + blocks * shape->depth);
-}
-
-int matrix_engine_open(struct matrix_engine *engine, uint32_t threads)
-{
-    bool taken = matrix_engine_bytes(&engine->shape) <= memory_here();
-
-    taken = taken && take_b(engine);
-    for (uint32_t slot = 0; taken && slot < engine->shape.depth; slot++)
-        taken = take_slot(engine, slot);
-    if (taken && crew_open(&engine->crew, threads, nn_thread_init) == 0)
+    if (trial) {
+        free(trial);
         return 0;
-    matrix_engine_close(engine);
+    }
+    text_format(error->text, sizeof error->text,
+                "not enough memory: B and one block need %" PRIu64
+                " bytes; this node has at most %" PRIu64,
+                needed, engine->memory);
     return NN_ENOMEM;
+}
+
+int matrix_engine_open(struct matrix_engine *engine, const struct matrix_config *config,
+                       const uint8_t *body, size_t len, struct nn_error *error)
+{
+    struct block_welcome welcome;
+
+    if (!block_welcome_decode(&welcome, body, len)) {
+        text_format(error->text, sizeof error->text, "the coordinator's WELCOME is malformed");
+        return NN_EINVAL;
+    }
+    /* The coordinator's kernel gives identical bits; a CPU that cannot run it uses its own. */
+    int err = nn_blas_open(welcome.kernel, error);
+    if (err == NN_EINVAL)
+        err = nn_blas_open(NULL, error);
+    if (err == 0)
+        err = set_memory(engine, config->memory, welcome.needed, error);
+    if (err < 0)
+        return err;
+#ifdef M_MMAP_THRESHOLD
+    mallopt(M_MMAP_THRESHOLD, HEAP_BLOCK_MAX); /* reuse blocks instead of faulting them in again */
+#endif
+    engine->threads = config->device ? 1 : config->threads;
+    engine->contexts = calloc(engine->threads, sizeof *engine->contexts);
+    uint8_t *probe = engine->probe.data.c = calloc(2, TILE_PROBE_LEN);
+    if (!engine->contexts || !probe || nn_product_fingerprint(&engine->fingerprint) < 0 ||
+        crew_open(&engine->crew, engine->threads, nn_thread_init) < 0) {
+        text_format(error->text, sizeof error->text, "not enough memory for %" PRIu32 " threads",
+                    engine->threads);
+        return NN_ENOMEM;
+    }
+    engine->probe = (struct matrix_task){
+        tile_probe, {.operands = {probe + TILE_PROBE_LEN, probe + TILE_PROBE_LEN}, .c = probe}};
+    if (config->device) {
+        engine->contexts[0].device = config->device;
+        engine->fingerprint = ~engine->fingerprint;
+        matrix_engine_run(engine, &engine->probe, 1); /* compiles the kernels before joining */
+    }
+    return 0;
 }
 
 void matrix_engine_close(struct matrix_engine *engine)
 {
     crew_free(engine->crew);
-    nn_floats_free(engine->b);
-    free(engine->here);
-    for (uint32_t i = 0; i < MATRIX_STAGES; i++)
-        free_landing(engine->stages[i]);
-    for (uint32_t slot = 0; slot < BODY_DEPTH_MAX; slot++) {
-        free_landing(engine->a[slot]);
-        free_landing(engine->b_rows[slot]);
-        nn_floats_free(engine->c[slot]);
-    }
+    for (uint32_t i = 0; engine->contexts && i < engine->threads; i++)
+        inference_close(&engine->contexts[i].inference);
+    free(engine->contexts);
+    free(engine->probe.data.c);
     memset(engine, 0, sizeof *engine);
 }
 
-static const float *floats_of(const uint8_t *landing)
+struct tiling matrix_engine_tiling(const struct matrix_engine *engine, const struct block *block)
 {
-    return (const float *)(const void *)(landing + MESSAGE_HEADER);
-}
-
-static void compute_one(const struct matrix_engine *engine, const struct matrix_task *task)
-{
-    const struct body_product *shape = &engine->shape;
-    const float *a = floats_of(engine->a[task->slot]);
-    float *c = engine->c[task->slot];
-
-    if (shape->op == BODY_MULTIPLY) {
-        nn_matmul(task->rows, shape->cols, shape->inner, a,
-                  engine->lent_b ? engine->lent_b : engine->b, c);
-    } else {
-        const struct nn_combination combination = {
-            .count = task->rows * shape->cols, .x = shape->x, .y = shape->y};
-
-        nn_combine(&combination, a, floats_of(engine->b_rows[task->slot]), c);
-    }
+    return tiling_even(block, block->exact ? 1 : engine->threads);
 }
 
 struct round {
-    const struct matrix_engine *engine;
+    struct matrix_engine *engine;
     const struct matrix_task *tasks;
     uint32_t count;
+    _Atomic bool failed;
 };
 
-static void work(void *arg, uint32_t hand)
+static void work(void *arg, uint32_t thread)
 {
-    const struct round *round = arg;
+    struct round *round = arg;
+    struct matrix_engine *engine = round->engine;
+    uint64_t turn = 0;
 
-    if (hand < round->count)
-        compute_one(round->engine, &round->tasks[hand]);
+    for (const struct matrix_task *task = round->tasks; task < round->tasks + round->count;
+         task++) {
+        const struct tiling tiling = matrix_engine_tiling(engine, &task->block);
+
+        for (uint64_t i = 0; i < tiling_count(&task->block, tiling); i++) {
+            const struct tile tile = tiling_at(&task->block, tiling, i);
+
+            if (turn++ % engine->threads == thread &&
+                !tile_compute(&engine->contexts[thread], &tile, &task->data))
+                round->failed = true;
+        }
+    }
 }
 
-void matrix_compute(struct matrix_engine *engine, const struct matrix_task *tasks, uint32_t count)
+bool matrix_engine_run(struct matrix_engine *engine, const struct matrix_task *tasks,
+                       uint32_t count)
 {
-    struct round round = {engine, tasks, count};
+    struct round round = {engine, tasks, count, false};
 
-    assert(count <= crew_hands(engine->crew));
     crew_run(engine->crew, work, &round);
-}
-
-int matrix_prepare(struct matrix *matrix, const uint8_t *body, size_t len, struct nn_error *error)
-{
-    const struct body_product *shape = &matrix->shape;
-    int err;
-
-    if (!body_product_decode(&matrix->shape, body, len)) {
-        text_format(error->text, sizeof error->text,
-                    "the coordinator's description of the matrices is malformed");
-        return NN_EINVAL;
-    }
-    /* The coordinator's kernel gives identical bits; a CPU that cannot run it uses its own. */
-    err = nn_blas_open(shape->kernel, error);
-    if (err == NN_EINVAL)
-        err = nn_blas_open(NULL, error);
-    if (err < 0)
-        return err;
-    matrix->engine.shape = *shape;
-    matrix->engine.lent_b = matrix->lent_b;
-    err = nn_product_fingerprint(&matrix->fingerprint);
-    if (err == 0)
-        err = matrix_engine_open(&matrix->engine,
-                                 matrix->threads < shape->depth ? matrix->threads : shape->depth);
-    if (err < 0) {
-        text_format(error->text, sizeof error->text,
-                    "not enough memory: B (%llu x %llu) and %u blocks of %llu rows need %.0f bytes",
-                    (unsigned long long)shape->inner, (unsigned long long)shape->cols, shape->depth,
-                    (unsigned long long)shape->block_rows, matrix_engine_bytes(shape));
-    }
-    return err;
+    return !round.failed;
 }

@@ -63,13 +63,13 @@ static void server_message(struct server *server, const struct input *input, str
         server->conn = input->conn;
         action = actions_add(out, ACT_POST);
         action->conn = input->conn;
-        action->head = (struct message){.kind = MSG_RESULT, .step = 1, .count = 1};
+        action->head = (struct message){.kind = MSG_CHUNK, .step = 1, .count = 1};
         action->buf = landing;
         action->cap = sizeof landing;
         action->user = landing;
         send_kind(out, input->conn, MSG_WELCOME);
         snprintf(actions_add(out, ACT_EVENT)->text, ACTION_TEXT_MAX, "joined node=guest");
-    } else if (input->head.kind == MSG_RESULT) {
+    } else if (input->head.kind == MSG_CHUNK) {
         ck_assert_ptr_eq(input->user, landing);
         ck_assert_uint_eq(input->body_len, BODY);
         actions_add(out, ACT_COMPUTE)->job = &server->job;
@@ -163,7 +163,7 @@ static void guest_step(void *state, const struct input *input, uint64_t now_ns, 
             return;
         action = actions_add(out, ACT_SEND);
         action->conn = input->conn;
-        action->head = (struct message){.kind = MSG_RESULT, .step = 1, .count = 1};
+        action->head = (struct message){.kind = MSG_CHUNK, .step = 1, .count = 1};
         action->body = body;
         action->body_len = sizeof body;
         action->user = body;

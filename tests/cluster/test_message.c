@@ -164,11 +164,11 @@ END_TEST
 START_TEST(message__names_and_types_are_those_of_the_protocol)
 {
     static const char *const names[MSG_KIND_END] = {
-        "unknown",  "JOIN",       "WELCOME",    "REFUSE",    "READY",     "SAMPLES", "WANT",
-        "RUN",      "CHUNK",      "EVAL",       "EVALUATED", "OPERAND",   "BLOCK",   "RESULT",
-        "STATUS",   "LEAVE",      "BYE",        "HELLO",     "CHALLENGE", "HALT",    "VIEW",
-        "REPORT",   "HISTORY",    "FETCH",      "STATE",     "LOADED",    "FAULT",   "POLL",
-        "ACTIVITY", "PEER_HELLO", "PEER_PROOF", "PEER_READY"};
+        "unknown",  "JOIN",       "WELCOME",    "REFUSE",     "READY",     "SAMPLES", "WANT",
+        "RUN",      "CHUNK",      "EVAL",       "EVALUATED",  "OPERAND",   "BLOCK",   "RESULT",
+        "STATUS",   "LEAVE",      "BYE",        "HELLO",      "CHALLENGE", "HALT",    "VIEW",
+        "REPORT",   "HISTORY",    "FETCH",      "STATE",      "LOADED",    "FAULT",   "POLL",
+        "ACTIVITY", "PEER_HELLO", "PEER_PROOF", "PEER_READY", "CAPACITY"};
 
     for (unsigned kind = 0; kind < MSG_KIND_END; kind++) {
         ck_assert_str_eq(message_name((enum message_kind)kind), names[kind]);

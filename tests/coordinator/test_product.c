@@ -34,7 +34,7 @@ START_TEST(product__any_nodes_give_the_same_bits)
         run(&(struct plan){
             .seed = nodes, .rows = 101, .inner = 40, .cols = 37, .block_rows = 8, .nodes = nodes});
         expect_right();
-        ck_assert_uint_eq(result.status.done, 13);
+        ck_assert_uint_eq(result.done, 13);
         ck_assert_uint_eq(result.status.helped, nodes);
         yard_free(&result);
     }
@@ -47,14 +47,14 @@ START_TEST(product__odd_shapes)
                                          {333, 1, 5}, {70, 600, 33}, {3000, 3, 2}};
 
     for (size_t i = 0; i < sizeof shapes / sizeof *shapes; i++) {
-        for (int op = BODY_MULTIPLY; op <= BODY_COMBINE; op++) {
-            uint64_t cols = shapes[i][2], inner = op == BODY_MULTIPLY ? shapes[i][1] : cols;
+        for (int op = BLOCK_MULTIPLY; op <= BLOCK_COMBINE; op++) {
+            uint64_t cols = shapes[i][2], inner = op == BLOCK_MULTIPLY ? shapes[i][1] : cols;
 
             run(&(struct plan){.seed = i + 1,
                                .rows = shapes[i][0],
                                .inner = inner,
                                .cols = cols,
-                               .op = (enum body_op)op,
+                               .op = (enum block_op)op,
                                .nodes = 2});
             expect_right();
             yard_free(&result);
@@ -63,11 +63,11 @@ START_TEST(product__odd_shapes)
 }
 END_TEST
 
-/* B in more than one piece, its last one small enough to be pooled. */
+/* B in more messages than may be in flight. */
 START_TEST(product__a_large_operand_comes_in_pieces)
 {
     run(&(struct plan){
-        .seed = 3, .rows = 20, .inner = 1030, .cols = 9166, .block_rows = 5, .nodes = 2});
+        .seed = 3, .rows = 20, .inner = 1030, .cols = 3300, .block_rows = 5, .nodes = 2});
     expect_right();
     yard_free(&result);
 }
@@ -85,13 +85,13 @@ START_TEST(product__blocks_of_the_dead_go_to_the_others)
                            .inner = combines ? 130 : 30,
                            .cols = 130,
                            .block_rows = 4,
-                           .op = combines ? BODY_COMBINE : BODY_MULTIPLY,
+                           .op = combines ? BLOCK_COMBINE : BLOCK_MULTIPLY,
                            .nodes = 4,
                            .kills = 1 + (uint32_t)(i % 3),
                            .late = i % 4 == 0,
                            .check = i % 5 == 0});
         expect_right();
-        again += result.status.again;
+        again += result.again;
         yard_free(&result);
     }
     ck_assert_uint_gt(again, 20); /* kills hit nodes that had blocks */
@@ -143,13 +143,13 @@ END_TEST
 
 START_TEST(product__b26_a_node_that_computes_wrong_is_named)
 {
-    for (int op = BODY_MULTIPLY; op <= BODY_COMBINE; op++) {
+    for (int op = BLOCK_MULTIPLY; op <= BLOCK_COMBINE; op++) {
         run(&(struct plan){.seed = 8,
                            .rows = 64,
                            .inner = 50,
                            .cols = 50,
                            .block_rows = 4,
-                           .op = (enum body_op)op,
+                           .op = (enum block_op)op,
                            .nodes = 3,
                            .check = true,
                            .liar = 2});

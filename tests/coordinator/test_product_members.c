@@ -1,36 +1,49 @@
 /* SPDX-License-Identifier: MIT */
-/* The coordinator of a product against members that say what they like. */
+/* The dispatcher in virtual time, against scripted nodes. */
 #include "tests/cluster/random.h"
 
 #include <cluster/util/text.h>
-#include <coordinator/matmul/product.h>
+#include <coordinator/matmul/dispatcher.h>
 
 #include "tests/cluster/actions.h"
 #include <check.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { ROWS = 64, MANY_ROWS = 8192, BLOCK_ROWS = 8, COLS = 3, DEPTH = 3 };
+enum { ROWS = 64, MANY_ROWS = 8192, BLOCK_ROWS = 8, COLS = 3, DEPTH = 3, NODES = 65, MS = 1000000 };
+enum { RESULT_LEN = BLOCK_ROWS * COLS * sizeof(float), LARGE = 512 };
 
-static float a[MANY_ROWS * 2], b[2 * COLS], c[MANY_ROWS * COLS];
-static struct product *product;
+static float a[LARGE * LARGE], b[LARGE * LARGE], c[MANY_ROWS * COLS];
+static struct dispatcher *dispatcher;
+static struct operation operation;
 static struct actions actions;
-static uint64_t now;
+static uint64_t now, probe_ns;
 static uint32_t threads;
+static uint64_t given[NODES], answered[NODES];
 
 static void feed(struct input input)
 {
     actions_discard(&actions);
-    lifecycle_step(product_lifecycle(product), &input, now, &actions);
+    lifecycle_step(dispatcher_lifecycle(dispatcher), &input, now, &actions);
+    for (size_t i = 0; i < actions.count; i++)
+        if (actions.items[i].kind == ACT_SEND && actions.items[i].head.kind == MSG_BLOCK)
+            given[actions.items[i].conn.slot]++;
 }
 
-static const struct action *did(enum action_kind kind, enum message_kind message)
+static void pass(uint64_t ms)
+{
+    now += ms * MS;
+    feed((struct input){.kind = IN_TIME});
+    if (dispatcher_deadline(dispatcher) <= now)
+        feed((struct input){.kind = IN_TIME});
+}
+
+static bool did(enum action_kind kind, const char *text)
 {
     for (size_t i = 0; i < actions.count; i++)
-        if (actions.items[i].kind == kind &&
-            (actions.items[i].head.kind == message || message == MSG_KIND_END))
-            return &actions.items[i];
-    return NULL;
+        if (actions.items[i].kind == kind && strstr(actions.items[i].text, text))
+            return true;
+    return false;
 }
 
 static struct rdt_conn conn_of(uint32_t idx)
@@ -38,353 +51,321 @@ static struct rdt_conn conn_of(uint32_t idx)
     return (struct rdt_conn){.slot = idx, .generation = 1};
 }
 
-static void hear(uint32_t idx, struct message head, const void *body, size_t len, void *user)
+static void hear(uint32_t idx, struct message head, const void *body, size_t len)
 {
-    if (head.run_id == 0)
-        head.run_id = 77;
-    head.body_len = (uint32_t)len;
-    feed((struct input){.kind = IN_MESSAGE,
-                        .conn = conn_of(idx),
-                        .head = head,
-                        .body = body,
-                        .body_len = len,
-                        .user = user});
+    head.run_id = 77;
+    feed((struct input){
+        .kind = IN_MESSAGE, .conn = conn_of(idx), .head = head, .body = body, .body_len = len});
 }
 
-static void join(uint32_t idx, const char *name)
+static void join(uint32_t idx)
 {
     struct body_join join = {.instance = idx, .threads = threads};
     static uint8_t body[BODY_MAX];
 
-    text_format(join.name, sizeof join.name, "%s", name);
+    text_format(join.name, sizeof join.name, "n%u", idx);
     feed((struct input){.kind = IN_CONNECTED, .conn = conn_of(idx), .incoming = true});
     hear(idx, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body,
-         body_join_encode(&join, body), NULL);
+         body_join_encode(&join, body));
+    hear(idx, (struct message){.kind = MSG_READY}, body,
+         body_ready_encode(&(struct body_ready){.fingerprint = 5}, body));
+    hear(idx,
+         (struct message){.kind = MSG_CAPACITY, .count = threads, .aux = 1 << 30, .hash = probe_ns},
+         NULL, 0);
 }
 
-static void ready(uint32_t idx)
+static void lose(uint32_t idx)
 {
-    struct body_ready ready = {.fingerprint = 5};
-    static uint8_t body[BODY_MAX];
-
-    hear(idx, (struct message){.kind = MSG_READY}, body, body_ready_encode(&ready, body), NULL);
+    feed((struct input){.kind = IN_CLOSED, .conn = conn_of(idx)});
 }
 
-static void open_rows(uint32_t nodes, uint64_t rows)
+static void answer(uint32_t idx, float value)
 {
-    const struct product_config config = {
-        .shape = {.op = BODY_MULTIPLY,
-                  .rows = rows,
-                  .inner = 2,
-                  .cols = COLS,
-                  .block_rows = BLOCK_ROWS,
-                  .depth = 1,
-                  .kernel = "Zen"},
-        .a = a,
-        .b = b,
-        .c = c,
+    float values[BLOCK_ROWS * COLS];
+
+    for (size_t i = 0; i < BLOCK_ROWS * COLS; i++)
+        values[i] = value;
+    hear(idx, (struct message){.kind = MSG_RESULT, .step = answered[idx]++}, values, sizeof values);
+}
+
+static void answer_all(uint32_t idx)
+{
+    while (answered[idx] < given[idx])
+        answer(idx, 1);
+}
+
+static void close_job(void)
+{
+    if (dispatcher)
+        dispatcher_abort(dispatcher, "the test is over");
+    dispatcher_free(dispatcher);
+}
+
+/* With no nodes to wait for it is a service, and the test submits the operation. */
+static void open_job(uint32_t nodes, uint64_t rows)
+{
+    const struct dispatcher_config config = {
+        .lifecycle = {.members = {.run_id = 77, .stuck_ns = 5000000000},
+                      .nodes = nodes,
+                      .wait_ns = 1000,
+                      .needs_no_nodes = nodes == 0},
+        .welcome.kernel = "Zen",
         .fingerprint = 5,
-        .lifecycle = {
-            .members = {.run_id = 77, .stuck_ns = 5000000000}, .nodes = nodes, .wait_ns = 1000}};
+        .probe_ns = 100 * MS,
+        .threads = 1,
+        .cpus = 1,
+        .is_service = nodes == 0};
 
-    now = 1;
-    threads = 1;
+    close_job();
+    now = threads = 1;
+    probe_ns = MS;
     memset(c, 0, sizeof c);
-    ck_assert_int_eq(product_open(&product, &config), 0);
-    feed((struct input){.kind = IN_TIME});
+    memset(given, 0, sizeof given);
+    memset(answered, 0, sizeof answered);
+    ck_assert_int_eq(dispatcher_open(&dispatcher, &config), 0);
+    operation = (struct operation){.block = {.batch = 1, .m = rows, .n = COLS, .k = 2},
+                                   .data = {{a, b}, c, NULL}};
+    if (nodes > 0) {
+        operation.block.exact = true;
+        operation.where = OPERATION_NODES;
+        operation.tiling = (struct tiling){1, BLOCK_ROWS, COLS};
+        dispatcher_submit(dispatcher, &operation);
+    }
+    pass(0);
 }
 
-static void open_product(uint32_t nodes)
+START_TEST(product__a_result_is_stored_and_followed_by_the_next_block)
 {
-    open_rows(nodes, ROWS);
-}
-
-/* The first action of this kind, which must be there. */
-static struct action must(enum action_kind kind, enum message_kind message)
-{
-    const struct action *action = did(kind, message);
-
-    ck_assert_ptr_nonnull(action);
-    return action ? *action : (struct action){.kind = kind};
-}
-
-static size_t sent(enum message_kind kind)
-{
-    size_t count = 0;
-
-    for (size_t i = 0; i < actions.count; i++)
-        count += actions.items[i].kind == ACT_SEND && actions.items[i].head.kind == kind;
-    return count;
-}
-
-START_TEST(product__gives_what_it_has_posted_for)
-{
-    struct action post;
-
-    open_product(1);
-    join(1, "one");
-    ck_assert_uint_eq(must(ACT_SEND, MSG_WELCOME).head.aux, PURPOSE_PRODUCT);
-    ready(1);
-    ck_assert_uint_eq(sent(MSG_OPERAND), 1);
-    ck_assert_uint_eq(sent(MSG_BLOCK), DEPTH);
-    post = must(ACT_POST, MSG_RESULT);
-    ck_assert_uint_eq(post.cap, MESSAGE_HEADER + BLOCK_ROWS * COLS * sizeof(float));
-    memset((uint8_t *)post.buf + MESSAGE_HEADER, 0x41, BLOCK_ROWS * COLS * sizeof(float));
-    hear(1, (struct message){.kind = MSG_RESULT, .step = post.head.step},
-         (uint8_t *)post.buf + MESSAGE_HEADER, BLOCK_ROWS * COLS * sizeof(float), post.user);
-    ck_assert_uint_eq(product_status(product).done, 1);
-    ck_assert_mem_eq(c, (uint8_t *)post.buf + MESSAGE_HEADER, BLOCK_ROWS * COLS * sizeof(float));
-    ck_assert_uint_eq(sent(MSG_BLOCK), 1);
-    ck_assert_uint_eq(must(ACT_SEND, MSG_BLOCK).head.step, DEPTH); /* the same landing there */
-    product_free(product);
+    open_job(1, ROWS);
+    join(1);
+    ck_assert_uint_eq(given[1], DEPTH);
+    answer(1, 7);
+    ck_assert_uint_eq(operation.done, 1);
+    ck_assert_float_eq(c[BLOCK_ROWS * COLS - 1], 7);
+    ck_assert_float_eq(c[BLOCK_ROWS * COLS], 0);
+    ck_assert_uint_eq(given[1], DEPTH + 1);
 }
 END_TEST
 
 START_TEST(product__results_that_do_not_fit_cost_the_connection)
 {
-    static const float floats[BLOCK_ROWS * COLS + 1];
-    const size_t right = BLOCK_ROWS * COLS * sizeof(float);
     const struct {
         struct message head;
         size_t len;
-        bool asked;
     } bad[] = {
-        {{.kind = MSG_RESULT}, right, false},
-        {{.kind = MSG_RESULT, .step = 1}, right, true},
-        {{.kind = MSG_RESULT, .step = UINT64_MAX}, right, true},
-        {{.kind = MSG_RESULT, .aux = BLOCK_ROWS}, right, true},
-        {{.kind = MSG_RESULT}, right - 1, true},
-        {{.kind = MSG_RESULT}, right + 4, true},
-        {{.kind = MSG_RESULT}, 0, true},
+        {{.kind = MSG_RESULT, .step = 1}, RESULT_LEN},
+        {{.kind = MSG_RESULT, .step = UINT64_MAX}, RESULT_LEN},
+        {{.kind = MSG_RESULT, .aux = 4}, RESULT_LEN},
+        {{.kind = MSG_RESULT}, RESULT_LEN - 1},
+        {{.kind = MSG_RESULT}, RESULT_LEN + 4},
+        {{.kind = MSG_RESULT}, 0},
+        {{.kind = MSG_CAPACITY, .count = 1}, 0},
     };
 
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        struct action post;
-
-        open_product(1);
-        join(1, "one");
-        ready(1);
-        post = must(ACT_POST, MSG_RESULT);
-        ck_assert_uint_eq(post.head.step, 0);
-        hear(1, bad[i].head, floats, bad[i].len, bad[i].asked ? post.user : NULL);
-        ck_assert_msg(did(ACT_ABORT, MSG_KIND_END) != NULL, "case %zu", i);
-        ck_assert_uint_eq(product_status(product).done, 0);
-        feed((struct input){.kind = IN_CLOSED, .conn = conn_of(1)});
-        ck_assert_uint_eq(product_status(product).again, DEPTH);
-        /* Another one gets the same blocks. */
-        join(2, "two");
-        ready(2);
-        ck_assert_uint_eq(sent(MSG_BLOCK), DEPTH);
-        product_free(product);
+        open_job(1, ROWS);
+        join(1);
+        hear(1, bad[i].head, a, bad[i].len);
+        ck_assert_msg(did(ACT_ABORT, ""), "case %zu", i);
+        ck_assert_uint_eq(operation.done, 0);
+        lose(1);
+        join(2);
+        answer_all(2);
+        ck_assert_uint_eq(operation.done, 8);
+        ck_assert_uint_eq(operation.repeated, DEPTH);
     }
 }
 END_TEST
 
 START_TEST(product__one_member_cannot_answer_for_another)
 {
-    struct action post;
-
-    open_product(2);
-    join(1, "one");
-    join(2, "two");
-    ready(1);
-    ready(2);
-    post = must(ACT_POST, MSG_RESULT);
-    ck_assert_uint_eq(post.conn.slot, 1);
-    hear(2, (struct message){.kind = MSG_RESULT, .step = post.head.step}, c,
-         BLOCK_ROWS * COLS * sizeof(float), post.user);
-    ck_assert_uint_eq(must(ACT_ABORT, MSG_KIND_END).conn.slot, 2);
-    ck_assert_uint_eq(product_status(product).done, 0);
-    product_free(product);
+    open_job(2, BLOCK_ROWS);
+    join(1);
+    join(2);
+    answer(2, 1);
+    ck_assert(did(ACT_ABORT, ""));
+    ck_assert_uint_eq(operation.done, 0);
 }
 END_TEST
 
-START_TEST(product__few_blocks_are_spread)
+START_TEST(product__few_blocks_are_spread_but_not_to_a_very_slow_node)
 {
-    uint32_t blocks[4] = {0};
-
-    open_product(3);
+    open_job(4, ROWS);
     for (uint32_t i = 1; i <= 3; i++)
-        join(i, "node");
-    for (uint32_t i = 1; i <= 3; i++)
-        ready(i);
-    for (size_t i = 0; i < actions.count; i++)
-        if (actions.items[i].kind == ACT_SEND && actions.items[i].head.kind == MSG_BLOCK)
-            blocks[actions.items[i].conn.slot]++;
-    ck_assert_uint_eq(blocks[1], 3); /* eight blocks */
-    ck_assert_uint_eq(blocks[2], 3);
-    ck_assert_uint_eq(blocks[3], 2);
-    product_free(product);
+        join(i);
+    probe_ns = 100 * MS;
+    join(4);
+    ck_assert_mem_eq(given, ((uint64_t[]){0, 3, 3, 2, 0}), 5 * sizeof *given);
 }
 END_TEST
 
-static void answer(struct action post, float value)
+/* The second node does all that it can, and is then given the blocks of the silent first. */
+static void leave_one_behind(void)
 {
-    float *floats = (float *)(void *)((uint8_t *)post.buf + MESSAGE_HEADER);
-
-    for (size_t i = 0; i < BLOCK_ROWS * COLS; i++)
-        floats[i] = value;
-    hear(post.conn.slot,
-         (struct message){.kind = MSG_RESULT, .step = post.head.step, .aux = post.head.aux}, floats,
-         BLOCK_ROWS * COLS * sizeof(float), post.user);
+    open_job(2, ROWS);
+    join(1);
+    join(2);
+    answer_all(2);
+    ck_assert_uint_eq(operation.done, 5);
+    pass(300);
+    ck_assert_uint_eq(given[2], 8);
 }
 
-/* Takes what the actions at hand post for, with the first row of its block. */
-static size_t note_posts(struct action *posts, size_t count)
+START_TEST(product__blocks_of_a_late_node_are_reissued_once)
 {
-    for (size_t i = 0; i < actions.count; i++) {
-        if (actions.items[i].kind != ACT_POST)
-            continue;
-        posts[count] = actions.items[i];
-        posts[count++].head.aux = actions.items[i + 1].head.aux;
-    }
-    return count;
-}
-
-/* The second node does its own blocks, then steals those of the first, which does nothing, until so
- * many have come. */
-static size_t leave_one_behind(struct action posts[64], uint64_t done)
-{
-    size_t count = 0;
-
-    open_product(2);
-    join(1, "slow");
-    join(2, "quick");
-    ready(1);
-    ready(2);
-    count = note_posts(posts, 0);
-    for (size_t i = 0; i < count && product_status(product).done < done; i++) {
-        if (posts[i].conn.slot != 2)
-            continue;
-        answer(posts[i], 1);
-        count = note_posts(posts, count);
-    }
-    return count;
-}
-
-START_TEST(product__blocks_of_the_slow_are_stolen)
-{
-    static struct action posts[64];
-    size_t count = leave_one_behind(posts, 8);
-
-    ck_assert_uint_eq(count, 8 + 3);
-    ck_assert_uint_eq(product_status(product).done, 8);
-    ck_assert_uint_eq(product_status(product).again, 3);
-    ck_assert_uint_eq(sent(MSG_BYE), 2);
+    leave_one_behind();
+    answer(2, 1);
+    lose(1);
+    answer_all(2);
+    ck_assert_uint_eq(given[2], 8);
+    ck_assert_uint_eq(operation.repeated, 3);
     for (size_t i = 0; i < ROWS * COLS; i++)
-        ck_assert(c[i] >= 1 && c[i] <= 1);
-    product_free(product);
+        ck_assert_float_eq(c[i], 1);
 }
 END_TEST
 
-/* Its owner is lost meanwhile: a block that has come is not given out again. */
-START_TEST(product__what_was_stolen_is_not_missed)
+START_TEST(product__a_late_result_counts_if_it_is_first)
 {
-    static struct action posts[64];
-    size_t count = leave_one_behind(posts, 6);
-
-    feed((struct input){.kind = IN_CLOSED, .conn = conn_of(1), .reason = RDT_CLOSED_DEAD});
-    count = note_posts(posts, count);
-    /* One of the three has come, one is under way: the third is given out now. */
-    ck_assert_uint_eq(sent(MSG_BLOCK), 1);
-    answer(posts[count - 2], 1);
-    answer(posts[count - 1], 1);
-    ck_assert_uint_eq(product_status(product).done, 8);
-    product_free(product);
+    leave_one_behind();
+    answer_all(1);
+    ck_assert(did(ACT_EVENT, "end code=0"));
 }
 END_TEST
 
 START_TEST(product__copies_that_differ_end_the_run)
 {
-    static struct action posts[64];
-
-    leave_one_behind(posts, 6);
-    ck_assert_uint_eq(posts[4].conn.slot, 1); /* its newest, the one that was stolen first */
-    answer(posts[4], 2);
-    feed((struct input){.kind = IN_CLOSED, .conn = conn_of(1)});
-    feed((struct input){.kind = IN_CLOSED, .conn = conn_of(2)});
-    ck_assert_int_eq(must(ACT_EXIT, MSG_KIND_END).code, EXIT_OTHER);
-    ck_assert_ptr_nonnull(strstr(must(ACT_EXIT, MSG_KIND_END).text, "--check"));
-    product_free(product);
+    leave_one_behind();
+    answer(2, 1);
+    answer(1, 2);
+    lose(1);
+    lose(2);
+    ck_assert(did(ACT_EXIT, "--check"));
 }
 END_TEST
 
-/* One call of the step function then has thousands of actions. */
 START_TEST(product__many_nodes_get_all_blocks_at_once)
 {
-    size_t blocks = 0;
-
-    open_rows(64, MANY_ROWS);
+    open_job(64, MANY_ROWS);
     threads = 30;
     for (uint32_t i = 1; i <= 64; i++)
-        join(i, "node");
-    for (uint32_t i = 1; i <= 64; i++) {
-        ready(i);
-        blocks += sent(MSG_BLOCK);
-    }
-    ck_assert_uint_eq(blocks, MANY_ROWS / BLOCK_ROWS);
-    ck_assert_uint_gt(lifecycle_deadline(product_lifecycle(product)), now);
-    product_free(product);
+        join(i);
+    for (uint32_t i = 1; i <= 64; i++)
+        ck_assert_uint_eq(given[i], MANY_ROWS / BLOCK_ROWS / 64);
+    ck_assert_uint_gt(dispatcher_deadline(dispatcher), now);
 }
 END_TEST
 
 START_TEST(product__strangers_change_nothing)
 {
     uint64_t state = random_seed();
-    static uint8_t junk[512];
+    uint8_t junk[RESULT_LEN];
 
     for (int run = 0; run < 200; run++) {
-        open_product(1);
+        open_job(1, ROWS);
         for (int i = 0; i < 60; i++) {
-            uint32_t idx = 1 + (uint32_t)random_below(&state, 5);
-            uint64_t what = random_below(&state, 12);
-            struct message head = {
+            const uint32_t idx = 1 + (uint32_t)random_below(&state, 5);
+            const uint64_t what = random_below(&state, 12);
+            const struct message head = {
                 .kind = (enum message_kind)(1 + random_below(&state, MSG_KIND_END - 1)),
-                .run_id = random_below(&state, 4) ? 77 : 3,
-                .step = random_below(&state, 3),
-                .aux = random_below(&state, 3) * BLOCK_ROWS};
+                .step = random_below(&state, 3)};
 
             random_fill(&state, junk, sizeof junk);
+            if (what <= 1)
+                lose(idx);
             if (what == 0)
-                join(idx, "x");
-            else if (what == 1)
-                ready(idx);
-            else if (what == 2)
-                feed((struct input){.kind = IN_CLOSED, .conn = conn_of(idx)});
-            else
-                hear(idx, head, junk, random_below(&state, sizeof junk), NULL);
-            ck_assert_ptr_null(did(ACT_EXIT, MSG_KIND_END));
+                join(idx);
+            hear(idx, head, junk, random_below(&state, sizeof junk));
+            ck_assert(!did(ACT_EXIT, ""));
         }
-        ck_assert_uint_eq(product_status(product).done, 0);
-        for (size_t i = 0; i < ROWS * COLS; i++)
-            ck_assert(!(c[i] < 0) && !(c[i] > 0));
-        product_free(product);
+        ck_assert_uint_eq(operation.done, 0);
+        ck_assert_mem_eq(c, a, ROWS * COLS * sizeof *c);
     }
 }
 END_TEST
 
 START_TEST(members__who_returns_no_block_is_lost)
 {
-    open_product(1);
-    join(1, "one");
-    ready(1);
-    ck_assert(sent(MSG_BLOCK) > 0);
-    /* Nothing was measured yet: ten times the limit. */
-    for (int i = 0; i < 49; i++) {
-        now += 1000000000;
-        feed((struct input){.kind = IN_TIME});
-        ck_assert_ptr_null(did(ACT_ABORT, MSG_KIND_END));
+    open_job(1, ROWS);
+    join(1);
+    for (int i = 0; i < 49; i++) { /* nothing was measured yet: ten times the limit */
+        pass(1000);
+        ck_assert(!did(ACT_ABORT, ""));
     }
-    ck_assert_uint_le(lifecycle_deadline(product_lifecycle(product)), now + 1000000000);
-    now += 2000000000;
-    feed((struct input){.kind = IN_TIME});
-    ck_assert_uint_eq(must(ACT_ABORT, MSG_KIND_END).conn.slot, 1);
-    feed((struct input){.kind = IN_CLOSED, .conn = conn_of(1), .reason = RDT_CLOSED_LOCAL});
-    ck_assert_ptr_nonnull(strstr(must(ACT_EVENT, MSG_KIND_END).text, "lost node=one reason=stuck"));
-    join(2, "two");
-    ready(2);
-    ck_assert(sent(MSG_BLOCK) > 0);
-    product_free(product);
+    pass(2000);
+    ck_assert(did(ACT_ABORT, ""));
+    lose(1);
+    ck_assert(did(ACT_EVENT, "lost node=n1 reason=stuck"));
+    join(2);
+    ck_assert_uint_eq(given[2], DEPTH);
+}
+END_TEST
+
+static struct block samples(uint64_t flops)
+{
+    return (struct block){BLOCK_INFER, .batch = 1,      .m = BLOCK_ROWS,      .n = COLS,
+                          .k = 2,      .model_len = 64, .sample_flops = flops};
+}
+
+START_TEST(service__uses_nodes_only_when_that_is_faster)
+{
+    const struct block large = {.batch = 1, .m = LARGE, .n = LARGE, .k = LARGE};
+    const struct {
+        struct block block;
+        uint64_t probe_ms; /* the coordinator's is 100 */
+        bool is_local;
+    } cases[] = {{large, 1, false},
+                 {large, 100, true},
+                 {{.batch = 1, .m = 8, .n = 8, .k = 8}, 1, true},
+                 {samples(1000000), 1, false},
+                 {samples(100), 1, true}};
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        open_job(0, 0);
+        probe_ns = cases[i].probe_ms * MS;
+        join(1);
+        operation.block = cases[i].block;
+        dispatcher_submit(dispatcher, &operation);
+        pass(0);
+        ck_assert_msg(operation.is_local == cases[i].is_local, "case %zu", i);
+    }
+}
+END_TEST
+
+START_TEST(service__late_samples_are_computed_locally)
+{
+    open_job(0, 0);
+    join(1);
+    operation.block = samples(1000000);
+    dispatcher_submit(dispatcher, &operation);
+    pass(0);
+    ck_assert_uint_eq(given[1], 1);
+    ck_assert_ptr_null(dispatcher_next_task(dispatcher));
+    ck_assert_uint_lt(dispatcher_deadline(dispatcher), 15 * MS);
+    pass(15);
+    struct local_task *task = dispatcher_next_task(dispatcher);
+    ck_assert_ptr_nonnull(task);
+    answer(1, 7); /* the local thread owns the outputs now */
+    ck_assert_float_eq(c[0], 0);
+    dispatcher_task_done(dispatcher, task);
+    pass(0);
+    ck_assert_ptr_eq(dispatcher_next_finished(dispatcher), &operation);
+    ck_assert_ptr_null(operation.error);
+}
+END_TEST
+
+START_TEST(service__a_cancelled_operation_is_not_written_to)
+{
+    open_job(0, BLOCK_ROWS);
+    join(1);
+    operation.where = OPERATION_NODES;
+    dispatcher_submit(dispatcher, &operation);
+    pass(0);
+    operation.cancelled = true;
+    pass(100);
+    ck_assert_ptr_eq(dispatcher_next_finished(dispatcher), &operation);
+    answer(1, 7);
+    ck_assert(!did(ACT_ABORT, ""));
+    ck_assert_float_eq(c[0], 0);
 }
 END_TEST
 
@@ -392,23 +373,24 @@ int main(void)
 {
     Suite *suite = suite_create("product_members");
     TCase *tcase = tcase_create("product_members");
-    SRunner *runner;
-    int failed;
+    SRunner *runner = srunner_create(suite);
 
-    tcase_add_test(tcase, members__who_returns_no_block_is_lost);
-    tcase_add_test(tcase, product__gives_what_it_has_posted_for);
+    tcase_add_test(tcase, product__a_result_is_stored_and_followed_by_the_next_block);
     tcase_add_test(tcase, product__results_that_do_not_fit_cost_the_connection);
     tcase_add_test(tcase, product__one_member_cannot_answer_for_another);
-    tcase_add_test(tcase, product__few_blocks_are_spread);
-    tcase_add_test(tcase, product__blocks_of_the_slow_are_stolen);
-    tcase_add_test(tcase, product__what_was_stolen_is_not_missed);
+    tcase_add_test(tcase, product__few_blocks_are_spread_but_not_to_a_very_slow_node);
+    tcase_add_test(tcase, product__blocks_of_a_late_node_are_reissued_once);
+    tcase_add_test(tcase, product__a_late_result_counts_if_it_is_first);
     tcase_add_test(tcase, product__copies_that_differ_end_the_run);
     tcase_add_test(tcase, product__many_nodes_get_all_blocks_at_once);
     tcase_add_test(tcase, product__strangers_change_nothing);
+    tcase_add_test(tcase, members__who_returns_no_block_is_lost);
+    tcase_add_test(tcase, service__uses_nodes_only_when_that_is_faster);
+    tcase_add_test(tcase, service__late_samples_are_computed_locally);
+    tcase_add_test(tcase, service__a_cancelled_operation_is_not_written_to);
     suite_add_tcase(suite, tcase);
-    runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);
-    failed = srunner_ntests_failed(runner);
+    const int failed = srunner_ntests_failed(runner);
     srunner_free(runner);
     return failed ? EXIT_FAILURE : EXIT_SUCCESS;
 }

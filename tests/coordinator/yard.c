@@ -4,6 +4,7 @@
 #include "tests/cluster/random.h"
 
 #include <cluster/util/text.h>
+#include <coordinator/matmul/block_plan.h>
 #include <node/worker.h>
 
 #include "tests/cluster/actions.h"
@@ -12,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PROCS = 8, CONNS = 64, POSTS = 1024, POOLED_MAX = 65536, TURNS_MAX = 200000 };
+enum { PROCS = 8, CONNS = 64, TURNS_MAX = 200000 };
 
 enum item_kind { ITEM_CONNECTED, ITEM_MESSAGE, ITEM_RELEASED, ITEM_COMPUTED, ITEM_CLOSED };
 
@@ -28,14 +29,6 @@ struct item {
     enum rdt_closed reason;
 };
 
-struct post {
-    uint32_t proc, conn;
-    uint64_t tag;
-    uint8_t *buf;
-    size_t cap;
-    void *user;
-};
-
 struct conn {
     uint32_t node; /* the other end is 0 */
     bool open;
@@ -44,14 +37,15 @@ struct conn {
 struct yard {
     const struct plan *plan;
     uint64_t random, now;
-    struct product *product;
+    struct dispatcher *dispatcher;
+    struct operation operation;
+    struct local_context context;
+    const void *terms[2];
     struct worker *workers[PROCS];
     bool gone[PROCS], exited[PROCS];
     struct conn conns[CONNS];
     uint32_t conns_count;
     struct item *items; /* oldest first */
-    struct post posts[POSTS];
-    size_t posts_count;
     struct actions actions;
     struct data_store store;
     struct yard_result *result;
@@ -95,9 +89,6 @@ static void close_conn(uint32_t idx, enum rdt_closed reason)
         item->to = item->to == 0 ? conn->node : 0;
         item->status = RDT_ABORTED;
     }
-    for (size_t i = yard.posts_count; i-- > 0;)
-        if (yard.posts[i].conn == idx)
-            yard.posts[i] = yard.posts[--yard.posts_count];
     add(ITEM_CLOSED, 0, idx)->reason = reason;
     add(ITEM_CLOSED, conn->node, idx)->reason = RDT_CLOSED_PEER;
 }
@@ -123,26 +114,6 @@ static void act_send(uint32_t proc, const struct action *action)
     if (proc != 0 && proc == yard.plan->liar && yard.plan->other_bits &&
         item->head.kind == MSG_READY)
         item->copy[0] ^= 1;
-}
-
-static void act_post(uint32_t proc, const struct action *action)
-{
-    struct post post = {.proc = proc,
-                        .conn = action->conn.slot,
-                        .tag = message_tag(&action->head),
-                        .buf = action->buf,
-                        .cap = action->cap,
-                        .user = action->user};
-
-    if (!yard.conns[post.conn].open)
-        return;
-    for (size_t i = 0; i < yard.posts_count; i++) {
-        ck_assert_msg(yard.posts[i].buf != post.buf, "a buffer is posted twice");
-        ck_assert(yard.posts[i].tag != post.tag || yard.posts[i].conn != post.conn ||
-                  yard.posts[i].proc != proc);
-    }
-    ck_assert_uint_lt(yard.posts_count, POSTS);
-    yard.posts[yard.posts_count++] = post;
 }
 
 static void leave(uint32_t proc, const struct action *action)
@@ -176,9 +147,6 @@ static void act(uint32_t proc, const struct action *action)
     case ACT_SEND:
         act_send(proc, action);
         break;
-    case ACT_POST:
-        act_post(proc, action);
-        break;
     case ACT_COMPUTE:
         add(ITEM_COMPUTED, proc, CONNS)->job = action->job;
         break;
@@ -193,6 +161,7 @@ static void act(uint32_t proc, const struct action *action)
     case ACT_EXIT:
         leave(proc, action);
         break;
+    case ACT_POST:
     case ACT_RECORD:
         break;
     }
@@ -203,12 +172,14 @@ static void feed(uint32_t proc, struct input input)
     if (yard.gone[proc])
         return;
     if (proc == 0)
-        lifecycle_step(product_lifecycle(yard.product), &input, yard.now, &yard.actions);
+        lifecycle_step(dispatcher_lifecycle(yard.dispatcher), &input, yard.now, &yard.actions);
     else
         worker_step(yard.workers[proc], &input, yard.now, &yard.actions);
     for (size_t i = 0; i < yard.actions.count; i++)
         act(proc, &yard.actions.items[i]);
     actions_discard(&yard.actions);
+    for (struct local_task *task; (task = dispatcher_next_task(yard.dispatcher));)
+        add(ITEM_COMPUTED, 0, CONNS)->job = task;
 }
 
 static void start_node(void)
@@ -244,17 +215,6 @@ static void kill_one(void)
 
 /* ---------- what is under way ---------- */
 
-static struct post *post_for(const struct item *item)
-{
-    uint64_t tag = message_tag(&item->head);
-
-    for (size_t i = 0; i < yard.posts_count && tag != 0; i++)
-        if (yard.posts[i].proc == item->to && yard.posts[i].conn == item->conn &&
-            yard.posts[i].tag == tag)
-            return &yard.posts[i];
-    return NULL;
-}
-
 static bool may_go(const struct item *item)
 {
     for (const struct item *other = yard.items; other != item; other = other->next) {
@@ -265,11 +225,10 @@ static bool may_go(const struct item *item)
         if (item->kind == ITEM_MESSAGE && other->kind == ITEM_CONNECTED)
             return false;
         if (item->kind == ITEM_MESSAGE && other->kind == ITEM_MESSAGE && other->to == item->to &&
-            message_channel(item->head.kind) == CHANNEL_CONTROL &&
-            message_channel(other->head.kind) == CHANNEL_CONTROL)
+            message_channel(item->head.kind) == message_channel(other->head.kind))
             return false;
     }
-    return item->kind != ITEM_MESSAGE || item->len + MESSAGE_HEADER <= POOLED_MAX || post_for(item);
+    return true;
 }
 
 static struct item *draw(void)
@@ -303,16 +262,8 @@ static void deliver(struct item *item)
                           .head = item->head,
                           .body = item->copy,
                           .body_len = item->len};
-    struct post *post = post_for(item);
     struct item *released;
 
-    if (post) {
-        ck_assert_uint_le(item->len + MESSAGE_HEADER, post->cap);
-        memcpy(post->buf + MESSAGE_HEADER, item->copy, item->len);
-        input.body = post->buf + MESSAGE_HEADER;
-        input.user = post->user;
-        *post = yard.posts[--yard.posts_count];
-    }
     released = add(ITEM_RELEASED, item->to == 0 ? yard.conns[item->conn].node : 0, item->conn);
     released->user = item->user;
     feed(item->to, input);
@@ -344,13 +295,14 @@ static void take(struct item *item)
         }
         break;
     case ITEM_COMPUTED:
-        if (yard.gone[item->to])
-            break;
-        if (item->to == 0)
-            lifecycle_run(product_lifecycle(yard.product), item->job);
-        else
+        if (item->to == 0) {
+            local_task_run(item->job, &yard.context);
+            dispatcher_task_done(yard.dispatcher, item->job);
+        } else if (!yard.gone[item->to]) {
             worker_run(yard.workers[item->to], item->job);
-        feed(item->to, (struct input){.kind = IN_COMPUTED, .job = item->job});
+            feed(item->to,
+                 (struct input){.kind = IN_COMPUTED, .job = item->job, .busy_ns = 1000000});
+        }
         break;
     case ITEM_CLOSED:
         if (item->to == PROCS)
@@ -366,7 +318,7 @@ static void take(struct item *item)
 /* Nothing is under way: time goes on to what somebody waits for. */
 static void wait_on(void)
 {
-    uint64_t next = lifecycle_deadline(product_lifecycle(yard.product));
+    uint64_t next = dispatcher_deadline(yard.dispatcher);
 
     for (uint32_t i = 1; i < yard.procs; i++)
         if (!yard.gone[i] && worker_deadline(yard.workers[i]) < next)
@@ -378,7 +330,7 @@ static void wait_on(void)
 
 static void fire_timers(void)
 {
-    if (lifecycle_deadline(product_lifecycle(yard.product)) <= yard.now)
+    if (dispatcher_deadline(yard.dispatcher) <= yard.now)
         feed(0, (struct input){.kind = IN_TIME});
     for (uint32_t i = 1; i < yard.procs; i++)
         if (!yard.gone[i] && worker_deadline(yard.workers[i]) <= yard.now)
@@ -397,38 +349,44 @@ static float *make_matrix(uint64_t count, uint64_t seed)
     return out;
 }
 
-/* The same blocks in one place. */
-static void compute_here(const struct body_product *shape)
+/* Describes the operation, and computes the same blocks in one place. */
+static void describe(const struct plan *plan, struct operation *operation)
 {
-    for (uint64_t i = 0; i < blocks_count(shape); i++) {
-        struct block block = blocks_at(shape, i);
-        const struct nn_combination combination = {
-            .count = block.rows * shape->cols, .x = shape->x, .y = shape->y};
-        const float *a = yard.a + block.first * shape->inner;
-        float *c = yard.result->want + block.first * shape->cols;
+    static const double weights[] = {0.25, 0.75};
+    const uint64_t m = plan->rows, k = plan->inner, n = plan->cols;
 
-        if (shape->op == BODY_MULTIPLY)
-            nn_matmul(block.rows, shape->cols, shape->inner, a, yard.b, c);
-        else
-            nn_combine(&combination, a, yard.b + block.first * shape->cols, c);
+    operation->where = OPERATION_NODES;
+    if (plan->op == BLOCK_COMBINE) {
+        yard.terms[0] = yard.a;
+        yard.terms[1] = yard.b;
+        operation->block =
+            (struct block){BLOCK_COMBINE, .exact = true, .batch = 1, .m = 1, .n = m * n, .k = 2};
+        operation->data = (struct block_data){{weights}, yard.result->c, yard.terms};
+        operation->tiling = plan->block_rows ? (struct tiling){1, 1, plan->block_rows * n}
+                                             : plan_exact(&operation->block);
+        for (uint64_t i = 0; i < m * n; i++)
+            yard.result->want[i] = (float)(weights[0] * yard.a[i] + weights[1] * yard.b[i]);
+        return;
     }
+    operation->block = (struct block){.exact = true, .batch = 1, .m = m, .n = n, .k = k};
+    operation->data = (struct block_data){{yard.a, yard.b}, yard.result->c, NULL};
+    operation->keys[BLOCK_B] = 1;
+    const uint64_t rows = plan->block_rows ? plan->block_rows : plan_exact(&operation->block).m;
+    operation->tiling = (struct tiling){1, rows, n};
+    for (uint64_t i = 0; i < m; i += rows)
+        nn_matmul(m - i < rows ? m - i : rows, n, k, yard.a + i * k, yard.b,
+                  yard.result->want + i * n);
 }
 
 static void open_yard(const struct plan *plan, struct yard_result *result)
 {
-    struct product_config config = {
+    struct dispatcher_config config = {
         .lifecycle = {.members.run_id = 77,
                       .nodes = plan->wanted ? plan->wanted : plan->nodes,
                       .wait_ns = UINT64_C(5000000000)},
-        .shape = {.op = plan->op,
-                  .rows = plan->rows,
-                  .inner = plan->inner,
-                  .cols = plan->cols,
-                  .depth = 1,
-                  .x = 0.25,
-                  .y = 0.75},
+        .threads = 1,
         .check = plan->check};
-    uint64_t b_rows = plan->op == BODY_MULTIPLY ? plan->inner : plan->rows;
+    uint64_t b_rows = plan->op == BLOCK_MULTIPLY ? plan->inner : plan->rows;
 
     memset(&yard, 0, sizeof yard);
     memset(result, 0, sizeof *result);
@@ -443,16 +401,11 @@ static void open_yard(const struct plan *plan, struct yard_result *result)
     yard.b = make_matrix(b_rows * plan->cols, 2);
     yard.result->c = nn_floats(plan->rows * plan->cols);
     yard.result->want = nn_floats(plan->rows * plan->cols);
-    ck_assert(blocks_plan(&config.shape));
-    if (plan->block_rows)
-        config.shape.block_rows = plan->block_rows;
-    text_format(config.shape.kernel, sizeof config.shape.kernel, "%s", nn_blas_kernel());
-    config.a = yard.a;
-    config.b = yard.b;
-    config.c = yard.result->c;
+    text_format(config.welcome.kernel, sizeof config.welcome.kernel, "%s", nn_blas_kernel());
     ck_assert_int_eq(nn_product_fingerprint(&config.fingerprint), 0);
-    ck_assert_int_eq(product_open(&yard.product, &config), 0);
-    compute_here(&config.shape);
+    ck_assert_int_eq(dispatcher_open(&yard.dispatcher, &config), 0);
+    describe(plan, &yard.operation);
+    dispatcher_submit(yard.dispatcher, &yard.operation);
     yard.procs = 1;
     feed(0, (struct input){.kind = IN_TIME});
     for (uint32_t i = 0; i < plan->nodes; i++)
@@ -461,15 +414,21 @@ static void open_yard(const struct plan *plan, struct yard_result *result)
 
 static void close_yard(void)
 {
-    yard.result->status = product_status(yard.product);
+    yard.result->status = dispatcher_status(yard.dispatcher);
+    dispatcher_abort(yard.dispatcher, "over");
+    yard.result->done = yard.operation.done;
+    yard.result->again = yard.operation.repeated;
     while (yard.items) {
         struct item *item = yard.items;
 
         yard.items = item->next;
+        if (item->to == 0)
+            free(item->job);
         free(item->copy);
         free(item);
     }
-    product_free(yard.product);
+    dispatcher_free(yard.dispatcher);
+    local_context_close(&yard.context);
     for (uint32_t i = 1; i < yard.procs; i++)
         worker_free(yard.workers[i]);
     nn_floats_free(yard.a);
@@ -487,7 +446,7 @@ void yard_run(const struct plan *plan, struct yard_result *out)
         struct item *item = draw();
 
         ck_assert_msg(turns < TURNS_MAX, "no end, seed %llu", (unsigned long long)plan->seed);
-        if (product_lifecycle(yard.product)->phase == LIFECYCLE_GATHER && plan->kills > 0)
+        if (dispatcher_lifecycle(yard.dispatcher)->phase == LIFECYCLE_GATHER && plan->kills > 0)
             kill_at = turns + 1 + (kill_at % 150); /* nobody dies before it begins */
         if (turns >= kill_at && yard.kills_left > 0)
             kill_one();

@@ -4,16 +4,15 @@
 
 /*
  * A product over real nodes in one thread, without rdt: whatever is under way - messages, releases,
- * jobs - is taken in an order drawn from a seed.  Control messages keep their order; buffers behave
- * as rdt's do: a bulk message lands where it was posted, a small one is pooled, a large one waits.
+ * jobs - is taken in an order drawn from a seed.  Each channel keeps its order.
  */
 
-#include <coordinator/matmul/product.h>
+#include <coordinator/matmul/dispatcher.h>
 
 struct plan {
     uint64_t seed;
     uint64_t rows, inner, cols;
-    enum body_op op;
+    enum block_op op;
     uint64_t block_rows; /* 0: as planned */
     uint32_t nodes, wanted;
     uint32_t kills; /* of nodes, at random moments */
@@ -29,7 +28,8 @@ struct yard_result {
     char text[ACTION_TEXT_MAX];
     char events[16 * 1024]; /* of the coordinator, one after the other */
     float *c, *want;        /* what came out, and the same blocks computed in one place */
-    struct product_status status;
+    struct dispatcher_status status;
+    uint64_t done, again;
 };
 
 /* Runs to the coordinator's exit; asserts that it comes.  Free the result. */

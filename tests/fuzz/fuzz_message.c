@@ -5,6 +5,7 @@
  */
 #include "fuzz.h"
 
+#include <cluster/proto/blocks.h>
 #include <cluster/proto/body.h>
 #include <cluster/proto/message.h>
 #include <cluster/proto/training.h>
@@ -31,14 +32,13 @@ static void try_join(const uint8_t *body, size_t len)
 static void try_welcome(const struct message *head, const uint8_t *body, size_t len)
 {
     struct body_welcome welcome;
-    struct body_product product;
+    struct block_welcome product;
     bool right;
 
     if (head->aux == PURPOSE_PRODUCT) {
-        if (!body_product_decode(&product, body, len))
+        if (!block_welcome_decode(&product, body, len))
             return;
-        assert(body_product_ok(&product));
-        len = body_product_encode(&product, encoded);
+        len = block_welcome_encode(&product, encoded);
         assert(memcmp(encoded, body, len) == 0);
     } else if (body_welcome_decode(&welcome, body, len)) {
         assert(welcome.batch >= 1 && welcome.leaf >= 1 && welcome.eval_leaf >= 1);

@@ -223,8 +223,7 @@ def cluster_messages():
     status = struct.pack("<BQ124xBII", 1, 9, 1, 2048, 250)
     put("message", {
         "join": message(1, join), "welcome": message(2, welcome()),
-        "product": message(2, struct.pack("<BQQQQIdd", 0, 8, 8, 8, 2, 2, 0.5, 0.5) + text("Zen"),
-                           aux=1),
+        "product": message(2, struct.pack("<Q", 4096) + b"Zen", aux=1),
         "refuse": message(3, text("the run is full")), "ready": message(4, bytes(8) + b"\1\0"),
         "view": message(20, view), "status": message(14, status), "chunk": message(8, bytes(40)),
         "evaluated": message(10, struct.pack("<dI", 0.5, 3) * 2, count=2), "bye": message(16),

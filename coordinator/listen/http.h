@@ -1,0 +1,79 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_LISTEN_HTTP_H
+#define COORDINATOR_LISTEN_HTTP_H
+
+/*
+ * An HTTP server: bind rule, bearer token, limits and routes.  Each connection has a thread, so a
+ * handler may block and must be thread-safe.  Errors are answered as {"error": "..."}.
+ *
+ * Without a token it listens only on loopback, and refuses a foreign Host or Origin so that web
+ * pages cannot reach it through the user's browser.
+ */
+
+#include <jansson.h>
+#include <stdbool.h>
+#include <stddef.h>
+
+enum {
+    HTTP_CONNECTIONS_MAX = 256,
+    HTTP_BUFFERED_MAX = 512 << 20, /* bytes of all request bodies together */
+    HTTP_IDLE_S = 30
+};
+
+enum http_status {
+    HTTP_OK = 200,
+    HTTP_BAD_REQUEST = 400,
+    HTTP_UNAUTHORIZED = 401,
+    HTTP_FORBIDDEN = 403,
+    HTTP_NOT_FOUND = 404,
+    HTTP_BAD_METHOD = 405,
+    HTTP_TOO_LARGE = 413,
+    HTTP_BAD_ENCODING = 415,
+    HTTP_TOO_MANY = 429,
+    HTTP_INTERNAL = 500,
+    HTTP_UNAVAILABLE = 503
+};
+
+struct http;
+struct http_request; /* valid during the handler, which must reply */
+
+struct http_route {
+    const char *method;
+    const char *path; /* an asterisk matches one segment */
+    void (*handle)(void *context, struct http_request *request);
+    bool is_public; /* needs no token */
+};
+
+struct http_config {
+    const char *address;             /* "ADDR:PORT"; "PORT" and ":PORT" mean 127.0.0.1 */
+    const char *token_file;          /* NULL: none */
+    const struct http_route *routes; /* borrowed; ends with a NULL method */
+    void *context;
+    size_t body_max;
+};
+
+/* 0, or an exit code with one line in `why`. */
+int http_open(struct http **out, const struct http_config *config, char *why, size_t cap);
+const char *http_address(const struct http *http);
+
+/* Answers new requests with 503.  Returns whether all earlier ones have been answered. */
+bool http_drain(struct http *http);
+
+/* Waits for the handlers that are running.  Accepts NULL. */
+void http_close(struct http *http);
+
+const char *http_wildcard(const struct http_request *request); /* what the asterisk matched */
+const char *http_header(const struct http_request *request, const char *name); /* NULL: absent */
+const char *http_body(const struct http_request *request, size_t *len);
+
+/* A JSON string.  If the text is not UTF-8, its non-ASCII bytes are replaced in place. */
+json_t *http_json_text(char *text);
+
+/* Takes over `body`, which is from malloc. */
+void http_reply(struct http_request *request, enum http_status status, const char *type, void *body,
+                size_t len);
+void http_reply_header(struct http_request *request, const char *name, const char *value);
+__attribute__((format(printf, 3, 4))) void
+http_fail(struct http_request *request, enum http_status status, const char *format, ...);
+
+#endif

@@ -1,0 +1,176 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/listen/unix_listener.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/job/lifecycle.h>
+
+#include <errno.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+enum { ACCEPT_PAUSE_MS = 10 }; /* when descriptors have run out */
+
+struct connection {
+    const struct unix_listener_config *config; /* NULL: unused */
+    pthread_t thread;
+    int fd;
+    _Atomic bool running;
+};
+
+struct unix_listener {
+    struct unix_listener_config config;
+    int fd;
+    pthread_t thread;
+    _Atomic bool draining;
+    struct connection connections[UNIX_CONNECTIONS_MAX];
+};
+
+static void *run_connection(void *arg)
+{
+    struct connection *connection = arg;
+
+    connection->config->serve(connection->config->context, connection->fd);
+    connection->running = false;
+    shutdown(connection->fd, SHUT_RDWR);
+    return NULL;
+}
+
+static void reap(struct connection *connection)
+{
+    if (!connection->config)
+        return;
+    pthread_join(connection->thread, NULL);
+    close(connection->fd);
+    connection->config = NULL;
+}
+
+static bool start_connection(struct unix_listener *listener, int fd)
+{
+    for (size_t i = 0; i < UNIX_CONNECTIONS_MAX; i++) {
+        struct connection *connection = &listener->connections[i];
+
+        if (connection->running)
+            continue;
+        reap(connection);
+        *connection = (struct connection){.config = &listener->config, .fd = fd, .running = true};
+        if (pthread_create(&connection->thread, NULL, run_connection, connection) == 0)
+            return true;
+        *connection = (struct connection){.config = NULL};
+        break;
+    }
+    return false;
+}
+
+static void *accept_all(void *arg)
+{
+    struct unix_listener *listener = arg;
+
+    while (!listener->draining) {
+        const int fd = accept4(listener->fd, NULL, NULL, SOCK_CLOEXEC);
+
+        if (fd < 0) {
+            poll(NULL, 0, ACCEPT_PAUSE_MS);
+        } else if (!start_connection(listener, fd)) {
+            listener->config.refuse(fd);
+            close(fd);
+        }
+    }
+    return NULL;
+}
+
+static void remove_if_stale(const struct sockaddr_un *name)
+{
+    const int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    struct stat info;
+
+    if (fd < 0)
+        return;
+    if (lstat(name->sun_path, &info) == 0 && S_ISSOCK(info.st_mode) &&
+        connect(fd, (const struct sockaddr *)name, sizeof *name) < 0 && errno == ECONNREFUSED)
+        unlink(name->sun_path);
+    close(fd);
+}
+
+/* Returns 0 or an errno.  Linux creates the file with the socket's mode, so it is never open to
+ * others. */
+static int start(struct unix_listener *listener, const struct sockaddr_un *name)
+{
+    const int fd = listener->fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+
+    if (fd < 0)
+        return errno;
+    remove_if_stale(name);
+    const bool bound = fchmod(fd, S_IRUSR | S_IWUSR) == 0 &&
+                       bind(fd, (const struct sockaddr *)name, sizeof *name) == 0;
+    const int err = bound && listen(fd, SOMAXCONN) == 0
+                        ? pthread_create(&listener->thread, NULL, accept_all, listener)
+                        : errno;
+    if (err != 0 && bound)
+        unlink(name->sun_path);
+    if (err != 0)
+        close(fd);
+    return err;
+}
+
+int unix_listener_open(struct unix_listener **out, const struct unix_listener_config *config,
+                       char *why, size_t cap)
+{
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
+    const size_t len = strlen(config->path);
+    int err = ENOMEM;
+
+    if (len == 0 || len >= sizeof name.sun_path) {
+        text_format(why, cap, "the socket's path has %zu bytes (allowed: 1 to %zu)", len,
+                    sizeof name.sun_path - 1);
+        return EXIT_USAGE;
+    }
+    memcpy(name.sun_path, config->path, len + 1);
+    struct unix_listener *listener = calloc(1, sizeof *listener);
+    if (listener) {
+        listener->config = *config;
+        err = start(listener, &name);
+    }
+    if (err == 0) {
+        *out = listener;
+        return 0;
+    }
+    text_format(why, cap, "cannot listen at %s: %s", config->path,
+                err == EADDRINUSE ? "another server or a file is there" : strerror(err));
+    free(listener);
+    return EXIT_NOT_STARTED;
+}
+
+bool unix_listener_drain(struct unix_listener *listener)
+{
+    bool idle = true;
+
+    if (!listener->draining) {
+        listener->draining = true;
+        unlink(listener->config.path);
+        shutdown(listener->fd, SHUT_RDWR);
+        pthread_join(listener->thread, NULL);
+        close(listener->fd);
+    }
+    for (size_t i = 0; i < UNIX_CONNECTIONS_MAX; i++) {
+        if (!listener->connections[i].running)
+            continue;
+        shutdown(listener->connections[i].fd, SHUT_RD);
+        idle = false;
+    }
+    return idle;
+}
+
+void unix_listener_close(struct unix_listener *listener)
+{
+    if (!listener)
+        return;
+    unix_listener_drain(listener);
+    for (size_t i = 0; i < UNIX_CONNECTIONS_MAX; i++)
+        reap(&listener->connections[i]);
+    free(listener);
+}

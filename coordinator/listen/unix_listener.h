@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_LISTEN_UNIX_LISTENER_H
+#define COORDINATOR_LISTEN_UNIX_LISTENER_H
+
+/* A Unix socket of type SOCK_SEQPACKET with mode 0600, and a thread for each connection. */
+
+#include <stdbool.h>
+#include <stddef.h>
+
+enum { UNIX_CONNECTIONS_MAX = 64 };
+
+struct unix_listener;
+
+/* The listener closes `fd` when a callback returns. */
+struct unix_listener_config {
+    const char *path;                     /* a socket on which no process listens is replaced */
+    void (*serve)(void *context, int fd); /* must return after reading end of file */
+    void (*refuse)(int fd);               /* there are too many connections; must not block */
+    void *context;
+};
+
+/* 0, or an exit code with one line in `why`. */
+int unix_listener_open(struct unix_listener **out, const struct unix_listener_config *config,
+                       char *why, size_t cap);
+
+/* Removes the socket, and ends each connection's input after the messages already sent.  Returns
+ * whether all connections have ended. */
+bool unix_listener_drain(struct unix_listener *listener);
+
+/* Waits for the connections' threads.  Accepts NULL. */
+void unix_listener_close(struct unix_listener *listener);
+
+#endif

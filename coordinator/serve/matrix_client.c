@@ -1,0 +1,290 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/serve/matrix_client.h>
+
+#include <coordinator/listen/unix_listener.h>
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+static_assert((int)SERVICE_TERMS_MAX == (int)BLOCK_TERMS_MAX, "a request's terms fit a block");
+
+struct call {
+    struct operation operation;
+    bool is_pending;
+    uint32_t id;
+    size_t regions_count;
+    struct region *regions[SERVICE_TERMS_MAX + 1];
+    const void *terms[SERVICE_TERMS_MAX];
+    double weights[SERVICE_TERMS_MAX];
+};
+
+struct client {
+    struct regions regions;
+    uint64_t key;
+    int fd;          /* -1: the client has gone */
+    bool has_input;  /* it may send more */
+    int finished[2]; /* a pipe of the indices of calls, a byte each */
+    uint32_t pending;
+    struct call calls[SERVICE_PENDING_MAX];
+};
+
+static bool send_reply(int fd, const struct service_reply *reply)
+{
+    return send(fd, reply, sizeof *reply, MSG_DONTWAIT | MSG_NOSIGNAL) == sizeof *reply;
+}
+
+static void disconnect(struct client *client)
+{
+    client->fd = -1;
+    client->has_input = false;
+    for (size_t i = 0; i < SERVICE_PENDING_MAX; i++)
+        if (client->calls[i].is_pending)
+            client->calls[i].operation.cancelled = true;
+}
+
+/* The socket holds the replies to all pending requests, so it fills only if the client exceeds its
+ * limit without reading. */
+static void answer(struct client *client, const struct service_reply *reply)
+{
+    if (client->fd >= 0 && !send_reply(client->fd, reply))
+        disconnect(client);
+}
+
+/* ---------- calls ---------- */
+
+static void on_finished(struct operation *operation)
+{
+    const struct client *client = operation->context;
+    const uint8_t idx = (uint8_t)((struct call *)operation - client->calls);
+    const ssize_t written = write(client->finished[1], &idx, sizeof idx);
+
+    assert(written == sizeof idx);
+}
+
+static void end_call(struct client *client, struct call *call)
+{
+    while (call->regions_count > 0)
+        regions_unuse(&client->regions, call->regions[--call->regions_count]);
+    call->is_pending = false;
+    client->pending--;
+    client->regions.service->pending--;
+}
+
+static void answer_finished(struct client *client)
+{
+    uint8_t idx;
+
+    if (read(client->finished[0], &idx, sizeof idx) != sizeof idx)
+        return;
+    struct call *call = &client->calls[idx];
+    const struct operation *operation = &call->operation;
+    struct service_reply reply = {.id = call->id,
+                                  .blocks = operation->blocks,
+                                  .remote_blocks = operation->remote_blocks,
+                                  .reissued_blocks = operation->repeated,
+                                  .bytes_sent = operation->bytes_sent,
+                                  .block_rows = operation->tiling.m,
+                                  .block_columns = operation->tiling.n};
+    if (operation->error)
+        reply_fail(&reply, SERVICE_FAILED, "%s", operation->error);
+    end_call(client, call);
+    answer(client, &reply);
+}
+
+static uint8_t *locate(struct client *client, struct call *call,
+                       const struct service_operand *operand, size_t len,
+                       struct service_reply *reply)
+{
+    struct region *region = regions_use(&client->regions, operand, len, reply);
+
+    if (!region)
+        return NULL;
+    call->regions[call->regions_count++] = region;
+    if (operand->offset % block_item(&call->operation.block) != 0)
+        reply_fail(reply, SERVICE_INVALID, "an operand is not aligned to its element size");
+    return region->bytes + operand->offset;
+}
+
+static void locate_all(struct client *client, struct call *call,
+                       const struct service_request *request, struct service_reply *reply)
+{
+    struct operation *operation = &call->operation;
+    const bool is_sum = operation->block.op == BLOCK_COMBINE;
+    const size_t c_len = block_len(&operation->block, BLOCK_C);
+    const struct service_operand *out = &request->out;
+    uint8_t *c = locate(client, call, out, c_len, reply);
+
+    if (c && call->regions[0]->key != 0)
+        reply_fail(reply, SERVICE_INVALID, "the result cannot replace a cached operand");
+    for (size_t i = 0; i < (is_sum ? request->k : 2) && reply->status == SERVICE_OK; i++) {
+        const struct service_operand *in = &request->operands[i];
+        const size_t len = is_sum ? c_len : block_len(&operation->block, (enum block_side)i);
+
+        call->terms[i] = locate(client, call, in, len, reply);
+        call->weights[i] = in->weight;
+        if (!call->terms[i])
+            return;
+        if (in->region == out->region && in->offset < out->offset + c_len &&
+            out->offset < in->offset + len)
+            reply_fail(reply, SERVICE_INVALID, "the result overlaps an operand");
+        if (!is_sum) {
+            operation->keys[i] = call->regions[i + 1]->key;
+            operation->kept[i] = operation->keys[i] != 0;
+        }
+    }
+    operation->data = is_sum ? (struct block_data){{call->weights}, c, call->terms}
+                             : (struct block_data){{call->terms[0], call->terms[1]}, c, NULL};
+}
+
+static struct block block_of(const struct service_request *request)
+{
+    const struct service_operand *a = &request->operands[0], *b = &request->operands[1];
+
+    return (struct block){.op = request->kind == SERVICE_COMBINE ? BLOCK_COMBINE : BLOCK_MULTIPLY,
+                          .f64 = request->f64 != 0,
+                          .transposed = {a->transposed != 0, b->transposed != 0},
+                          .broadcast = {a->broadcast != 0, b->broadcast != 0},
+                          .batch = request->batch,
+                          .m = request->m,
+                          .n = request->n,
+                          .k = request->k};
+}
+
+static void start_call(struct client *client, const struct service_request *request,
+                       struct service_reply *reply)
+{
+    struct matrix_service *service = client->regions.service;
+    const struct block block = block_of(request);
+    struct call *call = client->calls;
+
+    if (!block_ok(&block) || request->where > OPERATION_NODES) {
+        reply_fail(reply, SERVICE_INVALID, "invalid placement or shape (allowed: sizes of 1 to %d)",
+                   INT32_MAX);
+        return;
+    }
+    /* A client's first request is always taken, so that others cannot shut it out. */
+    if (client->pending == SERVICE_PENDING_MAX ||
+        (client->pending > 0 && service->pending >= MATRIX_PENDING_MAX)) {
+        reply_fail(reply, SERVICE_FULL, "the queue is full: %d requests per client, %d in all",
+                   SERVICE_PENDING_MAX, MATRIX_PENDING_MAX);
+        return;
+    }
+    while (call->is_pending)
+        call++;
+    call->operation = (struct operation){
+        .block = block,
+        .where = request->where ? (enum operation_where)request->where : service->where,
+        .client = client->key,
+        .finished = on_finished,
+        .context = client};
+    call->id = request->id;
+    call->is_pending = true;
+    client->pending++;
+    service->pending++;
+    locate_all(client, call, request, reply);
+    if (reply->status == SERVICE_OK)
+        dispatch_loop_submit(service->loop, &call->operation);
+    else
+        end_call(client, call);
+}
+
+/* ---------- messages ---------- */
+
+static bool is_well_formed(const struct service_request *request, size_t len)
+{
+    const uint64_t count = request->kind == SERVICE_COMBINE    ? request->k
+                           : request->kind == SERVICE_MULTIPLY ? 2
+                                                               : request->kind == SERVICE_CACHE;
+
+    return request->kind >= SERVICE_ATTACH && request->kind <= SERVICE_COMBINE &&
+           count <= SERVICE_TERMS_MAX &&
+           len == offsetof(struct service_request, operands) + count * sizeof *request->operands;
+}
+
+static void on_request(struct client *client, const struct service_request *request, size_t len,
+                       int fd)
+{
+    struct service_reply reply = {.id = request->id};
+
+    if (!is_well_formed(request, len))
+        reply_fail(&reply, SERVICE_INVALID, "malformed request of %zu bytes", len);
+    else if (request->kind == SERVICE_ATTACH)
+        regions_attach(&client->regions, request->out.region, fd, &reply);
+    else if (request->kind == SERVICE_CACHE)
+        regions_cache(&client->regions, request, &reply);
+    else if (request->kind == SERVICE_RELEASE)
+        regions_release(&client->regions, request->out.region);
+    else
+        start_call(client, request, &reply);
+    if (reply.status != SERVICE_OK || request->kind == SERVICE_ATTACH ||
+        request->kind == SERVICE_CACHE)
+        answer(client, &reply);
+}
+
+static void receive(struct client *client)
+{
+    struct service_request request = {.kind = 0};
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))];
+    struct iovec part = {&request, sizeof request};
+    /* There is room for exactly one descriptor; the kernel closes any others. */
+    struct msghdr message = {.msg_iov = &part,
+                             .msg_iovlen = 1,
+                             .msg_control = control,
+                             .msg_controllen = CMSG_LEN(sizeof(int))};
+    const ssize_t len = recvmsg(client->fd, &message, MSG_DONTWAIT | MSG_TRUNC | MSG_CMSG_CLOEXEC);
+    const struct cmsghdr *header = len >= 0 ? CMSG_FIRSTHDR(&message) : NULL;
+    int fd = -1;
+
+    if (header && header->cmsg_type == SCM_RIGHTS)
+        memcpy(&fd, control + CMSG_LEN(0), sizeof fd);
+    if (len > 0)
+        on_request(client, &request, (size_t)len, fd);
+    else if (len == 0 || (errno != EAGAIN && errno != EINTR))
+        client->has_input = false;
+    if (fd >= 0)
+        close(fd);
+}
+
+void matrix_client_serve(void *service, int fd)
+{
+    struct client *client = calloc(1, sizeof *client);
+
+    if (!client || pipe2(client->finished, O_CLOEXEC) < 0) {
+        free(client);
+        return;
+    }
+    client->regions.service = service;
+    client->key = dispatch_loop_new_key(client->regions.service->loop);
+    client->fd = fd;
+    client->has_input = true;
+    answer(client, &(struct service_reply){.id = SERVICE_VERSION});
+    while (client->has_input || client->pending > 0) {
+        struct pollfd fds[] = {{client->finished[0], POLLIN, 0},
+                               {client->fd, client->has_input ? POLLIN : 0, 0}};
+
+        poll(fds, 2, -1);
+        if (fds[0].revents)
+            answer_finished(client);
+        else if (fds[1].revents & (POLLHUP | POLLERR))
+            disconnect(client);
+        else if (fds[1].revents)
+            receive(client);
+    }
+    for (uint32_t id = 0; id < SERVICE_REGIONS; id++)
+        regions_release(&client->regions, id);
+    close(client->finished[0]);
+    close(client->finished[1]);
+    free(client);
+}
+
+void matrix_client_refuse(int fd)
+{
+    struct service_reply reply = {.id = SERVICE_VERSION};
+
+    reply_fail(&reply, SERVICE_FULL, "too many clients; the maximum is %d", UNIX_CONNECTIONS_MAX);
+    send_reply(fd, &reply);
+}

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NODE_MATMUL_MATRIX_ENGINE_H
+#define NODE_MATMUL_MATRIX_ENGINE_H
+
+/* The threads, memory limit and device with which a node computes blocks. */
+
+#include <train/compute.h>
+#include <train/tile_compute.h>
+
+struct matrix_config {
+    uint32_t threads;
+    uint64_t memory;          /* for operands and results; 0: by the machine's size */
+    struct nn_device *device; /* borrowed; NULL: the CPU */
+};
+
+struct matrix_task {
+    struct block block;
+    struct block_data data;
+};
+
+struct matrix_engine {
+    uint32_t threads;
+    uint64_t memory, fingerprint;
+    struct crew *crew;
+    struct tile_context *contexts; /* (threads) */
+    struct matrix_task probe;
+};
+
+/* For the body of a WELCOME.  Negative nn_err; the engine must be closed either way. */
+int matrix_engine_open(struct matrix_engine *engine, const struct matrix_config *config,
+                       const uint8_t *body, size_t len, struct nn_error *error);
+void matrix_engine_close(struct matrix_engine *engine);
+
+/* Aligned memory for an operand or a result; free() it.  NULL: there is none. */
+void *matrix_engine_alloc(size_t len);
+
+/* How a block is shared between the threads. */
+struct tiling matrix_engine_tiling(const struct matrix_engine *engine, const struct block *block);
+
+/* false: as for tile_compute. */
+bool matrix_engine_run(struct matrix_engine *engine, const struct matrix_task *tasks,
+                       uint32_t count);
+
+#endif
