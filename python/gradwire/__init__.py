@@ -2,12 +2,15 @@
 """Train neural networks and run collectives across ordinary machines."""
 from . import layers, rdt
 from ._communicator import Request
+from .cluster import Cached, Cluster
 from .errors import Error, InputError, MismatchError, NumericError, PeerError, Timeout
 from .group import Group
 from .model import Model
 from .run import Nodes, Run
 
 __all__ = [
+    "Cached",
+    "Cluster",
     "Error",
     "Group",
     "InputError",

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef GRADWIRE_CLUSTER_H
+#define GRADWIRE_CLUSTER_H
+
+/*
+ * The client of `gradwire-coordinator serve --socket PATH` on the same machine.
+ *
+ * Matrices are row-major without gaps, of GRADWIRE_F32 or GRADWIRE_F64.  Functions return an enum
+ * gradwire_status: GRADWIRE_EPEER if the service has gone, and GRADWIRE_ENOMEM at one of its
+ * limits. Any thread may call any function.  A connection does not survive fork().
+ */
+
+#include <gradwire/gradwire.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+struct gradwire_cluster;
+
+GRADWIRE_API int gradwire_cluster_open(struct gradwire_cluster **out, const char *path);
+
+/* Cancels pending calls and fails later ones.  Memory and futures stay valid. */
+GRADWIRE_API void gradwire_cluster_disconnect(struct gradwire_cluster *cluster);
+
+/* Also frees the shared memory.  Free the futures first. */
+GRADWIRE_API void gradwire_cluster_close(struct gradwire_cluster *cluster);
+
+/* Memory shared with the service, in up to 256 allocations.  Operands and results in it are not
+ * copied, so leave them alone while a call is pending.  Other operands are copied at the call. */
+GRADWIRE_API int gradwire_cluster_alloc(struct gradwire_cluster *cluster, size_t len, void **out);
+GRADWIRE_API void gradwire_cluster_free(struct gradwire_cluster *cluster, void *memory);
+
+/* Stores a copy of an operand in the service.  Each node gets its part once, at the first use. */
+GRADWIRE_API int gradwire_cache(struct gradwire_cluster *cluster, const void *data, size_t len,
+                                uint32_t *handle);
+GRADWIRE_API void gradwire_uncache(struct gradwire_cluster *cluster, uint32_t handle);
+
+struct gradwire_operand {
+    const void *data;
+    uint32_t cached;     /* a handle, instead of data; 0: none */
+    uint16_t transposed; /* matmul: it is stored as (k, m) or (n, k) */
+    uint16_t broadcast;  /* matmul: one matrix serves the whole batch */
+};
+
+enum gradwire_where { GRADWIRE_AUTO = 0, GRADWIRE_LOCAL = 1, GRADWIRE_NODES = 2 };
+
+/* How a result was computed. */
+struct gradwire_report {
+    uint64_t blocks, remote_blocks, reissued_blocks;
+    uint64_t bytes_sent; /* of operands, to nodes */
+    uint64_t block_rows, block_columns;
+};
+
+struct gradwire_matrix_args {
+    size_t size; /* sizeof(struct gradwire_matrix_args) */
+    const struct gradwire_operand *operands;
+    size_t count;          /* of operands; default 2; up to 256 for add, sub and average */
+    void *out;             /* (batch, m, n) */
+    size_t batch, m, n, k; /* batch defaults to 1; k is for matmul */
+    const double *weights; /* average: (count), with a sum other than 0; default equal */
+    enum gradwire_dtype dtype;
+    enum gradwire_where where;
+    struct gradwire_report *report; /* optional; filled in with the result */
+};
+
+/* A call blocks if `future` is NULL.  Otherwise it stores a handle there and returns, after waiting
+ * if 64 calls are pending. */
+struct gradwire_future;
+
+GRADWIRE_API int gradwire_matmul(struct gradwire_cluster *cluster,
+                                 const struct gradwire_matrix_args *args,
+                                 struct gradwire_future **future);
+
+/* Element by element, in double, rounded once.  sub is the first operand minus the others. */
+GRADWIRE_API int gradwire_add(struct gradwire_cluster *cluster,
+                              const struct gradwire_matrix_args *args,
+                              struct gradwire_future **future);
+GRADWIRE_API int gradwire_sub(struct gradwire_cluster *cluster,
+                              const struct gradwire_matrix_args *args,
+                              struct gradwire_future **future);
+GRADWIRE_API int gradwire_average(struct gradwire_cluster *cluster,
+                                  const struct gradwire_matrix_args *args,
+                                  struct gradwire_future **future);
+
+/* The call's result, or GRADWIRE_PENDING after wait_ms (0 polls, GRADWIRE_FOREVER). */
+GRADWIRE_API int gradwire_future_wait(struct gradwire_future *future, int64_t wait_ms);
+
+/* After this, a call that is still pending writes only to shared memory. */
+GRADWIRE_API void gradwire_future_free(struct gradwire_future *future);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,201 @@
+/* SPDX-License-Identifier: MIT */
+#define _GNU_SOURCE
+
+#include "service_link.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <time.h>
+#include <unistd.h>
+
+enum { GREETING_MS = 30000, SLICE_MS = 60000, MS_PER_S = 1000, NS_PER_MS = 1000000 };
+
+static const struct service_reply closed = {
+    .status = SERVICE_FAILED, .text = "the connection to the matrix service is closed"};
+
+static int64_t now_ms(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
+}
+
+static int status_of(const struct service_reply *reply)
+{
+    if (reply->status == SERVICE_OK)
+        return GRADWIRE_OK;
+    return error_set(reply->status == SERVICE_INVALID ? GRADWIRE_EINVAL
+                     : reply->status == SERVICE_FULL  ? GRADWIRE_ENOMEM
+                                                      : GRADWIRE_EPEER,
+                     "%.*s", SERVICE_TEXT_MAX, reply->text);
+}
+
+static bool is_readable(int fd, int wait_ms)
+{
+    return poll(&(struct pollfd){fd, POLLIN, 0}, 1, wait_ms) > 0;
+}
+
+static int greet(int fd, const struct sockaddr_un *name)
+{
+    const int64_t until_ms = now_ms() + GREETING_MS;
+    struct service_reply greeting;
+
+    if (connect(fd, (const struct sockaddr *)name, sizeof *name) < 0) {
+        return error_set(GRADWIRE_EPEER,
+                         "cannot connect to %s: %s (is gradwire-coordinator serve running?)",
+                         name->sun_path, strerror(errno));
+    }
+    while (!is_readable(fd, MS_PER_S) && now_ms() < until_ms)
+        continue;
+    if (recv(fd, &greeting, sizeof greeting, MSG_DONTWAIT) != sizeof greeting ||
+        greeting.id != SERVICE_VERSION)
+        return error_set(GRADWIRE_EPEER, "%s: no matrix service of this version answers",
+                         name->sun_path);
+    return status_of(&greeting);
+}
+
+int service_open(struct service_link *link, const char *path)
+{
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
+
+    if (!path || !path[0] || strlen(path) >= sizeof name.sun_path)
+        return error_set(GRADWIRE_EINVAL, "expected a socket path of 1 to %zu bytes",
+                         sizeof name.sun_path - 1);
+    memcpy(name.sun_path, path, strlen(path) + 1);
+    *link = (struct service_link){.mutex = PTHREAD_MUTEX_INITIALIZER,
+                                  .changed = PTHREAD_COND_INITIALIZER,
+                                  .fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0),
+                                  .pid = getpid()};
+    if (link->fd < 0)
+        return error_set(GRADWIRE_ESYS, "cannot open a socket: %s", strerror(errno));
+    const int err = greet(link->fd, &name);
+    if (err != 0)
+        close(link->fd);
+    return err;
+}
+
+static void complete(struct service_link *link, uint32_t id, const struct service_reply *reply)
+{
+    struct service_call *call = id < SERVICE_PENDING_MAX ? link->pending[id] : NULL;
+
+    if (!call)
+        return;
+    link->pending[id] = NULL;
+    call->reply = *reply;
+    call->done = true;
+    if (call->on_done)
+        call->on_done(call);
+}
+
+void service_disconnect(struct service_link *link)
+{
+    if (link->pid == getpid())
+        shutdown(link->fd, SHUT_RDWR);
+    for (uint32_t id = 0; id < SERVICE_PENDING_MAX; id++)
+        complete(link, id, &closed);
+}
+
+void service_close(struct service_link *link)
+{
+    close(link->fd);
+}
+
+/* Takes the replies that have arrived, after waiting up to wait_ms for the first. */
+static void read_replies(struct service_link *link, int wait_ms)
+{
+    struct service_reply reply;
+    ssize_t len;
+
+    if (link->has_reader) {
+        const int64_t until_ms = now_ms() + wait_ms;
+        const struct timespec until = {until_ms / MS_PER_S, until_ms % MS_PER_S * NS_PER_MS};
+
+        pthread_cond_clockwait(&link->changed, &link->mutex, CLOCK_MONOTONIC, &until);
+        return;
+    }
+    link->has_reader = true;
+    pthread_mutex_unlock(&link->mutex);
+    is_readable(link->fd, wait_ms);
+    pthread_mutex_lock(&link->mutex);
+    link->has_reader = false;
+    while ((len = recv(link->fd, &reply, sizeof reply, MSG_DONTWAIT)) == sizeof reply)
+        complete(link, reply.id, &reply);
+    if (len >= 0 || errno != EAGAIN)
+        service_disconnect(link);
+    pthread_cond_broadcast(&link->changed);
+}
+
+int service_check_process(const struct service_link *link)
+{
+    if (link->pid == getpid())
+        return 0;
+    return error_set(GRADWIRE_EINVAL, "a connection does not survive fork(); open a new one");
+}
+
+int service_send(struct service_link *link, struct service_request *request, size_t count, int fd,
+                 struct service_call *call)
+{
+    union {
+        struct cmsghdr header;
+        char bytes[CMSG_SPACE(sizeof(int))];
+    } control = {.bytes = {0}};
+    struct iovec part = {request, offsetof(struct service_request, operands) +
+                                      count * sizeof *request->operands};
+    const struct msghdr message = {.msg_iov = &part,
+                                   .msg_iovlen = 1,
+                                   .msg_control = &control,
+                                   .msg_controllen = fd < 0 ? 0 : sizeof control};
+
+    if (service_check_process(link) != 0)
+        return GRADWIRE_EINVAL;
+    control.header = (struct cmsghdr){
+        .cmsg_len = CMSG_LEN(sizeof fd), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
+    memcpy(control.bytes + CMSG_LEN(0), &fd, sizeof fd);
+    for (request->id = 0; link->pending[request->id];) {
+        request->id = (request->id + 1) % SERVICE_PENDING_MAX;
+        if (request->id == 0)
+            read_replies(link, SLICE_MS);
+    }
+    while (sendmsg(link->fd, &message, MSG_NOSIGNAL) < 0)
+        if (errno != EINTR)
+            return status_of(&closed);
+    link->pending[request->id] = call;
+    return 0;
+}
+
+int service_wait(struct service_link *link, const struct service_call *call, int64_t wait_ms)
+{
+    const int64_t started_ms = now_ms();
+
+    if (service_check_process(link) != 0)
+        return GRADWIRE_EINVAL;
+    for (int64_t left = wait_ms; !call->done;) {
+        read_replies(link, wait_ms < 0 || left > SLICE_MS ? SLICE_MS : (int)left);
+        left = wait_ms - (now_ms() - started_ms);
+        if (!call->done && wait_ms >= 0 && left <= 0)
+            return GRADWIRE_PENDING;
+    }
+    return status_of(&call->reply);
+}
+
+int service_ask(struct service_link *link, struct service_request *request, size_t count, int fd)
+{
+    struct service_call call = {.done = false};
+    const int err = service_send(link, request, count, fd, &call);
+
+    return err != 0 ? err : service_wait(link, &call, GRADWIRE_FOREVER);
+}
+
+void service_release(struct service_link *link, uint32_t region)
+{
+    const struct service_request request = {.kind = SERVICE_RELEASE, .out.region = region};
+    const size_t len = offsetof(struct service_request, operands);
+
+    while (link->pid == getpid() && send(link->fd, &request, len, MSG_NOSIGNAL) < 0 &&
+           errno == EINTR)
+        continue;
+}

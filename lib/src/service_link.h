@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_SRC_SERVICE_LINK_H
+#define LIB_SRC_SERVICE_LINK_H
+
+/*
+ * A connection to the matrix service: requests and their replies.  It has no thread; one of the
+ * waiting callers reads replies for all.  After service_open, calls need the mutex, and release it
+ * while they wait.
+ */
+
+#include "error.h"
+
+#include <cluster/proto/service.h>
+
+#include <pthread.h>
+#include <stdbool.h>
+#include <sys/types.h>
+
+struct service_call {
+    bool done;
+    struct service_reply reply;
+    void (*on_done)(struct service_call *call); /* may be NULL, and may free the call */
+};
+
+struct service_link {
+    pthread_mutex_t mutex;
+    pthread_cond_t changed;
+    int fd;
+    pid_t pid;
+    bool has_reader;
+    struct service_call *pending[SERVICE_PENDING_MAX]; /* by id */
+};
+
+int service_open(struct service_link *link, const char *path);
+
+/* Fails the pending calls. */
+void service_disconnect(struct service_link *link);
+void service_close(struct service_link *link);
+
+/* Sends a request with `count` operands, and a descriptor unless it is -1. */
+int service_send(struct service_link *link, struct service_request *request, size_t count, int fd,
+                 struct service_call *call);
+
+/* The call's status, or GRADWIRE_PENDING. */
+int service_wait(struct service_link *link, const struct service_call *call, int64_t wait_ms);
+
+/* Sends and waits. */
+int service_ask(struct service_link *link, struct service_request *request, size_t count, int fd);
+
+void service_release(struct service_link *link, uint32_t region);
+
+/* GRADWIRE_EINVAL in a child process. */
+int service_check_process(const struct service_link *link);
+
+#endif

@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: MIT
+"""The declarations of gradwire/cluster.h, for ctypes."""
+import ctypes
+import functools
+from ctypes import POINTER, c_char_p, c_double, c_int, c_int64, c_size_t, c_uint16, c_uint32, c_uint64, c_void_p
+from typing import Any
+
+from ._native import library
+
+Counters = c_uint64 * 6  # struct gradwire_report
+
+
+class Operand(ctypes.Structure):
+    _fields_ = [("data", c_void_p), ("cached", c_uint32), ("transposed", c_uint16), ("broadcast", c_uint16)]
+
+
+class Args(ctypes.Structure):
+    _fields_ = [("size", c_size_t), ("operands", POINTER(Operand)), ("count", c_size_t), ("out", c_void_p),
+                ("batch", c_size_t), ("m", c_size_t), ("n", c_size_t), ("k", c_size_t),
+                ("weights", POINTER(c_double)), ("dtype", c_int), ("where", c_int), ("report", POINTER(c_uint64))]
+
+
+@functools.cache
+def api() -> ctypes.CDLL:
+    result = POINTER(c_void_p)
+    signatures: dict[str, tuple[Any, ...]] = {
+        "cluster_open": (c_int, result, c_char_p),
+        "cluster_disconnect": (None, c_void_p),
+        "cluster_close": (None, c_void_p),
+        "cluster_alloc": (c_int, c_void_p, c_size_t, result),
+        "cluster_free": (None, c_void_p, c_void_p),
+        "cache": (c_int, c_void_p, c_void_p, c_size_t, POINTER(c_uint32)),
+        "uncache": (None, c_void_p, c_uint32),
+        "future_wait": (c_int, c_void_p, c_int64),
+        "future_free": (None, c_void_p),
+    }
+    signatures.update(dict.fromkeys(("matmul", "add", "sub", "average"), (c_int, c_void_p, POINTER(Args), result)))
+    for name, signature in signatures.items():
+        function = getattr(library(), f"gradwire_{name}")
+        function.restype, *function.argtypes = signature
+    return library()

@@ -1,0 +1,30 @@
+# SPDX-License-Identifier: MIT
+#
+# `serve` with real processes.
+function(serve_test script case)
+  gradwire_script_test(NAME serve_${case} TIMEOUT 300 LABELS serve e2e ${ARGN}
+    COMMAND python3 -B tests/serve/${script}.py ${case})
+endfunction()
+
+add_executable(serve_client client.c)
+target_link_libraries(serve_client PRIVATE gradwire gradwire_options Threads::Threads)
+set_target_properties(serve_client PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+add_dependencies(tests_with_threads serve_client)
+
+serve_test(clients c_client threads)
+serve_test(inference failures_and_reloads threads)
+foreach(case bad_clients socket_rules)
+  serve_test(clients ${case})
+endforeach()
+foreach(case images tables bad_requests access queue_and_drain)
+  serve_test(inference ${case})
+endforeach()
+
+# An interpreter built without a sanitizer cannot load libraries built with one.
+if(NOT GRADWIRE_SANITIZE)
+  foreach(case like_numpy caching nodes_come_and_go numpy_network)
+    serve_test(matrices ${case})
+  endforeach()
+  serve_test(matrices opencl integration)
+  serve_test(inference tritonclient integration)
+endif()

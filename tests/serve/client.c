@@ -1,0 +1,103 @@
+/* SPDX-License-Identifier: MIT */
+/* serve_client SOCKET: the C interface of the matrix service, from two threads on one connection.
+ */
+#include <gradwire/cluster.h>
+
+#include <assert.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+enum { M = 150, K = 120, N = 130, CALLS = 100 };
+
+static struct gradwire_cluster *cluster;
+
+static void expect(int status, int expected)
+{
+    if (status == expected)
+        return;
+    fprintf(stderr, "status %d, expected %d: %s\n", status, expected, gradwire_last_error());
+    abort();
+}
+
+/* More futures than may be pending; some are abandoned. */
+static void *many_averages(void *where)
+{
+    struct gradwire_future *futures[CALLS];
+    float out[CALLS];
+
+    for (int i = 0; i < CALLS; i++) {
+        const float x = (float)(4 * i), y = 8;
+        const struct gradwire_matrix_args args = {
+            .size = sizeof args,
+            .operands = (struct gradwire_operand[]){{.data = &x}, {.data = &y}},
+            .out = &out[i],
+            .m = 1,
+            .n = 1,
+            .weights = (double[]){1, 3},
+            .where = *(enum gradwire_where *)where};
+
+        expect(gradwire_average(cluster, &args, &futures[i]), 0);
+    }
+    for (int i = CALLS - 1; i >= 0; i--) {
+        if (i % 3 != 0) {
+            expect(gradwire_future_wait(futures[i], GRADWIRE_FOREVER), 0);
+            expect((int)out[i], i + 6);
+        }
+        gradwire_future_free(futures[i]);
+    }
+    return NULL;
+}
+
+static void product(void)
+{
+    static double a[M * K], b[N * K];
+    struct gradwire_operand operands[] = {{.data = a}, {.transposed = 1}};
+    struct gradwire_report report;
+    struct gradwire_matrix_args args = {.size = sizeof args,
+                                        .operands = operands,
+                                        .m = M,
+                                        .n = N,
+                                        .k = K,
+                                        .dtype = GRADWIRE_F64,
+                                        .where = GRADWIRE_NODES,
+                                        .report = &report};
+
+    for (int i = 0; i < M * K; i++)
+        a[i] = b[i % (N * K)] = i % 9973;
+    expect(gradwire_cache(cluster, b, sizeof b, &operands[1].cached), 0);
+    expect(gradwire_cluster_alloc(cluster, sizeof(double[M * N]), &args.out), 0);
+    expect(gradwire_matmul(cluster, &args, NULL), 0);
+    assert(report.remote_blocks == report.blocks);
+    for (int i = 0; i < M * N; i++) {
+        double sum = 0;
+
+        for (int k = 0; k < K; k++)
+            sum += a[i / N * K + k] * b[i % N * K + k];
+        assert(((double *)args.out)[i] == sum);
+    }
+    operands[0].data = args.out;
+    expect(gradwire_matmul(cluster, &args, NULL), GRADWIRE_EINVAL);
+    operands[0].data = a;
+    gradwire_uncache(cluster, operands[1].cached);
+    expect(gradwire_matmul(cluster, &args, NULL), GRADWIRE_EINVAL);
+    gradwire_cluster_free(cluster, args.out);
+}
+
+int main(int argc, char **argv)
+{
+    enum gradwire_where local = GRADWIRE_LOCAL, nodes = GRADWIRE_NODES;
+    pthread_t thread;
+    uint32_t handle;
+
+    assert(argc == 2);
+    expect(gradwire_cluster_open(&cluster, argv[1]), 0);
+    expect(pthread_create(&thread, NULL, many_averages, &local), 0);
+    many_averages(&nodes);
+    product();
+    pthread_join(thread, NULL);
+    gradwire_cluster_disconnect(cluster);
+    expect(gradwire_cache(cluster, "x", 1, &handle), GRADWIRE_EPEER);
+    gradwire_cluster_close(cluster);
+    return 0;
+}

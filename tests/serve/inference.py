@@ -1,0 +1,260 @@
+# SPDX-License-Identifier: MIT
+"""The inference server. `predict` is the oracle, bit for bit."""
+import csv
+import io
+import json
+import os
+import random
+import shutil
+import signal
+import socket
+import struct
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor, as_completed
+
+import numpy as np
+from service import Service, e2e, main
+
+INFER = "/v2/models/m/infer"
+IMAGES = np.random.default_rng(1).integers(0, 256, (70, 1, 10, 10)).astype("u1")
+TRITON = """
+import sys
+import numpy as np
+import tritonclient.http as triton
+client, x = triton.InferenceServerClient(sys.argv[1]), np.load("x.npy")
+assert client.is_server_live() and client.is_server_ready() and client.is_model_ready("m")
+assert not client.is_model_ready("other") and client.get_model_repository_index()[0]["name"] == "m"
+described = client.get_model_metadata("m", "1")["inputs"][0]
+for binary in (True, False):
+    tensor = triton.InferInput(described["name"], x.shape, described["datatype"])
+    tensor.set_data_from_numpy(x, binary)
+    result = client.infer("m", [tensor], outputs=None if binary else [triton.InferRequestedOutput("probabilities", False)])
+    assert np.array_equal(result.as_numpy("probabilities"), np.load("y.npy"))
+    assert not binary or np.array_equal(result.as_numpy("prediction"), np.load("y.npy").argmax(1))
+    client.load_model("m")
+"""
+
+
+def tensor(values, name="input", datatype="UINT8", **changes):
+    values = np.asarray(values)
+    return {"name": name, "datatype": datatype, "shape": values.shape, "data": values.ravel().tolist(), **changes}
+
+
+def predict(place, run, data):
+    return list(csv.reader(io.StringIO(e2e.finish(place.coordinator("predict", run, data))[0])))[1:]
+
+
+def trained(place, run="m", seed=1):
+    """Trains a small CNN and returns its probabilities for IMAGES."""
+    place.config["model"].update(input=[10, 10], layers=[{"conv": 3, "kernel": 3}, "tanh", {"max_pool": 2},
+                                                         {"dense": 20}, "relu", {"dense": 5}])
+    place.config["data"]["normalize"] = {"mean": 0.3, "deviation": 0.4}
+    place.write()
+    place.train(run, "--standalone", 0, "--threads", 1, "--set", f"train.seed={seed}")
+    np.save(place.path / "x.npy", IMAGES)
+    return np.array([row[1:] for row in predict(place, run, "x.npy")], "f4")
+
+
+def scores(response):
+    output = response["outputs"][-1]
+    return np.array(output["data"], "f4").reshape(output["shape"])
+
+
+def images():
+    with e2e.Place(64, 1) as place:
+        want = trained(place)
+        service = Service(place, "--standalone", 0, "--model", "m=m")
+        described = service.request("/v2/models/m")["inputs"]
+        assert described == [{"name": "input", "datatype": "UINT8", "shape": [-1, 1, 10, 10]}], described
+        for count, datatype in ((1, "UINT8"), (2, "FP32"), (5, "INT64"), (17, "FP64"), (70, "UINT8")):
+            response = service.request(INFER, {"id": 'a"\n', "inputs": [tensor(IMAGES[:count], datatype=datatype)]})
+            assert np.array_equal(scores(response), want[:count]) and response["id"] == 'a"\n', count
+            assert response["outputs"][0]["data"] == want[:count].argmax(1).tolist()
+        curl = ("curl", "-sSf", "--noproxy", "*", f"http://{service.address}{INFER}", "--data-binary")
+        nested = json.dumps({"inputs": [tensor(IMAGES, data=IMAGES.tolist())]})
+        assert np.array_equal(scores(json.loads(e2e.finish(place.start(*curl, nested))[0])), want)
+        head = json.dumps({"inputs": [tensor(IMAGES, data=None, parameters={"binary_data_size": IMAGES.size})],
+                           "outputs": [{"name": "probabilities", "parameters": {"binary_data": True}}]}).encode()
+        (place.path / "in").write_bytes(head + IMAGES.tobytes())
+        e2e.finish(place.start(*curl, "@in", "-H", f"Inference-Header-Content-Length: {len(head)}", "-o", "out"))
+        assert (place.path / "out").read_bytes().endswith(b"}" + want.tobytes())
+        service.stop()
+
+
+def tables():
+    """Categories, missing values, standardized features and targets, and class names."""
+    rng = random.Random(1)
+    towns = ['Zürich, "old"', "Oslo", "Rio"]
+    new = {"town": [*towns, "Atlantis"], "size": [1234.5, None, -3.25, 0.1], "pet": [True, False, True, False],
+           "rooms": [1, 2, -3, 4]}
+    types = {"town": "BYTES", "size": "FP64", "pet": "BOOL", "rooms": "INT8"}
+    answers = {"classes": ("--label", towns), "binary": ("--label", ["cat", "dog"]), "price": ("--target", range(999))}
+    with e2e.Place(1, 1) as place:
+        def write(name, rows):
+            with open(place.path / name, "w", encoding="utf-8") as file:
+                csv.writer(file).writerows(rows)
+
+        write("new.csv", [new, *zip(*new.values(), strict=True)])
+        for name, (flag, values) in answers.items():
+            write("t.csv", [("rooms", "y", "size", "town", "pet"), *(
+                (rng.randrange(9), rng.choice(values), rng.gauss(900, 300), rng.choice(towns), rng.random() < 0.5)
+                for _ in range(60))])
+            e2e.finish(place.coordinator("init", "t.csv", flag, "y", "-o", f"{name}.json"))
+            e2e.finish(place.coordinator("train", f"{name}.json", "--out", name, "--standalone", 0, "--threads", 1,
+                                         "--set", "train.epochs=2"))
+        service = Service(place, "--standalone", 0, *(w for name in answers for w in ("--model", f"{name}={name}")))
+        for name in answers:
+            path, want = f"/v2/models/{name}", predict(place, name, "new.csv")
+            assert [item["name"] for item in service.request(path)["inputs"]] == ["rooms", "size", "town", "pet"]
+            for rows in (*(slice(i, i + 1) for i in range(4)), slice(4)):
+                inputs = [tensor(values[rows], column, types[column]) for column, values in new.items()]
+                response = service.request(f"{path}/infer", {"inputs": inputs})
+                assert np.array_equal(scores(response), np.array([r[name != "price":] for r in want[rows]], "f4"))
+                assert name == "price" or response["outputs"][0]["data"] == [row[0] for row in want[rows]]
+            assert "Atlantis" in str(response["parameters"]), response
+        assert "'town'" in service.request(f"{path}/infer", {"inputs": inputs[1:]}, expect=400)["error"]
+        inputs[1] = tensor(["big"] * 4, "size", "BYTES")
+        assert "size" in service.request(f"{path}/infer", {"inputs": inputs}, expect=400)["error"]
+        service.stop()
+
+
+def bad_requests():
+    with e2e.Place(64, 1) as place:
+        want = trained(place)
+        service = Service(place, "--standalone", 0, "--model", "m=m")
+        good = {"inputs": [tensor(IMAGES[:1])]}
+        slow, vanishing = service.connect(), service.connect()
+        for connection in (slow, vanishing):
+            connection.request("POST", INFER, b"{", {"Content-Length": "1000"})
+        vanishing.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        vanishing.close()
+        for body in (b"", b"\xff", b"[]", b"[" * 100000, {"inputs": [1]}, {"inputs": good["inputs"] * 2},
+                     {**good, "outputs": [{"name": "other"}]}):
+            assert service.request(INFER, body, expect=400)["error"]
+        for change in ({"shape": [2, 50]}, {"shape": [0, 100]}, {"shape": [-1, 100]}, {"shape": [1] * 6},
+                       {"data": [1] * 99}, {"data": [256] * 100}, {"data": [0.5] * 100}, {"data": ["1"] * 100},
+                       {"datatype": "FP8"}, {"datatype": "FP32", "data": [1e300] * 100},
+                       {"datatype": "BYTES", "data": ["1"] * 100}, {"parameters": {"binary_data_size": 100}},
+                       {"parameters": {"binary_data_size": -1}}):
+            assert service.request(INFER, {"inputs": [tensor(IMAGES[:1], **change)]}, expect=400)["error"]
+        for length in ("x", "-1", "99999"):
+            service.request(INFER, good, {"Inference-Header-Content-Length": length}, 400)
+        service.request(INFER, {"inputs": [tensor([1], shape=[1 << 32, 1 << 32])]}, expect=413)
+        service.request(INFER, b"", {"Content-Length": str((64 << 20) + 1)}, 413)
+        service.request(INFER, b" " * (9 << 20), expect=413)
+        service.request(INFER, good, {"Content-Encoding": "gzip"}, 415)
+        service.request(INFER, expect=405)
+        service.request("/v2/models/%22%ff/infer", good, expect=404)
+        rng = random.Random(1)
+        for _ in range(100):
+            body = bytearray(json.dumps(good).encode())
+            body[rng.randrange(100)] = rng.choice(b'0-9[]{}",.e\\\0')
+            assert {"error", "outputs"} & set(service.request(INFER, body, expect=None))
+        assert np.array_equal(scores(service.request(INFER, good)), want[:1])
+        slow.close()
+        service.stop()
+
+
+def access():
+    with e2e.Place(1, 1) as place:
+        for *words, text in (("--http", "0.0.0.0:0", "needs --http-token-file"), ("--model", "m", "NAME=RUN_DIR"),
+                             ("--model", "m=none", "model.safetensors"), ("run", "unexpected argument")):
+            e2e.one_line(e2e.finish(place.coordinator("serve", "--standalone", 0, *words), 2)[1], text)
+        service = Service(place, "--standalone", 0)
+        assert service.address.startswith("127.0.0.1:")
+        crowd = [service.connect() for _ in range(256)]
+        assert "256" in service.request("/v2", expect=429)["error"]
+        for headers, status in (({"Host": "a.invalid"}, 403), ({"Origin": "null"}, 403), ({"Host": "localhost"}, 200)):
+            crowd[0].request("GET", "/v2", headers=headers)
+            response = crowd[0].getresponse()
+            assert response.status == status and response.read()
+        crowd.clear()
+        e2e.wait_until(lambda: "name" in service.request("/v2", expect=None), "room for a connection")
+        service.stop()
+        (place.path / "token").touch(0o600)
+        (place.path / "token").write_text("sixteen-or-more-bytes\n")
+        service = Service(place, "--standalone", 0, "--http-token-file", "token")
+        for given in ("", "Bearer ", "Bearer sixteen-or-more-byte", "Basic sixteen-or-more-bytes"):
+            service.request("/v2", headers={"Authorization": given}, expect=401)
+        service.request("/v2", headers={"Authorization": "Bearer sixteen-or-more-bytes"})
+        service.request("/v2/health/live")
+        service.stop()
+
+
+def queue_and_drain():
+    """Requests wait while the service lacks its --nodes, which makes the queue's length certain."""
+    with e2e.Place(64, 1) as place, ThreadPoolExecutor(9) as pool:
+        want = trained(place)
+        service = Service(place, "--model", "m=m", "--queue", 8, "--nodes", 1, "--threads", 1, "--wait", 300)
+        service.request("/v2/health/ready", expect=503)
+        futures = [pool.submit(service.request, INFER, {"inputs": [tensor(IMAGES[i:i + 2])]}, expect=None)
+                   for i in range(9)]
+        refused = next(as_completed(futures))
+        assert "queue is full" in service.request(INFER, b"", expect=429)["error"]
+        service.node("a")
+        for i, future in enumerate(futures):
+            assert future is refused or np.array_equal(scores(future.result()), want[i:i + 2])
+        assert max(f.result()["parameters"]["batch_size"] for f in futures if f is not refused) > 2
+
+        body, connection = json.dumps({"inputs": [tensor(IMAGES)]}).encode(), service.connect()
+        connection.request("POST", INFER, None, {"Content-Length": len(body), "Expect": "100-continue"})
+        connection.sock.recv(1, socket.MSG_PEEK)  # the request has been admitted
+        service.process.terminate()
+        e2e.wait_until(lambda: not service.socket.exists(), "draining")
+        service.request(INFER, body, expect=503)
+        connection.send(body)
+        assert np.array_equal(scores(json.load(connection.getresponse())), want)
+        e2e.finish(service.process)
+
+
+def failures_and_reloads():
+    """Clients never fail while nodes freeze and die and the model is replaced."""
+    with e2e.Place(64, 1) as place, ThreadPoolExecutor(3) as pool:
+        old, new = trained(place), trained(place, "next", seed=2)
+        want = {place.hash("m"): old, place.hash("next"): new}
+        service = Service(place, "--model", "m=m", "--distribute")
+        seen, done = [], threading.Event()
+
+        def client(i):
+            while not done.wait(0.002):
+                response = service.request(INFER, {"inputs": [tensor(IMAGES[i:2 * i])]})
+                assert np.array_equal(scores(response), want[response["parameters"]["weights_xxh3"]][i:2 * i])
+                seen.append((response["parameters"]["weights_xxh3"], response["parameters"]["on_nodes"]))
+
+        def expect(version, on_nodes):
+            seen.clear()
+            e2e.wait_until(lambda: seen.count((list(want)[version], on_nodes)) > 5 or any(c.done() for c in clients),
+                           f"answers of version {version}, on_nodes={on_nodes}", 200)
+
+        clients = [pool.submit(client, i) for i in (1, 2, 3)]
+        try:
+            for name, fate in (("a", signal.SIGSTOP), ("b", signal.SIGKILL)):
+                node = service.node(name)
+                expect(0, True)
+                node.send_signal(fate)
+                expect(0, False)
+            service.node("c")
+            (place.path / "m/model.safetensors").write_bytes(b"damaged")
+            service.request("/v2/repository/models/m/load", b"", expect=400)
+            expect(0, True)
+            shutil.copy(place.path / "next/model.safetensors", place.path / "m")
+            service.request("/v2/repository/models/m/load", b"")
+            expect(1, True)
+        finally:
+            done.set()
+        for finished in clients:
+            finished.result()
+        service.stop()
+
+
+def tritonclient():
+    python = os.environ.get("GRADWIRE_PYTHON") or sys.exit(77)
+    with e2e.Place(64, 1) as place:
+        np.save(place.path / "y.npy", trained(place))
+        service = Service(place, "--standalone", 0, "--model", "m=m")
+        e2e.finish(place.start(python, "-c", TRITON, service.address))
+        service.stop()
+
+
+main(images, tables, bad_requests, access, queue_and_drain, failures_and_reloads, tritonclient)

@@ -1,0 +1,162 @@
+# SPDX-License-Identifier: MIT
+"""gradwire.Cluster against NumPy. The values are small integers, so every result is exact."""
+import itertools
+import json
+import os
+import signal
+import sys
+import unittest
+
+import numpy as np
+from service import ROOT, Service, e2e, main
+
+# isort: split
+import gradwire
+
+rng = np.random.default_rng(1)
+raises = unittest.TestCase().assertRaisesRegex
+
+
+def numbers(*shape, dtype="f4", transposed=False):
+    limit = 9 if dtype == "f4" else 1 << 20  # these products need all of a double
+    values = rng.integers(-limit, limit, shape).astype(dtype)
+    return values.swapaxes(-1, -2).copy().swapaxes(-1, -2) if transposed and len(shape) > 1 else values
+
+
+def same(have, want):
+    assert (have.dtype, have.shape) == (want.dtype, want.shape), (have.dtype, have.shape, want.dtype, want.shape)
+    assert np.array_equal(have, want)
+
+
+def like_numpy():
+    shapes = [((260, 250), (250, 270)), ((3, 300), (300, 2100)), ((7,), (7, 3)), ((3, 7), (7,)), ((7,), (7,)),
+              ((4000, 3, 4), (4000, 4, 2)), ((3, 200, 170), (170, 180)), ((5, 4), (6, 4, 3)),
+              ((2, 1, 3, 4), (5, 4, 2)), ((0, 3), (3, 2)), ((2, 0), (0, 3))]
+    with e2e.Place(1, 1) as place:
+        service = Service(place, "--check", "--threads", 3)
+        service.node("a", "--threads", 2)
+        service.node("b")
+        cluster = gradwire.Cluster(service.socket)
+        for cluster.distribute, dtype in itertools.product((False, True), ("f4", "f8")):
+            for (left, right), flip in itertools.product(shapes, (False, True)):
+                a, b = numbers(*left, dtype=dtype, transposed=flip), numbers(*right, dtype=dtype, transposed=not flip)
+                same(cluster.matmul(a, b), a @ b)
+                assert cluster.last_report.remote_blocks == cluster.last_report.blocks * cluster.distribute
+            a, b, c = (numbers(500, 401, dtype=dtype, transposed=flip) for flip in (False, True, False))
+            same(cluster.add(a, b[0]), a + b[0])
+            same(cluster.sub_async(a[::2], 2).result(), a[::2] - 2)
+            same(cluster.average([a, b, cluster.cache(c)], [1, 5, 2]), (a + 5 * b + 2 * c) / 8)
+        same(cluster.matmul([[1, 2]], [[3], [4]]), np.array([[11.0]]))
+        assert np.isnan(cluster.matmul([np.inf, 1], [0, 1]))
+        futures = [cluster.add_async([i], [1]) for i in range(100)]
+        assert [future.result()[0] for future in futures] == list(range(1, 101))
+        for text, *call in (("cannot multiply", cluster.matmul, a, a), ("do not match", cluster.add, a, a.T),
+                            ("complex", cluster.add, [1j], [1]), ("other than 0", cluster.average, [1, 2], [1, -1]),
+                            ("2 weights", cluster.average, [1, 2], [1]), ("1 to 256", cluster.average, [1] * 257)):
+            raises(gradwire.InputError, text, *call)
+        shared = cluster.add(a, b)
+        held = [cluster.empty(1) for _ in range(255)]
+        raises(gradwire.Error, "maximum is 256", cluster.empty, len(held))
+        same(cluster.sub(shared, b), a)
+        cluster.close()
+        raises(gradwire.PeerError, "closed", cluster.add, a, b)
+        del cluster, held
+        same(shared, a + b)
+        assert "wrong node" not in service.stop()
+        raises(gradwire.PeerError, "cannot connect", gradwire.Cluster, service.socket)
+
+
+def caching():
+    with e2e.Place(1, 1) as place:
+        service = Service(place, "--distribute")
+        service.node("a", "--memory", 4)
+        cluster = gradwire.Cluster(service.socket)
+
+        def sent(a, b, want):
+            same(cluster.matmul(a, b), want)
+            assert cluster.last_report.remote_blocks == cluster.last_report.blocks
+            return cluster.last_report.bytes_sent
+
+        a, b, large = numbers(20, 300), numbers(300, 300), numbers(300, 5000)
+        assert sent(a, b, a @ b) == a.nbytes + b.nbytes
+        assert sent(a + 1, b.copy(), (a + 1) @ b) == a.nbytes
+        b[7, 7] += 1
+        assert sent(a, b, a @ b) == b.nbytes
+        kept = cluster.cache(b)
+        assert sent(a, kept, a @ b) == b.nbytes and sent(a, kept.T, a @ b.T) == 0
+        assert large.nbytes > 4 << 20 and sent(a, large, a @ large) >= large.nbytes
+        assert cluster.last_report.block_columns < 5000
+        tall = numbers(1100, 300, transposed=True)
+        sent(tall, large[:, :1000], tall @ large[:, :1000])
+        assert cluster.last_report.block_rows < 1100 and cluster.last_report.block_columns < 1000
+        sent(a, kept, a @ b)
+        raises(gradwire.InputError, "needs float64", cluster.matmul, a.astype("f8"), kept)
+        kept.release()
+        raises(gradwire.InputError, "released", cluster.matmul, a, kept.T)
+        assert "lost node" not in service.stop()
+
+
+def nodes_come_and_go():
+    with e2e.Place(1, 1) as place:
+        service = Service(place, "--distribute")
+        cluster, a = gradwire.Cluster(service.socket), numbers(300, 300)
+        same(cluster.matmul(a, a), a @ a)
+        assert cluster.last_report.remote_blocks == 0
+        first = service.node("first", "--impair", "rate=50kbit")  # minutes for this product
+        future = cluster.matmul_async(a, a)
+        cluster.add(1, 1, distribute=False)  # requests are taken in order, so the product has been assigned
+        second = service.node("second", "--impair", "loss=5%")
+        first.kill()
+        same(future.result(), a @ a)
+        assert cluster.last_report.reissued_blocks > 0 and cluster.last_report.remote_blocks > 0
+        second.send_signal(signal.SIGSTOP)
+        futures = [cluster.matmul_async(a + i, a) for i in range(3)]
+        service.process.terminate()
+        e2e.wait_until(lambda: not service.socket.exists(), "draining")
+        second.send_signal(signal.SIGCONT)
+        for i, future in enumerate(futures):
+            same(future.result(), (a + i) @ a)
+        e2e.finish(service.process)
+        raises(gradwire.PeerError, "closed", cluster.matmul, a, a)
+
+
+def numpy_network():
+    """The example through 5% loss, on a small data set."""
+    with e2e.Place(1000, 200) as place:
+        for ours, name in (("train", "train"), ("test", "t10k")):
+            (place.path / f"{ours}-images.gz").rename(place.path / f"{name}-images-idx3-ubyte.gz")
+            (place.path / f"{ours}-labels.gz").rename(place.path / f"{name}-labels-idx1-ubyte.gz")
+        service = Service(place, "--impair", "loss=5%")
+        service.node("a")
+        service.node("b")
+        example = place.start(sys.executable, "-B", ROOT / "examples/numpy_network.py", place.path, "--socket",
+                              service.socket, env={**os.environ, "PYTHONPATH": str(ROOT / "python")})
+        last = json.loads(e2e.finish(example, within=240)[0].splitlines()[-1])
+        assert last["accuracy"] >= 0.97 and last["remote_blocks"] >= last["requests"] > 0, last
+        service.stop()
+
+
+def opencl():
+    """A PoCL node alone and beside a CPU node."""
+    with e2e.Place(1, 1) as place:
+        service = Service(place, "--distribute", "--check")
+        cluster = gradwire.Cluster(service.socket)
+        cache = {**os.environ, "POCL_CACHE_DIR": str(e2e.BIN / "../pocl-cache")}
+        device = service.node("device", "--device", "opencl", within=240, env=cache)
+        a, b = numbers(2, 300, 310), numbers(310, 320)
+        for right in (b, b.T.copy().T):
+            same(cluster.matmul(a, right), a @ b)
+            assert cluster.last_report.remote_blocks == cluster.last_report.blocks
+        service.node("cpu")
+        a = rng.random((600, 600), "f4")
+        assert np.allclose(cluster.matmul(a, a), a @ a, rtol=1e-5)
+        port = e2e.wait_for(service.process, r"listening at 127.0.0.1:(\d+)")[1]
+        no_driver = place.node(port, "--device", "opencl", env={**os.environ, "OCL_ICD_VENDORS": str(place.path)})
+        e2e.one_line(e2e.finish(no_driver, 3)[1], "no OpenCL device")
+        log = service.stop()
+        assert "node=device device=opencl" in log and "rounds differently" in log and "wrong node" not in log, log
+        assert "OpenCL error" not in e2e.finish(device)[1]
+        print(log)
+
+
+main(like_numpy, caching, nodes_come_and_go, numpy_network, opencl)
