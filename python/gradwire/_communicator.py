@@ -180,10 +180,6 @@ class Communicator:
               peer: int = 0, tag: int = 0, timeout: float | None = None, codec: str | None = None,
               residual: Block | None = None) -> Request:
         args = _describe(source, target, reduction, self.size)
-        for single, listed in ((source, target), (target, source)):
-            if isinstance(single, Block) and isinstance(listed, list) and single.nbytes != listed[self.rank].nbytes:
-                raise InputError(f"{operation}: the buffer has {single.nbytes // single.itemsize} elements; expected "
-                                 f"{listed[self.rank].nbytes // single.itemsize}, the size of rank {self.rank}'s part")
         args.peer, args.tag = _int32("the rank", peer), _int32("tag", tag)
         args.timeout_ms, args.codec = _milliseconds("timeout", timeout), _text(codec)
         if residual:

@@ -1,0 +1,118 @@
+# SPDX-License-Identifier: MIT
+"""gradwire.Group against NumPy. The ranks are threads, so these also need the GIL to be released."""
+import os
+import signal
+import unittest
+import weakref
+from concurrent.futures import ThreadPoolExecutor
+
+import gradwire
+import numpy as np
+from numpy.testing import assert_allclose, assert_array_equal
+
+DATA = np.arange(18).reshape(3, 3, 2) % 5 + 1  # (rank, part, value)
+
+
+class GroupTest(unittest.TestCase):
+    def setUp(self):
+        self.groups = [self.enterContext(gradwire.Group(rank, 3, bind="127.0.0.1:0", timeout=50)) for rank in range(3)]
+        self.on_all(lambda group: group.connect([other.address for other in self.groups]))
+
+    def on_all(self, function):
+        with ThreadPoolExecutor(3) as pool:
+            return list(pool.map(function, self.groups))
+
+    def test_dtypes_and_reductions(self):
+        def rank(group):
+            arithmetic = {"sum": np.add, "prod": np.multiply, "min": np.minimum, "max": np.maximum}
+            bitwise = {"band": np.bitwise_and, "bor": np.bitwise_or, "bxor": np.bitwise_xor}
+            for codes, ops in (("efdbBhHiIqQ?", arithmetic), ("i", bitwise), ("FD", {"sum": np.add})):
+                for values in ((DATA - 2).astype(code) for code in codes):
+                    for op, function in ops.items():
+                        array = values[group.rank].copy()
+                        group.all_reduce(array, op)
+                        assert_array_equal(array, function.reduce(values, dtype=values.dtype))
+        self.on_all(rank)
+
+    def test_operations(self):
+        def rank(group):
+            own = np.asfortranarray(DATA[group.rank])
+            for operation, expected in ((group.all_gather, DATA), (group.all_to_all, DATA[:, group.rank]),
+                                        (group.reduce_scatter, DATA.sum(0)[group.rank])):
+                operation(out := np.zeros(expected.shape, int), own)
+                assert_array_equal(out, expected)
+            group.reduce(out := own.copy(), 1)
+            assert_array_equal(out, DATA.sum(0) if group.rank == 1 else own)
+            group.broadcast(out, 1)
+            assert_array_equal(out, DATA.sum(0))
+            group.send(own, (group.rank + 1) % 3, tag=4)
+            self.assertEqual(group.receive(out, tag=4).source, (group.rank - 1) % 3)
+            assert_array_equal(out, DATA[group.rank - 1])
+            group.barrier()
+        self.on_all(rank)
+
+    def test_residuals_hold_what_the_codec_lost(self):
+        values = np.random.default_rng(1).normal(size=(3, 1000)).astype(np.float32)
+        sums, residuals = values.copy(), np.zeros_like(values)
+        self.on_all(lambda group: group.all_reduce(sums[group.rank], codec="int8", residual=residuals[group.rank]))
+        self.assertTrue(residuals.any() and (sums == sums[0]).all())
+        assert_allclose(sums[0] + residuals.sum(0), values.sum(0), atol=1e-5)
+
+    def test_bad_arguments_leave_the_group_usable(self):
+        group, x = self.groups[0], np.zeros(6, np.float32)
+        for text, call in (("contiguous", lambda: group.all_reduce(x[::2])),
+                           ("writable", lambda: group.all_reduce(np.frombuffer(bytes(8)))),
+                           ("object", lambda: group.send([None], 1)),
+                           ("allowed: sum", lambda: group.all_reduce(x, "mean")),
+                           ("complex64", lambda: group.all_reduce(x.view("F"), "max")),
+                           ("6 elements", lambda: group.all_gather(x, x)),
+                           ("among 3", lambda: group.all_gather(x[:4], x[:1])),
+                           ("one dtype", lambda: group.all_gather(x, [1, 2])),
+                           ("residual", lambda: group.all_reduce(x, codec="int8", residual=x[:2])),
+                           ("int8", lambda: group.all_reduce(x, codec="zip")),
+                           ("32-bit", lambda: group.broadcast(x, 2**32)),
+                           ("3", lambda: group.broadcast(x, 3))):
+            with self.subTest(text):
+                self.assertRaisesRegex(gradwire.InputError, text, call)
+        self.on_all(gradwire.Group.barrier)
+
+    def test_mismatch(self):
+        self.on_all(lambda group: self.assertRaises(gradwire.MismatchError, group.all_reduce, np.zeros(1 + group.rank)))
+
+    def test_a_peer_that_leaves_is_named(self):
+        request = self.groups[0].barrier(wait=False)
+        self.assertRaises(TimeoutError, request.wait, 0)
+        self.groups[2].close()
+        self.assertRaisesRegex(gradwire.PeerError, "rank 2", request.wait)
+        self.assertRaisesRegex(gradwire.Error, "closed", self.groups[2].barrier)
+
+    def test_a_dropped_request_keeps_its_buffer(self):
+        array = np.zeros(4)
+        reference = weakref.ref(array)
+        self.groups[0].all_reduce(array, wait=False)
+        del array
+        self.assertIsNotNone(reference())
+        self.groups[0].close()
+        self.assertIsNone(reference())
+
+    def test_ctrl_c_ends_a_wait(self):
+        request = self.groups[0].barrier(wait=False)
+        signal.signal(signal.SIGALRM, signal.default_int_handler)
+        with self.assertRaises(KeyboardInterrupt):
+            signal.setitimer(signal.ITIMER_REAL, 0.05)
+            request.wait()
+
+    def test_a_forked_child_cannot_disturb_the_group(self):
+        if (child := os.fork()) == 0:
+            try:
+                self.groups[0].close()
+                self.assertRaisesRegex(gradwire.Error, "forked", self.groups[0].barrier)
+                os._exit(0)
+            finally:
+                os._exit(1)
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
+        self.on_all(gradwire.Group.barrier)
+
+
+if __name__ == "__main__":
+    unittest.main()
