@@ -1,0 +1,9 @@
+# SPDX-License-Identifier: MIT
+"""Importing this registers the torch.distributed backend "gradwire"."""
+from .._entry_points import register_backend
+from .diloco import DiLoCo
+from .process_group import ProcessGroup
+
+__all__ = ["DiLoCo", "ProcessGroup"]
+
+register_backend()

@@ -1,0 +1,153 @@
+# SPDX-License-Identifier: MIT
+"""One call of the backend: the tensors it borrows, its requests and its future."""
+import functools
+import queue
+import sys
+import threading
+from collections.abc import Callable
+from datetime import timedelta
+from types import FrameType
+
+import torch
+from torch import Tensor
+from torch import distributed as dist
+
+from .._communicator import Block, Request
+from ..errors import Error, InputError
+
+
+class Completer:
+    """Completes a group's futures in order, on a thread that may run Python callbacks.
+
+    A DDP hook such as PowerSGD starts further collectives from its callbacks. Those would race with the next
+    bucket's, and ranks would disagree on the order. So the next call waits for a hook's callbacks.
+    """
+
+    def __init__(self) -> None:
+        self._jobs: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
+        self._hooks_done: threading.Event | None = None
+        self._closed = False
+        self._thread = threading.Thread(target=self._run, name="gradwire-futures", daemon=True)
+        self._thread.start()
+
+    def _run(self) -> None:
+        for job in iter(self._jobs.get, None):
+            job()
+            del job  # and its tensors
+
+    def _is_current(self) -> bool:
+        return threading.current_thread() is self._thread
+
+    def submit(self, job: Callable[[], None], from_hook: bool) -> None:
+        if self._is_current() or self._closed:  # a callback may wait for this future
+            job()
+            return
+        self._jobs.put(job)
+        if from_hook:
+            self._hooks_done = threading.Event()
+            self._jobs.put(self._hooks_done.set)
+
+    def wait_for_hooks(self) -> None:
+        if self._hooks_done and not self._is_current():
+            self._hooks_done.wait()
+
+    def close(self) -> None:
+        self._closed = True
+        self._jobs.put(None)
+        if not self._is_current():
+            self._thread.join()
+
+
+def _is_hook(caller: FrameType | None) -> bool:
+    """Whether Python code runs within a backward pass. DDP's built-in hook is C++, and has no frame of its own."""
+    in_backward = torch._C._current_graph_task_id() != -1
+    return in_backward and caller is not None and caller.f_globals.get("__name__") != "torch.autograd.graph"
+
+
+def _is_plain(tensor: Tensor) -> bool:
+    """Whether the tensor's memory holds its values in order."""
+    if not tensor.is_cpu:
+        raise InputError(f"the gradwire backend supports only CPU tensors, but got one on {tensor.device}; "
+                         "move it with .cpu(), or use another backend for that device")
+    if tensor.layout != torch.strided:
+        raise InputError(f"got a tensor of layout {tensor.layout}; expected a dense one, or sparse COO in all_reduce")
+    return bool(tensor.is_contiguous() and not tensor.is_conj() and not tensor.is_neg())
+
+
+def _block(tensor: Tensor) -> Block:
+    return Block(tensor.data_ptr(), tensor.nbytes, str(tensor.dtype).removeprefix("torch."), tensor.itemsize,
+                 tensor.untyped_storage())
+
+
+def _plain_copy(tensor: Tensor) -> Tensor:
+    return tensor.detach().clone(memory_format=torch.contiguous_format)
+
+
+def read(tensor: Tensor) -> Block:
+    return _block(tensor if _is_plain(tensor) else _plain_copy(tensor))
+
+
+class Work(dist.Work):
+    def __init__(self, completer: Completer | None, result: list[Tensor]) -> None:
+        """Without a completer, the work may finish in any order."""
+        super().__init__()
+        self.requests: list[Request] = []
+        self._completer, self._result = completer, result
+        self._copies: list[tuple[Tensor, Tensor]] = []
+        self._lock = threading.Lock()
+        self._future: torch.futures.Future[list[Tensor]] | None = None
+
+    def write(self, tensor: Tensor) -> Block:
+        """The tensor's memory, or a contiguous copy that is written back on completion."""
+        if _is_plain(tensor):
+            return _block(tensor)
+        self._copies.append((tensor, _plain_copy(tensor)))
+        return _block(self._copies[-1][1])
+
+    def wait(self, timeout: timedelta | None = None) -> bool:
+        for request in self.requests:
+            request.wait(timeout.total_seconds() if timeout else None)
+        with self._lock:
+            while self._copies:
+                tensor, copy = self._copies.pop()
+                with torch.inference_mode(tensor.is_inference()):
+                    tensor.data.copy_(copy)
+        return True
+
+    def is_completed(self) -> bool:
+        done = all(request.done() for request in self.requests)
+        if done:
+            self.exception()  # writes the copies back
+        return done
+
+    def exception(self) -> Error | None:
+        try:
+            if all(request.done() for request in self.requests):
+                self.wait()
+        except Error as error:
+            return error
+        return None
+
+    def is_success(self) -> bool:
+        return self.exception() is None
+
+    def result(self) -> list[Tensor]:
+        self.wait()
+        return self._result
+
+    def source_rank(self) -> int:
+        return self.requests[0].source
+
+    _source_rank = source_rank
+
+    def get_future(self) -> torch.futures.Future[list[Tensor]]:
+        if self._future is None:
+            # DDP crashes on a future failed by set_exception, but handles an exception from a callback.
+            trigger = torch.futures.Future()
+            self._future = trigger.then(lambda _: self.result())
+            job = functools.partial(trigger.set_result, None)
+            if self._completer:
+                self._completer.submit(job, _is_hook(sys._getframe().f_back))
+            else:
+                threading.Thread(target=job, name="gradwire-future", daemon=True).start()
+        return self._future
