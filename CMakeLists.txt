@@ -17,7 +17,9 @@ foreach(part rdt nn cluster lib train node coordinator tools)
   add_subdirectory(${part})
 endforeach()
 
-if(PROJECT_IS_TOP_LEVEL AND NOT SKBUILD)
+if(PROJECT_IS_TOP_LEVEL AND SKBUILD)
+  add_subdirectory(python)
+elseif(PROJECT_IS_TOP_LEVEL)
   add_subdirectory(packaging)
 endif()
 

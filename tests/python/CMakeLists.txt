@@ -6,7 +6,15 @@ if(GRADWIRE_SANITIZE)
 endif()
 
 set(with_package env PYTHONPATH=${PROJECT_SOURCE_DIR}/python PYTHONDONTWRITEBYTECODE=1)
-foreach(part model rdt)
+foreach(part group model rdt)
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
+
+set(with_torch ${with_package} tests/python/with-torch)
+gradwire_script_test(NAME python_torch LABELS python integration TIMEOUT 400
+  COMMAND ${with_torch} tests/python/test_torch.py)
+gradwire_script_test(NAME python_conformance LABELS python integration TIMEOUT 400
+  COMMAND ${with_torch} tests/python/conformance.py --short)
+gradwire_script_test(NAME python_install LABELS python integration TIMEOUT 600
+  COMMAND ${with_torch} tests/python/install.py)

@@ -1,0 +1,10 @@
+# SPDX-License-Identifier: MIT
+#
+# The native files of the wheel.  A wheel holds no symbolic links, so the libraries get their
+# unversioned names.
+add_custom_target(wheel_contents)
+add_dependencies(wheel_contents coordinator node gradwire rdt_shared)
+
+install(TARGETS coordinator node RUNTIME DESTINATION gradwire/bin COMPONENT python)
+install(FILES $<TARGET_FILE:gradwire> DESTINATION gradwire/lib RENAME libgradwire.so COMPONENT python)
+install(FILES $<TARGET_FILE:rdt_shared> DESTINATION gradwire/lib RENAME librdt.so COMPONENT python)
