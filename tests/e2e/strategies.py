@@ -37,7 +37,7 @@ def codecs():
         place.config["model"]["layers"].insert(1, "batch_norm")
         place.write()
         vector = 4 * (101 * 48 + 4 * 48 + 49 * 5)
-        for codec, ratio in (("bf16", 1.9), ("f16", 1.9), ("int8", 3.5), ("topk", 20)):
+        for codec, ratio in (("bf16", 1.9), ("f16", 1.9), ("int8", 3.5), ("topk", 15)):
             words = sets(f"codec={codec}", "workers=2")
             place.train(f"{codec}-0", "--standalone", 0, *words)
             place.train(codec, "--standalone", 2, "--impair", "loss=3%", *words)

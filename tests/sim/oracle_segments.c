@@ -5,10 +5,11 @@
 #include <stdlib.h>
 
 /* What arrives of a vector.  Each owner's slice is encoded on its own. */
-static void transmit(const struct oracle_segments *o, float *values)
+static void transmit(const struct oracle_segments *o, float *values, bool is_pull)
 {
     const struct codec codec = {o->mode.codec,
-                                (uint32_t)(o->problem->coord.strategy.topk * CODEC_PPM)};
+                                (uint32_t)(o->problem->coord.strategy.topk * CODEC_PPM *
+                                           (is_pull ? fmin(o->mode.workers, 3) : 1))};
     const size_t owners = o->mode.servers > 0 ? o->mode.servers : o->mode.workers;
     float bytes[ORACLE_FLOATS_MAX];
 
@@ -36,7 +37,7 @@ static void transmit_with_feedback(const struct oracle_segments *o, float *value
         add(o, residual, 1, values);
         memcpy(values, residual, o->count * sizeof *values);
     }
-    transmit(o, values);
+    transmit(o, values, residual == o->total_residual);
     if (o->mode.codec == CODEC_TOPK)
         add(o, residual, -1, values);
 }
@@ -61,7 +62,7 @@ static void exchange(struct oracle_segments *o, uint64_t step, uint32_t samples,
 
         for (size_t i = 0; has_residual(o) && i < o->count; i++)
             w->update[i] = fraction * w->residual[i];
-        transmit(o, w->update);
+        transmit(o, w->update, false);
         if (has_residual(o))
             add(o, w->residual, -1, w->update);
         add(o, total, is_local ? share : 1, w->update);
@@ -143,7 +144,7 @@ static void pull(const struct oracle_segments *o, struct oracle_worker *w, bool 
 {
     for (size_t i = 0; i < o->count; i++)
         w->update[i] = o->weights[i] - w->weights[i];
-    transmit(o, w->update);
+    transmit(o, w->update, true);
     add(o, w->weights, 1, w->update);
     if (is_exact)
         memcpy(w->weights, o->weights, o->count * sizeof(float));

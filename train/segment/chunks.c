@@ -6,7 +6,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-enum { ENCODED_MAX = 2 * SEGMENT_CHUNK * sizeof(float) };
+enum { ENCODED_MAX = 2 * SEGMENT_CHUNK * sizeof(float), PULL_FACTOR_MAX = 3 };
 
 static_assert(sizeof(struct mail_header) + ENCODED_MAX <= BODY_MAX, "a chunk fits a message");
 
@@ -37,12 +37,16 @@ void chunks_send_bytes(struct segment *segment, uint32_t rank, struct mail_heade
     }
 }
 
-static struct codec codec_of(const struct segment *segment)
+/* A pull combines the choices of several workers, so topk keeps more of it. */
+static struct codec codec_of(const struct segment *segment, struct mail_key key)
 {
+    const double factor =
+        key.kind == MAIL_PULL ? fmin(segment->config.mode.workers, PULL_FACTOR_MAX) : 1;
     struct codec codec = {.kind = (enum codec_kind)segment->config.mode.codec};
 
     if (codec.kind == CODEC_TOPK)
-        codec.keep_ppm = (uint32_t)fmax(round(segment->config.settings.topk * CODEC_PPM), 1);
+        codec.keep_ppm =
+            (uint32_t)fmax(round(fmin(factor * segment->config.settings.topk, 1) * CODEC_PPM), 1);
     return codec;
 }
 
@@ -60,10 +64,11 @@ static struct bucket exact_part(const struct segment *segment, struct bucket ran
     return (struct bucket){first - range.first, end - first};
 }
 
-static size_t encode(const struct segment *segment, struct bucket range, const float *values,
+static size_t encode(const struct segment *segment, struct mail_key key, const float *values,
                      uint8_t *bytes)
 {
-    size_t len = codec_len(codec_of(segment), range.count);
+    const struct bucket range = chunks_range(segment, key.chunk);
+    size_t len = codec_len(codec_of(segment, key), range.count);
     float rest[SEGMENT_CHUNK];
 
     memcpy(rest, values, range.count * sizeof *values);
@@ -74,18 +79,19 @@ static size_t encode(const struct segment *segment, struct bucket range, const f
         memset(rest + part.first, 0, part.count * sizeof *values);
         len += part.count * sizeof *values;
     }
-    codec_encode(codec_of(segment), rest, NULL, range.count, bytes);
+    codec_encode(codec_of(segment, key), rest, NULL, range.count, bytes);
     return len;
 }
 
-static bool decode(const struct segment *segment, struct bucket range, const uint8_t *bytes,
+static bool decode(const struct segment *segment, struct mail_key key, const uint8_t *bytes,
                    size_t len, float *out)
 {
-    const size_t encoded_len = codec_len(codec_of(segment), range.count);
+    const struct bucket range = chunks_range(segment, key.chunk);
+    const size_t encoded_len = codec_len(codec_of(segment, key), range.count);
     struct wire_reader r = wire_reader(bytes, len);
 
     read_bytes(&r, encoded_len);
-    if (r.failed || !codec_decode(codec_of(segment), bytes, encoded_len, out, range.count))
+    if (r.failed || !codec_decode(codec_of(segment, key), bytes, encoded_len, out, range.count))
         return false;
     for (uint32_t i = 0; i < nn_model_tensors(segment->run->model); i++) {
         const struct bucket part = exact_part(segment, range, i);
@@ -98,12 +104,11 @@ static bool decode(const struct segment *segment, struct bucket range, const uin
 void chunks_send(struct segment *segment, uint32_t rank, struct mail_header header,
                  const float *values, float *decoded)
 {
-    const struct bucket range = chunks_range(segment, header.key.chunk);
     uint8_t bytes[ENCODED_MAX];
-    const size_t len = encode(segment, range, values, bytes);
+    const size_t len = encode(segment, header.key, values, bytes);
 
     chunks_send_bytes(segment, rank, header, bytes, len);
-    if (decoded && !decode(segment, range, bytes, len, decoded))
+    if (decoded && !decode(segment, header.key, bytes, len, decoded))
         steps_end(segment, SEGMENT_BAD_MAIL);
 }
 
@@ -139,9 +144,7 @@ bool chunks_take(struct segment *segment, struct mail_key key, float *out)
 {
     struct mail *mail = mailbox_take(&segment->mailbox, key);
 
-    return mail &&
-           consume(segment, mail,
-                   decode(segment, chunks_range(segment, key.chunk), mail->body, mail->len, out));
+    return mail && consume(segment, mail, decode(segment, key, mail->body, mail->len, out));
 }
 
 void chunks_add(float *restrict to, float factor, const float *restrict from, size_t count)
