@@ -25,6 +25,7 @@ struct record {
     uint32_t epoch;              /* counts from 0 */
     uint64_t samples;            /* STEP: of the step; EVAL: test samples */
     double loss;                 /* mean */
+    bool more_follow;            /* STEP: later ones have been reported with it */
     struct step_note note;       /* STEP, in an adaptive run */
     uint64_t correct;            /* EVAL */
     struct scores scores;        /* EVAL, POSITION */

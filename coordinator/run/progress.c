@@ -148,10 +148,11 @@ void progress_record(struct progress *progress, const struct record *record, uin
     case RECORD_STEP:
         break;
     }
-    if (progress->done == 0) {
-        progress->begun_ns = now_ns - record->taken_ns;
-        progress->shown_ns = now_ns;
-    }
+    if (progress->done == 0)
+        progress->begun_ns = progress->shown_ns = now_ns;
+    if (!progress->is_timed)
+        progress->begun_ns -= record->taken_ns;
+    progress->is_timed |= !record->more_follow;
     if (progress->last.epoch != record->epoch) {
         progress->epoch_loss = 0;
         progress->epoch_samples = 0;
@@ -161,6 +162,7 @@ void progress_record(struct progress *progress, const struct record *record, uin
     progress->last = *record;
     progress->done++;
     progress->samples += record->samples;
-    if (now_ns - progress->shown_ns >= pause || record->step + 1 == progress->steps)
+    if ((!record->more_follow && now_ns - progress->shown_ns >= pause) ||
+        record->step + 1 == progress->steps)
         show_step(progress, now_ns);
 }

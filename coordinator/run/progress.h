@@ -16,8 +16,9 @@ struct progress {
     bool has_accuracy;
     uint64_t steps, epochs;
     uint64_t begun_ns, shown_ns; /* of the first step; of the last line */
-    uint64_t samples, done;      /* since begun_ns */
-    double epoch_loss;           /* summed over epoch_samples: this process's of last.epoch */
+    bool is_timed;          /* the first report, whose steps all precede its arrival, is complete */
+    uint64_t samples, done; /* since begun_ns */
+    double epoch_loss;      /* summed over epoch_samples: this process's of last.epoch */
     uint64_t epoch_samples;
     uint64_t retransmitted; /* bytes; kept up to date by the owner */
     struct record last;

@@ -67,6 +67,7 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
                                                     .epoch = at.epoch,
                                                     .samples = at.slice.count,
                                                     .loss = report.loss,
+                                                    .more_follow = r.left > 0,
                                                     .note = strategy_is_adaptive(&journal->settings)
                                                                 ? report.note
                                                                 : no_note,
