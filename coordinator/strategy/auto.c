@@ -12,7 +12,7 @@
 static const double worthwhile = 1.25; /* speed-up for which exact synchronous steps are given up */
 static const double fastest_ns_per_byte = 0.8, segment_ns = 1e6;
 
-enum { EPOCH_STEPS_MIN = 16, BATCH_SCALE_MAX = 4 };
+enum { EPOCH_STEPS_MIN = 16, BATCH_SCALE_MAX = 4, WORKER_BATCH = 64 };
 
 /* Until it is measured, the best case: a trial on a slow link takes as long as many steps. */
 static double all_reduce_ns(const struct strategy_context *context)
@@ -52,9 +52,11 @@ static void choose(const struct strategy_context *context, struct decision *out)
         return;
     }
     strategy_local.choose(context, out);
-    /* Every worker runs the optimizer in each local step, which does not pay for a small batch. */
-    if (context->rate_scales)
-        mode->batch_scale = mode->workers < BATCH_SCALE_MAX ? mode->workers : BATCH_SCALE_MAX;
+    /* Every worker runs the optimizer in each local step, which does not pay for a small batch.  A
+     * larger one than necessary costs accuracy. */
+    while (context->rate_scales && mode->batch_scale < fmin(mode->workers, BATCH_SCALE_MAX) &&
+           mode->batch_scale * context->schedule.batch < WORKER_BATCH * (uint32_t)mode->workers)
+        mode->batch_scale++;
     if (!is_local)
         text_append(out->reason, sizeof out->reason,
                     "; a step with all-reduce needs at least %.1f ms",

@@ -7,6 +7,9 @@ static const uint64_t overdue_ns = 1000000000; /* plus the time up to the last r
 
 enum { TASKS_PER_NODE = 4 };
 
+/* Beyond this round trip, waiting for further tasks costs more than it gains in balance. */
+static const uint64_t distant_ns = 10000000;
+
 static uint32_t leaves_of(const struct evaluation *evaluation)
 {
     return (uint32_t)schedule_eval_leaves(evaluation->samples);
@@ -24,15 +27,19 @@ bool evaluation_start(struct evaluation *evaluation, const struct position *posi
 {
     struct roster *roster = evaluation->roster;
     const uint32_t leaves = leaves_of(evaluation);
-    uint32_t threads = 1;
+    uint32_t threads = 1, tasks = TASKS_PER_NODE;
 
-    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
-        if (roster_holds(node, position) && node->member->threads > threads)
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));) {
+        if (!roster_holds(node, position))
+            continue;
+        if (node->member->threads > threads)
             threads = node->member->threads;
+        if (step_conn_stats(roster->members->ep, node->member->conn).rtt_min_ns > distant_ns)
+            tasks = TRAINING_EVALS_MAX;
+    }
     evaluation->position = *position;
     evaluation->task_leaves =
-        threads *
-        ((leaves - 1) / (threads * TASKS_PER_NODE * roster_holders(roster, position)) + 1);
+        threads * ((leaves - 1) / (threads * tasks * roster_holders(roster, position)) + 1);
     evaluation->correct = 0;
     evaluation->started_ns = evaluation->progress_ns = roster->members->now;
     if (!tasks_open(&evaluation->tasks, (leaves - 1) / evaluation->task_leaves + 1))

@@ -52,7 +52,8 @@ static bool has_residual(const struct oracle_segments *o)
 static void exchange(struct oracle_segments *o, uint64_t step, uint32_t samples, float fraction)
 {
     const struct coord_config *run = &o->problem->coord;
-    const struct nn_optim mean = {.kind = NN_SGD, .lr = 1};
+    const struct nn_optim mean = {.kind = NN_SGD,
+                                  .lr = fraction < 1 && o->mode.workers > 1 ? 1.5 : 1};
     const bool is_local = o->mode.exchange == EXCHANGE_DELTAS;
     float total[ORACLE_FLOATS_MAX] = {0};
 

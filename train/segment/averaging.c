@@ -10,12 +10,17 @@
  * that comes one round late makes the workers oscillate around their mean (compare the mixing
  * factor of Streaming DiLoCo, arXiv 2501.18512).
  */
+#include <train/optimizers.h>
 #include <train/segment/chunks.h>
 #include <train/segment/steps.h>
 
 #include <math.h>
 
 enum { DIVERGENCE_STRIDE = 17 }; /* it is estimated from a sample of the weights */
+
+/* Adam takes shorter steps on a worker's noisier gradients, so their mean lags behind synchronous
+ * training.  `auto` makes up for that, except in the exchange that gives the evaluated weights. */
+static const double auto_outer_lr = 1.5;
 
 struct averaging {
     enum { ROUND_NEW, ROUND_COMPUTING, ROUND_EXCHANGING, ROUNDS_DONE } phase;
@@ -216,6 +221,7 @@ static void advance_exchange(struct segment *segment)
     struct averaging *self = segment->own;
     const struct segment_config *config = &segment->config;
     const struct span own = segment->workers.span;
+    struct nn_optim optim = config->update;
     const struct nn_update update = {
         .step = segment->step + 1,
         .samples = has_local_steps(segment) ? 1 : round_slice(config, self->round).count,
@@ -231,7 +237,10 @@ static void advance_exchange(struct segment *segment)
                          self->total + chunks_range(segment, self->received).first))
             return;
     segment->awaits_mail = false;
-    if (!leaves_try(config->leaves, &config->update, update))
+    if (config->settings.kind == STRATEGY_AUTO && config->mode.workers > 1 && self->overlapped &&
+        optimizer_is_normalized(&segment->run->optim))
+        optim.lr = auto_outer_lr;
+    if (!leaves_try(config->leaves, &optim, update))
         steps_end(segment, SEGMENT_BAD_WEIGHTS);
 }
 
