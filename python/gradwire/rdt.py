@@ -40,7 +40,8 @@ def _check(status: int, action: str, why: bytes = b"") -> None:
     if status < 0:
         describe = _function("strerror")
         describe.restype = c_char_p
-        raise _ERRORS.get(status, Error)(why.decode(errors="replace") or f"cannot {action}: {describe(status).decode()}")
+        message = why.decode(errors="replace") or f"cannot {action}: {describe(status).decode()}"
+        raise _ERRORS.get(status, Error)(message)
 
 
 def _address(getter: str, handle: c_void_p) -> str:

@@ -16,8 +16,8 @@ import gradwire.torch  # noqa: F401
 import torch
 
 SHORT = """all_reduce_sum_async all_reduce_coalesced_max sparse_all_reduce_sum reduce_product
-    broadcast_full_group all_gather_complex all_gather_coalesced_with_empty gather scatter scatter_object_list all_to_all
-    all_to_all_single_unequal_split send_recv_any_source batch_isend_irecv_gloo_tags
+    broadcast_full_group all_gather_complex all_gather_coalesced_with_empty gather scatter scatter_object_list
+    all_to_all all_to_all_single_unequal_split send_recv_any_source batch_isend_irecv_gloo_tags
     DistributedDataParallelCPU""".split()
 
 
