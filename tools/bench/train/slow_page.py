@@ -53,6 +53,7 @@ LeNet-5 with `sync` on two nodes; `topk` keeps 1 %. All traffic includes rdt's h
 - `wifi` is `{wifi}`; `wan` is `{wan}`.
 - Each node has one compute thread. The emulator and PyTorch's settings are those of the
   [training benchmark](training.md#method).
+- Both systems start LeNet-5 from Xavier weights. Batches and rates were not tuned by a search for either.
 - The clock starts when all nodes have joined. Accuracy is tested after each epoch and when a run reaches its time cap.
   Gradwire's times include testing; PyTorch's do not.
 - The single node at 30 % of a core is timed for one epoch, and that time is multiplied by the number of epochs.

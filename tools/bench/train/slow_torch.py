@@ -30,6 +30,10 @@ def whole_set(config: dict[str, Any], name: str, count: int) -> dict[str, Any]:
 class TimedJob(torch_train.Job):
     def __init__(self, config: dict[str, Any], method: str, cap_s: float) -> None:
         super().__init__(whole_set(config, "train", TRAIN_SAMPLES), 0)
+        for layer in self.model.modules():  # as Gradwire initializes LeNet-5
+            if isinstance(layer, torch.nn.Linear | torch.nn.Conv2d):
+                torch.nn.init.xavier_uniform_(layer.weight)
+                torch.nn.init.zeros_(layer.bias)
         self.settings, self.method, self.cap_s = config["train"], method, cap_s
         self.snapshots: list[tuple[float, dict[str, torch.Tensor]]] = []
 
