@@ -63,16 +63,18 @@ static int check_workers(const struct config_reading *r, const struct strategy_s
     if (train->workers > STRATEGY_WORKERS_MAX)
         return config_fail(r, "train.workers", "is %" PRIu32 " (allowed: at most %d with %s)",
                            train->workers, STRATEGY_WORKERS_MAX, cause);
-    if (train->workers > 0 && settings->servers > train->workers)
+    if (train->workers > 0 && settings->servers > train->workers) {
         return config_fail(r, "train.servers",
                            "is %" PRIu32
                            ", but every server also runs a worker (allowed: at most train.workers)",
                            train->servers);
-    if (strategy_is_adaptive(settings) && settings->period > STRATEGY_PERIOD_MAX)
+    }
+    if (strategy_is_adaptive(settings) && settings->period > STRATEGY_PERIOD_MAX) {
         return config_fail(r, "train.sync_every",
                            "is %" PRIu32
                            " (allowed: at most %d when train.codec or train.workers is auto)",
                            settings->period, STRATEGY_PERIOD_MAX);
+    }
     return 0;
 }
 

@@ -124,11 +124,12 @@ struct roster_node *journal_reconcile(struct journal *journal, struct roster *ro
     struct position to = from;
     struct roster_node *ahead = NULL;
 
-    for (struct roster_node *node = NULL; (node = roster_next(roster, node));)
+    for (struct roster_node *node = NULL; (node = roster_next(roster, node));) {
         if (roster_is_ahead(node, &from) && (!ahead || node->status.step > ahead->status.step) &&
             roster_covers(roster,
                           &(struct position){.step = node->status.step, .hash = node->status.hash}))
             ahead = node;
+    }
     if (ahead)
         return ahead;
     if (snapshot->step != from.step && !roster_covers(roster, &from)) {
