@@ -12,14 +12,14 @@ import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
 import gradwire
 
-Array = NDArray[Any]
+Array: TypeAlias = NDArray[Any]
 HIDDEN, REPLICAS, BATCH, STEPS_PER_ROUND = (200, 200, 200), 2, 250, 10
 RATE, BETA1, BETA2 = 0.003, 0.9, 0.999
 

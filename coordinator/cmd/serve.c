@@ -73,8 +73,10 @@ static int open_interfaces(struct server *server, const struct args *args, uint3
     const struct http_config http = {args->http ? args->http : default_http, args->http_token_file,
                                      inference_routes, &server->models, TENSORS_BODY_MAX};
 
-    server->matrices = (struct matrix_service){
-        .loop = server->loop, .where = where, .memory = (uint64_t)memory_here()};
+    server->matrices = (struct matrix_service){.loop = server->loop,
+                                               .where = where,
+                                               .check = args->check,
+                                               .memory = (uint64_t)memory_here()};
     server->models = (struct models){.loop = server->loop,
                                      .where = where,
                                      .threads = threads,

@@ -336,13 +336,16 @@ static int start(struct http *http, char *why, size_t cap)
     const char *address = http->config.address, *token_file = http->config.token_file;
     const char *port = address + (address[0] == ':');
     const bool is_port = port[strspn(port, "0123456789")] == '\0';
-    char text[NAME_BYTES];
+    char text[ERROR_BYTES];
     struct rdt_addr addr;
 
     text_format(text, sizeof text, "127.0.0.1:%s", port);
-    if (host_resolve(&addr, 1, is_port ? text : address, why, cap) < 0 ||
-        (token_file && token_read(&http->token, token_file, no_seed, why, cap) < 0))
+    if (host_resolve(&addr, 1, is_port ? text : address, why, cap) < 0)
         return EXIT_USAGE;
+    if (token_file && token_read(&http->token, token_file, no_seed, text, sizeof text) < 0) {
+        text_format(why, cap, "--http%s", text + 1); /* it begins with "--token-file" */
+        return EXIT_USAGE;
+    }
     if (!token_file && !is_loopback(&addr)) {
         text_format(why, cap, "--http %s: an address other than loopback needs --http-token-file",
                     address);

@@ -9,10 +9,7 @@ static void check(struct local_task *task, struct checker *checker, const struct
     const enum check_result result = check_tile(checker, tile, &operation->data, task->seed);
 
     task->failed = result == CHECK_NO_MEMORY;
-    /* A node is not at fault if the client has changed an operand meanwhile. */
-    task->wrong = result == CHECK_WRONG && !operation->cancelled &&
-                  operation_key(operation, BLOCK_A) == operation->keys[BLOCK_A] &&
-                  operation_key(operation, BLOCK_B) == operation->keys[BLOCK_B];
+    task->wrong = result == CHECK_WRONG;
 }
 
 void local_task_run(struct local_task *task, struct local_context *context)

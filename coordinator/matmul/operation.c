@@ -13,12 +13,12 @@ static uint64_t chain(uint64_t hash, const void *bytes, size_t len)
 }
 
 /* The client is part of the key, so one that changes an operand in use spoils only its own. */
-uint64_t operation_key(const struct operation *operation, enum block_side side)
+static uint64_t key_of(const struct operation *operation, enum block_side side)
 {
     const struct block *block = &operation->block;
     uint64_t hash = operation->client;
 
-    if (operation->kept[side] || operation->client == 0)
+    if (operation->kept[side])
         return operation->keys[side];
     if (side == BLOCK_A || !operation->data.terms)
         return chain(hash, operation->data.operands[side], block_len(block, side));
@@ -30,7 +30,7 @@ uint64_t operation_key(const struct operation *operation, enum block_side side)
 void operation_set_keys(struct operation *operation)
 {
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)
-        operation->keys[side] = operation_key(operation, side);
+        operation->keys[side] = key_of(operation, side);
 }
 
 struct tile operation_tile(const struct operation *operation, uint64_t idx)

@@ -39,8 +39,7 @@ struct operation {
     uint32_t local_tasks;
 };
 
-/* The key of an operand of a client, from its present contents. */
-uint64_t operation_key(const struct operation *operation, enum block_side side);
+/* Hashes a client's operands. */
 void operation_set_keys(struct operation *operation);
 
 struct tile operation_tile(const struct operation *operation, uint64_t idx);

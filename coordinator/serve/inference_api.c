@@ -204,8 +204,8 @@ static bool infer(struct models *models, struct exchange *exchange)
     if (values > INFER_VALUES_MAX)
         return infer_fail(request, HTTP_TOO_LARGE, "%zu samples; the maximum for this model is %zu",
                           exchange->batch.count, INFER_VALUES_MAX / width);
-    const bool fits =
-        (models->values += values) <= INFER_ALL_VALUES_MAX || values <= INFER_SMALL_VALUES;
+    models->values += values;
+    const bool fits = models->values <= INFER_ALL_VALUES_MAX || values <= INFER_SMALL_VALUES;
     const bool ok = fits ? compute(exchange)
                          : infer_fail(request, HTTP_TOO_MANY, "too many large requests at once");
     models->values -= values;

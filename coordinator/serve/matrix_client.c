@@ -20,6 +20,9 @@ struct call {
     struct region *regions[SERVICE_TERMS_MAX + 1];
     const void *terms[SERVICE_TERMS_MAX];
     double weights[SERVICE_TERMS_MAX];
+    uint8_t *copies; /* with --check: C and the shared operands; else NULL */
+    size_t copies_len;
+    void *shared_c;
 };
 
 struct client {
@@ -69,6 +72,10 @@ static void end_call(struct client *client, struct call *call)
 {
     while (call->regions_count > 0)
         regions_unuse(&client->regions, call->regions[--call->regions_count]);
+    free(call->copies);
+    client->regions.service->cached -= call->copies_len;
+    call->copies = NULL;
+    call->copies_len = 0;
     call->is_pending = false;
     client->pending--;
     client->regions.service->pending--;
@@ -91,6 +98,8 @@ static void answer_finished(struct client *client)
                                   .block_columns = operation->tiling.n};
     if (operation->error)
         reply_fail(&reply, SERVICE_FAILED, "%s", operation->error);
+    else if (call->copies)
+        memcpy(call->shared_c, call->copies, block_len(&operation->block, BLOCK_C));
     end_call(client, call);
     answer(client, &reply);
 }
@@ -140,6 +149,35 @@ static void locate_all(struct client *client, struct call *call,
                              : (struct block_data){{call->terms[0], call->terms[1]}, c, NULL};
 }
 
+/* The check works on private copies.  Otherwise a client that writes to its memory meanwhile would
+ * get a healthy node banned. */
+static void isolate(struct matrix_service *service, struct call *call, struct service_reply *reply)
+{
+    struct operation *operation = &call->operation;
+    const bool is_sum = operation->block.op == BLOCK_COMBINE;
+    const void **operands = is_sum ? call->terms : operation->data.operands;
+    size_t lens[SERVICE_TERMS_MAX] = {0}, at = block_len(&operation->block, BLOCK_C);
+
+    call->copies_len = at;
+    for (size_t i = 0; i + 1 < call->regions_count; i++) {
+        if (call->regions[i + 1]->key == 0)
+            lens[i] = block_len(&operation->block, is_sum ? BLOCK_C : (enum block_side)i);
+        call->copies_len += lens[i];
+    }
+    service->cached += call->copies_len;
+    if (service->cached <= service->memory / 2)
+        call->copies = malloc(call->copies_len);
+    if (!call->copies) {
+        reply_fail(reply, SERVICE_FULL, "not enough memory to check %zu bytes", call->copies_len);
+        return;
+    }
+    for (size_t i = 0; i + 1 < call->regions_count; at += lens[i++])
+        if (lens[i] > 0)
+            operands[i] = memcpy(call->copies + at, operands[i], lens[i]);
+    call->shared_c = operation->data.c;
+    operation->data.c = call->copies;
+}
+
 static struct block block_of(const struct service_request *request)
 {
     const struct service_operand *a = &request->operands[0], *b = &request->operands[1];
@@ -186,6 +224,8 @@ static void start_call(struct client *client, const struct service_request *requ
     client->pending++;
     service->pending++;
     locate_all(client, call, request, reply);
+    if (reply->status == SERVICE_OK && service->check && call->operation.where != OPERATION_LOCAL)
+        isolate(service, call, reply);
     if (reply->status == SERVICE_OK)
         dispatch_loop_submit(service->loop, &call->operation);
     else

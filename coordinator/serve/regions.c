@@ -84,7 +84,8 @@ void regions_cache(struct regions *regions, const struct service_request *reques
     if (!source)
         return;
     struct region *region = malloc(sizeof *region);
-    uint8_t *bytes = (service->cached += len) <= service->memory / 2 ? malloc(len) : NULL;
+    service->cached += len;
+    uint8_t *bytes = service->cached <= service->memory / 2 ? malloc(len) : NULL;
     if (region && bytes) {
         memcpy(bytes, source->bytes + request->operands->offset, len);
         *region = (struct region){bytes, len, dispatch_loop_new_key(service->loop), 1};

@@ -12,9 +12,10 @@
 struct matrix_service {
     struct dispatch_loop *loop;
     enum operation_where where; /* for requests that leave it open */
-    uint64_t memory;            /* of the machine */
-    _Atomic uint64_t cached;    /* bytes */
-    _Atomic uint32_t pending;   /* requests */
+    bool check;
+    uint64_t memory;          /* of the machine */
+    _Atomic uint64_t cached;  /* bytes of private copies */
+    _Atomic uint32_t pending; /* requests */
 };
 
 struct region {

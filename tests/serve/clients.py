@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import os
 import random
+import select
 import socket
 import struct
 import unittest
@@ -74,6 +75,11 @@ def bad_clients():
             data = bytearray(PRODUCT)
             data[rng.randrange(1, len(data))] = rng.randrange(256)
             assert bad.ask(data) in (OK, INVALID)
+        for region in (0, 1 << 20):  # it overwrites its operands, then its result, during the check
+            bad.socket.send(message(MULTIPLY, (1, 300, 300, 300), ((0, 1 << 20), (0, 0), (0, 0))))
+            while not select.select([bad.socket], [], [], 0.0001)[0]:
+                os.pwrite(bad.memory, struct.pack("f", rng.random()) * 90000, region)
+            assert bad.status() == OK
         with contextlib.suppress(ConnectionError):  # it never reads, so it is disconnected
             while True:
                 deaf.socket.send(PRODUCT)

@@ -29,7 +29,8 @@ described = client.get_model_metadata("m", "1")["inputs"][0]
 for binary in (True, False):
     tensor = triton.InferInput(described["name"], x.shape, described["datatype"])
     tensor.set_data_from_numpy(x, binary)
-    result = client.infer("m", [tensor], outputs=None if binary else [triton.InferRequestedOutput("probabilities", False)])
+    outputs = None if binary else [triton.InferRequestedOutput("probabilities", False)]
+    result = client.infer("m", [tensor], outputs=outputs)
     assert np.array_equal(result.as_numpy("probabilities"), np.load("y.npy"))
     assert not binary or np.array_equal(result.as_numpy("prediction"), np.load("y.npy").argmax(1))
     client.load_model("m")
@@ -159,7 +160,8 @@ def bad_requests():
 def access():
     with e2e.Place(1, 1) as place:
         for *words, text in (("--http", "0.0.0.0:0", "needs --http-token-file"), ("--model", "m", "NAME=RUN_DIR"),
-                             ("--model", "m=none", "model.safetensors"), ("run", "unexpected argument")):
+                             ("--model", "m=none", "model.safetensors"), ("run", "unexpected argument"),
+                             ("--http", ":0", "--http-token-file", "none", ": --http-token-file none")):
             e2e.one_line(e2e.finish(place.coordinator("serve", "--standalone", 0, *words), 2)[1], text)
         service = Service(place, "--standalone", 0)
         assert service.address.startswith("127.0.0.1:")
