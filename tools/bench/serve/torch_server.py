@@ -1,0 +1,51 @@
+# SPDX-License-Identifier: MIT
+"""torch_server.py CONFIG: a frozen TorchScript model behind http.server, one process per core.
+
+Prints the port and PyTorch's version, and ends when standard input closes.
+"""
+import json
+import os
+import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import torch
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "common"))
+from torch_train import build_model
+
+torch.set_num_threads(1)
+LAYERS = json.loads(Path(sys.argv[1]).read_text())["model"]["layers"]
+MODEL = torch.jit.freeze(torch.jit.trace(build_model(LAYERS).eval(), torch.zeros(1, 1, 28, 28)))
+LOCK = threading.Lock()  # threads that take turns inside the model only slow each other
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        split = int(self.headers["Inference-Header-Content-Length"])
+        shape = json.loads(body[:split])["inputs"][0]["shape"]
+        with LOCK, torch.inference_mode():
+            image = torch.frombuffer(bytearray(body[split:]), dtype=torch.uint8).view(shape)
+            answer = MODEL(image / 255).softmax(1).numpy().tobytes()
+        self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(answer), answer))
+
+
+class Server(ThreadingHTTPServer):
+    allow_reuse_port, request_queue_size = True, 128
+
+
+def main() -> None:
+    first = Server(("127.0.0.1", 0), Handler)
+    others = [Server(("127.0.0.1", first.server_port), Handler) for _ in range(len(os.sched_getaffinity(0)) - 1)]
+    print(first.server_port, torch.__version__, flush=True)
+    mine = next((server for server in others if os.fork() == 0), first)
+    threading.Thread(target=mine.serve_forever, daemon=True).start()
+    sys.stdin.read()
+    os._exit(0)
+
+
+main()
