@@ -27,6 +27,11 @@ add_library(nn STATIC
   src/data/augment.c
   src/kernels/best.c
   src/ops/conv.c
+  src/ops/conv_input.c
+  src/ops/conv_output.c
+  src/ops/conv_weight.c
+  src/ops/correlate.c
+  src/ops/split.c
   src/base/cpu.c
   src/text/cell.c
   src/text/names.c
@@ -84,7 +89,8 @@ add_library(nn STATIC
   src/blas/product.c
   src/io/safetensors.c
   src/ops/softmax.c
-  src/graph/spec.c
+  src/graph/blocks.c
+  src/model/spec.c
   src/io/table.c
   src/base/thread.c)
 
@@ -107,22 +113,26 @@ if(GRADWIRE_SANITIZE AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
 elseif(GRADWIRE_SANITIZE)
   set(NN_LOOPS_OPTIONS)
 endif()
-function(nn_loops table file)
+function(nn_loops file isa)
+  set(table ${file}_${isa})
   add_library(nn_${table} OBJECT src/kernels/${file}.c)
   target_include_directories(nn_${table} PRIVATE include)
   string(TOUPPER ${file} macro)
-  target_compile_definitions(nn_${table} PRIVATE ${macro}=${table})
+  target_compile_definitions(nn_${table} PRIVATE ISA=${isa})
+  if(file MATCHES "kernels|steps")
+    target_compile_definitions(nn_${table} PRIVATE ${macro}=${table})
+  endif()
   target_link_libraries(nn_${table} PRIVATE ${NN_LOOPS_OPTIONS})
   target_compile_options(nn_${table} PRIVATE ${NN_LOOPS} -ffp-contract=off
     -fno-math-errno -fno-trapping-math ${ARGN})
   target_sources(nn PRIVATE $<TARGET_OBJECTS:nn_${table}>)
 endfunction()
 
-foreach(file kernels steps tiles)
-  nn_loops(${file}_base ${file})
+foreach(file kernels steps tiles rows dots)
+  nn_loops(${file} base)
   if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
-    nn_loops(${file}_avx2 ${file} -mavx2 -mfma)
-    nn_loops(${file}_avx512 ${file} -mfma -mavx512f -mavx512dq -mavx512bw -mavx512vl
+    nn_loops(${file} avx2 -mavx2 -mfma)
+    nn_loops(${file} avx512 -mfma -mavx512f -mavx512dq -mavx512bw -mavx512vl
       -mprefer-vector-width=512)
   endif()
 endforeach()

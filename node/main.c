@@ -4,6 +4,7 @@
 #include <cluster/runtime/process.h>
 #include <cluster/util/cpus.h>
 #include <cluster/util/text.h>
+#include <nn/parallel.h>
 #include <node/worker.h>
 
 #include <errno.h>
@@ -353,6 +354,8 @@ int main(int argc, char **argv)
     }
     if (code == 0 && recorder_open(&host.recorder, args.trace, args.pcap, why, sizeof why) < 0)
         code = WORKER_NOT_STARTED;
+    if (code == 0 && nn_isa_warning())
+        fprintf(stderr, "gradwire-node: warning: %s\n", nn_isa_warning());
     if (code == 0)
         code = run(&worker, &host, why);
     code = end_recording(host.recorder, code, why);

@@ -18,11 +18,25 @@ struct hand {
     uint32_t idx;
 };
 
+/* A call of crew_share.  It is in the crew's list while it has parts to hand out. */
+struct loop {
+    void (*fn)(void *arg, uint32_t part, uint32_t hand);
+    void *arg;
+    uint32_t parts, taken;
+    uint32_t unfinished;
+    struct loop *next;
+};
+
+static _Thread_local uint32_t this_hand;
+
 struct crew {
-    pthread_mutex_t lock; /* rounds, busy, quit, work */
-    pthread_cond_t start, done;
-    _Atomic uint64_t rounds; /* calls of crew_run so far */
-    _Atomic uint32_t busy;   /* hands other than 0 still at work */
+    pthread_mutex_t lock; /* rounds, busy, quit, work, loops */
+    pthread_cond_t start, done, changed;
+    struct loop *loops;
+    _Atomic uint64_t changes;          /* a loop was posted or finished, or all threads help */
+    _Atomic uint32_t arrived, helping; /* threads in this round */
+    _Atomic uint64_t rounds;           /* calls of crew_run so far */
+    _Atomic uint32_t busy;             /* hands other than 0 still at work */
     bool quit;
     void (*first)(void);
     void (*work)(void *arg, uint32_t hand);
@@ -66,6 +80,7 @@ static void *hand_main(void *arg)
     struct crew *crew = hand->crew;
     uint64_t seen = 0;
 
+    this_hand = hand->idx;
     if (crew->first)
         crew->first();
     pthread_mutex_lock(&crew->lock);
@@ -75,6 +90,7 @@ static void *hand_main(void *arg)
         if (crew->quit)
             break;
         seen = crew->rounds;
+        crew->arrived++;
         pthread_mutex_unlock(&crew->lock);
         crew->work(crew->arg, hand->idx);
         pthread_mutex_lock(&crew->lock);
@@ -100,6 +116,7 @@ int crew_open(struct crew **out, uint32_t hands, void (*start)(void))
     pthread_mutex_init(&crew->lock, NULL);
     pthread_cond_init(&crew->start, NULL);
     pthread_cond_init(&crew->done, NULL);
+    pthread_cond_init(&crew->changed, NULL);
     crew->first = start;
     crew->count = hands;
     for (uint32_t i = 1; i < hands; i++) {
@@ -127,6 +144,7 @@ void crew_free(struct crew *crew)
         pthread_join(crew->hands[i].thread, NULL);
     pthread_cond_destroy(&crew->start);
     pthread_cond_destroy(&crew->done);
+    pthread_cond_destroy(&crew->changed);
     pthread_mutex_destroy(&crew->lock);
     free(crew);
 }
@@ -143,6 +161,8 @@ void crew_run(struct crew *crew, void (*work)(void *arg, uint32_t hand), void *a
     crew->work = work;
     crew->arg = arg;
     crew->busy = crew->count - 1;
+    crew->arrived = 1;
+    crew->helping = 0;
     crew->rounds++;
     pthread_cond_broadcast(&crew->start);
     pthread_mutex_unlock(&crew->lock);
@@ -153,5 +173,81 @@ void crew_run(struct crew *crew, void (*work)(void *arg, uint32_t hand), void *a
     pthread_mutex_lock(&crew->lock);
     while (crew->busy > 0)
         pthread_cond_wait(&crew->done, &crew->lock);
+    pthread_mutex_unlock(&crew->lock);
+}
+
+/* This and the next two are called with the lock held. */
+static void announce(struct crew *crew)
+{
+    crew->changes++;
+    pthread_cond_broadcast(&crew->changed);
+}
+
+static void await_change(struct crew *crew)
+{
+    const uint64_t seen = crew->changes, until_ns = now_ns() + SPIN_NS;
+
+    pthread_mutex_unlock(&crew->lock);
+    while (crew->changes == seen && now_ns() < until_ns)
+        continue;
+    pthread_mutex_lock(&crew->lock);
+    while (crew->changes == seen)
+        pthread_cond_wait(&crew->changed, &crew->lock);
+}
+
+static void run_part(struct crew *crew, struct loop *loop)
+{
+    const uint32_t part = loop->taken++;
+    struct loop **link = &crew->loops;
+
+    if (loop->taken == loop->parts) {
+        while (*link != loop)
+            link = &(*link)->next;
+        *link = loop->next;
+    }
+    pthread_mutex_unlock(&crew->lock);
+    loop->fn(loop->arg, part, this_hand);
+    pthread_mutex_lock(&crew->lock);
+    if (--loop->unfinished == 0)
+        announce(crew);
+}
+
+void crew_help(struct crew *crew)
+{
+    pthread_mutex_lock(&crew->lock);
+    if (++crew->helping == crew->count)
+        announce(crew);
+    while (crew->helping < crew->count) {
+        if (crew->loops != NULL)
+            run_part(crew, crew->loops);
+        else
+            await_change(crew);
+    }
+    pthread_mutex_unlock(&crew->lock);
+}
+
+uint32_t crew_available(const struct crew *crew)
+{
+    const uint32_t helping = crew->helping; /* read first: it never exceeds `arrived` */
+    const uint32_t working = crew->arrived - helping;
+
+    return working == 0 ? 1 : (crew->count + working - 1) / working;
+}
+
+void crew_share(struct crew *crew, uint32_t parts,
+                void (*fn)(void *arg, uint32_t part, uint32_t hand), void *arg)
+{
+    struct loop loop = {.fn = fn, .arg = arg, .parts = parts, .unfinished = parts};
+
+    assert(parts >= 1);
+    pthread_mutex_lock(&crew->lock);
+    loop.next = crew->loops;
+    crew->loops = &loop;
+    announce(crew);
+    while (loop.taken < parts)
+        run_part(crew, &loop);
+    while (loop.unfinished > 0)
+        await_change(crew);
+    assert(crew->loops != &loop);
     pthread_mutex_unlock(&crew->lock);
 }

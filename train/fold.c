@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <train/fold.h>
 
+#include <nn/parallel.h>
+
 #include <assert.h>
 #include <string.h>
 
@@ -82,12 +84,9 @@ static void fold_tile(const struct fold *fold, size_t part, const struct window 
         const uint32_t done = leaf + 1 - span.first;
         const size_t keep = done == span.count ? 1 : depth_after(done);
 
-        nn_packed_read(fold->packed[leaf - group.first], tile, stack + depth * TILE_FLOATS);
-        for (depth++; depth > keep; depth--) {
-            float *right = stack + (depth - 1) * TILE_FLOATS;
-
-            nn_add(right - TILE_FLOATS, right, tile->rows * tile->cols);
-        }
+        nn_packed_merge(fold->packed[leaf - group.first], tile, stack + depth * TILE_FLOATS,
+                        depth + 1 - keep, TILE_FLOATS);
+        depth = keep;
     }
     for (size_t level = 0; level < depth; level++)
         copy_tile(tile, vector_of(fold, part, level) + window->first, window->stride,

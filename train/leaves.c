@@ -2,6 +2,7 @@
 #include <train/leaves.h>
 
 #include <cluster/util/text.h>
+#include <nn/parallel.h>
 #include <train/compute.h>
 #include <train/fold.h>
 
@@ -11,7 +12,8 @@
 
 /*
  * DESIGN: a share is computed in groups of as many leaves as there is memory for packed gradients.
- * The threads first take whole leaves of a group, then tiles of its sum (fold.h).
+ * The threads first take whole leaves of a group, then tiles of its sum (fold.h).  A thread that
+ * finds no leaf left helps with the layers of the others.
  *
  * A range of the sum is final only once every leaf has reached it.  To finish ranges early, the
  * last leaves of the last group each keep a lane and pause their backward pass after every range.
@@ -20,8 +22,11 @@
 
 enum {
     /* Packed gradients and lanes may each take this much, or a quarter of a parameter vector if
-     * that is more.  Each thread has one of both in any case. */
+     * that is more.  Each thread that can get a leaf has one of both in any case. */
     BUDGET_BYTES = 8 << 20,
+    SLICE_BYTES = 64 << 20, /* a lane may grow to this for the sake of evaluation */
+    SLICE_SAMPLES = 32,
+    PARALLEL_FLOPS = 16 << 20,  /* a smaller leaf is not worth sharing */
     PARALLEL_FLOATS = 32 * 1024 /* a pass over fewer is not worth waking threads */
 };
 
@@ -37,7 +42,9 @@ struct leaves {
     struct leaves_config config;
     size_t parameters;
     struct crew *crew;
-    struct lane *lanes; /* one for each thread, then more for paused leaves */
+    struct nn_pool *pool; /* NULL: one thread */
+    uint32_t owners;      /* the first so many threads take leaves; the others only help */
+    struct lane *lanes;   /* one for each owner, then more for paused leaves */
     uint32_t lanes_count, lanes_max;
     uint32_t group_max;
     float *stacks; /* (threads, stack_size), for fold_run */
@@ -66,12 +73,26 @@ static void close_lane(struct lane *lane)
     free(lane->ids);
 }
 
-static int open_lane(struct lane *lane, const struct leaves_config *config, size_t samples)
+/* The samples that go through the layers at once.  Test leaves are cut into slices of this size. */
+static size_t slice_samples(const struct leaves_config *config, size_t samples)
 {
-    int err = nn_scratch_open(&lane->scratch, config->model, samples);
+    size_t slice = SLICE_SAMPLES;
 
-    if (err < 0)
-        return err;
+    while (slice > 4 && nn_model_cost(config->model, slice, false).arena_bytes > SLICE_BYTES)
+        slice /= 2;
+    slice = slice > config->schedule.leaf ? slice : config->schedule.leaf;
+    return slice < samples ? slice : samples;
+}
+
+static int open_lane(struct lane *lane, const struct leaves *leaves, size_t samples)
+{
+    const struct leaves_config *config = &leaves->config;
+
+    if (nn_scratch_open(&lane->scratch, config->model, slice_samples(config, samples)) < 0 ||
+        nn_scratch_reserve_evaluation(lane->scratch, samples) < 0)
+        return NN_ENOMEM;
+    if (leaves->pool)
+        nn_scratch_use_pool(lane->scratch, leaves->pool);
     lane->x = nn_floats(samples * nn_model_inputs(config->model));
     lane->labels = calloc(samples, sizeof *lane->labels);
     lane->ids = calloc(samples, sizeof *lane->ids);
@@ -84,7 +105,7 @@ static int grow_lanes(struct leaves *leaves, uint32_t count, size_t samples)
     while (leaves->lanes_count < count) {
         struct lane lane = {.scratch = NULL};
 
-        if (open_lane(&lane, &leaves->config, samples) < 0) {
+        if (open_lane(&lane, leaves, samples) < 0) {
             close_lane(&lane);
             return NN_ENOMEM;
         }
@@ -116,6 +137,8 @@ static int open_tables(struct leaves *leaves)
     const size_t lane_bytes =
         nn_model_cost(config->model, samples, false).arena_bytes + values * samples * sizeof(float);
 
+    leaves->owners =
+        lane_bytes > SLICE_BYTES && pieces > 0 ? smaller(config->threads, pieces) : config->threads;
     leaves->group_max = within_budget(leaves, nn_packed_bytes(config->model, samples));
     /* However small its arena, a lane has tables of its own. */
     leaves->lanes_max = smaller(within_budget(leaves, lane_bytes), CREW_MAX);
@@ -130,6 +153,29 @@ static int open_tables(struct leaves *leaves)
                : NN_ENOMEM;
 }
 
+static uint32_t pool_available(void *crew)
+{
+    return crew_available(crew);
+}
+
+static void pool_run(void *crew, uint32_t parts, nn_part_fn *fn, void *arg)
+{
+    crew_share(crew, parts, fn, arg);
+}
+
+static int open_threads(struct leaves *leaves, size_t samples)
+{
+    const struct leaves_config *config = &leaves->config;
+
+    if (crew_open(&leaves->crew, config->threads, nn_thread_init) < 0)
+        return NN_ENOMEM;
+    if (config->threads == 1)
+        return 0;
+    return nn_pool_open(
+        &leaves->pool, config->model, slice_samples(config, samples),
+        &(struct nn_pool_config){config->threads, pool_available, pool_run, leaves->crew});
+}
+
 int leaves_open(struct leaves **out, const struct leaves_config *config, struct nn_error *error)
 {
     struct leaves *leaves = calloc(1, sizeof *leaves);
@@ -142,9 +188,8 @@ int leaves_open(struct leaves **out, const struct leaves_config *config, struct 
         goto out;
     leaves->config = *config;
     leaves->parameters = nn_model_parameters(config->model);
-    if (open_tables(leaves) < 0 || grow_lanes(leaves, config->threads, samples) < 0)
-        goto out;
-    if (crew_open(&leaves->crew, config->threads, nn_thread_init) < 0)
+    if (open_tables(leaves) < 0 || open_threads(leaves, samples) < 0 ||
+        grow_lanes(leaves, leaves->owners, samples) < 0)
         goto out;
     *out = leaves;
     return 0;
@@ -162,6 +207,7 @@ void leaves_free(struct leaves *leaves)
     if (!leaves)
         return;
     crew_free(leaves->crew);
+    nn_pool_free(leaves->pool);
     for (uint32_t i = 0; i < leaves->lanes_count; i++)
         close_lane(&leaves->lanes[i]);
     for (uint32_t i = 0; leaves->fold.packed && i < leaves->group_max; i++)
@@ -295,6 +341,15 @@ static void backward_work(void *arg, uint32_t hand)
     }
 }
 
+static void shared_backward_work(void *arg, uint32_t hand)
+{
+    struct leaves *leaves = arg;
+
+    if (hand < leaves->owners)
+        backward_work(leaves, hand);
+    crew_help(leaves->crew);
+}
+
 static void fold_work(void *arg, uint32_t hand)
 {
     struct leaves *leaves = arg;
@@ -305,7 +360,7 @@ static void fold_work(void *arg, uint32_t hand)
 static void run(struct leaves *leaves, void (*work)(void *arg, uint32_t hand), bool parallel)
 {
     leaves->next = 0;
-    leaves->next_lane = leaves->config.threads;
+    leaves->next_lane = leaves->owners;
     if (parallel)
         crew_run(leaves->crew, work, leaves);
     else
@@ -318,7 +373,11 @@ static void advance_group(struct leaves *leaves, size_t first)
 
     assert(first < fold->range.first);
     fold->range = (struct bucket){first, fold->range.first - first};
-    run(leaves, backward_work, fold->group.count > 1);
+    if (fold->group.count > 1 ||
+        nn_model_flops(fold->model) * leaves->config.schedule.leaf >= PARALLEL_FLOPS)
+        run(leaves, shared_backward_work, true);
+    else
+        run(leaves, backward_work, false);
     run(leaves, fold_work, fold->range.count * fold->group.count >= PARALLEL_FLOATS);
 }
 
@@ -430,12 +489,12 @@ static void evaluate_work(void *arg, uint32_t hand)
     const struct nn_dataset *test = leaves->config.test;
     struct nn_batch batch;
 
-    for (;;) {
+    while (hand < leaves->owners) {
         struct slice slice;
         const uint32_t leaf = (uint32_t)leaves->next++;
 
         if (leaf >= leaves->work.span.count)
-            return;
+            break;
         slice = schedule_eval_leaf(nn_dataset_count(test), leaves->work.span.first + leaf);
         for (uint32_t i = 0; i < slice.count; i++)
             lane->ids[i] = slice.position + i;
@@ -446,6 +505,7 @@ static void evaluate_work(void *arg, uint32_t hand)
         if (leaves->outputs)
             keep_outputs(leaves, lane, slice);
     }
+    crew_help(leaves->crew);
 }
 
 void leaves_keep_outputs(struct leaves *leaves, float *outputs)

@@ -5,6 +5,7 @@
 #include <cluster/util/text.h>
 #include <coordinator/run/datasets.h>
 #include <coordinator/train/coord.h>
+#include <nn/parallel.h>
 #include <train/optimizers.h>
 
 #include <assert.h>
@@ -89,6 +90,12 @@ static void warn_of_layers(struct setup *setup)
         convolves |= strcmp(layer.kind, "conv") == 0;
         normalizes_vectors |=
             strcmp(layer.kind, "batch_norm") == 0 && layer.out.height * layer.out.width == 1;
+    }
+    if (nn_isa_warning()) {
+        char text[256];
+
+        text_format(text, sizeof text, "warning: %s", nn_isa_warning());
+        datasets_note(setup, text);
     }
     if (normalizes_vectors && schedule->leaf == 1)
         datasets_note(setup, "warning: batch_norm over one value erases its input; set train.leaf "

@@ -19,7 +19,7 @@ CHOICES = dict(re.findall(r'#define (CONFIG_\w+) +"([^"]+)"',
                           (ROOT / "cluster/config/config.h").read_text()))
 # These go by the optimizer.
 VARYING = [f"train.optimizer.{name}" for name in ("lr", "beta2", "weight_decay")]
-MODEL = ["model.input", "model.layers", "model.loss"]
+MODEL = ["model.input", "model.layers", "model.loss", "model.blocks", "model.fuse"]
 
 
 def bound(rest, name):
@@ -59,7 +59,7 @@ def defaults():
 def kinds():
     """Layers and losses, as a description names them."""
     layers = (ROOT / "nn/src/graph/graph.c").read_text().split("names[NN_KINDS] = {")[1].split("}")[0]
-    losses = (ROOT / "nn/src/graph/spec.c").read_text().split("loss_names[NN_LOSSES] = {")[1]
+    losses = (ROOT / "nn/src/model/spec.c").read_text().split("loss_names[NN_LOSSES] = {")[1]
     return re.findall(r'"(\w+)"', layers + losses.split("}")[0])
 
 

@@ -151,3 +151,10 @@ foreach(case spellings mistakes limits columns_by_name preprocessing dtypes imag
   gradwire_script_test(NAME e2e_user_files_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/user_files.py ${case})
 endforeach()
+
+gradwire_script_test(NAME e2e_engine LABELS e2e
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py blocks slow_cpu_warns)
+gradwire_script_test(NAME e2e_engine_threads LABELS e2e threads
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py threads)
+gradwire_script_test(NAME e2e_resnet LABELS integration
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/resnet.py)

@@ -60,3 +60,10 @@ set_tests_properties(test_readme_network PROPERTIES
 gradwire_script_test(NAME test_nn_embed LABELS nn checks
   COMMAND ${PROJECT_SOURCE_DIR}/tests/embed/nn/run ${PROJECT_BINARY_DIR}
     ${CMAKE_CURRENT_BINARY_DIR}/readme.c ${CMAKE_CURRENT_BINARY_DIR}/embed)
+
+# A level that the CPU lacks runs as its best.
+nn_program(engine_bits engine_bits.c)
+foreach(isa sse2 avx2 avx512)
+  gradwire_script_test(NAME test_engine_bits_${isa} LABELS nn
+    COMMAND env GRADWIRE_ISA=${isa} $<TARGET_FILE:engine_bits>)
+endforeach()

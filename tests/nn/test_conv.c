@@ -19,7 +19,7 @@ struct rig {
     const struct op *op;
     struct op_pass pass;
     size_t inputs, outputs, before_pool, parameters;
-    float *memory[8];
+    float *memory[9];
     size_t taken;
 };
 
@@ -51,7 +51,7 @@ static void open_rig(struct rig *rig, uint64_t round, const struct nn_descriptio
     struct nn_error error = {.text = ""};
 
     *rig = (struct rig){.round = round, .random = round};
-    if (graph_build(&rig->graph, description, &error) < 0)
+    if (graph_build(&rig->graph, description, NULL, &error) < 0)
         ck_abort_msg("%s: %s", error.key, error.text);
     const struct node *node = &rig->graph.nodes[0], *last = &rig->graph.nodes[rig->graph.count - 1];
     struct op_pass *pass = &rig->pass;
@@ -60,6 +60,8 @@ static void open_rig(struct rig *rig, uint64_t round, const struct nn_descriptio
     pass->node = node;
     pass->tail.pool = last == node ? NULL : last;
     pass->count = round % 3 == 0 ? 1 : 1 + draw(round, 1, 18);
+    if (round % 7 == 2) /* the padding is skipped */
+        pass->count = 32;
     rig->inputs = shape_size(node->in);
     rig->before_pool = shape_size(node->out);
     rig->outputs = shape_size(last->out);
@@ -72,6 +74,8 @@ static void open_rig(struct rig *rig, uint64_t round, const struct nn_descriptio
     pass->grad = filled(rig, rig->parameters);
     pass->keep = filled(rig, rig->op->keep ? rig->op->keep(node, &pass->tail, pass->count) : 0);
     pass->scratch = filled(rig, rig->op->scratch(node, &pass->tail, pass->count));
+    pass->workspace =
+        filled(rig, rig->op->workspace ? rig->op->workspace(node, &pass->tail, pass->count) : 0);
 }
 
 static void close_rig(struct rig *rig)
@@ -260,7 +264,7 @@ START_TEST(conv__scratch_is_enough_for_fewer_samples)
         static struct graph graph;
         size_t before = 0;
 
-        ck_assert_int_eq(graph_build(&graph, &description, &error), 0);
+        ck_assert_int_eq(graph_build(&graph, &description, NULL, &error), 0);
         const struct tail tail = {.pool = width % 2 == 0 ? NULL : &graph.nodes[1]};
         for (size_t count = 1; count < 100; count++) {
             const size_t floats = op_conv.scratch(&graph.nodes[0], &tail, count);

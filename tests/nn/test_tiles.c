@@ -184,6 +184,35 @@ START_TEST(dots__every_build_adds_like_plain_loops)
 }
 END_TEST
 
+/* In double these sums land exactly between two floats; the exact sums do not. */
+START_TEST(rows__round_once_next_to_a_tie)
+{
+    static const float x[] = {0x1.fffffcp-25f, -0x1.fffffcp-25f, 0x1p-24f, INFINITY};
+    static const float a[] = {0x1.000002p0f, 0x1.000002p0f, 0x1.000002p0f, 1.0f};
+    static const float start[] = {0x1.000002p0f, -0x1.000002p0f, 0x1.000004p0f, 0x1.000002p0f};
+    const struct tiles *build[BUILDS_MAX];
+    const size_t count = builds(build);
+    float expected[16], y[16];
+    struct rows job = {.rows = 4,
+                       .cols = 4,
+                       .terms = 1,
+                       .a = a,
+                       .a_row = 1,
+                       .x = x,
+                       .start = start,
+                       .y = expected,
+                       .y_row = 4};
+
+    rows_plainly(&job);
+    ck_assert(expected[0] != (float)((double)a[0] * (double)x[0] + (double)start[0]));
+    job.y = y;
+    for (size_t b = 0; b < count; b++) {
+        build[b]->rows(&job);
+        ck_assert_mem_eq(y, expected, sizeof y);
+    }
+}
+END_TEST
+
 /* Sums are dots with ones. */
 START_TEST(sums__are_dots_with_ones)
 {
@@ -228,7 +257,7 @@ START_TEST(transpose__every_shape)
             for (size_t i = 0; i < rows * cols; i++)
                 memory.expected[i % cols * rows + i / cols] = memory.a[i];
             for (size_t b = 0; b < count; b++) {
-                build[b]->transpose(memory.y, memory.a, rows, cols);
+                build[b]->transpose(&(struct copy){memory.y, rows, memory.a, cols, rows, cols});
                 check_build(build[b], rows * 100 + cols);
             }
             memcpy(memory.expected, memory.before, ROOM * sizeof *memory.y);
@@ -340,6 +369,7 @@ int main(void)
 {
     const TTest *const tests[] = {
         rows__every_build_adds_like_plain_loops,
+        rows__round_once_next_to_a_tie,
         dots__every_build_adds_like_plain_loops,
         sums__are_dots_with_ones,
         transpose__every_shape,

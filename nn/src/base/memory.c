@@ -3,12 +3,15 @@
  * Float vectors whose alignment never differs: kernels see the same addresses modulo a cache line
  * on every machine, so no code path can depend on where the heap put a buffer.
  */
+#define _DEFAULT_SOURCE /* madvise */
+
 #include "nn/nn.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 
-enum { ALIGNMENT = 64 };
+enum { ALIGNMENT = 64, HUGE_PAGE = 2 << 20 };
 
 float *nn_floats(size_t count)
 {
@@ -18,9 +21,14 @@ float *nn_floats(size_t count)
     size_t bytes = (count * sizeof(float) + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
     if (bytes == 0)
         bytes = ALIGNMENT;
-    float *floats = aligned_alloc(ALIGNMENT, bytes);
-    if (floats != NULL)
-        memset(floats, 0, bytes);
+    void *floats;
+
+    if (posix_memalign(&floats, bytes < HUGE_PAGE ? ALIGNMENT : HUGE_PAGE, bytes) != 0)
+        return NULL;
+    /* A tile touches many rows that are pages apart.  If the kernel refuses, only speed is lost. */
+    if (bytes >= HUGE_PAGE)
+        madvise(floats, bytes / HUGE_PAGE * HUGE_PAGE, MADV_HUGEPAGE);
+    memset(floats, 0, bytes);
     return floats;
 }
 

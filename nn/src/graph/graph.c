@@ -37,6 +37,7 @@ static const char *const names[NN_KINDS] = {
 struct build {
     struct graph *graph;
     const struct nn_description *description;
+    const struct wiring *wiring;
     uint64_t parameters;
     struct nn_error *error;
 };
@@ -71,6 +72,11 @@ bool node_has_weight(const struct node *node)
     enum nn_kind kind = node->layer.kind;
 
     return kind == NN_DENSE || kind == NN_CONV || kind == NN_BATCH_NORM || kind == NN_LAYER_NORM;
+}
+
+bool node_has_stride(const struct node *node)
+{
+    return node->layer.stride[0] > 1 || node->layer.stride[1] > 1;
 }
 
 size_t node_fan_in(const struct node *node)
@@ -117,13 +123,15 @@ static int connect(const struct build *b, struct node *node)
 
     node->input[0] = (int32_t)b->graph->count - 1; /* NODE_SAMPLE for the first */
     node->input[1] = NODE_NONE;
-    if (layer->from != NULL)
+    if (b->wiring != NULL)
+        memcpy(node->input, b->wiring->input[node->idx], sizeof node->input);
+    else if (layer->from != NULL)
         err = find(b, "from", layer->from, &node->input[0]);
     if (err == 0 && joins && layer->with == NULL)
         err = refuse(b, kind_name(layer->kind), "needs the name of another layer");
     if (err == 0 && !joins && layer->with != NULL)
         err = refuse(b, "with", "applies only to add and concat");
-    if (err == 0 && joins)
+    if (err == 0 && joins && b->wiring == NULL)
         err = find(b, kind_name(layer->kind), layer->with, &node->input[1]);
     if (err == 0)
         node->in = shape_of(b->graph, node->input[0]);
@@ -349,9 +357,10 @@ static int take_loss(struct graph *graph, struct nn_loss loss, struct nn_error *
                    "takes a number from 0 to 1 (cross_entropy), above 0 (huber), or none");
 }
 
-int graph_build(struct graph *out, const struct nn_description *description, struct nn_error *error)
+int graph_build(struct graph *out, const struct nn_description *description,
+                const struct wiring *wiring, struct nn_error *error)
 {
-    struct build b = {.graph = out, .description = description, .error = error};
+    struct build b = {.graph = out, .description = description, .wiring = wiring, .error = error};
     bool trains = false;
 
     if (description->count < 1 || description->count > GRAPH_NODES_MAX)

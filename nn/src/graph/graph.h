@@ -35,13 +35,22 @@ struct graph {
     struct nn_loss loss;
 };
 
+/* The inputs of every layer, when its `from` and `with` have been resolved already. */
+struct wiring {
+    int32_t input[GRAPH_NODES_MAX][2];
+};
+
+/* wiring may be NULL. */
 int graph_build(struct graph *out, const struct nn_description *description,
-                struct nn_error *error);
+                const struct wiring *wiring, struct nn_error *error);
 
 size_t shape_size(struct nn_shape shape);
 
 /* Does it train anything? */
 bool node_has_weight(const struct node *node);
+
+/* Does the window of a conv node skip pixels? */
+bool node_has_stride(const struct node *node);
 
 /* Values that one output of a dense or conv node reads. */
 size_t node_fan_in(const struct node *node);

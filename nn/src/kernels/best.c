@@ -3,12 +3,44 @@
  * is not. */
 #include "../base/cpu.h"
 #include "kernels.h"
+#include "nn/parallel.h"
 #include "steps.h"
 #include "tiles.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #if defined(__x86_64__)
+static const char *const names[] = {
+    [CPU_OLD] = "sse2", [CPU_AVX2] = "avx2", [CPU_AVX512] = "avx512"};
+
+static enum cpu_class choose(void)
+{
+    const char *wanted = getenv("GRADWIRE_ISA");
+
+    for (enum cpu_class level = CPU_OLD; wanted != NULL && level < CPU_AVX512; level++) {
+        if (level < cpu_class_here() && strcmp(wanted, names[level]) == 0)
+            return level;
+    }
+    return cpu_class_here();
+}
+
+static enum cpu_class chosen(void)
+{
+    static _Atomic int level = -1;
+
+    if (level < 0)
+        level = (int)choose();
+    return (enum cpu_class)level;
+}
+
+const char *nn_isa(void)
+{
+    return names[chosen()];
+}
+
 #define BEST(loops)                                                                                \
-    switch (cpu_class_here()) {                                                                    \
+    switch (chosen()) {                                                                            \
     case CPU_AVX512:                                                                               \
         return &loops##_avx512;                                                                    \
     case CPU_AVX2:                                                                                 \
@@ -18,8 +50,32 @@
     }                                                                                              \
     return &loops##_base
 #else
+const char *nn_isa(void)
+{
+#if defined(__aarch64__)
+    return "neon";
+#else
+    return "generic";
+#endif
+}
+
 #define BEST(loops) return &loops##_base
 #endif
+
+const char *nn_isa_warning(void)
+{
+    const char *wanted = getenv("GRADWIRE_ISA");
+
+    if (strcmp(nn_isa(), "sse2") == 0) {
+        return "AVX2 and FMA are not available, so multiply-add is emulated: the results are the "
+               "same, but models run over 10 times slower (in a virtual machine, select the "
+               "host's CPU type)";
+    }
+    if (wanted != NULL && wanted[0] != '\0' && strcmp(wanted, nn_isa()) != 0)
+        return "GRADWIRE_ISA is ignored: it must be sse2, avx2 or avx512, and supported by this "
+               "CPU";
+    return NULL;
+}
 
 const struct kernels *kernels_best(void)
 {

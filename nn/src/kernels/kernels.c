@@ -72,6 +72,19 @@ static void exponential(float *x, size_t count)
         x[i] = approx_exp(x[i]);
 }
 
+static void normalize(float *y, const float *x, struct affine map, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        y[i] = (x[i] - map.mean) * map.scale + map.shift;
+}
+
+static void normalize_backward(float *dx, const float *dy, float scale, const float *x,
+                               struct affine map, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        dx[i] = dy[i] * scale - ((x[i] - map.mean) * map.scale + map.shift);
+}
+
 const struct kernels KERNELS = {
     .name = STRING_OF(KERNELS),
     .forward = {relu_forward, leaky_relu_forward, sigmoid_forward, tanh_forward, gelu_forward,
@@ -80,4 +93,6 @@ const struct kernels KERNELS = {
                  silu_backward},
     .magnitude = magnitude,
     .exponential = exponential,
+    .normalize = normalize,
+    .normalize_backward = normalize_backward,
 };

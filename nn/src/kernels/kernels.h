@@ -13,6 +13,11 @@
 /* In the order of enum nn_kind, from NN_RELU on. */
 enum activation { ACT_RELU, ACT_LEAKY_RELU, ACT_SIGMOID, ACT_TANH, ACT_GELU, ACT_SILU, ACT_COUNT };
 
+/* (x - mean) scale + shift */
+struct affine {
+    float mean, scale, shift;
+};
+
 struct kernels {
     const char *name;
 
@@ -26,6 +31,11 @@ struct kernels {
     uint32_t (*magnitude)(const float *x, size_t count);
 
     void (*exponential)(float *x, size_t count);
+
+    /* y = map(x), and dx = dy scale - map(x).  Both may work in place. */
+    void (*normalize)(float *y, const float *x, struct affine map, size_t count);
+    void (*normalize_backward)(float *dx, const float *dy, float scale, const float *x,
+                               struct affine map, size_t count);
 };
 
 extern const struct kernels kernels_base;

@@ -3,303 +3,234 @@
 #define NN_SRC_LANES_H
 
 /*
- * Sixteen floats at a time, whatever the registers: one with AVX-512, two with AVX2, an array with
- * neither.  The sixteen never meet, and a * b + c is rounded once in all three, so all give the
- * same bits.
+ * A `vec` is one register of VEC floats: AVX-512, AVX2, NEON, SSE2, or the compiler's generic
+ * vectors.  Its elements never meet and vec_fma rounds once, so the width changes no bit.  A sum
+ * along a vector always has LANES partial sums, held in PARTS registers.
  */
-#include "../base/approx.h"
-
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
+#include <string.h>
 
-enum { LANES = 16 };
+#if defined(__SSE2__)
+#include <immintrin.h>
+#elif defined(__aarch64__)
+#include <arm_neon.h>
+#endif
 
 #define INLINE static inline __attribute__((always_inline))
 
-#ifdef __SSE__
-#include <immintrin.h>
+/* Arrays stay in registers only if the loops over them are unrolled early. */
+#ifdef __clang__
+#define UNROLL _Pragma("clang loop unroll(full)")
+#else
+#define UNROLL _Pragma("GCC unroll 16")
 #endif
 
-/* lanes_first(n) selects the first n; what a load leaves out is 0, what a store leaves out stays.
- */
-#if defined(__AVX512F__)
-typedef __m512 lanes;
-typedef __mmask16 lanes_mask;
+/* The name of a function in this build: FOR_ISA(rows) is rows_avx2. */
+#define JOIN_TOKENS(name, isa) name##_##isa
+#define JOIN(name, isa)        JOIN_TOKENS(name, isa)
+#define FOR_ISA(name)          JOIN(name, ISA)
 
-INLINE lanes_mask lanes_first(size_t count)
+#if defined(__AVX512F__)
+enum { VEC = 16 };
+#elif defined(__AVX2__)
+enum { VEC = 8 };
+#else
+enum { VEC = 4 };
+#endif
+
+enum { LANES = 16, PARTS = LANES / VEC };
+
+typedef float vec __attribute__((vector_size(VEC * sizeof(float))));
+typedef float vec_unaligned __attribute__((vector_size(sizeof(vec)), aligned(sizeof(float))));
+typedef int32_t vec_mask __attribute__((vector_size(sizeof(vec))));
+
+INLINE vec vec_load(const float *from)
 {
-    return (lanes_mask)((1u << count) - 1u);
+    return *(const vec_unaligned *)from;
 }
 
-INLINE lanes lanes_all(float value)
+INLINE void vec_store(float *to, vec value)
+{
+    *(vec_unaligned *)to = value;
+}
+
+INLINE vec vec_select(vec_mask mask, vec yes, vec no)
+{
+    return (vec)((mask & (vec_mask)yes) | (~mask & (vec_mask)no));
+}
+
+/* vec_load_first and vec_store_first touch `count` floats, 0 to VEC.  The rest loads as 0. */
+#if defined(__AVX512F__)
+INLINE vec vec_all(float value)
 {
     return _mm512_set1_ps(value);
 }
 
-INLINE lanes lanes_load(const float *from, lanes_mask mask)
+INLINE vec vec_load_first(const float *from, size_t count)
 {
-    return _mm512_maskz_loadu_ps(mask, from);
+    return _mm512_maskz_loadu_ps((__mmask16)((1u << count) - 1u), from);
 }
 
-INLINE void lanes_store(float *to, lanes_mask mask, lanes value)
+INLINE void vec_store_first(float *to, vec value, size_t count)
 {
-    if (mask == 0xffff) /* a masked store is slower */
-        _mm512_storeu_ps(to, value);
-    else
-        _mm512_mask_storeu_ps(to, mask, value);
+    _mm512_mask_storeu_ps(to, (__mmask16)((1u << count) - 1u), value);
 }
 
-INLINE lanes lanes_fma(lanes a, lanes b, lanes c)
+INLINE vec vec_fma(vec a, vec b, vec c)
 {
     return _mm512_fmadd_ps(a, b, c);
 }
-
-INLINE lanes lanes_add(lanes a, lanes b)
-{
-    return _mm512_add_ps(a, b);
-}
-
-INLINE void lanes_rise(lanes *best, lanes *place, lanes value, lanes here)
-{
-    const __mmask16 higher = _mm512_cmp_ps_mask(value, *best, _CMP_GT_OQ) |
-                             _mm512_cmp_ps_mask(value, value, _CMP_UNORD_Q);
-
-    *best = _mm512_mask_mov_ps(*best, higher, value);
-    *place = _mm512_mask_mov_ps(*place, higher, here);
-}
-
-INLINE lanes lanes_gather(const float *from, const int32_t at[LANES], size_t count, size_t span)
-{
-    const __m512i idx = _mm512_loadu_si512(at);
-    if (span > 2 * LANES)
-        return _mm512_mask_i32gather_ps(_mm512_setzero_ps(), lanes_first(count), idx, from, 4);
-    if (span <= LANES) /* two loads and a permutation are much faster */
-        return _mm512_permutexvar_ps(idx, lanes_load(from, lanes_first(span)));
-    return _mm512_permutex2var_ps(lanes_load(from, lanes_first(LANES)), idx,
-                                  lanes_load(from + LANES, lanes_first(span - LANES)));
-}
-
-INLINE __m256 lanes_fold(lanes value)
-{
-    return _mm256_add_ps(_mm512_castps512_ps256(value), _mm512_extractf32x8_ps(value, 1));
-}
-
-INLINE lanes lanes_where(lanes place, lanes here, lanes value)
-{
-    return _mm512_maskz_mov_ps(_mm512_cmp_ps_mask(place, here, _CMP_EQ_OQ), value);
-}
 #elif defined(__AVX2__)
-typedef struct {
-    __m256 half[2];
-} lanes;
-
-typedef struct {
-    __m256i half[2];
-    bool whole; /* a masked store is much slower */
-} lanes_mask;
-
-INLINE lanes_mask lanes_first(size_t count)
+INLINE vec vec_all(float value)
 {
-    const __m256i number = _mm256_setr_epi32(0, 1, 2, 3, 4, 5, 6, 7);
-    const __m256i end = _mm256_set1_epi32((int)count);
-
-    return (lanes_mask){
-        .half = {_mm256_cmpgt_epi32(end, number),
-                 _mm256_cmpgt_epi32(_mm256_sub_epi32(end, _mm256_set1_epi32(8)), number)},
-        .whole = count == LANES};
+    return _mm256_set1_ps(value);
 }
 
-INLINE lanes lanes_all(float value)
+INLINE __m256i mask_first(size_t count)
 {
-    return (lanes){{_mm256_set1_ps(value), _mm256_set1_ps(value)}};
+    return (__m256i)((vec_mask){0, 1, 2, 3, 4, 5, 6, 7} < (int32_t)count);
 }
 
-INLINE lanes lanes_load(const float *from, lanes_mask mask)
+INLINE vec vec_load_first(const float *from, size_t count)
 {
-    return (lanes){
-        {_mm256_maskload_ps(from, mask.half[0]), _mm256_maskload_ps(from + 8, mask.half[1])}};
+    return _mm256_maskload_ps(from, mask_first(count));
 }
 
-INLINE void lanes_store(float *to, lanes_mask mask, lanes value)
+INLINE void vec_store_first(float *to, vec value, size_t count)
 {
-    if (mask.whole) {
-        _mm256_storeu_ps(to, value.half[0]);
-        _mm256_storeu_ps(to + 8, value.half[1]);
+    if (count == VEC) /* a masked store is slow on AMD */
+        vec_store(to, value);
+    else
+        _mm256_maskstore_ps(to, mask_first(count), value);
+}
+
+INLINE vec vec_fma(vec a, vec b, vec c)
+{
+    return _mm256_fmadd_ps(a, b, c);
+}
+#else
+INLINE vec vec_all(float value)
+{
+    return (vec){value, value, value, value};
+}
+
+INLINE vec vec_load_first(const float *from, size_t count)
+{
+    if (count == VEC)
+        return vec_load(from);
+    return (vec){count > 0 ? from[0] : 0, count > 1 ? from[1] : 0, count > 2 ? from[2] : 0, 0};
+}
+
+INLINE void vec_store_first(float *to, vec value, size_t count)
+{
+    if (count == VEC) {
+        vec_store(to, value);
         return;
     }
-    _mm256_maskstore_ps(to, mask.half[0], value.half[0]);
-    _mm256_maskstore_ps(to + 8, mask.half[1], value.half[1]);
-}
-
-INLINE lanes lanes_fma(lanes a, lanes b, lanes c)
-{
-    return (lanes){{_mm256_fmadd_ps(a.half[0], b.half[0], c.half[0]),
-                    _mm256_fmadd_ps(a.half[1], b.half[1], c.half[1])}};
-}
-
-INLINE lanes lanes_add(lanes a, lanes b)
-{
-    return (lanes){{_mm256_add_ps(a.half[0], b.half[0]), _mm256_add_ps(a.half[1], b.half[1])}};
-}
-
-INLINE void lanes_rise(lanes *best, lanes *place, lanes value, lanes here)
-{
-    for (int i = 0; i < 2; i++) {
-        const __m256 higher =
-            _mm256_or_ps(_mm256_cmp_ps(value.half[i], best->half[i], _CMP_GT_OQ),
-                         _mm256_cmp_ps(value.half[i], value.half[i], _CMP_UNORD_Q));
-
-        best->half[i] = _mm256_blendv_ps(best->half[i], value.half[i], higher);
-        place->half[i] = _mm256_blendv_ps(place->half[i], here.half[i], higher);
+    UNROLL
+    for (size_t i = 0; i < VEC - 1; i++) {
+        if (i < count)
+            to[i] = value[i];
     }
 }
 
-INLINE lanes lanes_gather(const float *from, const int32_t at[LANES], size_t count, size_t span)
+#if defined(__aarch64__)
+INLINE vec vec_fma(vec a, vec b, vec c)
 {
-    const lanes_mask mask = lanes_first(count);
-    lanes out;
+    return vfmaq_f32(c, a, b);
+}
+#elif defined(__SSE2__)
+/* x + y rounded to odd: an inexact sum is truncated and gets its last bit set.  Rounding that to
+ * float equals rounding the exact sum once. */
+static __attribute__((noinline, cold, unused)) __m128d add_to_odd(__m128d x, __m128d y)
+{
+    const __m128d sum = x + y, part = sum - x, zero = _mm_setzero_pd();
+    const __m128d lost = (x - (sum - part)) + (y - part);
+    const __m128i inexact = _mm_srli_epi64((__m128i)((lost < zero) | (lost > zero)), 63);
+    const __m128i rounded_up = _mm_srli_epi64((__m128i)lost ^ (__m128i)sum, 63) & inexact;
 
-    (void)span;
-    for (int i = 0; i < 2; i++)
-        out.half[i] = _mm256_mask_i32gather_ps(
-            _mm256_setzero_ps(), from, _mm256_loadu_si256((const __m256i *)(const void *)at + i),
-            _mm256_castsi256_ps(mask.half[i]), 4);
-    return out;
+    return (__m128d)(((__m128i)sum - rounded_up) | inexact);
 }
 
-INLINE __m256 lanes_fold(lanes value)
+INLINE __m128d high_doubles(vec value)
 {
-    return _mm256_add_ps(value.half[0], value.half[1]);
+    return _mm_cvtps_pd(__builtin_shufflevector(value, value, 2, 3, 2, 3));
 }
 
-INLINE lanes lanes_where(lanes place, lanes here, lanes value)
+/* The product is exact in double.  Rounding the sum twice is wrong only if the double lies exactly
+ * halfway between two floats, which is rare.  Denormals must be flushed (nn_thread_init). */
+INLINE vec vec_fma(vec a, vec b, vec c)
 {
-    for (int i = 0; i < 2; i++)
-        value.half[i] =
-            _mm256_and_ps(value.half[i], _mm256_cmp_ps(place.half[i], here.half[i], _CMP_EQ_OQ));
-    return value;
-}
-#else
-typedef struct {
-    float at[LANES];
-} lanes;
+    const __m128d low = _mm_cvtps_pd(a) * _mm_cvtps_pd(b), high = high_doubles(a) * high_doubles(b);
+    __m128d low_sum = low + _mm_cvtps_pd(c), high_sum = high + high_doubles(c);
+    const vec_mask last_bits = (vec_mask)_mm_shuffle_ps((vec)low_sum, (vec)high_sum, 0x88);
 
-typedef size_t lanes_mask;
-
-INLINE lanes_mask lanes_first(size_t count)
-{
-    return count;
-}
-
-INLINE lanes lanes_all(float value)
-{
-    lanes out;
-
-    for (int i = 0; i < LANES; i++)
-        out.at[i] = value;
-    return out;
-}
-
-INLINE lanes lanes_load(const float *from, lanes_mask mask)
-{
-    lanes out = lanes_all(0.0f);
-
-    memcpy(out.at, from, mask * sizeof *from);
-    return out;
-}
-
-INLINE void lanes_store(float *to, lanes_mask mask, lanes value)
-{
-    memcpy(to, value.at, mask * sizeof *to);
-}
-
-/*
- * a * b is exact in double.  The sum is not: when it was rounded, the last bit of what lies nearer
- * to zero is set ("round to odd"), and rounding that to float gives what rounding once gives.
- */
-INLINE float fma_once(float a, float b, float c)
-{
-#ifdef __FP_FAST_FMAF
-    return __builtin_fmaf(a, b, c);
-#else
-    const double product = (double)a * (double)b, addend = (double)c;
-    const double sum = product + addend;
-    const double part = sum - product;
-    const double lost = (product - (sum - part)) + (addend - part);
-    uint64_t bits;
-    double odd;
-
-    memcpy(&bits, &sum, sizeof bits);
-    if (lost != 0.0 && sum - sum == 0.0) {
-        bits -= (lost < 0.0) != (sum < 0.0);
-        bits |= 1;
+    if (_mm_movemask_ps((vec)((last_bits & 0x1fffffff) == 0x10000000)) != 0) {
+        low_sum = add_to_odd(low, _mm_cvtps_pd(c));
+        high_sum = add_to_odd(high, high_doubles(c));
     }
-    memcpy(&odd, &bits, sizeof odd);
-    return (float)odd;
-#endif
+    return _mm_movelh_ps(_mm_cvtpd_ps(low_sum), _mm_cvtpd_ps(high_sum));
 }
-
-INLINE lanes lanes_fma(lanes a, lanes b, lanes c)
+#else
+INLINE vec vec_fma(vec a, vec b, vec c)
 {
-    for (int i = 0; i < LANES; i++)
-        c.at[i] = fma_once(a.at[i], b.at[i], c.at[i]);
+    for (int i = 0; i < VEC; i++)
+        c[i] = __builtin_fmaf(a[i], b[i], c[i]);
     return c;
 }
+#endif
+#endif
 
-INLINE lanes lanes_add(lanes a, lanes b)
+/* from[at[i]], where every at[i] is below span. */
+INLINE vec vec_gather(const float *from, const int32_t at[VEC], size_t span)
 {
-    for (int i = 0; i < LANES; i++)
-        a.at[i] += b.at[i];
-    return a;
-}
+#if defined(__AVX512F__)
+    const __m512i idx = _mm512_loadu_si512(at);
 
-/* from[at[i]], i < count, all below span.  What follows them is anything. */
-INLINE lanes lanes_gather(const float *from, const int32_t at[LANES], size_t count, size_t span)
-{
-    lanes out = lanes_all(0.0f);
+    if (span <= VEC)
+        return _mm512_permutexvar_ps(idx, vec_load_first(from, span));
+    if (span <= 2 * VEC)
+        return _mm512_permutex2var_ps(vec_load(from), idx, vec_load_first(from + VEC, span - VEC));
+#elif defined(__AVX2__)
+    const __m256i idx = _mm256_loadu_si256((const void *)at);
+
+    if (span <= VEC)
+        return _mm256_permutevar8x32_ps(vec_load_first(from, span), idx);
+    if (span <= 2 * VEC) {
+        return vec_select((vec_mask)idx < VEC, _mm256_permutevar8x32_ps(vec_load(from), idx),
+                          _mm256_permutevar8x32_ps(vec_load_first(from + VEC, span - VEC), idx));
+    }
+#endif
+    vec out = {0};
 
     (void)span;
-    for (size_t i = 0; i < count; i++)
-        out.at[i] = from[at[i]];
+    UNROLL
+    for (int i = 0; i < VEC; i++)
+        out[i] = from[at[i]];
     return out;
 }
 
-/* Where value is larger than best, or not a number, it is best from now on, and place is here. */
-INLINE void lanes_rise(lanes *best, lanes *place, lanes value, lanes here)
+/* How many of `count` floats fall into the vector that starts at `first`. */
+INLINE size_t vec_count(size_t count, size_t first)
 {
-    for (int i = 0; i < LANES; i++) {
-        const bool higher = value.at[i] > best->at[i] || value.at[i] != value.at[i];
-
-        best->at[i] = higher ? value.at[i] : best->at[i];
-        place->at[i] = higher ? here.at[i] : place->at[i];
-    }
+    if (count <= first)
+        return 0;
+    return count - first < VEC ? count - first : VEC;
 }
 
-/* value where place is here, else 0 */
-INLINE lanes lanes_where(lanes place, lanes here, lanes value)
-{
-    for (int i = 0; i < LANES; i++)
-        value.at[i] = place.at[i] == here.at[i] ? value.at[i] : 0.0f;
-    return value;
-}
-#endif
+typedef float quad __attribute__((vector_size(4 * sizeof(float))));
 
-/* Neighbours at a distance of 8, 4, 2 and 1 are added, in this order. */
-INLINE float lanes_sum(lanes value)
+/* Adds LANES partial sums: neighbours at a distance of 8, 4, 2 and 1, in this order. */
+INLINE float lanes_sum(const vec parts[PARTS])
 {
-#ifdef __AVX2__
-    const __m256 eight = lanes_fold(value);
-    const __m128 four = _mm_add_ps(_mm256_castps256_ps128(eight), _mm256_extractf128_ps(eight, 1));
-    const __m128 two = _mm_add_ps(four, _mm_movehl_ps(four, four));
+    quad q[4];
 
-    return _mm_cvtss_f32(_mm_add_ss(two, _mm_movehdup_ps(two)));
-#else
-    for (int width = LANES / 2; width >= 1; width /= 2) {
-        for (int i = 0; i < width; i++)
-            value.at[i] += value.at[i + width];
-    }
-    return value.at[0];
-#endif
+    memcpy(q, parts, sizeof q);
+    const quad four = (q[0] + q[2]) + (q[1] + q[3]);
+
+    return (four[0] + four[2]) + (four[1] + four[3]);
 }
 
 #endif

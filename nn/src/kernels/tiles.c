@@ -1,405 +1,233 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * DESIGN: sums stay in registers while the terms go by: a tile of ROWS x WIDE vectors is as large
- * as there are registers, so that each value loaded is used several times.  Terms are taken in
- * blocks whose rows of x stay in the cache while all rows of a pass; between blocks the sums wait
- * in y, which changes no bit.  Nothing is copied into an order of its own first: where it would
- * pay, somebody else has the operand in this order already.
- *
- * The build compiles this file once for each instruction set, with TILES naming the table.
+ * The loops of `struct tiles` that wait for memory: sums, pools and copies.  The products are in
+ * rows.c and dots.c.  Compiled once for each instruction set.
  */
 #include "tiles.h"
 
+#include "../base/sizes.h"
 #include "lanes.h"
-
-#include <math.h>
 
 #define NAME_OF(x)   #x
 #define STRING_OF(x) NAME_OF(x)
 
-/* Sums in registers only if these loops are gone before the compiler looks for registers. */
-#ifdef __clang__
-#define UNROLL _Pragma("clang loop unroll(full)")
-#else
-#define UNROLL _Pragma("GCC unroll 16")
-#endif
+/* ---------- sums ---------- */
 
-enum {
-#ifdef __AVX512F__
-    WIDE = 4,
-    ROWS_MORE = 6, /* in a tile one vector wide */
-#else
-    WIDE = 1,
-    ROWS_MORE = 0,
-#endif
-    ROWS = 6,
-    TERMS = 256
-};
-
-/* How many of `left` come next, at most `most` at a time and about as many each time. */
-static size_t share(size_t left, size_t most)
+INLINE void add_run(vec total[PARTS], const float *a, size_t len)
 {
-    if (left <= most)
-        return left;
-    const size_t times = (left + most - 1) / most;
+    size_t j = 0;
 
-    return (left + times - 1) / times;
-}
-
-/* ---------- rows ---------- */
-
-struct block {
-    const float *a, *x, *start; /* of the first term and row */
-    float *y;
-    const size_t *at;
-    size_t terms;
-    bool goes_on; /* y holds the sums of earlier terms */
-    lanes_mask last;
-};
-
-INLINE void rows_tile(const struct rows *job, const struct block *b, const int rows, const int wide)
-{
-    const lanes_mask whole = lanes_first(LANES);
-    const size_t a_row = job->a_row, a_term = job->a_term;
-    const float *a = b->a;
-    lanes sum[ROWS + ROWS_MORE][WIDE];
-
+    for (; j + LANES <= len; j += LANES) {
+        UNROLL
+        for (size_t p = 0; p < PARTS; p++)
+            total[p] += vec_load(a + j + p * VEC);
+    }
+    if (j == len)
+        return;
     UNROLL
-    for (int i = 0; i < rows; i++) {
-        const float *y = b->y + (size_t)i * job->y_row;
-
-        UNROLL
-        for (int v = 0; v < wide; v++)
-            sum[i][v] = b->goes_on ? lanes_load(y + v * LANES, v == wide - 1 ? b->last : whole)
-                                   : lanes_all(b->start == NULL ? 0.0f : b->start[i]);
-    }
-    for (size_t t = 0; t < b->terms; t++, a += a_term) {
-        const float *x = b->x + b->at[t];
-        lanes in[WIDE];
-
-        UNROLL
-        for (int v = 0; v < wide; v++)
-            in[v] = lanes_load(x + v * LANES, v == wide - 1 ? b->last : whole);
-        UNROLL
-        for (int i = 0; i < rows; i++) {
-            const lanes factor = lanes_all(a[(size_t)i * a_row]);
-
-            UNROLL
-            for (int v = 0; v < wide; v++)
-                sum[i][v] = lanes_fma(factor, in[v], sum[i][v]);
-        }
-    }
-    UNROLL
-    for (int i = 0; i < rows; i++) {
-        UNROLL
-        for (int v = 0; v < wide; v++)
-            lanes_store(b->y + (size_t)i * job->y_row + v * LANES, v == wide - 1 ? b->last : whole,
-                        sum[i][v]);
-    }
-}
-
-#define CASE(tile, rows, wide)                                                                     \
-    case (rows)*8 + (wide):                                                                        \
-        tile(job, b, rows, wide);                                                                  \
-        break;
-#define CASES(tile, wide)                                                                          \
-    CASE(tile, 1, wide)                                                                            \
-    CASE(tile, 2, wide)                                                                            \
-    CASE(tile, 3, wide)                                                                            \
-    CASE(tile, 4, wide)                                                                            \
-    CASE(tile, 5, wide)                                                                            \
-    CASE(tile, 6, wide)
-#define CASES_MORE(tile)                                                                           \
-    CASE(tile, 7, 1)                                                                               \
-    CASE(tile, 8, 1)                                                                               \
-    CASE(tile, 9, 1)                                                                               \
-    CASE(tile, 10, 1)                                                                              \
-    CASE(tile, 11, 1)                                                                              \
-    CASE(tile, 12, 1)
-
-static void rows_any(const struct rows *job, const struct block *b, size_t rows, size_t wide)
-{
-    switch (rows * 8 + wide) {
-        CASES(rows_tile, 1)
-#ifdef __AVX512F__
-        CASES(rows_tile, 2)
-        CASES(rows_tile, 3)
-        CASES(rows_tile, 4)
-        CASES_MORE(rows_tile)
-#endif
-    }
-}
-
-/* Columns from `col` on, `wide` vectors of them, and some terms from `term` on: all rows. */
-static void rows_block(const struct rows *job, struct block *b, size_t wide)
-{
-    const size_t most = ROWS + (wide == 1) * ROWS_MORE;
-
-    for (size_t i = 0, rows; i < job->rows; i += rows) {
-        rows = share(job->rows - i, most);
-        rows_any(job, b, rows, wide);
-        b->a += rows * job->a_row;
-        b->y += rows * job->y_row;
-        if (b->start != NULL)
-            b->start += rows;
-    }
-}
-
-static void rows(const struct rows *job)
-{
-    size_t even[TERMS]; /* the same for all blocks: x moves on instead */
-
-    for (size_t t = 0; job->at == NULL && t < TERMS && t < job->terms; t++)
-        even[t] = t * job->x_row;
-    for (size_t j = 0, wide; j < job->cols; j += wide * LANES) {
-        const size_t left = job->cols - j;
-
-        wide = share((left + LANES - 1) / LANES, WIDE);
-        for (size_t t = 0; t == 0 || t < job->terms; t += TERMS) {
-            struct block b = {
-                .a = job->a + t * job->a_term,
-                .x = job->x + j + (job->at == NULL ? t * job->x_row : 0),
-                .start = job->start,
-                .y = job->y + j,
-                .at = job->at == NULL ? even : job->at + t,
-                .terms = job->terms - t < TERMS ? job->terms - t : TERMS,
-                .goes_on = t > 0,
-                .last = lanes_first(left < wide * LANES ? left - (wide - 1) * LANES : LANES)};
-            rows_block(job, &b, wide);
-        }
-    }
-}
-
-/* ---------- dots ---------- */
-
-struct corner {
-    const float *a, *x; /* of the first run */
-    const size_t *at;
-    float *y;
-};
-
-INLINE void dots_step(const struct dots *job, const struct corner *c, lanes_mask mask,
-                      lanes sum[ROWS + ROWS_MORE][WIDE], const int rows, const int cols)
-{
-    lanes x[WIDE];
-
-    UNROLL
-    for (int k = 0; k < cols; k++)
-        x[k] = lanes_load(c->x + c->at[k], mask);
-    UNROLL
-    for (int i = 0; i < rows; i++) {
-        const lanes a = lanes_load(c->a + (size_t)i * job->a_row, mask);
-
-        UNROLL
-        for (int k = 0; k < cols; k++)
-            sum[i][k] = lanes_fma(a, x[k], sum[i][k]);
-    }
-}
-
-INLINE void dots_tile(const struct dots *job, const struct corner *b, const int rows,
-                      const int cols)
-{
-    const lanes_mask whole = lanes_first(LANES), last = lanes_first(job->len % LANES);
-    lanes sum[ROWS + ROWS_MORE][WIDE];
-
-    UNROLL
-    for (int i = 0; i < rows; i++) {
-        UNROLL
-        for (int k = 0; k < cols; k++)
-            sum[i][k] = lanes_all(0.0f);
-    }
-    for (size_t run = 0; run < job->runs; run++) {
-        struct corner c = {b->a + run * job->a_run, b->x + run * job->x_run, b->at, NULL};
-
-        for (size_t j = 0; j + LANES <= job->len; j += LANES, c.a += LANES, c.x += LANES)
-            dots_step(job, &c, whole, sum, rows, cols);
-        if (job->len % LANES != 0)
-            dots_step(job, &c, last, sum, rows, cols);
-    }
-    UNROLL
-    for (int i = 0; i < rows; i++) {
-        UNROLL
-        for (int k = 0; k < cols; k++)
-            b->y[(size_t)i * job->y_row + (size_t)k] = lanes_sum(sum[i][k]);
-    }
-}
-
-static void dots_any(const struct dots *job, const struct corner *b, size_t rows, size_t cols)
-{
-    switch (rows * 8 + cols) {
-        CASES(dots_tile, 1)
-#ifdef __AVX512F__
-        CASES(dots_tile, 2)
-        CASES(dots_tile, 3)
-        CASES(dots_tile, 4)
-        CASES_MORE(dots_tile)
-#endif
-    }
-}
-
-static void dots(const struct dots *job)
-{
-    for (size_t k = 0, cols; k < job->cols; k += cols) {
-        cols = share(job->cols - k, WIDE);
-        for (size_t i = 0, rows; i < job->rows; i += rows) {
-            rows = share(job->rows - i, ROWS + (cols == 1) * ROWS_MORE);
-            dots_any(job,
-                     &(struct corner){job->a + i * job->a_row, job->x, job->at + k,
-                                      job->y + i * job->y_row + k},
-                     rows, cols);
-        }
-    }
+    for (size_t p = 0; p < PARTS; p++, j += VEC)
+        total[p] += vec_load_first(a + j, vec_count(len, j));
 }
 
 static void sums(const struct dots *job)
 {
-    const lanes_mask whole = lanes_first(LANES), last = lanes_first(job->len % LANES);
-
     for (size_t i = 0; i < job->rows; i++) {
-        lanes total = lanes_all(0.0f);
+        vec total[PARTS] = {{0}};
 
-        for (size_t run = 0; run < job->runs; run++) {
-            const float *a = job->a + i * job->a_row + run * job->a_run;
-            size_t j = 0;
-
-            for (; j + LANES <= job->len; j += LANES)
-                total = lanes_add(total, lanes_load(a + j, whole));
-            if (j < job->len)
-                total = lanes_add(total, lanes_load(a + j, last));
-        }
+        for (size_t run = 0; run < job->runs; run++)
+            add_run(total, job->a + i * job->a_row + run * job->a_run, job->len);
         job->y[i] = lanes_sum(total);
     }
 }
 
+static float centered_dot(const float *x, float mean, const float *y, size_t len)
+{
+    vec total[PARTS] = {{0}};
+    size_t j = 0;
+
+    for (; j + LANES <= len; j += LANES) {
+        __builtin_prefetch(x + len + j, 0, 2); /* the next channel */
+        UNROLL
+        for (size_t p = 0; p < PARTS; p++) {
+            const vec distance = vec_load(x + j + p * VEC) - mean;
+
+            total[p] = vec_fma(y ? vec_load(y + j + p * VEC) : distance, distance, total[p]);
+        }
+    }
+    if (j < len) {
+        float rest[LANES] = {0};
+
+        for (size_t i = 0; i < len % LANES; i++)
+            rest[i] = x[j + i] - mean;
+        UNROLL
+        for (size_t p = 0; p < PARTS; p++, j += VEC) {
+            const vec distance = vec_load(rest + p * VEC);
+
+            total[p] = vec_fma(y ? vec_load_first(y + j, vec_count(len, j)) : distance, distance,
+                               total[p]);
+        }
+    }
+    return lanes_sum(total);
+}
+
 /* ---------- pool ---------- */
 
-/* Up to sixteen samples of a pixel: where they begin in a channel of x and of y. */
+/* Up to a vector of samples of one window: where they begin in x and in y. */
 struct spot {
     size_t x, y, count;
+    size_t height, width;
 };
 
-INLINE void pool_spot(const struct pool *job, const struct spot *spot, size_t channel,
-                      const size_t height, const size_t width, const bool keeps)
+INLINE void pool_spot(const struct pool *job, struct spot spot)
 {
-    const lanes_mask mask = lanes_first(spot->count);
-    const size_t y = channel * job->y_channel + spot->y;
-    lanes best = lanes_all(0.0f), place = best;
-    int here = 0;
+    vec best = vec_load_first(job->x + spot.x, spot.count), place = vec_all(0.0f);
 
-    for (size_t i = 0; i < height; i++) {
-        const float *x = job->x + channel * job->x_channel + i * job->x_row + spot->x;
+    for (size_t i = 0; i < spot.height; i++) {
+        for (size_t j = i == 0; j < spot.width; j++) {
+            const vec value =
+                vec_load_first(job->x + spot.x + i * job->x_row + j * job->count, spot.count);
+            /* NOLINTNEXTLINE(misc-redundant-expression): true for a NaN */
+            const vec_mask higher = (value > best) | (value != value);
 
-        for (size_t j = 0; j < width; j++, x += job->count, here++) {
-            const lanes value = lanes_load(x, mask);
-
-            if (here == 0)
-                best = value;
-            else
-                lanes_rise(&best, &place, value, lanes_all((float)here));
+            best = vec_select(higher, value, best);
+            place = vec_select(higher, vec_all((float)(int)(i * spot.width + j)), place);
         }
     }
-    lanes_store(job->y + y, mask, best);
-    if (keeps)
-        lanes_store(job->place + y, mask, place);
+    vec_store_first(job->y + spot.y, best, spot.count);
+    if (job->keeps)
+        vec_store_first(job->place + spot.y, place, spot.count);
 }
 
-static void pool_channels(const struct pool *job, const struct spot *spot)
+INLINE void unpool_spot(const struct pool *job, struct spot spot)
 {
-    const bool is_known = job->height == 2 && job->width == 2;
+    const vec y = vec_load_first(job->y + spot.y, spot.count);
+    const vec place = vec_load_first(job->place + spot.y, spot.count);
 
-    for (size_t channel = 0; channel < job->channels; channel++) {
-        if (!is_known)
-            pool_spot(job, spot, channel, job->height, job->width, job->keeps);
-        else if (job->keeps) /* loops and what nobody reads are gone */
-            pool_spot(job, spot, channel, 2, 2, true);
-        else
-            pool_spot(job, spot, channel, 2, 2, false);
-    }
-}
-
-static void unpool_channels(const struct pool *job, const struct spot *spot)
-{
-    const lanes_mask mask = lanes_first(spot->count);
-
-    for (size_t channel = 0; channel < job->channels; channel++) {
-        const size_t at = channel * job->y_channel + spot->y;
-        const lanes y = lanes_load(job->y + at, mask), place = lanes_load(job->place + at, mask);
-        int here = 0;
-
-        for (size_t i = 0; i < job->height; i++) {
-            float *x = job->x + channel * job->x_channel + i * job->x_row + spot->x;
-
-            for (size_t j = 0; j < job->width; j++, x += job->count, here++)
-                lanes_store(x, mask, lanes_where(place, lanes_all((float)here), y));
+    for (size_t i = 0; i < spot.height; i++) {
+        for (size_t j = 0; j < spot.width; j++) {
+            vec_store_first(job->x + spot.x + i * job->x_row + j * job->count,
+                            vec_select(place == (float)(int)(i * spot.width + j), y, vec_all(0.0f)),
+                            spot.count);
         }
     }
 }
 
-INLINE void each_spot(const struct pool *job,
-                      void (*visit)(const struct pool *, const struct spot *))
+INLINE void each_spot(const struct pool job, size_t height, size_t width, bool whole, bool forward)
 {
-    for (size_t pixel = 0; pixel < job->pixels; pixel++) {
-        for (size_t sample = 0; sample < job->count; sample += LANES) {
-            const size_t left = job->count - sample;
+    for (size_t channel = 0; channel < job.channels; channel++) {
+        for (size_t at = 0; at < job.pixels * job.count; at += job.count) {
+            for (size_t sample = 0; sample < job.count; sample += VEC) {
+                const struct spot spot = {channel * job.x_channel + at * width + sample,
+                                          channel * job.y_channel + at + sample,
+                                          whole ? VEC : vec_count(job.count, sample), height,
+                                          width};
 
-            visit(job, &(struct spot){.x = pixel * job->width * job->count + sample,
-                                      .y = pixel * job->count + sample,
-                                      .count = left < LANES ? left : LANES});
+                if (forward)
+                    pool_spot(&job, spot);
+                else
+                    unpool_spot(&job, spot);
+            }
         }
     }
 }
 
 static void pool(const struct pool *job)
 {
-    each_spot(job, pool_channels);
+    if (job->height != 2 || job->width != 2)
+        each_spot(*job, job->height, job->width, false, true);
+    else if (job->count % VEC != 0)
+        each_spot(*job, 2, 2, false, true);
+    else
+        each_spot(*job, 2, 2, true, true);
 }
 
 static void unpool(const struct pool *job)
 {
-    each_spot(job, unpool_channels);
+    if (job->height == 2 && job->width == 2 && job->count % VEC == 0)
+        each_spot(*job, 2, 2, true, false);
+    else
+        each_spot(*job, job->height, job->width, false, false);
 }
 
-/* ---------- transpose ---------- */
+/* ---------- copies ---------- */
 
-#ifdef __SSE__
-INLINE void transpose_4(float *to, const float *from, size_t rows, size_t cols)
+static void copy(const struct copy *job)
 {
-    __m128 a = _mm_loadu_ps(from), b = _mm_loadu_ps(from + cols);
-    __m128 c = _mm_loadu_ps(from + 2 * cols), d = _mm_loadu_ps(from + 3 * cols);
+    const struct copy c = *job;
 
-    _MM_TRANSPOSE4_PS(a, b, c, d);
-    _mm_storeu_ps(to, a);
-    _mm_storeu_ps(to + rows, b);
-    _mm_storeu_ps(to + 2 * rows, c);
-    _mm_storeu_ps(to + 3 * rows, d);
-}
-#endif
-
-static void transpose(float *to, const float *from, size_t rows, size_t cols)
-{
-    for (size_t i = 0; i < rows; i += LANES) {
-        const size_t end = rows - i < LANES ? rows : i + LANES;
+    for (size_t i = 0; i < c.rows; i++) {
+        const float *from = c.from + i * c.from_row;
+        float *to = c.to + i * c.to_row;
         size_t j = 0;
 
-#ifdef __SSE__
-        for (; j + 4 <= cols && end == i + LANES; j += 4) {
-            for (size_t k = i; k < end; k += 4)
-                transpose_4(to + j * rows + k, from + k * cols + j, rows, cols);
-        }
+        for (; j + VEC <= c.cols; j += VEC)
+            vec_store(to + j, vec_load(from + j));
+        if (j < c.cols)
+            vec_store_first(to + j, vec_load_first(from + j, c.cols - j), c.cols - j);
+    }
+}
+
+/* A strip holds four columns of row i and, in a wide register, of row i + 4. */
+#ifdef __AVX2__
+typedef __m256 strip;
+#define SHUFFLE(x, y, a, b)                                                                        \
+    __builtin_shufflevector(x, y, a, b, (a) + 8, (b) + 8, (a) + 4, (b) + 4, (a) + 12, (b) + 12)
+
+INLINE strip strip_load(const float *from, size_t row)
+{
+    return _mm256_loadu2_m128(from + 4 * row, from);
+}
+#else
+typedef vec strip;
+#define SHUFFLE(x, y, a, b) __builtin_shufflevector(x, y, a, b, (a) + 4, (b) + 4)
+
+INLINE strip strip_load(const float *from, size_t row)
+{
+    (void)row;
+    return vec_load(from);
+}
 #endif
-        for (; j < cols; j++) {
-            for (size_t k = i; k < end; k++)
-                to[j * rows + k] = from[k * cols + j];
+
+enum { STRIP_ROWS = sizeof(strip) / sizeof(float) };
+
+typedef float strip_unaligned __attribute__((vector_size(sizeof(strip)), aligned(sizeof(float))));
+
+INLINE void transpose_strip(float *to, size_t to_row, const float *from, size_t row)
+{
+    const strip a = strip_load(from, row), b = strip_load(from + row, row);
+    const strip c = strip_load(from + 2 * row, row), d = strip_load(from + 3 * row, row);
+    const strip ab_low = SHUFFLE(a, b, 0, 1), ab_high = SHUFFLE(a, b, 2, 3);
+    const strip cd_low = SHUFFLE(c, d, 0, 1), cd_high = SHUFFLE(c, d, 2, 3);
+
+    *(strip_unaligned *)to = SHUFFLE(ab_low, cd_low, 0, 2);
+    *(strip_unaligned *)(to + to_row) = SHUFFLE(ab_low, cd_low, 1, 3);
+    *(strip_unaligned *)(to + 2 * to_row) = SHUFFLE(ab_high, cd_high, 0, 2);
+    *(strip_unaligned *)(to + 3 * to_row) = SHUFFLE(ab_high, cd_high, 1, 3);
+}
+
+static void transpose(const struct copy *job)
+{
+    const struct copy c = *job;
+
+    for (size_t i = 0; i < c.rows; i += STRIP_ROWS) {
+        const size_t end = size_min(i + STRIP_ROWS, c.rows);
+        size_t j = 0;
+
+        for (; j + 4 <= c.cols && end == i + STRIP_ROWS; j += 4)
+            transpose_strip(c.to + j * c.to_row + i, c.to_row, c.from + i * c.from_row + j,
+                            c.from_row);
+        for (size_t k = i; j < c.cols && k < end; k++) {
+            for (size_t col = j; col < c.cols; col++)
+                c.to[col * c.to_row + k] = c.from[k * c.from_row + col];
         }
     }
 }
 
-/* Up to sixteen columns from `first` on. */
+/* Up to a vector of columns from `first` on. */
 static void pack_columns(const struct pack *job, size_t first, size_t count)
 {
-    const lanes_mask mask = lanes_first(count);
     const size_t rows = job->rows, cols = job->cols, from_row = job->from_row;
-    int32_t begin = INT32_MAX, end = 0, at[LANES] = {0};
+    int32_t begin = INT32_MAX, end = 0, at[VEC] = {0};
 
     for (size_t i = 0; i < count; i++) {
         at[i] = job->order[first + i];
@@ -413,21 +241,23 @@ static void pack_columns(const struct pack *job, size_t first, size_t count)
         float *to = job->to + k * rows * cols + first;
 
         for (size_t i = 0; i < rows; i++, from += from_row, to += cols)
-            lanes_store(to, mask, lanes_gather(from, at, count, (size_t)(end - begin)));
+            vec_store_first(to, vec_gather(from, at, (size_t)(end - begin)), count);
     }
 }
 
 static void pack(const struct pack *job)
 {
-    for (size_t j = 0; j < job->cols; j += LANES)
-        pack_columns(job, j, job->cols - j < LANES ? job->cols - j : LANES);
+    for (size_t j = 0; j < job->cols; j += VEC)
+        pack_columns(job, j, vec_count(job->cols, j));
 }
 
-const struct tiles TILES = {.name = STRING_OF(TILES),
-                            .rows = rows,
-                            .dots = dots,
-                            .pool = pool,
-                            .unpool = unpool,
-                            .sums = sums,
-                            .transpose = transpose,
-                            .pack = pack};
+const struct tiles FOR_ISA(tiles) = {.name = STRING_OF(FOR_ISA(tiles)),
+                                     .rows = FOR_ISA(rows),
+                                     .dots = FOR_ISA(dots),
+                                     .pool = pool,
+                                     .unpool = unpool,
+                                     .sums = sums,
+                                     .centered_dot = centered_dot,
+                                     .copy = copy,
+                                     .transpose = transpose,
+                                     .pack = pack};

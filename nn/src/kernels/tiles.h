@@ -25,7 +25,20 @@ struct rows {
     const float *start; /* NULL: 0 */
     float *y;
     size_t y_row;
+
+    const size_t *a_at; /* with `at`: replaces t * a_term, unless NULL */
+    /* The product is repeated for `runs` (0: 1) ranges of columns.  Either y_run is cols, or cols
+     * is a multiple of ROWS_PANEL. */
+    size_t runs, x_run, y_run;
+    bool resumes; /* start from y */
+    bool streams; /* a hint: a is contiguous and not in the cache */
+    /* The matrices at y - y_level, y - 2 y_level ... are added to the product, `merges` of them in
+     * this order.  The sum replaces the last, and y is clobbered. */
+    size_t merges;
+    ptrdiff_t y_level;
 };
+
+enum { ROWS_PANEL = 32 }; /* columns that fill whole register tiles in every build */
 
 /*
  * y[i][k] = sum over r < runs and j < len of a[i][r][j] x[k][r][j]: element j of a run is added up
@@ -69,6 +82,14 @@ struct pack {
     const int32_t *order;
 };
 
+struct copy {
+    float *to;
+    size_t to_row;
+    const float *from; /* (rows, cols) */
+    size_t from_row;
+    size_t rows, cols;
+};
+
 struct tiles {
     const char *name;
     void (*rows)(const struct rows *job);
@@ -80,16 +101,24 @@ struct tiles {
     /* y[i] = sum of a[i], its runs added as dots does; x, cols and y_row are not looked at. */
     void (*sums)(const struct dots *job);
 
-    /* to (cols, rows) = from (rows, cols) */
-    void (*transpose)(float *to, const float *from, size_t rows, size_t cols);
+    /* The sum of (x - mean) y in the order of dots.  y NULL: of (x - mean)^2. */
+    float (*centered_dot)(const float *x, float mean, const float *y, size_t len);
+
+    void (*copy)(const struct copy *job);
+    void (*transpose)(const struct copy *job); /* to is (cols, rows) */
 
     void (*pack)(const struct pack *job);
 };
 
-extern const struct tiles tiles_base;
+#define DECLARE_TILES(isa)                                                                         \
+    void rows_##isa(const struct rows *job);                                                       \
+    void dots_##isa(const struct dots *job);                                                       \
+    extern const struct tiles tiles_##isa
+
+DECLARE_TILES(base);
 #if defined(__x86_64__)
-extern const struct tiles tiles_avx2;
-extern const struct tiles tiles_avx512;
+DECLARE_TILES(avx2);
+DECLARE_TILES(avx512);
 #endif
 
 /* The widest that this processor runs. */

@@ -4,8 +4,10 @@
  * memory is taken when it is opened.
  */
 #include "../kernels/kernels.h"
+#include "../kernels/tiles.h"
 #include "../ops/dense.h"
 #include "../ops/loss.h"
+#include "../ops/split.h"
 #include "packed.h"
 
 #include <assert.h>
@@ -24,12 +26,22 @@ struct progress {
     int bad;       /* the last layer whose gradient is not finite; -1: none */
 };
 
+/* For evaluating more samples than the arena holds. */
+struct slices {
+    size_t samples_max;
+    float *x;               /* of one slice */
+    float *outputs, *delta; /* (outputs, samples) */
+};
+
 struct nn_scratch {
     struct progress progress;
     const struct nn_model *model;
     size_t samples_max;
     struct layout layout;
-    float *arena;
+    float *arena; /* followed by the workspace */
+    const struct nn_pool *pool;
+    struct slices slices;
+    const float *last_outputs;
     float *outputs; /* for nn_infer where a softmax is last, and what that computes with; or NULL */
 };
 
@@ -45,7 +57,7 @@ int nn_scratch_open(struct nn_scratch **out, const struct nn_model *model, size_
     scratch->model = model;
     scratch->samples_max = samples_max;
     plan_layout(&scratch->layout, &model->plan, samples_max);
-    scratch->arena = nn_floats(scratch->layout.floats);
+    scratch->arena = nn_floats(scratch->layout.floats + plan_workspace(&model->plan, samples_max));
     if (model->plan.fuses_last)
         scratch->outputs = nn_floats((model->outputs + 2) * samples_max);
     if (scratch->arena == NULL || (model->plan.fuses_last && scratch->outputs == NULL)) {
@@ -62,7 +74,56 @@ void nn_scratch_free(struct nn_scratch *scratch)
         return;
     nn_floats_free(scratch->arena);
     nn_floats_free(scratch->outputs);
+    nn_floats_free(scratch->slices.x);
     free(scratch);
+}
+
+int nn_pool_open(struct nn_pool **out, const struct nn_model *model, size_t samples_max,
+                 const struct nn_pool_config *config)
+{
+    struct nn_pool *pool = calloc(1, sizeof *pool);
+
+    if (pool == NULL)
+        return NN_ENOMEM;
+    pool->config = *config;
+    pool->workspace_size = plan_workspace(&model->plan, samples_max);
+    pool->workspaces = nn_floats(config->threads * pool->workspace_size);
+    if (pool->workspaces == NULL) {
+        free(pool);
+        return NN_ENOMEM;
+    }
+    *out = pool;
+    return 0;
+}
+
+void nn_pool_free(struct nn_pool *pool)
+{
+    if (pool != NULL)
+        nn_floats_free(pool->workspaces);
+    free(pool);
+}
+
+void nn_scratch_use_pool(struct nn_scratch *scratch, const struct nn_pool *pool)
+{
+    assert(pool->workspace_size >= plan_workspace(&scratch->model->plan, scratch->samples_max));
+    scratch->pool = pool;
+}
+
+int nn_scratch_reserve_evaluation(struct nn_scratch *scratch, size_t samples)
+{
+    const size_t inputs = whole_lines(scratch->model->inputs * scratch->samples_max);
+    const size_t outputs = whole_lines(scratch->model->outputs * samples);
+
+    if (samples <= scratch->samples_max)
+        return 0;
+    assert(scratch->samples_max >= 3);
+    assert(scratch->slices.x == NULL);
+    float *x = samples > UINT32_MAX ? NULL : nn_floats(inputs + 2 * outputs);
+
+    if (x == NULL)
+        return NN_ENOMEM;
+    scratch->slices = (struct slices){samples, x, x + inputs, x + inputs + outputs};
+    return 0;
 }
 
 static const float *output_of(const struct nn_scratch *scratch, const struct nn_batch *batch,
@@ -87,6 +148,8 @@ static struct op_pass pass_of(const struct nn_scratch *scratch, const float *wei
         .x = {output_of(scratch, batch, step->input[0]), output_of(scratch, batch, step->input[1])},
         .y = scratch->arena + scratch->layout.y[idx],
         .keep = scratch->arena + scratch->layout.keep[idx],
+        .workspace = scratch->arena + scratch->layout.floats,
+        .threads = scratch->pool,
         .scratch = scratch->arena + scratch->layout.forward[idx]};
 }
 
@@ -110,7 +173,31 @@ static const float *forward(struct nn_scratch *scratch, const float *weights,
     assert(batch->count <= scratch->samples_max);
     for (uint32_t i = 0; i < scratch->model->plan.count; i++)
         y = forward_step(scratch, weights, batch, i, training);
+    scratch->last_outputs = y;
     return y;
+}
+
+/* Outside training a sample's outputs do not depend on its neighbours, provided it has any: dense
+ * layers add up a single sample in a different order. */
+static const float *forward_slices(struct nn_scratch *scratch, const float *weights,
+                                   const struct nn_batch *batch)
+{
+    const struct slices *slices = &scratch->slices;
+
+    assert(batch->count <= slices->samples_max);
+    for (size_t first = 0, count; first < batch->count; first += count) {
+        count = size_min(batch->count - first, scratch->samples_max);
+        count -= batch->count - first - count == 1;
+        tiles_best()->copy(&(struct copy){slices->x, count, batch->x + first, batch->count,
+                                          scratch->model->inputs, count});
+        const float *y =
+            forward(scratch, weights, &(struct nn_batch){.x = slices->x, .count = count}, false);
+
+        tiles_best()->copy(&(struct copy){slices->outputs + first, batch->count, y, count,
+                                          scratch->model->outputs, count});
+    }
+    scratch->last_outputs = slices->outputs;
+    return slices->outputs;
 }
 
 /* Forward, and the loss with its gradient by the last output.  NN_EINVAL: the batch lacks what the
@@ -119,6 +206,7 @@ static int forward_to_loss(struct nn_scratch *scratch, const float *weights,
                            const struct nn_batch *batch, bool training, struct nn_result *result)
 {
     const struct nn_model *model = scratch->model;
+    const bool sliced = !training && batch->count > scratch->samples_max;
 
     if (batch->targets ? model->graph.loss.kind == NN_CROSS_ENTROPY : batch->labels == NULL)
         return NN_EINVAL;
@@ -126,12 +214,14 @@ static int forward_to_loss(struct nn_scratch *scratch, const float *weights,
         if (batch->labels[i] >= model->outputs)
             return NN_EINVAL;
     const struct loss_input input = {
-        .output = forward(scratch, weights, batch, training),
+        .output = sliced ? forward_slices(scratch, weights, batch)
+                         : forward(scratch, weights, batch, training),
         .labels = batch->labels,
         .targets = batch->targets,
         .count = batch->count,
         .classes = model->outputs,
-        .delta = scratch->arena + scratch->layout.dy[model->plan.count - 1],
+        .delta = sliced ? scratch->slices.delta
+                        : scratch->arena + scratch->layout.dy[model->plan.count - 1],
     };
 
     loss_gradient(&model->graph.loss, &input, result);
@@ -153,6 +243,8 @@ static struct op_pass backward_pass_of(const struct nn_scratch *scratch, const f
             pass.dx[k] = scratch->arena +
                          (step->adds_dx[k] ? layout->sum[k][idx] : layout->dy[step->input[k]]);
     }
+    if (step->fuses_sum)
+        pass.dx_total = scratch->arena + layout->dy[step->input[0]];
     return pass;
 }
 
@@ -161,7 +253,7 @@ static void accumulate_dx(struct nn_scratch *scratch, const struct op_pass *pass
 {
     const struct plan_step *step = &scratch->model->plan.steps[idx];
 
-    for (int k = 0; k < 2; k++) {
+    for (int k = step->fuses_sum ? 1 : 0; k < 2; k++) {
         if (step->adds_dx[k])
             nn_add(scratch->arena + scratch->layout.dy[step->input[k]], pass->dx[k],
                    shape_size(scratch->model->plan.steps[step->input[k]].out) * pass->count);
@@ -239,7 +331,7 @@ const float *nn_infer(struct nn_scratch *scratch, const float *weights,
 
 const float *nn_outputs(const struct nn_scratch *scratch)
 {
-    return scratch->arena + scratch->layout.y[scratch->model->plan.count - 1];
+    return scratch->last_outputs;
 }
 
 int nn_forward(struct nn_scratch *scratch, const float *weights, const struct nn_batch *batch,
@@ -261,12 +353,18 @@ int nn_forward(struct nn_scratch *scratch, const float *weights, const struct nn
     return 0;
 }
 
+static struct places places_from(struct places at, size_t first)
+{
+    return (struct places){at.weight - first, at.bias - first, at.mean - first,
+                           at.variance - first};
+}
+
 /* A factored layer postpones dx, so that its gradient can be read sooner. */
 static bool pack_step(struct nn_scratch *scratch, uint32_t idx)
 {
     struct progress *progress = &scratch->progress;
     struct op_pass pass = backward_pass_of(scratch, progress->weights, &progress->batch, idx);
-    struct node node = *pass.node;
+    struct node node = *pass.node, norm;
     const size_t first = node.at.weight;
 
     if (!node_has_weight(&node))
@@ -279,8 +377,12 @@ static bool pack_step(struct nn_scratch *scratch, uint32_t idx)
         return dense_factor(&pass, to->floats, node.layer.no_bias ? NULL : to[1].floats);
     }
     /* An op indexes weights and gradient alike, so both start at this node's first tensor. */
-    node.at =
-        (struct places){0, node.at.bias - first, node.at.mean - first, node.at.variance - first};
+    node.at = places_from(node.at, first);
+    if (pass.tail.norm != NULL) {
+        norm = *pass.tail.norm;
+        norm.at = places_from(norm.at, first);
+        pass.tail.norm = &norm;
+    }
     pass.node = &node;
     pass.weights += first;
     return backward_step(scratch, pass, to->floats, idx);

@@ -90,11 +90,17 @@ static int add_layer(struct nn_model *model, const struct nn_description *descri
 int nn_model_build(struct nn_model **out, const struct nn_description *description,
                    struct nn_error *error)
 {
+    return model_build(out, description, NULL, error);
+}
+
+int model_build(struct nn_model **out, const struct nn_description *description,
+                const struct wiring *wiring, struct nn_error *error)
+{
     struct nn_model *model = calloc(1, sizeof *model);
 
     if (model == NULL)
         return nn_fail(error, NN_ENOMEM, NULL, "not enough memory for a model");
-    int err = graph_build(&model->graph, description, error);
+    int err = graph_build(&model->graph, description, wiring, error);
     if (err < 0)
         goto out;
     model->tensors = calloc((size_t)model->graph.count * TENSORS_A_NODE, sizeof *model->tensors);

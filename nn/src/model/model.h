@@ -18,4 +18,8 @@ struct nn_model {
     char **aliases;
 };
 
+/* nn_model_build with inputs that may be resolved already. */
+int model_build(struct nn_model **out, const struct nn_description *description,
+                const struct wiring *wiring, struct nn_error *error);
+
 #endif

@@ -2,6 +2,7 @@
 #include "packed.h"
 
 #include "../ops/dense.h"
+#include "nn/parallel.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -88,6 +89,12 @@ size_t nn_tensor_cols(const struct nn_tensor *tensor)
 
 void nn_packed_read(const struct nn_packed *packed, const struct nn_tile *tile, float *out)
 {
+    nn_packed_merge(packed, tile, out, 0, 0);
+}
+
+void nn_packed_merge(const struct nn_packed *packed, const struct nn_tile *tile, float *top,
+                     size_t merges, size_t stride)
+{
     assert(tile->tensor < packed->model->tensor_count);
     const struct nn_tensor *tensor = &packed->model->tensors[tile->tensor];
     const struct packed_tensor *from = &packed->tensors[tile->tensor];
@@ -96,10 +103,13 @@ void nn_packed_read(const struct nn_packed *packed, const struct nn_tile *tile, 
     assert(tile->col + tile->cols <= cols);
     assert((tile->row + tile->rows) * cols <= tensor->count);
     if (from->factored != NULL) {
-        dense_expand(from->factored, from->floats, packed->samples, tile, out);
+        dense_expand(from->factored, from->floats, packed->samples, tile,
+                     (struct tile_stack){top, merges, stride});
         return;
     }
     for (size_t i = 0; i < tile->rows; i++)
-        memcpy(out + i * tile->cols, from->floats + (tile->row + i) * cols + tile->col,
-               tile->cols * sizeof *out);
+        memcpy(top + i * tile->cols, from->floats + (tile->row + i) * cols + tile->col,
+               tile->cols * sizeof *top);
+    for (; merges > 0; merges--, top -= stride)
+        nn_add(top - stride, top, tile->rows * tile->cols);
 }

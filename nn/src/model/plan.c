@@ -7,6 +7,8 @@
  */
 #include "plan.h"
 
+#include "../base/sizes.h"
+
 #include <assert.h>
 #include <stdlib.h>
 
@@ -68,30 +70,72 @@ static bool is_part_of_loss(const struct graph *graph, const struct node *node)
     return graph->loss.kind == NN_CROSS_ENTROPY && node->layer.kind == NN_SOFTMAX;
 }
 
-/* Puts what can follow `idx` into the step; returns the last node that it does. */
-static uint32_t fuse(struct plan_step *step, const struct graph *graph, uint32_t idx)
+static bool has_batch_norm(const struct plan_step *step)
 {
-    const bool is_conv = graph->nodes[idx].layer.kind == NN_CONV;
+    return step->node->layer.kind == NN_BATCH_NORM || step->tail.norm != NULL;
+}
 
-    if (!takes_activation(graph->nodes[idx].layer.kind))
-        return idx;
-    for (;;) {
+static int32_t step_of(const struct plan *plan, int32_t node)
+{
+    return node < 0 ? node : plan->made_by[node];
+}
+
+/* The place in the tail for a layer that reads the step's output; NULL if there is none.  A norm or
+ * an add must be adjacent in the list, so that parameters and gradients keep their order. */
+static const struct node **slot_for(struct plan_step *step, const struct node *next, bool adjacent)
+{
+    struct tail *tail = &step->tail;
+    const bool is_conv = step->node->layer.kind == NN_CONV && tail->norm == NULL;
+
+    if (kind_is_pointwise(next->layer.kind))
+        return tail->add == NULL ? &tail->activation : &tail->add_activation;
+    if (is_conv && is_plain_pool(next))
+        return &tail->pool;
+    if (adjacent && is_conv && next->layer.kind == NN_BATCH_NORM && tail->activation == NULL)
+        return &tail->norm;
+    return adjacent && next->layer.kind == NN_ADD && has_batch_norm(step) ? &tail->add : NULL;
+}
+
+/* Moves the layers that can follow the plan's newest step into its tail. */
+static void fuse(struct plan *plan, const struct graph *graph, bool *done)
+{
+    struct plan_step *step = &plan->steps[plan->count];
+    bool adjacent = true;
+
+    for (uint32_t idx = step->node->idx;;) {
         const struct node *next = only_reader(graph, idx);
 
         if (next == NULL || is_part_of_loss(graph, next))
-            return idx;
-        if (step->tail.activation == NULL && kind_is_pointwise(next->layer.kind))
-            step->tail.activation = next;
-        else if (is_conv && step->tail.pool == NULL && is_plain_pool(next))
-            step->tail.pool = next;
-        else
-            return idx;
-        idx = (uint32_t)(next - graph->nodes);
+            return;
+        adjacent &= next->idx == idx + 1;
+        const struct node **slot = slot_for(step, next, adjacent);
+
+        if (slot == NULL || *slot != NULL)
+            return;
+        if (next->layer.kind == NN_ADD) {
+            const int32_t other = step_of(plan, next->input[next->input[0] == (int32_t)idx]);
+
+            if (other == step->input[0]) /* its two gradients would be added in another order */
+                return;
+            step->input[1] = other;
+        }
+        *slot = next;
+        idx = next->idx;
+        step->out = next->out;
+        done[idx] = true;
+        plan->made_by[idx] = (int32_t)plan->count;
     }
 }
 
+/* Does the backward pass read the step's output? */
+static bool reads_y(const struct plan_step *step)
+{
+    return (step->op->reads & OP_READS_Y) != 0 ||
+           (has_batch_norm(step) ? step->tail.add_activation : step->tail.activation) != NULL;
+}
+
 /* Which inputs want a gradient, and which of these get more than one. */
-static void find_gradients(struct plan *plan)
+static void find_gradients(struct plan *plan, bool fused)
 {
     bool trains[GRAPH_NODES_MAX];
     bool written[GRAPH_NODES_MAX] = {false};
@@ -118,6 +162,8 @@ static void find_gradients(struct plan *plan)
             step->adds_dx[k] = written[step->input[k]];
             written[step->input[k]] = true;
         }
+        step->fuses_sum =
+            fused && step->adds_dx[0] && step->op == &op_conv && !node_has_stride(step->node);
     }
 }
 
@@ -131,7 +177,6 @@ void plan_steps(struct plan *out, const struct graph *graph, bool fused)
     for (uint32_t i = 0; i < graph->count; i++) {
         const struct node *node = &graph->nodes[i];
         struct plan_step *step = &out->steps[out->count];
-        uint32_t end = i;
 
         if (done[i])
             continue;
@@ -141,21 +186,14 @@ void plan_steps(struct plan *out, const struct graph *graph, bool fused)
         }
         *step = (struct plan_step){.node = node, .op = ops[node->layer.kind]};
         for (int k = 0; k < 2; k++)
-            step->input[k] = node->input[k] < 0 ? node->input[k] : out->made_by[node->input[k]];
-        if (fused)
-            end = fuse(step, graph, i);
-        step->out = graph->nodes[end].out;
-        done[end] = true;
-        for (uint32_t j = i; j <= end; j++) {
-            if (j != i && &graph->nodes[j] != step->tail.activation &&
-                &graph->nodes[j] != step->tail.pool)
-                continue;
-            done[j] = true;
-            out->made_by[j] = (int32_t)out->count;
-        }
+            step->input[k] = step_of(out, node->input[k]);
+        step->out = node->out;
+        out->made_by[i] = (int32_t)out->count;
+        if (fused && takes_activation(node->layer.kind))
+            fuse(out, graph, done);
         out->count++;
     }
-    find_gradients(out);
+    find_gradients(out, fused);
 }
 
 /* ---------- bytes moved ---------- */
@@ -186,16 +224,15 @@ struct traffic plan_traffic(const struct plan *plan, size_t samples)
         const size_t keep = op->keep ? op->keep(step->node, &step->tail, samples) : 0;
         const struct spill spill =
             op->spill ? op->spill(step->node, &step->tail, samples) : (struct spill){0, 0, 0};
-        const bool reads_y = (op->reads & OP_READS_Y) != 0 || step->tail.activation != NULL;
 
         traffic.forward +=
             inputs_size(plan, step, false) * samples + out + keep + 2 * spill.forward;
         if (!step->trains)
             continue;
-        traffic.backward += out + (reads_y ? out : 0) + keep +
+        traffic.backward += out + (reads_y(step) ? out : 0) + keep +
                             2 * (spill.backward + (step->needs_dx[0] ? spill.dx : 0));
         if ((op->reads & OP_READS_X) != 0)
-            traffic.backward += inputs_size(plan, step, false) * samples;
+            traffic.backward += shape_size(step->node->in) * samples;
         traffic.backward += inputs_size(plan, step, true) * samples;
     }
     return traffic;
@@ -268,11 +305,12 @@ static uint32_t read_until(const struct plan *plan, uint32_t s)
     const struct plan_step *step = &plan->steps[s];
     uint32_t until = s == plan->count - 1 ? plan->count : s;
 
-    if (step->trains && ((step->op->reads & OP_READS_Y) != 0 || step->tail.activation != NULL))
+    if (step->trains && reads_y(step))
         until = 2 * plan->count - s;
     for (uint32_t r = s + 1; r < plan->count; r++) {
         const struct plan_step *reader = &plan->steps[r];
-        const bool again = reader->trains && (reader->op->reads & OP_READS_X) != 0;
+        const bool again = reader->trains && reader->input[0] == (int32_t)s &&
+                           (reader->op->reads & OP_READS_X) != 0;
         const uint32_t time = again ? 2 * plan->count - r : r;
 
         if ((reader->input[0] == (int32_t)s || reader->input[1] == (int32_t)s) && time > until)
@@ -319,4 +357,15 @@ void plan_layout(struct layout *out, const struct plan *plan, size_t samples)
         }
     }
     out->floats = place(&items);
+}
+
+size_t plan_workspace(const struct plan *plan, size_t samples)
+{
+    size_t most = 0;
+
+    for (const struct plan_step *step = plan->steps; step < plan->steps + plan->count; step++) {
+        if (step->op->workspace != NULL)
+            most = size_max(most, step->op->workspace(step->node, &step->tail, samples));
+    }
+    return whole_lines(most);
 }

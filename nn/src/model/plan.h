@@ -19,6 +19,7 @@ struct plan_step {
     bool trains;      /* it or something before it has weights */
     bool needs_dx[2]; /* something before that input has */
     bool adds_dx[2];  /* a later step has written that gradient already */
+    bool fuses_sum;   /* the op itself adds to the gradient by input 0 */
 };
 
 struct plan {
@@ -43,6 +44,9 @@ struct layout {
 };
 
 void plan_layout(struct layout *out, const struct plan *plan, size_t samples);
+
+/* Floats that each thread needs beside the arena. */
+size_t plan_workspace(const struct plan *plan, size_t samples);
 
 /* Floats that a leaf's values and gradients are written and read, weights aside. */
 struct traffic {

@@ -15,9 +15,15 @@ size_t dense_factors_size(const struct node *node, size_t count); /* floats */
  * False: the layer's gradient is not finite. */
 bool dense_factor(const struct op_pass *pass, float *factors, float *bias);
 
-/* out (tile->rows, tile->cols) = that tile of the weight's gradient. */
+/* Where a tile goes, as in nn_packed_merge. */
+struct tile_stack {
+    float *top; /* (tile->rows, tile->cols) */
+    size_t merges, stride;
+};
+
+/* Computes a tile of the weight's gradient. */
 void dense_expand(const struct node *node, const float *factors, size_t count,
-                  const struct nn_tile *tile, float *out);
+                  const struct nn_tile *tile, struct tile_stack out);
 
 /* Writes pass->dx[0].  Call it after dense_factor. */
 void dense_input_gradient(const struct op_pass *pass);

@@ -37,6 +37,8 @@ bool op_gradient_is_finite(const struct op_pass *pass)
 {
     const struct node *node = pass->node;
     const size_t weights = node->layer.units * (node_fan_in(node) + !node->layer.no_bias);
+    const size_t operands = (shape_size(node->in) + shape_size(node->out)) * pass->count;
 
-    return op_gradient_is_bounded(pass) || nn_all_finite(pass->grad + node->at.weight, weights);
+    return (operands < weights && op_gradient_is_bounded(pass)) ||
+           nn_all_finite(pass->grad + node->at.weight, weights);
 }

@@ -5,7 +5,7 @@
  */
 #include "../kernels/kernels.h"
 #include "../kernels/tiles.h"
-#include "op.h"
+#include "split.h"
 
 #include <math.h>
 #include <string.h>
@@ -34,85 +34,140 @@ static float dot(const float *a, const float *b, size_t len)
 
 /* ---------- over the leaf ---------- */
 
-/* x - mean, then mean and variance of each channel. */
+/*
+ * A channel goes through all its passes while it is in the cache, and through the tail in chunks
+ * that fit in the first level.  The backward pass recomputes the normalized values.
+ */
+enum { CHUNK_FLOATS = 512 };
+
+/* Mean and variance of each channel. */
 static size_t batch_keep(const struct node *node, const struct tail *tail, size_t count)
 {
     (void)tail;
-    return shape_size(node->in) * count + 2 * (size_t)node->in.channels;
+    (void)count;
+    return 2 * (size_t)node->in.channels;
 }
 
-/* The sum of dy of each channel. */
-static size_t batch_scratch(const struct node *node, const struct tail *tail, size_t count)
+static size_t channel_floats(const struct op_pass *pass)
 {
-    (void)tail;
-    (void)count;
-    return node->in.channels;
+    return (size_t)pass->node->in.height * pass->node->in.width * pass->count;
+}
+
+static struct affine map_of(const struct op_pass *pass, size_t c)
+{
+    const float inverse = inverse_deviation((double)pass->keep[2 * c + 1]);
+
+    return (struct affine){pass->keep[2 * c], inverse * pass->weights[pass->node->at.weight + c],
+                           shift_at(pass, c)};
+}
+
+static void forward_channels(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+    const struct tail after_add = {.activation = pass->tail.add_activation};
+    const size_t n = channel_floats(pass);
+
+    for (size_t c = part.first; c < part.end; c++) {
+        float *mean = pass->keep + 2 * c, *variance = mean + 1;
+
+        *mean = pass->weights[pass->node->at.mean + c];
+        *variance = pass->weights[pass->node->at.variance + c];
+        if (pass->training) {
+            sum_rows(mean, pass->x[0] + c * n, 1, n);
+            *mean /= (float)n;
+            *variance = tiles_best()->centered_dot(pass->x[0] + c * n, *mean, NULL, n) / (float)n;
+        }
+        const struct affine map = map_of(pass, c);
+
+        for (size_t at = c * n; at < (c + 1) * n; at += CHUNK_FLOATS) {
+            const size_t len = size_min((c + 1) * n - at, CHUNK_FLOATS);
+
+            kernels_best()->normalize(pass->y + at, pass->x[0] + at, map, len);
+            tail_forward(&pass->tail, pass->y + at, len);
+            if (pass->tail.add != NULL)
+                nn_add(pass->y + at, pass->x[1] + at, len);
+            tail_forward(&after_add, pass->y + at, len);
+        }
+    }
+}
+
+static void split_channels(const struct op_pass *pass, split_fn *fn)
+{
+    const size_t channels = pass->node->in.channels;
+
+    split(pass, channels, channels * channel_floats(pass) * COST_OF_VALUE, fn, pass);
 }
 
 static void batch_forward(const struct op_pass *pass)
 {
-    const struct places *at = &pass->node->at;
-    const size_t channels = pass->node->in.channels;
-    const size_t n = shape_size(pass->node->in) / channels * pass->count; /* they lie together */
-    float *means = pass->keep + channels * n, *variances = means + channels;
+    split_channels(pass, forward_channels);
+}
 
-    memcpy(means, pass->weights + at->mean, channels * sizeof *means);
-    memcpy(variances, pass->weights + at->variance, channels * sizeof *variances);
-    if (pass->training)
-        sum_rows(means, pass->x[0], channels, n);
-    for (size_t c = 0; c < channels; c++) {
-        const float *x = pass->x[0] + c * n, shift = shift_at(pass, c);
-        float *distance = pass->keep + c * n, *y = pass->y + c * n;
+/* Takes a channel of dy back through the tail. */
+static void undo_tail(const struct op_pass *pass, size_t c, struct affine map)
+{
+    const struct tail after_add = {.activation = pass->tail.add_activation};
+    const size_t n = channel_floats(pass);
+    _Alignas(64) float y[CHUNK_FLOATS];
 
-        means[c] /= pass->training ? (float)n : 1.0f;
-        for (size_t i = 0; i < n; i++)
-            distance[i] = x[i] - means[c];
-        if (pass->training)
-            variances[c] = dot(distance, distance, n) / (float)n;
-        const float scale = inverse_deviation((double)variances[c]) * pass->weights[at->weight + c];
-        for (size_t i = 0; i < n; i++)
-            y[i] = distance[i] * scale + shift;
+    for (size_t at = c * n; at < (c + 1) * n; at += CHUNK_FLOATS) {
+        const size_t len = size_min((c + 1) * n - at, CHUNK_FLOATS);
+
+        tail_backward(&after_add, pass->y + at, pass->dy + at, len);
+        if (pass->dx[1] != NULL)
+            tiles_best()->copy(&(struct copy){pass->dx[1] + at, 0, pass->dy + at, 0, 1, len});
+        if (pass->tail.activation == NULL)
+            continue;
+        kernels_best()->normalize(y, pass->x[0] + at, map, len);
+        tail_forward(&pass->tail, y, len);
+        tail_backward(&pass->tail, y, pass->dy + at, len);
     }
-    tail_forward(&pass->tail, pass->y, channels * n);
+}
+
+static void backward_channels(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+    const struct places *at = &pass->node->at;
+    const size_t n = channel_floats(pass);
+    const float count = (float)pass->count;
+
+    for (size_t c = part.first; c < part.end; c++) {
+        const float *x = pass->x[0] + c * n, *dy = pass->dy + c * n;
+        const float variance = pass->keep[2 * c + 1], inverse = inverse_deviation((double)variance);
+        const struct affine map = map_of(pass, c);
+        float sum;
+
+        undo_tail(pass, c, map);
+        sum_rows(&sum, dy, 1, n);
+        const float moment = tiles_best()->centered_dot(x, map.mean, dy, n) * inverse;
+        const struct affine by_statistics = {map.mean, map.scale * inverse * moment / (float)n,
+                                             map.scale * sum / (float)n};
+
+        pass->grad[at->weight + c] = moment;
+        if (!pass->node->layer.no_bias)
+            pass->grad[at->bias + c] = sum;
+        /* The variance of what the leaf was drawn from; a single value tells nothing of it. */
+        const float seen =
+            n == 1 ? pass->weights[at->variance + c] : variance * ((float)n / (float)(n - 1));
+        pass->grad[at->mean + c] = count * (pass->weights[at->mean + c] - map.mean);
+        pass->grad[at->variance + c] = count * (pass->weights[at->variance + c] - seen);
+        if (pass->dx[0] != NULL)
+            kernels_best()->normalize_backward(pass->dx[0] + c * n, dy, map.scale, x, by_statistics,
+                                               n);
+    }
 }
 
 static bool batch_backward(const struct op_pass *pass)
 {
     const struct places *at = &pass->node->at;
-    const size_t channels = pass->node->in.channels;
-    const size_t n = shape_size(pass->node->in) / channels * pass->count;
-    const float *means = pass->keep + channels * n, *variances = means + channels;
-    const float count = (float)pass->count, *sums = pass->scratch;
 
-    tail_backward(&pass->tail, pass->y, pass->dy, channels * n);
-    sum_rows(pass->scratch, pass->dy, channels, n);
-    if (!pass->node->layer.no_bias)
-        memcpy(pass->grad + at->bias, sums, channels * sizeof *sums);
-    for (size_t c = 0; c < channels; c++) {
-        const float *distance = pass->keep + c * n, *dy = pass->dy + c * n;
-        const float inverse = inverse_deviation((double)variances[c]);
-        const float moment = dot(dy, distance, n) * inverse;
-        const float scale = inverse * pass->weights[at->weight + c];
-        const float by_distance = scale * inverse * moment / (float)n;
-        const float by_all = scale * sums[c] / (float)n;
-
-        pass->grad[at->weight + c] = moment;
-        /* The variance of what the leaf was drawn from; a single value tells nothing of it. */
-        const float seen =
-            n == 1 ? pass->weights[at->variance + c] : variances[c] * ((float)n / (float)(n - 1));
-        pass->grad[at->mean + c] = count * (pass->weights[at->mean + c] - means[c]);
-        pass->grad[at->variance + c] = count * (pass->weights[at->variance + c] - seen);
-        for (size_t i = 0; pass->dx[0] != NULL && i < n; i++)
-            pass->dx[0][c * n + i] = dy[i] * scale - (distance[i] * by_distance + by_all);
-    }
-    return kernels_best()->magnitude(pass->grad + at->weight,
-                                     at->variance + channels - at->weight) < INFINITY_BITS;
+    split_channels(pass, backward_channels);
+    return nn_all_finite(pass->grad + at->weight,
+                         at->variance + pass->node->in.channels - at->weight);
 }
 
-const struct op op_batch_norm = {.keep = batch_keep,
-                                 .scratch = batch_scratch,
-                                 .forward = batch_forward,
-                                 .backward = batch_backward};
+const struct op op_batch_norm = {
+    .reads = OP_READS_X, .keep = batch_keep, .forward = batch_forward, .backward = batch_backward};
 
 /* ---------- over a sample ---------- */
 

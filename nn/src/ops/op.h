@@ -15,12 +15,12 @@
  */
 #include "../graph/graph.h"
 
-/* What the plan has put behind a node, done to its output before it leaves the cache: a pointwise
- * activation, and for convolutions a max pool, which then comes first (it commutes with what never
- * falls). */
+/* The layers that the plan has fused with a node, in the order in which they run.  Any may be NULL.
+ * A max pool commutes with an activation, which never falls, so it can always come first. */
 struct tail {
-    const struct node *activation; /* NULL: none */
-    const struct node *pool;       /* NULL: none */
+    const struct node *pool, *norm; /* after a convolution */
+    const struct node *activation;
+    const struct node *add, *add_activation; /* after a batch norm; the other operand is x[1] */
 };
 
 struct op_pass {
@@ -29,16 +29,19 @@ struct op_pass {
     size_t count; /* samples */
     const struct nn_batch *batch;
     bool training;
-    const float *weights; /* the model's whole vector */
-    const float *x[2];    /* (in, count) of each input */
-    float *y;             /* (out of the tail, count) */
-    float *keep;          /* from forward to backward, op.keep floats */
-    float *scratch;       /* for the length of one call, op.scratch floats */
+    const float *weights;          /* the model's whole vector */
+    const float *x[2];             /* (in, count) of each input */
+    float *y;                      /* (out of the tail, count) */
+    float *keep;                   /* from forward to backward, op.keep floats */
+    float *scratch;                /* for the length of one call, op.scratch floats */
+    float *workspace;              /* likewise, op.workspace floats; every thread has its own */
+    const struct nn_pool *threads; /* or NULL */
 
     /* Backward. */
-    float *grad;  /* the whole gradient vector; the op writes the sums for its own tensors */
-    float *dy;    /* gradient by y; may be destroyed */
-    float *dx[2]; /* written whole; NULL: nobody needs it */
+    float *grad;     /* the whole gradient vector; the op writes the sums for its own tensors */
+    float *dy;       /* gradient by y; may be destroyed */
+    float *dx[2];    /* written whole; NULL: nobody needs it */
+    float *dx_total; /* not NULL: a convolution without stride adds dx[0] here, and clobbers that */
 };
 
 /* What backward reads beside dy, keep and the weights. */
@@ -56,6 +59,7 @@ struct op {
     /* Floats for so many samples; may be NULL: none. */
     size_t (*keep)(const struct node *node, const struct tail *tail, size_t count);
     size_t (*scratch)(const struct node *node, const struct tail *tail, size_t count);
+    size_t (*workspace)(const struct node *node, const struct tail *tail, size_t count);
     struct spill (*spill)(const struct node *node, const struct tail *tail, size_t count);
 
     void (*forward)(const struct op_pass *pass);
@@ -75,8 +79,8 @@ void tail_backward(const struct tail *tail, const float *y, float *dy, size_t co
 /* Are dy and x of a dense or conv node so small that its gradient must be finite? */
 bool op_gradient_is_bounded(const struct op_pass *pass);
 
-/* What backward of a dense or conv node returns: looks at the gradient only when dy and x are so
- * large that it might not be finite. */
+/* What backward of a dense or conv node returns: looks at the gradient or at dy and x, whichever is
+ * less. */
 bool op_gradient_is_finite(const struct op_pass *pass);
 
 #endif

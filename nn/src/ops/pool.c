@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Pools on their own; a plain max pool behind a convolution is done there. */
-#include "op.h"
+#include "split.h"
 
 #include <math.h>
 #include <string.h>
@@ -8,34 +8,52 @@
 /* One value of a window: where the samples of output and input begin, and its place there. */
 typedef void tap_fn(const struct op_pass *pass, size_t output, size_t input, uint32_t place);
 
-static void walk(const struct op_pass *pass, tap_fn *tap)
+static inline void walk_window(const struct op_pass *pass, size_t channel, size_t row, size_t col,
+                               tap_fn *tap)
 {
     const struct nn_shape in = pass->node->in, out = pass->node->out;
     const struct nn_layer *l = &pass->node->layer;
+    const size_t output = ((channel * out.height + row) * out.width + col) * pass->count;
+    /* What is above or left of the image is a very large number. */
+    const size_t top = row * l->stride[0] - l->pad[0], left = col * l->stride[1] - l->pad[1];
 
-    for (size_t o = 0; o < shape_size(out); o++) {
-        /* What is above or left of the image is a very large number. */
-        const size_t top = o / out.width % out.height * l->stride[0] - l->pad[0];
-        const size_t left = o % out.width * l->stride[1] - l->pad[1];
-        const size_t plane = o / out.width / out.height * in.height * in.width;
-
-        for (size_t y = top; y != top + l->kernel[0]; y++) {
-            for (size_t x = left; x != left + l->kernel[1]; x++) {
-                if (y < in.height && x < in.width)
-                    tap(pass, o * pass->count, (plane + y * in.width + x) * pass->count,
-                        (uint32_t)((y - top) * l->kernel[1] + x - left));
-            }
+    for (size_t y = top; y != top + l->kernel[0]; y++) {
+        for (size_t x = left; x != left + l->kernel[1]; x++) {
+            if (y < in.height && x < in.width)
+                tap(pass, output, ((channel * in.height + y) * in.width + x) * pass->count,
+                    (uint32_t)((y - top) * l->kernel[1] + x - left));
         }
     }
 }
 
-static bool walk_back(const struct op_pass *pass, tap_fn *tap)
+static inline void walk(const struct op_pass *pass, size_t channel, tap_fn *tap)
 {
-    if (pass->dx[0] == NULL)
-        return true;
-    memset(pass->dx[0], 0, shape_size(pass->node->in) * pass->count * sizeof *pass->dx[0]);
-    walk(pass, tap);
-    return true;
+    for (size_t row = 0; row < pass->node->out.height; row++) {
+        for (size_t col = 0; col < pass->node->out.width; col++)
+            walk_window(pass, channel, row, col, tap);
+    }
+}
+
+static size_t plane_floats(const struct op_pass *pass, struct nn_shape shape)
+{
+    return (size_t)shape.height * shape.width * pass->count;
+}
+
+static inline void walk_back(const struct op_pass *pass, struct part part, tap_fn *tap)
+{
+    const size_t plane = plane_floats(pass, pass->node->in);
+
+    for (size_t c = part.first; pass->dx[0] != NULL && c < part.end; c++) {
+        memset(pass->dx[0] + c * plane, 0, plane * sizeof *pass->dx[0]);
+        walk(pass, c, tap);
+    }
+}
+
+static void split_channels(const struct op_pass *pass, split_fn *fn)
+{
+    const struct nn_shape in = pass->node->in;
+
+    split(pass, in.channels, shape_size(in) * pass->count * COST_OF_VALUE, fn, pass);
 }
 
 /* ---------- max ---------- */
@@ -61,14 +79,22 @@ static void take_larger(const struct op_pass *pass, size_t output, size_t input,
     }
 }
 
+static void max_channels(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+    const size_t plane = plane_floats(pass, pass->node->out);
+
+    for (size_t c = part.first; c < part.end; c++) {
+        for (size_t i = c * plane; i < (c + 1) * plane; i++)
+            pass->y[i] = -INFINITY;
+        memset(pass->keep + c * plane, 0, plane * sizeof *pass->keep);
+        walk(pass, c, take_larger);
+    }
+}
+
 static void max_forward(const struct op_pass *pass)
 {
-    const size_t count = shape_size(pass->node->out) * pass->count;
-
-    for (size_t i = 0; i < count; i++)
-        pass->y[i] = -INFINITY;
-    memset(pass->keep, 0, count * sizeof *pass->keep);
-    walk(pass, take_larger);
+    split_channels(pass, max_channels);
 }
 
 static void give_back(const struct op_pass *pass, size_t output, size_t input, uint32_t place)
@@ -84,9 +110,15 @@ static void give_back(const struct op_pass *pass, size_t output, size_t input, u
     }
 }
 
+static void max_channels_back(const void *arg, struct part part)
+{
+    walk_back(arg, part, give_back);
+}
+
 static bool max_backward(const struct op_pass *pass)
 {
-    return walk_back(pass, give_back);
+    split_channels(pass, max_channels_back);
+    return true;
 }
 
 const struct op op_max_pool = {.keep = max_keep, .forward = max_forward, .backward = max_backward};
@@ -109,10 +141,20 @@ static void add_share(const struct op_pass *pass, size_t output, size_t input, u
         pass->y[output + i] += part * pass->x[0][input + i];
 }
 
+static void avg_channels(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+    const size_t plane = plane_floats(pass, pass->node->out);
+
+    for (size_t c = part.first; c < part.end; c++) {
+        memset(pass->y + c * plane, 0, plane * sizeof *pass->y);
+        walk(pass, c, add_share);
+    }
+}
+
 static void avg_forward(const struct op_pass *pass)
 {
-    memset(pass->y, 0, shape_size(pass->node->out) * pass->count * sizeof *pass->y);
-    walk(pass, add_share);
+    split_channels(pass, avg_channels);
 }
 
 static void share_back(const struct op_pass *pass, size_t output, size_t input, uint32_t place)
@@ -124,9 +166,15 @@ static void share_back(const struct op_pass *pass, size_t output, size_t input, 
         pass->dx[0][input + i] += part * pass->dy[output + i];
 }
 
+static void avg_channels_back(const void *arg, struct part part)
+{
+    walk_back(arg, part, share_back);
+}
+
 static bool avg_backward(const struct op_pass *pass)
 {
-    return walk_back(pass, share_back);
+    split_channels(pass, avg_channels_back);
+    return true;
 }
 
 /* A global pool has a window as large as the image. */

@@ -4,7 +4,8 @@
  * place and says what is allowed.
  */
 #include "../base/fail.h"
-#include "graph.h"
+#include "../graph/blocks.h"
+#include "model.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -284,14 +285,10 @@ static int parse_layer(const struct place *place, json_t *value, struct nn_layer
     return 0;
 }
 
-static int parse_layers(const json_t *root, struct nn_layer *layers, size_t *count,
+static int parse_layers(const json_t *list, struct nn_layer *layers, size_t *count,
                         struct nn_error *error)
 {
-    const json_t *list = json_object_get(root, "layers");
-
     *count = json_array_size(list);
-    if (*count < 1 || *count > GRAPH_NODES_MAX)
-        return refuse(&(struct place){.error = error}, "layers", "a list of 1 to 256 layers", list);
     for (size_t i = 0; i < *count; i++) {
         struct place place = {.error = error};
 
@@ -352,7 +349,7 @@ static int parse_loss(const json_t *root, struct nn_loss *out, struct nn_error *
 
 static int check_top(json_t *root, struct nn_error *error)
 {
-    static const char *const allowed[] = {"input", "layers", "loss", NULL};
+    static const char *const allowed[] = {"input", "layers", "loss", "blocks", "fuse", NULL};
     const char *key;
     json_t *value;
 
@@ -360,31 +357,56 @@ static int check_top(json_t *root, struct nn_error *error)
         return nn_fail(error, NN_EINVAL, NULL, "a model is an object with input, layers and loss");
     json_object_foreach(root, key, value)
     {
-        if (strcmp(key, "input") != 0 && strcmp(key, "layers") != 0 && strcmp(key, "loss") != 0)
+        size_t i = 0;
+
+        while (allowed[i] != NULL && strcmp(allowed[i], key) != 0)
+            i++;
+        if (strcmp(key, "fuse") == 0 && !json_is_boolean(value))
+            return refuse(&(struct place){.error = error}, key, "true or false", value);
+        if (allowed[i] == NULL)
             return unknown_key(&(struct place){.error = error}, key, allowed);
     }
     return 0;
 }
 
-int nn_model_open(struct nn_model **out, const char *json, size_t len, struct nn_error *error)
+static int build(struct nn_model **out, const json_t *root, struct nn_shape input,
+                 const struct expansion *expansion, struct nn_error *error)
 {
     struct nn_layer layers[GRAPH_NODES_MAX];
-    struct nn_description description = {.layers = layers};
+    struct nn_description description = {
+        .input = input, .layers = layers, .unfused = json_is_false(json_object_get(root, "fuse"))};
+    int err = parse_layers(expansion->layers, layers, &description.count, error);
+
+    if (err == 0)
+        err = parse_loss(root, &description.loss, error);
+    if (err == 0)
+        err = model_build(out, &description, &expansion->wiring, error);
+    if (err < 0)
+        blocks_locate(expansion, error);
+    return err;
+}
+
+int nn_model_open(struct nn_model **out, const char *json, size_t len, struct nn_error *error)
+{
+    struct expansion expansion = {.layers = NULL};
+    struct nn_shape input = {0};
     json_error_t syntax;
     json_t *root = json_loadb(json, len, JSON_REJECT_DUPLICATES, &syntax);
 
     if (root == NULL)
         return nn_fail(error, NN_EINVAL, NULL, "line %d column %d: %s", syntax.line, syntax.column,
                        syntax.text);
+    const json_t *list = json_object_get(root, "layers");
     int err = check_top(root, error);
     if (err == 0)
-        err = parse_input(root, &description.input, error);
+        err = parse_input(root, &input, error);
+    if (err == 0 && (json_array_size(list) < 1 || json_array_size(list) > GRAPH_NODES_MAX))
+        err = refuse(&(struct place){.error = error}, "layers", "a list of 1 to 256 layers", list);
     if (err == 0)
-        err = parse_layers(root, layers, &description.count, error);
+        err = blocks_expand(&expansion, root, error);
     if (err == 0)
-        err = parse_loss(root, &description.loss, error);
-    if (err == 0)
-        err = nn_model_build(out, &description, error);
+        err = build(out, root, input, &expansion, error);
+    json_decref(expansion.layers);
     json_decref(root);
     return err;
 }

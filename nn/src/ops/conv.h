@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_SRC_CONV_H
+#define NN_SRC_CONV_H
+
+/* The three passes that conv.c makes an op of.  Each may use all of pass->scratch. */
+#include "op.h"
+
+struct conv_memory { /* in floats */
+    size_t scratch, workspace;
+};
+
+/* Writes pass->y, pooled and activated as the tail says.  A pool's choices go to pass->keep. */
+void conv_output(const struct op_pass *pass);
+struct conv_memory conv_output_memory(const struct node *node, const struct tail *tail,
+                                      size_t count);
+
+/* Writes the gradient of weight and bias.  dy is that of the output before any pool. */
+void conv_weight_gradient(const struct op_pass *pass, const float *dy);
+struct conv_memory conv_weight_gradient_memory(const struct node *node, size_t count);
+
+/* Writes pass->dx[0], or adds to pass->dx_total. */
+void conv_input_gradient(const struct op_pass *pass, const float *dy);
+struct conv_memory conv_input_gradient_memory(const struct node *node, size_t count);
+
+/* From this many samples on, the memory of every pass grows with their number, apart from the copy
+ * that is saved when padding is skipped. */
+enum { CONV_FEW_SAMPLES = 8 };
+
+#endif

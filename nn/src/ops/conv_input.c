@@ -1,0 +1,182 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * The gradient of a convolution by its input: the flipped kernel slides over dy.  With a stride of
+ * n, every n-th pixel of the input meets the same taps, every n-th of the kernel.  Each such phase
+ * is a correlation of its own.
+ */
+#include "../kernels/tiles.h"
+#include "conv.h"
+#include "correlate.h"
+
+#include <string.h>
+
+enum { FLIP_BLOCK = 16 }; /* channels */
+
+struct phase {
+    const struct op_pass *pass;
+    struct correlation c;
+    size_t pixel[2]; /* its first in dx */
+    float *flipped;  /* (in channels, tap row, out channels of the group, tap column) */
+    float *result;   /* (in channels, outputs, count) */
+};
+
+static struct image image_of_dy(const struct node *node, size_t count)
+{
+    const struct nn_layer *l = &node->layer;
+    const size_t in[2] = {node->in.height, node->in.width};
+    struct image image = {.channels = l->units,
+                          .size = {node->out.height, node->out.width},
+                          .count = count,
+                          .phases = 1};
+
+    for (int k = 0; k < 2; k++) {
+        const size_t end = (in[k] - 1 + l->pad[k]) / l->stride[k] + 1;
+
+        image.before[k] = (l->kernel[k] - 1) / l->stride[k] - l->pad[k] / l->stride[k];
+        image.after[k] = size_max(end, image.size[k]) - image.size[k];
+    }
+    return image_layout(image, correlation_skips_padding(count));
+}
+
+static size_t flipped_floats(const struct node *node)
+{
+    return whole_lines(node->layer.units * node_fan_in(node));
+}
+
+struct conv_memory conv_input_gradient_memory(const struct node *node, size_t count)
+{
+    const struct nn_layer *l = &node->layer;
+    const size_t phase = node->in.channels * div_ceil(node->in.height, l->stride[0]) *
+                         div_ceil(node->in.width, l->stride[1]) * count;
+
+    return (struct conv_memory){
+        image_of_dy(node, count).floats + flipped_floats(node) +
+            (node_has_stride(node) ? phase : 0),
+        correlation_workspace((size_t)l->units / l->groups * l->kernel[0] * l->kernel[1])};
+}
+
+static struct axis axis_of(const struct nn_layer *l, int k, size_t size, size_t pixel)
+{
+    const size_t stride = l->stride[k], first = (pixel + l->pad[k]) % stride;
+    const size_t taps = first < l->kernel[k] ? div_ceil(l->kernel[k] - first, stride) : 0;
+
+    return (struct axis){div_ceil(size - pixel, stride), taps, 1,
+                         (ptrdiff_t)taps - 1 - (ptrdiff_t)((pixel + l->pad[k]) / stride)};
+}
+
+/* The phase's first tap, which is its last in the kernel. */
+static size_t last_tap(const struct phase *p, int k)
+{
+    const struct nn_layer *l = &p->pass->node->layer;
+
+    return (p->pixel[k] + l->pad[k]) % l->stride[k] + (p->c.axis[k].taps - 1) * l->stride[k];
+}
+
+/* Flips the kernels between block.rows output and block.cols input channels. */
+static void flip_block(const struct phase *p, struct copy block)
+{
+    const struct nn_layer *l = &p->pass->node->layer;
+    const size_t width = p->c.axis[1].taps, area = (size_t)l->kernel[0] * l->kernel[1];
+
+    if (area == 1) {
+        tiles_best()->transpose(&block);
+        return;
+    }
+    for (size_t channel = 0; channel < block.cols; channel++) {
+        for (size_t y = 0; y < p->c.axis[0].taps; y++) {
+            const float *from = block.from + channel * area - y * l->stride[0] * l->kernel[1];
+            float *to = block.to + channel * block.to_row + y * p->c.in * width;
+
+            for (size_t x = 0; x < width; x++) {
+                for (size_t unit = 0; unit < block.rows; unit++)
+                    to[unit * width + x] = (from - x * l->stride[1])[unit * block.from_row];
+            }
+        }
+    }
+}
+
+static void flip_channels(const void *arg, struct part part)
+{
+    const struct phase *p = arg;
+    const struct node *node = p->pass->node;
+    const size_t units = p->c.in, in = p->c.out, width = p->c.axis[1].taps;
+    const float *weights = p->pass->weights + node->at.weight +
+                           last_tap(p, 0) * node->layer.kernel[1] + last_tap(p, 1);
+    struct copy block = {.to_row = p->c.axis[0].taps * units * width,
+                         .from_row = node_fan_in(node)};
+
+    for (size_t i = part.first; i < part.end; i += block.cols) {
+        const float *from =
+            weights + i / in * units * block.from_row + i % in * (block.from_row / in);
+
+        block.cols = size_min(size_min(part.end - i, in - i % in), FLIP_BLOCK);
+        for (size_t unit = 0; unit < units; unit += block.rows) {
+            block.rows = size_min(units - unit, FLIP_BLOCK);
+            block.to = p->flipped + i * block.to_row + unit * width;
+            block.from = from + unit * block.from_row;
+            flip_block(p, block);
+        }
+    }
+}
+
+static void scatter(const struct phase *p, const struct patch *patch)
+{
+    const struct node *node = p->pass->node;
+    const size_t count = p->pass->count, cols = p->c.axis[1].outputs;
+    const struct tiles *tiles = tiles_best();
+
+    for (size_t i = patch->channels.first; i < patch->channels.end; i++) {
+        for (size_t y = patch->rows.first; y < patch->rows.end; y++) {
+            const size_t row = i * node->in.height + p->pixel[0] + y * node->layer.stride[0];
+
+            tiles->copy(
+                &(struct copy){.to = p->pass->dx[0] + (row * node->in.width + p->pixel[1]) * count,
+                               .to_row = node->layer.stride[1] * count,
+                               .from = p->result + i * patch->y_channel + y * cols * count,
+                               .from_row = count,
+                               .rows = cols,
+                               .cols = count});
+        }
+    }
+}
+
+static void run_patch(const void *arg, struct patch patch)
+{
+    const struct phase *p = arg;
+    const size_t row = p->c.axis[1].outputs * p->pass->count;
+
+    patch.y_channel = p->c.axis[0].outputs * row;
+    patch.y = p->result + patch.channels.first * patch.y_channel + patch.rows.first * row;
+    if (p->pass->dx_total != NULL)
+        patch.y_level = p->result - p->pass->dx_total;
+    correlate(&p->c, &patch);
+    if (p->result != p->pass->dx[0])
+        scatter(p, &patch);
+}
+
+void conv_input_gradient(const struct op_pass *pass, const float *dy)
+{
+    const struct node *node = pass->node;
+    const struct nn_layer *l = &node->layer;
+    struct phase p = {.pass = pass,
+                      .c = {.image = image_of_dy(node, pass->count),
+                            .in = l->units / l->groups,
+                            .out = node->in.channels / l->groups,
+                            .rows_first = true}};
+
+    image_load(&p.c.image, pass, dy, pass->scratch);
+    p.c.weights = p.flipped = pass->scratch + p.c.image.floats;
+    p.result = node_has_stride(node) ? p.flipped + flipped_floats(node) : pass->dx[0];
+    if (l->stride[0] > l->kernel[0] || l->stride[1] > l->kernel[1]) /* some phases have no taps */
+        memset(pass->dx[0], 0, shape_size(node->in) * pass->count * sizeof *dy);
+    for (p.pixel[0] = 0; p.pixel[0] < size_min(l->stride[0], node->in.height); p.pixel[0]++) {
+        for (p.pixel[1] = 0; p.pixel[1] < size_min(l->stride[1], node->in.width); p.pixel[1]++) {
+            p.c.axis[0] = axis_of(l, 0, node->in.height, p.pixel[0]);
+            p.c.axis[1] = axis_of(l, 1, node->in.width, p.pixel[1]);
+            if (p.c.axis[0].taps == 0 || p.c.axis[1].taps == 0)
+                continue;
+            split(pass, node->in.channels, flipped_floats(node) * COST_OF_VALUE, flip_channels, &p);
+            correlation_split(&p.c, pass, 1, run_patch, &p);
+        }
+    }
+}

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: MIT */
+#include "split.h"
+
+enum { PART_COST_MIN = 1 << 19 }; /* less is done sooner than handed over */
+
+struct loop {
+    const struct nn_pool *pool;
+    size_t count, parts;
+    split_fn *fn;
+    const void *arg;
+};
+
+size_t split_width(const struct op_pass *pass, size_t cost)
+{
+    const struct nn_pool *pool = pass->threads;
+
+    if (pool == NULL || cost < 2 * PART_COST_MIN)
+        return 1;
+    return size_min(pool->config.available(pool->config.context), cost / PART_COST_MIN);
+}
+
+static void run_part(void *arg, uint32_t part, uint32_t thread)
+{
+    const struct loop *loop = arg;
+
+    loop->fn(loop->arg,
+             (struct part){loop->count * part / loop->parts, loop->count * (part + 1) / loop->parts,
+                           loop->pool->workspaces + thread * loop->pool->workspace_size});
+}
+
+void split(const struct op_pass *pass, size_t count, size_t cost, split_fn *fn, const void *arg)
+{
+    struct loop loop = {pass->threads, count, size_min(split_width(pass, cost), count), fn, arg};
+
+    if (loop.parts > 1)
+        loop.pool->config.run(loop.pool->config.context, (uint32_t)loop.parts, run_part, &loop);
+    else
+        fn(arg, (struct part){0, count, pass->workspace});
+}

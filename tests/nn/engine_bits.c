@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * The bits of gradients and outputs, on shapes that reach every blocking and fusion path.  The
+ * expected hashes come from the simpler kernels of commit 564f708.  Each case also runs with
+ * its layers split into parts, and evaluates in slices.  It needs no test library, so that it can
+ * be cross-compiled.
+ */
+#include "nn/parallel.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { SAMPLES_MAX = 80, THREADS = 5 };
+
+static const struct example {
+    const char *input, *layers;
+    size_t samples;
+    uint64_t hash;
+} examples[] = {
+#define RESIDUAL                                                                                   \
+    "{'conv':28,'kernel':3,'pad':1},{'max_pool':2},'batch_norm',{'relu':true,'name':'a'},"         \
+    "{'conv':17,'kernel':1},'batch_norm','relu',{'conv':28,'kernel':3,'pad':1},'batch_norm',"      \
+    "{'add':'a'},{'relu':true,'name':'b'},{'conv':28,'kernel':1},'relu','batch_norm','tanh',"      \
+    "{'add':'b'}"
+#define STRIDED                                                                                    \
+    "{'conv':34,'kernel':5,'stride':[1,2],'pad':3},{'max_pool':3,'stride':1,'pad':1,'name':'a'},"  \
+    "{'conv':36,'kernel':3,'stride':2,'pad':1,'groups':2,'name':'b'},"                             \
+    "{'conv':36,'kernel':1,'stride':2,'from':'a'},'batch_norm',{'add':'b'}"
+#define WIDE  "{'conv':33,'kernel':1},{'conv':100,'kernel':3,'pad':1}"
+#define DENSE "{'dense':290},'relu',{'dense':270},'relu'"
+    {"[2,9,8]", RESIDUAL, 1, 0x7702783213e72326},
+    {"[2,9,8]", RESIDUAL, 7, 0x4d5a4d9438c44d6f},
+    {"[2,9,8]", RESIDUAL, 32, 0x39f1c915af46d40d},
+    {"[1,6,7]", STRIDED, 3, 0x7d1f3674581d458c},
+    {"[1,6,7]", STRIDED, 32, 0x0eba4c4fb1ed184d},
+    {"[1,4,3]", WIDE, 32, 0x49332e0cfa7e489b},
+    {"[1,7,7]", WIDE, 8, 0xa32c1540102a97d9},
+    {"[33,18,17]", "{'conv':26,'kernel':[2,1],'pad':[1,0]},{'conv':40,'kernel':1},'batch_norm'", 8,
+     0xc07bddca48f2aa46},
+    {"[300]", DENSE, 1, 0x2357c0cf7090208c},
+    {"[300]", DENSE, 21, 0xcfc40cc94a285c20},
+    {"[300]", DENSE, 80, 0xf3a38dd70799bf14},
+};
+
+static uint32_t available(void *context)
+{
+    (void)context;
+    return THREADS;
+}
+
+static void run_backwards(void *context, uint32_t parts, nn_part_fn *fn, void *arg)
+{
+    ++*(size_t *)context;
+    while (parts-- > 0)
+        fn(arg, parts, parts);
+}
+
+static struct nn_model *open_model(const struct example *example)
+{
+    struct nn_model *model = NULL;
+    char json[1024];
+
+    snprintf(json, sizeof json, "{'input':%s,'layers':[%s,'global_pool',{'dense':3}],'loss':'mse'}",
+             example->input, example->layers);
+    for (char *quote = strchr(json, '\''); quote != NULL; quote = strchr(quote, '\''))
+        *quote = '"';
+    const int err = nn_model_open(&model, json, strlen(json), NULL);
+
+    assert(err == 0);
+    return model;
+}
+
+static uint64_t hash_of(const struct nn_model *model, size_t samples, const struct nn_pool *pool)
+{
+    static const uint32_t labels[SAMPLES_MAX] = {1, 2};
+    const size_t parameters = nn_model_parameters(model), values = nn_model_inputs(model) * samples;
+    float *weights = nn_floats(parameters), *grad = nn_floats(parameters), *x = nn_floats(values);
+    const struct nn_batch batch = {.x = x, .labels = labels, .count = samples};
+    struct nn_scratch *scratch, *sliced;
+    struct nn_result result;
+    int err = nn_scratch_open(&scratch, model, samples) |
+              nn_scratch_open(&sliced, model, pool ? 5 : samples);
+
+    assert(err == 0);
+    nn_model_init(model, 1, weights);
+    for (size_t i = 0; i < values; i++)
+        x[i] = (float)(i * 7919 % 1009) / 997.0f;
+    if (pool != NULL)
+        nn_scratch_use_pool(scratch, pool);
+    err |= nn_scratch_reserve_evaluation(sliced, samples);
+    err |= nn_gradient(scratch, weights, &batch, grad, &result);
+    err |= nn_evaluate(sliced, weights, &batch, &result);
+    assert(err == 0 && result.finite);
+    const uint64_t hash = nn_hash64(grad, parameters * sizeof *grad) ^
+                          nn_hash64(nn_outputs(sliced), 3 * samples * sizeof *x) ^
+                          nn_hash64(&result.loss, sizeof result.loss);
+
+    nn_scratch_free(scratch);
+    nn_scratch_free(sliced);
+    nn_floats_free(weights);
+    nn_floats_free(grad);
+    nn_floats_free(x);
+    return hash;
+}
+
+int main(void)
+{
+    size_t splits = 0, wrong = 0;
+    const struct nn_pool_config config = {THREADS, available, run_backwards, &splits};
+
+    nn_thread_init();
+    for (size_t i = 0; i < sizeof examples / sizeof *examples; i++) {
+        const struct example *example = &examples[i];
+        struct nn_model *model = open_model(example);
+        struct nn_pool *pool = NULL;
+        const int err = nn_pool_open(&pool, model, example->samples, &config);
+        const uint64_t whole = hash_of(model, example->samples, NULL);
+        const uint64_t split = hash_of(model, example->samples, pool);
+
+        if (err < 0 || whole != example->hash || split != example->hash) {
+            printf("case %zu: whole 0x%016" PRIx64 ", split 0x%016" PRIx64 "\n", i, whole, split);
+            wrong++;
+        }
+        nn_pool_free(pool);
+        nn_model_free(model);
+    }
+    printf("%s: %zu wrong, %zu loops split\n", nn_isa(), wrong, splits);
+    return wrong > 0 || splits == 0;
+}
