@@ -7,6 +7,7 @@
 enum {
     SPARE_BLOCKS = 2,        /* one arrives and one leaves while the node computes */
     OVERHEAD_NS = 200000,    /* of a remote block, beyond the round trip */
+    SHARED_BYTE_COST = 250,  /* in block_cost, of a byte to or from a node on this machine */
     CANDIDATES_MAX = 64,     /* blocks compared for what the node already holds */
     SPREAD_BLOCKS_MAX = 4096 /* more are taken in order, which needs no search */
 };
@@ -43,8 +44,10 @@ static struct capacity capacity_for(const struct scheduler *scheduler,
         capacity.backlog_ns += (queue_backlog_ns(node) - capacity.backlog_ns) / capacity.nodes;
         capacity.memory = node->memory < capacity.memory ? node->memory : capacity.memory;
     }
-    if (capacity.speed <= 0)
+    if (capacity.speed <= 0) { /* local work and both ends of the transfers take the nodes' cores */
         capacity.backlog_ns += waiting / machine;
+        capacity.link = fmin(capacity.link, scheduler->local.blas.now / SHARED_BYTE_COST);
+    }
     capacity.speed += fmin(shared, machine);
     return capacity;
 }
