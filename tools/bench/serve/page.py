@@ -17,7 +17,7 @@ cores. ScaLAPACK has two ranks and the best of four layouts at n = 2000, and lea
 {table(["n", "NumPy, ms", "New operands", "Cached operands", "ScaLAPACK"], rows)}
 
 With cached operands the service has
-{spread(ratios(results["4000"]["scalapack"], results["4000"]["cached"]), 2)} of ScaLAPACK's speed."""
+{spread(ratios(results["4000"]["scalapack"], results["4000"]["cached"]), 2)} times ScaLAPACK's speed."""
 
 
 def inference(results: Record) -> str:
