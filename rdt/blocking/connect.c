@@ -120,7 +120,7 @@ static int dial_any(struct service *service, const struct rdt_addr *peers, int c
 {
     uint64_t attempt_ns = count > 1 ? FIRST_ATTEMPT_NS : RDT_FOREVER;
 
-    for (int i = 0;; i = (i + 1) % count) {
+    for (int i = 0;; i = i + 1 < count ? i + 1 : 0) {
         const uint64_t end_ns = service_deadline(service, attempt_ns);
         const int err = dial_one(service, &peers[i], end_ns < until_ns ? end_ns : until_ns, out);
 

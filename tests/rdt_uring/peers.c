@@ -30,7 +30,7 @@ struct peer peer_open(struct rdt_uring_config driver, struct rdt_addr bind, uint
     struct rdt_config config = {
         .size = sizeof config,
         .listen = listen,
-        .connections_max = 8, /* 64 take 300 MB, which a sanitizer marks byte by byte */
+        .connections_max = 8, /* 64 take 580 MB, which a sanitizer marks byte by byte */
         .datagram_max = datagram_max ? datagram_max : DATAGRAM,
         .dead_ns = patience_ns,
     };

@@ -392,8 +392,10 @@ static void note_packet(struct conn *c, const struct frame *frame, size_t bytes,
     else
         c->acker.largest_ns = now_ns;
     ranges_add(&c->received, frame->seq);
-    if (gap)
+    if (gap) {
         c->hurried = CONN_HURRIED;
+        acker_on_gap(&c->acker, c->rtt.min_ns);
+    }
     if (!asks_for_ack(frame))
         return;
     if (c->hurried > 0) {

@@ -6,6 +6,8 @@
 
 enum {
     DEBT_LIMIT = ACKER_FREE * ACKER_COST_BYTES,
+    FEW_PACKETS = 4,
+    SLOW_SPACING_NS = 5000000,
     SPACING_DECAY = 16,
     IDLE_NS = 500000000,
     HOLD_LEAST_NS = 20000000,
@@ -46,6 +48,12 @@ bool acker_on_data(struct acker *acker, uint32_t bytes, uint64_t min_rtt_ns, uin
     else if (spacing_ns < acker->hold_ns && spacing_ns > acker->spacing_ns)
         acker->spacing_ns = (uint32_t)spacing_ns;
     return acker->debt_bytes > DEBT_LIMIT;
+}
+
+void acker_on_gap(struct acker *acker, uint64_t min_rtt_ns)
+{
+    if (acker->spacing_ns > min_rtt_ns / FEW_PACKETS && acker->spacing_ns > SLOW_SPACING_NS)
+        acker->debt_bytes = 0;
 }
 
 void acker_on_thin_packet(struct acker *acker, uint64_t now_ns, uint64_t delay_ns)

@@ -59,7 +59,8 @@ def link_table(build: pathlib.Path) -> str:
         times = seconds(build, "rdt", tick, megabytes * 10 ** 6, size,
                         f"rate={mbit}mbit,delay={rtt // 2}ms", f"rate={kbit}kbit,delay={rtt // 2}ms")
         rows.append([*map(str, link), tables.spread([800 * megabytes / mbit / time for time in times])])
-    return tables.table(["Mbit/s out", "kbit/s back", "RTT, ms", "Tick, ms", "MB", "Message, bytes", "Goodput, %"], rows)
+    return tables.table(["Mbit/s out", "kbit/s back", "RTT, ms", "Tick, ms", "MB", "Message, bytes", "Goodput, %"],
+                        rows)
 
 
 def main() -> None:
