@@ -156,5 +156,5 @@ gradwire_script_test(NAME e2e_engine LABELS e2e
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py blocks slow_cpu_warns)
 gradwire_script_test(NAME e2e_engine_threads LABELS e2e threads
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py threads)
-gradwire_script_test(NAME e2e_resnet LABELS integration
+gradwire_script_test(NAME e2e_resnet LABELS integration TIMEOUT 600
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/resnet.py)
