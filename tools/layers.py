@@ -60,6 +60,7 @@ LAYERS = {
     "examples/":            ({"nn/include/"},                ANY),
     "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "train/", "node/", "lib/", "tools/"}, ANY),
     "tools/bench/core/":    ({"rdt/"},                       ANY),
+    "tools/bench/nn/layer_bench.c": ({"nn/"},                ANY),
     "tools/bench/nn/":      ({"train/"} | PUBLIC,            ANY),
     "tools/":               ({"cluster/", "lib/include/"} | PUBLIC, ANY),
 }

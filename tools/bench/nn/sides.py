@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """One measurement of nn, of PyTorch or of a cluster of one node, as a dictionary."""
 import dataclasses
+import functools
 import json
 import os
 import pathlib
@@ -10,12 +11,13 @@ import sys
 import tempfile
 
 import training
+import workloads
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 BIN = ROOT / "build/bin"
 DATA = "/usr/share/datasets/fashion-mnist"
-EXAMPLE_STEPS = {"mlp": (10, 80), "lenet": (10, 50), "cnn": (3, 6)}  # warm-up, timed
+EXAMPLE_STEPS = {"mlp": (10, 80), "lenet": (10, 50), "cnn": (3, 6), "wide": (2, 6), "resnet50": (1, 2)}  # warm-up, timed
 EXAMPLES = {"mlp512": "fashion-mlp.json", "udp200": "mlp-200x3.json"}
 
 
@@ -28,6 +30,7 @@ class Job:
     opt: str = "sgd"
     leaf: int = 0  # of nn; 0: the batch, shared by the threads
     threads: int = 1
+    avx2: bool = False  # limit an example to it
 
     def common(self, secs):
         return [self.task, "--model", self.model, "--batch", str(self.batch), "--opt", self.opt,
@@ -47,24 +50,48 @@ def torch_blas(python):
     return found[1] if found else "unknown"
 
 
-def train_example(job, python, pin):
+@functools.cache
+def torch_server(python, cpu, avx2):
+    """It ends when this process closes its input."""
+    environment = training.TORCH_ENVIRONMENT | {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
+    return subprocess.Popen(["taskset", "-c", str(cpu), python, "-B", HERE / "torch_server.py"], text=True,
+                            env=environment | (workloads.AVX2 if avx2 else {}),
+                            stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+
+def ask_torch(server, *words):
+    print(json.dumps(list(map(str, words))), file=server.stdin, flush=True)
+    result, memory = server.stdout.readline(), server.stdout.readline()
+    if not memory:
+        sys.exit(f"bench: PyTorch failed on {words[0]}")
+    return json.loads(result) | json.loads(memory)
+
+
+def train_example(job, server, pin):
     warmup, steps = EXAMPLE_STEPS[job.model]
     with tempfile.TemporaryDirectory() as directory:
-        config = training.write_config(pathlib.Path(directory), job.model, warmup + steps)
-        if job.who == "torch":
-            return output(pin + [python, training.TORCH_TRAIN, config, str(warmup)], training.TORCH_ENVIRONMENT)
+        config = workloads.write_config(pathlib.Path(directory), job.model, job.batch, warmup + steps)
+        if server:
+            return ask_torch(server, job.model if job.model == "resnet50" else training.TORCH_TRAIN, config, warmup)
         run = config.with_name("run")
-        output(pin + [BIN / "gradwire-coordinator", "train", config, "--standalone", "0", "--threads", "1",
-                      "--json", "--out", run], os.environ)
-        return {"sps": training.samples_per_second(run, warmup)}
+        command = [BIN / "gradwire-coordinator", "train", config, "--standalone", "0", "--threads", str(job.threads),
+                   "--out", run, *(["--set", f"train.leaf={job.leaf}"] if job.leaf else [])]
+        with subprocess.Popen(pin + command, env=os.environ | (workloads.AVX2 if job.avx2 else {}), text=True,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+            log = process.stdout.read()
+            _, status, usage = os.wait4(process.pid, 0)
+        if status:
+            sys.exit(f"bench: {job.model}: {log.strip()}")
+        return {"sps": training.samples_per_second(run, warmup), "peak_mib": usage.ru_maxrss / 1024}
 
 
 def measure(job, python, cpu, secs):
     pin = ["taskset", "-c", str(cpu)] if job.threads == 1 else []
+    server = torch_server(python, cpu, job.avx2) if job.who == "torch" else None
     if job.task == "example":
-        return train_example(job, python, pin)
-    if job.who == "torch":
-        return output(pin + [python, HERE / "torch_peer.py", *job.common(secs)], training.TORCH_ENVIRONMENT)
+        return train_example(job, server, pin)
+    if server:
+        return ask_torch(server, HERE / "torch_peer.py", *job.common(secs))
     if job.who == "cluster":
         return train_cluster(job)
     return output(pin + [BIN / "nn-bench", *job.common(secs), "--leaf", str(job.leaf),

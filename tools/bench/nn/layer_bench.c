@@ -1,0 +1,136 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * nn-layer-bench layer|optimizer|leaf MODEL_JSON SAMPLES: the measurements of layers.py.
+ *
+ * `layer` times the model's first step, forward and backward, and `optimizer` a step of Adam.  Both
+ * print a line for each round: seconds, and the core's peak FLOP/s measured just before.  `leaf`
+ * computes one gradient, for a cache simulator.
+ */
+#define _POSIX_C_SOURCE 200809L
+
+#include "nn/parallel.h"
+#include "nn/src/model/model.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+enum { ROUNDS = 15, PEAK_LOOPS = 500000, SAMPLES_MAX = 256 };
+
+static double cpu_seconds(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
+    return (double)now.tv_sec + 1e-9 * (double)now.tv_nsec;
+}
+
+/* Twelve independent multiply-adds on zeros, `loops` times. */
+#define FMA_LOOP(reg, loops)                                                                       \
+    __asm__ volatile(                                                                              \
+        "vzeroall\n.p2align 6\n1:\n.irp n,0,1,2,3,4,5,6,7,8,9,10,11\n"                             \
+        "vfmadd231ps %%" reg "15,%%" reg "15,%%" reg "\\n\n.endr\ndec %0\njnz 1b\nvzeroupper"      \
+        : "+r"(loops)                                                                              \
+        :                                                                                          \
+        : "cc", "memory", "xmm0", "xmm1", "xmm2", "xmm3", "xmm4", "xmm5", "xmm6", "xmm7", "xmm8",  \
+          "xmm9", "xmm10", "xmm11", "xmm12", "xmm13", "xmm14", "xmm15")
+
+/* 0 without AVX2. */
+static double peak_flops(void)
+{
+    const double start = cpu_seconds();
+    int width = 0;
+
+#if defined(__x86_64__)
+    int loops = PEAK_LOOPS;
+
+    if (strcmp(nn_isa(), "avx512") == 0) {
+        FMA_LOOP("zmm", loops);
+        width = 16;
+    } else if (strcmp(nn_isa(), "avx2") == 0) {
+        FMA_LOOP("ymm", loops);
+        width = 8;
+    }
+#endif
+    return 24.0 * width * PEAK_LOOPS / (cpu_seconds() - start);
+}
+
+/* Lives until the process ends. */
+static float *filled(size_t count)
+{
+    float *x = nn_floats(count);
+
+    if (x == NULL)
+        abort();
+    for (size_t i = 0; i < count; i++)
+        x[i] = (float)(i * 7919 % 1024) / 65536.0f;
+    return x;
+}
+
+static void time_rounds(const struct nn_model *model, size_t samples, bool optimizes)
+{
+    const struct plan_step *step = &model->plan.steps[0];
+    const struct op *op = step->op;
+    const size_t in = model->inputs * samples, out = shape_size(step->out) * samples;
+    float *weights = filled(model->parameters), *state = filled(2 * model->parameters);
+    const struct op_pass pass = {
+        .node = step->node,
+        .tail = step->tail,
+        .count = samples,
+        .training = true,
+        .weights = weights,
+        .x = {filled(in)},
+        .y = filled(out),
+        .keep = filled(op->keep ? op->keep(step->node, &step->tail, samples) : 0),
+        .scratch = filled(op->scratch ? op->scratch(step->node, &step->tail, samples) : 0),
+        .workspace = filled(plan_workspace(&model->plan, samples)),
+        .grad = filled(model->parameters),
+        .dy = filled(out),
+        .dx = {filled(in)}};
+
+    for (uint64_t round = 1; round <= ROUNDS; round++) {
+        const double peak = peak_flops(), start = cpu_seconds();
+
+        if (optimizes) {
+            nn_optim_apply(&(struct nn_optim){.kind = NN_ADAM, .lr = 0.001}, model, round, samples,
+                           weights, pass.grad, state);
+        } else {
+            op->forward(&pass);
+            op->backward(&pass);
+        }
+        printf("%g %g\n", cpu_seconds() - start, peak);
+    }
+}
+
+static int run_leaf(const struct nn_model *model, size_t samples)
+{
+    static const uint32_t labels[SAMPLES_MAX];
+    const struct nn_batch batch = {
+        .x = filled(model->inputs * samples), .labels = labels, .count = samples};
+    struct nn_scratch *scratch;
+    struct nn_result result;
+
+    return nn_scratch_open(&scratch, model, samples) < 0 ||
+           nn_gradient(scratch, filled(model->parameters), &batch, filled(model->parameters),
+                       &result) < 0 ||
+           !result.finite;
+}
+
+int main(int argc, char **argv)
+{
+    struct nn_error error = {.text = "usage: layer|optimizer|leaf MODEL_JSON SAMPLES (1 to 256)"};
+    const size_t samples = argc == 4 ? strtoul(argv[3], NULL, 10) : 0;
+    struct nn_model *model;
+
+    if (samples < 1 || samples > SAMPLES_MAX ||
+        nn_model_open(&model, argv[2], strlen(argv[2]), &error) < 0) {
+        fprintf(stderr, "nn-layer-bench: %s %s\n", error.key, error.text);
+        return 2;
+    }
+    nn_thread_init();
+    if (strcmp(argv[1], "leaf") == 0)
+        return run_leaf(model, samples);
+    time_rounds(model, samples, strcmp(argv[1], "optimizer") == 0);
+    return 0;
+}
