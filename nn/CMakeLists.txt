@@ -110,8 +110,14 @@ set(NN_LOOPS -O3)
 set(NN_LOOPS_OPTIONS gradwire_options)
 if(GRADWIRE_SANITIZE AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   set(NN_LOOPS -O1)
+  # In unrolled tiles these checks take most of the compile time.  Accesses are still checked.
+  set_source_files_properties(src/kernels/rows.c src/kernels/dots.c PROPERTIES COMPILE_OPTIONS
+    "-fno-sanitize=pointer-overflow,null,alignment,object-size;-fno-sanitize-address-use-after-scope")
 elseif(GRADWIRE_SANITIZE)
   set(NN_LOOPS_OPTIONS)
+endif()
+if(CMAKE_C_COMPILER_ID STREQUAL "GNU") # on AArch64 early scheduling spills a tile's sums
+  list(APPEND NN_LOOPS -fno-schedule-insns)
 endif()
 function(nn_loops file isa)
   set(table ${file}_${isa})

@@ -3,7 +3,7 @@
  * Float vectors whose alignment never differs: kernels see the same addresses modulo a cache line
  * on every machine, so no code path can depend on where the heap put a buffer.
  */
-#define _DEFAULT_SOURCE /* madvise */
+#define _GNU_SOURCE /* madvise */
 
 #include "nn/nn.h"
 

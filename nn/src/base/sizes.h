@@ -3,6 +3,7 @@
 #define NN_SRC_SIZES_H
 
 /* Arithmetic on sizes. */
+#include <assert.h>
 #include <stddef.h>
 
 static inline size_t size_min(size_t a, size_t b)
@@ -17,6 +18,7 @@ static inline size_t size_max(size_t a, size_t b)
 
 static inline size_t div_ceil(size_t count, size_t unit)
 {
+    assert(unit > 0);
     return (count + unit - 1) / unit;
 }
 

@@ -199,7 +199,7 @@ INLINE size_t next_rows(size_t left, size_t a_row)
         return left < 12 || left == 16 || a_row % 512 == 0 ? 8 : 12;
     if (ROWS >= 6 && left >= 4)
         return left < 6 || left == 8 ? 4 : 6;
-    return size_min(left, 2);
+    return left < 2 ? 1 : 2;
 }
 
 /* Some columns and some terms. */
@@ -369,19 +369,19 @@ static void pack_x(const struct rows *job, struct range terms, const struct piec
 }
 
 /* The terms of a transposed matrix are far apart, so it is packed too. */
-static void run_transposed(const struct rows *job, struct block block, struct tile *tile)
+static void run_transposed(const struct rows *job, struct block block, struct tile tile)
 {
     _Alignas(64) float packed[PACKED_TERMS * PACKED_ROWS];
     const float *a = block.a;
 
     block.a = packed;
-    tile->a_term = PACKED_ROWS;
+    tile.a_term = PACKED_ROWS;
     for (size_t i = 0; i < job->rows; i += PACKED_ROWS) {
         const size_t rows = size_min(job->rows - i, PACKED_ROWS);
 
         FOR_ISA(tiles).copy(
-            &(struct copy){packed, PACKED_ROWS, a + i, job->a_term, tile->terms, rows});
-        run_block(job, &block, tile, (struct range){i, i + rows}, true);
+            &(struct copy){packed, PACKED_ROWS, a + i, job->a_term, tile.terms, rows});
+        run_block(job, &block, &tile, (struct range){i, i + rows}, true);
     }
 }
 
@@ -418,7 +418,7 @@ static __attribute__((noinline)) void multiply_packed(const struct rows *job, si
             block.a = job->a + (job->a_at == NULL ? t * job->a_term : 0);
             tile.a_at = job->a_at == NULL ? NULL : job->a_at + t;
             if (job->a_at == NULL && job->a_row == 1 && job->a_term > COMPACT_FLOATS)
-                run_transposed(job, block, &tile);
+                run_transposed(job, block, tile);
             else
                 run_block(job, &block, &tile, (struct range){0, job->rows}, true);
         }
