@@ -176,6 +176,7 @@ typedef void tile_fn(struct tile *tile);
         if ((rows) <= ROWS)                                                                        \
             run_tile(tile, (struct shape){rows, wide, indexed});                                   \
     }
+/* A table by half the number of rows. */
 #define TILES_OF(name, wide, indexed)                                                              \
     TILE(name, 1, wide, indexed)                                                                   \
     TILE(name, 2, wide, indexed)                                                                   \
@@ -183,8 +184,8 @@ typedef void tile_fn(struct tile *tile);
     TILE(name, 6, wide, indexed)                                                                   \
     TILE(name, 8, wide, indexed)                                                                   \
     TILE(name, 12, wide, indexed)                                                                  \
-    static tile_fn *const name[] = {[1] = name##_1, [2] = name##_2, [4] = name##_4,                \
-                                    [6] = name##_6, [8] = name##_8, [12] = name##_12}
+    static tile_fn *const name[] = {name##_1, name##_2, name##_4, name##_6,                        \
+                                    name##_8, NULL,     name##_12}
 
 TILES_OF(wide_strided, WIDE, false);
 TILES_OF(wide_indexed, WIDE, true);
@@ -214,12 +215,12 @@ struct block {
 INLINE void run_panel(struct tile *tile, size_t rows, size_t cols)
 {
     if (cols >= PANEL) {
-        (tile->at ? wide_indexed : wide_strided)[rows](tile);
+        (tile->at ? wide_indexed : wide_strided)[rows / 2](tile);
         return;
     }
     for (size_t j = 0; j < cols; j += VEC, tile->x += VEC, tile->y += VEC) {
         tile->cols = vec_count(cols, j);
-        (tile->at ? narrow_indexed : narrow_strided)[rows](tile);
+        (tile->at ? narrow_indexed : narrow_strided)[rows / 2](tile);
     }
 }
 
