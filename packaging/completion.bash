@@ -18,14 +18,17 @@ _gradwire() {
                 limited += part[i] in commands
                 named += command != "" && part[i] == command
             }
+            for (i in part)
+                if (named && part[i] ~ /^-/ && current ~ /^-/)
+                    words = words " " part[i]
         }
         /^  [a-z]/ && heading == "Commands:" {
             commands[$1]
             if (command == "")
                 words = words " " $1
         }
-        /^  -/ && (named || !limited) {
-            sub(/^  /, "")
+        /^(  |      )-/ && (named || !limited) {
+            sub(/^ +/, "")
             sub(/  .*/, "")
             gsub(/, /, " ")
             for (i = 1; i <= NF; i++) {

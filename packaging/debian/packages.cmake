@@ -50,10 +50,11 @@ endif()
 debian_package(librdt-dev COMPONENTS rdt_development SECTION libdevel DEPENDS ${rdt_depends}
   DESCRIPTION "reliable messages over UDP (development files)"
     "Headers, static library, man pages, and files for CMake and pkg-config.")
-debian_package(gradwire COMPONENTS Unspecified gradwire rdt_tools SECTION science
+debian_package(gradwire COMPONENTS Unspecified gradwire gradwire_development rdt_tools
+  SECTION science
   DEPENDS "libopenblas0-pthread | libopenblas0, python3 (>= 3.9)"
   RECOMMENDS "iproute2, ethtool"
-  SUGGESTS "bash-completion, dataset-fashion-mnist, gnuplot-nox, wireshark"
+  SUGGESTS "bash-completion, dataset-fashion-mnist, gnuplot-nox, libclblast1, wireshark"
   CONTROL_EXTRA postinst prerm postrm triggers
   DESCRIPTION "neural network training across ordinary machines"
     "The coordinator and node programs, libgradwire, rdt-cat and tools for network"

@@ -21,7 +21,7 @@ USER = 1000
 ESSENTIAL = ("dash", "coreutils", "util-linux", "mount")
 EXPECTED = {
     "librdt1": ("lib*/**/librdt.so.1",),
-    "librdt-dev": ("include/rdt/rdt.h", "lib*/**/librdt.so", "share/man/man3/rdt_send.3"),
+    "librdt-dev": ("include/rdt/rdt.h", "lib*/**/librdt*.so", "share/man/man3/rdt_send.3"),
     "libgradwire-nn-dev": ("include/nn/nn.h",),
     "gradwire": ("bin/rdt-cat", "lib*/**/libgradwire.so.0", "share/gradwire/wireshark/rdt.lua",
                  "share/gradwire/examples/fashion-mlp.json"),

@@ -50,6 +50,8 @@ def completion():
             ((COORDINATOR, "init", "--standal"), set()),
             ((COORDINATOR, "matmul", "--check", "--weig"), {"--weights"}),
             ((COORDINATOR, "train", ""), set()), ((COORDINATOR, "train", "--out", "-"), set()),
+            ((COORDINATOR, "launch", "--tok"), {"--token-file"}),
+            ((BIN / "rdt-cat", "--imp"), {"--impair"}),
             ((NODE, "--impair-p"), {"--impair-peers"}), ((NODE, "--he"), {"--help"}),
             ((NET, "up", "--engine", ""), {"auto", "kernel", "ours"}),
             ((NET, "run", "--", "ls", "--"), set())):
