@@ -95,6 +95,8 @@ def main() -> None:
     options = parser.parse_args()
     if options.ranks < 2 or options.bytes < 4 or options.calls < 1:
         parser.error("the minimum is 2 ranks, 4 bytes and 1 call")
+    if options.link in links.profiles():
+        options.link = links.profiles()[options.link][0]
     setup = records.setup() | {"PyTorch": training.torch_version(sys.executable) or sys.exit(2),
                                "Open MPI": subprocess.check_output(["mpirun", "--version"], text=True).split()[3]}
     rows, p99s = [], []
