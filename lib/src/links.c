@@ -3,7 +3,14 @@
 
 #include <string.h>
 
-enum { WINDOW_LEN = 8 << 20, CHANNEL_CONTROL = 0, CHANNEL_COLLECTIVE = 1, CHANNEL_FRAGMENT = 2 };
+enum {
+    WINDOW_LEN_PER_RANK = 512 << 10,
+    WINDOW_LEN_PER_NS = 2, /* of round-trip time: enough for 16 Gbit/s */
+    WINDOW_LEN_MAX = 32 << 20,
+    WINDOW_REVIEW_NS = 100000000
+};
+
+enum { CHANNEL_CONTROL = 0, CHANNEL_COLLECTIVE = 1, CHANNEL_FRAGMENT = 2 };
 
 struct outgoing {
     struct outgoing *next;
@@ -118,9 +125,27 @@ void links_on_released(struct links *links, struct outgoing *message)
     buffers_give(&links->buffers, message);
 }
 
+/* A long path needs a large window.  On a short one, a small window stays in the cache. */
+void links_size_window(struct links *links)
+{
+    uint64_t rtt_ns = 0, len;
+
+    if (links->now_ns < links->window_review_ns)
+        return;
+    for (uint32_t r = 0; r < links->size; r++) {
+        struct rdt_stats stats = {.size = sizeof stats};
+
+        if (rdt_conn_stats(links->ep, links->to[r].conn, &stats) == 0 && stats.rtt_min_ns > rtt_ns)
+            rtt_ns = stats.rtt_min_ns;
+    }
+    len = (uint64_t)links->size * WINDOW_LEN_PER_RANK + rtt_ns * WINDOW_LEN_PER_NS;
+    links->window_len = len < WINDOW_LEN_MAX ? len : WINDOW_LEN_MAX;
+    links->window_review_ns = links->now_ns + WINDOW_REVIEW_NS;
+}
+
 bool links_has_room(const struct links *links)
 {
-    return links->failure.code == 0 && links->unacknowledged_len < WINDOW_LEN;
+    return links->failure.code == 0 && links->unacknowledged_len < links->window_len;
 }
 
 void links_blame(struct links *links, uint32_t rank, int code, const char *what)

@@ -35,7 +35,8 @@ struct links {
     uint64_t now_ns;
     struct failure failure; /* of the group */
     struct buffers buffers;
-    size_t unacknowledged_len;
+    size_t unacknowledged_len, window_len;
+    uint64_t window_review_ns;
     uint32_t closed_count;
     struct link to[GRADWIRE_RANKS_MAX];
 };
@@ -59,6 +60,8 @@ void links_send_failure(struct links *links, struct rdt_conn conn, const struct 
 /* Passes queued messages to rdt. */
 void links_flush(struct links *links);
 void links_on_released(struct links *links, struct outgoing *message);
+
+void links_size_window(struct links *links);
 
 /* Whether the send window allows more bulk data. */
 bool links_has_room(const struct links *links);

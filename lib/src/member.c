@@ -220,6 +220,7 @@ static bool advance(struct member *member)
 {
     bool has_more = true;
 
+    links_size_window(&member->links);
     for (int i = 0; has_more && i < CHUNKS_PER_STEP; i++) {
         has_more = sequencer_advance(&member->sequencer);
         has_more = mailbox_advance(&member->mailbox) || has_more;

@@ -59,7 +59,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct fuzz_input input = {.at = bytes, .left = len};
     struct started calls[STEPS_MAX] = {{0}};
-    struct member member = {0};
+    struct member member = {.links.window_len = SIZE_MAX};
 
     if (!member_open(&member, 0, RANKS, NULL))
         abort();
