@@ -218,17 +218,15 @@ endif()
 
 if(RDT_INSTALL)
   set(config_dir ${CMAKE_INSTALL_LIBDIR}/cmake/rdt)
-  # A program that links the archive needs these itself; with librdt.so that is the library's.
-  set(needed "libsodium")
+  # Programs written for the static-only release use pkg-config's flags alone, with or without
+  # -static and under any prefix.  So the dependencies stay public, and librdt.so gets a run path.
+  set(RDT_REQUIRES "libsodium")
   if(uring_sources)
-    string(APPEND needed ", liburing")
+    string(APPEND RDT_REQUIRES ", liburing")
   endif()
-  set(RDT_REQUIRES)
-  set(RDT_REQUIRES_PRIVATE)
+  set(RDT_PC_RPATH)
   if(RDT_SHARED)
-    set(RDT_REQUIRES_PRIVATE ${needed})
-  else()
-    set(RDT_REQUIRES ${needed})
+    set(RDT_PC_RPATH " -Wl,-rpath,\${libdir}")
   endif()
   set(RDT_WITH_URING OFF)
   if(uring_sources)
