@@ -43,18 +43,19 @@ EXAMPLES = {"MLP": Job("nn", "example", "mlp", 256, "adam"),
             "Residual CNN": Job("nn", "example", "cnn", 256, "nesterov"),
             "MLP 784-2048-2048-10": Job("nn", "example", "wide", 256, "adam"),
             "ResNet-50": Job("nn", "example", "resnet50", 8, "momentum")}
+ABOUT_EXAMPLES = (
+    "`gradwire-coordinator train --standalone 0` on `fashion-mlp.json`, `lenet5-fashion.json` and "
+    "`fashion-cnn.json`, at batch 256 without augmentation. Gradwire computes the batch in leaves of 32 samples, "
+    "as it does in a cluster; PyTorch computes it in one piece. `resnet50.json` takes random 224 x 224 images, "
+    "in one piece of 8 on both sides.")
 
 # name -> (title, description, rows)
 SUITES: dict[str, tuple[str, str, list[Row]]] = {
     "examples": (
-        "Training the examples",
-        "`gradwire-coordinator train --standalone 0` on `fashion-mlp.json`, `lenet5-fashion.json` and "
-        "`fashion-cnn.json`, at batch 256 without augmentation. Gradwire computes the batch in leaves of 32 samples, "
-        "as it does in a cluster; PyTorch computes it in one piece. `resnet50.json` takes random 224 x 224 images, "
-        "in one piece of 8 on both sides.",
+        "Training the examples", ABOUT_EXAMPLES,
         [against_torch(label, job) for label, job in EXAMPLES.items()]),
     "avx2": (
-        "Training the examples with AVX2", "The same, with Gradwire, PyTorch, oneDNN and MKL limited to AVX2.",
+        "Training the examples with AVX2", f"{ABOUT_EXAMPLES} Gradwire, PyTorch, oneDNN and MKL are limited to AVX2.",
         [against_torch(label, replace(job, avx2=True)) for label, job in EXAMPLES.items()]),
     "train": (
         "Training with one leaf per batch",
@@ -91,7 +92,8 @@ def sections(records: list[Record]) -> tuple[str, dict[str, dict[str, list[float
         if name != "threads":
             groups[title] = ratios
     peaks = {Job(**record["job"]): [result.get("peak_mib") for result in record["rounds"]] for record in records}
-    label, *pair = against_torch("ResNet-50", EXAMPLES["ResNet-50"])
+    resnet = EXAMPLES["ResNet-50"]
+    label, *pair = against_torch("ResNet-50", replace(resnet, avx2=resnet not in peaks))
     if all(job in peaks for job in pair):
         table = tables.table(["", "Gradwire", "PyTorch"], [[label, *(tables.spread(peaks[job]) for job in pair)]])
         text += f"\n## Peak memory\n\nThe largest resident size of the whole process, in MiB.\n\n{table}\n"
