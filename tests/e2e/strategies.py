@@ -6,7 +6,7 @@ import re
 import signal
 
 from checkpoints import ADAM, check_whole, checkpoints, resume, stop
-from gradwire import Place, check, finish, main, node_rows, one_line, steps_done
+from gradwire import ALL_NODES, Place, check, finish, main, node_rows, one_line, steps_done
 
 DILOCO = {"strategy": "local", "workers": 3, "sync_every": 2, "inner_state": "keep", "overlap": True,
           "codec": "int8", "outer": {"lr": 0.7, "momentum": 0.5, "nesterov": True}}
@@ -40,10 +40,12 @@ def codecs():
         for codec, ratio in (("bf16", 1.9), ("f16", 1.9), ("int8", 3.5), ("topk", 15)):
             words = sets(f"codec={codec}", "workers=2")
             place.train(f"{codec}-0", "--standalone", 0, *words)
-            place.train(codec, "--standalone", 2, "--impair", "loss=3%", *words)
+            place.train(codec, "--standalone", 2, "--impair", "loss=3%", *ALL_NODES, *words)
             check_whole(place, codec, f"{codec}-0")
             summary = place.summary(codec)
-            check(0 < summary["exchange_bytes"] < 2 * vector * summary["steps"] / ratio, f"{summary}")
+            # A stalled node causes a segment, at most one of the four epochs, to be sent again.
+            sent_steps = summary["steps"] * (1 + place.events(codec).count(" straggler ") / 4)
+            check(0 < summary["exchange_bytes"] < 2 * vector * sent_steps / ratio, f"{summary}")
             check(summary["test_accuracy"] > 0.9, f"{summary}")
             logged = sum(step["seconds"] for step in place.steps(codec))
             check(summary["seconds"] >= logged - 0.001, f"the summary leaves out steps: {logged}, {summary}")
