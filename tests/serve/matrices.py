@@ -141,9 +141,10 @@ def opencl():
     with e2e.Place(1, 1) as place:
         service = Service(place, "--distribute", "--check")
         cluster = gradwire.Cluster(service.socket)
-        cache = {**os.environ, "POCL_CACHE_DIR": str(e2e.BIN / "../pocl-cache")}
-        device = service.node("device", "--device", "opencl", within=240, env=cache)
-        a, b = numbers(2, 300, 310), numbers(310, 320)
+        # PoCL takes minutes to optimize CLBlast's kernels.
+        pocl = {**os.environ, "POCL_CACHE_DIR": str(place.path / "pocl"), "POCL_EXTRA_BUILD_FLAGS": "-cl-opt-disable"}
+        device = service.node("device", "--device", "opencl", within=240, env=pocl)
+        a, b = numbers(2, 100, 110), numbers(110, 120)
         same(cluster.matmul(a, b), a @ b)  # PoCL would compile again for each transpose and for f64
         assert cluster.last_report.remote_blocks == cluster.last_report.blocks
         service.node("cpu")
