@@ -95,7 +95,10 @@ def wait_for_checkpoint(place, out):
 def pid_of(argument):
     """The process in this namespace that has `argument` as its first argument or its --name."""
     for path in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
-        words = path.read_text().split("\0")
+        try:
+            words = path.read_text().split("\0")
+        except (FileNotFoundError, ProcessLookupError):  # it ended after the listing
+            continue
         if words[1:2] == [argument] or ("--name", argument) in zip(words, words[1:], strict=False):
             return int(path.parent.name)
     raise AssertionError(f"no process with {argument}")
