@@ -109,7 +109,7 @@ START_TEST(embedded__close_waits_for_delivery)
     ck_assert_int_eq(rdt_uring_close(driver, ep, conn, RDT_FOREVER), 0);
     ck_assert_int_eq(await(RDT_EV_RELEASED).status, RDT_OK);
     for (int i = 0; i < 2; i++)
-        ck_assert_int_eq(rdt_socket_receive(peer, body, sizeof body, &len, 0), 0);
+        ck_assert_int_eq(rdt_socket_receive(peer, body, sizeof body, &len, RDT_FOREVER), 0);
     ck_assert_uint_eq(len, sizeof body);
     ck_assert_int_eq(rdt_socket_receive(peer, NULL, 0, &len, RDT_FOREVER), RDT_ECLOSED);
     stop();

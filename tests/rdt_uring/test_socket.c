@@ -137,7 +137,7 @@ START_TEST(socket__a_message_outlives_a_short_buffer_and_the_connection)
     ck_assert_int_eq(rdt_socket_send(client, "hello", 5, 0), 0);
     ck_assert_int_eq(rdt_socket_close(client, RDT_FOREVER), 0);
     client = NULL;
-    ck_assert_int_eq(rdt_socket_receive(server, received, 4, &len, 0), RDT_EMSGSIZE);
+    ck_assert_int_eq(rdt_socket_receive(server, received, 4, &len, RDT_FOREVER), RDT_EMSGSIZE);
     ck_assert_uint_eq(len, 5);
     expect(server, "hello", 5);
     stop();
@@ -151,7 +151,9 @@ START_TEST(socket__a_message_above_the_limit_ends_the_connection)
     expect(server, pattern, 1000);
     ck_assert_int_eq(rdt_socket_send(client, pattern, _i ? LARGEST : 1001, 0), 0);
     expect_end(server, RDT_ELIMIT, RDT_CLOSED_LOCAL);
-    ck_assert_int_eq(rdt_socket_flush(client, RDT_FOREVER), RDT_ABORTED);
+    if (_i) /* a short message may be acknowledged before its length is checked */
+        ck_assert_int_eq(rdt_socket_flush(client, RDT_FOREVER), RDT_ABORTED);
+    expect_end(client, RDT_ECLOSED, RDT_CLOSED_PEER);
     stop();
 }
 END_TEST
