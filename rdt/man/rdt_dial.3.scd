@@ -38,7 +38,8 @@ int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out);
 These calls exchange ordered messages while a background thread keeps the
 connection alive. They are thread-safe, but a close must be the last call on its
 object. A timeout of 0 does not wait, and *RDT_FOREVER* has no limit. Signals do
-not interrupt them. _config_ may be NULL.
+not interrupt them. _config_ may be NULL. Otherwise set its _size_ to the size
+of the structure; its _why_ may point to _why_cap_ bytes for an error message.
 
 *rdt_listen*() binds to "HOST:PORT" or ":PORT", and *rdt_listener_address*()
 gives the result. *rdt_accept*() takes the next connection.
