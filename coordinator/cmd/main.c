@@ -53,7 +53,7 @@ static int printed(int code)
 {
     char why[WHY_MAX];
 
-    if (fflush(stdout) == 0)
+    if (fflush(stdout) == 0 && !ferror(stdout))
         return code;
     text_format(why, sizeof why, "cannot write to stdout: %s", strerror(errno));
     return say(EXIT_OTHER, why);
