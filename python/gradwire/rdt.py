@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: MIT
 """Reliable, ordered messages over UDP: the blocking interface of librdt. Timeouts are in seconds."""
-import contextlib
 import ctypes
 import os
 import threading
@@ -57,27 +56,27 @@ class _Handle:
     def __init__(self, pointer: c_void_p, free: Callable[[], object]) -> None:
         self.closed = False
         self._pointer, self._free, self._pid = pointer, free, os.getpid()
-        self._users, self._changed = 0, threading.Condition()
+        self._users: set[object] = set()
+        self._changed = threading.Condition()
 
-    @contextlib.contextmanager
-    def _use(self) -> Iterator[c_void_p]:
+    def _call_once(self, name: str, *arguments: object) -> int:
         if self._pid != os.getpid():
             raise Error("an endpoint cannot be used in a forked child; create a new one there")
-        with self._changed:
-            if self.closed:
-                raise Error("the endpoint is closed")
-            self._users += 1
+        user = object()  # unlike a count, safe to remove if Ctrl-C came before it was added
         try:
-            yield self._pointer
+            with self._changed:
+                if self.closed:
+                    raise Error("the endpoint is closed")
+                self._users.add(user)
+            return int(_function(name)(self._pointer, *arguments))
         finally:
             with self._changed:
-                self._users -= 1
+                self._users.discard(user)
                 self._changed.notify_all()
 
     def call(self, name: str, timeout: float | None, *arguments: object) -> int:
         for wait_s in slices(timeout):
-            with self._use() as pointer:
-                status: int = _function(name)(pointer, *arguments, _nanoseconds(wait_s))
+            status = self._call_once(name, *arguments, _nanoseconds(wait_s))
             if status != _ETIMEDOUT:
                 return status
         return _ETIMEDOUT
@@ -86,7 +85,7 @@ class _Handle:
         if self._pid == os.getpid():
             with self._changed:
                 self.closed = True
-                self._changed.wait_for(lambda: self._users == 0)
+                self._changed.wait_for(lambda: not self._users)
             self._free()
 
 
