@@ -14,8 +14,8 @@ import sys
 import tempfile
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-PARTS = ("cmake", "cluster", "coordinator", "docs", "examples", "nn", "node", "rdt", "tests", "tools",
-         "train")
+PARTS = ("cmake", "cluster", "coordinator", "docs", "examples", "lib", "nn", "node", "rdt", "tests",
+         "tools", "train")
 SPDX = "/* SPDX-License-Identifier: MIT */\n"
 failures = []
 cases = 0
