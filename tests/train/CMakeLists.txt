@@ -13,5 +13,5 @@ if(NOT GRADWIRE_SANITIZE)
     SOURCES test_steady.c problem.c
     LIBS train LABELS node slow TIMEOUT 120)
   target_link_options(test_steady PRIVATE
-    -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=aligned_alloc)
+    -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=aligned_alloc,--wrap=posix_memalign)
 endif()

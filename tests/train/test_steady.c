@@ -16,11 +16,13 @@ void *__real_malloc(size_t size);
 void *__real_calloc(size_t count, size_t size);
 void *__real_realloc(void *old, size_t size);
 void *__real_aligned_alloc(size_t alignment, size_t size);
+int __real_posix_memalign(void **out, size_t alignment, size_t size);
 
 void *__wrap_malloc(size_t size);
 void *__wrap_calloc(size_t count, size_t size);
 void *__wrap_realloc(void *old, size_t size);
 void *__wrap_aligned_alloc(size_t alignment, size_t size);
+int __wrap_posix_memalign(void **out, size_t alignment, size_t size);
 
 void *__wrap_malloc(size_t size)
 {
@@ -45,6 +47,13 @@ void *__wrap_aligned_alloc(size_t alignment, size_t size)
     atomic_fetch_add(&allocations, 1);
     atomic_fetch_add(&float_bytes, size);
     return __real_aligned_alloc(alignment, size);
+}
+
+int __wrap_posix_memalign(void **out, size_t alignment, size_t size)
+{
+    atomic_fetch_add(&allocations, 1);
+    atomic_fetch_add(&float_bytes, size);
+    return __real_posix_memalign(out, alignment, size);
 }
 /* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
 
