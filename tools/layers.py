@@ -8,6 +8,7 @@ The longest prefix wins, so one file may have a row of its own.  A C file outsid
 layer is a fault, and so is a layer without a file: a check that looked at nothing must
 not say that all is well.
 """
+import os
 import pathlib
 import posixpath
 import re
@@ -130,9 +131,9 @@ def resolve(name, here, known):
 
 
 def tree():
-    for path in pathlib.Path(".").rglob("*.[ch]"):
-        if not any(NOT_OURS.fullmatch(part) for part in path.parts[:-1]):
-            yield path.as_posix()
+    for folder, folders, files in os.walk("."):
+        folders[:] = [name for name in folders if not NOT_OURS.fullmatch(name)]
+        yield from (pathlib.Path(folder, name).as_posix() for name in files if name.endswith((".c", ".h")))
 
 
 def faults_of(path, known, graph):
