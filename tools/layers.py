@@ -26,8 +26,8 @@ LAYERS = {
     # prefix                may include layers               may include <system>
     "rdt/include/":         (set(),                          PURE),
     "rdt/core/":            ({"rdt/include/"},               PURE),
-    "rdt/uring/":           ({"rdt/include/", "rdt/core/"},  ANY),
-    "rdt/blocking/":        ({"rdt/include/", "rdt/core/", "rdt/uring/"}, ANY),
+    "rdt/uring/":           ({"rdt/include/", "rdt/core/util/sized.h"}, ANY),
+    "rdt/blocking/":        ({"rdt/include/", "rdt/core/util/sized.h", "rdt/uring/"}, ANY),
     "rdt/trace/":           ({"rdt/include/"},               FILES),
     "rdt/tools/":           ({"rdt/include/"},               ANY),
     "rdt/examples/":        ({"rdt/include/"},               ANY),
@@ -155,7 +155,7 @@ def faults_of(path, known, graph):
         if target:
             graph.setdefault(path, set()).add(target)
             theirs = layer_of(target)
-            if theirs != mine and not any(theirs.startswith(layer) for layer in layers):
+            if theirs != mine and target not in layers and not theirs.startswith(tuple(layers)):
                 yield f"{where}: {mine} must not depend on {theirs} ({target})"
         elif name not in DOORS and "*" not in system and name not in system:
             yield f"{where}: {mine} is not allowed <{name}>"
