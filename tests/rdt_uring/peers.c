@@ -5,10 +5,12 @@
 
 #include <check.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum {
     CHANNEL = 1,
     POOLED_MAX = 65536,
+    PATTERN_PERIOD = 251 * 256,
     DATAGRAM = 1452, /* for who is not about sizes */
 };
 
@@ -69,22 +71,38 @@ static uint8_t pattern(uint64_t tag, size_t at)
     return (uint8_t)(tag * 31 + at * 7 + at / 251);
 }
 
+/* Bodies are handled in blocks, because ThreadSanitizer is very slow on single bytes. */
 static uint8_t *new_body(uint64_t tag, size_t len)
 {
     uint8_t *body = malloc(len + 1);
 
     ck_assert_ptr_nonnull(body);
-    for (size_t i = 0; i < len; i++)
+    for (size_t i = 0; i < len && i < PATTERN_PERIOD; i++)
         body[i] = pattern(tag, i);
+    for (size_t at = PATTERN_PERIOD; at < len; at += PATTERN_PERIOD)
+        memcpy(body + at, body, len - at < PATTERN_PERIOD ? len - at : PATTERN_PERIOD);
     return body;
 }
 
 static bool is_inverse(const uint8_t *bytes, uint64_t tag, size_t len)
 {
-    for (size_t i = 0; i < len; i++)
+    for (size_t i = 0; i < len && i < PATTERN_PERIOD; i++)
         if (bytes[i] + pattern(tag, i) != UINT8_MAX)
             return false;
-    return true;
+    return len <= PATTERN_PERIOD ||
+           memcmp(bytes, bytes + PATTERN_PERIOD, len - PATTERN_PERIOD) == 0;
+}
+
+static uint8_t *new_inverse(const uint8_t *bytes, size_t len)
+{
+    const size_t count = len / sizeof(uint64_t) + 1;
+    uint64_t *words = calloc(count, sizeof *words);
+
+    if (len > 0)
+        memcpy(words, bytes, len);
+    for (size_t i = 0; i < count; i++)
+        words[i] = ~words[i];
+    return (uint8_t *)words;
 }
 
 /* ---------- the server ---------- */
@@ -93,10 +111,8 @@ static void answer(struct server *s, const struct rdt_event *event)
 {
     struct rdt_message message = {
         .body_len = event->len, .channel = event->channel, .tag = event->tag};
-    uint8_t *body = malloc(event->len + 1);
+    uint8_t *body = new_inverse(event->bytes, event->len);
 
-    for (size_t i = 0; i < event->len; i++)
-        body[i] = (uint8_t)~event->bytes[i];
     if (event->pooled)
         rdt_release(s->peer.ep, event->bytes, peer_now(&s->peer));
     else
