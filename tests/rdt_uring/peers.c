@@ -252,7 +252,7 @@ void client_ask(struct client *c, uint64_t tag, size_t len)
 
 void client_await(struct client *c, uint32_t answers)
 {
-    const uint64_t until = peer_now(&c->peer) + patience_ns;
+    const uint64_t until = peer_now(&c->peer) + 4 * patience_ns; /* for whole transfers */
 
     while (c->answers < answers || c->released < answers) {
         client_turn(c, until);
