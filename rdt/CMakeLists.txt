@@ -75,6 +75,7 @@ set(core
   conn/conn_tx conn/lender conn/mtu conn/path
   endpoint/config endpoint/endpoint endpoint/endpoint_calls endpoint/endpoint_handshake
   endpoint/endpoint_lend endpoint/endpoint_open endpoint/endpoint_peers endpoint/endpoint_train
+  endpoint/endpoint_unreached
   endpoint/replies
   sim/link sim/link_parse)
 set(core_sources ${core})

@@ -15,6 +15,8 @@ int rdt_conn_stats(const struct rdt_endpoint *ep,
         struct rdt_conn conn, struct rdt_stats *out);
 void rdt_endpoint_stats(const struct rdt_endpoint *ep,
         struct rdt_stats *out);
+size_t rdt_unreached_peers(const struct rdt_endpoint *ep,
+        struct rdt_addr *out, size_t cap);
 int rdt_json_open(struct rdt_json **out, const char *path);
 void rdt_json_trace(void *json, const struct rdt_trace *event);
 int rdt_json_close(struct rdt_json *json);
@@ -32,6 +34,10 @@ int rdt_pcap_close(struct rdt_pcap *pcap);
 *rdt_conn_stats*() reads a connection's counters, RTT and window.
 *rdt_endpoint_stats*() sums the counters of all past and present connections.
 Set _size_ first.
+
+*rdt_unreached_peers*() lists at most _cap_ peers that keep repeating their
+handshake although it was answered, as behind a one-way firewall, and returns
+their count. The addresses are unverified.
 
 *rdt_json_open*() creates a trace with one JSON line per event. Set the
 endpoint's _trace_ to *rdt_json_trace*() and _trace_ctx_ to the object.

@@ -221,6 +221,7 @@ void conn_on_init_again(struct conn *c, size_t bytes)
 {
     if (c->state != CONN_ACCEPTING)
         return;
+    c->init_repeats += !c->handshake_due;
     c->handshake_budget += CONN_ACCEPT_SHARE * (uint64_t)bytes;
     c->handshake_due = true;
 }

@@ -156,6 +156,7 @@ struct conn {
     uint64_t handshake_sent_ns;
     uint64_t handshake_budget; /* CONN_ACCEPTING: bytes that may be sent yet */
     uint32_t handshake_tries;
+    uint32_t init_repeats; /* CONN_ACCEPTING: INITs that arrived after an ACCEPT had left */
     uint32_t close_tries;
     uint64_t close_next_ns;
     uint64_t close_wait_ns;

@@ -572,6 +572,11 @@ RDT_API void rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats 
 RDT_API int rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn,
                            struct rdt_stats *out);
 
+/* Peers that keep repeating their handshake although it was answered: their packets arrive, and
+ * ours apparently do not.  Writes at most `cap` addresses, which may be forged, and returns their
+ * count. */
+RDT_API size_t rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_addr *out, size_t cap);
+
 /* ---------- trace ---------- */
 
 enum rdt_trace_kind {
