@@ -299,7 +299,7 @@ static int run(const struct worker_config *worker_config, const struct host_conf
     with_why.why = reason;
     with_why.why_cap = sizeof reason;
     if (host_open(&host, &with_why, &client) < 0) {
-        text_format(why, WHY_MAX, "cannot open a socket: %s", reason);
+        text_format(why, WHY_MAX, "%s", reason);
         code = WORKER_NOT_STARTED;
     } else {
         code = host_run(host, why);

@@ -74,10 +74,8 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
         return EXIT_NOT_STARTED;
     if (args->where == WHERE_STANDALONE) {
         config->bind = rdt_addr_v4(127, 0, 0, 1, 0);
-        text_format(config->bind_text, sizeof config->bind_text, "127.0.0.1");
         return 0;
     }
-    text_format(config->bind_text, sizeof config->bind_text, "%s", listen);
     err = host_resolve(&config->bind, 1, listen, why, cap);
     return err > 0 ? 0 : err == RDT_EINVAL ? EXIT_USAGE : EXIT_NOT_STARTED;
 }
@@ -119,6 +117,6 @@ int remote_listen(struct host **out, const struct remote_config *config,
     err = host_open(out, &host_config, client);
     token_wipe(reset_key, sizeof reset_key);
     if (err < 0)
-        text_format(why, cap, "cannot listen at %s: %s", config->bind_text, reason);
+        text_format(why, cap, "%s", reason);
     return err;
 }

@@ -14,7 +14,6 @@ struct remote_config {
     uint64_t run_id; /* random, not 0 */
     bool in_process; /* --standalone 0: the rest is unused */
     struct rdt_addr bind;
-    char bind_text[128]; /* as the user wrote it */
     bool impaired;
     struct rdt_link_config impair;
     struct recorder *recorder; /* NULL: nothing is recorded */

@@ -46,7 +46,7 @@ int group_open(struct gradwire_group **out, const struct group_config *config)
                                             .bind = config->bind,
                                             .impair = config->impair[0] ? config->impair : NULL};
     struct gradwire_group *group = calloc(1, sizeof *group);
-    char why[ERROR_TEXT_MAX], bind[RDT_ADDR_TEXT_MAX];
+    char why[ERROR_TEXT_MAX];
     const struct rdt_thread_config thread = {.size = sizeof thread,
                                              .endpoint = &endpoint,
                                              .driver = &driver,
@@ -70,9 +70,7 @@ int group_open(struct gradwire_group **out, const struct group_config *config)
         free(group);
         if (err == RDT_EINVAL)
             return error_set(GRADWIRE_EINVAL, "%s", why);
-        rdt_addr_format(&config->bind, bind);
-        return error_set(err == RDT_ENOMEM ? GRADWIRE_ENOMEM : GRADWIRE_ESYS,
-                         "cannot listen at %s: %s", bind, why);
+        return error_set(err == RDT_ENOMEM ? GRADWIRE_ENOMEM : GRADWIRE_ESYS, "%s", why);
     }
     group->config.advertised.port = rdt_thread_local(group->thread).port;
     rdt_addr_format(&group->config.advertised, group->address);

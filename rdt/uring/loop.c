@@ -181,7 +181,7 @@ int rdt_uring_open(struct rdt_uring **out, const struct rdt_uring_config *config
     }
     saved = errno;
     if (own.why)
-        refusal_explain(own.why, own.why_cap, what, saved);
+        refusal_explain(own.why, own.why_cap, what, saved, &own.bind);
     rdt_uring_free(u);
     errno = saved;
     return err;

@@ -92,9 +92,10 @@ static void explain_ring(char *why, size_t cap, int error)
     }
 }
 
-void refusal_explain(char *why, size_t cap, enum refusal what, int error)
+void refusal_explain(char *why, size_t cap, enum refusal what, int error,
+                     const struct rdt_addr *bind)
 {
-    char text[TEXT_MAX];
+    char text[TEXT_MAX], addr[RDT_ADDR_TEXT_MAX];
 
     if (what >= REFUSAL_SOCKET && (error == EMFILE || error == ENFILE)) {
         explain_descriptors(why, cap);
@@ -105,7 +106,8 @@ void refusal_explain(char *why, size_t cap, enum refusal what, int error)
         snprintf(why, cap, "not enough memory for the driver's buffers");
         break;
     case REFUSAL_SOCKET:
-        snprintf(why, cap, "%s", strerror_r(error, text, sizeof text));
+        rdt_addr_format(bind, addr);
+        snprintf(why, cap, "cannot listen at %s: %s", addr, strerror_r(error, text, sizeof text));
         break;
     case REFUSAL_RING:
         explain_ring(why, cap, error);

@@ -7,7 +7,7 @@
  * refused, and which setting would change that.
  */
 
-#include <stddef.h>
+#include <rdt/rdt.h>
 
 enum refusal {
     REFUSAL_MEMORY,
@@ -17,6 +17,7 @@ enum refusal {
 };
 
 /* `error` is an errno.  Writes at most `cap` bytes, NUL included; nothing if cap is 0. */
-void refusal_explain(char *why, size_t cap, enum refusal what, int error);
+void refusal_explain(char *why, size_t cap, enum refusal what, int error,
+                     const struct rdt_addr *bind);
 
 #endif

@@ -374,7 +374,7 @@ START_TEST(host__B06_a_port_in_use_is_an_error_with_errno)
     struct sockaddr_in addr = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
     socklen_t len = sizeof addr;
     struct host *host = NULL;
-    char why[HOST_WHY_MAX];
+    char why[HOST_WHY_MAX], expected[120], text[RDT_ADDR_TEXT_MAX];
     int fd = socket(AF_INET, SOCK_DGRAM, 0);
 
     ck_assert_int_eq(bind(fd, (struct sockaddr *)&addr, sizeof addr), 0);
@@ -384,7 +384,9 @@ START_TEST(host__B06_a_port_in_use_is_an_error_with_errno)
     config.why_cap = sizeof why;
     ck_assert_int_eq(host_open(&host, &config, &client), RDT_ESYS);
     ck_assert_int_eq(errno, EADDRINUSE);
-    ck_assert_str_eq(why, "Address already in use");
+    rdt_addr_format(&config.bind, text);
+    snprintf(expected, sizeof expected, "cannot listen at %s: Address already in use", text);
+    ck_assert_str_eq(why, expected);
     ck_assert_ptr_null(host);
     close(fd);
     ck_assert_int_eq(host_open(&host, &config, &client), 0);

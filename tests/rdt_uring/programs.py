@@ -199,7 +199,7 @@ class Bench(unittest.TestCase):
                 (["recv", "--secs", "x"], 2, "--secs: bad value: x"),
                 (["recv", "--cc", "reno"], 2, "no such congestion control: reno"),
                 (["recv", "--mode", "spin,epol"], 2, "--mode: unknown mode: epol"),
-                (["recv", "--ip", "127.0.0.1", "--port", port], 1, f"cannot open a socket at 127.0.0.1, port {port}: "),
+                (["recv", "--ip", "127.0.0.1", "--port", port], 1, f"cannot listen at 127.0.0.1:{port}: "),
                 (["recv", "--pcap", "/nowhere/x.pcap"], 1, "/nowhere/x.pcap: No such file")):
             done = subprocess.run([BENCH, *wrong], capture_output=True, text=True, timeout=20)
             lines = done.stderr.splitlines()

@@ -56,7 +56,7 @@ END_TEST
 START_TEST(open__bad_configurations_are_refused)
 {
     struct rdt_uring *u = NULL;
-    char why[120] = "";
+    char why[120] = "", expected[120], text[RDT_ADDR_TEXT_MAX];
     struct rdt_uring_config config = {
         .size = 0, .backend = wanted_backend(), .why = why, .why_cap = sizeof why};
     struct rdt_uring *taken = open_default();
@@ -66,7 +66,9 @@ START_TEST(open__bad_configurations_are_refused)
     config.bind = rdt_uring_local(taken);
     ck_assert_int_eq(rdt_uring_open(&u, &config), RDT_ESYS);
     ck_assert_int_eq(errno, EADDRINUSE);
-    ck_assert_str_eq(why, "Address already in use");
+    rdt_addr_format(&config.bind, text);
+    snprintf(expected, sizeof expected, "cannot listen at %s: Address already in use", text);
+    ck_assert_str_eq(why, expected);
     ck_assert_ptr_null(u);
     rdt_uring_free(taken);
     rdt_uring_free(NULL);

@@ -294,9 +294,7 @@ void host_open(struct host *h, const struct args *args, bool listen)
     open_files(h, args, &config);
     err = rdt_uring_open(&h->u, &driver);
     if (err) {
-        fprintf(stderr, "rdt-bench: cannot open a socket at %s, port %u: %s\n",
-                listen ? args->ip : "any address", listen ? args->port : 0,
-                *why ? why : rdt_strerror(err));
+        fprintf(stderr, "rdt-bench: %s\n", *why ? why : rdt_strerror(err));
         exit(1);
     }
     config.receive_buffer_bytes = rdt_uring_receive_buffer(h->u);
