@@ -15,6 +15,13 @@ set_source_files_properties(collective/codec.c collective/element.c PROPERTIES
 target_include_directories(collective PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(collective PRIVATE gradwire_options)
 
+add_library(secagg STATIC secagg/client.c secagg/fixed.c secagg/format.c secagg/mask.c
+  secagg/secret.c secagg/server.c secagg/shamir.c)
+set_source_files_properties(secagg/fixed.c secagg/mask.c PROPERTIES
+  COMPILE_OPTIONS "-O3;-ffp-contract=off;-fno-trapping-math")
+target_include_directories(secagg PUBLIC ${PROJECT_SOURCE_DIR})
+target_link_libraries(secagg PRIVATE gradwire_options PkgConfig::SODIUM m)
+
 add_library(cluster STATIC
   proto/blocks.c
   proto/body.c
@@ -45,7 +52,7 @@ add_library(cluster STATIC
   proto/token_file.c
   runtime/wire.c)
 target_include_directories(cluster PUBLIC ${PROJECT_SOURCE_DIR})
-target_link_libraries(cluster PUBLIC collective PRIVATE gradwire_options Threads::Threads
+target_link_libraries(cluster PUBLIC collective secagg PRIVATE gradwire_options Threads::Threads
   PkgConfig::JANSSON PkgConfig::SODIUM m)
 if(TARGET rdt)
   target_link_libraries(cluster PUBLIC rdt)

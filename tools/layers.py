@@ -48,6 +48,7 @@ LAYERS = {
     "cluster/runtime/process.c":    ({"cluster/"},                   ANY),
     "cluster/proto/token_file.c": ({"cluster/"},                   TEXT | {"fcntl.h", "sys/stat.h", "unistd.h"}),
     "cluster/collective/":  (set(),                          PURE),
+    "cluster/secagg/":      ({"cluster/util/bytes.h"},       PURE),
     "lib/include/":         (set(),                          PURE),
     "lib/src/":             ({"lib/include/", "cluster/collective/", "cluster/proto/service.h", "rdt/include/"}, ANY),
     "cluster/proto/service.h": (set(),                       PURE),
@@ -79,7 +80,7 @@ for stem in ("bootstrap", "links", "mailbox", "member", "sequencer"):
 FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
     "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
-    "cluster/":  ("collective", "util", "schedule", "proto", "config", "runtime"),
+    "cluster/":  ("collective", "util", "secagg", "schedule", "proto", "config", "runtime"),
     "coordinator/": ("membership", "job", "strategy", "train", "matmul", "store", "listen", "run", "serve", "cmd"),
 }
 
@@ -87,7 +88,7 @@ FOLDER_ORDER = {
 DOORS = {
     "liburing.h":  ("rdt/uring/", "tools/bench/transport/peer_uring.c", "tests/"),
     "xxhash.h":    ("rdt/core/wire/frame.c", "nn/src/io/hash.c", "tests/"),
-    "sodium.h":    ("rdt/core/util/keyed.c", "cluster/proto/token.c", "tests/"),
+    "sodium.h":    ("rdt/core/util/keyed.c", "cluster/proto/token.c", "cluster/secagg/secret.c", "tests/"),
     "cblas.h":     ("nn/src/blas/gemm.c", "tests/"),
     "dlfcn.h":     ("nn/src/blas/", "tests/"),
     "cpuid.h":     ("nn/src/base/cpu.c",),

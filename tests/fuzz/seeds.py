@@ -438,9 +438,15 @@ def codecs():
                   for kind, (name, count) in enumerate(counts.items())})
 
 
+def secagg():
+    faults = {"lose": b"\1", "repeat": b"\2\2", "alter": b"\3\x10\1\3", "resize": b"\0\4\x14\0"}
+    put("secagg", {f"{name}-{stage}": bytes(6 * stage) + fault + bytes(24)
+                   for name, fault in faults.items() for stage in range(4)})
+
+
 def main():
     for write in (frame, handshake, endpoint, texts, cluster_messages, collective, coordinator, configs,
-                  arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs):
+                  arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs, secagg):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 

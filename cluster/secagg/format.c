@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: MIT */
+#include "format.h"
+
+#include <float.h>
+
+static_assert(SECAGG_HEADER_LEN + sizeof(struct secagg_set) +
+                      (size_t)SECAGG_CLIENTS_MAX * SECAGG_BOX_LEN <=
+                  SECAGG_MESSAGE_MAX,
+              "the longest request fits");
+
+const char *secagg_strerror(int err)
+{
+    switch ((enum secagg_err)err) {
+    case SECAGG_ENOMEM:
+        return "out of memory";
+    case SECAGG_EPARAMS:
+        return "invalid parameters: a sum needs 2 to 255 nodes, a threshold above half of them, a "
+               "positive clip and vectors of one length";
+    case SECAGG_EMESSAGE:
+        return "malformed message";
+    case SECAGG_ESTALE:
+        return "message of a different round or stage";
+    case SECAGG_ETHRESHOLD:
+        return "fewer nodes remain than the threshold";
+    case SECAGG_EPOLICY:
+        return "the threshold is below this node's minimum";
+    case SECAGG_ESHARE:
+        return "a key or secret share failed verification";
+    case SECAGG_EWEIGHT:
+        return "the sample count is 0 or above the round's limit";
+    }
+    return err == 0 ? "no error" : "unknown error";
+}
+
+size_t secagg_masked_len(uint64_t value_count)
+{
+    return SECAGG_HEADER_LEN + sizeof(struct secagg_totals) + value_count * sizeof(uint32_t);
+}
+
+void secagg_write_header(struct wire_writer *w, enum secagg_direction direction,
+                         struct secagg_header header)
+{
+    write_u64(w, header.round);
+    write_u32(w, header.idx);
+    write_u16(w, (uint16_t)header.stage);
+    write_u16(w, (uint16_t)direction);
+}
+
+bool secagg_read_header(struct wire_reader *r, enum secagg_direction direction,
+                        struct secagg_header *header)
+{
+    header->round = read_u64(r);
+    header->idx = read_u32(r);
+    header->stage = (enum secagg_stage)read_u16(r);
+    return read_u16(r) == direction && !r->failed && header->stage <= SECAGG_UNMASK;
+}
+
+/* Two disjoint groups must not both reach the threshold: each could reveal one of two secrets. */
+bool secagg_params_are_valid(const struct secagg_params *params)
+{
+    if (params->client_count < 2 || params->client_count > SECAGG_CLIENTS_MAX)
+        return false;
+    if (params->threshold <= params->client_count / 2 || params->threshold > params->client_count)
+        return false;
+    if (params->weight_limit == 0 || params->weight_limit > UINT64_C(1) << DBL_MANT_DIG)
+        return false;
+    return params->value_count <= UINT32_MAX && params->clip >= FLT_MIN && params->clip <= FLT_MAX;
+}
+
+void secagg_write_params(struct wire_writer *w, const struct secagg_params *params)
+{
+    write_u64(w, params->value_count);
+    write_u64(w, params->weight_limit);
+    write_bytes(w, &params->clip, sizeof params->clip);
+    write_u32(w, params->client_count);
+    write_u32(w, params->threshold);
+}
+
+void secagg_read_params(struct wire_reader *r, struct secagg_params *params)
+{
+    params->value_count = read_u64(r);
+    params->weight_limit = read_u64(r);
+    read_into(r, &params->clip, sizeof params->clip);
+    params->client_count = read_u32(r);
+    params->threshold = read_u32(r);
+}
+
+void secagg_context(const struct secagg_params *params, const uint8_t *roster, size_t roster_len,
+                    uint8_t out[SECRET_LEN])
+{
+    uint8_t bytes[sizeof *params];
+    struct wire_writer w = wire_writer(bytes, sizeof bytes);
+
+    write_u64(&w, params->round);
+    secagg_write_params(&w, params);
+    secret_derive(NULL, "gradwire secagg 1", bytes, w.len, out);
+    secret_derive(out, "roster", roster, roster_len, out);
+}
+
+bool secagg_pair_key(const uint8_t context[SECRET_LEN], uint32_t idx,
+                     const uint8_t private_key[SECRET_LEN], uint32_t peer,
+                     const uint8_t public_key[SECRET_LEN], uint8_t out[SECRET_LEN])
+{
+    uint8_t bytes[SECRET_LEN + 2];
+    struct wire_writer w = wire_writer(bytes, sizeof bytes);
+
+    if (!secret_agree(private_key, public_key, out))
+        return false;
+    write_bytes(&w, context, SECRET_LEN);
+    write_u8(&w, (uint8_t)(idx < peer ? idx : peer));
+    write_u8(&w, (uint8_t)(idx < peer ? peer : idx));
+    secret_derive(out, "pair", bytes, sizeof bytes, out);
+    return true;
+}
+
+void secagg_commit(const uint8_t self_seed[SECRET_LEN], uint8_t out[SECRET_LEN])
+{
+    secret_derive(self_seed, "commitment", "", 0, out);
+}
+
+void secagg_self_key(const uint8_t self_seed[SECRET_LEN], uint8_t out[SECRET_LEN])
+{
+    secret_derive(self_seed, "self mask", "", 0, out);
+}
+
+struct secagg_set secagg_set_below(uint32_t count)
+{
+    struct secagg_set set = {{0}};
+
+    for (uint32_t idx = 0; idx < count; idx++)
+        secagg_set_add(&set, idx);
+    return set;
+}
+
+void secagg_set_add(struct secagg_set *set, uint32_t idx)
+{
+    assert(idx < SECAGG_CLIENTS_MAX);
+    set->bits[idx / 8] |= (uint8_t)(1u << idx % 8);
+}
+
+bool secagg_set_has(const struct secagg_set *set, uint32_t idx)
+{
+    return idx < SECAGG_CLIENTS_MAX && (set->bits[idx / 8] >> idx % 8 & 1);
+}
+
+bool secagg_set_is_within(const struct secagg_set *set, const struct secagg_set *outer)
+{
+    for (size_t i = 0; i < sizeof set->bits; i++) {
+        if (set->bits[i] & ~outer->bits[i])
+            return false;
+    }
+    return true;
+}
+
+uint32_t secagg_set_count(const struct secagg_set *set)
+{
+    uint32_t count = 0;
+
+    for (uint32_t idx = 0; idx < SECAGG_CLIENTS_MAX; idx++)
+        count += secagg_set_has(set, idx);
+    return count;
+}
