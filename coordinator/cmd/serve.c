@@ -70,8 +70,10 @@ static int open_interfaces(struct server *server, const struct args *args, uint3
     const enum operation_where where = args->distribute ? OPERATION_NODES : OPERATION_AUTO;
     const struct unix_listener_config socket = {server->socket, matrix_client_serve,
                                                 matrix_client_refuse, &server->matrices};
-    const struct http_config http = {args->http ? args->http : default_http, args->http_token_file,
-                                     inference_routes, &server->models, TENSORS_BODY_MAX};
+    const struct http_config http = {args->http ? args->http : default_http,
+                                     args->http_token_file,
+                                     {{inference_routes, &server->models}},
+                                     TENSORS_BODY_MAX};
 
     server->matrices = (struct matrix_service){.loop = server->loop,
                                                .where = where,

@@ -8,14 +8,19 @@
 #include <errno.h>
 #include <microhttpd.h>
 #include <netinet/in.h>
+#include <poll.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <strings.h>
+#include <sys/eventfd.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 enum {
     CONNECTIONS_REFUSED = 64, /* beyond the limit: accepted only to be told 429 */
     DISCARD_MAX = 1 << 20,    /* a refused body up to this size is read before the answer */
+    STREAM_BLOCK = 32 << 10,
+    CLOSE_POLL_MS = 5,
     NAME_BYTES = 256,
     ERROR_BYTES = 1024
 };
@@ -28,13 +33,24 @@ struct http {
     struct MHD_Daemon *daemon;
     struct token token;
     char address[RDT_ADDR_TEXT_MAX];
-    _Atomic size_t connections, requests, buffered;
+    _Atomic size_t connections, requests, streams, buffered;
     _Atomic bool draining;
+    int closing_fd; /* readable once http_close has begun */
+};
+
+struct event_stream {
+    char *(*next)(void *context); /* NULL: the reply is not a stream */
+    char *event;
+    size_t len, sent;
+    bool is_last;
 };
 
 struct http_request {
+    struct http *http;
     struct MHD_Connection *connection;
     const struct http_route *route;
+    void *context;
+    struct event_stream stream;
     char wildcard[NAME_BYTES];
     char *body;
     size_t len, cap, discarded;
@@ -100,6 +116,63 @@ void http_fail(struct http_request *request, enum http_status status, const char
     http_reply(request, status, "application/json", body, body ? strlen(body) : 0);
     if (status == HTTP_TOO_MANY)
         http_reply_header(request, "Retry-After", "1");
+}
+
+/* ---------- event streams ---------- */
+
+/* Blocks only the connection's own thread. */
+static bool next_event(struct http_request *request)
+{
+    struct event_stream *stream = &request->stream;
+    struct pollfd closing = {.fd = request->http->closing_fd, .events = POLLIN};
+    const int paced_ms = (int)MIN(stream->len / HTTP_EVENTS_BYTES_PER_MS, HTTP_EVENTS_MAX_MS);
+
+    stream->is_last = poll(&closing, 1, stream->event ? MAX(paced_ms, HTTP_EVENTS_MIN_MS) : 0) > 0;
+    char *line = stream->next(request->context), *event = NULL;
+    const int len = line ? asprintf(&event, "data: %s\n\n", line) : -1;
+    free(line);
+    if (len < 0)
+        return false;
+    free(stream->event);
+    stream->event = event;
+    stream->len = (size_t)len;
+    stream->sent = 0;
+    return true;
+}
+
+static ssize_t read_stream(void *context, uint64_t position, char *out, size_t cap)
+{
+    struct http_request *request = context;
+    struct event_stream *stream = &request->stream;
+
+    (void)position;
+    if (stream->sent == stream->len && (stream->is_last || !next_event(request)))
+        return MHD_CONTENT_READER_END_OF_STREAM;
+    const size_t len = MIN(cap, stream->len - stream->sent);
+    memcpy(out, stream->event + stream->sent, len);
+    stream->sent += len;
+    return (ssize_t)len;
+}
+
+void http_reply_events(struct http_request *request, char *(*next)(void *context))
+{
+    assert(request->status == 0);
+    request->status = HTTP_OK;
+    request->stream.next = next;
+    request->http->streams++;
+    request->http->requests--;
+    request->response = MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK,
+                                                          read_stream, request, NULL);
+    http_reply_header(request, "Content-Type", "text/event-stream");
+    http_reply_header(request, "Cache-Control", "no-store");
+    http_reply_header(request, "X-Accel-Buffering", "no"); /* for nginx as a proxy */
+}
+
+static void end_streams(struct http *http)
+{
+    eventfd_write(http->closing_fd, 1);
+    for (int ms = 0; http->streams > 0 && ms < HTTP_LAST_EVENT_MS; ms += CLOSE_POLL_MS)
+        poll(NULL, 0, CLOSE_POLL_MS);
 }
 
 /* ---------- admission ---------- */
@@ -172,19 +245,31 @@ static void fail_too_large(const struct http *http, struct http_request *request
               http->config.body_max);
 }
 
+/* Sets the route if the path is known.  Returns whether the method matches too. */
+static bool find_route(struct http_request *request, const char *method, const char *path)
+{
+    for (size_t i = 0; i < HTTP_APIS_MAX; i++) {
+        const struct http_api *api = &request->http->config.apis[i];
+
+        for (const struct http_route *at = api->routes; at && at->method; at++) {
+            if (!matches(at->path, path, request->wildcard))
+                continue;
+            request->route = at;
+            request->context = api->context;
+            if (strcmp(at->method, strcmp(method, "HEAD") == 0 ? "GET" : method) == 0)
+                return true;
+        }
+    }
+    return false;
+}
+
 static void admit(struct http *http, struct http_request *request, const char *method,
                   const char *path)
 {
     const char *encoding = http_header(request, "Content-Encoding");
-    const struct http_route *route = NULL;
-    bool allowed = false;
+    const bool allowed = find_route(request, method, path);
+    const struct http_route *route = request->route;
 
-    for (const struct http_route *at = http->config.routes; at->method && !allowed; at++) {
-        if (!matches(at->path, path, request->wildcard))
-            continue;
-        request->route = route = at;
-        allowed = strcmp(at->method, strcmp(method, "HEAD") == 0 ? "GET" : method) == 0;
-    }
     http->requests++; /* before `draining` is read, so that http_drain cannot miss it */
     if (!MHD_get_connection_info(request->connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)
              ->socket_context) {
@@ -254,6 +339,7 @@ static enum MHD_Result on_request(void *context, struct MHD_Connection *connecti
         *state = request = calloc(1, sizeof *request);
         if (!request)
             return MHD_NO;
+        request->http = http;
         request->connection = connection;
         admit(http, request, method, path);
         if (request->admitted || declared_len(request) <= DISCARD_MAX)
@@ -266,7 +352,7 @@ static enum MHD_Result on_request(void *context, struct MHD_Connection *connecti
         *len = 0;
         return request->discarded <= http->config.body_max + DISCARD_MAX ? MHD_YES : MHD_NO;
     } else if (request->status == 0) {
-        request->route->handle(http->config.context, request);
+        request->route->handle(request->context, request);
     }
     return MHD_queue_response(connection, request->status, request->response);
 }
@@ -282,9 +368,13 @@ static void on_completed(void *context, struct MHD_Connection *connection, void 
     if (!request)
         return;
     http->buffered -= request->len;
-    http->requests -= request->admitted;
+    if (request->stream.next)
+        http->streams--;
+    else
+        http->requests -= request->admitted;
     if (request->response)
         MHD_destroy_response(request->response);
+    free(request->stream.event);
     free(request->body);
     free(request);
     *state = NULL;
@@ -351,7 +441,8 @@ static int start(struct http *http, char *why, size_t cap)
                     address);
         return EXIT_USAGE;
     }
-    const int fd = listen_at(&addr);
+    http->closing_fd = eventfd(0, EFD_CLOEXEC);
+    const int fd = http->closing_fd < 0 ? -1 : listen_at(&addr);
     rdt_addr_format(&addr, http->address);
     if (fd >= 0) {
         http->daemon = MHD_start_daemon(
@@ -376,6 +467,7 @@ int http_open(struct http **out, const struct http_config *config, char *why, si
         return EXIT_OTHER;
     }
     http->config = *config;
+    http->closing_fd = -1;
     json_object_seed(0);
     const int code = start(http, why, cap);
     if (code == 0)
@@ -400,8 +492,12 @@ void http_close(struct http *http)
 {
     if (!http)
         return;
-    if (http->daemon)
+    if (http->daemon) {
+        end_streams(http);
         MHD_stop_daemon(http->daemon);
+    }
+    if (http->closing_fd >= 0)
+        close(http->closing_fd);
     token_fini(&http->token);
     free(http);
 }

@@ -17,7 +17,12 @@
 enum {
     HTTP_CONNECTIONS_MAX = 256,
     HTTP_BUFFERED_MAX = 512 << 20, /* bytes of all request bodies together */
-    HTTP_IDLE_S = 30
+    HTTP_IDLE_S = 30,
+    HTTP_APIS_MAX = 2,
+    HTTP_EVENTS_MIN_MS = 1000, /* between the events of a stream */
+    HTTP_EVENTS_MAX_MS = 10000,
+    HTTP_EVENTS_BYTES_PER_MS = 128,
+    HTTP_LAST_EVENT_MS = 2000
 };
 
 enum http_status {
@@ -44,11 +49,15 @@ struct http_route {
     bool is_public; /* needs no token */
 };
 
-struct http_config {
-    const char *address;             /* "ADDR:PORT"; "PORT" and ":PORT" mean 127.0.0.1 */
-    const char *token_file;          /* NULL: none */
-    const struct http_route *routes; /* borrowed; ends with a NULL method */
+struct http_api {
+    const struct http_route *routes; /* borrowed; ends with a NULL method.  NULL: none */
     void *context;
+};
+
+struct http_config {
+    const char *address;    /* "ADDR:PORT"; "PORT" and ":PORT" mean 127.0.0.1 */
+    const char *token_file; /* NULL: none */
+    struct http_api apis[HTTP_APIS_MAX];
     size_t body_max;
 };
 
@@ -59,7 +68,8 @@ const char *http_address(const struct http *http);
 /* Answers new requests with 503.  Returns whether all earlier ones have been answered. */
 bool http_drain(struct http *http);
 
-/* Waits for the handlers that are running.  Accepts NULL. */
+/* Waits for the handlers that are running, and up to HTTP_LAST_EVENT_MS for the last event of each
+ * stream.  Accepts NULL. */
 void http_close(struct http *http);
 
 const char *http_wildcard(const struct http_request *request); /* what the asterisk matched */
@@ -75,5 +85,10 @@ void http_reply(struct http_request *request, enum http_status status, const cha
 void http_reply_header(struct http_request *request, const char *name, const char *value);
 __attribute__((format(printf, 3, 4))) void
 http_fail(struct http_request *request, enum http_status status, const char *format, ...);
+
+/* Streams server-sent events: one at once, then at intervals that grow with their size, and a last
+ * one in http_close.  `next` gets the handler's context and returns one line from malloc, or NULL
+ * to end the stream.  http_drain does not wait for streams. */
+void http_reply_events(struct http_request *request, char *(*next)(void *context));
 
 #endif
