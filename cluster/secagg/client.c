@@ -21,6 +21,7 @@ struct own_secrets {
     struct secagg_keys keys;
     uint8_t self_seed[SECRET_LEN];
     struct secagg_shares coins;
+    struct mask noise; /* for a void input; never shared */
     uint8_t box_keys[SECAGG_CLIENTS_MAX][SECRET_LEN];
     struct mask masks[SECAGG_CLIENTS_MAX];
 };
@@ -58,6 +59,7 @@ int secagg_client_open(struct secagg_client **out, struct secagg_client_config *
         secret_derive(config->seed, "self seed", "", 0, client->own.self_seed);
         secret_derive(config->seed, "mask key coins", "", 0, client->own.coins.mask_key);
         secret_derive(config->seed, "self seed coins", "", 0, client->own.coins.self_seed);
+        secret_derive(config->seed, "noise", "", 0, client->own.noise.key);
         *out = client;
     }
     secret_wipe(config->seed, sizeof config->seed);
@@ -297,6 +299,8 @@ int secagg_client_mask(struct secagg_client *client, const struct secagg_input *
 
         fixed_encode(&client->params, input->weight, input->values + at, part, tile, &totals);
         mask_words(client->own.masks, client->mask_count, at, tile, part);
+        if (input->is_void)
+            mask_words(&client->own.noise, 1, at, tile, part);
         write_bytes(&w, tile, part * sizeof *tile);
     }
     memcpy(totals.counters, input->counters, sizeof totals.counters);

@@ -59,6 +59,9 @@ struct secagg_input {
     const float *values;                /* (value_count) */
     uint64_t weight;                    /* 1 to weight_limit */
     uint64_t counters[SECAGG_COUNTERS]; /* summed modulo 2^64, without weights */
+    /* Makes the sum of the values random, while the totals stay right.  For a client without usable
+     * values: zeros would count towards the threshold without hiding the other inputs. */
+    bool is_void;
 };
 
 /* Sums over the clients whose input arrived. */

@@ -5,6 +5,8 @@
 #include <sodium.h>
 #include <string.h>
 
+enum { X25519_STACK_LEN = 8192 /* libsodium leaves parts of the private key there */ };
+
 void secret_init(void)
 {
     int err = sodium_init();
@@ -34,12 +36,16 @@ void secret_public(const uint8_t private_key[SECRET_LEN], uint8_t out[SECRET_LEN
     int err = crypto_scalarmult_base(out, private_key);
 
     assert(err == 0);
+    sodium_stackzero(X25519_STACK_LEN);
 }
 
 bool secret_agree(const uint8_t private_key[SECRET_LEN], const uint8_t public_key[SECRET_LEN],
                   uint8_t out[SECRET_LEN])
 {
-    return crypto_scalarmult(out, private_key, public_key) == 0;
+    int err = crypto_scalarmult(out, private_key, public_key);
+
+    sodium_stackzero(X25519_STACK_LEN);
+    return err == 0;
 }
 
 void secret_stream(const uint8_t key[SECRET_LEN], uint64_t nonce, uint64_t offset, void *out,

@@ -49,7 +49,7 @@ static void open_round(uint32_t count, uint32_t threshold, size_t value_count)
     for (uint32_t i = 0; i < count; i++) {
         for (size_t v = 0; v < VALUES; v++)
             values[i][v] = (float)((v * 37 + (size_t)i * 101) % 1024) / 256 - CLIP;
-        inputs[i] = (struct secagg_input){values[i], 1 + 100 * i, {i, UINT64_MAX}};
+        inputs[i] = (struct secagg_input){values[i], 1 + 100 * i, {i, UINT64_MAX}, false};
         params.weight_limit += inputs[i].weight;
         silent_from[i] = SECAGG_DONE;
         open_client(i, 0);
@@ -209,6 +209,22 @@ START_TEST(secagg__extremes_are_clipped_and_counted)
     ck_assert_mem_eq(mean, expected, sizeof expected);
     ck_assert_uint_eq(totals.clipped_count, 9);
     ck_assert_uint_eq(totals.nonfinite_count, 6);
+}
+END_TEST
+
+START_TEST(secagg__a_void_input_hides_the_other_values_and_keeps_the_totals)
+{
+    size_t close_count = 0;
+
+    open_round(2, 2, VALUES);
+    memset(values[0], 0, sizeof values[0]);
+    inputs[0].is_void = true;
+    ck_assert_int_eq(run_until(SECAGG_DONE), 0);
+    ck_assert_uint_eq(totals.weight, params.weight_limit);
+    ck_assert_uint_eq(totals.counters[0], 1);
+    for (size_t v = 0; v < VALUES; v++)
+        close_count += llabs((int32_t)secagg_server_sum(server)[v] - plain_word(1, v)) < 1000;
+    ck_assert_uint_eq(close_count, 0);
 }
 END_TEST
 
@@ -419,6 +435,7 @@ int main(void)
                         STAGES * STAGES);
     tcase_add_loop_test(tcase, secagg__one_round_survives_drop_outs_in_all_stages, 0, 2);
     tcase_add_test(tcase, secagg__extremes_are_clipped_and_counted);
+    tcase_add_test(tcase, secagg__a_void_input_hides_the_other_values_and_keeps_the_totals);
     tcase_add_test(tcase, fixed__no_client_count_overflows_at_the_clip);
     tcase_add_loop_test(tcase, secagg__weights_beyond_the_limit_abort, 0, 2);
     tcase_add_loop_test(tcase, shamir__the_threshold_recovers_and_one_share_less_does_not, 0, 4);

@@ -2,7 +2,7 @@
 /*
  * Runs a round of secure aggregation among three clients.  For each message, the input decides
  * whether it is delivered, lost, repeated, altered or resized.  Unless a masked input was altered,
- * the round either aborts or gives the right sum.
+ * the round either aborts or gives the right totals.
  */
 #include "fuzz.h"
 
@@ -41,7 +41,7 @@ static enum fault apply_fault(struct fuzz_input *script, struct secagg_message *
 static void send_request(struct round *round, uint32_t idx, struct secagg_message *reply)
 {
     struct secagg_client *client = round->clients[idx];
-    struct secagg_input input = {(float[]){0.5f}, 1, {1u << idx}};
+    struct secagg_input input = {(float[]){0.5f}, 1, {1u << idx}, false};
     struct secagg_message request = {0};
     enum fault fault;
     uint8_t *bytes;
