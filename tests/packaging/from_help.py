@@ -67,4 +67,11 @@ def every_option_completes():
         check(listed and listed <= offered, str(listed - offered))
 
 
-main({case.__name__: case for case in (man_pages, completion, every_option_completes)})
+def versions():
+    number = output(COORDINATOR, "--version").split()[1]
+    for name, program in PROGRAMS.items():
+        found = output(program, "--version")
+        check(found == f"gradwire-{name} {number}\n", found)
+
+
+main({case.__name__: case for case in (versions, man_pages, completion, every_option_completes)})

@@ -42,6 +42,12 @@ STATE = {"name": str, "engine": str, "pid": int, "start": int, "user": str, "nod
          "hub": str, "links": list}  # what state.json has
 
 
+def version(program: str) -> str:
+    """The line that --version prints."""
+    text = (HERE / "version" if INSTALLED else ROOT / "CMakeLists.txt").read_text()
+    return program + " " + re.findall(r"gradwire VERSION ([0-9.]+)", text)[0]
+
+
 def directory():
     """Where the networks of this user are noted."""
     own = os.environ.get("GRADWIRE_NET_DIR")
