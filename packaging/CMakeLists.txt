@@ -38,7 +38,13 @@ install(FILES completion.bash RENAME rdt-cat
 
 install(DIRECTORY ${source}/examples DESTINATION ${data} PATTERN __pycache__ EXCLUDE)
 install(FILES ${source}/tools/wireshark/rdt.lua DESTINATION ${data}/wireshark)
-install(DIRECTORY ${source}/docs/ DESTINATION ${CMAKE_INSTALL_DATAROOTDIR}/doc/gradwire)
+set(manual ${CMAKE_CURRENT_BINARY_DIR}/doc)
+add_custom_target(manual ALL
+  COMMAND ${CMAKE_COMMAND} -E rm -rf ${manual}
+  COMMAND ${CMAKE_COMMAND} -D SOURCE=${source} -D OUT=${manual}
+    -P ${CMAKE_CURRENT_SOURCE_DIR}/manual.cmake
+  VERBATIM)
+install(DIRECTORY ${manual}/ DESTINATION ${CMAKE_INSTALL_DATAROOTDIR}/doc/gradwire)
 install(FILES gradwire-node.service DESTINATION lib/systemd/system)
 
 include(debian/packages.cmake)

@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""Every relative link in the Markdown pages points to an existing file and heading."""
+"""Every relative link in the Markdown pages points to an existing file and heading.
+
+An argument names a directory to check instead of the source tree.
+"""
 
 import pathlib
 import re
@@ -44,9 +47,13 @@ def check_detection():
 def main():
     check_detection()
     pages = [*ROOT.glob("*.md"), *(p for name in SOURCES for p in (ROOT / name).rglob("*.md"))]
-    assert ROOT / "docs/README.md" in pages
+    index = ROOT / "docs/README.md"
+    if len(sys.argv) > 1:
+        index = pathlib.Path(sys.argv[1], "README.md")
+        pages = list(index.parent.rglob("*.md"))
+    assert index in pages
     faults = [
-        f"{page.relative_to(ROOT)}: broken link: {link}"
+        f"{page}: broken link: {link}"
         for page in sorted(pages)
         for link in broken_links(page)
     ]

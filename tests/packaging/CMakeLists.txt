@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: MIT
 gradwire_script_test(NAME packaging_help LABELS checks
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/from_help.py)
+gradwire_script_test(NAME packaging_manual LABELS checks
+  COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/checks/links.py ${PROJECT_BINARY_DIR}/packaging/doc)
 gradwire_script_test(NAME packaging_without_apt LABELS checks
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/without_apt.py)
 gradwire_script_test(NAME packaging_debian LABELS integration TIMEOUT 600

@@ -24,7 +24,6 @@ install(PROGRAMS net compare study DESTINATION ${private})
 file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/version "gradwire VERSION ${PROJECT_VERSION}\n")
 install(FILES kernel.py links.py measured.py network.py probe.py qdiscs.py profiles
   ${CMAKE_CURRENT_BINARY_DIR}/version DESTINATION ${private})
-install(FILES README.md RENAME netem.md DESTINATION ${CMAKE_INSTALL_DATAROOTDIR}/doc/gradwire)
 install_link(gradwire-net ${CMAKE_INSTALL_BINDIR} ${full}/net)
 install_link(gradwire-net-compare ${CMAKE_INSTALL_BINDIR} ${full}/compare)
 install_link(gradwire-net-study ${CMAKE_INSTALL_BINDIR} ${full}/study)
