@@ -2,20 +2,20 @@
 """Runs gradwire-coordinator and turns its failures into exceptions."""
 import json
 import os
-import re
 import subprocess
 import warnings
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from ._messages import reword
 from ._native import program
 from .errors import Error, InputError, NumericError, PeerError
 
 Json = dict[str, Any]
 FilePath = str | os.PathLike[str]
+SCRATCH = "gradwire-"  # prefix of temporary directories
 _ERRORS: dict[int, type[Error]] = {2: InputError, 3: PeerError, 5: NumericError, 6: PeerError}
-# A position in a generated configuration means nothing to the caller.
-_PREFIX = re.compile(r"^gradwire-coordinator: (.*/gradwire-\w+/config\.json(:\d+)*: )?", re.MULTILINE)
 
 
 def _plain(value: Any) -> Any:
@@ -36,8 +36,8 @@ def write_config(directory: Path, config: Json) -> Path:
     return path
 
 
-def failure(exit_code: int, stderr: str) -> Error:
-    message = _PREFIX.sub("", stderr).strip()
+def failure(exit_code: int, stderr: str, scratch: Iterable[Path] = ()) -> Error:
+    message = reword(stderr, scratch).strip()
     if exit_code < 0 or not message:
         message = f"gradwire-coordinator ended with status {exit_code}\n{message}".strip()
     error = _ERRORS.get(exit_code, Error)(message)
@@ -53,12 +53,12 @@ def parse_event(line: str) -> Json | None:
         return None
 
 
-def call(*arguments: FilePath) -> str:
+def call(*arguments: FilePath, scratch: Path) -> str:
     """Returns the command's output. Its notes about the data become warnings."""
     done = subprocess.run([program("coordinator"), *arguments], stdin=subprocess.DEVNULL, capture_output=True)
     stderr = done.stderr.decode(errors="replace")
     if done.returncode != 0:
-        raise failure(done.returncode, stderr)
+        raise failure(done.returncode, stderr, [scratch])
     for line in stderr.splitlines():
-        warnings.warn((parse_event(line) or {}).get("note", line), stacklevel=3)
+        warnings.warn(reword((parse_event(line) or {}).get("note", line), [scratch]), stacklevel=3)
     return done.stdout.decode(errors="replace")

@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from ._coordinator import FilePath, Json
+from ._messages import reword
 from .errors import InputError
 
 Data: TypeAlias = ArrayLike | FilePath
@@ -23,7 +24,8 @@ def as_file(data: Data, path: Path) -> str:
         if array.dtype == object:  # as pandas gives for text
             array = array.astype(str if all(isinstance(value, str) for value in array.flat) else float)
     except (TypeError, ValueError) as error:
-        raise InputError(f"{path.stem}: expected a rectangular array of numbers, or labels: {error}") from None
+        message = f"{path}: expected a rectangular array of numbers, or labels: {error}"
+        raise InputError(reword(message, [path.parent])) from None
     np.save(path, array)
     return str(path)
 
@@ -36,9 +38,9 @@ def has_classes(loss: str | Json, y: Data | None) -> bool:
     return name == "cross_entropy"
 
 
-def section(x: Data, y: Data | None, classes: bool, prefix: Path) -> Json:
+def section(x: Data, y: Data | None, classes: bool, prefix: str) -> Json:
     """Arrays are saved in files whose names begin with `prefix`."""
-    samples, answer = as_file(x, Path(f"{prefix}-x.npy")), "label" if classes else "target"
+    samples, answer = as_file(x, Path(f"{prefix}x.npy")), "label" if classes else "target"
     if os.path.isdir(samples):
         if y is not None:
             raise InputError(f"{samples}: an image folder takes its labels from its subfolders; omit y")
@@ -50,7 +52,7 @@ def section(x: Data, y: Data | None, classes: bool, prefix: Path) -> Json:
         return {"table": samples, answer: y or "last"}
     if y is None:
         raise InputError(f"y is missing; expected one {answer} for each sample")
-    return {"images": samples, f"{answer}s": as_file(y, Path(f"{prefix}-y.npy"))}
+    return {"images": samples, f"{answer}s": as_file(y, Path(f"{prefix}y.npy"))}
 
 
 def without_files(data: Json) -> Json:

@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from . import _data, _predictions, _safetensors
-from ._coordinator import FilePath, Json, call, to_json, write_config
+from ._coordinator import SCRATCH, FilePath, Json, call, to_json, write_config
 from ._data import Data
 from .errors import InputError
 from .layers import Layer
@@ -22,7 +22,6 @@ from .run import Nodes, Progress, Run
 
 _WEIGHTS = "model.safetensors"
 _CONFIG_KEY = "gradwire_config"  # in the metadata of a saved model
-_SCRATCH = "gradwire-"
 
 
 def _weights_file(path: FilePath) -> Path:
@@ -62,7 +61,7 @@ class Model:
     @contextlib.contextmanager
     def _on_disk(self, weights: bytes = b"") -> Iterator[Path]:
         """The model as a temporary run directory."""
-        with tempfile.TemporaryDirectory(prefix=_SCRATCH) as name:
+        with tempfile.TemporaryDirectory(prefix=SCRATCH) as name:
             write_config(Path(name), {"model": self._model, "data": self._data})
             Path(name, _WEIGHTS).write_bytes(weights)
             yield Path(name)
@@ -70,7 +69,7 @@ class Model:
     def plan(self) -> str:
         """A table of the layers, their shapes and their cost."""
         with self._on_disk() as directory:
-            return call("plan", directory / "config.json")
+            return call("plan", directory / "config.json", scratch=directory)
 
     def fit(self, x: Data, y: Data | None = None, *, progress: Progress | None = None, **options: Any) -> Json:
         """Trains and returns the run's summary. Takes the options of `start`."""
@@ -85,9 +84,9 @@ class Model:
         image folder. `classes` says whether `y` holds labels rather than numeric targets; by default the loss decides.
         `data`, `cluster` and the remaining keywords (`train`) are the sections of the configuration.
         """
-        directory = Path(tempfile.mkdtemp(prefix=_SCRATCH) if out is None else out).absolute()
+        directory = Path(tempfile.mkdtemp(prefix=SCRATCH) if out is None else out).absolute()
         directory.mkdir(parents=True, exist_ok=True)
-        inputs = Path(tempfile.mkdtemp(prefix=_SCRATCH, dir=directory))  # resuming needs the arrays
+        inputs = Path(tempfile.mkdtemp(prefix=SCRATCH, dir=directory))  # resuming needs the arrays
         is_new = not (directory / "run.jsonl").exists()
 
         def on_end(summary: Json | None) -> None:
@@ -99,12 +98,12 @@ class Model:
 
         try:
             classes = _data.has_classes(self._model["loss"], y) if classes is None else classes
-            sources = {"train": _data.section(x, y, classes, inputs / "train")}
+            sources = {"train": _data.section(x, y, classes, f"{inputs}/train-")}
             if isinstance(test, tuple | list):
-                sources["test"] = _data.section(test[0], test[1], classes, inputs / "test")
+                sources["test"] = _data.section(test[0], test[1], classes, f"{inputs}/test-")
             elif test is not None:
                 sources["test"] = _data.section(test, y if "table" in sources["train"] else None, classes,
-                                                inputs / "test")
+                                                f"{inputs}/test-")
             scaling = {key: self._data[key] for key in ("normalize", "standardize") if key in self._data}
             config = {"model": self._model, "data": scaling | sources | (data or {}),
                       "train": self._train_section(train, inputs), "cluster": cluster or {}}
@@ -149,7 +148,8 @@ class Model:
 
     def _predict(self, x: Data) -> tuple[NDArray[Any], NDArray[np.float32]]:
         with self._on_disk(self._trained()) as directory:
-            return _predictions.parse(call("predict", directory, _data.as_file(x, directory / "x.npy")))
+            text = call("predict", directory, _data.as_file(x, directory / "x.npy"), scratch=directory)
+        return _predictions.parse(text)
 
     def predict(self, x: Data) -> NDArray[Any]:
         """Each sample's class, or its targets in their original units."""
@@ -167,14 +167,14 @@ class Model:
         train = self._data["train"]
         with self._on_disk(self._trained()) as directory:
             test = _data.section(x, train.get("target", train.get("label")) if y is None else y,
-                                 not {"target", "targets"} & train.keys(), directory / "test")
+                                 not {"target", "targets"} & train.keys(), f"{directory}/")
             config = write_config(directory, {"model": self._model, "data": self._data | {"test": test}})
-            return dict(json.loads(call("eval", directory, config, "--json")))
+            return dict(json.loads(call("eval", directory, config, "--json", scratch=directory)))
 
     @property
     def weights_xxh3(self) -> str:
         with self._on_disk(self._trained()) as directory:
-            return call("hash", directory).split()[-1]
+            return call("hash", directory, scratch=directory).split()[-1]
 
     def state_dict(self) -> dict[str, NDArray[np.float32]]:
         """A copy of the weights, with PyTorch's names and shapes."""
@@ -184,7 +184,7 @@ class Model:
         """Writes the weights, layers and preprocessing as one .safetensors file, atomically."""
         config = to_json({"model": self._model, "data": self._data})
         content = _safetensors.with_metadata(self._trained(), _CONFIG_KEY, config)
-        with tempfile.TemporaryDirectory(prefix=_SCRATCH, dir=Path(path).parent) as scratch:
+        with tempfile.TemporaryDirectory(prefix=SCRATCH, dir=Path(path).parent) as scratch:
             with open(Path(scratch, _WEIGHTS), "wb") as file:
                 file.write(content)
                 file.flush()

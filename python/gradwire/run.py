@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from ._coordinator import FilePath, Json, failure, parse_event
+from ._coordinator import SCRATCH, FilePath, Json, failure, parse_event
+from ._messages import reword
 from ._native import program
 from .errors import InputError
 
@@ -46,6 +47,7 @@ class Run:
     def __init__(self, arguments: Sequence[FilePath], nodes: int | Nodes, directory: Path,
                  on_end: Callable[[Json | None], None]) -> None:
         self.directory = directory
+        self._scratch = [*directory.glob(f"{SCRATCH}*"), *directory.resolve().glob(f"{SCRATCH}*")]
         self._on_end: Callable[[Json | None], None] | None = on_end
         self._events: queue.SimpleQueue[Json | None] = queue.SimpleQueue()
         self._errors: list[str] = []
@@ -88,13 +90,13 @@ class Run:
             raise InputError("a local run has no address; pass nodes=Nodes(count, listen=...)")
         self._address_known.wait()
         if self._address is None:
-            raise failure(self._process.returncode, "".join(self._errors))
+            raise failure(self._process.returncode, "".join(self._errors), self._scratch)
         return self._address
 
     def __iter__(self) -> Iterator[Json]:
         while (event := self._events.get()) is not None:
             if event.get("note", "").startswith("warning"):
-                warnings.warn(event["note"].removeprefix("warning: "), stacklevel=2)
+                warnings.warn(reword(event["note"].removeprefix("warning: "), self._scratch), stacklevel=2)
             yield event
         self._events.put(None)
 
@@ -140,7 +142,7 @@ class Run:
         code = self._process.returncode
         if code in (0, _STOPPED) or (self._stopping and code == -signal.SIGTERM):
             return self._summary or {"outcome": "stopped", "steps": 0, "losses": []}
-        raise failure(code, "".join(self._errors))
+        raise failure(code, "".join(self._errors), self._scratch)
 
     def stop(self) -> Json:
         """Ends the run after the current step, with a checkpoint, and returns the summary."""

@@ -139,6 +139,33 @@ class ModelTest(unittest.TestCase):
         self.assertEqual(classifier().resume(out)["weights_xxh3"], expected)
         self.assertEqual(gradwire.Model.load(out).resume()["weights_xxh3"], expected)
 
+    def test_errors_name_arguments_not_flags_or_temporary_files(self):
+        model, out = classifier(), self.dir / "my run"
+        model.fit(X, Y, out=out, checkpoint_every=3)
+        other = gradwire.Model(4, [layers.dense(3)])
+        other.load_weights(out)
+
+        def expect(text, call, *arguments, **options):
+            with self.subTest(text):
+                with self.assertRaisesRegex(gradwire.Error, text) as caught:
+                    call(*arguments, **options)
+                self.assertNotRegex(str(caught.exception), r"--|gradwire-|\.npy|config\.json")
+
+        expect("x: 256 samples, but 255 labels in y$", model.fit, X, Y[1:])
+        expect(r"255 labels in test\[1\]$", model.fit, X, Y, test=(X, Y[1:]))
+        expect("255 labels in y$", model.evaluate, X, Y[1:])
+        expect("x: ", model.predict, X[:, :3])
+        expect("the model's weights", other.predict, X)
+        expect("^nodes", model.fit, X, Y, nodes=-1)
+        expect("^Nodes.threads", model.fit, X, Y, nodes=gradwire.Nodes(threads=0))
+        expect("^Nodes.impair needs nodes: nodes=0", model.fit, X, Y, nodes=gradwire.Nodes(impair="loss=1%"))
+        expect("^Nodes.token_file absent", model.fit, X, Y, nodes=gradwire.Nodes(1, token_file="absent"))
+        expect("a different out.* init=", model.fit, X, Y, out=out)
+        (out / "model.safetensors").unlink()
+        (out / "summary.json").unlink()
+        expect(r"model.resume\('.*/my run'\)$", model.fit, X, Y, out=out)
+        expect("^cluster.wait_s", model.resume, out, cluster={"wait_s": -1})
+
     def test_errors(self):
         model = classifier()
         for text, call in (("^model.layers.*dence", lambda: gradwire.Model(4, [{"dence": 3}])),
