@@ -2,14 +2,15 @@
 """Reads the CSV output of `gradwire-coordinator predict` into arrays."""
 import csv
 import io
-import re
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
+from . import _labels
 
-def parse(text: str) -> tuple[NDArray[Any], NDArray[np.float32]]:
+
+def parse(text: str, spellings: list[str]) -> tuple[NDArray[Any], NDArray[np.float32]]:
     """The predictions, and the (samples, classes) probabilities or scores. Regression has no classes."""
     header, *rows = csv.reader(io.StringIO(text, newline=""))
     width = sum(name.startswith("prediction") for name in header)
@@ -21,6 +22,4 @@ def parse(text: str) -> tuple[NDArray[Any], NDArray[np.float32]]:
     # The apostrophe protects spreadsheets from a class name that looks like a formula.
     known = set(names)
     labels = np.array([row[0] if row[0] in known else row[0].removeprefix("'") for row in rows])
-    if all(re.fullmatch("0|-?[1-9][0-9]{0,17}", name) for name in names):
-        return labels.astype(np.int64), scores
-    return labels, scores
+    return _labels.restore(labels, names, spellings), scores

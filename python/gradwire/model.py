@@ -13,7 +13,7 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import NDArray
 
-from . import _data, _predictions, _safetensors
+from . import _data, _labels, _predictions, _safetensors
 from ._coordinator import SCRATCH, FilePath, Json, call, to_json, write_config
 from ._data import Data
 from .errors import InputError
@@ -36,7 +36,8 @@ def _saved_config(file: Path, content: bytes) -> Json | None:
         if text is None and not file.with_name("run.jsonl").exists():
             return None
         config = json.loads(text or file.with_name("config.json").read_bytes())
-        return {"model": dict(config["model"]), "data": _data.without_files(config["data"])}
+        spellings = config.get("spellings", []) if text else _labels.spellings(config["data"]["train"])
+        return {"model": dict(config["model"]), "data": _data.without_files(config["data"]), "spellings": spellings}
     except (ValueError, LookupError, TypeError, AttributeError):
         raise InputError(f"{file}: not a valid model; expected a .safetensors file or a run directory") from None
 
@@ -48,6 +49,7 @@ class Model:
         self._model: Json = {"input": np.atleast_1d(input).tolist(), "layers": list(layers), "loss": loss}
         answers = "labels" if _data.has_classes(loss, None) else "targets"
         self._data = _data.without_files({"train": {"images": "", answers: ""}})
+        self._spellings: list[str] = []  # of text labels that look like numbers
         self._weights: bytes | None = None
         self._directory: Path | None = None  # of the latest run that is still on disk
         self._temporary: Path | None = None  # a run directory to delete once its run is complete
@@ -141,6 +143,7 @@ class Model:
         if summary and (summary["outcome"] != "failed" or summary.get("checkpoint")):
             trained = self.load(directory)
             self._model, self._data, self._weights = trained._model, trained._data, trained._weights
+            self._spellings = trained._spellings
         is_done = summary and summary["outcome"] == "done"
         if directory == self._temporary and (is_done or not any(directory.glob("ckpt-*"))):
             shutil.rmtree(directory)
@@ -149,7 +152,7 @@ class Model:
     def _predict(self, x: Data) -> tuple[NDArray[Any], NDArray[np.float32]]:
         with self._on_disk(self._trained()) as directory:
             text = call("predict", directory, _data.as_file(x, directory / "x.npy"), scratch=directory)
-        return _predictions.parse(text)
+        return _predictions.parse(text, self._spellings)
 
     def predict(self, x: Data) -> NDArray[Any]:
         """Each sample's class, or its targets in their original units."""
@@ -182,7 +185,7 @@ class Model:
 
     def save(self, path: FilePath) -> None:
         """Writes the weights, layers and preprocessing as one .safetensors file, atomically."""
-        config = to_json({"model": self._model, "data": self._data})
+        config = to_json({"model": self._model, "data": self._data, "spellings": self._spellings})
         content = _safetensors.with_metadata(self._trained(), _CONFIG_KEY, config)
         with tempfile.TemporaryDirectory(prefix=SCRATCH, dir=Path(path).parent) as scratch:
             with open(Path(scratch, _WEIGHTS), "wb") as file:
@@ -200,7 +203,7 @@ class Model:
         if config is None:
             raise InputError(f"{file}: holds no layers; build the Model and call load_weights")
         model = cls(**config["model"])
-        model._data, model._weights = config["data"], content
+        model._data, model._spellings, model._weights = config["data"], config["spellings"], content
         model._directory = file.parent if Path(path).is_dir() else None
         return model
 
@@ -209,4 +212,6 @@ class Model:
         file = _weights_file(path)
         content = file.read_bytes()
         config = _saved_config(file, content)
-        self._data, self._weights = config["data"] if config else self._data, content
+        self._weights = content
+        if config:
+            self._data, self._spellings = config["data"], config["spellings"]

@@ -87,6 +87,17 @@ class ModelTest(unittest.TestCase):
             self.assertGreater(accuracy, 0.9)
             self.assertAlmostEqual((model.predict(x) == names).mean(), accuracy, 5)
 
+    def test_labels_keep_their_type(self):
+        for number, names in enumerate((["0", "1", "2"], ["1", "2", "30"], ["00", "01", "02"], [1, 2, 30])):
+            y, out = np.array(names)[Y], self.dir / f"run{number}"
+            np.savez(self.dir / "both.npz", x=X, y=y)
+            model, from_file = classifier(), classifier()
+            model.fit(X, y, epochs=5, out=out)
+            from_file.fit(self.dir / "both.npz", epochs=5)
+            model.save(self.dir / "m.safetensors")
+            for loaded in (model, from_file, *map(gradwire.Model.load, (out, self.dir / "m.safetensors"))):
+                self.assertEqual(loaded.predict(3 * np.eye(3, 4)).tolist(), names)
+
     def test_targets(self):
         for outputs, y in ((1, 100 * X[:, 0] + 7), (2, X[:, :2] - 3)):
             model = gradwire.Model(4, [layers.dense(outputs)], "mse")
