@@ -136,6 +136,17 @@ class BackendTest(unittest.TestCase):
         dist.barrier()
         self.assertEqual(x.tolist(), [3] * 5)
 
+    @on_ranks((0, 0))
+    def test_destroy_finishes_pending_collectives(self, rank):
+        group, small, large = dist.new_group(), torch.ones(3), torch.ones(1 << 20)
+        if rank == 1:
+            self.store.wait(["destroying"])
+        future = dist.all_reduce(small, group=group, async_op=True).get_future()
+        dist.all_reduce(large, group=group, async_op=True)
+        self.store.set("destroying", "1")
+        dist.destroy_process_group(group)
+        self.assertEqual((future.value()[0].tolist(), large.min().item()), ([2] * 3, 2))
+
     @on_ranks()
     def test_mismatch(self, rank):
         self.assertRaises(gradwire.MismatchError, lambda: (dist.barrier(), dist.all_reduce(torch.ones(1 + rank))))

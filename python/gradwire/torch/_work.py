@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: MIT
 """One call of the backend: the tensors it borrows, its requests and its future."""
+import collections
+import contextlib
 import functools
 import queue
 import sys
@@ -27,6 +29,8 @@ class Completer:
         self._jobs: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._hooks_done: threading.Event | None = None
         self._closed = False
+        self._unfinished: collections.deque[Work] = collections.deque()
+        self._lock = threading.Lock()
         self._thread = threading.Thread(target=self._run, name="gradwire-futures", daemon=True)
         self._thread.start()
 
@@ -50,6 +54,22 @@ class Completer:
     def wait_for_hooks(self) -> None:
         if self._hooks_done and not self._is_current():
             self._hooks_done.wait()
+
+    def track(self, work: "Work") -> None:
+        self.forget_done()
+        self._unfinished.append(work)
+
+    def forget_done(self) -> None:
+        with self._lock:
+            while self._unfinished and self._unfinished[0].is_settled():
+                self._unfinished.popleft()
+
+    def finish(self) -> None:
+        """Waits for all futures and collectives. Errors stay with their work."""
+        self.close()
+        for work in self._unfinished.copy():
+            with contextlib.suppress(Error):
+                work.wait()
 
     def close(self) -> None:
         self._closed = True
@@ -112,17 +132,27 @@ class Work(dist.Work):
                 tensor, copy = self._copies.pop()
                 with torch.inference_mode(tensor.is_inference()):
                     tensor.data.copy_(copy)
+        if self._completer:
+            self._completer.forget_done()
         return True
 
+    def is_settled(self) -> bool:
+        return all(request.done() for request in self.requests)
+
+    def add(self, request: Request) -> None:
+        self.requests.append(request)
+        if self._completer:
+            self._completer.track(self)
+
     def is_completed(self) -> bool:
-        done = all(request.done() for request in self.requests)
+        done = self.is_settled()
         if done:
             self.exception()  # writes the copies back
         return done
 
     def exception(self) -> Error | None:
         try:
-            if all(request.done() for request in self.requests):
+            if self.is_settled():
                 self.wait()
         except Error as error:
             return error

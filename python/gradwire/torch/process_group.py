@@ -57,16 +57,22 @@ class ProcessGroup(dist.ProcessGroup):
             self._communicator.close()
             raise
         self._completer = Completer()
-        atexit.register(self.shutdown)  # the completer must not be inside PyTorch when the interpreter ends
+        atexit.register(self._close)  # the completer must not be inside PyTorch when the interpreter ends
 
     def shutdown(self) -> None:
-        atexit.unregister(self.shutdown)
+        try:
+            self._completer.finish()
+        finally:
+            self._close()
+
+    def _close(self) -> None:
+        atexit.unregister(self._close)
         self._communicator.close()
         self._completer.close()
 
     def abort(self) -> None:
         self._communicator.abort()
-        self.shutdown()
+        self._close()
 
     # The base class keeps these in a C++ backend, which this group does not have.
 
@@ -96,7 +102,7 @@ class ProcessGroup(dist.ProcessGroup):
         timeout = getattr(opts, "timeout", None)  # negative if not set
         if timeout and timeout.days >= 0:
             options["timeout"] = timeout.total_seconds()
-        work.requests.append(self._communicator.start(operation, source, target, **options))
+        work.add(self._communicator.start(operation, source, target, **options))
         return work
 
     def allreduce(self, tensors: Tensors, opts: Options = None, *, op: Options = None) -> Work:
