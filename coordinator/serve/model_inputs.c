@@ -9,7 +9,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-enum { NPY_HEADER = 256, NPY_PREFIX = 10, NUMBER_MAX = 32 };
+enum { NPY_HEADER = 256, NPY_PREFIX = 10, NUMBER_MAX = 32, NAMES_SHOWN = 5, NAMES_TEXT_MAX = 256 };
 
 json_t *model_inputs_describe(const struct setup *setup)
 {
@@ -118,6 +118,34 @@ static const struct tensor *find_input(const struct infer_request *request, cons
     return NULL;
 }
 
+/* Call when the inputs do not fit.  If one has an unknown name, that becomes the error. */
+static void blame_unknown_name(const struct setup *setup, struct infer_request *request)
+{
+    json_t *inputs = model_inputs_describe(setup), *known = json_object();
+    const size_t count = json_array_size(inputs);
+    char names[NAMES_TEXT_MAX] = "";
+    size_t missing = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        const char *name = json_string_value(json_object_get(json_array_get(inputs, i), "name"));
+
+        json_object_set(known, name, json_true());
+        if (name && missing <= NAMES_SHOWN && !find_input(request, name, i))
+            text_append(names, sizeof names, ++missing > NAMES_SHOWN ? "%s..." : "%s'%.40s'",
+                        names[0] ? ", " : "; missing: ", name);
+    }
+    for (size_t i = 0; i < request->count; i++) {
+        if (json_object_get(known, request->inputs[i].name))
+            continue;
+        infer_fail(request, HTTP_BAD_REQUEST,
+                   "unknown input '%.64s'%s (GET /v2/models/NAME lists the inputs)",
+                   request->inputs[i].name, names);
+        break;
+    }
+    json_decref(known);
+    json_decref(inputs);
+}
+
 /* Writes the feature columns in the schema's order. */
 static bool write_csv(FILE *out, const struct setup *setup, struct infer_request *request)
 {
@@ -134,9 +162,12 @@ static bool write_csv(FILE *out, const struct setup *setup, struct infer_request
         if (!tensor || count == request->count || tensor->count != rows ||
             strcmp(tensor->type->name, "FP16") == 0) {
             free(columns);
-            return infer_fail(request, HTTP_BAD_REQUEST,
-                              "expected the input '%.200s' with the shape [%zu]%s", feature.name,
-                              rows, tensor && tensor->count == rows ? ", not as FP16" : "");
+            infer_fail(request, HTTP_BAD_REQUEST,
+                       "expected the input '%.200s' with the shape [%zu]%s", feature.name, rows,
+                       tensor && tensor->count == rows ? ", not as FP16" : "");
+            if (!tensor)
+                blame_unknown_name(setup, request);
+            return false;
         }
         columns[count++] =
             (struct column){feature.name, tensor->type, wire_reader(tensor->bytes, tensor->len)};
@@ -150,7 +181,11 @@ static bool write_csv(FILE *out, const struct setup *setup, struct infer_request
         fputc((i + 1) % count == 0 ? '\n' : ',', out);
     }
     free(columns);
-    return count > 0 || infer_fail(request, HTTP_BAD_REQUEST, "expected one input, of numbers");
+    if (count == 0) {
+        infer_fail(request, HTTP_BAD_REQUEST, "expected one input, of numbers");
+        blame_unknown_name(setup, request);
+    }
+    return count > 0;
 }
 
 static bool is_array(const struct setup *setup, const struct infer_request *request)
@@ -190,8 +225,11 @@ static struct nn_dataset *load(const struct setup *setup, struct infer_request *
                                   "UTF-8",
                                   0,
                                   options.csv.missing};
-    if (ok && nn_data_parse(&data, setup->schema, &contents, &options, notes, &error) < 0)
+    if (ok && nn_data_parse(&data, setup->schema, &contents, &options, notes, &error) < 0) {
         infer_fail(request, HTTP_BAD_REQUEST, "%s", error.text);
+        if (contents.format == NN_ARRAYS)
+            blame_unknown_name(setup, request);
+    }
     free(bytes);
     return data.samples;
 }

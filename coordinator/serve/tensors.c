@@ -3,12 +3,13 @@
 
 #include <cluster/util/bytes.h>
 
+#include <inttypes.h>
 #include <math.h>
 #include <pthread.h>
 #include <stdarg.h>
 #include <stdlib.h>
 
-enum { SMALL_JSON = 128 << 10 };
+enum { SMALL_JSON = 128 << 10, ALLOWED_MAX = 96 };
 
 static const struct datatype datatypes[] = {
     {"FP32", 'f', 4},   {"FP64", 'f', 8},  {"FP16", 'f', 2},   {"BOOL", 'b', 1},
@@ -51,22 +52,28 @@ static bool is_too_deep(const char *text, size_t len)
     return depth > TENSORS_DEPTH_MAX;
 }
 
+static int value_bits(const struct datatype *type)
+{
+    return type->kind == 'b' ? 1 : 8 * (int)type->item - (type->kind == 'i');
+}
+
 static bool write_integer(FILE *out, const struct datatype *type, const json_t *value)
 {
-    const int bits = type->kind == 'b' ? 1 : 8 * (int)type->item - (type->kind == 'i');
+    const int bits = value_bits(type);
     const double real = json_real_value(value);
 
     if (!(json_is_number(value) || json_is_boolean(value)) || real != floor(real) ||
         fabs(real) >= 0x1p63)
         return false;
     const int64_t number = json_integer_value(value) + (int64_t)real + json_is_true(value);
-    fwrite_unlocked(&number, type->item, 1, out);
-    if (number < 0)
-        return type->kind == 'i' && ~number >> bits == 0;
-    return bits == 64 || number >> bits == 0;
+    const bool fits =
+        number < 0 ? type->kind == 'i' && ~number >> bits == 0 : bits == 64 || number >> bits == 0;
+    if (fits)
+        fwrite_unlocked(&number, type->item, 1, out);
+    return fits;
 }
 
-/* null is a missing value. */
+/* null is a missing value.  A number that is out of range is not written. */
 static bool write_value(FILE *out, const struct datatype *type, const json_t *value)
 {
     const double wide = json_is_null(value) ? (double)NAN : json_number_value(value);
@@ -74,6 +81,8 @@ static bool write_value(FILE *out, const struct datatype *type, const json_t *va
     const float narrow = (float)wide;
 
     if (type->kind == 'f') {
+        if (isinf(narrow))
+            return false;
         fwrite_unlocked(type->item == sizeof wide ? (const void *)&wide : &narrow, type->item, 1,
                         out);
         return json_is_number(value) || json_is_null(value);
@@ -86,9 +95,9 @@ static bool write_value(FILE *out, const struct datatype *type, const json_t *va
     return json_is_string(value) || json_is_null(value);
 }
 
-/* The data is flat, or nested as the shape says. */
+/* The data is flat, or nested as the shape says.  `bad` gets a value that its type cannot hold. */
 static bool write_values(FILE *out, const struct tensor *tensor, const json_t *data, size_t depth,
-                         size_t count)
+                         size_t count, const json_t **bad)
 {
     const bool is_nested = json_is_array(json_array_get(data, 0));
     const size_t size = json_array_size(data);
@@ -97,23 +106,60 @@ static bool write_values(FILE *out, const struct tensor *tensor, const json_t *d
     for (size_t i = 0; ok && i < size; i++) {
         const json_t *item = json_array_get(data, i);
 
-        ok = is_nested ? write_values(out, tensor, item, depth + 1, count / size)
+        ok = is_nested ? write_values(out, tensor, item, depth + 1, count / size, bad)
                        : write_value(out, tensor->type, item);
+        if (!ok && !is_nested)
+            *bad = item;
     }
     return ok;
+}
+
+static bool fail_range(struct infer_request *request, const struct tensor *tensor, size_t idx,
+                       double value)
+{
+    const struct datatype *type = tensor->type;
+    const int bits = value_bits(type);
+    char allowed[ALLOWED_MAX] = "-3.4e38 to 3.4e38, because the model computes in FP32";
+
+    if (type->kind != 'f')
+        snprintf(allowed, sizeof allowed, "integers from %.0f to %" PRIu64 " for %s",
+                 type->kind == 'i' ? -ldexp(1, bits) : 0, (UINT64_MAX >> (64 - bits)) & INT64_MAX,
+                 type->name);
+    return infer_fail(request, HTTP_BAD_REQUEST,
+                      "input '%.64s': sample %zu has the value %.15g (allowed: %s)", tensor->name,
+                      idx * tensor->shape[0] / tensor->count, value, allowed);
+}
+
+static bool fits_fp32(struct infer_request *request, const struct tensor *tensor)
+{
+    struct wire_reader r = wire_reader(tensor->bytes, tensor->len);
+
+    if (tensor->type->kind != 'f' || tensor->type->item != sizeof(double))
+        return true;
+    for (size_t i = 0; i < tensor->count; i++) {
+        const double value = read_f64(&r);
+
+        if (isfinite(value) && !isfinite((float)value))
+            return fail_range(request, tensor, i, value);
+    }
+    return true;
 }
 
 static bool read_json_data(struct infer_request *request, struct tensor *tensor, const json_t *data)
 {
     FILE *out = open_memstream(&tensor->owned, &tensor->len);
+    const json_t *bad = NULL;
 
     if (!out)
         return infer_no_memory(request);
     if (tensor->type->kind == 'f' && tensor->type->item < sizeof(float))
         tensor->type = &datatypes[0]; /* text needs no rounding to FP16 */
-    const bool ok = write_values(out, tensor, data, 0, tensor->count);
+    const bool ok = write_values(out, tensor, data, 0, tensor->count, &bad);
     fclose(out);
     tensor->bytes = tensor->owned;
+    if (json_is_number(bad) && tensor->type->kind != 'S')
+        return fail_range(request, tensor, tensor->len / tensor->type->item,
+                          json_number_value(bad));
     return ok ||
            infer_fail(request, HTTP_BAD_REQUEST,
                       "input '%.64s': expected \"data\" with %zu %s values, flat or nested by "
@@ -180,8 +226,9 @@ static bool read_tensor(struct infer_request *request, struct tensor *tensor, co
     } else if (!read_json_data(request, tensor, json_object_get(input, "data"))) {
         return false;
     }
-    return (tensor->bytes && has_right_len(tensor)) ||
-           infer_fail(request, HTTP_BAD_REQUEST,
+    if (tensor->bytes && has_right_len(tensor))
+        return fits_fp32(request, tensor);
+    return infer_fail(request, HTTP_BAD_REQUEST,
                       "input '%.64s': the binary data does not hold %zu %s values", name,
                       tensor->count, type);
 }

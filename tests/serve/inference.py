@@ -115,6 +115,11 @@ def tables():
                 assert name == "price" or response["outputs"][0]["data"] == [row[0] for row in want[rows]]
             assert "Atlantis" in str(response["parameters"]), response
         assert "'town'" in service.request(f"{path}/infer", {"inputs": inputs[1:]}, expect=400)["error"]
+        for wrong, text in (([{**inputs[0], "name": "twon"}, *inputs[1:]], "unknown input 'twon'; missing: 'town' ("),
+                            ([tensor([1], "area")], "unknown input 'area'; missing: 'rooms', 'size', 'town', 'pet' ("),
+                            ([tensor([1, 1e300], "size", "FP64")], "input 'size': sample 1 has the value 1e+300 (")):
+            error = service.request(f"{path}/infer", {"inputs": wrong}, expect=400)["error"]
+            assert error.startswith(text), error
         inputs[1] = tensor(["big"] * 4, "size", "BYTES")
         assert "size" in service.request(f"{path}/infer", {"inputs": inputs}, expect=400)["error"]
         service.stop()
@@ -139,6 +144,17 @@ def bad_requests():
                        {"datatype": "BYTES", "data": ["1"] * 100}, {"parameters": {"binary_data_size": 100}},
                        {"parameters": {"binary_data_size": -1}}):
             assert service.request(INFER, {"inputs": [tensor(IMAGES[:1], **change)]}, expect=400)["error"]
+        for datatype, value, allowed in (("FP32", 1e300, "-3.4e38 to 3.4e38"), ("UINT8", 256, "integers from 0 to 255"),
+                                         ("INT8", 0.5, "integers from -128 to 127")):
+            wrong = tensor(IMAGES[:3], datatype=datatype, data=[0] * 199 + [value] * 101)
+            error = service.request(INFER, {"inputs": [wrong]}, expect=400)["error"]
+            assert error.startswith(f"input 'input': sample 1 has the value {value} (allowed: {allowed}"), error
+        head = json.dumps({"inputs": [tensor([0], datatype="FP64", parameters={"binary_data_size": 8})]}).encode()
+        error = service.request(INFER, head + struct.pack("d", 1e300),
+                                {"Inference-Header-Content-Length": len(head)}, 400)
+        assert "sample 0 has the value 1e+300" in error["error"], error
+        error = service.request(INFER, {"inputs": [*good["inputs"], tensor([1], "mask")]}, expect=400)["error"]
+        assert error.startswith("unknown input 'mask' ("), error
         for length in ("x", "-1", "99999"):
             service.request(INFER, good, {"Inference-Header-Content-Length": length}, 400)
         service.request(INFER, {"inputs": [tensor([1], shape=[1 << 32, 1 << 32])]}, expect=413)
