@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 static int read_version(struct model_version *version, const char *dir, struct nn_error *error)
@@ -45,6 +46,46 @@ static int read_version(struct model_version *version, const char *dir, struct n
     return 0;
 }
 
+/* Changes when one of the files of a model is replaced or rewritten. */
+static uint64_t stamp_of(const char *dir)
+{
+    static const char *const names[] = {"config.json", "model.safetensors"};
+    uint64_t stamp = 0;
+
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        char path[PATH_MAX];
+        struct stat info;
+
+        text_format(path, sizeof path, "%s/%s", dir, names[i]);
+        if (stat(path, &info) < 0)
+            continue;
+        const uint64_t fields[] = {stamp,
+                                   info.st_dev,
+                                   info.st_ino,
+                                   (uint64_t)info.st_size,
+                                   (uint64_t)info.st_mtim.tv_sec,
+                                   (uint64_t)info.st_mtim.tv_nsec};
+        stamp = nn_hash64(fields, sizeof fields);
+    }
+    return stamp;
+}
+
+/* All files must come from one run, so a symbolic link is followed only once. */
+static int read_consistently(struct model_version *version, const char *given,
+                             struct nn_error *error)
+{
+    char resolved[PATH_MAX];
+    const char *dir = realpath(given, resolved) ? resolved : given;
+    const uint64_t stamp = stamp_of(dir);
+    const int err = read_version(version, dir, error);
+
+    if (stamp_of(dir) == stamp)
+        return err;
+    text_format(error->text, sizeof error->text, "%s changed while it was read; load it again",
+                dir);
+    return -1;
+}
+
 int models_load(struct models *models, struct served_model *model, char why[SETUP_WHY_MAX])
 {
     struct model_version *version = calloc(1, sizeof *version), *unused = version;
@@ -60,7 +101,7 @@ int models_load(struct models *models, struct served_model *model, char why[SETU
                                             .mutex = PTHREAD_MUTEX_INITIALIZER};
     }
     pthread_mutex_lock(&models->loading);
-    if (version && read_version(version, model->dir, &error) == 0) {
+    if (version && read_consistently(version, model->dir, &error) == 0) {
         pthread_mutex_lock(&models->mutex);
         unused = model->current;
         model->current = version;

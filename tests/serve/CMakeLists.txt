@@ -16,7 +16,7 @@ serve_test(inference failures_and_reloads threads)
 foreach(case bad_clients socket_rules)
   serve_test(clients ${case})
 endforeach()
-foreach(case images tables bad_requests access queue_and_drain)
+foreach(case images tables bad_requests access queue_and_drain switched_during_load)
   serve_test(inference ${case})
 endforeach()
 

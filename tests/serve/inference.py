@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """The inference server. `predict` is the oracle, bit for bit."""
 import csv
+import fcntl
 import io
 import json
 import os
@@ -266,6 +267,32 @@ def failures_and_reloads():
         service.stop()
 
 
+def switched_during_load():
+    """A file lease holds the server between opening the configuration and opening the weights."""
+    with e2e.Place(64, 1) as place, ThreadPoolExecutor(1) as pool:
+        want, _ = trained(place), trained(place, "next", seed=2)
+        (place.path / "live").symlink_to("m")
+        (place.path / "staged").symlink_to("next")
+        (place.path / "back").symlink_to("m")
+        service = Service(place, "--standalone", 0, "--model", "m=live")
+        signal.signal(signal.SIGIO, signal.SIG_IGN)
+
+        def load_while_renaming(source, target, status):
+            with open(place.path / "m/config.json") as file:
+                fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+                load = pool.submit(service.request, "/v2/repository/models/m/load", b"", expect=status)
+                e2e.wait_until(lambda: fcntl.fcntl(file, fcntl.F_GETLEASE) != fcntl.F_WRLCK, "the load")
+                os.replace(place.path / source, place.path / target)
+            answer = load.result()
+            assert np.array_equal(scores(service.request(INFER, {"inputs": [tensor(IMAGES)]})), want)
+            return answer
+
+        load_while_renaming("staged", "live", 200)
+        os.replace(place.path / "back", place.path / "live")
+        assert "changed while" in load_while_renaming("next/model.safetensors", "m/model.safetensors", 400)["error"]
+        service.stop()
+
+
 def tritonclient():
     python = os.environ.get("GRADWIRE_PYTHON") or sys.exit(77)
     with e2e.Place(64, 1) as place:
@@ -275,4 +302,4 @@ def tritonclient():
         service.stop()
 
 
-main(images, tables, bad_requests, access, queue_and_drain, failures_and_reloads, tritonclient)
+main(images, tables, bad_requests, access, queue_and_drain, failures_and_reloads, switched_during_load, tritonclient)
