@@ -161,6 +161,38 @@ bool nn_schema_next_feature(const struct nn_schema *schema, size_t *at, struct n
 /* Converts one sample's outputs or targets back to the units of the training file. */
 void nn_schema_restore(const struct nn_schema *schema, float *targets, size_t count);
 
+/* ---------- one schema for data at several sites ---------- */
+
+/* From the text of nn_schema_json. */
+int nn_schema_parse(struct nn_schema **out, const char *json, size_t len);
+
+/* A schema for arrays or images, without seeing any.  classes: a list, or "" for labels from 0. */
+int nn_schema_declare(struct nn_schema **out, const struct nn_data_options *options,
+                      const char *classes, struct nn_error *error);
+void nn_schema_set_bytes(struct nn_schema *schema, bool bytes);
+
+struct nn_report {
+    struct nn_notes *notes;
+    struct nn_error *error;
+    /* Also filled if a column, category or class does not match.  It quotes only the schema. */
+    struct nn_error *mismatch;
+};
+
+/* nn_data_load in two halves.  The first reads and splits, and refuses renamed columns and unknown
+ * categories.  The second imputes and standardizes; only then are the samples ready. */
+int nn_data_read(struct nn_data *out, const struct nn_schema *schema,
+                 const struct nn_source *source, const struct nn_data_options *options,
+                 const struct nn_report *report);
+int nn_data_finish(struct nn_data *data, const struct nn_schema *schema,
+                   const struct nn_source *source, const struct nn_data_options *options,
+                   struct nn_error *error);
+
+/* Between the halves: the count, sum and sum of squares behind each of the schema's statistics.
+ * Add up those of all sites and fit the schema to the totals. */
+size_t nn_schema_sum_count(const struct nn_schema *schema);
+int nn_data_sums(struct nn_data *data, const struct nn_schema *schema, double *sums);
+void nn_schema_fit_sums(struct nn_schema *schema, const double *sums);
+
 /* ---------- inspecting a table ---------- */
 
 enum nn_column_kind {

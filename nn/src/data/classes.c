@@ -84,6 +84,13 @@ static int map_label(struct class_map *map, const struct load *load, const char 
         return NN_OK;
     map->bad = idx;
     if (classes->count > 0)
+        file_fail(load->mismatch, NN_EFORMAT, "unknown class", "a label is none of: %s",
+                  nn_names_show(classes, shown));
+    else
+        file_fail(load->mismatch, NN_EFORMAT, "unknown class",
+                  "a label is not a number from 0 to %u, and the run names no classes",
+                  class_count(load) - 1);
+    if (classes->count > 0)
         snprintf(map->problem, sizeof map->problem, "is not a class of the training data (%s)",
                  nn_names_show(classes, shown));
     else

@@ -20,6 +20,7 @@ struct load {
     const struct nn_contents *contents; /* instead of the file; or NULL */
     struct nn_notes *notes;
     struct nn_error *error;
+    struct nn_error *mismatch; /* as in struct nn_report; NULL: matching is lenient */
 };
 
 /* With an empty schema: plain numbers by position, labels from 0. */

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "schema.h"
 
+#include "../io/file.h"
+
 #include <stdlib.h>
 
 void nn_schema_free(struct nn_schema *schema)
@@ -16,6 +18,58 @@ void nn_schema_free(struct nn_schema *schema)
     free(schema->features.moments);
     free(schema->targets.moments);
     free(schema);
+}
+
+static bool declare_scaling(struct scaling *scaling, size_t count)
+{
+    *scaling = (struct scaling){count, calloc(count + 1, sizeof *scaling->moments)};
+    for (size_t i = 0; scaling->moments && i < count; i++)
+        scaling->moments[i].deviation = 1;
+    return scaling->moments != NULL;
+}
+
+static int declare_classes(struct names *classes, const char *list, uint32_t wanted,
+                           struct nn_error *error)
+{
+    char name[CELL_TEXT_MAX], shown[NAMES_SHOWN_MAX];
+
+    for (struct cell item; nn_cell_next(&list, &item);) {
+        if (nn_names_find(classes, nn_cell_text(item, name)) != NAMES_NONE)
+            return file_fail(error, NN_EINVAL, name, "is listed twice");
+        if (nn_names_add(classes, name) == NAMES_NONE)
+            return file_no_memory(error, name);
+    }
+    if (classes->count == 0 || classes->count == wanted)
+        return NN_OK;
+    return file_fail(error, NN_EINVAL, nn_names_show(classes, shown),
+                     "the model has %u classes, not %zu", wanted, classes->count);
+}
+
+int nn_schema_declare(struct nn_schema **out, const struct nn_data_options *options,
+                      const char *classes, struct nn_error *error)
+{
+    const struct nn_shape input = options->input;
+    struct nn_schema *schema = calloc(1, sizeof *schema);
+
+    if (!schema)
+        return file_no_memory(error, NN_SCHEMA_KEY);
+    schema->inputs = (size_t)input.channels * (input.height ? input.height : 1) *
+                     (input.width ? input.width : 1);
+    int err =
+        declare_classes(&schema->classes, classes, options->binary ? 2 : options->outputs, error);
+    if (!declare_scaling(&schema->features, options->standardize_features ? input.channels : 0) ||
+        !declare_scaling(&schema->targets, options->standardize_targets ? options->outputs : 0))
+        err = file_no_memory(error, NN_SCHEMA_KEY);
+    if (err)
+        nn_schema_free(schema);
+    else
+        *out = schema;
+    return err;
+}
+
+void nn_schema_set_bytes(struct nn_schema *schema, bool bytes)
+{
+    schema->bytes = bytes;
 }
 
 bool nn_schema_standardizes(const struct scaling *scaling)

@@ -161,6 +161,11 @@ static int parse(struct nn_schema **out, const char *json, size_t len, const cha
     return NN_OK;
 }
 
+int nn_schema_parse(struct nn_schema **out, const char *json, size_t len)
+{
+    return parse(out, json, len, "", NULL);
+}
+
 int nn_schema_read(struct nn_schema **out, const char *path, struct nn_error *error)
 {
     struct file_bytes text = {.at = NULL};

@@ -133,7 +133,7 @@ static int run_stages(struct nn_data *data, const struct load *load)
         err = warn_of_labels(load, data->samples);
     if (!err && data->held_out)
         err = nn_split_samples(load, data->samples, data->held_out);
-    if (err)
+    if (err || load->mismatch) /* nn_data_read ends here */
         return err;
     if (load->fit) {
         load->fit->inputs = data->samples->inputs;
@@ -193,6 +193,30 @@ int nn_data_load(struct nn_data *out, const struct nn_schema *schema,
     if (schema)
         load.schema = schema;
     return run(out, load);
+}
+
+int nn_data_read(struct nn_data *out, const struct nn_schema *schema,
+                 const struct nn_source *source, const struct nn_data_options *options,
+                 const struct nn_report *report)
+{
+    struct load load = nn_load_plain(source, options, report->error);
+
+    assert(report->mismatch);
+    load.schema = schema;
+    load.notes = report->notes;
+    load.mismatch = report->mismatch;
+    return run(out, load);
+}
+
+int nn_data_finish(struct nn_data *data, const struct nn_schema *schema,
+                   const struct nn_source *source, const struct nn_data_options *options,
+                   struct nn_error *error)
+{
+    struct load load = nn_load_plain(source, options, error);
+
+    load.schema = schema;
+    const int err = finish(&load, data->samples);
+    return err || !data->held_out ? err : finish(&load, data->held_out);
 }
 
 int nn_data_parse(struct nn_data *out, const struct nn_schema *schema,

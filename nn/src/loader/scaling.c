@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 #include "scaling.h"
 
+#include <float.h>
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SCALES_APART = 100, PROBE_ROWS = 1024 };
+enum { SCALES_APART = 100, PROBE_ROWS = 1024, SUMS_EACH = 3 };
 
 /* Floats that need not be aligned: (rows, groups, span).  A group shares its statistics. */
 struct block {
@@ -35,9 +36,21 @@ static void accumulate(struct sums *sums, const uint8_t *values, size_t count)
     }
 }
 
-static int measure(struct scaling *out, struct block block)
+/* (groups); free() it.  NULL: out of memory. */
+static struct sums *sum_groups(struct block block)
 {
     struct sums *sums = calloc(block.groups, sizeof *sums);
+
+    for (size_t row = 0; sums && row < block.rows; row++) {
+        for (size_t i = 0; i < block.groups; i++, block.values += block.span * sizeof(float))
+            accumulate(&sums[i], block.values, block.span);
+    }
+    return sums;
+}
+
+static int measure(struct scaling *out, struct block block)
+{
+    struct sums *sums = sum_groups(block);
 
     out->moments = calloc(block.groups, sizeof *out->moments);
     if (!sums || !out->moments) {
@@ -45,10 +58,6 @@ static int measure(struct scaling *out, struct block block)
         return NN_ENOMEM;
     }
     out->count = block.groups;
-    for (size_t row = 0; row < block.rows; row++) {
-        for (size_t i = 0; i < block.groups; i++, block.values += block.span * sizeof(float))
-            accumulate(&sums[i], block.values, block.span);
-    }
     for (size_t i = 0; i < block.groups; i++) {
         const double count = fmax(sums[i].count, 1), shift = sums[i].sum / count;
 
@@ -150,6 +159,64 @@ int nn_scaling_fit(const struct load *load, struct nn_dataset *data)
         set_deviations(&load->fit->targets, true);
     }
     return err ? load_no_memory(load) : NN_OK;
+}
+
+size_t nn_schema_sum_count(const struct nn_schema *schema)
+{
+    return SUMS_EACH * (schema->features.count + schema->targets.count);
+}
+
+/* Sites have no common origin but 0. */
+static int export_sums(struct block block, double *out)
+{
+    struct sums *sums = sum_groups(block);
+
+    if (!sums)
+        return NN_ENOMEM;
+    for (const struct sums *at = sums; at < sums + block.groups; at++) {
+        *out++ = at->count;
+        *out++ = at->sum + at->count * at->origin;
+        *out++ = at->squares + at->origin * (2 * at->sum + at->count * at->origin);
+    }
+    free(sums);
+    return NN_OK;
+}
+
+int nn_data_sums(struct nn_data *data, const struct nn_schema *schema, double *sums)
+{
+    struct nn_dataset *samples = data->samples;
+    const size_t rows = (size_t)samples->count, groups = schema->features.count;
+
+    memset(sums, 0, nn_schema_sum_count(schema) * sizeof *sums);
+    if (groups > 0 &&
+        (dataset_make_writable(samples, NN_F32) ||
+         export_sums((struct block){samples->values, rows, groups, samples->inputs / groups},
+                     sums)))
+        return NN_ENOMEM;
+    if (samples->targets == 0 || samples->targets != schema->targets.count)
+        return NN_OK;
+    return export_sums((struct block){samples->answers, rows, samples->targets, 1},
+                       sums + SUMS_EACH * groups);
+}
+
+static void import_sums(struct scaling *scaling, const double *sums)
+{
+    for (size_t i = 0; i < scaling->count; i++, sums += SUMS_EACH) {
+        const double count = fmax(sums[0], 1), mean = sums[1] / count;
+        const double variance = sums[2] / count - mean * mean;
+        const bool varies = variance > 8 * DBL_EPSILON * mean * mean; /* beyond rounding errors */
+        struct moments *moments = &scaling->moments[i];
+
+        moments->mean = fmin(fmax(mean, -(double)FLT_MAX), (double)FLT_MAX);
+        if (moments->deviation > 0)
+            moments->deviation = varies ? sqrt(variance) : 1;
+    }
+}
+
+void nn_schema_fit_sums(struct nn_schema *schema, const double *sums)
+{
+    import_sums(&schema->features, sums);
+    import_sums(&schema->targets, sums + SUMS_EACH * schema->features.count);
 }
 
 static float transformed(float value, const struct moments *moments)

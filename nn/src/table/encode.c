@@ -171,6 +171,23 @@ static void warn_of_rare_category(const struct frame *frame, size_t idx)
     }
 }
 
+static int refuse_category(const struct frame *frame, const struct feature *feature,
+                           const char *value)
+{
+    const struct load *load = frame->load;
+    char shown[NAMES_SHOWN_MAX];
+    size_t idx = 0;
+
+    while (&load->schema->columns[idx].categories != feature->categories)
+        idx++;
+    nn_names_show(feature->categories, shown);
+    file_fail(load->mismatch, NN_EFORMAT, "unknown category",
+              "a value in column '%.60s' is none of: %s", nn_names_at(&load->schema->names, idx),
+              shown);
+    return nn_load_fail(load, "'%.60s' in column '%.60s' is not a category of the run (%s)", value,
+                        nn_frame_name(frame, feature->column), shown);
+}
+
 static int recode_categories(struct frame *frame, const struct feature *feature)
 {
     const struct load *load = frame->load;
@@ -188,6 +205,8 @@ static int recode_categories(struct frame *frame, const struct feature *feature)
         warn_of_rare_category(frame, feature->column);
     const uint64_t unknown = recode(frame, feature->column, map);
     free(map);
+    if (unknown > 0 && load->mismatch)
+        return refuse_category(frame, feature, example);
     if (unknown > 0 && load->options->refuse_missing)
         return nn_load_fail(load, "'%.60s' in column '%.60s' was not seen in training", example,
                             nn_frame_name(frame, feature->column));

@@ -107,12 +107,33 @@ static int add_answers(struct selection *selection, struct frame *frame)
     return err;
 }
 
+static int require_names(const struct frame *frame)
+{
+    const struct load *load = frame->load;
+    const struct nn_schema *schema = load->schema;
+    char shown[NAMES_SHOWN_MAX];
+
+    for (size_t i = 0; schema->has_header && i < schema->names.count; i++) {
+        const char *name = nn_names_at(&schema->names, i);
+
+        if (schema->columns[i].role == ROLE_IGNORED ||
+            nn_names_find(&frame->header.names, name) != NAMES_NONE)
+            continue;
+        file_fail(load->mismatch, NN_EFORMAT, "missing column", "'%.60s'", name);
+        return nn_load_fail(load, "lacks the column '%.60s'; the columns are: %s", name,
+                            nn_names_show(&frame->header.names, shown));
+    }
+    return NN_OK;
+}
+
 int nn_selection_open(struct selection *selection, struct frame *frame)
 {
     *selection = (struct selection){.features = calloc(frame->width, sizeof *selection->features),
                                     .answers = calloc(frame->width, sizeof *selection->answers)};
     if (!selection->features || !selection->answers)
         return load_no_memory(frame->load);
+    if (frame->load->mismatch && require_names(frame))
+        return NN_EFORMAT;
     return frame->load->source->answers == NN_UNLABELLED ? NN_OK : add_answers(selection, frame);
 }
 
