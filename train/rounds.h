@@ -20,6 +20,8 @@
 
 #include <train/leaves.h>
 
+#include <stdatomic.h>
+
 struct rounds; /* the weights on their way, their optimiser state, sums that wait; opaque */
 
 /* NULL when the schedule has none.  NN_ENOMEM. */
@@ -30,6 +32,12 @@ struct rounds_work {
     const float *weights;
     uint64_t round;
     struct span span; /* virtual workers: a subtree of the round's tree */
+
+    /* For a federated node; otherwise zero. */
+    uint32_t extra_rounds; /* to continue through without averaging */
+    uint32_t epoch_offset; /* selects a different order of the samples */
+    double proximal; /* adds half this times the squared distance from `weights` to the loss */
+    const atomic_bool *cancelled; /* once it is set, the remaining steps are skipped */
 };
 
 /* The sum of the ways of a subtree.  `leaves` computes the gradients. */

@@ -4,8 +4,8 @@
 #include <cluster/util/text.h>
 #include <coordinator/run/progress.h>
 #include <coordinator/store/room.h>
+#include <train/loading.h>
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -27,27 +27,19 @@ struct nn_source datasets_source(const struct config_data *data, bool is_test)
 
 struct nn_data_options datasets_options(const struct config *config)
 {
-    static const char separators[] = {'\0', ',', ';', '\t', '|', ' '},
-                      decimals[] = {'\0', '.', ','};
     const struct config_data *data = &config->data;
 
-    return (struct nn_data_options){
-        .csv = {.header = (enum nn_header)config_choice(CONFIG_HEADERS, data->csv.header),
-                .separator = separators[config_choice(CONFIG_SEPARATORS, data->csv.separator)],
-                .decimal = decimals[config_choice(CONFIG_DECIMALS, data->csv.decimal)],
-                .encoding = data->csv.encoding,
-                .skip_lines = data->csv.skip_lines,
-                .missing = data->csv.missing},
-        .refuse_missing = !data->impute,
-        .split = {data->validation, config->train.seed},
-        .keep = data->keep,
-        .drop = data->drop,
-        .categorical = data->categorical,
-        .standardize_features = data->standardize,
-        .standardize_targets = data->standardize};
+    return (struct nn_data_options){.csv = loading_csv(&data->csv),
+                                    .refuse_missing = !data->impute,
+                                    .split = {data->validation, config->train.seed},
+                                    .keep = data->keep,
+                                    .drop = data->drop,
+                                    .categorical = data->categorical,
+                                    .standardize_features = data->standardize,
+                                    .standardize_targets = data->standardize};
 }
 
-static struct nn_data_options model_options(const struct setup *setup)
+struct nn_data_options datasets_model_options(const struct setup *setup)
 {
     struct nn_data_options options = datasets_options(&setup->config);
     const bool bce = nn_model_loss(setup->model) == NN_BCE;
@@ -69,42 +61,30 @@ static int fail(struct nn_error *error, const char *key, const char *text)
     return -1;
 }
 
-/* Binary cross-entropy has no minimum for targets outside [0, 1]. */
-static int check_targets(const struct setup *setup, const struct nn_dataset *data,
-                         struct nn_error *error)
-{
-    const uint32_t count =
-        data && nn_model_loss(setup->model) == NN_BCE ? nn_dataset_targets(data) : 0;
-    float *targets = nn_floats(count);
-    int err = targets ? 0 : fail(error, "", "not enough memory for the targets");
-
-    for (uint64_t id = 0; err == 0 && count > 0 && id < nn_dataset_count(data); id++) {
-        nn_dataset_gather_targets(data, &id, 1, targets);
-        for (uint32_t i = 0; err == 0 && i < count; i++) {
-            if (targets[i] >= 0.0f && targets[i] <= 1.0f)
-                continue;
-            text_format(error->text, sizeof error->text,
-                        "target %" PRIu32 " of sample %" PRIu64
-                        " is %g (allowed: 0 to 1 with the loss bce)",
-                        i, id, (double)targets[i]);
-            err = -1;
-        }
-    }
-    nn_floats_free(targets);
-    return err;
-}
-
 static int load_test(struct setup *setup, struct nn_error *error)
 {
     const struct nn_source source = datasets_source(&setup->config.data, true);
-    struct nn_data_options options = model_options(setup);
+    struct nn_data_options options = datasets_model_options(setup);
     struct nn_data data;
 
     options.split.fraction = 0;
     if (nn_data_load(&data, setup->schema, &source, &options, &setup->notes, error) < 0)
         return fail(error, "data.test", NULL);
     setup->test = data.samples;
-    return check_targets(setup, setup->test, error) < 0 ? fail(error, "data.test", NULL) : 0;
+    return loading_check_targets(setup->model, setup->test, error) < 0
+               ? fail(error, "data.test", NULL)
+               : 0;
+}
+
+int datasets_read_schema(struct nn_schema **out, const char *neighbour, const char *name,
+                         struct nn_error *error)
+{
+    const char *slash = strrchr(neighbour, '/');
+    char path[2 * CONFIG_PATH_MAX];
+
+    text_format(path, sizeof path, "%.*s%s", slash ? (int)(slash + 1 - neighbour) : 0, neighbour,
+                name);
+    return nn_schema_read(out, path, error);
 }
 
 /* The schema of train.init, or NULL.  A run directory keeps a copy, so that it resumes without that
@@ -113,13 +93,10 @@ static struct nn_schema *initial_schema(const struct setup *setup)
 {
     const char *slash = strrchr(setup->path, '/'), *name = slash ? slash + 1 : setup->path;
     struct nn_schema *schema = NULL;
-    char copy[2 * CONFIG_PATH_MAX];
 
-    text_format(copy, sizeof copy, "%.*spreprocessing.json", (int)(name - setup->path),
-                setup->path);
     if (strcmp(name, "config.json") == 0 &&
         !config_set_of(setup->sets, setup->sets_count, "train.init"))
-        nn_schema_read(&schema, copy, NULL);
+        datasets_read_schema(&schema, setup->path, "preprocessing.json", NULL);
     if (!schema)
         nn_schema_of_weights(&schema, setup->config.train.init, NULL);
     return schema;
@@ -130,7 +107,7 @@ static struct nn_schema *initial_schema(const struct setup *setup)
 static bool inherit_schema(struct setup *setup, struct nn_data *out)
 {
     const struct nn_source source = datasets_source(&setup->config.data, false);
-    const struct nn_data_options options = model_options(setup);
+    const struct nn_data_options options = datasets_model_options(setup);
     struct nn_schema *saved = setup->config.train.init[0] ? initial_schema(setup) : NULL;
     struct nn_data_options any_size = options;
     struct nn_data fitted = {.schema = NULL};
@@ -160,7 +137,7 @@ static bool inherit_schema(struct setup *setup, struct nn_data *out)
 static int load_training(struct setup *setup, struct nn_data *out, struct nn_error *error)
 {
     const struct nn_source source = datasets_source(&setup->config.data, false);
-    const struct nn_data_options options = model_options(setup);
+    const struct nn_data_options options = datasets_model_options(setup);
 
     setup->schema_inherited = inherit_schema(setup, out);
     if (!setup->schema_inherited && nn_data_fit(out, &source, &options, &setup->notes, error) < 0)
@@ -182,8 +159,8 @@ int datasets_open_training(struct setup *setup, struct nn_error *error)
     if (!setup->schema_json || strlen(setup->schema_json) > SCHEMA_BYTES_MAX)
         return fail(error, "data.train",
                     "the column names and categories are too large to save (allowed: 47 MiB)");
-    if (check_targets(setup, setup->train, error) < 0 ||
-        check_targets(setup, setup->test, error) < 0)
+    if (loading_check_targets(setup->model, setup->train, error) < 0 ||
+        loading_check_targets(setup->model, setup->test, error) < 0)
         return fail(error, "data.train", NULL);
     if (config_samples(&setup->config.data.test)[0] && load_test(setup, error) < 0)
         return -1;
@@ -284,7 +261,7 @@ static int load_samples(struct setup *setup, const char *path, struct nn_error *
         .arrays_optional = !is_set(setup, test_names ? "data.test.arrays" : "data.train.arrays"),
         .is_test = true,
         .limit = config->test_limit};
-    struct nn_data_options options = model_options(setup);
+    struct nn_data_options options = datasets_model_options(setup);
     struct nn_data data;
 
     /* The training file's layout says nothing about this file, and could cost it rows. */
@@ -307,7 +284,7 @@ static int load_samples(struct setup *setup, const char *path, struct nn_error *
 static int load_held_out(struct setup *setup, struct nn_error *error)
 {
     const struct nn_source source = datasets_source(&setup->config.data, false);
-    struct nn_data_options options = model_options(setup);
+    struct nn_data_options options = datasets_model_options(setup);
     struct nn_data data;
 
     if (!setup->schema || nn_schema_split(setup->schema).fraction <= 0)

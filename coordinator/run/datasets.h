@@ -10,6 +10,11 @@
 /* These borrow from their argument.  The options have no model yet. */
 struct nn_source datasets_source(const struct config_data *data, bool is_test);
 struct nn_data_options datasets_options(const struct config *config);
+struct nn_data_options datasets_model_options(const struct setup *setup);
+
+/* Reads the file `name`, relative to the directory of the file `neighbour`. */
+int datasets_read_schema(struct nn_schema **out, const char *neighbour, const char *name,
+                         struct nn_error *error);
 
 /* Fills setup->train, test, schema and schema_json. */
 int datasets_open_training(struct setup *setup, struct nn_error *error);

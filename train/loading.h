@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef TRAIN_LOADING_H
+#define TRAIN_LOADING_H
+
+/* Rules for loading samples that the coordinator and federated nodes share. */
+
+#include <cluster/config/config.h>
+#include <nn/data.h>
+
+/* Borrows from its argument. */
+struct nn_csv loading_csv(const struct config_csv *csv);
+
+/* data.normalize.scale, with its default for samples of this kind. */
+double loading_scale(double scale, enum nn_element element);
+
+/* Binary cross-entropy has no minimum for targets outside [0, 1].  `data` may be NULL. */
+int loading_check_targets(const struct nn_model *model, const struct nn_dataset *data,
+                          struct nn_error *error);
+
+#endif
