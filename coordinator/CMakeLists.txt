@@ -3,7 +3,7 @@
 # gradwire-coordinator.  coordinator_core is the part without sockets, files and clocks: tests and
 # the simulator link it too.
 add_library(coordinator_core STATIC
-  membership/members.c membership/patience.c
+  membership/members.c membership/patience.c membership/unreached.c
   job/lifecycle.c job/planner.c job/tasks.c
   strategy/async.c strategy/auto.c strategy/compression.c strategy/local.c strategy/ssp.c
   strategy/switch.c strategy/sync.c
@@ -29,7 +29,7 @@ add_library(coordinator_run STATIC
   run/args.c run/driver.c run/executor.c run/matmul.c run/matmul_job.c run/progress.c run/remote.c
   run/dispatch_loop.c run/prediction.c
   run/datasets.c run/operands.c run/resume.c run/session.c run/setup.c run/standalone.c run/training.c
-  run/dismiss.c run/launcher.c cmd/launch.c
+  run/dismiss.c run/join_command.c run/launcher.c cmd/launch.c
   cmd/eval.c cmd/eval_targets.c cmd/init.c cmd/init_config.c cmd/plan.c cmd/predict.c cmd/verify.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_run PUBLIC coordinator_core node_core PRIVATE gradwire_options)

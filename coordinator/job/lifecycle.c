@@ -143,6 +143,7 @@ static void end_gathering(struct lifecycle *life)
         text_append(text, sizeof text, "; still preparing:");
     append_names(members, MEMBER_JOINING, text);
     text_append(text, sizeof text, ")");
+    unreached_append(&life->unreached, members->now, text);
     lifecycle_finish(life, EXIT_NOT_STARTED, text);
 }
 
@@ -182,6 +183,7 @@ static void check_quorum(struct lifecycle *life)
                     "%s; %" PRIu32 " of at least %" PRIu32 " nodes left after waiting %" PRIu64
                     " s",
                     life->last_lost, members->able, config->min_nodes, config->wait_ns / second_ns);
+        unreached_append(&life->unreached, members->now, text);
         life->type->interrupt(life->job, EXIT_NODES, text);
     }
 }
@@ -196,6 +198,7 @@ static void dispatch(struct lifecycle *life, const struct input *input)
     case IN_TIME:
         break;
     case IN_CONNECTED:
+        unreached_on_connected(&life->unreached, &input->peer);
         member_connected(&life->members, input);
         break;
     case IN_CLOSED:
@@ -232,6 +235,7 @@ static void tick(struct lifecycle *life)
     if (was_suspended || life->config.in_process)
         return;
     members_tick(members);
+    unreached_poll(&life->unreached, members->ep, members->now, members->out);
     if (has_started(life))
         life->type->tick(life->job);
 }

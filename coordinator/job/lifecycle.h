@@ -12,6 +12,7 @@
 
 #include <coordinator/job/record.h>
 #include <coordinator/membership/members.h>
+#include <coordinator/membership/unreached.h>
 
 /* Exit codes of a run, as the user sees them. */
 enum exit_code {
@@ -60,6 +61,7 @@ struct lifecycle {
     void *job;
     enum { LIFECYCLE_NEW, LIFECYCLE_GATHER, LIFECYCLE_RUN, LIFECYCLE_WAIT, LIFECYCLE_END } phase;
     struct members members;
+    struct unreached unreached;
     uint64_t step;     /* the job's progress, for events.log */
     uint64_t until_ns; /* GATHER, WAIT, END: of the phase */
     uint64_t tick_ns;

@@ -2,6 +2,7 @@
 #include <coordinator/run/driver.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/run/join_command.h>
 
 #include <errno.h>
 
@@ -99,6 +100,7 @@ int driver_open(struct driver *driver, char *why, size_t cap)
     if (driver->nodes->count == 0) {
         text_format(text, sizeof text, "listening at %s", addr);
         progress_say(driver->progress, text);
+        join_command_print(driver->progress, driver->config, &local);
     } else if (standalone_start(driver->nodes, local.port, driver->logs) < 0) {
         text_format(why, cap, "cannot start the local nodes: %s", strerror(errno));
         return EXIT_NOT_STARTED;

@@ -52,6 +52,8 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
         return EXIT_NOT_STARTED;
     }
     config->run_id |= 1;
+    config->program = args->program;
+    config->token_file = args->token_file;
     config->in_process = args->where == WHERE_STANDALONE && args->standalone == 0;
     if (config->in_process)
         return 0;

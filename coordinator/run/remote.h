@@ -14,6 +14,7 @@ struct remote_config {
     uint64_t run_id; /* random, not 0 */
     bool in_process; /* --standalone 0: the rest is unused */
     struct rdt_addr bind;
+    const char *program, *token_file; /* as in struct args, for the join command */
     bool impaired;
     struct rdt_link_config impair;
     struct recorder *recorder; /* NULL: nothing is recorded */

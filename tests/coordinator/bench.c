@@ -21,6 +21,16 @@ int __wrap_rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn,
     out->payload_received = bench.payload[conn.slot];
     return 0;
 }
+
+size_t __wrap_rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_addr *out, size_t cap);
+size_t __wrap_rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_addr *out, size_t cap)
+{
+    (void)ep;
+    ck_assert_uint_le(bench.unreached, cap);
+    for (uint8_t i = 0; i < bench.unreached; i++)
+        out[i] = rdt_addr_v4(10, 0, 0, i + 1, 9);
+    return bench.unreached;
+}
 /* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
 
 void feed(struct input input)

@@ -140,6 +140,29 @@ START_TEST(members__missing_nodes_are_named_after_the_wait)
 }
 END_TEST
 
+START_TEST(members__hosts_that_hear_no_replies_are_named_within_bounds)
+{
+    size_t warnings = 0;
+
+    open_bench(2);
+    bench.unreached = 200;
+    pass_seconds(10);
+    bench.unreached = 3;
+    pass_seconds(40);
+    bench.unreached = 2;
+    join_from(0, 1, 3);
+    ready(0);
+    pass_seconds(10);
+    expect_exit(EXIT_NOT_STARTED);
+    ck_assert_str_eq(the_exit()->text, "1 of 2 nodes joined within 60 s; missing 1 (joined: n0); "
+                                       "replies do not reach 10.0.0.1:9, 10.0.0.2:9");
+    for (const char *at = bench.events; (at = strstr(at, "warning: packets from")); at++)
+        warnings++;
+    ck_assert_uint_eq(warnings, UNREACHED_MAX);
+    close_bench();
+}
+END_TEST
+
 START_TEST(members__a_malformed_message_bans_its_sender)
 {
     static const uint8_t body[4 * STEP_REPORT_BYTES] = {90}; /* as an id: one beyond the set */
@@ -184,6 +207,7 @@ int main(void)
     tcase_add_test(tcase, members__1024_nodes_train_and_further_ones_are_turned_away);
     tcase_add_test(tcase, members__missing_nodes_are_named_after_the_wait);
     tcase_add_test(tcase, members__a_malformed_message_bans_its_sender);
+    tcase_add_test(tcase, members__hosts_that_hear_no_replies_are_named_within_bounds);
     suite_add_tcase(suite, tcase);
     tcase_add_test(tcase, members__a_node_that_leaves_before_the_start_is_waited_for_again);
     tcase_add_test(tcase, members__the_same_instance_is_one_node);

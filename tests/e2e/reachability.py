@@ -142,7 +142,8 @@ def loopback_node():
         net.expect([net.server, net.behind_nat(1, "fully-random")], direct=1, relayed=0)
 
 
-if __name__ == "__main__":
+def isolate():
+    """Restarts the script in a user and network namespace of its own, or skips it."""
     if "GRADWIRE_UNSHARED" not in os.environ:
         probe = ("ip link add type veth; echo 1 >/proc/sys/net/ipv4/ip_forward; nft 'table ip test {"
                  " chain out { type nat hook postrouting priority 0; ct state new masquerade; }; }'")
@@ -150,5 +151,9 @@ if __name__ == "__main__":
             print("cannot create network namespaces with veth and nftables: skipped")
             sys.exit(77)
         os.execvpe("unshare", ["unshare", "-rn", sys.executable, *sys.argv], {**ENV, "GRADWIRE_UNSHARED": "1"})
+
+
+if __name__ == "__main__":
+    isolate()
     main({case.__name__: case for case in (firewall, outbound_firewall, firewall_mid_run, hole_punching,
                                            symmetric_nat, loopback_node)})

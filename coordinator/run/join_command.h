@@ -1,0 +1,13 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_RUN_JOIN_COMMAND_H
+#define COORDINATOR_RUN_JOIN_COMMAND_H
+
+#include <coordinator/run/progress.h>
+#include <coordinator/run/remote.h>
+
+/* Prints the shell command with which a node joins a coordinator bound to `local`.  A wildcard
+ * becomes the address that other machines are most likely to reach.  Sends and resolves nothing. */
+void join_command_print(struct progress *progress, const struct remote_config *config,
+                        const struct rdt_addr *local);
+
+#endif
