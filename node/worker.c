@@ -105,9 +105,13 @@ static void worker_leave(struct worker *worker, enum worker_exit code, const cha
 
 static void stop_now(struct worker *worker)
 {
+    char text[ACTION_TEXT_MAX] = "stopped by the user";
+
+    if (worker->refusal[0])
+        text_append(text, sizeof text, "; %s", worker->refusal);
     if (worker->uplink.conn.generation != 0 && worker->state != WORKER_CLOSING)
         send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
-    worker_leave(worker, WORKER_STOPPED, "stopped by the user");
+    worker_leave(worker, WORKER_STOPPED, text);
 }
 
 static bool is_alone(const struct worker *worker)
@@ -293,6 +297,18 @@ static void on_challenge(struct worker *worker, const struct input *input)
     on_rejected(worker, input, text, true);
 }
 
+static void on_handshake_refused(struct worker *worker)
+{
+    const bool is_new = worker->refusal[0] == '\0';
+    char addr[RDT_ADDR_TEXT_MAX];
+
+    rdt_addr_format(peer_of(worker), addr);
+    text_format(worker->refusal, sizeof worker->refusal,
+                "refused by the coordinator at %s: it accepts no more connections", addr);
+    if (is_new)
+        actions_event(worker->uplink.out, "%s; retrying (Ctrl-C to quit)", worker->refusal);
+}
+
 static void on_closed(struct worker *worker, const struct input *input)
 {
     char text[ACTION_TEXT_MAX], addr[RDT_ADDR_TEXT_MAX];
@@ -310,7 +326,10 @@ static void on_closed(struct worker *worker, const struct input *input)
         return;
     }
     if (worker->state == WORKER_CONNECTING) {
-        tell_silence(worker);
+        if (input->reason == RDT_CLOSED_REFUSED)
+            on_handshake_refused(worker);
+        else
+            tell_silence(worker);
         if (try_next(worker))
             return;
     }

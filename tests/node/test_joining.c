@@ -174,6 +174,27 @@ START_TEST(joining__a_coordinator_of_another_protocol_version_is_an_end)
 }
 END_TEST
 
+/* Refused in the handshake or after JOIN, and ended by --wait or by a signal. */
+START_TEST(joining__the_last_line_gives_the_refusal)
+{
+    static const char reason[] = "it accepts no more connections";
+    uint8_t body[BODY_REFUSE_MAX];
+
+    open_with(1);
+    if (_i % 2 == 0) {
+        feed((struct input){.kind = IN_CLOSED, .reason = RDT_CLOSED_REFUSED});
+    } else {
+        connect_bench();
+        hear((struct message){.kind = MSG_REFUSE}, body, body_refuse_encode(reason, body), NULL);
+    }
+    ck_assert_ptr_null(did(ACT_EXIT));
+    bench.now += 30 * second;
+    feed((struct input){.kind = _i < 2 ? IN_TIME : IN_STOP});
+    ck_assert_ptr_nonnull(strstr(must(did(ACT_EXIT))->text, reason));
+    close_bench();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("joining");
@@ -182,6 +203,7 @@ int main(void)
     int failed;
 
     tcase_add_test(tcase, joining__a_coordinator_of_another_protocol_version_is_an_end);
+    tcase_add_loop_test(tcase, joining__the_last_line_gives_the_refusal, 0, 4);
     suite_add_tcase(suite, tcase);
     tcase_add_test(tcase, joining__every_address_is_tried_before_a_pause);
     tcase_add_test(tcase, joining__an_address_that_answered_is_kept);
