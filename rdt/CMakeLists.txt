@@ -65,6 +65,7 @@ set(core
   util/keyed util/pool util/prng
   util/ranges util/sized util/timers util/version
   wire/ack wire/cookie wire/ecn wire/frame wire/handshake wire/message wire/reset
+  crypto/aead crypto/key crypto/nnpsk0 crypto/psk crypto/session crypto/traffic
   recovery/acker recovery/loss recovery/rate recovery/rtt recovery/sent
   cc/cc cc/cc_bbr cc/cc_cubic cc/cc_cut cc/cc_fixed cc/cc_lan
   cc/cc_model cc/cc_noise cc/pacer
@@ -76,7 +77,7 @@ set(core
   endpoint/config endpoint/endpoint endpoint/endpoint_calls endpoint/endpoint_handshake
   endpoint/endpoint_lend endpoint/endpoint_open endpoint/endpoint_peers endpoint/endpoint_train
   endpoint/endpoint_unreached
-  endpoint/replies
+  endpoint/rejections endpoint/replies
   sim/link sim/link_parse)
 set(core_sources ${core})
 list(TRANSFORM core_sources REPLACE "(.+)" "core/\\1.c")
@@ -114,6 +115,12 @@ set_target_properties(rdt_core PROPERTIES LINKER_LANGUAGE C)
 add_library(rdt_trace_objects OBJECT trace/json.c trace/pcap.c)
 rdt_compile(rdt_trace_objects)
 list(APPEND parts rdt_trace_objects)
+
+# ---------- key files ----------
+
+add_library(rdt_keyfile_objects OBJECT keyfile/keyfile.c)
+rdt_compile(rdt_keyfile_objects)
+list(APPEND parts rdt_keyfile_objects)
 
 # ---------- the driver ----------
 

@@ -29,6 +29,7 @@ LAYERS = {
     "rdt/uring/":           ({"rdt/include/", "rdt/core/util/sized.h"}, ANY),
     "rdt/blocking/":        ({"rdt/include/", "rdt/core/util/sized.h", "rdt/uring/"}, ANY),
     "rdt/trace/":           ({"rdt/include/"},               FILES),
+    "rdt/keyfile/":         ({"rdt/include/"},               FILES | {"fcntl.h", "sys/random.h", "sys/stat.h", "unistd.h"}),
     "rdt/tools/":           ({"rdt/include/"},               ANY),
     "rdt/examples/":        ({"rdt/include/"},               ANY),
     "rdt/core/util/copy.c":      ({"rdt/core/", "rdt/include/"}, PURE | {"emmintrin.h"}),
@@ -78,7 +79,7 @@ for stem in ("bootstrap", "links", "mailbox", "member", "sequencer"):
 
 # Subfolders, lowest layer first.  A file may include only its own folder and those before it.
 FOLDER_ORDER = {
-    "rdt/core/": ("util", "wire", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
+    "rdt/core/": ("util", "wire", "crypto", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
     "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
     "cluster/":  ("collective", "util", "secagg", "schedule", "proto", "config", "runtime"),
     "coordinator/": ("membership", "job", "strategy", "train", "matmul", "store", "listen", "run", "serve", "cmd"),
@@ -88,7 +89,7 @@ FOLDER_ORDER = {
 DOORS = {
     "liburing.h":  ("rdt/uring/", "tools/bench/transport/peer_uring.c", "tests/"),
     "xxhash.h":    ("rdt/core/wire/frame.c", "nn/src/io/hash.c", "tests/"),
-    "sodium.h":    ("rdt/core/util/keyed.c", "cluster/proto/token.c", "cluster/secagg/secret.c", "tests/"),
+    "sodium.h":    ("rdt/core/util/keyed.c", "rdt/core/crypto/", "cluster/proto/token.c", "cluster/secagg/secret.c", "tests/"),
     "cblas.h":     ("nn/src/blas/gemm.c", "tests/"),
     "dlfcn.h":     ("nn/src/blas/", "tests/"),
     "cpuid.h":     ("nn/src/base/cpu.c",),

@@ -385,6 +385,9 @@ static enum member_end end_for(enum rdt_closed reason)
     case RDT_CLOSED_TIMEOUT:
     case RDT_CLOSED_REFUSED:
     case RDT_CLOSED_VERSION:
+    case RDT_CLOSED_KEY_MISMATCH:
+    case RDT_CLOSED_KEY_REQUIRED:
+    case RDT_CLOSED_KEY_UNEXPECTED:
         break;
     }
     return MEMBER_CLOSED;

@@ -3,6 +3,7 @@
 #include "../core/util/sized.h"
 #include "service.h"
 
+#include <rdt/key.h>
 #include <stdio.h>
 
 enum {
@@ -68,6 +69,14 @@ int rdt_accept(struct rdt_listener *l, struct rdt_socket **out, uint64_t timeout
     return err;
 }
 
+bool rdt_listener_next_rejection(struct rdt_listener *l, struct rdt_rejection *out)
+{
+    const bool has_one = rdt_next_rejection(rdt_thread_lock(l->service.thread), out);
+
+    rdt_thread_unlock(l->service.thread);
+    return has_one;
+}
+
 void rdt_listener_close(struct rdt_listener *l)
 {
     if (!l)
@@ -91,6 +100,7 @@ static int await_handshake(struct rdt_socket *s, uint64_t until_ns)
         return 0;
     if (!err)
         err = s->reason == RDT_CLOSED_TIMEOUT ? RDT_ETIMEDOUT : RDT_EREFUSED;
+    s->service->dial_reason = s->reason;
     service_detach(s);
     return err;
 }
@@ -131,6 +141,15 @@ static int dial_any(struct service *service, const struct rdt_addr *peers, int c
     }
 }
 
+static const char *dial_problem(const struct service *service, int err)
+{
+    const char *key_problem = rdt_key_problem(service->dial_reason);
+
+    if (err == RDT_ETIMEDOUT)
+        return "no response; check the listener, port and firewall";
+    return key_problem ? key_problem : rdt_strerror(err);
+}
+
 int rdt_dial(struct rdt_socket **out, const char *address, const struct rdt_socket_config *config,
              uint64_t timeout_ns)
 {
@@ -156,8 +175,7 @@ int rdt_dial(struct rdt_socket **out, const char *address, const struct rdt_sock
     err = dial_any(service, peers, count, service_deadline(service, timeout_ns), out);
     if (err) {
         snprintf(own.why, own.why_cap, "cannot connect to %s: %s", address,
-                 err == RDT_ETIMEDOUT ? "no response; check the listener, port and firewall"
-                                      : rdt_strerror(err));
+                 dial_problem(service, err));
         service_unref(service);
     }
     return err;

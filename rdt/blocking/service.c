@@ -4,6 +4,7 @@
 #include "../core/util/sized.h"
 #include "../uring/loop.h"
 
+#include <rdt/key.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -172,6 +173,8 @@ static int start(struct service *service, const struct rdt_socket_config *config
                                              .ctx = service,
                                              .why = config->why,
                                              .why_cap = config->why_cap};
+    uint8_t key[RDT_KEY_BYTES];
+    int err = 0;
 
     if (!sized_read(&endpoint, sizeof endpoint, config->endpoint))
         return sized_reject("rdt_config", config->why, config->why_cap);
@@ -185,7 +188,15 @@ static int start(struct service *service, const struct rdt_socket_config *config
         driver.bind = *bind;
     else
         endpoint.connections_max = DIAL_CONNECTIONS;
-    return rdt_thread_start(&service->thread, &thread);
+    if (config->key_file) {
+        err = rdt_key_read(key, config->key_file, config->why, config->why_cap);
+        err = err == RDT_ESYS ? RDT_EINVAL : err; /* a bad path is a bad argument */
+        endpoint.key = key;
+    }
+    if (!err)
+        err = rdt_thread_start(&service->thread, &thread);
+    rdt_wipe(key, sizeof key);
+    return err;
 }
 
 int service_open(struct service **out, const struct rdt_socket_config *config,

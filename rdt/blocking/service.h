@@ -44,6 +44,7 @@ struct service {
     TAILQ_HEAD(, rdt_socket) backlog;
     uint32_t backlog_count;
     bool is_listening;
+    enum rdt_closed dial_reason; /* of the last failed attempt */
 };
 
 struct rdt_listener {

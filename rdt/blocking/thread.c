@@ -12,6 +12,7 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <rdt/key.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -206,11 +207,14 @@ static int open_endpoint(struct rdt_thread *t)
         return sized_reject("rdt_config", t->config.why, t->config.why_cap);
     config.why = t->config.why;
     config.why_cap = t->config.why_cap;
-    if (memcmp(config.entropy, unset, sizeof unset) == 0 && rdt_uring_entropy(config.entropy))
+    /* A program may use one config many times, which must not repeat the ephemeral keys. */
+    if ((config.key || memcmp(config.entropy, unset, sizeof unset) == 0) &&
+        rdt_uring_entropy(config.entropy))
         return explain(&t->config, "read random bytes", RDT_ESYS);
     if (config.receive_buffer_bytes == 0)
         config.receive_buffer_bytes = rdt_uring_receive_buffer(t->driver);
     err = rdt_open(&t->ep, &config);
+    rdt_wipe(config.entropy, sizeof config.entropy);
     return err == RDT_ENOMEM ? explain(&t->config, "open the endpoint", err) : err;
 }
 

@@ -11,13 +11,15 @@ rdt-cat - copy data between two machines over reliable UDP
 ```
 rdt-cat [OPTION]... HOST:PORT
 rdt-cat [OPTION]... --listen [HOST]:PORT
+rdt-cat --keygen FILE
 ```
 
 # DESCRIPTION
 
 Copies standard input to the peer and the peer's data to standard output. It
 exits when both inputs have ended and both sides have written everything. Data
-is neither encrypted nor authenticated. Write an IPv6 address in brackets.
+is encrypted and authenticated only with *--key-file*.
+Write an IPv6 address in brackets.
 
 A terminal is read only if standard output is a terminal too; Ctrl-D ends the
 input. If standard error is a terminal, it shows the progress, unless data is
@@ -27,6 +29,13 @@ typed or printed there.
 
 *-l*, *--listen*
 	Print the bound address and accept one connection. Port 0 picks a free port.
+
+*-k*, *--key-file* _FILE_
+	Encrypt with this key, which the peer needs too; see *rdt_key_read*(3). A
+	listener reports peers without it and keeps waiting.
+
+*--keygen* _FILE_
+	Write a random key to a new file and exit.
 
 *-n*, *--no-input*
 	Do not read standard input. Use it for a receiver in a script or under ssh.

@@ -15,7 +15,8 @@ cc program.c $(pkg-config --cflags --libs rdt)
 # DESCRIPTION
 
 librdt delivers messages of up to 4 GiB intact and exactly once despite loss,
-reordering, duplication and corruption. It does not encrypt or authenticate.
+reordering, duplication and corruption. With a pre-shared key it also encrypts
+and authenticates them; see *rdt_key_read*(3).
 There are four ways to run it:
 
 *rdt_dial*(3)

@@ -19,6 +19,8 @@ int rdt_dial(struct rdt_socket **out, const char *address,
         const struct rdt_socket_config *config, uint64_t timeout_ns);
 void rdt_listener_address(const struct rdt_listener *l,
         struct rdt_addr *out);
+bool rdt_listener_next_rejection(struct rdt_listener *l,
+        struct rdt_rejection *out);
 void rdt_listener_close(struct rdt_listener *l);
 int rdt_socket_send(struct rdt_socket *s, const void *bytes,
         size_t len, uint64_t timeout_ns);
@@ -45,6 +47,10 @@ of the structure; its _why_ may point to _why_cap_ bytes for an error message.
 gives the result. *rdt_accept*() takes the next connection.
 *rdt_listener_close*() leaves accepted sockets open. *rdt_dial*() tries the
 host's addresses in turn.
+
+A _key_file_ in _config_ turns on encryption; see *rdt_key_read*(3). If the two
+sides' keys do not match, *rdt_dial*() returns *RDT_EREFUSED*, and
+*rdt_listener_next_rejection*() reports the attempt without waiting.
 
 *rdt_socket_send*() copies a message into the queue, and waits while
 _buffer_bytes_ (16 MiB) are unacknowledged. *rdt_socket_receive*() takes the

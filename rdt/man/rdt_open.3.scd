@@ -32,6 +32,9 @@ _size_, _entropy_
 _listen_, _connections_max_
 	Whether to accept connections, and how many may exist (64).
 
+_key_, _no_aes_
+	A pre-shared key that turns on encryption; see *rdt_key_read*(3).
+
 _dead_ns_
 	The silence after which a peer is dead (2.5 s).
 

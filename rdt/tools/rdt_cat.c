@@ -4,20 +4,24 @@
 
 #include <fcntl.h>
 #include <getopt.h>
+#include <rdt/key.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-enum { EXIT_USAGE = 2, EXIT_NO_CONNECTION = 3 };
+enum { EXIT_USAGE = 2, EXIT_NO_CONNECTION = 3, REJECTIONS_POLL_NS = 250000000 };
 
 static const char usage[] =
     "Usage: rdt-cat [OPTION]... HOST:PORT\n"
     "       rdt-cat [OPTION]... --listen [HOST]:PORT\n"
+    "       rdt-cat --keygen FILE\n"
     "Copies standard input to the peer, and the peer's data to standard output.\n"
     "\n"
     "Options:\n"
     "  -l, --listen           accept one connection; port 0 picks a free port\n"
+    "  -k, --key-file FILE    encrypt; the peer needs the same file\n"
+    "      --keygen FILE      write a new key file and exit\n"
     "  -n, --no-input         do not read standard input\n"
     "  -w, --timeout SECONDS  give up on a peer that does not respond (default 10)\n"
     "  -q, --quiet            print only errors\n"
@@ -28,6 +32,7 @@ static const char usage[] =
 struct options {
     const char *address;
     const char *impair;
+    const char *key_file;
     uint64_t timeout_ns;
     bool listen;
     bool no_input;
@@ -45,17 +50,28 @@ static uint64_t parse_timeout(const char *text)
     exit(EXIT_USAGE);
 }
 
+static int keygen(const char *path)
+{
+    char why[400];
+
+    if (rdt_key_create(path, why, sizeof why) == 0)
+        return 0;
+    fprintf(stderr, "rdt-cat: cannot create %s\n", why);
+    return EXIT_USAGE;
+}
+
 static struct options parse(int argc, char **argv)
 {
     static const struct option names[] = {
-        {"listen", no_argument, NULL, 'l'},        {"no-input", no_argument, NULL, 'n'},
-        {"timeout", required_argument, NULL, 'w'}, {"quiet", no_argument, NULL, 'q'},
-        {"impair", required_argument, NULL, 'i'},  {"help", no_argument, NULL, 'h'},
-        {"version", no_argument, NULL, 'V'},       {NULL, 0, NULL, 0}};
+        {"listen", no_argument, NULL, 'l'},         {"no-input", no_argument, NULL, 'n'},
+        {"timeout", required_argument, NULL, 'w'},  {"quiet", no_argument, NULL, 'q'},
+        {"impair", required_argument, NULL, 'i'},   {"help", no_argument, NULL, 'h'},
+        {"key-file", required_argument, NULL, 'k'}, {"keygen", required_argument, NULL, 'g'},
+        {"version", no_argument, NULL, 'V'},        {NULL, 0, NULL, 0}};
     struct options o = {.timeout_ns = 10000000000};
     int option;
 
-    while ((option = getopt_long(argc, argv, "lnw:qh", names, NULL)) != -1) {
+    while ((option = getopt_long(argc, argv, "lk:nw:qh", names, NULL)) != -1) {
         switch (option) {
         case 'l':
             o.listen = true;
@@ -72,6 +88,11 @@ static struct options parse(int argc, char **argv)
         case 'i':
             o.impair = optarg;
             break;
+        case 'k':
+            o.key_file = optarg;
+            break;
+        case 'g':
+            exit(keygen(optarg));
         case 'h':
             exit(fputs(usage, stdout) < 0);
         case 'V':
@@ -88,6 +109,17 @@ static struct options parse(int argc, char **argv)
     return o;
 }
 
+static void report_rejections(struct rdt_listener *listener)
+{
+    char peer[RDT_ADDR_TEXT_MAX];
+    struct rdt_rejection rejection;
+
+    while (rdt_listener_next_rejection(listener, &rejection)) {
+        rdt_addr_format(&rejection.peer, peer);
+        fprintf(stderr, "rdt-cat: refused %s: %s\n", peer, rdt_key_problem(rejection.reason));
+    }
+}
+
 static int accept_one(struct rdt_socket **out, const struct options *o,
                       const struct rdt_socket_config *config)
 {
@@ -102,7 +134,14 @@ static int accept_one(struct rdt_socket **out, const struct options *o,
     rdt_addr_format(&local, text);
     if (!o->quiet)
         fprintf(stderr, "listening on %s\n", text);
-    err = rdt_accept(listener, out, RDT_FOREVER);
+    if (!o->quiet && !o->key_file && !rdt_addr_is_loopback(&local))
+        fputs("rdt-cat: warning: without --key-file, any host can connect, and the data can be "
+              "read and altered in transit\n",
+              stderr);
+    do {
+        err = rdt_accept(listener, out, REJECTIONS_POLL_NS);
+        report_rejections(listener);
+    } while (err == RDT_ETIMEDOUT);
     rdt_listener_close(listener);
     return err;
 }
@@ -119,7 +158,8 @@ int main(int argc, char **argv)
                                              .why_cap = sizeof why,
                                              .message_max = RELAY_MESSAGE_MAX,
                                              .endpoint = &endpoint,
-                                             .driver = &driver};
+                                             .driver = &driver,
+                                             .key_file = o.key_file};
     const bool is_interactive = isatty(STDIN_FILENO) && isatty(STDOUT_FILENO);
     const struct relay_config relay = {
         .no_input = o.no_input || (isatty(STDIN_FILENO) && !is_interactive),

@@ -33,7 +33,7 @@ function(fuzz_target name)
 endfunction()
 
 find_package(ZLIB REQUIRED)
-foreach(target frame handshake link addr)
+foreach(target frame handshake encrypted link addr)
   fuzz_target(${target} LIBS rdt_core LABELS rdt)
 endforeach()
 fuzz_target(endpoint SOURCES play.c play_net.c LIBS rdt_core LABELS rdt)

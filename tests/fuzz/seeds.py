@@ -87,6 +87,18 @@ def frame():
     })
 
 
+def encrypted():
+    newest = b"\0\0"
+    put("encrypted", {
+        "aes": b"\0" + newest * 8,
+        "chacha": b"\1" + newest * 8,
+        "replayed": b"\0" + newest * 6 + bytes(byte for age in range(8) for byte in (age, age % 4)),
+        "bad-noise-init": b"\0" + newest * 2 + b"\0\x14\x80\1\1" + newest * 6,
+        "bad-noise-accept": b"\0" + newest * 3 + b"\0\x14\x40\1\1" + newest * 4,
+        "later-key": b"\0" + newest * 4 + b"\0\4\2\1\3" + b"\0\x08\x20\0" + newest * 2,
+    })
+
+
 def handshake():
     def say(op, body, shape=0, tail=b""):
         return bytes([op, 0, shape, len(body)]) + body + tail
@@ -445,7 +457,8 @@ def secagg():
 
 
 def main():
-    for write in (frame, handshake, endpoint, texts, cluster_messages, collective, coordinator, configs,
+    for write in (frame, handshake, encrypted,
+                  endpoint, texts, cluster_messages, collective, coordinator, configs,
                   arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs, secagg):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")

@@ -78,6 +78,14 @@ foreach(cases life move strangers)
     LABELS rdt TIMEOUT 120)
 endforeach()
 
+# Encryption: hostile paths, the seeded pairs, and a second implementation.
+gradwire_test(NAME test_rdt_encryption SOURCES test_encryption.c LIBS rdt_harness rdt_core LABELS rdt)
+add_test(NAME test_rdt_pair_encrypted COMMAND test_rdt_pair --seeds 100)
+gradwire_test_properties(test_rdt_pair_encrypted 120 rdt)
+set_property(TEST test_rdt_pair_encrypted APPEND PROPERTY ENVIRONMENT RDT_TEST_ENCRYPTED=1)
+gradwire_script_test(NAME rdt_dissononce LABELS rdt TIMEOUT 120
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/noise_peer.py ${PROJECT_BINARY_DIR})
+
 # Many to one, through one socket buffer.
 gradwire_test(NAME test_rdt_case_incast SOURCES test_case_incast.c LIBS rdt_harness rdt_core
   LABELS rdt TIMEOUT 120)

@@ -5,6 +5,7 @@
 wireshark.py BUILD: exit code 77 where there is no tshark.
 """
 import json
+import os
 import pathlib
 import re
 import shutil
@@ -172,11 +173,14 @@ def decoded(capture, *options):
               int(row["librdt.flags"], 16), int(row["librdt.chan"]))) for row in rows]
 
 
-def simulated(place, build):
+def simulated(place, build, encrypted):
     """Everything that an endpoint said it sent and got is in the capture, field by field."""
     capture, log = place / "sim.pcap", place / "sim.json"
-    subprocess.run([build / "bin-tests/rdt_record", capture, log], check=True, timeout=60)
-    trace, rows = trace_of(log), decoded(capture, "-o", "librdt.port:7000")
+    subprocess.run([build / "bin-tests/rdt_record", capture, log], check=True, timeout=60,
+                   env=os.environ | ({"RDT_TEST_ENCRYPTED": "1"} if encrypted else {}))
+    trace, rows = trace_of(log), decoded(
+        capture, "-o", "udp.try_heuristic_first:TRUE" if encrypted else "librdt.port:7000")
+    check(any(packet[3] & 0x80 for _, packet in rows) == encrypted, "the flag ENCRYPTED")
     sent = [packet for source, packet in rows if source[0] == "10.0.0.1"]
     came = {packet for source, packet in rows if source[0] == "10.0.0.2"}
     check(packets_of(trace, "sent") == sent, "what was sent differs")
@@ -222,9 +226,10 @@ def main():
         golden(place)
         damaged(place)
         marked(place)
-        simulated(place, build)
+        simulated(place, build, encrypted=False)
+        simulated(place, build, encrypted=True)
         benched(place, build)
-    print("wireshark: golden packets, damaged ones and two traces agree")
+    print("wireshark: golden packets, damaged ones and three traces agree")
 
 
 main()

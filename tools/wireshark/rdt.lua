@@ -8,6 +8,7 @@
 -- first 24 bytes can be a prefix is taken for one; where that is wrong, or to force it, use
 -- "Decode As" or the port in the preferences (-o librdt.port:7171).  HASH is shown and not checked.  Filters begin with
 -- librdt, since rdt is the name of a protocol of RealNetworks there: librdt.type == 3.
+-- Of an encrypted packet it shows the prefix; the key file cannot decrypt a capture.
 
 local rdt = Proto("librdt", "librdt reliable messages")
 
@@ -18,11 +19,14 @@ local types = {
 }
 local has_chunks = {[0] = true, [2] = true, [3] = true}
 local reasons = {[0] = "LOCAL", [4] = "PROTOCOL"}
+local refusals = {[8] = "KEY_MISMATCH", [9] = "KEY_REQUIRED", [10] = "KEY_UNEXPECTED"}
+local profiles = {[0] = "plain", [1] = "encrypted"}
 local kinds = {[0] = "challenge", [1] = "response"}
 local statuses = {[0] = "accepted", [1] = "refused"}
 
 local PREFIX, CHANNELS, PADDING = 24, 16, 7
-local ACK_NOW, ACK_FIRST, MORE = 1, 2, 4
+local ACK_NOW, ACK_FIRST, MORE, ENCRYPTED = 1, 2, 4, 128
+local PREFIX_ENCRYPTED, ACCEPT_ENCRYPTED = 32, 209
 local ORDERED, UPDATE, CANCEL, ALL_SENT, END = 1, 2, 4, 8, 16
 local GRANT_ORDERED, GRANT_REFUSED, GRANT_PROMISE = 0x8000, 0x4000, 0x2000
 
@@ -36,6 +40,13 @@ local f = {
     chan = ProtoField.uint16("librdt.chan", "CHAN"),
     cid = ProtoField.uint32("librdt.cid", "CID", base.HEX),
     hash = ProtoField.uint64("librdt.hash", "HASH", base.HEX),
+
+    encrypted = ProtoField.bool("librdt.flags.encrypted", "ENCRYPTED", 8, nil, ENCRYPTED),
+    auth_tag = ProtoField.bytes("librdt.auth_tag", "Authentication tag"),
+    ciphertext = ProtoField.bytes("librdt.ciphertext", "Ciphertext"),
+    offers_aes = ProtoField.uint8("librdt.offers_aes", "Offers AES-256-GCM"),
+    ephemeral = ProtoField.bytes("librdt.ephemeral", "Ephemeral public key"),
+    mac = ProtoField.bytes("librdt.mac", "MAC"),
 
     largest = ProtoField.uint64("librdt.ack.largest", "Largest acknowledged"),
     floor = ProtoField.uint64("librdt.ack.floor", "Floor"),
@@ -74,7 +85,7 @@ local f = {
     padding = ProtoField.bytes("librdt.padding", "Padding"),
 
     version = ProtoField.uint32("librdt.version", "Version"),
-    profile = ProtoField.uint8("librdt.profile", "Profile"),
+    profile = ProtoField.uint8("librdt.profile", "Profile", base.DEC, profiles),
     status = ProtoField.uint8("librdt.status", "Status", base.DEC, statuses),
     cookie_len = ProtoField.uint16("librdt.cookie_len", "Cookie length"),
     client_nonce = ProtoField.bytes("librdt.client_nonce", "Client nonce"),
@@ -174,9 +185,13 @@ local function read_prefix(r)
     item:add(f.ack_now, flags)
     item:add(f.ack_first, flags)
     item:add(f.more, flags)
+    item:add(f.encrypted, flags)
+    p.encrypted = bit.band(p.flags, ENCRYPTED) ~= 0
     p.chan = r:number(f.chan, 2)
     p.cid = r:number(f.cid, 4)
-    r:field(f.hash, 8)
+    if not p.encrypted then
+        r:field(f.hash, 8)
+    end
     return p
 end
 
@@ -294,33 +309,48 @@ local function read_identity(r)
     r:bytes(f.token, 16)
 end
 
+local function read_noise(r, payload)
+    r:bytes(f.ephemeral, 32)
+    r:bytes(f.ciphertext, payload)
+    r:bytes(f.auth_tag, 16)
+    r:bytes(f.mac, 16)
+end
+
 local bodies = {}
 
 function bodies.INIT(r)
     local version = r:number(f.version, 4)
-    r:field(f.profile, 1)
-    r:skip(1)
+    local profile = r:number(f.profile, 1)
+    r:field(f.offers_aes, 1)
     local cookie = r:number(f.cookie_len, 2)
     r:bytes(f.client_nonce, 16)
     r:field(f.chosen_cid, 4)
     read_limits(r)
     read_identity(r)
     r:bytes(f.cookie, cookie)
+    if profile == 1 then
+        read_noise(r, 0)
+    end
     r:bytes(f.zeroes, r:left())
     return string.format("version %d%s", version, cookie > 0 and " with a cookie" or "")
 end
 
 function bodies.ACCEPT(r)
     r:field(f.version, 4)
-    r:field(f.profile, 1)
+    local profile = r:number(f.profile, 1)
     local status = r:number(f.status, 1)
     r:skip(2)
     r:bytes(f.client_nonce, 16)
+    if profile == 1 then
+        read_noise(r, 97)
+        return "accepted, encrypted"
+    end
+    local refusal = status == 1 and refusals[r:peek(1):uint()]
     r:bytes(f.server_nonce, 16)
     r:field(f.chosen_cid, 4)
     read_limits(r)
     read_identity(r)
-    return statuses[status] or ""
+    return refusal and "refused: " .. refusal or statuses[status] or ""
 end
 
 function bodies.COOKIE(r)
@@ -369,6 +399,11 @@ function bodies.PROBE(r)
 end
 
 local function read_body(r, p)
+    if p.encrypted then
+        r:bytes(f.auth_tag, 16)
+        r:bytes(f.ciphertext, r:left())
+        return "encrypted"
+    end
     if not has_chunks[p.type] then
         return bodies[types[p.type]](r)
     end
@@ -422,6 +457,15 @@ local function can_be_chunk(tvb)
     return tvb(38, 2):le_uint() < 2 * END and offset + bytes <= size
 end
 
+-- Only the prefix and the length can be checked.  No real connection reaches SEQ 2^48.
+local function can_be_encrypted(tvb, type, flags, chan)
+    local name = types[type]
+    local size = tvb:len() - (name == "PING" and 0 or PREFIX_ENCRYPTED - PREFIX)
+    return (type < 8 or name == "CONFIRM") and tvb(6, 2):uint() == 0 and tvb(12, 4):uint() ~= 0 and
+           flags <= ENCRYPTED + ACK_NOW + ACK_FIRST + MORE and chan < (has_chunks[type] and CHANNELS or 1) and
+           size >= (least[name] or 0) and size == (exact[name] or size)
+end
+
 -- What a receiver checks before HASH, and what else another protocol does not have by chance.
 local function can_be(tvb)
     if tvb:len() < PREFIX then
@@ -429,10 +473,14 @@ local function can_be(tvb)
     end
     local type, flags, chan = tvb(8, 1):uint(), tvb(9, 1):uint(), tvb(10, 2):le_uint()
     local name = types[type]
+    if flags >= ENCRYPTED then
+        return can_be_encrypted(tvb, type, flags, chan)
+    end
     if not name or flags > ACK_NOW + ACK_FIRST + MORE or tvb(16, 8):uint64() == UInt64(0) then
         return false
     end
-    if tvb:len() < (least[name] or 0) or tvb:len() ~= (exact[name] or tvb:len()) then
+    local size = name == "ACCEPT" and tvb:len() == ACCEPT_ENCRYPTED and exact.ACCEPT or tvb:len()
+    if size < (least[name] or 0) or size ~= (exact[name] or size) then
         return false
     end
     if (tvb(12, 4):uint() == 0) ~= (name == "INIT") then

@@ -6,6 +6,7 @@
 #include "../wire/reset.h"
 
 #include <assert.h>
+#include <rdt/key.h>
 #include <string.h>
 
 /* Which states may follow: the diagram of protocol.md. */
@@ -26,6 +27,8 @@ void conn_set_state(struct conn *c, enum conn_state next)
     if (conn_is_traced(c))
         conn_trace_state(c, (enum conn_state)c->state, next);
     c->state = (uint8_t)next;
+    if (next == CONN_DEAD && c->session)
+        rdt_wipe(c->session, sizeof *c->session);
 }
 
 static size_t rounded(size_t bytes)
@@ -56,7 +59,8 @@ size_t conn_bytes(const struct rdt_config *config)
     const struct outbox_config outgoing = outbox_config_of(config);
     const struct inbox_config incoming = inbox_config_of(config);
 
-    return rounded(outbox_bytes(&outgoing)) + rounded(inbox_bytes(&incoming));
+    return rounded(outbox_bytes(&outgoing)) + rounded(inbox_bytes(&incoming)) +
+           (config->key ? rounded(sizeof(struct session)) : 0);
 }
 
 /* ---------- opening ---------- */
@@ -120,6 +124,8 @@ static void init_modules(struct conn *c, const struct conn_seed *seed)
     outbox_init(&c->outbox, memory, &outgoing);
     memory += rounded(outbox_bytes(&outgoing));
     inbox_init(&c->inbox, memory, &incoming);
+    if (psk_is_set(&c->env->psk))
+        c->session = (void *)(memory + rounded(inbox_bytes(&incoming)));
     sent_init(&c->sent, NULL, CONN_SENT_RECORDS, 0);
     ranges_init(&c->received);
     loss_init(&c->loss);
@@ -148,6 +154,7 @@ static void begin(struct conn *c, const struct conn_seed *seed, uint64_t now_ns)
                                            .most = c->env->config.datagram_max,
                                            .is_fixed = c->env->config.datagram_fixed});
     c->datagram = c->mtu.size;
+    c->reason = RDT_CLOSED_TIMEOUT; /* if the handshake runs out of time */
     c->handshake_due = true;
     c->handshake_next_ns = now_ns;
     c->handshake_end_ns = conn_wait_end(now_ns, c->env->config.handshake_ns);
@@ -164,6 +171,11 @@ void conn_connect(struct conn *c, const struct conn_seed *seed, uint64_t now_ns)
     c->announced = true;
     memcpy(c->client_nonce, seed->nonce, FRAME_NONCE);
     conn_set_state(c, CONN_CONNECTING);
+    if (c->session) {
+        const struct handshake_init init = conn_own_init(c);
+
+        session_connect(c->session, &c->env->psk, &init);
+    }
 }
 
 static void learn_limits(struct conn *c, const struct handshake_limits *limits)
@@ -215,6 +227,59 @@ void conn_accept(struct conn *c, const struct conn_seed *seed, const struct hand
     c->peer_identity = init->identity;
     c->handshake_budget = CONN_ACCEPT_SHARE * (uint64_t)bytes;
     conn_set_state(c, CONN_ACCEPTING);
+    if (c->session) {
+        const struct handshake_accept accept = conn_own_accept(c);
+
+        if (!session_accept(c->session, &c->env->psk, init, &accept))
+            conn_end(c, CONN_DEAD, RDT_CLOSED_PROTOCOL, now_ns);
+    }
+}
+
+static struct handshake_identity own_identity(const struct conn *c)
+{
+    struct handshake_identity identity = {.instance = c->env->instance};
+
+    reset_token(&c->env->reset_key, c->cid, &c->peer, identity.token);
+    return identity;
+}
+
+struct handshake_init conn_own_init(const struct conn *c)
+{
+    struct handshake_init init = {
+        .cid = c->cid, .limits = conn_own_limits(c), .identity = own_identity(c)};
+
+    memcpy(init.nonce, c->client_nonce, FRAME_NONCE);
+    return init;
+}
+
+struct handshake_accept conn_own_accept(const struct conn *c)
+{
+    struct handshake_accept accept = {.status = HANDSHAKE_ACCEPTED,
+                                      .cid = c->cid,
+                                      .limits = conn_own_limits(c),
+                                      .identity = own_identity(c)};
+
+    memcpy(accept.client_nonce, c->client_nonce, FRAME_NONCE);
+    memcpy(accept.server_nonce, c->server_nonce, FRAME_NONCE);
+    return accept;
+}
+
+bool conn_decrypt_accept(struct conn *c, const uint8_t body[SESSION_ACCEPT_BODY],
+                         struct handshake_accept *out)
+{
+    if (c->state == CONN_CONNECTING) {
+        if (session_on_accept(c->session, &c->env->psk, body, out))
+            return true;
+        c->stats.corrupt++;
+    } else if (!c->incoming && conn_is_open(c) && c->received.end == 0 &&
+               memcmp(body, c->session->accept, SESSION_ACCEPT_BODY) == 0) {
+        /* Anyone can repeat it, so unlike in plain mode it does not show that the peer lives. */
+        c->stats.duplicate++;
+        c->confirm_due = true;
+    } else {
+        c->stats.stray++;
+    }
+    return false;
 }
 
 void conn_on_init_again(struct conn *c, size_t bytes)
@@ -232,6 +297,8 @@ void conn_open(struct conn *c, uint64_t now_ns)
     if (c->handshake_tries == 1 && now_ns - c->handshake_sent_ns <= HANDSHAKE_LAST_NS)
         rtt_sample(&c->rtt, now_ns - c->handshake_sent_ns, 0);
     conn_set_state(c, CONN_OPEN);
+    if (c->session)
+        c->stats.cipher = c->session->traffic.tx.cipher;
     granter_open(&c->env->granter, c->slot);
     c->handshake_due = false;
     c->valid_ns = now_ns;
@@ -270,6 +337,17 @@ bool conn_is_accepted_by(const struct conn *c, const struct handshake_accept *ac
            memcmp(accept->client_nonce, c->client_nonce, FRAME_NONCE) == 0;
 }
 
+/* A refusal cannot be authenticated.  With a key, an authentic ACCEPT gets time to overrule it. */
+static void on_refusal(struct conn *c, enum rdt_closed reason, uint64_t now_ns)
+{
+    if (!c->session) {
+        conn_end(c, CONN_DEAD, reason, now_ns);
+        return;
+    }
+    c->reason = reason;
+    c->handshake_end_ns = cc_least(c->handshake_end_ns, conn_wait_end(now_ns, HANDSHAKE_LAST_NS));
+}
+
 void conn_on_accept(struct conn *c, const struct handshake_accept *accept,
                     const struct rdt_addr *local, uint64_t now_ns)
 {
@@ -282,7 +360,7 @@ void conn_on_accept(struct conn *c, const struct handshake_accept *accept,
     if (!is_answer(c, accept->client_nonce))
         return;
     if (accept->status == HANDSHAKE_REFUSED) {
-        conn_end(c, CONN_DEAD, RDT_CLOSED_REFUSED, now_ns);
+        on_refusal(c, handshake_refusal_reason(accept), now_ns);
         return;
     }
     c->peer_cid = accept->cid;
@@ -329,15 +407,7 @@ void conn_on_versions(struct conn *c, const struct handshake_versions *versions,
             newest = versions->versions[i];
     }
     c->peer_version = newest;
-    conn_end(c, CONN_DEAD, RDT_CLOSED_VERSION, now_ns);
-}
-
-struct handshake_identity conn_own_identity(const struct conn *c)
-{
-    struct handshake_identity identity = {.instance = c->env->instance};
-
-    reset_token(&c->env->reset_key, c->cid, &c->peer, identity.token);
-    return identity;
+    on_refusal(c, RDT_CLOSED_VERSION, now_ns);
 }
 
 struct handshake_limits conn_own_limits(const struct conn *c)

@@ -18,6 +18,7 @@
 
 #include "../cc/cc.h"
 #include "../cc/pacer.h"
+#include "../crypto/session.h"
 #include "../flow/granter.h"
 #include "../msg/events.h"
 #include "../msg/inbox.h"
@@ -92,6 +93,7 @@ struct conn_env {
     uint64_t credit_base;
     uint64_t instance;
     struct keyed reset_key;
+    struct psk psk;
     const uint64_t *now_ns;  /* of the call that is being served */
     bool may_lend;           /* the train that is being written may have a body elsewhere, ... */
     struct frame_parts lent; /* ... and has: no body, none */
@@ -99,11 +101,12 @@ struct conn_env {
 
 struct conn {
     struct conn_env *env;
-    void *user;       /* rdt_set_user */
-    uint8_t *memory;  /* conn_bytes long */
-    uint8_t *desk;    /* what is lent, NULL: nothing */
-    uint64_t desk_ns; /* since when */
-    uint32_t block;   /* which it is, endpoint's */
+    struct session *session; /* in `memory`; NULL: not encrypted */
+    void *user;              /* rdt_set_user */
+    uint8_t *memory;         /* conn_bytes long */
+    uint8_t *desk;           /* what is lent, NULL: nothing */
+    uint64_t desk_ns;        /* since when */
+    uint32_t block;          /* which it is, endpoint's */
     uint32_t slot;
     uint32_t generation;
     uint8_t state; /* an enum conn_state */
@@ -217,6 +220,14 @@ void conn_connect(struct conn *c, const struct conn_seed *seed, uint64_t now_ns)
 void conn_accept(struct conn *c, const struct conn_seed *seed, const struct handshake_init *init,
                  size_t bytes, uint64_t now_ns);
 
+/* What this side sends in the handshake, before encryption and without a cookie. */
+struct handshake_init conn_own_init(const struct conn *c);
+struct handshake_accept conn_own_accept(const struct conn *c);
+
+/* true: the encrypted ACCEPT opens the connection; pass *out to conn_on_accept. */
+bool conn_decrypt_accept(struct conn *c, const uint8_t body[SESSION_ACCEPT_BODY],
+                         struct handshake_accept *out);
+
 /* The INIT came again: so may the ACCEPT. */
 void conn_on_init_again(struct conn *c, size_t bytes);
 void conn_on_accept(struct conn *c, const struct handshake_accept *accept,
@@ -230,8 +241,11 @@ bool conn_is_accepted_by(const struct conn *c, const struct handshake_accept *ac
 /* The peer knows nothing of the connection any more. */
 void conn_on_reset(struct conn *c, uint64_t now_ns);
 
-/* What a RESET of this side would carry, and what tells this endpoint from the one before it. */
-struct handshake_identity conn_own_identity(const struct conn *c);
+/* Bytes before the body of its packets, other than INIT and ACCEPT. */
+static inline size_t conn_prefix(const struct conn *c)
+{
+    return c->session ? FRAME_PREFIX_ENCRYPTED : FRAME_PREFIX;
+}
 
 /* Packets under the connection's key are expected. */
 bool conn_has_key(const struct conn *c);

@@ -13,7 +13,8 @@ void draft_begin(struct draft *d, const struct conn *c, uint8_t *bytes, size_t c
                  enum frame_type type)
 {
     d->bytes = bytes;
-    d->body = writer_make(bytes + FRAME_PREFIX, cap - FRAME_PREFIX);
+    d->prefix = frame_is_public(type) ? FRAME_PREFIX : conn_prefix(c);
+    d->body = writer_make(bytes + d->prefix, cap - d->prefix);
     d->frame = (struct frame){.type = (uint8_t)type, .cid = c->peer_cid};
     d->span_count = 0;
     d->tracked = false;
@@ -27,14 +28,24 @@ void draft_begin(struct draft *d, const struct conn *c, uint8_t *bytes, size_t c
 }
 
 /* Whoever sends is told of what is lent. */
-static void seal(struct conn *c, const struct draft *d, const struct frame_key *key, size_t len)
+static void seal(struct conn *c, struct draft *d, size_t len)
 {
+    const bool is_public = frame_is_public((enum frame_type)d->frame.type);
+    const struct frame_key *key = is_public ? &c->env->public_key : &c->key;
     const struct frame_parts parts = {.bytes = d->bytes,
                                       .len = len - d->lent_len,
                                       .at = d->lent_at,
                                       .body = d->lent,
                                       .body_len = d->lent_len};
 
+    if (c->session && !is_public) {
+        assert(!d->lent);
+        d->frame.flags |= FRAME_ENCRYPTED;
+        frame_encode(&d->frame, d->bytes);
+        session_seal(c->session, d->bytes, len);
+        return;
+    }
+    frame_encode(&d->frame, d->bytes);
     if (!d->lent) {
         frame_seal(key, d->bytes, len);
         return;
@@ -52,9 +63,9 @@ static void count_probe(struct conn *c, size_t len)
         c->ping_due = true;
 }
 
-size_t draft_finish(struct conn *c, struct draft *d, const struct frame_key *key, uint64_t now_ns)
+size_t draft_finish(struct conn *c, struct draft *d, uint64_t now_ns)
 {
-    const size_t len = FRAME_PREFIX + d->body.written + d->lent_len;
+    const size_t len = d->prefix + d->body.written + d->lent_len;
     const uint64_t in_flight = c->sent.in_flight_bytes;
 
     assert(!d->body.failed);
@@ -83,8 +94,7 @@ size_t draft_finish(struct conn *c, struct draft *d, const struct frame_key *key
         d->frame.seq = sent_add_untracked(&c->sent, now_ns);
         ecn_on_sent(&c->ecn, false);
     }
-    frame_encode(&d->frame, d->bytes);
-    seal(c, d, key, len);
+    seal(c, d, len);
     c->stats.datagrams_sent++;
     c->stats.bytes_sent += len;
     c->stats.payload_sent += d->first_bytes;
@@ -105,7 +115,7 @@ static bool lend(const struct conn *c, struct draft *d, const struct piece *piec
     d->lent = outbox_body(&c->outbox, piece);
     if (!d->lent)
         return false;
-    d->lent_at = FRAME_PREFIX + d->body.written;
+    d->lent_at = d->prefix + d->body.written;
     d->lent_len = piece->chunk.len;
     d->body.left -= piece->chunk.len;
     d->may_lend = false;

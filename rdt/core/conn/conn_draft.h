@@ -17,6 +17,7 @@ enum { DRAFT_LEND_MIN = 32 << 10 }; /* bytes of a piece: of shorter ones two go 
 /* A datagram that is being written. */
 struct draft {
     uint8_t *bytes;
+    size_t prefix; /* bytes before the body */
     struct writer body;
     struct frame frame;
     struct sent_span spans[SENT_SPANS_MAX];
@@ -39,6 +40,6 @@ void draft_begin(struct draft *d, const struct conn *c, uint8_t *bytes, size_t c
 void draft_add_piece(struct conn *c, struct draft *d, struct piece *piece);
 
 /* Gives it a SEQ, seals it and counts it.  Returns its length, what is lent included. */
-size_t draft_finish(struct conn *c, struct draft *d, const struct frame_key *key, uint64_t now_ns);
+size_t draft_finish(struct conn *c, struct draft *d, uint64_t now_ns);
 
 #endif

@@ -341,7 +341,7 @@ static enum outcome on_body(struct conn *c, const struct frame *frame, struct re
     case FRAME_ACK:
         return read_ack(c, frame, body, now_ns);
     case FRAME_PING:
-        return body.left + FRAME_PREFIX == CONN_PING_BYTES ? OUTCOME_TAKEN : OUTCOME_MALFORMED;
+        return body.left + conn_prefix(c) == CONN_PING_BYTES ? OUTCOME_TAKEN : OUTCOME_MALFORMED;
     case FRAME_PROBE:
         return OUTCOME_TAKEN; /* that it is here says it all */
     case FRAME_CONFIRM:
@@ -466,13 +466,13 @@ static void on_open_packet(struct conn *c, const struct frame *frame, struct rea
         return;
     }
     c->stats.datagrams_received++;
-    c->stats.bytes_received += body.left + FRAME_PREFIX;
+    c->stats.bytes_received += body.left + conn_prefix(c);
     if (conn_is_traced(c))
-        conn_trace_packet(c, RDT_TRACE_RECEIVED, frame, body.left + FRAME_PREFIX);
+        conn_trace_packet(c, RDT_TRACE_RECEIVED, frame, body.left + conn_prefix(c));
     c->valid_ns = now_ns;
-    granter_moved(&c->env->granter, c->slot, body.left + FRAME_PREFIX, c->rtt.min_ns, now_ns);
+    granter_moved(&c->env->granter, c->slot, body.left + conn_prefix(c), c->rtt.min_ns, now_ns);
     note_want(c, frame);
-    note_packet(c, frame, body.left + FRAME_PREFIX, c->inbox.messages_whole != whole, now_ns);
+    note_packet(c, frame, body.left + conn_prefix(c), c->inbox.messages_whole != whole, now_ns);
     if (frame->type == FRAME_CLOSE) {
         on_close(c, now_ns);
         return;

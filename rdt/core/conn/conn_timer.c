@@ -231,8 +231,7 @@ static void open_timeout(struct conn *c, uint64_t now_ns)
 static void handshake_timeout(struct conn *c, uint64_t now_ns)
 {
     if (now_ns >= c->handshake_end_ns || now_ns >= c->flush_end_ns) {
-        enum rdt_closed reason =
-            now_ns >= c->handshake_end_ns ? RDT_CLOSED_TIMEOUT : RDT_CLOSED_LOCAL;
+        enum rdt_closed reason = now_ns >= c->handshake_end_ns ? c->reason : RDT_CLOSED_LOCAL;
 
         conn_end(c, CONN_DEAD, reason, now_ns);
         return;

@@ -11,17 +11,14 @@ enum {
     ACK_FIRST_RANGE = 20, /* bytes that the newest range may take */
 };
 
-static_assert(FRAME_PREFIX + ACK_FIXED + ACK_FIRST_RANGE <= CONN_BRIEF_MAX, "brief");
+static_assert(FRAME_PREFIX_ENCRYPTED + ACK_FIXED + ACK_FIRST_RANGE <= CONN_BRIEF_MAX, "brief");
 static_assert(CONN_PING_BYTES <= CONN_BRIEF_MAX, "brief");
 
 /* ---------- handshake and farewell ---------- */
 
 static size_t write_init(struct conn *c, uint8_t *buf, uint64_t now_ns)
 {
-    struct handshake_init init = {.cid = c->cid,
-                                  .limits = conn_own_limits(c),
-                                  .identity = conn_own_identity(c),
-                                  .cookie_len = c->cookie_len};
+    struct handshake_init init = c->session ? c->session->init : conn_own_init(c);
     size_t len = c->handshake_tries < HANDSHAKE_PAD_TRIES ? HANDSHAKE_PAD : HANDSHAKE_PAD_SMALL;
     struct draft d;
 
@@ -29,25 +26,32 @@ static size_t write_init(struct conn *c, uint8_t *buf, uint64_t now_ns)
         len = HANDSHAKE_PAD_SMALL;
     draft_begin(&d, c, buf, len, FRAME_INIT);
     d.frame.cid = 0;
-    memcpy(init.nonce, c->client_nonce, FRAME_NONCE);
+    init.cookie_len = c->cookie_len;
     memcpy(init.cookie, c->cookie, c->cookie_len);
+    if (c->session)
+        psk_init_mac(&c->env->psk, &init, init.mac);
     handshake_encode_init(&d.body, &init, len);
-    return draft_finish(c, &d, &c->env->public_key, now_ns);
+    return draft_finish(c, &d, now_ns);
+}
+
+static size_t accept_bytes(const struct conn *c)
+{
+    return c->session ? FRAME_PREFIX + SESSION_ACCEPT_BODY : HANDSHAKE_ACCEPT_BYTES;
 }
 
 static size_t write_accept(struct conn *c, uint8_t *buf, uint64_t now_ns)
 {
-    struct handshake_accept accept = {.status = HANDSHAKE_ACCEPTED,
-                                      .cid = c->cid,
-                                      .limits = conn_own_limits(c),
-                                      .identity = conn_own_identity(c)};
     struct draft d;
 
-    draft_begin(&d, c, buf, HANDSHAKE_ACCEPT_BYTES, FRAME_ACCEPT);
-    memcpy(accept.client_nonce, c->client_nonce, FRAME_NONCE);
-    memcpy(accept.server_nonce, c->server_nonce, FRAME_NONCE);
-    handshake_encode_accept(&d.body, &accept);
-    return draft_finish(c, &d, &c->env->public_key, now_ns);
+    draft_begin(&d, c, buf, accept_bytes(c), FRAME_ACCEPT);
+    if (c->session) {
+        writer_bytes(&d.body, c->session->accept, sizeof c->session->accept);
+    } else {
+        const struct handshake_accept accept = conn_own_accept(c);
+
+        handshake_encode_accept(&d.body, &accept);
+    }
+    return draft_finish(c, &d, now_ns);
 }
 
 static size_t handshake_train(struct conn *c, uint64_t now_ns, uint8_t *buf)
@@ -57,7 +61,7 @@ static size_t handshake_train(struct conn *c, uint64_t now_ns, uint8_t *buf)
     if (!c->handshake_due)
         return 0;
     c->handshake_due = false;
-    if (c->state == CONN_ACCEPTING && c->handshake_budget < HANDSHAKE_ACCEPT_BYTES) {
+    if (c->state == CONN_ACCEPTING && c->handshake_budget < accept_bytes(c)) {
         c->handshake_next_ns = UINT64_MAX; /* until another INIT comes */
         return 0;
     }
@@ -87,10 +91,10 @@ static size_t close_train(struct conn *c, uint64_t now_ns, uint8_t *buf)
             c->close_end_ns = c->close_next_ns;
         c->close_wait_ns *= 2;
     }
-    draft_begin(&d, c, buf, FRAME_PREFIX + 4, FRAME_CLOSE);
+    draft_begin(&d, c, buf, conn_prefix(c) + 4, FRAME_CLOSE);
     writer_u32(&d.body, (uint32_t)c->close_code);
     conn_tell_closed(c);
-    return draft_finish(c, &d, &c->key, now_ns);
+    return draft_finish(c, &d, now_ns);
 }
 
 /* ---------- acknowledgements ---------- */
@@ -169,7 +173,7 @@ static size_t write_ack_datagram(struct conn *c, uint64_t now_ns, uint8_t *buf)
         d.frame.flags = FRAME_ACK_NOW;
     }
     write_ack(c, &d, d.body.left, now_ns);
-    return draft_finish(c, &d, &c->key, now_ns);
+    return draft_finish(c, &d, now_ns);
 }
 
 static bool ack_fits_in(const struct conn *c)
@@ -240,7 +244,7 @@ static size_t write_data(struct conn *c, uint64_t now_ns, uint8_t *buf)
 
     draft_begin(&d, c, buf, c->is_urgent ? CONN_SMALL_BYTES : full_datagram(c), FRAME_DATA);
     d.tracked = true;
-    d.may_lend = c->env->may_lend;
+    d.may_lend = c->env->may_lend && !c->session; /* a lent body would leave unencrypted */
     if (!c->is_urgent && ack_fits_in(c)) {
         d.frame.flags |= FRAME_ACK_FIRST;
         write_ack(c, &d, d.body.left / 3, now_ns);
@@ -270,7 +274,7 @@ static size_t write_data(struct conn *c, uint64_t now_ns, uint8_t *buf)
     if (d.frame.flags & FRAME_ACK_NOW)
         c->ack_now_seq = c->sent.next_seq;
     c->hold_end_ns = now_ns + CONN_HOLD_NS;
-    return draft_finish(c, &d, &c->key, now_ns);
+    return draft_finish(c, &d, now_ns);
 }
 
 /* Does the peer live?  Nobody keeps a record of that question: the answers to thousands that are
@@ -296,7 +300,7 @@ static size_t write_question(struct conn *c, uint64_t now_ns, uint8_t *buf)
     else
         writer_zero(&d.body, d.body.left);
     c->confirm_due = false;
-    return draft_finish(c, &d, &c->key, now_ns);
+    return draft_finish(c, &d, now_ns);
 }
 
 /* The last of the data is a repetition: when that is lost, too, nothing that follows tells so
@@ -319,7 +323,7 @@ static bool passes_window(const struct conn *c)
 {
     return c->urgent < CONN_URGENT_MAX &&
            c->sent.in_flight_bytes < c->cc.cwnd_bytes + c->cc.cwnd_bytes / 2 &&
-           outbox_is_urgent(&c->outbox, c->full_channel, CONN_SMALL_BYTES - FRAME_PREFIX);
+           outbox_is_urgent(&c->outbox, c->full_channel, CONN_SMALL_BYTES - conn_prefix(c));
 }
 
 /* The share keeps data back.  One packet is on its way in any share, but in one of nothing only
@@ -396,9 +400,9 @@ static size_t write_path(struct conn *c, enum path_kind kind, uint64_t token, ui
 {
     struct draft d;
 
-    draft_begin(&d, c, buf, PATH_BYTES, FRAME_PATH);
+    draft_begin(&d, c, buf, conn_prefix(c) + PATH_BODY, FRAME_PATH);
     path_encode(&d.body, kind, token);
-    return draft_finish(c, &d, &c->key, now_ns);
+    return draft_finish(c, &d, now_ns);
 }
 
 /* The only datagrams that may go elsewhere than to the peer. */
@@ -438,7 +442,7 @@ static size_t probe_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t 
     draft_begin(&d, c, buf, bytes, FRAME_PROBE);
     d.frame.flags = FRAME_ACK_NOW;
     writer_zero(&d.body, d.body.left);
-    len = draft_finish(c, &d, &c->key, now_ns);
+    len = draft_finish(c, &d, now_ns);
     mtu_on_probe_sent(&c->mtu, d.frame.seq, now_ns);
     pacer_spend(&c->pacer, len, now_ns);
     c->stats.mtu_probes++;

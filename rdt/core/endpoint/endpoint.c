@@ -226,10 +226,10 @@ static void take_packet(struct rdt_endpoint *ep, struct conn *c, const struct fr
     if (frame->seq > c->received.end && !c->received.bits &&
         (conn_has_desk(c) || frame_has_chunks((enum frame_type)frame->type)))
         endpoint_lend_for_gap(ep, c);
-    conn_on_packet(
-        c, frame,
-        reader_make((const uint8_t *)arrival->bytes + FRAME_PREFIX, arrival->len - FRAME_PREFIX),
-        ep->now_ns);
+    conn_on_packet(c, frame,
+                   reader_make((const uint8_t *)arrival->bytes + conn_prefix(c),
+                               arrival->len - conn_prefix(c)),
+                   ep->now_ns);
     if (c->stats.datagrams_received != taken) {
         ecn_on_received(&c->ecn, arrival->ecn);
         c->stats.marks_received += arrival->ecn == ECN_CE;
@@ -240,6 +240,21 @@ static void take_packet(struct rdt_endpoint *ep, struct conn *c, const struct fr
     c->path.is_answered = false;
 }
 
+static bool decode(const struct rdt_endpoint *ep, struct frame *out,
+                   const struct rdt_arrival *arrival)
+{
+    if (psk_is_set(&ep->env.psk))
+        return frame_decode_encrypted(out, arrival->bytes, arrival->len);
+    return frame_decode(out, arrival->bytes, arrival->len);
+}
+
+static bool open_packet(struct conn *c, const struct rdt_arrival *arrival)
+{
+    if (c->session)
+        return traffic_open(&c->session->traffic, arrival->bytes, arrival->len);
+    return frame_open(&c->key, arrival->bytes, arrival->len);
+}
+
 void rdt_input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, uint64_t now_ns)
 {
     struct frame frame;
@@ -247,7 +262,7 @@ void rdt_input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, uint6
 
     ep->now_ns = now_ns;
     assert(!rdt_has_segments(ep)); /* they would change under the reader */
-    if (!frame_decode(&frame, arrival->bytes, arrival->len)) {
+    if (!decode(ep, &frame, arrival)) {
         ep->stats.malformed++;
         return;
     }
@@ -264,7 +279,7 @@ void rdt_input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, uint6
         ep->stats.stray++;
         return;
     }
-    if (!frame_open(&c->key, arrival->bytes, arrival->len)) {
+    if (!open_packet(c, arrival)) {
         c->stats.corrupt++;
         return;
     }

@@ -25,6 +25,7 @@
 #include "../util/keyed.h"
 #include "../util/timers.h"
 #include "../wire/cookie.h"
+#include "rejections.h"
 #include "replies.h"
 
 /* Tables of connections. */
@@ -34,6 +35,15 @@ struct peers {
     uint64_t seed;
     uint32_t mask;
     bool is_mixed; /* some address may have been proved by more than one instance */
+};
+
+enum { UNCOOKIED_MAX = 16 };
+
+/* A client that repeats its INIT without the cookie that it was sent. */
+struct uncookied {
+    struct rdt_addr peer;
+    uint32_t cid, repeats;
+    uint64_t until_ns;
 };
 
 struct rdt_endpoint {
@@ -58,6 +68,8 @@ struct rdt_endpoint {
     bool has_late_events; /* sending made some: whoever sleeps next would not know */
     uint32_t queue_head;
     uint32_t queue_tail;
+    struct uncookied uncookied[UNCOOKIED_MAX]; /* by the random bits of the CID */
+    struct rejections rejections;
     struct replies replies;
     bool has_replied;            /* the newest train was one of them: connections are next */
     struct rdt_train held_train; /* a datagram that waits for the next train; len 0: none */
@@ -134,6 +146,11 @@ void endpoint_on_public(struct rdt_endpoint *ep, const struct frame *frame,
 /* A datagram for a connection that there is not. */
 void endpoint_on_unknown(struct rdt_endpoint *ep, const struct frame *frame,
                          const struct rdt_arrival *arrival);
+
+/* ---------- endpoint_unreached.c ---------- */
+
+/* With a key, a peer that receives nothing never gets a connection that could count its INITs. */
+void endpoint_on_uncookied(struct rdt_endpoint *ep, const struct rdt_addr *peer, uint32_t cid);
 
 /* ---------- endpoint_calls.c ---------- */
 

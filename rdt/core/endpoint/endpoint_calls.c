@@ -314,6 +314,11 @@ bool rdt_next_event(struct rdt_endpoint *ep, struct rdt_event *out)
     return true;
 }
 
+bool rdt_next_rejection(struct rdt_endpoint *ep, struct rdt_rejection *out)
+{
+    return rejections_next(&ep->rejections, out);
+}
+
 /* ---------- statistics ---------- */
 
 void endpoint_add_stats(struct rdt_stats *sum, const struct rdt_stats *part)
@@ -385,6 +390,7 @@ void rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats *out)
         sum.connections += conn_is_open(c);
     }
     sum.half_open = ep->half_open;
+    sum.handshakes_rejected = ep->rejections.count;
     give_stats(&sum, out);
 }
 

@@ -72,6 +72,53 @@ static void make_room(struct rdt_endpoint *ep, const struct rdt_arrival *arrival
         endpoint_end_former(ep, &arrival->from, instance);
 }
 
+static bool reject(struct rdt_endpoint *ep, const struct rdt_arrival *arrival,
+                   const struct handshake_init *init, enum rdt_closed reason)
+{
+    struct reply reply = reply_to(arrival, REPLY_REFUSAL, init->cid);
+
+    reply.reason = reason;
+    memcpy(reply.nonce, init->nonce, FRAME_NONCE);
+    replies_put(&ep->replies, &reply, ep->now_ns);
+    rejections_put(&ep->rejections, &(struct rdt_rejection){arrival->from, reason}, init->cid);
+    return false;
+}
+
+/* Our own INIT has a valid MAC.  Accepting it would return our messages to us as a peer's. */
+static bool is_reflected(struct rdt_endpoint *ep, const struct handshake_init *init)
+{
+    const struct conn *c = endpoint_find_cid(ep, init->cid);
+
+    return c && !c->incoming && memcmp(c->client_nonce, init->nonce, FRAME_NONCE) == 0;
+}
+
+/* Whether both sides have the same key, or neither has one.  Costs a few hashes and no state. */
+static bool check_key(struct rdt_endpoint *ep, const struct rdt_arrival *arrival,
+                      const struct handshake_init *init)
+{
+    const struct psk *psk = &ep->env.psk;
+    uint8_t mac[HANDSHAKE_MAC];
+
+    if (!psk_is_set(psk) && !init->is_encrypted)
+        return true;
+    if (is_reflected(ep, init)) {
+        ep->stats.stray++;
+        return false;
+    }
+    if (!has_cookie(ep, arrival, init)) {
+        endpoint_on_uncookied(ep, &arrival->from, init->cid);
+        return false;
+    }
+    if (!psk_is_set(psk))
+        return reject(ep, arrival, init, RDT_CLOSED_KEY_UNEXPECTED);
+    if (!init->is_encrypted)
+        return reject(ep, arrival, init, RDT_CLOSED_KEY_REQUIRED);
+    psk_init_mac(psk, init, mac);
+    if (!keyed_equal(mac, init->mac, sizeof mac))
+        return reject(ep, arrival, init, RDT_CLOSED_KEY_MISMATCH);
+    return true;
+}
+
 static void accept_init(struct rdt_endpoint *ep, const struct rdt_arrival *arrival,
                         const struct handshake_init *init)
 {
@@ -87,6 +134,8 @@ static void accept_init(struct rdt_endpoint *ep, const struct rdt_arrival *arriv
         answer_init(ep, arrival, REPLY_REFUSAL, init);
         return;
     }
+    if (!check_key(ep, arrival, init))
+        return;
     if (!endpoint_has_slot(ep)) {
         make_room(ep, arrival, init);
         return;
@@ -95,6 +144,7 @@ static void accept_init(struct rdt_endpoint *ep, const struct rdt_arrival *arriv
         return;
     c = endpoint_take_slot(ep);
     seed = endpoint_draw_seed(ep, c->slot, &arrival->from, &arrival->local);
+    ep->stats.key_exchanges += init->is_encrypted;
     conn_accept(c, &seed, init, arrival->len, ep->now_ns);
     endpoint_link(ep, c);
     endpoint_settle(ep, c);
@@ -127,8 +177,13 @@ static bool on_accept(struct rdt_endpoint *ep, struct conn *c, const struct rdt_
 {
     struct handshake_accept accept;
 
-    if (!handshake_decode_accept(&body, &accept))
-        return false;
+    if (c->session && body.left == SESSION_ACCEPT_BODY) {
+        if (!conn_decrypt_accept(c, body.at, &accept))
+            return true;
+    } else if (!handshake_decode_accept(&body, &accept) ||
+               (c->session && accept.status == HANDSHAKE_ACCEPTED)) {
+        return false; /* there is no downgrade to plain mode */
+    }
     if (conn_is_accepted_by(c, &accept)) {
         c->peer_cid = accept.cid;
         c->peer_identity = accept.identity;
@@ -181,6 +236,13 @@ static void on_answer(struct rdt_endpoint *ep, struct conn *c, const struct fram
 
 /* ---------- RESET ---------- */
 
+static bool is_reset_of(const struct conn *c, const uint8_t *token)
+{
+    if (c->session)
+        return session_is_reset(c->session, &c->env->psk, c->peer_identity.token, token);
+    return keyed_equal(token, c->peer_identity.token, HANDSHAKE_TOKEN);
+}
+
 static void on_reset(struct rdt_endpoint *ep, const struct frame *frame,
                      const struct rdt_arrival *arrival)
 {
@@ -192,7 +254,7 @@ static void on_reset(struct rdt_endpoint *ep, const struct frame *frame,
         return;
     }
     c = endpoint_find_sender(ep, frame->cid, &arrival->from);
-    if (!c || !keyed_equal(token, c->peer_identity.token, HANDSHAKE_TOKEN)) {
+    if (!c || !is_reset_of(c, token)) {
         ep->stats.stray++;
         return;
     }
@@ -213,6 +275,9 @@ void endpoint_on_unknown(struct rdt_endpoint *ep, const struct frame *frame,
         frame_is_public((enum frame_type)frame->type))
         return;
     reset_token(&ep->env.reset_key, frame->cid, &arrival->from, reply.token);
+    if (psk_is_set(&ep->env.psk))
+        psk_reset_mac(&ep->env.psk, reply.token, (const uint8_t *)arrival->bytes + FRAME_HASH_AT,
+                      reply.token);
     replies_put(&ep->replies, &reply, ep->now_ns);
 }
 

@@ -2,10 +2,12 @@
 /*
  * What an endpoint is made of: one region for everything.
  */
+#include "../util/complaint.h"
 #include "../util/sized.h"
 #include "config.h"
 #include "endpoint.h"
 
+#include <rdt/key.h>
 #include <string.h>
 
 #define NIL UINT32_MAX
@@ -117,13 +119,13 @@ static void init_slots(struct rdt_endpoint *ep, const struct parts *parts)
 }
 
 /* A key for each purpose, so that what is shown of one says nothing about another. */
-static void init_keys(struct rdt_endpoint *ep)
+static void init_keys(struct rdt_endpoint *ep, const uint8_t seed[KEYED_KEY])
 {
     const struct keyed none = {0};
     struct keyed entropy;
     struct keyed words;
 
-    memcpy(entropy.key, ep->env.config.entropy, sizeof entropy.key);
+    memcpy(entropy.key, seed, sizeof entropy.key);
     ep->draw_key = keyed_derive(&entropy, "rdt draw");
     ep->cookie_secret = keyed_derive(&entropy, "rdt cookie");
     words = keyed_derive(&entropy, "rdt instance");
@@ -134,6 +136,28 @@ static void init_keys(struct rdt_endpoint *ep)
     if (keyed_equal(words.key, none.key, sizeof none.key))
         words = entropy;
     ep->env.reset_key = keyed_derive(&words, "rdt reset");
+    if (ep->env.config.key) {
+        psk_init(&ep->env.psk, ep->env.config.key, &entropy, ep->env.config.no_aes);
+        ep->env.config.key = NULL; /* it was borrowed */
+        /* A new instance ends the connections at its address, but addresses can be forged. */
+        ep->env.instance = 0;
+    }
+    rdt_wipe(&entropy, sizeof entropy);
+    rdt_wipe(&words, sizeof words);
+}
+
+/* All zeros is what a program passes when it forgot to fill them in. */
+static bool has_secrets(const struct rdt_config *config, const uint8_t entropy[KEYED_KEY])
+{
+    static const uint8_t zeros[KEYED_KEY];
+    struct complaint line;
+
+    if (!keyed_equal(config->key, zeros, sizeof zeros) &&
+        !keyed_equal(entropy, zeros, sizeof zeros))
+        return true;
+    line = complaint_begin(config->why, config->why_cap);
+    complaint_say(&line, "key or entropy is all zeros; encryption needs 32 random bytes in each");
+    return false;
 }
 
 int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
@@ -147,8 +171,9 @@ int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
         return RDT_EINVAL;
     if (!sized_read(&config, sizeof config, given))
         return sized_reject("rdt_config", config.why, config.why_cap);
+    rdt_wipe(config.entropy, sizeof config.entropy); /* for forward secrecy, no copy may stay */
     config = config_complete(&config);
-    if (!config_is_sound(&config))
+    if (!config_is_sound(&config) || (config.key && !has_secrets(&config, given->entropy)))
         return RDT_EINVAL;
     carve_all(&measure, &config);
     carver.base = config.allocator.alloc(config.allocator.ctx, measure.at);
@@ -159,7 +184,7 @@ int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
     parts.ep->env.config = config;
     parts.ep->env.now_ns = &parts.ep->now_ns;
     parts.ep->region = carver.base;
-    init_keys(parts.ep);
+    init_keys(parts.ep, given->entropy);
     replies_init(&parts.ep->replies, parts.replies, config.connections_max);
     init_env(&parts.ep->env, &parts);
     init_slots(parts.ep, &parts);
@@ -173,6 +198,12 @@ void rdt_free(struct rdt_endpoint *ep)
 
     if (!ep)
         return;
+    for (uint32_t slot = 0; slot < ep->touched; slot++)
+        if (ep->conns[slot].session)
+            rdt_wipe(ep->conns[slot].session, sizeof(struct session));
+    rdt_wipe(&ep->env.psk, sizeof ep->env.psk);
+    rdt_wipe(&ep->env.reset_key, sizeof ep->env.reset_key);
+    rdt_wipe(ep->env.config.reset_key, sizeof ep->env.config.reset_key);
     allocator = ep->env.config.allocator;
     allocator.free(allocator.ctx, ep->region);
 }

@@ -3,7 +3,18 @@
 #include "endpoint.h"
 
 /* A client sends so many more INITs within a second.  Random loss rarely takes every answer. */
-enum { REPEATS_MIN = 6 };
+enum { REPEATS_MIN = 6, REMEMBER_NS = 1000000000 };
+
+void endpoint_on_uncookied(struct rdt_endpoint *ep, const struct rdt_addr *peer, uint32_t cid)
+{
+    struct uncookied *entry = &ep->uncookied[(cid >> 24) % UNCOOKIED_MAX];
+
+    if (entry->cid == cid && rdt_addr_equal(&entry->peer, peer))
+        entry->repeats++;
+    else
+        *entry = (struct uncookied){.peer = *peer, .cid = cid};
+    entry->until_ns = ep->now_ns + REMEMBER_NS;
+}
 
 size_t rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_addr *out, size_t cap)
 {
@@ -15,5 +26,8 @@ size_t rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_addr *out, 
         if (c->state == CONN_ACCEPTING && c->init_repeats >= REPEATS_MIN)
             out[count++] = c->peer;
     }
+    for (size_t i = 0; i < UNCOOKIED_MAX && count < cap; i++)
+        if (ep->uncookied[i].repeats >= REPEATS_MIN && ep->now_ns < ep->uncookied[i].until_ns)
+            out[count++] = ep->uncookied[i].peer;
     return count;
 }

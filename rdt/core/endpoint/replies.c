@@ -80,9 +80,8 @@ void replies_put(struct replies *replies, const struct reply *reply, uint64_t no
 
 static void write_refusal(const struct reply *reply, struct writer *body)
 {
-    struct handshake_accept accept = {.status = HANDSHAKE_REFUSED};
+    const struct handshake_accept accept = handshake_refusal(reply->nonce, reply->reason);
 
-    memcpy(accept.client_nonce, reply->nonce, FRAME_NONCE);
     handshake_encode_accept(body, &accept);
 }
 

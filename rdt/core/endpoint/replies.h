@@ -36,6 +36,7 @@ struct reply {
     struct rdt_addr to;
     struct rdt_addr local;
     uint32_t cid;
+    enum rdt_closed reason;         /* REFUSAL */
     uint8_t nonce[FRAME_NONCE];     /* of the INIT; all but RESET */
     uint8_t cookie[COOKIE_BYTES];   /* COOKIE */
     uint8_t token[HANDSHAKE_TOKEN]; /* RESET */

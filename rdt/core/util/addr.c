@@ -15,6 +15,13 @@ bool rdt_addr_is_v4(const struct rdt_addr *addr)
     return memcmp(addr->ip, v4_prefix, sizeof v4_prefix) == 0;
 }
 
+bool rdt_addr_is_loopback(const struct rdt_addr *addr)
+{
+    static const uint8_t v6[16] = {[15] = 1};
+
+    return rdt_addr_is_v4(addr) ? addr->ip[12] == 127 : memcmp(addr->ip, v6, sizeof v6) == 0;
+}
+
 bool rdt_addr_equal(const struct rdt_addr *a, const struct rdt_addr *b)
 {
     return memcmp(a->ip, b->ip, sizeof a->ip) == 0 && a->port == b->port &&

@@ -61,6 +61,12 @@ const char *rdt_closed_name(enum rdt_closed reason)
         return "reset";
     case RDT_CLOSED_VERSION:
         return "version";
+    case RDT_CLOSED_KEY_MISMATCH:
+        return "key-mismatch";
+    case RDT_CLOSED_KEY_REQUIRED:
+        return "key-required";
+    case RDT_CLOSED_KEY_UNEXPECTED:
+        return "key-unexpected";
     }
     return "unknown";
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * BLAKE2b with a key; the only file that knows libsodium.
+ * BLAKE2b with a key.
  */
 #include "keyed.h"
 

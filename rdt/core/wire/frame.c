@@ -123,7 +123,7 @@ static bool is_known(uint8_t type)
     return false;
 }
 
-bool frame_decode(struct frame *out, const uint8_t *bytes, size_t len)
+static bool decode(struct frame *out, const uint8_t *bytes, size_t len, unsigned known_flags)
 {
     bool chunks;
 
@@ -135,12 +135,24 @@ bool frame_decode(struct frame *out, const uint8_t *bytes, size_t len)
     out->channel = load_le16(bytes + 10);
     out->cid = load_le32(bytes + 12);
     out->hash = load_le64(bytes + FRAME_HASH_AT);
-    if (!is_known(out->type) || (out->flags & ~(unsigned)FRAME_FLAGS_ALL) != 0)
+    if (!is_known(out->type) || (out->flags & ~known_flags) != 0)
         return false;
     chunks = frame_has_chunks((enum frame_type)out->type);
     if ((out->flags & (FRAME_ACK_FIRST | FRAME_MORE)) != 0 && !chunks)
         return false;
     return out->channel < (chunks ? RDT_CHANNELS : 1);
+}
+
+bool frame_decode(struct frame *out, const uint8_t *bytes, size_t len)
+{
+    return decode(out, bytes, len, FRAME_FLAGS_ALL);
+}
+
+bool frame_decode_encrypted(struct frame *out, const uint8_t *bytes, size_t len)
+{
+    return len >= FRAME_PREFIX_ENCRYPTED &&
+           decode(out, bytes, len, FRAME_FLAGS_ALL | FRAME_ENCRYPTED) &&
+           frame_is_public((enum frame_type)out->type) == !(out->flags & FRAME_ENCRYPTED);
 }
 
 void frame_encode(const struct frame *frame, uint8_t *bytes)

@@ -18,6 +18,7 @@
 
 enum {
     FRAME_PREFIX = 24,
+    FRAME_PREFIX_ENCRYPTED = 32, /* an authentication tag replaces HASH */
     FRAME_HASH_AT = 16,
     FRAME_NONCE = 16,
 };
@@ -44,6 +45,7 @@ enum frame_flags {
     FRAME_ACK_FIRST = 2, /* an ACK block precedes the chunks */
     FRAME_MORE = 4,      /* the receiver's share is all that keeps more from following */
     FRAME_FLAGS_ALL = 7,
+    FRAME_ENCRYPTED = 0x80, /* unknown to an endpoint without a key */
 };
 
 struct frame {
@@ -61,6 +63,9 @@ struct frame {
  * is no channel (not zero for a type that has none).  Does not check HASH.
  */
 bool frame_decode(struct frame *out, const uint8_t *bytes, size_t len);
+
+/* The same for an endpoint with a key, where all but the public types must be ENCRYPTED. */
+bool frame_decode_encrypted(struct frame *out, const uint8_t *bytes, size_t len);
 
 /* Writes the prefix, HASH as zero. */
 void frame_encode(const struct frame *frame, uint8_t *bytes);

@@ -45,14 +45,18 @@ void handshake_encode_init(struct writer *w, const struct handshake_init *init, 
 {
     assert(init->cookie_len <= HANDSHAKE_COOKIE_MAX);
     writer_u32(w, HANDSHAKE_VERSION);
-    writer_u8(w, HANDSHAKE_PROFILE_PLAIN);
-    writer_u8(w, 0);
+    writer_u8(w, init->is_encrypted ? HANDSHAKE_PROFILE_ENCRYPTED : HANDSHAKE_PROFILE_PLAIN);
+    writer_u8(w, init->offers_aes);
     writer_u16(w, init->cookie_len);
     writer_bytes(w, init->nonce, sizeof init->nonce);
     writer_u32(w, init->cid);
     put_limits(w, &init->limits);
     put_identity(w, &init->identity);
     writer_bytes(w, init->cookie, init->cookie_len);
+    if (init->is_encrypted) {
+        writer_bytes(w, init->noise, sizeof init->noise);
+        writer_bytes(w, init->mac, sizeof init->mac);
+    }
     assert(w->written + FRAME_PREFIX <= datagram);
     writer_zero(w, datagram - FRAME_PREFIX - w->written);
 }
@@ -60,9 +64,13 @@ void handshake_encode_init(struct writer *w, const struct handshake_init *init, 
 enum handshake_verdict handshake_decode_init(struct reader *r, struct handshake_init *out)
 {
     uint32_t version = reader_u32(r);
-    bool known = reader_u8(r) == HANDSHAKE_PROFILE_PLAIN;
+    const uint8_t profile = reader_u8(r);
+    const uint8_t ciphers = reader_u8(r);
+    const bool known = (profile == HANDSHAKE_PROFILE_PLAIN && ciphers == 0) ||
+                       (profile == HANDSHAKE_PROFILE_ENCRYPTED && ciphers <= 1);
 
-    known = reader_u8(r) == 0 && known;
+    out->is_encrypted = profile == HANDSHAKE_PROFILE_ENCRYPTED;
+    out->offers_aes = ciphers == 1;
     out->cookie_len = reader_u16(r);
     reader_copy(r, out->nonce, sizeof out->nonce);
     out->cid = reader_u32(r);
@@ -74,6 +82,10 @@ enum handshake_verdict handshake_decode_init(struct reader *r, struct handshake_
         return HANDSHAKE_MALFORMED;
     take_identity(r, &out->identity);
     reader_copy(r, out->cookie, out->cookie_len);
+    if (out->is_encrypted) {
+        reader_copy(r, out->noise, sizeof out->noise);
+        reader_copy(r, out->mac, sizeof out->mac);
+    }
     return r->failed ? HANDSHAKE_MALFORMED : HANDSHAKE_READ;
 }
 
@@ -110,6 +122,29 @@ bool handshake_decode_accept(struct reader *r, struct handshake_accept *out)
     if (r->failed || r->left > 0)
         return false;
     return sound || out->status == HANDSHAKE_REFUSED;
+}
+
+static bool is_about_keys(unsigned reason)
+{
+    return reason >= RDT_CLOSED_KEY_MISMATCH && reason <= RDT_CLOSED_KEY_UNEXPECTED;
+}
+
+struct handshake_accept handshake_refusal(const uint8_t client_nonce[FRAME_NONCE],
+                                          enum rdt_closed reason)
+{
+    struct handshake_accept accept = {.status = HANDSHAKE_REFUSED};
+
+    memcpy(accept.client_nonce, client_nonce, FRAME_NONCE);
+    if (is_about_keys(reason))
+        accept.server_nonce[0] = (uint8_t)reason;
+    return accept;
+}
+
+enum rdt_closed handshake_refusal_reason(const struct handshake_accept *accept)
+{
+    const uint8_t reason = accept->server_nonce[0];
+
+    return is_about_keys(reason) ? (enum rdt_closed)reason : RDT_CLOSED_REFUSED;
 }
 
 void handshake_encode_cookie(struct writer *w, const struct handshake_cookie *cookie)

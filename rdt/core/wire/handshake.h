@@ -27,11 +27,15 @@
 enum {
     HANDSHAKE_VERSION = RDT_PROTOCOL_VERSION,
     HANDSHAKE_PROFILE_PLAIN = 0,
+    HANDSHAKE_PROFILE_ENCRYPTED = 1,
+    HANDSHAKE_NOISE = 48, /* the first Noise message */
+    HANDSHAKE_MAC = 16,
     HANDSHAKE_TOKEN = 16,
     HANDSHAKE_COOKIE_MAX = 64,
     HANDSHAKE_VERSIONS_MAX = 16, /* that a VERSION may list */
     HANDSHAKE_LIMITS_BYTES = 28,
     HANDSHAKE_IDENTITY_BYTES = 8 + HANDSHAKE_TOKEN,
+    HANDSHAKE_INIT_FIXED = 8 + FRAME_NONCE + 4 + HANDSHAKE_LIMITS_BYTES + HANDSHAKE_IDENTITY_BYTES,
     HANDSHAKE_PAD = 1200,      /* bytes of an INIT datagram */
     HANDSHAKE_PAD_SMALL = 548, /* after HANDSHAKE_PAD_TRIES silent ones */
     HANDSHAKE_PAD_TRIES = 2,
@@ -77,6 +81,10 @@ struct handshake_init {
     struct handshake_identity identity;
     uint16_t cookie_len; /* 0: none */
     uint8_t cookie[HANDSHAKE_COOKIE_MAX];
+    bool is_encrypted; /* only then is the rest present */
+    bool offers_aes;
+    uint8_t noise[HANDSHAKE_NOISE];
+    uint8_t mac[HANDSHAKE_MAC];
 };
 
 struct handshake_accept {
@@ -106,6 +114,11 @@ enum handshake_verdict handshake_decode_init(struct reader *r, struct handshake_
 
 void handshake_encode_accept(struct writer *w, const struct handshake_accept *accept);
 bool handshake_decode_accept(struct reader *r, struct handshake_accept *out);
+
+/* A refusal carries its reason in the unused server nonce, which release 0.1.0 ignores. */
+struct handshake_accept handshake_refusal(const uint8_t client_nonce[FRAME_NONCE],
+                                          enum rdt_closed reason);
+enum rdt_closed handshake_refusal_reason(const struct handshake_accept *accept);
 
 void handshake_encode_cookie(struct writer *w, const struct handshake_cookie *cookie);
 bool handshake_decode_cookie(struct reader *r, struct handshake_cookie *out);

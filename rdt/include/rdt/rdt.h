@@ -41,8 +41,8 @@ enum {
 };
 
 /* The version of these headers.  The number is major * 10000 + minor * 100 + patch. */
-#define RDT_VERSION        "0.2.0"
-#define RDT_VERSION_NUMBER 200
+#define RDT_VERSION        "0.3.0"
+#define RDT_VERSION_NUMBER 300
 
 /* The version of the library in use. */
 RDT_API const char *rdt_version(void);
@@ -89,6 +89,7 @@ struct rdt_addr {
 };
 
 RDT_API bool rdt_addr_is_v4(const struct rdt_addr *addr);
+RDT_API bool rdt_addr_is_loopback(const struct rdt_addr *addr);
 RDT_API bool rdt_addr_equal(const struct rdt_addr *a, const struct rdt_addr *b);
 RDT_API struct rdt_addr rdt_addr_v4(uint8_t a, uint8_t b, uint8_t c, uint8_t d, uint16_t port);
 
@@ -153,6 +154,14 @@ enum rdt_cookies {
     RDT_COOKIES_AUTO = 0, /* while a quarter of connections_max has not proved itself */
     RDT_COOKIES_ALWAYS = 1,
     RDT_COOKIES_NEVER = 2
+};
+
+enum { RDT_KEY_BYTES = 32 };
+
+enum rdt_cipher {
+    RDT_CIPHER_NONE = 0,
+    RDT_CIPHER_CHACHA20_POLY1305 = 1,
+    RDT_CIPHER_AES256_GCM = 2 /* if both CPUs have instructions for it */
 };
 
 struct rdt_trace; /* at the end */
@@ -225,6 +234,12 @@ struct rdt_config {
      * incoming_max.  None if one of those is set or connections_max exceeds 1024; otherwise
      * 524288 / connections_max, at most 16384. */
     uint64_t small_messages_max;
+    bool no_aes; /* with a key, always use ChaCha20-Poly1305 */
+    /* NULL, or RDT_KEY_BYTES random bytes (rdt/key.h), which rdt_open copies.  Every connection is
+     * then encrypted and authenticated, only peers with the same key connect, and cookies are
+     * always required.  `entropy` must be secret and never used twice.  Wipe your copy of it after
+     * rdt_open: together with the key it decrypts recorded traffic. */
+    const uint8_t *key;
 };
 
 struct rdt_endpoint; /* opaque */
@@ -258,6 +273,7 @@ RDT_API bool rdt_next_train(struct rdt_endpoint *ep, uint64_t now_ns, void *buf,
  * of a train that is one datagram with a long piece of a message, that piece stays where
  * rdt_send was told, as out->body; buf has the rest, len - body_len bytes.  The body may be read
  * until the next call of rdt_input, rdt_next_event, rdt_close or rdt_free with this endpoint.
+ * An endpoint with a key always copies.
  */
 RDT_API bool rdt_next_train_lent(struct rdt_endpoint *ep, uint64_t now_ns, void *buf, size_t cap,
                                  struct rdt_train *out);
@@ -344,8 +360,8 @@ enum rdt_kind {
  *
  * Lower channels are sent first.  What one train holds may leave before a small message of a lower
  * channel, but nothing else: it passes by what waits for room at the peer.  Up to 336 bytes (of an
- * UPDATE 328) it does not wait for the window either, but for eight datagrams of such between two
- * acknowledgements.
+ * UPDATE 328; 8 fewer with a key) it does not wait for the window either, but for eight datagrams
+ * of such between two acknowledgements.
  *
  * An UPDATE may have a loss budget.  Bytes of it that are lost are not sent again as long as the
  * budget will do for them and for what will be lost of the rest, and the receiver gets the message
@@ -456,17 +472,29 @@ enum rdt_event_kind {
  * again; of others you have never heard. */
 
 enum rdt_closed {
-    RDT_CLOSED_LOCAL = 0,    /* rdt_close or rdt_abort here */
-    RDT_CLOSED_PEER = 1,     /* the peer closed */
-    RDT_CLOSED_DEAD = 2,     /* dead_ns without a valid packet */
-    RDT_CLOSED_TIMEOUT = 3,  /* no answer to the handshake */
-    RDT_CLOSED_PROTOCOL = 4, /* the peer broke the protocol */
-    RDT_CLOSED_REFUSED = 5,  /* the peer does not accept connections, or has no room */
-    RDT_CLOSED_RESET = 6,    /* the peer was started anew, or has forgotten the connection */
-    RDT_CLOSED_VERSION = 7,  /* the peer speaks another version of the protocol */
+    RDT_CLOSED_LOCAL = 0,           /* rdt_close or rdt_abort here */
+    RDT_CLOSED_PEER = 1,            /* the peer closed */
+    RDT_CLOSED_DEAD = 2,            /* dead_ns without a valid packet */
+    RDT_CLOSED_TIMEOUT = 3,         /* no answer to the handshake */
+    RDT_CLOSED_PROTOCOL = 4,        /* the peer broke the protocol */
+    RDT_CLOSED_REFUSED = 5,         /* the peer does not accept connections, or has no room */
+    RDT_CLOSED_RESET = 6,           /* the peer was started anew, or has forgotten the connection */
+    RDT_CLOSED_VERSION = 7,         /* the peer speaks another version of the protocol */
+    RDT_CLOSED_KEY_MISMATCH = 8,    /* the two sides have different keys */
+    RDT_CLOSED_KEY_REQUIRED = 9,    /* only the listening side has a key */
+    RDT_CLOSED_KEY_UNEXPECTED = 10, /* only the connecting side has a key */
 };
 
 RDT_API const char *rdt_closed_name(enum rdt_closed reason);
+
+/* An incoming handshake that failed with an RDT_CLOSED_KEY_* reason.  It causes no event. */
+struct rdt_rejection {
+    struct rdt_addr peer; /* validated by a cookie */
+    enum rdt_closed reason;
+};
+
+/* Takes the oldest of the latest 16.  Anyone can cause them, so limit the rate of logging. */
+RDT_API bool rdt_next_rejection(struct rdt_endpoint *ep, struct rdt_rejection *out);
 
 /* Bytes of a message that never came.  They are zero in the buffer. */
 struct rdt_gap {
@@ -533,7 +561,7 @@ struct rdt_stats {
     uint64_t spurious;  /* of those, acknowledged after all */
     uint64_t duplicate; /* packets received twice */
     uint64_t reordered; /* packets received after a later one */
-    uint64_t corrupt;   /* HASH wrong */
+    uint64_t corrupt;   /* wrong HASH or authentication tag */
     uint64_t malformed; /* too short, unknown type or bits, lengths that do not fit */
     uint64_t stray;     /* no connection, wrong state, outside the replay window */
     uint64_t pool_full; /* packets dropped because the pool had no room */
@@ -566,6 +594,9 @@ struct rdt_stats {
     uint64_t messages_lost;    /* own ones released with RDT_ELOST */
     uint64_t gaps_full;        /* packets dropped because their message had 512 pieces already */
     uint64_t unplaced;         /* or the buffer that was posted for it had gone */
+    uint64_t cipher;           /* connection only: an enum rdt_cipher */
+    uint64_t key_exchanges;    /* endpoint only: incoming handshakes that reached Diffie-Hellman */
+    uint64_t handshakes_rejected; /* endpoint only: see rdt_next_rejection */
 };
 
 RDT_API void rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats *out);

@@ -29,6 +29,7 @@ struct rdt_socket_config {
     uint64_t message_max;  /* 1 GiB; receiving a longer message ends the connection */
     const struct rdt_config *endpoint;     /* tuning; `listen` and `send_fifo` are overridden */
     const struct rdt_uring_config *driver; /* tuning; rdt_listen overrides `bind` */
+    const char *key_file; /* encrypts with this key (rdt/key.h); overrides endpoint->key */
 };
 
 /* `address` is "HOST:PORT", "[IPV6]:PORT" or ":PORT" for all interfaces; port 0 picks a free one.
@@ -37,6 +38,9 @@ RDT_API int rdt_listen(struct rdt_listener **out, const char *address,
                        const struct rdt_socket_config *config);
 RDT_API void rdt_listener_address(const struct rdt_listener *l, struct rdt_addr *out);
 RDT_API int rdt_accept(struct rdt_listener *l, struct rdt_socket **out, uint64_t timeout_ns);
+
+/* As rdt_next_rejection.  Does not wait. */
+RDT_API bool rdt_listener_next_rejection(struct rdt_listener *l, struct rdt_rejection *out);
 
 /* Sockets that were accepted stay open. */
 RDT_API void rdt_listener_close(struct rdt_listener *l);

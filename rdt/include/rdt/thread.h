@@ -29,7 +29,8 @@ struct rdt_thread; /* opaque */
 
 struct rdt_thread_config {
     size_t size; /* sizeof(struct rdt_thread_config) */
-    /* NULL: defaults.  Zero entropy and receive_buffer_bytes are filled in from the system. */
+    /* NULL: defaults.  Zero entropy and receive_buffer_bytes are filled in from the system.
+     * With a key, entropy always is. */
     const struct rdt_config *endpoint;
     const struct rdt_uring_config *driver; /* NULL: defaults */
     /* Runs on the background thread, with the lock, before every iteration of the loop.  It must

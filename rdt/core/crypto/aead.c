@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: MIT */
+#include "aead.h"
+
+#include <assert.h>
+#include <sodium.h>
+#include <string.h>
+
+enum { NONCE_BYTES = 12, COUNTER_AT = 4 };
+
+static_assert(sizeof(crypto_aead_aes256gcm_state) <= AEAD_SCHEDULE, "the expanded key fits");
+
+enum rdt_cipher aead_best_cipher(void)
+{
+    const bool has_aes = sodium_init() >= 0 && crypto_aead_aes256gcm_is_available();
+
+    return has_aes ? RDT_CIPHER_AES256_GCM : RDT_CIPHER_CHACHA20_POLY1305;
+}
+
+void aead_init(struct aead *aead, enum rdt_cipher cipher, const uint8_t key[AEAD_KEY])
+{
+    aead->cipher = cipher;
+    memcpy(aead->key, key, AEAD_KEY);
+    if (cipher == RDT_CIPHER_AES256_GCM)
+        crypto_aead_aes256gcm_beforenm((void *)aead->schedule, key);
+}
+
+static void encode_nonce(const struct aead *aead, uint64_t nonce, uint8_t out[NONCE_BYTES])
+{
+    const bool is_big_endian = aead->cipher == RDT_CIPHER_AES256_GCM;
+
+    assert(aead->cipher != RDT_CIPHER_NONE); /* a wiped key is never used */
+    memset(out, 0, COUNTER_AT);
+    for (unsigned i = 0; i < sizeof nonce; i++)
+        out[is_big_endian ? NONCE_BYTES - 1 - i : COUNTER_AT + i] = (uint8_t)(nonce >> 8 * i);
+}
+
+void aead_seal(const struct aead *aead, uint64_t nonce, const struct aead_message *message)
+{
+    uint8_t iv[NONCE_BYTES];
+    int err;
+
+    encode_nonce(aead, nonce, iv);
+    if (aead->cipher == RDT_CIPHER_AES256_GCM)
+        err = crypto_aead_aes256gcm_encrypt_detached_afternm(
+            message->text, message->tag, NULL, message->text, message->text_len,
+            message->associated, message->associated_len, NULL, iv, (const void *)aead->schedule);
+    else
+        err = crypto_aead_chacha20poly1305_ietf_encrypt_detached(
+            message->text, message->tag, NULL, message->text, message->text_len,
+            message->associated, message->associated_len, NULL, iv, aead->key);
+    assert(err == 0);
+}
+
+bool aead_open(const struct aead *aead, uint64_t nonce, const struct aead_message *message)
+{
+    uint8_t iv[NONCE_BYTES];
+
+    encode_nonce(aead, nonce, iv);
+    if (aead->cipher == RDT_CIPHER_AES256_GCM)
+        return crypto_aead_aes256gcm_decrypt_detached_afternm(
+                   message->text, NULL, message->text, message->text_len, message->tag,
+                   message->associated, message->associated_len, iv,
+                   (const void *)aead->schedule) == 0;
+    return crypto_aead_chacha20poly1305_ietf_decrypt_detached(
+               message->text, NULL, message->text, message->text_len, message->tag,
+               message->associated, message->associated_len, iv, aead->key) == 0;
+}
+
+void aead_rekey(struct aead *aead)
+{
+    uint8_t next[AEAD_KEY + AEAD_TAG] = {0};
+
+    aead_seal(aead, UINT64_MAX,
+              &(struct aead_message){.text = next, .text_len = AEAD_KEY, .tag = next + AEAD_KEY});
+    aead_init(aead, aead->cipher, next);
+    sodium_memzero(next, sizeof next);
+}

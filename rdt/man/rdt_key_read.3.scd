@@ -1,0 +1,60 @@
+rdt_key_read(3) "librdt"
+
+; SPDX-License-Identifier: MIT
+
+# NAME
+
+rdt_key_read - keys and encryption
+
+# SYNOPSIS
+
+```
+#include <rdt/key.h>
+
+int rdt_key_create(const char *path, char *why, size_t why_cap);
+int rdt_key_read(uint8_t key[RDT_KEY_BYTES], const char *path,
+        char *why, size_t why_cap);
+int rdt_secret_read(uint8_t secret[RDT_SECRET_MAX], const char *path,
+        char *why, size_t why_cap);
+int rdt_key_derive(uint8_t key[RDT_KEY_BYTES], const void *secret,
+        size_t len);
+bool rdt_next_rejection(struct rdt_endpoint *ep,
+        struct rdt_rejection *out);
+const char *rdt_key_problem(enum rdt_closed reason);
+const char *rdt_cipher_name(enum rdt_cipher cipher);
+void rdt_wipe(void *bytes, size_t len);
+```
+
+# DESCRIPTION
+
+An endpoint with a _key_ in its configuration encrypts and authenticates every
+connection, with forward secrecy, and connects only to peers with the same key.
+Its _entropy_ must be secret and fresh for each *rdt_open*(3). Clear your copies
+of both with *rdt_wipe*() afterwards. The code has had no outside audit.
+
+*rdt_key_create*() writes a random key to a new file of mode 0600.
+*rdt_key_read*() loads a key file in two steps. *rdt_secret_read*() reads 16 to
+1024 bytes, ignoring white space at the end. *rdt_key_derive*() takes 64
+hexadecimal digits as the key itself, and stretches anything else with Argon2id.
+A weak passphrase can be guessed from a recorded handshake.
+
+A connection attempt ends with *RDT_CLOSED_KEY_MISMATCH* if the keys differ,
+*RDT_CLOSED_KEY_REQUIRED* if only the listener has one, and
+*RDT_CLOSED_KEY_UNEXPECTED* if only the caller has one. These reports can be
+forged, so never react by dropping the key. On the listening side,
+*rdt_next_rejection*() takes the address and reason of the oldest of the latest
+16 such attempts. *rdt_key_problem*() explains these reasons, and returns NULL
+for others.
+
+*rdt_cipher_name*() names the _cipher_ from *rdt_conn_stats*(3): AES-256-GCM if
+both CPUs accelerate it and neither side sets _no_aes_, else ChaCha20-Poly1305.
+
+# RETURN VALUE
+
+0, or the length from *rdt_secret_read*(). On failure *RDT_ESYS*, *RDT_ENOMEM*,
+or *RDT_EINVAL* for a wrong length or a file that all users can access, with a
+message in _why_ unless that is NULL.
+
+# SEE ALSO
+
+*rdt*(7), *rdt_dial*(3), *rdt-cat*(1)
