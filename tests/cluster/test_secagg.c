@@ -117,7 +117,7 @@ static void expect_plain_sum(void)
             exact[v] += (double)values[i][v] * (double)inputs[i].weight;
         }
     }
-    ck_assert_mem_eq(&totals, &expected, sizeof totals);
+    ck_assert(memcmp(&totals, &expected, sizeof totals) == 0);
     bound = 0x1.01p-32 * CLIP * params.client_count * (double)params.weight_limit;
     for (size_t v = 0; v < params.value_count; v++) {
         double error = fabs((double)mean[v] * (double)expected.weight - exact[v]);
