@@ -71,6 +71,17 @@ static int take_addresses(struct group_config *config, const struct gradwire_opt
                : 0;
 }
 
+static int take_key(struct group_config *config, const char *path)
+{
+    char why[ERROR_TEXT_MAX];
+    const int err = rdt_key_read(config->key, path, why, sizeof why);
+
+    config->has_key = true;
+    return err ? error_set(err == RDT_ENOMEM ? GRADWIRE_ENOMEM : GRADWIRE_EINVAL, "key_file %s",
+                           why)
+               : 0;
+}
+
 int gradwire_open(struct gradwire_group **out, const struct gradwire_options *options)
 {
     struct gradwire_options own;
@@ -81,7 +92,12 @@ int gradwire_open(struct gradwire_group **out, const struct gradwire_options *op
         err = take_settings(&config, &own);
     if (err == 0)
         err = take_addresses(&config, &own);
-    return err == 0 ? group_open(out, &config) : err;
+    if (err == 0 && own.key_file)
+        err = take_key(&config, own.key_file);
+    if (err == 0)
+        err = group_open(out, &config);
+    rdt_wipe(config.key, sizeof config.key);
+    return err;
 }
 
 const char *gradwire_address(const struct gradwire_group *group)

@@ -4,6 +4,7 @@
 #include "address.h"
 
 #include <assert.h>
+#include <stdio.h>
 #include <string.h>
 
 enum { HELLO_MAGIC = 0x42494c47 /* "GLIB" */, HELLO_VERSION = 1 };
@@ -135,17 +136,44 @@ void bootstrap_on_table(struct bootstrap *bootstrap, uint32_t rank, const uint8_
     }
 }
 
+static void blame_key(struct links *links, uint32_t rank, enum rdt_closed reason)
+{
+    char what[ERROR_TEXT_MAX];
+
+    snprintf(what, sizeof what, "failed the key check: %s; give all ranks the same key file",
+             rdt_key_problem(reason));
+    links_blame(links, rank, GRADWIRE_EPEER, what);
+}
+
 void bootstrap_on_closed(struct bootstrap *bootstrap, uint32_t rank, enum rdt_closed reason)
 {
     struct links *links = bootstrap->links;
 
-    if (reason != RDT_CLOSED_TIMEOUT)
+    if (rdt_key_problem(reason))
+        blame_key(links, rank, reason);
+    else if (reason != RDT_CLOSED_TIMEOUT)
         links_blame(links, rank, GRADWIRE_EPEER, "ended the connection before joining the group");
     else if (rank != 0)
         links_blame(links, rank, GRADWIRE_EPEER,
                     "does not answer; it has ended, or UDP is blocked");
     else if (links->failure.code == 0)
         dial(links, 0); /* it may not have started yet */
+}
+
+void bootstrap_check_rejections(struct bootstrap *bootstrap)
+{
+    struct links *links = bootstrap->links;
+    char address[RDT_ADDR_TEXT_MAX];
+
+    for (struct rdt_rejection rejection; rdt_next_rejection(links->ep, &rejection);) {
+        rdt_addr_format(&rejection.peer, address);
+        snprintf(bootstrap->rejection, sizeof bootstrap->rejection, "; refused %s: %s", address,
+                 rdt_key_problem(rejection.reason));
+        for (uint32_t r = 0; r < links->size; r++)
+            if (links->to[r].state == LINK_NONE &&
+                rdt_addr_equal(&links->to[r].address, &rejection.peer))
+                blame_key(links, r, rejection.reason);
+    }
 }
 
 bool bootstrap_is_done(const struct bootstrap *bootstrap)

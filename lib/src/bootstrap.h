@@ -12,8 +12,9 @@
 
 struct bootstrap {
     struct links *links;
-    bool has_rendezvous; /* its address is that of the link to rank 0 */
-    uint32_t open_count; /* links that have completed their HELLO */
+    bool has_rendezvous;                /* its address is that of the link to rank 0 */
+    uint32_t open_count;                /* links that have completed their HELLO */
+    char rejection[ERROR_TEXT_MAX / 2]; /* "" or the latest, to append to a message */
 };
 
 /* Without a rendezvous, the links to the higher ranks must have their addresses. */
@@ -27,6 +28,10 @@ void bootstrap_on_table(struct bootstrap *bootstrap, uint32_t rank, const uint8_
 
 /* A connection that this rank dialed has ended before its HELLO. */
 void bootstrap_on_closed(struct bootstrap *bootstrap, uint32_t rank, enum rdt_closed reason);
+
+/* Takes the handshakes that failed over keys.  One from a rank's known address fails the group.
+ * Others may be anyone's, and only explain a later timeout. */
+void bootstrap_check_rejections(struct bootstrap *bootstrap);
 
 bool bootstrap_is_done(const struct bootstrap *bootstrap);
 

@@ -40,8 +40,7 @@ static void on_socket_failure(void *context, int error)
 
 int group_open(struct gradwire_group **out, const struct group_config *config)
 {
-    const struct rdt_config endpoint =
-        member_endpoint_config(config->size, after_ms(0, config->dead_ms));
+    struct rdt_config endpoint = member_endpoint_config(config->size, after_ms(0, config->dead_ms));
     const struct rdt_uring_config driver = {.size = sizeof driver,
                                             .bind = config->bind,
                                             .impair = config->impair[0] ? config->impair : NULL};
@@ -64,9 +63,11 @@ int group_open(struct gradwire_group **out, const struct group_config *config)
     }
     group->config = *config;
     group->pid = getpid();
+    endpoint.key = config->has_key ? config->key : NULL;
     err = rdt_thread_start(&group->thread, &thread);
     if (err < 0) {
         member_close(&group->member);
+        rdt_wipe(group->config.key, sizeof group->config.key);
         free(group);
         if (err == RDT_EINVAL)
             return error_set(GRADWIRE_EINVAL, "%s", why);
@@ -92,8 +93,9 @@ static int admit(struct gradwire_group *group, enum call_kind kind,
     if (group->is_connecting)
         return error_set(GRADWIRE_EINVAL, "connect: it has already been called for this group");
     group->is_connecting = true;
-    for (uint32_t r = links->rank + 1; addresses && r < links->size; r++)
-        links->to[r].address = addresses[r];
+    for (uint32_t r = 0; addresses && r < links->size; r++)
+        if (r != links->rank && links->to[r].state == LINK_NONE)
+            links->to[r].address = addresses[r];
     return 0;
 }
 
@@ -182,5 +184,6 @@ void gradwire_close(struct gradwire_group *group)
     rdt_thread_unlock(group->thread);
     rdt_thread_stop(group->thread, after_ms(0, LINGER_MS));
     member_close(&group->member);
+    rdt_wipe(group->config.key, sizeof group->config.key);
     free(group);
 }

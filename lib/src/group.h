@@ -6,6 +6,7 @@
 
 #include "member.h"
 
+#include <rdt/key.h>
 #include <rdt/thread.h>
 
 enum { GROUP_IMPAIR_MAX = 256 };
@@ -18,6 +19,8 @@ struct group_config {
     struct rdt_addr advertised; /* without its port */
     int64_t timeout_ms, dead_ms;
     char impair[GROUP_IMPAIR_MAX];
+    bool has_key;
+    uint8_t key[RDT_KEY_BYTES]; /* kept for subgroups; wipe every copy */
 };
 
 struct gradwire_group {

@@ -10,6 +10,7 @@
 #include "error.h"
 
 #include <cluster/collective/buffers.h>
+#include <rdt/key.h>
 #include <rdt/rdt.h>
 
 /* Sent as the rdt tag; see docs/protocol.md. */

@@ -151,8 +151,9 @@ static bool waits_for(const struct links *links, const struct gradwire_request *
     return request->matched_count > 0 && !request->matched[rank];
 }
 
-static void on_timeout(struct links *links, const struct gradwire_request *request)
+static void on_timeout(struct member *member, const struct gradwire_request *request)
 {
+    struct links *links = &member->links;
     char ranks[RANKS_TEXT_MAX + 32] = "";
     size_t len = 0;
 
@@ -162,9 +163,10 @@ static void on_timeout(struct links *links, const struct gradwire_request *reque
                                     len ? "," : " waiting for rank", r);
     }
     failure_set(&links->failure, GRADWIRE_ETIMEOUT,
-                "%s on rank %u timed out%s%s; the timeout is %" PRId64 " ms",
+                "%s on rank %u timed out%s%s; the timeout is %" PRId64 " ms%s",
                 call_name(request->call.kind), links->rank, ranks,
-                len < RANKS_TEXT_MAX ? "" : " ...", request->timeout_ms);
+                len < RANKS_TEXT_MAX ? "" : " ...", request->timeout_ms,
+                request->call.kind == CALL_CONNECT ? member->bootstrap.rejection : "");
 }
 
 static void check_timeouts(struct member *member)
@@ -177,7 +179,7 @@ static void check_timeouts(struct member *member)
     for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
         for (const struct gradwire_request *at = lists[i].head; at; at = at->next) {
             if (at->deadline_ns <= member->links.now_ns)
-                on_timeout(&member->links, at);
+                on_timeout(member, at);
             else if (at->deadline_ns < member->timeout_check_ns)
                 member->timeout_check_ns = at->deadline_ns;
         }
@@ -260,6 +262,8 @@ uint64_t member_step(struct member *member, struct rdt_endpoint *ep, uint64_t no
         on_event(member, &event);
     if (links->failure.code == 0)
         start_submitted(member);
+    if (member->connecting.head)
+        bootstrap_check_rejections(&member->bootstrap);
     if (member->connecting.head && bootstrap_is_done(&member->bootstrap))
         requests_push(&member->done, requests_pop(&member->connecting));
     if (links->failure.code == 0)

@@ -77,20 +77,22 @@ static int exchange(struct gradwire_group *parent, const struct invitation *own,
 int gradwire_subgroup(struct gradwire_group *parent, const int32_t *ranks, int32_t count,
                       struct gradwire_group **out)
 {
-    struct group_config config = parent->config;
+    struct group_config config;
     struct rdt_addr addresses[GRADWIRE_RANKS_MAX];
     struct invitation own = {0};
     struct gradwire_group *group;
-    const int rank = take_ranks(&own, &config, ranks, count);
+    const int rank = take_ranks(&own, &parent->config, ranks, count);
     int err;
 
     if (rank < 0)
         return rank;
+    config = parent->config;
     config.rank = (uint32_t)rank;
     config.size = own.count;
     config.has_rendezvous = false;
     config.bind.port = 0;
     err = group_open(&group, &config);
+    rdt_wipe(config.key, sizeof config.key);
     if (err < 0)
         return err;
     own.port = group->config.advertised.port;

@@ -8,6 +8,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from ._binding import ANY_SOURCE
 from ._communicator import Block, Communicator, Request, Side
+from ._keys import KeyFile
 from .errors import InputError
 
 
@@ -34,13 +35,14 @@ class Group:
     """
 
     def __init__(self, rank: int, world_size: int, rendezvous: str | None = None, *, bind: str | None = None,
-                 timeout: float | None = None, impair: str | None = None) -> None:
+                 timeout: float | None = None, impair: str | None = None, key_file: KeyFile = None) -> None:
         """Joins at `rendezvous`, the "host:port" where rank 0 listens. Without one, call `connect`.
 
         `timeout` limits each operation, in seconds; the default is 30 minutes.
+        `key_file`, or else GRADWIRE_KEY_FILE, turns on encryption. All ranks need the same key.
         """
         self._communicator = Communicator(rank, world_size, rendezvous=rendezvous, bind=bind, timeout=timeout,
-                                          impair=impair)
+                                          impair=impair, key_file=key_file)
         self.rank, self.world_size, self.address = rank, world_size, self._communicator.address
         self._equal_shares = [1] * world_size
         if rendezvous:

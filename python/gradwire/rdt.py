@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Reliable, ordered messages over UDP: the blocking interface of librdt. Timeouts are in seconds."""
 import ctypes
+import logging
 import os
 import threading
 import weakref
@@ -8,6 +9,7 @@ from collections.abc import Callable, Iterator
 from ctypes import byref, c_char_p, c_size_t, c_uint64, c_void_p
 from typing import Any, Self
 
+from ._keys import KeyFile, key_path, warn_if_exposed
 from ._native import library
 from ._waiting import slices
 from .errors import Error, InputError, PeerError, Timeout
@@ -21,10 +23,22 @@ _DIAL_S = 2  # each attempt starts a new handshake, so it must outlast a few rou
 
 
 class _Config(ctypes.Structure):
-    _fields_ = [("size", c_size_t), ("why", c_char_p), ("why_cap", c_size_t)]
+    _fields_ = [("size", c_size_t), ("why", c_char_p), ("why_cap", c_size_t), ("buffer_bytes", c_uint64),
+                ("message_max", c_uint64), ("endpoint", c_void_p), ("driver", c_void_p), ("key_file", c_char_p)]
 
-    def __init__(self) -> None:
+    def __init__(self, key_file: KeyFile) -> None:
         super().__init__(ctypes.sizeof(self), ctypes.cast(ctypes.create_string_buffer(_TEXT_MAX), c_char_p), _TEXT_MAX)
+        self.key_file = key_path(key_file)
+
+
+class _Rejection(ctypes.Structure):
+    _fields_ = [("peer", ctypes.c_uint32 * 6), ("reason", ctypes.c_int)]
+
+    def __str__(self) -> str:
+        text, describe = ctypes.create_string_buffer(_TEXT_MAX), _function("key_problem")
+        _function("addr_format")(self.peer, text)
+        describe.restype = c_char_p
+        return f"refused {text.value.decode()}: {describe(self.reason).decode()}"
 
 
 def _function(name: str) -> Any:
@@ -59,7 +73,7 @@ class _Handle:
         self._users: set[object] = set()
         self._changed = threading.Condition()
 
-    def _call_once(self, name: str, *arguments: object) -> int:
+    def call_once(self, name: str, *arguments: object) -> int:
         if self._pid != os.getpid():
             raise Error("an endpoint cannot be used in a forked child; create a new one there")
         user = object()  # unlike a count, safe to remove if Ctrl-C came before it was added
@@ -76,7 +90,7 @@ class _Handle:
 
     def call(self, name: str, timeout: float | None, *arguments: object) -> int:
         for wait_s in slices(timeout):
-            status = self._call_once(name, *arguments, _nanoseconds(wait_s))
+            status = self.call_once(name, *arguments, _nanoseconds(wait_s))
             if status != _ETIMEDOUT:
                 return status
         return _ETIMEDOUT
@@ -98,8 +112,8 @@ class Endpoint:
         self._close = weakref.finalize(self, self._handle.close)
 
     @classmethod
-    def connect(cls, address: str, timeout: float | None = 10) -> Self:
-        pointer, config = c_void_p(), _Config()
+    def connect(cls, address: str, timeout: float | None = 10, *, key_file: KeyFile = None) -> Self:
+        pointer, config = c_void_p(), _Config(key_file)
         for wait_s in slices(timeout, _DIAL_S):
             status = _function("dial")(byref(pointer), address.encode(), byref(config), _nanoseconds(wait_s))
             if status != _ETIMEDOUT:
@@ -147,16 +161,25 @@ class Endpoint:
 class Listener:
     """Accepts connections at "HOST:PORT" or ":PORT". Port 0 picks a free port; `address` says which."""
 
-    def __init__(self, address: str) -> None:
-        pointer, config = c_void_p(), _Config()
+    def __init__(self, address: str, *, key_file: KeyFile = None) -> None:
+        pointer, config = c_void_p(), _Config(key_file)
+        warn_if_exposed(address.encode(), config.key_file)
         _check(_function("listen")(byref(pointer), address.encode(), byref(config)), f"listen at {address}", config.why)
         self.address = _address("listener_address", pointer)
         self._handle = _Handle(pointer, lambda: _function("listener_close")(pointer))
         self._close = weakref.finalize(self, self._handle.close)
 
     def accept(self, timeout: float | None = None) -> Endpoint:
-        pointer = c_void_p()
-        _check(self._handle.call("accept", timeout, byref(pointer)), f"accept at {self.address}")
+        """Logs a warning for each peer whose key does not match, and keeps waiting."""
+        pointer, rejection = c_void_p(), _Rejection()
+        _function("listener_next_rejection").restype = ctypes.c_bool
+        for wait_s in slices(timeout):
+            status = self._handle.call_once("accept", byref(pointer), _nanoseconds(wait_s))
+            if status != _ETIMEDOUT:
+                break
+            if self._handle.call_once("listener_next_rejection", byref(rejection)):
+                logging.getLogger(__name__).warning(str(rejection))
+        _check(status, f"accept at {self.address}")
         return Endpoint(pointer)
 
     def close(self) -> None:

@@ -7,6 +7,7 @@
 
 struct gradwire_group *groups[GRADWIRE_RANKS_MAX];
 struct gradwire_request *requests[GRADWIRE_RANKS_MAX];
+const char *ranks_key_file;
 
 struct gradwire_options ranks_options(int rank, int size)
 {
@@ -14,7 +15,8 @@ struct gradwire_options ranks_options(int rank, int size)
                                      .rank = rank,
                                      .world_size = size,
                                      .bind = "127.0.0.1:0",
-                                     .dead_ms = 30000};
+                                     .dead_ms = 30000,
+                                     .key_file = ranks_key_file};
 }
 
 void ranks_open(int size, const char *impair)

@@ -10,6 +10,8 @@
 extern struct gradwire_group *groups[GRADWIRE_RANKS_MAX];
 extern struct gradwire_request *requests[GRADWIRE_RANKS_MAX];
 
+extern const char *ranks_key_file; /* of groups opened from now on */
+
 struct gradwire_options ranks_options(int rank, int size);
 
 /* Opens and connects groups[0 ... size - 1]. */

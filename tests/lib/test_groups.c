@@ -5,6 +5,7 @@
 
 #include <pthread.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/time.h>
 #include <sys/wait.h>
@@ -203,6 +204,26 @@ START_TEST(subgroups__run_beside_a_parent_that_several_threads_use)
 }
 END_TEST
 
+START_TEST(subgroups__inherit_the_key)
+{
+    static const char passphrase[] = "known to all ranks";
+    struct gradwire_options keyless = ranks_options(1, 2);
+    char path[] = "/tmp/gradwire-key-XXXXXX";
+    const int fd = mkstemp(path);
+
+    ck_assert_int_gt(write(fd, passphrase, strlen(passphrase)), 0);
+    close(fd);
+    ranks_key_file = path;
+    ranks_open(1, NULL);
+    ranks_key_file = NULL;
+    unlink(path);
+    expect_error(gradwire_subgroup(groups[0], (int32_t[]){0}, 1, &groups[1]), 0, "");
+    keyless.rendezvous = gradwire_address(groups[1]);
+    expect_error(gradwire_open(&groups[2], &keyless), 0, "");
+    expect_error(gradwire_connect(groups[2], NULL, NULL), GRADWIRE_EPEER, "requires a key");
+}
+END_TEST
+
 START_TEST(bad_arguments__are_explained_and_leave_the_group_working)
 {
     static const size_t two = 2;
@@ -277,6 +298,7 @@ int main(void)
     tcase_add_test(tcase, a_killed_rank__is_named_by_every_pending_call);
     tcase_add_test(tcase, a_signal__interrupts_a_wait);
     tcase_add_test(tcase, subgroups__run_beside_a_parent_that_several_threads_use);
+    tcase_add_test(tcase, subgroups__inherit_the_key);
     tcase_add_test(tcase, bad_arguments__are_explained_and_leave_the_group_working);
     tcase_add_test(tcase, options__are_checked_and_may_come_from_another_header_version);
     return run_tests(tcase);

@@ -4,6 +4,7 @@ import copy
 import functools
 import multiprocessing
 import os
+import re
 import runpy
 import signal
 import tempfile
@@ -27,6 +28,8 @@ os.environ["GRADWIRE_BIND"] = "127.0.0.1:0"
 torch.set_num_threads(1)
 torch.manual_seed(1)
 BATCHES = torch.randn(6, RANKS, 4, 16)  # (step, rank, sample, input)
+KEY, KEY_FILE = os.urandom(32), tempfile.NamedTemporaryFile(buffering=0)  # noqa: SIM115
+KEY_FILE.write(KEY.hex().encode())
 
 
 def on_ranks(exit_codes=(0,) * RANKS, **environment):
@@ -80,6 +83,17 @@ sgd(network()).zero_grad()  # PyTorch imports much on first use; do that once
 
 
 class BackendTest(unittest.TestCase):
+    @on_ranks(GRADWIRE_KEY_FILE=KEY_FILE.name)
+    def test_the_key_is_required_and_stays_out_of_the_store(self, rank):
+        dist.all_reduce(total := torch.tensor([rank]), group=dist.new_group())
+        self.assertEqual(total.item(), sum(range(RANKS)))
+        stored = Path(f"{self.dir}/store").read_bytes()
+        self.assertFalse(KEY in stored or KEY.hex().encode() in stored)
+        del os.environ["GRADWIRE_KEY_FILE"]
+        address = re.findall(rb'"(127.0.0.1:\d+)"', stored)[-1].decode()
+        self.assertRaisesRegex(gradwire.PeerError, "requires a key", gradwire.rdt.Endpoint.connect, address, 60)
+        dist.barrier()
+
     @on_ranks(GRADWIRE_IMPAIR="loss=5%")
     def test_ddp_through_loss(self, rank):
         weights = train(DistributedDataParallel(network(2 + rank), bucket_cap_mb=0.001), BATCHES[:, rank])

@@ -75,6 +75,8 @@ struct gradwire_options {
     int64_t timeout_ms;     /* of each call, or GRADWIRE_FOREVER; default 30 minutes */
     int64_t dead_ms;        /* a peer that is silent for this long is dead; default 5000 */
     const char *impair;     /* simulates a bad incoming link: "loss=5%,delay=10ms" */
+    const char *key_file; /* from `gradwire-coordinator keygen`, the same on all ranks: encrypts the
+                             group and its subgroups; NULL: no encryption */
 };
 
 GRADWIRE_API int gradwire_open(struct gradwire_group **out, const struct gradwire_options *options);

@@ -1,0 +1,58 @@
+# SPDX-License-Identifier: MIT
+"""Keys in gradwire.Group, which is libgradwire, and in gradwire.rdt, which is librdt's blocking interface."""
+import os
+import tempfile
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import gradwire
+import numpy as np
+from gradwire import rdt
+
+
+class KeyTest(unittest.TestCase):
+    def key(self):
+        file = self.enterContext(tempfile.NamedTemporaryFile("w"))
+        print(os.urandom(32).hex(), file=file, flush=True)
+        return file.name
+
+    def on_two_ranks(self, keys, function):
+        groups = [self.enterContext(gradwire.Group(rank, 2, bind="127.0.0.1:0", timeout=50, key_file=key))
+                  for rank, key in enumerate(keys)]
+        with ThreadPoolExecutor(2) as pool:
+            list(pool.map(function, groups, [[group.address for group in groups]] * 2))
+
+    def test_a_group_takes_its_key_from_the_argument_or_the_environment(self):
+        def rank(group, addresses):
+            group.connect(addresses)
+            group.all_reduce(values := np.arange(100_000))
+            np.testing.assert_array_equal(values, 2 * np.arange(100_000))
+        with mock.patch.dict(os.environ, GRADWIRE_KEY_FILE=(key := self.key())):
+            self.on_two_ranks([key, None], rank)
+
+    def test_both_ranks_learn_what_is_wrong(self):
+        for keys, text in (([self.key(), self.key()], "different keys"), ([None, self.key()], "requires a key"),
+                           ([self.key(), None], "listening side has none")):
+            self.on_two_ranks(keys, lambda group, addresses, text=text: self.assertRaisesRegex(
+                gradwire.PeerError, f"rank {1 - group.rank} .*{text}", group.connect, addresses))
+
+    def test_an_empty_path_does_not_turn_encryption_off(self):
+        with mock.patch.dict(os.environ, GRADWIRE_KEY_FILE=""):
+            self.assertRaisesRegex(gradwire.InputError, "key_file", gradwire.Group, 0, 1, bind="127.0.0.1:0")
+            self.assertRaisesRegex(gradwire.InputError, "No such file", rdt.Listener, "127.0.0.1:0")
+
+    def test_a_listener_reports_a_wrong_key_and_keeps_waiting(self):
+        listener = self.enterContext(rdt.Listener("127.0.0.1:0", key_file=(key := self.key())))
+        with self.assertRaisesRegex(gradwire.PeerError, "different keys"):
+            rdt.Endpoint.connect(listener.address, 60, key_file=self.key())
+        with self.assertLogs("gradwire.rdt") as logs:
+            self.assertRaises(TimeoutError, listener.accept, 0)
+        self.assertRegex(logs.output[0], r"refused 127\.0\.0\.1:\d+: .*different keys")
+        with rdt.Endpoint.connect(listener.address, 60, key_file=key) as client, listener.accept(60) as server:
+            client.send(message := os.urandom(300_000))
+            self.assertEqual(server.receive(60), message)
+
+
+if __name__ == "__main__":
+    unittest.main()
