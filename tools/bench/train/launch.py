@@ -16,6 +16,7 @@ import training
 from cases import Case
 
 TIMEOUT_S = 120
+ALL_NODES = ("gradwire", "batched", "encrypted")
 Command = Sequence[str | Path]
 
 
@@ -80,12 +81,17 @@ def run_gradwire(case: Case, side: str, net: network.Network, config: Path,
     run = config.with_name("run")
     limits = case.cpu_limits[:1] if side == "single" else case.cpu_limits
     coordinator = [*net.node(0), options.build / "bin/gradwire-coordinator", "train", config, "--out", run]
-    for setting in (["cluster.use_all_nodes=true"] if side in ("gradwire", "batched") else []) + options.set:
+    for setting in (["cluster.use_all_nodes=true"] if side in ALL_NODES else []) + options.set:
         coordinator += ["--set", setting]
     if limits == (100,):
         run_together([[*coordinator, "--standalone", "0", "--threads", "1"]], config.parent)
     else:
-        run_together(cluster_commands(coordinator, limits, net, options.build), config.parent)
+        commands = cluster_commands(coordinator, limits, net, options.build)
+        if side == "encrypted":
+            key = config.with_name("key")
+            run_together([[options.build / "bin/gradwire-coordinator", "keygen", key]], config.parent)
+            commands = [[*command, "--token-file", key] for command in commands]
+        run_together(commands, config.parent)
     warmup, steps = case.length(side)
     sent = max(row["bytes"] for row in net.counters()[1:])  # the first link also carries the coordinator
     return {"sps": training.samples_per_second(run, warmup),

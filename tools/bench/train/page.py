@@ -26,6 +26,12 @@ not pay. By default, Gradwire leaves a node on standby if it would slow the step
 
 {single}
 
+## With encryption
+
+The same runs with `--token-file`.
+
+{encrypted}
+
 ## Links and traffic
 
 Traffic is what the busiest node sends per step with all nodes in use, in parameter vectors. It includes packet headers
@@ -89,6 +95,14 @@ def comparison(page: Path, results: Results, baseline: str, sides: list[str]) ->
     return f"{plot}\n\n{tables.table(head, rows)}"
 
 
+def encrypted(results: Results) -> str:
+    sides = ("gradwire", "encrypted")
+    return tables.table(["Case", *(SIDES[side] for side in sides), "Ratio"], (
+        [case.title, *(tables.spread(figures(results, name, side)) for side in sides),
+         speedup(results, name, "encrypted", "gradwire")]
+        for name, case in CASES.items() if (name, "encrypted") in results))
+
+
 def traffic(results: Results) -> str:
     links = {name: record["link"] for (name, _), record in results.items()}
     return tables.table(["Case", "Link", "Vectors sent", "2(N-1)/N"], (
@@ -99,4 +113,5 @@ def traffic(results: Results) -> str:
 def write(page: Path, results: Results) -> None:
     page.write_text(PAGE.format(ddp=comparison(page, results, "ddp", ["gradwire", "batched"]),
                                 single=comparison(page, results, "single", ["gradwire", "batched", "default"]),
+                                encrypted=encrypted(results),
                                 traffic=traffic(results), setup=tables.setup_table(results.values())))

@@ -42,6 +42,7 @@ static const char usage[] =
     "  --wnd N         use a fixed congestion window of N bytes\n"
     "  --cc NAME       congestion control: auto, bbr, cubic, lan (auto)\n"
     "  --mode LIST     comma-separated: spin, no-gso, no-gro, epoll, and\n"
+    "                  encrypt   use a fixed key; chacha: the same without AES\n"
     "                  rounds    recv, send: start messages together; the first is warm-up\n"
     "                  segments  recv: count bytes in the receive buffers, without a copy\n"
     "                  arrival   pong, ping: one-way time; both must run on one machine\n"

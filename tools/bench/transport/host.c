@@ -202,6 +202,9 @@ static struct rdt_config configure(struct host *h, const struct args *args, bool
         fprintf(stderr, "rdt-bench: --mss must be %d to %d\n", DATAGRAM_LEAST, DATAGRAM_MOST);
         exit(2);
     }
+    config.no_aes = args_mode_has(args, "chacha");
+    if (config.no_aes || args_mode_has(args, "encrypt"))
+        config.key = (const uint8_t *)"a public key, only for measuring";
     if (rdt_uring_entropy(config.entropy))
         fail("getrandom", RDT_ESYS);
     return config;

@@ -3,6 +3,7 @@
  * --mode spin is cubic with reads that poll instead of sleeping. */
 #include "both.h"
 #include "stream.h"
+#include "tls.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -214,6 +215,9 @@ int main(int argc, char **argv)
     const struct args a = args_parse(argc, argv);
 
     spin = args_mode_has(&a, "spin");
+#ifdef WITH_TLS
+    tls_run(&a, &ops);
+#endif
     if (args_role_is(&a, "both"))
         both(&a);
     else if (args_role_is(&a, "mirror"))

@@ -21,6 +21,7 @@ BUDGET = UPDATE // 50  # ... and how many of them rdt-bounded lets be missing
 # Program -> (source, compiler, libraries, the package that is beyond what the build needs)
 SOURCES = {
     "peer_tcp": ("peer_tcp.c", "cc", [], None),
+    "peer_tls": ("peer_tcp.c", "cc", ["-DWITH_TLS", HERE / "tls.c", "-lssl", "-lcrypto"], "libssl-dev"),
     "peer_udp": ("peer_udp.c", "cc", [], None),
     "peer_uring": ("peer_uring.c", "cc", ["-luring"], "liburing-dev"),
     "peer_enet": ("peer_enet.c", "cc", ["-lenet"], "libenet-dev"),
@@ -37,6 +38,9 @@ CONTENDERS = {
     "rdt-bounded": ("rdt-bench", ["--budget", BUDGET], ETHERNET, 1424),
     "rdt-epoll": ("rdt-bench", ["--mode", "epoll"], ETHERNET, 1424),
     "rdt-no-gso": ("rdt-bench", ["--mode", "no-gso,no-gro"], ETHERNET, 1424),
+    "rdt-encrypted": ("rdt-bench", ["--mode", "encrypt"], ETHERNET, 1416),
+    "rdt-chacha": ("rdt-bench", ["--mode", "chacha"], ETHERNET, 1416),
+    "tls": ("peer_tls", ["--mode", "cubic"], [], 1446),
     "tcp-spin": ("peer_tcp", ["--mode", "spin"], [], 1448),
     "tcp-cubic": ("peer_tcp", ["--mode", "cubic"], [], 1448),
     "tcp-bbr": ("peer_tcp", ["--mode", "bbr"], [], 1448),
@@ -71,7 +75,7 @@ def build(bench, where):
             subprocess.run(["cc", *flags, "-std=c17", "-c", "-o", made, source], check=True)
     for name, (source, compiler, libraries, package) in SOURCES.items():
         built[name] = where / name
-        if is_newer(where / name, [HERE / source, *shared, *headers]):
+        if is_newer(where / name, [HERE / source, HERE / "tls.c", *shared, *headers]):
             continue
         done = subprocess.run([compiler, *flags, "-o", where / name, HERE / source, *shared,
                                *libraries, "-lpthread"], capture_output=True, text=True, check=False)

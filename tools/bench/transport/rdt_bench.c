@@ -20,8 +20,8 @@ static const struct {
 /* A word that nobody knows would measure something else than was meant. */
 static void check_mode(const char *mode)
 {
-    static const char *const words[] = {"spin",     "no-gso", "no-gro", "epoll",
-                                        "segments", "rounds", "arrival"};
+    static const char *const words[] = {"spin",   "no-gso",  "no-gro",  "epoll", "segments",
+                                        "rounds", "arrival", "encrypt", "chacha"};
     const size_t count = sizeof words / sizeof words[0];
 
     while (*mode) {
@@ -33,7 +33,8 @@ static void check_mode(const char *mode)
         if (i == count) {
             fprintf(stderr,
                     "rdt-bench: --mode: unknown mode: %.*s\n"
-                    "choose from spin, no-gso, no-gro, epoll, segments, rounds and arrival\n",
+                    "choose from spin, no-gso, no-gro, epoll, encrypt, chacha, segments, rounds "
+                    "and arrival\n",
                     (int)len, mode);
             exit(2);
         }

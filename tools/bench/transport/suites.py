@@ -111,6 +111,14 @@ LINK = Suite("Bulk over a lossy gigabit link", "1 Gbit/s, 1 ms, random loss, a 5
              [link_case(loss_path(f"{p} % loss", 1000, 1, p), 150 * MB, 1.5,
                         ["rdt", *(TCP if p <= 1 else ["tcp-bbr"]), *(OTHERS if p == 1 else [])])
               for p in (0, 1, 5, 20)], GOODPUT_PLOT)
+KEYED = ["rdt-encrypted", "rdt", "rdt-chacha", "tls"]
+ENCRYPTED = Suite("Encryption",
+                  "`rdt-encrypted` uses libsodium's AES-256-GCM, and `rdt-chacha` its ChaCha20-Poly1305, the fallback "
+                  "for CPUs without AES instructions. `tls` is OpenSSL's TLS 1.3 with AES-256-GCM over TCP CUBIC, "
+                  "with 16 KiB records and 256 KiB per system call. Sizes are those of the plain suites.",
+                  [link_case(loss_path("1 Gbit/s, 1 ms", 1000, 1, 0), 150 * MB, 1.5, KEYED),
+                   loop_case("Loopback, MTU 65536", Loopback, KEYED),
+                   loop_case("Loopback, MTU 1500", NarrowLoopback, KEYED)])
 PACED = Suite("CPU cost at 1 Gbit/s",
               "150 MB over a 0.2 ms link. Here the emulator passes UDP in batches, like a card with offloads. "
               "It cannot do so for TCP, which is therefore left out.", [
@@ -186,7 +194,7 @@ IDLE = Suite("Idle connections", "Two processes over loopback for 12 s, which is
 
 SUITES = {"loop": LOOP, "loop1472": LOOP1472, "ping": PING, "pinglink": PINGLINK, "link": LINK,
           "cpu": PACED, "wan": WAN, "short": SHORT, "bounded": BOUNDED, "fair": FAIR, "incast": INCAST,
-          "idle": IDLE}
+          "idle": IDLE, "encrypted": ENCRYPTED}
 QUICK = ["loop", "ping", "short", "incast", "idle"]  # every role
 
 
