@@ -25,9 +25,11 @@ target_link_libraries(secagg PRIVATE gradwire_options PkgConfig::SODIUM m)
 add_library(cluster STATIC
   proto/blocks.c
   proto/body.c
+  proto/federated.c
   proto/tiling.c
   runtime/caution.c
   config/config.c
+  config/config_federated.c
   config/config_fields.c
   config/config_print.c
   config/config_reading.c
@@ -43,6 +45,7 @@ add_library(cluster STATIC
   util/json_text.c
   util/memory.c
   proto/message.c
+  runtime/pieces.c
   runtime/recorder.c
   schedule/schedule.c
   runtime/step.c

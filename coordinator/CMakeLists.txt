@@ -9,6 +9,7 @@ add_library(coordinator_core STATIC
   strategy/switch.c strategy/sync.c
   train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c
   train/placement.c train/segments.c train/service.c train/snapshot.c train/watchdog.c
+  train/save.c federated/aggregation.c federated/federation.c federated/round.c federated/sites.c
   matmul/block_plan.c matmul/dispatcher.c matmul/local_task.c matmul/node_queue.c
   matmul/operand_cache.c matmul/operation.c matmul/product_check.c matmul/scheduler.c matmul/speed.c)
 target_link_libraries(coordinator_core PUBLIC train cluster nn PRIVATE gradwire_options m)
@@ -27,7 +28,7 @@ add_library(coordinator_run STATIC
   store/checkpoint.c store/checkpoint_state.c store/csv_writer.c store/finished.c store/room.c store/rundir.c
   store/step_notes.c
   run/args.c run/driver.c run/executor.c run/matmul.c run/matmul_job.c run/progress.c run/remote.c
-  run/dispatch_loop.c run/prediction.c
+  run/dispatch_loop.c run/prediction.c run/template.c
   run/datasets.c run/operands.c run/resume.c run/session.c run/setup.c run/standalone.c run/training.c
   run/dismiss.c run/join_command.c run/launcher.c cmd/launch.c
   cmd/eval.c cmd/eval_targets.c cmd/init.c cmd/init_config.c cmd/plan.c cmd/predict.c cmd/verify.c)

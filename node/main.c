@@ -41,6 +41,15 @@ static const char help_text[] =
     "  --device DEVICE    multiply matrices on cpu (default) or opencl (CLBlast)\n"
     "  --data DIR         look for the data files here first; if there is no local\n"
     "                     copy, the coordinator sends the samples\n"
+    "  --offer [NAME=]PATH[,LABELS]\n"
+    "                     train on this private table, array or image folder, and\n"
+    "                     join only federated runs; repeat it for several data sets\n"
+    "  --offer-test [NAME=]PATH[,LABELS]\n"
+    "                     evaluate on these private samples\n"
+    "  --require-secure N\n"
+    "                     contribute only to secure sums of at least N nodes\n"
+    "  --set KEY=VALUE    how offered files are written: data.csv.*, data.train.arrays\n"
+    "                     or data.test.arrays\n"
     "  --token-file FILE  shared secret for mutual authentication (16 to 1024 bytes;\n"
     "                     the file must not be world-readable or world-writable)\n"
     "  --wait SECONDS     exit after this long without a coordinator (default: never)\n"
@@ -67,6 +76,7 @@ struct node_args {
     uint32_t threads; /* 0: all cores */
     bool waits;
     uint32_t wait_s;
+    struct offers offers;
     bool help, version;
 };
 
@@ -115,13 +125,17 @@ static int read_args(struct node_args *args, int argc, char **argv, char why[WHY
             args->version = true;
             return 0;
         }
-        if (!text && strcmp(name, "--threads") != 0 && strcmp(name, "--wait") != 0)
+        if (!text && !offers_has_option(name) && strcmp(name, "--threads") != 0 &&
+            strcmp(name, "--wait") != 0)
             return bad(why, name, ": unknown option");
         if (!value)
             return bad(why, name, ": missing value");
         if (text)
             *text = value;
-        else if (strcmp(name, "--threads") == 0) {
+        else if (offers_has_option(name)) {
+            if (offers_add_option(&args->offers, name, value, why, WHY_MAX) < 0)
+                return -1;
+        } else if (strcmp(name, "--threads") == 0) {
             if (to_count(value, THREADS_MAX, &args->threads) < 0 || args->threads == 0)
                 return bad(why, "--threads: expected an integer from 1 to 256, got ", value);
         } else {
@@ -137,7 +151,9 @@ static int read_args(struct node_args *args, int argc, char **argv, char why[WHY
     if (args->name && !body_name_ok(args->name))
         return bad(why, "--name: expected 1 to 63 letters, digits, '.', '_' or '-', got ",
                    args->name);
-    return 0;
+    if (args->offers.count > 0 && args->data)
+        return bad(why, "--data cannot be combined with --offer", "");
+    return offers_finish(&args->offers, why, WHY_MAX);
 }
 
 static void choose_name(char out[BODY_NAME_MAX], const char *given)
@@ -345,6 +361,8 @@ int main(int argc, char **argv)
         return 0;
     }
     process_defer_stop("stopping; press Ctrl-C again to exit immediately\n");
+    worker.offers = args.offers.count > 0 ? &args.offers : NULL;
+    host.listen = !worker.offers; /* federated nodes talk only to the coordinator */
     code = configure(&args, &worker, &host, why);
     if (code == 0)
         code = configure_blocks(&args, &worker, why);

@@ -2,6 +2,7 @@
 #include <node/worker.h>
 
 #include <cluster/util/text.h>
+#include <node/federated/site.h>
 #include <node/matmul/matrix.h>
 #include <node/train/trainer.h>
 
@@ -23,6 +24,7 @@ enum worker_state {
     WORKER_CONNECTING,
     WORKER_GREETING,  /* sent HELLO: the coordinator must prove the token first */
     WORKER_JOINING,   /* sent JOIN */
+    WORKER_WELCOMED,  /* to a federated run: waits for FED_SETUP */
     WORKER_PREPARING, /* builds the model, looks for the data */
     WORKER_READY,
     WORKER_CLOSING /* connects again when the old connection is gone */
@@ -51,6 +53,7 @@ struct worker {
     struct uplink uplink;
     struct trainer trainer;
     struct matrix matrix;
+    struct site site;
 };
 
 int worker_open(struct worker **out, const struct worker_config *config)
@@ -72,6 +75,9 @@ int worker_open(struct worker **out, const struct worker_config *config)
     worker->trainer.engine.loan = config->loan;
     worker->matrix.uplink = &worker->uplink;
     worker->matrix.config = (struct matrix_config){config->threads, config->memory, config->device};
+    worker->site.uplink = &worker->uplink;
+    worker->site.offers = config->offers;
+    worker->site.threads = config->threads;
     *out = worker;
     return 0;
 }
@@ -82,6 +88,7 @@ void worker_free(struct worker *worker)
         return;
     trainer_close(&worker->trainer);
     matrix_close(&worker->matrix);
+    site_close(&worker->site);
     free(worker);
 }
 
@@ -99,8 +106,17 @@ static bool is_product(const struct worker *worker)
 static void worker_leave(struct worker *worker, enum worker_exit code, const char *text)
 {
     worker->exiting = true;
+    site_cancel(&worker->site);
     peers_close_all(&worker->trainer.peers);
     actions_exit(worker->uplink.out, (int)code, text);
+}
+
+/* The coordinator gets `reason`, and the node's owner the `details`. */
+static void decline(struct worker *worker, const char *reason, const char *details)
+{
+    send_message(worker, (struct message){.kind = MSG_LEAVE, .aux = LEAVE_DECLINED},
+                 body_refuse_encode(reason, worker->body));
+    worker_leave(worker, WORKER_NOT_STARTED, details);
 }
 
 static void stop_now(struct worker *worker)
@@ -344,6 +360,7 @@ static void on_closed(struct worker *worker, const struct input *input)
     worker->state = WORKER_IDLE;
     worker->uplink.conn = (struct rdt_conn){.slot = 0};
     worker->uplink.id = 0;
+    site_cancel(&worker->site);
     trainer_on_lost(&worker->trainer);
     worker->retry_at = worker->uplink.now + worker->retry_ns;
     worker->retry_ns *= 2;
@@ -359,7 +376,9 @@ static void run_prepare(struct job *job)
 
     worker->error = (struct nn_error){.text = "not enough memory"};
     matrix_close(&worker->matrix);
-    if (is_product(worker)) {
+    if (worker->config.offers) {
+        worker->err = site_prepare(&worker->site, worker->body, worker->welcome.body_len);
+    } else if (is_product(worker)) {
         engine_close(&worker->trainer.engine);
         worker->err =
             matrix_prepare(&worker->matrix, worker->body, worker->welcome.body_len, &worker->error);
@@ -367,6 +386,13 @@ static void run_prepare(struct job *job)
         worker->err =
             engine_prepare(&worker->trainer.engine, &worker->welcome, worker->body, &worker->error);
     }
+}
+
+static void prepare(struct worker *worker)
+{
+    worker->state = WORKER_PREPARING;
+    worker->prepare = (struct job){run_prepare, JOB_PREPARE, 0};
+    uplink_compute(&worker->uplink, &worker->prepare);
 }
 
 static void on_welcome(struct worker *worker, const struct input *input)
@@ -386,9 +412,26 @@ static void on_welcome(struct worker *worker, const struct input *input)
     worker->welcome = input->head;
     worker->welcome.body_len = (uint32_t)input->body_len;
     memcpy(worker->body, input->body, input->body_len);
-    worker->state = WORKER_PREPARING;
-    worker->prepare = (struct job){run_prepare, JOB_PREPARE, 0};
-    uplink_compute(&worker->uplink, &worker->prepare);
+    const char *objection = site_objection(worker->config.offers, input->head.aux);
+
+    if (objection) {
+        decline(worker, objection, objection);
+    } else if (worker->config.offers) {
+        site_close(&worker->site);
+        worker->state = WORKER_WELCOMED;
+    } else {
+        prepare(worker);
+    }
+}
+
+static void on_setup(struct worker *worker, const struct input *input)
+{
+    const enum pieces_status status = site_on_setup(&worker->site, input);
+
+    if (status == PIECES_COMPLETE)
+        prepare(worker);
+    else if (status != PIECES_PARTIAL)
+        worker_give_up(worker, "cannot read the coordinator's description of the run");
 }
 
 static void on_refuse(struct worker *worker, const struct input *input)
@@ -427,10 +470,15 @@ static void on_message(struct worker *worker, const struct input *input)
         worker_leave(worker, WORKER_DONE, "the run is over");
         return;
     }
+    if (kind == MSG_FED_SETUP && worker->state == WORKER_WELCOMED)
+        on_setup(worker, input);
     if (worker->state != WORKER_READY || input->head.run_id != worker->uplink.run_id)
         return;
-    worker_give_up(worker, is_product(worker) ? matrix_message(&worker->matrix, input)
-                                              : trainer_on_message(&worker->trainer, input));
+    if (worker->config.offers)
+        worker_give_up(worker, site_on_message(&worker->site, input));
+    else
+        worker_give_up(worker, is_product(worker) ? matrix_message(&worker->matrix, input)
+                                                  : trainer_on_message(&worker->trainer, input));
 }
 
 /* ---------- jobs ---------- */
@@ -445,11 +493,15 @@ static void on_prepared(struct worker *worker)
         worker_leave(worker, WORKER_NOT_STARTED, worker->error.text);
         return;
     }
-    if (is_product(worker)) {
+    if (worker->config.offers) {
+        ready = worker->site.learner.ready;
+        site_start(&worker->site);
+    } else if (is_product(worker)) {
         matrix_start(&worker->matrix);
     } else {
-        ready = (struct body_ready){engine->fingerprint, engine->supplies[BODY_TRAIN].missing == 0,
-                                    engine->supplies[BODY_TEST].missing == 0};
+        ready = (struct body_ready){.fingerprint = engine->fingerprint,
+                                    .has_train = engine->supplies[BODY_TRAIN].missing == 0,
+                                    .has_test = engine->supplies[BODY_TEST].missing == 0};
         actions_event(worker->uplink.out, "joined run=%016llx train_data=%s test_data=%s",
                       (unsigned long long)worker->uplink.run_id, ready.has_train ? "own" : "sent",
                       ready.has_test ? "own" : "sent");
@@ -460,10 +512,26 @@ static void on_prepared(struct worker *worker)
                  body_ready_encode(&ready, worker->body));
 }
 
+static void on_site_computed(struct worker *worker)
+{
+    const struct learner *learner = &worker->site.learner;
+
+    if (is_alone(worker))
+        return;
+    if (worker->state == WORKER_READY)
+        worker->err = site_on_computed(&worker->site);
+    if (worker->err < 0)
+        decline(worker, learner->refusal.text, learner->error.text);
+    else if (worker->state == WORKER_PREPARING)
+        on_prepared(worker);
+}
+
 static void on_computed(struct worker *worker, const struct input *input)
 {
     worker->uplink.jobs--;
-    if (worker->state == WORKER_PREPARING)
+    if (worker->config.offers)
+        on_site_computed(worker);
+    else if (worker->state == WORKER_PREPARING)
         on_prepared(worker);
     else if (!is_product(worker) && input->job != &worker->prepare)
         trainer_on_computed(&worker->trainer, input);
@@ -548,7 +616,7 @@ void worker_step(void *state, const struct input *input, uint64_t now_ns, struct
     peers_on_time(&worker->trainer.peers);
     if (worker->state == WORKER_READY && is_product(worker))
         matrix_advance(&worker->matrix);
-    else if (worker->state == WORKER_READY)
+    else if (worker->state == WORKER_READY && !worker->config.offers)
         worker_give_up(worker, trainer_advance(&worker->trainer));
 }
 

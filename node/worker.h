@@ -13,6 +13,7 @@
 
 #include <cluster/runtime/step.h>
 #include <nn/blas.h>
+#include <node/federated/offers.h>
 #include <node/train/engine.h>
 #include <node/train/peers.h>
 
@@ -31,6 +32,7 @@ struct worker_config {
     struct engine_loan loan;  /* inside the coordinator's process: its model and samples */
     uint64_t memory;          /* as in struct matrix_config, like the next */
     struct nn_device *device;
+    struct offers *offers; /* borrowed; NULL: the node has no private data */
 };
 
 enum worker_exit { WORKER_DONE = 0, WORKER_FAILED = 1, WORKER_NOT_STARTED = 3, WORKER_STOPPED = 4 };

@@ -68,11 +68,11 @@ LAYERS = {
     "tools/":               ({"cluster/", "lib/include/"} | PUBLIC, ANY),
 }
 # The step functions: no clock, socket, file or thread.
-for folder in ("membership", "job", "strategy", "train", "matmul"):
+for folder in ("membership", "job", "strategy", "train", "federated", "matmul"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
 LAYERS["coordinator/matmul/"][0].add("train/")
 for stem in ("worker", "uplink", "matmul/matrix", "train/peers", "train/stepper", "train/supply",
-             "train/trainer", "train/runner", "train/transfer"):
+             "train/trainer", "train/runner", "train/transfer", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "cluster/"} | PUBLIC, PURE)
 for stem in ("bootstrap", "links", "mailbox", "member", "sequencer"):
     LAYERS[f"lib/src/{stem}.c"] = ({"lib/"}, FILES)
@@ -82,7 +82,7 @@ FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "crypto", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
     "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
     "cluster/":  ("collective", "util", "secagg", "schedule", "proto", "config", "runtime"),
-    "coordinator/": ("membership", "job", "strategy", "train", "matmul", "store", "listen", "run", "serve", "cmd"),
+    "coordinator/": ("membership", "job", "strategy", "train", "federated", "matmul", "store", "listen", "run", "serve", "cmd"),
 }
 
 # One door per outside thing: the header, and the only files that may include it.

@@ -95,7 +95,14 @@ static void set_defaults(struct config *config)
                   .momentum = 0.9,
                   .beta1 = 0.9,
                   .beta2 = 0.999,
-                  .epsilon = 1e-8},
+                  .epsilon = 1e-8,
+                  .federated = {.dataset = "default",
+                                .local_epochs = 1,
+                                .fraction = 1,
+                                .deadline_s = 600,
+                                .eval_every = 1,
+                                .aggregation = "plain",
+                                .delta_clip = 8}},
         .cluster = {.nodes = 1, .min_nodes = 1, .wait_s = 60, .dead_ms = 2500, .stuck_s = 60},
     };
 }
@@ -173,17 +180,18 @@ static int check_missing(const struct config_reading *r, const json_t *root)
     int err;
 
     for (size_t i = 0; i < sizeof required / sizeof *required; i++) {
-        if (!lookup(root, required[i]))
+        if (!lookup(root, required[i]) && (i == 0 || !config_is_federated(&r->config->train)))
             return config_fail(r, required[i], "is missing (allowed: an object)");
     }
-    err = check_files(r, root, "data.train");
+    err = lookup(root, "data.train") ? check_files(r, root, "data.train") : 0;
     if (!err && lookup(root, "data.test"))
         err = check_files(r, root, "data.test");
     if (err)
         return err;
     fill_columns(train, train);
     fill_columns(test, train);
-    if (config_samples(test)[0] && config_has_targets(test) != config_has_targets(train))
+    if (config_samples(train)[0] && config_samples(test)[0] &&
+        config_has_targets(test) != config_has_targets(train))
         return config_fail(r, "data.test", "has %s and data.train %s (allowed: the same in both)",
                            config_has_targets(test) ? "targets" : "labels",
                            config_has_targets(train) ? "targets" : "labels");
@@ -263,6 +271,7 @@ static int check_preprocessing(const struct config_reading *r, const json_t *roo
 
     /* To evaluate a model on another file, data.test may override the split. */
     if (data->validation > 0 && lookup(root, "data.test") &&
+        !config_is_federated(&r->config->train) &&
         !(r->needed && strcmp(r->needed, "data.test.") == 0))
         return config_fail(r, "data.validation",
                            "cannot be combined with data.test (allowed: one of the two)");
@@ -285,7 +294,7 @@ static int check_together(const struct config_reading *r, const json_t *root)
         check_preprocessing(r, root))
         return -1;
     if (strcmp(train->stop_metric, "none") != 0 && !lookup(root, "data.test") &&
-        r->config->data.validation <= 0)
+        r->config->data.validation <= 0 && !config_is_federated(train))
         return config_fail(r, "train.stop.metric",
                            "%s requires data.test or data.validation (allowed: none)",
                            train->stop_metric);
@@ -293,6 +302,9 @@ static int check_together(const struct config_reading *r, const json_t *root)
                 ? (train->batch + train->workers - 1) / train->workers
                 : train->batch;
     fill_optimizer(train, root);
+    /* Federated nodes keep no state that a killed coordinator could resume from. */
+    if (config_is_federated(train) && !lookup(root, "train.checkpoint_every"))
+        train->checkpoint_every = 1;
     if (train->leaf == 0)
         train->leaf = batch < 256 ? 32 : 64;
     leaves = ((uint64_t)batch + train->leaf - 1) / train->leaf;

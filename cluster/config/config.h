@@ -36,14 +36,23 @@ struct config_files {
 /* In the order of nn's enums. */
 #define CONFIG_OPTIMIZERS "sgd momentum adam nesterov adamw rmsprop"
 #define CONFIG_SCHEDULES  "constant linear cosine step"
-#define CONFIG_REDUCTIONS "auto star mesh tree ring"         /* enum coord_reduce */
-#define CONFIG_STRATEGIES "sync local ssp async switch auto" /* enum strategy_kind */
+#define CONFIG_REDUCTIONS "auto star mesh tree ring"                   /* enum coord_reduce */
+#define CONFIG_STRATEGIES "sync local ssp async switch auto federated" /* see config_strategy */
 #define CONFIG_CODECS     "f32 bf16 f16 int8 topk auto"
 #define CONFIG_HEADERS    "auto yes no"
 #define CONFIG_METRICS    "none test_loss test_accuracy" /* enum best_metric */
 
 /* The place of a word among choices ("a b c"), from 0; negative: it is none of them. */
 int config_choice(const char *choices, const char *word);
+
+struct config_federated {
+    char dataset[CONFIG_NAME_MAX];
+    char classes[CONFIG_LIST_MAX];
+    uint32_t local_epochs, deadline_s, eval_every;
+    double proximal, fraction;
+    char aggregation[CONFIG_NAME_MAX];
+    double delta_clip;
+};
 
 struct config_train {
     char strategy[CONFIG_NAME_MAX]; /* "sync" */
@@ -80,6 +89,7 @@ struct config_train {
     char stop_metric[CONFIG_NAME_MAX]; /* "none", "test_loss", "test_accuracy" */
     uint32_t stop_patience;            /* epochs without a better one; 5 */
     double stop_min_delta;             /* by so much at least; 0 */
+    struct config_federated federated;
 };
 
 #define CONFIG_SEPARATORS "auto comma semicolon tab pipe whitespace"
@@ -134,7 +144,12 @@ int config_read_sets(struct config *out, const char *const *sets, size_t sets_co
                      char why[CONFIG_WHY_MAX]);
 void config_free(struct config *config);
 
+/* A federated run has the settings of `local`. */
 struct strategy_settings config_strategy(const struct config_train *train);
+bool config_is_federated(const struct config_train *train);
+
+/* The fewest nodes in a secure sum; 0: sums are plain. */
+uint32_t config_secure_threshold(const struct config *config);
 
 /* The file that has the samples; that of their labels or targets, and the columns, or "". */
 const char *config_samples(const struct config_files *files);

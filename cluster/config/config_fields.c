@@ -101,11 +101,29 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("train.switch.threshold", FIELD_REAL, train.switch_threshold), .high = 1,
      BY("train.strategy", "switch")},
     {FIELD("train.outer.lr", FIELD_REAL, train.outer_lr), .high = 10, .low_open = true,
-     BY("train.strategy", "local")},
+     BY("train.strategy", "local federated")},
     {FIELD("train.outer.nesterov", FIELD_BOOL, train.outer_nesterov),
-     BY("train.strategy", "local")},
+     BY("train.strategy", "local federated")},
     {FIELD("train.outer.momentum", FIELD_REAL, train.outer_momentum), .high = 1, .high_open = true,
-     BY("train.strategy", "local")},
+     BY("train.strategy", "local federated")},
+    {FIELD("train.federated.dataset", FIELD_NAME, train.federated.dataset),
+     BY("train.strategy", "federated")},
+    {FIELD("train.federated.classes", FIELD_LIST, train.federated.classes),
+     BY("train.strategy", "federated")},
+    {FIELD("train.federated.local_epochs", FIELD_U32, train.federated.local_epochs), .low = 1,
+     .high = 1000, BY("train.strategy", "federated")},
+    {FIELD("train.federated.proximal", FIELD_REAL, train.federated.proximal), .high = 1000,
+     BY("train.strategy", "federated")},
+    {FIELD("train.federated.fraction", FIELD_REAL, train.federated.fraction), .high = 1,
+     .low_open = true, BY("train.strategy", "federated")},
+    {FIELD("train.federated.deadline_s", FIELD_U32, train.federated.deadline_s), .low = 1,
+     .high = 604800, BY("train.strategy", "federated")},
+    {FIELD("train.federated.eval_every", FIELD_U32, train.federated.eval_every), .low = 1,
+     .high = 1e6, BY("train.strategy", "federated")},
+    {FIELD("train.federated.aggregation", FIELD_ONE, train.federated.aggregation),
+     .choices = "plain secure", BY("train.strategy", "federated")},
+    {FIELD("train.federated.clip", FIELD_REAL, train.federated.delta_clip), .low = 0.001,
+     .high = 1e9, BY("train.federated.aggregation", "secure")},
     {FIELD("cluster.nodes", FIELD_U32, cluster.nodes), .low = 1, .high = 1024},
     {FIELD("cluster.min_nodes", FIELD_U32, cluster.min_nodes), .low = 1, .high = 1024},
     {FIELD("cluster.use_all_nodes", FIELD_BOOL, cluster.use_all_nodes)},
@@ -138,6 +156,7 @@ bool config_field_is_read(const struct config_field *field, const struct config 
         return true;
     if (field->offset == offsetof(struct config, train.workers))
         return strcmp(config->train.strategy, "auto") != 0 &&
+               !config_is_federated(&config->train) &&
                (strcmp(config->train.strategy, "sync") != 0 ||
                 strcmp(config->train.codec, "f32") != 0);
     by = config_field_find(field->by, &section);

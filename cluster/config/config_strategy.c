@@ -7,7 +7,9 @@
 struct strategy_settings config_strategy(const struct config_train *train)
 {
     const enum strategy_kind kind =
-        (enum strategy_kind)config_choice(CONFIG_STRATEGIES, train->strategy);
+        config_is_federated(train)
+            ? STRATEGY_LOCAL
+            : (enum strategy_kind)config_choice(CONFIG_STRATEGIES, train->strategy);
     const bool is_auto = kind == STRATEGY_AUTO;
 
     return (struct strategy_settings){
@@ -85,6 +87,10 @@ int config_check_strategy(const struct config_reading *r, bool has_workers)
     const bool shares_batch = settings.kind == STRATEGY_LOCAL ||
                               (settings.kind == STRATEGY_SYNC && settings.codec != CODEC_F32);
 
+    if (config_is_federated(train)) {
+        train->workers = train->sync_every = 1;
+        return check_rounds(r) ? -1 : config_check_federated(r);
+    }
     if (settings.kind != STRATEGY_LOCAL)
         train->sync_every = 1;
     if (!has_workers && (!shares_batch || settings.codec == STRATEGY_CODEC_AUTO))

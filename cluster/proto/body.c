@@ -314,6 +314,10 @@ size_t body_ready_encode(const struct body_ready *ready, uint8_t out[BODY_MAX])
     write_u64(&w, ready->fingerprint);
     write_u8(&w, ready->has_train);
     write_u8(&w, ready->has_test);
+    if (ready->samples > 0) {
+        write_u32(&w, ready->samples);
+        write_u8(&w, ready->has_bytes);
+    }
     return w.len;
 }
 
@@ -324,6 +328,11 @@ bool body_ready_decode(struct body_ready *out, const uint8_t *body, size_t len)
 
     ready.has_train = read_bool(&r);
     ready.has_test = read_bool(&r);
+    if (r.left > 0) {
+        ready.samples = read_u32(&r);
+        ready.has_bytes = read_bool(&r);
+        r.failed |= ready.samples == 0;
+    }
     if (!read_done(&r))
         return false;
     *out = ready;

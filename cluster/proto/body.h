@@ -125,6 +125,8 @@ struct body_ready {
     uint64_t fingerprint;
     bool has_train; /* all samples of the set are here */
     bool has_test;
+    uint32_t samples; /* that a federated node trains on; 0: it is not one */
+    bool has_bytes;   /* they are uint8 */
 };
 
 size_t body_ready_encode(const struct body_ready *ready, uint8_t out[BODY_MAX]);

@@ -55,7 +55,7 @@ bool message_decode(struct message *out, const uint8_t *bytes, size_t len)
     message.hash = read_u64(&r);
     if (read_u64(&r) != 0 || zero != 0 || r.failed)
         return false;
-    if (version != MESSAGE_VERSION || kind == 0 || kind >= MSG_KIND_END)
+    if (version != MESSAGE_VERSION || !message_is_known(kind))
         return false;
     if (message.body_len != r.left)
         return false;
@@ -100,11 +100,24 @@ static const struct {
     [MSG_FAULT] = {"FAULT", CHANNEL_STREAM},
     [MSG_EVAL] = {"EVAL", CHANNEL_STREAM},
     [MSG_EVALUATED] = {"EVALUATED", CHANNEL_STREAM},
+    [MSG_FED_SETUP] = {"FED_SETUP", CHANNEL_CONTROL},
+    [MSG_FED_SCHEMA] = {"FED_SCHEMA", CHANNEL_STREAM},
+    [MSG_FED_WEIGHTS] = {"FED_WEIGHTS", CHANNEL_STREAM},
+    [MSG_FED_TASK] = {"FED_TASK", CHANNEL_STREAM},
+    [MSG_FED_RESULT] = {"FED_RESULT", CHANNEL_STREAM},
+    [MSG_FED_SECURE] = {"FED_SECURE", CHANNEL_STREAM},
+    [MSG_FED_CANCEL] = {"FED_CANCEL", CHANNEL_STREAM},
+    [MSG_FED_IDLE] = {"FED_IDLE", CHANNEL_STREAM},
 };
+
+bool message_is_known(unsigned kind)
+{
+    return kind < MSG_KIND_END && kinds[kind].name;
+}
 
 const char *message_name(enum message_kind kind)
 {
-    return kind > 0 && kind < MSG_KIND_END ? kinds[kind].name : "unknown";
+    return message_is_known(kind) ? kinds[kind].name : "unknown";
 }
 
 bool message_is_update(enum message_kind kind)

@@ -50,14 +50,29 @@ enum message_kind {
     MSG_PEER_PROOF = 30, /* node to node: proof of the token */
     MSG_PEER_READY = 31, /* node to node: the proof is accepted */
     MSG_CAPACITY = 32,   /* node: its threads, memory and speed for blocks */
+
+    MSG_FED_SETUP = 100,   /* coordinator: federated settings and the schema to match */
+    MSG_FED_SCHEMA = 101,  /* coordinator: the schema with its statistics */
+    MSG_FED_WEIGHTS = 102, /* coordinator: the weights for the next tasks */
+    MSG_FED_TASK = 103,    /* coordinator: task `step`, of kind `first`, in round `count` */
+    MSG_FED_RESULT = 104,  /* node: its answer to task `step`, in the clear */
+    MSG_FED_SECURE = 105,  /* either: a message of secure aggregation for task `step` */
+    MSG_FED_CANCEL = 106,  /* coordinator: abandon the task */
+    MSG_FED_IDLE = 107,    /* node: the task has been abandoned */
+
     MSG_KIND_END
 };
 
 /* What a run is for: `aux` of WELCOME, which says what its body is. */
-enum message_purpose { PURPOSE_TRAINING = 0, PURPOSE_PRODUCT = 1, PURPOSE_RESUMED = 2 };
+enum message_purpose {
+    PURPOSE_TRAINING = 0,
+    PURPOSE_PRODUCT = 1,
+    PURPOSE_RESUMED = 2,
+    PURPOSE_FEDERATED = 3
+};
 
 /* Why a node leaves: `aux` of LEAVE. */
-enum message_leave { LEAVE_SIGNAL = 0, LEAVE_TOKEN = 1 };
+enum message_leave { LEAVE_SIGNAL = 0, LEAVE_TOKEN = 1, LEAVE_DECLINED = 2 /* body: text */ };
 
 /* Channels of a connection, most urgent first.  Control and stream are ordered; bulk is not. */
 enum { CHANNEL_CONTROL = 0, CHANNEL_BULK = 1, CHANNEL_STREAM = 2, CHANNELS };
@@ -81,6 +96,7 @@ void message_encode(const struct message *message, uint8_t out[MESSAGE_HEADER]);
  * body_len == len - 64.  false: garbage. */
 bool message_decode(struct message *out, const uint8_t *bytes, size_t len);
 
+bool message_is_known(unsigned kind); /* the numbering has gaps */
 const char *message_name(enum message_kind kind);
 bool message_is_update(enum message_kind kind);
 

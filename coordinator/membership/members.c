@@ -296,6 +296,11 @@ static enum member_news heard_ready(struct members *members, struct member *memb
 
 static void heard_leave(struct members *members, struct member *member, const struct input *input)
 {
+    char reason[BODY_TEXT_MAX];
+
+    if (input->head.aux == LEAVE_DECLINED && member->name[0] &&
+        body_refuse_decode(reason, input->body, input->body_len))
+        actions_event(members->out, "refused node=%s reason=\"%s\"", member->name, reason);
     if (input->head.aux == LEAVE_TOKEN && member->state == MEMBER_CONNECTED)
         note_token(members, member);
     member_drop(members, member, MEMBER_LEFT);

@@ -228,6 +228,8 @@ int datasets_open_schema(struct setup *setup, const char *weights, struct nn_err
 
     if (err != NN_EMISSING)
         return err;
+    if (config_is_federated(&setup->config.train)) /* only its run directory has the statistics */
+        return datasets_read_schema(&setup->schema, weights, "../preprocessing.json", error);
     if (load_training(setup, &data, error) == 0) {
         setup->schema = data.schema;
         data.schema = NULL;
@@ -287,6 +289,10 @@ static int load_held_out(struct setup *setup, struct nn_error *error)
     struct nn_data_options options = datasets_model_options(setup);
     struct nn_data data;
 
+    if (config_is_federated(&setup->config.train))
+        return fail(
+            error, "data.test",
+            "eval needs test data: the held-out samples of a federated run are on its nodes");
     if (!setup->schema || nn_schema_split(setup->schema).fraction <= 0)
         return fail(error, "data.test",
                     "eval needs test data, or a model trained with data.validation");

@@ -26,11 +26,19 @@ static int bad(struct session *session, const char *this, const char *that)
 /* Anything that cannot change the weights: paths may, since the samples are compared. */
 static bool may_set(const char *set)
 {
-    static const char *const keys[] = {
-        "cluster.",           "train.checkpoint_",  "data.train.images=",
-        "data.train.labels=", "data.test.images=",  "data.test.labels=",
-        "data.train.table=",  "data.test.table=",   "data.train.targets=",
-        "data.test.targets=", "data.train.folder=", "data.test.folder="};
+    static const char *const keys[] = {"cluster.",
+                                       "train.checkpoint_",
+                                       "data.train.images=",
+                                       "data.train.labels=",
+                                       "data.test.images=",
+                                       "data.test.labels=",
+                                       "data.train.table=",
+                                       "data.test.table=",
+                                       "data.train.targets=",
+                                       "data.test.targets=",
+                                       "data.train.folder=",
+                                       "data.test.folder=",
+                                       "train.federated.deadline_s="};
 
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)
         if (strncmp(set, keys[i], strlen(keys[i])) == 0)
@@ -45,7 +53,8 @@ int resume_check(const struct args *args, char *why, size_t cap)
             continue;
         text_format(why, cap,
                     "--set %.200s: cannot be changed on resume (allowed: cluster.*, "
-                    "train.checkpoint_*, and the file paths in data.train and data.test)",
+                    "train.checkpoint_*, train.federated.deadline_s, and the file paths in "
+                    "data.train and data.test)",
                     args->sets[i]);
         return -1;
     }
@@ -202,14 +211,17 @@ static int load(struct session *session, const struct checkpoint_state *was)
     return 0;
 }
 
-/* New local nodes start from the checkpoint.  Others may be further on, so the log is kept. */
+/* Local and federated nodes start from the checkpoint.  Others may be further on, so the log is
+ * kept. */
 static int trim_log(struct session *session)
 {
     struct session_start *start = &session->start;
     char hash[COMMIT_HASH_TEXT];
 
-    start->log = rundir_read_log(
-        &session->dir, session->args->where == WHERE_STANDALONE ? start->step : UINT64_MAX);
+    start->log = rundir_read_log(&session->dir, session->args->where == WHERE_STANDALONE ||
+                                                        session->setup.is_federated
+                                                    ? start->step
+                                                    : UINT64_MAX);
     start->unsaved_seconds =
         start->log.seconds - rundir_read_log(&session->dir, start->step).seconds;
     session->loss = start->log.loss;

@@ -7,7 +7,9 @@
 #include <cluster/runtime/process.h>
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
+#include <coordinator/federated/federation.h>
 #include <coordinator/run/datasets.h>
+#include <coordinator/run/template.h>
 
 #include <errno.h>
 #include <inttypes.h>
@@ -45,6 +47,10 @@ int session_setup(struct session *session, const char *path)
     code = setup_open(setup, path, sets, count, session->has_saved ? &session->checkpoint : NULL);
     setup->sets = args->sets; /* ours end here */
     setup->sets_count = args->sets_count;
+    if (code == 0 && setup->is_federated && (args->where == WHERE_STANDALONE || args->replay))
+        code = setup_fail(setup, "train.strategy",
+                          "federated cannot be combined with --standalone or --replay; start each "
+                          "node with gradwire-node --offer");
     return code == 0 ? 0 : session_give_up(session, code, setup->why);
 }
 
@@ -116,7 +122,8 @@ int session_begin(struct session *session)
     char why[ACTION_TEXT_MAX];
 
     checkpoint->seed = setup->config.train.seed;
-    checkpoint->train = nn_dataset_digest(setup->train);
+    checkpoint->train =
+        setup->is_federated ? template_digest(setup) : nn_dataset_digest(setup->train);
     checkpoint->test = (struct nn_digest){.bytes = {0}};
     if (setup->test)
         checkpoint->test = nn_dataset_digest(setup->test);
@@ -316,10 +323,14 @@ static struct checkpoint_figures figures_of(const struct session *session)
     figures.bytes_retransmitted += session->bytes_retransmitted;
     figures.exchange_bytes += session->exchange_bytes;
     figures.loss = session->loss;
-    figures.has_eval = session->setup.test && session->scores.last.step > 0;
+    figures.has_eval =
+        (session->setup.test || session->setup.is_federated) && session->scores.last.step > 0;
     figures.eval_step = session->scores.last.step;
     figures.eval_correct = session->scores.last.correct;
-    figures.eval_samples = figures.has_eval ? nn_dataset_count(session->setup.test) : 0;
+    figures.eval_samples = 0;
+    if (figures.has_eval)
+        figures.eval_samples =
+            session->setup.test ? nn_dataset_count(session->setup.test) : FEDERATION_SCORE_SAMPLES;
     figures.eval_loss = session->scores.last.loss;
     return figures;
 }
@@ -451,7 +462,7 @@ static void fill_summary(const struct session *session, int code, const float *w
         .has_accuracy = session->setup.has_accuracy,
         .strategy = session->setup.config.train.strategy,
         .workers = session->setup.schedule.workers,
-        .sync_every = session->setup.schedule.sync_every,
+        .sync_every = session->setup.is_federated ? 0 : session->setup.schedule.sync_every,
         .seconds = seconds,
         .samples_per_s = seconds > 0 ? (double)figures.samples / seconds : 0,
         .nodes = session->nodes,

@@ -4,8 +4,10 @@
 #include <cluster/collective/tree.h>
 #include <cluster/util/text.h>
 #include <coordinator/run/datasets.h>
+#include <coordinator/run/template.h>
 #include <coordinator/train/coord.h>
 #include <nn/parallel.h>
+#include <train/loading.h>
 #include <train/optimizers.h>
 
 #include <assert.h>
@@ -39,10 +41,8 @@ static int fail_model(struct setup *setup, const struct nn_error *error)
 struct nn_normalize setup_normalize(const struct setup *setup, enum nn_element element)
 {
     const struct config_data *data = &setup->config.data;
-    const double scale = element == NN_U8 ? 1.0 / 255 : 1;
 
-    return (struct nn_normalize){data->scale > 0 ? data->scale : scale, data->mean,
-                                 data->deviation};
+    return (struct nn_normalize){loading_scale(data->scale, element), data->mean, data->deviation};
 }
 
 static int take_normalize(struct setup *setup, enum nn_element element)
@@ -167,6 +167,25 @@ static int plan_steps(struct setup *setup)
     return 0;
 }
 
+/* Each node plans its own steps, and chooses the default scale by the type of its samples. */
+static int plan_federated(struct setup *setup, const struct checkpoint_state *saved)
+{
+    const struct config_train *train = &setup->config.train;
+    const struct config_data *data = &setup->config.data;
+    struct nn_error error = {.key = ""};
+
+    setup->strategy = config_strategy(train);
+    setup->normalize = (struct nn_normalize){data->scale, data->mean, data->deviation};
+    setup->schedule =
+        (struct schedule){.samples = train->batch,
+                          .batch = train->batch,
+                          .leaf = train->leaf < train->batch ? train->leaf : train->batch,
+                          .epochs = train->epochs,
+                          .workers = 1,
+                          .sync_every = 1};
+    return template_open(setup, saved, &error) < 0 ? setup_fail(setup, error.key, error.text) : 0;
+}
+
 static struct body_optim describe_optim(const struct setup *setup)
 {
     const struct config_train *train = &setup->config.train;
@@ -205,7 +224,8 @@ static int check_answers(struct setup *setup)
 {
     const struct config_files *train = &setup->config.data.train;
     const enum nn_loss_kind loss = nn_model_loss(setup->model);
-    const bool has_targets = config_has_targets(train);
+    const bool has_targets =
+        setup->is_federated ? template_has_targets(setup) : config_has_targets(train);
 
     setup->has_accuracy = !has_targets || loss == NN_BCE;
     if (has_targets && loss == NN_CROSS_ENTROPY)
@@ -248,6 +268,7 @@ int setup_model(struct setup *setup, const char *path, const char *const *sets, 
         }
         return EXIT_USAGE;
     }
+    setup->is_federated = config_is_federated(&setup->config.train);
     nn_thread_init();
     if (nn_model_open(&setup->model, setup->config.model, setup->config.model_len, &error) < 0)
         return fail_model(setup, &error);
@@ -276,8 +297,8 @@ int setup_open(struct setup *setup, const char *path, const char *const *sets, s
     int code = setup_model(setup, path, sets, sets_count, "data.");
 
     if (code == 0)
-        code = open_data(setup, saved);
-    if (code == 0)
+        code = setup->is_federated ? plan_federated(setup, saved) : open_data(setup, saved);
+    if (code == 0 && !setup->is_federated)
         code = plan_steps(setup);
     if (code != 0)
         return code;
@@ -347,7 +368,11 @@ int setup_welcome(struct setup *setup, bool in_process)
     if (!in_process && setup->config.model_len > BODY_MODEL_MAX)
         return setup_fail(setup, "model",
                           "a description longer than 48 KiB cannot be sent to nodes");
-    describe_set(&welcome.train, setup->train, &setup->config.data.train);
+    if (setup->is_federated)
+        text_format(welcome.train.column, sizeof welcome.train.column, "%s",
+                    config_columns(&setup->config.data.train));
+    else
+        describe_set(&welcome.train, setup->train, &setup->config.data.train);
     if (setup->test)
         describe_set(&welcome.test, setup->test, &setup->config.data.test);
     setup->welcome = malloc(BODY_MAX);

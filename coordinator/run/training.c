@@ -2,6 +2,8 @@
 #include <coordinator/run/training.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/federated/federation.h>
+#include <coordinator/run/template.h>
 #include <train/optimizers.h>
 
 #include <inttypes.h>
@@ -9,14 +11,17 @@
 
 struct training {
     struct session *session;
-    struct coord *coord;
+    struct coord *coord; /* the job is this or the next */
+    struct federation *federation;
+    struct lifecycle *life;
+    const struct roster *roster;
     struct driver driver;
     pid_t pids[STANDALONE_MAX]; /* for nodes.csv: the children may be gone by then */
 };
 
 static char *nodes_table(const struct training *training)
 {
-    const struct roster *roster = coord_roster(training->coord);
+    const struct roster *roster = training->roster;
     size_t cap = 256 * (roster->rows_count + 2);
     char *text = malloc(cap);
     size_t len;
@@ -74,7 +79,7 @@ static void note_network(const struct training *training)
 static void count_bytes(void *context, uint64_t now_ns)
 {
     const struct training *training = context;
-    const struct roster *roster = coord_roster(training->coord);
+    const struct roster *roster = training->roster;
     const struct rdt_stats stats = driver_stats(&training->driver);
 
     (void)now_ns;
@@ -91,11 +96,28 @@ static void on_event(void *context, const char *text)
     session_event(training->session, text);
 }
 
+/* A federated run has its statistics by its first round. */
+static void keep_schema(const struct training *training)
+{
+    struct session *session = training->session;
+    struct setup *setup = &session->setup;
+
+    setup->schema_json = strdup(federation_schema(training->federation));
+    session->checkpoint.train = template_digest(setup);
+    if (setup->schema_json)
+        rundir_text(&session->dir, "preprocessing.json", setup->schema_json);
+    else
+        lifecycle_fail(training->life, EXIT_OTHER, "not enough memory for the preprocessing");
+}
+
 static void on_record(void *context, const struct record *record, uint64_t now_ns)
 {
     const struct training *training = context;
     const struct rundir *dir = &training->session->dir;
 
+    if (record->kind == RECORD_STEP && training->federation &&
+        !training->session->setup.schema_json)
+        keep_schema(training);
     if (record->kind == RECORD_SAVE)
         count_bytes(context, now_ns);
     session_record(training->session, record, now_ns);
@@ -108,6 +130,30 @@ static void on_record(void *context, const struct record *record, uint64_t now_n
 static void save(void *session, struct save *job)
 {
     session_save(session, job);
+}
+
+static int open_federation(struct training *training, const struct coord_config *run)
+{
+    const struct setup *setup = &training->session->setup;
+    const struct config_federated *keys = &setup->config.train.federated;
+    struct federation_config config = {
+        .run = *run,
+        .settings = {.local_epochs = keys->local_epochs,
+                     .threshold = config_secure_threshold(&setup->config),
+                     .proximal = keys->proximal,
+                     .validation = setup->config.data.validation,
+                     .has_targets = template_has_targets(setup),
+                     .impute = setup->config.data.impute},
+        .schema = setup->schema,
+        .has_statistics = setup->schema_json != NULL,
+        .has_element = setup->schema_json || config_samples(&setup->config.data.train)[0],
+        .fraction = keys->fraction,
+        .clip = (float)keys->delta_clip,
+        .eval_every = keys->eval_every,
+        .deadline_ns = keys->deadline_s * UINT64_C(1000000000)};
+
+    text_format(config.settings.dataset, sizeof config.settings.dataset, "%s", keys->dataset);
+    return federation_open(&training->federation, &config);
 }
 
 static int open_coord(struct training *training, struct remote_config *remote)
@@ -151,8 +197,16 @@ static int open_coord(struct training *training, struct remote_config *remote)
         .logged_hash = start->log.hash,
         .logged_previous_hash = start->log.previous_hash,
     };
-    const int err = coord_open(&training->coord, &config);
+    const int err = setup->is_federated ? open_federation(training, &config)
+                                        : coord_open(&training->coord, &config);
 
+    if (training->federation) {
+        training->life = federation_lifecycle(training->federation);
+        training->roster = federation_roster(training->federation);
+    } else if (training->coord) {
+        training->life = coord_lifecycle(training->coord);
+        training->roster = coord_roster(training->coord);
+    }
     session_free_start(session);
     return err;
 }
@@ -172,7 +226,7 @@ static int start(struct training *training, struct remote_config *config, struct
         session_no_memory(session, why, RUNDIR_WHY_MAX);
         return EXIT_OTHER;
     }
-    training->driver = (struct driver){.life = coord_lifecycle(training->coord),
+    training->driver = (struct driver){.life = training->life,
                                        .config = config,
                                        .nodes = nodes,
                                        .logs = session->dir.path,
@@ -203,17 +257,21 @@ int training_run(struct session *session, struct remote_config *config, struct s
     if (training.driver.host) {
         count_bytes(&training, 0);
         note_network(&training);
-        session->nodes = (uint32_t)coord_roster(training.coord)->rows_count;
+        session->nodes = (uint32_t)training.roster->rows_count;
         write_nodes(&training);
     }
     if (training.coord && training.driver.life->phase > LIFECYCLE_GATHER) {
         code = session_end(session, code, why, coord_result(training.coord),
                            coord_steps(training.coord));
+    } else if (training.federation && training.life->phase > LIFECYCLE_GATHER) {
+        code = session_end(session, code, why, federation_weights(training.federation),
+                           federation_steps(training.federation));
     } else {
         fprintf(stderr, "gradwire-coordinator: %s\n", why);
         rundir_discard(&session->dir);
     }
     driver_close(&training.driver);
     coord_free(training.coord);
+    federation_free(training.federation);
     return code;
 }

@@ -470,8 +470,8 @@ int rundir_model(struct rundir *dir, const struct nn_model *model, const float *
                  const char *schema_json, uint64_t steps)
 {
     char path[FILE_MAX], text[32], hash[COMMIT_HASH_TEXT];
-    const char *const metadata[] = {"steps",     text, "weights_xxh3", hash, NN_SCHEMA_KEY,
-                                    schema_json, NULL};
+    const char *const metadata[] = {
+        "steps", text, "weights_xxh3", hash, schema_json ? NN_SCHEMA_KEY : NULL, schema_json, NULL};
     struct nn_error error;
 
     text_format(path, sizeof path, "%s/model.safetensors", dir->stable_path);
@@ -528,7 +528,7 @@ void summary_print(const struct summary *summary, bool one_line, char *out, size
         put(out, cap, "%s\"stopped_early\": %s%s\"best_step\": %" PRIu64, sep,
             summary->stopped_early ? "true" : "false", sep, summary->best_step);
     put(out, cap, "%s\"strategy\": \"%s\"", sep, summary->strategy);
-    if (summary->workers > 0)
+    if (summary->workers > 0 && summary->sync_every > 0)
         put(out, cap, "%s\"workers\": %" PRIu32 "%s\"sync_every\": %" PRIu32, sep, summary->workers,
             sep, summary->sync_every);
     put(out, cap, "%s\"samples_per_s\": %.1f%s\"seconds\": %.3f", sep, summary->samples_per_s, sep,

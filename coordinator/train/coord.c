@@ -233,16 +233,8 @@ static void run_save(void *job, void *task)
 static void on_saved(void *job)
 {
     struct coord *coord = job;
-    const struct save *save = &coord->save;
-    struct actions *out = coord->life.members.out;
 
-    if (save->outcome == SAVE_DONE)
-        actions_event(out, "checkpoint step=%" PRIu64, save->step);
-    else if (save->outcome == SAVE_REFUSED || coord->end_code == EXIT_NODES)
-        actions_event(out, "warning checkpoint=%s step=%" PRIu64 " reason=\"%s\"",
-                      save->outcome == SAVE_REFUSED ? "none" : "failed", save->step, save->why);
-    else
-        lifecycle_finish(&coord->life, EXIT_OTHER, save->why);
+    save_report(&coord->save, &coord->life, coord->end_code);
 }
 
 /* Nodes that are slow to halt are not waited for, provided that another has the state. */

@@ -8,7 +8,7 @@
  * copies memory.  Weights and optimiser state do not change until the job is back.
  */
 
-#include <cluster/runtime/step.h>
+#include <coordinator/job/lifecycle.h>
 #include <coordinator/train/best.h>
 
 enum save_outcome {
@@ -30,5 +30,8 @@ struct save {
     enum save_outcome outcome;
     char why[ACTION_TEXT_MAX]; /* unless SAVE_DONE */
 };
+
+/* Logs the outcome, and ends the run if the disk failed.  end_code: why it is ending, if it is. */
+void save_report(const struct save *save, struct lifecycle *life, enum exit_code end_code);
 
 #endif

@@ -193,15 +193,12 @@ static double bytes_of(const struct engine *engine)
            leaf * engine->threads;
 }
 
-static int load(struct engine *engine, struct nn_error *error)
+int engine_check(struct engine *engine, struct nn_error *error)
 {
     const struct body_welcome *welcome = &engine->welcome;
-    int err = nn_model_open(&engine->model, welcome->model, welcome->model_len, error);
 
-    if (err < 0)
-        return err;
     engine->parameters = nn_model_parameters(engine->model);
-    err = check(engine, error);
+    const int err = check(engine, error);
     if (err < 0)
         return err;
     if (bytes_of(engine) > memory_here() ||
@@ -212,7 +209,17 @@ static int load(struct engine *engine, struct nn_error *error)
                     engine->parameters, leaf_max(engine), engine->threads, bytes_of(engine));
         return NN_ENOMEM;
     }
-    return find_data(engine, error);
+    return 0;
+}
+
+static int load(struct engine *engine, struct nn_error *error)
+{
+    int err =
+        nn_model_open(&engine->model, engine->welcome.model, engine->welcome.model_len, error);
+
+    if (err == 0)
+        err = engine_check(engine, error);
+    return err < 0 ? err : find_data(engine, error);
 }
 
 static int build(struct engine *engine, const uint8_t *body, size_t len, struct nn_error *error)

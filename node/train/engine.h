@@ -52,6 +52,10 @@ int engine_prepare(struct engine *engine, const struct message *head, const uint
                    struct nn_error *error);
 void engine_close(struct engine *engine);
 
+/* The part of that which needs only `welcome`, `schedule` and `model`: checks that they fit each
+ * other and this machine, and sets `parameters` and `fingerprint`. */
+int engine_check(struct engine *engine, struct nn_error *error);
+
 /* Declares that the state is that after `step` steps. */
 void engine_set_state(struct engine *engine, uint64_t step, uint64_t hash,
                       const struct scores *scores);

@@ -73,7 +73,7 @@ static const struct bad_config bad_configs[] = {
      "closest match is train.epochs (allowed: strategy, codec, topk, reduce, epochs, batch, leaf, "
      "seed, init, "
      "drop_last, checkpoint_every, checkpoint_keep, optimizer, stop, sync_every, workers, "
-     "inner_state, overlap, servers, staleness, switch, outer)"},
+     "inner_state, overlap, servers, staleness, switch, outer, federated)"},
     {12, "\"epcohs\": 1,", NULL, 12, "train.epcohs", "closest match is train.epochs"},
     {12, "\"Epochs\": 1,", NULL, 12, "train.Epochs", "closest match is train.epochs"},
     {13, "\"batch_size\": 64,", NULL, 13, "train.batch_size",
@@ -134,9 +134,9 @@ static const struct bad_config bad_configs[] = {
     {8, "\"normalize\": {\"deviation\": {}}", NULL, 8, "data.normalize.deviation",
      "allowed: a number above 0"},
     {11, "even */ \"strategy\": 1,", NULL, 11, "train.strategy",
-     "1 is not allowed (allowed: one of sync local ssp async switch auto)"},
+     "1 is not allowed (allowed: one of sync local ssp async switch auto federated)"},
     {11, "even */ \"strategy\": \"gossip\",", NULL, 11, "train.strategy",
-     "\"gossip\" is not allowed (allowed: one of sync local ssp async switch auto)"},
+     "\"gossip\" is not allowed (allowed: one of sync local ssp async switch auto federated)"},
     {11, "even */ \"strategy\": \"\",", NULL, 11, "train.strategy", "allowed: one of sync local"},
     {11, "even */ \"strategy\": \"syn\",", NULL, 11, "train.strategy",
      "allowed: one of sync local"},
@@ -146,7 +146,7 @@ static const struct bad_config bad_configs[] = {
      "does not apply to train.strategy sync (allowed: with local ssp async switch, or sync and a "
      "train.codec)"},
     {11, "even */ \"outer\": {\"momentum\": 0.5},", NULL, 11, "train.outer.momentum",
-     "does not apply to train.strategy sync (allowed: with local)"},
+     "does not apply to train.strategy sync (allowed: with local federated)"},
     {11, "even */ \"strategy\": \"local\", \"sync_every\": 0,", NULL, 11, "train.sync_every",
      "0 is not allowed (allowed: an integer from 1 to 1000000, or auto)"},
     {11, "even */ \"strategy\": \"local\", \"sync_every\": \"often\",", NULL, 11,

@@ -69,6 +69,8 @@ START_TEST(message__round_trip_keeps_every_field)
             .body_len = body_len,
         };
 
+        if (!message_is_known(message.kind))
+            continue;
         message_encode(&message, bytes);
         ck_assert(message_decode(&back, bytes, MESSAGE_HEADER + body_len));
         ck_assert(equal(&back, &message));
@@ -102,7 +104,7 @@ START_TEST(message__version_kind_and_zero_bytes_are_checked)
     for (int kind = 0; kind < 256; kind++) {
         bytes[1] = (uint8_t)kind;
         ck_assert_int_eq(message_decode(&out, bytes, sizeof bytes),
-                         kind > 0 && kind < MSG_KIND_END);
+                         message_is_known((unsigned)kind));
     }
     bytes[1] = MSG_CHUNK;
     for (size_t i = 0; i < sizeof reserved / sizeof *reserved; i++) {
@@ -163,15 +165,31 @@ END_TEST
 
 START_TEST(message__names_and_types_are_those_of_the_protocol)
 {
-    static const char *const names[MSG_KIND_END] = {
-        "unknown",  "JOIN",       "WELCOME",    "REFUSE",     "READY",     "SAMPLES", "WANT",
-        "RUN",      "CHUNK",      "EVAL",       "EVALUATED",  "OPERAND",   "BLOCK",   "RESULT",
-        "STATUS",   "LEAVE",      "BYE",        "HELLO",      "CHALLENGE", "HALT",    "VIEW",
-        "REPORT",   "HISTORY",    "FETCH",      "STATE",      "LOADED",    "FAULT",   "POLL",
-        "ACTIVITY", "PEER_HELLO", "PEER_PROOF", "PEER_READY", "CAPACITY"};
+    static const char *const names[MSG_KIND_END] = {"unknown",    "JOIN",
+                                                    "WELCOME",    "REFUSE",
+                                                    "READY",      "SAMPLES",
+                                                    "WANT",       "RUN",
+                                                    "CHUNK",      "EVAL",
+                                                    "EVALUATED",  "OPERAND",
+                                                    "BLOCK",      "RESULT",
+                                                    "STATUS",     "LEAVE",
+                                                    "BYE",        "HELLO",
+                                                    "CHALLENGE",  "HALT",
+                                                    "VIEW",       "REPORT",
+                                                    "HISTORY",    "FETCH",
+                                                    "STATE",      "LOADED",
+                                                    "FAULT",      "POLL",
+                                                    "ACTIVITY",   "PEER_HELLO",
+                                                    "PEER_PROOF", "PEER_READY",
+                                                    "CAPACITY",   [100] = "FED_SETUP",
+                                                    "FED_SCHEMA", "FED_WEIGHTS",
+                                                    "FED_TASK",   "FED_RESULT",
+                                                    "FED_SECURE", "FED_CANCEL",
+                                                    "FED_IDLE"};
 
     for (unsigned kind = 0; kind < MSG_KIND_END; kind++) {
-        ck_assert_str_eq(message_name((enum message_kind)kind), names[kind]);
+        ck_assert_str_eq(message_name((enum message_kind)kind),
+                         names[kind] ? names[kind] : "unknown");
         ck_assert_int_eq(message_is_update((enum message_kind)kind),
                          kind == MSG_STATE || kind == MSG_CHUNK);
     }

@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: MIT */
+#include <cluster/runtime/pieces.h>
+
+#include <cluster/proto/body.h>
+
+#include <stdlib.h>
+
+void pieces_send(struct actions *out, struct action *send, const void *bytes, size_t len)
+{
+    assert(len > 0);
+    for (size_t at = 0; at < len; at += BODY_MAX) {
+        if (at > 0)
+            send = actions_send(out, send->conn, send->head);
+        send->head.aux = at;
+        send->head.hash = len;
+        actions_copy_body(out, send, (const uint8_t *)bytes + at,
+                          len - at < BODY_MAX ? len - at : BODY_MAX);
+    }
+}
+
+enum pieces_status pieces_add(struct pieces *pieces, const struct input *input, size_t len_max)
+{
+    const struct message *head = &input->head;
+
+    if (input->body_len == 0 || head->hash == 0 || head->hash > len_max)
+        return PIECES_MALFORMED;
+    if (pieces->received == pieces->len) {
+        pieces_close(pieces);
+        pieces->bytes = malloc(head->hash);
+        if (!pieces->bytes)
+            return PIECES_NO_MEMORY;
+        pieces->kind = head->kind;
+        pieces->len = head->hash;
+    }
+    if (head->kind != pieces->kind || head->hash != pieces->len || head->aux != pieces->received ||
+        input->body_len > pieces->len - pieces->received)
+        return PIECES_MALFORMED;
+    memcpy((uint8_t *)pieces->bytes + pieces->received, input->body, input->body_len);
+    pieces->received += input->body_len;
+    return pieces->received == pieces->len ? PIECES_COMPLETE : PIECES_PARTIAL;
+}
+
+void pieces_close(struct pieces *pieces)
+{
+    free(pieces->bytes);
+    *pieces = (struct pieces){.bytes = NULL};
+}

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_RUNTIME_PIECES_H
+#define CLUSTER_RUNTIME_PIECES_H
+
+/* A body of any length as consecutive messages on an ordered channel.  Each has its offset in `aux`
+ * and the whole length in `hash`. */
+
+#include <cluster/runtime/step.h>
+
+/* Makes `send`, the newest action, the first piece and adds the others.  Copies the bytes. */
+void pieces_send(struct actions *out, struct action *send, const void *bytes, size_t len);
+
+/* Zeroed, it is empty. */
+struct pieces {
+    enum message_kind kind;
+    void *bytes;
+    size_t len, received;
+};
+
+enum pieces_status { PIECES_PARTIAL, PIECES_COMPLETE, PIECES_MALFORMED, PIECES_NO_MEMORY };
+
+/* A complete body stays valid until the next call. */
+enum pieces_status pieces_add(struct pieces *pieces, const struct input *input, size_t len_max);
+void pieces_close(struct pieces *pieces);
+
+#endif

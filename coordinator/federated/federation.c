@@ -1,0 +1,219 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/federated/federation.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/federated/round.h>
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+static void on_welcome(void *job, struct member *member, struct action *welcome)
+{
+    struct federation *fed = job;
+    struct members *members = &fed->life.members;
+
+    welcome->head.aux = PURPOSE_FEDERATED;
+    welcome->body = fed->config.run.welcome;
+    welcome->body_len = fed->config.run.welcome_len;
+    pieces_send(members->out, member_send(members, member, (struct message){.kind = MSG_FED_SETUP}),
+                fed->setup, fed->setup_len);
+}
+
+static const char *mismatch_of(const struct federation_config *config,
+                               const struct body_ready *ready)
+{
+    if (ready->fingerprint != config->run.fingerprint)
+        return "its numerics differ from the coordinator's";
+    if (ready->samples == 0 || ready->samples > FEDERATED_SAMPLES_MAX)
+        return "its number of samples is out of range";
+    if (ready->has_bytes != nn_schema_has_bytes(config->schema))
+        return ready->has_bytes ? "its samples are uint8, but the run's are floats"
+                                : "its samples are floats, but the run's are uint8";
+    return NULL;
+}
+
+static bool on_member_up(void *job, struct member *member, const struct body_ready *ready,
+                         char *details)
+{
+    struct federation *fed = job;
+
+    if (!fed->config.has_element && fed->life.phase == LIFECYCLE_GATHER &&
+        fed->life.members.able == 0)
+        nn_schema_set_bytes(fed->config.schema, ready->has_bytes);
+    const char *why = mismatch_of(&fed->config, ready);
+
+    if (!why && !roster_add(&fed->roster, member,
+                            &(struct body_ready){.has_train = true, .has_test = true}))
+        why = "the coordinator is out of memory";
+    if (why) {
+        member_refuse(&fed->life.members, member, why, true);
+        return false;
+    }
+    fed->sites.entries[member->idx] = (struct site_entry){
+        .samples = ready->samples, .has_test = ready->has_test, .weights_step = UINT64_MAX};
+    text_append(details, ACTION_TEXT_MAX, " samples=%" PRIu32 " step=%" PRIu64, ready->samples,
+                fed->life.step);
+    return true;
+}
+
+static void on_member_down(void *job, struct member *member, enum member_end end, char *details)
+{
+    struct federation *fed = job;
+
+    text_append(details, ACTION_TEXT_MAX, " step=%" PRIu64, fed->life.step);
+    if (!member->was_ready)
+        return;
+    roster_remove(&fed->roster, &fed->roster.nodes[member->idx], end != MEMBER_LEFT);
+    aggregation_on_lost(&fed->aggregation, member);
+}
+
+static void on_start(void *job)
+{
+    struct federation *fed = job;
+    const struct members *members = &fed->life.members;
+
+    actions_event(members->out, "view view=%" PRIu64 " nodes=%" PRIu32 " reason=all-nodes-ready",
+                  members->view, members->able);
+    fed->clock_ns = members->now;
+}
+
+static void on_message(void *job, struct member *member, const struct input *input)
+{
+    struct federation *fed = job;
+    enum pieces_status status = PIECES_COMPLETE;
+
+    if (input->head.kind == MSG_FED_IDLE)
+        fed->sites.entries[member->idx].is_cancelling = false;
+    else if (input->head.kind == MSG_FED_RESULT || input->head.kind == MSG_FED_SECURE)
+        status = aggregation_on_message(&fed->aggregation, member, input);
+    if (status == PIECES_MALFORMED)
+        member_drop(&fed->life.members, member, MEMBER_PROTOCOL);
+    else if (status == PIECES_NO_MEMORY)
+        round_interrupt(fed, EXIT_OTHER, "not enough memory for the nodes' updates");
+}
+
+static void on_tick(void *job)
+{
+    sites_drop_stuck(&((struct federation *)job)->sites);
+}
+
+/* No body is sent with a `user`, so none is released. */
+static const struct job_type federated = {
+    .welcome = on_welcome,
+    .member_up = on_member_up,
+    .member_down = on_member_down,
+    .start = on_start,
+    .message = on_message,
+    .run = round_run,
+    .computed = round_on_computed,
+    .tick = on_tick,
+    .advance = round_advance,
+    .interrupt = round_interrupt,
+};
+
+static bool encode_setup(struct federation *fed)
+{
+    char *schema = nn_schema_json(fed->config.schema);
+
+    if (!schema)
+        return false;
+    fed->setup_len = FEDERATED_SETTINGS_LEN + strlen(schema);
+    fed->setup = malloc(fed->setup_len);
+    if (fed->setup) {
+        federated_settings_encode(&fed->config.settings, fed->setup);
+        memcpy(fed->setup + FEDERATED_SETTINGS_LEN, schema,
+               fed->setup_len - FEDERATED_SETTINGS_LEN);
+    }
+    free(schema);
+    return fed->setup != NULL;
+}
+
+static void set_start(struct federation *fed)
+{
+    const struct coord_config *run = &fed->config.run;
+    const size_t len = fed->parameters * sizeof(float);
+
+    if (run->start_weights)
+        memcpy(fed->weights, run->start_weights, len);
+    else
+        nn_model_init(run->model, run->seed, fed->weights);
+    if (run->step > 0)
+        memcpy(fed->optimizer, run->start_optimizer, nn_optim_vectors(&run->optim) * len);
+    if (run->scores.best.step > 0)
+        memcpy(fed->best_weights, run->start_best_weights, len);
+    fed->scores = run->scores;
+    fed->life.step = fed->save.step = run->step;
+    fed->must_evaluate = run->scores.last.step < run->step && round_is_evaluated(fed, run->step);
+}
+
+int federation_open(struct federation **out, const struct federation_config *config)
+{
+    struct federation *fed = calloc(1, sizeof *fed);
+    const size_t sum_count = nn_schema_sum_count(config->schema);
+
+    if (!fed)
+        return NN_ENOMEM;
+    fed->config = *config;
+    fed->config.has_statistics |= sum_count == 0;
+    fed->parameters = nn_model_parameters(config->run.model);
+    fed->weights = nn_floats(fed->parameters);
+    fed->best_weights = nn_floats(fed->parameters);
+    fed->optimizer = nn_floats(fed->parameters * nn_optim_vectors(&config->run.optim) + 1);
+    fed->sums = calloc(sum_count + 1, sizeof *fed->sums);
+    /* A template's own statistics are no business of the nodes. */
+    if (fed->sums && !config->has_statistics)
+        nn_schema_fit_sums(config->schema, fed->sums);
+    if (!fed->weights || !fed->best_weights || !fed->optimizer || !fed->sums ||
+        !encode_setup(fed)) {
+        federation_free(fed);
+        return NN_ENOMEM;
+    }
+    lifecycle_init(&fed->life, &config->run.lifecycle, &federated, fed);
+    if (fed->life.config.min_nodes < config->settings.threshold)
+        fed->life.config.min_nodes = config->settings.threshold;
+    fed->roster.members = fed->sites.members = &fed->life.members;
+    set_start(fed);
+    *out = fed;
+    return 0;
+}
+
+void federation_free(struct federation *fed)
+{
+    if (!fed)
+        return;
+    aggregation_close(&fed->aggregation);
+    roster_close(&fed->roster);
+    nn_floats_free(fed->weights);
+    nn_floats_free(fed->best_weights);
+    nn_floats_free(fed->optimizer);
+    free(fed->sums);
+    free(fed->setup);
+    free(fed->schema);
+    free(fed);
+}
+
+struct lifecycle *federation_lifecycle(struct federation *fed)
+{
+    return &fed->life;
+}
+
+const struct roster *federation_roster(const struct federation *fed)
+{
+    return &fed->roster;
+}
+
+const float *federation_weights(const struct federation *fed)
+{
+    return fed->life.code == EXIT_DONE && fed->scores.best.step > 0 ? fed->best_weights
+                                                                    : fed->weights;
+}
+
+uint64_t federation_steps(const struct federation *fed)
+{
+    return fed->life.step;
+}
+
+const char *federation_schema(const struct federation *fed)
+{
+    return fed->schema;
+}

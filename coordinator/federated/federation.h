@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_FEDERATED_FEDERATION_H
+#define COORDINATOR_FEDERATED_FEDERATION_H
+
+/*
+ * Federated training as a job of the lifecycle.  The nodes hold the data and the coordinator holds
+ * the weights.  It asks for one sum at a time: first the statistics for preprocessing, then in each
+ * round the weight deltas and the test results.  No clock, socket, file or thread.
+ */
+
+#include <cluster/proto/federated.h>
+#include <coordinator/train/coord.h>
+#include <nn/data.h>
+
+/* The number of test samples changes with the nodes, so scores count correct ones per billion. */
+enum { FEDERATION_SCORE_SAMPLES = 1000000000 };
+
+struct federation_config {
+    /* Without data sets.  A step of its schedule is a round, and `optim` is the outer optimizer. */
+    struct coord_config run;
+    struct federated_settings settings;
+    struct nn_schema *schema; /* borrowed; the job completes it */
+    bool has_statistics;      /* the schema is complete already */
+    bool has_element;         /* it says whether samples are bytes; otherwise the first node does */
+    double fraction;
+    float clip;
+    uint32_t eval_every;
+    uint64_t deadline_ns;
+};
+
+struct federation; /* opaque */
+
+/* NN_ENOMEM. */
+int federation_open(struct federation **out, const struct federation_config *config);
+void federation_free(struct federation *fed);
+
+/* As in coord.h. */
+struct lifecycle *federation_lifecycle(struct federation *fed);
+const struct roster *federation_roster(const struct federation *fed);
+const float *federation_weights(const struct federation *fed);
+uint64_t federation_steps(const struct federation *fed);
+
+/* The complete schema as JSON, from the first round on. */
+const char *federation_schema(const struct federation *fed);
+
+#endif

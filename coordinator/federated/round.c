@@ -1,0 +1,398 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/federated/round.h>
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+#include <math.h>
+
+enum { ABORTS_MAX = 5 };
+
+static const char *const task_names[] = {
+    [TASK_STATISTICS] = "statistics", [TASK_TRAIN] = "train", [TASK_EVALUATE] = "evaluate"};
+
+bool round_is_evaluated(const struct federation *fed, uint64_t step)
+{
+    return step % fed->config.eval_every == 0 || step == fed->config.run.schedule.epochs;
+}
+
+/* That the task belongs to, from 0. */
+static uint32_t round_of(const struct federation *fed)
+{
+    return (uint32_t)fed->life.step - (fed->task == TASK_EVALUATE);
+}
+
+/* ---------- starting a task ---------- */
+
+static void send_task(struct federation *fed, const struct member *member)
+{
+    struct members *members = &fed->life.members;
+    struct site_entry *site = &fed->sites.entries[member->idx];
+    const size_t weights_len = fed->parameters * sizeof(float);
+
+    if (fed->task != TASK_STATISTICS && !site->has_schema) {
+        pieces_send(members->out,
+                    member_send(members, member, (struct message){.kind = MSG_FED_SCHEMA}),
+                    fed->schema, strlen(fed->schema));
+        site->has_schema = true;
+    }
+    if (fed->task != TASK_STATISTICS && site->weights_step != fed->life.step) {
+        pieces_send(members->out,
+                    member_send(members, member, (struct message){.kind = MSG_FED_WEIGHTS}),
+                    fed->weights, weights_len);
+        site->weights_step = fed->life.step;
+        fed->roster.exchange_bytes += weights_len;
+    }
+    member_send(members, member,
+                (struct message){.kind = MSG_FED_TASK,
+                                 .step = fed->tasks,
+                                 .first = fed->task,
+                                 .count = round_of(fed),
+                                 .aux = fed->reshuffles});
+}
+
+static bool open_aggregation(struct federation *fed, struct member *const *cohort, uint32_t count,
+                             uint32_t min)
+{
+    const struct federation_config *config = &fed->config;
+    const bool is_secure = config->settings.threshold > 0;
+    struct secagg_params params = {.round = fed->tasks,
+                                   .weight_limit = count,
+                                   .clip = 1 << FEDERATED_DIGIT_BITS,
+                                   .client_count = count,
+                                   .threshold =
+                                       is_secure && min <= count / 2 ? count / 2 + 1 : min};
+
+    if (fed->task == TASK_STATISTICS)
+        params.value_count = nn_schema_sum_count(config->schema) * FEDERATED_DIGITS;
+    if (fed->task == TASK_TRAIN) {
+        params.value_count = fed->parameters;
+        params.clip = config->clip;
+        params.weight_limit = 0;
+        for (uint32_t i = 0; i < count; i++)
+            params.weight_limit += (uint64_t)fed->sites.entries[cohort[i]->idx].samples *
+                                   config->settings.local_epochs;
+    }
+    return aggregation_open(
+        &fed->aggregation,
+        &(struct aggregation_config){&fed->life.members, is_secure, params, config->deadline_ns},
+        cohort);
+}
+
+static void skip_evaluation(struct federation *fed, uint32_t count, uint32_t min)
+{
+    if (!fed->warned_of_tests)
+        actions_event(
+            fed->life.members.out,
+            "warning evaluation=skipped round=%" PRIu64 " nodes=%" PRIu32 " needed=%" PRIu32
+            " reason=\"too few nodes have test samples; see data.validation and --offer-test\"",
+            fed->life.step, count, min);
+    fed->warned_of_tests = true;
+    fed->must_evaluate = false;
+}
+
+/* Does nothing while there are too few nodes. */
+static void start_task(struct federation *fed, enum federated_task task)
+{
+    const bool is_secure = fed->config.settings.threshold > 0;
+    const struct cohort_rule rule = {
+        .needs_test = task == TASK_EVALUATE,
+        .fraction = task == TASK_TRAIN ? fed->config.fraction : 1,
+        .min = task == TASK_EVALUATE && !is_secure ? 1 : fed->life.config.min_nodes,
+        .max = is_secure ? SECAGG_CLIENTS_MAX : COORD_NODES_MAX,
+        .seed = fed->config.run.seed,
+        .draw = fed->life.step * ABORTS_MAX + fed->aborts};
+    struct member *cohort[MEMBERS_MAX];
+
+    if (fed->life.phase != LIFECYCLE_RUN || sites_are_settling(&fed->sites))
+        return;
+    const uint32_t count = sites_choose(&fed->sites, &rule, cohort);
+
+    if (count < rule.min) {
+        if (task == TASK_EVALUATE)
+            skip_evaluation(fed, count, rule.min);
+        return;
+    }
+    if (task != TASK_STATISTICS && !fed->schema)
+        fed->schema = nn_schema_json(fed->config.schema);
+    if (task != TASK_STATISTICS && !fed->schema) {
+        round_interrupt(fed, EXIT_OTHER, "not enough memory for the preprocessing");
+        return;
+    }
+    fed->task = task;
+    fed->tasks++;
+    for (uint32_t i = 0; i < count; i++)
+        send_task(fed, cohort[i]);
+    if (!open_aggregation(fed, cohort, count, rule.min))
+        round_interrupt(fed, EXIT_OTHER, "not enough memory for the nodes' updates");
+}
+
+/* ---------- on the compute thread ---------- */
+
+/* false: the new weights would not be finite, and the old ones stay. */
+static bool apply_update(struct federation *fed, struct federated_result *sum)
+{
+    const struct nn_update update = {.step = fed->life.step + 1,
+                                     .samples = sum->counters[COUNTER_SAMPLES],
+                                     .clip = 1,
+                                     .weights = fed->weights,
+                                     .grad_sum = sum->values,
+                                     .state = fed->optimizer};
+
+    if (sum->counters[COUNTER_DIVERGED] > 0)
+        return false;
+    if (!nn_optim_try(&fed->config.run.optim, fed->config.run.model, &update)) {
+        memcpy(fed->weights, sum->values, fed->parameters * sizeof(float));
+        return false;
+    }
+    nn_weights_hash(fed->weights, fed->parameters, fed->outcome.hash);
+    return true;
+}
+
+static void finish_sum(struct federation *fed)
+{
+    struct federated_result *sum = fed->aggregation.sum;
+    const uint64_t *counters = sum->counters;
+
+    nn_thread_init();
+    fed->outcome.err = aggregation_finish(&fed->aggregation);
+    if (fed->outcome.err == 0 &&
+        (counters[COUNTER_SAMPLES] == 0 || counters[COUNTER_CORRECT] > counters[COUNTER_SAMPLES]))
+        fed->outcome.err = SECAGG_EMESSAGE;
+    if (fed->outcome.err < 0)
+        return;
+    if (fed->task == TASK_TRAIN)
+        fed->outcome.diverged = !apply_update(fed, sum);
+    if (fed->task == TASK_STATISTICS)
+        for (size_t i = 0; i < nn_schema_sum_count(fed->config.schema); i++)
+            fed->sums[i] = federated_from_digits(sum->values + i * FEDERATED_DIGITS);
+}
+
+void round_run(void *job, void *task)
+{
+    struct federation *fed = job;
+
+    if (task == &fed->save)
+        fed->config.run.save(fed->config.run.save_context, task);
+    else
+        finish_sum(fed);
+}
+
+/* ---------- ending a task ---------- */
+
+static void release_cohort(struct federation *fed, bool counts)
+{
+    const struct aggregation *aggregation = &fed->aggregation;
+    struct members *members = &fed->life.members;
+
+    for (uint32_t i = 0; i < aggregation->config.params.client_count; i++) {
+        const struct member *member = members_by_id(members, aggregation->cohort[i].id);
+
+        if (!member)
+            continue;
+        if (aggregation->cohort[i].has_input) {
+            fed->roster.rows[fed->roster.nodes[member->idx].row].leaves +=
+                counts && fed->task == TASK_TRAIN;
+            continue;
+        }
+        sites_cancel(&fed->sites, member);
+        if (counts || members->now >= aggregation->until_ns)
+            actions_event(members->out,
+                          "straggler node=%s round=%" PRIu32 " task=%s reason=deadline",
+                          member->name, round_of(fed) + 1, task_names[fed->task]);
+    }
+    fed->roster.exchange_bytes += aggregation->bytes;
+    fed->roster.bytes_sent += aggregation->bytes;
+}
+
+static void abort_task(struct federation *fed, const char *reason)
+{
+    const struct aggregation *aggregation = &fed->aggregation;
+    char text[ACTION_TEXT_MAX];
+
+    release_cohort(fed, false);
+    actions_event(fed->life.members.out,
+                  "warning aborted=%s round=%" PRIu32 " answers=%" PRIu32 " needed=%" PRIu32
+                  " reason=\"%s\"",
+                  task_names[fed->task], round_of(fed) + 1, aggregation->answers,
+                  aggregation->config.params.threshold, reason);
+    /* Late shares could still open this sum, so the next one must not hold the same updates. */
+    fed->reshuffles += fed->task == TASK_TRAIN && aggregation->began_unmasking;
+    if (fed->task == TASK_STATISTICS && aggregation->began_unmasking)
+        round_interrupt(fed, EXIT_NODES,
+                        "too many nodes were lost while unmasking the statistics, and a sum "
+                        "without them could reveal theirs; start again with the same nodes");
+    fed->must_evaluate = false;
+    if (fed->task != TASK_EVALUATE && ++fed->aborts == ABORTS_MAX) {
+        text_format(text, sizeof text,
+                    "round %" PRIu32
+                    " failed %d times: %s; see train.federated.deadline_s and cluster.min_nodes",
+                    round_of(fed) + 1, ABORTS_MAX, reason);
+        round_interrupt(fed, EXIT_NODES, text);
+    }
+    aggregation_close(&fed->aggregation);
+}
+
+static struct record begin_record(struct federation *fed, enum record_kind kind)
+{
+    const struct federated_result *sum = fed->aggregation.sum;
+    const struct record record = {.kind = kind,
+                                  .step = fed->life.step,
+                                  .epoch = round_of(fed),
+                                  .samples = sum->counters[COUNTER_SAMPLES],
+                                  .correct = sum->counters[COUNTER_CORRECT],
+                                  .loss =
+                                      federated_loss(sum) / (double)sum->counters[COUNTER_SAMPLES],
+                                  .taken_ns = fed->life.members.now - fed->clock_ns};
+
+    fed->clock_ns = fed->life.members.now;
+    return record;
+}
+
+static void on_trained(struct federation *fed)
+{
+    struct record record = begin_record(fed, RECORD_STEP);
+
+    if (fed->outcome.diverged) {
+        fed->end_code = EXIT_NUMERIC;
+        text_format(fed->end_text, sizeof fed->end_text,
+                    "round %" PRIu32 ": a node's loss or the weights are not finite: lower "
+                    "train.optimizer.lr or check the data",
+                    record.epoch + 1);
+        return;
+    }
+    if (fed->aggregation.clipped > 0)
+        actions_event(fed->life.members.out,
+                      "warning clipped=%" PRIu64 " round=%" PRIu32
+                      " reason=\"weights changed by more than train.federated.clip\"",
+                      fed->aggregation.clipped, record.epoch + 1);
+    memcpy(record.hash, fed->outcome.hash, sizeof record.hash);
+    lifecycle_record(&fed->life, record);
+    fed->must_evaluate = round_is_evaluated(fed, ++fed->life.step);
+}
+
+static void on_evaluated(struct federation *fed)
+{
+    struct record record = begin_record(fed, RECORD_EVAL);
+    const double accuracy = (double)record.correct / (double)record.samples;
+    const struct test_score score = {
+        record.step, (uint64_t)round(accuracy * FEDERATION_SCORE_SAMPLES), record.loss};
+
+    best_judge(&fed->config.run.stop, &fed->scores, score, FEDERATION_SCORE_SAMPLES);
+    if (fed->scores.best.step == record.step)
+        memcpy(fed->best_weights, fed->weights, fed->parameters * sizeof(float));
+    record.scores = fed->scores;
+    lifecycle_record(&fed->life, record);
+    fed->must_evaluate = fed->warned_of_tests = false;
+}
+
+static void on_summed(struct federation *fed)
+{
+    struct aggregation *aggregation = &fed->aggregation;
+
+    release_cohort(fed, true);
+    actions_event(
+        fed->life.members.out,
+        "aggregated task=%s round=%" PRIu32 " nodes=%" PRIu32 " of=%" PRIu32 " samples=%" PRIu64,
+        task_names[fed->task], round_of(fed) + 1, aggregation->inputs,
+        aggregation->config.params.client_count, aggregation->sum->counters[COUNTER_SAMPLES]);
+    switch (fed->task) {
+    case TASK_STATISTICS:
+        nn_schema_fit_sums(fed->config.schema, fed->sums);
+        fed->config.has_statistics = true;
+        break;
+    case TASK_TRAIN:
+        on_trained(fed);
+        break;
+    case TASK_EVALUATE:
+        on_evaluated(fed);
+        break;
+    }
+    fed->aborts = fed->reshuffles = 0;
+    aggregation_close(aggregation);
+}
+
+void round_on_computed(void *job)
+{
+    struct federation *fed = job;
+
+    if (fed->is_saving)
+        save_report(&fed->save, &fed->life, fed->end_code);
+    else if (fed->outcome.err < 0)
+        abort_task(fed, secagg_strerror(fed->outcome.err));
+    else
+        on_summed(fed);
+    fed->is_saving = false;
+}
+
+/* ---------- what comes next ---------- */
+
+/* Only the compute thread changes the weights, so the next round can start meanwhile. */
+static void save(struct federation *fed)
+{
+    if (!fed->config.run.save || fed->life.computing || fed->save.step == fed->life.step)
+        return;
+    fed->save = (struct save){.step = fed->life.step,
+                              .evaluated = !fed->must_evaluate,
+                              .weights = fed->weights,
+                              .optimizer = fed->optimizer,
+                              .best = best_state_of(&fed->scores),
+                              .best_weights = fed->scores.best.step > 0 ? fed->best_weights : NULL};
+    fed->is_saving = true;
+    lifecycle_record(&fed->life, (struct record){.kind = RECORD_SAVE, .step = fed->life.step});
+    lifecycle_compute(&fed->life, &fed->save);
+}
+
+static void begin_next(struct federation *fed)
+{
+    const struct coord_config *run = &fed->config.run;
+
+    if (fed->must_evaluate)
+        start_task(fed, TASK_EVALUATE);
+    if (fed->must_evaluate)
+        return;
+    if (fed->life.step == run->schedule.epochs || best_is_over(&run->stop, &fed->scores)) {
+        lifecycle_finish(&fed->life, EXIT_DONE, "done");
+        return;
+    }
+    if (run->save_every > 0 && fed->life.step % run->save_every == 0)
+        save(fed);
+    start_task(fed, fed->config.has_statistics ? TASK_TRAIN : TASK_STATISTICS);
+}
+
+void round_advance(void *job)
+{
+    struct federation *fed = job;
+    struct aggregation *aggregation = &fed->aggregation;
+
+    if (fed->end_code == EXIT_DONE) {
+        aggregation_advance(aggregation);
+        if (aggregation->state == AGGREGATION_ABORTED)
+            abort_task(fed, "too few nodes answered in time");
+    }
+    if (fed->end_code != EXIT_DONE) {
+        if (fed->end_code != EXIT_NUMERIC)
+            save(fed);
+        if (!fed->life.computing)
+            lifecycle_finish(&fed->life, fed->end_code, fed->end_text);
+    } else if (aggregation->state == AGGREGATION_CLOSED) {
+        begin_next(fed);
+    } else if (aggregation->state == AGGREGATION_COMPLETE && !fed->life.computing) {
+        lifecycle_compute(&fed->life, aggregation);
+    }
+}
+
+void round_interrupt(void *job, enum exit_code code, const char *text)
+{
+    struct federation *fed = job;
+
+    if (fed->end_code != EXIT_DONE)
+        return;
+    fed->end_code = code;
+    text_format(fed->end_text, sizeof fed->end_text, "%s", text);
+    if (fed->life.phase == LIFECYCLE_GATHER)
+        lifecycle_finish(&fed->life, code, text);
+    else if (code == EXIT_STOPPED)
+        actions_event(fed->life.members.out, "stopping step=%" PRIu64 " reason=signal",
+                      fed->life.step);
+}

@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_FEDERATED_ROUND_H
+#define COORDINATOR_FEDERATED_ROUND_H
+
+/* The course of a federated run: which task comes next, and what its sum changes. */
+
+#include <coordinator/federated/aggregation.h>
+#include <coordinator/federated/federation.h>
+#include <coordinator/federated/sites.h>
+
+struct federation {
+    struct federation_config config;
+    struct lifecycle life; /* its step counts the rounds done */
+    struct roster roster;  /* for nodes.csv */
+    struct sites sites;
+    uint8_t *setup; /* the body of FED_SETUP */
+    size_t setup_len;
+    char *schema; /* JSON; NULL until the first round */
+
+    size_t parameters;
+    float *weights, *optimizer, *best_weights;
+    double *sums;
+    struct scores scores;
+
+    enum federated_task task;
+    uint64_t tasks; /* started */
+    struct aggregation aggregation;
+    struct {     /* written by the compute thread */
+        int err; /* enum secagg_err */
+        bool diverged;
+        char hash[COMMIT_HASH_TEXT];
+    } outcome;
+    uint32_t aborts;     /* in a row */
+    uint32_t reshuffles; /* of this round */
+    bool must_evaluate, warned_of_tests;
+    uint64_t clock_ns; /* when the last task ended */
+
+    struct save save; /* the newest */
+    bool is_saving;
+    enum exit_code end_code; /* EXIT_DONE: the run has not been interrupted */
+    char end_text[ACTION_TEXT_MAX];
+};
+
+bool round_is_evaluated(const struct federation *fed, uint64_t step);
+
+/* For struct job_type. */
+void round_run(void *job, void *task);
+void round_on_computed(void *job);
+void round_advance(void *job);
+void round_interrupt(void *job, enum exit_code code, const char *text);
+
+#endif

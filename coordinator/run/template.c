@@ -1,0 +1,129 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/run/template.h>
+
+#include <cluster/proto/federated.h>
+#include <cluster/util/text.h>
+#include <coordinator/run/datasets.h>
+
+#include <stdlib.h>
+
+static int fail(struct nn_error *error, const char *key, const char *text)
+{
+    text_format(error->key, sizeof error->key, "%s", key);
+    if (text)
+        text_format(error->text, sizeof error->text, "%s", text);
+    return -1;
+}
+
+bool template_has_targets(const struct setup *setup)
+{
+    const struct config *config = &setup->config;
+
+    if (config_samples(&config->data.train)[0])
+        return config_has_targets(&config->data.train);
+    if (config_samples(&config->data.test)[0])
+        return config_has_targets(&config->data.test);
+    return !config->train.federated.classes[0] && nn_model_loss(setup->model) != NN_CROSS_ENTROPY;
+}
+
+struct nn_digest template_digest(const struct setup *setup)
+{
+    const char *json = setup->schema_json ? setup->schema_json : "";
+
+    return nn_hash128(json, strlen(json));
+}
+
+static int reopen(struct setup *setup, const struct checkpoint_state *saved, struct nn_error *error)
+{
+    if (datasets_read_schema(&setup->schema, setup->path, "preprocessing.json", error) < 0)
+        return -1;
+    setup->schema_json = nn_schema_json(setup->schema);
+    const struct nn_digest digest = template_digest(setup);
+
+    if (memcmp(digest.bytes, saved->train.bytes, sizeof digest.bytes) != 0)
+        return fail(error, "", "preprocessing.json was changed after the checkpoint was written");
+    return 0;
+}
+
+static int declare(struct setup *setup, struct nn_error *error)
+{
+    const struct nn_source source = datasets_source(&setup->config.data, false);
+    struct nn_data_options options = datasets_model_options(setup);
+    struct nn_data data;
+
+    options.split.fraction = 0;
+    options.standardize_targets &= template_has_targets(setup);
+    if (!source.path[0]) {
+        if (nn_schema_declare(&setup->schema, &options, setup->config.train.federated.classes,
+                              error) < 0)
+            return fail(error, "train.federated.classes", NULL);
+        return 0;
+    }
+    if (nn_data_fit(&data, &source, &options, NULL, error) < 0)
+        return fail(error, "data.train", NULL);
+    setup->schema = data.schema;
+    data.schema = NULL;
+    nn_data_free(&data);
+    datasets_note(setup,
+                  "data.train is only a template: it names the columns, categories and classes");
+    return 0;
+}
+
+static bool has_same_classes(const struct nn_schema *a, const struct nn_schema *b)
+{
+    bool same = nn_schema_classes(a) == nn_schema_classes(b);
+
+    for (uint32_t i = 0; same && i < nn_schema_classes(a); i++)
+        same = strcmp(nn_schema_class(a, i), nn_schema_class(b, i)) == 0;
+    return same;
+}
+
+/* Trained weights expect their inputs and classes to be encoded as they were. */
+static bool inherit(struct setup *setup)
+{
+    const struct config *config = &setup->config;
+    const bool has_template = config_samples(&config->data.train)[0];
+    struct nn_schema *saved;
+
+    if (!config->train.init[0] || nn_schema_of_weights(&saved, config->train.init, NULL) < 0)
+        return false;
+    if (!has_template)
+        nn_schema_set_bytes(setup->schema, nn_schema_has_bytes(saved));
+    if ((has_template || config->train.federated.classes[0]) &&
+        !(nn_schema_compatible(saved, setup->schema) && has_same_classes(saved, setup->schema))) {
+        nn_schema_free(saved);
+        datasets_note(setup, "warning: train.init was trained with different columns, classes or "
+                             "standardization; the preprocessing is fitted again");
+        return false;
+    }
+    nn_schema_set_split(saved, nn_schema_split(setup->schema));
+    nn_schema_free(setup->schema);
+    setup->schema = saved;
+    datasets_note(setup, "using the preprocessing saved with train.init");
+    return true;
+}
+
+int template_open(struct setup *setup, const struct checkpoint_state *saved, struct nn_error *error)
+{
+    enum { SUM_TEXT_MAX = 17 }; /* what a sum may add to the JSON */
+
+    if (config_samples(&setup->config.data.test)[0])
+        datasets_note(setup,
+                      "data.test is for the eval command: the nodes evaluate on their own samples");
+    if (saved)
+        return reopen(setup, saved, error);
+    if (declare(setup, error) < 0)
+        return -1;
+    setup->schema_inherited = inherit(setup);
+    char *json = nn_schema_json(setup->schema);
+    const bool fits = json && strlen(json) + nn_schema_sum_count(setup->schema) * SUM_TEXT_MAX <=
+                                  FEDERATED_SCHEMA_MAX;
+
+    if (setup->schema_inherited)
+        setup->schema_json = json;
+    else
+        free(json);
+    return fits ? 0
+                : fail(error, "data",
+                       "the preprocessing is too large to send to nodes (allowed: 16 MiB)");
+}

@@ -1,0 +1,290 @@
+/* SPDX-License-Identifier: MIT */
+#include <node/federated/learner.h>
+
+#include <cluster/util/text.h>
+#include <train/loading.h>
+#include <train/optimizers.h>
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+/* For a reason that the coordinator may read in full. */
+__attribute__((format(printf, 2, 3))) static int refuse(struct learner *learner, const char *format,
+                                                        ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(learner->refusal.text, sizeof learner->refusal.text, format, args);
+    va_end(args);
+    learner->error = learner->refusal;
+    return NN_EINVAL;
+}
+
+static int read_run(struct learner *learner, const struct learner_config *config)
+{
+    const struct federated_settings *settings = &learner->settings;
+    struct body_welcome *welcome = &learner->engine.welcome;
+    const uint32_t secure_min = config->offers->secure_min;
+
+    if (!body_welcome_decode(welcome, config->welcome, config->welcome_len) ||
+        !federated_settings_decode(&learner->settings, config->setup, config->setup_len) ||
+        (uint64_t)welcome->epochs * settings->local_epochs > INT32_MAX ||
+        welcome->batch > FEDERATED_SAMPLES_MAX || welcome->optim.rate_every > 1 << 20 ||
+        nn_model_open(&learner->engine.model, welcome->model, welcome->model_len, &learner->error) <
+            0 ||
+        nn_schema_parse(&learner->schema, (const char *)config->setup + FEDERATED_SETTINGS_LEN,
+                        config->setup_len - FEDERATED_SETTINGS_LEN) < 0)
+        return refuse(learner, "the coordinator's description of the run is malformed");
+    if (settings->threshold < secure_min)
+        return refuse(learner,
+                      "the node has --require-secure %u: the run needs train.federated.aggregation "
+                      "secure and a cluster.min_nodes of at least %u",
+                      secure_min, secure_min);
+    if (!offers_find(config->offers, settings->dataset))
+        return refuse(learner, "the node does not offer the data set '%s' (--offer %s=PATH)",
+                      settings->dataset, settings->dataset);
+    return 0;
+}
+
+static int read_set(struct learner *learner, struct offers *offers, enum body_which which)
+{
+    const struct offer_files *files = &offers_find(offers, learner->settings.dataset)->files[which];
+    const struct config_data *local = &offers->config.data;
+    const char *columns = learner->engine.welcome.train.column;
+    struct nn_data *data = which == BODY_TEST ? &learner->test : &learner->train;
+    struct nn_source *source = &learner->sources[which];
+    const struct nn_report report = {&learner->notes, &learner->error, &learner->refusal};
+    struct nn_feature feature;
+    size_t at = 0;
+
+    if (!files->samples[0])
+        return 0;
+    *source =
+        (struct nn_source){.format = nn_data_format(files->samples),
+                           .path = files->samples,
+                           .answers = learner->settings.has_targets ? NN_TARGETS : NN_LABELS,
+                           .columns = columns[0] ? columns : "last",
+                           .answers_path = files->answers,
+                           .arrays = which == BODY_TEST ? local->test.arrays : local->train.arrays,
+                           .is_test = which == BODY_TEST};
+    if (nn_schema_next_feature(learner->schema, &at, &feature) != (source->format == NN_TABLE))
+        return refuse(learner, "%s",
+                      source->format == NN_TABLE
+                          ? "the node offers a table, but the run names no columns: it needs a "
+                            "template as data.train.table"
+                          : "the run trains on a table, but the node offers arrays or images");
+    if (files->answers[0] && source->format != NN_ARRAYS)
+        return refuse(learner,
+                      "the node offers a separate file of labels, which only arrays can have");
+    if (nn_data_read(data, learner->schema, source, &learner->options, &report) < 0 ||
+        loading_check_targets(learner->engine.model, data->samples, &learner->error) < 0)
+        return NN_EFORMAT;
+    return loading_check_targets(learner->engine.model, data->held_out, &learner->error);
+}
+
+static int read_files(struct learner *learner, struct offers *offers)
+{
+    struct engine *engine = &learner->engine;
+    const uint32_t outputs = (uint32_t)nn_model_outputs(engine->model);
+
+    learner->options =
+        (struct nn_data_options){.input = nn_model_shape(engine->model),
+                                 .outputs = outputs,
+                                 .binary = nn_model_loss(engine->model) == NN_BCE && outputs == 1,
+                                 .csv = loading_csv(&offers->config.data.csv),
+                                 .refuse_missing = !learner->settings.impute};
+    if (read_set(learner, offers, BODY_TEST) < 0)
+        return NN_EFORMAT;
+    if (!learner->test.samples)
+        learner->options.split =
+            (struct nn_split){learner->settings.validation, engine->welcome.seed};
+    if (read_set(learner, offers, BODY_TRAIN) < 0)
+        return NN_EFORMAT;
+    engine->train = learner->train.samples;
+    engine->test = learner->test.samples ? learner->test.samples : learner->train.held_out;
+    if (engine->test && nn_dataset_count(engine->test) < FEDERATED_SAMPLES_MIN)
+        engine->test = NULL;
+    return 0;
+}
+
+static struct body_set describe(const struct nn_dataset *data)
+{
+    if (!data)
+        return (struct body_set){.count = 0};
+    return (struct body_set){.count = nn_dataset_count(data),
+                             .sample_bytes = (uint32_t)nn_dataset_sample_bytes(data),
+                             .element = (uint8_t)nn_dataset_element(data),
+                             .targets = nn_dataset_targets(data)};
+}
+
+/* The node is the only worker of a `local` run that averages once per epoch. */
+static int plan_rounds(struct learner *learner)
+{
+    struct engine *engine = &learner->engine;
+    struct body_welcome *welcome = &engine->welcome;
+    struct schedule *schedule = &engine->schedule;
+    const uint64_t samples = nn_dataset_count(engine->train);
+    struct nn_error error;
+
+    if (samples < FEDERATED_SAMPLES_MIN || samples > FEDERATED_SAMPLES_MAX)
+        return refuse(learner, "the node has %" PRIu64 " training samples (allowed: %d to %d)",
+                      samples, FEDERATED_SAMPLES_MIN, FEDERATED_SAMPLES_MAX);
+    welcome->train = describe(engine->train);
+    welcome->test = describe(engine->test);
+    *schedule =
+        (struct schedule){.samples = samples,
+                          .batch = welcome->batch,
+                          .leaf = welcome->leaf < samples ? welcome->leaf : (uint32_t)samples,
+                          .epochs = welcome->epochs * learner->settings.local_epochs,
+                          .drop_last = welcome->drop_last && samples >= welcome->batch,
+                          .workers = 1};
+    schedule->sync_every = (uint32_t)schedule_epoch_batches(schedule);
+    welcome->optim.rate_every *= (uint64_t)schedule->sync_every * learner->settings.local_epochs;
+    if (engine_check(engine, &error) < 0)
+        return refuse(learner, "%s", error.text);
+    learner->ready = (struct body_ready){.fingerprint = engine->fingerprint,
+                                         .has_train = true,
+                                         .has_test = engine->test != NULL,
+                                         .samples = (uint32_t)samples,
+                                         .has_bytes = welcome->train.element == NN_U8};
+    return 0;
+}
+
+int learner_open(struct learner *learner, const struct learner_config *config)
+{
+    struct engine *engine = &learner->engine;
+
+    engine->threads = config->threads;
+    learner->refusal =
+        (struct nn_error){.text = "the node's files do not fit the run; see the node's log"};
+    if (read_run(learner, config) < 0 || read_files(learner, config->offers) < 0 ||
+        plan_rounds(learner) < 0)
+        return NN_EINVAL;
+    const size_t digits = learner_value_count(learner, TASK_STATISTICS);
+
+    learner->result =
+        calloc(1, federated_result_len(digits > engine->parameters ? digits : engine->parameters));
+    learner->weights = nn_floats(engine->parameters);
+    learner->sums = calloc(nn_schema_sum_count(learner->schema) + 1, sizeof *learner->sums);
+    learner->leaf_results =
+        calloc(schedule_eval_leaves(engine->welcome.test.count) + 1, sizeof *learner->leaf_results);
+    if (!learner->result || !learner->weights || !learner->sums || !learner->leaf_results)
+        return refuse(learner, "not enough memory for %zu parameters", engine->parameters);
+    return 0;
+}
+
+void learner_close(struct learner *learner)
+{
+    rounds_free(learner->rounds);
+    leaves_free(learner->leaves);
+    engine_close(&learner->engine);
+    nn_data_free(&learner->train);
+    nn_data_free(&learner->test);
+    nn_schema_free(learner->schema);
+    nn_floats_free(learner->weights);
+    free(learner->leaf_results);
+    free(learner->sums);
+    free(learner->result);
+    memset(learner, 0, sizeof *learner);
+}
+
+size_t learner_value_count(const struct learner *learner, enum federated_task task)
+{
+    if (task == TASK_STATISTICS)
+        return nn_schema_sum_count(learner->schema) * FEDERATED_DIGITS;
+    return task == TASK_TRAIN ? learner->engine.parameters : 0;
+}
+
+static void set_counters(struct learner *learner, const struct leaves_sum *sum)
+{
+    learner->result->counters[COUNTER_SAMPLES] = sum->samples;
+    learner->result->counters[COUNTER_CORRECT] = sum->correct;
+    federated_put_loss(learner->result, sum->loss);
+}
+
+int learner_measure(struct learner *learner)
+{
+    if (nn_data_sums(&learner->train, learner->schema, learner->sums) < 0)
+        return refuse(learner, "not enough memory to standardize the samples");
+    for (size_t i = 0; i < nn_schema_sum_count(learner->schema); i++)
+        federated_to_digits(learner->sums[i], learner->result->values + i * FEDERATED_DIGITS);
+    set_counters(learner, &(struct leaves_sum){.samples = learner->ready.samples});
+    return 0;
+}
+
+static int open_rounds(struct learner *learner)
+{
+    const struct engine *engine = &learner->engine;
+    const struct body_welcome *welcome = &engine->welcome;
+    const struct leaves_config config = {
+        .model = engine->model,
+        .train = engine->train,
+        .test = engine->test,
+        .schedule = engine->schedule,
+        .normalize = {loading_scale(welcome->scale, nn_dataset_element(engine->train)),
+                      welcome->mean, welcome->deviation},
+        .augment = welcome->augment,
+        .optim = optimizer_of(&welcome->optim, &engine->schedule),
+        .seed = welcome->seed,
+        .threads = engine->threads};
+
+    if (!nn_normalize_ok(&config.normalize))
+        return refuse(learner, "data.normalize gives values that are not finite");
+    if (leaves_open(&learner->leaves, &config, &learner->error) < 0 ||
+        rounds_open(&learner->rounds, learner->leaves) < 0)
+        return refuse(learner, "not enough memory to train %zu parameters", engine->parameters);
+    return 0;
+}
+
+int learner_preprocess(struct learner *learner, const char *schema, size_t len)
+{
+    struct nn_data *sets[] = {[BODY_TRAIN] = &learner->train, [BODY_TEST] = &learner->test};
+    struct nn_schema *fitted;
+    int err = 0;
+
+    if (nn_schema_parse(&fitted, schema, len) < 0)
+        return refuse(learner, "the coordinator's preprocessing is malformed");
+    for (size_t i = 0; err == 0 && i <= BODY_TEST && sets[i]->samples; i++)
+        err = nn_data_finish(sets[i], fitted, &learner->sources[i], &learner->options,
+                             &learner->error);
+    nn_schema_free(fitted);
+    return err < 0 ? err : open_rounds(learner);
+}
+
+void learner_train(struct learner *learner, const struct message *task,
+                   const atomic_bool *cancelled)
+{
+    const uint32_t epochs = learner->settings.local_epochs;
+    const struct rounds_work work = {.weights = learner->weights,
+                                     .round = (uint64_t)task->count * epochs,
+                                     .span = {0, 1},
+                                     .extra_rounds = epochs - 1,
+                                     .epoch_offset =
+                                         (uint32_t)task->aux * learner->engine.schedule.epochs,
+                                     .proximal = learner->settings.proximal,
+                                     .cancelled = cancelled};
+    struct leaves_sum sum;
+
+    rounds_sum(learner->rounds, learner->leaves, &work, learner->result->values, &sum);
+    if (!sum.finite)
+        memset(learner->result->values, 0, learner->engine.parameters * sizeof(float));
+    set_counters(learner, &(struct leaves_sum){.loss = sum.finite ? sum.loss : (double)NAN,
+                                               .samples = sum.samples});
+}
+
+void learner_evaluate(struct learner *learner)
+{
+    struct leaves_sum sum = {.samples = learner->engine.welcome.test.count};
+    const struct span all = {0, (uint32_t)schedule_eval_leaves(sum.samples)};
+
+    leaves_evaluate(learner->leaves, learner->weights, all, learner->leaf_results);
+    for (uint32_t i = 0; i < all.count; i++) {
+        sum.loss += learner->leaf_results[i].loss;
+        sum.correct += learner->leaf_results[i].correct;
+    }
+    set_counters(learner, &sum);
+}

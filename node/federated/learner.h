@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NODE_FEDERATED_LEARNER_H
+#define NODE_FEDERATED_LEARNER_H
+
+/*
+ * A federated node's private samples and the arithmetic on them, for the compute thread.  Of what
+ * it holds, only `ready`, `result` and `refusal` may be sent to the coordinator.
+ */
+
+#include <cluster/proto/federated.h>
+#include <nn/data.h>
+#include <node/federated/offers.h>
+#include <node/train/engine.h>
+#include <train/rounds.h>
+
+struct learner {
+    struct federated_settings settings;
+    struct engine engine; /* its model, schedule and WELCOME; it has no replica */
+    struct nn_schema *schema;
+    struct nn_source sources[2]; /* by enum body_which */
+    struct nn_data_options options;
+    struct nn_data train, test;
+    struct leaves *leaves; /* NULL before learner_preprocess, like the next */
+    struct rounds *rounds;
+    struct nn_result *leaf_results;
+    double *sums;
+    float *weights;
+
+    struct body_ready ready;
+    struct federated_result *result;
+    struct nn_notes notes;
+    struct nn_error error;   /* for the node's owner: may quote paths and cells */
+    struct nn_error refusal; /* the same failure in the coordinator's own terms */
+};
+
+struct learner_config {
+    struct offers *offers; /* borrowed until learner_close */
+    uint32_t threads;
+    const uint8_t *welcome, *setup; /* message bodies */
+    size_t welcome_len, setup_len;
+};
+
+/* Checks the run against the owner's rules and reads the files.  Close it after a failure too. */
+int learner_open(struct learner *learner, const struct learner_config *config);
+void learner_close(struct learner *learner);
+
+size_t learner_value_count(const struct learner *learner, enum federated_task task);
+
+/* Each of the three tasks fills `result`.  This one must come before learner_preprocess. */
+int learner_measure(struct learner *learner);
+
+/* Imputes and standardizes with the statistics of all nodes.  Once, before the other two tasks. */
+int learner_preprocess(struct learner *learner, const char *schema, size_t len);
+
+void learner_train(struct learner *learner, const struct message *task,
+                   const atomic_bool *cancelled);
+void learner_evaluate(struct learner *learner);
+
+#endif

@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NODE_FEDERATED_OFFERS_H
+#define NODE_FEDERATED_OFFERS_H
+
+/* The private data sets that a node's owner has made available.  A coordinator can choose one by
+ * name; only the command line supplies paths. */
+
+#include <cluster/config/config.h>
+#include <cluster/secagg/secagg.h>
+
+enum { OFFERS_MAX = 16 };
+
+struct offer {
+    char name[BODY_NAME_MAX];
+    struct offer_files {
+        char samples[CONFIG_PATH_MAX]; /* "": none */
+        char answers[CONFIG_PATH_MAX]; /* "": in the same file */
+    } files[2];                        /* by enum body_which */
+};
+
+struct offers {
+    struct offer list[OFFERS_MAX];
+    size_t count;
+    const char *sets[OFFERS_MAX]; /* borrowed */
+    size_t sets_count;
+    struct config config;          /* how the files are written, from `sets` */
+    uint32_t secure_min;           /* nodes in a sum; 0: plain sums are allowed */
+    uint8_t seed[SECAGG_SEED_LEN]; /* secret; changes with every secure sum */
+};
+
+bool offers_has_option(const char *option);
+
+/* On zeroed memory: add each option, then finish.  Negative: one line in `why`. */
+int offers_add_option(struct offers *offers, const char *option, const char *value, char *why,
+                      size_t cap);
+int offers_finish(struct offers *offers, char *why, size_t cap);
+
+/* NULL: none. */
+struct offer *offers_find(struct offers *offers, const char *name);
+
+#endif

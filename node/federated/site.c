@@ -1,0 +1,269 @@
+/* SPDX-License-Identifier: MIT */
+#include <node/federated/site.h>
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+static const char bad_request[] = "the coordinator sent a request that does not fit the run";
+
+const char *site_objection(const struct offers *offers, uint64_t purpose)
+{
+    if (purpose == PURPOSE_FEDERATED)
+        return offers ? NULL : "the run is federated, but the node offers no data (--offer)";
+    /* Other jobs name files for the node to open. */
+    return offers ? "the node has private data (--offer) and joins only federated runs" : NULL;
+}
+
+static void end_task(struct site *site)
+{
+    secagg_client_close(site->client);
+    free(site->masked);
+    site->client = NULL;
+    site->masked = NULL;
+    site->state = SITE_IDLE;
+    site->cancelled = false;
+}
+
+void site_close(struct site *site)
+{
+    end_task(site);
+    learner_close(&site->learner);
+    pieces_close(&site->incoming);
+    pieces_close(&site->schema);
+    site->has_weights = false;
+    site->err = 0;
+}
+
+enum pieces_status site_on_setup(struct site *site, const struct input *input)
+{
+    return pieces_add(&site->incoming, input, FEDERATED_SETTINGS_LEN + FEDERATED_SCHEMA_MAX);
+}
+
+int site_prepare(struct site *site, const uint8_t *welcome, size_t len)
+{
+    return learner_open(&site->learner, &(struct learner_config){.offers = site->offers,
+                                                                 .threads = site->threads,
+                                                                 .welcome = welcome,
+                                                                 .welcome_len = len,
+                                                                 .setup = site->incoming.bytes,
+                                                                 .setup_len = site->incoming.len});
+}
+
+void site_start(const struct site *site)
+{
+    const struct learner *learner = &site->learner;
+
+    for (size_t i = 0; i < learner->notes.count; i++)
+        actions_event(site->uplink->out, "%s", learner->notes.lines[i].text);
+    if (!learner->engine.test && (learner->test.samples || learner->train.held_out))
+        actions_event(site->uplink->out, "warning: not evaluating on fewer than %d test samples",
+                      FEDERATED_SAMPLES_MIN);
+    actions_event(site->uplink->out,
+                  "joined run=%016" PRIx64 " dataset=%s samples=%" PRIu32 " test_samples=%" PRIu64
+                  " aggregation=%s",
+                  site->uplink->run_id, learner->settings.dataset, learner->ready.samples,
+                  learner->engine.welcome.test.count,
+                  learner->settings.threshold > 0 ? "secure" : "plain");
+}
+
+/* ---------- jobs ---------- */
+
+static size_t value_count(const struct site *site)
+{
+    return learner_value_count(&site->learner, (enum federated_task)site->task.first);
+}
+
+static void run_task(struct job *job)
+{
+    struct site *site = (struct site *)job;
+    struct learner *learner = &site->learner;
+
+    if (site->task.first == TASK_STATISTICS)
+        site->err = learner_measure(learner);
+    else if (!learner->leaves)
+        site->err = learner_preprocess(learner, site->schema.bytes, site->schema.len);
+    if (site->err == 0 && site->task.first == TASK_TRAIN)
+        learner_train(learner, &site->task, &site->cancelled);
+    else if (site->err == 0 && site->task.first == TASK_EVALUATE)
+        learner_evaluate(learner);
+}
+
+static void run_mask(struct job *job)
+{
+    struct site *site = (struct site *)job;
+    struct learner *learner = &site->learner;
+    struct federated_result *result = learner->result;
+    const size_t count = value_count(site);
+    struct secagg_input input = {
+        .values = result->values,
+        .is_void = result->counters[COUNTER_DIVERGED] > 0,
+        .weight = site->task.first == TASK_TRAIN ? result->counters[COUNTER_SAMPLES] : 1};
+
+    memcpy(input.counters, result->counters, sizeof input.counters);
+    for (size_t i = 0; i < count; i++)
+        result->values[i] /= (float)input.weight;
+    site->masked = malloc(secagg_masked_len(count));
+    site->err =
+        site->masked ? secagg_client_mask(site->client, &input, site->masked) : SECAGG_ENOMEM;
+    if (site->err < 0) {
+        text_format(learner->error.text, sizeof learner->error.text, "secure aggregation: %s",
+                    secagg_strerror(site->err));
+        learner->refusal = learner->error;
+    }
+}
+
+static void mask_if_ready(struct site *site)
+{
+    if (site->state != SITE_COMPUTED || !secagg_client_needs_input(site->client))
+        return;
+    site->state = SITE_MASKING;
+    site->job = (struct job){.run = run_mask, .kind = JOB_EXCHANGE};
+    uplink_compute(site->uplink, &site->job);
+}
+
+static struct action *answer(struct site *site, enum message_kind kind)
+{
+    return uplink_send(site->uplink, (struct message){.kind = kind, .step = site->task.step});
+}
+
+static void confirm_cancel(struct site *site)
+{
+    actions_event(site->uplink->out, "cancelled round=%" PRIu32 " reason=late-or-aborted",
+                  site->task.count + 1);
+    answer(site, MSG_FED_IDLE);
+    end_task(site);
+}
+
+int site_on_computed(struct site *site)
+{
+    struct actions *out = site->uplink->out;
+
+    if (site->err < 0)
+        return site->err;
+    if (site->cancelled) {
+        confirm_cancel(site);
+    } else if (site->learner.settings.threshold == 0) {
+        pieces_send(out, answer(site, MSG_FED_RESULT), site->learner.result,
+                    federated_result_len(value_count(site)));
+        end_task(site);
+    } else if (site->state == SITE_MASKING) {
+        pieces_send(out, answer(site, MSG_FED_SECURE), site->masked,
+                    secagg_masked_len(value_count(site)));
+        site->state = SITE_IDLE;
+    } else {
+        site->state = SITE_COMPUTED;
+        mask_if_ready(site);
+    }
+    return 0;
+}
+
+/* ---------- requests ---------- */
+
+static bool can_compute(const struct site *site, const struct message *task)
+{
+    const struct engine *engine = &site->learner.engine;
+
+    if (task->first == TASK_STATISTICS)
+        return !site->schema.bytes;
+    return site->schema.bytes && site->has_weights && task->count < engine->welcome.epochs &&
+           (task->first == TASK_TRAIN || (task->first == TASK_EVALUATE && engine->test));
+}
+
+static const char *on_task(struct site *site, const struct message *task)
+{
+    const struct learner *learner = &site->learner;
+
+    if (!can_compute(site, task))
+        return bad_request;
+    end_task(site);
+    site->task = *task;
+    if (learner->settings.threshold > 0) {
+        struct secagg_client_config config = {.value_count = value_count(site),
+                                              .threshold_min = learner->settings.threshold};
+
+        secagg_next_seed(site->offers->seed, config.seed);
+        const int err = secagg_client_open(&site->client, &config);
+        if (err < 0)
+            return secagg_strerror(err);
+    }
+    site->state = SITE_COMPUTING;
+    site->job = (struct job){.run = run_task, .kind = JOB_MEASURE};
+    if (task->first == TASK_TRAIN) {
+        site->job.kind = JOB_GRADIENT;
+        site->job.samples = (double)learner->ready.samples * learner->settings.local_epochs;
+    } else if (task->first == TASK_EVALUATE) {
+        site->job.kind = JOB_EVALUATE;
+        site->job.samples = (double)learner->engine.welcome.test.count;
+    }
+    uplink_compute(site->uplink, &site->job);
+    return NULL;
+}
+
+static const char *on_secure(struct site *site, const struct input *input)
+{
+    struct secagg_message reply;
+
+    if (!site->client || site->state == SITE_MASKING || input->head.step != site->task.step)
+        return bad_request;
+    const int err = secagg_client_on_request(site->client, input->body, input->body_len, &reply);
+    if (err == SECAGG_ESHARE) { /* a peer's fault, which costs only this task */
+        actions_event(site->uplink->out, "warning: left a secure sum: %s", secagg_strerror(err));
+        return NULL;
+    }
+    if (err < 0)
+        return secagg_strerror(err);
+    if (reply.len > 0)
+        pieces_send(site->uplink->out, answer(site, MSG_FED_SECURE), reply.bytes, reply.len);
+    mask_if_ready(site);
+    return NULL;
+}
+
+static const char *on_piece(struct site *site, const struct input *input)
+{
+    const bool is_schema = input->head.kind == MSG_FED_SCHEMA;
+    const size_t weights_len = site->learner.engine.parameters * sizeof(float);
+    const enum pieces_status status =
+        pieces_add(&site->incoming, input, is_schema ? FEDERATED_SCHEMA_MAX : weights_len);
+
+    if (status == PIECES_NO_MEMORY)
+        return "not enough memory for the coordinator's message";
+    if (status == PIECES_MALFORMED ||
+        (is_schema ? site->schema.bytes != NULL : site->incoming.len != weights_len))
+        return bad_request;
+    if (status == PIECES_COMPLETE && is_schema) {
+        site->schema = site->incoming;
+        site->incoming = (struct pieces){.bytes = NULL};
+    } else if (status == PIECES_COMPLETE) {
+        memcpy(site->learner.weights, site->incoming.bytes, weights_len);
+        site->has_weights = true;
+        pieces_close(&site->incoming);
+    }
+    return NULL;
+}
+
+const char *site_on_message(struct site *site, const struct input *input)
+{
+    const enum message_kind kind = input->head.kind;
+
+    if (kind == MSG_FED_SECURE)
+        return on_secure(site, input);
+    if (kind == MSG_FED_CANCEL) {
+        if (site->state == SITE_COMPUTING || site->state == SITE_MASKING)
+            site_cancel(site);
+        else
+            confirm_cancel(site);
+        return NULL;
+    }
+    if (site->state != SITE_IDLE)
+        return bad_request;
+    if (kind == MSG_FED_TASK)
+        return on_task(site, &input->head);
+    return kind == MSG_FED_SCHEMA || kind == MSG_FED_WEIGHTS ? on_piece(site, input) : bad_request;
+}
+
+void site_cancel(struct site *site)
+{
+    site->cancelled = true;
+}
