@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * Check notes the place of every assertion that held, in a file, to name the last one of a test
- * that dies.  In a loop of a million that takes most of the test's time and says nothing new: here
- * a place is noted when it is not the one noted before.
+ * Check writes the place of every assertion that held to a file, to name the last one of a test
+ * that dies.  In long loops that takes most of the test's time, so a recently written place is
+ * skipped.  After a crash in a loop, the reported line may therefore be another of that loop.
  */
 #include <check.h>
 
@@ -12,13 +12,15 @@ void __wrap__mark_point(const char *file, int line);
 
 void __wrap__mark_point(const char *file, int line)
 {
-    static _Thread_local const char *last_file;
-    static _Thread_local int last_line;
+    enum { PLACES = 251 };
+    static _Thread_local const char *files[PLACES];
+    static _Thread_local int lines[PLACES];
+    const int slot = line % PLACES;
 
-    if (file == last_file && line == last_line)
+    if (file == files[slot] && line == lines[slot])
         return;
-    last_file = file;
-    last_line = line;
+    files[slot] = file;
+    lines[slot] = line;
     __real__mark_point(file, line);
 }
 /* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
