@@ -58,11 +58,12 @@ START_TEST(steps__same_bits_in_every_build)
         uint64_t got[STEPS_KINDS + 2];
         size_t n = 0;
         fill(g, COUNT, 5);
-        for (int kind = NN_SGD; kind < STEPS_KINDS; kind++) {
+        for (enum nn_optim_kind kind = NN_SGD; kind <= NN_RMSPROP; kind++) {
             fill(w, COUNT, 4);
             memset(state, 0, sizeof state);
             for (int i = 0; i < 3; i++)
-                build[b]->update[kind](&step, COUNT, w, g, state, state + COUNT);
+                build[b]->update(kind, &step,
+                                 (struct step_vectors){w, g, state, state + COUNT, NULL}, COUNT);
             got[n++] = nn_hash64(w, sizeof w);
         }
         double sum = build[b]->dot(w, g, COUNT);
@@ -90,20 +91,47 @@ START_TEST(steps__parts_equal_the_whole)
     float whole[71], parts[71], g[71];
 
     for (size_t b = 0; b < count; b++) {
-        for (int kind = NN_SGD; kind < STEPS_KINDS; kind++) {
+        for (enum nn_optim_kind kind = NN_SGD; kind <= NN_RMSPROP; kind++) {
             for (size_t cut = 0; cut <= 70; cut++) {
                 float state[2][71] = {{0}}, fresh[2][71] = {{0}};
                 fill(whole, 71, cut);
                 fill(parts, 71, cut);
                 fill(g, 71, 99);
                 float guard = whole[70];
-                build[b]->update[kind](&step, 70, whole, g, state[0], state[1]);
-                build[b]->update[kind](&step, cut, parts, g, fresh[0], fresh[1]);
-                build[b]->update[kind](&step, 70 - cut, parts + cut, g + cut, fresh[0] + cut,
-                                       fresh[1] + cut);
+                build[b]->update(kind, &step,
+                                 (struct step_vectors){whole, g, state[0], state[1], NULL}, 70);
+                build[b]->update(kind, &step,
+                                 (struct step_vectors){parts, g, fresh[0], fresh[1], NULL}, cut);
+                build[b]->update(kind, &step,
+                                 (struct step_vectors){parts + cut, g + cut, fresh[0] + cut,
+                                                       fresh[1] + cut, NULL},
+                                 70 - cut);
                 ck_assert_mem_eq(whole, parts, sizeof whole);
                 ck_assert_mem_eq(state, fresh, sizeof state);
                 ck_assert_float_eq(whole[70], guard);
+            }
+        }
+    }
+}
+END_TEST
+
+START_TEST(steps__update_saves_old_weights_and_finds_any_overflow)
+{
+    enum { LEN = 37 };
+    const struct steps *build[BUILDS_MAX];
+
+    for (size_t b = builds(build); b-- > 0;) {
+        for (enum nn_optim_kind kind = NN_SGD; kind <= NN_RMSPROP; kind++) {
+            for (size_t bad = 0; bad <= LEN; bad++) {
+                float w[LEN], old[LEN], g[LEN + 1], state[2][LEN] = {{0}};
+                const struct step_vectors vectors = {w, g, state[0], state[1], g};
+
+                fill(w, LEN, 1);
+                fill(old, LEN, 1);
+                fill(g, LEN, 2);
+                g[bad] = INFINITY;
+                ck_assert_int_eq(build[b]->update(kind, &step, vectors, LEN), bad == LEN);
+                ck_assert_mem_eq(g, old, sizeof old);
             }
         }
     }
@@ -130,6 +158,7 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {steps__same_bits_in_every_build, steps__parts_equal_the_whole,
+                                  steps__update_saves_old_weights_and_finds_any_overflow,
                                   steps__dot_is_exact_to_a_double};
 
     return RUN_SUITE("steps", tests);

@@ -183,6 +183,23 @@ INLINE vec vec_fma(vec a, vec b, vec c)
 #endif
 #endif
 
+INLINE vec vec_sqrt(vec value)
+{
+#if defined(__AVX512F__)
+    return _mm512_sqrt_ps(value);
+#elif defined(__AVX2__)
+    return _mm256_sqrt_ps(value);
+#elif defined(__SSE2__)
+    return _mm_sqrt_ps(value);
+#elif defined(__aarch64__)
+    return vsqrtq_f32(value);
+#else
+    for (int i = 0; i < VEC; i++)
+        value[i] = __builtin_sqrtf(value[i]);
+    return value;
+#endif
+}
+
 /* from[at[i]], where every at[i] is below span. */
 INLINE vec vec_gather(const float *from, const int32_t at[VEC], size_t span)
 {

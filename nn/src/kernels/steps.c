@@ -5,92 +5,85 @@
  */
 #include "steps.h"
 
-#include <string.h>
+#include "lanes.h"
 
 #define NAME_OF(x)   #x
 #define STRING_OF(x) NAME_OF(x)
 
 /* Of a sum in double: one after the other, additions would wait for each other. */
-enum { LANES = 8, CHAINS = 4 };
+enum { DOT_LANES = 8, CHAINS = 4 };
 
-typedef float floats __attribute__((vector_size(LANES * sizeof(float))));
-typedef double doubles __attribute__((vector_size(LANES * sizeof(double))));
+typedef float floats __attribute__((vector_size(DOT_LANES * sizeof(float))));
+typedef double doubles __attribute__((vector_size(DOT_LANES * sizeof(double))));
 
-static inline float gradient_of(const struct step *s, float weight, float sum)
+enum { PREFETCH_FLOATS = 256 };
+
+/* The hardware's prefetcher stops at the end of each page. */
+INLINE vec load_ahead(const float *from, size_t count)
 {
-    return sum * s->scale + s->decay * weight;
+    __builtin_prefetch(from + PREFETCH_FLOATS);
+    return count == VEC ? vec_load(from) : vec_load_first(from, count);
 }
 
-/* NOLINTBEGIN(readability-non-const-parameter): one signature for all in the table */
-static void sgd(const struct step *step, size_t count, float *restrict w, const float *restrict g,
-                float *first, float *second)
+/* state = factor state + term */
+INLINE vec accumulate(float *state, float factor, vec term, size_t count)
 {
-    const struct step s = *step;
+    const vec next = factor * load_ahead(state, count) + term;
 
-    (void)first;
-    (void)second;
-    for (size_t i = 0; i < count; i++)
-        w[i] = w[i] - s.rate * gradient_of(&s, w[i], g[i]);
+    vec_store_first(state, next, count);
+    return next;
 }
 
-static void momentum(const struct step *step, size_t count, float *restrict w,
-                     const float *restrict g, float *restrict velocity, float *second)
+/* Updates up to a vector of parameters from i on, and returns their weights. */
+INLINE vec update_vector(enum nn_optim_kind kind, const struct step *s,
+                         const struct step_vectors *v, size_t i, size_t count)
 {
-    const struct step s = *step;
+    const vec w = load_ahead(v->weights + i, count);
+    const vec g = load_ahead(v->gradient + i, count) * s->scale + s->decay * w;
+    vec change;
 
-    (void)second;
-    for (size_t i = 0; i < count; i++) {
-        velocity[i] = s.momentum * velocity[i] + gradient_of(&s, w[i], g[i]);
-        w[i] = w[i] - s.rate * velocity[i];
+    if (kind == NN_ADAM || kind == NN_ADAMW) {
+        /* AdamW shrinks weights by subtraction: a factor near 1 would be rounded too much.  The
+         * corrections of both moments are in `rate` and `epsilon`, which saves a division. */
+        const vec mean = accumulate(v->first + i, s->beta1, s->rest1 * g, count);
+        const vec square = accumulate(v->second + i, s->beta2, s->rest2 * (g * g), count);
+
+        change = s->shrink * w + s->rate * mean / (vec_sqrt(square) + s->epsilon);
+    } else if (kind == NN_RMSPROP) {
+        const vec square = accumulate(v->first + i, s->beta2, s->rest2 * (g * g), count);
+
+        change = s->rate * g / (vec_sqrt(square) + s->epsilon);
+    } else if (kind == NN_SGD) {
+        change = s->rate * g;
+    } else {
+        const vec velocity = accumulate(v->first + i, s->momentum, g, count);
+
+        change = s->rate * (kind == NN_NESTEROV ? g + s->momentum * velocity : velocity);
     }
+    if (v->old != NULL)
+        vec_store_first(v->old + i, w, count);
+    vec_store_first(v->weights + i, w - change, count);
+    return w - change;
 }
 
-static void nesterov(const struct step *step, size_t count, float *restrict w,
-                     const float *restrict g, float *restrict velocity, float *second)
+static bool update(enum nn_optim_kind kind, const struct step *step, struct step_vectors vectors,
+                   size_t count)
 {
     const struct step s = *step;
+    vec check = vec_all(0.0f); /* 0 times a weight is NaN unless the weight is finite */
+    bool finite = true;
+    size_t i = 0;
 
-    (void)second;
-    for (size_t i = 0; i < count; i++) {
-        float gradient = gradient_of(&s, w[i], g[i]);
-
-        velocity[i] = s.momentum * velocity[i] + gradient;
-        w[i] = w[i] - s.rate * (gradient + s.momentum * velocity[i]);
+    for (; i + VEC <= count; i += VEC)
+        check += 0.0f * update_vector(kind, &s, &vectors, i, VEC);
+    if (i < count) {
+        update_vector(kind, &s, &vectors, i, count % VEC);
+        check += 0.0f * vec_load_first(vectors.weights + i, count % VEC);
     }
+    for (size_t lane = 0; lane < VEC; lane++)
+        finite &= check[lane] == 0.0f;
+    return finite;
 }
-
-/* Also AdamW, whose weights shrink by themselves: not by a factor near 1, which a float rounds too
- * much.  The corrections of both moments are in `rate` and
- * `epsilon`, which saves a division. */
-static void adam(const struct step *step, size_t count, float *restrict w, const float *restrict g,
-                 float *restrict mean, float *restrict square)
-{
-    const struct step s = *step;
-
-    for (size_t i = 0; i < count; i++) {
-        float gradient = gradient_of(&s, w[i], g[i]);
-
-        mean[i] = s.beta1 * mean[i] + s.rest1 * gradient;
-        square[i] = s.beta2 * square[i] + s.rest2 * (gradient * gradient);
-        w[i] =
-            w[i] - (s.shrink * w[i] + s.rate * mean[i] / (__builtin_sqrtf(square[i]) + s.epsilon));
-    }
-}
-
-static void rmsprop(const struct step *step, size_t count, float *restrict w,
-                    const float *restrict g, float *restrict square, float *second)
-{
-    const struct step s = *step;
-
-    (void)second;
-    for (size_t i = 0; i < count; i++) {
-        float gradient = gradient_of(&s, w[i], g[i]);
-
-        square[i] = s.beta2 * square[i] + s.rest2 * (gradient * gradient);
-        w[i] = w[i] - s.rate * gradient / (__builtin_sqrtf(square[i]) + s.epsilon);
-    }
-}
-/* NOLINTEND(readability-non-const-parameter) */
 
 static inline void add_products(doubles *sums, const float *x, const float *y)
 {
@@ -106,15 +99,15 @@ static double dot(const float *x, const float *y, size_t count)
     doubles sums[CHAINS] = {{0}};
     size_t i = 0;
 
-    for (; i + CHAINS * LANES <= count; i += CHAINS * LANES)
+    for (; i + CHAINS * DOT_LANES <= count; i += CHAINS * DOT_LANES)
         for (size_t chain = 0; chain < CHAINS; chain++)
-            add_products(&sums[chain], x + i + chain * LANES, y + i + chain * LANES);
+            add_products(&sums[chain], x + i + chain * DOT_LANES, y + i + chain * DOT_LANES);
     for (size_t lane = 0; i < count; i++, lane++)
-        sums[lane / LANES][lane % LANES] += (double)x[i] * (double)y[i];
+        sums[lane / DOT_LANES][lane % DOT_LANES] += (double)x[i] * (double)y[i];
     for (size_t half = CHAINS / 2; half > 0; half /= 2)
         for (size_t chain = 0; chain < half; chain++)
             sums[chain] += sums[chain + half];
-    for (size_t half = LANES / 2; half > 0; half /= 2)
+    for (size_t half = DOT_LANES / 2; half > 0; half /= 2)
         for (size_t lane = 0; lane < half; lane++)
             sums[0][lane] += sums[0][lane + half];
     return sums[0][0];
@@ -134,12 +127,7 @@ static void add(float *restrict sum, const float *restrict part, size_t count)
 
 const struct steps STEPS = {
     .name = STRING_OF(STEPS),
-    .update = {[NN_SGD] = sgd,
-               [NN_MOMENTUM] = momentum,
-               [NN_ADAM] = adam,
-               [NN_NESTEROV] = nesterov,
-               [NN_ADAMW] = adam,
-               [NN_RMSPROP] = rmsprop},
+    .update = update,
     .dot = dot,
     .subtract = subtract,
     .add = add,

@@ -25,12 +25,19 @@ struct step {
     float epsilon;
 };
 
+struct step_vectors {
+    float *weights;
+    const float *gradient;
+    float *first, *second; /* the optimizer's state, as many as it has */
+    float *old;            /* gets the weights before the step; may be `gradient`, or NULL */
+};
+
 struct steps {
     const char *name;
 
-    /* By enum nn_optim_kind.  `first` and `second` are its vectors of state, as many as it has. */
-    void (*update[STEPS_KINDS])(const struct step *step, size_t count, float *weights,
-                                const float *gradient, float *first, float *second);
+    /* False: a new weight is not finite. */
+    bool (*update)(enum nn_optim_kind kind, const struct step *step, struct step_vectors vectors,
+                   size_t count);
 
     /* In double, in 32 sums side by side that are added as a tree. */
     double (*dot)(const float *x, const float *y, size_t count);

@@ -7,9 +7,6 @@
 #include "../kernels/steps.h"
 
 #include <assert.h>
-#include <string.h>
-
-enum { TILE_FLOATS = 1024 }; /* a tile of every vector fits in the first-level cache */
 
 /* Beside a beta2 a beta1 of 0 is meant; so are those of momentum, weight_decay and clip. */
 static struct nn_optim with_defaults(struct nn_optim optim)
@@ -178,8 +175,7 @@ static size_t smaller(size_t a, size_t b)
     return a < b ? a : b;
 }
 
-/* Reads the gradient from `grad`.  If update->grad_sum is set, saves the old weights there and
- * checks the new ones, while each tile is in the cache. */
+/* Reads the gradient from `grad`, and saves the old weights in update->grad_sum if that is set. */
 static bool apply(const struct nn_optim *optim, const struct nn_model *model,
                   const struct nn_update *update, const float *grad)
 {
@@ -188,10 +184,8 @@ static bool apply(const struct nn_optim *optim, const struct nn_model *model,
     const struct step towards = {.scale = (float)mean, .rate = (float)full.moving_rate};
     const size_t parameters = nn_model_parameters(model), parts = full.parts > 0 ? full.parts : 1;
     const size_t from = parameters * full.part / parts, to = parameters * (full.part + 1) / parts;
-    const size_t tile = update->grad_sum ? TILE_FLOATS : parameters;
     const uint32_t vectors = nn_optim_vectors(optim);
     struct stretch stretch;
-    float old[TILE_FLOATS];
     bool finite = true;
 
     assert(update->step > full.reset);
@@ -203,21 +197,16 @@ static bool apply(const struct nn_optim *optim, const struct nn_model *model,
         const size_t end = smaller(stretch.first + stretch.count, to);
         const enum nn_optim_kind kind = stretch.moving ? NN_SGD : full.kind;
         const struct step *step = stretch.moving ? &towards : &usual;
+        const size_t at = stretch.first > from ? stretch.first : from;
+        const struct step_vectors part = {.weights = update->weights + at,
+                                          .gradient = grad + at,
+                                          .first = vectors > 0 ? update->state + at : NULL,
+                                          .second =
+                                              vectors > 1 ? update->state + parameters + at : NULL,
+                                          .old = update->grad_sum ? update->grad_sum + at : NULL};
 
-        for (size_t at = stretch.first > from ? stretch.first : from; at < end; at += tile) {
-            const size_t count = smaller(end - at, tile);
-            float *weights = update->weights + at;
-            float *first = vectors > 0 ? update->state + at : NULL;
-            float *second = vectors > 1 ? first + parameters : NULL;
-
-            if (update->grad_sum)
-                memcpy(old, weights, count * sizeof *old);
-            steps_best()->update[kind](step, count, weights, grad + at, first, second);
-            if (update->grad_sum) {
-                memcpy(update->grad_sum + at, old, count * sizeof *old);
-                finite &= nn_all_finite(weights, count);
-            }
-        }
+        if (at < end)
+            finite &= steps_best()->update(kind, step, part, end - at);
     }
     return finite;
 }
