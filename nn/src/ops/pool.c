@@ -1,52 +1,82 @@
 /* SPDX-License-Identifier: MIT */
 /* Pools on their own; a plain max pool behind a convolution is done there. */
+#include "../kernels/lanes.h"
 #include "split.h"
 
 #include <math.h>
 #include <string.h>
 
-/* One value of a window: where the samples of output and input begin, and its place there. */
-typedef void tap_fn(const struct op_pass *pass, size_t output, size_t input, uint32_t place);
+/* The part of a window that is inside the image. */
+struct window {
+    size_t output, input; /* where the samples of the output and of the first tap begin */
+    size_t rows, cols;
+    size_t row, col;       /* strides of the input */
+    int32_t place, places; /* the first tap's number in the whole window; taps in a row of that */
+};
 
-static inline void walk_window(const struct op_pass *pass, size_t channel, size_t row, size_t col,
-                               tap_fn *tap)
+/* Does `count` samples, at most VEC. */
+typedef void window_fn(const struct op_pass *pass, const struct window *w, size_t count);
+
+/* In coordinates that count the padding. */
+INLINE struct range clip(const struct nn_layer *l, int axis, size_t output, size_t size)
+{
+    const size_t first = output * l->stride[axis];
+
+    return (struct range){size_max(first, l->pad[axis]),
+                          size_min(first + l->kernel[axis], size + l->pad[axis])};
+}
+
+/* The loops over the usual window are unrolled. */
+INLINE void run_vector(const struct op_pass *pass, struct window w, window_fn *fn)
+{
+    if (w.rows == 3 && w.cols == 3 && w.places == 3 && w.place == 0)
+        fn(pass, &(struct window){w.output, w.input, 3, 3, w.row, w.col, 0, 3}, VEC);
+    else
+        fn(pass, &w, VEC);
+}
+
+INLINE void walk(const struct op_pass *pass, size_t channel, window_fn *fn)
 {
     const struct nn_shape in = pass->node->in, out = pass->node->out;
     const struct nn_layer *l = &pass->node->layer;
-    const size_t output = ((channel * out.height + row) * out.width + col) * pass->count;
-    /* What is above or left of the image is a very large number. */
-    const size_t top = row * l->stride[0] - l->pad[0], left = col * l->stride[1] - l->pad[1];
+    const size_t count = pass->count;
+    struct window w = {.row = in.width * count, .col = count, .places = (int32_t)l->kernel[1]};
 
-    for (size_t y = top; y != top + l->kernel[0]; y++) {
-        for (size_t x = left; x != left + l->kernel[1]; x++) {
-            if (y < in.height && x < in.width)
-                tap(pass, output, ((channel * in.height + y) * in.width + x) * pass->count,
-                    (uint32_t)((y - top) * l->kernel[1] + x - left));
+    for (size_t i = 0; i < out.height; i++) {
+        const struct range y = clip(l, 0, i, in.height);
+
+        w.rows = y.end - y.first;
+        for (size_t j = 0; j < out.width; j++) {
+            const struct range x = clip(l, 1, j, in.width);
+            size_t left = count;
+
+            w.cols = x.end - x.first;
+            w.output = ((channel * out.height + i) * out.width + j) * count;
+            w.input =
+                (channel * in.height + y.first - l->pad[0]) * w.row + (x.first - l->pad[1]) * count;
+            w.place =
+                (int32_t)((y.first - i * l->stride[0]) * l->kernel[1] + x.first - j * l->stride[1]);
+            for (; left >= VEC; left -= VEC, w.output += VEC, w.input += VEC)
+                run_vector(pass, w, fn);
+            if (left > 0)
+                fn(pass, &w, left);
         }
     }
 }
 
-static inline void walk(const struct op_pass *pass, size_t channel, tap_fn *tap)
+INLINE void walk_back(const struct op_pass *pass, struct part part, window_fn *fn)
 {
-    for (size_t row = 0; row < pass->node->out.height; row++) {
-        for (size_t col = 0; col < pass->node->out.width; col++)
-            walk_window(pass, channel, row, col, tap);
-    }
-}
-
-static size_t plane_floats(const struct op_pass *pass, struct nn_shape shape)
-{
-    return (size_t)shape.height * shape.width * pass->count;
-}
-
-static inline void walk_back(const struct op_pass *pass, struct part part, tap_fn *tap)
-{
-    const size_t plane = plane_floats(pass, pass->node->in);
+    const size_t plane = (size_t)pass->node->in.height * pass->node->in.width * pass->count;
 
     for (size_t c = part.first; pass->dx[0] != NULL && c < part.end; c++) {
         memset(pass->dx[0] + c * plane, 0, plane * sizeof *pass->dx[0]);
-        walk(pass, c, tap);
+        walk(pass, c, fn);
     }
+}
+
+INLINE void add_to(float *to, vec value, size_t count)
+{
+    vec_store_first(to, vec_load_first(to, count) + value, count);
 }
 
 static void split_channels(const struct op_pass *pass, split_fn *fn)
@@ -58,7 +88,7 @@ static void split_channels(const struct op_pass *pass, split_fn *fn)
 
 /* ---------- max ---------- */
 
-/* Which value of its window each output is. */
+/* Which value of its window each output is.  A float counts all 2^24 that there can be. */
 static size_t max_keep(const struct node *node, const struct tail *tail, size_t count)
 {
     (void)tail;
@@ -66,30 +96,31 @@ static size_t max_keep(const struct node *node, const struct tail *tail, size_t 
 }
 
 /* The first of equals stays; a NaN beats all. */
-static void take_larger(const struct op_pass *pass, size_t output, size_t input, uint32_t place)
+static inline void take_largest(const struct op_pass *pass, const struct window *w, size_t count)
 {
-    uint32_t *places = (uint32_t *)pass->keep + output;
+    vec best = vec_all(-INFINITY), chosen = vec_all(0.0f), first = vec_all((float)w->place);
 
-    for (size_t i = 0; i < pass->count; i++) {
-        const float x = pass->x[0][input + i], best = pass->y[output + i];
-        const bool takes = (x > best) | (x != x);
+    for (size_t i = 0; i < w->rows; i++, first += (float)w->places) {
+        const float *x = pass->x[0] + w->input + i * w->row;
+        vec place = first;
 
-        pass->y[output + i] = takes ? x : best;
-        places[i] = takes ? place : places[i];
+        for (size_t j = 0; j < w->cols; j++, place += 1.0f) {
+            const vec value = vec_load_first(x + j * w->col, count);
+            /* NOLINTNEXTLINE(misc-redundant-expression): true for a NaN */
+            const vec_mask takes = (value > best) | (value != value);
+
+            best = vec_select(takes, value, best);
+            chosen = vec_select(takes, place, chosen);
+        }
     }
+    vec_store_first(pass->y + w->output, best, count);
+    vec_store_first(pass->keep + w->output, chosen, count);
 }
 
 static void max_channels(const void *arg, struct part part)
 {
-    const struct op_pass *pass = arg;
-    const size_t plane = plane_floats(pass, pass->node->out);
-
-    for (size_t c = part.first; c < part.end; c++) {
-        for (size_t i = c * plane; i < (c + 1) * plane; i++)
-            pass->y[i] = -INFINITY;
-        memset(pass->keep + c * plane, 0, plane * sizeof *pass->keep);
-        walk(pass, c, take_larger);
-    }
+    for (size_t c = part.first; c < part.end; c++)
+        walk(arg, c, take_largest);
 }
 
 static void max_forward(const struct op_pass *pass)
@@ -97,16 +128,18 @@ static void max_forward(const struct op_pass *pass)
     split_channels(pass, max_channels);
 }
 
-static void give_back(const struct op_pass *pass, size_t output, size_t input, uint32_t place)
+static inline void give_back(const struct op_pass *pass, const struct window *w, size_t count)
 {
-    const uint32_t *places = (const uint32_t *)pass->keep + output;
-    const float *dy = pass->dy + output;
-    float *dx = pass->dx[0] + input;
+    const vec dy = vec_load_first(pass->dy + w->output, count);
+    const vec chosen = vec_load_first(pass->keep + w->output, count);
+    vec first = vec_all((float)w->place);
 
-    for (size_t i = 0; i < pass->count; i++) {
-        const float gradient = dy[i];
+    for (size_t i = 0; i < w->rows; i++, first += (float)w->places) {
+        float *dx = pass->dx[0] + w->input + i * w->row;
+        vec place = first;
 
-        dx[i] += places[i] == place ? gradient : 0.0f;
+        for (size_t j = 0; j < w->cols; j++, place += 1.0f)
+            add_to(dx + j * w->col, vec_select(place == chosen, dy, vec_all(0.0f)), count);
     }
 }
 
@@ -132,24 +165,22 @@ static float share(const struct op_pass *pass)
     return (float)(1.0 / ((double)kernel[0] * kernel[1]));
 }
 
-static void add_share(const struct op_pass *pass, size_t output, size_t input, uint32_t place)
+static inline void add_shares(const struct op_pass *pass, const struct window *w, size_t count)
 {
-    const float part = share(pass);
+    const float *x = pass->x[0] + w->input, part = share(pass);
+    vec sum = vec_all(0.0f);
 
-    (void)place;
-    for (size_t i = 0; i < pass->count; i++)
-        pass->y[output + i] += part * pass->x[0][input + i];
+    for (size_t i = 0; i < w->rows; i++) {
+        for (size_t j = 0; j < w->cols; j++)
+            sum += part * vec_load_first(x + i * w->row + j * w->col, count);
+    }
+    vec_store_first(pass->y + w->output, sum, count);
 }
 
 static void avg_channels(const void *arg, struct part part)
 {
-    const struct op_pass *pass = arg;
-    const size_t plane = plane_floats(pass, pass->node->out);
-
-    for (size_t c = part.first; c < part.end; c++) {
-        memset(pass->y + c * plane, 0, plane * sizeof *pass->y);
-        walk(pass, c, add_share);
-    }
+    for (size_t c = part.first; c < part.end; c++)
+        walk(arg, c, add_shares);
 }
 
 static void avg_forward(const struct op_pass *pass)
@@ -157,13 +188,14 @@ static void avg_forward(const struct op_pass *pass)
     split_channels(pass, avg_channels);
 }
 
-static void share_back(const struct op_pass *pass, size_t output, size_t input, uint32_t place)
+static inline void share_back(const struct op_pass *pass, const struct window *w, size_t count)
 {
-    const float part = share(pass);
+    const vec part = share(pass) * vec_load_first(pass->dy + w->output, count);
 
-    (void)place;
-    for (size_t i = 0; i < pass->count; i++)
-        pass->dx[0][input + i] += part * pass->dy[output + i];
+    for (size_t i = 0; i < w->rows; i++) {
+        for (size_t j = 0; j < w->cols; j++)
+            add_to(pass->dx[0] + w->input + i * w->row + j * w->col, part, count);
+    }
 }
 
 static void avg_channels_back(const void *arg, struct part part)
