@@ -78,7 +78,7 @@ int main(int argc, char **argv)
     must(nn_safetensors_read(trained, model, weights, &error), trained);
     struct nn_data data = load_samples(argv[2], trained, model);
     const struct nn_dataset *samples = data.samples;
-    must(nn_scratch_open(&scratch, model, TOGETHER), "working memory");
+    must(nn_scratch_open_inference(&scratch, model, TOGETHER), "working memory");
 
     for (uint64_t first = 0; first < nn_dataset_count(samples); first += TOGETHER) {
         struct nn_batch batch = {.x = x};

@@ -51,7 +51,7 @@ static struct prepared_model *prepare(struct inference *inference,
     discard(prepared);
     prepared->hash = hash;
     if (nn_model_open(&prepared->model, json, json_len, &error) == 0 &&
-        nn_scratch_open(&prepared->scratch, prepared->model, INFERENCE_BATCH) == 0)
+        nn_scratch_open_inference(&prepared->scratch, prepared->model, INFERENCE_BATCH) == 0)
         prepared->x = nn_floats(INFERENCE_BATCH * nn_model_inputs(prepared->model));
     return prepared->x ? prepared : NULL;
 }

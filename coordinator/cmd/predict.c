@@ -68,7 +68,7 @@ static bool infer(const struct setup *setup, const float *weights, float *output
     const uint64_t total = nn_dataset_count(setup->test);
     float *x = nn_floats(BATCH * nn_model_inputs(setup->model));
     struct nn_scratch *scratch = NULL;
-    const bool ok = x && nn_scratch_open(&scratch, setup->model, BATCH) == 0;
+    const bool ok = x && nn_scratch_open_inference(&scratch, setup->model, BATCH) == 0;
 
     for (uint64_t next = 0; ok && next < total;) {
         struct nn_batch batch = {.x = x};

@@ -6,6 +6,7 @@
 #include "nn/nn.h"
 
 #include "nn/src/base/cpu.h"
+#include "nn/src/model/model.h"
 #include "suite.h"
 
 #include <pthread.h>
@@ -209,11 +210,52 @@ START_TEST(fingerprint__does_not_depend_on_openblas)
 }
 END_TEST
 
+/* The model is large enough for slices of 8, which must not leave the 17th sample alone. */
+START_TEST(leaf__inference_scratch_gives_the_same_outputs)
+{
+    enum { COUNT = 17, CLASSES = 3 };
+    static const char large[] =
+        "{\"input\":[128,128],\"layers\":[{\"conv\":4,\"kernel\":1,\"name\":\"a\"},"
+        "{\"conv\":4,\"kernel\":1},\"batch_norm\",\"relu\",{\"conv\":4,\"kernel\":1},"
+        "\"batch_norm\",{\"add\":\"a\"},{\"max_pool\":8},{\"dense\":3},\"softmax\"],"
+        "\"loss\":\"cross_entropy\"}";
+    struct nn_scratch *full, *small;
+    struct layout layout;
+
+    nn_thread_init();
+    ck_assert_int_eq(nn_model_open(&model, large, strlen(large), NULL), 0);
+    plan_inference_layout(&layout, &model->plan, COUNT);
+    ck_assert_uint_gt(layout.floats, 4 << 20);
+    ck_assert_uint_lt(layout.floats * sizeof(float),
+                      nn_model_cost(model, COUNT, false).arena_bytes);
+    ck_assert_int_eq(nn_scratch_open(&full, model, COUNT), 0);
+    ck_assert_int_eq(nn_scratch_open_inference(&small, model, COUNT), 0);
+    weights = nn_floats(model->parameters);
+    nn_model_init(model, 7, weights);
+    float *x = nn_floats(COUNT * model->inputs);
+
+    for (size_t i = 0; i < COUNT * model->inputs; i++)
+        x[i] = (float)(i * 7919 % 1009) / 997.0f;
+    for (size_t count = 1; count <= COUNT; count += COUNT - 1) {
+        const struct nn_batch batch = {.x = x, .count = count};
+        const size_t len = count * CLASSES * sizeof *x;
+
+        ck_assert_mem_eq(nn_infer(small, weights, &batch), nn_infer(full, weights, &batch), len);
+        ck_assert_mem_eq(nn_outputs(small), nn_outputs(full), len);
+    }
+    nn_floats_free(x);
+    nn_scratch_free(full);
+    nn_scratch_free(small);
+    close_all();
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
         leaf__bits_do_not_depend_on_place,
         leaf__threads_in_parallel_give_the_bits_of_one,
+        leaf__inference_scratch_gives_the_same_outputs,
         fingerprint__same_again_and_different_for_what_differs,
         fingerprint__does_not_depend_on_openblas,
     };

@@ -241,6 +241,10 @@ void nn_model_init(const struct nn_model *model, uint64_t seed, float *weights);
 struct nn_scratch; /* activations of one thread's leaf */
 
 int nn_scratch_open(struct nn_scratch **out, const struct nn_model *model, size_t samples_max);
+/* For nn_infer only, with the same outputs in much less memory: it keeps no activations, and runs a
+ * large model on a few samples at a time. */
+int nn_scratch_open_inference(struct nn_scratch **out, const struct nn_model *model,
+                              size_t samples_max);
 void nn_scratch_free(struct nn_scratch *scratch);
 
 struct nn_batch {

@@ -14,6 +14,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Inference halves its slices until the arena is this small, or they no longer fill a vector. */
+enum { INFERENCE_FLOATS = 4 << 20, SLICE_SAMPLES_MIN = 8 };
+
 /* A backward pass between calls of nn_backward. */
 struct progress {
     const float *weights;
@@ -37,6 +40,7 @@ struct nn_scratch {
     struct progress progress;
     const struct nn_model *model;
     size_t samples_max;
+    bool infers_only;
     struct layout layout;
     float *arena; /* followed by the workspace */
     const struct nn_pool *pool;
@@ -45,7 +49,18 @@ struct nn_scratch {
     float *outputs; /* for nn_infer where a softmax is last, and what that computes with; or NULL */
 };
 
-int nn_scratch_open(struct nn_scratch **out, const struct nn_model *model, size_t samples_max)
+static void lay_out_inference(struct nn_scratch *scratch)
+{
+    for (;; scratch->samples_max /= 2) {
+        plan_inference_layout(&scratch->layout, &scratch->model->plan, scratch->samples_max);
+        if (scratch->layout.floats <= INFERENCE_FLOATS ||
+            scratch->samples_max / 2 < SLICE_SAMPLES_MIN)
+            return;
+    }
+}
+
+static int open_scratch(struct nn_scratch **out, const struct nn_model *model, size_t samples_max,
+                        bool infers_only)
 {
     assert(samples_max >= 1);
 
@@ -56,16 +71,33 @@ int nn_scratch_open(struct nn_scratch **out, const struct nn_model *model, size_
     }
     scratch->model = model;
     scratch->samples_max = samples_max;
-    plan_layout(&scratch->layout, &model->plan, samples_max);
-    scratch->arena = nn_floats(scratch->layout.floats + plan_workspace(&model->plan, samples_max));
+    scratch->infers_only = infers_only;
+    if (infers_only)
+        lay_out_inference(scratch);
+    else
+        plan_layout(&scratch->layout, &model->plan, samples_max);
+    scratch->arena =
+        nn_floats(scratch->layout.floats + plan_workspace(&model->plan, scratch->samples_max));
     if (model->plan.fuses_last)
         scratch->outputs = nn_floats((model->outputs + 2) * samples_max);
-    if (scratch->arena == NULL || (model->plan.fuses_last && scratch->outputs == NULL)) {
+    if (scratch->arena == NULL || (model->plan.fuses_last && scratch->outputs == NULL) ||
+        nn_scratch_reserve_evaluation(scratch, samples_max) < 0) {
         nn_scratch_free(scratch);
         return NN_ENOMEM;
     }
     *out = scratch;
     return 0;
+}
+
+int nn_scratch_open(struct nn_scratch **out, const struct nn_model *model, size_t samples_max)
+{
+    return open_scratch(out, model, samples_max, false);
+}
+
+int nn_scratch_open_inference(struct nn_scratch **out, const struct nn_model *model,
+                              size_t samples_max)
+{
+    return open_scratch(out, model, samples_max, true);
 }
 
 void nn_scratch_free(struct nn_scratch *scratch)
@@ -208,6 +240,7 @@ static int forward_to_loss(struct nn_scratch *scratch, const float *weights,
     const struct nn_model *model = scratch->model;
     const bool sliced = !training && batch->count > scratch->samples_max;
 
+    assert(!scratch->infers_only);
     if (batch->targets ? model->graph.loss.kind == NN_CROSS_ENTROPY : batch->labels == NULL)
         return NN_EINVAL;
     for (size_t i = 0; batch->targets == NULL && i < batch->count; i++)
@@ -315,7 +348,9 @@ const float *nn_infer(struct nn_scratch *scratch, const float *weights,
                       const struct nn_batch *batch)
 {
     const struct graph *graph = &scratch->model->graph;
-    const float *output = forward(scratch, weights, batch, false);
+    const float *output = scratch->infers_only && batch->count > scratch->samples_max
+                              ? forward_slices(scratch, weights, batch)
+                              : forward(scratch, weights, batch, false);
 
     if (!scratch->model->plan.fuses_last)
         return output;

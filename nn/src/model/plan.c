@@ -300,16 +300,16 @@ static size_t place(struct items *items)
 }
 
 /* Until when the output of step s is read. */
-static uint32_t read_until(const struct plan *plan, uint32_t s)
+static uint32_t read_until(const struct plan *plan, uint32_t s, bool training)
 {
     const struct plan_step *step = &plan->steps[s];
     uint32_t until = s == plan->count - 1 ? plan->count : s;
 
-    if (step->trains && reads_y(step))
+    if (training && step->trains && reads_y(step))
         until = 2 * plan->count - s;
     for (uint32_t r = s + 1; r < plan->count; r++) {
         const struct plan_step *reader = &plan->steps[r];
-        const bool again = reader->trains && reader->input[0] == (int32_t)s &&
+        const bool again = training && reader->trains && reader->input[0] == (int32_t)s &&
                            (reader->op->reads & OP_READS_X) != 0;
         const uint32_t time = again ? 2 * plan->count - r : r;
 
@@ -331,7 +331,7 @@ static uint32_t written_from(const struct plan *plan, uint32_t s)
     return plan->count;
 }
 
-void plan_layout(struct layout *out, const struct plan *plan, size_t samples)
+static void lay_out(struct layout *out, const struct plan *plan, size_t samples, bool training)
 {
     struct items items = {.count = 0};
 
@@ -343,10 +343,10 @@ void plan_layout(struct layout *out, const struct plan *plan, size_t samples)
         const size_t keep = op->keep ? op->keep(step->node, &step->tail, samples) : 0;
         const size_t scratch = op->scratch ? op->scratch(step->node, &step->tail, samples) : 0;
 
-        want(&items, &out->y[s], s, read_until(plan, s), floats);
-        want(&items, &out->keep[s], s, back, keep);
+        want(&items, &out->y[s], s, read_until(plan, s, training), floats);
+        want(&items, &out->keep[s], s, training ? back : s, keep);
         want(&items, &out->forward[s], s, s, scratch);
-        if (!step->trains)
+        if (!training || !step->trains)
             continue;
         want(&items, &out->dy[s], written_from(plan, s), back, floats);
         want(&items, &out->backward[s], back, back, scratch);
@@ -357,6 +357,16 @@ void plan_layout(struct layout *out, const struct plan *plan, size_t samples)
         }
     }
     out->floats = place(&items);
+}
+
+void plan_layout(struct layout *out, const struct plan *plan, size_t samples)
+{
+    lay_out(out, plan, samples, true);
+}
+
+void plan_inference_layout(struct layout *out, const struct plan *plan, size_t samples)
+{
+    lay_out(out, plan, samples, false);
 }
 
 size_t plan_workspace(const struct plan *plan, size_t samples)

@@ -45,6 +45,9 @@ struct layout {
 
 void plan_layout(struct layout *out, const struct plan *plan, size_t samples);
 
+/* For forward passes outside training: sets only y, keep, forward and floats. */
+void plan_inference_layout(struct layout *out, const struct plan *plan, size_t samples);
+
 /* Floats that each thread needs beside the arena. */
 size_t plan_workspace(const struct plan *plan, size_t samples);
 
