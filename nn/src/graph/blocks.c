@@ -9,7 +9,7 @@
 
 #include <jansson.h>
 
-enum { DEPTH_MAX = 8, BLOCK_NAME_MAX = 24, PREFIX_MAX = 200 };
+enum { DEPTH_MAX = 8, BLOCK_NAME_MAX = 24, PREFIX_MAX = 200, PARAMS_TEXT_MAX = 120, USE_MAX = 400 };
 
 /* One list of layers that is being expanded. */
 struct scope {
@@ -21,6 +21,7 @@ struct scope {
     json_t *names;           /* name -> index in the flat list */
     char prefix[PREFIX_MAX]; /* "layer1.0." */
     char place[BLOCKS_PLACE_MAX];
+    char use[USE_MAX]; /* ends every error inside a block: " (used by layers[1] as ...)" */
     size_t entry;
     int depth;
     int32_t last; /* what the next layer reads */
@@ -45,7 +46,7 @@ static int refuse(const struct scope *scope, const char *key, const char *text)
     char where[2 * BLOCKS_PLACE_MAX];
 
     snprintf(where, sizeof where, "%s%s%.24s", scope->place, key[0] ? "." : "", key);
-    return nn_fail(scope->error, NN_EINVAL, where, "%s", text);
+    return nn_fail(scope->error, NN_EINVAL, where, "%s%s", text, scope->use);
 }
 
 static int no_memory(const struct scope *scope)
@@ -66,8 +67,8 @@ static int unknown(const struct scope *scope, const char *what, const char *name
             used +=
                 (size_t)snprintf(list + used, sizeof list - used, "%s%s", used ? ", " : "", key);
     }
-    return nn_fail(scope->error, NN_EINVAL, scope->place, "unknown %s \"%.32s\"; defined: %s", what,
-                   name, list);
+    return nn_fail(scope->error, NN_EINVAL, scope->place, "unknown %s \"%.32s\"; defined: %s%s",
+                   what, name, list, scope->use);
 }
 
 /* Replaces every "$name" inside *value, which the caller owns, or *value itself. */
@@ -146,11 +147,11 @@ static int add_layer(struct scope *scope, json_t *entry)
         resolve(scope, entry, "concat", &input[1]) < 0)
         return NN_EINVAL;
     memcpy(out->places[idx], scope->place, sizeof scope->place);
-    out->entries[idx] = scope->entry;
     scope->last = (int32_t)idx;
     json_t *layer = json_copy(entry);
 
     if (json_array_append_new(out->layers, layer) < 0 ||
+        json_array_append_new(out->uses, json_string_nocheck(scope->use)) < 0 ||
         (name && json_object_set_new(layer, "name", json_sprintf("%s%s", scope->prefix, name)) < 0))
         return no_memory(scope);
     return 0;
@@ -187,6 +188,20 @@ static int set_prefix(struct scope *inner, const struct scope *scope, const json
     return 0;
 }
 
+/* Parameters are left out if they are too long. */
+static void describe_use(struct scope *scope)
+{
+    char params[PARAMS_TEXT_MAX + 1] = "";
+    size_t len = json_dumpb(scope->params, params, PARAMS_TEXT_MAX,
+                            JSON_ENSURE_ASCII | JSON_REAL_PRECISION(9));
+
+    if (len > PARAMS_TEXT_MAX || json_object_size(scope->params) == 0)
+        len = 0;
+    snprintf(scope->use, sizeof scope->use, " (used by layers[%zu] as \"%.*s\"%s%.*s)",
+             scope->entry, (int)strlen(scope->prefix) - 1, scope->prefix, len > 0 ? " with " : "",
+             (int)len, params);
+}
+
 static int add_copy(struct scope *scope, json_t *use, const char *name, int copy)
 {
     const json_t *block = json_object_get(scope->blocks, name);
@@ -209,8 +224,10 @@ static int add_copy(struct scope *scope, json_t *use, const char *name, int copy
     }
     if (err == 0)
         err = set_prefix(&inner, scope, use, copy);
-    if (err == 0)
+    if (err == 0) {
+        describe_use(&inner);
         err = expand_list(&inner, json_object_get(block, "layers"));
+    }
     if (err == 0 && inner.last == scope->last)
         err = refuse(scope, "block", "has no layers with these parameters");
     scope->last = inner.last;
@@ -324,6 +341,7 @@ int blocks_expand(struct expansion *out, json_t *model, struct nn_error *error)
     json_t *block;
 
     out->layers = json_array();
+    out->uses = json_array();
     if (top.blocks != NULL && !json_is_object(top.blocks))
         return nn_fail(error, NN_EINVAL, "blocks",
                        "must be an object: {NAME: {\"layers\": [...]}}");
@@ -350,9 +368,6 @@ void blocks_locate(const struct expansion *expansion, struct nn_error *error)
     const size_t idx = strtoul(flat.key + sizeof list - 1, &rest, 10);
 
     snprintf(key, sizeof key, "%.55s%.63s", expansion->places[idx], rest + 1);
-    if (strncmp(key, list, sizeof list - 1) == 0)
-        nn_fail(error, NN_EINVAL, key, "%s", flat.text);
-    else
-        nn_fail(error, NN_EINVAL, key, "%s (used by layers[%zu])", flat.text,
-                expansion->entries[idx]);
+    nn_fail(error, NN_EINVAL, key, "%s%s", flat.text,
+            json_string_value(json_array_get(expansion->uses, idx)));
 }

@@ -13,11 +13,11 @@ struct expansion {
     struct json_t *layers; /* with parameters and full names filled in */
     struct wiring wiring;
     char places[GRAPH_NODES_MAX]
-               [BLOCKS_PLACE_MAX];   /* where each is written: "blocks.a.layers[2]" */
-    size_t entries[GRAPH_NODES_MAX]; /* the entry of the model's list it came from */
+               [BLOCKS_PLACE_MAX]; /* where each is written: "blocks.a.layers[2]" */
+    struct json_t *uses; /* for each, text that tells which use of its block it came from */
 };
 
-/* The caller releases out->layers, also on failure. */
+/* The caller releases out->layers and out->uses, also on failure. */
 int blocks_expand(struct expansion *out, struct json_t *model, struct nn_error *error);
 
 /* Makes an error about "layers[N]" of the flat list name the place that the user wrote. */

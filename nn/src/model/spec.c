@@ -407,6 +407,7 @@ int nn_model_open(struct nn_model **out, const char *json, size_t len, struct nn
     if (err == 0)
         err = build(out, root, input, &expansion, error);
     json_decref(expansion.layers);
+    json_decref(expansion.uses);
     json_decref(root);
     return err;
 }
