@@ -32,6 +32,7 @@ enum {
     DIRECT_TERMS = 144,
     STRIDED_TERMS = 32, /* if each term of a is in a different page */
     COMPACT_FLOATS = 64,
+    PAGE_FLOATS = 1024,
 
     PACKED_COLS = 256,
     PACKED_TERMS = 256,
@@ -66,10 +67,26 @@ INLINE vec load(const struct tile *tile, const float *from, struct shape shape)
 /* Hides how a value was computed, so that the compiler keeps it in one register as written. */
 #define OPAQUE(value) __asm__("" : "+r"(value))
 
-/* Of the rows of a, in floats. */
+/* In an unrolled loop gcc would move the sums from register to register. */
+INLINE vec fma_in_place(vec a, vec b, vec sum)
+{
+#if defined(__AVX2__) && !defined(__AVX512F__)
+    __asm__("vfmadd231ps %2, %1, %0" : "+x"(sum) : "x"(a), "x"(b));
+    return sum;
+#else
+    return vec_fma(a, b, sum);
+#endif
+}
+
+/* Of the rows of a, in bytes. */
 struct offsets {
     size_t row[BASE_ROWS + 1];
 };
+
+INLINE const float *advance(const float *a, size_t bytes)
+{
+    return (const void *)((const char *)a + bytes);
+}
 
 INLINE void add_term(const struct tile *tile, const float *a, const struct offsets *offsets,
                      const float *x, vec sum[ROWS][WIDE], struct shape shape)
@@ -82,14 +99,14 @@ INLINE void add_term(const struct tile *tile, const float *a, const struct offse
     UNROLL
     for (size_t i = 0; i < shape.rows; i++) {
         if (i == BASE_ROWS) {
-            a += offsets->row[BASE_ROWS];
+            a = advance(a, offsets->row[BASE_ROWS]);
             OPAQUE(a);
         }
-        const vec factor = vec_all(a[offsets->row[i % BASE_ROWS]]);
+        const vec factor = vec_all(*advance(a, offsets->row[i % BASE_ROWS]));
 
         UNROLL
         for (size_t v = 0; v < shape.wide; v++)
-            sum[i][v] = vec_fma(factor, in[v], sum[i][v]);
+            sum[i][v] = fma_in_place(factor, in[v], sum[i][v]);
     }
 }
 
@@ -102,7 +119,7 @@ INLINE void add_terms(struct tile *tile, vec sum[ROWS][WIDE], struct shape shape
 
     UNROLL
     for (size_t i = 1; i <= BASE_ROWS; i++) {
-        size_t offset = i * tile->a_row;
+        size_t offset = offsets.row[i - 1] + tile->a_row * sizeof *a;
 
         OPAQUE(offset);
         offsets.row[i] = offset;
@@ -134,9 +151,24 @@ INLINE void add_terms(struct tile *tile, vec sum[ROWS][WIDE], struct shape shape
     tile->ahead = ahead;
 }
 
+/* One pointer walks down the rows.  Left alone, the compiler computes and spills an address for
+ * every sum, which short sums pay for. */
+INLINE float *next_row(float *row, size_t stride)
+{
+    row += stride;
+    OPAQUE(row);
+    return row;
+}
+
 #define EACH_SUM                                                                                   \
     UNROLL                                                                                         \
     for (size_t i = 0; i < shape.rows; i++)                                                        \
+        UNROLL                                                                                     \
+    for (size_t v = 0; v < shape.wide; v++)
+
+#define EACH_SUM_AT(row, stride)                                                                   \
+    UNROLL                                                                                         \
+    for (size_t i = 0; i < shape.rows; i++, (row) = next_row(row, stride))                         \
         UNROLL                                                                                     \
     for (size_t v = 0; v < shape.wide; v++)
 
@@ -145,7 +177,9 @@ INLINE void run_tile(struct tile *tile, struct shape shape)
     vec sum[ROWS][WIDE];
 
     if (tile->resumes) {
-        EACH_SUM sum[i][v] = load(tile, tile->y + i * tile->y_row + v * VEC, shape);
+        float *row = tile->y;
+
+        EACH_SUM_AT(row, tile->y_row) sum[i][v] = load(tile, row + v * VEC, shape);
     } else if (tile->start != NULL) {
         EACH_SUM sum[i][v] = vec_all(tile->start[i]);
     } else {
@@ -158,13 +192,14 @@ INLINE void run_tile(struct tile *tile, struct shape shape)
 
     for (size_t level = tile->merges; level > 0; level--) {
         y -= tile->y_level;
-        OPAQUE(y);
-        EACH_SUM sum[i][v] += load(tile, y + i * y_row + v * VEC, shape);
+        float *row = y;
+
+        EACH_SUM_AT(row, y_row) sum[i][v] += load(tile, row + v * VEC, shape);
     }
     if (shape.wide == 1) {
-        EACH_SUM vec_store_first(y + i * y_row, sum[i][v], cols);
+        EACH_SUM_AT(y, y_row) vec_store_first(y, sum[i][v], cols);
     } else {
-        EACH_SUM vec_store(y + i * y_row + v * VEC, sum[i][v]);
+        EACH_SUM_AT(y, y_row) vec_store(y + v * VEC, sum[i][v]);
     }
 }
 
@@ -290,6 +325,12 @@ static void stream_a(struct tile *tile, const struct rows *job, const struct blo
         STEPS * next_rows(job->rows, job->a_row) * sizeof(float) / div_ceil(block->cols, PANEL);
 }
 
+/* Terms that are a page or more apart can all fall into one cache set. */
+static size_t strided_terms(const struct rows *job)
+{
+    return job->a_term < PAGE_FLOATS ? 2 * STRIDED_TERMS : STRIDED_TERMS;
+}
+
 static void multiply_direct(const struct rows *job, size_t x_first, size_t y_first)
 {
     const size_t cols = job->at == NULL ? COMPACT_FLOATS : DIRECT_COLS;
@@ -299,9 +340,13 @@ static void multiply_direct(const struct rows *job, size_t x_first, size_t y_fir
 
     init_tile(&tile, job);
     if (job->at == NULL && job->x_row <= COMPACT_FLOATS)
-        terms = job->a_term > COMPACT_FLOATS ? STRIDED_TERMS : job->terms + 1;
+        terms = job->a_term > COMPACT_FLOATS ? strided_terms(job) : job->terms + 1;
     if (job->at != NULL && job->a_at == NULL)
         fill_offsets(even, size_min(terms, job->terms), job->a_term);
+    if (job->next_x != NULL) {
+        tile.ahead = (uintptr_t)job->next_x;
+        tile.ahead_step = STEPS * PANEL * sizeof(float) / div_ceil(job->rows, ROWS);
+    }
     block.x_panel = PANEL;
     for (size_t j = 0; j < job->cols; j += cols) {
         block.cols = size_min(job->cols - j, cols);

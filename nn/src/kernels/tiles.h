@@ -30,8 +30,9 @@ struct rows {
     /* The product is repeated for `runs` (0: 1) ranges of columns.  Either y_run is cols, or cols
      * is a multiple of ROWS_PANEL. */
     size_t runs, x_run, y_run;
-    bool resumes; /* start from y */
-    bool streams; /* a hint: a is contiguous and not in the cache */
+    bool resumes;        /* start from y */
+    bool streams;        /* a hint: a is contiguous and not in the cache */
+    const float *next_x; /* a hint, or NULL: the next product reads as much x from here on */
     /* The matrices at y - y_level, y - 2 y_level ... are added to the product, `merges` of them in
      * this order.  The sum replaces the last, and y is clobbered. */
     size_t merges;
