@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * The bits of gradients and outputs, on shapes that reach every blocking and fusion path.  The
- * expected hashes come from the simpler kernels of commit 564f708.  Each case also runs with
- * its layers split into parts, and evaluates in slices.  It needs no test library, so that it can
- * be cross-compiled.
+ * expected hashes come from earlier kernels (commits 564f708 and 6b54c4c).  Each case also runs
+ * with its layers split into parts, and evaluates in slices.  It needs no test library, so that it
+ * can be cross-compiled.
  */
 #include "nn/parallel.h"
 
@@ -39,6 +39,10 @@ static const struct example {
     {"[1,7,7]", WIDE, 8, 0xa32c1540102a97d9},
     {"[33,18,17]", "{'conv':26,'kernel':[2,1],'pad':[1,0]},{'conv':40,'kernel':1},'batch_norm'", 8,
      0xc07bddca48f2aa46},
+    {"[50,12,11]", "{'conv':70,'kernel':1},{'avg_pool':3,'stride':2,'pad':1}", 9,
+     0x93f8449b08eb4e2a},
+    {"[33,35,5]", "{'conv':26,'kernel':1,'stride':[1,2]},{'max_pool':3,'stride':2,'pad':1}", 17,
+     0x17d6394a991bf769},
     {"[300]", DENSE, 1, 0x2357c0cf7090208c},
     {"[300]", DENSE, 21, 0xcfc40cc94a285c20},
     {"[300]", DENSE, 80, 0xf3a38dd70799bf14},

@@ -18,7 +18,7 @@ enum { ROWS = 4, COLS = 3 };
 enum { ROWS = 3, COLS = 1 };
 #endif
 
-enum { BLOCK_ROWS = 24, BLOCK_COLS = 48, CHUNK_FLOATS = 1024 };
+enum { BLOCK_ROWS = 64, BLOCK_COLS = 48, CHUNK_FLOATS = 1024 };
 
 struct tile {
     const struct dots *job;

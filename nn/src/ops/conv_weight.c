@@ -5,11 +5,14 @@
  *
  * DESIGN: with few channels the lanes are those of a vector.  With many, that takes sixteen times
  * the cache of a matrix product.  There x and dy are transposed to channels-last panels, and each
- * lane and tap is a matrix product over a table of positions that leaves out the padding.
+ * lane and tap is a matrix product over a table of positions that leaves out the padding.  A
+ * 1 x 1 kernel uses each value too rarely to repay the transposes, unless its sums are short.
  */
 #include "../kernels/tiles.h"
 #include "conv.h"
 #include "correlate.h"
+
+#include <assert.h>
 
 enum {
     LANES = 16,
@@ -20,18 +23,22 @@ enum {
     DY_PANEL = 24,
     TILE_FLOATS = DY_PANEL * X_PANEL,
     CHUNK_TERMS = 128,
+    SHORT_POSITIONS = 1024,
+    STRIP_CHANNELS = 8, /* transposed together: few enough streams for the hardware to prefetch */
+    STRIP_ITEMS = 64,
     CACHE_FLOATS = 100 * 1024 /* of x that may be expected to stay in the second-level cache */
 };
+
+static bool is_pointwise(const struct node *node)
+{
+    return node->layer.kernel[0] == 1 && node->layer.kernel[1] == 1 && !node_has_stride(node);
+}
 
 /* The rows of dy for the order of the sum.  To an unpooled 1 x 1 convolution an image is one row.
  */
 static size_t runs_of(const struct op_pass *pass)
 {
-    const struct node *node = pass->node;
-    const bool is_flat = node->layer.kernel[0] == 1 && node->layer.kernel[1] == 1 &&
-                         !node_has_stride(node) && pass->tail.pool == NULL;
-
-    return is_flat ? 1 : node->out.height;
+    return is_pointwise(pass->node) && pass->tail.pool == NULL ? 1 : pass->node->out.height;
 }
 
 static size_t positions_of(struct nn_shape shape, size_t count)
@@ -44,7 +51,7 @@ static size_t cost_of(const struct op_pass *pass)
     return shape_size(pass->node->out) * pass->count * node_fan_in(pass->node);
 }
 
-/* ---------- few channels ---------- */
+/* ---------- in place ---------- */
 
 struct direct {
     const struct op_pass *pass;
@@ -101,7 +108,7 @@ static void bias_channels(const void *arg, struct part part)
     tiles_best()->sums(&job);
 }
 
-/* ---------- many channels ---------- */
+/* ---------- transposed ---------- */
 
 /* A group's channels as (count, position mod LANES, position / LANES, width). */
 struct panels {
@@ -124,12 +131,15 @@ struct product {
     float *grad;    /* of the group */
 };
 
-static bool has_many_channels(const struct node *node)
+/* Leaves of up to so many samples are transposed. */
+static size_t transposed_samples_max(const struct node *node)
 {
     const struct nn_layer *l = &node->layer;
 
-    return size_min(node->in.channels, l->units) / l->groups >= CHANNELS_MIN &&
-           l->kernel[0] * l->kernel[1] <= TAPS_MAX;
+    if (size_min(node->in.channels, l->units) / l->groups < CHANNELS_MIN ||
+        l->kernel[0] * l->kernel[1] > TAPS_MAX)
+        return 0;
+    return is_pointwise(node) ? SHORT_POSITIONS / positions_of(node->out, 1) : SIZE_MAX;
 }
 
 static struct panels panels_of(size_t channels, size_t positions, size_t width)
@@ -215,28 +225,30 @@ static void fill_tables(const void *arg, struct part part)
         fill_table(p, i / p->taps * p->shared, i % p->taps, table_of(p, i));
 }
 
+static void transpose_strip(const struct panels *p, size_t channel, struct range items)
+{
+    const struct tiles *tiles = tiles_best();
+    float *to = p->to + channel / p->width * LANES * p->lane + channel % p->width;
+
+    for (size_t i = items.first; i < items.end; i++)
+        tiles->transpose(&(struct copy){.to = to + i * p->width,
+                                        .to_row = p->lane,
+                                        .from = p->from + channel * p->positions + i * LANES,
+                                        .from_row = p->positions,
+                                        .rows = size_min(p->channels - channel, STRIP_CHANNELS),
+                                        .cols = size_min(p->positions - i * LANES, LANES)});
+}
+
 /* An item is LANES positions of all channels. */
 static void transpose_positions(const void *arg, struct part part)
 {
     const struct panels *p = arg;
-    const struct tiles *tiles = tiles_best();
 
-    for (size_t panel = 0; panel < p->count; panel++) {
-        for (size_t i = part.first; i < part.end; i++) {
-            const struct copy job = {.to = p->to + panel * LANES * p->lane + i * p->width,
-                                     .to_row = p->lane,
-                                     .from = p->from + panel * p->width * p->positions + i * LANES,
-                                     .from_row = p->positions,
-                                     .rows = size_min(p->channels - panel * p->width, p->width),
-                                     .cols = size_min(p->positions - i * LANES, LANES)};
-
-            /* These are more streams than the hardware prefetches. */
-            for (size_t k = 0; k < job.rows; k++) {
-                __builtin_prefetch(job.from + k * job.from_row + 2 * LANES, 0, 2);
-                __builtin_prefetch(job.to + k % LANES * job.to_row + 2 * p->width + (k & LANES));
-            }
-            tiles->transpose(&job);
-        }
+    static_assert(X_PANEL % STRIP_CHANNELS == 0, "a strip lies in one panel");
+    static_assert(DY_PANEL % STRIP_CHANNELS == 0, "a strip lies in one panel");
+    for (size_t i = part.first; i < part.end; i += STRIP_ITEMS) {
+        for (size_t channel = 0; channel < p->channels; channel += STRIP_CHANNELS)
+            transpose_strip(p, channel, (struct range){i, size_min(i + STRIP_ITEMS, part.end)});
     }
 }
 
@@ -384,7 +396,7 @@ void conv_weight_gradient(const struct op_pass *pass, const float *dy)
     if (!node->layer.no_bias)
         split(pass, node->layer.units, shape_size(node->out) * pass->count * COST_OF_VALUE,
               bias_channels, &d);
-    if (has_many_channels(node)) {
+    if (pass->count <= transposed_samples_max(node)) {
         multiply_transposed(pass, dy);
         return;
     }
@@ -394,12 +406,15 @@ void conv_weight_gradient(const struct op_pass *pass, const float *dy)
 
 struct conv_memory conv_weight_gradient_memory(const struct node *node, size_t count)
 {
-    if (!has_many_channels(node))
-        return (struct conv_memory){image_of_input(node, count, false).floats,
-                                    correlation_workspace(node_fan_in(node))};
-    const struct product p = product_of(node, count);
+    const size_t transposed = size_min(count, transposed_samples_max(node));
+    const size_t offsets = correlation_workspace(node_fan_in(node));
+
+    if (transposed == 0)
+        return (struct conv_memory){image_of_input(node, count, false).floats, offsets};
+    /* A larger leaf of a 1 x 1 kernel needs only the offsets, but a smaller one may follow it. */
+    const struct product p = product_of(node, transposed);
     const size_t tables = LANES * p.taps * (1 + 2 * p.terms) * sizeof(size_t) / sizeof(float);
 
     return (struct conv_memory){panels_floats(&p.x) + panels_floats(&p.dy) + tables,
-                                LEVELS * level_floats(&p)};
+                                size_max(LEVELS * level_floats(&p), offsets)};
 }
