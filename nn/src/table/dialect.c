@@ -7,7 +7,8 @@ enum { TITLES_MAX = 30 };
 
 struct fit {
     size_t width;
-    double score; /* 0: the separator does not split typical rows */
+    double score;  /* 0: the separator does not split typical rows */
+    bool is_exact; /* several rows, all of the same length */
 };
 
 static bool has_other_separator(const struct record *record)
@@ -55,21 +56,25 @@ static struct fit try_separator(struct csv csv, struct record *record)
         fit.score =
             2 * ((double)most - (double)suspect) / (double)(rows + (record->fault != NULL)) +
             (double)numbers / (double)cells;
+    fit.is_exact = rows > 1 && most == rows;
     return fit;
 }
 
 static char detect_separator(struct csv csv, struct record *record)
 {
-    double best = 0;
+    struct fit best = {.width = 0};
     char separator = ',';
 
     for (const char *candidate = "\t;,| "; *candidate; candidate++) {
         csv.separator = *candidate;
         const struct fit fit = try_separator(csv, record);
 
+        /* Cutting at a decimal comma makes numbers too, but does not split the header. */
+        if (*candidate == ',' && best.is_exact && !fit.is_exact && fit.width < best.width)
+            continue;
         /* Spaces also occur within cells, so they must fit clearly better. */
-        if (fit.score > best + (*candidate == ' ' ? 0.5 : 0)) {
-            best = fit.score;
+        if (fit.score > best.score + (*candidate == ' ' ? 0.5 : 0)) {
+            best = fit;
             separator = *candidate;
         }
     }
