@@ -46,5 +46,8 @@ fuzz_target(idx LIBS nn ZLIB::ZLIB LABELS nn)
 fuzz_target(codec LIBS collective LABELS cluster)
 fuzz_target(collective LIBS collective LABELS cluster)
 fuzz_target(secagg LIBS secagg LABELS cluster)
+fuzz_target(federated SOURCES ../federated/study.c LIBS coordinator_core node_core fingerprint_once
+  LABELS coordinator)
+target_compile_definitions(fuzz_federated PRIVATE _GNU_SOURCE)
 fuzz_target(library LIBS gradwire_objects LABELS lib)
 fuzz_target(coordinator SOURCES ../coordinator/fake_node.c LIBS coordinator_core LABELS coordinator)

@@ -456,10 +456,15 @@ def secagg():
                    for name, fault in faults.items() for stage in range(4)})
 
 
+def federated():
+    put("federated", {"plain": b"\0", "secure": b"\1",
+                      **{f"alter-{how}": bytes([how % 2, 3 + 3 * how, how, 1, 0, 0]) for how in range(10)}})
+
+
 def main():
     for write in (frame, handshake, encrypted,
                   endpoint, texts, cluster_messages, collective, coordinator, configs,
-                  arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs, secagg):
+                  arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs, federated, secagg):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 

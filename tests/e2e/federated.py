@@ -1,0 +1,264 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""Federated training with real nodes, each on its own files."""
+import csv
+import json
+import re
+import signal
+import struct
+import zlib
+
+import numpy as np
+from gradwire import (ENDLESS, Place, check, finish, listen, main, make_set, more_steps, node_rows, one_line,
+                      steps_done, wait_for, wait_until)
+
+SECURE = ("--set", "train.federated.aggregation=secure")
+TEMPLATE = "dose,visit,ward,outcome\n1.5,1.5,east,better\n2.5,2.5,north,same\n3.5,3.5,west,worse\n"
+WARDS, OUTCOMES = ("east", "north", "west"), ("better", "same", "worse")
+
+
+def configure(place, model=None, data=None, **train):
+    place.config = {"model": model or place.config["model"], "data": data or {},
+                    "train": {**place.config["train"], "strategy": "federated", "checkpoint_every": 0, **train}}
+    place.write()
+
+
+def linear(inputs, outputs, loss="cross_entropy"):
+    return {"input": inputs, "layers": [{"dense": outputs}], "loss": loss}
+
+
+def join(place, port, offers):
+    return [place.node(port, "--name", f"site{i}", "--offer", *offer.split()) for i, offer in enumerate(offers)]
+
+
+def federate(place, out, offers, *words, expect=0):
+    run, port = listen(place, out, len(offers), *words)
+    nodes = join(place, port, offers)
+    _, error = finish(run, expect)
+    for node in nodes:
+        finish(node)
+    return error
+
+
+def shards(place, count):
+    for i in range(count):
+        make_set(place.path, f"s{i}", 60 + 30 * i, 10 + i)
+    return [f"s{i}-images.gz,s{i}-labels.gz" for i in range(count)]
+
+
+def weights(place, out):
+    data = (place.path / out / "model.safetensors").read_bytes()
+    return np.frombuffer(data[8 + struct.unpack("<Q", data[:8])[0]:], "<f4")
+
+
+def preprocessing(place, out):
+    return json.loads((place.path / out / "preprocessing.json").read_text())
+
+
+def predictions(place, out, samples):
+    finish(place.coordinator("predict", out, samples, "-o", f"{out}.csv"))
+    return [row["prediction"] for row in csv.DictReader((place.path / f"{out}.csv").read_text().splitlines())]
+
+
+def one_node_equals_local():
+    """The weights take more than one message."""
+    optimizer = {"name": "adam", "schedule": "step", "step_epochs": 1, "warmup": 2}
+    with Place(train=150, test=40, optimizer=optimizer, outer={"momentum": 0.5}) as place:
+        place.config["model"]["layers"][0] = {"dense": 200}
+        place.write()
+        place.train("local", "--standalone", 0, "--set", "train.strategy=local", "--set", "train.workers=1")
+        configure(place, data={"test": place.config["data"]["test"]})
+        federate(place, "fed", ["train-images.gz,train-labels.gz --offer-test test-images.gz,test-labels.gz"])
+        for key in ("weights_xxh3", "final_loss", "test_loss", "test_accuracy"):
+            check(place.summary("fed")[key] == place.summary("local")[key], f"{key}: {place.summary('fed')}")
+        result = json.loads(finish(place.coordinator("eval", "fed", "run.json", "--json"))[0])
+        check(place.summary("fed")["test_accuracy"] in result.values(), str(result))
+
+
+def fedprox_equals_numpy():
+    """Linear regression on whole batches, with standardized inputs and targets."""
+    rng = np.random.default_rng(1)
+    xs = [rng.normal(50 * i, 40, (count, 3)).astype("f4") for i, count in enumerate((10, 25, 60))]
+    ys = [(x @ [1, -2, 3] + 1000).astype("f4") for x in xs]
+    pooled_x, pooled_y = np.concatenate(xs).astype("f8"), np.concatenate(ys).astype("f8")
+    expected = np.zeros(4)
+    for _ in range(3):
+        ends = []
+        for x, y in zip(xs, ys, strict=True):
+            inputs, w = np.c_[(x - pooled_x.mean(0)) / pooled_x.std(0), np.ones(len(x))], expected.copy()
+            for _ in range(4):
+                errors = inputs @ w - (y - pooled_y.mean()) / pooled_y.std()
+                w -= 0.05 * (2 * inputs.T @ errors / len(x) + 3 * (w - expected))
+            ends.append(w)
+        expected = np.average(ends, axis=0, weights=[len(x) for x in xs])
+    with Place(train=1, test=1, epochs=3, optimizer={"lr": 0.05}) as place:
+        for i, (x, y) in enumerate(zip(xs, ys, strict=True)):
+            np.savez(place.path / f"{i}.npz", x=x, y=y)
+        configure(place, {"input": [3], "layers": [{"dense": 1, "init": {"constant": 0}}], "loss": "mse"},
+                  {"standardize": True}, federated={"local_epochs": 4, "proximal": 3})
+        offers = ["0.npz", "1.npz", "2.npz"]
+        for out, words in (("plain", ()), ("secure", SECURE)):
+            check("evaluation=skipped" in federate(place, out, offers, *words), "no warning")
+            check(np.allclose(weights(place, out), expected, atol=1e-5), f"{weights(place, out)}, not {expected}")
+        check(preprocessing(place, "plain") == preprocessing(place, "secure"), "the statistics differ")
+        error = federate(place, "diverged", offers, *SECURE, "--set", "train.optimizer.lr=1000",
+                         "--set", "train.federated.local_epochs=50", expect=5)
+        one_line(error, "round 1: .* not finite")
+
+
+def write_tables(place):
+    """Each site has one class, two of the categories, and its own column order and format."""
+    rng, doses, visits = np.random.default_rng(2), [], []
+    for i, outcome in enumerate(OUTCOMES):
+        rows = [["patient", "dose", "visit", "ward", "outcome"]]
+        for k in range(40):
+            dose = np.nan if k == 7 else round(rng.normal(i - 2, 0.1) / 1000, 6)
+            visit = 1700000000 + 256 * int(rng.integers(1000))
+            rows.append([f"PRIVATE{k}", "" if k == 7 else f"{dose:f}", str(visit), WARDS[(i + k % 2) % 3], outcome])
+            doses.append(dose)
+            visits.append(visit)
+        text = "".join(",".join(row[i:] + row[:i]) + "\n" for row in rows)
+        (place.path / f"{i}.csv").write_text(text.replace(",", ";").replace(".", ",") if i == 1 else text)
+    (place.path / "template.csv").write_text(TEMPLATE)
+    configure(place, linear([5], 3), {"train": {"table": "template.csv"}, "standardize": True},
+              federated={"dataset": "trial"})
+    return [[np.nanmean(column), np.nanstd(column)] for column in (doses, visits)]
+
+
+def tables():
+    with Place(train=1, test=1, epochs=12, batch=8) as place:
+        moments = write_tables(place)
+        offers = [f"trial={i}.csv --offer-test trial={i}.csv --require-secure 3" for i in range(3)]
+        offers[1] += " --set data.csv.decimal=comma"
+        strict = (*SECURE, "--set", "cluster.min_nodes=3")
+        federate(place, "run", offers, *strict, "--pcap", "run.pcap", "--set", "train.checkpoint_every=11")
+        features = preprocessing(place, "run")["features"]
+        check(np.allclose(features[:2], moments, rtol=1e-5, atol=0), f"{features}, not {moments}")
+        check(np.allclose(features[2:], [[1 / 3, 0]] * 3), str(features))
+        check(place.summary("run")["test_accuracy"] > 0.95, str(place.summary("run")))
+        capture = (place.path / "run.pcap").read_bytes()
+        check(b"ward" in capture and not re.search(rb"PRIVATE|patient|[012]\.csv", capture), "private text was sent")
+        check(predictions(place, "run", "1.csv").count("same") >= 38, "wrong predictions")
+        out, _ = finish(place.coordinator("eval", "run/ckpt-000011/weights.safetensors", "run.json", "--json",
+                                          "--set", "data.test.table=2.csv"))
+        check(json.loads(out)["test_accuracy"] > 0.9, out)
+        federate(place, "more", ["trial=0.csv"], "--set", "train.init=run/model.safetensors")
+        check(preprocessing(place, "more") == preprocessing(place, "run"), "train.init lost its preprocessing")
+
+
+def write_png(path, pixels):
+    def chunk(kind, data):
+        return struct.pack(">I", len(data)) + kind + data + struct.pack(">I", zlib.crc32(kind + data))
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(b"\x89PNG\r\n\x1a\n" + chunk(b"IHDR", struct.pack(">IIB4x", *pixels.shape, 8)) +
+                     chunk(b"IDAT", zlib.compress(np.pad(pixels, ((0, 0), (1, 0))).tobytes())) + chunk(b"IEND", b""))
+
+
+def image_folders():
+    classes, rng = ["top", "middle", "bottom"], np.random.default_rng(3)
+    with Place(train=1, test=1, epochs=50, batch=4) as place:
+        for site, scale, label in (("a", 1, 0), ("a", 1, 1), ("b", 2, 2)):
+            for k in range(16):
+                pixels = rng.integers(60, size=(3 * scale, 3 * scale), dtype="u1")
+                pixels[label * scale:(label + 1) * scale] += 190
+                write_png(place.path / site / classes[label] / f"{k}.png", pixels)
+        configure(place, linear([1, 3, 3], 3), {"validation": 0.5, "standardize": True},
+                  federated={"classes": classes}, stop={"metric": "test_accuracy", "patience": 3})
+        federate(place, "run", ["a", "b"])
+        summary = place.summary("run")
+        check(summary["stopped_early"] and summary["test_accuracy"] == 1, str(summary))
+        check(place.hash("run") == place.steps("run")[summary["best_step"] - 1]["weights_xxh3"], "not the best")
+        check(predictions(place, "run", "b") == ["bottom"] * 16, "wrong predictions")
+
+
+def refusals():
+    """The node's owner sees the offending value; the coordinator sees only its own names."""
+    with Place(train=20, test=1) as place:
+        ordinary, port = listen(place, "ordinary", 1)
+        one_line(finish(place.node(port, "--offer", "train-images.gz"), 3)[1], "joins only federated runs")
+        wait_for(ordinary, "refused node=.*joins only federated runs")
+        write_tables(place)
+        text, offer = (place.path / "0.csv").read_text(), "--offer trial=bad.csv"
+        run, port = listen(place, "run", 1, "--pcap", "run.pcap")
+        for i, (table, words, here, there) in enumerate((
+                (text.replace("dose", "PRIVATE"), offer, "lacks the column 'dose'.*PRIVATE", "missing column: 'dose'"),
+                (text.replace("outcome", "PRIVATE"), offer, "'outcome'", "missing column: 'outcome'"),
+                (text.replace("better", "PRIVATE", 1), offer, "PRIVATE", "none of: better, same, worse"),
+                (text.replace("east", "PRIVATE", 1), offer, "PRIVATE", "'ward' is none of: east, north, west"),
+                (text.replace(",,", ",PRIVATE,"), offer, "bad.csv:9.*PRIVATE", "see the node's log"),
+                (TEMPLATE, offer, "3 training samples", None),
+                (text, "--offer other=bad.csv", "does not offer the data set 'trial'", None),
+                (text, "--offer trial=train-images.gz,train-labels.gz", "trains on a table", None),
+                (text, offer + " --require-secure 2", "aggregation secure", None),
+                (text, "", "offers no data", None))):
+            (place.path / "bad.csv").write_text(table)
+            one_line(finish(place.node(port, "--name", f"bad{i}", *words.split()), 3)[1], here)
+            wait_for(run, f"refused node=bad{i} .*{there or here}")
+        join(place, port, ["trial=0.csv"])
+        finish(run)
+        check(not re.search(rb"PRIVATE|bad\.csv", (place.path / "run.pcap").read_bytes()), "private text was sent")
+
+        for words, expected in (("--offer none.csv", "No such file"), ("--require-secure 2", "requires --offer"),
+                                ("--offer 0.csv --offer 1.csv", "already in use"),
+                                ("--offer a=0.csv --offer-test 1.csv", "no --offer has the name"),
+                                ("--offer 0.csv --set train.seed=1", "not a setting of a node"),
+                                ("--offer 0.csv --require-secure 1", "from 2 to 255")):
+            one_line(finish(place.node(port, *words.split()), 2)[1], expected)
+        for setting in ("train.codec=int8", "data.train_limit=1", "data.validation=0.9", "train.workers=2",
+                        "train.federated.classes=a,b,c", "train.federated.clip=1", SECURE[1]):
+            error = place.train("bad", "--listen", "127.0.0.1:0", "--set", setting, expect=2)[1]
+            one_line(error, setting.split("=")[0] + ": ")
+        one_line(place.train("bad", "--standalone", 0, expect=2)[1], "--offer")
+
+
+def stop_and_resume():
+    with Place(train=1, test=1, epochs=20, outer={"momentum": 0.5}) as place:
+        configure(place, data={"validation": 0.2, "standardize": True}, federated={"fraction": 0.67})
+        offers = shards(place, 3)
+        federate(place, "whole", offers)
+        check(len({step["samples"] for step in place.steps("whole")}) == 3, "not every pair was chosen")
+        run, port = listen(place, "parts", 3, paced=True)
+        nodes = join(place, port, offers)
+        steps_done(place, "parts", 3)
+        run.send_signal(signal.SIGINT)
+        check("resume with" in finish(run, 4)[0], "no checkpoint")
+        for node in nodes:
+            finish(node)
+        resume = ("resume", "parts", "--listen", f"127.0.0.1:{port}")
+        saved = place.path / "parts/preprocessing.json"
+        text = saved.read_text()
+        saved.write_text(text.replace("[[", "[[1", 1))
+        one_line(finish(place.coordinator(*resume), 2)[1], "preprocessing.json was changed")
+        saved.write_text(text)
+        run = place.coordinator(*resume)
+        wait_for(run, "0/3 nodes joined")
+        join(place, port, offers)
+        finish(run)
+        for key in ("weights_xxh3", "steps", "test_loss"):
+            check(place.summary("parts")[key] == place.summary("whole")[key], key)
+
+
+def nodes_come_and_go():
+    with Place(train=1, test=1, epochs=ENDLESS) as place:
+        configure(place, data={"validation": 0.2})
+        offers = shards(place, 3)
+        run, port = listen(place, "run", 2, *SECURE, paced=True)
+        nodes = join(place, port, offers[:2])
+        steps_done(place, "run", 2)
+        np.savez(place.path / "floats.npz", x=np.ones((20, 100)), y=np.arange(20) % 2)
+        place.node(port, "--offer", "floats.npz")
+        wait_for(run, "its samples are floats, but the run's are uint8")
+        place.node(port, "--name", "late", "--offer", offers[2])
+        wait_until(lambda: "nodes=3 of=3 samples=216" in place.events("run"), "a round of three nodes")
+        nodes[0].terminate()
+        wait_for(run, "left node=site0")
+        more_steps(place, "run", 2)
+        run.terminate()
+        finish(run, 4)
+        check(place.steps("run")[-1]["samples"] == 168, place.events("run"))
+        check(int(node_rows(place, "run")["late"]["leaves"]) >= 3, "nodes.csv counts no rounds")
+
+
+if __name__ == "__main__":
+    main({case.__name__: case for case in (one_node_equals_local, fedprox_equals_numpy, tables, image_folders,
+                                           refusals, stop_and_resume, nodes_come_and_go)})

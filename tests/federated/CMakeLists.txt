@@ -1,0 +1,21 @@
+# SPDX-License-Identifier: MIT
+add_executable(sim_federated sim.c oracle.c study.c ../sim/member.c ../sim/plan.c ../sim/watch.c)
+target_compile_definitions(sim_federated PRIVATE _GNU_SOURCE)
+target_compile_options(sim_federated PRIVATE -ffp-contract=off)
+target_link_libraries(sim_federated PRIVATE coordinator_core node_core fingerprint_once gradwire_options m)
+set_target_properties(sim_federated PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+set(seeds 150)
+if(GRADWIRE_SANITIZE)
+  set(seeds 25)
+endif()
+gradwire_script_test(NAME sim_federated COMMAND sim_federated 1 ${seeds} LABELS sim TIMEOUT 300)
+
+gradwire_test(NAME test_site SOURCES test_site.c study.c LIBS coordinator_core node_core m LABELS node)
+target_compile_definitions(test_site PRIVATE _GNU_SOURCE)
+
+foreach(case one_node_equals_local fedprox_equals_numpy tables image_folders refusals stop_and_resume
+             nodes_come_and_go)
+  gradwire_script_test(NAME e2e_federated_${case} TIMEOUT 180 LABELS e2e
+    COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/e2e/federated.py ${case})
+endforeach()
+set_property(TEST e2e_federated_nodes_come_and_go APPEND PROPERTY LABELS threads)

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef TESTS_FEDERATED_ORACLE_H
+#define TESTS_FEDERATED_ORACLE_H
+
+/* A round of the study as a sequential loop, without messages or masks. */
+
+#include "study.h"
+
+struct oracle_state {
+    _Alignas(64) float weights[STUDY_PARAMETERS];
+    _Alignas(64) float momentum[STUDY_PARAMETERS];
+};
+
+struct oracle_round {
+    uint32_t round, reshuffles;
+    uint32_t chosen, answered; /* a bit for each site */
+};
+
+void oracle_train(struct oracle_state *state, const struct federation_config *config,
+                  struct oracle_round round);
+
+#endif

@@ -1,0 +1,381 @@
+/* SPDX-License-Identifier: MIT */
+/* sim_federated FIRST COUNT: federated runs of the simulator's processes, one for each seed.  A
+ * single seed prints its events. */
+#include "oracle.h"
+#include "tests/regions.h"
+#include "tests/sim/member.h"
+#include "tests/sim/plan.h"
+
+#include <coordinator/federated/round.h>
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+static const uint64_t second = 1000000000;
+
+enum { HUB = STUDY_SITES, MACHINES, FIRST_PORT = 9000, FAULTS_MAX = 3 };
+enum mishap { KILL, LEAVE, HANG, PARTITION, MISHAPS };
+
+struct machine {
+    struct sim_member member;
+    struct worker *worker;
+    struct rdt_link *link; /* towards it */
+    uint64_t start_ns, dark_until_ns;
+    uint32_t countdown; /* messages, or the coordinator's rounds, until its mishap; 0: none */
+    enum mishap mishap;
+    bool is_struck;
+    uint32_t task_id; /* its member id when it was last sent a task */
+};
+
+static struct world {
+    uint64_t seed, random, now;
+    bool verbose, has_faults;
+    struct machine machines[MACHINES];
+    struct federation_config config;
+    struct federation *fed;
+    struct oracle_state expected, saved;
+} world;
+
+static struct {
+    uint32_t dropouts[SECAGG_DONE], aborted, late, stuck, resumed, waited;
+} seen;
+
+static void require(bool holds, const char *failure)
+{
+    if (holds)
+        return;
+    fprintf(stderr, "seed %" PRIu64 ": %s\n", world.seed, failure);
+    abort();
+}
+
+static uint32_t draw(uint32_t count)
+{
+    return (uint32_t)(plan_random(&world.random) % count);
+}
+
+static struct rdt_addr addr_of(uint32_t idx)
+{
+    return rdt_addr_v4(10, 0, 0, (uint8_t)(idx + 1), (uint16_t)(FIRST_PORT + idx));
+}
+
+static void count_down(struct machine *machine)
+{
+    machine->is_struck |= machine->countdown > 0 && --machine->countdown == 0;
+}
+
+/* ---------- observing ---------- */
+
+static void step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
+{
+    struct machine *machine = state;
+
+    if (machine->worker) {
+        if (input->kind == IN_MESSAGE && input->head.kind >= MSG_FED_SETUP)
+            count_down(machine);
+        worker_step(machine->worker, input, now_ns, out);
+        return;
+    }
+    const struct aggregation *aggregation = &world.fed->aggregation;
+
+    require(input->head.kind != MSG_FED_RESULT || world.config.settings.threshold == 0,
+            "a plain result in a secure run");
+    if (input->kind == IN_CLOSED && aggregation->state == AGGREGATION_COLLECTING &&
+        aggregation->server)
+        seen.dropouts[secagg_server_stage(aggregation->server)]++;
+    lifecycle_step(&world.fed->life, input, now_ns, out);
+    for (size_t i = 0; i < out->count; i++) {
+        const struct member *to = &world.fed->life.members.all[out->items[i].conn.slot];
+
+        if (out->items[i].head.kind == MSG_FED_TASK)
+            world.machines[to->name[1] - '0'].task_id = to->id;
+    }
+}
+
+static uint64_t deadline(const void *state)
+{
+    const struct machine *machine = state;
+
+    return machine->worker ? worker_deadline(machine->worker)
+                           : lifecycle_deadline(&world.fed->life);
+}
+
+static void check_round(const struct federation *fed)
+{
+    const struct aggregation *aggregation = &fed->aggregation;
+    const struct lifecycle_config *life = &world.config.run.lifecycle;
+    struct oracle_round round = {.round = (uint32_t)fed->life.step, .reshuffles = fed->reshuffles};
+
+    for (uint32_t i = 0; i < aggregation->config.params.client_count; i++) {
+        for (uint32_t site = 0; site < STUDY_SITES; site++) {
+            const uint32_t bit =
+                world.machines[site].task_id == aggregation->cohort[i].id ? 1u << site : 0;
+
+            round.chosen |= bit;
+            round.answered |= aggregation->cohort[i].has_input ? bit : 0;
+        }
+    }
+    const uint32_t count = (uint32_t)__builtin_popcount(round.answered);
+
+    require(count >= life->min_nodes, "a sum of too few nodes");
+    require(world.has_faults ||
+                count == (uint32_t)fmax(life->min_nodes, ceil(world.config.fraction * life->nodes)),
+            "the wrong share of the nodes");
+    oracle_train(&world.expected, &world.config, round);
+    require(nn_hash64(fed->weights, sizeof world.expected.weights) ==
+                nn_hash64(world.expected.weights, sizeof world.expected.weights),
+            "the weights differ from the oracle's");
+}
+
+static void run(void *state, void *job)
+{
+    struct machine *machine = state;
+
+    if (machine->worker) {
+        worker_run(machine->worker, job);
+        return;
+    }
+    lifecycle_run(&world.fed->life, job);
+    if (job == &world.fed->aggregation && world.fed->task == TASK_TRAIN) {
+        check_round(world.fed);
+        count_down(machine);
+    }
+}
+
+static void on_event(void *state, const char *text, uint64_t now_ns)
+{
+    if (world.verbose)
+        fprintf(stderr, "%8.3f %td %s\n", (double)now_ns / 1e9,
+                (struct machine *)state - world.machines, text);
+    require(!strstr(text, "protocol-error") && !strstr(text, "disconnect"), text);
+    seen.aborted += strstr(text, "aborted=") != NULL;
+    seen.late += strstr(text, "straggler") != NULL;
+    seen.stuck += strstr(text, "reason=stuck") != NULL;
+    seen.waited += strstr(text, "too-few-nodes") != NULL;
+}
+
+static void on_record(void *state, const void *bytes, uint64_t now_ns)
+{
+    struct record record;
+
+    (void)state;
+    (void)now_ns;
+    memcpy(&record, bytes, sizeof record);
+    if (record.kind == RECORD_STEP || record.kind == RECORD_EVAL)
+        require(record.loss > 0 && record.loss < 10 && record.samples % STUDY_BATCH == 0,
+                "an impossible result");
+}
+
+static void save(void *context, struct save *job)
+{
+    (void)context;
+    memcpy(world.saved.weights, job->weights, sizeof world.saved.weights);
+    memcpy(world.saved.momentum, job->optimizer, sizeof world.saved.momentum);
+    require(nn_hash64(&world.saved, sizeof world.saved) ==
+                nn_hash64(&world.expected, sizeof world.expected),
+            "a wrong checkpoint");
+    world.config.run.step = job->step;
+    world.config.has_statistics = true;
+}
+
+/* ---------- processes and datagrams ---------- */
+
+static void start(uint32_t idx)
+{
+    struct machine *machine = &world.machines[idx];
+    struct member_config config = {.name = "machine",
+                                   .addr = addr_of(idx),
+                                   .client = {.state = machine,
+                                              .step = step,
+                                              .deadline = deadline,
+                                              .run = run,
+                                              .on_event = on_event,
+                                              .on_record = on_record},
+                                   .transport = host_transport_config(idx == HUB ? 16 : 2),
+                                   .seed = plan_random(&world.random),
+                                   .sample_ns = idx == HUB ? 0 : 1e5 * (1 + draw(100)),
+                                   .jitter = idx == HUB ? 50 : 1};
+
+    config.transport.listen = idx == HUB;
+    config.transport.datagram_max = 1452;
+    config.transport.pool_bytes = 4 << 20;
+    config.transport.allocator = regions_allocator();
+    member_end(&machine->member);
+    if (idx == HUB) {
+        federation_free(world.fed);
+        world.config.run.lifecycle.members.run_id++;
+        world.expected = world.saved;
+        for (uint32_t i = 0; i < STUDY_SITES; i++)
+            world.machines[i].task_id = 0;
+        seen.resumed += world.config.run.step > 0;
+        require(federation_open(&world.fed, &world.config) == 0, "out of memory");
+    } else {
+        worker_free(machine->worker);
+        machine->worker = study_node(idx, config.seed, addr_of(HUB));
+    }
+    machine->start_ns = UINT64_MAX;
+    member_start(&machine->member, &config, world.now);
+}
+
+static void strike(struct machine *machine)
+{
+    const uint64_t until_ns = world.now + (3 + draw(15)) * second;
+
+    machine->is_struck = false;
+    if (machine->mishap == HANG)
+        machine->member.hung_until_ns = until_ns;
+    else if (machine->mishap == PARTITION)
+        machine->dark_until_ns = until_ns;
+    else
+        machine->start_ns = until_ns;
+    if (machine->mishap == LEAVE)
+        member_stop(&machine->member, world.now);
+    else if (machine->mishap == KILL)
+        member_end(&machine->member);
+}
+
+static void send_all(struct machine *from)
+{
+    static uint8_t buf[65507];
+    struct rdt_train train;
+
+    while (from->member.running &&
+           rdt_next_train(from->member.ep, world.now, buf, sizeof buf, &train)) {
+        for (size_t at = 0; world.now >= from->dark_until_ns && at < train.len;
+             at += train.segment_len) {
+            const struct rdt_arrival datagram = {
+                .from = from->member.addr,
+                .local = train.to,
+                .bytes = buf + at,
+                .len = train.len - at < train.segment_len ? train.len - at : train.segment_len};
+
+            rdt_link_put(world.machines[train.to.port - FIRST_PORT].link, &datagram, world.now);
+        }
+    }
+}
+
+static uint64_t due_ns(const struct machine *machine)
+{
+    const uint64_t own = machine->member.running ? member_deadline(&machine->member) : UINT64_MAX;
+    const uint64_t arrival = rdt_link_deadline(machine->link), next = own < arrival ? own : arrival;
+
+    return next < machine->start_ns ? next : machine->start_ns;
+}
+
+static void take_turn(uint32_t idx)
+{
+    struct machine *machine = &world.machines[idx];
+    struct sim_member *member = &machine->member;
+    struct rdt_arrival arrival;
+
+    if (world.now >= machine->start_ns)
+        start(idx);
+    while (rdt_link_next(machine->link, world.now, &arrival))
+        if (member->running && world.now >= machine->dark_until_ns)
+            member_arrival(member, &arrival, world.now);
+    if (!member->running)
+        return;
+    member_turn(member, world.now);
+    require(!member->watch.fault, member->watch.fault);
+    if (machine->is_struck)
+        strike(machine);
+    send_all(machine);
+    if (member->running && member_is_done(member, world.now)) {
+        require(idx == HUB || member->code != WORKER_NOT_STARTED, member->text);
+        member_end(member);
+        if (idx != HUB && machine->start_ns == UINT64_MAX)
+            machine->start_ns = world.now + second;
+    }
+}
+
+/* ---------- a run ---------- */
+
+static void draw_plan(void)
+{
+    struct federation_config *config = &world.config;
+    const uint32_t nodes = 2 + draw(STUDY_SITES - 1), faults = draw(FAULTS_MAX + 1);
+    const bool is_secure = draw(2);
+
+    *config = study_config(nodes);
+    config->run.lifecycle.min_nodes = draw(2) ? 1u + is_secure : 2 + draw(nodes - 1);
+    config->settings.threshold = is_secure ? config->run.lifecycle.min_nodes : 0;
+    config->settings.local_epochs = 1 + draw(2);
+    config->settings.proximal = 0.5 * draw(2);
+    config->fraction = draw(3) ? 1 : 0.5;
+    config->eval_every = 1 + draw(3);
+    config->run.save = save;
+    config->run.save_every = draw(3);
+    config->run.start_optimizer = world.saved.momentum;
+    config->run.start_weights = world.saved.weights;
+    nn_model_init(config->run.model, world.seed, world.saved.weights);
+    world.has_faults = faults > 0;
+    for (uint32_t i = 0; i < MACHINES; i++) {
+        struct rdt_link_config link = {
+            .reorder = 0.05, .duplicate = 0.02, .corrupt = 0.01, .seed = world.seed * MACHINES + i};
+
+        link.loss = 0.04 * draw(3);
+        link.delay_ns = draw(20000000);
+        require(rdt_link_open(&world.machines[i].link, &link, 0) == 0, "out of memory");
+        world.machines[i].start_ns = i < nodes || i == HUB ? second + draw(100000000) : UINT64_MAX;
+    }
+    if (faults > 0 && nodes < STUDY_SITES)
+        world.machines[nodes].start_ns = (2 + draw(8)) * second;
+    for (uint32_t i = 0; i < faults; i++) {
+        const uint32_t idx = draw(6) ? draw(nodes) : HUB;
+
+        world.machines[idx].mishap = (enum mishap)draw(MISHAPS);
+        world.machines[idx].countdown = 1 + draw(idx == HUB ? STUDY_ROUNDS : is_secure ? 30 : 10);
+    }
+}
+
+static void simulate(uint64_t seed, bool verbose)
+{
+    const struct machine *hub = &world.machines[HUB];
+
+    memset(&world, 0, sizeof world);
+    world.seed = world.random = seed;
+    world.verbose = verbose;
+    draw_plan();
+    while (!hub->member.exited || hub->start_ns != UINT64_MAX) {
+        uint32_t next = 0;
+
+        for (uint32_t i = 1; i < MACHINES; i++)
+            next = due_ns(&world.machines[i]) < due_ns(&world.machines[next]) ? i : next;
+        const uint64_t due = due_ns(&world.machines[next]);
+
+        world.now = due > world.now ? due : world.now + 1;
+        require(world.now < 300 * second, "the run does not end");
+        take_turn(next);
+    }
+    if (!world.has_faults || !strstr(hub->member.text, "unmasking the statistics"))
+        require(hub->member.code == EXIT_DONE && federation_steps(world.fed) == STUDY_ROUNDS,
+                hub->member.text);
+    require(world.has_faults || world.fed->scores.last.step == STUDY_ROUNDS, "no final evaluation");
+    for (uint32_t i = 0; i < MACHINES; i++) {
+        member_end(&world.machines[i].member);
+        worker_free(world.machines[i].worker);
+        rdt_link_free(world.machines[i].link);
+    }
+    federation_free(world.fed);
+    nn_schema_free(world.config.schema);
+}
+
+int main(int argc, char **argv)
+{
+    require(argc == 3, "usage: sim_federated FIRST COUNT");
+    const uint64_t first = strtoull(argv[1], NULL, 10), count = strtoull(argv[2], NULL, 10);
+
+    for (uint64_t seed = first; seed < first + count; seed++)
+        simulate(seed, count == 1);
+    fprintf(
+        stderr,
+        "drop-outs by stage %u %u %u %u, aborted %u, late %u, stuck %u, resumed %u, waited %u\n",
+        seen.dropouts[0], seen.dropouts[1], seen.dropouts[2], seen.dropouts[3], seen.aborted,
+        seen.late, seen.stuck, seen.resumed, seen.waited);
+    require(count < 150 ||
+                (seen.dropouts[0] && seen.dropouts[1] && seen.dropouts[2] && seen.dropouts[3] &&
+                 seen.aborted && seen.late && seen.stuck && seen.resumed && seen.waited),
+            "some kind of fault never occurred");
+    return 0;
+}

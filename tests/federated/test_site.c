@@ -1,0 +1,193 @@
+/* SPDX-License-Identifier: MIT */
+/* A node with private data, against requests that a correct coordinator never makes. */
+#include "study.h"
+
+#include <cluster/runtime/pieces.h>
+
+#include <check.h>
+#include <float.h>
+#include <stdlib.h>
+
+enum { THRESHOLD = 3 };
+
+static struct worker *node;
+static struct federation_config config;
+static struct reaction {
+    unsigned sent, jobs;
+    enum message_kind kind; /* sent last */
+    bool disconnected, exited;
+} did;
+
+static void feed(struct input input)
+{
+    struct actions actions = {.count = 0};
+
+    input.conn.generation = 1;
+    worker_step(node, &input, 1, &actions);
+    for (size_t i = 0; i < actions.count; i++) {
+        const struct action *action = &actions.items[i];
+
+        free(action->owned);
+        did.disconnected |= action->kind == ACT_ABORT;
+        did.exited |= action->kind == ACT_EXIT;
+        if (action->kind == ACT_SEND && action->head.kind <= MSG_FED_IDLE) {
+            did.sent++;
+            did.kind = action->head.kind;
+        } else if (action->kind == ACT_CONNECT) {
+            feed((struct input){.kind = IN_CONNECTED, .peer = action->peer});
+        } else if (action->kind == ACT_COMPUTE) {
+            did.jobs++;
+            worker_run(node, action->job);
+            feed((struct input){.kind = IN_COMPUTED, .job = action->job});
+        }
+    }
+    actions_close(&actions);
+}
+
+static void request(struct message head, const void *body, size_t len)
+{
+    did = (struct reaction){.sent = 0};
+    head.hash = len;
+    feed((struct input){.kind = IN_MESSAGE, .head = head, .body = body, .body_len = len});
+}
+
+static void welcome(uint64_t purpose)
+{
+    config = study_config(1);
+    node = study_node(0, 1, rdt_addr_v4(10, 0, 0, 1, 1));
+    feed((struct input){.kind = IN_TIME});
+    request(
+        (struct message){
+            .kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL, .count = 1, .aux = purpose},
+        config.run.welcome, config.run.welcome_len);
+}
+
+static void join(void)
+{
+    uint8_t setup[1024];
+
+    welcome(PURPOSE_FEDERATED);
+    char *schema = nn_schema_json(config.schema);
+
+    config.settings.threshold = THRESHOLD;
+    federated_settings_encode(&config.settings, setup);
+    memcpy(setup + FEDERATED_SETTINGS_LEN, schema, strlen(schema) + 1);
+    request((struct message){.kind = MSG_FED_SETUP}, setup,
+            FEDERATED_SETTINGS_LEN + strlen(schema));
+    free(schema);
+    ck_assert_int_eq(did.kind, MSG_READY);
+}
+
+static void teardown(void)
+{
+    worker_free(node);
+    nn_schema_free(config.schema);
+    node = NULL;
+    config.schema = NULL;
+}
+
+START_TEST(site__prepares_no_other_job)
+{
+    welcome((uint64_t)_i);
+    ck_assert(did.exited && did.jobs == 0 && did.kind == MSG_LEAVE);
+}
+END_TEST
+
+static const struct message unfit[] = {{.kind = MSG_WANT},
+                                       {.kind = MSG_FETCH},
+                                       {.kind = MSG_EVAL, .count = 1},
+                                       {.kind = MSG_FED_SETUP},
+                                       {.kind = MSG_FED_WEIGHTS},
+                                       {.kind = MSG_FED_SECURE},
+                                       {.kind = MSG_FED_TASK, .first = TASK_TRAIN}};
+
+START_TEST(site__answers_no_request_out_of_place)
+{
+    join();
+    request(unfit[_i], &(uint64_t){0}, sizeof(uint64_t));
+    ck_assert(did.disconnected && did.sent == 0 && did.jobs == 0);
+}
+END_TEST
+
+START_TEST(site__holds_the_coordinator_to_its_threshold)
+{
+    struct secagg_params params = {
+        .weight_limit = 3, .clip = 1, .client_count = 3, .threshold = (uint32_t)_i};
+    struct secagg_server *server;
+    struct secagg_message keys;
+
+    join();
+    request((struct message){.kind = MSG_FED_TASK, .first = TASK_STATISTICS}, NULL, 0);
+    ck_assert(did.jobs == 1 && did.sent == 0);
+    params.value_count = nn_schema_sum_count(config.schema) * FEDERATED_DIGITS;
+    ck_assert_int_eq(secagg_server_open(&server, &params), 0);
+    secagg_server_request(server, 0, &keys);
+    secagg_server_close(server);
+    request((struct message){.kind = MSG_FED_SECURE}, keys.bytes, keys.len);
+    ck_assert_int_eq(did.disconnected, _i < THRESHOLD);
+    ck_assert_uint_eq(did.sent, _i == THRESHOLD);
+}
+END_TEST
+
+START_TEST(digits__add_exactly_at_any_magnitude)
+{
+    static const double values[] = {0, -1e-18, 0.1, -1700000123.25,
+                                    0x1p30 * (double)FLT_MAX * (double)FLT_MAX};
+    float digits[FEDERATED_DIGITS];
+
+    for (size_t i = 0; i < sizeof values / sizeof *values; i++) {
+        float sum[FEDERATED_DIGITS] = {0};
+
+        federated_to_digits(values[i], digits);
+        for (int k = 0; k < COORD_NODES_MAX; k++)
+            nn_add(sum, digits, FEDERATED_DIGITS);
+        ck_assert_double_eq(federated_from_digits(sum), COORD_NODES_MAX * values[i]);
+    }
+}
+END_TEST
+
+START_TEST(pieces__must_continue_the_body)
+{
+    const struct message wrong[] = {{.aux = 3, .hash = 8},
+                                    {.aux = 4, .hash = 9},
+                                    {.kind = MSG_FED_SCHEMA, .aux = 4, .hash = 8}};
+    struct input input = {.head.hash = 8, .body = (const uint8_t *)"abcde", .body_len = 4};
+    struct pieces pieces = {.len = 0};
+
+    ck_assert_int_eq(pieces_add(&pieces, &input, 7), PIECES_MALFORMED);
+    ck_assert_int_eq(pieces_add(&pieces, &input, 9), PIECES_PARTIAL);
+    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+        input.head = wrong[i];
+        ck_assert_int_eq(pieces_add(&pieces, &input, 9), PIECES_MALFORMED);
+    }
+    input.head = (struct message){.aux = 4, .hash = 8};
+    input.body_len = 5;
+    ck_assert_int_eq(pieces_add(&pieces, &input, 9), PIECES_MALFORMED);
+    input.body_len = 4;
+    ck_assert_int_eq(pieces_add(&pieces, &input, 9), PIECES_COMPLETE);
+    ck_assert_mem_eq(pieces.bytes, "abcdabcd", 8);
+    pieces_close(&pieces);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("site");
+    TCase *tests = tcase_create("site");
+    SRunner *runner = srunner_create(suite);
+
+    tcase_add_checked_fixture(tests, NULL, teardown);
+    tcase_add_loop_test(tests, site__prepares_no_other_job, 0, PURPOSE_FEDERATED);
+    tcase_add_loop_test(tests, site__answers_no_request_out_of_place, 0,
+                        sizeof unfit / sizeof *unfit);
+    tcase_add_loop_test(tests, site__holds_the_coordinator_to_its_threshold, THRESHOLD - 1,
+                        THRESHOLD + 1);
+    tcase_add_test(tests, digits__add_exactly_at_any_magnitude);
+    tcase_add_test(tests, pieces__must_continue_the_body);
+    suite_add_tcase(suite, tests);
+    srunner_run_all(runner, CK_ENV);
+    const int failed = srunner_ntests_failed(runner);
+
+    srunner_free(runner);
+    return failed > 0;
+}
