@@ -45,6 +45,9 @@ add_library(cluster STATIC
   util/json_text.c
   util/memory.c
   proto/message.c
+  proto/metrics.c
+  runtime/meter.c
+  util/usage.c
   runtime/pieces.c
   runtime/recorder.c
   schedule/schedule.c

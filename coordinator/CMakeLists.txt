@@ -24,16 +24,22 @@ target_compile_definitions(coordinator_listen PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_listen PUBLIC cluster nn
   PRIVATE gradwire_options Threads::Threads PkgConfig::JANSSON ${MICROHTTPD})
 
+add_library(coordinator_status STATIC status/board.c status/bottleneck.c status/control_socket.c
+  status/curve.c status/document.c status/history.c status/load.c status/model.c status/view.c)
+target_compile_definitions(coordinator_status PRIVATE _GNU_SOURCE)
+target_link_libraries(coordinator_status PUBLIC coordinator_listen PkgConfig::JANSSON
+  PRIVATE gradwire_options Threads::Threads m)
+
 add_library(coordinator_run STATIC
   store/checkpoint.c store/checkpoint_state.c store/csv_writer.c store/finished.c store/room.c store/rundir.c
   store/step_notes.c
   run/args.c run/driver.c run/executor.c run/matmul.c run/matmul_job.c run/progress.c run/remote.c
-  run/dispatch_loop.c run/prediction.c run/template.c
+  run/dispatch_loop.c run/monitor.c run/prediction.c run/template.c
   run/datasets.c run/operands.c run/resume.c run/session.c run/setup.c run/standalone.c run/training.c
   run/dismiss.c run/join_command.c run/launcher.c cmd/launch.c
   cmd/eval.c cmd/eval_targets.c cmd/init.c cmd/init_config.c cmd/plan.c cmd/predict.c cmd/verify.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
-target_link_libraries(coordinator_run PUBLIC coordinator_core node_core PRIVATE gradwire_options)
+target_link_libraries(coordinator_run PUBLIC coordinator_status coordinator_core node_core PRIVATE gradwire_options)
 
 add_library(coordinator_serve STATIC serve/batcher.c serve/inference_api.c serve/matrix_client.c
   serve/model_inputs.c serve/model_outputs.c serve/models.c serve/regions.c serve/tensors.c cmd/serve.c)
@@ -41,8 +47,9 @@ target_compile_definitions(coordinator_serve PRIVATE _GNU_SOURCE GRADWIRE_VERSIO
 target_link_libraries(coordinator_serve PUBLIC coordinator_run coordinator_listen
   PRIVATE gradwire_options PkgConfig::JANSSON)
 
-add_executable(coordinator cmd/main.c)
+pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
+add_executable(coordinator cmd/main.c cmd/operate.c cmd/top.c)
 target_compile_definitions(coordinator PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
-target_link_libraries(coordinator PRIVATE coordinator_serve coordinator_run gradwire_options)
+target_link_libraries(coordinator PRIVATE coordinator_serve coordinator_run gradwire_options PkgConfig::NCURSES)
 set_target_properties(coordinator PROPERTIES OUTPUT_NAME gradwire-coordinator)
 install(TARGETS coordinator RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

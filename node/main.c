@@ -5,6 +5,7 @@
 #include <cluster/util/cpus.h>
 #include <cluster/util/text.h>
 #include <nn/parallel.h>
+#include <node/sampler.h>
 #include <node/worker.h>
 
 #include <errno.h>
@@ -63,7 +64,7 @@ static const char help_text[] =
     "  --version          print the version\n"
     "\n"
     "Exit codes:\n"
-    "  0  the run ended\n"
+    "  0  the run ended, or the node was drained\n"
     "  1  other failure\n"
     "  2  invalid arguments or data\n"
     "  3  could not start, found no coordinator, or was refused\n"
@@ -293,8 +294,11 @@ static int configure(const struct node_args *args, struct worker_config *worker,
 static int run(const struct worker_config *worker_config, const struct host_config *host_config,
                char why[WHY_MAX])
 {
-    struct host_client client = {
-        .step = worker_step, .deadline = worker_deadline, .run = worker_run, .on_event = on_event};
+    struct host_client client = {.step = worker_step,
+                                 .deadline = worker_deadline,
+                                 .run = worker_run,
+                                 .on_event = on_event,
+                                 .on_turn = sampler_on_turn};
     struct host_config with_why = *host_config;
     char reason[HOST_WHY_MAX];
     struct worker *worker;

@@ -5,6 +5,7 @@
 /* A node's connection to its coordinator, and the call of the step function in progress: what every
  * part of the node needs to send messages and start jobs. */
 
+#include <cluster/runtime/meter.h>
 #include <cluster/runtime/step.h>
 
 /* The start of every job of a node. */
@@ -29,6 +30,7 @@ struct uplink {
     uint64_t view; /* the newest that the coordinator has named */
     uint32_t id;   /* of this node in the run */
     uint32_t jobs; /* on the compute thread */
+    struct meter meter;
 
     struct actions *out;
     const struct rdt_endpoint *ep; /* NULL: there is no network */

@@ -4,6 +4,7 @@
 #include <cluster/util/text.h>
 #include <node/federated/site.h>
 #include <node/matmul/matrix.h>
+#include <node/reporter.h>
 #include <node/train/trainer.h>
 
 #include <assert.h>
@@ -39,7 +40,7 @@ struct worker {
 
     struct worker_config config;
     enum worker_state state;
-    bool begun, exiting;
+    bool begun, drained, exiting;
     size_t peer;  /* index of the coordinator's address in use */
     size_t tried; /* addresses since the last pause */
     bool told_addresses, told_silence;
@@ -53,6 +54,7 @@ struct worker {
     struct uplink uplink;
     struct trainer trainer;
     struct matrix matrix;
+    struct reporter reporter;
     struct site site;
 };
 
@@ -127,7 +129,25 @@ static void stop_now(struct worker *worker)
         text_append(text, sizeof text, "; %s", worker->refusal);
     if (worker->uplink.conn.generation != 0 && worker->state != WORKER_CLOSING)
         send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
-    worker_leave(worker, WORKER_STOPPED, text);
+    /* A launcher would end the whole job if one rank reported a failure. */
+    if (worker->drained)
+        worker_leave(worker, WORKER_DONE, "drained by the coordinator");
+    else
+        worker_leave(worker, WORKER_STOPPED, text);
+}
+
+/* This node may hold the only copy of recent steps, so it gives the coordinator a moment to ask. */
+static void on_stop(struct worker *worker)
+{
+    const struct engine *engine = &worker->trainer.engine;
+
+    if (worker->state != WORKER_READY || is_product(worker) || engine->step == engine->loaded) {
+        stop_now(worker);
+        return;
+    }
+    worker->stop_at = worker->uplink.now + second_ns +
+                      2 * step_conn_stats(worker->uplink.ep, worker->uplink.conn).rtt_smoothed_ns;
+    send_message(worker, (struct message){.kind = MSG_FAULT, .first = FAULT_LEAVING}, 0);
 }
 
 static bool is_alone(const struct worker *worker)
@@ -462,6 +482,12 @@ static void on_message(struct worker *worker, const struct input *input)
         on_refuse(worker, input);
         return;
     }
+    if (kind == MSG_DRAIN) {
+        worker->drained = true;
+        if (worker->stop_at == 0)
+            on_stop(worker);
+        return;
+    }
     if (worker->stop_at != 0 && (kind == MSG_BYE || kind == MSG_HALT))
         worker->stop_at = worker->uplink.now + (kind == MSG_HALT ? handover_ns : 0);
     if (kind == MSG_BYE && worker->stop_at != 0)
@@ -512,14 +538,14 @@ static void on_prepared(struct worker *worker)
                  body_ready_encode(&ready, worker->body));
 }
 
-static void on_site_computed(struct worker *worker)
+static void on_site_computed(struct worker *worker, uint64_t busy_ns)
 {
     const struct learner *learner = &worker->site.learner;
 
     if (is_alone(worker))
         return;
     if (worker->state == WORKER_READY)
-        worker->err = site_on_computed(&worker->site);
+        worker->err = site_on_computed(&worker->site, busy_ns);
     if (worker->err < 0)
         decline(worker, learner->refusal.text, learner->error.text);
     else if (worker->state == WORKER_PREPARING)
@@ -530,7 +556,7 @@ static void on_computed(struct worker *worker, const struct input *input)
 {
     worker->uplink.jobs--;
     if (worker->config.offers)
-        on_site_computed(worker);
+        on_site_computed(worker, input->busy_ns);
     else if (worker->state == WORKER_PREPARING)
         on_prepared(worker);
     else if (!is_product(worker) && input->job != &worker->prepare)
@@ -561,20 +587,6 @@ static void on_network(struct worker *worker, const struct input *input)
     }
 }
 
-/* This node may hold the only copy of recent steps, so it gives the coordinator a moment to ask. */
-static void on_stop(struct worker *worker)
-{
-    const struct engine *engine = &worker->trainer.engine;
-
-    if (worker->state != WORKER_READY || is_product(worker) || engine->step == engine->loaded) {
-        stop_now(worker);
-        return;
-    }
-    worker->stop_at = worker->uplink.now + second_ns +
-                      2 * step_conn_stats(worker->uplink.ep, worker->uplink.conn).rtt_smoothed_ns;
-    send_message(worker, (struct message){.kind = MSG_FAULT, .first = FAULT_LEAVING}, 0);
-}
-
 static void dispatch(struct worker *worker, const struct input *input)
 {
     switch (input->kind) {
@@ -589,6 +601,8 @@ static void dispatch(struct worker *worker, const struct input *input)
     case IN_RELEASED:
         if (input->head.kind == MSG_CHUNK)
             peers_on_released(&worker->trainer.peers, input);
+        else if (input->user == &worker->site)
+            worker->site.uploads--;
         else
             matrix_released(input->user);
         break;
@@ -599,6 +613,19 @@ static void dispatch(struct worker *worker, const struct input *input)
         on_stop(worker);
         break;
     }
+}
+
+static enum meter_activity activity_of(const struct worker *worker)
+{
+    if (worker->state != WORKER_READY)
+        return METER_IDLE;
+    if (worker->uplink.jobs > 0)
+        return METER_COMPUTING;
+    if (worker->config.offers)
+        return site_is_transferring(&worker->site) ? METER_BLOCKED : METER_IDLE;
+    if (is_product(worker))
+        return matrix_is_transferring(&worker->matrix) ? METER_BLOCKED : METER_IDLE;
+    return worker->trainer.request.kind == MSG_RUN ? METER_BLOCKED : METER_IDLE;
 }
 
 void worker_step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
@@ -618,6 +645,10 @@ void worker_step(void *state, const struct input *input, uint64_t now_ns, struct
         matrix_advance(&worker->matrix);
     else if (worker->state == WORKER_READY && !worker->config.offers)
         worker_give_up(worker, trainer_advance(&worker->trainer));
+    meter_set_activity(&worker->uplink.meter, activity_of(worker), now_ns);
+    if (worker->reporter.has_sample && worker->state == WORKER_READY)
+        reporter_send(&worker->reporter, &worker->uplink, &worker->trainer.peers);
+    worker->reporter.has_sample = false;
 }
 
 uint64_t worker_deadline(const void *state)
@@ -629,6 +660,8 @@ uint64_t worker_deadline(const void *state)
         return 0;
     if (worker->exiting)
         return UINT64_MAX;
+    if (worker->reporter.has_sample)
+        return 0;
     if (is_alone(worker) && patience_ends(worker) < deadline)
         deadline = patience_ends(worker);
     if (worker->state == WORKER_IDLE && worker->uplink.jobs == 0 && worker->retry_at < deadline)
@@ -641,4 +674,12 @@ void worker_run(void *state, void *job)
     (void)state; /* the job holds all it needs */
     nn_thread_init();
     ((struct job *)job)->run(job);
+}
+
+struct reporter *worker_due_reporter(struct worker *worker, uint64_t now_ns)
+{
+    const bool is_due =
+        worker->state == WORKER_READY && meter_is_due(&worker->uplink.meter, now_ns);
+
+    return is_due ? &worker->reporter : NULL;
 }

@@ -50,4 +50,7 @@ void worker_step(void *state, const struct input *input, uint64_t now_ns, struct
 uint64_t worker_deadline(const void *state);
 void worker_run(void *state, void *job);
 
+/* NULL unless it is time to send metrics. */
+struct reporter *worker_due_reporter(struct worker *worker, uint64_t now_ns);
+
 #endif

@@ -71,7 +71,7 @@ LAYERS = {
 for folder in ("membership", "job", "strategy", "train", "federated", "matmul"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
 LAYERS["coordinator/matmul/"][0].add("train/")
-for stem in ("worker", "uplink", "matmul/matrix", "train/peers", "train/stepper", "train/supply",
+for stem in ("worker", "reporter", "uplink", "matmul/matrix", "train/peers", "train/stepper", "train/supply",
              "train/trainer", "train/runner", "train/transfer", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "cluster/"} | PUBLIC, PURE)
 for stem in ("bootstrap", "links", "mailbox", "member", "sequencer"):
@@ -82,7 +82,7 @@ FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "crypto", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
     "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
     "cluster/":  ("collective", "util", "secagg", "schedule", "proto", "config", "runtime"),
-    "coordinator/": ("membership", "job", "strategy", "train", "federated", "matmul", "store", "listen", "run", "serve", "cmd"),
+    "coordinator/": ("membership", "job", "strategy", "train", "federated", "matmul", "store", "listen", "status", "run", "serve", "cmd"),
 }
 
 # One door per outside thing: the header, and the only files that may include it.
@@ -104,10 +104,13 @@ DOORS = {
     "jansson.h":   ("cluster/config", "nn/src/model/spec.c", "nn/src/graph/blocks.c",
                     "nn/src/io/table.c", "nn/src/io/safetensors.c",
                     "nn/src/text/names.c", "nn/src/data/schema_json.c", "coordinator/listen/", "coordinator/serve/",
+                    "coordinator/status/", "coordinator/run/monitor.c", "coordinator/cmd/operate.c", "coordinator/cmd/top.c",
                     "examples/", "tests/"),
+    "curses.h":    ("coordinator/cmd/top.c",),
     "microhttpd.h": ("coordinator/listen/http.c",),
     "check.h":     ("tests/",),
     "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/run/dispatch_loop.c", "lib/src/service_link.h",
+                    "coordinator/status/board.c",
                     "rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),
     "rdt/uring.h": ("rdt/include/", "rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "lib/src/",

@@ -54,15 +54,21 @@ size_t block_len(const struct block *block, enum block_side side)
            block->k * block_item(block);
 }
 
+double block_flops(const struct block *block)
+{
+    const double row = block->op == BLOCK_INFER ? (double)block->sample_flops
+                                                : 2 * (double)block->n * (double)block->k;
+
+    return (double)block->batch * (double)block->m * row;
+}
+
 double block_cost(const struct block *block)
 {
-    const double m = (double)block->m, n = (double)block->n, k = (double)block->k;
-    const double each = block->op == BLOCK_INFER ? m * (double)block->sample_flops
-                                                 : (block->f64 ? 4 : 2) * m * n * k;
     const size_t bytes =
         block_len(block, BLOCK_A) + block_len(block, BLOCK_B) + block_len(block, BLOCK_C);
 
-    return (double)block->batch * (each + COST_PER_CALL) + COST_PER_BYTE * (double)bytes;
+    return (block->f64 ? 2 : 1) * block_flops(block) + (double)block->batch * COST_PER_CALL +
+           COST_PER_BYTE * (double)bytes;
 }
 
 size_t block_encode(const struct block *block, uint8_t out[BLOCK_BODY_MAX])

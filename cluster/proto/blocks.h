@@ -40,6 +40,8 @@ bool block_ok(const struct block *block);
 size_t block_item(const struct block *block); /* bytes of an element */
 size_t block_len(const struct block *block, enum block_side side);
 
+double block_flops(const struct block *block);
+
 /* The work in f32 operations, including an allowance for memory traffic. */
 double block_cost(const struct block *block);
 

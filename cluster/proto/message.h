@@ -59,6 +59,8 @@ enum message_kind {
     MSG_FED_SECURE = 105,  /* either: a message of secure aggregation for task `step` */
     MSG_FED_CANCEL = 106,  /* coordinator: abandon the task */
     MSG_FED_IDLE = 107,    /* node: the task has been abandoned */
+    MSG_METRICS = 120,     /* node: what it has measured, about once a second */
+    MSG_DRAIN = 121,       /* coordinator: leave as after a signal */
 
     MSG_KIND_END
 };

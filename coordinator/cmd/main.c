@@ -5,6 +5,7 @@
 #include <coordinator/cmd/eval.h>
 #include <coordinator/cmd/init.h>
 #include <coordinator/cmd/launch.h>
+#include <coordinator/cmd/operate.h>
 #include <coordinator/cmd/plan.h>
 #include <coordinator/cmd/predict.h>
 #include <coordinator/cmd/serve.h>
@@ -109,6 +110,8 @@ static int train(const struct args *args)
     if (code == 0)
         code = args->command == COMMAND_RESUME ? resume_open(&session, args)
                                                : session_open(&session, args);
+    if (code == 0)
+        code = session_monitor(&session);
     if (code == 0) {
         code = training_run(&session, &config, &nodes);
         session_close(&session);
@@ -182,6 +185,14 @@ static int predict(const struct args *args)
 {
     char why[SETUP_WHY_MAX];
     const int code = predict_run(args, why);
+
+    return code == 0 ? 0 : say(code, why);
+}
+
+static int operate(const struct args *args)
+{
+    char why[WHY_MAX];
+    const int code = operate_run(args, why, sizeof why);
 
     return code == 0 ? 0 : say(code, why);
 }
@@ -265,6 +276,11 @@ int main(int argc, char **argv)
         return matmul(&args);
     case COMMAND_SERVE:
         return serve(&args);
+    case COMMAND_STATUS:
+    case COMMAND_TOP:
+    case COMMAND_STOP:
+    case COMMAND_DRAIN:
+        return printed(operate(&args));
     case COMMAND_VERSION:
         puts("gradwire-coordinator " GRADWIRE_VERSION);
         return printed(EXIT_DONE);

@@ -17,6 +17,7 @@ static const uint64_t drain_ns = UINT64_C(60000000000);
 
 struct server {
     struct progress progress;
+    struct monitor *monitor;
     struct dispatch_loop *loop;
     struct matrix_service matrices;
     struct models models;
@@ -95,7 +96,7 @@ int serve_run(const struct args *args, struct standalone *nodes, char why[SETUP_
 {
     struct server server = {.socket = args->socket || args->models_count > 0 ? args->socket
                                                                              : default_socket};
-    const struct dispatch_loop_config config = {
+    struct dispatch_loop_config config = {
         .args = args,
         .nodes = nodes,
         .progress = &server.progress,
@@ -110,7 +111,10 @@ int serve_run(const struct args *args, struct standalone *nodes, char why[SETUP_
         return EXIT_NOT_STARTED;
     }
     progress_init(&server.progress, args->json, 0, 0);
-    int code = dispatch_loop_open(&server.loop, &config, why, SETUP_WHY_MAX);
+    int code = monitor_open_service(&server.monitor, args->out, config.threads, why, SETUP_WHY_MAX);
+    config.monitor = server.monitor;
+    if (code == 0)
+        code = dispatch_loop_open(&server.loop, &config, why, SETUP_WHY_MAX);
     if (code == 0)
         code = open_interfaces(&server, args, config.threads, why);
     if (code == 0)
@@ -122,10 +126,13 @@ int serve_run(const struct args *args, struct standalone *nodes, char why[SETUP_
             progress_say(&server.progress, why);
         }
         code = dispatch_loop_run(server.loop, why, SETUP_WHY_MAX);
+        monitor_end(server.monitor, code);
     }
     dispatch_loop_stop(server.loop);
     http_close(server.http);
     unix_listener_close(server.listener);
     models_close(&server.models);
-    return dispatch_loop_close(server.loop, code, why, SETUP_WHY_MAX);
+    code = dispatch_loop_close(server.loop, code, why, SETUP_WHY_MAX);
+    monitor_close(server.monitor);
+    return code;
 }

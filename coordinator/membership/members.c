@@ -37,10 +37,15 @@ struct member *members_find(struct members *members, struct rdt_conn conn)
 
 struct member *members_by_id(struct members *members, uint32_t id)
 {
-    struct member *member = &members->all[id % ID_STRIDE % MEMBERS_MAX];
+    struct member *member = members_entry(members, id);
 
     static_assert((int)MEMBERS_MAX <= (int)ID_STRIDE, "an id holds an index");
     return member->id == id && member_is_able(member) ? member : NULL;
+}
+
+struct member *members_entry(struct members *members, uint32_t id)
+{
+    return &members->all[id % ID_STRIDE % MEMBERS_MAX];
 }
 
 uint32_t members_in(const struct members *members, enum member_state state)
@@ -306,6 +311,19 @@ static void heard_leave(struct members *members, struct member *member, const st
     member_drop(members, member, MEMBER_LEFT);
 }
 
+static enum member_news heard_metrics(struct members *members, struct member *member,
+                                      const struct input *input)
+{
+    struct metrics metrics;
+
+    member->payload += input->body_len; /* a stalled node sends these too */
+    if (metrics_decode(&metrics, input->body, input->body_len))
+        memcpy(member->metrics, metrics.values, sizeof member->metrics);
+    else
+        member_drop(members, member, MEMBER_PROTOCOL);
+    return MEMBER_NEWS_NONE;
+}
+
 enum member_news member_heard(struct members *members, struct member *member,
                               const struct input *input, struct body_ready *ready)
 {
@@ -323,6 +341,8 @@ enum member_news member_heard(struct members *members, struct member *member,
         return MEMBER_NEWS_NONE;
     if (kind == MSG_READY)
         return heard_ready(members, member, input, ready);
+    if (kind == MSG_METRICS && member->state == MEMBER_READY)
+        return heard_metrics(members, member, input);
     if (kind != MSG_LEAVE)
         return member->state == MEMBER_READY ? MEMBER_NEWS_MESSAGE : MEMBER_NEWS_NONE;
     heard_leave(members, member, input);
@@ -424,6 +444,7 @@ enum member_end member_closed(struct members *members, struct member *member,
         note_conduct(members, member, end);
     members->able -= member_is_able(member);
     member->state = MEMBER_FREE;
+    member->end = end;
     return end;
 }
 
@@ -467,6 +488,11 @@ void members_tick(struct members *members)
 
         if (member->state == MEMBER_FREE || member->state == MEMBER_LEAVING || member->dropped)
             continue;
+        if (member->must_drain && !member->draining) {
+            member->draining = true;
+            actions_event(members->out, "draining node=%s", member->name);
+            member_send(members, member, (struct message){.kind = MSG_DRAIN});
+        }
         if (member->ended || (member->state != MEMBER_READY && members->now >= member->until_ns)) {
             if (member->state == MEMBER_CONNECTED)
                 note_never_joined(members, member);

@@ -11,6 +11,7 @@
  */
 
 #include <cluster/proto/body.h>
+#include <cluster/proto/metrics.h>
 #include <cluster/proto/token.h>
 #include <cluster/runtime/step.h>
 #include <coordinator/membership/patience.h>
@@ -41,6 +42,12 @@ enum member_end {
     MEMBER_STUCK      /* exceeded the progress timeout */
 };
 
+/* What the scheduler has concluded about a member, for the status model. */
+struct member_plan {
+    enum { STANDBY_NO, STANDBY_SURPLUS, STANDBY_SLOW, STANDBY_NETWORK } standby;
+    uint64_t rate_bps; /* bytes a second while it sends; 0: unknown */
+};
+
 struct member {
     enum member_state state;
     uint32_t idx; /* in the table */
@@ -53,11 +60,14 @@ struct member {
     bool was_ready;
     bool dropped; /* its connection is being aborted, for this reason: */
     enum member_end end;
-    uint64_t asked_ns; /* of its last result or request */
-    uint64_t moved_ns; /* of its last sign of progress */
-    uint64_t payload;  /* message bytes in both directions at that time */
-    bool ended;        /* its process is known to have exited */
-    uint64_t until_ns; /* CONNECTED, JOINING: it is dropped then */
+    uint64_t asked_ns;         /* of its last result or request */
+    uint64_t moved_ns;         /* of its last sign of progress */
+    uint64_t payload;          /* message bytes in both directions at that time */
+    bool ended;                /* its process is known to have exited */
+    uint64_t until_ns;         /* CONNECTED, JOINING: it is dropped then */
+    bool must_drain, draining; /* members_tick is to ask it to leave; has asked */
+    double metrics[METRICS];   /* its latest; 0 before the first */
+    struct member_plan plan;
     bool challenged;
     struct token_nonces nonces;
 };
@@ -96,6 +106,9 @@ void members_init(struct members *members, const struct members_config *config);
 /* NULL: none. */
 struct member *members_find(struct members *members, struct rdt_conn conn);
 struct member *members_by_id(struct members *members, uint32_t id);
+
+/* The entry that an id was given for, which may be free or reused by now. */
+struct member *members_entry(struct members *members, uint32_t id);
 
 uint32_t members_in(const struct members *members, enum member_state state);
 bool member_is_able(const struct member *member); /* ready and not being dropped */

@@ -31,6 +31,10 @@ static const char help_text[] =
     "  matmul A.npy B.npy -o C.npy\n"
     "                       multiply matrices or vectors (.npy or CSV)\n"
     "  serve                stay up as a matrix service and inference server\n"
+    "  status DIR           print a run's progress, node metrics and bottleneck\n"
+    "  top DIR              watch a run in the terminal\n"
+    "  stop DIR             stop a run with a checkpoint, and wait for it\n"
+    "  drain DIR NODE       take a node out of a run without losing work\n"
     "MODEL is a .safetensors file or a run directory.\n"
     "\n"
     "Cluster options (train, resume, matmul, serve):\n"
@@ -95,10 +99,12 @@ static const char help_rest[] =
     "                       bearer token; required unless ADDR is loopback\n"
     "  --queue N            requests in progress per model, 1 to 256 (default 128)\n"
     "  --distribute         use the nodes even when this process would be faster\n"
+    "  --out DIR            directory for status, top, stop and drain (default: none)\n"
     "\n"
     "General options:\n"
     "  --json               print progress (stderr) and the result (stdout) as JSON\n"
-    "                       lines; not for init, predict, verify or hash\n"
+    "                       lines; not for init, predict, verify, hash, top, stop\n"
+    "                       or drain\n"
     "  -h, --help           print this help\n"
     "  --version            print the version\n"
     "\n"
@@ -134,8 +140,9 @@ static int to_count(const char *text, uint32_t max, uint32_t *out)
     return 0;
 }
 
-static const char *const names[] = {"train", "eval", "verify",  "hash",   "matmul", "resume",
-                                    "plan",  "init", "predict", "launch", "serve"};
+static const char *const names[] = {"train",  "eval", "verify", "hash",    "matmul",
+                                    "resume", "plan", "init",   "predict", "launch",
+                                    "status", "top",  "stop",   "drain",   "serve"};
 
 /* Which commands an option is for. */
 enum {
@@ -147,6 +154,7 @@ enum {
     FOR_EVAL = 1 << COMMAND_EVAL,
     FOR_PLAN = 1 << COMMAND_PLAN,
     FOR_LAUNCH = 1 << COMMAND_LAUNCH,
+    FOR_STATUS = 1 << COMMAND_STATUS,
     FOR_INIT = 1 << COMMAND_INIT,
     FOR_PREDICT = 1 << COMMAND_PREDICT
 };
@@ -211,14 +219,14 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
         {"--threads", FOR_LAUNCH | FOR_NODES | FOR_EVAL, NULL, &args->threads, 1, THREADS_MAX,
          NULL},
         {"--replay", FOR_TRAIN, .text = &args->replay},
-        {"--out", FOR_LAUNCH | FOR_TRAIN, .text = &args->out},
+        {"--out", FOR_SERVE | FOR_LAUNCH | FOR_TRAIN, .text = &args->out},
         {"--set", FOR_LAUNCH | FOR_RUN | FOR_EVAL | FOR_PLAN | FOR_INIT | FOR_PREDICT,
          .text = &set},
         {"--impair", FOR_NODES, .text = &args->impair},
         {"--trace", FOR_NODES, .text = &args->trace},
         {"--pcap", FOR_NODES, .text = &args->pcap},
         {"--token-file", FOR_LAUNCH | FOR_NODES, .text = &args->token_file},
-        {"--json", FOR_LAUNCH | FOR_NODES | FOR_EVAL | FOR_PLAN, .flag = &args->json},
+        {"--json", FOR_STATUS | FOR_LAUNCH | FOR_NODES | FOR_EVAL | FOR_PLAN, .flag = &args->json},
         {"--predictions", FOR_EVAL, .text = &args->predictions},
         {"--samples", FOR_EVAL, .text = &args->samples},
         {"--label", FOR_INIT, .text = &args->label},
@@ -279,7 +287,7 @@ static int read_command(struct args *args, const char *word, char why[ARGS_WHY_M
     }
     text_format(why, ARGS_WHY_MAX,
                 "%s: unknown command; expected one of train, resume, eval, plan, verify, hash, "
-                "matmul, init, predict, launch, serve (see "
+                "matmul, init, predict, launch, serve, status, top, stop, drain (see "
                 "gradwire-coordinator --help)",
                 word);
     return -1;
@@ -290,8 +298,7 @@ static int check_options(const struct args *args, char why[ARGS_WHY_MAX])
 {
     if (args->command == COMMAND_MATMUL && !args->out)
         return bad(why, "matmul needs -o C.npy", "");
-    if ((args->command == COMMAND_TRAIN || args->command == COMMAND_LAUNCH) && args->out &&
-        !args->out[0])
+    if ((1 << args->command & (FOR_TRAIN | FOR_LAUNCH | FOR_SERVE)) && args->out && !args->out[0])
         return bad(why, "--out \"\": expected a directory name", "");
     if (args->label && args->target)
         return bad(why, "--label and --target", " cannot be used together");
@@ -305,18 +312,27 @@ static int check_options(const struct args *args, char why[ARGS_WHY_MAX])
 
 static int check(struct args *args, char why[ARGS_WHY_MAX])
 {
-    bool two = args->command == COMMAND_EVAL || args->command == COMMAND_VERIFY ||
-               args->command == COMMAND_MATMUL || args->command == COMMAND_PREDICT;
+    bool two = args->command == COMMAND_DRAIN || args->command == COMMAND_EVAL ||
+               args->command == COMMAND_VERIFY || args->command == COMMAND_MATMUL ||
+               args->command == COMMAND_PREDICT;
 
     if (args->command == COMMAND_SERVE && args->first)
         return bad(why, args->first, ": unexpected argument; a model is given as --model NAME=DIR");
     if (args->command != COMMAND_SERVE && (!args->first || (two && !args->second))) {
-        static const char *const needs[] = {
-            "train needs RUN.json",         "eval needs MODEL.safetensors or DIR, and RUN.json",
-            "verify needs DIR_A and DIR_B", "hash needs MODEL.safetensors or DIR",
-            "matmul needs A.npy and B.npy", "resume needs DIR",
-            "plan needs RUN.json",          "init needs DATA",
-            "predict needs DIR and DATA",   "launch needs RUN.json"};
+        static const char *const needs[] = {"train needs RUN.json",
+                                            "eval needs MODEL.safetensors or DIR, and RUN.json",
+                                            "verify needs DIR_A and DIR_B",
+                                            "hash needs MODEL.safetensors or DIR",
+                                            "matmul needs A.npy and B.npy",
+                                            "resume needs DIR",
+                                            "plan needs RUN.json",
+                                            "init needs DATA",
+                                            "predict needs DIR and DATA",
+                                            "launch needs RUN.json",
+                                            "status needs DIR",
+                                            "top needs DIR",
+                                            "stop needs DIR",
+                                            "drain needs DIR and NODE"};
 
         return bad(why, needs[args->command], "");
     }
@@ -335,7 +351,7 @@ int args_read(struct args *args, int argc, char **argv, char why[ARGS_WHY_MAX])
     if (argc < 2)
         return bad(why, "missing command",
                    "; expected one of train, resume, eval, plan, verify, hash, matmul, init, "
-                   "predict, launch, serve");
+                   "predict, launch, serve, status, top, stop, drain");
     args->program = argv[0];
     if (read_command(args, argv[1], why) < 0)
         return -1;

@@ -21,6 +21,10 @@ enum command {
     COMMAND_INIT,
     COMMAND_PREDICT,
     COMMAND_LAUNCH,
+    COMMAND_STATUS,
+    COMMAND_TOP,
+    COMMAND_STOP,
+    COMMAND_DRAIN,
     COMMAND_SERVE,
     COMMAND_HELP, /* what follows is not looked at, nor after the next */
     COMMAND_VERSION

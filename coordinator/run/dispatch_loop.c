@@ -37,7 +37,10 @@ struct dispatch_loop {
     char logs[LOGS_MAX]; /* directory of the local nodes' logs; "": none */
     pthread_t threads[THREADS_MAX];
     uint32_t threads_count, tasks_out;
-    sem_t wake; /* of the loop without a network */
+    struct meter meter;  /* of the local tasks */
+    uint64_t busy_ns;    /* with any running, since the last one finished */
+    uint64_t operations; /* finished */
+    sem_t wake;          /* of the loop without a network */
     _Atomic uint64_t keys;
     _Atomic uint32_t nodes;
     _Atomic bool has_mail;
@@ -117,12 +120,25 @@ void dispatch_loop_forget(struct dispatch_loop *loop, uint64_t key)
     unlock_and_wake(loop);
 }
 
+/* Tasks that run side by side share the time. */
+static void measure_task(struct dispatch_loop *loop, const struct local_task *task)
+{
+    if (task->kind != LOCAL_QUICK && task->kind != LOCAL_LARGE)
+        return;
+    const struct tile tile = operation_tile(task->operation, task->idx);
+    meter_add_work(&loop->meter, block_flops(&tile.block), loop->busy_ns);
+    meter_add_step(&loop->meter, task->busy_ns);
+    loop->busy_ns = 0;
+}
+
 static void read_mail(struct dispatch_loop *loop)
 {
     pthread_mutex_lock(&loop->mutex);
     loop->has_mail = false;
-    for (; loop->done.first; loop->tasks_out--)
+    for (; loop->done.first; loop->tasks_out--) {
+        measure_task(loop, loop->done.first);
         dispatcher_task_done(loop->dispatcher, local_queue_pop(&loop->done));
+    }
     while (loop->submitted) {
         struct operation *operation = loop->submitted;
 
@@ -183,9 +199,10 @@ static void start_task(struct dispatch_loop *loop, struct local_task *task)
 
 /* ---------- the event loop ---------- */
 
-static void report_finished(const struct dispatch_loop *loop)
+static void report_finished(struct dispatch_loop *loop)
 {
-    for (struct operation *done; (done = dispatcher_next_finished(loop->dispatcher));)
+    for (struct operation *done; (done = dispatcher_next_finished(loop->dispatcher));
+         loop->operations++)
         if (done->finished)
             done->finished(done);
 }
@@ -194,12 +211,14 @@ static void step(void *context, const struct input *input, uint64_t now, struct 
 {
     struct dispatch_loop *loop = context;
 
+    loop->busy_ns += loop->tasks_out > 0 ? now - loop->driver.life->members.now : 0;
     if (loop->has_mail)
         read_mail(loop);
     lifecycle_step(loop->driver.life, input, now, out);
     loop->nodes = loop->driver.life->members.able;
     for (struct local_task *task; (task = dispatcher_next_task(loop->dispatcher));)
         start_task(loop, task);
+    meter_set_activity(&loop->meter, loop->tasks_out > 0 ? METER_COMPUTING : METER_IDLE, now);
     report_finished(loop);
 }
 
@@ -219,6 +238,7 @@ static void on_event(void *context, const char *text)
 {
     const struct dispatch_loop *loop = context;
 
+    monitor_event(loop->config.monitor, text);
     if (!starts(text, "joining") && !starts(text, "listening") && !starts(text, "end "))
         progress_say(loop->config.progress, text);
 }
@@ -233,8 +253,10 @@ static void on_record(void *context, const struct record *record, uint64_t now)
 
 static void on_turn(void *context, uint64_t now)
 {
-    const struct dispatch_loop *loop = context;
+    struct dispatch_loop *loop = context;
 
+    monitor_service_turn(loop->config.monitor, &loop->meter, loop->operations,
+                         loop->driver.life->members.ep, now);
     loop->config.on_turn(loop->config.context, loop->dispatcher, now);
 }
 
@@ -260,6 +282,7 @@ static int run_without_network(struct dispatch_loop *loop, char text[ACTION_TEXT
         if (now >= turn_ns) {
             turn_ns = now + TURN_NS;
             on_turn(loop, now);
+            monitor_turn(loop->config.monitor, loop->driver.life, now);
         }
     }
     process_unwatch_stop();
@@ -400,6 +423,7 @@ int dispatch_loop_open(struct dispatch_loop **out, const struct dispatch_loop_co
                                    .nodes = config->nodes,
                                    .logs = loop->logs,
                                    .progress = config->progress,
+                                   .monitor = config->monitor,
                                    .context = loop,
                                    .on_event = on_event,
                                    .on_record = on_record,

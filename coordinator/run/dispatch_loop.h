@@ -13,6 +13,7 @@ struct dispatch_loop_config {
     const struct args *args;
     struct standalone *nodes; /* forked, not yet started */
     struct progress *progress;
+    struct monitor *monitor; /* NULL: none */
     uint32_t threads;
     uint64_t needed; /* as in struct block_welcome */
     bool is_service;

@@ -30,6 +30,7 @@ static void step(void *state, const struct input *input, uint64_t now_ns, struct
         driver->step(driver->context, input, now_ns, out);
     else
         lifecycle_step(driver->life, input, now_ns, out);
+    monitor_input(driver->monitor, driver->life, input);
 }
 
 static uint64_t deadline(const void *state)
@@ -67,6 +68,7 @@ static void on_turn(void *state, uint64_t now_ns)
     char name[STANDALONE_NAME_MAX], why[128], text[ACTION_TEXT_MAX];
 
     driver->on_turn(driver->context, now_ns);
+    monitor_turn(driver->monitor, driver->life, now_ns);
     while (standalone_lost(driver->nodes, name, why, sizeof why)) {
         text_format(text, sizeof text, "process node=%s ended=\"%s\"", name, why);
         driver->on_event(driver->context, text);

@@ -6,6 +6,7 @@
 
 #include <cluster/config/config.h>
 #include <coordinator/run/executor.h>
+#include <coordinator/run/monitor.h>
 #include <coordinator/run/progress.h>
 #include <coordinator/run/remote.h>
 #include <coordinator/run/standalone.h>
@@ -19,6 +20,7 @@ struct driver {
     uint64_t dead_ns;         /* 0: rdt's default */
     struct executor_config executor;
     struct progress *progress;
+    struct monitor *monitor; /* NULL: none */
 
     void *context;
     void (*on_event)(void *context, const char *text);

@@ -3,6 +3,7 @@
 
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
+#include <node/sampler.h>
 #include <node/worker.h>
 
 #include <stdlib.h>
@@ -168,6 +169,8 @@ int executor_run(const struct executor_config *config, const struct host_client 
             step(&e.coordinator, (struct input){.kind = IN_STOP});
         } else if (now_ns() >= coordinator->deadline(coordinator->state)) {
             step(&e.coordinator, (struct input){.kind = IN_TIME});
+            sampler_on_turn(worker, now_ns());
+            coordinator->on_turn(coordinator->state, now_ns());
         } else {
             run_job(e.coordinator.jobs.count > 0 ? &e.coordinator : &e.node);
         }

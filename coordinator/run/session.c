@@ -292,6 +292,32 @@ int session_open(struct session *session, const struct args *args)
     return 0;
 }
 
+int session_monitor(struct session *session)
+{
+    const struct setup *setup = &session->setup;
+    char why[ACTION_TEXT_MAX], text[ACTION_TEXT_MAX];
+
+    session->monitor = monitor_open(session->dir.path);
+    if (!session->monitor) {
+        text_format(why, sizeof why, "cannot monitor the run: %s", strerror(errno));
+        rundir_discard(&session->dir);
+        return session_give_up(session, EXIT_NOT_STARTED, why);
+    }
+    struct status_model *model = status_board_lock(monitor_board(session->monitor));
+    text_format(model->strategy, sizeof model->strategy, "%s", setup->config.train.strategy);
+    model->has_accuracy = setup->has_accuracy;
+    model->steps = (double)session->progress.steps;
+    model->epochs = (double)session->progress.epochs;
+    status_board_unlock(monitor_board(session->monitor));
+    const char *reason = monitor_listen(session->monitor, why, sizeof why);
+    if (reason) { /* some file systems cannot hold a socket */
+        text_format(text, sizeof text, "warning: %s; stop, drain and live status are unavailable",
+                    reason);
+        session_event(session, text);
+    }
+    return 0;
+}
+
 void session_free_start(struct session *session)
 {
     nn_floats_free(session->start.weights);
@@ -305,6 +331,8 @@ void session_close(struct session *session)
 {
     session_free_start(session);
     rundir_close(&session->dir);
+    monitor_close(session->monitor);
+    session->monitor = NULL;
     setup_close(&session->setup);
     free(session->replay.steps);
     session->replay.steps = NULL;
@@ -386,6 +414,7 @@ void session_record(struct session *session, const struct record *record, uint64
 {
     session->progress.retransmitted = session->bytes_retransmitted;
     progress_record(&session->progress, record, now_ns);
+    monitor_record(session->monitor, record);
     if (record->kind == RECORD_SAVE)
         note_state(session, record->step);
     if (record->kind == RECORD_POSITION) {
@@ -410,7 +439,7 @@ void session_record(struct session *session, const struct record *record, uint64
             text_append(text, sizeof text, " accuracy=%.6f",
                         (double)record->correct / (double)record->samples);
         text_append(text, sizeof text, " loss=%.9g", record->loss);
-        rundir_event(&session->dir, text);
+        session_event(session, text);
     }
 }
 
@@ -422,6 +451,7 @@ static bool starts(const char *text, const char *with)
 void session_event(struct session *session, const char *text)
 {
     rundir_event(&session->dir, text);
+    monitor_event(session->monitor, text);
     session->begun |= starts(text, "view ");
     if ((session->begun && starts(text, "joined")) || starts(text, "warning") ||
         starts(text, "lost") || starts(text, "left") || starts(text, "refused") ||
@@ -561,6 +591,22 @@ static void say_what_is_left(struct session *session, uint64_t steps)
     progress_say(&session->progress, text);
 }
 
+/* The summary has the scores of the saved weights, which may be the best and not the last. */
+static void end_monitor(struct session *session, int code, const struct summary *summary)
+{
+    if (!session->monitor)
+        return;
+    struct status_model *model = status_board_lock(monitor_board(session->monitor));
+    model->seconds = summary->seconds;
+    model->samples = summary->seconds * summary->samples_per_s;
+    if (summary->has_test)
+        model->test_loss = summary->test_loss;
+    if (summary->has_test && summary->has_accuracy)
+        model->test_accuracy = summary->test_accuracy;
+    status_board_unlock(monitor_board(session->monitor));
+    monitor_end(session->monitor, code);
+}
+
 int session_end(struct session *session, int code, const char *why, const float *weights,
                 uint64_t steps)
 {
@@ -594,13 +640,13 @@ int session_end(struct session *session, int code, const char *why, const float 
                     "stopped-early step=%llu metric=%s patience=%u best_step=%llu",
                     (unsigned long long)steps, summary.stop_metric, session->setup.stop.patience,
                     (unsigned long long)summary.best_step);
-        rundir_event(dir, event);
+        session_event(session, event);
     }
     saved =
         !dir->failed && rundir_model(dir, session->setup.model, weights, session->setup.schema_json,
                                      summary.stop_metric ? summary.best_step : steps) == 0;
-    if (saved)
-        rundir_text(dir, "summary.json", text);
+    if (saved && rundir_text(dir, "summary.json", text) == 0)
+        end_monitor(session, code, &summary);
     rundir_close(dir);
     process_defer_stop(NULL); /* what there is to save is saved */
     if (dir->failed) {

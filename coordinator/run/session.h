@@ -6,6 +6,7 @@
  * directory, progress, checkpoints, and the files that are written at the end. */
 
 #include <coordinator/run/args.h>
+#include <coordinator/run/monitor.h>
 #include <coordinator/run/progress.h>
 #include <coordinator/run/setup.h>
 #include <coordinator/store/checkpoint.h>
@@ -29,8 +30,9 @@ struct session {
     struct replay replay;
     struct rundir dir;
     struct progress progress;
-    uint64_t taken_ns; /* by the steps and evaluations of this process, with all pauses */
-    double loss;       /* of the last step */
+    struct monitor *monitor; /* from session_monitor on */
+    uint64_t taken_ns;       /* by the steps and evaluations of this process, with all pauses */
+    double loss;             /* of the last step */
     struct scores scores;
     bool begun;     /* all nodes have come; who joins now is said */
     uint32_t nodes; /* 0: in process */
@@ -54,6 +56,9 @@ int session_begin(struct session *session);
 int session_load_init(struct session *session); /* train.init, if given */
 void session_free_start(struct session *session);
 void session_close(struct session *session);
+
+/* Opens the status model and the control socket.  0 or an exit code, as for session_open. */
+int session_monitor(struct session *session);
 
 /* The first event of a run: hashes of its configuration and data.  After session_begin. */
 void session_identity(const struct session *session, char text[ACTION_TEXT_MAX]);

@@ -232,6 +232,7 @@ static int start(struct training *training, struct remote_config *config, struct
                                        .logs = session->dir.path,
                                        .dead_ns = setup->config.cluster.dead_ms * UINT64_C(1000000),
                                        .progress = &session->progress,
+                                       .monitor = session->monitor,
                                        .executor = {.threads = args_threads(session->args),
                                                     .model = setup->model,
                                                     .train = setup->train,

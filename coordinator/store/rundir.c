@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,9 +21,9 @@
 enum { FILE_MAX = RUNDIR_PATH_MAX + 64, STEP_LINE_MAX = 1024, NAME_BYTES = 256 };
 
 /* By the bits of `made`. */
-static const char *const files[] = {"run.jsonl",         "events.log",   "config.json",
-                                    "nodes.csv",         "summary.json", "model.safetensors",
-                                    "preprocessing.json"};
+static const char *const files[] = {"run.jsonl",          "events.log",   "config.json",
+                                    "nodes.csv",          "summary.json", "model.safetensors",
+                                    "preprocessing.json", "status.json",  "control.sock"};
 enum { FILES = sizeof files / sizeof *files };
 
 void rundir_message(const struct rundir *dir, const char *message, char *out, size_t cap)
@@ -203,12 +204,26 @@ static void close_handle(struct rundir *dir)
     text_format(dir->stable_path, sizeof dir->stable_path, "%s", dir->path);
 }
 
+/* `status` tests the lock by sharing it for a moment, which must not keep a run from starting. */
+static bool take_lock(int fd)
+{
+    enum { PAUSE_MS = 10, PAUSES_MAX = 500 };
+
+    for (int i = 0; flock(fd, LOCK_EX | LOCK_NB) < 0; i++) {
+        if (i == PAUSES_MAX || flock(fd, LOCK_SH | LOCK_NB) < 0)
+            return false;
+        flock(fd, LOCK_UN);
+        poll(NULL, 0, PAUSE_MS);
+    }
+    return true;
+}
+
 /* 0 or a code; then nothing is open. */
 static int open_logs(struct rundir *dir, int steps_flags, int events_flags)
 {
     open_handle(dir);
     dir->steps = open_log(dir, "run.jsonl", steps_flags);
-    if (dir->steps && flock(fileno(dir->steps), LOCK_EX | LOCK_NB) < 0) {
+    if (dir->steps && !take_lock(fileno(dir->steps))) {
         text_format(dir->why, sizeof dir->why, "%s: in use by another process", dir->path);
         rundir_close(dir);
         return RUNDIR_BUSY;
@@ -252,6 +267,14 @@ int rundir_open(struct rundir *dir, const char *path, const char *config_path)
     if (err < 0)
         rundir_discard(dir);
     return err;
+}
+
+int rundir_make(const char *path)
+{
+    struct rundir dir = {.path = ""};
+
+    errno = path[0] ? ENAMETOOLONG : ENOENT;
+    return path[0] && take_path(&dir, path) == 0 ? make_directories(&dir) : RUNDIR_FAILED;
 }
 
 int rundir_reopen(struct rundir *dir, const char *path)
@@ -360,12 +383,13 @@ void rundir_close(struct rundir *dir)
 
 void rundir_discard(struct rundir *dir)
 {
+    const uint32_t made = dir->made ? dir->made | bit_of("control.sock") : 0;
     char path[FILE_MAX];
 
     rundir_close(dir);
     for (size_t i = 0; i < FILES; i++) {
         text_format(path, sizeof path, "%s/%s", dir->path, files[i]);
-        if (dir->made & 1U << i)
+        if (made & 1U << i)
             unlink(path);
     }
     for (uint32_t i = 0; i < dir->logs && dir->made; i++) {

@@ -36,6 +36,9 @@ struct rundir {
  * of anybody's is lost.  Negative: `why` is one line, and the disk is as it was. */
 int rundir_open(struct rundir *dir, const char *path, const char *config_path);
 
+/* Only creates `path` and its parents, if they are missing.  Negative: with errno. */
+int rundir_make(const char *path);
+
 /* Opens the directory of a run that goes on.  One that another process is using is refused
  * (RUNDIR_BUSY): run.jsonl is locked as long as it is open. */
 int rundir_reopen(struct rundir *dir, const char *path);

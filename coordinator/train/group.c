@@ -142,6 +142,7 @@ static void send_views(struct group *group)
             actions_event(group->roster->members->out,
                           "active node=%s reason=\"back from standby\"", node->member->name);
         node->on_standby = false;
+        node->member->plan.standby = STANDBY_NO;
         actions_copy_body(group->roster->members->out,
                           roster_ask(group->roster, node, (struct message){.kind = MSG_VIEW}), body,
                           w.len);
@@ -174,16 +175,19 @@ static void log_standby(const struct group *group, const struct roster_node *nod
                  leaf_ms = (double)(node->leaf_ns + node->apply_ns) / 1e6;
     char why[ACTION_TEXT_MAX];
 
+    node->member->plan.standby = STANDBY_SURPLUS;
     if (group->has_workers)
         text_format(why, sizeof why,
                     "the other nodes finish the virtual workers as soon without it");
     else if (group->plan.size == group->problem.leaves)
         text_format(why, sizeof why, "every %s already has a node; to use it, %s", unit, finer);
     else if (leaf_ms * worthwhile >= compute_ms) {
+        node->member->plan.standby = STANDBY_SLOW;
         text_format(why, sizeof why,
                     "it needs %.3g ms for one %s and the others finish in %.3g ms; to use it, %s",
                     leaf_ms, unit, compute_ms, finer);
     } else {
+        node->member->plan.standby = STANDBY_NETWORK;
         text_format(why, sizeof why,
                     "exchanging %.0f kB with it costs more than it saves of %.3g ms of compute; %s",
                     ceil(group->problem.vector_bytes / 1e3), compute_ms,
@@ -352,11 +356,22 @@ uint32_t group_run_steps(const struct group *group)
                           group->on_trial ? TRIAL_STEPS : TRAINING_RUN_MAX);
 }
 
+/* On a lossy link some steps take far longer than the mean, at every rank.  0: not reported. */
+static double slow_step_ns(const struct group *group)
+{
+    double p99_s = (double)NAN;
+
+    for (uint32_t rank = 0; rank < group->plan.size; rank++)
+        if (group_rank(group, rank))
+            p99_s = fmin(p99_s, group_rank(group, rank)->member->metrics[METRIC_STEP_P99_S]);
+    return 1e9 * fmax(p99_s, 0);
+}
+
 uint64_t group_timeout_ns(const struct group *group)
 {
-    return (uint64_t)fmin(
-        timeout_ns + 4 * (fmax(group->step_ns, group->plan.step_ns) + farthest_rtt_ns(group)),
-        1e18);
+    const double step_ns = fmax(group->step_ns, group->plan.step_ns) + farthest_rtt_ns(group);
+
+    return (uint64_t)fmin(timeout_ns + fmax(4 * step_ns, slow_step_ns(group)), 1e18);
 }
 
 bool group_has_slowed(const struct group *group, uint64_t planned_steps, uint64_t elapsed_ns)

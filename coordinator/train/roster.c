@@ -197,6 +197,7 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
     if (node->request == MSG_RUN) {
         smooth(&node->apply_ns, status.apply_ns, false);
         smooth(&node->rate_bps, status.rate_bps, false);
+        node->member->plan.rate_bps = node->rate_bps;
     }
     node->status = status;
     clear_request(roster, node);

@@ -136,27 +136,46 @@ static void confirm_cancel(struct site *site)
     end_task(site);
 }
 
-int site_on_computed(struct site *site)
+static void upload(struct site *site, enum message_kind kind, const void *bytes, size_t len)
 {
     struct actions *out = site->uplink->out;
 
+    pieces_send(out, answer(site, kind), bytes, len);
+    if (out->failed)
+        return;
+    out->items[out->count - 1].user = site;
+    site->uploads++;
+}
+
+int site_on_computed(struct site *site, uint64_t busy_ns)
+{
+    struct meter *meter = &site->uplink->meter;
+
     if (site->err < 0)
         return site->err;
+    if (site->job.kind == JOB_GRADIENT)
+        meter_add_step(meter, busy_ns);
+    if (site->job.kind == JOB_GRADIENT && !site->cancelled)
+        meter_add_work(meter, site->job.samples * nn_model_flops(site->learner.engine.model),
+                       busy_ns);
     if (site->cancelled) {
         confirm_cancel(site);
     } else if (site->learner.settings.threshold == 0) {
-        pieces_send(out, answer(site, MSG_FED_RESULT), site->learner.result,
-                    federated_result_len(value_count(site)));
+        upload(site, MSG_FED_RESULT, site->learner.result, federated_result_len(value_count(site)));
         end_task(site);
     } else if (site->state == SITE_MASKING) {
-        pieces_send(out, answer(site, MSG_FED_SECURE), site->masked,
-                    secagg_masked_len(value_count(site)));
+        upload(site, MSG_FED_SECURE, site->masked, secagg_masked_len(value_count(site)));
         site->state = SITE_IDLE;
     } else {
         site->state = SITE_COMPUTED;
         mask_if_ready(site);
     }
     return 0;
+}
+
+bool site_is_transferring(const struct site *site)
+{
+    return site->uploads > 0 || site->incoming.received < site->incoming.len;
 }
 
 /* ---------- requests ---------- */

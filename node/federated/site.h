@@ -25,7 +25,8 @@ struct site {
     atomic_bool cancelled;
     struct secagg_client *client; /* NULL: the task's sum is plain */
     void *masked;
-    int err; /* of the last job */
+    uint32_t uploads; /* results in flight; the last piece of each comes back as IN_RELEASED */
+    int err;          /* of the last job */
 };
 
 /* Why a node with these offers, or without any, takes no part in a job; or NULL. */
@@ -39,7 +40,9 @@ enum pieces_status site_on_setup(struct site *site, const struct input *input);
 
 /* After a negative result of either, the node must leave; the learner has the reason. */
 int site_prepare(struct site *site, const uint8_t *welcome, size_t len);
-int site_on_computed(struct site *site);
+int site_on_computed(struct site *site, uint64_t busy_ns);
+
+bool site_is_transferring(const struct site *site);
 
 /* Logs what the node is about to share. */
 void site_start(const struct site *site);

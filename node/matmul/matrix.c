@@ -69,6 +69,7 @@ static const char *on_operand(struct matrix *matrix, const struct input *input)
         return "received an operand for a slot that is not free";
     struct matrix_slot *slot = &session->slots[head->first];
     if (head->aux == 0) {
+        session->receiving = false;
         session->held -= slot->len;
         free(slot->bytes);
         *slot = (struct matrix_slot){.bytes = NULL};
@@ -86,6 +87,7 @@ static const char *on_operand(struct matrix *matrix, const struct input *input)
         return "received an unexpected part of an operand";
     memcpy(slot->bytes + slot->received, input->body, input->body_len);
     slot->received += input->body_len;
+    session->receiving = slot->received < slot->len;
     return NULL;
 }
 
@@ -156,6 +158,11 @@ void matrix_advance(struct matrix *matrix)
     uplink_compute(matrix->uplink, &matrix->job);
 }
 
+bool matrix_is_transferring(const struct matrix *matrix)
+{
+    return matrix->session.receiving || matrix->session.results;
+}
+
 static void on_probed(struct matrix *matrix, uint64_t busy_ns)
 {
     struct matrix_session *session = &matrix->session;
@@ -213,9 +220,13 @@ const char *matrix_computed(struct matrix *matrix, uint64_t busy_ns)
         return "cannot build the coordinator's model";
     if (done == 0)
         on_probed(matrix, busy_ns);
-    for (uint32_t i = 0; i < done; i++)
+    for (uint32_t i = 0; i < done; i++) {
+        meter_add_work(&matrix->uplink->meter, block_flops(&session->tasks[i].block),
+                       busy_ns / done);
+        meter_add_step(&matrix->uplink->meter, busy_ns);
         if (!send_result(matrix, i, busy_ns * session->busy_threads / done))
             return no_memory;
+    }
     session->computing = 0;
     session->count -= done;
     memmove(session->tasks, session->tasks + done, session->count * sizeof *session->tasks);

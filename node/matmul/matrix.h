@@ -36,6 +36,7 @@ struct matrix {
         uint32_t count, computing;
         uint64_t busy_threads; /* in the job that is running */
         bool failed, warned;
+        bool receiving; /* an operand is incomplete */
         struct matrix_result *results;
         uint32_t probes;
         uint64_t probe_ns; /* the shortest */
@@ -49,6 +50,7 @@ void matrix_close(struct matrix *matrix);
 void matrix_start(struct matrix *matrix);
 void matrix_released(struct matrix_result *result);
 void matrix_advance(struct matrix *matrix);
+bool matrix_is_transferring(const struct matrix *matrix);
 
 /* These return NULL, or why the node must drop its connection. */
 const char *matrix_message(struct matrix *matrix, const struct input *input);

@@ -238,6 +238,10 @@ static void commit(struct runner *runner)
     for (uint32_t i = 0; i < count; i++) {
         segment->reports[i].taken_ns = (runner->uplink->now - runner->started_ns) / count;
         *engine_report(engine, ++engine->step) = segment->reports[i];
+        meter_add_step(&runner->uplink->meter, segment->reports[i].taken_ns);
+        if (segment->reports[i].note.worker - engine->workers.span.first <
+            engine->workers.span.count)
+            meter_add_staleness(&runner->uplink->meter, segment->reports[i].note.staleness);
     }
     measure(runner);
     if (runner->config.rank == 0)

@@ -265,6 +265,7 @@ static void on_applied(struct stepper *stepper)
     }
     *engine_report(engine, ++engine->step) = (struct step_report){
         .loss = loss, .hash = stepper->hash, .taken_ns = now - stepper->started_ns};
+    meter_add_step(&stepper->uplink->meter, now - stepper->started_ns);
     stepper->started_ns = now;
     if (stepper->state != STEPPER_APPLYING)
         return;

@@ -126,7 +126,11 @@ static uint64_t rehearsals_per_leaf(const struct engine *engine)
 void trainer_on_computed(struct trainer *trainer, const struct input *input)
 {
     const struct trainer_job *job = &trainer->job;
+    const struct job *done = input->job;
 
+    if ((done->kind == JOB_GRADIENT || done->kind == JOB_MEASURE) && done->samples > 0)
+        meter_add_work(&trainer->uplink->meter,
+                       done->samples * nn_model_flops(trainer->engine.model), input->busy_ns);
     if (input->job == &trainer->runner.job)
         runner_on_computed(&trainer->runner, input);
     else if (input->job != job)

@@ -185,7 +185,8 @@ START_TEST(message__names_and_types_are_those_of_the_protocol)
                                                     "FED_SCHEMA", "FED_WEIGHTS",
                                                     "FED_TASK",   "FED_RESULT",
                                                     "FED_SECURE", "FED_CANCEL",
-                                                    "FED_IDLE"};
+                                                    "FED_IDLE",   [120] = "METRICS",
+                                                    "DRAIN"};
 
     for (unsigned kind = 0; kind < MSG_KIND_END; kind++) {
         ck_assert_str_eq(message_name((enum message_kind)kind),

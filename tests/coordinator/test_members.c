@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include "bench.h"
+#include "tests/cluster/kinds.h"
 #include "tests/cluster/random.h"
 
 #include <check.h>
@@ -66,12 +67,11 @@ START_TEST(members__strangers_change_nothing)
     for (int i = 0; i < 400; i++) {
         uint32_t who = next - (uint32_t)(random_next(&random) % 8);
         size_t len = random_next(&random) % sizeof body;
-        struct message head = {
-            .kind = (enum message_kind)(1 + random_next(&random) % (MSG_KIND_END - 1)),
-            .run_id = random_next(&random) % 2 ? 99 : random_next(&random),
-            .step = random_next(&random) % 3,
-            .first = (uint32_t)(random_next(&random) % 8),
-            .count = (uint32_t)(random_next(&random) % 8)};
+        struct message head = {.kind = any_kind(random_next(&random)),
+                               .run_id = random_next(&random) % 2 ? 99 : random_next(&random),
+                               .step = random_next(&random) % 3,
+                               .first = (uint32_t)(random_next(&random) % 8),
+                               .count = (uint32_t)(random_next(&random) % 8)};
 
         for (size_t at = 0; at < len; at++)
             body[at] = (uint8_t)random_next(&random);

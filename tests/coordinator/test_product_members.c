@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* The dispatcher in virtual time, against scripted nodes. */
+#include "tests/cluster/kinds.h"
 #include "tests/cluster/random.h"
 
 #include <cluster/util/text.h>
@@ -265,9 +266,8 @@ START_TEST(product__strangers_change_nothing)
         for (int i = 0; i < 60; i++) {
             const uint32_t idx = 1 + (uint32_t)random_below(&state, 5);
             const uint64_t what = random_below(&state, 12);
-            const struct message head = {
-                .kind = (enum message_kind)(1 + random_below(&state, MSG_KIND_END - 1)),
-                .step = random_below(&state, 3)};
+            const struct message head = {.kind = any_kind(random_next(&state)),
+                                         .step = random_below(&state, 3)};
 
             random_fill(&state, junk, sizeof junk);
             if (what <= 1)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* A node that computes blocks, against a scripted coordinator. */
+#include "tests/cluster/kinds.h"
 #include "tests/cluster/random.h"
 
 #include <cluster/util/text.h>
@@ -190,7 +191,7 @@ START_TEST(matrix__survives_any_message)
     for (int run = 0; run < 60; run++) {
         get_ready();
         for (int i = 0; i < 40 && !bench.aborted && bench.exit.kind != ACT_EXIT; i++) {
-            const uint64_t kind = random_below(&state, MSG_KIND_END - 1) + 1;
+            const uint64_t kind = any_kind(random_next(&state));
             const struct message head = {.kind = i % 4 ? MSG_BLOCK : (enum message_kind)kind,
                                          .first = (uint32_t)random_below(&state, 2),
                                          .hash = random_below(&state, 100)};

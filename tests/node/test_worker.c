@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include "bench.h"
+#include "tests/cluster/kinds.h"
 #include "tests/cluster/random.h"
 
 #include <check.h>
@@ -205,12 +206,11 @@ START_TEST(worker__survives_any_message)
     open_bench();
     prepare();
     for (int i = 0; i < 100; i++) {
-        struct message head = {
-            .kind = (enum message_kind)(1 + random_next(&random) % (MSG_KIND_END - 1)),
-            .step = random_next(&random) % 8,
-            .first = (uint32_t)(random_next(&random) % 8),
-            .count = (uint32_t)(random_next(&random) % 8),
-            .aux = 0};
+        struct message head = {.kind = any_kind(random_next(&random)),
+                               .step = random_next(&random) % 8,
+                               .first = (uint32_t)(random_next(&random) % 8),
+                               .count = (uint32_t)(random_next(&random) % 8),
+                               .aux = 0};
         size_t len = random_next(&random) % 3 ? random_next(&random) % sizeof body : 0;
         bool ends;
 

@@ -1,0 +1,152 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/cmd/operate.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/cmd/top.h>
+#include <coordinator/job/lifecycle.h>
+#include <coordinator/status/view.h>
+
+#include <errno.h>
+#include <jansson.h>
+#include <poll.h>
+#include <unistd.h>
+
+enum { EVENTS_SHOWN = 5, DRAIN_POLL_MS = 100 };
+
+static void print_status(const json_t *document)
+{
+    const json_t *nodes = json_object_get(document, "nodes");
+    const json_t *events = json_object_get(document, "events");
+    const struct view_table table = view_table(nodes, VIEW_LINE_MAX);
+    const char *advice = status_text(json_object_get(document, "bottleneck"), "text");
+    const size_t end = json_array_size(events);
+    char line[VIEW_LINE_MAX];
+
+    for (int i = 0; i < VIEW_SUMMARY_LINES; i++) {
+        view_summary(document, i, VIEW_LINE_MAX, line);
+        if (line[0])
+            puts(line);
+    }
+    while (*advice) {
+        advice = view_wrap(advice, VIEW_COLUMNS, line);
+        puts(line);
+    }
+    view_node(table, NULL, line);
+    if (json_array_size(nodes) > 0)
+        printf("\n%s\n", line);
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        view_node(table, json_array_get(nodes, i), line);
+        puts(line);
+    }
+    if (end > 0)
+        putchar('\n');
+    for (size_t i = end > EVENTS_SHOWN ? end - EVENTS_SHOWN : 0; i < end; i++) {
+        view_event(json_array_get(events, i), line);
+        puts(line);
+    }
+}
+
+static int show(const struct status_source *source, const struct args *args, char *why, size_t cap)
+{
+    json_t *document = status_source_read(source, STATUS_ALL, why, cap);
+    int code = EXIT_DONE;
+
+    if (!document)
+        return errno == ENOENT ? EXIT_USAGE : EXIT_OTHER;
+    if (args->command == COMMAND_TOP) {
+        code = top_run(source, document, why, cap);
+    } else if (args->json) {
+        char *text = status_dump(document);
+
+        text_format(why, cap, "not enough memory");
+        code = text ? EXIT_DONE : EXIT_OTHER;
+        if (text)
+            puts(text);
+        free(text);
+    } else {
+        print_status(document);
+    }
+    json_decref(document);
+    return code;
+}
+
+static int stop(const struct status_source *source, char *why, size_t cap)
+{
+    json_t *reply = status_source_ask(source, "stop", why, cap);
+    const bool was_running = reply != NULL;
+    char line[VIEW_LINE_MAX] = "stopped before the first step; nothing was saved";
+
+    if (!reply && errno != ENOENT)
+        return EXIT_OTHER;
+    json_decref(reply);
+    json_t *document = status_source_read(source, 0, why, cap);
+    if (!document && !was_running)
+        return EXIT_USAGE;
+    const char *state = status_text(document, "state");
+    const bool failed = strcmp(state, "failed") == 0 || strcmp(state, "interrupted") == 0;
+    if (document)
+        view_summary(document, 0, VIEW_LINE_MAX, line);
+    json_decref(document);
+    printf("%s%s\n", was_running ? "" : "nothing to stop; ", line);
+    text_format(why, cap, "the run did not stop cleanly; see the coordinator's output");
+    return was_running && failed ? EXIT_OTHER : EXIT_DONE;
+}
+
+static const char *state_of(const json_t *document, const json_t *id)
+{
+    const json_t *nodes = json_object_get(document, "nodes");
+
+    for (size_t i = 0; i < json_array_size(nodes); i++)
+        if (json_equal(json_object_get(json_array_get(nodes, i), "id"), id))
+            return status_text(json_array_get(nodes, i), "state");
+    return "left";
+}
+
+/* The end of the run releases the node as well. */
+static int wait_until_gone(const struct status_source *source, const json_t *id, char *why,
+                           size_t cap)
+{
+    for (;;) {
+        json_t *document = status_source_ask(source, "status 0", why, cap);
+
+        if (!document)
+            return errno == ENOENT ? EXIT_DONE : EXIT_OTHER;
+        const bool has_left = strcmp(state_of(document, id), "left") == 0;
+        const bool is_lost = strcmp(state_of(document, id), "lost") == 0;
+        json_decref(document);
+        text_format(why, cap, "the node was lost before it could leave, and may join again");
+        if (has_left || is_lost)
+            return has_left ? EXIT_DONE : EXIT_OTHER;
+        poll(NULL, 0, DRAIN_POLL_MS);
+    }
+}
+
+static int drain(const struct status_source *source, const char *node, char *why, size_t cap)
+{
+    char request[CONTROL_REQUEST_MAX];
+
+    text_format(request, sizeof request, "drain %s", node);
+    json_t *reply = status_source_ask(source, request, why, cap);
+    if (!reply)
+        return EXIT_OTHER;
+    const json_t *id = json_object_get(reply, "id");
+    text_format(why, cap, "%s", status_text(reply, "error"));
+    const int code = id ? wait_until_gone(source, id, why, cap) : EXIT_USAGE;
+    json_decref(reply);
+    if (code == EXIT_DONE)
+        printf("%s has left\n", node);
+    return code;
+}
+
+int operate_run(const struct args *args, char *why, size_t cap)
+{
+    struct status_source source;
+
+    if (!status_source_open(&source, args->first, why, cap))
+        return EXIT_USAGE;
+    const int code = args->command == COMMAND_STOP    ? stop(&source, why, cap)
+                     : args->command == COMMAND_DRAIN ? drain(&source, args->second, why, cap)
+                                                      : show(&source, args, why, cap);
+    close(source.dir);
+    return code;
+}

@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_RUN_MONITOR_H
+#define COORDINATOR_RUN_MONITOR_H
+
+/* Keeps the status model of a job up to date, and carries out `stop` and `drain`.  For the event
+ * loop's thread.  From monitor_event on, the functions do nothing if `monitor` is NULL. */
+
+#include <cluster/runtime/meter.h>
+#include <coordinator/job/lifecycle.h>
+#include <coordinator/status/board.h>
+
+struct monitor;
+
+/* `dir` must exist, or be NULL; the logs that it holds are read.  NULL: with errno. */
+struct monitor *monitor_open(const char *dir);
+
+/* For `serve`, which computes on this many threads itself: also creates `dir`, unless it is NULL,
+ * and listens there.  0, or an exit code with one line in `why`; close it either way. */
+int monitor_open_service(struct monitor **out, const char *dir, uint32_t threads, char *why,
+                         size_t cap);
+
+/* As control_socket_open. */
+const char *monitor_listen(struct monitor *monitor, char *why, size_t cap);
+
+struct status_board *monitor_board(struct monitor *monitor);
+
+void monitor_event(struct monitor *monitor, const char *text);
+void monitor_record(struct monitor *monitor, const struct record *record);
+
+/* After the lifecycle has taken the input. */
+void monitor_input(struct monitor *monitor, struct lifecycle *life, const struct input *input);
+
+/* A few times a second.  A service calls both, with its own work and its finished operations. */
+void monitor_turn(struct monitor *monitor, struct lifecycle *life, uint64_t now_ns);
+void monitor_service_turn(struct monitor *monitor, struct meter *meter, uint64_t operations,
+                          const struct rdt_endpoint *ep, uint64_t now_ns);
+
+/* Sets the final state by the exit code, and writes status.json. */
+void monitor_end(struct monitor *monitor, int code);
+void monitor_close(struct monitor *monitor);
+
+#endif

@@ -1,0 +1,204 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/status/history.h>
+
+#include <cluster/util/text.h>
+
+#include <errno.h>
+#include <fcntl.h>
+#include <jansson.h>
+#include <math.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+enum { LINE_BYTES = 4096 };
+enum { CSV_NAME = 0, CSV_ADDRESS = 2, CSV_THREADS = 4, CSV_LOST = 9, CSV_COLUMNS };
+
+/* Only a regular file: a FIFO or a device might never end. */
+static FILE *open_file(int dir, const char *name)
+{
+    const int fd = openat(dir, name, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    struct stat info;
+
+    if (fd < 0)
+        return NULL;
+    errno = ENOENT;
+    FILE *file = fstat(fd, &info) == 0 && S_ISREG(info.st_mode) ? fdopen(fd, "r") : NULL;
+    if (!file)
+        close(fd);
+    return file;
+}
+
+static json_t *read_json(int dir, const char *name)
+{
+    FILE *file = open_file(dir, name);
+
+    if (!file)
+        return NULL;
+    json_t *value = json_loadf(file, 0, NULL);
+    fclose(file);
+    return value;
+}
+
+static double number_after(const char *line, const char *key)
+{
+    const char *at = strstr(line, key);
+    char *end;
+
+    if (!at)
+        return (double)NAN;
+    at += strlen(key);
+    const double value = strtod(at, &end);
+    return end > at ? value : (double)NAN;
+}
+
+static uint64_t to_count(double value)
+{
+    return value >= 0 && value < 1e18 ? (uint64_t)value : 0;
+}
+
+static void read_events(struct status_model *model, FILE *file)
+{
+    char line[LINE_BYTES];
+
+    while (fgets(line, sizeof line, file)) {
+        struct tm tm = {.tm_sec = 0};
+        const char *fraction = strptime(line, "%Y-%m-%dT%H:%M:%S", &tm), *text = strchr(line, ' ');
+
+        if (!fraction || !text || !strchr(text, '\n'))
+            continue;
+        line[strcspn(line, "\n")] = '\0';
+        model->time = (double)timegm(&tm) + strtod(fraction, NULL);
+        if (strstr(text, " evaluated ") == text)
+            status_model_score(model, to_count(number_after(text, " step=")),
+                               number_after(text, " loss="), number_after(text, " accuracy="));
+        status_model_event(model, model->time, text + 1);
+    }
+}
+
+bool history_read_logs(struct status_model *model, int dir)
+{
+    FILE *file = open_file(dir, "run.jsonl");
+    char line[LINE_BYTES];
+
+    if (!file)
+        return false;
+    while (fgets(line, sizeof line, file) && strchr(line, '\n') &&
+           to_count(number_after(line, "\"step\":") + 1) == model->step + 1) {
+        const struct record record = {.kind = RECORD_STEP,
+                                      .step = model->step,
+                                      .epoch = (uint32_t)to_count(number_after(line, "\"epoch\":")),
+                                      .loss = number_after(line, "\"loss\":"),
+                                      .samples = to_count(number_after(line, "\"samples\":")),
+                                      .taken_ns =
+                                          to_count(1e9 * number_after(line, "\"seconds\":"))};
+
+        status_model_record(model, &record);
+    }
+    fclose(file);
+    file = open_file(dir, "events.log");
+    if (file) {
+        read_events(model, file);
+        fclose(file);
+    }
+    status_model_rewind(model, model->step);
+    return true;
+}
+
+/* A resumed run that was killed has changed this, but not status.json. */
+static json_int_t log_bytes(int dir)
+{
+    struct stat info;
+
+    return fstatat(dir, "run.jsonl", &info, 0) == 0 ? info.st_size : 0;
+}
+
+bool history_save(struct status_board *board, int dir)
+{
+    static const char temporary[] = "status.json.tmp";
+    json_t *document = status_board_json(board, STATUS_ALL);
+
+    json_object_set_new(document, "log_bytes", json_integer(log_bytes(dir)));
+    char *text = status_dump(document);
+    json_decref(document);
+    unlinkat(dir, temporary, 0);
+    const int fd = openat(dir, temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
+    const bool written = text && fd >= 0 && dprintf(fd, "%s\n", text) > 0;
+    const bool saved =
+        fd >= 0 && close(fd) == 0 && written && renameat(dir, temporary, dir, "status.json") == 0;
+    const int err = errno;
+
+    unlinkat(dir, temporary, 0);
+    free(text);
+    errno = err;
+    return saved;
+}
+
+static void read_nodes(struct status_model *model, int dir)
+{
+    FILE *file = open_file(dir, "nodes.csv");
+    char line[LINE_BYTES];
+
+    if (!file)
+        return;
+    for (uint32_t row = 0; fgets(line, sizeof line, file); row++) {
+        char *cells[CSV_COLUMNS], *rest = line;
+
+        for (size_t i = 0; i < CSV_COLUMNS; i++)
+            cells[i] = strsep(&rest, ",");
+        struct status_node *node =
+            row > 0 && cells[CSV_LOST] ? status_model_add(model, row, cells[CSV_NAME]) : NULL;
+        if (!node)
+            continue;
+        text_format(node->address, sizeof node->address, "%s", cells[CSV_ADDRESS]);
+        node->threads = (uint32_t)strtoul(cells[CSV_THREADS], NULL, 10);
+        node->state = cells[CSV_LOST][0] == '1' ? NODE_LOST : NODE_ACTIVE;
+    }
+    fclose(file);
+}
+
+static void read_outcome(struct status_model *model, int dir)
+{
+    json_t *config = read_json(dir, "config.json"), *summary = read_json(dir, "summary.json");
+    const json_t *train = json_object_get(config, "train");
+    const char *outcome = status_text(summary, "outcome");
+
+    text_format(model->strategy, sizeof model->strategy, "%s", status_text(train, "strategy"));
+    model->epochs = status_number(train, "epochs");
+    status_model_end(model, RUN_INTERRUPTED);
+    if (outcome[0] && to_count(status_number(summary, "steps")) == model->step) {
+        model->state = strcmp(outcome, "done") == 0      ? RUN_DONE
+                       : strcmp(outcome, "stopped") == 0 ? RUN_STOPPED
+                                                         : RUN_FAILED;
+        model->seconds = status_number(summary, "seconds");
+        model->throughput = status_number(summary, "samples_per_s");
+        model->test_loss = status_number(summary, "test_loss");
+        model->test_accuracy = status_number(summary, "test_accuracy");
+    }
+    if (model->state == RUN_DONE)
+        model->steps = (double)model->step;
+    json_decref(config);
+    json_decref(summary);
+}
+
+json_t *history_load(int dir)
+{
+    json_t *document = read_json(dir, "status.json");
+    const json_t *bytes = json_object_get(document, "log_bytes");
+
+    if (bytes && json_integer_value(bytes) == log_bytes(dir) &&
+        json_integer_value(json_object_get(document, "version")) == STATUS_VERSION) {
+        json_object_del(document, "log_bytes");
+        return document;
+    }
+    json_decref(document);
+    document = NULL;
+    struct status_model *model = status_model_new("");
+    if (model && history_read_logs(model, dir)) {
+        read_nodes(model, dir);
+        read_outcome(model, dir);
+        document = status_document(model, STATUS_ALL);
+    }
+    free(model);
+    return document;
+}

@@ -1,0 +1,114 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/status/load.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/status/history.h>
+
+#include <errno.h>
+#include <fcntl.h>
+#include <jansson.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+static void explain(const struct status_source *source, const char *reason, char *why, size_t cap)
+{
+    const size_t len = strlen(source->name), skipped = len > cap / 2 ? len - cap / 2 : 0;
+    const int err = errno;
+
+    text_format(why, cap, "%s%s: %s", skipped ? "..." : "", source->name + skipped, reason);
+    status_clean_text(why);
+    errno = err;
+}
+
+bool status_source_open(struct status_source *source, const char *run_dir, char *why, size_t cap)
+{
+    *source = (struct status_source){run_dir, open(run_dir, O_PATH | O_DIRECTORY | O_CLOEXEC),
+                                     CONTROL_TIMEOUT_S};
+    if (source->dir >= 0)
+        return true;
+    explain(source, strerror(errno), why, cap);
+    text_append(why, cap, "; expected the --out directory of train or serve");
+    return false;
+}
+
+/* A coordinator holds this lock, also one on a different machine that shares the directory. */
+static bool is_in_use(int dir)
+{
+    const int fd = openat(dir, "run.jsonl", O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    const bool locked = fd >= 0 && flock(fd, LOCK_SH | LOCK_NB) < 0 && errno == EWOULDBLOCK;
+
+    if (fd >= 0)
+        close(fd);
+    return locked;
+}
+
+json_t *status_source_ask(const struct status_source *source, const char *request, char *why,
+                          size_t cap)
+{
+    json_t *reply = control_socket_ask(source->dir, request, source->timeout_s);
+
+    if (reply)
+        return reply;
+    if (errno == ENOENT)
+        errno = is_in_use(source->dir) ? EBUSY : ENOENT;
+    const char *reason = strerror(errno);
+    if (errno == ENOENT)
+        reason = "no coordinator is running there";
+    else if (errno == EBUSY)
+        reason = "its coordinator is still starting, runs on a different machine or has no socket";
+    else if (errno == EAGAIN)
+        reason = "the coordinator does not answer; it may be suspended or have too many viewers";
+    else if (errno == EACCES)
+        reason = "permission denied; only the user who started the run may connect to it";
+    explain(source, reason, why, cap);
+    return NULL;
+}
+
+static json_t *read_files(const struct status_source *source, bool in_use, char *why, size_t cap)
+{
+    json_t *document = history_load(source->dir);
+
+    if (!document) {
+        explain(source,
+                errno == ENOENT ? "not a run directory: it has no run.jsonl or valid status.json"
+                                : strerror(errno),
+                why, cap);
+        return NULL;
+    }
+    json_object_set_new(document, "live", json_boolean(in_use));
+    if (in_use) {
+        json_object_set_new(document, "state", json_string("running"));
+        json_object_set_new(document, "bottleneck",
+                            json_pack("{ss sn ss}", "kind", "none", "node", "text",
+                                      "These figures come from the logs: the coordinator is still "
+                                      "starting, runs on a different machine or has no socket."));
+    }
+    return document;
+}
+
+json_t *status_source_read(const struct status_source *source, unsigned parts, char *why,
+                           size_t cap)
+{
+    char request[CONTROL_REQUEST_MAX];
+
+    text_format(request, sizeof request, "status %u", parts);
+    json_t *document = status_source_ask(source, request, why, cap);
+    if (!document && (errno == ENOENT || errno == EBUSY))
+        document = read_files(source, errno == EBUSY, why, cap);
+    else if (!document && errno == EACCES && !is_in_use(source->dir))
+        document = history_load(source->dir); /* the socket is left over from a different user */
+    json_object_set_new(document, "name", json_string_nocheck(source->name));
+    status_clean(document);
+    return document;
+}
+
+json_t *status_load(const char *run_dir, char *why, size_t cap)
+{
+    struct status_source source;
+
+    if (!status_source_open(&source, run_dir, why, cap))
+        return NULL;
+    json_t *document = status_source_read(&source, STATUS_ALL, why, cap);
+    close(source.dir);
+    return document;
+}

@@ -1,0 +1,127 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/status/model.h>
+
+#include <cluster/util/text.h>
+
+#include <math.h>
+#include <stdlib.h>
+
+struct status_model *status_model_new(const char *name)
+{
+    struct status_model *model = calloc(1, sizeof *model);
+
+    if (!model)
+        return NULL;
+    text_format(model->name, sizeof model->name, "%s", name);
+    model->time = model->steps = model->epoch = model->epochs = model->loss = (double)NAN;
+    model->test_loss = model->test_accuracy = model->throughput = model->step_s = (double)NAN;
+    return model;
+}
+
+void status_model_record(struct status_model *model, const struct record *record)
+{
+    const double seconds = (double)record->taken_ns / 1e9, samples = (double)record->samples;
+
+    model->seconds += seconds;
+    if (record->kind == RECORD_STEP) {
+        model->step = record->step + 1;
+        model->epoch = record->epoch + 1.0;
+        model->loss = record->loss;
+        model->samples += samples;
+        curve_add(&model->curves[CURVE_LOSS], model->step, record->loss, 1);
+        if (seconds > 0)
+            curve_add(&model->curves[CURVE_THROUGHPUT], model->step, samples / seconds, seconds);
+    } else if (record->kind == RECORD_EVAL) {
+        status_model_score(model, record->step, record->loss,
+                           model->has_accuracy ? (double)record->correct / samples : (double)NAN);
+    } else if (record->kind == RECORD_POSITION) {
+        status_model_rewind(model, record->step);
+    }
+}
+
+void status_model_score(struct status_model *model, uint64_t step, double loss, double accuracy)
+{
+    model->test_loss = loss;
+    model->test_accuracy = accuracy;
+    curve_add(&model->curves[CURVE_TEST_LOSS], step, loss, 1);
+    curve_add(&model->curves[CURVE_TEST_ACCURACY], step, accuracy, 1);
+}
+
+void status_model_event(struct status_model *model, double time, const char *text)
+{
+    struct status_event *event = &model->events[model->events_count++ % STATUS_EVENTS_MAX];
+
+    event->time = time;
+    text_format(event->text, sizeof event->text, "%s", text);
+}
+
+static void rewind_curve(struct curve *curve, uint64_t step, double *latest)
+{
+    const uint32_t count = curve->count;
+
+    curve_cut(curve, step);
+    if (curve->count == 0)
+        *latest = (double)NAN;
+    else if (curve->count < count)
+        *latest = curve->points[curve->count - 1].sum / curve->points[curve->count - 1].weight;
+}
+
+void status_model_rewind(struct status_model *model, uint64_t step)
+{
+    model->step = step;
+    curve_cut(&model->curves[CURVE_THROUGHPUT], step);
+    rewind_curve(&model->curves[CURVE_LOSS], step, &model->loss);
+    rewind_curve(&model->curves[CURVE_TEST_LOSS], step, &model->test_loss);
+    rewind_curve(&model->curves[CURVE_TEST_ACCURACY], step, &model->test_accuracy);
+}
+
+void status_model_end(struct status_model *model, enum run_state state)
+{
+    model->state = state;
+    if (model->seconds > 0)
+        model->throughput = model->samples / model->seconds;
+    if (model->step > 0 && !model->is_service)
+        model->step_s = model->seconds / (double)model->step;
+}
+
+struct status_node *status_model_find(struct status_model *model, uint32_t id)
+{
+    for (uint32_t i = 0; i < model->nodes_count; i++)
+        if (model->nodes[i].id == id)
+            return &model->nodes[i];
+    return NULL;
+}
+
+/* Shorter names come first, which puts n2 before n10. */
+static bool comes_before(const char *a, const char *b)
+{
+    return strlen(a) != strlen(b) ? strlen(a) < strlen(b) : strcmp(a, b) < 0;
+}
+
+struct status_node *status_model_add(struct status_model *model, uint32_t id, const char *name)
+{
+    if (model->nodes_count == STATUS_NODES_MAX)
+        return NULL;
+    struct status_node *node = &model->nodes[model->nodes_count++];
+    for (; node > model->nodes && comes_before(name, node[-1].name); node--)
+        *node = node[-1];
+    *node = (struct status_node){.id = id, .state = NODE_ACTIVE, .age_s = (double)NAN};
+    text_format(node->name, sizeof node->name, "%s", name);
+    metrics_init(&node->metrics);
+    return node;
+}
+
+void status_model_prune(struct status_model *model, uint64_t instance)
+{
+    uint32_t kept = 0, gone = 0;
+
+    for (uint32_t i = 0; i < model->nodes_count; i++) {
+        const struct status_node *node = &model->nodes[i];
+
+        if (node->state >= NODE_LEFT && (node->instance == instance || ++gone > STATUS_GONE_MAX))
+            continue;
+        if (kept++ < i)
+            model->nodes[kept - 1] = *node;
+    }
+    model->nodes_count = kept;
+}

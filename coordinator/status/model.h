@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_STATUS_MODEL_H
+#define COORDINATOR_STATUS_MODEL_H
+
+/* Everything that the views show about a run or a service.  Plain data; NAN: not measured. */
+
+#include <coordinator/job/record.h>
+#include <coordinator/membership/members.h>
+#include <coordinator/status/curve.h>
+
+enum {
+    STATUS_NAME_MAX = 1024,
+    STATUS_EVENTS_MAX = 128,
+    STATUS_GONE_MAX = 32, /* nodes that stay listed after they have left */
+    STATUS_NODES_MAX = MEMBERS_MAX + STATUS_GONE_MAX + 1,
+    STATUS_LOCAL_ID = 1 /* of a service's own threads; members have higher ids */
+};
+
+enum run_state {
+    RUN_GATHERING,
+    RUN_RUNNING,
+    RUN_WAITING,
+    RUN_STOPPING,
+    RUN_DONE, /* from here on, it has ended */
+    RUN_STOPPED,
+    RUN_FAILED,
+    RUN_INTERRUPTED
+};
+
+enum status_curve { CURVE_LOSS, CURVE_THROUGHPUT, CURVE_TEST_LOSS, CURVE_TEST_ACCURACY, CURVES };
+
+struct status_node {
+    uint32_t id, threads;
+    uint64_t instance;
+    char name[BODY_NAME_MAX], address[RDT_ADDR_TEXT_MAX]; /* address "": in this process */
+    enum node_state {
+        NODE_JOINING,
+        NODE_ACTIVE,
+        NODE_STANDBY,
+        NODE_DRAINING,
+        NODE_LEFT, /* from here on, it is gone */
+        NODE_LOST
+    } state;
+    double age_s;
+    struct member_plan plan;
+    struct link_metrics downlink; /* from the coordinator; id 0: not measured */
+    struct metrics metrics;
+};
+
+struct status_model {
+    bool is_service, has_accuracy, stop_requested;
+    char name[STATUS_NAME_MAX], strategy[BODY_NAME_MAX];
+    enum run_state state;
+    uint32_t pid, nodes_needed;
+    uint64_t step;
+    double time, seconds, samples, steps, epoch, epochs;
+    double loss, test_loss, test_accuracy, throughput, step_s;
+    struct curve curves[CURVES];
+    uint64_t events_count; /* ever */
+    struct status_event {
+        double time;
+        char text[ACTION_TEXT_MAX];
+    } events[STATUS_EVENTS_MAX];
+    uint32_t nodes_count;
+    struct status_node nodes[STATUS_NODES_MAX]; /* last, so that a copy can omit the unused ones */
+};
+
+/* free() it.  NULL: out of memory. */
+struct status_model *status_model_new(const char *name);
+
+void status_model_record(struct status_model *model, const struct record *record);
+void status_model_score(struct status_model *model, uint64_t step, double loss, double accuracy);
+void status_model_event(struct status_model *model, double time, const char *text);
+
+/* Forgets the steps after `step`. */
+void status_model_rewind(struct status_model *model, uint64_t step);
+
+/* Sets the final state, and replaces the recent rates by those of the whole run. */
+void status_model_end(struct status_model *model, enum run_state state);
+
+/* NULL: there is none, or no space for one. */
+struct status_node *status_model_find(struct status_model *model, uint32_t id);
+struct status_node *status_model_add(struct status_model *model, uint32_t id, const char *name);
+
+/* Unlists the nodes that are gone, if there are too many or they have returned as `instance`. */
+void status_model_prune(struct status_model *model, uint64_t instance);
+
+#endif

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NODE_REPORTER_H
+#define NODE_REPORTER_H
+
+/* Sends a node's METRICS.  No I/O: the event loop supplies the kernel's figures (sampler.h). */
+
+#include <node/train/peers.h>
+
+/* It starts zeroed. */
+struct reporter {
+    struct usage usage;
+    bool has_sample; /* `usage` is new */
+    struct link_meter coordinator, links[PEERS_LINKS_MAX];
+};
+
+void reporter_send(struct reporter *reporter, struct uplink *uplink, const struct peers *peers);
+
+#endif

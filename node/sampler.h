@@ -1,0 +1,10 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NODE_SAMPLER_H
+#define NODE_SAMPLER_H
+
+#include <stdint.h>
+
+/* The `on_turn` of a struct worker: reads the kernel's figures when its metrics are due. */
+void sampler_on_turn(void *worker, uint64_t now_ns);
+
+#endif
