@@ -3,6 +3,7 @@
 
 #include <cluster/util/cgroup.h>
 #include <cluster/util/text.h>
+#include <cluster/util/usage.h>
 
 #include <check.h>
 #include <ftw.h>
@@ -97,6 +98,29 @@ START_TEST(cgroup__a_container_sees_its_group_at_the_mount_point)
 }
 END_TEST
 
+START_TEST(usage__respects_the_limit_and_follows_a_wrapping_energy_counter)
+{
+    struct usage none = {.has_read = false}, usage = none;
+
+    usage_read(&none, root);
+    ck_assert(isnan(none.cpu_s) && isnan(none.free_bytes) && isnan(none.joules));
+    put("proc/self/stat", "1 (a) b) S 4 5 6 7 8 9 10 11 12 13 250 50 16");
+    put("proc/self/status", "Name: a\nVmRSS:\t 2 kB");
+    put("proc/meminfo", "MemFree: 1 kB\nMemAvailable: 100 kB");
+    put("proc/self/cgroup", "0::/");
+    put("sys/fs/cgroup/memory.max", "10000");
+    put("sys/class/powercap/intel-rapl:0/name", "package-0");
+    put("sys/class/powercap/intel-rapl:0/max_energy_range_uj", "10000000");
+    put("sys/class/powercap/intel-rapl:0/energy_uj", "9000000");
+    usage_read(&usage, root);
+    put("sys/class/powercap/intel-rapl:0/energy_uj", "4000000");
+    usage_read(&usage, root);
+    ck_assert_double_eq_tol(usage.cpu_s, 3, 1e-9);
+    ck_assert_double_eq_tol(usage.free_bytes, 10000 - 2048, 1e-9);
+    ck_assert_double_eq_tol(usage.joules, 5, 1e-9);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("cgroup");
@@ -107,6 +131,7 @@ int main(void)
     tcase_add_test(tcase, cgroup__v2_takes_the_tightest_ancestor);
     tcase_add_test(tcase, cgroup__v1_has_a_group_per_controller);
     tcase_add_test(tcase, cgroup__a_container_sees_its_group_at_the_mount_point);
+    tcase_add_test(tcase, usage__respects_the_limit_and_follows_a_wrapping_energy_counter);
     suite_add_tcase(suite, tcase);
     SRunner *runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

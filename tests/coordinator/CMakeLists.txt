@@ -22,4 +22,5 @@ gradwire_test(NAME test_product SOURCES test_product.c yard.c LIBS coordinator_c
   LABELS coordinator TIMEOUT 300)
 gradwire_test(NAME test_product_members SOURCES test_product_members.c LIBS coordinator_core
   LABELS coordinator)
+gradwire_test(NAME test_status SOURCES test_status.c LIBS coordinator_status LABELS coordinator)
 gradwire_test(NAME test_launcher SOURCES test_launcher.c LIBS coordinator_run LABELS coordinator)

@@ -212,6 +212,48 @@ START_TEST(failure__a_node_that_stalls_three_times_is_banned)
 }
 END_TEST
 
+static void report_metrics(uint32_t idx, double step_p99_s)
+{
+    const struct metrics metrics = {.values[METRIC_STEP_P99_S] = step_p99_s,
+                                    .links_count = METRICS_LINKS_MAX};
+    uint8_t body[METRICS_BODY_MAX];
+
+    bench.payload[idx] += metrics_encode(&metrics, body);
+    hear(idx, (struct message){.kind = MSG_METRICS}, body, sizeof body);
+}
+
+START_TEST(failure__metrics_do_not_keep_a_stalled_node)
+{
+    open_running(1);
+    answer(0);
+    for (int i = 0; i < 4; i++) {
+        report_metrics(0, 0);
+        pass_seconds(1);
+    }
+    pass_seconds(2);
+    ck_assert_ptr_nonnull(did(ACT_ABORT));
+    lose(0);
+    ck_assert(said("lost node=n0 reason=stuck"));
+    close_bench();
+}
+END_TEST
+
+START_TEST(failure__the_straggler_timeout_allows_for_the_slowest_recent_steps)
+{
+    bool polled = false;
+
+    open_running(1);
+    report_metrics(0, _i ? 3 : 0);
+    for (int tick = 0; tick < 30; tick++) {
+        bench.now += 100000000;
+        feed((struct input){.kind = IN_TIME});
+        polled |= sent(MSG_POLL);
+    }
+    ck_assert_int_eq(polled, !_i);
+    close_bench();
+}
+END_TEST
+
 START_TEST(failure__a_slow_node_that_delivers_is_kept)
 {
     open_running(1);
@@ -321,6 +363,9 @@ int main(void)
     tcase_add_loop_test(tcase, failure__a_gradient_that_is_not_finite_names_node_leaf_and_layer, 0,
                         2);
     tcase_add_test(tcase, failure__the_last_node_hands_its_state_over_before_it_leaves);
+    tcase_add_test(tcase, failure__metrics_do_not_keep_a_stalled_node);
+    tcase_add_loop_test(tcase, failure__the_straggler_timeout_allows_for_the_slowest_recent_steps,
+                        0, 2);
     suite_add_tcase(suite, tcase);
     tcase_add_test(tcase, failure__leaves_of_a_lost_node_are_shared);
     tcase_add_test(tcase, failure__too_few_nodes_end_the_run_after_a_wait);

@@ -12,6 +12,7 @@ set_target_properties(serve_client PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT
 add_dependencies(tests_with_threads serve_client)
 
 serve_test(clients c_client threads)
+serve_test(operating status_drain_stop threads)
 serve_test(inference failures_and_reloads threads)
 foreach(case bad_clients socket_rules)
   serve_test(clients ${case})

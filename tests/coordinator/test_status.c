@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: MIT */
+#include <check.h>
+#include <jansson.h>
+#include <math.h>
+#include <stdlib.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/status/bottleneck.h>
+#include <coordinator/status/view.h>
+
+static struct status_model *model;
+
+/* Fully connected nodes n1, n2 ..., whose ids are their numbers. */
+static void make_cluster(uint32_t count, double compute, double blocked)
+{
+    free(model);
+    model = status_model_new("run");
+    ck_assert_ptr_nonnull(model);
+    model->state = RUN_RUNNING;
+    for (uint32_t id = count; id > 0; id--) {
+        char name[BODY_NAME_MAX];
+
+        text_format(name, sizeof name, "n%u", id);
+        struct status_node *node = status_model_add(model, id, name);
+        node->address[0] = '1';
+        node->plan.rate_bps = 1000;
+        node->metrics.values[METRIC_GFLOPS] = 8;
+        node->metrics.values[METRIC_STEP_P50_S] = 0.01;
+        node->metrics.values[METRIC_WAIT_SHARE] = 1 - compute;
+        node->metrics.values[METRIC_BLOCKED_SHARE] = blocked;
+        for (uint32_t to = 0; to <= count && node->metrics.links_count < METRICS_LINKS_MAX; to++)
+            if (to != id)
+                node->metrics.links[node->metrics.links_count++] =
+                    (struct link_metrics){to, 1e-4F, 1e-4F, 0, 1e6F, 1000};
+    }
+}
+
+static struct link_metrics *link_of(uint32_t from, uint32_t to)
+{
+    return &model->nodes[from - 1].metrics.links[to - (to > from)];
+}
+
+static void expect(const char *kind, const char *node, const char *words)
+{
+    struct bottleneck found;
+
+    bottleneck_find(model, &found);
+    ck_assert_msg(strstr(found.text, words), "%s", found.text);
+    ck_assert_str_eq(found.kind, kind);
+    ck_assert_str_eq(found.node ? found.node->name : "", node);
+}
+
+START_TEST(curve__a_million_steps_keep_their_means_and_extremes)
+{
+    static struct curve curve;
+    uint64_t previous = 0;
+
+    for (uint64_t x = 1; x <= 1000000; x++)
+        curve_add(&curve, x, (double)x, 1);
+    ck_assert_uint_gt(curve.count, CURVE_POINTS / 2);
+    for (const struct curve_point *at = curve.points; at < curve.points + curve.count; at++) {
+        ck_assert_double_eq_tol(at->sum / at->weight, (double)(previous + 1 + at->x) / 2, 1e-6);
+        ck_assert((uint64_t)at->min == previous + 1 && (uint64_t)at->max == at->x);
+        previous = at->x;
+    }
+    ck_assert_uint_eq(previous, 1000000);
+    curve_add(&curve, 4097, 1, 1);
+    curve_add(&curve, 4098, (double)NAN, 1);
+    ck_assert_uint_eq(curve.count, 3);
+    ck_assert_uint_eq(curve.points[2].x, 4097);
+}
+END_TEST
+
+START_TEST(bottleneck__waiting_for_a_slow_node_is_not_network_time)
+{
+    make_cluster(3, 0.2, 0.8);
+    model->nodes[1].metrics.values[METRIC_WAIT_SHARE] = 0.05;
+    model->nodes[1].metrics.values[METRIC_BLOCKED_SHARE] = 0.05;
+    expect("compute", "n2", "more work");
+    model->nodes[1].metrics.values[METRIC_GFLOPS] = 2;
+    expect("slow_node", "n2", "4.0 times slower");
+    ck_assert_double_eq_tol(split_of_run(model).network, 0.05, 1e-9);
+    ck_assert_double_eq_tol(split_of_run(model).waiting, 0.5, 1e-9);
+    model->nodes[1].state = NODE_LOST;
+    expect("network", "", "80 %");
+}
+END_TEST
+
+START_TEST(bottleneck__bad_links_are_traced_to_their_common_end)
+{
+    make_cluster(4, 0.2, 0.8);
+    link_of(1, 3)->rtt_min_s = 0.04F;
+    expect("slow_link", "", "between n1 and n3 has a round trip of 40 ms");
+    model->nodes[3].plan.rate_bps = 100;
+    expect("slow_link", "n4", "slower");
+    link_of(1, 3)->loss = link_of(2, 3)->loss = 0.1F;
+    expect("lossy_link", "n3", "of n3 loses 10 %");
+    link_of(4, 1)->loss = 0.1F;
+    expect("lossy_link", "", "The network loses");
+}
+END_TEST
+
+START_TEST(bottleneck__other_causes)
+{
+    make_cluster(2, 0.1, 0.1);
+    expect("coordinator", "", "80 %");
+    make_cluster(2, 0.9, 0.1);
+    link_of(1, 2)->loss = 0.1F; /* costs little time */
+    expect("compute", "", "90 %");
+    model->nodes[1].state = NODE_STANDBY;
+    model->nodes[1].plan.standby = STANDBY_NETWORK;
+    expect("network", "n2", "standby");
+    model->nodes[0].metrics.values[METRIC_FREE_BYTES] = 1e7;
+    expect("memory", "n1", "10 MB");
+    model->nodes[0].age_s = 9;
+    expect("slow_node", "n1", "9 s");
+    model->state = RUN_WAITING;
+    expect("nodes", "", "Too few");
+}
+END_TEST
+
+START_TEST(document__of_a_large_run_is_bounded_and_fits_a_terminal)
+{
+    char line[VIEW_LINE_MAX];
+
+    make_cluster(128, 0.5, 0.5);
+    for (int i = 0; i < 1000; i++)
+        status_model_event(model, i, "event");
+    memset(model->nodes[0].name, 'x', BODY_NAME_MAX - 1);
+    model->nodes[0].metrics.values[METRIC_FREE_BYTES] = 999.6e6;
+    model->nodes[0].metrics.values[METRIC_POWER_WATTS] = 120;
+    json_t *document = status_document(model, STATUS_ALL);
+    const json_t *nodes = json_object_get(document, "nodes");
+    const json_t *oldest = json_array_get(json_object_get(document, "events"), 0);
+    char *text = status_dump(document);
+
+    ck_assert_uint_eq(json_array_size(json_object_get(document, "links")), 8320);
+    ck_assert_int_eq((int)status_number(oldest, "time"), 1000 - STATUS_EVENTS_MAX);
+    ck_assert_uint_lt(strlen(text), 400000);
+    view_node(view_table(nodes, 80), json_array_get(nodes, 0), line);
+    ck_assert_uint_eq(strlen(line), 80);
+    ck_assert_ptr_nonnull(strstr(line, " 1.0G "));
+    free(text);
+    json_decref(document);
+}
+END_TEST
+
+START_TEST(document__text_keeps_only_printable_utf8)
+{
+    char text[] = "\xc3\xa9\xf0\x9f\x99\x82 \x1b \xc2\x9b \xc0\xaf \xed\xa0\x80 \xff \xe2\x82";
+
+    status_clean_text(text);
+    ck_assert_str_eq(text, "\xc3\xa9\xf0\x9f\x99\x82 ? ?? ?? ??? ? ??");
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("status");
+    TCase *tcase = tcase_create("status");
+    SRunner *runner = srunner_create(suite);
+
+    tcase_set_timeout(tcase, 0);
+    tcase_add_test(tcase, curve__a_million_steps_keep_their_means_and_extremes);
+    tcase_add_test(tcase, bottleneck__waiting_for_a_slow_node_is_not_network_time);
+    tcase_add_test(tcase, bottleneck__bad_links_are_traced_to_their_common_end);
+    tcase_add_test(tcase, bottleneck__other_causes);
+    tcase_add_test(tcase, document__of_a_large_run_is_bounded_and_fits_a_terminal);
+    tcase_add_test(tcase, document__text_keeps_only_printable_utf8);
+    suite_add_tcase(suite, tcase);
+    srunner_run_all(runner, CK_NORMAL);
+    const int failed = srunner_ntests_failed(runner);
+    srunner_free(runner);
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
