@@ -81,12 +81,13 @@ static bool open_aggregation(struct federation *fed, struct member *const *cohor
 
 static void skip_evaluation(struct federation *fed, uint32_t count, uint32_t min)
 {
-    if (!fed->warned_of_tests)
+    if (!fed->warned_of_tests) {
         actions_event(
             fed->life.members.out,
             "warning evaluation=skipped round=%" PRIu64 " nodes=%" PRIu32 " needed=%" PRIu32
             " reason=\"too few nodes have test samples; see data.validation and --offer-test\"",
             fed->life.step, count, min);
+    }
     fed->warned_of_tests = true;
     fed->must_evaluate = false;
 }
@@ -261,11 +262,12 @@ static void on_trained(struct federation *fed)
                     record.epoch + 1);
         return;
     }
-    if (fed->aggregation.clipped > 0)
+    if (fed->aggregation.clipped > 0) {
         actions_event(fed->life.members.out,
                       "warning clipped=%" PRIu64 " round=%" PRIu32
                       " reason=\"weights changed by more than train.federated.clip\"",
                       fed->aggregation.clipped, record.epoch + 1);
+    }
     memcpy(record.hash, fed->outcome.hash, sizeof record.hash);
     lifecycle_record(&fed->life, record);
     fed->must_evaluate = round_is_evaluated(fed, ++fed->life.step);

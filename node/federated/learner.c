@@ -39,11 +39,12 @@ static int read_run(struct learner *learner, const struct learner_config *config
         nn_schema_parse(&learner->schema, (const char *)config->setup + FEDERATED_SETTINGS_LEN,
                         config->setup_len - FEDERATED_SETTINGS_LEN) < 0)
         return refuse(learner, "the coordinator's description of the run is malformed");
-    if (settings->threshold < secure_min)
+    if (settings->threshold < secure_min) {
         return refuse(learner,
                       "the node has --require-secure %u: the run needs train.federated.aggregation "
                       "secure and a cluster.min_nodes of at least %u",
                       secure_min, secure_min);
+    }
     if (!offers_find(config->offers, settings->dataset))
         return refuse(learner, "the node does not offer the data set '%s' (--offer %s=PATH)",
                       settings->dataset, settings->dataset);
@@ -71,12 +72,13 @@ static int read_set(struct learner *learner, struct offers *offers, enum body_wh
                            .answers_path = files->answers,
                            .arrays = which == BODY_TEST ? local->test.arrays : local->train.arrays,
                            .is_test = which == BODY_TEST};
-    if (nn_schema_next_feature(learner->schema, &at, &feature) != (source->format == NN_TABLE))
+    if (nn_schema_next_feature(learner->schema, &at, &feature) != (source->format == NN_TABLE)) {
         return refuse(learner, "%s",
                       source->format == NN_TABLE
                           ? "the node offers a table, but the run names no columns: it needs a "
                             "template as data.train.table"
                           : "the run trains on a table, but the node offers arrays or images");
+    }
     if (files->answers[0] && source->format != NN_ARRAYS)
         return refuse(learner,
                       "the node offers a separate file of labels, which only arrays can have");
