@@ -60,10 +60,10 @@ struct worker_layout strategy_worker_layout(const struct strategy_settings *sett
                                             uint32_t inner_vectors)
 {
     const bool may_be_sparse = settings->codec >= CODEC_TOPK;
-    struct worker_layout layout = {.residual = may_be_sparse || settings->overlap ? parameters : 0,
-                                   .total_residual =
-                                       may_be_sparse ? (parameters + workers - 1) / workers : 0,
-                                   .inner = settings->keeps_inner ? inner_vectors * parameters : 0};
+    struct worker_layout layout = {
+        .residual = may_be_sparse || settings->overlap ? parameters : 0,
+        .total_residual = may_be_sparse ? (parameters + workers - 1) / workers : 0,
+        .inner = settings->keeps_inner && inner_vectors > 0 ? inner_vectors * parameters + 1 : 0};
 
     layout.floats = layout.residual + layout.total_residual + layout.inner;
     return layout;

@@ -50,7 +50,7 @@ bool strategy_is_plain(const struct strategy_settings *settings);
 struct worker_layout {
     size_t residual;       /* what it has not sent yet */
     size_t total_residual; /* the same for the totals of the slice that it owns */
-    size_t inner;          /* its optimizer's state */
+    size_t inner;          /* its optimizer's vectors, then the number of steps it has taken */
     size_t floats;
 };
 
@@ -88,8 +88,8 @@ struct mode mode_read(struct wire_reader *r);
 struct step_note {
     struct mode mode;
     bool continues;     /* the segment of the previous step */
-    uint8_t worker;     /* whose gradient the servers applied ... */
-    uint16_t staleness; /* ... so many steps after it had read the weights */
+    uint8_t worker;     /* whose gradient the servers applied, or who took a balanced batch */
+    uint16_t staleness; /* steps since that worker read the servers' weights */
 };
 
 #endif

@@ -22,6 +22,8 @@ void step_note_print(const struct step_note *note, char out[STEP_NOTE_TEXT_MAX])
     if (mode->exchange == EXCHANGE_DELTAS)
         text_append(out, STEP_NOTE_TEXT_MAX, ",\"sync_every\":%u,\"batch_scale\":%u", mode->period,
                     mode->batch_scale);
+    if (mode->exchange == EXCHANGE_DELTAS && note->worker > 0)
+        text_append(out, STEP_NOTE_TEXT_MAX, ",\"worker\":%u", note->worker);
     if (mode->exchange == EXCHANGE_SERVERS)
         text_append(out, STEP_NOTE_TEXT_MAX, ",\"servers\":%u,\"worker\":%u,\"staleness\":%u",
                     mode->servers, note->worker, note->staleness);

@@ -166,7 +166,7 @@ uint32_t segments_start(struct segments *segments, uint64_t steps_max)
         mode.reset |= must_reset(segments);
         mode_write(&w, &mode);
     }
-    for (uint32_t i = 0; is_replayed(segments) && mode.servers > 0 && i < head.count; i++)
+    for (uint32_t i = 0; is_replayed(segments) && mode.workers > 0 && i < head.count; i++)
         write_u8(&w, journal->replay.steps[head.step + i].note.worker);
     log_decision(segments);
     journal->loss_sum = 0;

@@ -19,8 +19,11 @@ static bool fits(const struct engine *engine, const struct segment_config *confi
     const uint64_t epoch_steps = schedule_epoch_steps(&engine->schedule);
     const struct mode *mode = &config->mode;
 
+    for (uint32_t rank = 0; rank < config->size; rank++)
+        if (config->cuts[rank] >= config->cuts[rank + 1])
+            return false;
     if (mode->exchange == EXCHANGE_ALL_REDUCE || !mode_fits(mode, &config->settings) ||
-        config->cuts[config->size] != mode->workers || own[0] == own[1] ||
+        config->cuts[config->size] != mode->workers ||
         config->step % epoch_steps + config->count > epoch_steps)
         return false;
     return mode->reset || (held->workers == mode->workers && held->span.first == own[0] &&
@@ -48,6 +51,7 @@ bool runner_start(struct runner *runner, const struct view *view, uint32_t count
         .cuts = view->cuts,
         .state = replica_state(engine->replica),
         .workers = &engine->workers,
+        .has_all_samples = engine->supplies[BODY_TRAIN].missing == 0,
         .order = r->left > 0 ? runner->order : NULL};
     if (runner->config.order)
         read_into(r, runner->order, count);
@@ -289,6 +293,8 @@ const char *runner_advance(struct runner *runner)
         start_job(runner, JOB_GRADIENT, job_samples(runner));
     } else if (runner->inbox.head || runner->must_advance) {
         mail_move_all(&segment->inbox, &runner->inbox);
+        segment->elapsed_ns = runner->uplink->now - runner->started_ns;
+        segment->compute_ns = runner->compute_ns;
         start_job(runner, JOB_EXCHANGE, 0);
     }
     return NULL;

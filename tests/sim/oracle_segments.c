@@ -74,10 +74,12 @@ static void exchange(struct oracle_segments *o, uint64_t step, uint32_t samples,
 }
 
 static double local_steps(struct oracle_segments *o, struct oracle_worker *w, uint64_t first,
-                          struct slice own, uint32_t steps)
+                          struct slice own, uint64_t all, uint64_t covered)
 {
     const bool keeps = o->problem->coord.strategy.keeps_inner;
     const uint64_t scale = o->mode.batch_scale;
+    const uint32_t steps = (uint32_t)fmin(
+        ceil((double)covered / o->problem->coord.schedule.batch / (double)scale), own.count);
     struct nn_optim optim = o->problem->local;
     double loss = 0;
 
@@ -89,9 +91,9 @@ static double local_steps(struct oracle_segments *o, struct oracle_worker *w, ui
     for (uint32_t i = 0; i < steps; i++) {
         const struct slice batch = schedule_part(own, steps, i);
 
-        loss += o->gradient(o->context, w->weights, first + i * scale, batch, w->update);
-        nn_optim_apply(&optim, o->problem->model,
-                       (keeps ? (first - o->reset_step) / scale : 0) + i + 1, batch.count,
+        loss += o->gradient(o->context, w->weights, first + i * scale * all / covered, batch,
+                            w->update);
+        nn_optim_apply(&optim, o->problem->model, keeps ? ++w->steps : i + 1, batch.count,
                        w->weights, w->update, w->inner);
     }
     if (has_residual(o))
@@ -99,6 +101,24 @@ static double local_steps(struct oracle_segments *o, struct oracle_worker *w, ui
     for (size_t i = 0; i < o->count; i++)
         w->update[i] = o->weights[i] - w->weights[i];
     return loss;
+}
+
+/* The batches that the notes give to a worker. */
+static struct slice logged_share(const struct oracle_segments *o, uint64_t first, uint64_t end,
+                                 uint32_t worker)
+{
+    struct slice own = {0, 0};
+
+    for (uint64_t step = end; step-- > first;) {
+        const struct slice batch = schedule_step(&o->problem->coord.schedule, step).slice;
+
+        assert(o->problem->notes[step].worker < o->mode.workers);
+        if (o->problem->notes[step].worker != worker)
+            continue;
+        assert(own.count == 0 || own.position == batch.position + batch.count);
+        own = (struct slice){batch.position, own.count + batch.count};
+    }
+    return own;
 }
 
 static void one_round(struct oracle_segments *o, uint64_t first, uint64_t end, bool is_first,
@@ -119,15 +139,15 @@ static void one_round(struct oracle_segments *o, uint64_t first, uint64_t end, b
         exchange(o, first, at.slice.count, 0.5f);
     for (uint32_t i = 0; i < o->mode.workers; i++) {
         struct oracle_worker *w = &o->workers[i];
-        const struct slice own = schedule_part(at.slice, o->mode.workers, i);
-        const double steps =
-            ceil((double)at.slice.count / run->schedule.batch / o->mode.batch_scale);
+        const bool is_balanced = o->problem->notes[end - 1].worker > 0;
+        const struct slice own = is_balanced ? logged_share(o, first, end, i)
+                                             : schedule_part(at.slice, o->mode.workers, i);
+        const uint32_t covered = is_balanced ? own.count * o->mode.workers : at.slice.count;
 
         w->samples = own.count;
         memset(w->update, 0, sizeof w->update);
         if (own.count > 0 && o->mode.exchange == EXCHANGE_DELTAS) {
-            mean +=
-                local_steps(o, w, batch, own, (uint32_t)fmin(steps, own.count)) / at.slice.count;
+            mean += local_steps(o, w, batch, own, at.slice.count, covered) / at.slice.count;
         } else if (own.count > 0) {
             mean += o->gradient(o->context, o->weights, batch, own, w->update) / at.slice.count;
             add(o, w->residual, has_residual(o), w->update);
@@ -209,7 +229,6 @@ uint32_t oracle_segment(struct oracle_segments *o, uint64_t step)
     if (o->mode.reset) {
         memset(o->workers, 0, sizeof o->workers);
         memset(o->total_residual, 0, sizeof o->total_residual);
-        o->reset_step = step;
     }
     if (o->mode.servers > 0) {
         serve(o, step, step + count);

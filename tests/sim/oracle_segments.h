@@ -19,11 +19,10 @@ struct oracle_segments {
     float *weights, *state;
     size_t count; /* parameters */
     struct mode mode;
-    uint64_t reset_step;
     struct oracle_worker {
         float weights[ORACLE_FLOATS_MAX], update[ORACLE_FLOATS_MAX], residual[ORACLE_FLOATS_MAX];
         float inner[2 * ORACLE_FLOATS_MAX];
-        uint32_t samples;
+        uint32_t samples, steps;
     } workers[ORACLE_WORKERS_MAX];
     float total_residual[ORACLE_FLOATS_MAX];
 };

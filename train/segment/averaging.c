@@ -12,6 +12,7 @@
  */
 #include <train/optimizers.h>
 #include <train/segment/chunks.h>
+#include <train/segment/shares.h>
 #include <train/segment/steps.h>
 
 #include <math.h>
@@ -25,6 +26,7 @@ static const double auto_outer_lr = 1.5;
 struct averaging {
     enum { ROUND_NEW, ROUND_COMPUTING, ROUND_EXCHANGING, ROUNDS_DONE } phase;
     uint32_t round;
+    struct shares shares;
     uint32_t worker, local_step; /* of the next gradient */
     uint32_t reduced, received;  /* chunks of the exchange in flight */
     uint32_t results;            /* workers whose losses are in the reports */
@@ -37,44 +39,6 @@ struct averaging {
     float *inner;   /* optimizer state that is not kept */
     double *losses; /* (own workers, rounds) */
 };
-
-static uint32_t rounds_of(const struct segment_config *config)
-{
-    return (config->count + config->mode.period - 1) / config->mode.period;
-}
-
-/* Rounds are equally long, since a short one could not hide an exchange. */
-static uint32_t first_step(const struct segment_config *config, uint32_t round)
-{
-    return config->count * round / rounds_of(config);
-}
-
-static struct slice round_slice(const struct segment_config *config, uint32_t round)
-{
-    return steps_slice(config, first_step(config, round), first_step(config, round + 1));
-}
-
-static struct slice worker_slice(const struct segment_config *config, uint32_t round,
-                                 uint32_t worker)
-{
-    return schedule_part(round_slice(config, round), config->mode.workers, worker);
-}
-
-static struct slice own_slice(const struct segment_config *config, uint32_t round)
-{
-    const uint64_t position = worker_slice(config, round, config->cuts[config->rank]).position;
-    const struct slice last = worker_slice(config, round, config->cuts[config->rank + 1] - 1);
-
-    return (struct slice){position, (uint32_t)(last.position + last.count - position)};
-}
-
-static bool samples(const struct segment_config *config, uint32_t idx, struct slice *out)
-{
-    if (idx >= rounds_of(config))
-        return false;
-    *out = own_slice(config, idx);
-    return true;
-}
 
 static bool has_local_steps(const struct segment *segment)
 {
@@ -93,7 +57,7 @@ static double *losses_of(const struct segment *segment, uint32_t worker)
     const struct averaging *self = segment->own;
 
     return self->losses +
-           (size_t)(worker - segment->workers.span.first) * rounds_of(&segment->config);
+           (size_t)(worker - segment->workers.span.first) * shares_rounds(&segment->config);
 }
 
 static void open_averaging(struct segment *segment)
@@ -107,7 +71,7 @@ static void open_averaging(struct segment *segment)
     self->vectors = steps_zeros(segment, workers * self->stride * sizeof(float));
     self->total = steps_zeros(segment, len);
     self->inner = steps_zeros(segment, nn_optim_vectors(&segment->run->optim) * len);
-    self->losses = steps_zeros(segment, workers * rounds_of(&segment->config) * sizeof(double));
+    self->losses = steps_zeros(segment, workers * shares_rounds(&segment->config) * sizeof(double));
     self->hash = steps_weights_hash(segment);
 }
 
@@ -156,7 +120,7 @@ static void start_exchange(struct segment *segment, bool overlapped)
             push(segment, worker, chunk);
 }
 
-/* Deltas count by their samples.  With overlap they span rounds, in which all have equally many. */
+/* Deltas count by their samples.  With overlap they span rounds, and count equally. */
 static float weight_of(const struct segment *segment, uint32_t worker)
 {
     const struct averaging *self = segment->own;
@@ -166,8 +130,8 @@ static float weight_of(const struct segment *segment, uint32_t worker)
         return 1;
     if (config->settings.overlap)
         return 1 / (float)config->mode.workers;
-    return (float)worker_slice(config, self->round, worker).count /
-           (float)round_slice(config, self->round).count;
+    return (float)self->shares.samples[worker].count /
+           (float)shares_round_slice(config, self->round).count;
 }
 
 static double sampled_squares(const float *values, size_t count)
@@ -224,7 +188,7 @@ static void advance_exchange(struct segment *segment)
     struct nn_optim optim = config->update;
     const struct nn_update update = {
         .step = segment->step + 1,
-        .samples = has_local_steps(segment) ? 1 : round_slice(config, self->round).count,
+        .samples = has_local_steps(segment) ? 1 : shares_round_slice(config, self->round).count,
         .weights = segment->state,
         .grad_sum = self->total,
         .state = segment->state + segment->parameters};
@@ -263,16 +227,16 @@ static void start_round(struct segment *segment)
 {
     struct averaging *self = segment->own;
     const struct span own = segment->workers.span;
-    const uint32_t idx = first_step(&segment->config, self->round);
+    const uint32_t idx = shares_first_step(&segment->config, self->round);
 
     segment->step = segment->config.step + idx;
-    segment->ready = own_slice(&segment->config, self->round).count;
     self->worker = own.first;
     self->phase = ROUND_COMPUTING;
     for (uint32_t worker = own.first; worker < own.first + own.count; worker++) {
         float *vector = vector_of(segment, worker);
 
-        if (worker_slice(&segment->config, self->round, worker).count == 0) {
+        segment->ready += self->shares.samples[worker].count;
+        if (self->shares.samples[worker].count == 0) {
             memset(vector, 0, segment->parameters * sizeof *vector);
         } else if (has_local_steps(segment)) {
             memcpy(vector, segment->state, segment->parameters * sizeof *vector);
@@ -316,9 +280,11 @@ static void local_update(struct segment *segment, const struct leaves_work *work
                                .state = self->inner};
 
     if (segment->layout.inner > 0) {
-        update.step = (work->step - segment->workers.reset_step) / scale + 1;
-        update.state = steps_worker_state(segment, self->worker) + segment->layout.residual +
-                       segment->layout.total_residual;
+        float *state = steps_worker_state(segment, self->worker);
+
+        /* The count stops at 2^24, long after the correction has reached 1. */
+        update.step = (uint64_t)fminf(fmaxf(++state[segment->layout.floats - 1], 1), 0x1p24f);
+        update.state = state + segment->layout.residual + segment->layout.total_residual;
     } else if (self->local_step == 0) {
         memset(self->inner, 0, nn_optim_vectors(&optim) * segment->parameters * sizeof(float));
     }
@@ -333,16 +299,20 @@ static void compute(struct segment *segment)
     struct averaging *self = segment->own;
     const struct schedule *schedule = &segment->run->schedule;
     const uint64_t scale = segment->config.mode.batch_scale;
-    const struct slice all = round_slice(&segment->config, self->round);
-    const struct slice own = worker_slice(&segment->config, self->round, self->worker);
-    const uint32_t wanted = (uint32_t)((all.count - 1) / (scale * schedule->batch) + 1);
+    const struct slice all = shares_round_slice(&segment->config, self->round);
+    const struct slice own = self->shares.samples[self->worker];
+    const bool is_balanced = shares_are_balanced(&segment->config);
+    /* A larger share means more local steps, not larger ones. */
+    const uint64_t covered =
+        is_balanced ? (uint64_t)own.count * segment->config.mode.workers : all.count;
+    const uint32_t wanted = (uint32_t)((covered - 1) / (scale * schedule->batch) + 1);
     const uint32_t steps = wanted < own.count ? wanted : own.count;
     const bool is_local = has_local_steps(segment);
     float *vector = vector_of(segment, self->worker);
     const struct leaves_work work = {.weights = is_local ? vector : segment->state,
                                      .step = segment->epoch * schedule_epoch_batches(schedule) +
                                              all.position / schedule->batch +
-                                             self->local_step * scale,
+                                             self->local_step * scale * all.count / covered,
                                      .batch = schedule_part(own, steps, self->local_step)};
 
     losses_of(segment, self->worker)[self->round] +=
@@ -357,10 +327,10 @@ static void finish_computing(struct segment *segment)
 {
     struct averaging *self = segment->own;
     const struct span own = segment->workers.span;
-    const uint32_t rounds = rounds_of(&segment->config);
+    const uint32_t rounds = shares_rounds(&segment->config);
 
     self->phase = ROUND_EXCHANGING;
-    if (is_drained(segment, first_step(&segment->config, self->round + 1)))
+    if (is_drained(segment, shares_first_step(&segment->config, self->round + 1)))
         start_exchange(segment, false);
     for (uint32_t i = own.first; self->round + 1 == rounds && i < own.first + own.count; i++)
         chunks_send_bytes(segment, CHUNKS_ALL_RANKS,
@@ -371,19 +341,19 @@ static void finish_computing(struct segment *segment)
 static void finish_round(struct segment *segment)
 {
     struct averaging *self = segment->own;
-    const uint32_t last = first_step(&segment->config, self->round + 1) - 1;
+    const uint32_t last = shares_first_step(&segment->config, self->round + 1) - 1;
 
-    for (uint32_t i = first_step(&segment->config, self->round); i < last; i++)
+    for (uint32_t i = shares_first_step(&segment->config, self->round); i < last; i++)
         segment->reports[i].hash = self->hash;
     segment->reports[last].hash = self->hash = steps_weights_hash(segment);
-    self->phase = ++self->round == rounds_of(&segment->config) ? ROUNDS_DONE : ROUND_NEW;
+    self->phase = ++self->round == shares_rounds(&segment->config) ? ROUNDS_DONE : ROUND_NEW;
 }
 
 static void collect_losses(struct segment *segment)
 {
     struct averaging *self = segment->own;
     const struct segment_config *config = &segment->config;
-    const uint32_t rounds = rounds_of(config);
+    const uint32_t rounds = shares_rounds(config);
     double losses[TRAINING_RUN_MAX];
 
     for (; self->results < config->mode.workers; self->results++) {
@@ -391,8 +361,9 @@ static void collect_losses(struct segment *segment)
                                rounds * sizeof *losses))
             return;
         for (uint32_t round = 0; round < rounds; round++)
-            for (uint32_t i = first_step(config, round); i < first_step(config, round + 1); i++)
-                segment->reports[i].loss += losses[round] / round_slice(config, round).count;
+            for (uint32_t i = shares_first_step(config, round);
+                 i < shares_first_step(config, round + 1); i++)
+                segment->reports[i].loss += losses[round] / shares_round_slice(config, round).count;
     }
     if (has_local_steps(segment) && self->spread > 0 && self->norm > 0)
         segment->divergence = sqrt(self->spread / self->norm);
@@ -401,7 +372,7 @@ static void collect_losses(struct segment *segment)
 
 static void advance(struct segment *segment)
 {
-    const struct averaging *self = segment->own;
+    struct averaging *self = segment->own;
 
     while (segment->outcome == SEGMENT_RUNNING) {
         if (segment->awaits_mail)
@@ -410,6 +381,8 @@ static void advance(struct segment *segment)
             return;
         switch (self->phase) {
         case ROUND_NEW:
+            if (!shares_next(&self->shares, segment, self->round))
+                return;
             start_round(segment);
             break;
         case ROUND_COMPUTING:
@@ -425,4 +398,4 @@ static void advance(struct segment *segment)
     }
 }
 
-const struct exchange exchange_averaging = {samples, open_averaging, advance, compute};
+const struct exchange exchange_averaging = {shares_samples, open_averaging, advance, compute};

@@ -9,11 +9,12 @@
 #include <stdint.h>
 
 enum mail_kind {
-    MAIL_PUSH,   /* a chunk of a worker's update, to the chunk's owner */
-    MAIL_PULL,   /* a chunk of the total or of the weights, from its owner */
-    MAIL_ORDER,  /* from the first server: the worker whose gradient is applied next */
-    MAIL_STATE,  /* a chunk of a server's final state; `worker` numbers the vector */
-    MAIL_RESULT, /* what is needed to report the steps */
+    MAIL_PUSH,     /* a chunk of a worker's update, to the chunk's owner */
+    MAIL_PULL,     /* a chunk of the total or of the weights, from its owner */
+    MAIL_ORDER,    /* from the first server: the worker whose gradient is applied next */
+    MAIL_STATE,    /* a chunk of a server's final state; `worker` numbers the vector */
+    MAIL_RESULT,   /* what is needed to report the steps */
+    MAIL_PROGRESS, /* of the rank in `worker`, at the start of a round */
     MAIL_KINDS
 };
 

@@ -25,14 +25,11 @@ static bool open_workers(struct segment *segment)
 
     segment->workers = (struct worker_set){.span = {own[0], own[1] - own[0]},
                                            .workers = config->mode.workers,
-                                           .reset_step = config->step,
                                            .floats = calloc(floats + 1, sizeof(float))};
     if (!segment->workers.floats)
         return false;
-    if (!config->mode.reset) {
-        segment->workers.reset_step = config->workers->reset_step;
+    if (!config->mode.reset)
         memcpy(segment->workers.floats, config->workers->floats, floats * sizeof(float));
-    }
     return true;
 }
 

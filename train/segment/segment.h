@@ -16,9 +16,8 @@
 /* The state of some virtual workers, as in struct worker_layout. */
 struct worker_set {
     struct span span;
-    uint32_t workers;    /* of all ranks */
-    uint64_t reset_step; /* at which it was zero */
-    float *floats;       /* free() them */
+    uint32_t workers; /* of all ranks */
+    float *floats;    /* free() them */
 };
 
 /* Pointers are borrowed until segment_close. */
@@ -34,8 +33,8 @@ struct segment_config {
         *cuts; /* (size + 1): rank r has workers cuts[r] ... cuts[r + 1] - 1, at least one */
     const float *state;               /* the weights, then the vectors of `update` */
     const struct worker_set *workers; /* this rank's; unused if mode.reset */
-    const uint8_t
-        *order; /* (count): whose gradient the servers apply; NULL: whichever arrives first */
+    const uint8_t *order;             /* (count): each step's note.worker in a replay, or NULL */
+    bool has_all_samples;             /* and not only those of segment_samples */
 };
 
 enum segment_outcome {
@@ -74,6 +73,7 @@ struct segment {
     uint64_t ready; /* samples that it can compute without advancing */
 
     /* Measurements. */
+    uint64_t elapsed_ns, compute_ns; /* the caller sets these before segment_advance */
     uint64_t samples;
     uint32_t exchanges;
     bool awaits_mail;
