@@ -6,7 +6,7 @@
 #include <math.h>
 
 /* A round should compute for this many times the duration and the CPU time of its exchange. */
-static const double per_hidden_wait = 3, per_wait = 10, per_codec = 40;
+static const double per_hidden_wait = 4, per_wait = 10, per_codec = 40;
 
 static const double assumed_wait_ns = 120, assumed_codec_ns = 6; /* per parameter, until measured */
 static const double divergence_max = 0.25;

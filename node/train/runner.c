@@ -61,6 +61,8 @@ bool runner_start(struct runner *runner, const struct view *view, uint32_t count
     runner->wanted = runner->held = (struct sample_cursor){0, 0};
     runner->started_ns = runner->uplink->now;
     runner->compute_ns = runner->advance_ns = runner->wait_ns = 0;
+    runner->exchanges = 0;
+    runner->exchanges_ns = runner->fastest_exchange_ns = 0;
     runner->awaited_mail = false;
     return true;
 }
@@ -153,6 +155,21 @@ static double job_samples(const struct runner *runner)
     return fmin(gradient * (floor(in_time / gradient) + 1), (double)segment->ready);
 }
 
+/* With overlap, ranks take turns in the lead, so even the least mean wait would grow with the
+ * length of a round.  The fastest exchange shows the network alone. */
+static void time_exchange(struct runner *runner)
+{
+    const uint32_t ended = runner->segment.exchanges - runner->segment.awaits_mail;
+    const uint64_t taken_ns = runner->wait_ns - runner->exchanges_ns;
+
+    if (!runner->config.settings.overlap || ended == runner->exchanges)
+        return;
+    if (runner->exchanges == 0 || taken_ns < runner->fastest_exchange_ns)
+        runner->fastest_exchange_ns = taken_ns;
+    runner->exchanges = ended;
+    runner->exchanges_ns = runner->wait_ns;
+}
+
 void runner_on_computed(struct runner *runner, const struct input *input)
 {
     struct segment *segment = &runner->segment;
@@ -166,6 +183,7 @@ void runner_on_computed(struct runner *runner, const struct input *input)
     runner->compute_ns += runner->job.kind == JOB_GRADIENT ? input->busy_ns : 0;
     runner->advance_ns += runner->job.kind == JOB_EXCHANGE ? input->busy_ns : 0;
     runner->wait_ns += runner->awaited_mail ? runner->uplink->now - runner->job_ended_ns : 0;
+    time_exchange(runner);
     runner->awaited_mail = segment->awaits_mail;
     runner->job_ended_ns = runner->uplink->now;
     runner->must_advance = runner->job.kind != JOB_EXCHANGE && segment->ready == 0;
@@ -223,7 +241,8 @@ static void measure(struct runner *runner)
     runner->measured = (struct status){
         .leaf_ns = steps > 0 ? (uint64_t)((double)runner->compute_ns / steps / passes) : 0,
         .apply_ns = runner->advance_ns / exchanges + 1,
-        .wait_ns = runner->wait_ns / exchanges + 1,
+        .wait_ns =
+            (runner->exchanges > 0 ? runner->fastest_exchange_ns : runner->wait_ns / exchanges) + 1,
         .leaves = (uint64_t)ceil(steps * full.leaves),
         .divergence_ppm = (uint32_t)fmin(1e6 * segment->divergence, 1e9)};
 }

@@ -32,7 +32,9 @@ struct runner {
     uint64_t started_ns, job_ended_ns;
     bool awaited_mail; /* when the last job ended */
     uint64_t compute_ns, advance_ns, wait_ns;
-    struct status measured; /* of the last segment, until it is reported */
+    uint32_t exchanges;                         /* that have ended ... */
+    uint64_t exchanges_ns, fastest_exchange_ns; /* ... and their part of wait_ns */
+    struct status measured;                     /* of the last segment, until it is reported */
 };
 
 /* Starts on a RUN; `r` has the rest of its body, and `view` is borrowed.  false: it is invalid. */
