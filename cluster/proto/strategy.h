@@ -58,7 +58,8 @@ struct worker_layout strategy_worker_layout(const struct strategy_settings *sett
                                             uint32_t workers, size_t parameters,
                                             uint32_t inner_vectors);
 
-/* Floats of each worker in snapshots.  An adaptive run has none: it resets its workers instead. */
+/* Floats of each worker that every snapshot needs.  None in an adaptive run, which can reset them.
+ */
 size_t strategy_saved_floats(const struct strategy_settings *settings, size_t parameters,
                              uint32_t inner_vectors);
 

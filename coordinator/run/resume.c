@@ -190,8 +190,8 @@ static int load(struct session *session, const struct checkpoint_state *was)
     const struct checkpoint_place place = {.dir = session->dir.path,
                                            .model = setup->model,
                                            .optim = &setup->optim,
-                                           .workers = setup->strategy.workers,
-                                           .worker_floats = setup->worker_floats};
+                                           .strategy = &setup->strategy,
+                                           .inner_vectors = setup->inner_vectors};
     char why[CHECKPOINT_WHY_MAX];
 
     session->saved_step = start->step = was->step;

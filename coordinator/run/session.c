@@ -61,6 +61,10 @@ static int check_room(struct session *session)
     enum { STEP_LINE_BYTES = 160 };
     const struct setup *setup = &session->setup;
     uint64_t vector = nn_model_parameters(setup->model) * sizeof(float);
+    const uint32_t workers =
+        setup->strategy.workers > 0 ? setup->strategy.workers : 1; /* at least */
+    const struct worker_layout layout = strategy_worker_layout(
+        &setup->strategy, workers, nn_model_parameters(setup->model), setup->inner_vectors);
     uint64_t checkpoints = 1; /* there is one more while the next is written */
     uint64_t bytes;
     char room[128], why[RUNDIR_WHY_MAX];
@@ -71,7 +75,7 @@ static int check_room(struct session *session)
     bytes = vector +
             checkpoints * vector *
                 (1 + nn_optim_vectors(&setup->optim) + (setup->stop.metric != BEST_NONE)) +
-            checkpoints * setup->strategy.workers * setup->worker_floats * sizeof(float) +
+            checkpoints * workers * layout.floats * sizeof(float) +
             schedule_epoch_steps(&setup->schedule) * STEP_LINE_BYTES;
     if (room_for(session->dir.path, bytes, room, sizeof room))
         return 0;
@@ -384,9 +388,7 @@ void session_save(struct session *session, struct save *save)
 {
     const struct checkpoint_place place = {.dir = session->dir.stable_path,
                                            .model = session->setup.model,
-                                           .optim = &session->setup.optim,
-                                           .workers = session->setup.strategy.workers,
-                                           .worker_floats = session->setup.worker_floats};
+                                           .optim = &session->setup.optim};
     char why[CHECKPOINT_WHY_MAX] = "";
 
     session->checkpoint.evaluated = save->evaluated;
@@ -458,7 +460,7 @@ void session_event(struct session *session, const char *text)
         starts(text, "process") || starts(text, "waiting") || starts(text, "resumed") ||
         starts(text, "standby") || starts(text, "active") || starts(text, "straggler") ||
         starts(text, "relay") || starts(text, "decision") || starts(text, "hint") ||
-        starts(text, "rewound") || starts(text, "state-missing"))
+        starts(text, "replayed") || starts(text, "rewound") || starts(text, "state-missing"))
         progress_say(&session->progress, text);
 }
 

@@ -311,8 +311,7 @@ int setup_open(struct setup *setup, const char *path, const char *const *sets, s
     setup->optim = setup->strategy.kind == STRATEGY_LOCAL
                        ? optimizer_outer(&setup->strategy, setup->config.train.outer_momentum)
                        : inner;
-    setup->worker_floats = strategy_saved_floats(
-        &setup->strategy, nn_model_parameters(setup->model), nn_optim_vectors(&inner));
+    setup->inner_vectors = nn_optim_vectors(&inner);
     setup->stop = stop_of(&setup->config.train);
     return 0;
 }

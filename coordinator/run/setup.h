@@ -32,7 +32,7 @@ struct setup {
     struct nn_normalize normalize;
     struct nn_optim optim; /* applied to the sum of a step or round */
     struct strategy_settings strategy;
-    size_t worker_floats; /* of each virtual worker in a checkpoint */
+    uint32_t inner_vectors; /* of a virtual worker's optimizer */
     struct best_config stop;
     uint8_t *welcome; /* body of WELCOME, by setup_welcome */
     size_t welcome_len;

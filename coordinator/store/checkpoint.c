@@ -278,11 +278,7 @@ static int write_vectors(const struct checkpoint_place *place, const char *dir,
         nn_safetensors_write(path, place->model, save->best_weights, NULL, &error) < 0)
         return fail_nn(why, &error);
     text_format(path, sizeof path, "%s/%s", dir, workers_file);
-    if (place->worker_floats > 0 && nn_npy_write(path,
-                                                 &(struct nn_matrix){.rows = place->workers,
-                                                                     .cols = place->worker_floats,
-                                                                     .data = save->workers},
-                                                 &error) < 0)
+    if (save->workers.rows > 0 && nn_npy_write(path, &save->workers, &error) < 0)
         return fail_nn(why, &error);
     return 0;
 }
@@ -300,7 +296,7 @@ static int fill(const struct checkpoint_place *place, const char *dir,
         add_file(&manifest, dir, weights_file, why) < 0 ||
         (nn_optim_vectors(place->optim) > 0 && add_file(&manifest, dir, optimizer_file, why) < 0) ||
         (save->best_weights && add_file(&manifest, dir, best_file, why) < 0) ||
-        (place->worker_floats > 0 && add_file(&manifest, dir, workers_file, why) < 0) ||
+        (save->workers.rows > 0 && add_file(&manifest, dir, workers_file, why) < 0) ||
         add_file(&manifest, dir, state_file, why) < 0)
         return -1;
     checkpoint_manifest_print(&manifest, text);
@@ -501,16 +497,25 @@ int checkpoint_load_workers(const struct checkpoint_place *place, uint64_t step,
 {
     struct nn_error error = {.key = ""};
     char path[PATH_BYTES];
+    const struct strategy_settings *strategy = place->strategy;
+    const size_t parameters = nn_model_parameters(place->model);
+    uint32_t rows = strategy->workers > 0 ? strategy->workers : 1;
 
-    if (place->worker_floats == 0)
-        return 0;
     path_of(place->dir, step, "/", path);
     text_append(path, sizeof path, "%s", workers_file);
+    if (strategy_saved_floats(strategy, parameters, place->inner_vectors) == 0 &&
+        (!strategy_is_adaptive(strategy) || access(path, F_OK) < 0))
+        return 0;
     if (nn_npy_read(out, path, &error) < 0)
         return fail_nn(why, &error);
-    if (out->rows == place->workers && out->cols == place->worker_floats)
+    if (strategy->workers == 0 && out->rows > 0 && out->rows <= STRATEGY_WORKERS_MAX)
+        rows = (uint32_t)out->rows;
+    const size_t cols =
+        strategy_worker_layout(strategy, rows, parameters, place->inner_vectors).floats;
+
+    if (out->rows == rows && out->cols == cols)
         return 0;
-    text_format(why, CHECKPOINT_WHY_MAX, "%s: has %zu x %zu values; expected %zu x %zu", path,
-                out->rows, out->cols, place->workers, place->worker_floats);
+    text_format(why, CHECKPOINT_WHY_MAX, "%s: has %zu x %zu values; expected %u x %zu", path,
+                out->rows, out->cols, rows, cols);
     return -1;
 }

@@ -21,7 +21,8 @@ struct checkpoint_place {
     const char *dir; /* of the run */
     const struct nn_model *model;
     const struct nn_optim *optim;
-    size_t workers, worker_floats; /* the shape of workers.npy; no floats: there is none */
+    const struct strategy_settings *strategy; /* both only for checkpoint_load_workers */
+    uint32_t inner_vectors;
 };
 
 /* "ckpt-000120". */
@@ -54,7 +55,8 @@ int checkpoint_open(const char *dir, uint64_t step, struct checkpoint_state *out
 int checkpoint_load(const struct checkpoint_place *place, const struct checkpoint_state *state,
                     float *weights, float *optimizer, float *best, char why[CHECKPOINT_WHY_MAX]);
 
-/* The caller frees `out`, also after a failure. */
+/* A checkpoint of an adaptive run may have any number, or none.  The caller frees `out`, also after
+ * a failure. */
 int checkpoint_load_workers(const struct checkpoint_place *place, uint64_t step,
                             struct nn_matrix *out, char why[CHECKPOINT_WHY_MAX]);
 

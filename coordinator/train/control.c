@@ -39,6 +39,23 @@ static void fetch(struct coord *coord, enum activity activity, size_t first, siz
                          "not enough memory for a copy of the training state");
 }
 
+static size_t worker_floats(const struct coord *coord, uint32_t workers)
+{
+    return strategy_worker_layout(&coord->config.strategy, workers, coord->parameters,
+                                  coord->config.inner_vectors)
+        .floats;
+}
+
+static void fetch_workers(struct coord *coord, uint32_t workers)
+{
+    if (snapshot_fetch_workers(&coord->snapshot, &coord->roster, &coord->journal.position, workers,
+                               worker_floats(coord, workers)))
+        begin(coord, ACTIVITY_SNAPSHOT);
+    else
+        lifecycle_finish(&coord->life, EXIT_OTHER,
+                         "not enough memory for a copy of the workers' state");
+}
+
 /* Once `auto` takes local steps, it never reads the shared optimizer state again. */
 static size_t floats_in_use(const struct coord *coord)
 {
@@ -56,12 +73,22 @@ static bool has_snapshot(struct coord *coord)
         return true;
     if (coord->life.computing)
         return false;
-    if (coord->snapshot.replica_step == coord->journal.position.step) {
-        snapshot_fetch_workers(&coord->snapshot, &coord->roster, &coord->journal.position);
-        begin(coord, ACTIVITY_SNAPSHOT);
-    } else {
+    if (coord->snapshot.replica_step == coord->journal.position.step)
+        fetch_workers(coord, coord->roster.saved_workers);
+    else
         fetch(coord, ACTIVITY_SNAPSHOT, 0, floats_in_use(coord));
-    }
+    return false;
+}
+
+/* An adaptive run can do without its workers, so it fetches them only for a checkpoint, and only if
+ * none is lost.  false: they are being fetched. */
+static bool has_workers(struct coord *coord)
+{
+    const uint32_t workers = segments_held_workers(&coord->segments);
+
+    if (coord->snapshot.workers.rows > 0 || workers == 0 || worker_floats(coord, workers) == 0)
+        return true;
+    fetch_workers(coord, workers);
     return false;
 }
 
@@ -88,7 +115,7 @@ static bool has_checkpoint(struct coord *coord)
 
     if (!coord->config.save || coord->saved_step == at->step)
         return true;
-    if (!has_snapshot(coord) || coord->life.computing)
+    if (!has_snapshot(coord) || coord->life.computing || !has_workers(coord))
         return false;
     coord->saved_step = at->step;
     coord->save =
@@ -96,7 +123,7 @@ static bool has_checkpoint(struct coord *coord)
                       .evaluated = at->step > 0 && at->scores.last.step == at->step,
                       .weights = state,
                       .optimizer = state + coord->parameters,
-                      .workers = state + coord->snapshot.floats,
+                      .workers = coord->snapshot.workers,
                       .best = best_state_of(&at->scores),
                       .best_weights = at->scores.best.step > 0 ? state + best_offset(coord) : NULL};
     lifecycle_record(&coord->life,
@@ -109,6 +136,12 @@ static void finish(struct coord *coord, const float *state)
 {
     const bool is_early = coord->journal.position.step < schedule_steps(&coord->config.schedule);
 
+    if (coord->config.replay.count > 0 && coord->journal.differs_at == 0 &&
+        coord->journal.position.step > 0)
+        actions_event(coord->life.members.out,
+                      "replayed steps=%" PRIu64 " of=%" PRIu64
+                      " result=\"the weights match the log at every step\"",
+                      coord->journal.position.step, coord->config.replay.count);
     coord->result = state + result_offset(coord);
     lifecycle_finish(&coord->life, coord->end_code,
                      coord->end_code != EXIT_DONE ? coord->end_text
@@ -143,21 +176,33 @@ static bool is_mixed_ring(const struct coord *coord)
     return false;
 }
 
+/* Whether an adaptive run continues with the workers of its snapshot. */
+static bool restores_workers(const struct coord *coord)
+{
+    const struct snapshot *snapshot = &coord->snapshot;
+
+    return coord->roster.saved_workers == 0 && snapshot->workers.rows > 0 &&
+           snapshot->workers.rows == coord->segments.next.mode.workers &&
+           snapshot->position.step == coord->journal.position.step;
+}
+
 /* true: the group is formed, and all its ranks hold the state. */
 static bool has_group(struct coord *coord)
 {
     const struct position *at = &coord->journal.position;
     const enum group_state state = segments_prepare(&coord->segments);
     const bool is_mixed = state == GROUP_READY && is_mixed_ring(coord);
+    const bool restores = restores_workers(coord);
 
     coord->lineage += is_mixed;
     for (uint32_t rank = 0; state == GROUP_READY && rank < coord->group.plan.size; rank++) {
         struct roster_node *node = group_rank(&coord->group, rank);
-        const bool needs_workers = coord->roster.saved_workers > 0 && at->step > 0;
+        const bool needs_workers = restores || (coord->roster.saved_workers > 0 && at->step > 0);
         const struct span workers =
             needs_workers ? group_share(&coord->group, rank) : (struct span){0, 0};
 
         if (!roster_holds(node, at) || (is_mixed && at->step > 0) ||
+            (restores && node->workers_total != coord->snapshot.workers.rows) ||
             (needs_workers && !roster_has_workers(node, workers))) {
             if (!has_snapshot(coord))
                 return false;
@@ -187,7 +232,7 @@ static void run_steps(struct coord *coord)
                            config->test ? schedule_epoch_steps(&config->schedule)
                                         : schedule_steps(&config->schedule));
     coord->run_from = at->step;
-    coord->run_until = at->step + segments_start(&coord->segments, count);
+    coord->run_until = at->step + segments_start(&coord->segments, count, restores_workers(coord));
     coord->run_started_ns = coord->life.members.now;
     group_retry_standby(&coord->group, at->step, coord->snapshot.cost_ns);
     begin(coord, ACTIVITY_RUN);
@@ -327,7 +372,7 @@ static void conclude(struct coord *coord)
         if (coord->snapshot.position.step == at->step)
             coord->snapshot.position = *at;
     } else if (activity == ACTIVITY_SNAPSHOT && coord->snapshot.missing == 0) {
-        if (coord->snapshot.workers > 0 && coord->snapshot.replica_step != at->step)
+        if (coord->roster.saved_workers > 0 && coord->snapshot.replica_step != at->step)
             coord->snapshot.replica_step = at->step;
         else
             snapshot_commit(&coord->snapshot, at, coord->life.members.now);

@@ -341,9 +341,9 @@ static void set_start(struct coord *coord)
     if (config->scores.best.step > 0)
         memcpy(snapshot->state + snapshot->floats - coord->parameters, config->start_best_weights,
                len);
-    if (config->step > 0 && snapshot->workers > 0)
-        memcpy(snapshot->state + snapshot->floats, config->start_workers,
-               snapshot->workers * snapshot->worker_floats * sizeof(float));
+    if (config->start_workers.rows > 0)
+        memcpy(snapshot->workers.data, config->start_workers.data,
+               snapshot->workers.rows * snapshot->workers.cols * sizeof(float));
     snapshot->position =
         (struct position){config->step, nn_hash64(snapshot->state, len), config->scores};
     coord->saved_step = config->step;
@@ -370,13 +370,18 @@ int coord_open(struct coord **out, const struct coord_config *config)
                                                     [REDUCE_TREE] = ROUTE_TREE,
                                                     [REDUCE_RING] = ROUTE_RING};
     const size_t parameters = nn_model_parameters(config->model);
-    const uint32_t saved_workers = config->worker_floats > 0 ? config->strategy.workers : 0;
+    const size_t saved_floats =
+        strategy_saved_floats(&config->strategy, parameters, config->inner_vectors);
+    const uint32_t saved_workers = saved_floats > 0 ? config->strategy.workers : 0;
+    const struct nn_matrix workers = saved_workers > 0
+                                         ? (struct nn_matrix){saved_workers, saved_floats, NULL}
+                                         : config->start_workers;
     struct coord *coord = calloc(1, sizeof *coord);
 
     if (!coord || !snapshot_open(&coord->snapshot,
                                  parameters * (1 + nn_optim_vectors(&config->optim) +
                                                (config->stop.metric != BEST_NONE)),
-                                 saved_workers, config->worker_floats)) {
+                                 workers.rows, workers.cols)) {
         free(coord);
         return NN_ENOMEM;
     }

@@ -32,9 +32,9 @@ struct coord_config {
     struct nn_optim optim; /* applied to the sum of a step */
     struct strategy_settings strategy;
     struct switch_config switching;
-    bool rate_scales;     /* as in struct strategy_context */
-    size_t worker_floats; /* strategy_saved_floats */
-    struct replay replay; /* borrowed */
+    bool rate_scales;       /* as in struct strategy_context */
+    uint32_t inner_vectors; /* of a virtual worker's optimizer */
+    struct replay replay;   /* borrowed */
     uint64_t seed;
     uint64_t fingerprint;
     struct best_config stop;
@@ -49,7 +49,8 @@ struct coord_config {
     /* The state to start from, which is copied.  Weights NULL: the model's initial ones. */
     uint64_t step;
     struct scores scores;
-    const float *start_weights, *start_optimizer, *start_best_weights, *start_workers;
+    const float *start_weights, *start_optimizer, *start_best_weights;
+    struct nn_matrix start_workers;
 
     /* A resumed run may continue from its nodes' state, if that agrees with the end of its log. */
     bool resumed;

@@ -44,6 +44,7 @@ struct roster_node {
     bool leaving;     /* waits to be released */
     bool on_standby;  /* the user has been told */
     uint64_t fetch_at, fetch_end; /* floats of a snapshot that it still owes */
+    uint32_t workers_total;       /* of all ranks, in the last RUN or STATE sent to it */
     uint32_t evals;               /* unanswered */
     uint32_t wants;               /* answers to WANT in flight */
     uint64_t jobs_done;           /* in a segment, at the POLL before */

@@ -10,6 +10,7 @@
 
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/train/best.h>
+#include <nn/nn.h>
 
 enum save_outcome {
     SAVE_DONE,
@@ -22,8 +23,8 @@ struct save {
     uint64_t step;  /* committed so far */
     bool evaluated; /* the evaluation that is due after it has been done */
     const float *weights;
-    const float *optimizer; /* its state: nn_optim_vectors of them */
-    float *workers;         /* their state, if the run has any; only read */
+    const float *optimizer;   /* its state: nn_optim_vectors of them */
+    struct nn_matrix workers; /* a row for each that has state; only read */
     struct best_state best;
     const float *best_weights; /* NULL: there are none yet, or the run keeps none */
     /* out */

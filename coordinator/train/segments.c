@@ -101,6 +101,29 @@ static uint32_t replayed_steps(const struct segments *segments, uint64_t steps_m
     return count;
 }
 
+static uint32_t current_workers(const struct segments *segments)
+{
+    const struct position *at = &segments->journal->position;
+
+    return segments->finished.step == at->step && segments->finished.hash == at->hash
+               ? segments->finished_workers
+               : 0;
+}
+
+uint32_t segments_held_workers(const struct segments *segments)
+{
+    const uint32_t workers = current_workers(segments);
+
+    for (uint32_t i = 0; i < workers; i++) {
+        const struct roster_node *node =
+            roster_worker_holder(segments->group->roster, &segments->journal->position, i);
+
+        if (!node || node->workers_total != workers)
+            return 0;
+    }
+    return workers;
+}
+
 static bool must_reset(const struct segments *segments)
 {
     const struct group *group = segments->group;
@@ -111,9 +134,7 @@ static bool must_reset(const struct segments *segments)
     for (uint32_t rank = 0; rank < group->plan.size; rank++)
         if (!roster_has_workers(group_rank(group, rank), group_share(group, rank)))
             return true;
-    return segments->finished.step != at->step || segments->finished.hash != at->hash ||
-           segments->context.last.mode.workers != segments->next.mode.workers ||
-           segments->context.last.mode.batch_scale != segments->next.mode.batch_scale;
+    return current_workers(segments) != segments->next.mode.workers;
 }
 
 static void log_decision(struct segments *segments)
@@ -147,7 +168,7 @@ static void log_decision(struct segments *segments)
                   codec_name(mode.codec), text, segments->next.reason);
 }
 
-uint32_t segments_start(struct segments *segments, uint64_t steps_max)
+uint32_t segments_start(struct segments *segments, uint64_t steps_max, bool is_restored)
 {
     struct group *group = segments->group;
     struct journal *journal = segments->journal;
@@ -163,16 +184,18 @@ uint32_t segments_start(struct segments *segments, uint64_t steps_max)
 
     scores_write(&w, &journal->position.scores);
     if (mode.exchange != EXCHANGE_ALL_REDUCE) {
-        mode.reset |= must_reset(segments);
+        mode.reset |= !is_restored && must_reset(segments);
         mode_write(&w, &mode);
     }
     for (uint32_t i = 0; is_replayed(segments) && mode.workers > 0 && i < head.count; i++)
         write_u8(&w, journal->replay.steps[head.step + i].note.worker);
     log_decision(segments);
     journal->loss_sum = 0;
-    for (uint32_t rank = 0; rank < group->plan.size; rank++)
+    for (uint32_t rank = 0; rank < group->plan.size; rank++) {
+        group_rank(group, rank)->workers_total = mode.workers;
         actions_copy_body(group->roster->members->out,
                           roster_ask(group->roster, group_rank(group, rank), head), body, w.len);
+    }
     return head.count;
 }
 
@@ -214,6 +237,7 @@ void segments_on_done(struct segments *segments, uint32_t steps)
         seen.divergence += node->status.divergence_ppm / 1e6 / seen.nodes;
     }
     context->last = seen;
+    segments->finished_workers = seen.mode.workers;
     segments->finished = segments->journal->position;
     if (strategies[context->settings.kind]->observe)
         strategies[context->settings.kind]->observe(context);

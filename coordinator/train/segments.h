@@ -17,6 +17,7 @@ struct segments {
     struct mode logged;
     bool has_logged;
     struct position finished;     /* after the last segment that was observed */
+    uint32_t finished_workers;    /* of that segment */
     double waited_ns, elapsed_ns; /* of plain all-reduce steps */
     bool has_suggested;
 };
@@ -24,10 +25,14 @@ struct segments {
 /* Decides the next mode, and forms the group for it. */
 enum group_state segments_prepare(struct segments *segments);
 
-/* Sends RUN for at most so many steps, unless a replay needs more.  Returns their number. */
-uint32_t segments_start(struct segments *segments, uint64_t steps_max);
+/* Sends RUN for at most so many steps, unless a replay needs more.  Returns their number.
+ * is_restored: the ranks hold the workers of a snapshot. */
+uint32_t segments_start(struct segments *segments, uint64_t steps_max, bool is_restored);
 
 /* All ranks have finished them. */
 void segments_on_done(struct segments *segments, uint32_t steps);
+
+/* The number of workers at the journal's position; 0 unless idle nodes hold them all. */
+uint32_t segments_held_workers(const struct segments *segments);
 
 #endif

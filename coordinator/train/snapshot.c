@@ -16,24 +16,23 @@ bool snapshot_open(struct snapshot *snapshot, size_t floats, size_t workers, siz
     const size_t all = floats + workers * worker_floats;
     const uint64_t cost_ns = all > TRAINING_STATE_FLOATS ? (uint64_t)all * ASSUMED_NS_PER_FLOAT : 0;
 
-    *snapshot =
-        (struct snapshot){.floats = floats,
-                          .worker_floats = worker_floats,
-                          .workers = workers,
-                          .state = calloc(all + 1, sizeof(float)),
-                          .cost_ns = cost_ns < ASSUMED_COST_MAX_NS ? cost_ns : ASSUMED_COST_MAX_NS};
-    return snapshot->state != NULL;
+    *snapshot = (struct snapshot){
+        .floats = floats,
+        .workers = {workers, worker_floats, calloc(all - floats + 1, sizeof(float))},
+        .state = calloc(floats + 1, sizeof(float)),
+        .cost_ns = cost_ns < ASSUMED_COST_MAX_NS ? cost_ns : ASSUMED_COST_MAX_NS};
+    if (snapshot->state && snapshot->workers.data)
+        return true;
+    snapshot_close(snapshot);
+    return false;
 }
 
 void snapshot_close(struct snapshot *snapshot)
 {
     free(snapshot->state);
     free(snapshot->incoming);
-}
-
-static size_t worker_offset(const struct snapshot *snapshot, size_t worker)
-{
-    return snapshot->floats + worker * snapshot->worker_floats;
+    free(snapshot->workers.data);
+    free(snapshot->incoming_workers.data);
 }
 
 static void ask(struct roster *roster, struct roster_node *node, const struct position *position,
@@ -55,10 +54,11 @@ bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
     const size_t end = first + count;
 
     if (!snapshot->incoming)
-        snapshot->incoming = calloc(worker_offset(snapshot, snapshot->workers) + 1, sizeof(float));
+        snapshot->incoming = calloc(snapshot->floats + 1, sizeof(float));
     if (!snapshot->incoming)
         return false;
     snapshot->missing = count;
+    snapshot->incoming_workers.rows = 0;
     snapshot->replica_step = 0;
     snapshot->started_ns = roster->members->now;
     for (struct roster_node *node = NULL; first < end && (node = roster_next(roster, node));) {
@@ -70,18 +70,24 @@ bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
     return true;
 }
 
-void snapshot_fetch_workers(struct snapshot *snapshot, struct roster *roster,
-                            const struct position *position)
+bool snapshot_fetch_workers(struct snapshot *snapshot, struct roster *roster,
+                            const struct position *position, uint32_t workers, size_t worker_floats)
 {
-    snapshot->missing = snapshot->workers * snapshot->worker_floats;
-    for (uint32_t worker = 0; worker < snapshot->workers;) {
+    snapshot->missing = workers * worker_floats;
+    free(snapshot->incoming_workers.data);
+    snapshot->incoming_workers =
+        (struct nn_matrix){workers, worker_floats, calloc(snapshot->missing + 1, sizeof(float))};
+    if (!snapshot->incoming_workers.data)
+        return false;
+    for (uint32_t worker = 0; worker < workers;) {
         struct roster_node *node = roster_worker_holder(roster, position, worker);
         const uint32_t end = node->status.workers.first + node->status.workers.count;
 
-        ask(roster, node, position, worker_offset(snapshot, worker),
-            worker_offset(snapshot, end < snapshot->workers ? end : snapshot->workers));
+        ask(roster, node, position, snapshot->floats + worker * worker_floats,
+            snapshot->floats + (end < workers ? end : workers) * worker_floats);
         worker = end;
     }
+    return true;
 }
 
 bool snapshot_on_state(struct snapshot *snapshot, struct roster_node *node,
@@ -91,7 +97,10 @@ bool snapshot_on_state(struct snapshot *snapshot, struct roster_node *node,
 
     if (count == 0 || input->head.aux != node->fetch_at || count > node->fetch_end - node->fetch_at)
         return false;
-    memcpy(snapshot->incoming + node->fetch_at, input->body, count * sizeof(float));
+    memcpy(node->fetch_at < snapshot->floats
+               ? snapshot->incoming + node->fetch_at
+               : snapshot->incoming_workers.data + (node->fetch_at - snapshot->floats),
+           input->body, count * sizeof(float));
     node->fetch_at += count;
     snapshot->missing -= count;
     return true;
@@ -102,6 +111,11 @@ void snapshot_commit(struct snapshot *snapshot, const struct position *position,
     float *old = snapshot->state;
 
     assert(snapshot->missing == 0);
+    free(snapshot->workers.data);
+    snapshot->workers = snapshot->incoming_workers;
+    snapshot->incoming_workers = (struct nn_matrix){.rows = 0};
+    if (snapshot->position.step == position->step)
+        return;
     snapshot->replica_step = 0;
     snapshot->state = snapshot->incoming;
     snapshot->incoming = old;
@@ -120,13 +134,16 @@ static void send_range(const struct snapshot *snapshot, struct roster *roster,
                        size_t count)
 {
     for (size_t at = first; at < first + count; at += TRAINING_STATE_FLOATS) {
-        struct action *action = roster_send(
-            roster, node,
-            (struct message){
-                .kind = MSG_STATE, .first = workers.first, .count = workers.count, .aux = at});
+        struct action *action = roster_send(roster, node,
+                                            (struct message){.kind = MSG_STATE,
+                                                             .first = workers.first,
+                                                             .count = workers.count,
+                                                             .hash = snapshot->workers.rows,
+                                                             .aux = at});
         const size_t left = first + count - at;
 
-        action->body = snapshot->state + at;
+        action->body = at < snapshot->floats ? snapshot->state + at
+                                             : snapshot->workers.data + (at - snapshot->floats);
         action->body_len =
             sizeof(float) * (left < TRAINING_STATE_FLOATS ? left : TRAINING_STATE_FLOATS);
     }
@@ -136,7 +153,9 @@ void snapshot_send(const struct snapshot *snapshot, struct roster *roster, struc
                    struct span workers)
 {
     send_range(snapshot, roster, node, workers, 0, snapshot->floats);
-    send_range(snapshot, roster, node, workers, worker_offset(snapshot, workers.first),
-               workers.count * snapshot->worker_floats);
+    send_range(snapshot, roster, node, workers,
+               snapshot->floats + workers.first * snapshot->workers.cols,
+               workers.count * snapshot->workers.cols);
+    node->workers_total = (uint32_t)snapshot->workers.rows;
     roster_ask_at(roster, node, (struct message){.kind = MSG_LOADED}, &snapshot->position);
 }

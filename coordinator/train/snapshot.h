@@ -9,16 +9,19 @@
  */
 
 #include <coordinator/train/roster.h>
+#include <nn/nn.h>
 
 struct snapshot {
-    size_t floats;                 /* of the state, laid out as in train/replica.h */
-    size_t worker_floats, workers; /* the state of the virtual workers follows it */
+    size_t floats; /* of the state, laid out as in train/replica.h */
     float *state;
+    struct nn_matrix
+        workers; /* a row for each virtual worker, if any; in messages they follow the state */
     struct position position;
     uint64_t cost_ns;  /* of a complete fetch: estimated, then measured */
     uint64_t taken_ns; /* when the last one ended */
 
     float *incoming; /* of the fetch in progress, or of a finished partial one */
+    struct nn_matrix incoming_workers;
     size_t missing;
     uint64_t replica_step; /* its replicated part is complete for this step; 0: for none */
     uint64_t started_ns;
@@ -32,15 +35,17 @@ void snapshot_close(struct snapshot *snapshot);
 bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
                     const struct position *position, size_t first, size_t count);
 
-/* Continues a fetch with the workers, which the roster must cover. */
-void snapshot_fetch_workers(struct snapshot *snapshot, struct roster *roster,
-                            const struct position *position);
+/* Fetches the workers, which the roster must cover.  false: out of memory. */
+bool snapshot_fetch_workers(struct snapshot *snapshot, struct roster *roster,
+                            const struct position *position, uint32_t workers,
+                            size_t worker_floats);
 
 /* false: the message was not asked for. */
 bool snapshot_on_state(struct snapshot *snapshot, struct roster_node *node,
                        const struct input *input);
 
-/* Makes a finished fetch of the whole state the current copy. */
+/* Makes a finished fetch of the whole state the current copy, or adds the workers to the copy of
+ * the same step. */
 void snapshot_commit(struct snapshot *snapshot, const struct position *position, uint64_t now_ns);
 
 /* Whether a new copy would keep the time spent on them under 2 %. */

@@ -54,8 +54,6 @@ static int open_replica(struct engine *engine, struct nn_error *error)
         return err;
     engine->state_floats =
         engine->parameters * (1 + nn_optim_vectors(&config.update) + config.keeps_best);
-    engine->worker_floats =
-        strategy_saved_floats(&welcome->strategy, engine->parameters, nn_optim_vectors(&optim));
     /* Most runs start from these weights, which then need not be sent. */
     nn_model_init(engine->model, welcome->seed, replica_state(engine->replica));
     engine_set_state(engine, 0,

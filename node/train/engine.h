@@ -34,7 +34,6 @@ struct engine {
     struct supply supplies[2];       /* by enum body_which */
     struct replica *replica;
     size_t parameters, state_floats;
-    size_t worker_floats; /* of each virtual worker in a snapshot, where they follow the state */
     uint64_t fingerprint;
 
     bool has_state;

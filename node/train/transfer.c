@@ -7,13 +7,13 @@
 static float *locate(const struct engine *engine, uint64_t first, uint64_t end)
 {
     const struct worker_set *workers = &engine->workers;
-    const size_t base = engine->state_floats + workers->span.first * engine->worker_floats;
+    const size_t base = engine->state_floats + workers->span.first * workers->worker_floats;
 
     if (first > end)
         return NULL;
     if (end <= engine->state_floats)
         return replica_state(engine->replica) + first;
-    if (first < base || end > base + workers->span.count * engine->worker_floats)
+    if (first < base || end > base + workers->span.count * workers->worker_floats)
         return NULL;
     return workers->floats + (first - base);
 }
@@ -40,19 +40,22 @@ bool transfer_on_fetch(const struct engine *engine, struct uplink *uplink,
     return true;
 }
 
-static bool open_workers(struct engine *engine, struct span span)
+static bool open_workers(struct engine *engine, struct span span, uint64_t workers)
 {
-    const uint32_t workers = engine->welcome.strategy.workers;
+    const struct nn_optim *inner = &leaves_config(replica_leaves(engine->replica))->optim;
     float *floats;
 
     engine_drop_workers(engine);
     if (span.count == 0)
         return true;
-    if (engine->worker_floats == 0 || (uint64_t)span.first + span.count > workers)
+    if (workers > STRATEGY_WORKERS_MAX || (uint64_t)span.first + span.count > workers)
         return false;
-    floats = calloc(span.count * engine->worker_floats, sizeof *floats);
+    const struct worker_layout layout = strategy_worker_layout(
+        &engine->welcome.strategy, (uint32_t)workers, engine->parameters, nn_optim_vectors(inner));
+
+    floats = layout.floats > 0 ? calloc(span.count * layout.floats, sizeof *floats) : NULL;
     if (floats)
-        engine->workers = (struct worker_set){.span = span, .workers = workers, .floats = floats};
+        engine->workers = (struct worker_set){span, (uint32_t)workers, layout.floats, floats};
     return floats != NULL;
 }
 
@@ -60,12 +63,14 @@ bool transfer_on_state(struct engine *engine, size_t *loaded, const struct input
 {
     const struct message *head = &input->head;
     const size_t count = input->body_len / sizeof(float);
-    const size_t skipped =
-        *loaded < engine->state_floats ? 0 : engine->workers.span.first * engine->worker_floats;
+    const size_t skipped = *loaded < engine->state_floats
+                               ? 0
+                               : engine->workers.span.first * engine->workers.worker_floats;
     float *to =
         head->aux == *loaded + skipped ? locate(engine, head->aux, head->aux + count) : NULL;
 
-    if (!to || (*loaded == 0 && !open_workers(engine, (struct span){head->first, head->count})))
+    if (!to || (*loaded == 0 &&
+                !open_workers(engine, (struct span){head->first, head->count}, head->hash)))
         return false;
     engine->has_state = false;
     memcpy(to, input->body, count * sizeof(float));
@@ -79,7 +84,8 @@ bool transfer_on_loaded(struct engine *engine, size_t *loaded, const struct inpu
     const struct scores scores = scores_read(&r);
 
     if (!read_done(&r) ||
-        *loaded != engine->state_floats + engine->workers.span.count * engine->worker_floats ||
+        *loaded !=
+            engine->state_floats + engine->workers.span.count * engine->workers.worker_floats ||
         input->head.step > schedule_steps(&engine->schedule))
         return false;
     *loaded = 0;

@@ -27,7 +27,9 @@ def kill(place, out, name):
 
 
 def check_replay(place, out):
-    place.train(f"{out}-replay", "--standalone", 0, "--replay", out)
+    log = place.train(f"{out}-replay", "--standalone", 0, "--replay", out)[1]
+    steps = len(place.steps(out))
+    check(f'replayed steps={steps} of={steps} result="the weights match' in log, log)
     check_whole(place, f"{out}-replay", out)
 
 
@@ -85,15 +87,18 @@ def server_dies():
 
 
 def stop_resume_replay():
-    for keys in ({"strategy": "async", "codec": "int8"}, {**DILOCO, "sync_every": "auto"},
+    for keys in ({"strategy": "async", "codec": "topk", "topk": 0.1, "workers": 4}, {**DILOCO, "sync_every": "auto"},
                  {"strategy": "switch", "switch": {"window": 5, "threshold": 1}},
                  {"strategy": "auto"}, {"codec": "auto"}):
         with Place(epochs=10, batch=32, optimizer=ADAM, **keys) as place:
             stop(start(place, "run", 25))
             place.train("part", "--standalone", 0, "--replay", "run", expect=4)
             check(place.hash("part") == place.hash("run"), f"{keys}: the replay ends elsewhere")
+            stopped_at = len(place.steps("run"))
             resume(place, "run", "--standalone", 2)
             events = place.events("run")
+            if "workers" in keys and " straggler " not in events:  # which takes its workers with it
+                check(place.steps("run")[stopped_at]["segment"] == "keep", f"{keys}: workers were reset:\n{events}")
             check(re.search(r' decision step=0 strategy=\w+ .*reason="\w', events), events)
             check("switch" not in keys or " strategy=ssp " in events, f"no switch:\n{events}")
             check_replay(place, "run")

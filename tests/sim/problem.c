@@ -226,8 +226,7 @@ static void set_strategy(struct problem *problem, const struct strategy_settings
     coord->strategy = *settings;
     coord->switching = (struct switch_config){.window = 8, .threshold = 0.3};
     coord->rate_scales = problem->local.kind == NN_ADAM;
-    coord->worker_floats = strategy_saved_floats(settings, nn_model_parameters(problem->model),
-                                                 nn_optim_vectors(&problem->local));
+    coord->inner_vectors = nn_optim_vectors(&problem->local);
     if (coord->schedule.workers > 0 || settings->kind == STRATEGY_LOCAL) {
         coord->optim = (struct nn_optim){.kind = settings->nesterov ? NN_NESTEROV : NN_MOMENTUM,
                                          .lr = settings->nesterov ? settings->outer_lr : 1,

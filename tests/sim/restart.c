@@ -37,8 +37,10 @@ static void save_checkpoint(void *context, struct save *save)
     kept->scores = world->saving;
     kept->weights = copy(save->weights, nn_model_parameters(world->problem->coord.model));
     kept->optimizer = copy(save->optimizer, optimizer_floats(world));
-    kept->workers = copy(save->workers, world->problem->coord.strategy.workers *
-                                            world->problem->coord.worker_floats);
+    kept->workers = save->workers;
+    kept->workers.data = save->workers.rows > 0
+                             ? copy(save->workers.data, save->workers.rows * save->workers.cols)
+                             : NULL;
     if (save->best_weights)
         kept->best_weights = copy(save->best_weights, nn_model_parameters(world->problem->model));
     save->outcome = SAVE_DONE;
@@ -48,7 +50,7 @@ static void save_checkpoint(void *context, struct save *save)
 void restart_close(struct world *world)
 {
     nn_floats_free(world->checkpoint.weights);
-    nn_floats_free(world->checkpoint.workers);
+    nn_floats_free(world->checkpoint.workers.data);
     nn_floats_free(world->checkpoint.optimizer);
     nn_floats_free(world->checkpoint.best_weights);
     memset(&world->checkpoint, 0, sizeof world->checkpoint);

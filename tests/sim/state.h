@@ -23,7 +23,8 @@ struct quiet {
 struct checkpoint {
     uint64_t step;
     struct scores scores;
-    float *weights, *optimizer, *best_weights, *workers; /* NULL: none */
+    float *weights, *optimizer, *best_weights; /* NULL: none */
+    struct nn_matrix workers;
 };
 
 /* A node or the coordinator, across restarts of its process. */

@@ -25,6 +25,7 @@ static bool open_workers(struct segment *segment)
 
     segment->workers = (struct worker_set){.span = {own[0], own[1] - own[0]},
                                            .workers = config->mode.workers,
+                                           .worker_floats = segment->layout.floats,
                                            .floats = calloc(floats + 1, sizeof(float))};
     if (!segment->workers.floats)
         return false;

@@ -17,7 +17,8 @@
 struct worker_set {
     struct span span;
     uint32_t workers; /* of all ranks */
-    float *floats;    /* free() them */
+    size_t worker_floats;
+    float *floats; /* free() them */
 };
 
 /* Pointers are borrowed until segment_close. */
