@@ -461,10 +461,15 @@ def federated():
                       **{f"alter-{how}": bytes([how % 2, 3 + 3 * how, how, 1, 0, 0]) for how in range(10)}})
 
 
+def segments():
+    for kind, name in enumerate(("sync", "local", "ssp", "auto")):
+        put("segment", {f"{name}-{codec}": bytes([kind, codec, codec + 4]) + bytes(24) for codec in (0, 3, 4)})
+
+
 def main():
     for write in (frame, handshake, encrypted,
                   endpoint, texts, cluster_messages, collective, coordinator, configs,
-                  arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs, federated, secagg):
+                  arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs, segments, federated, secagg):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 

@@ -251,6 +251,33 @@ static void auto_follows_the_link(struct scenario *s)
            (double)s->outcome.taken_ns / (double)sync_ns, 0, 1.4);
 }
 
+/* The speeds differ too little for a third worker. */
+static void auto_balances_its_rounds(struct scenario *s)
+{
+    static struct world_outcome first;
+    struct problem problem = s->problems[PROBLEM_AUTO];
+
+    for (uint32_t slow = 0; slow < 2; slow++) {
+        uint32_t batches = 0;
+
+        plan_make_perfect(&s->plan, PROBLEM_AUTO, 2);
+        s->plan.node[1].start_ns = 1000 * ms;
+        for (uint32_t i = 0; i < 2; i++) {
+            s->plan.node[i].data = PLAN_DATA_RIGHT;
+            s->plan.node[i].sample_ns = i == slow ? 1.4e7 : 1e7;
+            s->plan.node[i].up.delay_ns = 70 * ms;
+        }
+        run(s);
+        for (uint64_t step = 0; step < problem.steps; step++)
+            batches += s->outcome.log[step].note.worker == slow;
+        expect(s, "the slower node's share", batches / (double)problem.steps, 0.38, 0.46);
+    }
+    first = s->outcome;
+    problem.coord.replay = (struct replay){first.log, problem.steps};
+    run_problem(s, &problem);
+    expect(s, "a replay has the same weights", s->outcome.weights_hash == first.weights_hash, 1, 1);
+}
+
 static void server_is_the_nearest_node_and_may_die(struct scenario *s)
 {
     struct problem problem = s->problems[PROBLEM_SSP];
@@ -313,6 +340,7 @@ bool scenarios_run(const struct problem *problems, const struct world_files *fil
     resuming_loses_no_work(&s, PROBLEM_STOPS);
     switch_fires_and_returns(&s);
     auto_follows_the_link(&s);
+    auto_balances_its_rounds(&s);
     server_is_the_nearest_node_and_may_die(&s);
     for (uint32_t problem = PROBLEM_PERIOD; problem <= PROBLEM_AUTO; problem++)
         replay_repeats_a_run(&s, problem);

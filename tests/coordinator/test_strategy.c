@@ -1,0 +1,129 @@
+/* SPDX-License-Identifier: MIT */
+#include <check.h>
+#include <stdlib.h>
+
+#include <coordinator/strategy/strategy.h>
+
+static const double ms = 1e6;
+
+static struct strategy_context two_nodes(struct strategy_settings settings)
+{
+    return (struct strategy_context){
+        .settings = settings,
+        .switching = {.window = 10, .threshold = 0.01},
+        .schedule = {.samples = 32000, .batch = 64, .leaf = 32, .epochs = 1},
+        .parameters = 100000,
+        .now = {.nodes = 2, .workers = 2, .alone_ns = 20 * ms, .shared_ns = 10 * ms, .rtt_ns = ms}};
+}
+
+/* The decision after ten more steps in the last mode. */
+static struct decision after(const struct strategy *strategy, struct strategy_context *context,
+                             struct observation seen)
+{
+    struct decision decision = {.steps_max = 0};
+
+    seen.mode = context->last.mode;
+    seen.steps = 10;
+    seen.nodes = 2;
+    context->last = seen;
+    if (strategy->observe)
+        strategy->observe(context);
+    strategy->choose(context, &decision);
+    context->last.mode = decision.mode;
+    return decision;
+}
+
+START_TEST(switch__returns_when_the_loss_rises_by_a_tenth)
+{
+    static const struct {
+        double loss;
+        uint8_t servers;
+        const char *reason;
+    } windows[] = {{2, 0, "not levelled"}, {1, 0, "not levelled"},           {1, 1, "plateau"},
+                   {1.09, 1, "may lead"},  {1.11, 0, "rose from 1 to 1.11"}, {1.2, 0, "rose"},
+                   {1.2, 1, "plateau"}};
+    struct strategy_context context =
+        two_nodes((struct strategy_settings){.kind = STRATEGY_SWITCH, .servers = 1});
+
+    for (size_t i = 0; i < sizeof windows / sizeof *windows; i++) {
+        const struct decision next =
+            after(&strategy_switch, &context, (struct observation){.loss = windows[i].loss});
+
+        ck_assert(mode_fits(&next.mode, &context.settings));
+        ck_assert_uint_eq(next.mode.servers, windows[i].servers);
+        ck_assert_msg(strstr(next.reason, windows[i].reason), "%zu: %s", i, next.reason);
+    }
+}
+END_TEST
+
+static uint8_t codec_after(struct strategy_context *context, double transfer_ms)
+{
+    const struct observation seen = {.wait_ns = context->now.rtt_ns + transfer_ms * ms};
+
+    return after(&strategy_sync, context, seen).mode.codec;
+}
+
+START_TEST(codec__compresses_more_as_the_link_slows_and_never_less)
+{
+    struct strategy_context context =
+        two_nodes((struct strategy_settings){.codec = STRATEGY_CODEC_AUTO});
+
+    ck_assert_uint_eq(codec_after(&context, 4), CODEC_F32);
+    ck_assert_uint_eq(codec_after(&context, 6), CODEC_INT8);
+    ck_assert_uint_eq(codec_after(&context, 39), CODEC_INT8);
+    ck_assert_uint_eq(codec_after(&context, 41), CODEC_TOPK);
+    ck_assert_uint_eq(codec_after(&context, 0), CODEC_TOPK);
+}
+END_TEST
+
+START_TEST(codec__topk_is_not_chosen_against_latency)
+{
+    struct strategy_context context =
+        two_nodes((struct strategy_settings){.codec = STRATEGY_CODEC_AUTO});
+
+    context.now.rtt_ns = 100 * ms;
+    ck_assert_uint_eq(codec_after(&context, 300), CODEC_INT8);
+    ck_assert_uint_eq(codec_after(&context, 300), CODEC_INT8);
+    context.parameters = 10000;
+    ck_assert_uint_eq(codec_after(&context, 3000), CODEC_INT8);
+}
+END_TEST
+
+static uint16_t period_after(struct strategy_context *context, double wait_ms, double divergence)
+{
+    const struct observation seen = {.wait_ns = wait_ms * ms, .divergence = divergence};
+
+    return after(&strategy_local, context, seen).mode.period;
+}
+
+START_TEST(period__is_capped_by_divergence_and_by_the_epoch)
+{
+    struct strategy_context context = two_nodes((struct strategy_settings){.kind = STRATEGY_LOCAL});
+
+    context.last.mode = (struct mode){.exchange = EXCHANGE_DELTAS, .period = 10};
+    ck_assert_uint_eq(period_after(&context, 200, 0.01), 200);
+    ck_assert_uint_eq(period_after(&context, 200, 0.5), 50);
+    ck_assert_uint_eq(period_after(&context, 200, 0.25), 50);
+    ck_assert_uint_eq(period_after(&context, 200, 10), 4);
+    ck_assert_uint_eq(period_after(&context, 200, 0.125), 16);
+    ck_assert_uint_eq(period_after(&context, 9000, 0.001), 500);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("strategy");
+    TCase *tcase = tcase_create("strategy");
+    SRunner *runner = srunner_create(suite);
+    int failed;
+
+    tcase_add_test(tcase, switch__returns_when_the_loss_rises_by_a_tenth);
+    tcase_add_test(tcase, codec__compresses_more_as_the_link_slows_and_never_less);
+    tcase_add_test(tcase, codec__topk_is_not_chosen_against_latency);
+    tcase_add_test(tcase, period__is_capped_by_divergence_and_by_the_epoch);
+    suite_add_tcase(suite, tcase);
+    srunner_run_all(runner, CK_NORMAL);
+    failed = srunner_ntests_failed(runner);
+    srunner_free(runner);
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
