@@ -70,7 +70,7 @@ static json_t *read_files(const struct status_source *source, bool in_use, char 
 
     if (!document) {
         explain(source,
-                errno == ENOENT ? "not a run directory: it has no run.jsonl or valid status.json"
+                errno == ENOENT ? "not a run directory, and no service is running there"
                                 : strerror(errno),
                 why, cap);
         return NULL;

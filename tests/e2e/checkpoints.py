@@ -248,7 +248,7 @@ def damaged():
         older, newer = whole[-2:]
         log = (place.path / "parts/run.jsonl").read_text()
         for name in ("weights.safetensors", "optimizer.safetensors", "state.json", "MANIFEST"):
-            shutil.copytree(place.path / "parts", place.path / name)
+            shutil.copytree(place.path / "parts", place.path / name, ignore=shutil.ignore_patterns("*.sock"))
             damage(place.path / name / newer / name)
             error = resume(place, name, "--standalone", 0, "--set", "train.checkpoint_every=0")[1]
             check(f"passed-over={newer}" in error and name in error, error)

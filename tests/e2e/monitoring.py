@@ -184,6 +184,24 @@ def top():
         server.wait()
 
 
+def federated():
+    with Place(train=64, test=1, epochs=ENDLESS, strategy="federated", checkpoint_every=0) as place:
+        place.config["data"] = {}
+        place.write()
+        run, port = listen(place, "a", 2)
+        offer = ("--offer", "train-images.gz,train-labels.gz")
+        far = place.node(port, "--name", "far", "--impair", "delay=100ms", *offer)
+        place.node(port, "--name", "near", *offer)
+        watch(place, "a", lambda s: (s["bottleneck"]["kind"], s["bottleneck"]["node"]) == ("slow_link", "far") and
+              all(node["gflops"] for node in s["nodes"]))
+        command(place, "drain", "a", "far")
+        finish(far)
+        more_steps(place, "a", 2)
+        command(place, "stop", "a")
+        finish(run, 4)
+        check_curves(place, "a")
+
+
 def bottlenecks():
     """Each fault is so severe that it outweighs any other load on the machine."""
     for kind, fault, size in (("slow_node", SLOW, 4096), ("slow_link", ("--impair", "delay=100ms"), 64),
@@ -196,4 +214,4 @@ def bottlenecks():
 
 
 if __name__ == "__main__":
-    main({case.__name__: case for case in (metrics_and_drain, stop_kill_resume, saved_runs, top, bottlenecks)})
+    main({case.__name__: case for case in (metrics_and_drain, stop_kill_resume, saved_runs, top, federated, bottlenecks)})
