@@ -48,12 +48,12 @@ foreach(case slurm mpirun torchrun)
   gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 300 LABELS e2e integration
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launchers.py ${case})
 endforeach()
-foreach(case metrics_and_drain stop_kill_resume saved_runs top bottlenecks)
+foreach(case metrics_and_drain stop_kill_resume saved_runs top federated bottlenecks)
   gradwire_script_test(NAME e2e_monitoring_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/monitoring.py ${case})
 endforeach()
 # A sanitizer would itself be the bottleneck.
-set_property(TEST e2e_monitoring_bottlenecks APPEND PROPERTY LABELS slow)
+set_property(TEST e2e_monitoring_federated e2e_monitoring_bottlenecks APPEND PROPERTY LABELS slow)
 foreach(case nohup cpu_quota renamed_directory)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/environment.py ${case})
