@@ -41,10 +41,11 @@ add_library(coordinator_run STATIC
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_run PUBLIC coordinator_status coordinator_core node_core PRIVATE gradwire_options)
 
+add_subdirectory(serve/dashboard)
 add_library(coordinator_serve STATIC serve/batcher.c serve/inference_api.c serve/matrix_client.c
   serve/model_inputs.c serve/model_outputs.c serve/models.c serve/regions.c serve/tensors.c cmd/serve.c)
 target_compile_definitions(coordinator_serve PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
-target_link_libraries(coordinator_serve PUBLIC coordinator_run coordinator_listen
+target_link_libraries(coordinator_serve PUBLIC coordinator_dashboard coordinator_run coordinator_listen
   PRIVATE gradwire_options PkgConfig::JANSSON)
 
 pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)

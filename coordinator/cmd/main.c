@@ -17,6 +17,8 @@
 #include <coordinator/run/session.h>
 #include <coordinator/run/standalone.h>
 #include <coordinator/run/training.h>
+#include <coordinator/serve/dashboard/dashboard.h>
+#include <coordinator/serve/dashboard/report.h>
 #include <coordinator/store/finished.h>
 
 #include <errno.h>
@@ -85,13 +87,39 @@ static int say_no_network(const struct args *args)
     return say(EXIT_USAGE, why);
 }
 
+/* The dashboard opens first, so that a bad --http leaves the run directory untouched. */
+static int run_session(const struct args *args, struct remote_config *config,
+                       struct standalone *nodes)
+{
+    struct dashboard dashboard = {.board = NULL};
+    struct http *http = NULL;
+    struct session session;
+    char why[WHY_MAX];
+    int code = dashboard_listen(&dashboard, &http, args, why, sizeof why);
+
+    if (code != 0)
+        return say(code, why);
+    code = args->command == COMMAND_RESUME ? resume_open(&session, args)
+                                           : session_open(&session, args);
+    if (code == 0)
+        code = session_monitor(&session);
+    if (code != 0) {
+        http_close(http);
+        return code;
+    }
+    dashboard.board = monitor_board(session.monitor);
+    code = training_run(&session, config, nodes);
+    http_close(http);
+    session_close(&session);
+    return code;
+}
+
 /* Also `resume`: it only begins elsewhere. */
 static int train(const struct args *args)
 {
     bool in_process = args->where == WHERE_STANDALONE && args->standalone == 0;
     struct standalone nodes = {.count = 0};
     struct remote_config config = {.has_token = false};
-    struct session session;
     char why[WHY_MAX] = "";
     int code = 0;
 
@@ -108,14 +136,7 @@ static int train(const struct args *args)
     if (!in_process && args->standalone > 0 && fork_nodes(&nodes, args, why, sizeof why) < 0)
         code = say(EXIT_NOT_STARTED, why);
     if (code == 0)
-        code = args->command == COMMAND_RESUME ? resume_open(&session, args)
-                                               : session_open(&session, args);
-    if (code == 0)
-        code = session_monitor(&session);
-    if (code == 0) {
-        code = training_run(&session, &config, &nodes);
-        session_close(&session);
-    }
+        code = run_session(args, &config, &nodes);
     why[0] = '\0';
     code = remote_config_fini(&config, code, why, sizeof why);
     if (why[0])
@@ -195,6 +216,19 @@ static int operate(const struct args *args)
     const int code = operate_run(args, why, sizeof why);
 
     return code == 0 ? 0 : say(code, why);
+}
+
+static int report(const struct args *args)
+{
+    const char *path = args->out ? args->out : "report.html";
+    char line[WHY_MAX];
+    const int code = report_write(path, args->runs, args->runs_count, line, sizeof line);
+
+    if (code != 0)
+        return say(code, line);
+    text_format(line, sizeof line, "wrote %s", path);
+    puts(line);
+    return 0;
 }
 
 static int matmul(const struct args *args)
@@ -281,6 +315,8 @@ int main(int argc, char **argv)
     case COMMAND_STOP:
     case COMMAND_DRAIN:
         return printed(operate(&args));
+    case COMMAND_REPORT:
+        return printed(report(&args));
     case COMMAND_VERSION:
         puts("gradwire-coordinator " GRADWIRE_VERSION);
         return printed(EXIT_DONE);

@@ -5,6 +5,7 @@
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
 #include <coordinator/listen/unix_listener.h>
+#include <coordinator/serve/dashboard/dashboard.h>
 #include <coordinator/serve/inference_api.h>
 #include <coordinator/serve/matrix_client.h>
 #include <coordinator/serve/models.h>
@@ -21,6 +22,7 @@ struct server {
     struct dispatch_loop *loop;
     struct matrix_service matrices;
     struct models models;
+    struct dashboard dashboard;
     const char *socket; /* NULL: none, like the next two */
     struct unix_listener *listener;
     struct http *http;
@@ -71,11 +73,13 @@ static int open_interfaces(struct server *server, const struct args *args, uint3
     const enum operation_where where = args->distribute ? OPERATION_NODES : OPERATION_AUTO;
     const struct unix_listener_config socket = {server->socket, matrix_client_serve,
                                                 matrix_client_refuse, &server->matrices};
-    const struct http_config http = {args->http ? args->http : default_http,
-                                     args->http_token_file,
-                                     {{inference_routes, &server->models}},
-                                     TENSORS_BODY_MAX};
+    const struct http_config http = {
+        args->http ? args->http : default_http,
+        args->http_token_file,
+        {{inference_routes, &server->models}, {dashboard_routes, &server->dashboard}},
+        TENSORS_BODY_MAX};
 
+    server->dashboard.board = monitor_board(server->monitor);
     server->matrices = (struct matrix_service){.loop = server->loop,
                                                .where = where,
                                                .check = args->check,
@@ -124,6 +128,7 @@ int serve_run(const struct args *args, struct standalone *nodes, char why[SETUP_
         if (server.http) {
             text_format(why, SETUP_WHY_MAX, "serving at http://%s/v2", http_address(server.http));
             progress_say(&server.progress, why);
+            dashboard_announce(server.http, args->json);
         }
         code = dispatch_loop_run(server.loop, why, SETUP_WHY_MAX);
         monitor_end(server.monitor, code);

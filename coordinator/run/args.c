@@ -35,6 +35,7 @@ static const char help_text[] =
     "  top DIR              watch a run in the terminal\n"
     "  stop DIR             stop a run with a checkpoint, and wait for it\n"
     "  drain DIR NODE       take a node out of a run without losing work\n"
+    "  report DIR...        write an HTML page that shows or compares up to 16 runs\n"
     "MODEL is a .safetensors file or a run directory.\n"
     "\n"
     "Cluster options (train, resume, matmul, serve):\n"
@@ -94,17 +95,23 @@ static const char help_rest[] =
     "  --socket PATH        Unix socket for matrix clients (default gradwire.sock,\n"
     "                       or none with --model)\n"
     "  --model NAME=DIR     serve the trained run in DIR over HTTP; repeatable\n"
-    "  --http ADDR:PORT     address for inference (default 127.0.0.1:8000)\n"
-    "  --http-token-file FILE\n"
-    "                       bearer token; required unless ADDR is loopback\n"
     "  --queue N            requests in progress per model, 1 to 256 (default 128)\n"
     "  --distribute         use the nodes even when this process would be faster\n"
     "  --out DIR            directory for status, top, stop and drain (default: none)\n"
     "\n"
+    "HTTP options (train, resume, serve):\n"
+    "  --http ADDR:PORT     address of the dashboard, /metrics and inference; :PORT\n"
+    "                       is loopback (default: none, or :8000 with --model)\n"
+    "  --http-token-file FILE\n"
+    "                       bearer token; required unless ADDR is loopback\n"
+    "\n"
+    "report options:\n"
+    "  -o OUT.html          output file (default report.html)\n"
+    "\n"
     "General options:\n"
     "  --json               print progress (stderr) and the result (stdout) as JSON\n"
-    "                       lines; not for init, predict, verify, hash, top, stop\n"
-    "                       or drain\n"
+    "                       lines; not for init, predict, verify, hash, top, stop,\n"
+    "                       drain or report\n"
     "  -h, --help           print this help\n"
     "  --version            print the version\n"
     "\n"
@@ -140,9 +147,9 @@ static int to_count(const char *text, uint32_t max, uint32_t *out)
     return 0;
 }
 
-static const char *const names[] = {"train",  "eval", "verify", "hash",    "matmul",
-                                    "resume", "plan", "init",   "predict", "launch",
-                                    "status", "top",  "stop",   "drain",   "serve"};
+static const char *const names[] = {"train", "eval",  "verify",  "hash",   "matmul", "resume",
+                                    "plan",  "init",  "predict", "launch", "status", "top",
+                                    "stop",  "drain", "report",  "serve"};
 
 /* Which commands an option is for. */
 enum {
@@ -155,6 +162,7 @@ enum {
     FOR_PLAN = 1 << COMMAND_PLAN,
     FOR_LAUNCH = 1 << COMMAND_LAUNCH,
     FOR_STATUS = 1 << COMMAND_STATUS,
+    FOR_REPORT = 1 << COMMAND_REPORT,
     FOR_INIT = 1 << COMMAND_INIT,
     FOR_PREDICT = 1 << COMMAND_PREDICT
 };
@@ -231,15 +239,15 @@ static int read_option(struct args *args, char **argv, char why[ARGS_WHY_MAX])
         {"--samples", FOR_EVAL, .text = &args->samples},
         {"--label", FOR_INIT, .text = &args->label},
         {"--target", FOR_INIT, .text = &args->target},
-        {"-o", FOR_MATMUL | FOR_INIT | FOR_PREDICT, .text = &args->out},
+        {"-o", FOR_REPORT | FOR_MATMUL | FOR_INIT | FOR_PREDICT, .text = &args->out},
         {"--op", FOR_MATMUL, .text = &args->op},
         {"--weights", FOR_MATMUL, .text = &args->weights},
         {"--check", FOR_MATMUL | FOR_SERVE, .flag = &args->check},
         {"--wait", FOR_LAUNCH | FOR_MATMUL | FOR_SERVE, NULL, &args->wait_s, 0, 1 << 30,
          &args->has_wait},
         {"--socket", FOR_SERVE, .text = &args->socket},
-        {"--http", FOR_SERVE, .text = &args->http},
-        {"--http-token-file", FOR_SERVE, .text = &args->http_token_file},
+        {"--http", FOR_RUN | FOR_SERVE, .text = &args->http},
+        {"--http-token-file", FOR_RUN | FOR_SERVE, .text = &args->http_token_file},
         {"--model", FOR_SERVE, .text = &model},
         {"--queue", FOR_SERVE, NULL, &args->queue, 1, QUEUE_MAX, NULL},
         {"--distribute", FOR_SERVE, .flag = &args->distribute},
@@ -287,7 +295,7 @@ static int read_command(struct args *args, const char *word, char why[ARGS_WHY_M
     }
     text_format(why, ARGS_WHY_MAX,
                 "%s: unknown command; expected one of train, resume, eval, plan, verify, hash, "
-                "matmul, init, predict, launch, serve, status, top, stop, drain (see "
+                "matmul, init, predict, launch, serve, status, top, stop, drain, report (see "
                 "gradwire-coordinator --help)",
                 word);
     return -1;
@@ -300,6 +308,8 @@ static int check_options(const struct args *args, char why[ARGS_WHY_MAX])
         return bad(why, "matmul needs -o C.npy", "");
     if ((1 << args->command & (FOR_TRAIN | FOR_LAUNCH | FOR_SERVE)) && args->out && !args->out[0])
         return bad(why, "--out \"\": expected a directory name", "");
+    if (args->http_token_file && !args->http && args->command != COMMAND_SERVE)
+        return bad(why, "--http-token-file needs --http ADDR:PORT", "");
     if (args->label && args->target)
         return bad(why, "--label and --target", " cannot be used together");
     if (args->samples && !args->predictions)
@@ -332,7 +342,8 @@ static int check(struct args *args, char why[ARGS_WHY_MAX])
                                             "status needs DIR",
                                             "top needs DIR",
                                             "stop needs DIR",
-                                            "drain needs DIR and NODE"};
+                                            "drain needs DIR and NODE",
+                                            "report needs at least one DIR"};
 
         return bad(why, needs[args->command], "");
     }
@@ -345,13 +356,30 @@ static int check(struct args *args, char why[ARGS_WHY_MAX])
     return check_options(args, why);
 }
 
+static int take_operand(struct args *args, const char *word, char why[ARGS_WHY_MAX])
+{
+    if (args->runs_count == ARGS_RUNS_MAX) {
+        text_format(why, ARGS_WHY_MAX, "report: too many runs; the maximum is %d", ARGS_RUNS_MAX);
+        return -1;
+    }
+    if (args->second)
+        return bad(why, word, ": unexpected argument");
+    if (args->command == COMMAND_REPORT)
+        args->runs[args->runs_count++] = word;
+    else if (args->first)
+        args->second = word;
+    if (!args->first)
+        args->first = word;
+    return 0;
+}
+
 int args_read(struct args *args, int argc, char **argv, char why[ARGS_WHY_MAX])
 {
     memset(args, 0, sizeof *args);
     if (argc < 2)
         return bad(why, "missing command",
                    "; expected one of train, resume, eval, plan, verify, hash, matmul, init, "
-                   "predict, launch, serve, status, top, stop, drain");
+                   "predict, launch, serve, status, top, stop, drain, report");
     args->program = argv[0];
     if (read_command(args, argv[1], why) < 0)
         return -1;
@@ -368,12 +396,8 @@ int args_read(struct args *args, int argc, char **argv, char why[ARGS_WHY_MAX])
         if (took == 0) {
             if (argv[i][0] == '-' && argv[i][1])
                 return bad(why, argv[i], ": unknown option");
-            if (args->second)
-                return bad(why, argv[i], ": unexpected argument");
-            if (args->first)
-                args->second = argv[i];
-            else
-                args->first = argv[i];
+            if (take_operand(args, argv[i], why) < 0)
+                return -1;
             took = 1;
         }
         i += took;

@@ -8,7 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { ARGS_SETS_MAX = 64, ARGS_MODELS_MAX = 64, ARGS_WHY_MAX = 512 };
+enum { ARGS_SETS_MAX = 64, ARGS_MODELS_MAX = 64, ARGS_RUNS_MAX = 16, ARGS_WHY_MAX = 512 };
 
 enum command {
     COMMAND_TRAIN,
@@ -25,6 +25,7 @@ enum command {
     COMMAND_TOP,
     COMMAND_STOP,
     COMMAND_DRAIN,
+    COMMAND_REPORT,
     COMMAND_SERVE,
     COMMAND_HELP, /* what follows is not looked at, nor after the next */
     COMMAND_VERSION
@@ -61,7 +62,10 @@ struct args {
     bool check;
     bool has_wait;
     uint32_t wait_s;
-    const char *socket, *http, *http_token_file; /* serve, as the next four */
+    const char *runs[ARGS_RUNS_MAX]; /* report */
+    size_t runs_count;
+    const char *http, *http_token_file;
+    const char *socket; /* serve, as the next four */
     const char *models[ARGS_MODELS_MAX];
     size_t models_count;
     uint32_t queue; /* 0: the default */

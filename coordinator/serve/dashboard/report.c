@@ -1,0 +1,91 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/serve/dashboard/report.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/job/lifecycle.h>
+#include <coordinator/serve/dashboard/page.h>
+#include <coordinator/status/load.h>
+#include <nn/data.h>
+
+#include <jansson.h>
+#include <limits.h>
+
+/* Adds DIR/KEY.json, if it can be read. */
+static void attach_file(json_t *run, const char *dir, const char *key)
+{
+    char path[PATH_MAX];
+
+    if (snprintf(path, sizeof path, "%s/%s.json", dir, key) < PATH_MAX)
+        json_object_set_new(run, key, json_load_file(path, 0, NULL));
+}
+
+static json_t *load_run(const char *dir, char *why, size_t cap)
+{
+    json_t *run = status_load(dir, why, cap);
+    char name[PATH_MAX];
+
+    if (!run)
+        return NULL;
+    text_format(name, sizeof name, "%s", dir); /* it may have been renamed since it ran */
+    status_clean_text(name);
+    json_object_set_new(run, "name", json_string(name));
+    attach_file(run, dir, "config");
+    attach_file(run, dir, "summary");
+    return run;
+}
+
+/* Without '<', no text can end the script element or open a comment. */
+static void write_data(FILE *out, const char *json)
+{
+    fputs("<script id=\"report\" type=\"application/json\">", out);
+    for (; *json; json++) {
+        if (*json == '<')
+            fputs("\\u003c", out);
+        else
+            fputc(*json, out);
+    }
+    fputs("</script>\n", out);
+}
+
+static int write_page(const char *path, const json_t *runs, char *why, size_t cap)
+{
+    struct nn_error error = {.text = "not enough memory for the report"};
+    char *json = status_dump(runs), *page = NULL;
+    size_t len = 0;
+    FILE *out = json ? open_memstream(&page, &len) : NULL;
+    bool ok = false;
+
+    if (out) {
+        fputs((const char *)page_bytes, out);
+        write_data(out, json);
+        ok = !ferror(out);
+        ok = fclose(out) == 0 && ok;
+    }
+    free(json);
+    ok = ok && nn_file_write(path, page, len, &error) == 0;
+    free(page);
+    if (!ok)
+        text_format(why, cap, "%s", error.text);
+    return ok ? 0 : EXIT_OTHER;
+}
+
+int report_write(const char *path, const char *const *dirs, size_t count, char *why, size_t cap)
+{
+    json_t *runs = json_array();
+    int code = 0;
+
+    for (size_t i = 0; i < count && code == 0; i++) {
+        json_t *run = load_run(dirs[i], why, cap);
+
+        if (!run) {
+            code = EXIT_USAGE;
+        } else if (json_array_append_new(runs, run) < 0) {
+            text_format(why, cap, "not enough memory for the report");
+            code = EXIT_OTHER;
+        }
+    }
+    if (code == 0)
+        code = write_page(path, runs, why, cap);
+    json_decref(runs);
+    return code;
+}

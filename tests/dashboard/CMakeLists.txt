@@ -1,0 +1,14 @@
+# SPDX-License-Identifier: MIT
+#
+# The dashboard, /metrics and `report`, with real processes.
+function(dashboard_test script case)
+  gradwire_script_test(NAME dashboard_${case} TIMEOUT 300 LABELS dashboard e2e ${ARGN}
+    COMMAND python3 -B tests/dashboard/${script}.py ${case})
+endfunction()
+
+dashboard_test(routes training threads)
+dashboard_test(routes serving)
+dashboard_test(routes bad_options)
+dashboard_test(routes reports)
+dashboard_test(routes promtool integration)
+dashboard_test(page browser integration)
