@@ -50,7 +50,9 @@ def training():
             assert metrics[f'gradwire_node_resident_memory_bytes{{node="twin",id="{node["id"]}"}}'] > 0
 
         unread = dashboard.request("/status/stream")
-        e2e.stop_and_compare(place, dashboard.process, MARKUP)
+        with socket.create_connection(dashboard.address.split(":")) as stalled:
+            stalled.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n" * 300)  # more than the buffers hold
+            e2e.stop_and_compare(place, dashboard.process, MARKUP)
         *_, last = statuses(unread)
         assert (last["state"], last["step"]) == ("stopped", place.summary(MARKUP)["steps"])
 
