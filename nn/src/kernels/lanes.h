@@ -20,6 +20,13 @@
 
 #define INLINE static inline __attribute__((always_inline))
 
+/* Inlined for speed alone.  With sanitizers each copy would be slow to compile. */
+#ifdef GRADWIRE_SANITIZED
+#define HOT static __attribute__((noinline))
+#else
+#define HOT INLINE
+#endif
+
 /* Arrays stay in registers only if the loops over them are unrolled early. */
 #ifdef __clang__
 #define UNROLL _Pragma("clang loop unroll(full)")

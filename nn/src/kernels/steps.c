@@ -26,7 +26,7 @@ INLINE vec load_ahead(const float *from, size_t count)
 }
 
 /* state = factor state + term */
-INLINE vec accumulate(float *state, float factor, vec term, size_t count)
+HOT vec accumulate(float *state, float factor, vec term, size_t count)
 {
     const vec next = factor * load_ahead(state, count) + term;
 
@@ -35,8 +35,8 @@ INLINE vec accumulate(float *state, float factor, vec term, size_t count)
 }
 
 /* Updates up to a vector of parameters from i on, and returns their weights. */
-INLINE vec update_vector(enum nn_optim_kind kind, const struct step *s,
-                         const struct step_vectors *v, size_t i, size_t count)
+HOT vec update_vector(enum nn_optim_kind kind, const struct step *s, const struct step_vectors *v,
+                      size_t i, size_t count)
 {
     const vec w = load_ahead(v->weights + i, count);
     const vec g = load_ahead(v->gradient + i, count) * s->scale + s->decay * w;

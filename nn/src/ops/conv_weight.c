@@ -172,6 +172,7 @@ static struct product product_of(const struct node *node, size_t count)
         .shared = size_min(count & -count, LANES),
         .terms = node->out.height * div_ceil(node->out.width * count, LANES)};
 
+    assert(p.dy.positions > 0);
     /* Short sums keep their operands in the cache, and long sums their results. */
     p.sweep = size_max(CACHE_FLOATS / (p.dy.positions * X_PANEL), 1);
     if (p.sweep == 1) {
@@ -230,13 +231,14 @@ static void transpose_strip(const struct panels *p, size_t channel, struct range
     const struct tiles *tiles = tiles_best();
     float *to = p->to + channel / p->width * LANES * p->lane + channel % p->width;
 
-    for (size_t i = items.first; i < items.end; i++)
+    for (size_t i = items.first; i < items.end; i++) {
         tiles->transpose(&(struct copy){.to = to + i * p->width,
                                         .to_row = p->lane,
                                         .from = p->from + channel * p->positions + i * LANES,
                                         .from_row = p->positions,
                                         .rows = size_min(p->channels - channel, STRIP_CHANNELS),
                                         .cols = size_min(p->positions - i * LANES, LANES)});
+    }
 }
 
 /* An item is LANES positions of all channels. */

@@ -18,7 +18,7 @@ struct window {
 typedef void window_fn(const struct op_pass *pass, const struct window *w, size_t count);
 
 /* In coordinates that count the padding. */
-INLINE struct range clip(const struct nn_layer *l, int axis, size_t output, size_t size)
+HOT struct range clip(const struct nn_layer *l, int axis, size_t output, size_t size)
 {
     const size_t first = output * l->stride[axis];
 
@@ -27,7 +27,7 @@ INLINE struct range clip(const struct nn_layer *l, int axis, size_t output, size
 }
 
 /* The loops over the usual window are unrolled. */
-INLINE void run_vector(const struct op_pass *pass, struct window w, window_fn *fn)
+HOT void run_vector(const struct op_pass *pass, struct window w, window_fn *fn)
 {
     if (w.rows == 3 && w.cols == 3 && w.places == 3 && w.place == 0)
         fn(pass, &(struct window){w.output, w.input, 3, 3, w.row, w.col, 0, 3}, VEC);
@@ -35,7 +35,7 @@ INLINE void run_vector(const struct op_pass *pass, struct window w, window_fn *f
         fn(pass, &w, VEC);
 }
 
-INLINE void walk(const struct op_pass *pass, size_t channel, window_fn *fn)
+HOT void walk(const struct op_pass *pass, size_t channel, window_fn *fn)
 {
     const struct nn_shape in = pass->node->in, out = pass->node->out;
     const struct nn_layer *l = &pass->node->layer;
@@ -64,7 +64,7 @@ INLINE void walk(const struct op_pass *pass, size_t channel, window_fn *fn)
     }
 }
 
-INLINE void walk_back(const struct op_pass *pass, struct part part, window_fn *fn)
+HOT void walk_back(const struct op_pass *pass, struct part part, window_fn *fn)
 {
     const size_t plane = (size_t)pass->node->in.height * pass->node->in.width * pass->count;
 
@@ -74,7 +74,7 @@ INLINE void walk_back(const struct op_pass *pass, struct part part, window_fn *f
     }
 }
 
-INLINE void add_to(float *to, vec value, size_t count)
+HOT void add_to(float *to, vec value, size_t count)
 {
     vec_store_first(to, vec_load_first(to, count) + value, count);
 }
