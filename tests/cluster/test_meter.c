@@ -8,10 +8,9 @@
 static const uint64_t ms = 1000000;
 static struct rdt_stats counters;
 
-int __wrap_rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn,
-                          struct rdt_stats *out);
-int __wrap_rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn,
-                          struct rdt_stats *out)
+int fake_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn,
+                    struct rdt_stats *out) __asm__("__wrap_rdt_conn_stats");
+int fake_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn, struct rdt_stats *out)
 {
     (void)ep;
     (void)conn;

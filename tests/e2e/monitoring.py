@@ -214,4 +214,5 @@ def bottlenecks():
 
 
 if __name__ == "__main__":
-    main({case.__name__: case for case in (metrics_and_drain, stop_kill_resume, saved_runs, top, federated, bottlenecks)})
+    main({case.__name__: case
+          for case in (metrics_and_drain, stop_kill_resume, saved_runs, top, federated, bottlenecks)})
