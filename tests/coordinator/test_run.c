@@ -112,7 +112,7 @@ START_TEST(args__mistakes_are_named)
     static const char *const lines[][2] = {
         {"", "missing command"},
         {"fly", "fly: unknown command"},
-        {"stop d", "stop: unknown command"},
+        {"drain d", "drain needs DIR and NODE"},
         {"resume", "resume needs DIR"},
         {"resume a b", "b: unexpected argument"},
         {"resume a --out b", "--out: not an option of resume"},
