@@ -32,6 +32,7 @@ GFLOP/s of the forward pass and both gradients on one thread, and that as a shar
 independent multiply-adds, timed before each round. Figures are medians of 15 rounds, in thread CPU time.
 Convolutions count products with padding, which the kernels partly skip. Batch norm with ReLU and Adam count
 16 operations per value, and pooling one per tap and pass; these three do little arithmetic per byte.
+On a shared virtual machine, a row can change by half from one run to the next.
 """
 FUSION = """# Memory traffic saved by fusion
 

@@ -88,7 +88,8 @@ def sections(records: list[Record]) -> tuple[str, dict[str, dict[str, list[float
         head = ["Two threads", "One thread"] if name == "threads" else ["Gradwire", "PyTorch"]
         cells = ([label, *(tables.spread(side, 2 if max(side) < 100 else 0) for side in measured[label]),
                   tables.spread(ratios[label], 2)] for label in measured)
-        text += f"\n## {title}\n\n{about}\n\n{tables.table(['', *head, 'Ratio'], cells)}\n"
+        rounds = min(map(len, ratios.values()))
+        text += f"\n## {title}\n\n{about} Rounds: {rounds}.\n\n{tables.table(['', *head, 'Ratio'], cells)}\n"
         if name != "threads":
             groups[title] = ratios
     peaks = {Job(**record["job"]): [result.get("peak_mib") for result in record["rounds"]] for record in records}
