@@ -55,7 +55,6 @@ add_library(cluster STATIC
   runtime/process.c
   util/text.c
   proto/token.c
-  proto/token_file.c
   runtime/wire.c)
 target_include_directories(cluster PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(cluster PUBLIC collective secagg PRIVATE gradwire_options Threads::Threads

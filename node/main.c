@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* gradwire-node: joins a coordinator and computes what it is given. */
+#include <cluster/proto/token.h>
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/process.h>
 #include <cluster/util/cpus.h>
@@ -51,7 +52,7 @@ static const char help_text[] =
     "                     contribute only to secure sums of at least N nodes\n"
     "  --set KEY=VALUE    how offered files are written: data.csv.*, data.train.arrays\n"
     "                     or data.test.arrays\n"
-    "  --token-file FILE  shared secret for mutual authentication (16 to 1024 bytes;\n"
+    "  --token-file FILE  encrypt with the coordinator's key (16 to 1024 bytes;\n"
     "                     the file must not be world-readable or world-writable)\n"
     "  --wait SECONDS     exit after this long without a coordinator (default: never)\n"
     "  --impair SPEC      simulate a bad network link, e.g. loss=5%,delay=2ms\n"
@@ -172,15 +173,16 @@ static void choose_name(char out[BODY_NAME_MAX], const char *given)
 }
 
 /* 0 or an exit code. */
-static int read_token(struct token *token, const char *path, char why[WHY_MAX])
+static int read_key(uint8_t key[RDT_KEY_BYTES], const char *path,
+                    const struct rdt_addr *coordinator, char why[WHY_MAX])
 {
-    uint8_t seed[TOKEN_SEED];
-
-    if (getrandom(seed, sizeof seed, 0) != sizeof seed) {
-        text_format(why, WHY_MAX, "cannot get random bytes: %s", strerror(errno));
-        return WORKER_FAILED;
-    }
-    return token_read(token, path, seed, why, WHY_MAX) < 0 ? EXIT_BAD_USAGE : 0;
+    if (path)
+        return token_read_key(key, path, why, WHY_MAX) < 0 ? EXIT_BAD_USAGE : 0;
+    if (!rdt_addr_is_loopback(coordinator))
+        fputs("warning: without --token-file, the coordinator is not authenticated, and data and "
+              "weights can be read and altered in transit\n",
+              stderr);
+    return 0;
 }
 
 static void on_event(void *state, const char *text, uint64_t now_ns)
@@ -346,7 +348,7 @@ int main(int argc, char **argv)
     struct data_store store = {.sets = {{.data = NULL}}};
     struct worker_config worker = {.store = &store};
     struct host_config host = {.listen = true};
-    struct token token = {.count = 0};
+    uint8_t key[RDT_KEY_BYTES];
     const pid_t parent = getppid();
     char why[WHY_MAX] = "";
     int code;
@@ -370,9 +372,9 @@ int main(int argc, char **argv)
     code = configure(&args, &worker, &host, why);
     if (code == 0)
         code = configure_blocks(&args, &worker, why);
-    if (code == 0 && args.token_file) {
-        code = read_token(&token, args.token_file, why);
-        worker.token = &token;
+    if (code == 0) {
+        code = read_key(key, args.token_file, worker.peers, why);
+        host.key = args.token_file ? key : NULL;
     }
     if (code == 0 && recorder_open(&host.recorder, args.trace, args.pcap, why, sizeof why) < 0)
         code = WORKER_NOT_STARTED;
@@ -386,7 +388,7 @@ int main(int argc, char **argv)
     if (why[0])
         fprintf(stderr, "gradwire-node: %s\n", why);
     nn_device_free(worker.device);
-    token_fini(&token);
+    rdt_wipe(key, sizeof key);
     data_store_close(&store);
     return code;
 }

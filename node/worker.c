@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/worker.h>
 
+#include <cluster/proto/token.h>
 #include <cluster/util/text.h>
 #include <node/federated/site.h>
 #include <node/matmul/matrix.h>
@@ -23,7 +24,6 @@ enum { PEERS_TEXT_MAX = RDT_ADDR_TEXT_MAX + 16 };
 enum worker_state {
     WORKER_IDLE, /* connects at retry_at, once its jobs are back */
     WORKER_CONNECTING,
-    WORKER_GREETING,  /* sent HELLO: the coordinator must prove the token first */
     WORKER_JOINING,   /* sent JOIN */
     WORKER_WELCOMED,  /* to a federated run: waits for FED_SETUP */
     WORKER_PREPARING, /* builds the model, looks for the data */
@@ -43,13 +43,13 @@ struct worker {
     bool begun, drained, exiting;
     size_t peer;  /* index of the coordinator's address in use */
     size_t tried; /* addresses since the last pause */
+    bool has_connected;
     bool told_addresses, told_silence;
     uint64_t alone_since;          /* without a coordinator */
     uint64_t stop_at;              /* after a signal: when it exits at the latest; 0: no signal */
     char refusal[ACTION_TEXT_MAX]; /* the last one since it was a member; "": none */
     uint64_t retry_at;
     uint64_t retry_ns; /* the next pause */
-    struct token_nonces nonces;
 
     struct uplink uplink;
     struct trainer trainer;
@@ -70,7 +70,6 @@ int worker_open(struct worker **out, const struct worker_config *config)
     worker->config = *config;
     worker->retry_ns = second_ns;
     trainer_init(&worker->trainer, &worker->uplink);
-    worker->trainer.peers.token = config->token;
     worker->trainer.engine.threads = config->threads;
     worker->trainer.engine.data_dir = config->data_dir;
     worker->trainer.engine.store = config->store;
@@ -270,7 +269,6 @@ static void on_time(struct worker *worker)
         connect_now(worker);
 }
 
-/* With a token the proof follows: it covers what is said here. */
 static void join(struct worker *worker)
 {
     struct body_join join = {.instance = worker->config.instance,
@@ -279,11 +277,6 @@ static void join(struct worker *worker)
 
     memcpy(join.name, worker->config.name, sizeof join.name);
     len = body_join_encode(&join, worker->body);
-    if (worker->config.token) {
-        token_prove(worker->config.token, TOKEN_NODE, &worker->nonces, worker->body, len,
-                    worker->body + len);
-        len += TOKEN_PROOF;
-    }
     worker->uplink.run_id = 0;
     worker->state = WORKER_JOINING;
     send_message(worker, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, len);
@@ -295,54 +288,24 @@ static void on_connected(struct worker *worker, const struct input *input)
     worker->uplink.addr = input->peer;
     worker->tried = 0;
     worker->told_addresses = true;
-    worker->uplink.run_id = 0;
-    if (!worker->config.token) {
-        join(worker);
-        return;
-    }
-    token_nonce(worker->config.token, worker->nonces.node);
-    body_hello_encode(worker->nonces.node, worker->body);
-    worker->state = WORKER_GREETING;
-    send_message(worker, (struct message){.kind = MSG_HELLO}, BODY_HELLO);
+    worker->has_connected = true;
+    join(worker);
 }
 
-/* The coordinator proves that it holds the token, before it hears who we are. */
-static void on_challenge(struct worker *worker, const struct input *input)
+/* A key refusal can be forged, so it ends only a node whose key has never worked. */
+static void on_handshake_refused(struct worker *worker, enum rdt_closed reason)
 {
+    const char *problem = token_problem(reason);
     char text[ACTION_TEXT_MAX], addr[RDT_ADDR_TEXT_MAX];
-    struct body_challenge challenge;
-
-    if (worker->state != WORKER_GREETING)
-        return;
-    if (!body_challenge_decode(&challenge, input->body, input->body_len)) {
-        worker_give_up(worker, "the coordinator's answer to HELLO is malformed");
-        return;
-    }
-    memcpy(worker->nonces.coordinator, challenge.nonce, sizeof challenge.nonce);
-    if (token_proves(worker->config.token, TOKEN_COORDINATOR, &worker->nonces, NULL, 0,
-                     challenge.proof)) {
-        join(worker);
-        return;
-    }
-    worker->uplink.run_id = input->head.run_id;
-    send_message(worker, (struct message){.kind = MSG_LEAVE, .aux = LEAVE_TOKEN}, 0);
-    rdt_addr_format(peer_of(worker), addr);
-    text_format(text, sizeof text,
-                "authentication failed: token mismatch with the coordinator at %s (--token-file)",
-                addr);
-    on_rejected(worker, input, text, true);
-}
-
-static void on_handshake_refused(struct worker *worker)
-{
-    const bool is_new = worker->refusal[0] == '\0';
-    char addr[RDT_ADDR_TEXT_MAX];
 
     rdt_addr_format(peer_of(worker), addr);
-    text_format(worker->refusal, sizeof worker->refusal,
-                "refused by the coordinator at %s: it accepts no more connections", addr);
-    if (is_new)
-        actions_event(worker->uplink.out, "%s; retrying (Ctrl-C to quit)", worker->refusal);
+    text_format(text, sizeof text, "refused by the coordinator at %s: %s", addr,
+                problem ? problem : "it accepts no more connections");
+    if (problem && !worker->has_connected)
+        worker_leave(worker, WORKER_NOT_STARTED, text);
+    else if (strcmp(text, worker->refusal) != 0)
+        actions_event(worker->uplink.out, "%s; retrying (Ctrl-C to quit)", text);
+    text_format(worker->refusal, sizeof worker->refusal, "%s", text);
 }
 
 static void on_closed(struct worker *worker, const struct input *input)
@@ -362,11 +325,11 @@ static void on_closed(struct worker *worker, const struct input *input)
         return;
     }
     if (worker->state == WORKER_CONNECTING) {
-        if (input->reason == RDT_CLOSED_REFUSED)
-            on_handshake_refused(worker);
+        if (input->reason == RDT_CLOSED_REFUSED || token_problem(input->reason))
+            on_handshake_refused(worker, input->reason);
         else
             tell_silence(worker);
-        if (try_next(worker))
+        if (worker->exiting || try_next(worker))
             return;
     }
     if (!is_alone(worker)) {
@@ -472,10 +435,6 @@ static void on_message(struct worker *worker, const struct input *input)
 
     if (kind == MSG_WELCOME) {
         on_welcome(worker, input);
-        return;
-    }
-    if (kind == MSG_CHALLENGE) {
-        on_challenge(worker, input);
         return;
     }
     if (kind == MSG_REFUSE) {

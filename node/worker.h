@@ -6,7 +6,7 @@
  * A node as a step function: inputs in, actions out (cluster/runtime/step.h).  No clock, socket,
  * file or thread; reading data and computing happen in jobs.
  *
- *     idle -> connecting -> (with a token: greeting ->) joining -> preparing -> ready -> (the run
+ *     idle -> connecting -> joining -> preparing -> ready -> (the run
  * is over: exit)
  *       ^---------------------- connection lost -----------'
  */
@@ -27,7 +27,6 @@ struct worker_config {
     uint32_t threads;
     const char *data_dir;     /* borrowed; NULL: none */
     struct data_store *store; /* borrowed; outlives the worker */
-    struct token *token;      /* borrowed likewise; NULL: none */
     uint64_t wait_ns;         /* give up after so long without a coordinator; UINT64_MAX: never */
     struct engine_loan loan;  /* inside the coordinator's process: its model and samples */
     uint64_t memory;          /* as in struct matrix_config, like the next */

@@ -47,7 +47,6 @@ LAYERS = {
     "nn/src/base/cpu.c":         ({"nn/src/"},                    TEXT | {"sys/auxv.h"}),
     "cluster/util/memory.c":     ({"cluster/"},                   TEXT | {"unistd.h"}),
     "cluster/runtime/process.c":    ({"cluster/"},                   ANY),
-    "cluster/proto/token_file.c": ({"cluster/"},                   TEXT | {"fcntl.h", "sys/stat.h", "unistd.h"}),
     "cluster/collective/":  (set(),                          PURE),
     "cluster/secagg/":      ({"cluster/util/bytes.h"},       PURE),
     "lib/include/":         (set(),                          PURE),

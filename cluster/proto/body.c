@@ -83,45 +83,11 @@ bool body_join_decode(struct body_join *out, const uint8_t *body, size_t len)
 
     join.threads = read_u32(&r);
     read_text(&r, join.name, sizeof join.name);
-    if (r.left > 0)
-        join.proof = read_bytes(&r, TOKEN_PROOF);
     if (!read_done(&r) || !body_name_ok(join.name))
         return false;
     if (join.threads == 0 || join.threads > THREADS_MAX)
         return false;
     *out = join;
-    return true;
-}
-
-void body_hello_encode(const uint8_t nonce[TOKEN_NONCE], uint8_t out[BODY_HELLO])
-{
-    memcpy(out, nonce, BODY_HELLO);
-}
-
-bool body_hello_decode(uint8_t nonce[TOKEN_NONCE], const uint8_t *body, size_t len)
-{
-    if (len != BODY_HELLO)
-        return false;
-    memcpy(nonce, body, BODY_HELLO);
-    return true;
-}
-
-void body_challenge_encode(const struct body_challenge *challenge, uint8_t out[BODY_CHALLENGE])
-{
-    struct wire_writer w = wire_writer(out, BODY_CHALLENGE);
-
-    write_bytes(&w, challenge->nonce, sizeof challenge->nonce);
-    write_bytes(&w, challenge->proof, sizeof challenge->proof);
-}
-
-bool body_challenge_decode(struct body_challenge *out, const uint8_t *body, size_t len)
-{
-    struct wire_reader r = wire_reader(body, len);
-
-    if (len != BODY_CHALLENGE)
-        return false;
-    read_into(&r, out->nonce, sizeof out->nonce);
-    read_into(&r, out->proof, sizeof out->proof);
     return true;
 }
 

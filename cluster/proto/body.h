@@ -11,7 +11,6 @@
  */
 
 #include <cluster/proto/strategy.h>
-#include <cluster/proto/token.h>
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -35,26 +34,10 @@ struct body_join {
     uint64_t instance; /* random: the identity of this process */
     uint32_t threads;  /* 1 ... 4096 */
     char name[BODY_NAME_MAX];
-    const uint8_t *proof; /* decoded: borrowed, TOKEN_PROOF bytes at the body's end; NULL: none */
 };
 
-/* Without a proof: that is made of these bytes, and follows them. */
 size_t body_join_encode(const struct body_join *join, uint8_t out[BODY_MAX]);
 bool body_join_decode(struct body_join *out, const uint8_t *body, size_t len);
-
-/* ---------- HELLO and CHALLENGE: where a token is asked for ---------- */
-
-enum { BODY_HELLO = TOKEN_NONCE, BODY_CHALLENGE = TOKEN_NONCE + TOKEN_PROOF };
-
-struct body_challenge {
-    uint8_t nonce[TOKEN_NONCE];
-    uint8_t proof[TOKEN_PROOF];
-};
-
-void body_hello_encode(const uint8_t nonce[TOKEN_NONCE], uint8_t out[BODY_HELLO]);
-bool body_hello_decode(uint8_t nonce[TOKEN_NONCE], const uint8_t *body, size_t len);
-void body_challenge_encode(const struct body_challenge *challenge, uint8_t out[BODY_CHALLENGE]);
-bool body_challenge_decode(struct body_challenge *out, const uint8_t *body, size_t len);
 
 /* Where a set of samples is and how to know it.  count 0: there is no such set. */
 struct body_set {

@@ -34,8 +34,6 @@ enum message_kind {
     MSG_STATUS = 14,     /* node: the request is done */
     MSG_LEAVE = 15,      /* node: I am going (a signal) */
     MSG_BYE = 16,        /* coordinator: the run is over (aux: its exit code) */
-    MSG_HELLO = 17,      /* node: random bytes, before anything else where there is a token */
-    MSG_CHALLENGE = 18,  /* coordinator: the same, and its proof that it holds the token */
     MSG_HALT = 19,       /* coordinator: abandon the work in progress (aux: measure the speed) */
     MSG_VIEW = 20,       /* coordinator: the node's rank, the shares, its peers */
     MSG_REPORT = 21,     /* node: loss and hash of `count` steps from `step` */
@@ -46,9 +44,8 @@ enum message_kind {
     MSG_FAULT = 26,      /* node: the step cannot finish (first: enum training_fault) */
     MSG_POLL = 27,       /* coordinator: asks for ACTIVITY */
     MSG_ACTIVITY = 28,   /* node: first: computing; count: messages received; aux: ns waited */
-    MSG_PEER_HELLO = 29, /* node to node: random bytes (first: the sender's id) */
-    MSG_PEER_PROOF = 30, /* node to node: proof of the token */
-    MSG_PEER_READY = 31, /* node to node: the proof is accepted */
+    MSG_PEER_HELLO = 29, /* node to node: introduces itself (first: the sender's id) */
+    MSG_PEER_READY = 31, /* node to node: it accepts chunks */
     MSG_CAPACITY = 32,   /* node: its threads, memory and speed for blocks */
 
     MSG_FED_SETUP = 100,   /* coordinator: federated settings and the schema to match */
@@ -74,7 +71,7 @@ enum message_purpose {
 };
 
 /* Why a node leaves: `aux` of LEAVE. */
-enum message_leave { LEAVE_SIGNAL = 0, LEAVE_TOKEN = 1, LEAVE_DECLINED = 2 /* body: text */ };
+enum message_leave { LEAVE_SIGNAL = 0, LEAVE_DECLINED = 2 /* body: text */ };
 
 /* Channels of a connection, most urgent first.  Control and stream are ordered; bulk is not. */
 enum { CHANNEL_CONTROL = 0, CHANNEL_BULK = 1, CHANNEL_STREAM = 2, CHANNELS };

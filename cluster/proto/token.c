@@ -1,101 +1,76 @@
 /* SPDX-License-Identifier: MIT */
 #include <cluster/proto/token.h>
+#include <cluster/util/text.h>
 
-#include <assert.h>
 #include <sodium.h>
 #include <string.h>
 
-enum { LABEL = 16 };
+enum { WHY_MAX = 1024 };
 
-static const char key_label[LABEL + 1] = "gradwire token 1";
-static const char nonce_label[LABEL + 1] = "gradwire nonce 1";
-static const char reset_label[LABEL + 1] = "gradwire reset 1";
-static const char proof_labels[][LABEL + 1] = {
-    [TOKEN_COORDINATOR] = "gradwire coord 1",
-    [TOKEN_NODE] = "gradwire node 1 ",
-    [TOKEN_PEER] = "gradwire peer 1 ",
-};
-
-static_assert(TOKEN_KEY >= crypto_generichash_KEYBYTES_MIN, "a key of BLAKE2b");
-static_assert(TOKEN_KEY <= crypto_generichash_KEYBYTES_MAX, "a key of BLAKE2b");
-
-/* Pieces of one message to a hash of 32 bytes; key NULL: none. */
-static void hash_begin(crypto_generichash_state *state, const uint8_t *key, const char *label)
+int token_read_key(uint8_t key[RDT_KEY_BYTES], const char *path, char *why, size_t why_cap)
 {
-    crypto_generichash_init(state, key, key ? TOKEN_KEY : 0, TOKEN_PROOF);
-    crypto_generichash_update(state, (const uint8_t *)label, LABEL);
+    char reason[WHY_MAX];
+    const int err = rdt_key_read(key, path, reason, sizeof reason);
+
+    if (err < 0)
+        text_format(why, why_cap, "--token-file %s", reason);
+    return err;
 }
 
-static void hash_end(crypto_generichash_state *state, uint8_t out[TOKEN_PROOF])
+void token_reset_key(const uint8_t key[RDT_KEY_BYTES], const char *listener,
+                     uint8_t out[RDT_KEY_BYTES])
 {
-    crypto_generichash_final(state, out, TOKEN_PROOF);
-    sodium_memzero(state, sizeof *state);
+    static const uint8_t label[crypto_generichash_blake2b_PERSONALBYTES + 1] = "gradwire reset 2";
+
+    crypto_generichash_blake2b_salt_personal(out, RDT_KEY_BYTES, (const uint8_t *)listener,
+                                             strlen(listener), key, RDT_KEY_BYTES, NULL, label);
 }
 
-void token_init(struct token *token, const void *secret, size_t len, const uint8_t seed[TOKEN_SEED])
+const char *token_problem(enum rdt_closed reason)
 {
-    crypto_generichash_state state;
-    int err = sodium_init();
+    if (reason == RDT_CLOSED_KEY_MISMATCH)
+        return "token mismatch: give the node and the coordinator the same --token-file";
+    if (reason == RDT_CLOSED_KEY_REQUIRED)
+        return "this run requires a token: start the node with --token-file and the coordinator's "
+               "release of Gradwire";
+    if (reason == RDT_CLOSED_KEY_UNEXPECTED)
+        return "this run has no token: start the coordinator with the node's --token-file";
+    return NULL;
+}
 
-    assert(err >= 0);
-    hash_begin(&state, NULL, key_label);
-    crypto_generichash_update(&state, secret, len);
-    hash_end(&state, token->key);
-    memcpy(token->seed, seed, sizeof token->seed);
-    token->count = 0;
+int token_read(struct token *out, const char *path, char *why, size_t why_cap)
+{
+    uint8_t secret[RDT_SECRET_MAX];
+    const int len = rdt_secret_read(secret, path, why, why_cap);
+
+    if (len < 0)
+        return len;
+    crypto_hash_sha256(out->digest, secret, (unsigned)len);
+    rdt_wipe(secret, sizeof secret);
+    return 0;
 }
 
 void token_fini(struct token *token)
 {
-    sodium_memzero(token, sizeof *token);
+    rdt_wipe(token, sizeof *token);
 }
 
-void token_wipe(void *bytes, size_t len)
+bool token_matches(const struct token *token, const void *text, size_t len)
 {
-    sodium_memzero(bytes, len);
+    uint8_t digest[crypto_hash_sha256_BYTES];
+
+    crypto_hash_sha256(digest, text, len);
+    return crypto_verify_32(digest, token->digest) == 0;
 }
 
-void token_nonce(struct token *token, uint8_t out[TOKEN_NONCE])
+bool token_files_match(const char *first, const char *second)
 {
-    crypto_generichash_state state;
+    struct token a, b;
+    const bool match = token_read(&a, first, NULL, 0) == 0 &&
+                       token_read(&b, second, NULL, 0) == 0 &&
+                       crypto_verify_32(a.digest, b.digest) == 0;
 
-    static_assert(TOKEN_SEED == TOKEN_KEY && TOKEN_NONCE == TOKEN_PROOF, "one kind of hash");
-    hash_begin(&state, token->seed, nonce_label);
-    crypto_generichash_update(&state, (const uint8_t *)&token->count, sizeof token->count);
-    hash_end(&state, out);
-    token->count++;
-}
-
-void token_reset_key(const struct token *token, uint8_t out[TOKEN_KEY])
-{
-    crypto_generichash_state state;
-
-    hash_begin(&state, token->key, reset_label);
-    hash_end(&state, out);
-}
-
-void token_prove(const struct token *token, enum token_side side, const struct token_nonces *nonces,
-                 const void *bytes, size_t len, uint8_t out[TOKEN_PROOF])
-{
-    crypto_generichash_state state;
-
-    hash_begin(&state, token->key, proof_labels[side]);
-    crypto_generichash_update(&state, nonces->node, sizeof nonces->node);
-    crypto_generichash_update(&state, nonces->coordinator, sizeof nonces->coordinator);
-    if (len > 0)
-        crypto_generichash_update(&state, bytes, len);
-    hash_end(&state, out);
-}
-
-bool token_proves(const struct token *token, enum token_side side,
-                  const struct token_nonces *nonces, const void *bytes, size_t len,
-                  const uint8_t proof[TOKEN_PROOF])
-{
-    uint8_t expected[TOKEN_PROOF];
-    bool same;
-
-    token_prove(token, side, nonces, bytes, len, expected);
-    same = sodium_memcmp(expected, proof, sizeof expected) == 0;
-    sodium_memzero(expected, sizeof expected);
-    return same;
+    token_fini(&a);
+    token_fini(&b);
+    return match;
 }

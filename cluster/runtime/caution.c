@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: MIT */
+#include <cluster/proto/token.h>
 #include <cluster/runtime/caution.h>
 #include <cluster/util/text.h>
 
 #include <string.h>
+
+enum { REJECTIONS_BURST = 32 };
+static const uint64_t rejection_interval_ns = 10000000000;
 
 static unsigned long long kib(uint64_t bytes)
 {
@@ -61,4 +65,20 @@ bool caution_next(struct caution *caution, const struct caution_facts *facts, ch
         return true;
     }
     return false;
+}
+
+bool caution_rejection(struct caution *caution, const struct rdt_rejection *rejection,
+                       uint64_t now_ns, char *text, size_t cap)
+{
+    char addr[RDT_ADDR_TEXT_MAX];
+
+    if (caution->rejections_paid_ns < now_ns)
+        caution->rejections_paid_ns = now_ns;
+    if (caution->rejections_paid_ns - now_ns >= REJECTIONS_BURST * rejection_interval_ns)
+        return false;
+    caution->rejections_paid_ns += rejection_interval_ns;
+    rdt_addr_format(&rejection->peer, addr);
+    text_format(text, cap, "refused node=%s reason=token detail=\"%s\"", addr,
+                token_problem(rejection->reason));
+    return true;
 }

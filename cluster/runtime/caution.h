@@ -6,6 +6,7 @@
  * What the driver's counters say that the person at the screen can change.  Each is said once.
  */
 
+#include <rdt/rdt.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -22,10 +23,16 @@ struct caution {
     bool clamped_said;
     bool refusals_said;
     bool epoll_said;
+    uint64_t rejections_paid_ns; /* when the rate limit has recovered fully */
 };
 
 /* The next line to say, one that begins with "warning: ", or false.  Call it until it is. */
 bool caution_next(struct caution *caution, const struct caution_facts *facts, char *text,
                   size_t cap);
+
+/* The log line for a peer with the wrong key.  false: over the rate limit, which keeps unknown
+ * hosts from filling the disk. */
+bool caution_rejection(struct caution *caution, const struct rdt_rejection *rejection,
+                       uint64_t now_ns, char *text, size_t cap);
 
 #endif

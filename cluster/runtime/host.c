@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 
-/* For pthread_sigmask and getrandom. */
+/* For pthread_sigmask. */
 #define _GNU_SOURCE
 
 #include <cluster/runtime/caution.h>
@@ -9,6 +9,7 @@
 #include <cluster/runtime/process.h>
 #include <cluster/runtime/wire.h>
 
+#include <rdt/key.h>
 #include <rdt/uring.h>
 
 #include <assert.h>
@@ -20,7 +21,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/random.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -247,6 +247,7 @@ static void unmap_endpoint(void *context, void *memory)
 static int open_endpoint(struct host *host)
 {
     struct rdt_config config = host_transport_config(host->config.connections_max);
+    int err = RDT_ESYS;
 
     config.allocator = (struct rdt_allocator){map_endpoint, unmap_endpoint, host};
     config.listen = host->config.listen;
@@ -257,10 +258,12 @@ static int open_endpoint(struct host *host)
     recorder_attach(host->config.recorder, &config);
     if (host->config.reset_key)
         memcpy(config.reset_key, host->config.reset_key, sizeof config.reset_key);
-    host->config.reset_key = NULL;
-    if (getrandom(config.entropy, sizeof config.entropy, 0) != (ssize_t)sizeof config.entropy)
-        return RDT_ESYS;
-    return rdt_open(&host->ep, &config);
+    config.key = host->config.key;
+    host->config.key = host->config.reset_key = NULL;
+    if (rdt_uring_entropy(config.entropy) == 0)
+        err = rdt_open(&host->ep, &config);
+    rdt_wipe(&config, sizeof config);
+    return err;
 }
 
 static int open_parts(struct host *host)
@@ -543,6 +546,16 @@ static void warn(struct host *host, uint64_t now)
             host->client.on_event(host->client.state, text, now);
 }
 
+static void log_rejections(struct host *host, uint64_t now)
+{
+    char text[ACTION_TEXT_MAX];
+
+    for (struct rdt_rejection rejection; rdt_next_rejection(host->ep, &rejection);)
+        if (!host->exiting && host->client.on_event &&
+            caution_rejection(&host->caution, &rejection, now, text, sizeof text))
+            host->client.on_event(host->client.state, text, now);
+}
+
 /* What is looked at a few times a second. */
 static void tick(struct host *host, uint64_t now)
 {
@@ -569,6 +582,7 @@ static int turn(struct host *host, uint64_t until)
         }
         rdt_on_timeout(host->ep, now);
     }
+    log_rejections(host, now);
     more = step_all(host, now);
     if (host->exiting && !was_exiting)
         until = 0;

@@ -41,6 +41,7 @@ struct host_config {
     uint32_t cpu_percent; /* jobs are followed by a pause that keeps them to this share; 0: none */
     struct recorder
         *recorder;            /* of the socket's datagrams; NULL: none.  Borrowed until host_free */
+    const uint8_t *key;       /* encrypts every connection; read by host_open; NULL: none */
     const uint8_t *reset_key; /* 32 bytes, as in rdt.h; read by host_open; NULL: none */
     uint32_t datagram_max; /* bytes of UDP payload, at most; 0: what the path carries, but 1452 when
                               impaired: larger ones would be lost more at once */

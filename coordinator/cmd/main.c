@@ -275,6 +275,17 @@ static int serve(const struct args *args)
     return code == 0 ? 0 : say(code, why);
 }
 
+static int keygen(const char *path)
+{
+    char why[WHY_MAX] = "cannot create ";
+    const size_t len = strlen(why);
+
+    if (rdt_key_create(path, why + len, sizeof why - len) < 0)
+        return say(EXIT_USAGE, why);
+    printf("wrote %s; copy it to each machine with mode 600 and pass it as --token-file\n", path);
+    return printed(EXIT_DONE);
+}
+
 int main(int argc, char **argv)
 {
     struct args args;
@@ -317,6 +328,8 @@ int main(int argc, char **argv)
         return printed(operate(&args));
     case COMMAND_REPORT:
         return printed(report(&args));
+    case COMMAND_KEYGEN:
+        return keygen(args.first);
     case COMMAND_VERSION:
         puts("gradwire-coordinator " GRADWIRE_VERSION);
         return printed(EXIT_DONE);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/listen/http.h>
 
+#include <cluster/proto/token.h>
 #include <cluster/runtime/host.h>
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
@@ -25,7 +26,6 @@ enum {
     ERROR_BYTES = 1024
 };
 
-static const uint8_t no_seed[TOKEN_SEED]; /* no nonces are drawn */
 static const uint8_t v4_prefix[12] = {[10] = 0xff, 0xff};
 
 struct http {
@@ -177,12 +177,6 @@ static void end_streams(struct http *http)
 
 /* ---------- admission ---------- */
 
-static bool is_loopback(const struct rdt_addr *addr)
-{
-    return memcmp(addr->ip, &in6addr_loopback, sizeof addr->ip) == 0 ||
-           (memcmp(addr->ip, v4_prefix, sizeof v4_prefix) == 0 && addr->ip[12] == IN_LOOPBACKNET);
-}
-
 static bool is_local_request(const struct http_request *request)
 {
     const char *host = http_header(request, "Host"), *origin = http_header(request, "Origin");
@@ -197,24 +191,18 @@ static bool is_local_request(const struct http_request *request)
     text_format(text, sizeof text, "%.*s:1",
                 (int)(host[0] == '[' ? strcspn(host, "]") + 1 : strcspn(host, ":")), host);
     return strcasecmp(text, "localhost:1") == 0 ||
-           (rdt_addr_parse(&addr, text) == 0 && is_loopback(&addr));
+           (rdt_addr_parse(&addr, text) == 0 && rdt_addr_is_loopback(&addr));
 }
 
 static bool has_token(const struct http *http, const struct http_request *request)
 {
     static const char scheme[] = "Bearer ";
-    static const struct token_nonces nonces;
     const char *value = http_header(request, "Authorization");
-    uint8_t proof[TOKEN_PROOF];
-    struct token given;
 
     if (!value || strncasecmp(value, scheme, strlen(scheme)) != 0)
         return false;
     value += strlen(scheme);
-    token_init(&given, value, strlen(value), no_seed);
-    token_prove(&given, TOKEN_PEER, &nonces, NULL, 0, proof);
-    token_fini(&given);
-    return token_proves(&http->token, TOKEN_PEER, &nonces, NULL, 0, proof);
+    return token_matches(&http->token, value, strlen(value));
 }
 
 static bool matches(const char *pattern, const char *path, char wildcard[NAME_BYTES])
@@ -432,11 +420,11 @@ static int start(struct http *http, char *why, size_t cap)
     text_format(text, sizeof text, "127.0.0.1:%s", port);
     if (host_resolve(&addr, 1, is_port ? text : address, why, cap) < 0)
         return EXIT_USAGE;
-    if (token_file && token_read(&http->token, token_file, no_seed, text, sizeof text) < 0) {
-        text_format(why, cap, "--http%s", text + 1); /* it begins with "--token-file" */
+    if (token_file && token_read(&http->token, token_file, text, sizeof text) < 0) {
+        text_format(why, cap, "--http-token-file %s", text);
         return EXIT_USAGE;
     }
-    if (!token_file && !is_loopback(&addr)) {
+    if (!token_file && !rdt_addr_is_loopback(&addr)) {
         text_format(why, cap, "--http %s: an address other than loopback needs --http-token-file",
                     address);
         return EXIT_USAGE;

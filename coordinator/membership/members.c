@@ -18,9 +18,6 @@ enum {
     MOVED_MIN = 4096
 };
 
-static const char no_token_here[] =
-    "this run has no token: use --token-file on both the node and the coordinator, or on neither";
-
 void members_init(struct members *members, const struct members_config *config)
 {
     members->config = *config;
@@ -139,59 +136,6 @@ void member_drop(struct members *members, struct member *member, enum member_end
     actions_add(members->out, ACT_ABORT)->conn = member->conn;
 }
 
-/* ---------- the token ---------- */
-
-/* Before JOIN nobody has a name. */
-static void note_token(struct members *members, const struct member *member)
-{
-    char addr[RDT_ADDR_TEXT_MAX];
-
-    rdt_addr_format(&member->peer, addr);
-    actions_event(members->out, "refused node=%s reason=token",
-                  member->name[0] ? member->name : addr);
-}
-
-static void heard_hello(struct members *members, struct member *member, const struct input *input)
-{
-    struct token *token = members->config.token;
-    struct body_challenge challenge;
-    uint8_t body[BODY_CHALLENGE];
-
-    if (member->state != MEMBER_CONNECTED || member->challenged)
-        return;
-    if (!token) {
-        note_token(members, member);
-        send_refusal(members, member, no_token_here, true);
-        return;
-    }
-    if (!body_hello_decode(member->nonces.node, input->body, input->body_len))
-        return;
-    member->challenged = true;
-    token_nonce(token, member->nonces.coordinator);
-    memcpy(challenge.nonce, member->nonces.coordinator, sizeof challenge.nonce);
-    token_prove(token, TOKEN_COORDINATOR, &member->nonces, NULL, 0, challenge.proof);
-    body_challenge_encode(&challenge, body);
-    actions_copy_body(members->out,
-                      member_send(members, member, (struct message){.kind = MSG_CHALLENGE}), body,
-                      sizeof body);
-}
-
-/* What bars it from coming in; NULL: nothing. */
-static const char *token_bars(const struct members *members, const struct member *member,
-                              const struct body_join *join, const struct input *input)
-{
-    const struct token *token = members->config.token;
-
-    if (!token)
-        return join->proof ? no_token_here : NULL;
-    if (!join->proof || !member->challenged)
-        return "this run requires a token: start the node with --token-file";
-    if (!token_proves(token, TOKEN_NODE, &member->nonces, input->body,
-                      input->body_len - TOKEN_PROOF, join->proof))
-        return "authentication failed: token mismatch (--token-file)";
-    return NULL;
-}
-
 /* ---------- joining ---------- */
 
 static struct conduct *conduct_of(struct members *members, uint64_t instance)
@@ -259,19 +203,12 @@ static enum member_news heard_join(struct members *members, struct member *membe
 {
     struct body_join join;
     uint64_t prepare;
-    const char *bar;
 
     if (member->state != MEMBER_CONNECTED || !body_join_decode(&join, input->body, input->body_len))
         return MEMBER_NEWS_NONE;
     member->instance = join.instance;
     member->threads = join.threads;
     text_format(member->name, sizeof member->name, "%s", join.name);
-    bar = token_bars(members, member, &join, input);
-    if (bar) {
-        note_token(members, member);
-        send_refusal(members, member, bar, true);
-        return MEMBER_NEWS_NONE;
-    }
     if (input->head.first != MESSAGE_PROTOCOL) {
         member_refuse(members, member,
                       "version mismatch: install the same release of Gradwire on the node and the "
@@ -306,8 +243,6 @@ static void heard_leave(struct members *members, struct member *member, const st
     if (input->head.aux == LEAVE_DECLINED && member->name[0] &&
         body_refuse_decode(reason, input->body, input->body_len))
         actions_event(members->out, "refused node=%s reason=\"%s\"", member->name, reason);
-    if (input->head.aux == LEAVE_TOKEN && member->state == MEMBER_CONNECTED)
-        note_token(members, member);
     member_drop(members, member, MEMBER_LEFT);
 }
 
@@ -333,10 +268,6 @@ enum member_news member_heard(struct members *members, struct member *member,
         return MEMBER_NEWS_NONE;
     if (kind == MSG_JOIN)
         return heard_join(members, member, input);
-    if (kind == MSG_HELLO) {
-        heard_hello(members, member, input);
-        return MEMBER_NEWS_NONE;
-    }
     if (input->head.run_id != members->config.run_id)
         return MEMBER_NEWS_NONE;
     if (kind == MSG_READY)

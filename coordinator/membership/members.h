@@ -4,7 +4,7 @@
 
 /*
  * Who takes part in a run, from the first packet to the goodbye.  Admission is decided here, by
- * version, token, identity and capacity; what a member does is up to the job.
+ * version, identity and capacity; what a member does is up to the job.
  *
  *     free -> connected -> joining -> ready -> free
  *                 '-----------'---> leaving -----^
@@ -12,7 +12,6 @@
 
 #include <cluster/proto/body.h>
 #include <cluster/proto/metrics.h>
-#include <cluster/proto/token.h>
 #include <cluster/runtime/step.h>
 #include <coordinator/membership/patience.h>
 
@@ -68,14 +67,11 @@ struct member {
     bool must_drain, draining; /* members_tick is to ask it to leave; has asked */
     double metrics[METRICS];   /* its latest; 0 before the first */
     struct member_plan plan;
-    bool challenged;
-    struct token_nonces nonces;
 };
 
 struct members_config {
     uint64_t run_id;
-    struct token *token; /* borrowed; NULL: none */
-    uint64_t stuck_ns;   /* the least progress timeout (patience.h); 0: none */
+    uint64_t stuck_ns; /* the least progress timeout (patience.h); 0: none */
 };
 
 struct members {

@@ -36,6 +36,7 @@ static const char help_text[] =
     "  stop DIR             stop a run with a checkpoint, and wait for it\n"
     "  drain DIR NODE       take a node out of a run without losing work\n"
     "  report DIR...        write an HTML page that shows or compares up to 16 runs\n"
+    "  keygen FILE          write a new random key for --token-file\n"
     "MODEL is a .safetensors file or a run directory.\n"
     "\n"
     "Cluster options (train, resume, matmul, serve):\n"
@@ -45,7 +46,7 @@ static const char help_text[] =
     "  --standalone N       start N local nodes; 0 computes in this process\n"
     "  --threads N          threads per local node, 1 to 256 (default: available\n"
     "                       CPUs divided by local nodes); also for eval\n"
-    "  --token-file FILE    admit only nodes with this secret (16 to 1024 bytes)\n"
+    "  --token-file FILE    encrypt, and admit only nodes with this key (see keygen)\n"
     "  --impair SPEC        simulate a bad network link, e.g. loss=5%,delay=2ms or\n"
     "                       reorder=1%,duplicate=1%,corrupt=1%,seed=7\n"
     "  --trace FILE         write transport events as JSON lines\n"
@@ -147,9 +148,9 @@ static int to_count(const char *text, uint32_t max, uint32_t *out)
     return 0;
 }
 
-static const char *const names[] = {"train", "eval",  "verify",  "hash",   "matmul", "resume",
-                                    "plan",  "init",  "predict", "launch", "status", "top",
-                                    "stop",  "drain", "report",  "serve"};
+static const char *const names[] = {"train", "eval", "verify",  "hash",   "matmul", "resume",
+                                    "plan",  "init", "predict", "launch", "keygen", "status",
+                                    "top",   "stop", "drain",   "report", "serve"};
 
 /* Which commands an option is for. */
 enum {
@@ -293,11 +294,12 @@ static int read_command(struct args *args, const char *word, char why[ARGS_WHY_M
         args->command = COMMAND_VERSION;
         return 0;
     }
-    text_format(why, ARGS_WHY_MAX,
-                "%s: unknown command; expected one of train, resume, eval, plan, verify, hash, "
-                "matmul, init, predict, launch, serve, status, top, stop, drain, report (see "
-                "gradwire-coordinator --help)",
-                word);
+    text_format(
+        why, ARGS_WHY_MAX,
+        "%s: unknown command; expected one of train, resume, eval, plan, verify, hash, "
+        "matmul, init, predict, launch, keygen, serve, status, top, stop, drain, report (see "
+        "gradwire-coordinator --help)",
+        word);
     return -1;
 }
 
@@ -339,6 +341,7 @@ static int check(struct args *args, char why[ARGS_WHY_MAX])
                                             "init needs DATA",
                                             "predict needs DIR and DATA",
                                             "launch needs RUN.json",
+                                            "keygen needs FILE",
                                             "status needs DIR",
                                             "top needs DIR",
                                             "stop needs DIR",

@@ -12,9 +12,7 @@ struct lifecycle_config driver_lifecycle(struct remote_config *config,
                                          const struct config_cluster *cluster)
 {
     return (struct lifecycle_config){
-        .members = {.run_id = config->run_id,
-                    .token = config->has_token ? &config->token : NULL,
-                    .stuck_ns = cluster->stuck_s * second_ns},
+        .members = {.run_id = config->run_id, .stuck_ns = cluster->stuck_s * second_ns},
         .nodes = config->in_process ? 1 : cluster->nodes,
         .min_nodes = config->in_process ? 1 : cluster->min_nodes,
         .wait_ns = cluster->wait_s * second_ns,
@@ -99,6 +97,11 @@ int driver_open(struct driver *driver, char *why, size_t cap)
     rdt_addr_format(&local, addr);
     text_format(text, sizeof text, "listening address=%s", addr);
     driver->on_event(driver->context, text);
+    if (!driver->config->has_token && !rdt_addr_is_loopback(&local))
+        driver->on_event(driver->context,
+                         "warning: without --token-file, any host that reaches this port can join "
+                         "and receive the data and weights, and traffic can be read and altered; "
+                         "make a key with 'gradwire-coordinator keygen FILE'");
     if (driver->nodes->count == 0) {
         text_format(text, sizeof text, "listening at %s", addr);
         progress_say(driver->progress, text);

@@ -8,20 +8,21 @@
 #include <string.h>
 #include <sys/random.h>
 #include <sys/resource.h>
+#include <sys/utsname.h>
 
 static const char default_listen[] = "[::]:7171";
 
 enum { CONNECTIONS_MIN = 80, ADDRESS_SPACE_EACH = 16 << 20 };
 
-static int read_token(struct remote_config *config, const char *path, char *why, size_t cap)
+static int read_token(struct remote_config *config, const struct args *args, char *why, size_t cap)
 {
-    uint8_t seed[TOKEN_SEED];
-
-    if (getrandom(seed, sizeof seed, 0) != sizeof seed) {
-        text_format(why, cap, "cannot get random bytes: %s", strerror(errno));
-        return EXIT_NOT_STARTED;
+    if (args->http_token_file && token_files_match(args->token_file, args->http_token_file)) {
+        text_format(why, cap,
+                    "--http-token-file must hold a different secret than --token-file, because "
+                    "HTTP sends it unencrypted");
+        return EXIT_USAGE;
     }
-    if (token_read(&config->token, path, seed, why, cap) < 0)
+    if (token_read_key(config->key, args->token_file, why, cap) < 0)
         return EXIT_USAGE;
     config->has_token = true;
     return 0;
@@ -32,7 +33,7 @@ int remote_config_fini(struct remote_config *config, int code, char *why, size_t
     char reason[256];
     const int err = recorder_close(config->recorder, reason, sizeof reason);
 
-    token_fini(&config->token);
+    rdt_wipe(config->key, sizeof config->key);
     config->has_token = false;
     config->recorder = NULL;
     if (err == 0 || code != EXIT_DONE)
@@ -67,7 +68,7 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
         }
     }
     if (args->token_file) {
-        int code = read_token(config, args->token_file, why, cap);
+        int code = read_token(config, args, why, cap);
 
         if (code != 0)
             return code;
@@ -95,10 +96,21 @@ static uint32_t connections_max(void)
     return count < MEMBERS_MAX ? (uint32_t)count : MEMBERS_MAX;
 }
 
+static void derive_reset_key(const struct remote_config *config, uint8_t out[RDT_KEY_BYTES])
+{
+    struct utsname system = {.nodename = ""};
+    char listener[RDT_ADDR_TEXT_MAX + sizeof system.nodename], addr[RDT_ADDR_TEXT_MAX];
+
+    uname(&system);
+    rdt_addr_format(&config->bind, addr);
+    text_format(listener, sizeof listener, "%s %s", system.nodename, addr);
+    token_reset_key(config->key, listener, out);
+}
+
 int remote_listen(struct host **out, const struct remote_config *config,
                   const struct host_client *client, uint64_t dead_ns, char *why, size_t cap)
 {
-    uint8_t reset_key[TOKEN_KEY];
+    uint8_t reset_key[RDT_KEY_BYTES];
     char reason[HOST_WHY_MAX];
     const struct host_config host_config = {
         .bind = config->bind,
@@ -108,16 +120,17 @@ int remote_listen(struct host **out, const struct remote_config *config,
         .dead_ns = dead_ns,
         .connections_max = connections_max(),
         .recorder = config->recorder,
-        .reset_key = config->has_token ? reset_key : NULL,
+        .key = config->has_token ? config->key : NULL,
+        .reset_key = config->has_token && config->bind.port != 0 ? reset_key : NULL,
         .why = reason,
         .why_cap = sizeof reason,
     };
     int err;
 
     if (config->has_token)
-        token_reset_key(&config->token, reset_key);
+        derive_reset_key(config, reset_key);
     err = host_open(out, &host_config, client);
-    token_wipe(reset_key, sizeof reset_key);
+    rdt_wipe(reset_key, sizeof reset_key);
     if (err < 0)
         text_format(why, cap, "%s", reason);
     return err;

@@ -4,6 +4,7 @@
 
 /* The coordinator's network settings, from the command line. */
 
+#include <cluster/proto/token.h>
 #include <cluster/runtime/host.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/run/args.h>
@@ -19,7 +20,7 @@ struct remote_config {
     struct rdt_link_config impair;
     struct recorder *recorder; /* NULL: nothing is recorded */
     bool has_token;
-    struct token token;
+    uint8_t key[RDT_KEY_BYTES];
 };
 
 /* Reads --listen, --impair, --trace, --pcap and --token-file.  0 or an exit code with one line in

@@ -3,7 +3,7 @@
 
 static const uint64_t second_dial_ns = 200000000; /* plus two round trips */
 static const uint64_t settle_ns = 1000000000;     /* plus eight */
-static const uint64_t proof_ns = 10000000000;
+static const uint64_t hello_ns = 10000000000;
 static const uint64_t redial_ns = 15000000000; /* longer than rdt's handshake; doubles */
 
 enum { BACKOFF_MAX = 5 };
@@ -28,23 +28,14 @@ static void close_link(struct peers *peers, struct peer_link *link)
 {
     if (link->state == LINK_FREE || link->state == LINK_CLOSING)
         return;
-    if (link->state < LINK_VERIFIED)
-        link->id = 0; /* unproven, and no chunk can have been lost with it */
     link->state = LINK_CLOSING;
     actions_add(peers->uplink->out, ACT_ABORT)->conn = link->conn;
-}
-
-static bool is_loopback(const struct rdt_addr *addr)
-{
-    static const uint8_t v6[16] = {[15] = 1};
-
-    return rdt_addr_is_v4(addr) ? addr->ip[12] == 127 : memcmp(addr->ip, v6, sizeof v6) == 0;
 }
 
 /* A peer that the coordinator sees on loopback runs on the coordinator's machine. */
 static struct rdt_addr address_from_here(struct rdt_addr addr, const struct rdt_addr *coordinator)
 {
-    if (is_loopback(&addr) && !is_loopback(coordinator))
+    if (rdt_addr_is_loopback(&addr) && !rdt_addr_is_loopback(coordinator))
         memcpy(addr.ip, coordinator->ip, sizeof addr.ip);
     if (addr.ip[0] == 0xfe && (addr.ip[1] & 0xc0) == 0x80)
         addr.scope_id = coordinator->scope_id;
@@ -144,52 +135,12 @@ void peers_on_time(struct peers *peers)
     }
 }
 
-/* ---------- proving the token ---------- */
+/* ---------- introductions ---------- */
 
-static void send_on(struct peers *peers, const struct peer_link *link, enum message_kind kind,
-                    const void *body, size_t len)
+static void send_on(struct peers *peers, const struct peer_link *link, enum message_kind kind)
 {
-    struct action *action =
-        uplink_send(peers->uplink, (struct message){.kind = kind, .first = peers->uplink->id});
-
-    action->conn = link->conn;
-    actions_copy_body(peers->uplink->out, action, body, len);
-}
-
-static void send_hello(struct peers *peers, struct peer_link *link)
-{
-    uint8_t *nonce = link->incoming ? link->nonces.coordinator : link->nonces.node;
-
-    if (peers->token)
-        token_nonce(peers->token, nonce);
-    send_on(peers, link, MSG_PEER_HELLO, nonce, TOKEN_NONCE);
-}
-
-/* A proof covers the run, the prover, the verifier and who dialled, so it is useless elsewhere. */
-static void on_hello(struct peers *peers, struct peer_link *link, const struct input *input)
-{
-    const uint64_t claim[] = {peers->uplink->run_id, peers->uplink->id, input->head.first,
-                              link->incoming};
-    uint8_t proof[TOKEN_PROOF] = {0};
-
-    link->id = input->head.first;
-    link->state = LINK_NAMED;
-    memcpy(link->incoming ? link->nonces.node : link->nonces.coordinator, input->body, TOKEN_NONCE);
-    if (link->incoming)
-        send_hello(peers, link);
-    if (peers->token)
-        token_prove(peers->token, TOKEN_PEER, &link->nonces, claim, sizeof claim, proof);
-    send_on(peers, link, MSG_PEER_PROOF, proof, sizeof proof);
-}
-
-static bool is_proof(const struct peers *peers, const struct peer_link *link,
-                     const struct input *input)
-{
-    const uint64_t claim[] = {peers->uplink->run_id, link->id, peers->uplink->id, !link->incoming};
-
-    return input->head.kind == MSG_PEER_PROOF && input->body_len == TOKEN_PROOF &&
-           (!peers->token || token_proves(peers->token, TOKEN_PEER, &link->nonces, claim,
-                                          sizeof claim, input->body));
+    uplink_send(peers->uplink, (struct message){.kind = kind, .first = peers->uplink->id})->conn =
+        link->conn;
 }
 
 /* false: the message is out of place. */
@@ -200,11 +151,12 @@ static bool on_handshake(struct peers *peers, struct peer_link *link, const stru
     if (peers->uplink->id == 0 || head->run_id != peers->uplink->run_id ||
         head->first == peers->uplink->id)
         return false;
-    if (link->state == LINK_NEW && head->kind == MSG_PEER_HELLO && input->body_len == TOKEN_NONCE) {
-        on_hello(peers, link, input);
-    } else if (link->state == LINK_NAMED && is_proof(peers, link, input)) {
+    if (link->state == LINK_NEW && head->kind == MSG_PEER_HELLO) {
+        link->id = head->first; /* not the dialled id: a different node may have answered */
         link->state = LINK_VERIFIED;
-        send_on(peers, link, MSG_PEER_READY, NULL, 0);
+        if (link->incoming)
+            send_on(peers, link, MSG_PEER_HELLO);
+        send_on(peers, link, MSG_PEER_READY);
     } else if (link->state == LINK_VERIFIED && head->kind == MSG_PEER_READY) {
         struct peer *peer = peer_by_id(peers, link->id);
 
@@ -238,10 +190,10 @@ bool peers_on_input(struct peers *peers, const struct input *input)
         *link = (struct peer_link){.state = LINK_NEW,
                                    .conn = input->conn,
                                    .incoming = input->incoming,
-                                   .expires_ns = peers->uplink->now + proof_ns};
+                                   .expires_ns = peers->uplink->now + hello_ns};
         wake_at(peers, link->expires_ns);
         if (!link->incoming)
-            send_hello(peers, link);
+            send_on(peers, link, MSG_PEER_HELLO);
         return false;
     }
     if (link->state == LINK_FREE || !step_same_conn(link->conn, input->conn))

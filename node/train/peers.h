@@ -4,12 +4,11 @@
 
 /*
  * A node's connections to other nodes.  Of two peers the one with the lower id dials first, and the
- * other shortly after if that has not worked; dialling from both sides opens most NATs.  Both prove
- * the token before anything else.  Chunks for a peer without a connection go through the
+ * other shortly after if that has not worked; dialling from both sides opens most NATs.  Both name
+ * themselves before anything else.  Chunks for a peer without a connection go through the
  * coordinator, and dialling continues in the background.
  */
 
-#include <cluster/proto/token.h>
 #include <cluster/proto/training.h>
 #include <node/uplink.h>
 
@@ -22,7 +21,6 @@ struct peer_link {
     enum {
         LINK_FREE,
         LINK_NEW,      /* awaits PEER_HELLO */
-        LINK_NAMED,    /* awaits PEER_PROOF */
         LINK_VERIFIED, /* chunks are accepted; awaits PEER_READY */
         LINK_OPEN,     /* chunks are sent too */
         LINK_CLOSING
@@ -30,8 +28,7 @@ struct peer_link {
     struct rdt_conn conn;
     bool incoming;
     uint32_t id;
-    uint64_t expires_ns;        /* unless it opens first */
-    struct token_nonces nonces; /* the dialling side's in `node` */
+    uint64_t expires_ns; /* unless it opens first */
 };
 
 struct peer {
@@ -46,7 +43,6 @@ struct peer {
 
 struct peers {
     struct uplink *uplink;
-    struct token *token;                     /* NULL: none */
     struct peer_link links[PEERS_LINKS_MAX]; /* by the connection's slot */
     struct peer list[ROUTE_FULL_MAX];
     uint32_t count;

@@ -35,7 +35,7 @@ struct trainer {
     struct rdt_stats stats; /* at the last STATUS */
 };
 
-/* On zeroed memory.  The caller then sets the engine's settings and the peers' token. */
+/* On zeroed memory.  The caller then sets the engine's settings. */
 void trainer_init(struct trainer *trainer, struct uplink *uplink);
 void trainer_close(struct trainer *trainer);
 

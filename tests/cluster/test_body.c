@@ -116,53 +116,6 @@ START_TEST(body__names_are_labels)
 }
 END_TEST
 
-START_TEST(body__a_whole_proof_or_none_follows_join)
-{
-    size_t len = body_join_encode(&join_example, buffer);
-    struct body_join out;
-
-    ck_assert(body_join_decode(&out, buffer, len));
-    ck_assert_ptr_null(out.proof);
-    memset(buffer + len, 7, TOKEN_PROOF + 1);
-    for (size_t more = 1; more <= TOKEN_PROOF + 1; more++)
-        ck_assert_int_eq(join_decodes(buffer, len + more), more == TOKEN_PROOF);
-    ck_assert(body_join_decode(&out, buffer, len + TOKEN_PROOF));
-    ck_assert_ptr_eq(out.proof, buffer + len);
-}
-END_TEST
-
-static bool hello_decodes(const uint8_t *body, size_t len)
-{
-    uint8_t nonce[TOKEN_NONCE];
-
-    return body_hello_decode(nonce, body, len);
-}
-
-static bool challenge_decodes(const uint8_t *body, size_t len)
-{
-    struct body_challenge out;
-
-    return body_challenge_decode(&out, body, len);
-}
-
-START_TEST(body__hello_and_challenge_are_bytes_of_one_length)
-{
-    struct body_challenge challenge = {.nonce = {1, [31] = 2}, .proof = {3, [31] = 4}}, out;
-    uint8_t nonce[TOKEN_NONCE];
-
-    body_hello_encode(challenge.nonce, buffer);
-    ck_assert(body_hello_decode(nonce, buffer, BODY_HELLO));
-    ck_assert_mem_eq(nonce, challenge.nonce, sizeof nonce);
-    check_lengths(hello_decodes, BODY_HELLO);
-    body_challenge_encode(&challenge, buffer);
-    ck_assert_uint_eq(buffer[31], 2);
-    ck_assert_uint_eq(buffer[32], 3);
-    ck_assert(body_challenge_decode(&out, buffer, BODY_CHALLENGE));
-    ck_assert_mem_eq(&out, &challenge, sizeof out);
-    check_lengths(challenge_decodes, BODY_CHALLENGE);
-}
-END_TEST
-
 START_TEST(body__join_with_a_bad_name_or_no_threads_is_garbage)
 {
     size_t len = body_join_encode(&join_example, buffer);
@@ -461,8 +414,6 @@ int main(void)
     tcase_add_test(tcase, body__ready_round_trip);
     tcase_add_test(tcase, body__evaluated_round_trip);
     tcase_add_test(tcase, body__hostile_bytes_never_crash);
-    tcase_add_test(tcase, body__a_whole_proof_or_none_follows_join);
-    tcase_add_test(tcase, body__hello_and_challenge_are_bytes_of_one_length);
     tcase_add_test(tcase, body__optimizer_and_rounds_out_of_range_are_rejected);
     suite_add_tcase(suite, tcase);
     runner = srunner_create(suite);

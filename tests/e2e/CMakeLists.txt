@@ -168,3 +168,10 @@ gradwire_script_test(NAME e2e_engine_threads LABELS e2e threads
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py threads)
 gradwire_script_test(NAME e2e_resnet LABELS integration TIMEOUT 600
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/resnet.py)
+
+foreach(case keygen capture_holds_no_plaintext)
+  gradwire_script_test(NAME e2e_${case} LABELS e2e TIMEOUT 120
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/encryption.py ${case})
+endforeach()
+gradwire_script_test(NAME e2e_warns_beyond_loopback LABELS e2e netns TIMEOUT 120
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/encryption.py warns_beyond_loopback)

@@ -36,7 +36,7 @@ def ring():
 
 
 def peers_with_a_token():
-    """A failed proof would leave the weights intact, but the traffic would be relayed."""
+    """A failed handshake would leave the weights intact, but the traffic would be relayed."""
     with Place() as place:
         place.train("one", "--standalone", 0)
         token = ("--token-file", token_file(place, "token", "a secret of our cluster"))

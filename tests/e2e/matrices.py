@@ -425,7 +425,7 @@ def b06_tokens():
         right = place.node(port, "--token-file", "ours")
         _, error = finish(run)
         finish(right)
-        check("refused node=missing reason=token" in error and
+        check("requires a token" in error and
               error.count("reason=token") == 2, error)
         place.matmul("a.npy", "a.npy", "--standalone", 1, out="d.npy")
         place.matmul("a.npy", "a.npy", "--standalone", 2, "--token-file", "ours", out="e.npy")

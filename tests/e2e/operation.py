@@ -137,7 +137,7 @@ def b06_wrong_token():
         finish(right)
         events = place.events("a")
         check(re.search(r"refused node=127\.0\.0\.1:\d+ reason=token", events), events)
-        check("refused node=missing reason=token" in events, events)
+        check("token mismatch" in events and "requires a token" in events, events)
         check("wrong" not in events, "who does not trust the coordinator tells it nothing")
 
         run = coordinator_at(place, port, "--nodes", 1, out="b")

@@ -6,7 +6,6 @@
 #include <string.h>
 
 struct bench bench;
-struct token *bench_token;
 size_t bench_peers;
 
 struct problem_config bench_config = {.samples = 90,
@@ -23,7 +22,6 @@ void open_bench(void)
                                    .name = "bench",
                                    .threads = 1,
                                    .store = &bench.store,
-                                   .token = bench_token,
                                    .wait_ns = 30000000000};
 
     memset(&bench, 0, sizeof bench);

@@ -21,8 +21,7 @@ struct bench {
 };
 
 extern struct bench bench;
-extern struct token *bench_token; /* of what is opened next; NULL: none */
-extern size_t bench_peers;        /* addresses of the coordinator: 10.0.0.1, 10.0.0.2 ...; 0: one */
+extern size_t bench_peers; /* addresses of the coordinator: 10.0.0.1, 10.0.0.2 ...; 0: one */
 extern struct problem_config bench_config; /* five leaves a step */
 
 void open_bench(void);

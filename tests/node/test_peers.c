@@ -15,19 +15,15 @@ static const struct input chunk = {.kind = IN_MESSAGE,
 static struct side {
     struct peers peers;
     struct uplink uplink;
-    struct token token;
     struct actions actions; /* all so far */
 } a, b;
 
 static void open_side(struct side *side, uint32_t id)
 {
-    static const char secret[] = "correct horse battery staple";
-    const uint8_t seed[TOKEN_SEED] = {(uint8_t)id};
     const struct view view = {.peers_count = 1, .peers = {{.id = 3 - id}}};
 
     *side = (struct side){.uplink = {.run_id = 99, .id = id, .out = &side->actions, .now = 1},
-                          .peers = {.uplink = &side->uplink, .token = &side->token}};
-    token_init(&side->token, secret, strlen(secret), seed);
+                          .peers = {.uplink = &side->uplink}};
     peers_set_view(&side->peers, &view);
 }
 
@@ -62,8 +58,6 @@ static void pass(const struct side *from, enum message_kind kind, struct side *t
     input.head = action->head;
     input.body = action->body;
     input.body_len = action->body_len;
-    if (from == to)
-        input.head.first = 3 - to->uplink.id;
     ck_assert(!peers_on_input(&to->peers, &input));
 }
 
@@ -72,8 +66,8 @@ static void handshake(int rounds)
     happens(&a, IN_CONNECTED);
     happens(&b, IN_CONNECTED);
     for (int i = 0; i < rounds; i++) {
-        pass(&a, (enum message_kind)(MSG_PEER_HELLO + i), &b);
-        pass(&b, (enum message_kind)(MSG_PEER_HELLO + i), &a);
+        pass(&a, i ? MSG_PEER_READY : MSG_PEER_HELLO, &b);
+        pass(&b, i ? MSG_PEER_READY : MSG_PEER_HELLO, &a);
     }
 }
 
@@ -99,11 +93,9 @@ static void pass_ms(struct side *side, uint64_t ms)
     peers_on_time(&side->peers);
 }
 
-START_TEST(peers__chunks_go_directly_once_both_have_accepted_the_proof)
+START_TEST(peers__chunks_go_directly_once_both_have_accepted_the_hello)
 {
-    if (_i)
-        a.peers.token = b.peers.token = NULL;
-    handshake(2);
+    handshake(1);
     ck_assert(peers_on_input(&a.peers, &chunk) && peers_on_input(&b.peers, &chunk));
     ck_assert(!sends_directly(&a) && !peers_are_settled(&a.peers));
     pass(&b, MSG_PEER_READY, &a);
@@ -111,45 +103,20 @@ START_TEST(peers__chunks_go_directly_once_both_have_accepted_the_proof)
 }
 END_TEST
 
-START_TEST(peers__a_wrong_token_no_token_or_another_run_is_rejected)
+START_TEST(peers__our_own_id_or_another_run_is_rejected)
 {
     if (_i == 0)
-        a.token.key[0] ^= 1;
-    else if (_i == 1)
-        a.peers.token = NULL;
+        a.uplink.id = b.uplink.id;
     else
         a.uplink.run_id++;
-    handshake(3);
+    handshake(2);
     expect_rejected(&b);
 }
 END_TEST
 
-START_TEST(peers__a_replayed_handshake_is_rejected)
+START_TEST(peers__a_chunk_before_the_hello_is_rejected)
 {
-    handshake(3);
-    happens(&b, IN_CLOSED);
-    actions_discard(&b.actions);
-    happens(&b, IN_CONNECTED);
-    pass(&a, MSG_PEER_HELLO, &b);
-    pass(&a, MSG_PEER_PROOF, &b);
-    expect_rejected(&b);
-}
-END_TEST
-
-START_TEST(peers__a_reflected_proof_is_rejected)
-{
-    struct side *side = _i ? &a : &b;
-
     handshake(0);
-    pass(&a, MSG_PEER_HELLO, side);
-    pass(side, MSG_PEER_PROOF, side);
-    expect_rejected(side);
-}
-END_TEST
-
-START_TEST(peers__a_chunk_before_the_proof_is_rejected)
-{
-    handshake(_i);
     ck_assert(!peers_on_input(&b.peers, &chunk));
     expect_rejected(&b);
 }
@@ -157,7 +124,7 @@ END_TEST
 
 START_TEST(peers__an_unfinished_handshake_expires)
 {
-    handshake(1);
+    handshake(0);
     pass_ms(&b, 10000);
     expect_rejected(&b);
 }
@@ -177,33 +144,9 @@ END_TEST
 
 START_TEST(peers__a_lost_link_is_reported)
 {
-    handshake(3);
+    handshake(2);
     happens(&a, IN_CLOSED);
     ck_assert(actions_sent(&a.actions, MSG_FAULT) && !sends_directly(&a));
-}
-END_TEST
-
-/* The example of docs/protocol.md, computed with Python's hashlib. */
-START_TEST(peers__the_proof_has_its_golden_bytes)
-{
-    static const uint8_t golden[TOKEN_PROOF] = {0x9e, 0x41, 0x19, 0x7c, 0x8d, 0xf7, 0x7b, 0x01,
-                                                0x5b, 0xa7, 0xcb, 0x21, 0x2c, 0x3f, 0x6c, 0xb5,
-                                                0x5f, 0x15, 0x38, 0x3e, 0xf8, 0x76, 0x75, 0xf2,
-                                                0xed, 0x32, 0x9a, 0xc5, 0xac, 0xe1, 0x3a, 0x9e};
-    uint8_t nonce[TOKEN_NONCE];
-    const struct input hello = {.kind = IN_MESSAGE,
-                                .conn = conn,
-                                .head = {.kind = MSG_PEER_HELLO, .run_id = 99, .first = 2},
-                                .body = nonce,
-                                .body_len = sizeof nonce};
-
-    happens(&a, IN_CONNECTED);
-    for (size_t i = 0; i < TOKEN_NONCE; i++) {
-        a.peers.links[conn.slot].nonces.node[i] = (uint8_t)i;
-        nonce[i] = (uint8_t)(TOKEN_NONCE + i);
-    }
-    peers_on_input(&a.peers, &hello);
-    ck_assert_mem_eq(a.actions.items[a.actions.count - 1].body, golden, sizeof golden);
 }
 END_TEST
 
@@ -215,15 +158,12 @@ int main(void)
     int failed;
 
     tcase_add_checked_fixture(tcase, set_up, tear_down);
-    tcase_add_loop_test(tcase, peers__chunks_go_directly_once_both_have_accepted_the_proof, 0, 2);
-    tcase_add_loop_test(tcase, peers__a_wrong_token_no_token_or_another_run_is_rejected, 0, 3);
-    tcase_add_test(tcase, peers__a_replayed_handshake_is_rejected);
-    tcase_add_loop_test(tcase, peers__a_reflected_proof_is_rejected, 0, 2);
-    tcase_add_loop_test(tcase, peers__a_chunk_before_the_proof_is_rejected, 0, 2);
+    tcase_add_test(tcase, peers__chunks_go_directly_once_both_have_accepted_the_hello);
+    tcase_add_loop_test(tcase, peers__our_own_id_or_another_run_is_rejected, 0, 2);
+    tcase_add_test(tcase, peers__a_chunk_before_the_hello_is_rejected);
     tcase_add_test(tcase, peers__an_unfinished_handshake_expires);
     tcase_add_test(tcase, peers__the_lower_id_dials_first_and_the_relay_is_the_fallback);
     tcase_add_test(tcase, peers__a_lost_link_is_reported);
-    tcase_add_test(tcase, peers__the_proof_has_its_golden_bytes);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);

@@ -218,7 +218,7 @@ START_TEST(worker__survives_any_message)
             head.step = random_next(&random);
         if (random_next(&random) % 8 == 0)
             head.count = (uint32_t)random_next(&random);
-        if (head.kind == MSG_BYE)
+        if (head.kind == MSG_BYE || head.kind == MSG_DRAIN)
             continue;
         for (size_t at = 0; at < len; at++)
             body[at] = (uint8_t)random_next(&random);
@@ -269,92 +269,20 @@ END_TEST
 
 /* ---------- the token ---------- */
 
-static struct token ours, theirs; /* one secret, in two processes */
-
-/* Connects with a token: returns the random bytes of its HELLO. */
-static struct token_nonces greeted(void)
+START_TEST(worker__B06_a_key_refusal_ends_only_a_node_that_never_connected)
 {
-    static const char secret[] = "known to all of them";
-    static const uint8_t seeds[2][TOKEN_SEED] = {{1}, {2}};
-    struct token_nonces nonces = {.node = {0}};
-    const struct action *hello;
-
-    token_init(&ours, secret, strlen(secret), seeds[0]);
-    token_init(&theirs, secret, strlen(secret), seeds[1]);
-    bench_token = &ours;
     open_bench();
-    bench_token = NULL;
     tick();
-    connect_bench();
-    ck_assert_ptr_null(sent(MSG_JOIN));
-    hello = must(sent(MSG_HELLO));
-    ck_assert(body_hello_decode(nonces.node, hello->body, hello->body_len));
-    return nonces;
-}
-
-static void challenge(struct token_nonces *nonces)
-{
-    struct body_challenge challenge;
-    uint8_t body[BODY_CHALLENGE];
-
-    token_nonce(&theirs, nonces->coordinator);
-    memcpy(challenge.nonce, nonces->coordinator, sizeof challenge.nonce);
-    token_prove(&theirs, TOKEN_COORDINATOR, nonces, NULL, 0, challenge.proof);
-    body_challenge_encode(&challenge, body);
-    hear((struct message){.kind = MSG_CHALLENGE}, body, sizeof body, NULL);
-}
-
-START_TEST(worker__B06_proves_itself_to_who_has_proven_himself)
-{
-    struct token_nonces nonces = greeted();
-    const struct action *action;
-    struct body_join join;
-
-    challenge(&nonces);
-    action = must(sent(MSG_JOIN));
-    ck_assert(body_join_decode(&join, action->body, action->body_len));
-    ck_assert_ptr_nonnull(join.proof);
-    ck_assert(token_proves(&theirs, TOKEN_NODE, &nonces, action->body,
-                           action->body_len - TOKEN_PROOF, join.proof));
-    ck_assert_str_eq(join.name, "bench");
-    close_bench();
-}
-END_TEST
-
-START_TEST(worker__B06_says_nothing_to_a_coordinator_with_another_token)
-{
-    struct token_nonces nonces = greeted();
-    const struct action *end;
-
-    theirs.key[0] ^= 1;
-    challenge(&nonces);
-    ck_assert_ptr_null(sent(MSG_JOIN));
-    ck_assert_uint_eq(must(sent(MSG_LEAVE))->head.aux, LEAVE_TOKEN);
-    end = must(did(ACT_EXIT));
-    ck_assert_int_eq(end->code, WORKER_NOT_STARTED);
-    ck_assert_ptr_nonnull(strstr(end->text, "10.0.0.1:7"));
-    ck_assert_ptr_nonnull(strstr(end->text, "token mismatch"));
-    close_bench();
-}
-END_TEST
-
-/* A WELCOME from somebody who has proven nothing, an old challenge, one that cannot be read. */
-START_TEST(worker__B06_follows_nobody_who_has_not_proven_himself)
-{
-    struct token_nonces nonces = greeted(), old = nonces;
-
-    hear((struct message){.kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL}, bench.problem->welcome,
-         bench.problem->welcome_len, NULL);
-    ck_assert_uint_eq(bench.actions.count, 0);
-    old.node[0] ^= 1;
-    challenge(&old);
-    ck_assert_ptr_null(sent(MSG_JOIN));
-    close_bench();
-
-    nonces = greeted();
-    hear((struct message){.kind = MSG_CHALLENGE}, nonces.node, sizeof nonces.node, NULL);
-    ck_assert_ptr_nonnull(did(ACT_ABORT));
-    ck_assert_ptr_null(sent(MSG_JOIN));
+    if (_i) {
+        connect_bench();
+        feed((struct input){
+            .kind = IN_CLOSED, .conn = must(sent(MSG_JOIN))->conn, .reason = RDT_CLOSED_DEAD});
+        bench.now += second;
+        tick();
+    }
+    feed((struct input){.kind = IN_CLOSED, .reason = RDT_CLOSED_KEY_MISMATCH});
+    ck_assert_int_eq(did(ACT_EXIT) == NULL, _i);
+    ck_assert_ptr_nonnull(strstr(must(did(_i ? ACT_EVENT : ACT_EXIT))->text, "token mismatch"));
     close_bench();
 }
 END_TEST
@@ -367,9 +295,8 @@ int main(void)
     int failed;
 
     tcase_add_test(tcase, worker__leaves_of_a_senseless_size_are_refused);
-    tcase_add_test(tcase, worker__B06_proves_itself_to_who_has_proven_himself);
-    tcase_add_test(tcase, worker__B06_says_nothing_to_a_coordinator_with_another_token);
-    tcase_add_test(tcase, worker__B06_follows_nobody_who_has_not_proven_himself);
+    tcase_add_loop_test(tcase, worker__B06_a_key_refusal_ends_only_a_node_that_never_connected, 0,
+                        2);
     suite_add_tcase(suite, tcase);
     tcase_add_test(tcase, worker__joins_by_name_and_instance);
     tcase_add_test(tcase, worker__is_ready_when_the_run_is_prepared);

@@ -53,7 +53,7 @@ static void coordinator_run(void *state, void *job)
     lifecycle_run(life_of(state), job);
 }
 
-static void open_coordinator(struct world *world, struct token *token, struct member_config *member)
+static void open_coordinator(struct world *world, struct member_config *member)
 {
     const struct plan *plan = world->plan;
     struct coord_config config = world->problem->coord;
@@ -62,7 +62,6 @@ static void open_coordinator(struct world *world, struct token *token, struct me
     config.lifecycle.min_nodes = plan->min_nodes;
     config.lifecycle.wait_ns = world_wait_ns;
     config.lifecycle.members.stuck_ns = 5 * second;
-    config.lifecycle.members.token = token;
     config.reduce = plan->reduce;
     config.use_all_nodes = plan->use_all_nodes;
     restart_config(world, &config);
@@ -109,7 +108,7 @@ static void node_run(void *state, void *job)
         verdict_on_applied(node, ((const struct stepper_job *)job)->stepper);
 }
 
-static void open_node(struct machine *node, struct token *token, struct member_config *member)
+static void open_node(struct machine *node, struct member_config *member)
 {
     const struct world *world = node->world;
     const struct plan_node *plan = &world->plan->node[node->idx];
@@ -121,7 +120,6 @@ static void open_node(struct machine *node, struct token *token, struct member_c
                                    .threads = 1,
                                    .data_dir = dirs[plan->data],
                                    .store = &node->store,
-                                   .token = token,
                                    .wait_ns = UINT64_MAX};
 
     memcpy(config.name, node->name, sizeof node->name);
@@ -147,6 +145,7 @@ static struct rdt_config transport_of(const struct plan *plan, bool is_node)
 
     config.listen = true;
     config.cookies = plan->cookies ? RDT_COOKIES_ALWAYS : RDT_COOKIES_AUTO;
+    config.key = plan->token ? (const uint8_t *)"the key that all machines share." : NULL;
     config.cc = plan->cc;
     config.datagram_max = 1452;
     if (plan->full_size) {
@@ -164,11 +163,8 @@ static struct rdt_config transport_of(const struct plan *plan, bool is_node)
 
 void machine_start(struct machine *machine)
 {
-    static const char secret[] = "known to all of them";
     struct world *world = machine->world;
     const bool is_node = machine != world->coordinator;
-    struct token *token = world->plan->token ? &machine->token : NULL;
-    uint8_t token_seed[TOKEN_SEED] = {0};
     struct member_config member = {
         .name = machine->name,
         .addr = network_addr(machine->idx),
@@ -181,13 +177,10 @@ void machine_start(struct machine *machine)
     machine->frozen_until = 0;
     member.seed =
         (world->plan->seed << 16) + ((uint64_t)machine->restarts << 12) + machine->idx + 1;
-    memcpy(token_seed, &member.seed, sizeof member.seed);
-    if (token)
-        token_init(token, secret, sizeof secret - 1, token_seed);
     if (is_node)
-        open_node(machine, token, &member);
+        open_node(machine, &member);
     else
-        open_coordinator(world, token, &member);
+        open_coordinator(world, &member);
     member_start(&machine->member, &member, world->now);
     machine->member.watch.stalled_ns = is_node ? world->plan->node[machine->idx].stall_ns : 0;
     machine->member.watch.all_valid = world->plan->full_size;

@@ -113,7 +113,7 @@ struct plan {
     enum rdt_cc cc;     /* of all members */
     bool cookies;       /* every address has to prove itself, not only in a crowd */
     uint32_t processes; /* nodes that are started: one may stand in for another, or be too many */
-    bool token;         /* who joins must prove himself */
+    bool token;         /* connections are encrypted */
     enum coord_reduce reduce;
     bool use_all_nodes; /* no standby */
     bool full_size;     /* clean links, and endpoints with the programs' limits */

@@ -35,7 +35,6 @@ struct machine {
     struct sim_member member;
     struct worker *worker;
     struct data_store store;
-    struct token token;
     struct rdt_link *up, *down;        /* to and from the switch */
     struct quiet quiet_up, quiet_down; /* between it and the coordinator */
     uint32_t restarts;
