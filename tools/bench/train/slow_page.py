@@ -26,7 +26,8 @@ it chooses. To choose yourself:
 | Fast, but nodes pause or vary in speed | `ssp` or `async` | Workers do not wait for each other in every step |
 | Fast at times, degraded at others | `switch` | Moves between all-reduce and parameter servers |
 
-[Strategies](../design/strategies.md) describes how each works.
+Between sites, only local steps beat one node. Codecs and parameter servers still pay a round trip for every gradient.
+The other rows follow from [how the strategies work](../design/strategies.md) and are not timed here.
 
 ## `auto` against one node
 
@@ -38,9 +39,12 @@ The same epochs, with no other change to the example.
 
 {race}
 
+Part of the lead over PyTorch comes from [faster computing](nn.md), as the run on one node shows.
+
 ## Codecs
 
 LeNet-5 with `sync` on two nodes; `topk` keeps 1 %. All traffic includes rdt's headers, snapshots and control messages.
+These runs are not timed, and their weights are the same on every machine.
 
 {codecs}
 
@@ -56,6 +60,8 @@ LeNet-5 with `sync` on two nodes; `topk` keeps 1 %. All traffic includes rdt's h
 - Both systems start LeNet-5 from Xavier weights. Batches and rates were not tuned by a search for either.
 - The clock starts when all nodes have joined. Accuracy is tested after each epoch and when a run reaches its time cap.
   Gradwire's times include testing; PyTorch's do not.
+- The speed of a virtual core can change by half within a run, so a ratio from one seed is rough. The results file has
+  the time of every epoch and the machine of every run.
 - The single node at 30 % of a core is timed for one epoch, and that time is multiplied by the number of epochs.
 - Fixed strategies use both nodes even where one would be faster. The larger batches spread each round trip over more
   samples. PowerSGD has rank 4. Post-local SGD has no synchronous warm-up and also averages at the end of each epoch.
