@@ -137,11 +137,12 @@ static void finish(struct coord *coord, const float *state)
     const bool is_early = coord->journal.position.step < schedule_steps(&coord->config.schedule);
 
     if (coord->config.replay.count > 0 && coord->journal.differs_at == 0 &&
-        coord->journal.position.step > 0)
+        coord->journal.position.step > 0) {
         actions_event(coord->life.members.out,
                       "replayed steps=%" PRIu64 " of=%" PRIu64
                       " result=\"the weights match the log at every step\"",
                       coord->journal.position.step, coord->config.replay.count);
+    }
     coord->result = state + result_offset(coord);
     lifecycle_finish(&coord->life, coord->end_code,
                      coord->end_code != EXIT_DONE ? coord->end_text
