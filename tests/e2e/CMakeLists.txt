@@ -54,6 +54,8 @@ foreach(case metrics_and_drain stop_kill_resume saved_runs top federated bottlen
 endforeach()
 # A sanitizer would itself be the bottleneck.
 set_property(TEST e2e_monitoring_federated e2e_monitoring_bottlenecks APPEND PROPERTY LABELS slow)
+gradwire_script_test(NAME e2e_federated_example TIMEOUT 180 LABELS e2e slow
+  COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/federated_example.py ${PROJECT_BINARY_DIR})
 foreach(case nohup cpu_quota renamed_directory)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/environment.py ${case})
