@@ -22,13 +22,9 @@ static void attach_file(json_t *run, const char *dir, const char *key)
 static json_t *load_run(const char *dir, char *why, size_t cap)
 {
     json_t *run = status_load(dir, why, cap);
-    char name[PATH_MAX];
 
     if (!run)
         return NULL;
-    text_format(name, sizeof name, "%s", dir); /* it may have been renamed since it ran */
-    status_clean_text(name);
-    json_object_set_new(run, "name", json_string(name));
     attach_file(run, dir, "config");
     attach_file(run, dir, "summary");
     return run;
