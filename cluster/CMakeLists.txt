@@ -26,6 +26,7 @@ add_library(cluster STATIC
   proto/blocks.c
   proto/body.c
   proto/federated.c
+  proto/probe.c
   proto/tiling.c
   runtime/caution.c
   config/config.c

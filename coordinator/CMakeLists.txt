@@ -3,7 +3,7 @@
 # gradwire-coordinator.  coordinator_core is the part without sockets, files and clocks: tests and
 # the simulator link it too.
 add_library(coordinator_core STATIC
-  membership/members.c membership/patience.c membership/unreached.c
+  membership/inspection.c membership/members.c membership/patience.c membership/unreached.c
   job/lifecycle.c job/planner.c job/tasks.c
   strategy/async.c strategy/auto.c strategy/compression.c strategy/local.c strategy/ssp.c
   strategy/switch.c strategy/sync.c

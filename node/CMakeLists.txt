@@ -11,8 +11,13 @@ target_compile_definitions(node_core PRIVATE _GNU_SOURCE)
 target_compile_options(node_core PRIVATE -ffp-contract=off)
 target_link_libraries(node_core PUBLIC train cluster nn PRIVATE gradwire_options Threads::Threads)
 
+add_library(node_doctor STATIC doctor/checklist.c doctor/doctor.c doctor/inspector.c
+  doctor/job_checks.c doctor/link_test.c doctor/network_checks.c)
+target_compile_definitions(node_doctor PRIVATE _GNU_SOURCE)
+target_link_libraries(node_doctor PUBLIC node_core PRIVATE gradwire_options m)
+
 add_executable(node main.c)
 target_compile_definitions(node PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
-target_link_libraries(node PRIVATE node_core gradwire_options)
+target_link_libraries(node PRIVATE node_doctor node_core gradwire_options)
 set_target_properties(node PROPERTIES OUTPUT_NAME gradwire-node)
 install(TARGETS node RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

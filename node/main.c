@@ -6,6 +6,7 @@
 #include <cluster/util/cpus.h>
 #include <cluster/util/text.h>
 #include <nn/parallel.h>
+#include <node/doctor/doctor.h>
 #include <node/sampler.h>
 #include <node/worker.h>
 
@@ -32,6 +33,8 @@ static const char help_text[] =
     "\n"
     "Options:\n"
     "  --join HOST:PORT   address of the coordinator\n"
+    "  --doctor           check the network, key, version and data without joining,\n"
+    "                     and print a fix for each problem\n"
     "  --bind ADDR        local address (default: any)\n"
     "  --name NAME        name in logs: 1 to 63 letters, digits, '.', '_' or '-'\n"
     "                     (default: HOSTNAME-PID)\n"
@@ -65,10 +68,10 @@ static const char help_text[] =
     "  --version          print the version\n"
     "\n"
     "Exit codes:\n"
-    "  0  the run ended, or the node was drained\n"
+    "  0  the run ended, the node was drained, or it passed --doctor\n"
     "  1  other failure\n"
     "  2  invalid arguments or data\n"
-    "  3  could not start, found no coordinator, or was refused\n"
+    "  3  could not start, found no coordinator, was refused, or failed --doctor\n"
     "  4  stopped by a signal\n"
     "  7  forced exit: a second signal, at least 1 s after the first\n";
 
@@ -79,7 +82,7 @@ struct node_args {
     bool waits;
     uint32_t wait_s;
     struct offers offers;
-    bool help, version;
+    bool doctor, help, version;
 };
 
 static int bad(char why[WHY_MAX], const char *what, const char *text)
@@ -101,9 +104,23 @@ static int to_count(const char *text, uint32_t max, uint32_t *out)
     return 0;
 }
 
+static int check_args(struct node_args *args, char why[WHY_MAX])
+{
+    if (!args->join)
+        return bad(why, "--join HOST:PORT is required", "");
+    if (args->impair && args->impair_peers)
+        return bad(why, "--impair-peers cannot be combined with --impair", "");
+    if (args->name && !body_name_ok(args->name))
+        return bad(why, "--name: expected 1 to 63 letters, digits, '.', '_' or '-', got ",
+                   args->name);
+    if (args->offers.count > 0 && args->data)
+        return bad(why, "--data cannot be combined with --offer", "");
+    return offers_finish(&args->offers, why, WHY_MAX);
+}
+
 static int read_args(struct node_args *args, int argc, char **argv, char why[WHY_MAX])
 {
-    for (int i = 1; i < argc; i += 2) {
+    for (int i = 1; i < argc; i++) {
         const char *name = argv[i], *value = argv[i + 1];
         const char **text = strcmp(name, "--join") == 0           ? &args->join
                             : strcmp(name, "--bind") == 0         ? &args->bind
@@ -127,10 +144,14 @@ static int read_args(struct node_args *args, int argc, char **argv, char why[WHY
             args->version = true;
             return 0;
         }
+        if (strcmp(name, "--doctor") == 0) {
+            args->doctor = true;
+            continue;
+        }
         if (!text && !offers_has_option(name) && strcmp(name, "--threads") != 0 &&
             strcmp(name, "--wait") != 0)
             return bad(why, name, ": unknown option");
-        if (!value)
+        if (++i == argc)
             return bad(why, name, ": missing value");
         if (text)
             *text = value;
@@ -146,16 +167,7 @@ static int read_args(struct node_args *args, int argc, char **argv, char why[WHY
             args->waits = true;
         }
     }
-    if (!args->join)
-        return bad(why, "--join HOST:PORT is required", "");
-    if (args->impair && args->impair_peers)
-        return bad(why, "--impair-peers cannot be combined with --impair", "");
-    if (args->name && !body_name_ok(args->name))
-        return bad(why, "--name: expected 1 to 63 letters, digits, '.', '_' or '-', got ",
-                   args->name);
-    if (args->offers.count > 0 && args->data)
-        return bad(why, "--data cannot be combined with --offer", "");
-    return offers_finish(&args->offers, why, WHY_MAX);
+    return check_args(args, why);
 }
 
 static void choose_name(char out[BODY_NAME_MAX], const char *given)
@@ -381,7 +393,7 @@ int main(int argc, char **argv)
     if (code == 0 && nn_isa_warning())
         fprintf(stderr, "gradwire-node: warning: %s\n", nn_isa_warning());
     if (code == 0)
-        code = run(&worker, &host, why);
+        code = args.doctor ? doctor_run(&worker, &host, why, sizeof why) : run(&worker, &host, why);
     code = end_recording(host.recorder, code, why);
     if (code == WORKER_STOPPED && is_orphan(parent))
         text_format(why, sizeof why, "stopped: the parent process exited");

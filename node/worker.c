@@ -223,7 +223,8 @@ static void tell_silence(struct worker *worker)
         return;
     worker->told_silence = true;
     name_peers(worker, peers);
-    actions_event(worker->uplink.out, "no response from %s; retrying (Ctrl-C to quit)", peers);
+    actions_event(worker->uplink.out,
+                  "no response from %s; retrying (Ctrl-C to quit, --doctor to diagnose)", peers);
 }
 
 /* Nobody answered at this address.  false: that was the last one, and a pause is due. */

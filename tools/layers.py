@@ -71,7 +71,8 @@ for folder in ("membership", "job", "strategy", "train", "federated", "matmul"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
 LAYERS["coordinator/matmul/"][0].add("train/")
 for stem in ("worker", "reporter", "uplink", "matmul/matrix", "train/peers", "train/stepper", "train/supply",
-             "train/trainer", "train/runner", "train/transfer", "federated/site"):
+             "train/trainer", "train/runner", "train/transfer",
+             "doctor/inspector", "doctor/link_test", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "cluster/"} | PUBLIC, PURE)
 for stem in ("bootstrap", "links", "mailbox", "member", "sequencer"):
     LAYERS[f"lib/src/{stem}.c"] = ({"lib/"}, FILES)

@@ -15,6 +15,9 @@ enum {
     FEDERATED_SETTINGS_LEN = 26 + BODY_NAME_MAX
 };
 
+/* `step` of WELCOME: the type of the run's samples, or 0 until the first node decides it. */
+enum { FEDERATED_BYTES = 1, FEDERATED_FLOATS = 2 };
+
 /* `first` of FED_TASK. */
 enum federated_task { TASK_STATISTICS, TASK_TRAIN, TASK_EVALUATE };
 

@@ -59,6 +59,11 @@ enum message_kind {
     MSG_METRICS = 120,     /* node: what it has measured, about once a second */
     MSG_DRAIN = 121,       /* coordinator: leave as after a signal */
 
+    MSG_INSPECT = 130,   /* --doctor: asks for the job's description without joining */
+    MSG_INSPECTED = 131, /* coordinator: its version, and how much may be probed */
+    MSG_PROBE = 132,     /* --doctor: padding; asks for `count` bytes back */
+    MSG_PROBED = 133,    /* coordinator: those, and its counters for the connection */
+
     MSG_KIND_END
 };
 

@@ -527,20 +527,25 @@ static bool is_silent(const struct host *host)
     return wire_connections(host->wire) == 0 && rdt_deadline(host->ep) == UINT64_MAX;
 }
 
-static void warn(struct host *host, uint64_t now)
+struct caution_facts host_facts(const struct host *host)
 {
     struct rdt_uring_stats stats = {.size = sizeof stats};
-    struct caution_facts facts;
-    char text[ACTION_TEXT_MAX];
 
     rdt_uring_stats(host->uring, &stats);
-    facts = (struct caution_facts){
+    return (struct caution_facts){
         .asked_bytes = stats.buffer_asked,
         .receive_bytes = stats.receive_buffer_granted,
         .send_bytes = stats.send_buffer_granted,
         .send_error = stats.last_send_error,
         .io_uring_refused = stats.io_uring_refused,
     };
+}
+
+static void warn(struct host *host, uint64_t now)
+{
+    const struct caution_facts facts = host_facts(host);
+    char text[ACTION_TEXT_MAX];
+
     while (caution_next(&host->caution, &facts, text, sizeof text))
         if (host->client.on_event)
             host->client.on_event(host->client.state, text, now);

@@ -7,12 +7,23 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+/* Whether it is settled if the samples are bytes or floats. */
+static bool has_element(const struct federation *fed)
+{
+    return fed->config.has_element || fed->life.phase != LIFECYCLE_GATHER ||
+           fed->life.members.able > 0;
+}
+
 static void on_welcome(void *job, struct member *member, struct action *welcome)
 {
     struct federation *fed = job;
     struct members *members = &fed->life.members;
 
     welcome->head.aux = PURPOSE_FEDERATED;
+    welcome->head.hash = fed->config.run.fingerprint;
+    if (has_element(fed))
+        welcome->head.step =
+            nn_schema_has_bytes(fed->config.schema) ? FEDERATED_BYTES : FEDERATED_FLOATS;
     welcome->body = fed->config.run.welcome;
     welcome->body_len = fed->config.run.welcome_len;
     pieces_send(members->out, member_send(members, member, (struct message){.kind = MSG_FED_SETUP}),
@@ -37,8 +48,7 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
 {
     struct federation *fed = job;
 
-    if (!fed->config.has_element && fed->life.phase == LIFECYCLE_GATHER &&
-        fed->life.members.able == 0)
+    if (!has_element(fed))
         nn_schema_set_bytes(fed->config.schema, ready->has_bytes);
     const char *why = mismatch_of(&fed->config, ready);
 

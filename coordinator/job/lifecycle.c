@@ -2,6 +2,7 @@
 #include <coordinator/job/lifecycle.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/membership/inspection.h>
 
 #include <inttypes.h>
 
@@ -98,6 +99,17 @@ static void on_closed(struct lifecycle *life, struct member *member, enum rdt_cl
     text_format(life->last_lost, sizeof life->last_lost, "node %s lost at step %" PRIu64 " (%s)",
                 member->name, life->step, member_end_name(end));
     record_members(life, 0);
+}
+
+static void on_inspection(struct lifecycle *life, struct member *peer, const struct input *input)
+{
+    struct members *members = &life->members;
+    const struct message head = {.kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL};
+
+    if (peer->state == MEMBER_INSPECTING)
+        inspection_on_message(members, peer, input);
+    else if (inspection_begin(members, peer, input, has_started(life)))
+        life->type->welcome(life->job, peer, member_send(members, peer, head));
 }
 
 static void on_message(struct lifecycle *life, struct member *member, const struct input *input)
@@ -206,7 +218,9 @@ static void dispatch(struct lifecycle *life, const struct input *input)
             on_closed(life, member, input->reason);
         break;
     case IN_MESSAGE:
-        if (member)
+        if (member && (member->state == MEMBER_INSPECTING || input->head.kind == MSG_INSPECT))
+            on_inspection(life, member, input);
+        else if (member)
             on_message(life, member, input);
         break;
     case IN_RELEASED:

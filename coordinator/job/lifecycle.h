@@ -28,7 +28,7 @@ enum exit_code {
 /* A kind of job.  `details` is the line for events.log, to which the job may append " key=value".
  */
 struct job_type {
-    /* Completes the WELCOME for a new node. */
+    /* Completes the WELCOME for a new node or an inspection.  Must not change the job. */
     void (*welcome)(void *job, struct member *member, struct action *welcome);
     /* false: the job has refused the node. */
     bool (*member_up)(void *job, struct member *member, const struct body_ready *ready,

@@ -422,6 +422,7 @@ static void on_welcome(void *job, struct member *member, struct action *welcome)
 
     (void)member;
     welcome->head.aux = PURPOSE_PRODUCT;
+    welcome->head.hash = d->config.fingerprint;
     actions_copy_body(d->life.members.out, welcome, body,
                       block_welcome_encode(&d->config.welcome, body));
 }

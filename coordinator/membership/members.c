@@ -126,6 +126,11 @@ void member_refuse(struct members *members, struct member *member, const char *r
     send_refusal(members, member, reason, for_good);
 }
 
+void member_dismiss(struct members *members, struct member *member)
+{
+    close_member(members, member, refuse_flush_ns);
+}
+
 void member_drop(struct members *members, struct member *member, enum member_end end)
 {
     if (member->dropped)

@@ -25,7 +25,8 @@ enum member_state {
     MEMBER_CONNECTED, /* has not sent JOIN */
     MEMBER_JOINING,   /* was sent WELCOME and is preparing */
     MEMBER_READY,
-    MEMBER_LEAVING /* its connection is being closed */
+    MEMBER_INSPECTING, /* sent INSPECT instead of JOIN (inspection.h) */
+    MEMBER_LEAVING     /* its connection is being closed */
 };
 
 /* Why a connection ended; member_end_name gives the word for events.log. */
@@ -63,7 +64,8 @@ struct member {
     uint64_t moved_ns;         /* of its last sign of progress */
     uint64_t payload;          /* message bytes in both directions at that time */
     bool ended;                /* its process is known to have exited */
-    uint64_t until_ns;         /* CONNECTED, JOINING: it is dropped then */
+    uint64_t until_ns;         /* CONNECTED, JOINING, INSPECTING: it is dropped then */
+    uint32_t probes_left;      /* INSPECTING */
     bool must_drain, draining; /* members_tick is to ask it to leave; has asked */
     double metrics[METRICS];   /* its latest; 0 before the first */
     struct member_plan plan;
@@ -128,6 +130,9 @@ enum member_news member_heard(struct members *members, struct member *member,
 void member_accept(struct members *members, struct member *member);
 void member_refuse(struct members *members, struct member *member, const char *reason,
                    bool for_good);
+
+/* Closes its connection after delivering what is queued. */
+void member_dismiss(struct members *members, struct member *member);
 
 /* Aborts its connection; member_closed follows once the transport has returned all buffers. */
 void member_drop(struct members *members, struct member *member, enum member_end end);

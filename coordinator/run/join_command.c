@@ -106,6 +106,8 @@ void join_command_print(struct progress *progress, const struct remote_config *c
         text_append_word(line, sizeof line, "--token-file");
         text_append_word(line, sizeof line, config->token_file);
     }
+    if (config->dataset)
+        text_append(line, sizeof line, " --offer %s=PATH", config->dataset);
     progress_say(progress, line);
 
     text_format(line, sizeof line, "other addresses of this machine:");

@@ -16,6 +16,7 @@ struct remote_config {
     bool in_process; /* --standalone 0: the rest is unused */
     struct rdt_addr bind;
     const char *program, *token_file; /* as in struct args, for the join command */
+    const char *dataset;              /* that federated nodes must offer; NULL: none */
     bool impaired;
     struct rdt_link_config impair;
     struct recorder *recorder; /* NULL: nothing is recorded */

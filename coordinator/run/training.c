@@ -201,6 +201,7 @@ static int open_coord(struct training *training, struct remote_config *remote)
                                         : coord_open(&training->coord, &config);
 
     if (training->federation) {
+        remote->dataset = setup->config.train.federated.dataset;
         training->life = federation_lifecycle(training->federation);
         training->roster = federation_roster(training->federation);
     } else if (training->coord) {

@@ -16,6 +16,7 @@ static void on_welcome(void *job, struct member *member, struct action *welcome)
 
     (void)member;
     welcome->head.aux = coord->config.resumed ? PURPOSE_RESUMED : PURPOSE_TRAINING;
+    welcome->head.hash = coord->config.fingerprint;
     welcome->body = coord->config.welcome;
     welcome->body_len = coord->config.welcome_len;
 }

@@ -50,14 +50,19 @@ static struct nn_dataset *read_set(const struct body_set *want, const char *imag
     return NULL;
 }
 
+void data_path_in(char out[DATA_PATH_MAX], const char *dir, const char *original)
+{
+    const char *slash = strrchr(original, '/');
+
+    text_format(out, DATA_PATH_MAX, "%s/%s", dir, slash ? slash + 1 : original);
+}
+
 static struct nn_dataset *read_from(const struct body_set *want, const char *dir, uint32_t classes)
 {
-    const char *images = strrchr(want->images, '/');
-    const char *labels = strrchr(want->labels, '/');
-    char path[2][2 * BODY_PATH_MAX];
+    char path[2][DATA_PATH_MAX];
 
-    text_format(path[0], sizeof path[0], "%s/%s", dir, images ? images + 1 : want->images);
-    text_format(path[1], sizeof path[1], "%s/%s", dir, labels ? labels + 1 : want->labels);
+    data_path_in(path[0], dir, want->images);
+    data_path_in(path[1], dir, want->labels);
     return read_set(want, path[0], path[1], classes);
 }
 

@@ -11,7 +11,10 @@
 #include <cluster/proto/body.h>
 #include <nn/nn.h>
 
-enum { DATA_STORE_MAX = 4 };
+enum { DATA_STORE_MAX = 4, DATA_PATH_MAX = 2 * BODY_PATH_MAX };
+
+/* Where a copy of one of the coordinator's files is expected in a --data directory. */
+void data_path_in(char out[DATA_PATH_MAX], const char *dir, const char *original);
 
 /* The sets this process holds, kept from one run to the next: the one that was wanted last comes
  * first, and the last one makes room. */

@@ -186,7 +186,9 @@ START_TEST(message__names_and_types_are_those_of_the_protocol)
                                                     "FED_TASK",   "FED_RESULT",
                                                     "FED_SECURE", "FED_CANCEL",
                                                     "FED_IDLE",   [120] = "METRICS",
-                                                    "DRAIN"};
+                                                    "DRAIN",      [130] = "INSPECT",
+                                                    "INSPECTED",  "PROBE",
+                                                    "PROBED"};
 
     for (unsigned kind = 0; kind < MSG_KIND_END; kind++) {
         ck_assert_str_eq(message_name((enum message_kind)kind),

@@ -3,7 +3,7 @@ add_library(coordinator_bench STATIC bench.c fake_node.c problem.c)
 target_link_libraries(coordinator_bench PUBLIC coordinator_core
   PRIVATE gradwire_options gradwire_test_options)
 target_link_options(coordinator_bench INTERFACE LINKER:--wrap=rdt_conn_stats,--wrap=rdt_unreached_peers)
-foreach(module coord door failure members saving)
+foreach(module coord door failure inspection members saving)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS coordinator_bench LABELS coordinator)
 endforeach()
 foreach(module best block_plan planner strategy tasks)

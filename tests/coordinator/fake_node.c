@@ -16,7 +16,8 @@ void fake_node_receive(struct fake_node *node, const struct action *action)
     const enum message_kind kind = action->head.kind;
     struct wire_reader r = wire_reader(action->body, action->body_len);
 
-    if (message_channel(kind) != CHANNEL_STREAM || kind == MSG_SAMPLES || kind == MSG_STATE)
+    if (message_channel(kind) != CHANNEL_STREAM || kind == MSG_SAMPLES || kind == MSG_STATE ||
+        kind == MSG_PROBED)
         return;
     assert(kind == MSG_HALT || node->request.kind == 0);
     if (kind == MSG_RUN || kind == MSG_FETCH || kind == MSG_EVAL)

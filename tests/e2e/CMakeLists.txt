@@ -89,6 +89,10 @@ foreach(case printed_command one_way)
   gradwire_script_test(NAME e2e_joining_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/joining.py ${case})
 endforeach()
+foreach(case training running_job matrices_and_keys federated blocked bad_links)
+  gradwire_script_test(NAME e2e_doctor_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/doctor.py ${case})
+endforeach()
 # These add no code paths for a sanitizer.
 set_property(TEST e2e_scheduling_use_all_nodes e2e_scheduling_shares_follow_speed e2e_scheduling_slow_to_prepare
     e2e_scheduling_straggler_between_steps

@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: MIT */
+#include <node/doctor/job_checks.h>
+
+#include <cluster/util/text.h>
+#include <nn/parallel.h>
+#include <node/federated/site.h>
+#include <node/matmul/matrix_engine.h>
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+static void flag_unprepared(struct finding *job, int err, const struct nn_error *error)
+{
+    finding_set(job, "%s", error->text);
+    finding_flag(job, VERDICT_FAIL, "%s",
+                 err == NN_ENOMEM
+                     ? "lower --threads, raise --memory for matrices, or use a larger machine"
+                     : "install the coordinator's release of Gradwire with its dependencies");
+}
+
+static void check_matrices(struct finding list[CHECK_COUNT], const struct worker_config *config,
+                           const struct message *welcome, const uint8_t *body)
+{
+    const struct matrix_config limits = {config->threads, config->memory, config->device};
+    struct matrix_engine engine = {.threads = 0};
+    struct nn_error error = {.text = "not enough memory"};
+    const int err = matrix_engine_open(&engine, &limits, body, welcome->body_len, &error);
+
+    finding_set(&list[CHECK_DATA], "no files needed; the coordinator sends the operands");
+    finding_set(&list[CHECK_JOB], "matrices or inference, with up to %" PRIu64 " MiB",
+                engine.memory >> 20);
+    if (err < 0)
+        flag_unprepared(&list[CHECK_JOB], err, &error);
+    else if (engine.fingerprint != welcome->hash)
+        finding_flag(&list[CHECK_JOB], VERDICT_WARN,
+                     "products may differ in rounding; for identical bits, use the coordinator's "
+                     "type of CPU and version of OpenBLAS");
+    matrix_engine_close(&engine);
+}
+
+/* Why the directory given with --data does not provide this set. */
+static void flag_copy(struct finding *data, const struct body_set *set, const char *dir)
+{
+    const char *const files[] = {set->images, set->labels};
+    char path[DATA_PATH_MAX];
+
+    finding_flag(data, VERDICT_WARN,
+                 "copy the coordinator's files to %s, or omit --data; images and preprocessed "
+                 "tables are always sent",
+                 dir);
+    for (size_t i = 0; i < (set->column[0] ? 1 : 2); i++) {
+        data_path_in(path, dir, files[i]);
+        if (access(path, R_OK) < 0) {
+            text_append(data->text, sizeof data->text, "; %s: %s", path, strerror(errno));
+            return;
+        }
+    }
+    data_path_in(path, dir, set->images);
+    text_append(data->text, sizeof data->text, "; %s or its labels differ from the run's", path);
+}
+
+static void check_samples(struct finding *data, const struct engine *engine)
+{
+    const struct body_set *const sets[] = {&engine->welcome.train, &engine->welcome.test};
+    const struct body_set *lacking = NULL;
+    double bytes = 0;
+
+    for (size_t i = BODY_TRAIN; i <= BODY_TEST; i++) {
+        bytes += (double)engine->supplies[i].missing * sets[i]->sample_bytes;
+        if (!lacking && engine->supplies[i].missing > 0)
+            lacking = sets[i];
+    }
+    if (!lacking) {
+        finding_set(data, "the local files match the run's");
+        return;
+    }
+    finding_set(data, "the coordinator will send up to %.2f MB of samples", 1e-6 * bytes);
+    if (engine->data_dir)
+        flag_copy(data, lacking, engine->data_dir);
+}
+
+static void check_model(struct finding *job, size_t parameters, bool same_arithmetic)
+{
+    finding_set(job, "training a model of %zu parameters", parameters);
+    if (!same_arithmetic) {
+        finding_set(job, "this node's arithmetic differs from the coordinator's");
+        finding_flag(job, VERDICT_FAIL, "install the same build of Gradwire on both machines");
+    } else if (nn_isa_warning()) {
+        finding_set(job, "%s", nn_isa_warning());
+        finding_flag(job, VERDICT_WARN,
+                     "unset GRADWIRE_ISA, or give a virtual machine its host's type of CPU");
+    }
+}
+
+static void check_training(struct finding list[CHECK_COUNT], const struct worker_config *config,
+                           const struct message *welcome, const uint8_t *body)
+{
+    struct engine engine = {
+        .threads = config->threads, .data_dir = config->data_dir, .store = config->store};
+    struct nn_error error = {.text = "not enough memory"};
+    const int err = engine_prepare(&engine, welcome, body, &error);
+
+    if (err < 0) {
+        flag_unprepared(&list[CHECK_JOB], err, &error);
+        return;
+    }
+    check_model(&list[CHECK_JOB], engine.parameters, engine.fingerprint == welcome->hash);
+    check_samples(&list[CHECK_DATA], &engine);
+    engine_close(&engine);
+}
+
+static void check_offered_samples(struct finding *data, const struct learner *learner,
+                                  uint64_t element)
+{
+    const bool has_bytes = learner->ready.has_bytes;
+
+    finding_set(
+        data,
+        "'%s' fits the run: %" PRIu32 " training and %" PRIu64 " test samples, %s aggregation",
+        learner->settings.dataset, learner->ready.samples, learner->engine.welcome.test.count,
+        learner->settings.threshold > 0 ? "secure" : "plain");
+    for (size_t i = 0; i < learner->notes.count; i++)
+        text_append(data->text, sizeof data->text, "; %s", learner->notes.lines[i].text);
+    if (element != (has_bytes ? FEDERATED_FLOATS : FEDERATED_BYTES))
+        return;
+    finding_set(data, "the offered samples are %s, unlike the run's",
+                has_bytes ? "uint8" : "floats");
+    finding_flag(data, VERDICT_FAIL, "save them as %s, on the scale that the other nodes use",
+                 has_bytes ? "float32" : "uint8");
+}
+
+/* The connection is closed by now, so nothing about the private files leaves this machine. */
+static void check_federated(struct finding list[CHECK_COUNT], const struct inspector *in)
+{
+    const struct learner_config config = {.offers = in->config->offers,
+                                          .threads = in->config->threads,
+                                          .welcome = in->welcome_body,
+                                          .welcome_len = in->welcome.body_len,
+                                          .setup = in->setup.bytes,
+                                          .setup_len = in->setup.len};
+    struct learner learner = {.schema = NULL};
+
+    if (learner_open(&learner, &config) < 0) {
+        finding_set(&list[CHECK_DATA], "%s", learner.error.text);
+        finding_flag(&list[CHECK_DATA], VERDICT_FAIL,
+                     "correct the offered files or this node's options, or ask the run's owner to "
+                     "change its configuration");
+    } else {
+        check_model(&list[CHECK_JOB], learner.engine.parameters,
+                    learner.ready.fingerprint == in->welcome.hash);
+        check_offered_samples(&list[CHECK_DATA], &learner, in->welcome.step);
+    }
+    learner_close(&learner);
+}
+
+void check_job(struct finding list[CHECK_COUNT], const struct inspector *in)
+{
+    const char *objection = site_objection(in->config->offers, in->welcome.aux);
+
+    nn_thread_init();
+    if (objection) {
+        finding_set(&list[CHECK_DATA], "%s", objection);
+        finding_flag(&list[CHECK_DATA], VERDICT_FAIL, "%s",
+                     in->config->offers ? "omit --offer, or join a federated run"
+                                        : "add --offer as in the coordinator's join command");
+    } else if (in->config->offers) {
+        check_federated(list, in);
+    } else if (in->welcome.aux == PURPOSE_PRODUCT) {
+        check_matrices(list, in->config, &in->welcome, in->welcome_body);
+    } else {
+        check_training(list, in->config, &in->welcome, in->welcome_body);
+    }
+}
