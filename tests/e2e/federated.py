@@ -146,6 +146,16 @@ def tables():
         check(preprocessing(place, "more") == preprocessing(place, "run"), "train.init lost its preprocessing")
 
 
+def own_decimal_mark():
+    """Read with the template's decimal comma, 1.500 would be 1500."""
+    with Place(train=1, test=1, epochs=1) as place:
+        (place.path / "template.csv").write_text("dose;outcome\n1,5;better\n2,5;worse\n")
+        (place.path / "site.csv").write_text("dose;outcome\n" + "1.500;better\n2.250;worse\n" * 4)
+        configure(place, linear([1], 2), {"train": {"table": "template.csv"}, "standardize": True})
+        federate(place, "run", ["site.csv"])
+        check(preprocessing(place, "run")["features"] == [[1.875, 0.375]], str(preprocessing(place, "run")))
+
+
 def write_png(path, pixels):
     def chunk(kind, data):
         return struct.pack(">I", len(data)) + kind + data + struct.pack(">I", zlib.crc32(kind + data))
@@ -261,4 +271,4 @@ def nodes_come_and_go():
 
 if __name__ == "__main__":
     main({case.__name__: case for case in (one_node_equals_local, fedprox_equals_numpy, tables, image_folders,
-                                           refusals, stop_and_resume, nodes_come_and_go)})
+                                           refusals, stop_and_resume, nodes_come_and_go, own_decimal_mark)})

@@ -248,7 +248,8 @@ static int settle_decimal(struct frame *frame, struct pass *pass)
 {
     const uint64_t points = pass->forms[NUMBER_DECIMAL], commas = pass->other_mark;
     const uint64_t grouped = pass->forms[NUMBER_GROUPED], ambiguous = pass->forms[NUMBER_AMBIGUOUS];
-    const char trained = frame->load->schema->decimal;
+    /* A template says nothing about how another site writes its numbers. */
+    const int trained = frame->load->mismatch ? 0 : frame->load->schema->decimal;
 
     frame->decimal_seen = points + commas > 0;
     if (commas + grouped + ambiguous == 0 || (points > 0 && points >= commas))
