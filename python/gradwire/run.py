@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Self
 
 from ._coordinator import SCRATCH, FilePath, Json, failure, parse_event
+from ._keys import key_path
 from ._messages import reword
 from ._native import program
 from .errors import InputError
@@ -27,6 +28,7 @@ class Nodes:
     """Where a run computes: on `count` nodes started on this machine, or on as many that join at `listen`.
 
     With a count of 0, the coordinator computes. The other fields are its command-line options.
+    With `listen`, `token_file` defaults to GRADWIRE_KEY_FILE.
     """
 
     count: int = 0
@@ -36,8 +38,10 @@ class Nodes:
     impair: str | None = None
 
     def arguments(self) -> list[str]:
+        key = key_path(self.token_file) if self.listen else self.token_file
         options = {"--nodes" if self.listen else "--standalone": self.count, "--listen": self.listen,
-                   "--threads": self.threads, "--token-file": self.token_file, "--impair": self.impair}
+                   "--threads": self.threads, "--token-file": None if key is None else os.fsdecode(key),
+                   "--impair": self.impair}
         return [str(word) for option in options.items() if option[1] is not None for word in option]
 
 
