@@ -35,7 +35,8 @@ of both with *rdt_wipe*() afterwards. The code has had no outside audit.
 *rdt_key_create*() writes a random key to a new file of mode 0600.
 *rdt_key_read*() loads a key file in two steps. *rdt_secret_read*() reads 16 to
 1024 bytes, ignoring white space at the end. *rdt_key_derive*() takes 64
-hexadecimal digits as the key itself, and stretches anything else with Argon2id.
+hexadecimal digits, not all 0, as the key itself, and stretches anything else
+with Argon2id.
 A weak passphrase can be guessed from a recorded handshake.
 
 A connection attempt ends with *RDT_CLOSED_KEY_MISMATCH* if the keys differ,

@@ -12,9 +12,9 @@ from gradwire import rdt
 
 
 class KeyTest(unittest.TestCase):
-    def key(self):
+    def key(self, secret=None):
         file = self.enterContext(tempfile.NamedTemporaryFile("w"))
-        print(os.urandom(32).hex(), file=file, flush=True)
+        print(secret or os.urandom(32).hex(), file=file, flush=True)
         return file.name
 
     def on_two_ranks(self, keys, function):
@@ -36,6 +36,10 @@ class KeyTest(unittest.TestCase):
                            ([self.key(), None], "listening side has none")):
             self.on_two_ranks(keys, lambda group, addresses, text=text: self.assertRaisesRegex(
                 gradwire.PeerError, f"rank {1 - group.rank} .*{text}", group.connect, addresses))
+
+    def test_a_secret_of_64_zeros_is_a_passphrase(self):
+        with rdt.Listener("127.0.0.1:0", key_file=self.key("0" * 64)) as listener:
+            self.assertRaisesRegex(gradwire.PeerError, "requires a key", rdt.Endpoint.connect, listener.address, 60)
 
     def test_an_empty_path_does_not_turn_encryption_off(self):
         with mock.patch.dict(os.environ, GRADWIRE_KEY_FILE=""):

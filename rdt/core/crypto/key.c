@@ -12,8 +12,10 @@ int rdt_key_derive(uint8_t key[RDT_KEY_BYTES], const void *secret, size_t len)
 {
     if (len < RDT_SECRET_MIN || len > RDT_SECRET_MAX)
         return RDT_EINVAL;
+    /* rdt_open refuses a key of zeros, so that text counts as a passphrase. */
     if (len == 2 * (size_t)RDT_KEY_BYTES &&
-        sodium_hex2bin(key, RDT_KEY_BYTES, secret, len, NULL, NULL, NULL) == 0)
+        sodium_hex2bin(key, RDT_KEY_BYTES, secret, len, NULL, NULL, NULL) == 0 &&
+        !sodium_is_zero(key, RDT_KEY_BYTES))
         return 0;
     if (sodium_init() < 0 || crypto_pwhash(key, RDT_KEY_BYTES, secret, len, salt, ARGON2_PASSES,
                                            ARGON2_BYTES, crypto_pwhash_ALG_ARGON2ID13) != 0)
