@@ -80,6 +80,7 @@ add_library(nn STATIC
   src/io/npy.c
   src/io/npyhead.c
   src/model/optim.c
+  src/model/running.c
   src/data/order.c
   src/base/philox.c
   src/model/packed.c

@@ -123,7 +123,7 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("train.federated.aggregation", FIELD_ONE, train.federated.aggregation),
      .choices = "plain secure", BY("train.strategy", "federated")},
     {FIELD("train.federated.clip", FIELD_REAL, train.federated.delta_clip), .low = 0.001,
-     .high = 1e9, BY("train.federated.aggregation", "secure")},
+     .high = 1000, BY("train.federated.aggregation", "secure")},
     {FIELD("cluster.nodes", FIELD_U32, cluster.nodes), .low = 1, .high = 1024},
     {FIELD("cluster.min_nodes", FIELD_U32, cluster.min_nodes), .low = 1, .high = 1024},
     {FIELD("cluster.use_all_nodes", FIELD_BOOL, cluster.use_all_nodes)},

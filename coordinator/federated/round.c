@@ -2,6 +2,7 @@
 #include <coordinator/federated/round.h>
 
 #include <cluster/util/text.h>
+#include <nn/running.h>
 
 #include <inttypes.h>
 #include <math.h>
@@ -133,6 +134,7 @@ static void start_task(struct federation *fed, enum federated_task task)
 /* false: the new weights would not be finite, and the old ones stay. */
 static bool apply_update(struct federation *fed, struct federated_result *sum)
 {
+    const bool is_secure = fed->aggregation.config.is_secure;
     const struct nn_update update = {.step = fed->life.step + 1,
                                      .samples = sum->counters[COUNTER_SAMPLES],
                                      .clip = 1,
@@ -142,10 +144,14 @@ static bool apply_update(struct federation *fed, struct federated_result *sum)
 
     if (sum->counters[COUNTER_DIVERGED] > 0)
         return false;
+    if (is_secure)
+        nn_running_from_units(fed->config.run.model, fed->weights, sum->values);
     if (!nn_optim_try(&fed->config.run.optim, fed->config.run.model, &update)) {
         memcpy(fed->weights, sum->values, fed->parameters * sizeof(float));
         return false;
     }
+    if (is_secure)
+        nn_running_clamp(fed->config.run.model, fed->weights);
     nn_weights_hash(fed->weights, fed->parameters, fed->outcome.hash);
     return true;
 }

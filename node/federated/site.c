@@ -2,6 +2,7 @@
 #include <node/federated/site.h>
 
 #include <cluster/util/text.h>
+#include <nn/running.h>
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -104,6 +105,8 @@ static void run_mask(struct job *job)
     memcpy(input.counters, result->counters, sizeof input.counters);
     for (size_t i = 0; i < count; i++)
         result->values[i] /= (float)input.weight;
+    if (site->task.first == TASK_TRAIN)
+        nn_running_to_units(learner->engine.model, learner->weights, result->values);
     site->masked = malloc(secagg_masked_len(count));
     site->err =
         site->masked ? secagg_client_mask(site->client, &input, site->masked) : SECAGG_ENOMEM;

@@ -106,6 +106,27 @@ def fedprox_equals_numpy():
         one_line(error, "round 1: .* not finite")
 
 
+def secure_batch_norm():
+    """Running statistics change by far more than the clip, and one variance falls to 0."""
+    rng = np.random.default_rng(4)
+    with Place(train=1, test=1, epochs=3, batch=8, optimizer={"lr": 0.001}) as place:
+        for i in range(3):
+            x = rng.normal([500, 0, 0], [100, 0.01, 0], (32 + 8 * i, 3)).astype("f4")
+            np.savez(place.path / f"{i}.npz", x=x, y=(x[:, 0] > 500).astype("i4"))
+        configure(place, {"input": [3], "layers": ["batch_norm", {"dense": 2}], "loss": "cross_entropy"},
+                  federated={"local_epochs": 40})
+        offers = ["0.npz", "1.npz", "2.npz"]
+        federate(place, "plain", offers)
+        check("clipped" not in federate(place, "secure", offers, *SECURE), "statistics were clipped")
+        plain, secure = weights(place, "plain"), weights(place, "secure")
+        check(plain.max() > 5000 and np.allclose(secure, plain, rtol=1e-4, atol=3e-5), f"{secure}, not {plain}")
+        federate(place, "coarse", offers, *SECURE, "--set", "train.federated.clip=1000", "--set", "train.epochs=1")
+        variances = weights(place, "coarse")[plain.argmax():][:3]
+        check(variances.min() == 0, str(variances))
+        error = place.train("bad", "--listen", "127.0.0.1:0", *SECURE, "--set", "train.federated.clip=1e9", expect=2)[1]
+        one_line(error, "train.federated.clip: .*1000")
+
+
 def write_tables(place):
     """Each site has one class, two of the categories, and its own column order and format."""
     rng, doses, visits = np.random.default_rng(2), [], []
@@ -271,4 +292,5 @@ def nodes_come_and_go():
 
 if __name__ == "__main__":
     main({case.__name__: case for case in (one_node_equals_local, fedprox_equals_numpy, tables, image_folders,
-                                           refusals, stop_and_resume, nodes_come_and_go, own_decimal_mark)})
+                                           refusals, stop_and_resume, nodes_come_and_go, own_decimal_mark,
+                                           secure_batch_norm)})
