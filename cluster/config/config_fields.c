@@ -154,11 +154,12 @@ bool config_field_is_read(const struct config_field *field, const struct config 
 
     if (!field->by)
         return true;
-    if (field->offset == offsetof(struct config, train.workers))
+    if (field->offset == offsetof(struct config, train.workers)) {
         return strcmp(config->train.strategy, "auto") != 0 &&
                !config_is_federated(&config->train) &&
                (strcmp(config->train.strategy, "sync") != 0 ||
                 strcmp(config->train.codec, "f32") != 0);
+    }
     by = config_field_find(field->by, &section);
     assert(by);
     return config_choice(field->with, (const char *)config + by->offset) >= 0;
