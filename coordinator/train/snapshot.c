@@ -146,6 +146,9 @@ static void send_range(const struct snapshot *snapshot, struct roster *roster,
                                              : snapshot->workers.data + (at - snapshot->floats);
         action->body_len =
             sizeof(float) * (left < TRAINING_STATE_FLOATS ? left : TRAINING_STATE_FLOATS);
+        /* A node that is set aside may still be receiving when the next commit frees these. */
+        if (at >= snapshot->floats)
+            actions_copy_body(roster->members->out, action, action->body, action->body_len);
     }
 }
 

@@ -2,6 +2,7 @@
 #include "bench.h"
 
 #include <coordinator/train/save.h>
+#include <coordinator/train/snapshot.h>
 
 #include <check.h>
 #include <stdlib.h>
@@ -87,6 +88,28 @@ START_TEST(saving__what_is_refused_costs_a_warning)
 }
 END_TEST
 
+START_TEST(snapshot__workers_in_transit_outlive_the_next_commit)
+{
+    static struct actions actions;
+    static struct members members = {.out = &actions};
+    static struct roster roster = {.members = &members};
+    static const float workers[] = {1, 2, 3, 4};
+    struct roster_node node = {.member = members.all};
+    struct snapshot snapshot;
+
+    ck_assert(snapshot_open(&snapshot, 1, 2, 2));
+    memcpy(snapshot.workers.data, workers, sizeof workers);
+    snapshot_send(&snapshot, &roster, &node, (struct span){0, 2});
+    snapshot_commit(&snapshot, &(struct position){.step = 1}, 0);
+    ck_assert_uint_eq(actions.items[1].body_len, sizeof workers);
+    ck_assert_mem_eq(actions.items[1].body, workers, sizeof workers);
+    for (; actions.count > 0; actions.count--)
+        free(actions.items[actions.count - 1].owned);
+    actions_close(&actions);
+    snapshot_close(&snapshot);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("saving");
@@ -98,6 +121,7 @@ int main(void)
     tcase_add_test(tcase, saving__the_end_waits_for_the_checkpoint);
     tcase_add_loop_test(tcase, saving__a_full_disk_ends_the_run, 0, 2);
     tcase_add_test(tcase, saving__what_is_refused_costs_a_warning);
+    tcase_add_test(tcase, snapshot__workers_in_transit_outlive_the_next_commit);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);
