@@ -138,15 +138,17 @@ void monitor_record(struct monitor *monitor, const struct record *record)
 
 /* ---------- nodes ---------- */
 
-static void update_node(const struct monitor *monitor, struct status_node *node,
-                        struct members *members)
+static void update_node(const struct monitor *monitor, struct status_model *model,
+                        struct status_node *node, struct members *members)
 {
     struct member *member = members_entry(members, node->id);
     const uint64_t reported_ns = monitor->members[member->idx].reported_ns;
 
     if (member->id != node->id ||
         (member->state != MEMBER_JOINING && member->state != MEMBER_READY)) {
-        node->state = member->id == node->id && member->end == MEMBER_LEFT ? NODE_LEFT : NODE_LOST;
+        const bool has_left = member->id == node->id && member->end == MEMBER_LEFT;
+
+        status_model_depart(model, node, has_left ? NODE_LEFT : NODE_LOST);
         return;
     }
     node->plan = member->plan;
@@ -189,7 +191,7 @@ static void update_nodes(struct monitor *monitor, struct status_model *model,
     }
     for (uint32_t i = 0; i < model->nodes_count; i++)
         if (model->nodes[i].state < NODE_LEFT && model->nodes[i].id != STATUS_LOCAL_ID)
-            update_node(monitor, &model->nodes[i], &life->members);
+            update_node(monitor, model, &model->nodes[i], &life->members);
 }
 
 static void on_metrics(struct monitor *monitor, struct members *members, const struct input *input)

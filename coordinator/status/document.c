@@ -116,11 +116,10 @@ static json_t *curves_json(const struct status_model *model)
 
 static json_t *events_json(const struct status_model *model)
 {
-    const uint64_t end = model->events_count;
     json_t *out = json_array();
 
-    for (uint64_t i = end > STATUS_EVENTS_MAX ? end - STATUS_EVENTS_MAX : 0; i < end; i++) {
-        const struct status_event *event = &model->events[i % STATUS_EVENTS_MAX];
+    for (uint32_t i = 0; i < model->events_count; i++) {
+        const struct status_event *event = &model->events[model->event_order[i]];
 
         json_array_append_new(
             out, json_pack("{so so}", "time", number(event->time), "text", string(event->text)));

@@ -47,10 +47,40 @@ void status_model_score(struct status_model *model, uint64_t step, double loss, 
     curve_add(&model->curves[CURVE_TEST_ACCURACY], step, accuracy, 1);
 }
 
+static bool is_routine(const char *event)
+{
+    static const char *const kinds[] = {"evaluated ", "checkpoint ", "plan ", "aggregated "};
+
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++)
+        if (strncmp(event, kinds[i], strlen(kinds[i])) == 0)
+            return true;
+    return false;
+}
+
+/* Returns the index that is now free.  In the older half, routine events go first, so that a lost
+ * node is still listed many epochs later. */
+static uint8_t drop_event(struct status_model *model)
+{
+    enum { OLDER = STATUS_EVENTS_MAX / 2 };
+    uint8_t *order = model->event_order;
+    size_t at = 0;
+
+    while (at < OLDER && !is_routine(model->events[order[at]].text))
+        at++;
+    at = at < OLDER ? at : 0;
+    const uint8_t idx = order[at];
+    memmove(order + at, order + at + 1, STATUS_EVENTS_MAX - 1 - at);
+    model->events_count--;
+    return idx;
+}
+
 void status_model_event(struct status_model *model, double time, const char *text)
 {
-    struct status_event *event = &model->events[model->events_count++ % STATUS_EVENTS_MAX];
+    const uint8_t idx =
+        model->events_count < STATUS_EVENTS_MAX ? (uint8_t)model->events_count : drop_event(model);
+    struct status_event *event = &model->events[idx];
 
+    model->event_order[model->events_count++] = idx;
     event->time = time;
     text_format(event->text, sizeof event->text, "%s", text);
 }
@@ -111,14 +141,22 @@ struct status_node *status_model_add(struct status_model *model, uint32_t id, co
     return node;
 }
 
+void status_model_depart(struct status_model *model, struct status_node *node,
+                         enum node_state state)
+{
+    node->state = state;
+    node->departure = ++model->departures;
+}
+
 void status_model_prune(struct status_model *model, uint64_t instance)
 {
-    uint32_t kept = 0, gone = 0;
+    uint32_t kept = 0;
 
     for (uint32_t i = 0; i < model->nodes_count; i++) {
         const struct status_node *node = &model->nodes[i];
 
-        if (node->state >= NODE_LEFT && (node->instance == instance || ++gone > STATUS_GONE_MAX))
+        if (node->state >= NODE_LEFT &&
+            (node->instance == instance || model->departures - node->departure >= STATUS_GONE_MAX))
             continue;
         if (kept++ < i)
             model->nodes[kept - 1] = *node;

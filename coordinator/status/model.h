@@ -41,6 +41,7 @@ struct status_node {
         NODE_LEFT, /* from here on, it is gone */
         NODE_LOST
     } state;
+    uint64_t departure; /* its number, if it is gone */
     double age_s;
     struct member_plan plan;
     struct link_metrics downlink; /* from the coordinator; id 0: not measured */
@@ -52,11 +53,12 @@ struct status_model {
     char name[STATUS_NAME_MAX], strategy[BODY_NAME_MAX];
     enum run_state state;
     uint32_t pid, nodes_needed;
-    uint64_t step;
+    uint64_t step, departures;
     double time, seconds, samples, steps, epoch, epochs;
     double loss, test_loss, test_accuracy, throughput, step_s;
     struct curve curves[CURVES];
-    uint64_t events_count; /* ever */
+    uint32_t events_count;
+    uint8_t event_order[STATUS_EVENTS_MAX]; /* indices of `events`, oldest first */
     struct status_event {
         double time;
         char text[ACTION_TEXT_MAX];
@@ -82,7 +84,10 @@ void status_model_end(struct status_model *model, enum run_state state);
 struct status_node *status_model_find(struct status_model *model, uint32_t id);
 struct status_node *status_model_add(struct status_model *model, uint32_t id, const char *name);
 
-/* Unlists the nodes that are gone, if there are too many or they have returned as `instance`. */
+void status_model_depart(struct status_model *model, struct status_node *node,
+                         enum node_state state);
+
+/* Unlists a node that is gone, if many have gone since or it has returned as `instance`. */
 void status_model_prune(struct status_model *model, uint64_t instance);
 
 #endif

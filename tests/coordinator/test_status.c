@@ -145,6 +145,33 @@ START_TEST(document__of_a_large_run_is_bounded_and_fits_a_terminal)
 }
 END_TEST
 
+START_TEST(events__a_lost_node_outlasts_routine_events)
+{
+    make_cluster(0, 0, 0);
+    for (int i = 0; i < 1000; i++)
+        status_model_event(model, i, i == 300 ? "lost node=n1" : "evaluated epoch=1");
+    json_t *document = status_document(model, STATUS_EVENTS);
+    const json_t *events = json_object_get(document, "events");
+
+    for (size_t i = 0; i < STATUS_EVENTS_MAX; i++) {
+        ck_assert_uint_eq((size_t)status_number(json_array_get(events, i), "time"),
+                          i == 0 ? 300 : 1000 - STATUS_EVENTS_MAX + i);
+    }
+    json_decref(document);
+}
+END_TEST
+
+START_TEST(nodes__the_earliest_to_depart_is_unlisted)
+{
+    make_cluster(STATUS_GONE_MAX + 1, 0, 0);
+    for (uint32_t i = 0; i < model->nodes_count; i++)
+        status_model_depart(model, &model->nodes[i], NODE_LOST);
+    status_model_prune(model, 1);
+    ck_assert_uint_eq(model->nodes_count, STATUS_GONE_MAX);
+    ck_assert_ptr_null(status_model_find(model, 1));
+}
+END_TEST
+
 START_TEST(document__text_keeps_only_printable_utf8)
 {
     char text[] = "\xc3\xa9\xf0\x9f\x99\x82 \x1b \xc2\x9b \xc0\xaf \xed\xa0\x80 \xff \xe2\x82";
@@ -167,6 +194,8 @@ int main(void)
     tcase_add_test(tcase, bottleneck__other_causes);
     tcase_add_test(tcase, document__of_a_large_run_is_bounded_and_fits_a_terminal);
     tcase_add_test(tcase, document__text_keeps_only_printable_utf8);
+    tcase_add_test(tcase, events__a_lost_node_outlasts_routine_events);
+    tcase_add_test(tcase, nodes__the_earliest_to_depart_is_unlisted);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     const int failed = srunner_ntests_failed(runner);
