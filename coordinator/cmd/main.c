@@ -109,6 +109,7 @@ static int run_session(const struct args *args, struct remote_config *config,
     }
     dashboard.board = monitor_board(session.monitor);
     code = training_run(&session, config, nodes);
+    monitor_set_outcome(session.monitor, code); /* also if nothing was saved */
     http_close(http);
     session_close(&session);
     return code;

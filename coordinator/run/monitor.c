@@ -305,8 +305,7 @@ void monitor_service_turn(struct monitor *monitor, struct meter *meter, uint64_t
     status_board_unlock(monitor->board);
 }
 
-/* A failure to save loses only the node metrics, since the rest is in the logs. */
-void monitor_end(struct monitor *monitor, int code)
+void monitor_set_outcome(struct monitor *monitor, int code)
 {
     if (!monitor)
         return;
@@ -316,7 +315,13 @@ void monitor_end(struct monitor *monitor, int code)
                             : code == EXIT_STOPPED ? RUN_STOPPED
                                                    : RUN_FAILED);
     status_board_unlock(monitor->board);
-    if (monitor->dir >= 0 && !history_save(monitor->board, monitor->dir))
+}
+
+/* A failure to save loses only the node metrics, since the rest is in the logs. */
+void monitor_end(struct monitor *monitor, int code)
+{
+    monitor_set_outcome(monitor, code);
+    if (monitor && monitor->dir >= 0 && !history_save(monitor->board, monitor->dir))
         fprintf(stderr, "gradwire-coordinator: warning: cannot write status.json: %s\n",
                 strerror(errno));
 }

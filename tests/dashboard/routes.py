@@ -60,6 +60,13 @@ def training():
         e2e.wait_until(lambda: resumed.status().get("step") == last["step"], "the resumed run's status")
         assert resumed.status()["curves"]["loss"]
 
+        unstarted = Dashboard(place, "train", "run.json", "--out", "b", "--listen", "127.0.0.1:0")
+        e2e.wait_for(unstarted.process, "nodes joined")
+        stream = unstarted.request("/status/stream")
+        unstarted.process.terminate()
+        *_, last = statuses(stream)
+        assert (last["state"], last["live"]) == ("stopped", False)
+
 
 def serving():
     with e2e.Place() as place:
