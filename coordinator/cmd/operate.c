@@ -102,7 +102,13 @@ static const char *state_of(const json_t *document, const json_t *id)
     return "left";
 }
 
-/* The end of the run releases the node as well. */
+/* The end of the run releases the node as well.  A killed coordinator leaves its socket behind. */
+static int after_end(const struct status_source *source, char *why, size_t cap)
+{
+    text_format(why, cap, "the coordinator was killed; the node may still be running");
+    return faccessat(source->dir, "control.sock", F_OK, 0) == 0 ? EXIT_OTHER : EXIT_DONE;
+}
+
 static int wait_until_gone(const struct status_source *source, const json_t *id, char *why,
                            size_t cap)
 {
@@ -110,7 +116,7 @@ static int wait_until_gone(const struct status_source *source, const json_t *id,
         json_t *document = status_source_ask(source, "status 0", why, cap);
 
         if (!document)
-            return errno == ENOENT ? EXIT_DONE : EXIT_OTHER;
+            return errno == ENOENT ? after_end(source, why, cap) : EXIT_OTHER;
         const bool has_left = strcmp(state_of(document, id), "left") == 0;
         const bool is_lost = strcmp(state_of(document, id), "lost") == 0;
         json_decref(document);

@@ -7,6 +7,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import socket
 import stat
 import subprocess
@@ -27,6 +28,7 @@ from gradwire import (
     one_line,
     steps_done,
     stop_and_compare,
+    wait_for,
 )
 
 POSITIVE = ("gflops", "step_p50_s", "step_p99_s", "wait_share", "cpu_cores", "resident_bytes", "free_bytes",
@@ -84,6 +86,16 @@ def metrics_and_drain():
         saved = status(place, "a")
         check([node["state"] for node in saved["nodes"]] == ["left", "left", "active"], saved["nodes"])
         check(saved["state"] == "stopped" and not saved["live"] and saved["nodes"][2]["gflops"], saved)
+
+        run, port = listen(place, "b", 2, "--set", "cluster.dead_ms=60000")
+        frozen = place.node(port, "--name", "frozen")
+        wait_for(run, "1/2 nodes joined")
+        frozen.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, frozen.pid, os.WSTOPPED)
+        drain = place.coordinator("drain", "b", "frozen")
+        watch(place, "b", lambda s: s["nodes"][0]["state"] == "draining")
+        run.kill()
+        check("has left" not in finish(drain, 1)[0], "drain after a kill")
 
 
 def stop_kill_resume():
