@@ -39,16 +39,30 @@ static bool local_pays(const struct strategy_context *context)
            worthwhile * local_ns < fmin(all_reduce_ns(context), now->alone_ns);
 }
 
+static void explain_sync(const struct strategy_context *context, struct decision *out)
+{
+    const struct conditions *now = &context->now;
+
+    if (schedule_epoch_steps(&context->schedule) < EPOCH_STEPS_MIN) {
+        text_format(out->reason, sizeof out->reason,
+                    "local steps need an epoch of at least %d steps; lower train.batch",
+                    EPOCH_STEPS_MIN);
+        return;
+    }
+    text_format(out->reason, sizeof out->reason,
+                "local steps would not be much faster than %s (nodes: %u, compute per step: %.2f "
+                "ms, round trip: %.2f ms)",
+                now->alone_ns < all_reduce_ns(context) ? "the fastest node alone" : "all-reduce",
+                now->nodes, now->shared_ns / 1e6, now->rtt_ns / 1e6);
+}
+
 static void choose(const struct strategy_context *context, struct decision *out)
 {
     const bool is_local = context->last.mode.exchange == EXCHANGE_DELTAS;
     struct mode *mode = &out->mode;
 
     if (!is_local && !local_pays(context)) {
-        text_format(out->reason, sizeof out->reason,
-                    "local steps would not be faster (nodes: %u, compute per step: %.2f ms, round "
-                    "trip: %.2f ms)",
-                    context->now.nodes, context->now.shared_ns / 1e6, context->now.rtt_ns / 1e6);
+        explain_sync(context, out);
         return;
     }
     strategy_local.choose(context, out);

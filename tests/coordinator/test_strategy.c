@@ -110,6 +110,28 @@ START_TEST(period__is_capped_by_divergence_and_by_the_epoch)
 }
 END_TEST
 
+static void expect_sync(struct strategy_context *context, double wait_ms, const char *reason)
+{
+    const struct decision next =
+        after(&strategy_auto, context, (struct observation){.wait_ns = wait_ms * ms});
+
+    ck_assert_uint_ne(next.mode.exchange, EXCHANGE_DELTAS);
+    ck_assert_msg(strstr(next.reason, reason), "%s", next.reason);
+}
+
+START_TEST(auto__says_why_it_keeps_sync)
+{
+    struct strategy_context context = two_nodes((struct strategy_settings){.kind = STRATEGY_AUTO});
+
+    expect_sync(&context, 1, "than all-reduce");
+    context.now.alone_ns = 11 * ms;
+    expect_sync(&context, 40, "than the fastest node alone");
+    context.now.alone_ns = 20 * ms;
+    context.schedule.samples = 960;
+    expect_sync(&context, 40, "at least 16 steps");
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("strategy");
@@ -121,6 +143,7 @@ int main(void)
     tcase_add_test(tcase, codec__compresses_more_as_the_link_slows_and_never_less);
     tcase_add_test(tcase, codec__topk_is_not_chosen_against_latency);
     tcase_add_test(tcase, period__is_capped_by_divergence_and_by_the_epoch);
+    tcase_add_test(tcase, auto__says_why_it_keeps_sync);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);
