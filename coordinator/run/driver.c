@@ -97,11 +97,12 @@ int driver_open(struct driver *driver, char *why, size_t cap)
     rdt_addr_format(&local, addr);
     text_format(text, sizeof text, "listening address=%s", addr);
     driver->on_event(driver->context, text);
-    if (!driver->config->has_token && !rdt_addr_is_loopback(&local))
+    if (!driver->config->has_token && !rdt_addr_is_loopback(&local)) {
         driver->on_event(driver->context,
                          "warning: without --token-file, any host that reaches this port can join "
                          "and receive the data and weights, and traffic can be read and altered; "
                          "make a key with 'gradwire-coordinator keygen FILE'");
+    }
     if (driver->nodes->count == 0) {
         text_format(text, sizeof text, "listening at %s", addr);
         progress_say(driver->progress, text);

@@ -40,14 +40,15 @@ void aead_seal(const struct aead *aead, uint64_t nonce, const struct aead_messag
     int err;
 
     encode_nonce(aead, nonce, iv);
-    if (aead->cipher == RDT_CIPHER_AES256_GCM)
+    if (aead->cipher == RDT_CIPHER_AES256_GCM) {
         err = crypto_aead_aes256gcm_encrypt_detached_afternm(
             message->text, message->tag, NULL, message->text, message->text_len,
             message->associated, message->associated_len, NULL, iv, (const void *)aead->schedule);
-    else
+    } else {
         err = crypto_aead_chacha20poly1305_ietf_encrypt_detached(
             message->text, message->tag, NULL, message->text, message->text_len,
             message->associated, message->associated_len, NULL, iv, aead->key);
+    }
     assert(err == 0);
 }
 
@@ -56,11 +57,12 @@ bool aead_open(const struct aead *aead, uint64_t nonce, const struct aead_messag
     uint8_t iv[NONCE_BYTES];
 
     encode_nonce(aead, nonce, iv);
-    if (aead->cipher == RDT_CIPHER_AES256_GCM)
+    if (aead->cipher == RDT_CIPHER_AES256_GCM) {
         return crypto_aead_aes256gcm_decrypt_detached_afternm(
                    message->text, NULL, message->text, message->text_len, message->tag,
                    message->associated, message->associated_len, iv,
                    (const void *)aead->schedule) == 0;
+    }
     return crypto_aead_chacha20poly1305_ietf_decrypt_detached(
                message->text, NULL, message->text, message->text_len, message->tag,
                message->associated, message->associated_len, iv, aead->key) == 0;
