@@ -118,6 +118,14 @@ def reports():
             e2e.one_line(e2e.finish(place.coordinator("report", *words), code)[1], message)
             assert (place.path / "report.html").read_text() == page
 
+        for name in ("model.safetensors", "run.jsonl"):
+            path = place.path / MARKUP / name
+            before = path.read_bytes()
+            e2e.one_line(e2e.finish(place.coordinator("report", MARKUP, "-o", path), 2)[1], "not HTML")
+            assert path.read_bytes() == before
+        e2e.finish(place.coordinator("report", MARKUP))
+        assert (place.path / "report.html").read_text() != page
+
 
 def find_promtool(work):
     """Unpacks it from Debian's package, because installing that would start a Prometheus server."""

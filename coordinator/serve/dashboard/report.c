@@ -9,6 +9,8 @@
 
 #include <jansson.h>
 #include <limits.h>
+#include <strings.h>
+#include <sys/stat.h>
 
 /* Adds DIR/KEY.json, if it can be read. */
 static void attach_file(json_t *run, const char *dir, const char *key)
@@ -65,8 +67,30 @@ static int write_page(const char *path, const json_t *runs, char *why, size_t ca
     return ok ? 0 : EXIT_OTHER;
 }
 
+/* Keeps a mistyped -o from destroying weights, logs or data. */
+static bool may_replace(const char *path)
+{
+    static const char doctype[] = "<!doctype html";
+    char start[sizeof doctype];
+    struct stat info;
+
+    if (stat(path, &info) < 0 || !S_ISREG(info.st_mode) || info.st_size == 0)
+        return true;
+    FILE *file = fopen(path, "re");
+    if (!file)
+        return false;
+    const bool is_html = fgets(start, sizeof start, file) && strcasecmp(start, doctype) == 0;
+    fclose(file);
+    return is_html;
+}
+
 int report_write(const char *path, const char *const *dirs, size_t count, char *why, size_t cap)
 {
+    if (!may_replace(path)) {
+        text_format(why, cap, "-o %s: would replace a file that is not HTML; choose another name",
+                    path);
+        return EXIT_USAGE;
+    }
     json_t *runs = json_array();
     int code = 0;
 
