@@ -15,7 +15,7 @@
 enum { MESSAGE_HEADER = 64, MESSAGE_VERSION = 1 };
 
 /* The version of everything after JOIN; `first` of JOIN and WELCOME.  Release 0.1.0 sends 0. */
-enum { MESSAGE_PROTOCOL = 3 };
+enum { MESSAGE_PROTOCOL = 4 };
 
 enum message_kind {
     MSG_JOIN = 1,        /* node: who I am (body: instance, name, threads) */
