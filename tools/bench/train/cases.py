@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 
 SIDES = {"gradwire": "Gradwire, all nodes", "batched": "Gradwire, batched", "ddp": "PyTorch DDP",
-         "default": "Gradwire, defaults", "single": "One node", "encrypted": "Gradwire, encrypted"}
+         "default": "Gradwire, defaults", "single": "One node", "plain": "Without a key", "encrypted": "With a key"}
+KEY_SIDES = ("plain", "encrypted")
 OWN_SIDES = ("gradwire", "default", "single")
 
 
@@ -14,7 +15,7 @@ class Case:
     link: str  # a profile of tools/netem, or a link description
     cpu_limits: tuple[int, ...]  # percent of a core for each node, fastest first
     steps: int  # timed
-    sides: tuple[str, ...] = tuple(side for side in SIDES if side != "encrypted")
+    sides: tuple[str, ...] = tuple(side for side in SIDES if side not in KEY_SIDES)
 
     def length(self, side: str) -> tuple[int, int]:
         """Warm-up steps and timed steps."""
@@ -32,7 +33,7 @@ CASES = {
     "lenet-wifi-2": Case("LeNet-5, wifi, 2 nodes", "lenet", "wifi", (100,) * 2, 40),
     "lenet-wan-4": Case("LeNet-5, wan, 4 nodes", "lenet", "wan", (100,) * 4, 20),
     "lenet-lossy5-4": Case("LeNet-5, lossy5, 4 nodes", "lenet", "lossy5", (100,) * 4, 40),
-    "lenet-lan-2": Case("LeNet-5, lan, 2 nodes", "lenet", "lan", (100,) * 2, 150, (*OWN_SIDES, "batched", "encrypted")),
+    "lenet-lan-2": Case("LeNet-5, lan, 2 nodes", "lenet", "lan", (100,) * 2, 150, (*OWN_SIDES, "batched", *KEY_SIDES)),
     "cnn-slow-8": Case("CNN, lan, 8 nodes at 15 % of a core", "cnn", "lan", (15,) * 8, 12, OWN_SIDES),
     "cnn-unequal-2": Case("CNN, lan, a full-speed and a quarter-speed node", "cnn", "lan", (100, 25), 12, OWN_SIDES),
 }

@@ -16,7 +16,7 @@ import training
 from cases import Case
 
 TIMEOUT_S = 120
-ALL_NODES = ("gradwire", "batched", "encrypted")
+ALL_NODES = ("gradwire", "batched", "plain", "encrypted")
 Command = Sequence[str | Path]
 
 

@@ -28,7 +28,8 @@ not pay. By default, Gradwire leaves a node on standby if it would slow the step
 
 ## With encryption
 
-The same runs with `--token-file`.
+All nodes, without and with `--token-file`. The two are measured together, apart from the tables above, so compare them
+only with each other.
 
 {encrypted}
 
@@ -96,10 +97,10 @@ def comparison(page: Path, results: Results, baseline: str, sides: list[str]) ->
 
 
 def encrypted(results: Results) -> str:
-    sides = ("gradwire", "encrypted")
+    sides = ("plain", "encrypted")
     return tables.table(["Case", *(SIDES[side] for side in sides), "Ratio"], (
         [case.title, *(tables.spread(figures(results, name, side)) for side in sides),
-         speedup(results, name, "encrypted", "gradwire")]
+         speedup(results, name, "encrypted", "plain")]
         for name, case in CASES.items() if (name, "encrypted") in results))
 
 

@@ -44,7 +44,8 @@ Part of the lead over PyTorch comes from [faster computing](nn.md), as the run o
 ## Codecs
 
 LeNet-5 with `sync` on two nodes; `topk` keeps 1 %. All traffic includes rdt's headers, snapshots and control messages.
-These runs are not timed, and their weights are the same on every machine.
+These runs are not timed, and their weights are the same on every machine. The published `int8` run was resumed 15
+times, which adds to its total traffic.
 
 {codecs}
 
