@@ -20,6 +20,21 @@ static bool is_present(const struct node_queue *node)
     return node && node->threads > 0 && member_is_able(node->member);
 }
 
+/* A node that is left out is not measured again, so one low reading could exclude it for good.
+ * Within timing noise, a thread counts as equal to the coordinator's if it has only run the short
+ * probe, or if it is on the same CPUs. */
+static double thread_speed(const struct scheduler *scheduler, const struct node_queue *node,
+                           const struct block *block)
+{
+    const double noise = 2.5, local = speed_for(&scheduler->local, block);
+    const double measured = speed_for(&node->speed, block);
+    const bool is_close = measured < local && noise * measured > local;
+
+    if (block->op == BLOCK_MULTIPLY && is_close && (node->speed.only_probed || node->shares_cpu))
+        return local;
+    return measured;
+}
+
 static struct capacity capacity_for(const struct scheduler *scheduler,
                                     const struct operation *operation, double waiting)
 {
@@ -34,7 +49,7 @@ static struct capacity capacity_for(const struct scheduler *scheduler,
 
         if (!is_present(node) || (node->is_late && operation->where == OPERATION_AUTO))
             continue;
-        const double speed = speed_for(&node->speed, block) * node->threads;
+        const double speed = thread_speed(scheduler, node, block) * node->threads;
         capacity.nodes++;
         *(node->shares_cpu ? &shared : &capacity.speed) += speed;
         capacity.slowest = fmin(capacity.slowest, speed);

@@ -27,15 +27,17 @@ struct speed speed_from_probe(uint64_t probe_ns)
 {
     const double blas = block_cost(&tile_probe) / (1 + (double)probe_ns);
 
-    return (struct speed){{blas, blas}, {blas / INFERENCE_SLOWDOWN, 0}};
+    return (struct speed){{blas, blas}, {blas / INFERENCE_SLOWDOWN, 0}, true};
 }
 
 void speed_sample(struct speed *speed, const struct block *block, uint64_t taken_ns)
 {
-    if (block->op == BLOCK_INFER)
+    if (block->op == BLOCK_INFER) {
         rate_sample(&speed->inference, block_cost(block), taken_ns);
-    else if (block->m >= SAMPLE_SIZE_MIN && block->n >= SAMPLE_SIZE_MIN)
+    } else if (block->m >= SAMPLE_SIZE_MIN && block->n >= SAMPLE_SIZE_MIN) {
         rate_sample(&speed->blas, block_cost(block), taken_ns);
+        speed->only_probed = false;
+    }
 }
 
 void speed_recover(struct speed *speed)

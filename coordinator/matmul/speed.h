@@ -17,6 +17,7 @@ void rate_recover(struct rate *rate);
 
 struct speed {
     struct rate blas, inference;
+    bool only_probed; /* no real product has been timed */
 };
 
 struct speed speed_from_probe(uint64_t probe_ns);

@@ -331,6 +331,22 @@ START_TEST(service__uses_nodes_only_when_that_is_faster)
 }
 END_TEST
 
+/* The coordinator's probe took 100 ms. */
+START_TEST(service__a_noisy_probe_does_not_exclude_the_nodes)
+{
+    const bool is_really_slow = _i;
+
+    open_job(0, ROWS);
+    probe_ns = is_really_slow ? 400 * MS : 200 * MS;
+    join(1);
+    join(2);
+    operation.block = (struct block){.batch = 1, .m = LARGE, .n = LARGE, .k = LARGE};
+    dispatcher_submit(dispatcher, &operation);
+    pass(0);
+    ck_assert_int_eq(operation.is_local, is_really_slow);
+}
+END_TEST
+
 START_TEST(service__late_samples_are_computed_locally)
 {
     open_job(0, 0);
@@ -386,6 +402,7 @@ int main(void)
     tcase_add_test(tcase, product__strangers_change_nothing);
     tcase_add_test(tcase, members__who_returns_no_block_is_lost);
     tcase_add_test(tcase, service__uses_nodes_only_when_that_is_faster);
+    tcase_add_loop_test(tcase, service__a_noisy_probe_does_not_exclude_the_nodes, 0, 2);
     tcase_add_test(tcase, service__late_samples_are_computed_locally);
     tcase_add_test(tcase, service__a_cancelled_operation_is_not_written_to);
     suite_add_tcase(suite, tcase);
