@@ -102,7 +102,7 @@ static struct conn *newest_proved(struct rdt_endpoint *ep, const struct rdt_addr
     for (; slot != NIL; slot = ep->conns[slot].address_place.next) {
         struct conn *other = &ep->conns[slot];
 
-        if (other != c && rdt_addr_equal(&other->peer, peer))
+        if ((!c || slot != c->slot) && rdt_addr_equal(&other->peer, peer))
             return other->has_proved ? other : NULL;
     }
     return NULL;
