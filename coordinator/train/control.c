@@ -80,15 +80,23 @@ static bool has_snapshot(struct coord *coord)
     return false;
 }
 
-/* An adaptive run can do without its workers, so it fetches them only for a checkpoint, and only if
- * none is lost.  false: they are being fetched. */
-static bool has_workers(struct coord *coord)
+/* The workers whose state can be fetched: 0 if they have none, or if one is lost. */
+static uint32_t stateful_workers(const struct coord *coord)
 {
     const uint32_t workers = segments_held_workers(&coord->segments);
 
-    if (coord->snapshot.workers.rows > 0 || workers == 0 || worker_floats(coord, workers) == 0)
+    return workers > 0 && worker_floats(coord, workers) > 0 ? workers : 0;
+}
+
+/* An adaptive run can do without its workers, so it fetches them only for a checkpoint or a node
+ * that leaves.  false: the snapshot lacks them so far. */
+static bool has_snapshot_with_workers(struct coord *coord)
+{
+    if (!has_snapshot(coord) || coord->life.computing)
+        return false;
+    if (coord->snapshot.workers.rows > 0 || stateful_workers(coord) == 0)
         return true;
-    fetch_workers(coord, workers);
+    fetch_workers(coord, stateful_workers(coord));
     return false;
 }
 
@@ -115,7 +123,7 @@ static bool has_checkpoint(struct coord *coord)
 
     if (!coord->config.save || coord->saved_step == at->step)
         return true;
-    if (!has_snapshot(coord) || coord->life.computing || !has_workers(coord))
+    if (!has_snapshot_with_workers(coord))
         return false;
     coord->saved_step = at->step;
     coord->save =
@@ -288,6 +296,8 @@ static void release_leaving(struct coord *coord)
     for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
         is_safe |= !node->leaving && roster_holds(node, &coord->journal.position);
     if ((!is_safe || coord->roster.saved_workers > 0) && !has_snapshot(coord))
+        return;
+    if (stateful_workers(coord) > 0 && !has_snapshot_with_workers(coord))
         return;
     for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
         if (node->leaving)

@@ -105,8 +105,10 @@ static uint32_t current_workers(const struct segments *segments)
 {
     const struct position *at = &segments->journal->position;
 
-    return segments->finished.step == at->step && segments->finished.hash == at->hash
-               ? segments->finished_workers
+    if (at->step == segments->until)
+        return segments->workers_after;
+    return at->step == segments->from.step && at->hash == segments->from.hash
+               ? segments->workers_before
                : 0;
 }
 
@@ -190,6 +192,10 @@ uint32_t segments_start(struct segments *segments, uint64_t steps_max, bool is_r
     for (uint32_t i = 0; is_replayed(segments) && mode.workers > 0 && i < head.count; i++)
         write_u8(&w, journal->replay.steps[head.step + i].note.worker);
     log_decision(segments);
+    segments->workers_before = current_workers(segments);
+    segments->workers_after = mode.workers;
+    segments->from = journal->position;
+    segments->until = head.step + head.count;
     journal->loss_sum = 0;
     for (uint32_t rank = 0; rank < group->plan.size; rank++) {
         group_rank(group, rank)->workers_total = mode.workers;
@@ -237,8 +243,6 @@ void segments_on_done(struct segments *segments, uint32_t steps)
         seen.divergence += node->status.divergence_ppm / 1e6 / seen.nodes;
     }
     context->last = seen;
-    segments->finished_workers = seen.mode.workers;
-    segments->finished = segments->journal->position;
     if (strategies[context->settings.kind]->observe)
         strategies[context->settings.kind]->observe(context);
     if (context->settings.kind == STRATEGY_SYNC && seen.nodes > 1)

@@ -16,8 +16,10 @@ struct segments {
     struct decision next;
     struct mode logged;
     bool has_logged;
-    struct position finished;     /* after the last segment that was observed */
-    uint32_t finished_workers;    /* of that segment */
+    /* The last segment that was started.  It may take effect even if the nodes are halted. */
+    struct position from;
+    uint64_t until;
+    uint32_t workers_before, workers_after;
     double waited_ns, elapsed_ns; /* of plain all-reduce steps */
     bool has_suggested;
 };

@@ -77,7 +77,7 @@ foreach(case from_nodes_sync from_nodes_local from_nodes_early_stopping all_node
   gradwire_script_test(NAME e2e_recovery_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/recovery.py ${case})
 endforeach()
-foreach(case all_stopped second_attempt lost_before_a_snapshot damaged_log)
+foreach(case all_stopped adaptive_workers second_attempt lost_before_a_snapshot damaged_log)
   gradwire_script_test(NAME e2e_handover_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/handover.py ${case})
 endforeach()

@@ -26,6 +26,22 @@ def all_stopped():
         check("state-missing" not in error, error)
 
 
+def adaptive_workers():
+    """The workers' state outlives nodes that are stopped before the coordinator."""
+    with Place(epochs=100000, optimizer=ADAM, strategy="local", workers=2, sync_every="auto",
+               inner_state="keep") as place:
+        run, port = listen(place, "run", 2, *ALL_NODES)
+        nodes = [place.node(port) for _ in range(2)]
+        steps_done(place, "run", 35)
+        for node in nodes:
+            node.terminate()
+            finish(node, expect=4)
+        run.terminate()
+        _, error = finish(run, expect=4)
+        saved = place.path / "run" / checkpoints(place, "run")[-1]
+        check("workers.npy" in (saved / "MANIFEST").read_text(), error + place.events("run"))
+
+
 def second_attempt():
     """The nodes' state survives a refused resume, a forgotten token, an abandoned resume and moving the data."""
     with Place(epochs=15, optimizer=ADAM) as place:
@@ -90,4 +106,5 @@ def damaged_log():
 
 
 if __name__ == "__main__":
-    main({case.__name__: case for case in (all_stopped, second_attempt, lost_before_a_snapshot, damaged_log)})
+    main({case.__name__: case
+          for case in (all_stopped, adaptive_workers, second_attempt, lost_before_a_snapshot, damaged_log)})
