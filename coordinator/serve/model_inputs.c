@@ -200,6 +200,14 @@ static bool is_array(const struct setup *setup, const struct infer_request *requ
     return true;
 }
 
+static bool has_columns(const struct setup *setup)
+{
+    struct nn_feature feature;
+    size_t at = 0;
+
+    return nn_schema_next_feature(setup->schema, &at, &feature);
+}
+
 static struct nn_dataset *load(const struct setup *setup, struct infer_request *request,
                                struct nn_notes *notes)
 {
@@ -227,7 +235,7 @@ static struct nn_dataset *load(const struct setup *setup, struct infer_request *
                                   options.csv.missing};
     if (ok && nn_data_parse(&data, setup->schema, &contents, &options, notes, &error) < 0) {
         infer_fail(request, HTTP_BAD_REQUEST, "%s", error.text);
-        if (contents.format == NN_ARRAYS)
+        if (contents.format == NN_ARRAYS && has_columns(setup))
             blame_unknown_name(setup, request);
     }
     free(bytes);

@@ -156,6 +156,9 @@ def bad_requests():
         assert "sample 0 has the value 1e+300" in error["error"], error
         error = service.request(INFER, {"inputs": [*good["inputs"], tensor([1], "mask")]}, expect=400)["error"]
         assert error.startswith("unknown input 'mask' ("), error
+        errors = [service.request(INFER, {"inputs": [tensor([[1, 2]], name)]}, expect=400)["error"]
+                  for name in ("input", "x")]
+        assert errors[0] == errors[1], errors  # an array model takes any name, so the shape is the fault
         for length in ("x", "-1", "99999"):
             service.request(INFER, good, {"Inference-Header-Content-Length": length}, 400)
         service.request(INFER, {"inputs": [tensor([1], shape=[1 << 32, 1 << 32])]}, expect=413)
