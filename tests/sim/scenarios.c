@@ -233,6 +233,18 @@ static void switch_fires_and_returns(struct scenario *s)
     expect_exchange(s, "on a recovered link", problem.steps - 1, EXCHANGE_ALL_REDUCE);
 }
 
+static void sync_suggests_auto(struct scenario *s)
+{
+    prepare(s, PROBLEM_LONG);
+    s->plan.use_all_nodes = true;
+    run(s);
+    expect(s, "hints on a fast link", (double)s->tally.hints, 0, 0);
+    for (uint32_t i = 0; i < NODES; i++)
+        s->plan.node[i].up.delay_ns = 200 * ms;
+    run(s);
+    expect(s, "hints on a slow link", (double)s->tally.hints, 1, 1);
+}
+
 static void auto_follows_the_link(struct scenario *s)
 {
     uint64_t sync_ns;
@@ -339,6 +351,7 @@ bool scenarios_run(const struct problem *problems, const struct world_files *fil
     resuming_loses_no_work(&s, PROBLEM_LONG);
     resuming_loses_no_work(&s, PROBLEM_STOPS);
     switch_fires_and_returns(&s);
+    sync_suggests_auto(&s);
     auto_follows_the_link(&s);
     auto_balances_its_rounds(&s);
     server_is_the_nearest_node_and_may_die(&s);

@@ -71,6 +71,7 @@ void verdict_on_event(void *state, const char *text, uint64_t now_ns)
 
     tally->waits += starts(text, "waiting ");
     tally->resumed += starts(text, "resumed ");
+    tally->hints += starts(text, "hint ");
     tally->refused += starts(text, "refused ");
     tally->links_lost += starts(text, "link-lost ");
     tally->stragglers += starts(text, "straggler ");

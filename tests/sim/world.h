@@ -25,7 +25,7 @@ struct tally {
     uint64_t schedules[ROUTE_SCHEDULES], bucketed; /* steps that a node took with peers */
     uint64_t unreachable, relayed, links_lost, stragglers, standby, rewinds, histories;
     uint64_t resumed_from_nodes, resumed_best; /* without a checkpoint; and with early stopping */
-    uint64_t stuck, late_used, waits, resumed;
+    uint64_t stuck, late_used, waits, resumed, hints;
     uint64_t checkpoints, coordinators_resumed;
     uint64_t no_better; /* runs that ended for it */
     uint64_t steps, evals, rounds;
