@@ -76,7 +76,7 @@ static int open_interfaces(struct server *server, const struct args *args, uint3
     const struct http_config http = {
         args->http ? args->http : default_http,
         args->http_token_file,
-        {{inference_routes, &server->models}, {dashboard_routes, &server->dashboard}},
+        {{inference_routes, &server->models, false}, {dashboard_routes, &server->dashboard, true}},
         TENSORS_BODY_MAX};
 
     server->dashboard.board = monitor_board(server->monitor);

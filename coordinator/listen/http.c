@@ -54,7 +54,7 @@ struct http_request {
     char wildcard[NAME_BYTES];
     char *body;
     size_t len, cap, discarded;
-    bool admitted;
+    bool admitted, delays_drain;
     unsigned status; /* 0: no reply yet */
     struct MHD_Response *response;
 };
@@ -157,10 +157,10 @@ static ssize_t read_stream(void *context, uint64_t position, char *out, size_t c
 void http_reply_events(struct http_request *request, char *(*next)(void *context))
 {
     assert(request->status == 0);
+    assert(!request->delays_drain);
     request->status = HTTP_OK;
     request->stream.next = next;
     request->http->streams++;
-    request->http->requests--;
     request->response = MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK,
                                                           read_stream, request, NULL);
     http_reply_header(request, "Content-Type", "text/event-stream");
@@ -244,6 +244,7 @@ static bool find_route(struct http_request *request, const char *method, const c
                 continue;
             request->route = at;
             request->context = api->context;
+            request->delays_drain = !api->is_viewer;
             if (strcmp(at->method, strcmp(method, "HEAD") == 0 ? "GET" : method) == 0)
                 return true;
         }
@@ -284,7 +285,8 @@ static void admit(struct http *http, struct http_request *request, const char *m
         fail_too_large(http, request);
     }
     request->admitted = request->status == 0;
-    http->requests -= !request->admitted;
+    request->delays_drain &= request->admitted;
+    http->requests -= !request->delays_drain;
 }
 
 /* ---------- libmicrohttpd's callbacks ---------- */
@@ -356,10 +358,8 @@ static void on_completed(void *context, struct MHD_Connection *connection, void 
     if (!request)
         return;
     http->buffered -= request->len;
-    if (request->stream.next)
-        http->streams--;
-    else
-        http->requests -= request->admitted;
+    http->streams -= request->stream.next != NULL;
+    http->requests -= request->delays_drain;
     if (request->response)
         MHD_destroy_response(request->response);
     free(request->stream.event);

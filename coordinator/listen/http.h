@@ -52,6 +52,7 @@ struct http_route {
 struct http_api {
     const struct http_route *routes; /* borrowed; ends with a NULL method.  NULL: none */
     void *context;
+    bool is_viewer; /* http_drain does not wait for its requests */
 };
 
 struct http_config {
@@ -88,7 +89,7 @@ http_fail(struct http_request *request, enum http_status status, const char *for
 
 /* Streams server-sent events: one at once, then at intervals that grow with their size, and a last
  * one in http_close.  `next` gets the handler's context and returns one line from malloc, or NULL
- * to end the stream.  http_drain does not wait for streams. */
+ * to end the stream.  Only for a viewer's routes. */
 void http_reply_events(struct http_request *request, char *(*next)(void *context));
 
 #endif

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """The dashboard's routes and reports, without a browser."""
 import base64
+import contextlib
 import hashlib
 import json
 import math
@@ -9,6 +10,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import time
 
 from cluster import MARKUP, RELEASED, TOKEN, Dashboard, e2e, statuses, train
 
@@ -78,8 +80,16 @@ def serving():
             dashboard.request(path, 403, headers={"Host": "other.invalid"})
             dashboard.request(path, 403, headers={"Origin": "http://other.invalid"})
         stream = dashboard.request("/status/stream")
-        dashboard.process.terminate()
-        e2e.finish(dashboard.process)  # an open stream is not an unanswered request
+        with socket.create_connection(dashboard.address.split(":")) as stalled:
+            stalled.sendall(b"GET /status HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9999\r\n"
+                            b"Expect: 100-continue\r\n\r\n")
+            assert b" 100 " in stalled.recv(99)
+            dashboard.process.terminate()
+            with contextlib.suppress(ConnectionError):
+                while dashboard.process.poll() is None:
+                    stalled.send(b" ")  # defeats the idle timeout
+                    time.sleep(0.05)
+            e2e.finish(dashboard.process)  # neither viewer is an unanswered request
         *_, last = statuses(stream)
         assert (last["job"], last["state"]) == ("serve", "done")
 

@@ -73,7 +73,7 @@ int dashboard_listen(struct dashboard *dashboard, struct http **out, const struc
 {
     const struct http_config config = {.address = args->http,
                                        .token_file = args->http_token_file,
-                                       .apis = {{dashboard_routes, dashboard}}};
+                                       .apis = {{dashboard_routes, dashboard, true}}};
 
     if (!args->http)
         return 0;
