@@ -70,15 +70,26 @@ static int show(const struct status_source *source, const struct args *args, cha
     return code;
 }
 
+/* A killed coordinator leaves its socket behind. */
+static bool was_killed(const struct status_source *source)
+{
+    return faccessat(source->dir, "control.sock", F_OK, 0) == 0;
+}
+
 static int stop(const struct status_source *source, char *why, size_t cap)
 {
     json_t *reply = status_source_ask(source, "stop", why, cap);
     const bool was_running = reply != NULL;
+    /* A run that stops while it gathers leaves the state that an earlier process saved. */
+    const bool had_started = reply && !json_is_true(json_object_get(reply, "gathering"));
     char line[VIEW_LINE_MAX] = "stopped before the first step; nothing was saved";
 
     if (!reply && errno != ENOENT)
         return EXIT_OTHER;
     json_decref(reply);
+    text_format(why, cap, "the coordinator was killed before it could stop cleanly");
+    if (was_running && was_killed(source))
+        return EXIT_OTHER;
     json_t *document = status_source_read(source, 0, why, cap);
     if (!document && !was_running)
         return EXIT_USAGE;
@@ -89,7 +100,7 @@ static int stop(const struct status_source *source, char *why, size_t cap)
     json_decref(document);
     printf("%s%s\n", was_running ? "" : "nothing to stop; ", line);
     text_format(why, cap, "the run did not stop cleanly; see the coordinator's output");
-    return was_running && failed ? EXIT_OTHER : EXIT_DONE;
+    return had_started && failed ? EXIT_OTHER : EXIT_DONE;
 }
 
 static const char *state_of(const json_t *document, const json_t *id)
@@ -102,11 +113,11 @@ static const char *state_of(const json_t *document, const json_t *id)
     return "left";
 }
 
-/* The end of the run releases the node as well.  A killed coordinator leaves its socket behind. */
+/* The end of the run releases the node as well. */
 static int after_end(const struct status_source *source, char *why, size_t cap)
 {
     text_format(why, cap, "the coordinator was killed; the node may still be running");
-    return faccessat(source->dir, "control.sock", F_OK, 0) == 0 ? EXIT_OTHER : EXIT_DONE;
+    return was_killed(source) ? EXIT_OTHER : EXIT_DONE;
 }
 
 static int wait_until_gone(const struct status_source *source, const json_t *id, char *why,

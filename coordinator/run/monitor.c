@@ -262,6 +262,7 @@ void monitor_turn(struct monitor *monitor, struct lifecycle *life, uint64_t now_
 
     model->time = unix_time();
     model->nodes_needed = gathers ? life->config.nodes : life->config.min_nodes;
+    model->nodes_hold_work = gathers && life->config.nodes_hold_work;
     if (must_stop || process_stop_requested() || life->phase == LIFECYCLE_END)
         model->state = RUN_STOPPING;
     else if (!gathers)

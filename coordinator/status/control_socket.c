@@ -78,6 +78,10 @@ static uint32_t mark_draining(struct status_model *model, const char *name, char
     } else if (matches > 1) {
         text_format(why, cap, "%u nodes are named %s; give one of their addresses:%s", matches,
                     name, addresses);
+    } else if (model->nodes_hold_work) {
+        text_format(why, cap,
+                    "%s may hold steps that no checkpoint has; drain it once the run has resumed",
+                    name);
     } else if (is_working(found) && model->state != RUN_GATHERING &&
                working <= model->nodes_needed) {
         text_format(why, cap,
@@ -101,6 +105,16 @@ static json_t *drain(struct status_board *board, const char *name)
     return id > 0 ? json_pack("{sI}", "id", (json_int_t)id) : json_pack("{ss}", "error", why);
 }
 
+static json_t *stop(struct status_board *board)
+{
+    struct status_model *model = status_board_lock(board);
+    const bool gathers = model->state == RUN_GATHERING;
+
+    model->stop_requested = true;
+    status_board_unlock(board);
+    return json_pack("{sb}", "gathering", gathers);
+}
+
 static void serve(void *board, int fd)
 {
     char request[CONTROL_REQUEST_MAX] = "", *argument = request;
@@ -114,9 +128,7 @@ static void serve(void *board, int fd)
     } else if (strcmp(request, "drain") == 0 && argument) {
         send_reply(fd, drain(board, argument));
     } else if (strcmp(request, "stop") == 0) {
-        status_board_lock(board)->stop_requested = true;
-        status_board_unlock(board);
-        send_reply(fd, json_object());
+        send_reply(fd, stop(board));
         wait_for(fd, POLLIN, -1);
     } else {
         send_reply(fd, json_pack("{ss}", "error", "unknown request"));

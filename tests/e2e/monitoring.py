@@ -134,6 +134,37 @@ def stop_kill_resume():
         check(curve[0][3] >= place.steps(out)[0]["loss"] - 1e-9, "the steps before the resume are missing")
 
 
+def resumed_run_gathers():
+    with Place(epochs=ENDLESS) as place:
+        run, port = listen(place, "a", 1, paced=True)
+        place.node(port, "--name", "holder")
+        steps_done(place, "a", 30)
+        run.kill()
+        run.wait()
+        run = place.coordinator("resume", "a", "--listen", f"127.0.0.1:{port}", "--nodes", 2)
+        wait_for(run, "1/2 nodes joined")
+        watch(place, "a", lambda s: s["nodes"])
+        one_line(command(place, "drain", "a", "holder", expect=2), "may hold steps that no checkpoint has")
+        command(place, "stop", "a")
+        finish(run, 4)
+
+
+def killed_while_stopping():
+    """An unfinished request keeps the service from ending."""
+    with Place(train=64, test=1) as place:
+        place.train("model", "--standalone", 0)
+        run = place.coordinator("serve", "--standalone", 0, "--out", "a", "--model", "m=model", "--http", ":0")
+        port = int(re.search(rb"127\.0\.0\.1:(\d+)", run.stdout.readline())[1])
+        with socket.create_connection(("127.0.0.1", port)) as client:
+            client.sendall(b"POST /v2/models/m/infer HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n"
+                           b"Expect: 100-continue\r\n\r\n")
+            check(b" 100 " in client.recv(99), "the request was not admitted")
+            stop = place.coordinator("stop", "a")
+            watch(place, "a", lambda s: s["state"] == "stopping")
+            run.kill()
+            one_line(finish(stop, 1)[1], "was killed")
+
+
 def saved_runs():
     with Place(train=64, test=1) as place:
         shutil.copytree(ROOT / "tests/compat/fixtures/finished/nesterov_cnn", place.path / "old")
@@ -227,4 +258,5 @@ def bottlenecks():
 
 if __name__ == "__main__":
     main({case.__name__: case
-          for case in (metrics_and_drain, stop_kill_resume, saved_runs, top, federated, bottlenecks)})
+          for case in (metrics_and_drain, stop_kill_resume, resumed_run_gathers, killed_while_stopping, saved_runs,
+                       top, federated, bottlenecks)})
