@@ -368,6 +368,23 @@ START_TEST(encryption__a_peer_that_gets_no_cookie_is_listed_as_unreached)
 }
 END_TEST
 
+START_TEST(encryption__queued_inits_do_not_list_a_peer_as_unreached)
+{
+    struct rdt_addr peers[2];
+
+    prepare(key, key);
+    town->lost_type = FRAME_COOKIE + 1;
+    dial(0);
+    const struct letter init = last_seen(FRAME_INIT);
+
+    for (int i = 0; i < 10; i++)
+        inject(init);
+    town_run(town, 0);
+    ck_assert_uint_eq(rdt_unreached_peers(server->ep, peers, 2), 0);
+    town_free(town);
+}
+END_TEST
+
 static bool opens(struct traffic *rx, uint64_t seq, uint8_t damage)
 {
     uint8_t packet[64] = {0};
@@ -467,6 +484,7 @@ int main(int argc, char **argv)
         encryption__only_a_restarted_peer_can_reset,
         encryption__a_flood_gets_no_state_and_no_diffie_hellman,
         encryption__a_peer_that_gets_no_cookie_is_listed_as_unreached,
+        encryption__queued_inits_do_not_list_a_peer_as_unreached,
         encryption__key_updates_survive_reordering_and_forget_old_keys,
         encryption__keys_are_wiped_after_use,
         encryption__needs_a_key_and_entropy_that_are_filled_in,

@@ -3,17 +3,19 @@
 #include "endpoint.h"
 
 /* A client sends so many more INITs within a second.  Random loss rarely takes every answer. */
-enum { REPEATS_MIN = 6, REMEMBER_NS = 1000000000 };
+enum { REPEATS_MIN = 6, REMEMBER_NS = 1000000000, REPEAT_GAP_MIN_NS = 1000000 };
 
 void endpoint_on_uncookied(struct rdt_endpoint *ep, const struct rdt_addr *peer, uint32_t cid)
 {
     struct uncookied *entry = &ep->uncookied[(cid >> 24) % UNCOOKIED_MAX];
+    const uint64_t until_ns = ep->now_ns + REMEMBER_NS;
 
+    /* INITs that queued up while this process paused were sent before any answer. */
     if (entry->cid == cid && rdt_addr_equal(&entry->peer, peer))
-        entry->repeats++;
+        entry->repeats += until_ns >= entry->until_ns + REPEAT_GAP_MIN_NS;
     else
         *entry = (struct uncookied){.peer = *peer, .cid = cid};
-    entry->until_ns = ep->now_ns + REMEMBER_NS;
+    entry->until_ns = until_ns;
 }
 
 size_t rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_addr *out, size_t cap)
