@@ -27,7 +27,6 @@
 enum {
     JOBS_MAX = 64,           /* jobs handed out and not yet back */
     INPUTS_PER_TURN = 1024,  /* so that datagrams keep flowing while a step function is busy */
-    TURN_INTERVAL_MS = 250,  /* of on_turn */
     FLUSH_MS = 2000,         /* for what is under way when the step function is done */
     ABSENCE_MS = 10,         /* so long without a look at the socket, and it may be full */
     ABSENCE_BYTES = 8 << 20, /* all that a socket may hold, */
@@ -569,7 +568,7 @@ static void tick(struct host *host, uint64_t now)
     warn(host, now);
     if (host->client.on_turn)
         host->client.on_turn(host->client.state, now);
-    host->next_turn_ns = now + (uint64_t)TURN_INTERVAL_MS * NS_PER_MS;
+    host->next_turn_ns = now + HOST_TURN_NS;
 }
 
 /* One turn; `until` bounds its sleep.  The one that is told to exit does not sleep, nor does

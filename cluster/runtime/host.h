@@ -55,7 +55,7 @@ struct host; /* opaque */
 /* The transport's limits for a process with this many connections; 0: rdt's default. */
 struct rdt_config host_transport_config(uint32_t connections_max);
 
-enum { HOST_EXIT_FAILED = 1, HOST_WHY_MAX = 256 };
+enum { HOST_EXIT_FAILED = 1, HOST_WHY_MAX = 256, HOST_TURN_NS = 250000000 /* of on_turn */ };
 
 /* Opens ring, socket, endpoint and compute thread.  Negative rdt_err, errno for RDT_ESYS. on_event,
  * on_record and on_turn may be NULL. */

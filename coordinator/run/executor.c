@@ -153,6 +153,7 @@ int executor_run(const struct executor_config *config, const struct host_client 
         .node = {.client = {.step = worker_step, .run = worker_run}, .other = &e.coordinator},
         .code = -1};
     struct worker *worker;
+    uint64_t next_turn_ns = 0;
     bool stop_seen = false;
 
     if (worker_open(&worker, &node) < 0) {
@@ -169,8 +170,10 @@ int executor_run(const struct executor_config *config, const struct host_client 
             step(&e.coordinator, (struct input){.kind = IN_STOP});
         } else if (now_ns() >= coordinator->deadline(coordinator->state)) {
             step(&e.coordinator, (struct input){.kind = IN_TIME});
+        } else if (now_ns() >= next_turn_ns) {
             sampler_on_turn(worker, now_ns());
             coordinator->on_turn(coordinator->state, now_ns());
+            next_turn_ns = now_ns() + HOST_TURN_NS;
         } else {
             run_job(e.coordinator.jobs.count > 0 ? &e.coordinator : &e.node);
         }
