@@ -13,6 +13,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -312,6 +313,8 @@ int session_monitor(struct session *session)
     model->has_accuracy = setup->has_accuracy;
     model->steps = (double)session->progress.steps;
     model->epochs = (double)session->progress.epochs;
+    /* The log has the times of steps, but not those of evaluations. */
+    model->seconds = fmax(model->seconds, (double)session->start.figures.taken_ns / 1e9);
     status_board_unlock(monitor_board(session->monitor));
     const char *reason = monitor_listen(session->monitor, why, sizeof why);
     if (reason) { /* some file systems cannot hold a socket */
