@@ -43,7 +43,8 @@ struct test_score {
  * coordinator can continue early stopping. */
 struct scores {
     struct test_score last, best;
-    uint32_t stale; /* evaluations since the best one */
+    uint32_t stale;   /* evaluations since the best one */
+    uint64_t samples; /* of the best one, if test sets vary (federated); not sent to nodes */
 };
 
 void scores_write(struct wire_writer *w, const struct scores *scores);

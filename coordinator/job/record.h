@@ -13,6 +13,7 @@ enum record_kind {
     RECORD_STEP,
     RECORD_EVAL,
     RECORD_SAVE,    /* a checkpoint is about to be written */
+    RECORD_SCORES,  /* `scores` changed without an evaluation */
     RECORD_POSITION /* the run continues from `step` with `scores`; later steps will be repeated */
 };
 

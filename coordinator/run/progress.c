@@ -143,6 +143,7 @@ void progress_record(struct progress *progress, const struct record *record, uin
         show_eval(progress, record);
         return;
     case RECORD_SAVE:
+    case RECORD_SCORES:
     case RECORD_POSITION:
         return;
     case RECORD_STEP:

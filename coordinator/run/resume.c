@@ -199,7 +199,8 @@ static int load(struct session *session, const struct checkpoint_state *was)
     session->scores =
         (struct scores){{was->figures.eval_step, was->figures.eval_correct, was->figures.eval_loss},
                         {was->best.step, was->best.correct, was->best.loss},
-                        was->best.stale};
+                        was->best.stale,
+                        was->best.samples};
     start->weights = nn_floats(parameters);
     start->best = nn_floats(was->best.step > 0 ? parameters : 1);
     start->optimizer = nn_floats(parameters * nn_optim_vectors(&setup->optim) + 1);

@@ -422,6 +422,8 @@ void session_record(struct session *session, const struct record *record, uint64
     monitor_record(session->monitor, record);
     if (record->kind == RECORD_SAVE)
         note_state(session, record->step);
+    if (record->kind == RECORD_SCORES)
+        session->scores = record->scores;
     if (record->kind == RECORD_POSITION) {
         session->scores = record->scores;
         session->loss = rundir_read_log(&session->dir, record->step).loss;

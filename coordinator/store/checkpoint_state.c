@@ -56,6 +56,8 @@ void checkpoint_state_print(const struct checkpoint_state *state, char out[CHECK
         state->best.correct);
     put(out, "  \"best_loss\": %s,\n  \"best_stale\": %" PRIu32 ",\n",
         text_number(state->best.loss, 17, number), state->best.stale);
+    if (state->best.samples > 0)
+        put(out, "  \"best_samples\": %" PRIu64 ",\n", state->best.samples);
     put(out, "  \"best_xxh3\": \"%s\",\n", state->best.step > 0 ? state->best_hash : "none");
     put(out, "  \"samples\": %" PRIu64 ",\n  \"taken_ns\": %" PRIu64 ",\n", figures->samples,
         figures->taken_ns);
@@ -201,6 +203,9 @@ static bool parse_best(struct checkpoint_state *out, const char *text)
         !take_word(text, "best_xxh3", out->best_hash, sizeof out->best_hash))
         return false;
     out->best.stale = (uint32_t)stale;
+    out->best.samples = 0;
+    if (value_of(text, "best_samples") && !take_count(text, "best_samples", &out->best.samples))
+        return false;
     return out->best.step == 0 || to_hash(out->best_hash, &hash);
 }
 

@@ -35,5 +35,5 @@ bool best_is_over(const struct best_config *config, const struct scores *scores)
 struct best_state best_state_of(const struct scores *scores)
 {
     return (struct best_state){scores->best.step, scores->best.correct, scores->best.loss,
-                               scores->stale};
+                               scores->stale, scores->samples};
 }

@@ -23,6 +23,7 @@ struct best_state {
     uint64_t correct; /* test samples */
     double loss;      /* mean */
     uint32_t stale;   /* evaluations since then */
+    uint64_t samples; /* as in struct scores */
 };
 
 /* Adds an evaluation of `samples` test samples. */

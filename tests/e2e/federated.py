@@ -98,7 +98,10 @@ def fedprox_equals_numpy():
                   {"standardize": True}, federated={"local_epochs": 4, "proximal": 3})
         offers = ["0.npz", "1.npz", "2.npz"]
         for out, words in (("plain", ()), ("secure", SECURE)):
-            check("evaluation=skipped" in federate(place, out, offers, *words), "no warning")
+            check("evaluation=skipped" in federate(place, out, offers, *words, "--pcap", f"{out}.pcap"), "no warning")
+            capture = (place.path / f"{out}.pcap").read_bytes()
+            check(b"site0" in capture, "the capture is not plain text")
+            check(not any(row.tobytes() in capture for x in xs for row in x), "samples were sent")
             check(np.allclose(weights(place, out), expected, atol=1e-5), f"{weights(place, out)}, not {expected}")
         check(preprocessing(place, "plain") == preprocessing(place, "secure"), "the statistics differ")
         error = federate(place, "diverged", offers, *SECURE, "--set", "train.optimizer.lr=1000",
@@ -202,6 +205,40 @@ def image_folders():
         check(predictions(place, "run", "b") == ["bottom"] * 16, "wrong predictions")
 
 
+def early_stopping_follows_the_test_samples():
+    """The first site scores perfectly.  The second has wrong test labels, so no later score is as good."""
+    with Place(train=1, test=1, epochs=ENDLESS) as place:
+        x = np.array([[-1], [1]] * 20, "f4")
+        np.savez(place.path / "right.npz", x=x, y=np.arange(40) % 2)
+        np.savez(place.path / "wrong.npz", x=-x, y=np.arange(40) % 2)
+        configure(place, linear([1], 2), stop={"metric": "test_accuracy", "patience": 100000}, checkpoint_every=1)
+        first, second = "right.npz --offer-test right.npz", "right.npz --offer-test wrong.npz"
+        run, port = listen(place, "run", 1, paced=True)
+        nodes = join(place, port, [first])
+        wait_until(lambda: "accuracy=1.0" in place.events("run"), "a perfect score")
+        nodes.append(place.node(port, "--offer", *second.split()))
+        wait_for(run, "early-stopping=restarted .* 80 test samples, not 40")
+
+        def stop():
+            more_steps(place, "run", 2)
+            run.terminate()
+            finish(run, 4)
+            for node in nodes:
+                finish(node)
+            return json.loads((max((place.path / "run").glob("ckpt-*")) / "state.json").read_text())
+
+        best = stop()
+        check(best["best_samples"] == 80 and best["best_correct"] * 2 == best["eval_samples"], str(best))
+        run = place.coordinator("resume", "run", "--listen", f"127.0.0.1:{port}", "--nodes", 2, paced=True)
+        wait_for(run, "0/2 nodes joined")
+        nodes = join(place, port, [first, second])
+        check(stop()["best_step"] == best["best_step"], "resuming with the same sites restarted early stopping")
+        run = place.coordinator("resume", "run", "--listen", f"127.0.0.1:{port}", paced=True)
+        wait_for(run, "0/1 nodes joined")
+        nodes = join(place, port, ["right.npz"])
+        check(stop()["best_step"] == 0, "a round that was not evaluated would lose to an old one")
+
+
 def refusals():
     """The node's owner sees the offending value; the coordinator sees only its own names."""
     with Place(train=20, test=1) as place:
@@ -293,4 +330,4 @@ def nodes_come_and_go():
 if __name__ == "__main__":
     main({case.__name__: case for case in (one_node_equals_local, fedprox_equals_numpy, tables, image_folders,
                                            refusals, stop_and_resume, nodes_come_and_go, own_decimal_mark,
-                                           secure_batch_norm)})
+                                           secure_batch_norm, early_stopping_follows_the_test_samples)})
