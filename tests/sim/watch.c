@@ -26,20 +26,29 @@ static uint64_t valid_datagrams(const struct rdt_endpoint *ep)
     return stats.datagrams_received;
 }
 
+/* Anyone can repeat an encrypted ACCEPT, so only the first one shows that the peer lives. */
+static bool is_repeated_accept(const struct rdt_endpoint *ep, uint8_t type, uint32_t slot)
+{
+    return type == FRAME_ACCEPT && slot < ep->touched && ep->conns[slot].session &&
+           conn_is_open(&ep->conns[slot]);
+}
+
 bool watch_arrival(struct watch *watch, struct rdt_endpoint *ep, const struct rdt_arrival *arrival,
                    uint64_t now_ns)
 {
     const uint64_t before = watch->all_valid ? 0 : valid_datagrams(ep);
-    uint32_t cid = 0;
-
+    const uint8_t *bytes = arrival->bytes;
     /* RESET carries a CID of the other side. */
-    if (arrival->len >= FRAME_PREFIX && ((const uint8_t *)arrival->bytes)[8] != FRAME_RESET)
-        cid = load_le32((const uint8_t *)arrival->bytes + 12);
+    const uint32_t cid =
+        arrival->len >= FRAME_PREFIX && bytes[8] != FRAME_RESET ? load_le32(bytes + 12) : 0;
+    const uint32_t slot = cid & ((1u << ep->slot_bits) - 1);
+    const bool shows_life = cid != 0 && !is_repeated_accept(ep, bytes[8], slot);
+
     rdt_input(ep, arrival, now_ns);
     if (!watch->all_valid && valid_datagrams(ep) == before)
         return false;
-    if (cid != 0)
-        watch->heard_ns[cid & ((1u << ep->slot_bits) - 1)] = now_ns;
+    if (shows_life)
+        watch->heard_ns[slot] = now_ns;
     return true;
 }
 
