@@ -225,6 +225,10 @@ static int trim_log(struct session *session)
                                                     : UINT64_MAX);
     start->unsaved_seconds =
         start->log.seconds - rundir_read_log(&session->dir, start->step).seconds;
+    start->figures.taken_ns += (uint64_t)(start->unsaved_seconds * 1e9);
+    for (uint64_t step = start->step;
+         step < start->log.steps && step < schedule_steps(&session->setup.schedule); step++)
+        start->figures.samples += schedule_step(&session->setup.schedule, step).slice.count;
     session->loss = start->log.loss;
     if (start->log.mode.exchange != EXCHANGE_ALL_REDUCE &&
         !mode_fits(&start->log.mode, &session->setup.strategy))

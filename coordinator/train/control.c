@@ -240,6 +240,7 @@ static void run_steps(struct coord *coord)
     count = up_to_multiple(at->step, count,
                            config->test ? schedule_epoch_steps(&config->schedule)
                                         : schedule_steps(&config->schedule));
+    coord->journal.has_run = true;
     coord->run_from = at->step;
     coord->run_until = at->step + segments_start(&coord->segments, count, restores_workers(coord));
     coord->run_started_ns = coord->life.members.now;

@@ -53,11 +53,13 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
         total_ns += (double)report.taken_ns;
     }
     r = wire_reader(input->body, input->body_len);
+    /* The steps that a restarted coordinator recovers ran before its clock started. */
+    const double elapsed_ns = journal->has_run ? (double)(now - journal->clock_ns) : total_ns;
+
     for (uint64_t step = head->step; step < head->step + head->count; step++) {
         const struct step_report report = step_report_read(&r);
         const struct schedule_step at = schedule_step(&journal->schedule, step);
-        const uint64_t taken_ns =
-            (uint64_t)((double)report.taken_ns / total_ns * (double)(now - journal->clock_ns));
+        const uint64_t taken_ns = (uint64_t)((double)report.taken_ns / total_ns * elapsed_ns);
 
         advance(journal, &report);
         patience_took(&journal->life->members.patience, PATIENCE_WORK, 1,

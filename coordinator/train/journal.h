@@ -29,6 +29,7 @@ struct journal {
     struct replay replay;
     uint64_t
         differs_at;    /* the first step, from 1, whose weights differ from the replay's; 0: none */
+    bool has_run;      /* this process has started steps */
     uint64_t clock_ns; /* time up to here has been attributed to steps and evaluations */
 };
 

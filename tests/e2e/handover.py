@@ -73,6 +73,10 @@ def second_attempt():
         _, error = resume(place, "parts", *again, "--set", f"data.train.images={moved}")
         finish(node)
         check("rewound" not in error, error)
+        summary, steps = place.summary("parts"), place.steps("parts")
+        check(summary["seconds"] >= sum(step["seconds"] for step in steps) - 0.001, f"steps are left out: {summary}")
+        samples = summary["seconds"] * summary["samples_per_s"]
+        check(samples >= 0.99 * sum(step["samples"] for step in steps), f"samples are left out: {summary}")
         check_whole(place, "parts", "whole")
 
 
