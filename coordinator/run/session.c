@@ -465,7 +465,8 @@ void session_event(struct session *session, const char *text)
         starts(text, "process") || starts(text, "waiting") || starts(text, "resumed") ||
         starts(text, "standby") || starts(text, "active") || starts(text, "straggler") ||
         starts(text, "relay") || starts(text, "decision") || starts(text, "hint") ||
-        starts(text, "replayed") || starts(text, "rewound") || starts(text, "state-missing"))
+        starts(text, "replayed") || starts(text, "rewound") || starts(text, "state-missing") ||
+        starts(text, "fetching"))
         progress_say(&session->progress, text);
 }
 

@@ -12,6 +12,7 @@
 
 /* Longer than a node takes to notice a lost coordinator and reconnect. */
 static const uint64_t return_max_ns = 20000000000;
+static const uint64_t noticeable_ns = 2000000000; /* a longer silence looks like a hang */
 
 static void begin(struct coord *coord, enum activity activity)
 {
@@ -164,10 +165,16 @@ static void wind_down(struct coord *coord)
 
     if ((resumable && !has_checkpoint(coord)) || coord->life.computing)
         return;
-    if (coord->snapshot.position.step == coord->journal.position.step)
+    if (coord->snapshot.position.step == coord->journal.position.step) {
         finish(coord, coord->snapshot.state);
-    else
-        fetch(coord, ACTIVITY_RESULT, result_offset(coord), coord->parameters);
+        return;
+    }
+    if (coord->snapshot.cost_ns > noticeable_ns) {
+        actions_event(coord->life.members.out, "fetching step=%" PRIu64 " weights_mb=%.1f",
+                      coord->journal.position.step,
+                      (double)(coord->parameters * sizeof(float)) / 1e6);
+    }
+    fetch(coord, ACTIVITY_RESULT, result_offset(coord), coord->parameters);
 }
 
 /* Rings of different sizes can reach equal weights with different optimizer states, which the hash
