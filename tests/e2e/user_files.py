@@ -177,6 +177,15 @@ def mistakes():
     assert [row["prediction"] for row in fused.predict("t.csv")] == [NAMES[y] for y in Y]
 
 
+def warnings():
+    assert "column 'hum' is empty" in train(table([HEADER, *([*row[:2], "", row[3]] for row in ROWS)])).log
+    assert "warning" not in train(table([HEADER, *changed(3, 2, "")])).log
+    grouped = [HEADER, *([f"{1 + i}.370", i, i % 7, i % 2] for i in range(40))]
+    assert "separates thousands" in train(table(text_of(grouped, ";"))).log
+    assert "separates thousands" not in train(table(grouped)).log
+    assert "separates thousands" not in train(table(text_of([HEADER, *ROWS], ";"))).log
+
+
 def limits():
     refused(table("1," * 2**20 + "1\n"), "too many columns", "1048576")
     refused(table([[f"v{i}", i % 2] for i in range(1001)]), "more than 1000 categories")
@@ -523,5 +532,5 @@ def in_new_directory(case):
 
 if __name__ == "__main__":
     main({case.__name__: in_new_directory(case) for case in (
-        spellings, mistakes, limits, columns_by_name, preprocessing, dtypes, images, state_dicts,
+        spellings, mistakes, warnings, limits, columns_by_name, preprocessing, dtypes, images, state_dicts,
         matmul, init_and_predict, nodes_and_resume)})

@@ -232,6 +232,12 @@ static void summarize(const struct frame *frame, const struct selection *selecti
         const uint64_t count = frame->columns[feature->column].missing;
 
         missing += count;
+        if (count == frame->rows && (load->fit || load->mismatch)) {
+            nn_note_warning(load->notes, load->path,
+                            "column '%s' is empty; a model that never sees its values predicts "
+                            "badly when it has them (see data.columns.drop)",
+                            name);
+        }
         if (count > 0 && snprintf(text, sizeof text, "%s (%" PRIu64 ")", name, count) > 0)
             nn_names_add(&gaps, text);
         if (feature->categories &&

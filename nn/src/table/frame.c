@@ -254,6 +254,13 @@ static int settle_decimal(struct frame *frame, struct pass *pass)
     frame->decimal_seen = points + commas > 0;
     if (commas + grouped + ambiguous == 0 || (points > 0 && points >= commas))
         return NN_OK;
+    if (commas == 0 && grouped == 0 && trained == 0 && frame->body.separator == ';') {
+        nn_note_warning(frame->load->notes, frame->load->path,
+                        "numbers like 1.234 were read with a decimal point%s",
+                        frame->load->is_matrix
+                            ? ""
+                            : "; if it separates thousands, set data.csv.decimal to comma");
+    }
     if (commas == 0 && grouped == 0 && (trained != ',' || frame->body.separator == ','))
         return NN_OK;
     if (commas == 0 && trained == '.' && frame->body.separator == ',')
