@@ -43,6 +43,20 @@ static const char *mismatch_of(const struct federation_config *config,
     return NULL;
 }
 
+/* It may also be the same node, restarted before its old connection has timed out. */
+static void warn_of_namesake(struct members *members, const struct member *member)
+{
+    for (const struct member *other = members->all; other < members->all + members->end; other++) {
+        if (other == member || !member_is_able(other) || strcmp(other->name, member->name) != 0)
+            continue;
+        actions_event(members->out,
+                      "warning node=%s reason=\"two nodes have this name; a site that runs twice "
+                      "counts twice\"",
+                      member->name);
+        return;
+    }
+}
+
 static bool on_member_up(void *job, struct member *member, const struct body_ready *ready,
                          char *details)
 {
@@ -59,6 +73,7 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
         member_refuse(&fed->life.members, member, why, true);
         return false;
     }
+    warn_of_namesake(&fed->life.members, member);
     fed->sites.entries[member->idx] = (struct site_entry){
         .samples = ready->samples, .has_test = ready->has_test, .weights_step = UINT64_MAX};
     text_append(details, ACTION_TEXT_MAX, " samples=%" PRIu32 " step=%" PRIu64, ready->samples,

@@ -321,9 +321,12 @@ def nodes_come_and_go():
         nodes[0].terminate()
         wait_for(run, "left node=site0")
         more_steps(place, "run", 2)
+        check(place.steps("run")[-1]["samples"] == 168, place.events("run"))
+        check("two nodes have this name" not in place.events("run"), place.events("run"))
+        place.node(port, "--name", "site1", "--offer", offers[1])
+        wait_for(run, "node=site1 .*two nodes have this name")
         run.terminate()
         finish(run, 4)
-        check(place.steps("run")[-1]["samples"] == 168, place.events("run"))
         check(int(node_rows(place, "run")["late"]["leaves"]) >= 3, "nodes.csv counts no rounds")
 
 
