@@ -31,8 +31,8 @@ const char *token_problem(enum rdt_closed reason)
     if (reason == RDT_CLOSED_KEY_MISMATCH)
         return "token mismatch: give the node and the coordinator the same --token-file";
     if (reason == RDT_CLOSED_KEY_REQUIRED)
-        return "this run requires a token: start the node with --token-file and the coordinator's "
-               "release of Gradwire";
+        return "this run requires a token: start the node with --token-file (a node of release "
+               "0.1.0 must be upgraded)";
     if (reason == RDT_CLOSED_KEY_UNEXPECTED)
         return "this run has no token: start the coordinator with the node's --token-file";
     return NULL;

@@ -20,7 +20,7 @@ static int read_version(struct model_version *version, const char *dir, struct n
     text_format(version->config_path, sizeof version->config_path, "%s/config.json", dir);
     if (access(weights, R_OK) < 0) {
         text_format(error->text, sizeof error->text, "%s: %s; expected a finished run's directory",
-                    weights, strerror(errno));
+                    errno == ENOTDIR ? dir : weights, strerror(errno));
         return -1;
     }
     if (setup_model(setup, version->config_path, NULL, 0, NULL) != 0) {

@@ -390,7 +390,7 @@ void bottleneck_find(const struct status_model *model, struct bottleneck *out)
     if (!busiest.node) {
         text_format(blame(out, "none", NULL), sizeof out->text, "%s",
                     model->state < RUN_DONE ? "No work has been measured yet."
-                                            : "No node metrics were recorded.");
+                                            : "No node was active and measured at the end.");
     } else if (network >= share_min && network > imbalance) {
         explain_network(model, network, out);
     } else if (imbalance >= share_min) {

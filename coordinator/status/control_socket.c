@@ -74,7 +74,8 @@ static uint32_t mark_draining(struct status_model *model, const char *name, char
         matches++;
     }
     if (!found) {
-        text_format(why, cap, "no node %s has joined (nodes:%s)", name, names[0] ? names : " none");
+        text_format(why, cap, "no node %s is connected (nodes:%s)", name,
+                    names[0] ? names : " none");
     } else if (matches > 1) {
         text_format(why, cap, "%u nodes are named %s; give one of their addresses:%s", matches,
                     name, addresses);

@@ -320,7 +320,8 @@ static const struct bad_config bad_configs[] = {
     {0, NULL, "x=1", 0, "x", "unknown key"},
     {0, NULL, "data.train.images=nowhere", 0, "data.train.images", "cannot read"},
     {0, NULL, "data.train.images=/nowhere/data/mnist/a", 0, "data.train.images",
-     "No such file or directory (allowed: the path of a file); tools/datasets fetches it"},
+     "No such file or directory (allowed: the path of a file); tools/datasets in the source tree "
+     "fetches it"},
     {0, NULL, "train.epochs", 0, "train.epochs", "not a setting (allowed: section.key=value)"},
     {0, NULL, "=3", 0, "=3", "not a setting"},
     {0, NULL, "train..epochs=3", 0, "train.", "unknown key"},

@@ -252,7 +252,8 @@ static int unknown_layer(const struct place *place, const json_t *value)
         used += (size_t)snprintf(list + used, sizeof list - used, "%s%s", kind == 0 ? "" : ", ",
                                  kind_name((enum nn_kind)kind));
     return nn_fail(place->error, NN_EINVAL, place->path,
-                   "unknown layer %s; a layer is \"relu\" or {\"dense\": 10}; the types are: %s",
+                   "unknown layer %s; a layer is \"relu\", {\"dense\": 10} or {\"block\": "
+                   "\"NAME\"}; the types are: %s",
                    shown(value, text), list);
 }
 
