@@ -149,6 +149,45 @@ START_TEST(rows__every_build_adds_like_plain_loops)
 }
 END_TEST
 
+/* The gradient by the input of a wide dense layer. */
+START_TEST(rows__terms_a_page_apart_add_like_plain_loops)
+{
+    enum { STRIDE = 1027, TERMS = 131 };
+    static const size_t shapes[][2] = {{1, 1}, {13, 7}, {48, 32}, {61, 33}, {110, 64}, {20, 70}};
+    const struct tiles *build[BUILDS_MAX];
+    const size_t count = builds(build);
+    float *a = nn_floats((size_t)STRIDE * TERMS);
+
+    ck_assert_ptr_nonnull(a);
+    open_memory();
+    for (size_t i = 0; i < (size_t)STRIDE * TERMS; i++)
+        a[i] = memory.a[i % ROOM];
+    for (size_t i = 0; i < sizeof shapes / sizeof *shapes; i++) {
+        struct rows job = {.rows = shapes[i][0],
+                           .cols = shapes[i][1],
+                           .terms = TERMS,
+                           .a = a + STRIDE - shapes[i][0],
+                           .a_row = 1,
+                           .a_term = STRIDE,
+                           .x = memory.x,
+                           .x_row = shapes[i][1],
+                           .start = i % 2 == 0 ? NULL : memory.a,
+                           .y = memory.expected,
+                           .y_row = shapes[i][1]};
+
+        rows_plainly(&job);
+        job.y = memory.y;
+        for (size_t b = 0; b < count; b++) {
+            build[b]->rows(&job);
+            check_build(build[b], i);
+        }
+        memcpy(memory.expected, memory.before, ROOM * sizeof *memory.y);
+    }
+    close_memory();
+    nn_floats_free(a);
+}
+END_TEST
+
 START_TEST(dots__every_build_adds_like_plain_loops)
 {
     const struct tiles *build[BUILDS_MAX];
@@ -369,6 +408,7 @@ int main(void)
 {
     const TTest *const tests[] = {
         rows__every_build_adds_like_plain_loops,
+        rows__terms_a_page_apart_add_like_plain_loops,
         rows__round_once_next_to_a_tie,
         dots__every_build_adds_like_plain_loops,
         sums__are_dots_with_ones,

@@ -30,13 +30,15 @@ enum {
 
     DIRECT_COLS = 32,
     DIRECT_TERMS = 144,
-    STRIDED_TERMS = 32, /* if each term of a is in a different page */
+    STRIDED_TERMS = 64, /* if the terms of a are far apart ... */
+    PAGED_TERMS = 128,  /* ... or a page apart, so that a is packed */
     COMPACT_FLOATS = 64,
     PAGE_FLOATS = 1024,
 
     PACKED_COLS = 256,
     PACKED_TERMS = 256,
     PACKED_ROWS = 48,
+    PREFETCH_PASSES = VEC == 16 ? 1 : 4,      /* over the terms, by the tiles of those rows */
     PANEL_FLOATS = (PACKED_TERMS + 1) * PANEL /* packing may write a vector too many */
 };
 
@@ -312,6 +314,38 @@ static void fill_offsets(size_t *at, size_t count, size_t step)
         at[t] = t * step;
 }
 
+/* The terms of a transposed matrix are far apart and can all fall into one cache set, so it is
+ * packed.  Few columns do not hide that copy; there the tiles prefetch the next rows to pack. */
+static void run_transposed(const struct rows *job, struct block block, struct tile tile)
+{
+    _Alignas(64) float packed[PACKED_TERMS * PACKED_ROWS];
+    const bool is_narrow = block.cols <= COMPACT_FLOATS;
+    const float *a = block.a;
+    size_t group = PACKED_ROWS;
+
+    if (is_narrow)
+        group /= PREFETCH_PASSES;
+    tile.a_term = PACKED_ROWS;
+    for (size_t i = 0; i < job->rows; i += group) {
+        const size_t later = i + PACKED_ROWS;
+
+        if (i % PACKED_ROWS == 0) {
+            FOR_ISA(tiles).copy(&(struct copy){packed, PACKED_ROWS, a + i, job->a_term, tile.terms,
+                                               size_min(job->rows - i, PACKED_ROWS)});
+        }
+        if (is_narrow) {
+            const size_t next =
+                later < job->rows ? later : later - job->rows + tile.terms * job->a_term;
+
+            tile.ahead = (uintptr_t)a + next * sizeof *a;
+            tile.ahead_step = job->a_term * sizeof *a;
+        }
+        block.a = packed + i % PACKED_ROWS;
+        run_block(job, &block, &tile, (struct range){i, size_min(i + group, job->rows)},
+                  !is_narrow);
+    }
+}
+
 /* ---------- x in place ---------- */
 
 /* Weights that are used once come from memory.  The tiles prefetch them in address order, as fast
@@ -325,22 +359,19 @@ static void stream_a(struct tile *tile, const struct rows *job, const struct blo
         STEPS * next_rows(job->rows, job->a_row) * sizeof(float) / div_ceil(block->cols, PANEL);
 }
 
-/* Terms that are a page or more apart can all fall into one cache set. */
-static size_t strided_terms(const struct rows *job)
-{
-    return job->a_term < PAGE_FLOATS ? 2 * STRIDED_TERMS : STRIDED_TERMS;
-}
-
 static void multiply_direct(const struct rows *job, size_t x_first, size_t y_first)
 {
     const size_t cols = job->at == NULL ? COMPACT_FLOATS : DIRECT_COLS;
+    const bool packs_a = job->at == NULL && job->a_row == 1 && job->a_term >= PAGE_FLOATS;
     size_t terms = DIRECT_TERMS, even[DIRECT_TERMS];
     struct block block;
     struct tile tile;
 
     init_tile(&tile, job);
-    if (job->at == NULL && job->x_row <= COMPACT_FLOATS)
-        terms = job->a_term > COMPACT_FLOATS ? strided_terms(job) : job->terms + 1;
+    if (packs_a)
+        terms = PAGED_TERMS;
+    else if (job->at == NULL && job->x_row <= COMPACT_FLOATS)
+        terms = job->a_term > COMPACT_FLOATS ? STRIDED_TERMS : job->terms + 1;
     if (job->at != NULL && job->a_at == NULL)
         fill_offsets(even, size_min(terms, job->terms), job->a_term);
     if (job->next_x != NULL) {
@@ -362,7 +393,10 @@ static void multiply_direct(const struct rows *job, size_t x_first, size_t y_fir
             } else if (job->streams) {
                 stream_a(&tile, job, &block);
             }
-            run_block(job, &block, &tile, (struct range){0, job->rows}, false);
+            if (packs_a)
+                run_transposed(job, block, tile);
+            else
+                run_block(job, &block, &tile, (struct range){0, job->rows}, false);
         }
     }
 }
@@ -411,23 +445,6 @@ static void pack_x(const struct rows *job, struct range terms, const struct piec
             vec_store(to + p->to, p->count == VEC ? vec_load(x + p->from)
                                                   : vec_load_first(x + p->from, p->count));
         }
-    }
-}
-
-/* The terms of a transposed matrix are far apart, so it is packed too. */
-static void run_transposed(const struct rows *job, struct block block, struct tile tile)
-{
-    _Alignas(64) float packed[PACKED_TERMS * PACKED_ROWS];
-    const float *a = block.a;
-
-    block.a = packed;
-    tile.a_term = PACKED_ROWS;
-    for (size_t i = 0; i < job->rows; i += PACKED_ROWS) {
-        const size_t rows = size_min(job->rows - i, PACKED_ROWS);
-
-        FOR_ISA(tiles).copy(
-            &(struct copy){packed, PACKED_ROWS, a + i, job->a_term, tile.terms, rows});
-        run_block(job, &block, &tile, (struct range){i, i + rows}, true);
     }
 }
 
