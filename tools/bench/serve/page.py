@@ -31,7 +31,7 @@ def inference(results: Record) -> str:
 
 LeNet-5 with one binary image per request, over 32 connections, for 1.5 s. The load generator shares the cores, and
 counts latency from when a request was due. PyTorch runs frozen TorchScript behind Python's `http.server`, one process
-per core, without batching.
+per core. Both sides batch the requests that are waiting.
 
 {table(["Case", "Requests/s", "Median, ms", "p99, ms", "Maximum, ms", "Failed"], rows)}
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""torch_server.py CONFIG: a frozen TorchScript model behind http.server, one process per core.
+"""torch_server.py CONFIG: a frozen TorchScript model behind http.server, batched, one process per core.
 
 Prints the port and PyTorch's version, and ends when standard input closes.
 """
@@ -7,6 +7,7 @@ import json
 import os
 import sys
 import threading
+from collections import deque
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -19,6 +20,20 @@ torch.set_num_threads(1)
 LAYERS = json.loads(Path(sys.argv[1]).read_text())["model"]["layers"]
 MODEL = torch.jit.freeze(torch.jit.trace(build_model(LAYERS).eval(), torch.zeros(1, 1, 28, 28)))
 LOCK = threading.Lock()  # threads that take turns inside the model only slow each other
+WAITING: deque[tuple[bytes, list[bytes]]] = deque()
+
+
+def infer(image: bytes) -> bytes:
+    """The thread that gets the lock computes all the requests that are waiting, as one batch."""
+    answer: list[bytes] = []
+    WAITING.append((image, answer))
+    with LOCK, torch.inference_mode():
+        if not answer:
+            images, answers = zip(*(WAITING.popleft() for _ in range(len(WAITING))), strict=True)
+            batch = torch.frombuffer(bytearray().join(images), dtype=torch.uint8).view(-1, 1, 28, 28)
+            for row, out in zip(MODEL(batch / 255).softmax(1).numpy(), answers, strict=True):
+                out.append(row.tobytes())
+    return answer[0]
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -27,10 +42,8 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
         split = int(self.headers["Inference-Header-Content-Length"])
-        shape = json.loads(body[:split])["inputs"][0]["shape"]
-        with LOCK, torch.inference_mode():
-            image = torch.frombuffer(bytearray(body[split:]), dtype=torch.uint8).view(shape)
-            answer = MODEL(image / 255).softmax(1).numpy().tobytes()
+        assert json.loads(body[:split])["inputs"][0]["shape"][0] == 1
+        answer = infer(body[split:])
         self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(answer), answer))
 
 
