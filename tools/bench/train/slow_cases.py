@@ -55,7 +55,7 @@ GROUPS = {
         "ddp-fp16": ddp("DDP, fp16 hook", "fp16"),
         "ddp-powersgd": ddp("DDP, PowerSGD hook", "powersgd"),
         "post-local": Run("PyTorch post-local SGD", "wan", train=batch(256, 0.003) | {"sync_every": 120},
-                          torch="local", cap_s=40, seeds=1),
+                          torch="local", cap_s=30),
     },
     "codecs": {"f32": Run("f32")} | {
         name: Run(name, train={"codec": name, "workers": 2}, seeds=seeds)

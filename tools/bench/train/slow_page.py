@@ -44,8 +44,7 @@ Part of the lead over PyTorch comes from [faster computing](nn.md), as the run o
 ## Codecs
 
 LeNet-5 with `sync` on two nodes; `topk` keeps 1 %. All traffic includes rdt's headers, snapshots and control messages.
-These runs are not timed, and their weights are the same on every machine. The published `int8` run was resumed 15
-times, which adds to its total traffic.
+These runs are not timed, and their weights are the same on every machine.
 
 {codecs}
 
@@ -56,13 +55,12 @@ times, which adds to its total traffic.
 - The models are `lenet5-fashion.json` and `fashion-mlp.json` from `examples/`. Times are the median and range of the
   seeds. Accuracies are means, and their differences compare equal seeds. Plots show the first seed.
 - `wifi` is `{wifi}`; `wan` is `{wan}`.
-- Each node has one compute thread. The emulator and PyTorch's settings are those of the
+- Each node has one compute thread and its own copy of the data. The emulator and PyTorch's settings are those of the
   [training benchmark](training.md#method).
 - Both systems start LeNet-5 from Xavier weights. Batches and rates were not tuned by a search for either.
 - The clock starts when all nodes have joined. Accuracy is tested after each epoch and when a run reaches its time cap.
   Gradwire's times include testing; PyTorch's do not.
-- The speed of a virtual core can change by half within a run, so a ratio from one seed is rough. The results file has
-  the time of every epoch and the machine of every run.
+- The speed of a virtual core varies, so a ratio from one seed is rough. The results file has the time of every epoch.
 - The single node at 30 % of a core is timed for one epoch, and that time is multiplied by the number of epochs.
 - Fixed strategies use both nodes even where one would be faster. The larger batches spread each round trip over more
   samples. PowerSGD has rank 4. Post-local SGD has no synchronous warm-up and also averages at the end of each epoch.
