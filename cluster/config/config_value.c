@@ -185,11 +185,12 @@ static int take_path(const struct config_reading *r, const struct config_field *
         return 0;
     }
     why = unreadable(joined, field->is_directory);
-    if (why)
+    if (why) {
         return config_fail(
             r, field->key, "cannot read %s: %s (allowed: the path of a %s)%s", joined, why,
             field->is_directory ? "directory" : "file",
             strstr(joined, "data/mnist/") ? "; tools/datasets in the source tree fetches it" : "");
+    }
     real = realpath(joined, NULL);
     if (!real)
         return config_fail(r, field->key, "cannot read %s: %s", joined, strerror(errno));
