@@ -80,13 +80,16 @@ static bool open_aggregation(struct federation *fed, struct member *const *cohor
         cohort);
 }
 
-/* Scores on different test samples cannot be compared, so early stopping starts again. */
-static void set_test_samples(struct federation *fed, uint64_t samples)
+/* Scores on different test samples cannot be compared.  One such evaluation may only lack a
+ * straggler and is ignored; the second in a row restarts early stopping.  false: ignore it. */
+static bool accept_test_samples(struct federation *fed, uint64_t samples)
 {
     struct scores *scores = &fed->scores;
+    const bool differs = fed->config.run.stop.metric != BEST_NONE && samples != scores->samples;
 
-    if (fed->config.run.stop.metric == BEST_NONE || samples == scores->samples)
-        return;
+    fed->ignored_evaluation = differs && scores->best.step > 0 && !fed->ignored_evaluation;
+    if (!differs || fed->ignored_evaluation)
+        return !differs;
     if (scores->best.step > 0) {
         actions_event(fed->life.members.out,
                       "warning early-stopping=restarted round=%" PRIu64
@@ -96,11 +99,12 @@ static void set_test_samples(struct federation *fed, uint64_t samples)
     }
     *scores = (struct scores){.last = scores->last, .samples = samples};
     lifecycle_record(&fed->life, (struct record){.kind = RECORD_SCORES, .scores = *scores});
+    return true;
 }
 
 static void skip_evaluation(struct federation *fed, uint32_t count, uint32_t min)
 {
-    set_test_samples(fed, 0);
+    accept_test_samples(fed, 0);
     if (!fed->warned_of_tests) {
         actions_event(
             fed->life.members.out,
@@ -305,8 +309,9 @@ static void on_evaluated(struct federation *fed)
     const struct test_score score = {
         record.step, (uint64_t)round(accuracy * FEDERATION_SCORE_SAMPLES), record.loss};
 
-    set_test_samples(fed, record.samples);
-    best_judge(&fed->config.run.stop, &fed->scores, score, FEDERATION_SCORE_SAMPLES);
+    fed->scores.last = score;
+    if (accept_test_samples(fed, record.samples))
+        best_judge(&fed->config.run.stop, &fed->scores, score, FEDERATION_SCORE_SAMPLES);
     if (fed->scores.best.step == record.step)
         memcpy(fed->best_weights, fed->weights, fed->parameters * sizeof(float));
     record.scores = fed->scores;

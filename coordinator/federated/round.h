@@ -33,7 +33,8 @@ struct federation {
     uint32_t aborts;     /* in a row */
     uint32_t reshuffles; /* of this round */
     bool must_evaluate, warned_of_tests;
-    uint64_t clock_ns; /* when the last task ended */
+    bool ignored_evaluation; /* the last one, for early stopping */
+    uint64_t clock_ns;       /* when the last task ended */
 
     struct save save; /* the newest */
     bool is_saving;

@@ -217,10 +217,12 @@ def early_stopping_follows_the_test_samples():
         nodes = join(place, port, [first])
         wait_until(lambda: "accuracy=1.0" in place.events("run"), "a perfect score")
         nodes.append(place.node(port, "--offer", *second.split()))
-        wait_for(run, "early-stopping=restarted .* 80 test samples, not 40")
+        restarted = wait_for(run, r"early-stopping=restarted round=(\d+) .* 80 test samples, not 40")[1]
+        changed = re.search(r"task=evaluate round=(\d+) .*samples=80", place.events("run"))[1]
+        check(int(restarted) == int(changed) + 1, "one differing evaluation may only lack a straggler")
 
         def stop():
-            more_steps(place, "run", 2)
+            more_steps(place, "run", 4)
             run.terminate()
             finish(run, 4)
             for node in nodes:
