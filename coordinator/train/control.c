@@ -305,7 +305,11 @@ static void release_leaving(struct coord *coord)
         is_safe |= !node->leaving && roster_holds(node, &coord->journal.position);
     if ((!is_safe || coord->roster.saved_workers > 0) && !has_snapshot(coord))
         return;
-    if (stateful_workers(coord) > 0 && !has_snapshot_with_workers(coord))
+    /* An automatic number of workers follows the nodes that remain, which resets them anyway. */
+    const bool keeps_workers =
+        !is_safe || coord->end_code != EXIT_DONE || coord->config.strategy.workers > 0;
+
+    if (keeps_workers && stateful_workers(coord) > 0 && !has_snapshot_with_workers(coord))
         return;
     for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
         if (node->leaving)

@@ -6,8 +6,8 @@ import shutil
 import signal
 
 from checkpoints import ADAM, check_whole, checkpoints, resume
-from gradwire import (ALL_NODES, Place, check, finish, listen, main, make_set, node_rows, steps_done, steps_logged,
-                      stop_and_compare, wait_for)
+from gradwire import (ALL_NODES, Place, check, finish, listen, main, make_set, more_steps, node_rows, steps_done,
+                      steps_logged, stop_and_compare, wait_for)
 from operation import token_file
 
 
@@ -32,8 +32,8 @@ def adaptive_workers():
                inner_state="keep") as place:
         run, port = listen(place, "run", 2, *ALL_NODES)
         nodes = [place.node(port) for _ in range(2)]
-        steps_done(place, "run", 35)
         for node in nodes:
+            more_steps(place, "run", 35)
             node.terminate()
             finish(node, expect=4)
         run.terminate()
