@@ -75,7 +75,7 @@ def second_attempt():
         check("rewound" not in error, error)
         summary, steps = place.summary("parts"), place.steps("parts")
         check(summary["seconds"] >= sum(step["seconds"] for step in steps) - 0.001, f"steps are left out: {summary}")
-        samples = summary["seconds"] * summary["samples_per_s"]
+        samples = (summary["seconds"] + 0.001) * summary["samples_per_s"]  # seconds are rounded
         check(samples >= 0.99 * sum(step["samples"] for step in steps), f"samples are left out: {summary}")
         check_whole(place, "parts", "whole")
 
