@@ -2,6 +2,7 @@
 """The backend against training in one process. Ranks are forked, because importing PyTorch is slow."""
 import copy
 import functools
+import json
 import multiprocessing
 import os
 import re
@@ -14,6 +15,7 @@ from pathlib import Path
 
 import gradwire.torch
 import torch
+from gradwire.torch import _rendezvous
 from torch import distributed as dist
 from torch import nn
 from torch.distributed.algorithms.ddp_comm_hooks import default_hooks, powerSGD_hook
@@ -124,6 +126,24 @@ class BackendTest(unittest.TestCase):
             model.register_comm_hook(state, hook)
             assert_close(train(model, BATCHES[:, rank]), train(network(), BATCHES), atol=tolerance, rtol=0)
             assert_same_on_all_ranks(model.parameters())
+
+    def test_a_slow_rank_stays_out_of_the_next_exchange(self):
+        """Rank 0 answers and starts its next exchange just after rank 1 has looked for the answer."""
+        class Store(dict):
+            set = dict.__setitem__
+
+            def get(self, key):
+                return self[key].encode()
+
+            def check(self, keys):
+                found = keys[0] in self
+                if "first/1" in self and keys == [reply := json.loads(self["first/1"])["reply"]]:
+                    self.update({reply: '["a", "b"]', "gradwire/session": "second"})
+                return found
+
+        store = Store({"gradwire/session": "first"})
+        self.assertEqual(_rendezvous.exchange(store, 1, 2, "b", TIMEOUT.total_seconds()), ["a", "b"])
+        self.assertNotIn("second/1", store)
 
     @on_ranks()
     def test_subgroup_and_second_init_on_one_store(self, rank):

@@ -38,9 +38,11 @@ def _collect(store: dist.Store, size: int, address: str, timeout: float) -> list
 def _announce(store: dist.Store, rank: int, address: str, timeout: float) -> list[str]:
     reply, joined = f"gradwire/{secrets.token_hex(8)}", None
     for pause in slices(timeout, _POLL_S):
+        # Rank 0 replies before it starts its next session, so in this order that one is never joined.
+        session = store.get(_SESSION).decode() if store.check([_SESSION]) else None
         if store.check([reply]):
             return list(json.loads(store.get(reply)))
-        if store.check([_SESSION]) and (session := store.get(_SESSION).decode()) != joined:
+        if session != joined:
             store.set(f"{session}/{rank}", json.dumps({"address": address, "reply": reply}))
             joined = session
         time.sleep(pause)
