@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: MIT
 #
-# Compatibility with release 0.1.0; see README.md.
+# Compatibility with releases 0.1.0 and 0.2.0; see README.md.
 function(compat_test case)
   gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat ${ARGN}
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
 endfunction()
 
-foreach(case configs resume edges finished_run matmul cluster exit_codes)
+foreach(case configs resume edges finished_run matmul cluster exit_codes strategies strategies_on_nodes)
   compat_test(${case} e2e)
 endforeach()
 foreach(case configs_on_nodes examples)

@@ -240,7 +240,3 @@ def wire(work):
     text = re.sub(r'"\s+"', "", (work.source / "tests/rdt/test_golden.c").read_text())
     return {name: re.findall(r'"([0-9a-f]{32,})"', body) or re.findall(r"0x[0-9a-f]{16}", body)
             for name, body in re.findall(r"START_TEST\((\w+)\)(.*?)END_TEST", text, re.S)}
-
-
-CASES = {case.__name__: case for case in (configs, configs_on_nodes, examples, resume, finished_run, matmul, cluster,
-                                          edges, exit_codes, libraries, wire)}

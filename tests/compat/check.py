@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: MIT
 """usage: check.py BUILD_DIR [CASE...]
 
-Compares a build with what release 0.1.0 did in the same cases (default: all).
+Compares a build with what the releases did in the same cases (default: all).
 """
 import json
 import pathlib
 import sys
 
-from cases import CASES
+from releases import CASES
 from workspace import FIXTURES, Workspace
 
 

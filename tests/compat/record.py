@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """usage: record.py RELEASE_TREE [CASE...]
 
-Writes fixtures/ with the release built in RELEASE_TREE/build.  With cases, records only their results.
+Writes the fixtures of the release built in RELEASE_TREE/build.  With cases, records only their results.
 """
 import gzip
 import json
@@ -14,7 +14,7 @@ import sys
 
 import api
 import numpy as np
-from cases import CASES
+from releases import CASES, RELEASES
 from workspace import FIXTURES, Workspace, finish
 
 
@@ -81,6 +81,17 @@ EDGES = {
     "sigmoid_bce": config(CSV, [{"dense": 3}, "sigmoid"], {}, "bce"),
 }
 EDGES["constant_target"]["model"]["input"] = [3]
+
+IDX_0_2_0 = {part: {key: f"../{path}" for key, path in keys.items()} for part, keys in IDX.items()}
+ADAM = {"name": "adam", "lr": 0.01, "clip": 0.5, "schedule": "cosine", "warmup": 2}
+CONFIGS_0_2_0 = {
+    "plain": config(IDX_0_2_0, MLP, {"name": "sgd"}, epochs=2),
+    "norm": config(IDX_0_2_0, REGULARIZED, ADAM, epochs=2),
+    # Over 73,000 parameters: with up to four workers, each slice has at least three chunks of 8,000.
+    "wide": config(IDX_0_2_0, [{"dense": 301}, "batch_norm", "relu", {"dense": 200}, "relu", {"dense": 3}], ADAM,
+                   epochs=2),
+    "many": config(IDX_0_2_0, [{"dense": 50}, "relu", {"dense": 3}], {"name": "momentum"}, epochs=2, batch=66),
+}
 
 
 def write(name, content):
@@ -163,12 +174,10 @@ def write_edges(release):
             write_stopped(work, f"edges/{name}.json", f"edges/{name}")
 
 
-def main():
-    if len(sys.argv) < 2 or not pathlib.Path(sys.argv[1], "build/bin").is_dir():
-        sys.exit(__doc__)
-    release, names = pathlib.Path(sys.argv[1]).resolve(), sys.argv[2:]
+def write_0_1_0(release, names):
     if not names:
-        shutil.rmtree(FIXTURES, ignore_errors=True)
+        for folder in ("configs", "data", "examples", "finished", "programs", "stopped"):
+            shutil.rmtree(FIXTURES / folder, ignore_errors=True)
         write_data("train", 71)
         write_data("test", 23)
         for name, value in CONFIGS.items():
@@ -178,7 +187,27 @@ def main():
             write_runs(work)
     if not names or "edges" in names:
         write_edges(release)
-    for name in names or CASES:
+
+
+def write_0_2_0(release, names):
+    if names:
+        return
+    shutil.rmtree(FIXTURES / "0.2.0", ignore_errors=True)
+    for name, value in CONFIGS_0_2_0.items():
+        write_json(f"0.2.0/configs/{name}.json", value)
+
+
+def main():
+    if len(sys.argv) < 2 or not pathlib.Path(sys.argv[1], "build/bin").is_dir():
+        sys.exit(__doc__)
+    release, names = pathlib.Path(sys.argv[1]).resolve(), sys.argv[2:]
+    with Workspace(release, release / "build") as work:
+        version = re.search(r"\d+\.\d+\.\d+", work.run("--version"))[0]
+    own = [case.__name__ for case in RELEASES[version]]
+    if not set(names) <= set(own):
+        sys.exit(f"The cases of release {version} are: {' '.join(own)}")
+    {"0.1.0": write_0_1_0, "0.2.0": write_0_2_0}[version](release, names)
+    for name in names or own:
         with Workspace(release, release / "build") as work:
             write_json(f"expected/{name}.json", CASES[name](work))
 
