@@ -92,7 +92,7 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("train.inner_state", FIELD_ONE, train.inner_state), .choices = "reset keep",
      BY("train.strategy", "local")},
     {FIELD("train.overlap", FIELD_BOOL, train.overlap), BY("train.strategy", "local")},
-    {FIELD("train.servers", FIELD_U32, train.servers), .low = 1, .high = STRATEGY_WORKERS_MAX,
+    {FIELD("train.servers", FIELD_U32, train.servers), .low = 1, .high = STRATEGY_SERVED_MAX,
      BY("train.strategy", "ssp async switch")},
     {FIELD("train.staleness", FIELD_U32, train.staleness), .high = 1000,
      BY("train.strategy", "ssp switch")},

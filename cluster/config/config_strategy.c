@@ -62,9 +62,9 @@ static int check_workers(const struct config_reading *r, const struct strategy_s
     if (strcmp(train->reduce, "auto") != 0)
         return config_fail(r, "train.reduce", "%s cannot be combined with %s (allowed: auto)",
                            train->reduce, cause);
-    if (train->workers > STRATEGY_WORKERS_MAX)
+    if (train->workers > STRATEGY_SERVED_MAX)
         return config_fail(r, "train.workers", "is %" PRIu32 " (allowed: at most %d with %s)",
-                           train->workers, STRATEGY_WORKERS_MAX, cause);
+                           train->workers, STRATEGY_SERVED_MAX, cause);
     if (train->workers > 0 && settings->servers > train->workers) {
         return config_fail(r, "train.servers",
                            "is %" PRIu32

@@ -98,7 +98,7 @@ bool mode_fits(const struct mode *mode, const struct strategy_settings *settings
                memcmp(mode, &(struct mode){0}, sizeof *mode) == 0;
     return mode->exchange == exchanges[settings->kind] && mode->codec <= CODEC_TOPK &&
            (mode->codec == settings->codec || settings->codec == STRATEGY_CODEC_AUTO) &&
-           mode->workers <= STRATEGY_WORKERS_MAX &&
+           mode->workers <= (mode->servers > 0 ? STRATEGY_SERVED_MAX : STRATEGY_WORKERS_MAX) &&
            (mode->workers == settings->workers || is_adaptive) && mode->batch_scale >= 1 &&
            mode->batch_scale <= mode->workers &&
            (mode->servers > 0) == (mode->exchange == EXCHANGE_SERVERS) &&
@@ -111,8 +111,8 @@ void mode_write(struct wire_writer *w, const struct mode *mode)
 {
     write_u8(w, mode->exchange);
     write_u8(w, mode->codec);
-    write_u8(w, mode->workers);
-    write_u8(w, mode->servers);
+    write_u16(w, mode->workers);
+    write_u16(w, mode->servers);
     write_u8(w, mode->batch_scale);
     write_u8(w, mode->reset);
     write_u16(w, mode->period);
@@ -123,8 +123,8 @@ struct mode mode_read(struct wire_reader *r)
     struct mode mode = {.exchange = read_u8(r)};
 
     mode.codec = read_u8(r);
-    mode.workers = read_u8(r);
-    mode.servers = read_u8(r);
+    mode.workers = read_u16(r);
+    mode.servers = read_u16(r);
     mode.batch_scale = read_u8(r);
     mode.reset = read_u8(r) != 0;
     mode.period = read_u16(r);

@@ -22,7 +22,8 @@ enum strategy_kind {
 
 enum {
     STRATEGY_CODEC_AUTO = CODEC_KINDS,
-    STRATEGY_WORKERS_MAX = 64, /* outside EXCHANGE_ALL_REDUCE, where all talk to each other */
+    STRATEGY_WORKERS_MAX = 1024, /* outside EXCHANGE_ALL_REDUCE */
+    STRATEGY_SERVED_MAX = 64,  /* workers or servers of EXCHANGE_SERVERS, which needs a full mesh */
     STRATEGY_PERIOD_MAX = 1000 /* batches of a round, in an adaptive run */
 };
 
@@ -71,10 +72,11 @@ enum exchange_kind {
     EXCHANGE_KINDS
 };
 
+/* Has no padding, so memcmp compares two. */
 struct mode {
     uint8_t exchange; /* enum exchange_kind */
     uint8_t codec;    /* enum codec_kind */
-    uint8_t workers, servers;
+    uint16_t workers, servers;
     uint8_t batch_scale; /* batches that all workers together take in one local step */
     bool reset;          /* the workers' state starts from zero */
     uint16_t period;     /* steps of a round, at most */
@@ -89,7 +91,7 @@ struct mode mode_read(struct wire_reader *r);
 struct step_note {
     struct mode mode;
     bool continues;     /* the segment of the previous step */
-    uint8_t worker;     /* whose gradient the servers applied, or who took a balanced batch */
+    uint16_t worker;    /* whose gradient the servers applied, or who took a balanced batch */
     uint16_t staleness; /* steps since that worker read the servers' weights */
 };
 

@@ -104,8 +104,8 @@ void status_write(struct wire_writer *w, const struct status *status)
         write_u32(w, status->links[i].rtt_us);
     }
     write_u64(w, status->exchange_bytes);
-    write_u8(w, (uint8_t)status->workers.first);
-    write_u8(w, (uint8_t)status->workers.count);
+    write_u16(w, (uint16_t)status->workers.first);
+    write_u16(w, (uint16_t)status->workers.count);
     write_u32(w, status->divergence_ppm);
 }
 
@@ -134,8 +134,8 @@ bool status_decode(struct status *out, const uint8_t *body, size_t len)
         status.links[i].rtt_us = read_u32(&r);
     }
     status.exchange_bytes = read_u64(&r);
-    status.workers.first = read_u8(&r);
-    status.workers.count = read_u8(&r);
+    status.workers.first = read_u16(&r);
+    status.workers.count = read_u16(&r);
     status.divergence_ppm = read_u32(&r);
     if (!read_done(&r))
         return false;
@@ -150,7 +150,7 @@ void step_report_write(struct wire_writer *w, const struct step_report *report)
     write_u64(w, report->taken_ns);
     mode_write(w, &report->note.mode);
     write_u8(w, report->note.continues);
-    write_u8(w, report->note.worker);
+    write_u16(w, report->note.worker);
     write_u16(w, report->note.staleness);
 }
 
@@ -162,7 +162,7 @@ struct step_report step_report_read(struct wire_reader *r)
     report.taken_ns = read_u64(r);
     report.note.mode = mode_read(r);
     report.note.continues = read_u8(r) != 0;
-    report.note.worker = read_u8(r);
+    report.note.worker = read_u16(r);
     report.note.staleness = read_u16(r);
     return report;
 }

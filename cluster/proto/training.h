@@ -96,7 +96,7 @@ struct step_report {
     struct step_note note;
 };
 
-enum { STEP_REPORT_BYTES = 36 };
+enum { STEP_REPORT_BYTES = 39 };
 
 void step_report_write(struct wire_writer *w, const struct step_report *report);
 struct step_report step_report_read(struct wire_reader *r);

@@ -60,8 +60,8 @@ struct step_note step_note_parse(const char *line)
 {
     if (!value_of(line, "exchange"))
         return (struct step_note){.continues = false};
-    struct mode mode = {.workers = (uint8_t)number_of(line, "workers", 0),
-                        .servers = (uint8_t)number_of(line, "servers", 0),
+    struct mode mode = {.workers = (uint16_t)number_of(line, "workers", 0),
+                        .servers = (uint16_t)number_of(line, "servers", 0),
                         .batch_scale = (uint8_t)number_of(line, "batch_scale", 1),
                         .reset = has_word(line, "segment", "reset"),
                         .period = (uint16_t)number_of(line, "sync_every", 1)};
@@ -72,7 +72,7 @@ struct step_note step_note_parse(const char *line)
     while (mode.codec < CODEC_KINDS && !has_word(line, "codec", codec_name(mode.codec)))
         mode.codec++;
     return (struct step_note){mode, !value_of(line, "segment"),
-                              (uint8_t)number_of(line, "worker", 0),
+                              (uint16_t)number_of(line, "worker", 0),
                               (uint16_t)number_of(line, "staleness", 0)};
 }
 

@@ -17,11 +17,11 @@ static void choose(const struct strategy_context *context, struct decision *out)
     uint32_t workers = context->settings.workers;
 
     if (workers == 0)
-        workers = nodes == 1 ? 1 : smaller(WORKERS_PER_NODE * nodes, STRATEGY_WORKERS_MAX);
+        workers = nodes == 1 ? 1 : smaller(WORKERS_PER_NODE * nodes, STRATEGY_SERVED_MAX);
     out->mode = (struct mode){
         .exchange = EXCHANGE_SERVERS,
-        .workers = (uint8_t)workers,
-        .servers = (uint8_t)smaller(context->settings.servers, smaller(nodes, workers)),
+        .workers = (uint16_t)workers,
+        .servers = (uint16_t)smaller(context->settings.servers, smaller(nodes, workers)),
         .batch_scale = 1,
         .period = 1};
     text_format(out->reason, sizeof out->reason, "available nodes: %u", nodes);

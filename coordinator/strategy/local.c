@@ -62,7 +62,7 @@ static void choose(const struct strategy_context *context, struct decision *out)
     /* With fixed settings, a step of the schedule is already a round. */
     out->mode = (struct mode){
         .exchange = EXCHANGE_DELTAS,
-        .workers = (uint8_t)(settings->workers > 0 ? settings->workers : context->now.workers),
+        .workers = (uint16_t)(settings->workers > 0 ? settings->workers : context->now.workers),
         .batch_scale = 1,
         .period = (uint16_t)(strategy_is_adaptive(settings) ? settings->period : 1)};
     text_format(out->reason, sizeof out->reason, "available nodes: %u", context->now.nodes);

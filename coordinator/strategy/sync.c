@@ -8,7 +8,7 @@ static void choose(const struct strategy_context *context, struct decision *out)
     const uint32_t workers = context->settings.workers;
 
     out->mode = (struct mode){.exchange = EXCHANGE_GRADIENTS,
-                              .workers = (uint8_t)(workers > 0 ? workers : context->now.workers),
+                              .workers = (uint16_t)(workers > 0 ? workers : context->now.workers),
                               .batch_scale = 1,
                               .period = 1};
     text_format(out->reason, sizeof out->reason, "a step computes for %.1f ms",

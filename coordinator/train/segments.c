@@ -45,9 +45,8 @@ enum group_state segments_prepare(struct segments *segments)
     const uint64_t step = segments->journal->position.step;
 
     if (!strategy_is_plain(&context->settings)) {
-        context->now =
-            placement_survey(segments->group, step, segments->next.mode.workers,
-                             (uint32_t)fmin(context->schedule.batch, STRATEGY_WORKERS_MAX));
+        context->now = placement_survey(segments->group, step, segments->next.mode.workers,
+                                        (uint32_t)fmin(context->schedule.batch, ROUTE_FULL_MAX));
         if (context->now.nodes == 0)
             return GROUP_EMPTY;
     }
@@ -59,7 +58,7 @@ enum group_state segments_prepare(struct segments *segments)
         return group_update(segments->group, step);
     /* A replay keeps its workers on one node, since moving them would reset them. */
     return placement_update(segments->group, step, &segments->next.mode,
-                            is_replayed(segments) ? 1 : STRATEGY_WORKERS_MAX);
+                            is_replayed(segments) ? 1 : ROUTE_FULL_MAX);
 }
 
 static uint32_t planned_steps(const struct segments *segments, uint64_t steps_max)
@@ -190,7 +189,7 @@ uint32_t segments_start(struct segments *segments, uint64_t steps_max, bool is_r
         mode_write(&w, &mode);
     }
     for (uint32_t i = 0; is_replayed(segments) && mode.workers > 0 && i < head.count; i++)
-        write_u8(&w, journal->replay.steps[head.step + i].note.worker);
+        write_u16(&w, journal->replay.steps[head.step + i].note.worker);
     log_decision(segments);
     segments->workers_before = current_workers(segments);
     segments->workers_after = mode.workers;

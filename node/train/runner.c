@@ -53,8 +53,8 @@ bool runner_start(struct runner *runner, const struct view *view, uint32_t count
         .workers = &engine->workers,
         .has_all_samples = engine->supplies[BODY_TRAIN].missing == 0,
         .order = r->left > 0 ? runner->order : NULL};
-    if (runner->config.order)
-        read_into(r, runner->order, count);
+    for (uint32_t i = 0; runner->config.order && i < count; i++)
+        runner->order[i] = read_u16(r);
     if (!read_done(r) || !fits(engine, &runner->config))
         return false;
     runner->state = RUNNER_NEEDS_SAMPLES;

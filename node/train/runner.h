@@ -19,7 +19,7 @@ struct runner {
 
     enum { RUNNER_IDLE, RUNNER_NEEDS_SAMPLES, RUNNER_RUNNING } state;
     struct segment_config config;
-    uint8_t order[TRAINING_RUN_MAX];
+    uint16_t order[TRAINING_RUN_MAX];
     struct sample_cursor {
         uint32_t run, idx;
     } wanted, held;

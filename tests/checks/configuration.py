@@ -14,7 +14,7 @@ FIELD = re.compile(r'\{FIELD\("([\w.]+)", FIELD_(\w+),\s*([\w.]+)\)(.*?)\},', re
 ROW = re.compile(r"^\| `([\w.]+)` \| (.+?) \| (.+?) \| (.+) \|$", re.M)
 OPTIONS = ["kernel", "stride", "pad", "groups", "bias", "init"]
 KIND = re.compile(r"^\| `(\w+)` \|[^|]*\|[^|]*\|$", re.M)  # layers, losses, options
-NAMED = {"SCHEDULE_LEAF_MAX": 65536, "STRATEGY_WORKERS_MAX": 64, "SEED_MAX": 9223372036854775807}
+NAMED = {"SCHEDULE_LEAF_MAX": 65536, "STRATEGY_SERVED_MAX": 64, "SEED_MAX": 9223372036854775807}
 CHOICES = dict(re.findall(r'#define (CONFIG_\w+) +"([^"]+)"',
                           (ROOT / "cluster/config/config.h").read_text()))
 # These go by the optimizer.

@@ -92,7 +92,7 @@ START_TEST(training__status_has_its_golden_bytes_and_one_length)
                                  "00000000000000d03f0100000001000000000000000200000000000000030000"
                                  "0000000000040000000000000005000000000000000600000000000000070000"
                                  "00000000000100080000fa000000"
-                                 "0800000000000000010203000000";
+                                 "08000000000000000100020003000000";
     const size_t len = encode_status(&status_example);
     struct status out;
 
@@ -139,11 +139,12 @@ START_TEST(training__report_has_its_golden_bytes)
 
     step_report_write(&w, &in);
     expect_bytes(w.len, "000000000000e03faa00000000000000e803000000000000"
-                        "030405020101020101040900");
+                        "030405000200010102010104000900");
     out = step_report_read(&r);
     ck_assert(read_done(&r) && out.hash == in.hash && out.taken_ns == in.taken_ns);
     ck_assert_double_eq(out.loss, in.loss);
-    ck_assert_mem_eq(&out.note, &in.note, sizeof in.note);
+    ck_assert_mem_eq(&out.note.mode, &in.note.mode, sizeof in.note.mode);
+    ck_assert(out.note.continues && out.note.worker == 4 && out.note.staleness == 9);
 }
 END_TEST
 

@@ -219,7 +219,7 @@ static void set_strategy(struct problem *problem, const struct strategy_settings
     const struct mode fixed = {.exchange = settings->kind == STRATEGY_LOCAL ? EXCHANGE_DELTAS
                                                                             : EXCHANGE_GRADIENTS,
                                .codec = (uint8_t)settings->codec,
-                               .workers = (uint8_t)settings->workers,
+                               .workers = (uint16_t)settings->workers,
                                .batch_scale = 1,
                                .period = 1};
 

@@ -34,7 +34,7 @@ struct segment_config {
         *cuts; /* (size + 1): rank r has workers cuts[r] ... cuts[r + 1] - 1, at least one */
     const float *state;               /* the weights, then the vectors of `update` */
     const struct worker_set *workers; /* this rank's; unused if mode.reset */
-    const uint8_t *order;             /* (count): each step's note.worker in a replay, or NULL */
+    const uint16_t *order;            /* (count): each step's note.worker in a replay, or NULL */
     bool has_all_samples;             /* and not only those of segment_samples */
 };
 

@@ -31,13 +31,13 @@ struct servers {
         uint32_t batch;   /* NONE: the worker is idle */
         uint32_t version; /* of the weights that it has */
         uint32_t clock;   /* its gradients applied */
-    } assignments[STRATEGY_WORKERS_MAX];
+    } assignments[STRATEGY_SERVED_MAX];
     float *mirrors; /* (workers, parameters): their weights, which a lossy codec makes differ */
 
     /* Its workers. */
-    uint32_t batches[STRATEGY_WORKERS_MAX]; /* ready to compute, or NONE */
-    uint32_t pulled[STRATEGY_WORKERS_MAX];  /* chunks */
-    float *weights;                         /* (own workers, parameters) */
+    uint32_t batches[STRATEGY_SERVED_MAX]; /* ready to compute, or NONE */
+    uint32_t pulled[STRATEGY_SERVED_MAX];  /* chunks */
+    float *weights;                        /* (own workers, parameters) */
 
     uint32_t gathered; /* chunks of the final state */
     uint64_t first_hash;
@@ -360,7 +360,7 @@ static void gather(struct segment *segment)
 
         report->loss = self->results[i].loss;
         report->hash = i + 1 < count ? self->first_hash : steps_weights_hash(segment);
-        report->note.worker = (uint8_t)self->results[i].worker;
+        report->note.worker = (uint16_t)self->results[i].worker;
         report->note.staleness = (uint16_t)self->results[i].staleness;
     }
     steps_end(segment, SEGMENT_DONE);

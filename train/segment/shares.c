@@ -181,7 +181,7 @@ bool shares_next(struct shares *shares, struct segment *segment, uint32_t round)
     for (uint32_t i = 0; i < config->mode.workers; i++) {
         shares->samples[i] = steps_slice(config, step, step + shares->batches[i]);
         for (uint32_t k = 0; k < shares->batches[i]; k++)
-            segment->reports[step++].note.worker = (uint8_t)i;
+            segment->reports[step++].note.worker = (uint16_t)i;
     }
     if (!config->order && round > 0 && round + 1 < shares_rounds(config))
         send_progress(shares, segment, round);
