@@ -10,9 +10,9 @@ add_library(coordinator_core STATIC
   train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c
   train/placement.c train/segments.c train/service.c train/snapshot.c train/watchdog.c
   train/save.c federated/aggregation.c federated/federation.c federated/round.c federated/sites.c
-  matmul/block_plan.c matmul/dispatcher.c matmul/local_task.c matmul/node_queue.c
-  matmul/operand_cache.c matmul/operation.c matmul/product_check.c matmul/scheduler.c matmul/speed.c)
-target_link_libraries(coordinator_core PUBLIC train cluster nn PRIVATE gradwire_options m)
+  dispatch/block_plan.c dispatch/dispatcher.c dispatch/local_task.c dispatch/node_queue.c
+  dispatch/operand_cache.c dispatch/operation.c dispatch/product_check.c dispatch/scheduler.c dispatch/speed.c)
+target_link_libraries(coordinator_core PUBLIC train blocks cluster nn PRIVATE gradwire_options m)
 
 find_package(Threads REQUIRED)
 find_package(PkgConfig REQUIRED)
@@ -33,17 +33,19 @@ target_link_libraries(coordinator_status PUBLIC coordinator_listen PkgConfig::JA
 add_library(coordinator_run STATIC
   store/checkpoint.c store/checkpoint_state.c store/csv_writer.c store/finished.c store/room.c store/rundir.c
   store/step_notes.c
-  run/args.c run/driver.c run/executor.c run/matmul.c run/matmul_job.c run/progress.c run/remote.c
-  run/dispatch_loop.c run/monitor.c run/prediction.c run/template.c
-  run/datasets.c run/operands.c run/resume.c run/session.c run/setup.c run/standalone.c run/training.c
-  run/dismiss.c run/join_command.c run/launcher.c cmd/launch.c
+  launch/args.c launch/dismiss.c launch/launcher.c launch/remote.c launch/standalone.c
+  run/datasets.c run/driver.c run/executor.c run/join_command.c run/monitor.c run/progress.c
+  run/resume.c run/session.c run/setup.c run/template.c run/training.c
+  serve/dispatch_loop.c matmul/matmul.c matmul/matmul_job.c matmul/operands.c inference/prediction.c
+  cmd/launch.c
   cmd/eval.c cmd/eval_targets.c cmd/init.c cmd/init_config.c cmd/plan.c cmd/predict.c cmd/verify.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_run PUBLIC coordinator_status coordinator_core node_core PRIVATE gradwire_options)
 
 add_subdirectory(serve/dashboard)
-add_library(coordinator_serve STATIC serve/batcher.c serve/inference_api.c serve/matrix_client.c
-  serve/model_inputs.c serve/model_outputs.c serve/models.c serve/regions.c serve/tensors.c cmd/serve.c)
+add_library(coordinator_serve STATIC serve/matrix_client.c serve/regions.c
+  inference/batcher.c inference/inference_api.c inference/model_inputs.c inference/model_outputs.c
+  inference/models.c inference/tensors.c cmd/serve.c)
 target_compile_definitions(coordinator_serve PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(coordinator_serve PUBLIC coordinator_dashboard coordinator_run coordinator_listen
   PRIVATE gradwire_options PkgConfig::JANSSON)

@@ -9,7 +9,7 @@ add_library(node_core STATIC uplink.c worker.c matmul/matrix.c matmul/matrix_eng
   train/runner.c train/transfer.c reporter.c sampler.c federated/learner.c federated/offers.c federated/site.c)
 target_compile_definitions(node_core PRIVATE _GNU_SOURCE)
 target_compile_options(node_core PRIVATE -ffp-contract=off)
-target_link_libraries(node_core PUBLIC train cluster nn PRIVATE gradwire_options Threads::Threads)
+target_link_libraries(node_core PUBLIC train blocks cluster nn PRIVATE gradwire_options Threads::Threads)
 
 add_library(node_doctor STATIC doctor/checklist.c doctor/doctor.c doctor/inspector.c
   doctor/job_checks.c doctor/link_test.c doctor/network_checks.c)

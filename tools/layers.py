@@ -53,27 +53,28 @@ LAYERS = {
     "lib/src/":             ({"lib/include/", "cluster/collective/", "cluster/proto/service.h", "rdt/include/"}, ANY),
     "cluster/proto/service.h": (set(),                       PURE),
     "lib/examples/":        ({"lib/include/"},               FILES),
-    "coordinator/":         ({"coordinator/", "cluster/", "train/"} | PUBLIC, ANY),
+    "coordinator/":         ({"coordinator/", "cluster/", "train/", "blocks/"} | PUBLIC, ANY),
     # --standalone 0 runs a node inside the coordinator's process.
     "coordinator/run/executor.c": ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
     "train/":               ({"cluster/", "nn/include/"},    PURE | {"stdatomic.h"}),
     "train/compute.c":      ({"train/"},                     ANY),
-    "node/":                ({"cluster/", "train/"} | PUBLIC, ANY),
+    "blocks/":              ({"cluster/", "nn/include/"},    PURE),
+    "node/":                ({"cluster/", "train/", "blocks/"} | PUBLIC, ANY),
     "examples/":            ({"nn/include/"},                ANY),
-    "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "train/", "node/", "lib/", "tools/"}, ANY),
+    "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "train/", "blocks/", "node/", "lib/", "tools/"}, ANY),
     "tools/bench/core/":    ({"rdt/"},                       ANY),
     "tools/bench/nn/layer_bench.c": ({"nn/"},                ANY),
     "tools/bench/nn/":      ({"train/"} | PUBLIC,            ANY),
     "tools/":               ({"cluster/", "lib/include/"} | PUBLIC, ANY),
 }
 # The step functions: no clock, socket, file or thread.
-for folder in ("membership", "job", "strategy", "train", "federated", "matmul"):
+for folder in ("membership", "job", "strategy", "train", "federated", "dispatch"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
-LAYERS["coordinator/matmul/"][0].add("train/")
+LAYERS["coordinator/dispatch/"][0].add("blocks/")
 for stem in ("worker", "reporter", "uplink", "matmul/matrix", "train/peers", "train/stepper", "train/supply",
              "train/trainer", "train/runner", "train/transfer",
              "doctor/inspector", "doctor/link_test", "federated/site"):
-    LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "cluster/"} | PUBLIC, PURE)
+    LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "blocks/", "cluster/"} | PUBLIC, PURE)
 for stem in ("bootstrap", "links", "mailbox", "member", "sequencer"):
     LAYERS[f"lib/src/{stem}.c"] = ({"lib/"}, FILES)
 
@@ -82,7 +83,8 @@ FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "crypto", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
     "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
     "cluster/":  ("collective", "util", "secagg", "schedule", "proto", "config", "runtime"),
-    "coordinator/": ("membership", "job", "strategy", "train", "federated", "matmul", "store", "listen", "status", "run", "serve", "cmd"),
+    "coordinator/": ("membership", "job", "strategy", "train", "federated", "dispatch", "store", "listen", "status",
+                     "launch", "run", "serve", "matmul", "inference", "cmd"),
 }
 
 # One door per outside thing: the header, and the only files that may include it.
@@ -104,12 +106,13 @@ DOORS = {
     "jansson.h":   ("cluster/config", "nn/src/model/spec.c", "nn/src/graph/blocks.c",
                     "nn/src/io/table.c", "nn/src/io/safetensors.c",
                     "nn/src/text/names.c", "nn/src/data/schema_json.c", "coordinator/listen/", "coordinator/serve/",
+                    "coordinator/inference/",
                     "coordinator/status/", "coordinator/run/monitor.c", "coordinator/cmd/operate.c", "coordinator/cmd/top.c",
                     "examples/", "tests/"),
     "curses.h":    ("coordinator/cmd/top.c",),
     "microhttpd.h": ("coordinator/listen/http.c",),
     "check.h":     ("tests/",),
-    "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/run/dispatch_loop.c", "lib/src/service_link.h",
+    "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/inference/", "lib/src/service_link.h",
                     "coordinator/status/board.c",
                     "rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),

@@ -4,7 +4,7 @@
 find_package(Threads REQUIRED)
 
 add_library(train STATIC buckets.c compute.c fold.c leaves.c optimizers.c replica.c rounds.c
-  inference.c loading.c tile_compute.c
+  loading.c
   segment/averaging.c segment/chunks.c segment/mailbox.c segment/segment.c segment/servers.c
   segment/shares.c segment/steps.c)
 target_compile_definitions(train PRIVATE _GNU_SOURCE)

@@ -4,7 +4,7 @@
 
 /* How good a trained model is on the test samples of a run: the command `eval`. */
 
-#include <coordinator/run/args.h>
+#include <coordinator/launch/args.h>
 #include <coordinator/run/setup.h>
 
 /* Prints it to stdout, as a table or one JSON object; the same for any number of threads.  0, or an

@@ -5,7 +5,7 @@
 /* `init`: inspects a data set, reports what it holds and writes a configuration that trains on it.
  */
 
-#include <coordinator/run/args.h>
+#include <coordinator/launch/args.h>
 #include <coordinator/run/setup.h>
 
 /* 0, or an exit code with a message. */

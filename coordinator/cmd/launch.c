@@ -2,10 +2,10 @@
 #include <coordinator/cmd/launch.h>
 
 #include <cluster/util/text.h>
-#include <coordinator/run/dismiss.h>
-#include <coordinator/run/launcher.h>
+#include <coordinator/launch/dismiss.h>
+#include <coordinator/launch/launcher.h>
+#include <coordinator/launch/standalone.h>
 #include <coordinator/run/resume.h>
-#include <coordinator/run/standalone.h>
 #include <coordinator/store/finished.h>
 
 #include <errno.h>

@@ -7,7 +7,7 @@
  * coordinates: it resumes the run if its directory exists, and starts it otherwise.
  */
 
-#include <coordinator/run/args.h>
+#include <coordinator/launch/args.h>
 
 /* Returns the exit code and prints any error.  Rank 0 calls `coordinate` with the equivalent
  * `train` or `resume` arguments; the other ranks return only if they cannot become a node. */

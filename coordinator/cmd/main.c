@@ -10,12 +10,12 @@
 #include <coordinator/cmd/predict.h>
 #include <coordinator/cmd/serve.h>
 #include <coordinator/cmd/verify.h>
-#include <coordinator/run/args.h>
-#include <coordinator/run/matmul.h>
-#include <coordinator/run/remote.h>
+#include <coordinator/launch/args.h>
+#include <coordinator/launch/remote.h>
+#include <coordinator/launch/standalone.h>
+#include <coordinator/matmul/matmul.h>
 #include <coordinator/run/resume.h>
 #include <coordinator/run/session.h>
-#include <coordinator/run/standalone.h>
 #include <coordinator/run/training.h>
 #include <coordinator/serve/dashboard/dashboard.h>
 #include <coordinator/serve/dashboard/report.h>

@@ -4,7 +4,7 @@
 
 /* The commands `status`, `top`, `stop` and `drain`. */
 
-#include <coordinator/run/args.h>
+#include <coordinator/launch/args.h>
 
 /* 0, or an exit code with one line in `why`. */
 int operate_run(const struct args *args, char *why, size_t cap);

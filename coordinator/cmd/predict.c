@@ -2,8 +2,8 @@
 #include <coordinator/cmd/predict.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/inference/prediction.h>
 #include <coordinator/run/datasets.h>
-#include <coordinator/run/prediction.h>
 #include <coordinator/store/csv_writer.h>
 #include <coordinator/train/coord.h>
 

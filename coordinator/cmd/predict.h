@@ -4,7 +4,7 @@
 
 /* `predict`: applies a trained run to unlabelled data and writes one CSV row per sample. */
 
-#include <coordinator/run/args.h>
+#include <coordinator/launch/args.h>
 #include <coordinator/run/setup.h>
 
 /* args->first is a weights file beside its config.json.  0, or an exit code with a message. */

@@ -4,12 +4,12 @@
 #include <cluster/util/json_text.h>
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
+#include <coordinator/inference/inference_api.h>
+#include <coordinator/inference/models.h>
+#include <coordinator/inference/tensors.h>
 #include <coordinator/listen/unix_listener.h>
 #include <coordinator/serve/dashboard/dashboard.h>
-#include <coordinator/serve/inference_api.h>
 #include <coordinator/serve/matrix_client.h>
-#include <coordinator/serve/models.h>
-#include <coordinator/serve/tensors.h>
 
 enum { DEFAULT_QUEUE = 128 };
 

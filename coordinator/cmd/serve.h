@@ -4,9 +4,9 @@
 
 /* `serve`: the matrix service and the inference server, until a signal drains them. */
 
-#include <coordinator/run/args.h>
+#include <coordinator/launch/args.h>
+#include <coordinator/launch/standalone.h>
 #include <coordinator/run/setup.h>
-#include <coordinator/run/standalone.h>
 
 /* `nodes` are the local ones, forked but not started.  0, or an exit code with one line in `why`.
  */

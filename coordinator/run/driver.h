@@ -5,11 +5,11 @@
 /* Runs a job's lifecycle: on the network with remote or local nodes, or within this process. */
 
 #include <cluster/config/config.h>
+#include <coordinator/launch/remote.h>
+#include <coordinator/launch/standalone.h>
 #include <coordinator/run/executor.h>
 #include <coordinator/run/monitor.h>
 #include <coordinator/run/progress.h>
-#include <coordinator/run/remote.h>
-#include <coordinator/run/standalone.h>
 
 /* The caller fills in everything but `host`; all pointers are borrowed. */
 struct driver {

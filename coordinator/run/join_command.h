@@ -2,8 +2,8 @@
 #ifndef COORDINATOR_RUN_JOIN_COMMAND_H
 #define COORDINATOR_RUN_JOIN_COMMAND_H
 
+#include <coordinator/launch/remote.h>
 #include <coordinator/run/progress.h>
-#include <coordinator/run/remote.h>
 
 /* Prints the shell command with which a node joins a coordinator bound to `local`.  A wildcard
  * becomes the address that other machines are most likely to reach.  Sends and resolves nothing. */

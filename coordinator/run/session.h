@@ -5,7 +5,7 @@
 /* One `train` or `resume` from the command line to the exit code, whoever computes: setup, run
  * directory, progress, checkpoints, and the files that are written at the end. */
 
-#include <coordinator/run/args.h>
+#include <coordinator/launch/args.h>
 #include <coordinator/run/monitor.h>
 #include <coordinator/run/progress.h>
 #include <coordinator/run/setup.h>

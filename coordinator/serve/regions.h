@@ -6,7 +6,7 @@
  * client's thread uses them. */
 
 #include <cluster/proto/service.h>
-#include <coordinator/run/dispatch_loop.h>
+#include <coordinator/serve/dispatch_loop.h>
 
 /* What all clients share. */
 struct matrix_service {

@@ -4,8 +4,8 @@
 
 /* The threads, memory limit and device with which a node computes blocks. */
 
+#include <blocks/tile_compute.h>
 #include <train/compute.h>
-#include <train/tile_compute.h>
 
 struct matrix_config {
     uint32_t threads;

@@ -14,7 +14,7 @@ import sys
 import tempfile
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-PARTS = ("cmake", "cluster", "coordinator", "docs", "examples", "lib", "nn", "node", "rdt", "tests",
+PARTS = ("blocks", "cmake", "cluster", "coordinator", "docs", "examples", "lib", "nn", "node", "rdt", "tests",
          "tools", "train")
 SPDX = "/* SPDX-License-Identifier: MIT */\n"
 failures = []

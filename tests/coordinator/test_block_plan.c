@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/matmul/block_plan.h>
+#include <coordinator/dispatch/block_plan.h>
 
 #include <check.h>
 #include <math.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #define _GNU_SOURCE /* clearenv */
 
-#include <coordinator/run/launcher.h>
+#include <coordinator/launch/launcher.h>
 
 #include <cluster/util/cpus.h>
 #include <cluster/util/text.h>

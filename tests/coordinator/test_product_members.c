@@ -4,7 +4,7 @@
 #include "tests/cluster/random.h"
 
 #include <cluster/util/text.h>
-#include <coordinator/matmul/dispatcher.h>
+#include <coordinator/dispatch/dispatcher.h>
 
 #include "tests/cluster/actions.h"
 #include <check.h>

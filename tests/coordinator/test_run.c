@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include <cluster/util/cpus.h>
-#include <coordinator/run/args.h>
+#include <coordinator/launch/args.h>
 #include <coordinator/store/rundir.h>
 
 #include <check.h>

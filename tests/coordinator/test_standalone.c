@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/run/standalone.h>
+#include <coordinator/launch/standalone.h>
 
 #include <check.h>
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 #include "tests/cluster/random.h"
 
 #include <cluster/util/text.h>
-#include <coordinator/matmul/block_plan.h>
+#include <coordinator/dispatch/block_plan.h>
 #include <node/worker.h>
 
 #include "tests/cluster/actions.h"

@@ -7,7 +7,7 @@
  * jobs - is taken in an order drawn from a seed.  Each channel keeps its order.
  */
 
-#include <coordinator/matmul/dispatcher.h>
+#include <coordinator/dispatch/dispatcher.h>
 
 struct plan {
     uint64_t seed;

@@ -3,9 +3,9 @@
 #include "tests/cluster/kinds.h"
 #include "tests/cluster/random.h"
 
+#include <blocks/tile_compute.h>
 #include <cluster/util/text.h>
 #include <node/worker.h>
-#include <train/tile_compute.h>
 
 #include "tests/cluster/actions.h"
 #include <check.h>

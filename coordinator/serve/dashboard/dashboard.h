@@ -4,8 +4,8 @@
 
 /* The read-only HTTP views of a status board: the page, its data and /metrics. */
 
+#include <coordinator/launch/args.h>
 #include <coordinator/listen/http.h>
-#include <coordinator/run/args.h>
 #include <coordinator/status/board.h>
 
 /* The context of the routes. */

@@ -1,0 +1,247 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/inference/inference_api.h>
+
+#include <coordinator/inference/model_inputs.h>
+#include <coordinator/inference/model_outputs.h>
+#include <coordinator/inference/models.h>
+
+#include <stdlib.h>
+
+static const char json_len_header[] = "Inference-Header-Content-Length";
+
+/* One inference request on its way. */
+struct exchange {
+    struct http_request *http;
+    const char *name;
+    struct model_version *version;
+    struct infer_request request;
+    struct batch_request batch;
+    struct nn_notes *notes;
+};
+
+static void reply_json(struct http_request *http, json_t *value)
+{
+    char *text = json_dumps(value, 0);
+
+    json_decref(value);
+    if (text)
+        http_reply(http, HTTP_OK, "application/json", text, strlen(text));
+    else
+        http_fail(http, HTTP_UNAVAILABLE, "not enough memory for the response");
+}
+
+static struct served_model *find_model(struct models *models, struct http_request *http)
+{
+    struct served_model *model = models_find(models, http_wildcard(http));
+
+    if (!model)
+        http_fail(http, HTTP_NOT_FOUND, "unknown model '%s'", http_wildcard(http));
+    return model;
+}
+
+static void on_server(void *models, struct http_request *http)
+{
+    (void)models;
+    reply_json(http, json_pack("{sssss[s]}", "name", "gradwire", "version", GRADWIRE_VERSION,
+                               "extensions", "binary_tensor_data"));
+}
+
+static void on_live(void *models, struct http_request *http)
+{
+    (void)models;
+    reply_json(http, json_pack("{sb}", "live", true));
+}
+
+static void on_ready(void *context, struct http_request *http)
+{
+    const struct models *models = context;
+
+    if (models->is_ready)
+        reply_json(http, json_pack("{sb}", "ready", true));
+    else
+        http_fail(http, HTTP_UNAVAILABLE, "waiting for the nodes to join");
+}
+
+static void on_model_ready(void *models, struct http_request *http)
+{
+    if (find_model(models, http))
+        reply_json(http, json_pack("{sssb}", "name", http_wildcard(http), "ready", true));
+}
+
+static void on_metadata(void *models, struct http_request *http)
+{
+    const struct served_model *model = find_model(models, http);
+
+    if (!model)
+        return;
+    struct model_version *version = models_acquire(models, model);
+    reply_json(http,
+               json_pack("{sss[s]sssosos{ss}}", "name", model->name, "versions", "1", "platform",
+                         "gradwire", "inputs", model_inputs_describe(&version->setup), "outputs",
+                         model_outputs_describe(&version->setup), "parameters", "weights_xxh3",
+                         version->hash));
+    models_release(version);
+}
+
+static void on_index(void *context, struct http_request *http)
+{
+    const struct models *models = context;
+    json_t *list = json_array();
+
+    for (size_t i = 0; i < models->count; i++)
+        json_array_append_new(list, json_pack("{ssssss}", "name", models->all[i].name, "version",
+                                              "1", "state", "READY"));
+    reply_json(http, list);
+}
+
+static void on_load(void *models, struct http_request *http)
+{
+    struct served_model *model = find_model(models, http);
+    char why[SETUP_WHY_MAX];
+
+    if (model && models_load(models, model, why) != 0)
+        http_fail(http, HTTP_BAD_REQUEST, "%s", why);
+    else if (model)
+        on_metadata(models, http);
+}
+
+/* ---------- inference ---------- */
+
+static void write_head(FILE *json, const struct exchange *exchange)
+{
+    const json_t *id = json_object_get(exchange->request.options, "id");
+
+    fprintf(json, "{\"model_name\":\"%s\",\"model_version\":\"1\",", exchange->name);
+    if (json_is_string(id)) {
+        fputs("\"id\":", json);
+        json_dumpf(id, json, JSON_ENCODE_ANY);
+        fputc(',', json);
+    }
+    fprintf(json, "\"parameters\":{\"weights_xxh3\":\"%s\",\"batch_size\":%zu,\"on_nodes\":%s",
+            exchange->version->hash, exchange->batch.batch_size,
+            exchange->batch.on_nodes ? "true" : "false");
+    for (size_t i = 0; i < exchange->notes->count; i++) {
+        json_t *note = http_json_text(exchange->notes->lines[i].text);
+
+        if (note) {
+            fprintf(json, ",\"note_%zu\":", i + 1);
+            json_dumpf(note, json, JSON_ENCODE_ANY);
+        }
+        json_decref(note);
+    }
+    fputs("},\"outputs\":", json);
+}
+
+static bool respond(struct exchange *exchange)
+{
+    char *body = NULL, *tensors = NULL, number[24];
+    size_t len = 0, tensors_len = 0;
+    FILE *json = open_memstream(&body, &len), *binary = open_memstream(&tensors, &tensors_len);
+    bool ok = json && binary;
+
+    if (ok) {
+        write_head(json, exchange);
+        ok = model_outputs_write(&exchange->version->setup, &exchange->request,
+                                 exchange->batch.outputs, json, binary);
+        fflush(binary);
+        fputc('}', json);
+        fwrite(tensors, 1, tensors_len, json);
+    }
+    if (!json || !binary || ferror(json) || ferror(binary))
+        ok = infer_no_memory(&exchange->request);
+    if (binary)
+        fclose(binary);
+    if (json)
+        fclose(json);
+    free(tensors);
+    if (!ok) {
+        free(body);
+        return false;
+    }
+    http_reply(exchange->http, HTTP_OK,
+               tensors_len > 0 ? "application/octet-stream" : "application/json", body, len);
+    snprintf(number, sizeof number, "%zu", len - tensors_len);
+    if (tensors_len > 0)
+        http_reply_header(exchange->http, json_len_header, number);
+    return true;
+}
+
+static bool compute(struct exchange *exchange)
+{
+    struct model_version *version = exchange->version;
+    struct batch_request *batch = &exchange->batch;
+    float *samples = model_inputs_read(&version->setup, &exchange->request, exchange->notes);
+
+    if (!samples)
+        return false;
+    batch->samples = samples;
+    batch->outputs = malloc(batch->count * version->batcher.block.n * sizeof(float));
+    batch->error = "not enough memory for the outputs";
+    if (batch->outputs)
+        batcher_run(&version->batcher, batch);
+    free(samples);
+    const bool ok = batch->error
+                        ? infer_fail(&exchange->request, HTTP_UNAVAILABLE, "%s", batch->error)
+                        : respond(exchange);
+    free(batch->outputs);
+    return ok;
+}
+
+static bool infer(struct models *models, struct exchange *exchange)
+{
+    const size_t width = exchange->version->batcher.block.k + exchange->version->batcher.block.n;
+    const char *given = http_header(exchange->http, json_len_header);
+    struct infer_request *request = &exchange->request;
+    char *end = NULL;
+    size_t len;
+    const char *body = http_body(exchange->http, &len);
+    const size_t json_len = given ? strtoull(given, &end, 10) : len;
+
+    if (!infer_request_decode(request, body, len, end && *end ? SIZE_MAX : json_len))
+        return false;
+    exchange->batch.count = request->inputs[0].shape[0];
+    const size_t values = exchange->batch.count * width;
+    if (values > INFER_VALUES_MAX)
+        return infer_fail(request, HTTP_TOO_LARGE, "%zu samples; the maximum for this model is %zu",
+                          exchange->batch.count, INFER_VALUES_MAX / width);
+    models->values += values;
+    const bool fits = models->values <= INFER_ALL_VALUES_MAX || values <= INFER_SMALL_VALUES;
+    const bool ok = fits ? compute(exchange)
+                         : infer_fail(request, HTTP_TOO_MANY, "too many large requests at once");
+    models->values -= values;
+    return ok;
+}
+
+static void on_infer(void *context, struct http_request *http)
+{
+    struct models *models = context;
+    struct served_model *model = find_model(models, http);
+    struct nn_notes notes;
+
+    if (!model)
+        return;
+    struct exchange exchange = {http, model->name, models_acquire(models, model), .notes = &notes};
+    notes.count = 0;
+    nn_thread_init();
+    if (++model->queued > models->queue_max)
+        http_fail(http, HTTP_TOO_MANY, "the queue is full (--queue %u)", models->queue_max);
+    else if (!infer(models, &exchange))
+        http_fail(http, exchange.request.status, "%s", exchange.request.error);
+    model->queued--;
+    infer_request_close(&exchange.request);
+    models_release(exchange.version);
+}
+
+const struct http_route inference_routes[] = {
+    {"POST", "/v2/models/*/infer", on_infer, false},
+    {"POST", "/v2/models/*/versions/1/infer", on_infer, false},
+    {"GET", "/v2", on_server, false},
+    {"GET", "/v2/health/live", on_live, true},
+    {"GET", "/v2/health/ready", on_ready, true},
+    {"GET", "/v2/models/*", on_metadata, false},
+    {"GET", "/v2/models/*/versions/1", on_metadata, false},
+    {"GET", "/v2/models/*/ready", on_model_ready, false},
+    {"GET", "/v2/models/*/versions/1/ready", on_model_ready, false},
+    {"POST", "/v2/repository/index", on_index, false},
+    {"POST", "/v2/repository/models/*/load", on_load, false},
+    {NULL, NULL, NULL, false}};

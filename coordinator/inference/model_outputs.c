@@ -1,0 +1,179 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/inference/model_outputs.h>
+
+#include <cluster/util/json_text.h>
+#include <coordinator/inference/prediction.h>
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { OUTPUTS_MAX = 2 };
+
+struct output {
+    const char *name, *datatype;
+    enum { OUTPUT_SCORES, OUTPUT_CLASS_NAME, OUTPUT_CLASS, OUTPUT_FLAGS } kind;
+    size_t width; /* 0: one value per sample */
+};
+
+struct writer {
+    FILE *out;
+    bool is_binary;
+    size_t count;
+};
+
+static size_t list_outputs(const struct setup *setup, struct output out[OUTPUTS_MAX])
+{
+    const size_t width = prediction_width(setup);
+
+    out[0] = (struct output){"prediction", "FP32", OUTPUT_SCORES, width};
+    if (prediction_task(setup) == PREDICT_REGRESSION)
+        return 1;
+    out[1] = out[0];
+    out[1].name = prediction_has_probabilities(setup) ? "probabilities" : "scores";
+    if (!prediction_has_classes(setup))
+        out[0] = (struct output){"prediction", "INT64", OUTPUT_FLAGS, width};
+    else if (nn_schema_classes(setup->schema) > 0)
+        out[0] = (struct output){"prediction", "BYTES", OUTPUT_CLASS_NAME, 0};
+    else
+        out[0] = (struct output){"prediction", "INT64", OUTPUT_CLASS, 0};
+    return OUTPUTS_MAX;
+}
+
+json_t *model_outputs_describe(const struct setup *setup)
+{
+    const char *(*name_of)(const struct nn_schema *, size_t) =
+        prediction_has_classes(setup) ? nn_schema_class : nn_schema_target;
+    struct output outputs[OUTPUTS_MAX];
+    const size_t count = list_outputs(setup, outputs);
+    json_t *list = json_array();
+
+    for (const struct output *at = outputs; at < outputs + count; at++) {
+        json_t *item = json_pack(at->width ? "{sssss[ii]}" : "{sssss[i]}", "name", at->name,
+                                 "datatype", at->datatype, "shape", -1, (int)at->width);
+        json_t *columns = json_array();
+
+        for (size_t i = 0; i < at->width && name_of(setup->schema, i); i++)
+            json_array_append_new(columns, json_string(name_of(setup->schema, i)));
+        if (json_array_size(columns) > 0)
+            json_object_set(item, "columns", columns);
+        json_decref(columns);
+        json_array_append_new(list, item);
+    }
+    return list;
+}
+
+static void write_integer(struct writer *writer, uint64_t value)
+{
+    if (writer->is_binary)
+        fwrite(&value, sizeof value, 1, writer->out);
+    else
+        fprintf(writer->out, "%s%" PRIu64, writer->count++ ? "," : "", value);
+}
+
+static void write_class(struct writer *writer, const char *name, size_t idx)
+{
+    char number[24];
+
+    snprintf(number, sizeof number, "%zu", idx);
+    name = name ? name : number;
+    const uint32_t len = (uint32_t)strlen(name);
+    if (writer->is_binary) {
+        fwrite(&len, sizeof len, 1, writer->out);
+        fputs(name, writer->out);
+    } else {
+        fputs(writer->count++ ? "," : "", writer->out);
+        json_text_quote(writer->out, name, len);
+    }
+}
+
+static void write_sample(struct writer *writer, const struct setup *setup,
+                         const struct output *output, const float *values, float *scores)
+{
+    const size_t best = prediction_scores(setup, values, scores);
+
+    switch (output->kind) {
+    case OUTPUT_SCORES:
+        if (writer->is_binary)
+            fwrite(scores, sizeof *scores, output->width, writer->out);
+        for (size_t i = 0; !writer->is_binary && i < output->width; i++)
+            fprintf(writer->out, "%s%.9g", writer->count++ ? "," : "", (double)scores[i]);
+        break;
+    case OUTPUT_CLASS_NAME:
+        write_class(writer, nn_schema_class(setup->schema, best), best);
+        break;
+    case OUTPUT_CLASS:
+        write_integer(writer, best);
+        break;
+    case OUTPUT_FLAGS:
+        for (size_t i = 0; i < output->width; i++)
+            write_integer(writer, values[i] > 0);
+        break;
+    }
+}
+
+/* binary NULL: the data goes into the JSON. */
+static bool write_output(const struct setup *setup, const struct output *output,
+                         const float *values, size_t samples, FILE *json, FILE *binary)
+{
+    struct writer writer = {binary ? binary : json, binary != NULL, 0};
+    float *scores = malloc(prediction_width(setup) * sizeof *scores);
+    const long start = binary ? ftell(binary) : 0;
+
+    if (!scores)
+        return false;
+    fprintf(json, "{\"name\":\"%s\",\"datatype\":\"%s\",\"shape\":[%zu", output->name,
+            output->datatype, samples);
+    if (output->width > 0)
+        fprintf(json, ",%zu", output->width);
+    fputs(binary ? "]," : "],\"data\":[", json);
+    for (size_t i = 0; i < samples; i++)
+        write_sample(&writer, setup, output, values + i * nn_model_outputs(setup->model), scores);
+    if (binary)
+        fprintf(json, "\"parameters\":{\"binary_data_size\":%ld}}", ftell(binary) - start);
+    else
+        fputs("]}", json);
+    free(scores);
+    return true;
+}
+
+static const json_t *parameter(const json_t *object, const char *name)
+{
+    return json_object_get(json_object_get(object, "parameters"), name);
+}
+
+bool model_outputs_write(const struct setup *setup, struct infer_request *request, float *outputs,
+                         FILE *json, FILE *binary)
+{
+    const size_t samples = request->inputs[0].shape[0], width = nn_model_outputs(setup->model);
+    const json_t *wanted = json_object_get(request->options, "outputs");
+    struct output all[OUTPUTS_MAX];
+    const size_t count = list_outputs(setup, all), named = json_array_size(wanted);
+
+    for (size_t i = 0; i < samples; i++) {
+        nn_schema_restore(setup->schema, outputs + i * width, width);
+        if (!nn_all_finite(outputs + i * width, width))
+            return infer_fail(request, HTTP_BAD_REQUEST, "the output for sample %zu is not finite",
+                              i);
+    }
+    for (size_t i = 0; i < (named > 0 ? named : count); i++) {
+        const json_t *item = json_array_get(wanted, i), *flag = parameter(item, "binary_data");
+        const char *name = item ? json_string_value(json_object_get(item, "name")) : all[i].name;
+        const struct output *output = &all[name && strcmp(name, all[0].name) != 0 ? count - 1 : 0];
+
+        if (!name || named > count || strcmp(name, output->name) != 0 ||
+            parameter(item, "classification")) {
+            return infer_fail(
+                request, HTTP_BAD_REQUEST,
+                "invalid \"outputs\" (allowed: prediction%s%s; without classification)",
+                count > 1 ? ", " : "", count > 1 ? all[1].name : "");
+        }
+        flag = flag ? flag : parameter(request->options, "binary_data_output");
+        fputc(i == 0 ? '[' : ',', json);
+        if (!write_output(setup, output, outputs, samples, json,
+                          json_is_true(flag) ? binary : NULL))
+            return infer_no_memory(request);
+    }
+    fputc(']', json);
+    return true;
+}

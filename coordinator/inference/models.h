@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_INFERENCE_MODELS_H
+#define COORDINATOR_INFERENCE_MODELS_H
+
+/* The models being served.  A request keeps the version that it began with, so a reload drops none.
+ */
+
+#include <coordinator/inference/batcher.h>
+#include <coordinator/run/setup.h>
+
+#include <limits.h>
+
+struct model_version {
+    struct setup setup; /* with its model and schema, but no data */
+    char config_path[PATH_MAX];
+    struct packed_model *packed;
+    char hash[17]; /* weights_xxh3 */
+    struct batcher batcher;
+    _Atomic uint32_t users;
+};
+
+struct served_model {
+    char name[BODY_NAME_MAX];
+    const char *dir;
+    struct model_version *current;
+    _Atomic uint32_t queued; /* requests */
+};
+
+/* The owner zeroes it and fills in the first group. */
+struct models {
+    struct dispatch_loop *loop;
+    enum operation_where where;
+    uint32_t threads;
+    uint32_t queue_max; /* requests per model */
+
+    struct served_model all[ARGS_MODELS_MAX];
+    size_t count;
+    _Atomic bool is_ready; /* the nodes have joined */
+    _Atomic size_t values; /* of the requests in progress */
+    pthread_mutex_t mutex, loading;
+};
+
+/* Loads every --model.  Like models_load, returns 0 or an exit code with one line in `why`. */
+int models_open(struct models *models, const struct args *args, char why[SETUP_WHY_MAX]);
+void models_close(struct models *models);
+
+/* Reads the run directory again.  After a failure the old version stays. */
+int models_load(struct models *models, struct served_model *model, char why[SETUP_WHY_MAX]);
+
+struct served_model *models_find(struct models *models, const char *name); /* NULL: none */
+struct model_version *models_acquire(struct models *models, const struct served_model *model);
+void models_release(struct model_version *version);
+
+#endif

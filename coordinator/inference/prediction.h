@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_INFERENCE_PREDICTION_H
+#define COORDINATOR_INFERENCE_PREDICTION_H
+
+/* What a model's outputs mean, for `predict` and `serve`. */
+
+#include <coordinator/run/setup.h>
+
+enum prediction_task {
+    PREDICT_CLASSES,    /* one output per class */
+    PREDICT_BINARY,     /* one output for two classes */
+    PREDICT_MULTILABEL, /* each output is yes if it is positive */
+    PREDICT_REGRESSION
+};
+
+enum prediction_task prediction_task(const struct setup *setup);
+bool prediction_has_classes(const struct setup *setup);
+bool prediction_has_probabilities(const struct setup *setup);
+size_t prediction_width(const struct setup *setup); /* scores per sample */
+
+/* Converts one sample's outputs to its scores, and returns the index of the best. */
+size_t prediction_scores(const struct setup *setup, const float *outputs, float *scores);
+
+#endif

@@ -1,0 +1,180 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/launch/launcher.h>
+
+#include <cluster/util/cpus.h>
+#include <cluster/util/text.h>
+#include <coordinator/membership/members.h>
+#include <nn/data.h>
+
+#include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+/* Ports derived from a job's ID lie below the kernel's ephemeral range. */
+enum { PORT_DEFAULT = 7171, PORT_FIRST = 20000, PORT_COUNT = 10000, CPUS_MAX = 1 << 20 };
+
+/* What differs between the launchers, apart from the rank and size. */
+struct placement {
+    uint32_t local_ranks;         /* on this machine */
+    uint32_t local_cpus;          /* shared by them */
+    char host[LAUNCHER_HOST_MAX]; /* where rank 0 runs by default; "": unknown */
+    char id[LAUNCHER_HOST_MAX];   /* distinguishes simultaneous launches; "": unknown */
+};
+
+static const char *variable(const char *name)
+{
+    const char *text = getenv(name);
+
+    return text ? text : "";
+}
+
+/* Leaves `out` unchanged if the variable is unset or empty. */
+static int read_number(const char *name, uint32_t min, uint32_t max, uint32_t *out, char *why)
+{
+    const char *text = variable(name);
+    char *end;
+    unsigned long value = strtoul(text, &end, 10);
+
+    if (!text[0])
+        return 0;
+    if (!isdigit((unsigned char)text[0]) || *end || value < min || value > max) {
+        text_format(why, LAUNCHER_WHY_MAX, "%s=%.100s: expected an integer from %u to %u", name,
+                    text, min, max);
+        return -1;
+    }
+    *out = (uint32_t)value;
+    return 0;
+}
+
+static int place_torchrun(struct placement *place, uint32_t size, char *why)
+{
+    return read_number("LOCAL_WORLD_SIZE", 1, size, &place->local_ranks, why);
+}
+
+static int place_mpirun(struct placement *place, uint32_t size, char *why)
+{
+    /* The addresses of mpirun itself: "JOB;tcp://10.0.0.1,10.1.0.1:PORT". */
+    const char *uri = strstr(variable("OMPI_MCA_orte_hnp_uri"), "tcp://");
+
+    if (uri) {
+        uri += strlen("tcp://");
+        text_format(place->host, sizeof place->host, "%.*s", (int)strcspn(uri, ",:"), uri);
+    }
+    /* The affinity mask of a bound rank is not shared by all local ranks. */
+    if (variable("OMPI_MCA_orte_bound_at_launch")[0])
+        place->local_cpus = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN);
+    text_format(place->id, sizeof place->id, "%s", variable("PMIX_NAMESPACE"));
+    return read_number("OMPI_COMM_WORLD_LOCAL_SIZE", 1, size, &place->local_ranks, why);
+}
+
+/* The first name of a Slurm host list: "rack[2-3]-n[07,09],login" gives "rack2-n07". */
+static void first_host(const char *list, char host[LAUNCHER_HOST_MAX])
+{
+    while (*list && *list != ',') {
+        if (*list == '[') {
+            list++;
+            text_append(host, LAUNCHER_HOST_MAX, "%.*s", (int)strcspn(list, ",-]"), list);
+            list += strcspn(list, "]");
+            list += *list == ']';
+        } else {
+            text_append(host, LAUNCHER_HOST_MAX, "%c", *list++);
+        }
+    }
+}
+
+static int place_srun(struct placement *place, uint32_t size, char *why)
+{
+    uint32_t machines = size, task_cpus = 0;
+
+    if (read_number("SLURM_STEP_NUM_NODES", 1, size, &machines, why) < 0 ||
+        read_number("SLURM_CPUS_ON_NODE", 1, CPUS_MAX, &place->local_cpus, why) < 0 ||
+        read_number("SLURM_CPUS_PER_TASK", 1, CPUS_MAX, &task_cpus, why) < 0)
+        return -1;
+    place->local_ranks = (size + machines - 1) / machines;
+    if (task_cpus > 0)
+        place->local_cpus = task_cpus * place->local_ranks;
+    first_host(variable("SLURM_STEP_NODELIST"), place->host);
+    text_format(place->id, sizeof place->id, "%s.%s", variable("SLURM_JOB_ID"),
+                variable("SLURM_STEP_ID"));
+    return 0;
+}
+
+/* Innermost first: srun may start mpirun's daemons, and either may start torchrun. */
+static const struct kind {
+    const char *rank;
+    const char *size;
+    int (*place)(struct placement *place, uint32_t size, char *why);
+} kinds[] = {
+    {"RANK", "WORLD_SIZE", place_torchrun},
+    {"OMPI_COMM_WORLD_RANK", "OMPI_COMM_WORLD_SIZE", place_mpirun},
+    /* Not SLURM_NTASKS: a batch script has that and SLURM_PROCID even without srun. */
+    {"SLURM_PROCID", "SLURM_STEP_NUM_TASKS", place_srun},
+};
+
+static const struct kind *find_kind(void)
+{
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+        if (variable(kinds[i].rank)[0] && variable(kinds[i].size)[0])
+            return &kinds[i];
+    }
+    return NULL;
+}
+
+static int read_address(struct launcher *launcher, const struct placement *place, char *why)
+{
+    const char *host = variable("MASTER_ADDR")[0] ? variable("MASTER_ADDR") : place->host;
+
+    if (place->local_ranks == launcher->size || strcmp(host, "localhost") == 0)
+        host = "127.0.0.1";
+    if (!host[0]) {
+        text_format(why, LAUNCHER_WHY_MAX,
+                    "MASTER_ADDR is not set: expected the host name or address of rank 0");
+        return -1;
+    }
+    text_format(launcher->host, sizeof launcher->host,
+                strchr(host, ':') && host[0] != '[' ? "[%s]" : "%s", host);
+    launcher->port = PORT_DEFAULT;
+    if (place->id[0])
+        launcher->port =
+            PORT_FIRST + (uint32_t)(nn_hash64(place->id, strlen(place->id)) % PORT_COUNT);
+    return read_number("MASTER_PORT", 1, UINT16_MAX, &launcher->port, why);
+}
+
+static void read_job(char job[LAUNCHER_JOB_MAX])
+{
+    const char *id = variable("SLURM_JOB_ID");
+
+    if (!id[0] && strcmp(variable("TORCHELASTIC_RUN_ID"), "none") != 0)
+        id = variable("TORCHELASTIC_RUN_ID");
+    text_format(job, LAUNCHER_JOB_MAX, "%s", id);
+    for (char *at = job; *at; at++) {
+        if (!isalnum((unsigned char)*at))
+            *at = '-';
+    }
+}
+
+int launcher_read(struct launcher *launcher, char why[LAUNCHER_WHY_MAX])
+{
+    const struct kind *kind = find_kind();
+    const uint32_t available = cpus_available();
+    struct placement place = {.local_ranks = 1, .local_cpus = available};
+
+    if (!kind) {
+        text_format(why, LAUNCHER_WHY_MAX,
+                    "launch found no rank in the environment: start it with srun, mpirun or "
+                    "torchrun --no-python, or set RANK, WORLD_SIZE and MASTER_ADDR");
+        return -1;
+    }
+    *launcher = (struct launcher){.size = 1};
+    if (read_number(kind->size, 1, COORD_NODES_MAX, &launcher->size, why) < 0 ||
+        read_number(kind->rank, 0, launcher->size - 1, &launcher->rank, why) < 0 ||
+        kind->place(&place, launcher->size, why) < 0)
+        return -1;
+    launcher->cpus =
+        place.local_cpus > place.local_ranks ? place.local_cpus / place.local_ranks : 1;
+    if (launcher->cpus > available)
+        launcher->cpus = available;
+    read_job(launcher->job);
+    return read_address(launcher, &place, why);
+}

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_LAUNCH_REMOTE_H
+#define COORDINATOR_LAUNCH_REMOTE_H
+
+/* The coordinator's network settings, from the command line. */
+
+#include <cluster/proto/token.h>
+#include <cluster/runtime/host.h>
+#include <coordinator/job/lifecycle.h>
+#include <coordinator/launch/args.h>
+#include <rdt/link.h>
+
+/* What is known before anything heavy: where to listen, what to impair. */
+struct remote_config {
+    uint64_t run_id; /* random, not 0 */
+    bool in_process; /* --standalone 0: the rest is unused */
+    struct rdt_addr bind;
+    const char *program, *token_file; /* as in struct args, for the join command */
+    const char *dataset;              /* that federated nodes must offer; NULL: none */
+    bool impaired;
+    struct rdt_link_config impair;
+    struct recorder *recorder; /* NULL: nothing is recorded */
+    bool has_token;
+    uint8_t key[RDT_KEY_BYTES];
+};
+
+/* Reads --listen, --impair, --trace, --pcap and --token-file.  0 or an exit code with one line in
+ * `why`. */
+int remote_config(struct remote_config *config, const struct args *args, char *why, size_t cap);
+
+/* Listens where the configuration says, for training and products alike; dead_ns 0: rdt's default.
+ * A negative code with one line in `why` otherwise. */
+int remote_listen(struct host **out, const struct remote_config *config,
+                  const struct host_client *client, uint64_t dead_ns, char *why, size_t cap);
+
+/* Overwrites the token and ends the recording: an exit code with one line in `why` if that is not
+ * whole, `code` otherwise. */
+int remote_config_fini(struct remote_config *config, int code, char *why, size_t cap);
+
+#endif

@@ -1,0 +1,460 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/serve/dispatch_loop.h>
+
+#include <cluster/runtime/process.h>
+#include <cluster/util/cpus.h>
+#include <cluster/util/text.h>
+
+#include <errno.h>
+#include <pthread.h>
+#include <semaphore.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+enum {
+    THREADS_MAX = 256 * LOCAL_KINDS,
+    LOGS_MAX = 1024,
+    DEFAULT_WAIT_S = 60,
+    STUCK_S = 60,
+    NS_PER_S = 1000000000,
+    TURN_NS = 100000000
+};
+
+static const char stopped[] = "the service has stopped";
+
+struct forgotten {
+    struct forgotten *next;
+    uint64_t key;
+};
+
+struct dispatch_loop {
+    struct dispatch_loop_config config;
+    struct remote_config remote;
+    struct dispatcher *dispatcher;
+    struct driver driver;
+    char logs[LOGS_MAX]; /* directory of the local nodes' logs; "": none */
+    pthread_t threads[THREADS_MAX];
+    uint32_t threads_count, tasks_out;
+    struct meter meter;  /* of the local tasks */
+    uint64_t busy_ns;    /* with any running, since the last one finished */
+    uint64_t operations; /* finished */
+    sem_t wake;          /* of the loop without a network */
+    _Atomic uint64_t keys;
+    _Atomic uint32_t nodes;
+    _Atomic bool has_mail;
+
+    pthread_mutex_t mutex; /* for the rest */
+    pthread_cond_t has_task;
+    struct local_queue todo, done;
+    struct operation *submitted, **submitted_end;
+    struct forgotten *forgotten;
+    bool ended;
+};
+
+static uint64_t now_ns(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
+}
+
+/* ---------- the mailbox ---------- */
+
+static void wake(void *arg)
+{
+    struct dispatch_loop *loop = arg;
+
+    if (loop->driver.host)
+        host_wake(loop->driver.host);
+    else
+        sem_post(&loop->wake);
+}
+
+static void unlock_and_wake(struct dispatch_loop *loop)
+{
+    const bool was_woken = loop->has_mail;
+
+    loop->has_mail = true;
+    pthread_mutex_unlock(&loop->mutex);
+    if (!was_woken)
+        wake(loop);
+}
+
+void dispatch_loop_submit(struct dispatch_loop *loop, struct operation *operation)
+{
+    pthread_mutex_lock(&loop->mutex);
+    if (loop->ended) {
+        pthread_mutex_unlock(&loop->mutex);
+        operation->error = stopped;
+        operation->finished(operation);
+        return;
+    }
+    *loop->submitted_end = operation;
+    loop->submitted_end = &operation->next;
+    unlock_and_wake(loop);
+}
+
+uint32_t dispatch_loop_nodes(const struct dispatch_loop *loop)
+{
+    return loop->nodes;
+}
+
+uint64_t dispatch_loop_new_key(struct dispatch_loop *loop)
+{
+    return ++loop->keys;
+}
+
+/* Without memory for this, the operand stays on the nodes until they need the space. */
+void dispatch_loop_forget(struct dispatch_loop *loop, uint64_t key)
+{
+    struct forgotten *forgotten = malloc(sizeof *forgotten);
+
+    if (!forgotten)
+        return;
+    pthread_mutex_lock(&loop->mutex);
+    *forgotten = (struct forgotten){loop->forgotten, key};
+    loop->forgotten = forgotten;
+    unlock_and_wake(loop);
+}
+
+/* Tasks that run side by side share the time. */
+static void measure_task(struct dispatch_loop *loop, const struct local_task *task)
+{
+    if (task->kind != LOCAL_QUICK && task->kind != LOCAL_LARGE)
+        return;
+    const struct tile tile = operation_tile(task->operation, task->idx);
+    meter_add_work(&loop->meter, block_flops(&tile.block), loop->busy_ns);
+    meter_add_step(&loop->meter, task->busy_ns);
+    loop->busy_ns = 0;
+}
+
+static void read_mail(struct dispatch_loop *loop)
+{
+    pthread_mutex_lock(&loop->mutex);
+    loop->has_mail = false;
+    for (; loop->done.first; loop->tasks_out--) {
+        measure_task(loop, loop->done.first);
+        dispatcher_task_done(loop->dispatcher, local_queue_pop(&loop->done));
+    }
+    while (loop->submitted) {
+        struct operation *operation = loop->submitted;
+
+        loop->submitted = operation->next;
+        dispatcher_submit(loop->dispatcher, operation);
+    }
+    loop->submitted_end = &loop->submitted;
+    while (loop->forgotten) {
+        struct forgotten *forgotten = loop->forgotten;
+
+        loop->forgotten = forgotten->next;
+        dispatcher_forget(loop->dispatcher, forgotten->key);
+        free(forgotten);
+    }
+    pthread_mutex_unlock(&loop->mutex);
+}
+
+/* ---------- local tasks ---------- */
+
+static void *run_tasks(void *arg)
+{
+    struct dispatch_loop *loop = arg;
+    struct local_context context = {.checker.r = NULL};
+
+    nn_thread_init();
+    for (;;) {
+        pthread_mutex_lock(&loop->mutex);
+        while (!loop->todo.first && !loop->ended)
+            pthread_cond_wait(&loop->has_task, &loop->mutex);
+        struct local_task *task = local_queue_pop(&loop->todo);
+        pthread_mutex_unlock(&loop->mutex);
+        if (!task)
+            break;
+        const uint64_t started_ns = now_ns();
+        local_task_run(task, &context);
+        task->busy_ns = now_ns() - started_ns;
+        pthread_mutex_lock(&loop->mutex);
+        local_queue_push(&loop->done, task);
+        unlock_and_wake(loop);
+    }
+    local_context_close(&context);
+    return NULL;
+}
+
+/* Threads are started as they are needed. */
+static void start_task(struct dispatch_loop *loop, struct local_task *task)
+{
+    if (++loop->tasks_out > loop->threads_count && loop->threads_count < THREADS_MAX)
+        loop->threads_count +=
+            pthread_create(&loop->threads[loop->threads_count], NULL, run_tasks, loop) == 0;
+    if (loop->threads_count == 0)
+        lifecycle_fail(loop->driver.life, EXIT_OTHER, "not enough memory to start a thread");
+    pthread_mutex_lock(&loop->mutex);
+    local_queue_push(&loop->todo, task);
+    pthread_mutex_unlock(&loop->mutex);
+    pthread_cond_signal(&loop->has_task);
+}
+
+/* ---------- the event loop ---------- */
+
+static void report_finished(struct dispatch_loop *loop)
+{
+    for (struct operation *done; (done = dispatcher_next_finished(loop->dispatcher));
+         loop->operations++)
+        if (done->finished)
+            done->finished(done);
+}
+
+static void step(void *context, const struct input *input, uint64_t now, struct actions *out)
+{
+    struct dispatch_loop *loop = context;
+
+    loop->busy_ns += loop->tasks_out > 0 ? now - loop->driver.life->members.now : 0;
+    if (loop->has_mail)
+        read_mail(loop);
+    lifecycle_step(loop->driver.life, input, now, out);
+    loop->nodes = loop->driver.life->members.able;
+    for (struct local_task *task; (task = dispatcher_next_task(loop->dispatcher));)
+        start_task(loop, task);
+    meter_set_activity(&loop->meter, loop->tasks_out > 0 ? METER_COMPUTING : METER_IDLE, now);
+    report_finished(loop);
+}
+
+static uint64_t deadline(const void *context)
+{
+    const struct dispatch_loop *loop = context;
+
+    return loop->has_mail ? 0 : dispatcher_deadline(loop->dispatcher);
+}
+
+static bool starts(const char *text, const char *word)
+{
+    return strncmp(text, word, strlen(word)) == 0;
+}
+
+static void on_event(void *context, const char *text)
+{
+    const struct dispatch_loop *loop = context;
+
+    monitor_event(loop->config.monitor, text);
+    if (!starts(text, "joining") && !starts(text, "listening") && !starts(text, "end "))
+        progress_say(loop->config.progress, text);
+}
+
+static void on_record(void *context, const struct record *record, uint64_t now)
+{
+    const struct dispatch_loop *loop = context;
+
+    if (record->preparing == 0)
+        progress_record(loop->config.progress, record, now);
+}
+
+static void on_turn(void *context, uint64_t now)
+{
+    struct dispatch_loop *loop = context;
+
+    monitor_service_turn(loop->config.monitor, &loop->meter, loop->operations,
+                         loop->driver.life->members.ep, now);
+    loop->config.on_turn(loop->config.context, loop->dispatcher, now);
+}
+
+/* --standalone 0: there are no members, so the only action that matters is the last. */
+static int run_without_network(struct dispatch_loop *loop, char text[ACTION_TEXT_MAX])
+{
+    const struct lifecycle *life = loop->driver.life;
+    struct actions actions = {.count = 0};
+    uint64_t turn_ns = 0;
+
+    process_watch_stop(wake, loop);
+    while (life->phase != LIFECYCLE_END) {
+        const uint64_t until = deadline(loop);
+
+        if (until > 0) {
+            sem_clockwait(&loop->wake, CLOCK_MONOTONIC,
+                          &(struct timespec){(time_t)(until / NS_PER_S), (long)(until % NS_PER_S)});
+        }
+        const uint64_t now = now_ns();
+        actions.count = 0;
+        step(loop, &(struct input){.kind = process_stop_requested() ? IN_STOP : IN_TIME}, now,
+             &actions);
+        if (now >= turn_ns) {
+            turn_ns = now + TURN_NS;
+            on_turn(loop, now);
+            monitor_turn(loop->config.monitor, loop->driver.life, now);
+        }
+    }
+    process_unwatch_stop();
+    actions_close(&actions);
+    memcpy(text, life->text, ACTION_TEXT_MAX);
+    return (int)life->code;
+}
+
+void dispatch_loop_stop(struct dispatch_loop *loop)
+{
+    if (!loop || !loop->dispatcher)
+        return;
+    pthread_mutex_lock(&loop->mutex);
+    loop->ended = true;
+    local_queue_free(&loop->todo);
+    pthread_mutex_unlock(&loop->mutex);
+    pthread_cond_broadcast(&loop->has_task);
+    while (loop->threads_count > 0)
+        pthread_join(loop->threads[--loop->threads_count], NULL);
+    read_mail(loop);
+    dispatcher_abort(loop->dispatcher, stopped);
+    report_finished(loop);
+}
+
+int dispatch_loop_run(struct dispatch_loop *loop, char *why, size_t cap)
+{
+    char text[ACTION_TEXT_MAX];
+    const int code =
+        loop->driver.host ? driver_run(&loop->driver, text) : run_without_network(loop, text);
+
+    text_format(why, cap, "%s", text);
+    return code;
+}
+
+struct dispatcher_status dispatch_loop_status(const struct dispatch_loop *loop,
+                                              uint64_t *bytes_moved)
+{
+    const struct rdt_stats stats = driver_stats(&loop->driver);
+
+    *bytes_moved = stats.bytes_sent + stats.bytes_received;
+    return dispatcher_status(loop->dispatcher);
+}
+
+/* ---------- open and close ---------- */
+
+static uint64_t probe_ns(void)
+{
+    const struct tile tile = tiling_at(&tile_probe, tiling_even(&tile_probe, 1), 0);
+    uint8_t *memory = calloc(2, TILE_PROBE_LEN);
+    uint64_t best = NS_PER_S;
+
+    for (int i = 0; memory && i < TILE_PROBES; i++) {
+        const struct block_data data = {.operands = {memory, memory}, .c = memory + TILE_PROBE_LEN};
+        const struct nn_gemm gemm = tile_gemm(&tile, &data, 0);
+        const uint64_t started_ns = now_ns();
+
+        nn_gemm(&gemm);
+        const uint64_t taken_ns = now_ns() - started_ns;
+        best = taken_ns < best ? taken_ns : best;
+    }
+    free(memory);
+    return best;
+}
+
+static int open_dispatcher(struct dispatch_loop *loop)
+{
+    const struct args *args = loop->config.args;
+    const bool is_service = loop->config.is_service;
+    const struct config_cluster cluster = {.wait_s = args->has_wait ? args->wait_s : DEFAULT_WAIT_S,
+                                           .stuck_s = STUCK_S};
+    struct dispatcher_config config = {.lifecycle = driver_lifecycle(&loop->remote, &cluster),
+                                       .welcome.needed = loop->config.needed,
+                                       .probe_ns = is_service ? probe_ns() : 0,
+                                       .threads = loop->config.threads,
+                                       .cpus = cpus_available(),
+                                       .check = args->check,
+                                       .is_service = is_service};
+
+    config.lifecycle.needs_no_nodes = is_service || loop->remote.in_process;
+    config.lifecycle.nodes = args->where == WHERE_STANDALONE ? args->standalone
+                             : args->has_nodes               ? args->nodes
+                                                             : !is_service;
+    text_format(config.welcome.kernel, sizeof config.welcome.kernel, "%s", nn_blas_kernel());
+    if (nn_product_fingerprint(&config.fingerprint) < 0)
+        return NN_ENOMEM;
+    return dispatcher_open(&loop->dispatcher, &config);
+}
+
+static int make_logs(struct dispatch_loop *loop)
+{
+    const char *base = getenv("TMPDIR");
+
+    text_format(loop->logs, sizeof loop->logs, "%s/gradwire-%s-XXXXXX",
+                base && base[0] ? base : "/tmp", loop->config.is_service ? "serve" : "matmul");
+    if (mkdtemp(loop->logs))
+        return 0;
+    loop->logs[0] = '\0';
+    return -1;
+}
+
+/* They are of interest only when something went wrong. */
+static void end_logs(const struct dispatch_loop *loop, int code)
+{
+    char path[LOGS_MAX + 32];
+
+    if (!loop->logs[0])
+        return;
+    if (code != EXIT_DONE && code != EXIT_STOPPED) {
+        text_format(path, sizeof path, "the nodes' logs are in %s", loop->logs);
+        progress_say(loop->config.progress, path);
+        return;
+    }
+    for (uint32_t i = 0; i < loop->config.nodes->count; i++) {
+        text_format(path, sizeof path, "%s/n%u.log", loop->logs, i + 1);
+        unlink(path);
+    }
+    rmdir(loop->logs);
+}
+
+int dispatch_loop_open(struct dispatch_loop **out, const struct dispatch_loop_config *config,
+                       char *why, size_t cap)
+{
+    struct dispatch_loop *loop = *out = calloc(1, sizeof *loop);
+
+    text_format(why, cap, "not enough memory for the blocks");
+    if (!loop)
+        return EXIT_OTHER;
+    loop->config = *config;
+    loop->submitted_end = &loop->submitted;
+    pthread_mutex_init(&loop->mutex, NULL);
+    pthread_cond_init(&loop->has_task, NULL);
+    sem_init(&loop->wake, 0, 0);
+    const int code = remote_config(&loop->remote, config->args, why, cap);
+    if (code != 0 || open_dispatcher(loop) < 0)
+        return code != 0 ? code : EXIT_OTHER;
+    loop->driver = (struct driver){.life = dispatcher_lifecycle(loop->dispatcher),
+                                   .config = &loop->remote,
+                                   .nodes = config->nodes,
+                                   .logs = loop->logs,
+                                   .progress = config->progress,
+                                   .monitor = config->monitor,
+                                   .context = loop,
+                                   .on_event = on_event,
+                                   .on_record = on_record,
+                                   .on_turn = on_turn,
+                                   .step = step,
+                                   .deadline = deadline};
+    loop->has_mail = true; /* no thread wakes the loop before it exists */
+    return 0;
+}
+
+int dispatch_loop_listen(struct dispatch_loop *loop, char *why, size_t cap)
+{
+    if (loop->config.nodes->count > 0 && make_logs(loop) < 0) {
+        text_format(why, cap, "cannot start the local nodes: %s", strerror(errno));
+        return EXIT_NOT_STARTED;
+    }
+    return driver_open(&loop->driver, why, cap);
+}
+
+int dispatch_loop_close(struct dispatch_loop *loop, int code, char *why, size_t cap)
+{
+    if (!loop)
+        return code;
+    dispatch_loop_stop(loop);
+    driver_close(&loop->driver);
+    dispatcher_free(loop->dispatcher);
+    code = remote_config_fini(&loop->remote, code, why, cap);
+    end_logs(loop, code);
+    sem_destroy(&loop->wake);
+    pthread_cond_destroy(&loop->has_task);
+    pthread_mutex_destroy(&loop->mutex);
+    free(loop);
+    return code;
+}
