@@ -52,6 +52,7 @@ add_library(cluster STATIC
   runtime/pieces.c
   runtime/recorder.c
   schedule/schedule.c
+  runtime/event.c
   runtime/step.c
   runtime/process.c
   util/text.c

@@ -197,11 +197,11 @@ static int read_key(uint8_t key[RDT_KEY_BYTES], const char *path,
     return 0;
 }
 
-static void on_event(void *state, const char *text, uint64_t now_ns)
+static void on_event(void *state, const struct event *event, uint64_t now_ns)
 {
     (void)state;
     (void)now_ns;
-    fprintf(stderr, "%s\n", text);
+    fprintf(stderr, "%s\n", event->text);
 }
 
 static int resolve_bind(struct rdt_addr *out, const char *bind, char why[WHY_MAX])

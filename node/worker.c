@@ -160,7 +160,7 @@ static void worker_give_up(struct worker *worker, const char *why)
     if (!why)
         return;
 
-    actions_event(worker->uplink.out, "disconnect reason=\"%s\"", why);
+    actions_event(worker->uplink.out, EVENT_DISCONNECT, "reason=\"%s\"", why);
     actions_add(worker->uplink.out, ACT_ABORT)->conn = worker->uplink.conn;
     if (!is_alone(worker))
         worker->alone_since = worker->uplink.now;
@@ -209,7 +209,7 @@ static void connect_now(struct worker *worker)
 
     if (!worker->told_addresses) {
         rdt_addr_format(peer_of(worker), addr);
-        actions_event(worker->uplink.out, "connecting coordinator=%s", addr);
+        actions_event(worker->uplink.out, EVENT_CONNECTING, "coordinator=%s", addr);
     }
     actions_add(worker->uplink.out, ACT_CONNECT)->peer = *peer_of(worker);
     worker->state = WORKER_CONNECTING;
@@ -223,7 +223,7 @@ static void tell_silence(struct worker *worker)
         return;
     worker->told_silence = true;
     name_peers(worker, peers);
-    actions_event(worker->uplink.out,
+    actions_event(worker->uplink.out, EVENT_NOTE,
                   "no response from %s; retrying (Ctrl-C to quit, --doctor to diagnose)", peers);
 }
 
@@ -305,7 +305,7 @@ static void on_handshake_refused(struct worker *worker, enum rdt_closed reason)
     if (problem && !worker->has_connected)
         worker_leave(worker, WORKER_NOT_STARTED, text);
     else if (strcmp(text, worker->refusal) != 0)
-        actions_event(worker->uplink.out, "%s; retrying (Ctrl-C to quit)", text);
+        actions_event(worker->uplink.out, EVENT_NOTE, "%s; retrying (Ctrl-C to quit)", text);
     text_format(worker->refusal, sizeof worker->refusal, "%s", text);
 }
 
@@ -335,8 +335,8 @@ static void on_closed(struct worker *worker, const struct input *input)
     }
     if (!is_alone(worker)) {
         rdt_addr_format(peer_of(worker), addr);
-        actions_event(worker->uplink.out,
-                      "lost coordinator reason=%s: reconnecting to %s (Ctrl-C to quit)",
+        actions_event(worker->uplink.out, EVENT_LOST,
+                      "coordinator reason=%s: reconnecting to %s (Ctrl-C to quit)",
                       rdt_closed_name(input->reason), addr);
         worker->alone_since = worker->uplink.now;
         worker->retry_ns = second_ns;
@@ -488,7 +488,7 @@ static void on_prepared(struct worker *worker)
         ready = (struct body_ready){.fingerprint = engine->fingerprint,
                                     .has_train = engine->supplies[BODY_TRAIN].missing == 0,
                                     .has_test = engine->supplies[BODY_TEST].missing == 0};
-        actions_event(worker->uplink.out, "joined run=%016llx train_data=%s test_data=%s",
+        actions_event(worker->uplink.out, EVENT_JOINED, "run=%016llx train_data=%s test_data=%s",
                       (unsigned long long)worker->uplink.run_id, ready.has_train ? "own" : "sent",
                       ready.has_test ? "own" : "sent");
     }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include <cluster/proto/token.h>
 #include <cluster/runtime/caution.h>
-#include <cluster/util/text.h>
 
 #include <string.h>
 
@@ -18,57 +17,55 @@ static bool is_clamped(const struct caution_facts *facts)
     return facts->receive_bytes < facts->asked_bytes || facts->send_bytes < facts->asked_bytes;
 }
 
-static void say_clamped(const struct caution_facts *facts, char *text, size_t cap)
+static void say_clamped(const struct caution_facts *facts, struct event *event)
 {
     const unsigned long long asked = facts->asked_bytes;
 
-    text_format(
-        text, cap,
-        "warning: socket buffers are %llu KiB (receive) and %llu KiB (send), %llu KiB requested; "
-        "to avoid packet loss on fast networks, run sysctl -w net.core.rmem_max=%llu "
-        "net.core.wmem_max=%llu",
-        kib(facts->receive_bytes), kib(facts->send_bytes), kib(asked), asked, asked);
+    event_format(event, EVENT_WARNING_TEXT,
+                 "socket buffers are %llu KiB (receive) and %llu KiB (send), %llu KiB requested; "
+                 "to avoid packet loss on fast networks, run sysctl -w net.core.rmem_max=%llu "
+                 "net.core.wmem_max=%llu",
+                 kib(facts->receive_bytes), kib(facts->send_bytes), kib(asked), asked, asked);
 }
 
-static void say_refusals(const struct caution_facts *facts, char *text, size_t cap)
+static void say_refusals(const struct caution_facts *facts, struct event *event)
 {
-    text_format(text, cap,
-                "warning: cannot send datagrams: %s; retrying (check the firewall, routes and "
-                "network interface)",
-                strerror(facts->send_error));
+    event_format(event, EVENT_WARNING_TEXT,
+                 "cannot send datagrams: %s; retrying (check the firewall, routes and "
+                 "network interface)",
+                 strerror(facts->send_error));
 }
 
-static void say_epoll(const struct caution_facts *facts, char *text, size_t cap)
+static void say_epoll(const struct caution_facts *facts, struct event *event)
 {
-    text_format(text, cap,
-                "warning: io_uring is unavailable (%s); using epoll, which is slightly slower "
-                "(check the container's seccomp profile or sysctl kernel.io_uring_disabled)",
-                strerror(facts->io_uring_refused));
+    event_format(event, EVENT_WARNING_TEXT,
+                 "io_uring is unavailable (%s); using epoll, which is slightly slower "
+                 "(check the container's seccomp profile or sysctl kernel.io_uring_disabled)",
+                 strerror(facts->io_uring_refused));
 }
 
-bool caution_next(struct caution *caution, const struct caution_facts *facts, char *text,
-                  size_t cap)
+bool caution_next(struct caution *caution, const struct caution_facts *facts, struct event *event)
 {
     if (is_clamped(facts) && !caution->clamped_said) {
         caution->clamped_said = true;
-        say_clamped(facts, text, cap);
+        say_clamped(facts, event);
         return true;
     }
     if (facts->send_error != 0 && !caution->refusals_said) {
         caution->refusals_said = true;
-        say_refusals(facts, text, cap);
+        say_refusals(facts, event);
         return true;
     }
     if (facts->io_uring_refused != 0 && !caution->epoll_said) {
         caution->epoll_said = true;
-        say_epoll(facts, text, cap);
+        say_epoll(facts, event);
         return true;
     }
     return false;
 }
 
 bool caution_rejection(struct caution *caution, const struct rdt_rejection *rejection,
-                       uint64_t now_ns, char *text, size_t cap)
+                       uint64_t now_ns, struct event *event)
 {
     char addr[RDT_ADDR_TEXT_MAX];
 
@@ -78,7 +75,7 @@ bool caution_rejection(struct caution *caution, const struct rdt_rejection *reje
         return false;
     caution->rejections_paid_ns += rejection_interval_ns;
     rdt_addr_format(&rejection->peer, addr);
-    text_format(text, cap, "refused node=%s reason=token detail=\"%s\"", addr,
-                token_problem(rejection->reason));
+    event_format(event, EVENT_REFUSED, "node=%s reason=token detail=\"%s\"", addr,
+                 token_problem(rejection->reason));
     return true;
 }

@@ -6,9 +6,9 @@
  * What the driver's counters say that the person at the screen can change.  Each is said once.
  */
 
+#include <cluster/runtime/event.h>
 #include <rdt/rdt.h>
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
 
 struct caution_facts {
@@ -26,13 +26,12 @@ struct caution {
     uint64_t rejections_paid_ns; /* when the rate limit has recovered fully */
 };
 
-/* The next line to say, one that begins with "warning: ", or false.  Call it until it is. */
-bool caution_next(struct caution *caution, const struct caution_facts *facts, char *text,
-                  size_t cap);
+/* The next warning, or false.  Call it until it is. */
+bool caution_next(struct caution *caution, const struct caution_facts *facts, struct event *event);
 
 /* The log line for a peer with the wrong key.  false: over the rate limit, which keeps unknown
  * hosts from filling the disk. */
 bool caution_rejection(struct caution *caution, const struct rdt_rejection *rejection,
-                       uint64_t now_ns, char *text, size_t cap);
+                       uint64_t now_ns, struct event *event);
 
 #endif

@@ -371,7 +371,7 @@ static void perform(struct host *host, const struct action *action, uint64_t now
         break;
     case ACT_EVENT:
         if (client->on_event)
-            client->on_event(client->state, action->text, now);
+            client->on_event(client->state, &action->event, now);
         break;
     case ACT_RECORD:
         if (client->on_record)
@@ -543,21 +543,21 @@ struct caution_facts host_facts(const struct host *host)
 static void warn(struct host *host, uint64_t now)
 {
     const struct caution_facts facts = host_facts(host);
-    char text[ACTION_TEXT_MAX];
+    struct event event;
 
-    while (caution_next(&host->caution, &facts, text, sizeof text))
+    while (caution_next(&host->caution, &facts, &event))
         if (host->client.on_event)
-            host->client.on_event(host->client.state, text, now);
+            host->client.on_event(host->client.state, &event, now);
 }
 
 static void log_rejections(struct host *host, uint64_t now)
 {
-    char text[ACTION_TEXT_MAX];
+    struct event event;
 
     for (struct rdt_rejection rejection; rdt_next_rejection(host->ep, &rejection);)
         if (!host->exiting && host->client.on_event &&
-            caution_rejection(&host->caution, &rejection, now, text, sizeof text))
-            host->client.on_event(host->client.state, text, now);
+            caution_rejection(&host->caution, &rejection, now, &event))
+            host->client.on_event(host->client.state, &event, now);
 }
 
 /* What is looked at a few times a second. */

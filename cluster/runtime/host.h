@@ -23,8 +23,7 @@ struct host_client {
     void (*step)(void *state, const struct input *input, uint64_t now_ns, struct actions *out);
     uint64_t (*deadline)(const void *state); /* when IN_TIME is wanted; UINT64_MAX: never */
     void (*run)(void *state, void *job);     /* on the compute thread; touches only the job */
-    void (*on_event)(void *state, const char *text, uint64_t now_ns); /* a line for events.log, and
-                                                  for the person if it begins with "warning: " */
+    void (*on_event)(void *state, const struct event *event, uint64_t now_ns);
     void (*on_record)(void *state, const void *record, uint64_t now_ns);
     void (*on_turn)(void *state, uint64_t now_ns); /* progress; at most a few times a second */
 };

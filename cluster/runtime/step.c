@@ -3,8 +3,6 @@
 
 #include <cluster/util/text.h>
 
-#include <stdarg.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -70,15 +68,15 @@ void actions_post(struct actions *actions, struct rdt_conn conn, struct message 
     action->cap = cap;
 }
 
-void actions_event(struct actions *actions, const char *format, ...)
+void actions_event(struct actions *actions, enum event_kind kind, const char *format, ...)
 {
-    char text[ACTION_TEXT_MAX];
+    struct event event; /* an argument may point into the queue, which moves when it grows */
     va_list args;
 
     va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
+    event_vformat(&event, kind, format, args);
     va_end(args);
-    text_format(actions_add(actions, ACT_EVENT)->text, ACTION_TEXT_MAX, "%s", text);
+    actions_add(actions, ACT_EVENT)->event = event;
 }
 
 void actions_exit(struct actions *actions, int code, const char *text)

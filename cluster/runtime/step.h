@@ -9,6 +9,7 @@
  */
 
 #include <cluster/proto/message.h>
+#include <cluster/runtime/event.h>
 #include <rdt/rdt.h>
 
 enum input_kind {
@@ -45,7 +46,7 @@ enum action_kind {
     ACT_SEND,    /* conn, head, body (borrowed until IN_RELEASED with `user`) */
     ACT_POST,    /* conn, head (kind, first, count, step name the landing), buf, cap, user */
     ACT_COMPUTE, /* job: hand it to the compute thread */
-    ACT_EVENT,   /* text: one line of events.log, "event key=value ..." */
+    ACT_EVENT,   /* event */
     ACT_RECORD,  /* record: a finished step or evaluation, for run.jsonl and the progress line */
     ACT_EXIT     /* code, text: flush, say why, leave with this exit code */
 };
@@ -67,6 +68,7 @@ struct action {
     uint64_t flush_ns;
     int code;
     union {
+        struct event event;
         char text[ACTION_TEXT_MAX];
         uint64_t
             record[ACTION_TEXT_MAX / sizeof(uint64_t)]; /* a copy of the step function's struct */
@@ -96,8 +98,8 @@ void actions_copy_body(struct actions *actions, struct action *send, const void 
 void actions_post(struct actions *actions, struct rdt_conn conn, struct message head, void *buf,
                   size_t cap);
 
-__attribute__((format(printf, 2, 3))) void actions_event(struct actions *actions,
-                                                         const char *format, ...);
+__attribute__((format(printf, 3, 4))) void
+actions_event(struct actions *actions, enum event_kind kind, const char *format, ...);
 void actions_exit(struct actions *actions, int code, const char *text);
 
 bool step_same_conn(struct rdt_conn a, struct rdt_conn b);

@@ -59,8 +59,8 @@ static void blame(struct dispatcher *d, const struct local_task *task, const str
     for (uint32_t i = 0; i < d->status.wrong; i++)
         if (d->wrong[i] == task->instance)
             return;
-    actions_event(members->out,
-                  "wrong node=%s rows=%" PRIu64 "..%" PRIu64
+    actions_event(members->out, EVENT_WRONG,
+                  "node=%s rows=%" PRIu64 "..%" PRIu64
                   " reason=\"incorrect result; recomputed by the coordinator\"",
                   task->name, tile->first, tile->last);
     if (d->status.wrong < COORD_NODES_MAX)
@@ -158,9 +158,9 @@ static void begin(struct dispatcher *d, struct operation *operation)
     if (!operation->writers || !tasks_open(&operation->tasks, operation->blocks))
         operation->error = no_memory;
     if (!d->config.is_service && !d->config.lifecycle.in_process) {
-        actions_event(
-            d->life.members.out, "begin nodes=%" PRIu32 " blocks=%" PRIu64 " rows=%" PRIu64,
-            d->life.members.able, operation->blocks, operation_tile(operation, 0).last + 1);
+        actions_event(d->life.members.out, EVENT_BEGIN,
+                      "nodes=%" PRIu32 " blocks=%" PRIu64 " rows=%" PRIu64, d->life.members.able,
+                      operation->blocks, operation_tile(operation, 0).last + 1);
     }
     if (operation->is_local || operation->client == 0)
         return;
@@ -389,10 +389,10 @@ static bool on_capacity(struct dispatcher *d, struct node_queue *node, const str
     if (!is_here && d->scheduler.link.sent == 0)
         d->scheduler.link.rate = (struct rate){ethernet_rate, ethernet_rate};
     if (d->config.is_service) {
-        actions_event(d->life.members.out,
-                      "measured node=%s device=%s gflops=%.1f memory_mib=%" PRIu64,
-                      node->member->name, head->first ? "opencl" : "cpu",
-                      node->speed.blas.now * node->threads, node->memory >> 20);
+        actions_event(d->life.members.out, EVENT_MEASURED,
+                      "node=%s device=%s gflops=%.1f memory_mib=%" PRIu64, node->member->name,
+                      head->first ? "opencl" : "cpu", node->speed.blas.now * node->threads,
+                      node->memory >> 20);
     }
     d->changed = true;
     return true;
@@ -448,8 +448,8 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
     d->scheduler.nodes[member->idx] = node;
     d->scheduler.end = members->end;
     if (differs && (d->config.is_service || d->first->block.op == BLOCK_MULTIPLY)) {
-        actions_event(members->out,
-                      "warning node=%s reason=\"its BLAS kernel rounds differently; the "
+        actions_event(members->out, EVENT_WARNING,
+                      "node=%s reason=\"its BLAS kernel rounds differently; the "
                       "low-order bits of the result may differ between runs\"",
                       member->name);
     }

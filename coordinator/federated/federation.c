@@ -49,8 +49,8 @@ static void warn_of_namesake(struct members *members, const struct member *membe
     for (const struct member *other = members->all; other < members->all + members->end; other++) {
         if (other == member || !member_is_able(other) || strcmp(other->name, member->name) != 0)
             continue;
-        actions_event(members->out,
-                      "warning node=%s reason=\"two nodes have this name; a site that runs twice "
+        actions_event(members->out, EVENT_WARNING,
+                      "node=%s reason=\"two nodes have this name; a site that runs twice "
                       "counts twice\"",
                       member->name);
         return;
@@ -97,8 +97,9 @@ static void on_start(void *job)
     struct federation *fed = job;
     const struct members *members = &fed->life.members;
 
-    actions_event(members->out, "view view=%" PRIu64 " nodes=%" PRIu32 " reason=all-nodes-ready",
-                  members->view, members->able);
+    actions_event(members->out, EVENT_VIEW,
+                  "view=%" PRIu64 " nodes=%" PRIu32 " reason=all-nodes-ready", members->view,
+                  members->able);
     fed->clock_ns = members->now;
 }
 

@@ -91,8 +91,8 @@ static bool accept_test_samples(struct federation *fed, uint64_t samples)
     if (!differs || fed->ignored_evaluation)
         return !differs;
     if (scores->best.step > 0) {
-        actions_event(fed->life.members.out,
-                      "warning early-stopping=restarted round=%" PRIu64
+        actions_event(fed->life.members.out, EVENT_WARNING,
+                      "early-stopping=restarted round=%" PRIu64
                       " reason=\"the nodes present have %" PRIu64 " test samples, not %" PRIu64
                       "\"",
                       fed->life.step, samples, scores->samples);
@@ -107,8 +107,8 @@ static void skip_evaluation(struct federation *fed, uint32_t count, uint32_t min
     accept_test_samples(fed, 0);
     if (!fed->warned_of_tests) {
         actions_event(
-            fed->life.members.out,
-            "warning evaluation=skipped round=%" PRIu64 " nodes=%" PRIu32 " needed=%" PRIu32
+            fed->life.members.out, EVENT_WARNING,
+            "evaluation=skipped round=%" PRIu64 " nodes=%" PRIu32 " needed=%" PRIu32
             " reason=\"too few nodes have test samples; see data.validation and --offer-test\"",
             fed->life.step, count, min);
     }
@@ -227,9 +227,9 @@ static void release_cohort(struct federation *fed, bool counts)
         }
         sites_cancel(&fed->sites, member);
         if (counts || members->now >= aggregation->until_ns)
-            actions_event(members->out,
-                          "straggler node=%s round=%" PRIu32 " task=%s reason=deadline",
-                          member->name, round_of(fed) + 1, task_names[fed->task]);
+            actions_event(members->out, EVENT_STRAGGLER,
+                          "node=%s round=%" PRIu32 " task=%s reason=deadline", member->name,
+                          round_of(fed) + 1, task_names[fed->task]);
     }
     fed->roster.exchange_bytes += aggregation->bytes;
     fed->roster.bytes_sent += aggregation->bytes;
@@ -241,8 +241,8 @@ static void abort_task(struct federation *fed, const char *reason)
     char text[ACTION_TEXT_MAX];
 
     release_cohort(fed, false);
-    actions_event(fed->life.members.out,
-                  "warning aborted=%s round=%" PRIu32 " answers=%" PRIu32 " needed=%" PRIu32
+    actions_event(fed->life.members.out, EVENT_WARNING,
+                  "aborted=%s round=%" PRIu32 " answers=%" PRIu32 " needed=%" PRIu32
                   " reason=\"%s\"",
                   task_names[fed->task], round_of(fed) + 1, aggregation->answers,
                   aggregation->config.params.threshold, reason);
@@ -292,8 +292,8 @@ static void on_trained(struct federation *fed)
         return;
     }
     if (fed->aggregation.clipped > 0) {
-        actions_event(fed->life.members.out,
-                      "warning clipped=%" PRIu64 " round=%" PRIu32
+        actions_event(fed->life.members.out, EVENT_WARNING,
+                      "clipped=%" PRIu64 " round=%" PRIu32
                       " reason=\"weights changed by more than train.federated.clip\"",
                       fed->aggregation.clipped, record.epoch + 1);
     }
@@ -324,11 +324,11 @@ static void on_summed(struct federation *fed)
     struct aggregation *aggregation = &fed->aggregation;
 
     release_cohort(fed, true);
-    actions_event(
-        fed->life.members.out,
-        "aggregated task=%s round=%" PRIu32 " nodes=%" PRIu32 " of=%" PRIu32 " samples=%" PRIu64,
-        task_names[fed->task], round_of(fed) + 1, aggregation->inputs,
-        aggregation->config.params.client_count, aggregation->sum->counters[COUNTER_SAMPLES]);
+    actions_event(fed->life.members.out, EVENT_AGGREGATED,
+                  "task=%s round=%" PRIu32 " nodes=%" PRIu32 " of=%" PRIu32 " samples=%" PRIu64,
+                  task_names[fed->task], round_of(fed) + 1, aggregation->inputs,
+                  aggregation->config.params.client_count,
+                  aggregation->sum->counters[COUNTER_SAMPLES]);
     switch (fed->task) {
     case TASK_STATISTICS:
         nn_schema_fit_sums(fed->config.schema, fed->sums);
@@ -426,6 +426,6 @@ void round_interrupt(void *job, enum exit_code code, const char *text)
     if (fed->life.phase == LIFECYCLE_GATHER)
         lifecycle_finish(&fed->life, code, text);
     else if (code == EXIT_STOPPED)
-        actions_event(fed->life.members.out, "stopping step=%" PRIu64 " reason=signal",
+        actions_event(fed->life.members.out, EVENT_STOPPING, "step=%" PRIu64 " reason=signal",
                       fed->life.step);
 }

@@ -49,8 +49,9 @@ static void on_joined(struct lifecycle *life, struct member *member)
         .kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL, .count = member->id};
 
     if (!life->config.in_process)
-        actions_event(members->out, "joining node=%s instance=%016" PRIx64 " threads=%" PRIu32,
-                      member->name, member->instance, member->threads);
+        actions_event(members->out, EVENT_JOINING,
+                      "node=%s instance=%016" PRIx64 " threads=%" PRIu32, member->name,
+                      member->instance, member->threads);
     life->type->welcome(life->job, member, member_send(members, member, head));
     /* Reading large data takes a while, and would look like a missing node. */
     if (life->phase == LIFECYCLE_GATHER && members->able + preparing >= life->config.nodes)
@@ -75,7 +76,7 @@ static void on_ready(struct lifecycle *life, struct member *member, const struct
         return;
     member_accept(members, member);
     if (!life->config.in_process)
-        actions_event(members->out, "joined node=%s%s nodes=%" PRIu32, member->name, details,
+        actions_event(members->out, EVENT_JOINED, "node=%s%s nodes=%" PRIu32, member->name, details,
                       members->able);
     record_members(life, 0);
     start_if_gathered(life);
@@ -92,7 +93,7 @@ static void on_closed(struct lifecycle *life, struct member *member, enum rdt_cl
         return;
     members->view++;
     life->type->member_down(life->job, member, end, details);
-    actions_event(members->out, "%s node=%s reason=%s%s", end == MEMBER_LEFT ? "left" : "lost",
+    actions_event(members->out, end == MEMBER_LEFT ? EVENT_LEFT : EVENT_LOST, "node=%s reason=%s%s",
                   member->name, member_end_name(end), details);
     if (state != MEMBER_READY)
         return;
@@ -180,15 +181,15 @@ static void check_quorum(struct lifecycle *life)
     } else if (life->phase == LIFECYCLE_RUN && members->able < config->min_nodes) {
         life->phase = LIFECYCLE_WAIT;
         life->until_ns = members->now + config->wait_ns;
-        actions_event(members->out,
-                      "waiting nodes=%" PRIu32 " min_nodes=%" PRIu32 " seconds=%" PRIu64
-                      " step=%" PRIu64 " reason=too-few-nodes",
+        actions_event(members->out, EVENT_WAITING,
+                      "nodes=%" PRIu32 " min_nodes=%" PRIu32 " seconds=%" PRIu64 " step=%" PRIu64
+                      " reason=too-few-nodes",
                       members->able, config->min_nodes, config->wait_ns / second_ns, life->step);
     } else if (life->phase == LIFECYCLE_WAIT && members->able >= config->min_nodes) {
         life->phase = LIFECYCLE_RUN;
-        actions_event(members->out,
-                      "resumed nodes=%" PRIu32 " step=%" PRIu64 " reason=enough-nodes",
-                      members->able, life->step);
+        actions_event(members->out, EVENT_RESUMED,
+                      "nodes=%" PRIu32 " step=%" PRIu64 " reason=enough-nodes", members->able,
+                      life->step);
     } else if (life->phase == LIFECYCLE_WAIT && is_wait_over(life, config->min_nodes)) {
         life->until_ns = UINT64_MAX;
         text_format(text, sizeof text,
@@ -328,8 +329,8 @@ void lifecycle_finish(struct lifecycle *life, enum exit_code code, const char *t
     life->failing = false;
     life->phase = LIFECYCLE_END;
     life->until_ns = life->members.now + 2 * goodbye_ns;
-    actions_event(life->members.out, "end code=%d step=%" PRIu64 " reason=\"%s\"", (int)life->code,
-                  life->step, life->text);
+    actions_event(life->members.out, EVENT_END, "code=%d step=%" PRIu64 " reason=\"%s\"",
+                  (int)life->code, life->step, life->text);
     if (dismisses)
         members_goodbye(&life->members, (int)life->code, goodbye_ns);
 }

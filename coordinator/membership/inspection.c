@@ -26,7 +26,7 @@ bool inspection_begin(struct members *members, struct member *peer, const struct
         member_dismiss(members, peer);
         return false;
     }
-    actions_event(members->out, "doctor peer=%s", addr);
+    actions_event(members->out, EVENT_DOCTOR, "peer=%s", addr);
     peer->state = MEMBER_INSPECTING;
     peer->until_ns = members->now + duration_max_ns;
     peer->probes_left = 2 * answer.count + PROBE_OTHERS;

@@ -122,7 +122,7 @@ static void send_refusal(struct members *members, struct member *member, const c
 void member_refuse(struct members *members, struct member *member, const char *reason,
                    bool for_good)
 {
-    actions_event(members->out, "refused node=%s reason=\"%s\"", member->name, reason);
+    actions_event(members->out, EVENT_REFUSED, "node=%s reason=\"%s\"", member->name, reason);
     send_refusal(members, member, reason, for_good);
 }
 
@@ -247,7 +247,7 @@ static void heard_leave(struct members *members, struct member *member, const st
 
     if (input->head.aux == LEAVE_DECLINED && member->name[0] &&
         body_refuse_decode(reason, input->body, input->body_len))
-        actions_event(members->out, "refused node=%s reason=\"%s\"", member->name, reason);
+        actions_event(members->out, EVENT_REFUSED, "node=%s reason=\"%s\"", member->name, reason);
     member_drop(members, member, MEMBER_LEFT);
 }
 
@@ -413,7 +413,7 @@ static void note_never_joined(struct members *members, const struct member *memb
     char addr[RDT_ADDR_TEXT_MAX];
 
     rdt_addr_format(&member->peer, addr);
-    actions_event(members->out, "dropped peer=%s reason=never-joined", addr);
+    actions_event(members->out, EVENT_DROPPED, "peer=%s reason=never-joined", addr);
 }
 
 void members_tick(struct members *members)
@@ -426,7 +426,7 @@ void members_tick(struct members *members)
             continue;
         if (member->must_drain && !member->draining) {
             member->draining = true;
-            actions_event(members->out, "draining node=%s", member->name);
+            actions_event(members->out, EVENT_DRAINING, "node=%s", member->name);
             member_send(members, member, (struct message){.kind = MSG_DRAIN});
         }
         if (member->ended || (member->state != MEMBER_READY && members->now >= member->until_ns)) {

@@ -41,8 +41,8 @@ void unreached_poll(struct unreached *unreached, const struct rdt_endpoint *ep, 
             continue;
         if (host->expires_ns <= now_ns) {
             rdt_addr_format(&peers[i], addr);
-            actions_event(out,
-                          "warning: packets from %s arrive, but the replies do not reach it; allow "
+            actions_event(out, EVENT_WARNING_TEXT,
+                          "packets from %s arrive, but the replies do not reach it; allow "
                           "incoming UDP from the coordinator there, and check the route back",
                           addr);
         }

@@ -43,12 +43,12 @@ static void run(void *state, void *job)
     lifecycle_run(((struct driver *)state)->life, job);
 }
 
-static void on_event(void *state, const char *text, uint64_t now_ns)
+static void on_event(void *state, const struct event *event, uint64_t now_ns)
 {
     const struct driver *driver = state;
 
     (void)now_ns;
-    driver->on_event(driver->context, text);
+    driver->on_event(driver->context, event);
 }
 
 static void on_record(void *state, const void *bytes, uint64_t now_ns)
@@ -64,12 +64,13 @@ static void on_turn(void *state, uint64_t now_ns)
 {
     const struct driver *driver = state;
     char name[STANDALONE_NAME_MAX], why[128], text[ACTION_TEXT_MAX];
+    struct event event;
 
     driver->on_turn(driver->context, now_ns);
     monitor_turn(driver->monitor, driver->life, now_ns);
     while (standalone_lost(driver->nodes, name, why, sizeof why)) {
-        text_format(text, sizeof text, "process node=%s ended=\"%s\"", name, why);
-        driver->on_event(driver->context, text);
+        event_format(&event, EVENT_PROCESS, "node=%s ended=\"%s\"", name, why);
+        driver->on_event(driver->context, &event);
         members_ended(&driver->life->members, name);
         if (driver->life->phase > LIFECYCLE_GATHER)
             continue;
@@ -88,6 +89,7 @@ int driver_open(struct driver *driver, char *why, size_t cap)
     const struct host_client client = client_of(driver);
     char text[ACTION_TEXT_MAX], addr[RDT_ADDR_TEXT_MAX];
     struct rdt_addr local;
+    struct event event;
 
     if (driver->config->in_process)
         return 0;
@@ -95,13 +97,14 @@ int driver_open(struct driver *driver, char *why, size_t cap)
         return EXIT_NOT_STARTED;
     local = host_local(driver->host);
     rdt_addr_format(&local, addr);
-    text_format(text, sizeof text, "listening address=%s", addr);
-    driver->on_event(driver->context, text);
+    event_format(&event, EVENT_LISTENING, "address=%s", addr);
+    driver->on_event(driver->context, &event);
     if (!driver->config->has_token && !rdt_addr_is_loopback(&local)) {
-        driver->on_event(driver->context,
-                         "warning: without --token-file, any host that reaches this port can join "
-                         "and receive the data and weights, and traffic can be read and altered; "
-                         "make a key with 'gradwire-coordinator keygen FILE'");
+        event_format(&event, EVENT_WARNING_TEXT,
+                     "without --token-file, any host that reaches this port can join "
+                     "and receive the data and weights, and traffic can be read and altered; "
+                     "make a key with 'gradwire-coordinator keygen FILE'");
+        driver->on_event(driver->context, &event);
     }
     if (driver->nodes->count == 0) {
         text_format(text, sizeof text, "listening at %s", addr);

@@ -23,7 +23,7 @@ struct driver {
     struct monitor *monitor; /* NULL: none */
 
     void *context;
-    void (*on_event)(void *context, const char *text);
+    void (*on_event)(void *context, const struct event *event);
     void (*on_record)(void *context, const struct record *record, uint64_t now_ns);
     void (*on_turn)(void *context, uint64_t now_ns);
     /* For a job that wraps the lifecycle's step and deadline; otherwise NULL. */

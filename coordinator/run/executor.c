@@ -85,9 +85,9 @@ static void perform(struct executor *executor, struct side *side, const struct a
         break;
     case ACT_EVENT:
         if (is_node)
-            memcpy(executor->text, action->text, ACTION_TEXT_MAX);
+            memcpy(executor->text, action->event.text, EVENT_TEXT_MAX);
         else
-            side->client.on_event(side->client.state, action->text, now_ns());
+            side->client.on_event(side->client.state, &action->event, now_ns());
         break;
     case ACT_RECORD:
         side->client.on_record(side->client.state, action->record, now_ns());

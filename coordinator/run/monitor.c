@@ -115,11 +115,11 @@ struct status_board *monitor_board(struct monitor *monitor)
     return monitor->board;
 }
 
-void monitor_event(struct monitor *monitor, const char *text)
+void monitor_event(struct monitor *monitor, const struct event *event)
 {
     if (!monitor)
         return;
-    status_model_event(status_board_lock(monitor->board), unix_time(), text);
+    status_model_event(status_board_lock(monitor->board), unix_time(), event);
     status_board_unlock(monitor->board);
 }
 

@@ -24,7 +24,7 @@ const char *monitor_listen(struct monitor *monitor, char *why, size_t cap);
 
 struct status_board *monitor_board(struct monitor *monitor);
 
-void monitor_event(struct monitor *monitor, const char *text);
+void monitor_event(struct monitor *monitor, const struct event *event);
 void monitor_record(struct monitor *monitor, const struct record *record);
 
 /* After the lifecycle has taken the input. */

@@ -103,7 +103,7 @@ static bool nodes_may_hold_state(const struct session *session)
 /* The newest that can be gone on from; those that cannot are named. */
 static int choose(struct session *session)
 {
-    char why[CHECKPOINT_WHY_MAX], name[CHECKPOINT_NAME_MAX], text[CHECKPOINT_WHY_MAX + 64];
+    char why[CHECKPOINT_WHY_MAX], name[CHECKPOINT_NAME_MAX];
     uint64_t *steps;
     long count = checkpoint_list(session->dir.path, &steps);
     bool found = false;
@@ -115,8 +115,7 @@ static int choose(struct session *session)
         if (found)
             break;
         checkpoint_name(steps[i], name);
-        text_format(text, sizeof text, "warning passed-over=%s reason=\"%s\"", name, why);
-        session_event(session, text);
+        session_event(session, EVENT_WARNING, "passed-over=%s reason=\"%s\"", name, why);
     }
     free(steps);
     session->has_saved = found;
@@ -174,10 +173,10 @@ static int check_same(struct session *session, const struct checkpoint_state *wa
 /* Without a checkpoint.  Nodes would discard their state for a run that differs. */
 static int check_identity(struct session *session)
 {
-    char identity[ACTION_TEXT_MAX];
+    struct event identity;
 
-    session_identity(session, identity);
-    if (rundir_began_with(&session->dir, identity))
+    session_identity(session, &identity);
+    if (rundir_began_with(&session->dir, identity.text))
         return 0;
     return bad(session, "config.json or the data has changed since the run started", "");
 }
@@ -245,7 +244,7 @@ static void say_where(struct session *session, const struct checkpoint_state *wa
 
     checkpoint_name(was->step, name);
     text_format(text, sizeof text,
-                "resumed step=%" PRIu64 " of=%" PRIu64 " epoch=%" PRIu64 " sample=%" PRIu64
+                "step=%" PRIu64 " of=%" PRIu64 " epoch=%" PRIu64 " sample=%" PRIu64
                 " checkpoint=%s",
                 was->step, schedule_steps(&session->setup.schedule), was->epoch, was->cursor,
                 session->has_saved ? name : "none");
@@ -255,7 +254,7 @@ static void say_where(struct session *session, const struct checkpoint_state *wa
                     " note=\"continues from the nodes' state if they still hold it\"",
                     session->start.log.steps);
     }
-    session_event(session, text);
+    session_event(session, EVENT_RESUMED, "%s", text);
 }
 
 int resume_open(struct session *session, const struct args *args)

@@ -255,17 +255,17 @@ static void say_what_is_there(struct session *session)
     }
 }
 
-void session_identity(const struct session *session, char text[ACTION_TEXT_MAX])
+void session_identity(const struct session *session, struct event *out)
 {
     const struct nn_digest data[] = {session->checkpoint.train, session->checkpoint.test};
 
-    text_format(text, ACTION_TEXT_MAX, "run config=%016" PRIx64 " data=%016" PRIx64,
-                session->checkpoint.config_hash, nn_hash64(data, sizeof data));
+    event_format(out, EVENT_RUN, "config=%016" PRIx64 " data=%016" PRIx64,
+                 session->checkpoint.config_hash, nn_hash64(data, sizeof data));
 }
 
 int session_open(struct session *session, const struct args *args)
 {
-    char identity[ACTION_TEXT_MAX];
+    struct event identity;
     int code;
 
     memset(session, 0, sizeof *session);
@@ -292,15 +292,15 @@ int session_open(struct session *session, const struct args *args)
         rundir_discard(&session->dir);
         return code;
     }
-    session_identity(session, identity);
-    session_event(session, identity);
+    session_identity(session, &identity);
+    session_log(session, &identity);
     return 0;
 }
 
 int session_monitor(struct session *session)
 {
     const struct setup *setup = &session->setup;
-    char why[ACTION_TEXT_MAX], text[ACTION_TEXT_MAX];
+    char why[ACTION_TEXT_MAX];
 
     session->monitor = monitor_open(session->dir.path);
     if (!session->monitor) {
@@ -317,11 +317,9 @@ int session_monitor(struct session *session)
     model->seconds = fmax(model->seconds, (double)session->start.figures.taken_ns / 1e9);
     status_board_unlock(monitor_board(session->monitor));
     const char *reason = monitor_listen(session->monitor, why, sizeof why);
-    if (reason) { /* some file systems cannot hold a socket */
-        text_format(text, sizeof text, "warning: %s; stop, drain and live status are unavailable",
-                    reason);
-        session_event(session, text);
-    }
+    if (reason) /* some file systems cannot hold a socket */
+        session_event(session, EVENT_WARNING_TEXT,
+                      "%s; stop, drain and live status are unavailable", reason);
     return 0;
 }
 
@@ -437,37 +435,37 @@ void session_record(struct session *session, const struct record *record, uint64
         session->loss = record->loss;
         rundir_step(&session->dir, record);
     } else {
-        char text[ACTION_TEXT_MAX];
+        char accuracy[32] = "";
 
         session->scores = record->scores;
-        text_format(text, sizeof text, "evaluated epoch=%u step=%llu", record->epoch,
-                    (unsigned long long)record->step);
         if (session->setup.has_accuracy)
-            text_append(text, sizeof text, " accuracy=%.6f",
+            text_format(accuracy, sizeof accuracy, " accuracy=%.6f",
                         (double)record->correct / (double)record->samples);
-        text_append(text, sizeof text, " loss=%.9g", record->loss);
-        session_event(session, text);
+        session_event(session, EVENT_EVALUATED, "epoch=%u step=%" PRIu64 "%s loss=%.9g",
+                      record->epoch, record->step, accuracy, record->loss);
     }
 }
 
-static bool starts(const char *text, const char *with)
+void session_log(struct session *session, const struct event *event)
 {
-    return strncmp(text, with, strlen(with)) == 0;
+    const enum event_printed printed = event_types[event->kind].printed;
+
+    rundir_event(&session->dir, event->text);
+    monitor_event(session->monitor, event);
+    session->begun |= event->kind == EVENT_VIEW;
+    if (printed == PRINTED_ALWAYS || (printed == PRINTED_ONCE_STARTED && session->begun))
+        progress_say(&session->progress, event->text);
 }
 
-void session_event(struct session *session, const char *text)
+void session_event(struct session *session, enum event_kind kind, const char *format, ...)
 {
-    rundir_event(&session->dir, text);
-    monitor_event(session->monitor, text);
-    session->begun |= starts(text, "view ");
-    if ((session->begun && starts(text, "joined")) || starts(text, "warning") ||
-        starts(text, "lost") || starts(text, "left") || starts(text, "refused") ||
-        starts(text, "process") || starts(text, "waiting") || starts(text, "resumed") ||
-        starts(text, "standby") || starts(text, "active") || starts(text, "straggler") ||
-        starts(text, "relay") || starts(text, "decision") || starts(text, "hint") ||
-        starts(text, "replayed") || starts(text, "rewound") || starts(text, "state-missing") ||
-        starts(text, "fetching"))
-        progress_say(&session->progress, text);
+    struct event event;
+    va_list args;
+
+    va_start(args, format);
+    event_vformat(&event, kind, format, args);
+    va_end(args);
+    session_log(session, &event);
 }
 
 /* A run that keeps its best weights ends with them. */
@@ -641,15 +639,11 @@ int session_end(struct session *session, int code, const char *why, const float 
     }
     fill_summary(session, code, weights, steps, &summary);
     summary_print(&summary, false, text, sizeof text);
-    if (summary.stopped_early) {
-        char event[ACTION_TEXT_MAX];
-
-        text_format(event, sizeof event,
-                    "stopped-early step=%llu metric=%s patience=%u best_step=%llu",
-                    (unsigned long long)steps, summary.stop_metric, session->setup.stop.patience,
-                    (unsigned long long)summary.best_step);
-        session_event(session, event);
-    }
+    if (summary.stopped_early)
+        session_event(session, EVENT_STOPPED_EARLY,
+                      "step=%llu metric=%s patience=%u best_step=%llu", (unsigned long long)steps,
+                      summary.stop_metric, session->setup.stop.patience,
+                      (unsigned long long)summary.best_step);
     saved =
         !dir->failed && rundir_model(dir, session->setup.model, weights, session->setup.schema_json,
                                      summary.stop_metric ? summary.best_step : steps) == 0;

@@ -61,13 +61,17 @@ void session_close(struct session *session);
 int session_monitor(struct session *session);
 
 /* The first event of a run: hashes of its configuration and data.  After session_begin. */
-void session_identity(const struct session *session, char text[ACTION_TEXT_MAX]);
+void session_identity(const struct session *session, struct event *out);
 
 /* One line: there is not enough memory for the run, and how much it takes. */
 void session_no_memory(const struct session *session, char *why, size_t cap);
 
 void session_record(struct session *session, const struct record *record, uint64_t now_ns);
-void session_event(struct session *session, const char *text);
+
+/* Both add an event to events.log and the status, and print it if its type says so. */
+void session_log(struct session *session, const struct event *event);
+__attribute__((format(printf, 3, 4))) void
+session_event(struct session *session, enum event_kind kind, const char *format, ...);
 
 /* Keeps a checkpoint: a job for the thread that computes.  What session_record heard of it (a
  * RECORD_SAVE) is how the run stands then. */

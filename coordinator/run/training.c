@@ -63,17 +63,15 @@ static void write_nodes(const struct training *training)
 static void note_network(const struct training *training)
 {
     struct rdt_stats stats = {.size = sizeof stats};
-    char text[ACTION_TEXT_MAX];
 
     rdt_endpoint_stats(host_endpoint(training->driver.host), &stats);
-    text_format(text, sizeof text,
-                "network datagrams_sent=%" PRIu64 " received=%" PRIu64 " lost=%" PRIu64
-                " duplicate=%" PRIu64 " reordered=%" PRIu64 " corrupt=%" PRIu64
-                " malformed=%" PRIu64 " stray=%" PRIu64 " garbage_messages=%" PRIu64,
-                stats.datagrams_sent, stats.datagrams_received, stats.lost, stats.duplicate,
-                stats.reordered, stats.corrupt, stats.malformed, stats.stray,
-                host_garbage(training->driver.host));
-    session_event(training->session, text);
+    session_event(training->session, EVENT_NETWORK,
+                  "datagrams_sent=%" PRIu64 " received=%" PRIu64 " lost=%" PRIu64
+                  " duplicate=%" PRIu64 " reordered=%" PRIu64 " corrupt=%" PRIu64
+                  " malformed=%" PRIu64 " stray=%" PRIu64 " garbage_messages=%" PRIu64,
+                  stats.datagrams_sent, stats.datagrams_received, stats.lost, stats.duplicate,
+                  stats.reordered, stats.corrupt, stats.malformed, stats.stray,
+                  host_garbage(training->driver.host));
 }
 
 static void count_bytes(void *context, uint64_t now_ns)
@@ -89,11 +87,11 @@ static void count_bytes(void *context, uint64_t now_ns)
         stats.payload_retransmitted + roster->bytes_retransmitted;
 }
 
-static void on_event(void *context, const char *text)
+static void on_event(void *context, const struct event *event)
 {
     const struct training *training = context;
 
-    session_event(training->session, text);
+    session_log(training->session, event);
 }
 
 /* A federated run has its statistics by its first round. */

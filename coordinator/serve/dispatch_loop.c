@@ -229,18 +229,13 @@ static uint64_t deadline(const void *context)
     return loop->has_mail ? 0 : dispatcher_deadline(loop->dispatcher);
 }
 
-static bool starts(const char *text, const char *word)
-{
-    return strncmp(text, word, strlen(word)) == 0;
-}
-
-static void on_event(void *context, const char *text)
+static void on_event(void *context, const struct event *event)
 {
     const struct dispatch_loop *loop = context;
 
-    monitor_event(loop->config.monitor, text);
-    if (!starts(text, "joining") && !starts(text, "listening") && !starts(text, "end "))
-        progress_say(loop->config.progress, text);
+    monitor_event(loop->config.monitor, event);
+    if (event_types[event->kind].printed != PRINTED_NEVER)
+        progress_say(loop->config.progress, event->text);
 }
 
 static void on_record(void *context, const struct record *record, uint64_t now)

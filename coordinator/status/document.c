@@ -121,8 +121,8 @@ static json_t *events_json(const struct status_model *model)
     for (uint32_t i = 0; i < model->events_count; i++) {
         const struct status_event *event = &model->events[model->event_order[i]];
 
-        json_array_append_new(
-            out, json_pack("{so so}", "time", number(event->time), "text", string(event->text)));
+        json_array_append_new(out, json_pack("{so so}", "time", number(event->time), "text",
+                                             string(event->event.text)));
     }
     return out;
 }

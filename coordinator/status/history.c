@@ -62,6 +62,7 @@ static void read_events(struct status_model *model, FILE *file)
     char line[LINE_BYTES];
 
     while (fgets(line, sizeof line, file)) {
+        struct event event;
         struct tm tm = {.tm_sec = 0};
         const char *fraction = strptime(line, "%Y-%m-%dT%H:%M:%S", &tm), *text = strchr(line, ' ');
 
@@ -69,10 +70,11 @@ static void read_events(struct status_model *model, FILE *file)
             continue;
         line[strcspn(line, "\n")] = '\0';
         model->time = (double)timegm(&tm) + strtod(fraction, NULL);
-        if (strstr(text, " evaluated ") == text)
+        event_parse(&event, text + 1);
+        if (event.kind == EVENT_EVALUATED)
             status_model_score(model, to_count(number_after(text, " step=")),
                                number_after(text, " loss="), number_after(text, " accuracy="));
-        status_model_event(model, model->time, text + 1);
+        status_model_event(model, model->time, &event);
     }
 }
 

@@ -47,16 +47,6 @@ void status_model_score(struct status_model *model, uint64_t step, double loss, 
     curve_add(&model->curves[CURVE_TEST_ACCURACY], step, accuracy, 1);
 }
 
-static bool is_routine(const char *event)
-{
-    static const char *const kinds[] = {"evaluated ", "checkpoint ", "plan ", "aggregated "};
-
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++)
-        if (strncmp(event, kinds[i], strlen(kinds[i])) == 0)
-            return true;
-    return false;
-}
-
 /* Returns the index that is now free.  In the older half, routine events go first, so that a lost
  * node is still listed many epochs later. */
 static uint8_t drop_event(struct status_model *model)
@@ -65,7 +55,7 @@ static uint8_t drop_event(struct status_model *model)
     uint8_t *order = model->event_order;
     size_t at = 0;
 
-    while (at < OLDER && !is_routine(model->events[order[at]].text))
+    while (at < OLDER && !event_types[model->events[order[at]].event.kind].is_routine)
         at++;
     at = at < OLDER ? at : 0;
     const uint8_t idx = order[at];
@@ -74,15 +64,13 @@ static uint8_t drop_event(struct status_model *model)
     return idx;
 }
 
-void status_model_event(struct status_model *model, double time, const char *text)
+void status_model_event(struct status_model *model, double time, const struct event *event)
 {
     const uint8_t idx =
         model->events_count < STATUS_EVENTS_MAX ? (uint8_t)model->events_count : drop_event(model);
-    struct status_event *event = &model->events[idx];
 
     model->event_order[model->events_count++] = idx;
-    event->time = time;
-    text_format(event->text, sizeof event->text, "%s", text);
+    model->events[idx] = (struct status_event){time, *event};
 }
 
 static void rewind_curve(struct curve *curve, uint64_t step, double *latest)

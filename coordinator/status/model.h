@@ -62,7 +62,7 @@ struct status_model {
     uint8_t event_order[STATUS_EVENTS_MAX]; /* indices of `events`, oldest first */
     struct status_event {
         double time;
-        char text[ACTION_TEXT_MAX];
+        struct event event;
     } events[STATUS_EVENTS_MAX];
     uint32_t nodes_count;
     struct status_node nodes[STATUS_NODES_MAX]; /* last, so that a copy can omit the unused ones */
@@ -73,7 +73,7 @@ struct status_model *status_model_new(const char *name);
 
 void status_model_record(struct status_model *model, const struct record *record);
 void status_model_score(struct status_model *model, uint64_t step, double loss, double accuracy);
-void status_model_event(struct status_model *model, double time, const char *text);
+void status_model_event(struct status_model *model, double time, const struct event *event);
 
 /* Forgets the steps after `step`. */
 void status_model_rewind(struct status_model *model, uint64_t step);

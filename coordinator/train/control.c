@@ -147,8 +147,8 @@ static void finish(struct coord *coord, const float *state)
 
     if (coord->config.replay.count > 0 && coord->journal.differs_at == 0 &&
         coord->journal.position.step > 0) {
-        actions_event(coord->life.members.out,
-                      "replayed steps=%" PRIu64 " of=%" PRIu64
+        actions_event(coord->life.members.out, EVENT_REPLAYED,
+                      "steps=%" PRIu64 " of=%" PRIu64
                       " result=\"the weights match the log at every step\"",
                       coord->journal.position.step, coord->config.replay.count);
     }
@@ -170,7 +170,7 @@ static void wind_down(struct coord *coord)
         return;
     }
     if (coord->snapshot.cost_ns > noticeable_ns) {
-        actions_event(coord->life.members.out, "fetching step=%" PRIu64 " weights_mb=%.1f",
+        actions_event(coord->life.members.out, EVENT_FETCHING, "step=%" PRIu64 " weights_mb=%.1f",
                       coord->journal.position.step,
                       (double)(coord->parameters * sizeof(float)) / 1e6);
     }
@@ -288,9 +288,8 @@ static bool awaits_holder(struct coord *coord)
     if (coord->rewind_ns == 0) {
         lost_ns += clock_ns > snapshot->taken_ns ? clock_ns - snapshot->taken_ns : 0;
         coord->rewind_ns = now + (lost_ns < return_max_ns ? lost_ns : return_max_ns);
-        actions_event(coord->life.members.out,
-                      "state-missing step=%" PRIu64
-                      " reason=\"waiting %.1f s for a node that holds it\"",
+        actions_event(coord->life.members.out, EVENT_STATE_MISSING,
+                      "step=%" PRIu64 " reason=\"waiting %.1f s for a node that holds it\"",
                       coord->journal.position.step, (double)(coord->rewind_ns - now) / 1e9);
     }
     return now < coord->rewind_ns;

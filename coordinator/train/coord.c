@@ -84,14 +84,14 @@ static void on_start(void *job)
     const bool rounds = coord->group.rounds;
 
     if (nodes > leaves && batch >= nodes && strategy_is_plain(&coord->config.strategy)) {
-        actions_event(members->out,
-                      "warning nodes=%" PRIu32 " %s=%" PRIu32 " idle=%" PRIu32
-                      " hint=train.%s=%" PRIu32 "-would-use-all-nodes",
+        actions_event(members->out, EVENT_WARNING,
+                      "nodes=%" PRIu32 " %s=%" PRIu32 " idle=%" PRIu32 " hint=train.%s=%" PRIu32
+                      "-would-use-all-nodes",
                       nodes, rounds ? "workers" : "leaves", leaves, nodes - leaves,
                       rounds ? "workers" : "leaf", rounds ? nodes : batch / nodes);
     }
-    actions_event(members->out, "view view=%" PRIu64 " nodes=%" PRIu32 " reason=%s", members->view,
-                  nodes, nodes > 0 ? "all-nodes-ready" : "in-process");
+    actions_event(members->out, EVENT_VIEW, "view=%" PRIu64 " nodes=%" PRIu32 " reason=%s",
+                  members->view, nodes, nodes > 0 ? "all-nodes-ready" : "in-process");
     coord->journal.clock_ns = coord->snapshot.taken_ns = members->now;
 }
 
@@ -153,8 +153,8 @@ static bool on_fault(struct coord *coord, struct roster_node *node, const struct
 
         if (coord->activity != ACTIVITY_RUN || head->view != coord->group.view)
             return true;
-        actions_event(coord->life.members.out, "link-lost node=%s peer=%s", node->member->name,
-                      peer ? peer->member->name : "unknown");
+        actions_event(coord->life.members.out, EVENT_LINK_LOST, "node=%s peer=%s",
+                      node->member->name, peer ? peer->member->name : "unknown");
         coord->must_halt = true;
         return true;
     }
@@ -304,7 +304,7 @@ static void on_interrupt(void *job, enum exit_code code, const char *text)
         return;
     }
     if (code == EXIT_STOPPED)
-        actions_event(coord->life.members.out, "stopping step=%" PRIu64 " reason=signal",
+        actions_event(coord->life.members.out, EVENT_STOPPING, "step=%" PRIu64 " reason=signal",
                       coord->journal.position.step);
     /* The weights being fetched may be the best ones, which only a finished run returns. */
     coord->must_halt |= coord->activity == ACTIVITY_RESULT;

@@ -139,8 +139,8 @@ static void send_views(struct group *group)
         view_write(&w, &view);
         node->view = group->view;
         if (node->on_standby)
-            actions_event(group->roster->members->out,
-                          "active node=%s reason=\"back from standby\"", node->member->name);
+            actions_event(group->roster->members->out, EVENT_ACTIVE,
+                          "node=%s reason=\"back from standby\"", node->member->name);
         node->on_standby = false;
         node->member->plan.standby = STANDBY_NO;
         actions_copy_body(group->roster->members->out,
@@ -157,8 +157,8 @@ static void log_plan(const struct group *group, uint64_t step)
     for (uint32_t rank = 0; rank < plan->size && rank < LOGGED_RANKS; rank++)
         text_append(shares, sizeof shares, "%s%s:%" PRIu32, rank > 0 ? "," : "",
                     group_rank(group, rank)->member->name, plan->ranks[rank].leaves);
-    actions_event(group->roster->members->out,
-                  "plan view=%" PRIu64 " step=%" PRIu64 " nodes=%" PRIu32
+    actions_event(group->roster->members->out, EVENT_PLAN,
+                  "view=%" PRIu64 " step=%" PRIu64 " nodes=%" PRIu32
                   " reduce=%s compute_ms=%.2f exchange_ms=%.2f shares=%s%s",
                   group->view, step, plan->size,
                   plan->size > 1 ? route_name(plan->schedule) : "none", plan->compute_ns / 1e6,
@@ -196,8 +196,8 @@ static void log_standby(const struct group *group, const struct roster_node *nod
     }
     if (!group->has_workers && group->plan.size < group->problem.leaves)
         text_append(why, sizeof why, " (cluster.use_all_nodes overrides this)");
-    actions_event(group->roster->members->out, "standby node=%s reason=\"%s\"", node->member->name,
-                  why);
+    actions_event(group->roster->members->out, EVENT_STANDBY, "node=%s reason=\"%s\"",
+                  node->member->name, why);
 }
 
 static void log_relays(struct group *group)
@@ -218,8 +218,8 @@ static void log_relays(struct group *group)
         }
     }
     if ((ends + 1) / 2 != group->relayed && ends > 0) {
-        actions_event(group->roster->members->out,
-                      "relay links=%" PRIu32
+        actions_event(group->roster->members->out, EVENT_RELAY,
+                      "links=%" PRIu32
                       " node=%s peer=%s reason=\"no direct connection; the coordinator forwards "
                       "their traffic, which is slower\"",
                       (ends + 1) / 2, from, to);

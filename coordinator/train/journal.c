@@ -138,8 +138,8 @@ struct roster_node *journal_reconcile(struct journal *journal, struct roster *ro
         to = previous.hash != 0 && roster_covers(roster, &previous) ? previous : *snapshot;
         journal->previous_hash = 0;
         journal->at_mode = false;
-        actions_event(roster->members->out,
-                      "rewound step=%" PRIu64 " from=%" PRIu64 " reason=\"%s\"", to.step, from.step,
+        actions_event(roster->members->out, EVENT_REWOUND,
+                      "step=%" PRIu64 " from=%" PRIu64 " reason=\"%s\"", to.step, from.step,
                       roster_holders(roster, &from) > 0 ? "the state of a virtual worker was lost"
                                                         : "no node holds a later state");
     }

@@ -175,11 +175,11 @@ static bool should_change(const struct group *group, uint32_t servers)
 static void log_servers(const struct group *group, uint64_t step, uint32_t servers)
 {
     for (uint32_t rank = 0; rank < servers && rank < group->plan.size; rank++) {
-        actions_event(
-            group->roster->members->out,
-            "server node=%s step=%" PRIu64 " slice=%" PRIu32 " rtt_ms=%.2f response_ms=%.2f",
-            group_rank(group, rank)->member->name, step, rank, group->plan.ranks[rank].rtt_ns / 1e6,
-            server_ns(group, &group->plan.ranks[rank]) / 1e6);
+        actions_event(group->roster->members->out, EVENT_SERVER,
+                      "node=%s step=%" PRIu64 " slice=%" PRIu32 " rtt_ms=%.2f response_ms=%.2f",
+                      group_rank(group, rank)->member->name, step, rank,
+                      group->plan.ranks[rank].rtt_ns / 1e6,
+                      server_ns(group, &group->plan.ranks[rank]) / 1e6);
     }
 }
 

@@ -160,8 +160,8 @@ static void log_decision(struct segments *segments)
     if (mode.batch_scale > 1)
         text_append(text, sizeof text, " batch=%" PRIu32 " lr_factor=%.2f",
                     mode.batch_scale * context->schedule.batch, sqrt(mode.batch_scale));
-    actions_event(segments->group->roster->members->out,
-                  "decision step=%" PRIu64 " strategy=%s codec=%s%s reason=\"%s\"",
+    actions_event(segments->group->roster->members->out, EVENT_DECISION,
+                  "step=%" PRIu64 " strategy=%s codec=%s%s reason=\"%s\"",
                   segments->journal->position.step,
                   mode.servers > 0                   ? servers
                   : mode.exchange == EXCHANGE_DELTAS ? "local"
@@ -214,8 +214,8 @@ static void suggest_auto(struct segments *segments)
         segments->waited_ns < fmax(suggest_after_ns, segments->elapsed_ns / 2))
         return;
     segments->has_suggested = true;
-    actions_event(segments->group->roster->members->out,
-                  "hint reason=\"the nodes wait for the network %.0f %% of the time; try --set "
+    actions_event(segments->group->roster->members->out, EVENT_HINT,
+                  "reason=\"the nodes wait for the network %.0f %% of the time; try --set "
                   "train.strategy=auto\"",
                   100 * segments->waited_ns / segments->elapsed_ns);
 }

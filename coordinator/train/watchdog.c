@@ -74,8 +74,8 @@ bool watchdog_check(struct watchdog *watchdog, struct roster *roster, uint64_t t
 
 void watchdog_set_aside(struct roster *roster, struct roster_node *node, uint64_t step)
 {
-    actions_event(roster->members->out,
-                  "straggler node=%s step=%" PRIu64
+    actions_event(roster->members->out, EVENT_STRAGGLER,
+                  "node=%s step=%" PRIu64
                   " reason=\"the other nodes compute its share until it responds\"",
                   node->member->name, step);
     roster_set_aside(roster, node, step);

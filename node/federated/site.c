@@ -57,16 +57,15 @@ void site_start(const struct site *site)
     const struct learner *learner = &site->learner;
 
     for (size_t i = 0; i < learner->notes.count; i++)
-        actions_event(site->uplink->out, "%s", learner->notes.lines[i].text);
+        actions_event(site->uplink->out, EVENT_NOTE, "%s", learner->notes.lines[i].text);
     if (!learner->engine.test && (learner->test.samples || learner->train.held_out))
-        actions_event(site->uplink->out, "warning: not evaluating on fewer than %d test samples",
-                      FEDERATED_SAMPLES_MIN);
-    actions_event(site->uplink->out,
-                  "joined run=%016" PRIx64 " dataset=%s samples=%" PRIu32 " test_samples=%" PRIu64
-                  " aggregation=%s",
-                  site->uplink->run_id, learner->settings.dataset, learner->ready.samples,
-                  learner->engine.welcome.test.count,
-                  learner->settings.threshold > 0 ? "secure" : "plain");
+        actions_event(site->uplink->out, EVENT_WARNING_TEXT,
+                      "not evaluating on fewer than %d test samples", FEDERATED_SAMPLES_MIN);
+    actions_event(
+        site->uplink->out, EVENT_JOINED,
+        "run=%016" PRIx64 " dataset=%s samples=%" PRIu32 " test_samples=%" PRIu64 " aggregation=%s",
+        site->uplink->run_id, learner->settings.dataset, learner->ready.samples,
+        learner->engine.welcome.test.count, learner->settings.threshold > 0 ? "secure" : "plain");
 }
 
 /* ---------- jobs ---------- */
@@ -133,7 +132,7 @@ static struct action *answer(struct site *site, enum message_kind kind)
 
 static void confirm_cancel(struct site *site)
 {
-    actions_event(site->uplink->out, "cancelled round=%" PRIu32 " reason=late-or-aborted",
+    actions_event(site->uplink->out, EVENT_CANCELLED, "round=%" PRIu32 " reason=late-or-aborted",
                   site->task.count + 1);
     answer(site, MSG_FED_IDLE);
     end_task(site);
@@ -231,7 +230,8 @@ static const char *on_secure(struct site *site, const struct input *input)
         return bad_request;
     const int err = secagg_client_on_request(site->client, input->body, input->body_len, &reply);
     if (err == SECAGG_ESHARE) { /* a peer's fault, which costs only this task */
-        actions_event(site->uplink->out, "warning: left a secure sum: %s", secagg_strerror(err));
+        actions_event(site->uplink->out, EVENT_WARNING_TEXT, "left a secure sum: %s",
+                      secagg_strerror(err));
         return NULL;
     }
     if (err < 0)

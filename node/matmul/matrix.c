@@ -47,7 +47,7 @@ void matrix_start(struct matrix *matrix)
 {
     const struct nn_device *device = matrix->config.device;
 
-    actions_event(matrix->uplink->out, "joined run=%016" PRIx64 " kernel=%s device=\"%s\"",
+    actions_event(matrix->uplink->out, EVENT_JOINED, "run=%016" PRIx64 " kernel=%s device=\"%s\"",
                   matrix->uplink->run_id, nn_blas_kernel(),
                   device ? nn_device_name(device) : "cpu");
 }
@@ -211,10 +211,9 @@ const char *matrix_computed(struct matrix *matrix, uint64_t busy_ns)
 
     if (device_error != 0 && !session->warned) {
         session->warned = true;
-        actions_event(
-            matrix->uplink->out,
-            "warning: OpenCL error %d; the CPU computes the blocks that the device cannot",
-            device_error);
+        actions_event(matrix->uplink->out, EVENT_WARNING_TEXT,
+                      "OpenCL error %d; the CPU computes the blocks that the device cannot",
+                      device_error);
     }
     if (session->failed)
         return "cannot build the coordinator's model";

@@ -10,14 +10,14 @@ START_TEST(caution__T36_clamped_buffers_are_said_once_with_what_to_raise)
     const struct caution_facts facts = {
         .asked_bytes = 4 << 20, .receive_bytes = 212992, .send_bytes = 4 << 20};
     struct caution caution = {.clamped_said = false};
-    char text[256];
+    struct event event;
 
-    ck_assert(caution_next(&caution, &facts, text, sizeof text));
+    ck_assert(caution_next(&caution, &facts, &event));
     ck_assert_ptr_nonnull(
-        strstr(text, "208 KiB (receive) and 4096 KiB (send), 4096 KiB requested"));
-    ck_assert_ptr_nonnull(strstr(text, "net.core.rmem_max=4194304"));
-    ck_assert_uint_lt(strlen(text), sizeof text - 1);
-    ck_assert(!caution_next(&caution, &facts, text, sizeof text));
+        strstr(event.text, "208 KiB (receive) and 4096 KiB (send), 4096 KiB requested"));
+    ck_assert_ptr_nonnull(strstr(event.text, "net.core.rmem_max=4194304"));
+    ck_assert_uint_lt(strlen(event.text), sizeof event.text - 1);
+    ck_assert(!caution_next(&caution, &facts, &event));
 }
 END_TEST
 
@@ -25,13 +25,13 @@ START_TEST(caution__refused_datagrams_are_said_once_with_the_reason)
 {
     struct caution_facts facts = {.send_error = EPERM};
     struct caution caution = {.clamped_said = false};
-    char text[256];
+    struct event event;
 
-    ck_assert(caution_next(&caution, &facts, text, sizeof text));
-    ck_assert_ptr_nonnull(strstr(text, "Operation not permitted"));
-    ck_assert_uint_lt(strlen(text), sizeof text - 1);
+    ck_assert(caution_next(&caution, &facts, &event));
+    ck_assert_ptr_nonnull(strstr(event.text, "Operation not permitted"));
+    ck_assert_uint_lt(strlen(event.text), sizeof event.text - 1);
     facts.send_error = EACCES;
-    ck_assert(!caution_next(&caution, &facts, text, sizeof text));
+    ck_assert(!caution_next(&caution, &facts, &event));
 }
 END_TEST
 
@@ -39,12 +39,12 @@ START_TEST(caution__a_refused_io_uring_is_said_once)
 {
     const struct caution_facts facts = {.io_uring_refused = EPERM};
     struct caution caution = {.clamped_said = false};
-    char text[256];
+    struct event event;
 
-    ck_assert(caution_next(&caution, &facts, text, sizeof text));
-    ck_assert_ptr_nonnull(strstr(text, "io_uring is unavailable (Operation not permitted"));
-    ck_assert_uint_lt(strlen(text), sizeof text - 1);
-    ck_assert(!caution_next(&caution, &facts, text, sizeof text));
+    ck_assert(caution_next(&caution, &facts, &event));
+    ck_assert_ptr_nonnull(strstr(event.text, "io_uring is unavailable (Operation not permitted"));
+    ck_assert_uint_lt(strlen(event.text), sizeof event.text - 1);
+    ck_assert(!caution_next(&caution, &facts, &event));
 }
 END_TEST
 
@@ -53,9 +53,9 @@ START_TEST(caution__nothing_to_say)
     const struct caution_facts facts = {
         .asked_bytes = 4 << 20, .receive_bytes = 8 << 20, .send_bytes = 4 << 20};
     struct caution caution = {.clamped_said = false};
-    char text[256];
+    struct event event;
 
-    ck_assert(!caution_next(&caution, &facts, text, sizeof text));
+    ck_assert(!caution_next(&caution, &facts, &event));
 }
 END_TEST
 

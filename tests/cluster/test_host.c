@@ -68,7 +68,7 @@ static void server_message(struct server *server, const struct input *input, str
         action->cap = sizeof landing;
         action->user = landing;
         send_kind(out, input->conn, MSG_WELCOME);
-        snprintf(actions_add(out, ACT_EVENT)->text, ACTION_TEXT_MAX, "joined node=guest");
+        actions_event(out, EVENT_JOINED, "node=guest");
     } else if (input->head.kind == MSG_CHUNK) {
         ck_assert_ptr_eq(input->user, landing);
         ck_assert_uint_eq(input->body_len, BODY);
@@ -114,10 +114,10 @@ static void server_run(void *state, void *arg)
     }
 }
 
-static void server_event(void *state, const char *text, uint64_t now_ns)
+static void server_event(void *state, const struct event *event, uint64_t now_ns)
 {
     (void)now_ns;
-    snprintf(((struct server *)state)->event, ACTION_TEXT_MAX, "%s", text);
+    snprintf(((struct server *)state)->event, ACTION_TEXT_MAX, "%s", event->text);
 }
 
 static void server_record(void *state, const void *record, uint64_t now_ns)

@@ -22,10 +22,10 @@ START_TEST(token__a_flood_of_rejections_cannot_fill_the_log)
     const struct rdt_rejection rejection = {.reason = RDT_CLOSED_KEY_MISMATCH};
     struct caution caution = {.rejections_paid_ns = 0};
     unsigned lines = 0;
-    char text[256];
+    struct event event;
 
     for (uint64_t ms = 0; ms < 100000; ms++)
-        lines += caution_rejection(&caution, &rejection, ms * 1000000, text, sizeof text);
+        lines += caution_rejection(&caution, &rejection, ms * 1000000, &event);
     ck_assert_uint_eq(lines, 32 + 10);
 }
 END_TEST

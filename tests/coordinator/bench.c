@@ -45,7 +45,7 @@ void feed(struct input input)
         if (action->kind == ACT_SEND)
             fake_node_receive(&bench.nodes[action->conn.slot], action);
         if (action->kind == ACT_EVENT)
-            text_append(bench.events, sizeof bench.events, "%s; ", action->text);
+            text_append(bench.events, sizeof bench.events, "%s; ", action->event.text);
         if (action->kind == ACT_COMPUTE)
             bench.save = action->job;
         if (action->kind != ACT_RECORD)

@@ -125,7 +125,7 @@ START_TEST(document__of_a_large_run_is_bounded_and_fits_a_terminal)
 
     make_cluster(128, 0.5, 0.5);
     for (int i = 0; i < 1000; i++)
-        status_model_event(model, i, "event");
+        status_model_event(model, i, &(struct event){.text = "event"});
     memset(model->nodes[0].name, 'x', BODY_NAME_MAX - 1);
     model->nodes[0].metrics.values[METRIC_FREE_BYTES] = 999.6e6;
     model->nodes[0].metrics.values[METRIC_POWER_WATTS] = 120;
@@ -149,7 +149,9 @@ START_TEST(events__a_lost_node_outlasts_routine_events)
 {
     make_cluster(0, 0, 0);
     for (int i = 0; i < 1000; i++)
-        status_model_event(model, i, i == 300 ? "lost node=n1" : "evaluated epoch=1");
+        status_model_event(model, i,
+                           i == 300 ? &(struct event){"lost node=n1", EVENT_LOST}
+                                    : &(struct event){"evaluated epoch=1", EVENT_EVALUATED});
     json_t *document = status_document(model, STATUS_EVENTS);
     const json_t *events = json_object_get(document, "events");
 

@@ -155,7 +155,7 @@ static void act(uint32_t proc, const struct action *action)
             size_t len = strlen(yard.result->events);
 
             text_format(yard.result->events + len, sizeof yard.result->events - len, "%s; ",
-                        action->text);
+                        action->event.text);
         }
         break;
     case ACT_EXIT:

@@ -143,8 +143,10 @@ static void run(void *state, void *job)
     }
 }
 
-static void on_event(void *state, const char *text, uint64_t now_ns)
+static void on_event(void *state, const struct event *event, uint64_t now_ns)
 {
+    const char *text = event->text;
+
     if (world.verbose)
         fprintf(stderr, "%8.3f %td %s\n", (double)now_ns / 1e9,
                 (struct machine *)state - world.machines, text);

@@ -42,7 +42,7 @@ static void assert_connects(uint8_t last, bool says)
     ck_assert(rdt_addr_equal(&must(did(ACT_CONNECT))->peer, &want));
     rdt_addr_format(&want, addr);
     if (says)
-        ck_assert_ptr_nonnull(strstr(must(did(ACT_EVENT))->text, addr));
+        ck_assert_ptr_nonnull(strstr(must(did(ACT_EVENT))->event.text, addr));
     else
         ck_assert_ptr_null(did(ACT_EVENT));
 }
@@ -88,7 +88,7 @@ START_TEST(joining__silence_is_said_once)
     tick();
     nobody_answers();
     ck_assert_ptr_nonnull(
-        strstr(must(did(ACT_EVENT))->text, "no response from 10.0.0.1:7 or 1 other;"));
+        strstr(must(did(ACT_EVENT))->event.text, "no response from 10.0.0.1:7 or 1 other;"));
     nobody_answers();
     ck_assert_ptr_null(did(ACT_EVENT));
     bench.now += 5 * second;

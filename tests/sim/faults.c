@@ -135,7 +135,10 @@ void faults_apply(struct world *world)
         if (plan->kind <= PLAN_LEAVE || plan->kind == PLAN_LOSE_ALL)
             world->lost_ns = world->now;
         world->tally->faults[plan->kind][plan->moment]++;
-        verdict_on_event(fault->victim, plan_fault_names[plan->kind], world->now);
+        struct event event;
+
+        event_format(&event, EVENT_NOTE, "%s", plan_fault_names[plan->kind]);
+        verdict_on_event(fault->victim, &event, world->now);
     }
 }
 

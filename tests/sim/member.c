@@ -53,7 +53,7 @@ static void perform(struct sim_member *member, const struct action *action, uint
         begin_job(member, action->job, now_ns);
         break;
     case ACT_EVENT:
-        member->client.on_event(member->client.state, action->text, now_ns);
+        member->client.on_event(member->client.state, &action->event, now_ns);
         break;
     case ACT_RECORD:
         member->client.on_record(member->client.state, action->record, now_ns);

@@ -68,7 +68,7 @@ void restart_apply(struct world *world)
     if (world->now < world->crash_at)
         return;
     world->back_at = world->now + plan->down_ns + 1; /* this turn is over */
-    verdict_on_event(world->coordinator, "kill", world->now);
+    verdict_on_event(world->coordinator, &(struct event){.text = "kill"}, world->now);
     machine_close(world->coordinator);
 }
 

@@ -119,7 +119,7 @@ bool faults_cut(const struct machine *from, const struct machine *to);
 struct stepper;
 
 /* For struct host_client; `state` is a struct machine. */
-void verdict_on_event(void *state, const char *text, uint64_t now_ns);
+void verdict_on_event(void *state, const struct event *event, uint64_t now_ns);
 void verdict_on_record(void *state, const void *bytes, uint64_t now_ns);
 
 void verdict_on_applied(struct machine *node, const struct stepper *stepper);

@@ -50,11 +50,6 @@ static uint32_t nodes_left(const struct world *world)
     return count;
 }
 
-static bool starts(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
-
 /* The progress timeout would otherwise hide deadlocks: their nodes are dropped and join again. */
 static void on_stuck(const struct machine *node)
 {
@@ -63,30 +58,32 @@ static void on_stuck(const struct machine *node)
         world_fail(node->world, "%s was dropped as stuck, but never hung", node->name);
 }
 
-void verdict_on_event(void *state, const char *text, uint64_t now_ns)
+void verdict_on_event(void *state, const struct event *event, uint64_t now_ns)
 {
+    const char *text = event->text;
     const struct machine *machine = state;
     struct world *world = machine->world;
     struct tally *tally = world->tally;
 
-    tally->waits += starts(text, "waiting ");
-    tally->resumed += starts(text, "resumed ");
-    tally->hints += starts(text, "hint ");
-    tally->refused += starts(text, "refused ");
-    tally->links_lost += starts(text, "link-lost ");
-    tally->stragglers += starts(text, "straggler ");
-    tally->standby += starts(text, "standby ");
-    tally->rewinds += starts(text, "rewound ");
+    tally->waits += event->kind == EVENT_WAITING;
+    tally->resumed += event->kind == EVENT_RESUMED;
+    tally->hints += event->kind == EVENT_HINT;
+    tally->refused += event->kind == EVENT_REFUSED;
+    tally->links_lost += event->kind == EVENT_LINK_LOST;
+    tally->stragglers += event->kind == EVENT_STRAGGLER;
+    tally->standby += event->kind == EVENT_STANDBY;
+    tally->rewinds += event->kind == EVENT_REWOUND;
     if (strstr(text, " reason=stuck "))
         on_stuck(machine_named(world, text + strlen("lost node=")));
-    if (starts(text, "server "))
+    if (event->kind == EVENT_SERVER)
         world->outcome->server = machine_named(world, text + strlen("server node="))->idx;
-    if (starts(text, "view "))
+    if (event->kind == EVENT_VIEW)
         world->planned_ns = now_ns;
-    if (starts(text, "end "))
+    if (event->kind == EVENT_END)
         world->left_at_end = nodes_left(world);
     /* No simulated process violates the protocol, so none may be accused of it. */
-    if (strstr(text, "protocol") || (starts(text, "disconnect ") && !strstr(text, "refused by")))
+    if (strstr(text, "protocol") ||
+        (event->kind == EVENT_DISCONNECT && !strstr(text, "refused by")))
         world_fail(world, "%s: %s", machine->name, text);
     if (world->verbose)
         printf("%10.6f %s: %s\n", (double)(now_ns - world->plan->epoch_ns) / 1e9, machine->name,
