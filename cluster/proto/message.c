@@ -7,7 +7,7 @@
 
 /*
  * Offsets: 0 version, 1 kind, 2 zero (2), 4 body_len, 8 run_id, 16 view, 24 step, 32 first, 36
- * count, 40 aux, 48 hash, 56 zero (8).
+ * count, 40 aux, 48 hash, 56 total_len.
  */
 
 enum { TAG_KIND_BITS = 8, TAG_FIRST_BITS = 12, TAG_COUNT_BITS = 13, TAG_STEP_BITS = 31 };
@@ -34,7 +34,7 @@ void message_encode(const struct message *message, uint8_t out[MESSAGE_HEADER])
     write_u32(&w, message->count);
     write_u64(&w, message->aux);
     write_u64(&w, message->hash);
-    write_u64(&w, 0);
+    write_u64(&w, message->total_len);
     assert(w.len == MESSAGE_HEADER);
 }
 
@@ -53,7 +53,8 @@ bool message_decode(struct message *out, const uint8_t *bytes, size_t len)
     message.count = read_u32(&r);
     message.aux = read_u64(&r);
     message.hash = read_u64(&r);
-    if (read_u64(&r) != 0 || zero != 0 || r.failed)
+    message.total_len = read_u64(&r);
+    if (zero != 0 || r.failed)
         return false;
     if (version != MESSAGE_VERSION || !message_is_known(kind))
         return false;

@@ -15,7 +15,7 @@
 enum { MESSAGE_HEADER = 64, MESSAGE_VERSION = 1 };
 
 /* The version of everything after JOIN; `first` of JOIN and WELCOME.  Release 0.1.0 sends 0. */
-enum { MESSAGE_PROTOCOL = 4 };
+enum { MESSAGE_PROTOCOL = 5 };
 
 enum message_kind {
     MSG_JOIN = 1,        /* node: who I am (body: instance, name, threads) */
@@ -28,7 +28,7 @@ enum message_kind {
     MSG_CHUNK = 8,       /* node to node: a message of a collective (first: the receiver's id) */
     MSG_EVAL = 9,        /* coordinator: evaluate test leaves with the weights of `step` */
     MSG_EVALUATED = 10,  /* node: per-leaf losses and counts */
-    MSG_OPERAND = 11,    /* coordinator: bytes from `aux` on, of `hash` in all, for slot `first` */
+    MSG_OPERAND = 11,    /* coordinator: bytes from `aux` on, of `total_len`, for slot `first` */
     MSG_BLOCK = 12,      /* coordinator: compute block `step` from the slots `first` and `count` */
     MSG_RESULT = 13,     /* node: bytes from `aux` on of that block's C */
     MSG_STATUS = 14,     /* node: the request is done */
@@ -38,7 +38,7 @@ enum message_kind {
     MSG_VIEW = 20,       /* coordinator: the node's rank, the shares, its peers */
     MSG_REPORT = 21,     /* node: loss and hash of `count` steps from `step` */
     MSG_HISTORY = 22,    /* coordinator: report the steps from `step` on */
-    MSG_FETCH = 23,      /* coordinator: send floats aux ... hash - 1 of the state */
+    MSG_FETCH = 23,      /* coordinator: send floats aux ... end - 1 of the state */
     MSG_STATE = 24,      /* either: floats of the state from `aux` on */
     MSG_LOADED = 25,     /* coordinator: the state just sent is that of `step` */
     MSG_FAULT = 26,      /* node: the step cannot finish (first: enum training_fault) */
@@ -89,7 +89,16 @@ struct message {
     uint32_t first; /* leaf */
     uint32_t count; /* leaves */
     uint64_t aux;   /* by kind */
-    uint64_t hash;  /* by kind */
+    uint64_t hash;  /* of the weights; in WELCOME, the arithmetic fingerprint */
+    /* Releases 0.1.0 and 0.2.0 drop a message in which this is not 0, so the kinds that detect a
+     * version mismatch must not use it: JOIN, WELCOME, REFUSE, LEAVE, INSPECT and INSPECTED. */
+    union {
+        uint64_t total_len; /* OPERAND, and any body that is sent in pieces */
+        uint64_t end;       /* FETCH: the index after the last float */
+        uint64_t workers;   /* STATE: virtual workers in the run */
+        uint64_t busy_ns;   /* RESULT, CAPACITY: time spent computing */
+        uint64_t jobs_done; /* ACTIVITY: compute jobs finished */
+    };
     uint32_t body_len;
 };
 

@@ -12,7 +12,7 @@ void pieces_send(struct actions *out, struct action *send, const void *bytes, si
         if (at > 0)
             send = actions_send(out, send->conn, send->head);
         send->head.aux = at;
-        send->head.hash = len;
+        send->head.total_len = len;
         actions_copy_body(out, send, (const uint8_t *)bytes + at,
                           len - at < BODY_MAX ? len - at : BODY_MAX);
     }
@@ -22,18 +22,18 @@ enum pieces_status pieces_add(struct pieces *pieces, const struct input *input, 
 {
     const struct message *head = &input->head;
 
-    if (input->body_len == 0 || head->hash == 0 || head->hash > len_max)
+    if (input->body_len == 0 || head->total_len == 0 || head->total_len > len_max)
         return PIECES_MALFORMED;
     if (pieces->received == pieces->len) {
         pieces_close(pieces);
-        pieces->bytes = malloc(head->hash);
+        pieces->bytes = malloc(head->total_len);
         if (!pieces->bytes)
             return PIECES_NO_MEMORY;
         pieces->kind = head->kind;
-        pieces->len = head->hash;
+        pieces->len = head->total_len;
     }
-    if (head->kind != pieces->kind || head->hash != pieces->len || head->aux != pieces->received ||
-        input->body_len > pieces->len - pieces->received)
+    if (head->kind != pieces->kind || head->total_len != pieces->len ||
+        head->aux != pieces->received || input->body_len > pieces->len - pieces->received)
         return PIECES_MALFORMED;
     memcpy((uint8_t *)pieces->bytes + pieces->received, input->body, input->body_len);
     pieces->received += input->body_len;

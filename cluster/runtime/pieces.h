@@ -3,7 +3,7 @@
 #define CLUSTER_RUNTIME_PIECES_H
 
 /* A body of any length as consecutive messages on an ordered channel.  Each has its offset in `aux`
- * and the whole length in `hash`. */
+ * and the whole length in `total_len`. */
 
 #include <cluster/runtime/step.h>
 

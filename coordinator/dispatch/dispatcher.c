@@ -365,7 +365,7 @@ static bool on_result(struct dispatcher *d, struct node_queue *node, const struc
     if (assignment->operation)
         store(d, node, assignment, input);
     if (assignment->received == block_len(&assignment->tile.block, BLOCK_C)) {
-        speed_sample(&node->speed, &assignment->tile.block, input->head.hash);
+        speed_sample(&node->speed, &assignment->tile.block, input->head.busy_ns);
         queue_pop(node);
         d->changed = true;
     }
@@ -384,7 +384,7 @@ static bool on_capacity(struct dispatcher *d, struct node_queue *node, const str
         return false;
     node->threads = head->count;
     node->memory = head->aux;
-    node->speed = speed_from_probe(head->hash);
+    node->speed = speed_from_probe(head->busy_ns);
     node->shares_cpu = is_here && head->first == 0;
     if (!is_here && d->scheduler.link.sent == 0)
         d->scheduler.link.rate = (struct rate){ethernet_rate, ethernet_rate};

@@ -89,7 +89,7 @@ static bool send_operand(struct node_queue *queue, struct assignment *assignment
         const struct message head = {.kind = MSG_OPERAND,
                                      .first = slot_of(queue, entry),
                                      .aux = entry->sent,
-                                     .hash = entry->len};
+                                     .total_len = entry->len};
 
         if (queue->in_flight >= (link->in_flight < WINDOW_ALL ? WINDOW_MAX : WINDOW_MIN))
             return false;

@@ -42,7 +42,7 @@ static void ask(struct roster *roster, struct roster_node *node, const struct po
     node->fetch_end = end;
     roster_ask(
         roster, node,
-        (struct message){.kind = MSG_FETCH, .step = position->step, .aux = first, .hash = end});
+        (struct message){.kind = MSG_FETCH, .step = position->step, .aux = first, .end = end});
 }
 
 bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
@@ -138,7 +138,7 @@ static void send_range(const struct snapshot *snapshot, struct roster *roster,
                                             (struct message){.kind = MSG_STATE,
                                                              .first = workers.first,
                                                              .count = workers.count,
-                                                             .hash = snapshot->workers.rows,
+                                                             .workers = snapshot->workers.rows,
                                                              .aux = at});
         const size_t left = first + count - at;
 

@@ -13,7 +13,7 @@ void watchdog_reset(struct watchdog *watchdog, uint64_t now_ns)
 static bool is_behind(const struct roster_node *node)
 {
     return node->activity.kind == 0 ||
-           (node->activity.first != 0 && node->activity.hash == node->jobs_done);
+           (node->activity.first != 0 && node->activity.jobs_done == node->jobs_done);
 }
 
 static bool judge(struct watchdog *watchdog, struct roster *roster, uint64_t timeout_ns,
@@ -30,7 +30,7 @@ static bool judge(struct watchdog *watchdog, struct roster *roster, uint64_t tim
         }
         any_behind |= is_behind(node);
         any_waiting |= !is_behind(node) && node->activity.aux >= timeout_ns / 2;
-        messages += node->activity.count + (uint32_t)node->activity.hash;
+        messages += node->activity.count + (uint32_t)node->activity.jobs_done;
     }
     any_waiting &= !roster->waits_for_stragglers;
     for (struct roster_node *node = NULL; (node = roster_next(roster, node));) {
@@ -63,7 +63,7 @@ bool watchdog_check(struct watchdog *watchdog, struct roster *roster, uint64_t t
             node->member->moved_ns = watchdog->progress_ns;
         if (polls) {
             node->activity.kind = 0;
-            node->jobs_done = node->activity.hash;
+            node->jobs_done = node->activity.jobs_done;
             roster_send(roster, node, (struct message){.kind = MSG_POLL});
         }
     }

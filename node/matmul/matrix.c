@@ -73,14 +73,14 @@ static const char *on_operand(struct matrix *matrix, const struct input *input)
         session->held -= slot->len;
         free(slot->bytes);
         *slot = (struct matrix_slot){.bytes = NULL};
-        if (head->hash == 0)
+        if (head->total_len == 0)
             return NULL;
-        if (head->hash > matrix->engine.memory - session->held)
+        if (head->total_len > matrix->engine.memory - session->held)
             return "received more operands than the memory limit allows";
-        slot->bytes = matrix_engine_alloc(head->hash);
+        slot->bytes = matrix_engine_alloc(head->total_len);
         if (!slot->bytes)
             return no_memory;
-        slot->len = head->hash;
+        slot->len = head->total_len;
         session->held += slot->len;
     }
     if (head->aux != slot->received || input->body_len > slot->len - slot->received)
@@ -175,14 +175,15 @@ static void on_probed(struct matrix *matrix, uint64_t busy_ns)
                                                  .first = matrix->config.device != NULL,
                                                  .count = matrix->engine.threads,
                                                  .aux = matrix->engine.memory,
-                                                 .hash = session->probe_ns});
+                                                 .busy_ns = session->probe_ns});
 }
 
 static bool send_result(struct matrix *matrix, uint32_t idx, uint64_t thread_ns)
 {
     struct matrix_session *session = &matrix->session;
     struct matrix_task *task = &session->tasks[idx];
-    struct message head = {.kind = MSG_RESULT, .step = session->heads[idx].step, .hash = thread_ns};
+    struct message head = {
+        .kind = MSG_RESULT, .step = session->heads[idx].step, .busy_ns = thread_ns};
     struct matrix_result *result = malloc(sizeof *result);
     const size_t len = block_len(&task->block, BLOCK_C);
 

@@ -249,7 +249,7 @@ const char *trainer_on_message(struct trainer *trainer, const struct input *inpu
                                                       .count = (uint32_t)trainer->messages,
                                                       .aux = stepper_waited_ns(&trainer->stepper) +
                                                              runner_waited_ns(&trainer->runner),
-                                                      .hash = trainer->runner.jobs_done});
+                                                      .jobs_done = trainer->runner.jobs_done});
         return NULL;
     }
     if (head->kind != MSG_HALT)

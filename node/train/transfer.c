@@ -24,7 +24,7 @@ static float *locate(const struct engine *engine, uint64_t first, uint64_t end)
 bool transfer_on_fetch(const struct engine *engine, struct uplink *uplink,
                        const struct message *head)
 {
-    const uint64_t end = head->hash;
+    const uint64_t end = head->end;
 
     if (!engine->has_state || engine->step != head->step || !locate(engine, head->aux, end))
         return false;
@@ -70,7 +70,7 @@ bool transfer_on_state(struct engine *engine, size_t *loaded, const struct input
         head->aux == *loaded + skipped ? locate(engine, head->aux, head->aux + count) : NULL;
 
     if (!to || (*loaded == 0 &&
-                !open_workers(engine, (struct span){head->first, head->count}, head->hash)))
+                !open_workers(engine, (struct span){head->first, head->count}, head->workers)))
         return false;
     engine->has_state = false;
     memcpy(to, input->body, count * sizeof(float));

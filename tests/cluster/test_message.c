@@ -20,6 +20,7 @@ static const struct message example = {
     .count = 2,
     .aux = 0,
     .hash = UINT64_C(0x99aabbccddeeff00),
+    .total_len = 0x0607,
     .body_len = 16,
 };
 
@@ -27,14 +28,14 @@ static const uint8_t golden[MESSAGE_HEADER] = {
     0x01, 0x08, 0x00, 0x00, 0x10, 0x00, 0x00, 0x00, 0x88, 0x77, 0x66, 0x55, 0x44, 0x33, 0x22, 0x11,
     0x03, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x05, 0x04, 0x03, 0x02, 0x01, 0x00, 0x00, 0x00,
     0x04, 0x00, 0x00, 0x00, 0x02, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
-    0x00, 0xff, 0xee, 0xdd, 0xcc, 0xbb, 0xaa, 0x99, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
+    0x00, 0xff, 0xee, 0xdd, 0xcc, 0xbb, 0xaa, 0x99, 0x07, 0x06, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
 };
 
 static bool equal(const struct message *a, const struct message *b)
 {
     return a->kind == b->kind && a->run_id == b->run_id && a->view == b->view &&
            a->step == b->step && a->first == b->first && a->count == b->count && a->aux == b->aux &&
-           a->hash == b->hash && a->body_len == b->body_len;
+           a->hash == b->hash && a->total_len == b->total_len && a->body_len == b->body_len;
 }
 
 START_TEST(message__header_has_its_golden_bytes)
@@ -66,6 +67,7 @@ START_TEST(message__round_trip_keeps_every_field)
             .count = (uint32_t)random_next(&state),
             .aux = random_next(&state),
             .hash = random_next(&state),
+            .total_len = random_next(&state),
             .body_len = body_len,
         };
 
@@ -92,7 +94,7 @@ END_TEST
 START_TEST(message__version_kind_and_zero_bytes_are_checked)
 {
     uint8_t bytes[MESSAGE_HEADER + 16] = {0};
-    static const size_t reserved[] = {2, 3, 56, 57, 58, 59, 60, 61, 62, 63};
+    static const size_t reserved[] = {2, 3};
     struct message out;
 
     memcpy(bytes, golden, sizeof golden);

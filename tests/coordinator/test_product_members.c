@@ -71,7 +71,8 @@ static void join(uint32_t idx)
     hear(idx, (struct message){.kind = MSG_READY}, body,
          body_ready_encode(&(struct body_ready){.fingerprint = 5}, body));
     hear(idx,
-         (struct message){.kind = MSG_CAPACITY, .count = threads, .aux = 1 << 30, .hash = probe_ns},
+         (struct message){
+             .kind = MSG_CAPACITY, .count = threads, .aux = 1 << 30, .busy_ns = probe_ns},
          NULL, 0);
 }
 

@@ -47,7 +47,7 @@ static void feed(struct input input)
 static void request(struct message head, const void *body, size_t len)
 {
     did = (struct reaction){.sent = 0};
-    head.hash = len;
+    head.total_len = len;
     feed((struct input){.kind = IN_MESSAGE, .head = head, .body = body, .body_len = len});
 }
 
@@ -148,10 +148,10 @@ END_TEST
 
 START_TEST(pieces__must_continue_the_body)
 {
-    const struct message wrong[] = {{.aux = 3, .hash = 8},
-                                    {.aux = 4, .hash = 9},
-                                    {.kind = MSG_FED_SCHEMA, .aux = 4, .hash = 8}};
-    struct input input = {.head.hash = 8, .body = (const uint8_t *)"abcde", .body_len = 4};
+    const struct message wrong[] = {{.aux = 3, .total_len = 8},
+                                    {.aux = 4, .total_len = 9},
+                                    {.kind = MSG_FED_SCHEMA, .aux = 4, .total_len = 8}};
+    struct input input = {.head.total_len = 8, .body = (const uint8_t *)"abcde", .body_len = 4};
     struct pieces pieces = {.len = 0};
 
     ck_assert_int_eq(pieces_add(&pieces, &input, 7), PIECES_MALFORMED);
@@ -160,7 +160,7 @@ START_TEST(pieces__must_continue_the_body)
         input.head = wrong[i];
         ck_assert_int_eq(pieces_add(&pieces, &input, 9), PIECES_MALFORMED);
     }
-    input.head = (struct message){.aux = 4, .hash = 8};
+    input.head = (struct message){.aux = 4, .total_len = 8};
     input.body_len = 5;
     ck_assert_int_eq(pieces_add(&pieces, &input, 9), PIECES_MALFORMED);
     input.body_len = 4;

@@ -79,7 +79,7 @@ static void alter(struct pending *pending, struct fuzz_input *script)
     struct message *head = &input->head;
     const uint8_t how = fuzz_u8(script) % 12, value = fuzz_u8(script);
     const size_t at = fuzz_u16(script);
-    uint64_t *const fields[] = {&head->step, &head->aux, &head->hash};
+    uint64_t *const fields[] = {&head->step, &head->aux, &head->total_len};
 
     if (head->kind == MSG_FED_SETUP && pending->to != HUB)
         run.is_secure[pending->to] = false;
@@ -91,7 +91,7 @@ static void alter(struct pending *pending, struct fuzz_input *script)
         head->kind =
             (enum message_kind)(message_is_known(value) ? value : MSG_FED_SETUP + value % 8);
     else if (how == 6)
-        head->hash = input->body_len = at % (input->body_len + 1);
+        head->total_len = input->body_len = at % (input->body_len + 1);
     else if (how == 7)
         run.now += UINT64_C(6000000000);
     else if (how == 8)

@@ -65,7 +65,7 @@ static void hear(struct message head, const void *body, size_t len)
 
 static void send_operand(uint32_t slot, const float values[4])
 {
-    struct message head = {.kind = MSG_OPERAND, .first = slot, .hash = sizeof a};
+    struct message head = {.kind = MSG_OPERAND, .first = slot, .total_len = sizeof a};
 
     hear(head, values, sizeof *a);
     head.aux = sizeof *a;
@@ -130,7 +130,7 @@ START_TEST(matrix__reports_its_capacity_and_keeps_operands_and_lent_results)
     get_ready();
     ck_assert_uint_eq(bench.capacity.head.count, 2);
     ck_assert_uint_eq(bench.capacity.head.aux, MEMORY);
-    ck_assert_uint_eq(bench.capacity.head.hash, 1000);
+    ck_assert_uint_eq(bench.capacity.head.busy_ns, 1000);
     send_block(product, 0, 1);
     compute();
     const struct action first = bench.result;
@@ -146,11 +146,11 @@ END_TEST
 START_TEST(matrix__operands_that_do_not_fit_cost_the_connection)
 {
     const struct message bad[] = {
-        {MSG_OPERAND, .first = BLOCK_SLOTS, .hash = sizeof a},
-        {MSG_OPERAND, .first = 0, .hash = sizeof a}, /* in use */
-        {MSG_OPERAND, .first = 2, .hash = sizeof a - 1},
-        {MSG_OPERAND, .first = 2, .hash = MEMORY},
-        {MSG_OPERAND, .first = 2, .hash = 64, .aux = 4},
+        {MSG_OPERAND, .first = BLOCK_SLOTS, .total_len = sizeof a},
+        {MSG_OPERAND, .first = 0, .total_len = sizeof a}, /* in use */
+        {MSG_OPERAND, .first = 2, .total_len = sizeof a - 1},
+        {MSG_OPERAND, .first = 2, .total_len = MEMORY},
+        {MSG_OPERAND, .first = 2, .total_len = 64, .aux = 4},
     };
 
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
@@ -194,7 +194,7 @@ START_TEST(matrix__survives_any_message)
             const uint64_t kind = any_kind(random_next(&state));
             const struct message head = {.kind = i % 4 ? MSG_BLOCK : (enum message_kind)kind,
                                          .first = (uint32_t)random_below(&state, 2),
-                                         .hash = random_below(&state, 100)};
+                                         .total_len = random_below(&state, 100)};
             uint8_t body[BLOCK_BODY_MAX];
             const size_t len = block_encode(&product, body);
 

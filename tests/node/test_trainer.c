@@ -78,7 +78,7 @@ static const struct action *fetch(uint64_t step, size_t first, size_t end)
     const size_t parameters = nn_model_parameters(bench.problem->model);
 
     request((struct message){
-        .kind = MSG_FETCH, .step = step, .aux = first * parameters, .hash = end * parameters});
+        .kind = MSG_FETCH, .step = step, .aux = first * parameters, .end = end * parameters});
     return must(sent(MSG_STATE));
 }
 
@@ -256,7 +256,7 @@ START_TEST(trainer__a_request_that_does_not_fit_ends_the_connection)
         {.kind = MSG_RUN, .step = 1, .count = 1},
         {.kind = MSG_VIEW},
         {.kind = MSG_FETCH, .step = 1},
-        {.kind = MSG_FETCH, .hash = 100000},
+        {.kind = MSG_FETCH, .end = 100000},
         {.kind = MSG_STATE, .aux = 1},
         {.kind = MSG_LOADED},
         {.kind = MSG_HISTORY, .step = 1},
