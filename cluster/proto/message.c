@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#include <cluster/collective/tree.h>
 #include <cluster/proto/message.h>
+
 #include <cluster/util/bytes.h>
 
 #include <assert.h>
@@ -10,12 +10,7 @@
  * count, 40 aux, 48 hash, 56 total_len.
  */
 
-enum { TAG_KIND_BITS = 8, TAG_FIRST_BITS = 12, TAG_COUNT_BITS = 13, TAG_STEP_BITS = 31 };
-
-static_assert(TAG_KIND_BITS + TAG_FIRST_BITS + TAG_COUNT_BITS + TAG_STEP_BITS == 64, "one u64");
-static_assert(MSG_KIND_END <= 1 << TAG_KIND_BITS, "a kind fits the tag");
-static_assert(TREE_LEAVES_MAX <= 1 << TAG_FIRST_BITS, "a first leaf fits the tag");
-static_assert(TREE_LEAVES_MAX < 1 << TAG_COUNT_BITS, "a count of leaves fits the tag");
+static_assert(MSG_KIND_END <= UINT8_MAX + 1, "a kind is one byte");
 
 void message_encode(const struct message *message, uint8_t out[MESSAGE_HEADER])
 {
@@ -132,15 +127,4 @@ bool message_is_update(enum message_kind kind)
 uint16_t message_channel(enum message_kind kind)
 {
     return kinds[kind].channel;
-}
-
-uint64_t message_tag(const struct message *message)
-{
-    uint64_t tag = (uint64_t)message->kind;
-
-    if (message_channel(message->kind) != CHANNEL_BULK)
-        return 0;
-    tag = tag << TAG_FIRST_BITS | (message->first & ((1u << TAG_FIRST_BITS) - 1));
-    tag = tag << TAG_COUNT_BITS | (message->count & ((1u << TAG_COUNT_BITS) - 1));
-    return tag << TAG_STEP_BITS | (message->step & ((UINT64_C(1) << TAG_STEP_BITS) - 1));
 }

@@ -115,8 +115,4 @@ bool message_is_update(enum message_kind kind);
 
 uint16_t message_channel(enum message_kind kind);
 
-/* The rdt tag under which this message lands: (kind, first, count, step).  0 unless it is bulk.
- */
-uint64_t message_tag(const struct message *message);
-
 #endif

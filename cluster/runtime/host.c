@@ -386,8 +386,6 @@ static void perform(struct host *host, const struct action *action, uint64_t now
     case ACT_CLOSE:
     case ACT_ABORT:
     case ACT_SEND:
-    case ACT_POST:
-
         wire_perform(host->wire, action, now);
         break;
     }

@@ -57,17 +57,6 @@ void actions_copy_body(struct actions *actions, struct action *send, const void 
         memcpy(send->owned, body, len);
 }
 
-void actions_post(struct actions *actions, struct rdt_conn conn, struct message head, void *buf,
-                  size_t cap)
-{
-    struct action *action = actions_add(actions, ACT_POST);
-
-    action->conn = conn;
-    action->head = head;
-    action->buf = action->user = buf;
-    action->cap = cap;
-}
-
 void actions_event(struct actions *actions, enum event_kind kind, const char *format, ...)
 {
     struct event event; /* an argument may point into the queue, which moves when it grows */

@@ -16,7 +16,7 @@ enum input_kind {
     IN_TIME,      /* the deadline the step function asked for has passed */
     IN_CONNECTED, /* conn, peer, incoming */
     IN_CLOSED,    /* conn, reason */
-    IN_MESSAGE,   /* conn, head, bytes, len, user of the landing */
+    IN_MESSAGE,   /* conn, head, body, body_len */
     IN_RELEASED,  /* conn, head, user, status: the body of a sent message is ours again */
     IN_COMPUTED,  /* job, busy_ns: done by the compute thread */
     IN_STOP,      /* SIGINT or SIGTERM */
@@ -30,9 +30,9 @@ struct input {
     enum rdt_closed reason;
     uint32_t version; /* CLOSED with RDT_CLOSED_VERSION: what the peer speaks */
     struct message head;
-    const uint8_t *body; /* valid during the step call, unless it lies in a buffer we posted */
+    const uint8_t *body; /* valid during the step call */
     size_t body_len;
-    void *user; /* MESSAGE: of the landing (NULL: pooled); RELEASED: of the send */
+    void *user; /* RELEASED: of the send */
     int status;
     void *job;                     /* the step function's own struct, as given in ACT_COMPUTE */
     uint64_t busy_ns;              /* that the job took, including the pause of a CPU limit */
@@ -44,7 +44,6 @@ enum action_kind {
     ACT_CLOSE,   /* conn: after flushing up to flush_ns */
     ACT_ABORT,   /* conn */
     ACT_SEND,    /* conn, head, body (borrowed until IN_RELEASED with `user`) */
-    ACT_POST,    /* conn, head (kind, first, count, step name the landing), buf, cap, user */
     ACT_COMPUTE, /* job: hand it to the compute thread */
     ACT_EVENT,   /* event */
     ACT_RECORD,  /* record: a finished step or evaluation, for run.jsonl and the progress line */
@@ -60,8 +59,6 @@ struct action {
     struct message head;
     const void *body;
     size_t body_len;
-    void *buf;
-    size_t cap;
     void *user;
     void *job;
     void *owned; /* the body, if whoever performs the action must free() it */
@@ -93,10 +90,6 @@ struct action *actions_send(struct actions *actions, struct rdt_conn conn, struc
 /* Give an ACT_SEND a body of its own.  The first returns it for filling, or NULL. */
 uint8_t *actions_new_body(struct actions *actions, struct action *send, size_t len);
 void actions_copy_body(struct actions *actions, struct action *send, const void *body, size_t len);
-
-/* Posts a receive buffer, which is also the `user` of its message. */
-void actions_post(struct actions *actions, struct rdt_conn conn, struct message head, void *buf,
-                  size_t cap);
 
 __attribute__((format(printf, 3, 4))) void
 actions_event(struct actions *actions, enum event_kind kind, const char *format, ...);

@@ -22,8 +22,7 @@ struct queue {
 };
 
 struct slot {
-    struct rdt_conn conn; /* generation 0: closed */
-    uint32_t offers;
+    struct rdt_conn conn;           /* generation 0: closed */
     struct queue waiting[CHANNELS]; /* for space in the transport */
     bool closes;                    /* when nothing waits any more */
     uint64_t flush_ns;
@@ -151,7 +150,6 @@ static int send_now(struct wire *wire, struct entry *send, uint64_t now_ns)
         .channel = message_channel(send->head.kind),
         .ordered = message_channel(send->head.kind) != CHANNEL_BULK,
         .kind = message_is_update(send->head.kind) ? RDT_UPDATE : RDT_DATA,
-        .tag = message_tag(&send->head),
         .user = send,
     };
     int err;
@@ -228,27 +226,6 @@ static void close_one(struct wire *wire, struct rdt_conn conn, uint64_t flush_ns
     send_waiting(wire, slot, now_ns);
 }
 
-static void post(struct wire *wire, const struct action *action, uint64_t now_ns)
-{
-    struct rdt_landing landing = {
-        .buf = action->buf,
-        .cap = action->cap,
-        .tag = message_tag(&action->head),
-        .channel = message_channel(action->head.kind),
-        .user = action->user,
-    };
-    int err;
-
-    assert(action->user);
-    err = rdt_post(wire->ep, action->conn, &landing, now_ns);
-    assert(err != RDT_EINVAL);
-    /* Too large a message is waiting for it, too many buffers are posted, or steps that the peer
-     * named are so far apart that their tags are the same.  When the connection is closed the
-     * buffer is its owner's again. */
-    if (err == RDT_EMSGSIZE || err == RDT_ELIMIT || err == RDT_EEXIST)
-        overflow(wire, action->conn, now_ns);
-}
-
 bool wire_perform(struct wire *wire, const struct action *action, uint64_t now_ns)
 {
     switch (action->kind) {
@@ -263,9 +240,6 @@ bool wire_perform(struct wire *wire, const struct action *action, uint64_t now_n
         return true;
     case ACT_SEND:
         send_or_wait(wire, action, now_ns);
-        return true;
-    case ACT_POST:
-        post(wire, action, now_ns);
         return true;
     case ACT_COMPUTE:
     case ACT_EVENT:
@@ -299,24 +273,19 @@ size_t wire_connections(const struct wire *wire)
 static bool is_sound(const struct rdt_event *event, struct message *head)
 {
     return message_decode(head, event->bytes, event->len) &&
-           event->channel == message_channel(head->kind) && event->tag == message_tag(head) &&
+           event->channel == message_channel(head->kind) && event->tag == 0 &&
            (event->type == RDT_UPDATE) == message_is_update(head->kind);
 }
 
 static bool on_message(struct wire *wire, const struct rdt_event *event, struct input *out,
                        uint64_t now_ns)
 {
-    struct slot *slot = slot_of(wire, event->conn);
     struct message head;
 
-    if (!event->pooled && slot->offers > 0)
-        slot->offers--;
+    assert(event->pooled); /* no receive buffer is ever posted */
     if (!is_sound(event, &head)) {
         wire->stats.garbage++;
-        if (event->pooled)
-            rdt_release(wire->ep, event->bytes, now_ns);
-        else
-            rdt_abort(wire->ep, event->conn, now_ns);
+        rdt_release(wire->ep, event->bytes, now_ns);
         return false;
     }
     *out = (struct input){
@@ -325,22 +294,9 @@ static bool on_message(struct wire *wire, const struct rdt_event *event, struct 
         .head = head,
         .body = event->bytes + MESSAGE_HEADER,
         .body_len = event->len - MESSAGE_HEADER,
-        .user = event->pooled ? NULL : event->user,
     };
-    if (event->pooled)
-        wire->pooled = event->bytes;
+    wire->pooled = event->bytes;
     return true;
-}
-
-static void on_offer(struct wire *wire, const struct rdt_event *event, uint64_t now_ns)
-{
-    struct slot *slot = slot_of(wire, event->conn);
-
-    wire->stats.offers++;
-    if (++slot->offers > WIRE_OFFERS_MAX) {
-        slot->offers = 0;
-        overflow(wire, event->conn, now_ns);
-    }
 }
 
 /* false: the event makes no input. */
@@ -357,12 +313,9 @@ static bool translate(struct wire *wire, const struct rdt_event *event, struct i
         return true;
     case RDT_EV_MESSAGE:
         return on_message(wire, event, out, now_ns);
-    case RDT_EV_OFFER:
-        on_offer(wire, event, now_ns);
-        return false;
+    case RDT_EV_OFFER: /* a message above the protocol's size limit */
     case RDT_EV_SEGMENT:
-    case RDT_EV_CANCELLED: /* no member does that: it costs the connection, and its buffers are free
-                            */
+    case RDT_EV_CANCELLED:
         wire->stats.garbage++;
         rdt_abort(wire->ep, event->conn, now_ns);
         return false;

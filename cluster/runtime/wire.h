@@ -18,23 +18,21 @@
  *   - Sends to one channel of a connection leave in their order.  What the transport does not take
  * at once waits here, up to a bound; a peer that lets it be exceeded loses its connection.
  *   - Garbage never gets through: a message whose header is wrong, or that came on another channel
- *     or under another tag than its header says, is counted and dropped.  In a posted buffer it
- *     costs the connection, so that the buffer comes back (IN_CLOSED).
+ *     than its header says, is counted and dropped.  One that is too large, streamed or cancelled
+ *     also ends the connection.
  */
 
 #include <cluster/runtime/step.h>
 
 enum {
     WIRE_BACKLOG_MAX = 1 << 19, /* sends of one connection that wait: 32 GiB of full messages */
-    WIRE_OFFERS_MAX = 128,      /* messages of one peer that wait for a buffer nobody posts */
     WIRE_SLOTS = 1088           /* connections it can tell apart */
 };
 
 struct wire_stats {
     uint64_t garbage;   /* messages dropped */
-    uint64_t offers;    /* messages that came before their buffer was posted */
     uint64_t backlog;   /* waiting now */
-    uint64_t overflows; /* connections ended because too much waited, here or there */
+    uint64_t overflows; /* connections ended because too much waited */
     bool out_of_memory; /* an action was dropped: the caller must end the process */
 };
 
@@ -48,7 +46,7 @@ void wire_free(struct wire *wire);
  * the one that returned it. */
 bool wire_next(struct wire *wire, struct input *out, uint64_t now_ns);
 
-/* Performs CONNECT, CLOSE, ABORT, SEND and POST; false: another kind, not done. */
+/* Performs CONNECT, CLOSE, ABORT and SEND; false: another kind, not done. */
 bool wire_perform(struct wire *wire, const struct action *action, uint64_t now_ns);
 
 /* Closes every connection, flushing each for up to flush_ns. */

@@ -16,7 +16,7 @@ struct side {
     struct side *other;
     struct actions queue; /* not yet performed from `next` on */
     size_t next;
-    struct actions posts, jobs;
+    struct actions jobs;
 };
 
 struct executor {
@@ -41,20 +41,9 @@ static void step(struct side *side, struct input input)
 
 static void deliver(struct side *from, const struct action *send)
 {
-    struct actions *posts = &from->other->posts;
     struct input input = {
         .kind = IN_MESSAGE, .head = send->head, .body = send->body, .body_len = send->body_len};
 
-    for (size_t i = 0; i < posts->count && !input.user; i++) {
-        struct action *post = &posts->items[i];
-
-        if (message_tag(&post->head) != message_tag(&send->head))
-            continue;
-        assert(MESSAGE_HEADER + send->body_len <= post->cap);
-        input.body = memcpy((uint8_t *)post->buf + MESSAGE_HEADER, send->body, send->body_len);
-        input.user = post->user;
-        *post = posts->items[--posts->count];
-    }
     step(from->other, input);
     free(send->owned);
     if (send->user)
@@ -79,9 +68,8 @@ static void perform(struct executor *executor, struct side *side, const struct a
     case ACT_SEND:
         deliver(side, action);
         break;
-    case ACT_POST:
     case ACT_COMPUTE:
-        *actions_add(action->kind == ACT_POST ? &side->posts : &side->jobs, action->kind) = *action;
+        *actions_add(&side->jobs, action->kind) = *action;
         break;
     case ACT_EVENT:
         if (is_node)
@@ -114,7 +102,7 @@ static bool perform_all(struct executor *executor, struct side *side)
             free(action.owned);
     }
     side->next = side->queue.count = 0;
-    if (side->queue.failed || side->posts.failed || side->jobs.failed) {
+    if (side->queue.failed || side->jobs.failed) {
         executor->code = HOST_EXIT_FAILED;
         text_format(executor->text, ACTION_TEXT_MAX, "not enough memory for messages");
     }
@@ -136,7 +124,6 @@ static void close_side(struct executor *executor, struct side *side)
 {
     perform_all(executor, side);
     actions_close(&side->queue);
-    actions_close(&side->posts);
     actions_close(&side->jobs);
 }
 

@@ -17,14 +17,14 @@
 #include <unistd.h>
 
 /*
- * Two processes over loopback.  The guest joins, sends a PARTIAL of a megabyte into a posted buffer
- * and is told BYE; the server checks the floats on its compute thread.
+ * Two processes over loopback.  The guest joins, sends a CHUNK of the largest size and
+ * is told BYE; the server checks the floats on its compute thread.
  */
 
-enum { FLOATS = 1 << 18, BODY = FLOATS * 4, GUEST_DONE = 7, SERVER_DONE = 5 };
+enum { FLOATS = (65536 - MESSAGE_HEADER) / 4, BODY = FLOATS * 4, GUEST_DONE = 7, SERVER_DONE = 5 };
 
 static float body[FLOATS] __attribute__((aligned(64)));
-static uint8_t landing[MESSAGE_HEADER + BODY] __attribute__((aligned(64)));
+static uint8_t received[BODY];
 
 struct job {
     unsigned wrong;
@@ -57,21 +57,13 @@ static void leave(struct actions *out, int code, const char *text)
 
 static void server_message(struct server *server, const struct input *input, struct actions *out)
 {
-    struct action *action;
-
     if (input->head.kind == MSG_JOIN) {
         server->conn = input->conn;
-        action = actions_add(out, ACT_POST);
-        action->conn = input->conn;
-        action->head = (struct message){.kind = MSG_CHUNK, .step = 1, .count = 1};
-        action->buf = landing;
-        action->cap = sizeof landing;
-        action->user = landing;
         send_kind(out, input->conn, MSG_WELCOME);
         actions_event(out, EVENT_JOINED, "node=guest");
     } else if (input->head.kind == MSG_CHUNK) {
-        ck_assert_ptr_eq(input->user, landing);
         ck_assert_uint_eq(input->body_len, BODY);
+        memcpy(received, input->body, BODY);
         actions_add(out, ACT_COMPUTE)->job = &server->job;
     }
 }
@@ -109,7 +101,7 @@ static void server_run(void *state, void *arg)
     for (uint32_t i = 0; i < FLOATS; i++) {
         float got;
 
-        memcpy(&got, landing + MESSAGE_HEADER + 4 * (size_t)i, sizeof got);
+        memcpy(&got, received + 4 * (size_t)i, sizeof got);
         job->wrong += got < (float)i || got > (float)i;
     }
 }

@@ -141,30 +141,6 @@ START_TEST(message__random_bytes_never_crash)
 }
 END_TEST
 
-START_TEST(message__tags_are_unique_for_bulk_and_zero_for_control)
-{
-    struct message a = {.kind = MSG_CHUNK, .first = 4095, .count = 1, .step = 7};
-    struct message b = a;
-
-    ck_assert_uint_ne(message_tag(&a), 0);
-    b.step = 8;
-    ck_assert_uint_ne(message_tag(&a), message_tag(&b));
-    b = a;
-    b.first = 4094;
-    ck_assert_uint_ne(message_tag(&a), message_tag(&b));
-    b = a;
-    b.count = TREE_LEAVES_MAX;
-    ck_assert_uint_ne(message_tag(&a), message_tag(&b));
-    b = a;
-    b.kind = MSG_BLOCK;
-    ck_assert_uint_ne(message_tag(&a), message_tag(&b));
-    for (unsigned kind = 1; kind < MSG_KIND_END; kind++) {
-        a.kind = (enum message_kind)kind;
-        ck_assert_int_eq(message_tag(&a) == 0, message_channel(a.kind) != CHANNEL_BULK);
-    }
-}
-END_TEST
-
 START_TEST(message__names_and_types_are_those_of_the_protocol)
 {
     static const char *const names[MSG_KIND_END] = {"unknown",    "JOIN",
@@ -231,7 +207,6 @@ int main(void)
     tcase_add_test(tcase, message__every_wrong_length_is_garbage);
     tcase_add_test(tcase, message__version_kind_and_zero_bytes_are_checked);
     tcase_add_test(tcase, message__random_bytes_never_crash);
-    tcase_add_test(tcase, message__tags_are_unique_for_bulk_and_zero_for_control);
     tcase_add_test(tcase, message__names_and_types_are_those_of_the_protocol);
     tcase_add_test(tcase, actions__queue_grows_and_keeps_order_and_bodies);
     suite_add_tcase(suite, tcase);

@@ -15,13 +15,12 @@ enum { CALLS_MAX = 4096 };
 static struct fake {
     struct rdt_event events[64];
     size_t events_first, events_count;
-    int send_err, post_err, connect_err;
+    int send_err, connect_err;
     size_t sends_until_full; /* SIZE_MAX: never */
     size_t sent_count;
     struct rdt_message sent[CALLS_MAX];
     uint8_t heads[CALLS_MAX][RDT_HEAD_MAX];
-    struct rdt_landing posted;
-    unsigned posts, aborts, closes, releases;
+    unsigned aborts, closes, releases;
     uint64_t closed_after; /* sends before the last close */
     struct rdt_conn aborted;
     const void *released;
@@ -49,15 +48,6 @@ int rdt_send(struct rdt_endpoint *ep, struct rdt_conn c, const struct rdt_messag
     memcpy(fake.heads[fake.sent_count], message->head, message->head_len);
     fake.sent_count++;
     return 0;
-}
-
-int rdt_post(struct rdt_endpoint *ep, struct rdt_conn c, const struct rdt_landing *landing,
-             uint64_t now_ns)
-{
-    (void)ep, (void)c, (void)now_ns;
-    fake.posts++;
-    fake.posted = *landing;
-    return fake.post_err;
 }
 
 int rdt_close(struct rdt_endpoint *ep, struct rdt_conn c, uint64_t flush_ns, uint64_t now_ns)
@@ -164,22 +154,20 @@ static void closes(struct rdt_conn which)
 /* A message that arrived, its event as the transport would make it. */
 static uint8_t arrived[MESSAGE_HEADER + 8];
 
-static struct rdt_event arrives(const struct message *head, bool pooled)
+static struct rdt_event arrives(const struct message *head)
 {
     memset(arrived, 0, sizeof arrived);
     message_encode(head, arrived);
     return (struct rdt_event){.kind = RDT_EV_MESSAGE,
                               .conn = conn,
-                              .pooled = pooled,
+                              .pooled = true,
                               .channel = message_channel(head->kind),
                               .type = message_is_update(head->kind) ? RDT_UPDATE : RDT_DATA,
-                              .tag = message_tag(head),
                               .bytes = arrived,
-                              .len = MESSAGE_HEADER + head->body_len,
-                              .user = pooled ? NULL : &fake};
+                              .len = MESSAGE_HEADER + head->body_len};
 }
 
-START_TEST(wire__send_carries_header_channel_and_tag)
+START_TEST(wire__send_carries_header_and_channel)
 {
     struct message head;
 
@@ -194,7 +182,7 @@ START_TEST(wire__send_carries_header_channel_and_tag)
     memcpy(arrived, fake.heads[0], MESSAGE_HEADER);
     ck_assert(message_decode(&head, arrived, MESSAGE_HEADER + 4));
     ck_assert_uint_eq(head.step, 9);
-    ck_assert_uint_eq(fake.sent[0].tag, message_tag(&head));
+    ck_assert_uint_eq(fake.sent[0].tag, 0);
     ck_assert_uint_eq(fake.sent[1].channel, CHANNEL_CONTROL);
     ck_assert(fake.sent[1].ordered);
     ck_assert_int_eq(fake.sent[1].kind, RDT_DATA);
@@ -207,7 +195,7 @@ START_TEST(wire__a_message_becomes_an_input_and_is_released_after_its_step)
     struct message head = {.kind = MSG_READY, .step = 4, .body_len = 8};
     struct input input;
 
-    happens(arrives(&head, true));
+    happens(arrives(&head));
     input = next(IN_MESSAGE);
     ck_assert_uint_eq(fake.releases, 0);
     ck_assert_int_eq(input.head.kind, MSG_READY);
@@ -223,17 +211,6 @@ START_TEST(wire__a_message_becomes_an_input_and_is_released_after_its_step)
 }
 END_TEST
 
-START_TEST(wire__a_posted_message_comes_with_its_landing_and_is_not_released)
-{
-    struct message head = {.kind = MSG_CHUNK, .step = 4, .first = 2, .count = 2, .body_len = 8};
-
-    happens(arrives(&head, false));
-    ck_assert_ptr_eq(next(IN_MESSAGE).user, &fake);
-    no_more();
-    ck_assert_uint_eq(fake.releases, 0);
-}
-END_TEST
-
 /* B18.  Each is dropped, counted and given back; nothing else happens. */
 START_TEST(wire__B18_pooled_garbage_is_counted_and_dropped)
 {
@@ -242,7 +219,7 @@ START_TEST(wire__B18_pooled_garbage_is_counted_and_dropped)
     size_t count = sizeof bad / sizeof *bad;
 
     for (size_t i = 0; i < count; i++)
-        bad[i] = arrives(&head, true);
+        bad[i] = arrives(&head);
     bad[0].len = 0;
     bad[1].len = 63;
     bad[2].len = MESSAGE_HEADER;
@@ -258,23 +235,8 @@ START_TEST(wire__B18_pooled_garbage_is_counted_and_dropped)
         ck_assert_uint_eq(fake.releases, i + 1);
     }
     ck_assert_uint_eq(fake.aborts, 0);
-    happens(arrives(&head, true));
+    happens(arrives(&head));
     next(IN_MESSAGE);
-}
-END_TEST
-
-START_TEST(wire__B18_garbage_in_a_posted_buffer_costs_the_connection)
-{
-    struct message head = {.kind = MSG_CHUNK, .count = 1, .body_len = 8};
-    struct rdt_event event = arrives(&head, false);
-
-    arrived[0] = 99;
-    happens(event);
-    no_more();
-    ck_assert_uint_eq(wire_stats(wire).garbage, 1);
-    ck_assert_uint_eq(fake.aborts, 1);
-    ck_assert_uint_eq(fake.aborted.generation, conn.generation);
-    ck_assert_uint_eq(fake.releases, 0);
 }
 END_TEST
 
@@ -406,53 +368,13 @@ START_TEST(wire__a_backlog_without_end_costs_the_connection)
 }
 END_TEST
 
-START_TEST(wire__offers_nobody_wants_cost_the_connection_in_the_end)
+START_TEST(wire__an_oversized_message_ends_the_connection)
 {
-    struct message head = {.kind = MSG_CHUNK, .count = 1, .body_len = 8};
-
-    for (int i = 0; i < WIRE_OFFERS_MAX; i++) {
-        happens((struct rdt_event){.kind = RDT_EV_OFFER, .conn = conn, .tag = 1, .len = 1 << 20});
-        no_more();
-    }
-    ck_assert_uint_eq(wire_stats(wire).offers, WIRE_OFFERS_MAX);
-    ck_assert_uint_eq(fake.aborts, 0);
-    /* One is taken after all. */
-    happens(arrives(&head, false));
-    next(IN_MESSAGE);
-    happens((struct rdt_event){.kind = RDT_EV_OFFER, .conn = conn, .tag = 1, .len = 1 << 20});
+    happens((struct rdt_event){.kind = RDT_EV_OFFER, .conn = conn, .len = 1 << 20});
     no_more();
-    ck_assert_uint_eq(fake.aborts, 0);
-    happens((struct rdt_event){.kind = RDT_EV_OFFER, .conn = conn, .tag = 1, .len = 1 << 20});
-    no_more();
+    ck_assert_uint_eq(wire_stats(wire).garbage, 1);
     ck_assert_uint_eq(fake.aborts, 1);
-}
-END_TEST
-
-START_TEST(wire__post_names_the_landing_by_the_header)
-{
-    struct action action = {.kind = ACT_POST,
-                            .conn = conn,
-                            .head = {.kind = MSG_CHUNK, .step = 4, .first = 2, .count = 2},
-                            .buf = arrived,
-                            .cap = sizeof arrived,
-                            .user = &fake};
-
-    ck_assert(wire_perform(wire, &action, now));
-    ck_assert_uint_eq(fake.posted.tag, message_tag(&action.head));
-    ck_assert_uint_eq(fake.posted.channel, CHANNEL_BULK);
-    ck_assert_ptr_eq(fake.posted.buf, arrived);
-    ck_assert_uint_eq(fake.posted.cap, sizeof arrived);
-    ck_assert_ptr_eq(fake.posted.user, &fake);
-
-    fake.post_err = RDT_ECONN;
-    wire_perform(wire, &action, now);
-    ck_assert_uint_eq(fake.aborts, 0);
-    fake.post_err = RDT_EMSGSIZE;
-    wire_perform(wire, &action, now);
-    ck_assert_uint_eq(fake.aborts, 1);
-    fake.post_err = RDT_EEXIST; /* steps 2^34 apart have one tag, and the peer chooses them */
-    wire_perform(wire, &action, now);
-    ck_assert_uint_eq(fake.aborts, 2);
+    ck_assert_uint_eq(fake.aborted.generation, conn.generation);
 }
 END_TEST
 
@@ -525,11 +447,9 @@ int main(void)
     int failed;
 
     tcase_add_checked_fixture(tcase, set_up, tear_down);
-    tcase_add_test(tcase, wire__send_carries_header_channel_and_tag);
+    tcase_add_test(tcase, wire__send_carries_header_and_channel);
     tcase_add_test(tcase, wire__a_message_becomes_an_input_and_is_released_after_its_step);
-    tcase_add_test(tcase, wire__a_posted_message_comes_with_its_landing_and_is_not_released);
     tcase_add_test(tcase, wire__B18_pooled_garbage_is_counted_and_dropped);
-    tcase_add_test(tcase, wire__B18_garbage_in_a_posted_buffer_costs_the_connection);
     tcase_add_test(tcase, wire__a_full_transport_delays_sends_in_their_order);
     tcase_add_test(tcase, wire__one_full_connection_does_not_delay_another);
     tcase_add_test(tcase, wire__a_close_does_not_overtake_waiting_sends);
@@ -537,8 +457,7 @@ int main(void)
     tcase_add_test(tcase, wire__a_send_to_a_gone_connection_comes_back_aborted);
     tcase_add_test(tcase, wire__releases_pass_with_their_status);
     tcase_add_test(tcase, wire__a_backlog_without_end_costs_the_connection);
-    tcase_add_test(tcase, wire__offers_nobody_wants_cost_the_connection_in_the_end);
-    tcase_add_test(tcase, wire__post_names_the_landing_by_the_header);
+    tcase_add_test(tcase, wire__an_oversized_message_ends_the_connection);
     tcase_add_test(tcase, wire__connections_are_counted_and_all_can_be_closed);
     tcase_add_test(tcase, wire__a_connect_that_cannot_begin_is_closed);
     tcase_add_test(tcase, wire__other_actions_are_not_its_business);

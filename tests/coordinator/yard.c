@@ -161,7 +161,6 @@ static void act(uint32_t proc, const struct action *action)
     case ACT_EXIT:
         leave(proc, action);
         break;
-    case ACT_POST:
     case ACT_RECORD:
         break;
     }

@@ -105,8 +105,6 @@ static void try_header(const struct message *head, const uint8_t *bytes)
     assert(message_name(head->kind)[0] != '\0');
     message_encode(head, again);
     assert(memcmp(again, bytes, MESSAGE_HEADER) == 0);
-    if (message_channel(head->kind) != CHANNEL_BULK)
-        assert(message_tag(head) == 0);
 }
 
 static void store_length(uint8_t *header, size_t len)

@@ -35,7 +35,6 @@ START_TEST(worker__is_ready_when_the_run_is_prepared)
 
     open_bench();
     prepare();
-    ck_assert_ptr_null(did(ACT_POST));
     action = sent(MSG_READY);
     ck_assert_ptr_nonnull(action);
     ck_assert(body_ready_decode(&ready, action->body, action->body_len));

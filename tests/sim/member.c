@@ -67,7 +67,6 @@ static void perform(struct sim_member *member, const struct action *action, uint
     case ACT_CLOSE:
     case ACT_ABORT:
     case ACT_SEND:
-    case ACT_POST:
         watch_action(&member->watch, action);
         wire_perform(member->wire, action, now_ns);
         break;
