@@ -5,12 +5,16 @@
  * subtrees, and passes them on; the total then takes the route down.  All-reduce has both phases,
  * reduce and reduce-scatter only the first, all-gather and broadcast only the second.  The chunks
  * of an exchange are totals for one rank.
+ *
+ * A weighted sum takes the same routes, but only the owner adds.  A partial sum would have to be
+ * encoded again, and then its bits would depend on the route.
  */
 #include <cluster/collective/collective.h>
 
 #include <assert.h>
 #include <cluster/collective/buffers.h>
 #include <cluster/collective/operation.h>
+#include <cluster/collective/terms.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -85,9 +89,9 @@ static struct partial own_part(const struct operation *op, const struct chunk *c
 {
     struct partial part = op->parts[idx];
 
-    if (!op->sum.parts)
+    if (!op->call.parts)
         return (struct partial){{op->group.rank, 1}, chunk->in, 0};
-    part.values = (const uint8_t *)part.values + chunk->first * op->width;
+    part.values = (const uint8_t *)part.values + chunk->range.first * op->width;
     return part;
 }
 
@@ -117,13 +121,40 @@ static void send_bytes(struct collective *c, const struct route_ranks *ranks, st
 static void send_to(struct collective *c, const struct operation *op, const struct chunk *chunk,
                     const struct route_ranks *ranks, struct partial partial)
 {
-    send_bytes(c, ranks, header_of(op, chunk, partial), partial.values, chunk->count * op->width);
+    send_bytes(c, ranks, header_of(op, chunk, partial), partial.values,
+               chunk->range.count * op->width);
 }
 
 static void finish(struct operation *op, struct chunk *chunk)
 {
+    assert(chunk->state != CHUNK_DONE);
     chunk->state = CHUNK_DONE;
     op->unfinished--;
+}
+
+static void send_encoded(struct collective *c, const struct operation *op,
+                         const struct chunk *chunk, const struct route_ranks *ranks,
+                         struct partial partial, size_t len)
+{
+    struct header header = header_of(op, chunk, partial);
+
+    header.is_encoded = true;
+    send_bytes(c, ranks, header, partial.values, len);
+}
+
+/* The owner decodes its own total too, so that all ranks have the same. */
+static void deliver_encoded(struct collective *c, struct operation *op, struct chunk *chunk,
+                            const uint8_t *bytes, size_t len)
+{
+    struct route route;
+
+    if (!encoding_read(&op->totals, chunk->range, bytes, len, chunk->out)) {
+        c->err = COLLECTIVE_EPROTOCOL;
+        return;
+    }
+    route_find(&op->group, chunk->owner, &route);
+    send_encoded(c, op, chunk, &route.down, (struct partial){.values = bytes}, len);
+    finish(op, chunk);
 }
 
 static void deliver(struct collective *c, struct operation *op, struct chunk *chunk,
@@ -132,13 +163,17 @@ static void deliver(struct collective *c, struct operation *op, struct chunk *ch
     const enum collective_kind kind = op->call.kind;
     struct route route;
 
-    if (chunk->count > 0 && total != chunk->out)
-        memmove(chunk->out, total, chunk->count * op->width);
+    if (chunk->range.count > 0 && total != chunk->out)
+        memmove(chunk->out, total, chunk->range.count * op->width);
     if (op->call.op.reduction == ELEMENT_AVG && chunk->owner == op->group.rank)
-        element_divide(op->call.op.type, chunk->out, chunk->count, op->group.size);
+        element_divide(op->call.op.type, chunk->out, chunk->range.count, op->group.size);
+    if (operation_encodes(op, true)) {
+        deliver_encoded(c, op, chunk, c->scratch, terms_encode_total(op, chunk, c->scratch));
+        return;
+    }
     /* In a ring every chunk adds the losses in a different order. */
-    if (op->sum.loss && (chunk == op->chunks || kind == COLLECTIVE_REDUCE_SCATTER))
-        *op->sum.loss = loss;
+    if (op->call.loss && chunk == op->chunks)
+        *op->call.loss = loss;
     if (kind == COLLECTIVE_ALL_REDUCE || kind == COLLECTIVE_ALL_GATHER ||
         kind == COLLECTIVE_BROADCAST) {
         route_find(&op->group, chunk->owner, &route);
@@ -186,7 +221,7 @@ static void add_in_tree_order(struct collective *c, struct operation *op, struct
             return;
         }
         if (used > 1)
-            tree_reduce(span.count, terms, used, op->call.op, chunk->count, sum);
+            tree_reduce(span.count, terms, used, op->call.op, chunk->range.count, sum);
         pass_on(c, op, chunk, route,
                 (struct partial){span, used > 1 ? sum : terms->values,
                                  tree_sum_loss(span.count, terms, used)});
@@ -207,6 +242,17 @@ static struct partial add_in_list_order(struct collective *c, const struct opera
     return sum;
 }
 
+static void add_in_leaf_order(struct collective *c, struct operation *op, struct chunk *chunk,
+                              size_t count)
+{
+    assert(chunk->owner == op->group.rank);
+    qsort(c->terms, count, sizeof *c->terms, by_first_leaf);
+    if (terms_add_weighted(op, chunk, c->terms, count))
+        deliver(c, op, chunk, chunk->out, 0);
+    else
+        c->err = COLLECTIVE_EPROTOCOL;
+}
+
 /* Everything that the route brings here has arrived: the chunk's pieces, and `last` unless NULL. */
 static void reduce(struct collective *c, struct operation *op, struct chunk *chunk,
                    const struct partial *last)
@@ -214,7 +260,7 @@ static void reduce(struct collective *c, struct operation *op, struct chunk *chu
     struct route route;
     size_t count = 0;
 
-    for (; op->call.codec.kind == CODEC_F32 && count < op->sum.parts_count; count++)
+    for (; !operation_encodes(op, false) && count < op->call.parts_count; count++)
         c->terms[count] = own_part(op, chunk, count);
     if (last)
         c->terms[count++] = *last;
@@ -222,8 +268,10 @@ static void reduce(struct collective *c, struct operation *op, struct chunk *chu
         c->terms[count++] = (struct partial){piece->header.span, piece->bytes, piece->header.loss};
     chunk->state = CHUNK_AWAITING_TOTAL;
     route_find(&op->group, chunk->owner, &route);
-    if (op->group.schedule == ROUTE_RING)
-        pass_on(c, op, chunk, &route, add_in_list_order(c, op, count, chunk->count));
+    if (operation_is_weighted(op))
+        add_in_leaf_order(c, op, chunk, count);
+    else if (op->group.schedule == ROUTE_RING)
+        pass_on(c, op, chunk, &route, add_in_list_order(c, op, count, chunk->range.count));
     else
         add_in_tree_order(c, op, chunk, &route, count);
     for (struct piece *piece; (piece = chunk->pieces); buffers_give(&c->buffers, piece))
@@ -247,45 +295,51 @@ static void *keep(struct collective *c, struct piece **list, const struct header
     return piece->bytes;
 }
 
+/* A term of a weighted sum stays encoded until it is added. */
 static void add_term(struct collective *c, struct operation *op, struct chunk *chunk,
                      const struct header *header, const void *bytes, size_t len)
 {
     const bool is_last = chunk->missing == 0 && chunk->is_started;
+    const bool decodes = header->is_encoded && !operation_is_weighted(op);
     void *values;
 
     if (is_last && !header->is_encoded && (uintptr_t)bytes % op->width == 0) {
         reduce(c, op, chunk, &(struct partial){header->span, bytes, header->loss});
         return;
     }
-    values = keep(c, &chunk->pieces, header, chunk->count * op->width);
+    values = keep(c, &chunk->pieces, header, decodes ? chunk->range.count * op->width : len);
     if (!values)
         return;
-    if (!header->is_encoded)
+    if (!decodes)
         memcpy(values, bytes, len);
-    else if (!codec_decode(op->call.codec, bytes, len, values, chunk->count))
+    else if (!encoding_read(&op->terms, chunk->range, bytes, len, values))
         c->err = COLLECTIVE_EPROTOCOL;
     if (is_last && c->err == 0)
         reduce(c, op, chunk, NULL);
 }
 
-/* This rank adds its own term as the others decode it, so that all get the same total. */
+/* This rank adds its own terms as the others decode them, so that all get the same total. */
 static void start_encoded(struct collective *c, struct operation *op, struct chunk *chunk,
                           const struct route *route)
 {
-    const struct partial own = own_part(op, chunk, 0);
-    const size_t len = codec_len(op->call.codec, chunk->count);
-    const bool only_sends = chunk->owner != op->group.rank && route->end - route->first == 1;
-    float *residual = op->call.residual ? op->call.residual + chunk->first : NULL;
-    struct header header = header_of(op, chunk, own);
+    const struct span own = operation_own_leaves(op);
+    const bool only_sends = chunk->owner != op->group.rank &&
+                            (operation_is_weighted(op) || route->end - route->first == 1);
 
-    header.is_encoded = true;
-    codec_encode(op->call.codec, own.values, residual, chunk->count, c->scratch);
-    if (only_sends || op->group.schedule == ROUTE_DIRECT)
-        send_bytes(c, &route->up, header, c->scratch, len);
+    assert(own.count > 0);
+    for (uint32_t i = 0; i < own.count && c->err == 0; i++) {
+        const struct partial term = {{own.first + i, 1}, c->scratch, 0};
+        const size_t len = terms_encode(op, chunk, i, c->scratch);
+
+        chunk->is_started = i + 1 == own.count;
+        if (only_sends || op->group.schedule == ROUTE_DIRECT)
+            send_encoded(c, op, chunk, &route->up, term, len);
+        if (!only_sends)
+            add_term(c, op, chunk, &(struct header){.is_encoded = true, .span = term.span},
+                     c->scratch, len);
+    }
     if (only_sends)
         chunk->state = CHUNK_AWAITING_TOTAL;
-    else
-        add_term(c, op, chunk, &header, c->scratch, len);
 }
 
 static void start_reduction(struct collective *c, struct operation *op, struct chunk *chunk)
@@ -293,11 +347,11 @@ static void start_reduction(struct collective *c, struct operation *op, struct c
     struct route route;
 
     route_find(&op->group, chunk->owner, &route);
-    if (op->call.codec.kind != CODEC_F32) {
+    if (operation_encodes(op, false)) {
         start_encoded(c, op, chunk, &route);
         return;
     }
-    for (size_t i = 0; op->group.schedule == ROUTE_DIRECT && i < op->sum.parts_count; i++)
+    for (size_t i = 0; op->group.schedule == ROUTE_DIRECT && i < op->call.parts_count; i++)
         send_to(c, op, chunk, &route.up, own_part(op, chunk, i));
     if (chunk->missing == 0)
         reduce(c, op, chunk, NULL);
@@ -317,31 +371,60 @@ static void start_chunk(struct collective *c, struct operation *op, struct chunk
     }
 }
 
+static bool forwards_terms(const struct operation *op, const struct chunk *chunk)
+{
+    return operation_is_weighted(op) && chunk->owner != op->group.rank;
+}
+
+static bool total_fits(const struct operation *op, const struct chunk *chunk,
+                       const struct header *header)
+{
+    return chunk->state == CHUNK_AWAITING_TOTAL && chunk->owner != op->group.rank &&
+           header->is_encoded == operation_encodes(op, true);
+}
+
+static bool term_fits(const struct operation *op, const struct chunk *chunk,
+                      const struct header *header)
+{
+    if (header->span.count > chunk->missing)
+        return false;
+    if (operation_is_weighted(op))
+        return chunk->state != CHUNK_DONE && header->is_encoded && header->span.count == 1;
+    return chunk->state == CHUNK_COLLECTING &&
+           (!header->is_encoded || operation_encodes(op, false));
+}
+
 static bool fits(const struct operation *op, const struct chunk *chunk, const struct header *header,
                  size_t len)
 {
     const bool is_total = header->span.count == 0;
 
-    if (header->kind != op->call.kind || header->span.count > chunk->missing ||
-        chunk->state != (is_total ? CHUNK_AWAITING_TOTAL : CHUNK_COLLECTING) ||
-        (is_total && chunk->owner == op->group.rank))
+    if (header->kind != op->call.kind || !(is_total ? total_fits : term_fits)(op, chunk, header))
         return false;
     if (header->is_encoded)
-        return !is_total && op->call.codec.kind != CODEC_F32;
-    return len == chunk->count * op->width;
+        return len == encoding_len(is_total ? &op->totals : &op->terms, chunk->range);
+    return len == chunk->range.count * op->width;
 }
 
 static void receive(struct collective *c, struct operation *op, const struct header *header,
                     const void *bytes, size_t len)
 {
     struct chunk *chunk = operation_find_chunk(op, header->chunk, header->span.first);
+    struct route route;
 
     if (!chunk || !fits(op, chunk, header, len)) {
         c->err = COLLECTIVE_EPROTOCOL;
+        return;
+    }
+    chunk->missing -= header->span.count;
+    if (header->span.count == 0 && header->is_encoded) {
+        deliver_encoded(c, op, chunk, bytes, len);
     } else if (header->span.count == 0) {
         deliver(c, op, chunk, bytes, header->loss);
+    } else if (forwards_terms(op, chunk)) {
+        route_find(&op->group, chunk->owner, &route);
+        send_bytes(c, &route.up, *header, bytes, len);
     } else {
-        chunk->missing -= header->span.count;
         add_term(c, op, chunk, header, bytes, len);
     }
 }
@@ -375,26 +458,24 @@ static bool receive_early(struct collective *c, struct operation *op)
     return true;
 }
 
-static int add_operation(struct collective *c, struct operation *op)
+int collective_start(struct collective *collective, const struct collective_call *call)
 {
-    struct operation **end = find(c, c->sequence);
+    struct operation **end = find(collective, collective->sequence);
+    struct operation *op = operation_new(collective->config.group, call);
 
     if (!op)
-        return c->err = COLLECTIVE_ENOMEM;
-    op->sequence = c->sequence++;
+        return collective->err = COLLECTIVE_ENOMEM;
+    if (operation_encodes(op, false) || operation_encodes(op, true)) {
+        assert(call->kind == COLLECTIVE_ALL_REDUCE);
+        assert(call->op.type == ELEMENT_F32);
+        assert(!call->parts);
+        assert(operation_is_weighted(op) || (call->schedule != ROUTE_RING && !call->cuts));
+    }
+    op->sequence = collective->sequence++;
     *end = op;
     if (op->unfinished == 0)
         remove_operation(end);
-    return c->err;
-}
-
-int collective_start(struct collective *collective, const struct collective_call *call)
-{
-    const bool is_all_reduce = call->kind == COLLECTIVE_ALL_REDUCE;
-
-    assert(call->codec.kind == CODEC_F32 || (is_all_reduce && call->schedule != ROUTE_RING));
-    return add_operation(collective,
-                         operation_new(collective->config.group, call, NULL, is_all_reduce));
+    return collective->err;
 }
 
 /* Early messages wait for this rank's own chunks, which the other ranks need more urgently. */
@@ -419,47 +500,12 @@ bool collective_advance(struct collective *collective)
     return false;
 }
 
-static int start_floats(struct collective *c, enum collective_kind kind,
-                        const struct collective_sum *sum, uint32_t root)
+int collective_start_now(struct collective *collective, const struct collective_call *call)
 {
-    struct collective_block block = {sum->out, sum->out, sum->count};
-    const struct collective_call call = {
-        .kind = kind, .schedule = c->config.group.schedule, .root = root, .blocks = &block};
-
-    add_operation(c, operation_new(c->config.group, &call, sum, true));
-    while (collective_advance(c))
+    collective_start(collective, call);
+    while (collective_advance(collective))
         continue;
-    return c->err;
-}
-
-int collective_all_reduce(struct collective *collective, const struct collective_sum *sum)
-{
-    return start_floats(collective, COLLECTIVE_ALL_REDUCE, sum, 0);
-}
-
-int collective_reduce_scatter(struct collective *collective, const struct collective_sum *sum)
-{
-    return start_floats(collective, COLLECTIVE_REDUCE_SCATTER, sum, 0);
-}
-
-int collective_all_gather(struct collective *collective, float *floats, size_t count)
-{
-    return start_floats(collective, COLLECTIVE_ALL_GATHER,
-                        &(struct collective_sum){.out = floats, .count = count}, 0);
-}
-
-int collective_broadcast(struct collective *collective, float *floats, size_t count, uint32_t root)
-{
-    return start_floats(collective, COLLECTIVE_BROADCAST,
-                        &(struct collective_sum){.out = floats, .count = count}, root);
-}
-
-int collective_barrier(struct collective *collective)
-{
-    const struct partial empty = {{collective->config.group.rank, 1}, collective->scratch, 0};
-
-    return collective_all_reduce(collective,
-                                 &(struct collective_sum){.parts = &empty, .parts_count = 1});
+    return collective->err;
 }
 
 int collective_on_message(struct collective *collective, const uint8_t *bytes, size_t len)

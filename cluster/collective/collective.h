@@ -8,11 +8,12 @@
  *
  * All ranks start the same operations in the same order, and several may be pending at once.  Sums
  * follow the fixed tree of tree.h, so their bits depend neither on the number of ranks nor on the
- * schedule, except with ROUTE_RING.  They are computed on the calling thread, in its floating-point
- * mode.  After an error or the loss of a rank, free the group and form a new one.
+ * schedule, except with ROUTE_RING; a weighted sum has no such exception.  They are computed on the
+ * calling thread, in its floating-point mode.  After an error or the loss of a rank, free the group
+ * and form a new one.
  */
 
-#include <cluster/collective/codec.h>
+#include <cluster/collective/encoding.h>
 #include <cluster/collective/route.h>
 #include <cluster/collective/tree.h>
 
@@ -37,8 +38,6 @@ struct collective; /* opaque */
 int collective_open(struct collective **out, const struct collective_config *config);
 void collective_free(struct collective *collective);
 
-/* ---------- any element type, one leaf per rank, sent at the caller's pace ---------- */
-
 /* With the blocks that each takes.  Buffers that a rank does not use are NULL. */
 enum collective_kind {
     COLLECTIVE_ALL_REDUCE,     /* one */
@@ -57,16 +56,40 @@ struct collective_block {
     size_t count;
 };
 
-/* All ranks must agree on everything but the pointers. */
+/*
+ * A weighted sum adds weight times term in the order of the leaves.  Every rank has a leaf or more.
+ * Leaf j owns slice j, cut as by encoding_chunk, and the terms reach it as they were encoded, so
+ * the bits depend on neither the ranks nor the route.  The call's `in`, `residual` and
+ * `total_residual` are those of this rank's first leaf; the last covers only the leaf's slice.
+ */
+struct collective_weighting {
+    const float *weights;           /* (leaves); NULL: the sum is not weighted */
+    size_t stride, residual_stride; /* floats from one leaf's `in`, or residuals, to the next's */
+    float fraction;                 /* with a residual, the term is this part of it, and not `in` */
+    const struct vector_range *exact; /* as in struct encoding */
+    size_t exact_count;
+    double *spread; /* gains the terms' mean sampled squares, less the total's, over own slices */
+};
+
+/* All ranks must agree on everything but the buffers.  Pointers are borrowed while the operation is
+ * pending, except `blocks` and `parts`.  Those after `blocks` may be NULL. */
 struct collective_call {
     enum collective_kind kind;
-    enum route_schedule schedule; /* a ring has no reduction but the sum, and no codec */
+    enum route_schedule schedule; /* a ring has only plain and weighted sums */
     struct element_op op;
     uint32_t root;
     struct collective_block *blocks; /* collective_blocks() of them */
     size_t chunk_len;                /* 0: the maximum */
-    struct codec codec;              /* encodes each rank's term of an all-reduce of floats */
-    float *residual;                 /* as for codec_encode */
+
+    /* The rest is for an all-reduce of floats.  Without `cuts`, rank r has leaf r. */
+    const uint32_t *cuts;        /* (size + 1): it has leaves cuts[r] ... cuts[r + 1] - 1 */
+    const struct partial *parts; /* of a plain sum: this rank's subtrees, in place of `in` */
+    size_t parts_count;
+    double *loss; /* receives the sum of the parts' `loss` */
+
+    struct codec codec, total_codec;  /* of the terms; of the totals, which their owners encode */
+    float *residual, *total_residual; /* as for codec_encode; unless weighted, they may be one */
+    struct collective_weighting weighting;
 };
 
 uint32_t collective_blocks(enum collective_kind kind, uint32_t size);
@@ -77,31 +100,8 @@ int collective_start(struct collective *collective, const struct collective_call
 /* Starts one chunk, or takes one message that came early.  false: neither is left. */
 bool collective_advance(struct collective *collective);
 
-/* ---------- floats, any leaves per rank, sent at once with the group's schedule ---------- */
-
-/* The terms of a sum.  The floats, `out`, `loss` and `cuts` are borrowed while it is pending. */
-struct collective_sum {
-    const uint32_t
-        *cuts; /* (size + 1): rank r holds leaves cuts[r] ... cuts[r + 1] - 1; NULL: leaf r */
-    const struct partial *parts; /* this rank's subtrees, as tree_parts gives them */
-    size_t parts_count;
-    size_t count; /* floats */
-    float *out;   /* may be the floats of one of the parts */
-    double *loss; /* receives the sum of the parts' `loss`; may be NULL */
-};
-
-/* Rank r's slice of a vector is the floats collective_slice(r) ... collective_slice(r + 1) - 1. */
-size_t collective_slice(size_t count, uint32_t size, uint32_t rank);
-
-/* Each starts an operation and returns 0 or a negative code.  Reduce-scatter writes only this
- * rank's slice of `out`; all-gather reads this rank's slice of `floats` and fills in the others. */
-int collective_all_reduce(struct collective *collective, const struct collective_sum *sum);
-int collective_reduce_scatter(struct collective *collective, const struct collective_sum *sum);
-int collective_all_gather(struct collective *collective, float *floats, size_t count);
-int collective_broadcast(struct collective *collective, float *floats, size_t count, uint32_t root);
-int collective_barrier(struct collective *collective);
-
-/* ---------- progress ---------- */
+/* collective_start, then collective_advance until nothing is left. */
+int collective_start_now(struct collective *collective, const struct collective_call *call);
 
 /* Takes a message from another rank.  One for an operation not yet started is kept until then. */
 int collective_on_message(struct collective *collective, const uint8_t *bytes, size_t len);

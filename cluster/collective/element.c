@@ -104,6 +104,22 @@ void element_divide(enum element_type type, void *values, size_t count, uint32_t
     types[type].divide(values, count, divisor);
 }
 
+void element_add_scaled(float *restrict to, float factor, const float *restrict from, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        to[i] += factor * from[i];
+}
+
+double element_sampled_squares(const float *values, size_t count)
+{
+    enum { STRIDE = 17 };
+    double sum = 0;
+
+    for (size_t i = 0; i < count; i += STRIDE)
+        sum += (double)values[i] * (double)values[i];
+    return sum;
+}
+
 size_t element_width(enum element_type type)
 {
     return types[type].width;

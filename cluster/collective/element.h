@@ -50,6 +50,12 @@ element_combine *element_combiner(struct element_op op);
 
 void element_divide(enum element_type type, void *values, size_t count, uint32_t divisor);
 
+/* to += factor * from, rounded after each of the two operations. */
+void element_add_scaled(float *restrict to, float factor, const float *restrict from, size_t count);
+
+/* The sum of the squares of every 17th value: enough to compare the lengths of two vectors. */
+double element_sampled_squares(const float *values, size_t count);
+
 size_t element_width(enum element_type type);
 
 /* "unknown" for a value outside the enum. */

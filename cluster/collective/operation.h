@@ -9,12 +9,12 @@
 struct chunk {
     enum { CHUNK_COLLECTING, CHUNK_AWAITING_TOTAL, CHUNK_DONE } state;
     bool is_started;
-    uint32_t idx;        /* as on the wire */
-    uint32_t owner;      /* in an exchange, the other rank */
-    uint32_t missing;    /* leaves still to arrive; in a ring, messages */
-    size_t first, count; /* elements of its block */
-    const uint8_t *in;
-    uint8_t *out;
+    uint32_t idx;              /* as on the wire */
+    uint32_t owner;            /* in an exchange, the other rank */
+    uint32_t missing;          /* leaves still to arrive; in a ring, messages */
+    struct vector_range range; /* elements of its block */
+    const void *in;
+    void *out;
     struct piece *pieces;
 };
 
@@ -24,11 +24,10 @@ struct operation {
     struct route_group group;
     struct collective_call call;
     size_t width;
-    /* The terms of a collective_sum.  Without `parts`, this rank's only leaf is the chunk's input.
-     */
-    struct collective_sum sum;
+    struct encoding terms, totals;
     struct partial parts[TREE_PARTS_MAX];
-    uint32_t slices_count, rounds;
+    uint32_t slices_count;
+    uint32_t rounds;        /* chunks of the longest slice */
     uint32_t *slice_starts; /* (slices_count + 1) indices of chunks */
     uint64_t cursor;
     bool has_caught_up; /* all chunks are started and all early messages received */
@@ -36,12 +35,16 @@ struct operation {
     struct chunk chunks[];
 };
 
-/* With `is_whole`, the call's only block holds the slices of all ranks.  `sum` may be NULL.
- * Returns memory to free(), or NULL. */
-struct operation *operation_new(struct route_group group, const struct collective_call *call,
-                                const struct collective_sum *sum, bool is_whole);
+/* Returns memory to free(), or NULL. */
+struct operation *operation_new(struct route_group group, const struct collective_call *call);
 
 bool operation_reduces(const struct operation *op);
+bool operation_is_weighted(const struct operation *op);
+
+/* Whether the terms, or the totals, travel in their encoding. */
+bool operation_encodes(const struct operation *op, bool totals);
+
+struct span operation_own_leaves(const struct operation *op);
 struct span operation_leaves(const struct operation *op, uint32_t first_rank, uint32_t end_rank);
 
 /* Each chunk once, from the slices in turn so that all links carry data; then NULL. */

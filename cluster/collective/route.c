@@ -69,6 +69,19 @@ static void find_in_tree(const struct route_group *group, uint32_t owner, struct
         add(&out->down, leader(half(at, !is_right(at, rank)), turns));
 }
 
+/* With an owner other than the hub, the hub passes messages on and cannot add them. */
+static void find_in_star(const struct route_group *group, uint32_t owner, struct route *out)
+{
+    if (group->rank != 0) {
+        add(group->rank == owner ? &out->down : &out->up, 0);
+        return;
+    }
+    add(&out->up, owner);
+    for (uint32_t rank = 1; rank < group->size; rank++)
+        if (rank != owner)
+            add(&out->down, rank);
+}
+
 void route_find(const struct route_group *group, uint32_t owner, struct route *out)
 {
     const uint32_t next = (group->rank + 1) % group->size;
@@ -83,6 +96,8 @@ void route_find(const struct route_group *group, uint32_t owner, struct route *o
             add(&out->up, next);
         if (next != owner)
             add(&out->down, next);
+    } else if (group->schedule == ROUTE_STAR && owner != 0) {
+        find_in_star(group, owner, out);
     } else if (group->rank == owner) {
         out->first = 0;
         out->end = group->size;

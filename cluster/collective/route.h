@@ -11,7 +11,7 @@
 
 enum route_schedule {
     ROUTE_MESH,   /* every rank owns a slice; two hops */
-    ROUTE_STAR,   /* rank 0 owns everything; two hops */
+    ROUTE_STAR,   /* everything passes through rank 0, which adds it if it can; two hops */
     ROUTE_TREE,   /* recursive halving and doubling; 2 log2(N) hops */
     ROUTE_RING,   /* neighbours only; 2 (N - 1) hops.  Adds in hop order, so the bits depend on N */
     ROUTE_DIRECT, /* every rank sends everything to all others and adds for itself; one hop */

@@ -199,17 +199,19 @@ static int contribute(struct stepper *stepper)
     const bool is_last = stepper->contributed == stepper->buckets_count;
     struct span spans[TREE_PARTS_MAX];
     struct partial parts[TREE_PARTS_MAX];
-    const struct collective_sum sum = {.cuts = stepper->cuts,
-                                       .parts = parts,
-                                       .parts_count = own_subtrees(stepper, spans),
-                                       .count = bucket.count,
-                                       .out = replica_gradient(replica, 0) + bucket.first,
-                                       .loss = is_last ? &stepper->loss : NULL};
+    struct collective_block block = {NULL, replica_gradient(replica, 0) + bucket.first,
+                                     bucket.count};
+    const struct collective_call sum = {.schedule = stepper->view.group.schedule,
+                                        .blocks = &block,
+                                        .cuts = stepper->cuts,
+                                        .parts = parts,
+                                        .parts_count = own_subtrees(stepper, spans),
+                                        .loss = is_last ? &stepper->loss : NULL};
 
     for (size_t i = 0; i < sum.parts_count; i++)
         parts[i] = (struct partial){spans[i], replica_gradient(replica, i) + bucket.first,
                                     is_last ? stepper->sums[i].loss : 0};
-    return collective_all_reduce(stepper->collective, &sum);
+    return collective_start_now(stepper->collective, &sum);
 }
 
 static struct action *fail_step(struct stepper *stepper, enum training_fault fault, uint64_t aux)

@@ -26,6 +26,8 @@ static size_t packets_count;
 
 static uint64_t state;
 static uint32_t size, cuts[ROUTE_RANKS_MAX + 1];
+static enum route_schedule group_schedule;
+static bool has_one_leaf_each;
 static size_t count;
 static struct partial leaves[TREE_LEAVES_MAX];
 static float *values, *total;
@@ -46,6 +48,8 @@ static void open_group(enum route_schedule schedule, uint32_t members, size_t fl
     const float unit = schedule == ROUTE_RING ? 1 : 0.0137f;
 
     state = random_seed() + members;
+    group_schedule = schedule;
+    has_one_leaf_each = !unequal;
     size = members;
     count = floats;
     for (uint32_t r = 0; r < size; r++) {
@@ -76,14 +80,19 @@ static void close_group(void)
     free(values);
 }
 
-static int start_sum(enum operation op, uint32_t r)
+static int start_sum(uint32_t r)
 {
     struct span spans[TREE_PARTS_MAX];
     struct partial parts[TREE_PARTS_MAX], terms[4];
     const size_t parts_count =
         tree_parts(cuts[size], (struct span){cuts[r], cuts[r + 1] - cuts[r]}, spans);
-    const struct collective_sum sum = {cuts,  parts,           parts_count,
-                                       count, ranks[r].floats, &ranks[r].loss};
+    struct collective_block block = {NULL, ranks[r].floats, count};
+    const struct collective_call call = {.schedule = group_schedule,
+                                         .blocks = &block,
+                                         .cuts = cuts,
+                                         .parts = parts,
+                                         .parts_count = parts_count,
+                                         .loss = &ranks[r].loss};
 
     for (size_t i = 0; i < parts_count; i++) {
         const uint32_t n = spans[i].count;
@@ -92,32 +101,56 @@ static int start_sum(enum operation op, uint32_t r)
             terms[k] = leaves[spans[i].first + k];
             terms[k].span.first = k;
         }
-        tree_sum(n, terms, n, 0, count, sum.out + i * count);
-        parts[i] = (struct partial){spans[i], sum.out + i * count, tree_sum_loss(n, terms, n)};
+        tree_sum(n, terms, n, 0, count, ranks[r].floats + i * count);
+        parts[i] =
+            (struct partial){spans[i], ranks[r].floats + i * count, tree_sum_loss(n, terms, n)};
     }
-    return (op == ALL_REDUCE ? collective_all_reduce
-                             : collective_reduce_scatter)(ranks[r].collective, &sum);
+    return collective_start_now(ranks[r].collective, &call);
+}
+
+static size_t slice_start(uint32_t r)
+{
+    return count * r / size;
+}
+
+/* Each rank's block is a slice of the vector. */
+static int start_sliced(enum operation op, uint32_t r)
+{
+    static struct collective_block blocks[ROUTE_RANKS_MAX];
+    const bool gathers = op == ALL_GATHER;
+    const struct collective_call call = {.kind = gathers ? COLLECTIVE_ALL_GATHER
+                                                         : COLLECTIVE_REDUCE_SCATTER,
+                                         .schedule = group_schedule,
+                                         .blocks = blocks};
+
+    for (uint32_t i = 0; i < size; i++) {
+        const size_t first = slice_start(i);
+        const float *own_total = i == r ? total + first : NULL;
+
+        blocks[i] = (struct collective_block){gathers ? own_total : values + r * count + first,
+                                              gathers || i == r ? ranks[r].floats + first : NULL,
+                                              slice_start(i + 1) - first};
+    }
+    return collective_start_now(ranks[r].collective, &call);
 }
 
 static int start(enum operation op, uint32_t r)
 {
-    const size_t first = collective_slice(count, size, r),
-                 end = collective_slice(count, size, r + 1);
     struct rank *rank = &ranks[r];
+    struct collective_block block = {total, rank->floats, op == BARRIER ? 0 : count};
+    const struct collective_call call = {.kind = op == BARRIER ? COLLECTIVE_ALL_REDUCE
+                                                               : COLLECTIVE_BROADCAST,
+                                         .schedule = group_schedule,
+                                         .root = size / 3,
+                                         .blocks = &block};
 
     if (op == BARRIER)
-        return collective_barrier(rank->collective);
+        return collective_start_now(rank->collective, &call);
     memset(rank->floats, 0xff, count * sizeof(float));
     rank->loss = -1;
-    if (op == ALL_REDUCE || op == REDUCE_SCATTER)
-        return start_sum(op, r);
-    if (op == ALL_GATHER) {
-        memcpy(rank->floats + first, total + first, (end - first) * sizeof(float));
-        return collective_all_gather(rank->collective, rank->floats, count);
-    }
-    if (r == size / 3)
-        memcpy(rank->floats, total, count * sizeof(float));
-    return collective_broadcast(rank->collective, rank->floats, count, size / 3);
+    if (op == BROADCAST)
+        return collective_start_now(rank->collective, &call);
+    return op == ALL_REDUCE ? start_sum(r) : start_sliced(op, r);
 }
 
 static void deliver_all(enum operation op)
@@ -140,20 +173,22 @@ static void expect_result(enum operation op)
     const double loss = tree_sum_loss(cuts[size], leaves, cuts[size]);
 
     for (uint32_t r = 0; r < size; r++) {
-        const size_t first = op == REDUCE_SCATTER ? collective_slice(count, size, r) : 0;
-        const size_t end = op == REDUCE_SCATTER ? collective_slice(count, size, r + 1) : count;
+        const size_t first = op == REDUCE_SCATTER ? slice_start(r) : 0;
+        const size_t end = op == REDUCE_SCATTER ? slice_start(r + 1) : count;
 
         ck_assert(!collective_is_pending(ranks[r].collective));
         ck_assert_msg(op == BARRIER || memcmp(ranks[r].floats + first, total + first,
                                               (end - first) * sizeof(float)) == 0,
                       "operation %d, rank %u of %u, %zu floats", (int)op, r, size, count);
-        if (op <= REDUCE_SCATTER)
+        if (op == ALL_REDUCE)
             ck_assert_double_eq(ranks[r].loss, loss);
     }
 }
 
 static void run(enum operation op)
 {
+    if (op == REDUCE_SCATTER && !has_one_leaf_each) /* only an all-reduce takes subtrees */
+        return;
     for (uint32_t r = 0; r < size; r++)
         packets[packets_count++] = (struct packet){.to = r};
     deliver_all(op);
@@ -180,7 +215,7 @@ START_TEST(collective__tree_and_ring_reach_1024_ranks)
 {
     static const uint32_t sizes[] = {65, 100, 1000, ROUTE_RANKS_MAX};
 
-    open_group(_i % 2 ? ROUTE_RING : ROUTE_TREE, sizes[_i / 2], 2100, true);
+    open_group(_i % 2 ? ROUTE_RING : ROUTE_TREE, sizes[_i / 2], 2100, sizes[_i / 2] != 65);
     /* The two that are left out of the largest groups take N * N messages. */
     for (int op = 0; op < OPERATIONS; op++)
         if (size < 1000 || (op != REDUCE_SCATTER && op != ALL_GATHER))
@@ -310,7 +345,7 @@ static void check_peers(struct route_group group)
         bool ok = true;
 
         for (uint32_t other = 0; other < group.size; other++) {
-            route_find(&group, group.schedule == ROUTE_STAR ? 0 : other, &route);
+            route_find(&group, other, &route);
             ok &= linked[group.rank][other] == linked[other][group.rank] &&
                   reaches(group.rank, &route.up) && reaches(group.rank, &route.down);
         }

@@ -8,7 +8,7 @@
 #include "fuzz.h"
 #include <cluster/collective/collective.h>
 
-enum { RANKS_MAX = 16, OPS_MAX = 64 };
+enum { RANKS_MAX = 16, LEAVES_MAX = 8, OPS_MAX = 64 };
 
 static uint8_t *new_message(void *context, uint32_t rank, size_t len)
 {
@@ -35,25 +35,38 @@ static int receive(struct collective *collective, struct fuzz_input *input)
     return err;
 }
 
-static int one_call(struct collective *collective, const struct collective_sum *sum, uint32_t size,
-                    struct fuzz_input *input)
+/* `sum` is a plain all-reduce of the rank's subtrees. */
+static int one_call(struct collective *collective, const struct collective_call *sum,
+                    const struct route_group *group, struct fuzz_input *input)
 {
+    static const float weights[RANKS_MAX * LEAVES_MAX];
+    static const struct vector_range exact = {1, 2};
     const uint8_t op = fuzz_u8(input);
+    const struct codec codec = {(enum codec_kind)(op / 8 % CODEC_KINDS), CODEC_PPM / 4};
+    struct collective_block blocks[RANKS_MAX];
+    struct collective_call call = {.schedule = sum->schedule, .blocks = blocks};
 
-    switch (op % 8) {
-    case 0:
-        return collective_all_reduce(collective, sum);
-    case 1:
-        return collective_reduce_scatter(collective, sum);
-    case 2:
-        return collective_all_gather(collective, sum->out, sum->count);
-    case 3:
-        return collective_broadcast(collective, sum->out, sum->count, op / 8 % size);
-    case 4:
-        return collective_barrier(collective);
-    default:
+    for (uint32_t r = 0; r < group->size; r++)
+        blocks[r] = *sum->blocks;
+    if (op % 8 > COLLECTIVE_REDUCE)
         return receive(collective, input);
+    if (op % 8 == COLLECTIVE_ALL_REDUCE)
+        return collective_start_now(collective, sum);
+    if (op % 8 < COLLECTIVE_REDUCE) {
+        call.kind = (enum collective_kind)(op % 8);
+        call.root = op / 8 % group->size;
+        return collective_start_now(collective, &call);
     }
+    /* A compressed or weighted all-reduce, in the place of a reduce. */
+    call.codec = call.total_codec = codec;
+    if (op >= 128 || call.schedule == ROUTE_RING) {
+        const bool has_leaves = sum->cuts[group->rank + 1] > sum->cuts[group->rank];
+
+        call.cuts = has_leaves ? sum->cuts : NULL;
+        call.weighting =
+            (struct collective_weighting){.weights = weights, .exact = &exact, .exact_count = 1};
+    }
+    return collective_start_now(collective, &call);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
@@ -64,29 +77,31 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     uint32_t cuts[RANKS_MAX + 1] = {0};
     struct span spans[TREE_PARTS_MAX];
     struct partial parts[TREE_PARTS_MAX];
-    struct collective_sum sum = {.cuts = cuts, .parts = parts};
+    struct collective_block block;
+    struct collective_call sum = {
+        .schedule = group.schedule, .blocks = &block, .cuts = cuts, .parts = parts};
     struct collective *collective;
 
     group.size = 1 + fuzz_u8(&input) % RANKS_MAX;
     group.rank = fuzz_u8(&input) % group.size;
-    sum.count = 1 + fuzz_u16(&input) % 4096;
-    sum.out = calloc(sum.count, sizeof(float));
+    block.count = 1 + fuzz_u16(&input) % 4096;
+    block.in = block.out = calloc(block.count, sizeof(float));
     for (uint32_t r = 0; r < group.size; r++)
-        cuts[r + 1] = cuts[r] + fuzz_u8(&input) + (r == 0);
+        cuts[r + 1] = cuts[r] + fuzz_u8(&input) % LEAVES_MAX + (r == 0);
     sum.parts_count =
         tree_parts(cuts[group.size],
                    (struct span){cuts[group.rank], cuts[group.rank + 1] - cuts[group.rank]}, spans);
     for (size_t i = 0; i < sum.parts_count; i++)
-        parts[i] = (struct partial){spans[i], sum.out, 0};
+        parts[i] = (struct partial){spans[i], block.out, 0};
     if (collective_open(&collective, &(struct collective_config){group, new_message, &group}) < 0)
         abort();
     for (int ops = 0, previous = 0; input.left > 0 && ops < OPS_MAX; ops++) {
-        const int err = one_call(collective, &sum, group.size, &input);
+        const int err = one_call(collective, &sum, &group, &input);
 
         assert(err == previous || err == COLLECTIVE_EPROTOCOL);
         previous = err;
     }
     collective_free(collective);
-    free(sum.out);
+    free(block.out);
     return 0;
 }

@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * Error feedback has two forms here, and released results depend on both.  In a weighted sum the
+ * caller adds to the residuals, and they are sent.  Otherwise the codec adds input and residual,
+ * and drops an error that is not finite, so that a caller can skip a step that overflowed.
+ */
+#include <cluster/collective/terms.h>
+
+#include <assert.h>
+#include <string.h>
+
+static_assert((int)ENCODING_LEN_MAX <= (int)COLLECTIVE_CHUNK_LEN, "any encoding fits a message");
+
+size_t terms_encode(const struct operation *op, const struct chunk *chunk, uint32_t idx,
+                    uint8_t *bytes)
+{
+    const struct collective_weighting *weighting = &op->call.weighting;
+    const float *values = (const float *)chunk->in;
+    float *residual = op->call.residual ? op->call.residual + chunk->range.first : NULL;
+
+    if (!operation_is_weighted(op)) {
+        codec_encode(op->terms.codec, values, residual, chunk->range.count, bytes);
+        return codec_len(op->terms.codec, chunk->range.count);
+    }
+    if (!residual)
+        return encoding_write(&op->terms, chunk->range, values + idx * weighting->stride, bytes);
+    return encoding_write_residual(&op->terms, chunk->range, weighting->fraction,
+                                   residual + idx * weighting->residual_stride, bytes);
+}
+
+bool terms_add_weighted(const struct operation *op, const struct chunk *chunk,
+                        const struct partial *terms, size_t count)
+{
+    const struct collective_weighting *weighting = &op->call.weighting;
+    const size_t len = encoding_len(&op->terms, chunk->range), floats = chunk->range.count;
+    float values[ENCODING_CHUNK], *total = chunk->out;
+    double mean_squares = 0;
+
+    memset(total, 0, floats * sizeof *total);
+    for (size_t leaf = 0; leaf < count; leaf++) {
+        if (terms[leaf].span.first != leaf ||
+            !encoding_read(&op->terms, chunk->range, terms[leaf].values, len, values))
+            return false;
+        element_add_scaled(total, weighting->weights[leaf], values, floats);
+        mean_squares += element_sampled_squares(values, floats) / (double)count;
+    }
+    if (weighting->spread)
+        *weighting->spread += mean_squares - element_sampled_squares(total, floats);
+    return true;
+}
+
+/* The leaf that owns the chunk has a residual for its slice alone. */
+static float *slice_residual(const struct operation *op, const struct chunk *chunk)
+{
+    const uint32_t leaf = chunk->idx / op->rounds;
+    const uint32_t own_idx = leaf - operation_own_leaves(op).first;
+    const size_t offset = chunk->range.first - op->chunks[op->slice_starts[leaf]].range.first;
+
+    return op->call.total_residual + own_idx * op->call.weighting.residual_stride + offset;
+}
+
+static void scale(float *values, float factor, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        values[i] *= factor;
+}
+
+size_t terms_encode_total(const struct operation *op, const struct chunk *chunk, uint8_t *bytes)
+{
+    const size_t count = chunk->range.count;
+    float *residual = op->call.total_residual;
+
+    if (operation_is_weighted(op) && !residual)
+        return encoding_write(&op->totals, chunk->range, chunk->out, bytes);
+    if (operation_is_weighted(op)) {
+        residual = slice_residual(op, chunk);
+        element_add_scaled(residual, 1, chunk->out, count);
+        return encoding_write_residual(&op->totals, chunk->range, 1, residual, bytes);
+    }
+    /* The residual may be that of a term, which counts for one part in `size` of an average. */
+    const bool is_scaled = residual && op->call.op.reduction == ELEMENT_AVG;
+
+    residual = residual ? residual + chunk->range.first : NULL;
+    if (is_scaled)
+        element_divide(ELEMENT_F32, residual, count, op->group.size);
+    codec_encode(op->totals.codec, chunk->out, residual, count, bytes);
+    if (is_scaled)
+        scale(residual, (float)op->group.size, count);
+    return codec_len(op->totals.codec, count);
+}

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_COLLECTIVE_TERMS_H
+#define CLUSTER_COLLECTIVE_TERMS_H
+
+/* The arithmetic on one chunk of a compressed or weighted sum.  `bytes` has COLLECTIVE_CHUNK_LEN.
+ */
+
+#include <cluster/collective/operation.h>
+
+/* Encodes the term of this rank's idx-th leaf, and returns its length. */
+size_t terms_encode(const struct operation *op, const struct chunk *chunk, uint32_t idx,
+                    uint8_t *bytes);
+
+/* Writes the weighted sum of the encoded terms, one for each leaf in order, to the chunk's output.
+ * false: one is missing or malformed. */
+bool terms_add_weighted(const struct operation *op, const struct chunk *chunk,
+                        const struct partial *terms, size_t count);
+
+/* Encodes the total, which is in the chunk's output, and returns its length. */
+size_t terms_encode_total(const struct operation *op, const struct chunk *chunk, uint8_t *bytes);
+
+#endif
