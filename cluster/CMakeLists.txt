@@ -31,9 +31,9 @@ add_library(cluster STATIC
   proto/tiling.c
   runtime/caution.c
   config/config.c
-  config/config_federated.c
   config/config_fields.c
   config/config_print.c
+  config/config_query.c
   config/config_reading.c
   config/config_source.c
   config/config_strategy.c

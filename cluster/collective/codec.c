@@ -23,7 +23,20 @@ static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the formats are little
 
 enum { TILE = CODEC_INT8_BLOCK, HALF_LEN = 2, ENTRY_LEN = 4 };
 
-static const char *const names[CODEC_KINDS] = {"f32", "bf16", "f16", "int8", "topk"};
+#define NAME(kind, name) #name,
+static const char *const names[CODEC_KINDS] = {CODECS(NAME)};
+
+static const struct format {
+    size_t block;                 /* floats */
+    size_t header_len, value_len; /* bytes of each block, and of each value that is sent */
+    bool is_sparse;
+} formats[CODEC_KINDS] = {
+    [CODEC_F32] = {.block = 1, .value_len = sizeof(float)},
+    [CODEC_BF16] = {.block = 1, .value_len = HALF_LEN},
+    [CODEC_F16] = {.block = 1, .value_len = HALF_LEN},
+    [CODEC_INT8] = {.block = CODEC_INT8_BLOCK, .header_len = HALF_LEN, .value_len = 1},
+    [CODEC_TOPK] = {.block = CODEC_TOPK_BLOCK, .value_len = ENTRY_LEN, .is_sparse = true},
+};
 
 static size_t min_size(size_t a, size_t b)
 {
@@ -77,50 +90,51 @@ bool codec_parse(const char *name, enum codec_kind *kind)
     return false;
 }
 
+bool codec_is_sparse(enum codec_kind kind)
+{
+    assert((unsigned)kind < CODEC_KINDS);
+    return formats[kind].is_sparse;
+}
+
 bool codec_is_valid(struct codec codec)
 {
-    if (codec.kind == CODEC_TOPK)
-        return codec.keep_ppm >= 1 && codec.keep_ppm <= CODEC_PPM;
-    return (unsigned)codec.kind < CODEC_KINDS;
+    return (unsigned)codec.kind < CODEC_KINDS &&
+           (!codec_is_sparse(codec.kind) || (codec.keep_ppm >= 1 && codec.keep_ppm <= CODEC_PPM));
 }
 
 size_t codec_block(struct codec codec)
 {
     assert(codec_is_valid(codec));
-    if (codec.kind == CODEC_TOPK)
-        return CODEC_TOPK_BLOCK;
-    return codec.kind == CODEC_INT8 ? CODEC_INT8_BLOCK : 1;
+    return formats[codec.kind].block;
 }
 
-/* Entries that top-k sends for one block of `count` floats. */
+/* Values that are sent for one block of `count` floats. */
 static size_t kept(struct codec codec, size_t count)
 {
+    if (!codec_is_sparse(codec.kind))
+        return count;
     return (size_t)(((uint64_t)count * codec.keep_ppm + CODEC_PPM - 1) / CODEC_PPM);
+}
+
+static size_t block_len(struct codec codec, size_t count)
+{
+    const struct format *format = &formats[codec.kind];
+
+    return count > 0 ? format->header_len + kept(codec, count) * format->value_len : 0;
 }
 
 size_t codec_len(struct codec codec, size_t count)
 {
-    assert(codec_is_valid(codec));
+    const size_t block = codec_block(codec);
+
     assert(count <= SIZE_MAX / sizeof(float));
-    switch (codec.kind) {
-    case CODEC_F32:
-        break;
-    case CODEC_BF16:
-    case CODEC_F16:
-        return count * HALF_LEN;
-    case CODEC_INT8:
-        return count + (count + CODEC_INT8_BLOCK - 1) / CODEC_INT8_BLOCK * HALF_LEN;
-    case CODEC_TOPK:
-        return ENTRY_LEN * (count / CODEC_TOPK_BLOCK * kept(codec, CODEC_TOPK_BLOCK) +
-                            kept(codec, count % CODEC_TOPK_BLOCK));
-    }
-    return count * sizeof(float);
+    return count / block * block_len(codec, block) + block_len(codec, count % block);
 }
 
 /* Floats handled at a time: a whole block, or a tile that stays in the cache. */
 static size_t stride(struct codec codec)
 {
-    return codec.kind == CODEC_TOPK ? CODEC_TOPK_BLOCK : TILE;
+    return codec_block(codec) > 1 ? codec_block(codec) : TILE;
 }
 
 static void decode_int8(const uint8_t *restrict bytes, float *restrict values, size_t count)
@@ -153,6 +167,8 @@ VECTORISED static void decode_block(struct codec codec, const uint8_t *restrict 
         memset(values, 0, count * sizeof *values);
         for (size_t left = kept(codec, count); left > 0; left--, bytes += ENTRY_LEN)
             values[load16(bytes)] = from_bf16(load16(bytes + HALF_LEN));
+        break;
+    case CODEC_KINDS:
         break;
     }
 }
@@ -295,10 +311,12 @@ VECTORISED static void encode_f32(const float *restrict values, float *restrict 
 void codec_encode(struct codec codec, const float *values, float *residual, size_t count,
                   void *bytes)
 {
-    for (size_t at = 0; at < count; at += stride(codec)) {
-        size_t block = min_size(stride(codec), count - at);
+    const size_t step = stride(codec), step_len = codec_len(codec, step);
+
+    for (size_t at = 0, offset = 0; at < count; at += step, offset += step_len) {
+        size_t block = min_size(step, count - at);
         float *error = residual ? residual + at : NULL;
-        uint8_t *out = (uint8_t *)bytes + codec_len(codec, at);
+        uint8_t *out = (uint8_t *)bytes + offset;
 
         if (codec.kind == CODEC_F32)
             encode_f32(values + at, error, block, out);
@@ -330,16 +348,16 @@ static bool has_rising_indices(const uint8_t *entries, size_t k, size_t count)
 
 bool codec_check(struct codec codec, const void *bytes, size_t len, size_t count)
 {
+    const size_t step = stride(codec), step_len = codec_len(codec, step);
+
     if (len != codec_len(codec, count))
         return false;
-    if (codec.kind != CODEC_INT8 && codec.kind != CODEC_TOPK)
-        return true;
-    for (size_t at = 0; at < count; at += stride(codec)) {
-        size_t block = min_size(stride(codec), count - at);
-        const uint8_t *in = (const uint8_t *)bytes + codec_len(codec, at);
+    for (size_t at = 0, offset = 0; at < count; at += step, offset += step_len) {
+        size_t block = min_size(step, count - at);
+        const uint8_t *in = (const uint8_t *)bytes + offset;
 
-        if (codec.kind == CODEC_INT8 ? !is_scale(load16(in))
-                                     : !has_rising_indices(in, kept(codec, block), block))
+        if ((codec.kind == CODEC_INT8 && !is_scale(load16(in))) ||
+            (codec.kind == CODEC_TOPK && !has_rising_indices(in, kept(codec, block), block)))
             return false;
     }
     return true;
@@ -347,11 +365,12 @@ bool codec_check(struct codec codec, const void *bytes, size_t len, size_t count
 
 bool codec_decode(struct codec codec, const void *bytes, size_t len, float *values, size_t count)
 {
+    const size_t step = stride(codec), step_len = codec_len(codec, step);
+
     if (!codec_check(codec, bytes, len, count))
         return false;
-    for (size_t at = 0; at < count; at += stride(codec)) {
-        decode_block(codec, (const uint8_t *)bytes + codec_len(codec, at), values + at,
-                     min_size(stride(codec), count - at));
-    }
+    for (size_t at = 0, offset = 0; at < count; at += step, offset += step_len)
+        decode_block(codec, (const uint8_t *)bytes + offset, values + at,
+                     min_size(step, count - at));
     return true;
 }

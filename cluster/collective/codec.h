@@ -20,16 +20,18 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum codec_kind {
-    CODEC_F32,
-    CODEC_BF16,
-    CODEC_F16,
-    CODEC_INT8, /* per block: a bf16 scale, then one signed byte per value */
-    CODEC_TOPK, /* per block: the largest magnitudes as (u16 index, bf16 value), by rising index */
-};
+/* Constant and name of each codec.  A new one also needs a format and its kernels in codec.c. */
+#define CODECS(X)                                                                                  \
+    X(CODEC_F32, f32)                                                                              \
+    X(CODEC_BF16, bf16)                                                                            \
+    X(CODEC_F16, f16)                                                                              \
+    X(CODEC_INT8, int8) /* per block: a bf16 scale, then one signed byte per value */              \
+    X(CODEC_TOPK, topk) /* per block: the largest values as (u16 index, bf16), by rising index */
+
+#define CODEC_CONSTANT(kind, name) kind,
+enum codec_kind { CODECS(CODEC_CONSTANT) CODEC_KINDS };
 
 enum {
-    CODEC_KINDS = CODEC_TOPK + 1,
     CODEC_INT8_BLOCK = 128,
     CODEC_TOPK_BLOCK = 65536,
     CODEC_PPM = 1000000,
@@ -37,12 +39,14 @@ enum {
 
 struct codec {
     enum codec_kind kind;
-    uint32_t keep_ppm; /* CODEC_TOPK only: share of each block sent, rounded up; 1 to CODEC_PPM */
+    uint32_t keep_ppm; /* if sparse: share of each block sent, rounded up; 1 to CODEC_PPM */
 };
 
-/* "f32", "bf16", "f16", "int8" or "topk". */
 const char *codec_name(enum codec_kind kind);
 bool codec_parse(const char *name, enum codec_kind *kind);
+
+/* Whether it sends only some of the values.  The sender then has to keep a residual. */
+bool codec_is_sparse(enum codec_kind kind);
 
 /* Check a codec that came from outside; the functions below assert this. */
 bool codec_is_valid(struct codec codec);

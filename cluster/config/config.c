@@ -208,6 +208,7 @@ static int check_meaning(const struct config_reading *r, const json_t *root)
         const struct config_field *field = &config_fields[i];
         const bool every = field->offset == offsetof(struct config, train.sync_every);
         const struct config_field *by;
+        char readers[CONFIG_KEY_MAX];
         bool section;
 
         if (config_field_is_read(field, r->config) || !lookup(root, field->key) ||
@@ -215,15 +216,16 @@ static int check_meaning(const struct config_reading *r, const json_t *root)
             continue;
         by = config_field_find(field->by, &section);
         assert(by);
+        config_field_readers(field, readers);
         if (every && train->sync_every > 0 && strcmp(train->strategy, "sync") == 0) {
             return config_fail(r, field->key,
                                "is %" PRIu32
                                ", but %s synchronizes after every batch (allowed: 1, or with "
                                "train.strategy %s)",
-                               train->sync_every, train->strategy, field->with);
+                               train->sync_every, train->strategy, readers);
         }
         return config_fail(r, field->key, "does not apply to %s %s (allowed: with %s)", by->key,
-                           (const char *)r->config + by->offset, field->with);
+                           (const char *)r->config + by->offset, readers);
     }
     return 0;
 }
@@ -287,7 +289,7 @@ static int check_together(const struct config_reading *r, const json_t *root)
     uint32_t batch; /* what one gradient is of */
     uint64_t leaves;
 
-    if (strcmp(train->strategy, "auto") == 0 && !lookup(root, "train.codec"))
+    if (strategy_traits(config_strategy(train).kind)->tunes_rounds && !lookup(root, "train.codec"))
         snprintf(train->codec, sizeof train->codec, "auto");
     if (check_meaning(r, root) || check_augment(r, root) ||
         config_check_strategy(r, lookup(root, "train.workers") != NULL) ||
@@ -391,26 +393,6 @@ void config_free(struct config *config)
 {
     free(config->model);
     config->model = NULL;
-}
-
-const char *config_samples(const struct config_files *files)
-{
-    return files->table[0] ? files->table : files->folder[0] ? files->folder : files->images;
-}
-
-const char *config_answers(const struct config_files *files)
-{
-    return files->targets[0] ? files->targets : files->labels;
-}
-
-const char *config_columns(const struct config_files *files)
-{
-    return files->target[0] ? files->target : files->label;
-}
-
-bool config_has_targets(const struct config_files *files)
-{
-    return files->targets[0] || files->target[0];
 }
 
 unsigned config_line(const char *path, const char *key)

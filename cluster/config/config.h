@@ -36,11 +36,13 @@ struct config_files {
 /* In the order of nn's enums. */
 #define CONFIG_OPTIMIZERS "sgd momentum adam nesterov adamw rmsprop"
 #define CONFIG_SCHEDULES  "constant linear cosine step"
-#define CONFIG_REDUCTIONS "auto star mesh tree ring"                   /* enum coord_reduce */
-#define CONFIG_STRATEGIES "sync local ssp async switch auto federated" /* see config_strategy */
-#define CONFIG_CODECS     "f32 bf16 f16 int8 topk auto"
+#define CONFIG_REDUCTIONS "auto star mesh tree ring" /* enum coord_reduce */
 #define CONFIG_HEADERS    "auto yes no"
 #define CONFIG_METRICS    "none test_loss test_accuracy" /* enum best_metric */
+
+#define CONFIG_WORD(kind, name) #name " "
+#define CONFIG_STRATEGIES       STRATEGIES(CONFIG_WORD) "federated" /* see config_strategy */
+#define CONFIG_CODECS           CODECS(CONFIG_WORD) "auto"
 
 /* The place of a word among choices ("a b c"), from 0; negative: it is none of them. */
 int config_choice(const char *choices, const char *word);

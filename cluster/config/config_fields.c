@@ -2,6 +2,7 @@
 #include <cluster/config/config_fields.h>
 #include <cluster/schedule/schedule.h>
 #include <cluster/util/json_text.h>
+#include <cluster/util/text.h>
 
 #include <assert.h>
 #include <inttypes.h>
@@ -10,8 +11,9 @@
 
 #define FIELD(name, kind, member)                                                                  \
     .key = (name), .type = (kind), .offset = offsetof(struct config, member)
-#define BY(key, choices) .by = (key), .with = (choices)
-#define SEED_MAX         9223372036854775807.0 /* JSON's whole numbers are signed */
+#define BY(key, choices)            .by = (key), .with = (choices)
+#define BY_STRATEGY(takes, choices) BY("train.strategy", choices), .option = STRATEGY_TAKES_##takes
+#define SEED_MAX                    9223372036854775807.0 /* JSON's whole numbers are signed */
 
 const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("data.train.images", FIELD_PATH, data.train.images)},
@@ -52,7 +54,7 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("train.strategy", FIELD_ONE, train.strategy), .choices = CONFIG_STRATEGIES},
     {FIELD("train.codec", FIELD_ONE, train.codec), .choices = CONFIG_CODECS},
     {FIELD("train.topk", FIELD_REAL, train.topk), .high = 1, .low_open = true,
-     BY("train.codec", "topk auto")},
+     BY("train.codec", "auto"), .is_sparse = true},
     {FIELD("train.reduce", FIELD_ONE, train.reduce), .choices = CONFIG_REDUCTIONS},
     {FIELD("train.epochs", FIELD_U32, train.epochs), .low = 1, .high = 1e6},
     {FIELD("train.batch", FIELD_U32, train.batch), .low = 1, .high = 1048576},
@@ -86,26 +88,26 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("train.stop.min_delta", FIELD_REAL, train.stop_min_delta), .high = 1000,
      BY("train.stop.metric", "test_loss test_accuracy")},
     {FIELD("train.sync_every", FIELD_U32, train.sync_every), .low = 1, .high = 1e6,
-     .may_be_auto = true, BY("train.strategy", "local")},
+     .may_be_auto = true, BY_STRATEGY(ROUNDS, "")},
     {FIELD("train.workers", FIELD_U32, train.workers), .low = 1, .high = 4096, .may_be_auto = true,
-     BY("train.strategy", "local ssp async switch, or sync and a train.codec")},
+     BY_STRATEGY(WORKERS, "")},
     {FIELD("train.inner_state", FIELD_ONE, train.inner_state), .choices = "reset keep",
-     BY("train.strategy", "local")},
-    {FIELD("train.overlap", FIELD_BOOL, train.overlap), BY("train.strategy", "local")},
+     BY_STRATEGY(ROUNDS, "")},
+    {FIELD("train.overlap", FIELD_BOOL, train.overlap), BY_STRATEGY(ROUNDS, "")},
     {FIELD("train.servers", FIELD_U32, train.servers), .low = 1, .high = STRATEGY_SERVED_MAX,
-     BY("train.strategy", "ssp async switch")},
+     BY_STRATEGY(SERVERS, "")},
     {FIELD("train.staleness", FIELD_U32, train.staleness), .high = 1000,
-     BY("train.strategy", "ssp switch")},
+     BY_STRATEGY(STALENESS, "")},
     {FIELD("train.switch.window", FIELD_U32, train.switch_window), .low = 1, .high = 1e6,
      BY("train.strategy", "switch")},
     {FIELD("train.switch.threshold", FIELD_REAL, train.switch_threshold), .high = 1,
      BY("train.strategy", "switch")},
     {FIELD("train.outer.lr", FIELD_REAL, train.outer_lr), .high = 10, .low_open = true,
-     BY("train.strategy", "local federated")},
+     BY_STRATEGY(ROUNDS, "federated")},
     {FIELD("train.outer.nesterov", FIELD_BOOL, train.outer_nesterov),
-     BY("train.strategy", "local federated")},
+     BY_STRATEGY(ROUNDS, "federated")},
     {FIELD("train.outer.momentum", FIELD_REAL, train.outer_momentum), .high = 1, .high_open = true,
-     BY("train.strategy", "local federated")},
+     BY_STRATEGY(ROUNDS, "federated")},
     {FIELD("train.federated.dataset", FIELD_NAME, train.federated.dataset),
      BY("train.strategy", "federated")},
     {FIELD("train.federated.classes", FIELD_LIST, train.federated.classes),
@@ -147,22 +149,47 @@ const struct config_field *config_field_find(const char *key, bool *section)
     return NULL;
 }
 
+static void add_word(char out[CONFIG_KEY_MAX], const char *word)
+{
+    text_append(out, CONFIG_KEY_MAX, "%s%s", *out && *word ? " " : "", word);
+}
+
+static void list_readers(const struct config_field *field, char out[CONFIG_KEY_MAX])
+{
+    out[0] = '\0';
+    for (enum strategy_kind kind = 0; kind < STRATEGY_KINDS; kind++)
+        if (strategy_traits(kind)->options & field->option)
+            add_word(out, strategy_name(kind));
+    for (unsigned kind = 0; field->is_sparse && kind < CODEC_KINDS; kind++)
+        if (codec_is_sparse(kind))
+            add_word(out, codec_name(kind));
+    add_word(out, field->with);
+}
+
 bool config_field_is_read(const struct config_field *field, const struct config *config)
 {
+    const struct strategy_settings settings = config_strategy(&config->train);
     const struct config_field *by;
+    char readers[CONFIG_KEY_MAX];
     bool section;
 
     if (!field->by)
         return true;
-    if (field->offset == offsetof(struct config, train.workers)) {
-        return strcmp(config->train.strategy, "auto") != 0 &&
-               !config_is_federated(&config->train) &&
-               (strcmp(config->train.strategy, "sync") != 0 ||
-                strcmp(config->train.codec, "f32") != 0);
-    }
+    /* Gradients are divided among workers only to be encoded. */
+    if (field->option == STRATEGY_TAKES_WORKERS &&
+        strategy_traits(settings.kind)->exchange == EXCHANGE_GRADIENTS)
+        return settings.codec != CODEC_F32;
     by = config_field_find(field->by, &section);
     assert(by);
-    return config_choice(field->with, (const char *)config + by->offset) >= 0;
+    list_readers(field, readers);
+    return config_choice(readers, (const char *)config + by->offset) >= 0;
+}
+
+void config_field_readers(const struct config_field *field, char out[CONFIG_KEY_MAX])
+{
+    list_readers(field, out);
+    if (field->option == STRATEGY_TAKES_WORKERS)
+        text_append(out, CONFIG_KEY_MAX, ", or sync and a train.codec");
 }
 
 void config_field_allowed(const struct config_field *field, char out[CONFIG_KEY_MAX])

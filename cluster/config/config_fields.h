@@ -28,12 +28,14 @@ struct config_field {
     enum field_type type;
     size_t offset; /* in struct config */
     double low, high;
-    bool low_open, high_open; /* the bound itself is not allowed */
-    bool may_be_auto;         /* FIELD_U32: "auto" is stored as 0 */
-    bool is_directory;        /* FIELD_PATH */
-    const char *choices;      /* FIELD_ONE: "a b c" */
-    const char *by;           /* a FIELD_ONE that decides whether this one is read ... */
-    const char *with;         /* ... namely with these of its choices; NULL: it always is */
+    bool low_open, high_open;    /* the bound itself is not allowed */
+    bool may_be_auto;            /* FIELD_U32: "auto" is stored as 0 */
+    bool is_directory;           /* FIELD_PATH */
+    const char *choices;         /* FIELD_ONE: "a b c" */
+    const char *by;              /* a FIELD_ONE that decides whether this one is read ... */
+    const char *with;            /* ... namely with these of its choices; NULL: it always is */
+    enum strategy_option option; /* ... and with the strategies that take this */
+    bool is_sparse;              /* ... and with the sparse codecs */
 };
 
 extern const struct config_field config_fields[CONFIG_FIELDS];
@@ -43,6 +45,9 @@ const struct config_field *config_field_find(const char *key, bool *section);
 
 /* Does the run that is configured so read it? */
 bool config_field_is_read(const struct config_field *field, const struct config *config);
+
+/* The choices of field->by with which it is read, in words. */
+void config_field_readers(const struct config_field *field, char out[CONFIG_KEY_MAX]);
 
 /* What a field may be, in words. */
 void config_field_allowed(const struct config_field *field, char out[CONFIG_KEY_MAX]);

@@ -44,6 +44,5 @@ int config_apply_set(const struct config_reading *r, json_t *root, const char *s
 
 /* Fills in the defaults that depend on train.strategy, and refuses meaningless combinations. */
 int config_check_strategy(const struct config_reading *r, bool has_workers);
-int config_check_federated(const struct config_reading *r);
 
 #endif

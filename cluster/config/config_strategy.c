@@ -1,30 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 /* The keys that belong to train.strategy, and which of them go together. */
 #include <cluster/config/config_reading.h>
+#include <cluster/secagg/secagg.h>
 
 #include <inttypes.h>
-
-struct strategy_settings config_strategy(const struct config_train *train)
-{
-    const enum strategy_kind kind =
-        config_is_federated(train)
-            ? STRATEGY_LOCAL
-            : (enum strategy_kind)config_choice(CONFIG_STRATEGIES, train->strategy);
-    const bool is_auto = kind == STRATEGY_AUTO;
-
-    return (struct strategy_settings){
-        .kind = kind,
-        .codec = (uint32_t)config_choice(CONFIG_CODECS, train->codec),
-        .workers = train->workers,
-        .period = is_auto ? 0 : train->sync_every,
-        .servers = kind > STRATEGY_LOCAL && !is_auto ? train->servers : 0,
-        .staleness = train->staleness,
-        .keeps_inner = is_auto || strcmp(train->inner_state, "keep") == 0,
-        .overlap = is_auto || train->overlap,
-        .nesterov = train->outer_nesterov,
-        .topk = train->topk,
-        .outer_lr = train->outer_lr};
-}
 
 static int check_rounds(const struct config_reading *r)
 {
@@ -53,11 +32,11 @@ static int check_rounds(const struct config_reading *r)
 static int check_workers(const struct config_reading *r, const struct strategy_settings *settings)
 {
     const struct config_train *train = &r->config->train;
-    const char *cause = settings->kind > STRATEGY_LOCAL ? "this train.strategy"
-                        : settings->codec != CODEC_F32  ? "train.codec"
-                        : settings->overlap             ? "train.overlap"
-                        : settings->keeps_inner         ? "train.inner_state keep"
-                                                        : "automatic settings";
+    const char *cause = strategy_traits(settings->kind)->is_adaptive ? "this train.strategy"
+                        : settings->codec != CODEC_F32               ? "train.codec"
+                        : settings->overlap                          ? "train.overlap"
+                        : settings->keeps_inner                      ? "train.inner_state keep"
+                                                                     : "automatic settings";
 
     if (strcmp(train->reduce, "auto") != 0)
         return config_fail(r, "train.reduce", "%s cannot be combined with %s (allowed: auto)",
@@ -80,18 +59,54 @@ static int check_workers(const struct config_reading *r, const struct strategy_s
     return 0;
 }
 
+/* The keys that mean something else, or nothing, when the data is on the nodes. */
+static int check_federated(const struct config_reading *r)
+{
+    const struct config_train *train = &r->config->train;
+    const struct config_data *data = &r->config->data;
+    const bool trains = r->needed && strcmp(r->needed, "data.") == 0;
+    const uint32_t threshold = config_secure_threshold(r->config);
+    const struct {
+        bool is_broken;
+        const char *key, *problem;
+    } rules[] = {
+        {strcmp(train->codec, "f32") != 0, "train.codec",
+         "federated updates are not compressed (allowed: f32)"},
+        {strcmp(train->reduce, "auto") != 0, "train.reduce",
+         "federated updates go to the coordinator (allowed: auto)"},
+        {data->train_limit > 0, "data.train_limit",
+         "a federated node trains on all that it offers (allowed: 0)"},
+        {data->validation > 0.5, "data.validation",
+         "is too large for federated training (allowed: at most 0.5)"},
+        {!train->federated.dataset[0], "train.federated.dataset",
+         "is empty (allowed: a name that the nodes give to --offer)"},
+        {train->federated.classes[0] && config_samples(&data->train)[0], "train.federated.classes",
+         "cannot be combined with the template data.train (allowed: one of the two)"},
+        {threshold > SECAGG_CLIENTS_MAX, "cluster.min_nodes",
+         "is too large for secure aggregation (allowed: at most 255)"},
+        {trains && threshold > 0 && r->config->cluster.nodes < 2, "train.federated.aggregation",
+         "secure needs several nodes (allowed: with cluster.nodes or --nodes of at least 2)"},
+    };
+
+    for (size_t i = 0; i < sizeof rules / sizeof *rules; i++)
+        if (rules[i].is_broken)
+            return config_fail(r, rules[i].key, "%s", rules[i].problem);
+    return 0;
+}
+
 int config_check_strategy(const struct config_reading *r, bool has_workers)
 {
     struct config_train *train = &r->config->train;
     struct strategy_settings settings = config_strategy(train);
-    const bool shares_batch = settings.kind == STRATEGY_LOCAL ||
-                              (settings.kind == STRATEGY_SYNC && settings.codec != CODEC_F32);
+    const struct strategy_traits *traits = strategy_traits(settings.kind);
+    const bool takes_rounds = traits->options & STRATEGY_TAKES_ROUNDS;
+    const bool shares_batch = takes_rounds || (!traits->is_adaptive && settings.codec != CODEC_F32);
 
     if (config_is_federated(train)) {
         train->workers = train->sync_every = 1;
-        return check_rounds(r) ? -1 : config_check_federated(r);
+        return check_rounds(r) ? -1 : check_federated(r);
     }
-    if (settings.kind != STRATEGY_LOCAL)
+    if (!takes_rounds)
         train->sync_every = 1;
     if (!has_workers && (!shares_batch || settings.codec == STRATEGY_CODEC_AUTO))
         train->workers = 0;

@@ -103,20 +103,6 @@ static int take_list(const struct config_reading *r, const struct config_field *
     return 0;
 }
 
-int config_choice(const char *choices, const char *word)
-{
-    int idx = 0;
-
-    for (const char *at = choices; *at != '\0'; idx++) {
-        size_t len = strcspn(at, " ");
-
-        if (strlen(word) == len && memcmp(word, at, len) == 0)
-            return idx;
-        at += len + (at[len] == ' ');
-    }
-    return -1;
-}
-
 static int take_one(const struct config_reading *r, const struct config_field *field,
                     const json_t *value, char *out)
 {

@@ -205,9 +205,9 @@ size_t body_welcome_encode(const struct body_welcome *welcome, uint8_t out[BODY_
 static bool welcome_sane(const struct body_welcome *welcome)
 {
     const struct strategy_settings *strategy = &welcome->strategy;
-    const bool rounds_fit = welcome->rounds.workers == 0 || strategy_is_plain(strategy) ||
-                            (strategy->kind == STRATEGY_LOCAL && !strategy_is_adaptive(strategy) &&
-                             strategy->workers == welcome->rounds.workers);
+    const bool rounds_fit =
+        welcome->rounds.workers == 0 || strategy_is_plain(strategy) ||
+        (strategy_has_fixed_rounds(strategy) && strategy->workers == welcome->rounds.workers);
 
     return rounds_fit && welcome->batch > 0 && welcome->leaf > 0 && welcome->eval_leaf > 0 &&
            isfinite(welcome->scale) && isfinite(welcome->mean) && isfinite(welcome->deviation) &&

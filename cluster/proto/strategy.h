@@ -10,15 +10,57 @@
 #include <cluster/collective/codec.h>
 #include <cluster/util/bytes.h>
 
-enum strategy_kind {
-    STRATEGY_SYNC,
-    STRATEGY_LOCAL,
-    STRATEGY_SSP,
-    STRATEGY_ASYNC,
-    STRATEGY_SWITCH,
-    STRATEGY_AUTO,
-    STRATEGY_KINDS
+enum exchange_kind {
+    EXCHANGE_ALL_REDUCE, /* f32 sums; the rest of the mode is zero */
+    EXCHANGE_GRADIENTS,  /* encoded gradients of workers, every step */
+    EXCHANGE_DELTAS,     /* encoded weight deltas of workers, every round */
+    EXCHANGE_SERVERS,    /* parameter servers apply gradients as they arrive */
+    EXCHANGE_KINDS
 };
+
+struct exchange_traits {
+    const char *name;
+    uint32_t workers_max;
+    bool has_rounds;  /* of local steps, whose average goes to the outer optimizer */
+    bool has_servers; /* which need a full mesh; all other exchanges follow any route */
+};
+
+const char *exchange_name(enum exchange_kind kind);
+const struct exchange_traits *exchange_traits(enum exchange_kind kind);
+
+/* Constant and name of each strategy.  A new one also needs its traits in strategy.c, and a file in
+ * coordinator/strategy that defines strategy_<name>. */
+#define STRATEGIES(X)                                                                              \
+    X(STRATEGY_SYNC, sync)                                                                         \
+    X(STRATEGY_LOCAL, local)                                                                       \
+    X(STRATEGY_SSP, ssp)                                                                           \
+    X(STRATEGY_ASYNC, async)                                                                       \
+    X(STRATEGY_SWITCH, switch)                                                                     \
+    X(STRATEGY_AUTO, auto)
+
+#define STRATEGY_CONSTANT(kind, name) kind,
+enum strategy_kind { STRATEGIES(STRATEGY_CONSTANT) STRATEGY_KINDS };
+
+/* Settings that only some strategies take from the user. */
+enum strategy_option {
+    STRATEGY_TAKES_WORKERS = 1,
+    STRATEGY_TAKES_ROUNDS = 2, /* period, keeps_inner, overlap and the outer optimizer */
+    STRATEGY_TAKES_SERVERS = 4,
+    STRATEGY_TAKES_STALENESS = 8 /* otherwise it is unbounded */
+};
+
+struct strategy_traits {
+    enum exchange_kind exchange; /* of its modes that have workers */
+    uint32_t options;            /* enum strategy_option */
+    bool is_adaptive;            /* whatever its settings */
+    bool may_all_reduce;         /* in some segments of an adaptive run */
+    /* It sets up its rounds itself: they overlap, keep the inner state and have balanced shares.
+     * It never returns from them to all-reduce. */
+    bool tunes_rounds;
+};
+
+const char *strategy_name(enum strategy_kind kind);
+const struct strategy_traits *strategy_traits(enum strategy_kind kind);
 
 enum {
     STRATEGY_CODEC_AUTO = CODEC_KINDS,
@@ -47,6 +89,12 @@ bool strategy_is_adaptive(const struct strategy_settings *settings);
 /* Whether every step is an EXCHANGE_ALL_REDUCE. */
 bool strategy_is_plain(const struct strategy_settings *settings);
 
+/* Whether all steps belong to rounds, so that the shared optimizer is the outer one. */
+bool strategy_only_averages(const struct strategy_settings *settings);
+
+/* Whether, in addition, the rounds are fixed: each is one step of the schedule. */
+bool strategy_has_fixed_rounds(const struct strategy_settings *settings);
+
 /* What a virtual worker carries from one segment to the next: lengths in floats, in this order. */
 struct worker_layout {
     size_t residual;       /* what it has not sent yet */
@@ -64,14 +112,6 @@ struct worker_layout strategy_worker_layout(const struct strategy_settings *sett
 size_t strategy_saved_floats(const struct strategy_settings *settings, size_t parameters,
                              uint32_t inner_vectors);
 
-enum exchange_kind {
-    EXCHANGE_ALL_REDUCE, /* f32 sums; the rest of the mode is zero */
-    EXCHANGE_GRADIENTS,  /* encoded gradients of workers, every step */
-    EXCHANGE_DELTAS,     /* encoded weight deltas of workers, every round */
-    EXCHANGE_SERVERS,    /* parameter servers apply gradients as they arrive */
-    EXCHANGE_KINDS
-};
-
 /* Has no padding, so memcmp compares two. */
 struct mode {
     uint8_t exchange; /* enum exchange_kind */
@@ -82,7 +122,6 @@ struct mode {
     uint16_t period;     /* steps of a round, at most */
 };
 
-const char *exchange_name(enum exchange_kind kind);
 bool mode_fits(const struct mode *mode, const struct strategy_settings *settings);
 void mode_write(struct wire_writer *w, const struct mode *mode);
 struct mode mode_read(struct wire_reader *r);

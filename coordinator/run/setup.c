@@ -136,8 +136,7 @@ static int plan_steps(struct setup *setup)
     char text[256];
 
     setup->strategy = config_strategy(train);
-    const bool has_rounds =
-        setup->strategy.kind == STRATEGY_LOCAL && !strategy_is_adaptive(&setup->strategy);
+    const bool has_rounds = strategy_has_fixed_rounds(&setup->strategy);
 
     setup->schedule = (struct schedule){.samples = nn_dataset_count(setup->train),
                                         .batch = train->batch,
@@ -308,7 +307,7 @@ int setup_open(struct setup *setup, const char *path, const char *const *sets, s
     const struct body_optim optim = describe_optim(setup);
     const struct nn_optim inner = optimizer_of(&optim, &setup->schedule);
 
-    setup->optim = setup->strategy.kind == STRATEGY_LOCAL
+    setup->optim = strategy_only_averages(&setup->strategy)
                        ? optimizer_outer(&setup->strategy, setup->config.train.outer_momentum)
                        : inner;
     setup->inner_vectors = nn_optim_vectors(&inner);

@@ -72,7 +72,7 @@ struct strategy {
     void (*observe)(struct strategy_context *context);
 };
 
-extern const struct strategy strategy_sync, strategy_local, strategy_ssp, strategy_async,
-    strategy_switch, strategy_auto;
+#define STRATEGY_DECLARATION(kind, name) extern const struct strategy strategy_##name;
+STRATEGIES(STRATEGY_DECLARATION)
 
 #endif

@@ -61,7 +61,7 @@ static void fetch_workers(struct coord *coord, uint32_t workers)
 static size_t floats_in_use(const struct coord *coord)
 {
     const bool only_weights =
-        coord->config.strategy.kind == STRATEGY_AUTO && coord->journal.at_mode &&
+        strategy_traits(coord->config.strategy.kind)->tunes_rounds && coord->journal.at_mode &&
         coord->journal.mode.exchange == EXCHANGE_DELTAS && coord->config.stop.metric == BEST_NONE;
 
     return only_weights ? coord->parameters : coord->snapshot.floats;

@@ -13,9 +13,8 @@ static const double suggest_after_ns = 3e9; /* of waiting for the network */
 
 enum { ROUNDS_MIN = 4, TRIAL_ROUNDS = 12, BATCHES_PER_WORKER = 16 };
 
-static const struct strategy *const strategies[STRATEGY_KINDS] = {&strategy_sync,   &strategy_local,
-                                                                  &strategy_ssp,    &strategy_async,
-                                                                  &strategy_switch, &strategy_auto};
+#define ADDRESS(kind, name) &strategy_##name,
+static const struct strategy *const strategies[STRATEGY_KINDS] = {STRATEGIES(ADDRESS)};
 
 static bool is_replayed(const struct segments *segments)
 {
@@ -142,7 +141,10 @@ static void log_decision(struct segments *segments)
 {
     const struct strategy_context *context = &segments->context;
     struct mode mode = segments->next.mode;
-    const char *servers = context->settings.kind == STRATEGY_ASYNC ? "async" : "ssp";
+    const bool has_rounds = exchange_traits(mode.exchange)->has_rounds;
+    const bool is_bounded =
+        strategy_traits(context->settings.kind)->options & STRATEGY_TAKES_STALENESS;
+    const char *servers = is_bounded ? "ssp" : "async", *others = has_rounds ? "local" : "sync";
     char text[ACTION_TEXT_MAX] = "";
 
     mode.reset = false;
@@ -155,17 +157,14 @@ static void log_decision(struct segments *segments)
         text_append(text, sizeof text, " workers=%u", mode.workers);
     if (mode.servers > 0)
         text_append(text, sizeof text, " servers=%u", mode.servers);
-    if (mode.exchange == EXCHANGE_DELTAS)
+    if (has_rounds)
         text_append(text, sizeof text, " sync_every=%u", mode.period);
     if (mode.batch_scale > 1)
         text_append(text, sizeof text, " batch=%" PRIu32 " lr_factor=%.2f",
                     mode.batch_scale * context->schedule.batch, sqrt(mode.batch_scale));
     actions_event(segments->group->roster->members->out, EVENT_DECISION,
                   "step=%" PRIu64 " strategy=%s codec=%s%s reason=\"%s\"",
-                  segments->journal->position.step,
-                  mode.servers > 0                   ? servers
-                  : mode.exchange == EXCHANGE_DELTAS ? "local"
-                                                     : "sync",
+                  segments->journal->position.step, mode.servers > 0 ? servers : others,
                   codec_name(mode.codec), text, segments->next.reason);
 }
 
@@ -244,6 +243,6 @@ void segments_on_done(struct segments *segments, uint32_t steps)
     context->last = seen;
     if (strategies[context->settings.kind]->observe)
         strategies[context->settings.kind]->observe(context);
-    if (context->settings.kind == STRATEGY_SYNC && seen.nodes > 1)
+    if (strategy_traits(context->settings.kind)->exchange == EXCHANGE_GRADIENTS && seen.nodes > 1)
         suggest_auto(segments);
 }

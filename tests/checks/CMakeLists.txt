@@ -21,4 +21,4 @@ gradwire_script_test(NAME check_usage LABELS checks COMMAND ${CMAKE_CURRENT_SOUR
 gradwire_script_test(NAME check_cycles_tool LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cycles_tool.py)
 gradwire_script_test(NAME check_cycles LABELS checks
-  COMMAND ${tools}/cycles.py ${PROJECT_BINARY_DIR} coordinator node train blocks)
+  COMMAND ${tools}/cycles.py ${PROJECT_BINARY_DIR} cluster coordinator lib node train blocks)

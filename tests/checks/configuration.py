@@ -17,6 +17,9 @@ KIND = re.compile(r"^\| `(\w+)` \|[^|]*\|[^|]*\|$", re.M)  # layers, losses, opt
 NAMED = {"SCHEDULE_LEAF_MAX": 65536, "STRATEGY_SERVED_MAX": 64, "SEED_MAX": 9223372036854775807}
 CHOICES = dict(re.findall(r'#define (CONFIG_\w+) +"([^"]+)"',
                           (ROOT / "cluster/config/config.h").read_text()))
+for macro, header, last in (("STRATEGIES", "proto/strategy.h", "federated"), ("CODECS", "collective/codec.h", "auto")):
+    NAMES = re.findall(r"^    X\(\w+, (\w+)\)", (ROOT / "cluster" / header).read_text(), re.M)
+    CHOICES[f"CONFIG_{macro}"] = " ".join([*NAMES, last])
 # These go by the optimizer.
 VARYING = [f"train.optimizer.{name}" for name in ("lr", "beta2", "weight_decay")]
 MODEL = ["model.input", "model.layers", "model.loss", "model.blocks", "model.fuse"]

@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: MIT */
+/* What the values of a configuration mean.  Calls no other file of this folder. */
+#include <cluster/config/config.h>
+
+#include <string.h>
+
+int config_choice(const char *choices, const char *word)
+{
+    int idx = 0;
+
+    for (const char *at = choices; *at != '\0'; idx++) {
+        size_t len = strcspn(at, " ");
+
+        if (strlen(word) == len && memcmp(word, at, len) == 0)
+            return idx;
+        at += len + (at[len] == ' ');
+    }
+    return -1;
+}
+
+struct strategy_settings config_strategy(const struct config_train *train)
+{
+    const enum strategy_kind kind =
+        config_is_federated(train)
+            ? STRATEGY_LOCAL
+            : (enum strategy_kind)config_choice(CONFIG_STRATEGIES, train->strategy);
+    const struct strategy_traits *traits = strategy_traits(kind);
+
+    return (struct strategy_settings){
+        .kind = kind,
+        .codec = (uint32_t)config_choice(CONFIG_CODECS, train->codec),
+        .workers = train->workers,
+        .period = traits->tunes_rounds ? 0 : train->sync_every,
+        .servers = traits->options & STRATEGY_TAKES_SERVERS ? train->servers : 0,
+        .staleness = train->staleness,
+        .keeps_inner = traits->tunes_rounds || strcmp(train->inner_state, "keep") == 0,
+        .overlap = traits->tunes_rounds || train->overlap,
+        .nesterov = train->outer_nesterov,
+        .topk = train->topk,
+        .outer_lr = train->outer_lr};
+}
+
+bool config_is_federated(const struct config_train *train)
+{
+    return strcmp(train->strategy, "federated") == 0;
+}
+
+uint32_t config_secure_threshold(const struct config *config)
+{
+    if (strcmp(config->train.federated.aggregation, "secure") != 0)
+        return 0;
+    return config->cluster.min_nodes > 2 ? config->cluster.min_nodes : 2;
+}
+
+const char *config_samples(const struct config_files *files)
+{
+    return files->table[0] ? files->table : files->folder[0] ? files->folder : files->images;
+}
+
+const char *config_answers(const struct config_files *files)
+{
+    return files->targets[0] ? files->targets : files->labels;
+}
+
+const char *config_columns(const struct config_files *files)
+{
+    return files->target[0] ? files->target : files->label;
+}
+
+bool config_has_targets(const struct config_files *files)
+{
+    return files->targets[0] || files->target[0];
+}
