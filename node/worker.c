@@ -3,10 +3,8 @@
 
 #include <cluster/proto/token.h>
 #include <cluster/util/text.h>
-#include <node/federated/site.h>
-#include <node/matmul/matrix.h>
+#include <node/job.h>
 #include <node/reporter.h>
-#include <node/train/trainer.h>
 
 #include <assert.h>
 #include <stdlib.h>
@@ -22,21 +20,32 @@ static const uint64_t handover_ns =
 enum { PEERS_TEXT_MAX = RDT_ADDR_TEXT_MAX + 16 };
 
 enum worker_state {
-    WORKER_IDLE, /* connects at retry_at, once its jobs are back */
+    WORKER_IDLE, /* connects at retry_at, once the compute thread is idle */
     WORKER_CONNECTING,
     WORKER_JOINING,   /* sent JOIN */
-    WORKER_WELCOMED,  /* to a federated run: waits for FED_SETUP */
+    WORKER_SETUP,     /* the job reads the messages that follow WELCOME */
     WORKER_PREPARING, /* builds the model, looks for the data */
     WORKER_READY,
     WORKER_CLOSING /* connects again when the old connection is gone */
 };
 
+enum { DISCONNECTED_STATES = 1 << WORKER_CLOSING | 1 << WORKER_IDLE };
+
+static const unsigned next_states[] = {
+    [WORKER_IDLE] = 1 << WORKER_CONNECTING,
+    [WORKER_CONNECTING] = 1 << WORKER_JOINING | 1 << WORKER_CONNECTING | 1 << WORKER_IDLE,
+    [WORKER_JOINING] = 1 << WORKER_SETUP | 1 << WORKER_PREPARING | DISCONNECTED_STATES,
+    [WORKER_SETUP] = 1 << WORKER_PREPARING | DISCONNECTED_STATES,
+    [WORKER_PREPARING] = 1 << WORKER_READY | DISCONNECTED_STATES,
+    [WORKER_READY] = DISCONNECTED_STATES,
+    [WORKER_CLOSING] = 1 << WORKER_IDLE,
+};
+
 struct worker {
     struct job prepare;
     struct message welcome;
-    uint8_t body[BODY_MAX]; /* of WELCOME while preparing; otherwise scratch */
-    int err;                /* of preparing */
-    struct nn_error error;
+    uint8_t body[BODY_MAX];      /* of WELCOME until the job is prepared; otherwise scratch */
+    struct node_job_error error; /* of preparing */
 
     struct worker_config config;
     enum worker_state state;
@@ -52,10 +61,10 @@ struct worker {
     uint64_t retry_ns; /* the next pause */
 
     struct uplink uplink;
-    struct trainer trainer;
-    struct matrix matrix;
+    struct peers peers;
     struct reporter reporter;
-    struct site site;
+    const struct node_job_type *job_type; /* NULL before the first WELCOME */
+    void *job_state;
 };
 
 int worker_open(struct worker **out, const struct worker_config *config)
@@ -69,28 +78,33 @@ int worker_open(struct worker **out, const struct worker_config *config)
         return NN_ENOMEM;
     worker->config = *config;
     worker->retry_ns = second_ns;
-    trainer_init(&worker->trainer, &worker->uplink);
-    worker->trainer.engine.threads = config->threads;
-    worker->trainer.engine.data_dir = config->data_dir;
-    worker->trainer.engine.store = config->store;
-    worker->trainer.engine.loan = config->loan;
-    worker->matrix.uplink = &worker->uplink;
-    worker->matrix.config = (struct matrix_config){config->threads, config->memory, config->device};
-    worker->site.uplink = &worker->uplink;
-    worker->site.offers = config->offers;
-    worker->site.threads = config->threads;
+    worker->peers.uplink = &worker->uplink;
+    worker->peers.deadline_ns = UINT64_MAX;
     *out = worker;
     return 0;
+}
+
+static void close_job(struct worker *worker)
+{
+    if (worker->job_type)
+        worker->job_type->close(worker->job_state);
+    free(worker->job_state);
+    worker->job_type = NULL;
+    worker->job_state = NULL;
 }
 
 void worker_free(struct worker *worker)
 {
     if (!worker)
         return;
-    trainer_close(&worker->trainer);
-    matrix_close(&worker->matrix);
-    site_close(&worker->site);
+    close_job(worker);
     free(worker);
+}
+
+static void set_state(struct worker *worker, enum worker_state next)
+{
+    assert(next_states[worker->state] & 1u << next);
+    worker->state = next;
 }
 
 /* With the first `len` bytes of worker->body. */
@@ -99,25 +113,29 @@ static void send_message(struct worker *worker, struct message head, size_t len)
     actions_copy_body(worker->uplink.out, uplink_send(&worker->uplink, head), worker->body, len);
 }
 
-static bool is_product(const struct worker *worker)
+static void halt_job(struct worker *worker)
 {
-    return worker->welcome.aux == PURPOSE_PRODUCT;
+    if (worker->job_type && worker->job_type->halt)
+        worker->job_type->halt(worker->job_state);
+    peers_close_all(&worker->peers);
 }
 
 static void worker_leave(struct worker *worker, enum worker_exit code, const char *text)
 {
     worker->exiting = true;
-    site_cancel(&worker->site);
-    peers_close_all(&worker->trainer.peers);
+    halt_job(worker);
     actions_exit(worker->uplink.out, (int)code, text);
 }
 
-/* The coordinator gets `reason`, and the node's owner the `details`. */
-static void decline(struct worker *worker, const char *reason, const char *details)
+/* The node cannot take part in this run. */
+static void decline(struct worker *worker, struct node_job_error error)
 {
-    send_message(worker, (struct message){.kind = MSG_LEAVE, .aux = LEAVE_DECLINED},
-                 body_refuse_encode(reason, worker->body));
-    worker_leave(worker, WORKER_NOT_STARTED, details);
+    if (error.refusal)
+        send_message(worker, (struct message){.kind = MSG_LEAVE, .aux = LEAVE_DECLINED},
+                     body_refuse_encode(error.refusal, worker->body));
+    else
+        send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
+    worker_leave(worker, WORKER_NOT_STARTED, error.text);
 }
 
 static void stop_now(struct worker *worker)
@@ -138,9 +156,10 @@ static void stop_now(struct worker *worker)
 /* This node may hold the only copy of recent steps, so it gives the coordinator a moment to ask. */
 static void on_stop(struct worker *worker)
 {
-    const struct engine *engine = &worker->trainer.engine;
+    const struct node_job_type *type = worker->job_type;
 
-    if (worker->state != WORKER_READY || is_product(worker) || engine->step == engine->loaded) {
+    if (worker->state != WORKER_READY || !type->needs_handover ||
+        !type->needs_handover(worker->job_state)) {
         stop_now(worker);
         return;
     }
@@ -164,17 +183,17 @@ static void worker_give_up(struct worker *worker, const char *why)
     actions_add(worker->uplink.out, ACT_ABORT)->conn = worker->uplink.conn;
     if (!is_alone(worker))
         worker->alone_since = worker->uplink.now;
-    worker->state = WORKER_CLOSING;
-    trainer_on_lost(&worker->trainer);
+    set_state(worker, WORKER_CLOSING);
+    halt_job(worker);
 }
 
 /* A mistake in the command that resumes a run must not cost the steps that this node holds. */
 static void on_rejected(struct worker *worker, const struct input *input, const char *text,
                         bool for_good)
 {
-    const struct engine *engine = &worker->trainer.engine;
-    const bool holds_work = is_alone(worker) && engine->has_state && engine->step > 0 &&
-                            engine->run_id != input->head.run_id;
+    const struct node_job_type *type = worker->job_type;
+    const bool holds_work = is_alone(worker) && type && type->holds_other_run &&
+                            type->holds_other_run(worker->job_state, input->head.run_id);
 
     text_format(worker->refusal, sizeof worker->refusal, "%s", text);
     if (for_good && !holds_work)
@@ -212,7 +231,7 @@ static void connect_now(struct worker *worker)
         actions_event(worker->uplink.out, EVENT_CONNECTING, "coordinator=%s", addr);
     }
     actions_add(worker->uplink.out, ACT_CONNECT)->peer = *peer_of(worker);
-    worker->state = WORKER_CONNECTING;
+    set_state(worker, WORKER_CONNECTING);
 }
 
 static void tell_silence(struct worker *worker)
@@ -279,7 +298,7 @@ static void join(struct worker *worker)
     memcpy(join.name, worker->config.name, sizeof join.name);
     len = body_join_encode(&join, worker->body);
     worker->uplink.run_id = 0;
-    worker->state = WORKER_JOINING;
+    set_state(worker, WORKER_JOINING);
     send_message(worker, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, len);
 }
 
@@ -341,11 +360,10 @@ static void on_closed(struct worker *worker, const struct input *input)
         worker->alone_since = worker->uplink.now;
         worker->retry_ns = second_ns;
     }
-    worker->state = WORKER_IDLE;
+    set_state(worker, WORKER_IDLE);
     worker->uplink.conn = (struct rdt_conn){.slot = 0};
     worker->uplink.id = 0;
-    site_cancel(&worker->site);
-    trainer_on_lost(&worker->trainer);
+    halt_job(worker);
     worker->retry_at = worker->uplink.now + worker->retry_ns;
     worker->retry_ns *= 2;
     if (worker->retry_ns > retry_max_ns)
@@ -358,37 +376,42 @@ static void run_prepare(struct job *job)
 {
     struct worker *worker = (struct worker *)job;
 
-    worker->error = (struct nn_error){.text = "not enough memory"};
-    matrix_close(&worker->matrix);
-    if (worker->config.offers) {
-        worker->err = site_prepare(&worker->site, worker->body, worker->welcome.body_len);
-    } else if (is_product(worker)) {
-        engine_close(&worker->trainer.engine);
-        worker->err =
-            matrix_prepare(&worker->matrix, worker->body, worker->welcome.body_len, &worker->error);
-    } else {
-        worker->err =
-            engine_prepare(&worker->trainer.engine, &worker->welcome, worker->body, &worker->error);
-    }
+    worker->error = worker->job_type->prepare(worker->job_state, &worker->welcome, worker->body);
 }
 
 static void prepare(struct worker *worker)
 {
-    worker->state = WORKER_PREPARING;
+    set_state(worker, WORKER_PREPARING);
     worker->prepare = (struct job){run_prepare, JOB_PREPARE, 0};
     uplink_compute(&worker->uplink, &worker->prepare);
 }
 
+/* false: there is no memory for it. */
+static bool open_job(struct worker *worker, const struct node_job_type *type)
+{
+    assert(worker->uplink.jobs == 0);
+    if (type == worker->job_type && type->is_persistent)
+        return true;
+    close_job(worker);
+    worker->job_state = calloc(1, type->size);
+    if (!worker->job_state)
+        return false;
+    worker->job_type = type;
+    type->init(worker->job_state, &worker->config, &worker->uplink, &worker->peers);
+    return true;
+}
+
 static void on_welcome(struct worker *worker, const struct input *input)
 {
+    static const char mismatch[] =
+        "version mismatch: install the same release of Gradwire on the node and the coordinator";
+    const char *objection;
+
     if (worker->state != WORKER_JOINING || input->body_len == 0 || input->body_len > BODY_MAX)
         return;
     worker->uplink.run_id = input->head.run_id;
     if (input->head.first != MESSAGE_PROTOCOL) {
-        send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
-        worker_leave(worker, WORKER_NOT_STARTED,
-                     "version mismatch: install the same release of Gradwire on the node and the "
-                     "coordinator");
+        decline(worker, (struct node_job_error){.text = mismatch});
         return;
     }
     worker->uplink.id = input->head.count;
@@ -396,21 +419,22 @@ static void on_welcome(struct worker *worker, const struct input *input)
     worker->welcome = input->head;
     worker->welcome.body_len = (uint32_t)input->body_len;
     memcpy(worker->body, input->body, input->body_len);
-    const char *objection = site_objection(worker->config.offers, input->head.aux);
+    const struct node_job_type *type =
+        node_job_select(&worker->config, input->head.aux, &objection);
 
-    if (objection) {
-        decline(worker, objection, objection);
-    } else if (worker->config.offers) {
-        site_close(&worker->site);
-        worker->state = WORKER_WELCOMED;
-    } else {
+    if (!type)
+        decline(worker, (struct node_job_error){.text = objection, .refusal = objection});
+    else if (!open_job(worker, type))
+        decline(worker, (struct node_job_error){.text = "not enough memory"});
+    else if (type->setup)
+        set_state(worker, WORKER_SETUP);
+    else
         prepare(worker);
-    }
 }
 
 static void on_setup(struct worker *worker, const struct input *input)
 {
-    const enum pieces_status status = site_on_setup(&worker->site, input);
+    const enum pieces_status status = worker->job_type->setup(worker->job_state, input);
 
     if (status == PIECES_COMPLETE)
         prepare(worker);
@@ -456,74 +480,51 @@ static void on_message(struct worker *worker, const struct input *input)
         worker_leave(worker, WORKER_DONE, "the run is over");
         return;
     }
-    if (kind == MSG_FED_SETUP && worker->state == WORKER_WELCOMED)
+    if (worker->state == WORKER_SETUP)
         on_setup(worker, input);
-    if (worker->state != WORKER_READY || input->head.run_id != worker->uplink.run_id)
-        return;
-    if (worker->config.offers)
-        worker_give_up(worker, site_on_message(&worker->site, input));
-    else
-        worker_give_up(worker, is_product(worker) ? matrix_message(&worker->matrix, input)
-                                                  : trainer_on_message(&worker->trainer, input));
+    else if (worker->state == WORKER_READY && input->head.run_id == worker->uplink.run_id)
+        worker_give_up(worker, worker->job_type->message(worker->job_state, input));
 }
 
-/* ---------- jobs ---------- */
+/* ---------- the compute thread's results ---------- */
 
 static void on_prepared(struct worker *worker)
 {
-    const struct engine *engine = &worker->trainer.engine;
-    struct body_ready ready = {.fingerprint = worker->matrix.engine.fingerprint};
-
-    if (worker->err < 0) {
-        send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
-        worker_leave(worker, WORKER_NOT_STARTED, worker->error.text);
+    if (worker->error.text) {
+        decline(worker, worker->error);
         return;
     }
-    if (worker->config.offers) {
-        ready = worker->site.learner.ready;
-        site_start(&worker->site);
-    } else if (is_product(worker)) {
-        matrix_start(&worker->matrix);
-    } else {
-        ready = (struct body_ready){.fingerprint = engine->fingerprint,
-                                    .has_train = engine->supplies[BODY_TRAIN].missing == 0,
-                                    .has_test = engine->supplies[BODY_TEST].missing == 0};
-        actions_event(worker->uplink.out, EVENT_JOINED, "run=%016llx train_data=%s test_data=%s",
-                      (unsigned long long)worker->uplink.run_id, ready.has_train ? "own" : "sent",
-                      ready.has_test ? "own" : "sent");
-    }
-    worker->state = WORKER_READY;
+    const struct body_ready ready = worker->job_type->start(worker->job_state);
+
+    set_state(worker, WORKER_READY);
     worker->retry_ns = second_ns;
     send_message(worker, (struct message){.kind = MSG_READY},
                  body_ready_encode(&ready, worker->body));
 }
 
-static void on_site_computed(struct worker *worker, uint64_t busy_ns)
-{
-    const struct learner *learner = &worker->site.learner;
-
-    if (is_alone(worker))
-        return;
-    if (worker->state == WORKER_READY)
-        worker->err = site_on_computed(&worker->site, busy_ns);
-    if (worker->err < 0)
-        decline(worker, learner->refusal.text, learner->error.text);
-    else if (worker->state == WORKER_PREPARING)
-        on_prepared(worker);
-}
-
 static void on_computed(struct worker *worker, const struct input *input)
 {
+    assert(worker->uplink.jobs > 0);
     worker->uplink.jobs--;
-    if (worker->config.offers)
-        on_site_computed(worker, input->busy_ns);
-    else if (worker->state == WORKER_PREPARING)
-        on_prepared(worker);
-    else if (!is_product(worker) && input->job != &worker->prepare)
-        trainer_on_computed(&worker->trainer, input);
-    else if (worker->state == WORKER_READY)
-        worker_give_up(worker, matrix_computed(&worker->matrix, input->busy_ns));
+    if (input->job == &worker->prepare) {
+        assert(worker->state != WORKER_READY);
+        if (worker->state == WORKER_PREPARING)
+            on_prepared(worker);
+        return;
+    }
+    if (worker->state != WORKER_READY && !worker->job_type->is_persistent)
+        return;
+    const struct node_job_error error = worker->job_type->computed(worker->job_state, input);
+
+    if (worker->state != WORKER_READY)
+        return;
+    if (error.refusal)
+        decline(worker, error);
+    else
+        worker_give_up(worker, error.text);
 }
+
+/* ---------- steps ---------- */
 
 static bool is_coordinator(const struct worker *worker, const struct input *input)
 {
@@ -536,7 +537,7 @@ static bool is_coordinator(const struct worker *worker, const struct input *inpu
 static void on_network(struct worker *worker, const struct input *input)
 {
     if (!is_coordinator(worker, input)) {
-        if (peers_on_input(&worker->trainer.peers, input))
+        if (peers_on_input(&worker->peers, input))
             on_message(worker, input);
     } else if (input->kind == IN_CONNECTED) {
         on_connected(worker, input);
@@ -560,11 +561,9 @@ static void dispatch(struct worker *worker, const struct input *input)
         break;
     case IN_RELEASED:
         if (input->head.kind == MSG_CHUNK)
-            peers_on_released(&worker->trainer.peers, input);
-        else if (input->user == &worker->site)
-            worker->site.uploads--;
+            peers_on_released(&worker->peers, input);
         else
-            matrix_released(input->user);
+            worker->job_type->released(worker->job_state, input);
         break;
     case IN_COMPUTED:
         on_computed(worker, input);
@@ -581,11 +580,25 @@ static enum meter_activity activity_of(const struct worker *worker)
         return METER_IDLE;
     if (worker->uplink.jobs > 0)
         return METER_COMPUTING;
-    if (worker->config.offers)
-        return site_is_transferring(&worker->site) ? METER_BLOCKED : METER_IDLE;
-    if (is_product(worker))
-        return matrix_is_transferring(&worker->matrix) ? METER_BLOCKED : METER_IDLE;
-    return worker->trainer.request.kind == MSG_RUN ? METER_BLOCKED : METER_IDLE;
+    return worker->job_type->is_blocked(worker->job_state) ? METER_BLOCKED : METER_IDLE;
+}
+
+/* What holds between two inputs. */
+static void assert_invariants(const struct worker *worker)
+{
+    const struct uplink *uplink = &worker->uplink;
+    const enum worker_state state = worker->state;
+    const bool is_connected = state != WORKER_IDLE && state != WORKER_CONNECTING;
+    const bool is_joining =
+        state == WORKER_CONNECTING || state == WORKER_JOINING || state == WORKER_SETUP;
+
+    assert(is_connected == (uplink->conn.generation != 0));
+    assert(is_connected || uplink->id == 0);
+    assert(!is_joining || uplink->jobs == 0);
+    assert(state != WORKER_PREPARING || uplink->jobs == 1);
+    assert(worker->job_type || (is_alone(worker) && uplink->jobs == 0));
+    assert(worker->stop_at == 0 || state == WORKER_READY || state == WORKER_CLOSING);
+    assert(worker->tried < worker->config.peers_count);
 }
 
 void worker_step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
@@ -600,21 +613,20 @@ void worker_step(void *state, const struct input *input, uint64_t now_ns, struct
         stop_now(worker);
     if (worker->exiting)
         return;
-    peers_on_time(&worker->trainer.peers);
-    if (worker->state == WORKER_READY && is_product(worker))
-        matrix_advance(&worker->matrix);
-    else if (worker->state == WORKER_READY && !worker->config.offers)
-        worker_give_up(worker, trainer_advance(&worker->trainer));
+    peers_on_time(&worker->peers);
+    if (worker->state == WORKER_READY && worker->job_type->advance)
+        worker_give_up(worker, worker->job_type->advance(worker->job_state));
     meter_set_activity(&worker->uplink.meter, activity_of(worker), now_ns);
     if (worker->reporter.has_sample && worker->state == WORKER_READY)
-        reporter_send(&worker->reporter, &worker->uplink, &worker->trainer.peers);
+        reporter_send(&worker->reporter, &worker->uplink, &worker->peers);
     worker->reporter.has_sample = false;
+    assert_invariants(worker);
 }
 
 uint64_t worker_deadline(const void *state)
 {
     const struct worker *worker = state;
-    uint64_t deadline = worker->trainer.peers.deadline_ns;
+    uint64_t deadline = worker->peers.deadline_ns;
 
     if (!worker->begun)
         return 0;

@@ -3,36 +3,16 @@
 #define NODE_WORKER_H
 
 /*
- * A node as a step function: inputs in, actions out (cluster/runtime/step.h).  No clock, socket,
- * file or thread; reading data and computing happen in jobs.
+ * A node as a step function: inputs in, actions out (cluster/runtime/step.h).  It keeps the
+ * connections to the coordinator and to peers, and passes everything else to its job (job.h).  No
+ * clock, socket, file or thread; reading data and computing happen on the compute thread.
  *
- *     idle -> connecting -> joining -> preparing -> ready -> (the run
- * is over: exit)
- *       ^---------------------- connection lost -----------'
+ *     idle -> connecting -> joining -> (setup) -> preparing -> ready -> exit
+ *       ^------------------------ connection lost ---------------'
  */
 
-#include <cluster/runtime/step.h>
-#include <nn/blas.h>
-#include <node/federated/offers.h>
-#include <node/train/engine.h>
+#include <node/config.h>
 #include <node/train/peers.h>
-
-enum { WORKER_PEERS_MAX = 8 };
-
-struct worker_config {
-    struct rdt_addr peers[WORKER_PEERS_MAX]; /* of one coordinator: tried in turn */
-    size_t peers_count;
-    uint64_t instance; /* random: this process */
-    char name[BODY_NAME_MAX];
-    uint32_t threads;
-    const char *data_dir;     /* borrowed; NULL: none */
-    struct data_store *store; /* borrowed; outlives the worker */
-    uint64_t wait_ns;         /* give up after so long without a coordinator; UINT64_MAX: never */
-    struct engine_loan loan;  /* inside the coordinator's process: its model and samples */
-    uint64_t memory;          /* as in struct matrix_config, like the next */
-    struct nn_device *device;
-    struct offers *offers; /* borrowed; NULL: the node has no private data */
-};
 
 enum worker_exit { WORKER_DONE = 0, WORKER_FAILED = 1, WORKER_NOT_STARTED = 3, WORKER_STOPPED = 4 };
 

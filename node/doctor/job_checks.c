@@ -3,7 +3,8 @@
 
 #include <cluster/util/text.h>
 #include <nn/parallel.h>
-#include <node/federated/site.h>
+#include <node/federated/learner.h>
+#include <node/job.h>
 #include <node/matmul/matrix_engine.h>
 
 #include <errno.h>
@@ -157,17 +158,18 @@ static void check_federated(struct finding list[CHECK_COUNT], const struct inspe
 
 void check_job(struct finding list[CHECK_COUNT], const struct inspector *in)
 {
-    const char *objection = site_objection(in->config->offers, in->welcome.aux);
+    const char *objection;
+    const struct node_job_type *type = node_job_select(in->config, in->welcome.aux, &objection);
 
     nn_thread_init();
-    if (objection) {
+    if (!type) {
         finding_set(&list[CHECK_DATA], "%s", objection);
         finding_flag(&list[CHECK_DATA], VERDICT_FAIL, "%s",
                      in->config->offers ? "omit --offer, or join a federated run"
                                         : "add --offer as in the coordinator's join command");
-    } else if (in->config->offers) {
+    } else if (type == &federated_job_type) {
         check_federated(list, in);
-    } else if (in->welcome.aux == PURPOSE_PRODUCT) {
+    } else if (type == &matrix_job_type) {
         check_matrices(list, in->config, &in->welcome, in->welcome_body);
     } else {
         check_training(list, in->config, &in->welcome, in->welcome_body);

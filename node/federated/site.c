@@ -1,20 +1,48 @@
 /* SPDX-License-Identifier: MIT */
-#include <node/federated/site.h>
+
+/* The node job of a federated run: it computes one task at a time on its own samples, and answers
+ * in the clear or under the masks of secure aggregation. */
 
 #include <cluster/util/text.h>
 #include <nn/running.h>
+#include <node/federated/learner.h>
+#include <node/job.h>
 
+#include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
 static const char bad_request[] = "the coordinator sent a request that does not fit the run";
 
-const char *site_objection(const struct offers *offers, uint64_t purpose)
+struct site {
+    struct job job;
+
+    struct uplink *uplink;
+    struct offers *offers;
+    uint32_t threads;
+
+    enum { SITE_IDLE, SITE_COMPUTING, SITE_COMPUTED, SITE_MASKING } state;
+    struct learner learner;
+    struct pieces incoming, schema;
+    bool has_weights;
+    struct message task;
+    atomic_bool cancelled;
+    struct secagg_client *client; /* NULL: the task's sum is plain */
+    void *masked;
+    uint32_t uploads; /* results in flight; the last piece of each comes back as IN_RELEASED */
+    int err;          /* of the last job */
+};
+
+static void init(void *state, const struct worker_config *config, struct uplink *uplink,
+                 struct peers *peers)
 {
-    if (purpose == PURPOSE_FEDERATED)
-        return offers ? NULL : "the run is federated, but the node offers no data (--offer)";
-    /* Other jobs name files for the node to open. */
-    return offers ? "the node has private data (--offer) and joins only federated runs" : NULL;
+    struct site *site = state;
+
+    (void)peers;
+    assert(config->offers);
+    site->uplink = uplink;
+    site->offers = config->offers;
+    site->threads = config->threads;
 }
 
 static void end_task(struct site *site)
@@ -27,33 +55,53 @@ static void end_task(struct site *site)
     site->cancelled = false;
 }
 
-void site_close(struct site *site)
+static void close_job(void *state)
 {
+    struct site *site = state;
+
     end_task(site);
     learner_close(&site->learner);
     pieces_close(&site->incoming);
     pieces_close(&site->schema);
-    site->has_weights = false;
-    site->err = 0;
 }
 
-enum pieces_status site_on_setup(struct site *site, const struct input *input)
+static enum pieces_status on_setup(void *state, const struct input *input)
 {
+    struct site *site = state;
+
+    if (input->head.kind != MSG_FED_SETUP)
+        return PIECES_PARTIAL;
     return pieces_add(&site->incoming, input, FEDERATED_SETTINGS_LEN + FEDERATED_SCHEMA_MAX);
 }
 
-int site_prepare(struct site *site, const uint8_t *welcome, size_t len)
+/* The full error may quote private data, so the coordinator gets only the refusal. */
+static struct node_job_error error_of(const struct site *site)
 {
-    return learner_open(&site->learner, &(struct learner_config){.offers = site->offers,
-                                                                 .threads = site->threads,
-                                                                 .welcome = welcome,
-                                                                 .welcome_len = len,
-                                                                 .setup = site->incoming.bytes,
-                                                                 .setup_len = site->incoming.len});
+    if (site->err >= 0)
+        return (struct node_job_error){.text = NULL};
+    return (struct node_job_error){.text = site->learner.error.text,
+                                   .refusal = site->learner.refusal.text};
 }
 
-void site_start(const struct site *site)
+static struct node_job_error prepare(void *state, const struct message *welcome,
+                                     const uint8_t *body)
 {
+    struct site *site = state;
+    const struct learner_config config = {.offers = site->offers,
+                                          .threads = site->threads,
+                                          .welcome = body,
+                                          .welcome_len = welcome->body_len,
+                                          .setup = site->incoming.bytes,
+                                          .setup_len = site->incoming.len};
+
+    site->err = learner_open(&site->learner, &config);
+    return error_of(site);
+}
+
+/* Logs what the node is about to share. */
+static struct body_ready start(void *state)
+{
+    const struct site *site = state;
     const struct learner *learner = &site->learner;
 
     for (size_t i = 0; i < learner->notes.count; i++)
@@ -66,6 +114,7 @@ void site_start(const struct site *site)
         "run=%016" PRIx64 " dataset=%s samples=%" PRIu32 " test_samples=%" PRIu64 " aggregation=%s",
         site->uplink->run_id, learner->settings.dataset, learner->ready.samples,
         learner->engine.welcome.test.count, learner->settings.threshold > 0 ? "secure" : "plain");
+    return learner->ready;
 }
 
 /* ---------- jobs ---------- */
@@ -149,17 +198,18 @@ static void upload(struct site *site, enum message_kind kind, const void *bytes,
     site->uploads++;
 }
 
-int site_on_computed(struct site *site, uint64_t busy_ns)
+static struct node_job_error on_computed(void *state, const struct input *input)
 {
+    struct site *site = state;
     struct meter *meter = &site->uplink->meter;
 
     if (site->err < 0)
-        return site->err;
+        return error_of(site);
     if (site->job.kind == JOB_GRADIENT)
-        meter_add_step(meter, busy_ns);
+        meter_add_step(meter, input->busy_ns);
     if (site->job.kind == JOB_GRADIENT && !site->cancelled)
         meter_add_work(meter, site->job.samples * nn_model_flops(site->learner.engine.model),
-                       busy_ns);
+                       input->busy_ns);
     if (site->cancelled) {
         confirm_cancel(site);
     } else if (site->learner.settings.threshold == 0) {
@@ -172,11 +222,22 @@ int site_on_computed(struct site *site, uint64_t busy_ns)
         site->state = SITE_COMPUTED;
         mask_if_ready(site);
     }
-    return 0;
+    return (struct node_job_error){.text = NULL};
 }
 
-bool site_is_transferring(const struct site *site)
+static void on_released(void *state, const struct input *input)
 {
+    struct site *site = state;
+
+    assert(input->user == site);
+    assert(site->uploads > 0);
+    site->uploads--;
+}
+
+static bool is_blocked(const void *state)
+{
+    const struct site *site = state;
+
     return site->uploads > 0 || site->incoming.received < site->incoming.len;
 }
 
@@ -265,15 +326,24 @@ static const char *on_piece(struct site *site, const struct input *input)
     return NULL;
 }
 
-const char *site_on_message(struct site *site, const struct input *input)
+/* Ends local training after its current batch. */
+static void cancel(void *state)
 {
+    struct site *site = state;
+
+    site->cancelled = true;
+}
+
+static const char *on_message(void *state, const struct input *input)
+{
+    struct site *site = state;
     const enum message_kind kind = input->head.kind;
 
     if (kind == MSG_FED_SECURE)
         return on_secure(site, input);
     if (kind == MSG_FED_CANCEL) {
         if (site->state == SITE_COMPUTING || site->state == SITE_MASKING)
-            site_cancel(site);
+            cancel(site);
         else
             confirm_cancel(site);
         return NULL;
@@ -285,7 +355,16 @@ const char *site_on_message(struct site *site, const struct input *input)
     return kind == MSG_FED_SCHEMA || kind == MSG_FED_WEIGHTS ? on_piece(site, input) : bad_request;
 }
 
-void site_cancel(struct site *site)
-{
-    site->cancelled = true;
-}
+const struct node_job_type federated_job_type = {
+    .size = sizeof(struct site),
+    .init = init,
+    .close = close_job,
+    .setup = on_setup,
+    .prepare = prepare,
+    .start = start,
+    .message = on_message,
+    .computed = on_computed,
+    .released = on_released,
+    .halt = cancel,
+    .is_blocked = is_blocked,
+};

@@ -7,15 +7,15 @@
 
 static const char bad_request[] = "the coordinator sent a request that does not fit the run";
 
-void trainer_init(struct trainer *trainer, struct uplink *uplink)
+void trainer_init(struct trainer *trainer, struct uplink *uplink, struct peers *peers)
 {
-    trainer->uplink = trainer->peers.uplink = trainer->stepper.uplink = uplink;
-    trainer->peers.deadline_ns = UINT64_MAX;
+    trainer->uplink = trainer->stepper.uplink = uplink;
+    trainer->peers = peers;
     trainer->stepper.engine = &trainer->engine;
-    trainer->stepper.peers = &trainer->peers;
+    trainer->stepper.peers = trainer->peers;
     trainer->runner.uplink = uplink;
     trainer->runner.engine = &trainer->engine;
-    trainer->runner.peers = &trainer->peers;
+    trainer->runner.peers = trainer->peers;
     trainer->job.trainer = trainer;
 }
 
@@ -40,7 +40,6 @@ static void halt(struct trainer *trainer)
 void trainer_on_lost(struct trainer *trainer)
 {
     halt(trainer);
-    peers_close_all(&trainer->peers);
 }
 
 /* ---------- evaluating and measuring ---------- */
@@ -163,7 +162,7 @@ static const char *on_view(struct trainer *trainer, const struct input *input)
         return bad_request;
     runner_halt(&trainer->runner);
     trainer->uplink->view = input->head.view;
-    peers_set_view(&trainer->peers, &view);
+    peers_set_view(trainer->peers, &view);
     return stepper_set_view(&trainer->stepper, &view);
 }
 
@@ -278,7 +277,7 @@ static void send_status(struct trainer *trainer)
         status.asked_hash = engine_report(engine, trainer->request.step)->hash;
     stepper_report(&trainer->stepper, &status);
     runner_report(&trainer->runner, &status);
-    peers_report(&trainer->peers, &status);
+    peers_report(trainer->peers, &status);
     if (trainer->measured_ns > 0)
         status.leaf_ns = trainer->measured_ns;
     if (uplink->ep)
@@ -309,7 +308,7 @@ const char *trainer_advance(struct trainer *trainer)
         start_job(trainer, JOB_MEASURE,
                   (double)trainer->engine.schedule.leaf * trainer->engine.threads);
     } else if (trainer->request.kind != 0 &&
-               (trainer->request.kind != MSG_VIEW || peers_are_settled(&trainer->peers))) {
+               (trainer->request.kind != MSG_VIEW || peers_are_settled(trainer->peers))) {
         send_status(trainer);
     }
     return NULL;

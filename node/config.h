@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NODE_CONFIG_H
+#define NODE_CONFIG_H
+
+#include <nn/blas.h>
+#include <node/federated/offers.h>
+#include <node/train/engine.h>
+
+enum { WORKER_PEERS_MAX = 8 };
+
+struct worker_config {
+    struct rdt_addr peers[WORKER_PEERS_MAX]; /* of one coordinator: tried in turn */
+    size_t peers_count;
+    uint64_t instance; /* random: this process */
+    char name[BODY_NAME_MAX];
+    uint32_t threads;
+    const char *data_dir;     /* borrowed; NULL: none */
+    struct data_store *store; /* borrowed; outlives the worker */
+    uint64_t wait_ns;         /* give up after so long without a coordinator; UINT64_MAX: never */
+    struct engine_loan loan;  /* inside the coordinator's process: its model and samples */
+    uint64_t memory;          /* as in struct matrix_config, like the next */
+    struct nn_device *device;
+    struct offers *offers; /* borrowed; NULL: the node has no private data */
+};
+
+#endif

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NODE_JOB_H
+#define NODE_JOB_H
+
+/*
+ * The node's side of a kind of job: training, matrix blocks or federated training.  The worker
+ * keeps the connection to the coordinator and knows a job only through this interface.  A node job
+ * lasts for a run; a `struct job` (uplink.h) is one item of work for the compute thread.
+ */
+
+#include <cluster/runtime/pieces.h>
+#include <node/config.h>
+#include <node/train/peers.h>
+
+/* Both strings are borrowed from the job. */
+struct node_job_error {
+    const char *text;    /* for the node's owner; NULL: no error */
+    const char *refusal; /* unless NULL, the node declines the run and sends this reason */
+};
+
+/* `state` is `size` bytes that the worker owns.  Functions marked optional may be NULL.  One that
+ * returns a string returns NULL, or why the node must drop its connection and join again. */
+struct node_job_type {
+    size_t size;
+    /* The state outlives the connection: it is reused if the next WELCOME is for this type, and
+     * `computed` is also called while the node is disconnected. */
+    bool is_persistent;
+
+    /* On zeroed memory.  The arguments outlive the state. */
+    void (*init)(void *state, const struct worker_config *config, struct uplink *uplink,
+                 struct peers *peers);
+    void (*close)(void *state); /* the compute thread is idle */
+
+    /* Optional.  Takes every message after WELCOME until it returns PIECES_COMPLETE. */
+    enum pieces_status (*setup)(void *state, const struct input *input);
+    /* On the compute thread.  After an error the node exits. */
+    struct node_job_error (*prepare)(void *state, const struct message *welcome,
+                                     const uint8_t *body);
+    /* Logs that the node has joined, and returns the body of READY. */
+    struct body_ready (*start)(void *state);
+
+    const char *(*message)(void *state, const struct input *input);
+    struct node_job_error (*computed)(void *state, const struct input *input);
+    void (*released)(void *state, const struct input *input); /* if it sends with a `user` */
+    const char *(*advance)(void *state);                      /* optional; after every input */
+    /* Optional.  The connection is gone or the node is exiting; a compute job may be running. */
+    void (*halt)(void *state);
+
+    bool (*is_blocked)(const void *state); /* it has work, but waits for the network */
+    /* Optional.  Whether it may hold the only copy of work that the coordinator can still fetch. */
+    bool (*needs_handover)(const void *state);
+    /* Optional.  Whether it holds progress of a run other than this one. */
+    bool (*holds_other_run)(const void *state, uint64_t run_id);
+};
+
+extern const struct node_job_type training_job_type, matrix_job_type, federated_job_type;
+
+/* The job for `aux` of WELCOME.  NULL: this node must not take part, and `objection` says why. */
+const struct node_job_type *node_job_select(const struct worker_config *config, uint64_t purpose,
+                                            const char **objection);
+
+#endif
