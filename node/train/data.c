@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 
+#include <assert.h>
 #include <string.h>
 
 static bool same(const struct nn_digest *digest, const struct body_set *want)
@@ -69,6 +70,10 @@ static struct nn_dataset *read_from(const struct body_set *want, const char *dir
 /* In place of the one at `idx`; those before it move on. */
 static void put_first(struct data_store *store, size_t idx, struct data_kept kept)
 {
+    assert(idx < DATA_STORE_MAX);
+    assert(kept.data);
+    for (size_t i = 0; i < DATA_STORE_MAX; i++)
+        assert(i == idx || store->sets[i].data != kept.data); /* it would be freed twice */
     memmove(&store->sets[1], &store->sets[0], idx * sizeof store->sets[0]);
     store->sets[0] = kept;
 }
@@ -81,7 +86,7 @@ static bool serves(const struct data_kept *kept, const struct body_set *want, ui
 }
 
 int data_find(struct data_store *store, const struct body_set *want, const char *dir,
-              uint32_t classes, struct nn_dataset **out, bool *has_all)
+              uint32_t classes, struct nn_dataset **out)
 {
     struct data_kept kept = {.classes = classes};
     int err;
@@ -95,20 +100,19 @@ int data_find(struct data_store *store, const struct body_set *want, const char 
             kept.classes = store->sets[i].classes;
         put_first(store, i, kept);
         *out = kept.data;
-        *has_all = complete(kept.data);
         return 0;
     }
     if (dir && dir[0])
         kept.data = read_from(want, dir, classes);
     if (!kept.data)
         kept.data = read_set(want, want->images, want->labels, classes);
-    *has_all = kept.data != NULL;
     if (!kept.data) {
         err = nn_dataset_open(&kept.data, want->count, want->sample_bytes, want->element,
                               want->targets);
         if (err < 0)
             return err;
     }
+    assert(fits(kept.data, want));
     nn_dataset_free(store->sets[DATA_STORE_MAX - 1].data);
     put_first(store, DATA_STORE_MAX - 1, kept);
     *out = kept.data;

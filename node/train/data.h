@@ -26,10 +26,10 @@ struct data_store {
     } sets[DATA_STORE_MAX];
 };
 
-/* classes: of the model.  has_all: every sample is here.  The set belongs to the store, which keeps
+/* classes: of the model.  The set belongs to the store, which keeps
  * it until DATA_STORE_MAX others have been wanted. */
 int data_find(struct data_store *store, const struct body_set *want, const char *dir,
-              uint32_t classes, struct nn_dataset **out, bool *has_all);
+              uint32_t classes, struct nn_dataset **out);
 void data_store_close(struct data_store *store);
 
 #endif

@@ -66,13 +66,10 @@ static int find_data(struct engine *engine, struct nn_error *error)
 {
     const uint32_t classes = (uint32_t)nn_model_outputs(engine->model);
     const struct body_welcome *welcome = &engine->welcome;
-    bool has_all;
-    int err = data_find(engine->store, &welcome->train, engine->data_dir, classes, &engine->train,
-                        &has_all);
+    int err = data_find(engine->store, &welcome->train, engine->data_dir, classes, &engine->train);
 
     if (err == 0 && welcome->test.count > 0)
-        err = data_find(engine->store, &welcome->test, engine->data_dir, classes, &engine->test,
-                        &has_all);
+        err = data_find(engine->store, &welcome->test, engine->data_dir, classes, &engine->test);
     if (err < 0)
         text_format(error->text, sizeof error->text, "not enough memory for the samples");
     return err;

@@ -3,6 +3,7 @@
 
 #include <cluster/proto/training.h>
 
+#include <assert.h>
 #include <stdlib.h>
 
 enum { WANTS_IN_FLIGHT = 8 };
@@ -38,6 +39,15 @@ static size_t per_want(const struct supply *supply)
                                                     : SUPPLY_QUEUE / WANTS_IN_FLIGHT;
 }
 
+static void assert_invariants(const struct supply *supply)
+{
+    assert(supply->received <= supply->sent);
+    assert(supply->sent <= supply->queued);
+    assert(supply->queued - supply->received <= SUPPLY_QUEUE);
+    assert(supply->queued - supply->received <= supply->missing); /* each is requested once */
+    assert(supply->filled == 0 || supply->received < supply->sent);
+}
+
 bool supply_is_low(const struct supply *supply)
 {
     return supply->missing > 0 &&
@@ -48,12 +58,14 @@ bool supply_want(struct supply *supply, uint64_t id)
 {
     const uint8_t bit = (uint8_t)(1u << id % 8);
 
+    assert(id < nn_dataset_count(supply->data));
     if (nn_dataset_has(supply->data, id) || supply->requested[id / 8] & bit)
         return true;
     if (supply->queued - supply->received == WANTS_IN_FLIGHT * per_want(supply))
         return false;
     supply->requested[id / 8] |= bit;
     supply->queue[supply->queued++ % SUPPLY_QUEUE] = id;
+    assert_invariants(supply);
     return true;
 }
 
@@ -76,6 +88,8 @@ const char *supply_on_samples(struct supply *supply, const uint8_t *bytes, size_
         const size_t part = len < size - supply->filled ? len : size - supply->filled;
         uint32_t label;
 
+        assert(size >= sizeof label);
+        assert(supply->filled < size);
         memcpy(supply->sample + supply->filled, bytes, part);
         supply->filled += part;
         bytes += part;
@@ -90,5 +104,6 @@ const char *supply_on_samples(struct supply *supply, const uint8_t *bytes, size_
         supply->filled = 0;
         supply->missing--;
     }
+    assert_invariants(supply);
     return len > 0 ? "received samples that were not requested" : NULL;
 }

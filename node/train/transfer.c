@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/train/transfer.h>
 
+#include <assert.h>
 #include <stdlib.h>
 
 /* Floats first ... end - 1 of a snapshot; NULL: they are not held here in one piece. */
@@ -9,6 +10,8 @@ static float *locate(const struct engine *engine, uint64_t first, uint64_t end)
     const struct worker_set *workers = &engine->workers;
     const size_t base = engine->state_floats + workers->span.first * workers->worker_floats;
 
+    assert(engine->replica);
+    assert((uint64_t)workers->span.first + workers->span.count <= workers->workers);
     if (first > end)
         return NULL;
     if (end <= engine->state_floats)
@@ -32,6 +35,7 @@ bool transfer_on_fetch(const struct engine *engine, struct uplink *uplink,
         struct action *action = uplink_send(uplink, (struct message){.kind = MSG_STATE, .aux = at});
 
         action->body = locate(engine, at, end);
+        assert(action->body);
         action->body_len =
             sizeof(float) * (end - at < TRAINING_STATE_FLOATS ? end - at : TRAINING_STATE_FLOATS);
         if (at >= engine->state_floats)
@@ -59,6 +63,11 @@ static bool open_workers(struct engine *engine, struct span span, uint64_t worke
     return floats != NULL;
 }
 
+static size_t held_floats(const struct engine *engine)
+{
+    return engine->state_floats + engine->workers.span.count * engine->workers.worker_floats;
+}
+
 bool transfer_on_state(struct engine *engine, size_t *loaded, const struct input *input)
 {
     const struct message *head = &input->head;
@@ -75,6 +84,7 @@ bool transfer_on_state(struct engine *engine, size_t *loaded, const struct input
     engine->has_state = false;
     memcpy(to, input->body, count * sizeof(float));
     *loaded += count;
+    assert(*loaded <= held_floats(engine));
     return true;
 }
 
@@ -83,9 +93,8 @@ bool transfer_on_loaded(struct engine *engine, size_t *loaded, const struct inpu
     struct wire_reader r = wire_reader(input->body, input->body_len);
     const struct scores scores = scores_read(&r);
 
-    if (!read_done(&r) ||
-        *loaded !=
-            engine->state_floats + engine->workers.span.count * engine->workers.worker_floats ||
+    assert(*loaded == 0 || !engine->has_state); /* a partly loaded state is never used */
+    if (!read_done(&r) || *loaded != held_floats(engine) ||
         input->head.step > schedule_steps(&engine->schedule))
         return false;
     *loaded = 0;
