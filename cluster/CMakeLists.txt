@@ -45,6 +45,7 @@ add_library(cluster STATIC
   runtime/host.c
   runtime/impair.c
   util/json_text.c
+  util/json_writer.c
   util/memory.c
   proto/message.c
   proto/metrics.c

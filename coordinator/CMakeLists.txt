@@ -24,15 +24,19 @@ target_compile_definitions(coordinator_listen PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_listen PUBLIC cluster nn
   PRIVATE gradwire_options Threads::Threads PkgConfig::JANSSON ${MICROHTTPD})
 
+add_library(coordinator_store STATIC store/checkpoint.c store/checkpoint_state.c store/csv_writer.c
+  store/text_file.c store/json_reader.c store/replay.c store/room.c store/run_log.c store/rundir.c
+  store/summary.c)
+target_compile_definitions(coordinator_store PRIVATE _GNU_SOURCE)
+target_link_libraries(coordinator_store PUBLIC cluster nn PRIVATE gradwire_options m)
+
 add_library(coordinator_status STATIC status/board.c status/bottleneck.c status/control_socket.c
   status/curve.c status/document.c status/history.c status/load.c status/model.c status/view.c)
 target_compile_definitions(coordinator_status PRIVATE _GNU_SOURCE)
-target_link_libraries(coordinator_status PUBLIC coordinator_listen PkgConfig::JANSSON
+target_link_libraries(coordinator_status PUBLIC coordinator_store coordinator_listen PkgConfig::JANSSON
   PRIVATE gradwire_options Threads::Threads m)
 
 add_library(coordinator_run STATIC
-  store/checkpoint.c store/checkpoint_state.c store/csv_writer.c store/finished.c store/room.c store/rundir.c
-  store/step_notes.c
   launch/args.c launch/dismiss.c launch/launcher.c launch/remote.c launch/standalone.c
   run/datasets.c run/driver.c run/executor.c run/join_command.c run/monitor.c run/progress.c
   run/resume.c run/session.c run/setup.c run/template.c run/training.c

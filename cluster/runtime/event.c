@@ -57,18 +57,18 @@ void event_format(struct event *event, enum event_kind kind, const char *format,
     va_list args;
 
     va_start(args, format);
-    event_vformat(event, kind, format, args);
+    event_vprint(event->text, sizeof event->text, kind, format, args);
     va_end(args);
+    event->kind = kind;
 }
 
-void event_vformat(struct event *event, enum event_kind kind, const char *format, va_list args)
+void event_vprint(char *out, size_t cap, enum event_kind kind, const char *format, va_list args)
 {
     const char *name = event_types[kind].name;
-    char details[EVENT_TEXT_MAX];
+    char details[EVENT_LINE_MAX];
 
     vsnprintf(details, sizeof details, format, args);
-    text_format(event->text, sizeof event->text, "%s%s%s", name, name[0] ? " " : "", details);
-    event->kind = kind;
+    text_format(out, cap, "%s%s%s", name, name[0] ? " " : "", details);
 }
 
 void event_parse(struct event *event, const char *text)

@@ -7,6 +7,7 @@
 
 #include <stdarg.h>
 #include <stdbool.h>
+#include <stddef.h>
 
 enum event_kind {
     EVENT_NOTE,         /* a sentence, without a name before it */
@@ -76,7 +77,7 @@ struct event_type {
 
 extern const struct event_type event_types[EVENT_KINDS];
 
-enum { EVENT_TEXT_MAX = 320 };
+enum { EVENT_TEXT_MAX = 320, EVENT_LINE_MAX = 1344 /* of one that is logged at once */ };
 
 struct event {
     char text[EVENT_TEXT_MAX]; /* "name key=value ...", without control characters */
@@ -86,8 +87,8 @@ struct event {
 /* The format gives what follows the name. */
 __attribute__((format(printf, 3, 4))) void event_format(struct event *event, enum event_kind kind,
                                                         const char *format, ...);
-__attribute__((format(printf, 3, 0))) void event_vformat(struct event *event, enum event_kind kind,
-                                                         const char *format, va_list args);
+__attribute__((format(printf, 4, 0))) void event_vprint(char *out, size_t cap, enum event_kind kind,
+                                                        const char *format, va_list args);
 
 /* For reading events.log back.  A line with an unknown name is a note. */
 void event_parse(struct event *event, const char *text);

@@ -59,11 +59,12 @@ void actions_copy_body(struct actions *actions, struct action *send, const void 
 
 void actions_event(struct actions *actions, enum event_kind kind, const char *format, ...)
 {
-    struct event event; /* an argument may point into the queue, which moves when it grows */
+    struct event event = {
+        .kind = kind}; /* an argument may point into the queue, which moves when it grows */
     va_list args;
 
     va_start(args, format);
-    event_vformat(&event, kind, format, args);
+    event_vprint(event.text, sizeof event.text, kind, format, args);
     va_end(args);
     actions_add(actions, ACT_EVENT)->event = event;
 }

@@ -214,15 +214,3 @@ unsigned json_text_distance(const char *a, const char *b)
     }
     return rows[a_len % 3][b_len];
 }
-
-void json_text_quote(FILE *out, const char *text, size_t len)
-{
-    fputc('"', out);
-    for (size_t i = 0; i < len && text[i] != '\0'; i++) {
-        if ((unsigned char)text[i] < ' ')
-            fprintf(out, "\\u%04x", (unsigned)text[i]);
-        else
-            fprintf(out, "%s%c", text[i] == '"' || text[i] == '\\' ? "\\" : "", text[i]);
-    }
-    fputc('"', out);
-}

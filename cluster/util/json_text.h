@@ -8,7 +8,6 @@
 
 #include <stdbool.h>
 #include <stddef.h>
-#include <stdio.h>
 
 /* Turns comments (to the end of the line, or between slash-star and star-slash) into spaces; lines
  * stay where they are.  0, or the line on which a comment begins that never ends. */
@@ -21,8 +20,5 @@ unsigned json_text_line(const char *text, size_t len, const char *path);
 /* How many characters must be added, dropped, changed or swapped with their neighbour to make one
  * name of the other.  Names beyond 63 characters are cut. */
 unsigned json_text_distance(const char *a, const char *b);
-
-/* Writes UTF-8 text, up to its NUL or len bytes, as a JSON string. */
-void json_text_quote(FILE *out, const char *text, size_t len);
 
 #endif

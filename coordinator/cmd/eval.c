@@ -2,7 +2,7 @@
 #include <coordinator/cmd/eval.h>
 
 #include <cluster/collective/tree.h>
-#include <cluster/util/json_text.h>
+#include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
 #include <coordinator/cmd/eval_targets.h>
 #include <coordinator/run/datasets.h>

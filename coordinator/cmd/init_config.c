@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/cmd/init_config.h>
 
-#include <cluster/util/json_text.h>
+#include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
 
 #include <inttypes.h>

@@ -6,7 +6,7 @@
 #include <coordinator/launch/launcher.h>
 #include <coordinator/launch/standalone.h>
 #include <coordinator/run/resume.h>
-#include <coordinator/store/finished.h>
+#include <coordinator/store/summary.h>
 
 #include <errno.h>
 #include <limits.h>

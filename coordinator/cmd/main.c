@@ -19,7 +19,7 @@
 #include <coordinator/run/training.h>
 #include <coordinator/serve/dashboard/dashboard.h>
 #include <coordinator/serve/dashboard/report.h>
-#include <coordinator/store/finished.h>
+#include <coordinator/store/summary.h>
 
 #include <errno.h>
 #include <limits.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/cmd/serve.h>
 
-#include <cluster/util/json_text.h>
+#include <cluster/util/json_writer.h>
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
 #include <coordinator/inference/inference_api.h>

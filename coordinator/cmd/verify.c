@@ -2,9 +2,13 @@
 #include <coordinator/cmd/verify.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/store/run_log.h>
+#include <coordinator/store/summary.h>
+#include <coordinator/store/text_file.h>
 #include <nn/nn.h>
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +19,8 @@ struct run {
     const char *dir;
     struct nn_safetensors file;
     char hash[HASH_TEXT]; /* recomputed from the file */
+    char log_path[PATH_MAX_HERE];
+    struct run_log log;
 };
 
 static int open_run(struct run *run, const char *dir)
@@ -23,6 +29,7 @@ static int open_run(struct run *run, const char *dir)
     struct nn_error error;
 
     run->dir = dir;
+    text_format(run->log_path, sizeof run->log_path, "%s/run.jsonl", dir);
     text_format(path, sizeof path, "%s/model.safetensors", dir);
     if (nn_safetensors_open(&run->file, path, &error) < 0) {
         fprintf(stderr, "gradwire-coordinator: %s\n", error.text);
@@ -32,97 +39,57 @@ static int open_run(struct run *run, const char *dir)
     return 0;
 }
 
-/* The value of a key in a line of our own run.jsonl: digits, or hex digits in quotes. */
-static bool value_of(const char *line, const char *key, char out[32])
-{
-    const char *at = strstr(line, key);
-    size_t len = 0;
-
-    if (!at)
-        return false;
-    at += strlen(key);
-    while (*at == ' ' || *at == '"')
-        at++;
-    while (at[len] && !strchr(",}\" \n", at[len]) && len < 31)
-        len++;
-    memcpy(out, at, len);
-    out[len] = '\0';
-    return len > 0;
-}
-
-/* run.jsonl of a run, while it is read. */
-struct steps {
-    FILE *file;
-    char path[PATH_MAX_HERE];
-    char step[32], hash[32]; /* of the line at hand */
-    bool strange;            /* it is not a step record */
-};
-
-static bool open_steps(struct steps *steps, const char *dir)
-{
-    text_format(steps->path, sizeof steps->path, "%s/run.jsonl", dir);
-    steps->file = fopen(steps->path, "re");
-    return steps->file != NULL;
-}
-
-/* false: there is none. */
-static bool next_step(struct steps *steps)
-{
-    char line[1024];
-
-    if (!fgets(line, sizeof line, steps->file))
-        return false;
-    steps->strange = !value_of(line, "\"step\":", steps->step) ||
-                     !value_of(line, "\"weights_xxh3\":", steps->hash) || !strchr(line, '\n');
-    return true;
-}
-
 enum verdict { SAME = 0, DIFFERENT = 1, UNREADABLE = 2 };
 
-/* Line by line; says where they part. */
-static enum verdict compare(struct steps *a, struct steps *b, unsigned long long *steps)
+static bool is_step(enum run_log_line line)
 {
-    for (*steps = 0;; ++*steps) {
-        bool have_a = next_step(a), have_b = next_step(b);
+    return line == RUN_LOG_STEP || line == RUN_LOG_OUT_OF_ORDER;
+}
 
-        if (!have_a && !have_b)
+/* Line by line; prints the first difference. */
+static enum verdict compare(struct run *a, struct run *b)
+{
+    const struct logged_step *step_a = &a->log.last, *step_b = &b->log.last;
+
+    for (uint64_t steps = 0;; steps++) {
+        const enum run_log_line line_a = run_log_next(&a->log), line_b = run_log_next(&b->log);
+
+        if (line_a == RUN_LOG_END && line_b == RUN_LOG_END)
             return SAME;
-        if (have_a != have_b) {
-            printf("the first %llu steps match; only %s has more steps\n", *steps,
-                   have_a ? a->path : b->path);
-            return DIFFERENT;
-        }
-        if (a->strange || b->strange) {
-            printf("%s:%llu: invalid step record\n", a->strange ? a->path : b->path, *steps + 1);
-            return DIFFERENT;
-        }
-        if (strcmp(a->step, b->step) != 0) {
-            printf("line %llu: step %s vs step %s\n", *steps + 1, a->step, b->step);
-            return DIFFERENT;
-        }
-        if (strcmp(a->hash, b->hash) != 0) {
-            printf("first step that differs: %s (%s vs %s)\n", a->step, a->hash, b->hash);
-            return DIFFERENT;
-        }
+        if (line_a == RUN_LOG_END || line_b == RUN_LOG_END)
+            printf("the first %" PRIu64 " steps match; only %s has more steps\n", steps,
+                   line_b == RUN_LOG_END ? a->log_path : b->log_path);
+        else if (!is_step(line_a) || !is_step(line_b))
+            printf("%s:%" PRIu64 ": invalid step record\n",
+                   is_step(line_a) ? b->log_path : a->log_path, steps + 1);
+        else if (step_a->step != step_b->step)
+            printf("line %" PRIu64 ": step %" PRIu64 " vs step %" PRIu64 "\n", steps + 1,
+                   step_a->step, step_b->step);
+        else if (step_a->hash != step_b->hash)
+            printf("first step that differs: %" PRIu64 " (%016" PRIx64 " vs %016" PRIx64 ")\n",
+                   step_a->step, step_a->hash, step_b->hash);
+        else
+            continue;
+        return DIFFERENT;
     }
 }
 
 /* All steps of two runs: their weights may part and meet again. */
-static enum verdict compare_steps(const struct run *run_a, const struct run *run_b,
-                                  unsigned long long *steps)
+static enum verdict compare_steps(struct run *a, struct run *b)
 {
-    struct steps a = {.file = NULL}, b = {.file = NULL};
     enum verdict verdict = UNREADABLE;
 
-    if (!open_steps(&a, run_a->dir) || !open_steps(&b, run_b->dir))
+    a->log.file = text_file_open(AT_FDCWD, a->log_path);
+    b->log.file = a->log.file ? text_file_open(AT_FDCWD, b->log_path) : NULL;
+    if (b->log.file) {
+        verdict = compare(a, b);
+        fclose(b->log.file);
+    } else {
         fprintf(stderr, "gradwire-coordinator: %s: %s: cannot compare the steps\n",
-                a.file ? b.path : a.path, strerror(errno));
-    else
-        verdict = compare(&a, &b, steps);
-    if (a.file)
-        fclose(a.file);
-    if (b.file)
-        fclose(b.file);
+                a->log.file ? b->log_path : a->log_path, strerror(errno));
+    }
+    if (a->log.file)
+        fclose(a->log.file);
     return verdict;
 }
 
@@ -175,23 +142,16 @@ static void name_element(const struct run *a, const struct run *b)
 /* A run whose own summary names another hash than its model has is worth a word. */
 static void check_summary(const struct run *run)
 {
-    char path[PATH_MAX_HERE], line[1024], hash[32];
-    FILE *file;
+    struct saved_summary summary;
 
-    text_format(path, sizeof path, "%s/summary.json", run->dir);
-    file = fopen(path, "re");
-    if (!file)
-        return;
-    while (fgets(line, sizeof line, file))
-        if (value_of(line, "\"weights_xxh3\":", hash) && strcmp(hash, run->hash) != 0)
-            printf("%s: weights_xxh3 is %s, but model.safetensors has %s\n", path, hash, run->hash);
-    fclose(file);
+    if (summary_read(run->dir, &summary) && summary.hash != strtoull(run->hash, NULL, 16))
+        printf("%s/summary.json: weights_xxh3 is %016" PRIx64 ", but model.safetensors has %s\n",
+               run->dir, summary.hash, run->hash);
 }
 
 int verify(const char *dir_a, const char *dir_b)
 {
     struct run a = {.dir = NULL}, b = {.dir = NULL};
-    unsigned long long steps = 0;
     enum verdict verdict;
     bool same;
 
@@ -206,12 +166,12 @@ int verify(const char *dir_a, const char *dir_b)
     check_summary(&b);
     if (!same)
         printf("weights differ: %s vs %s\n", a.hash, b.hash);
-    verdict = compare_steps(&a, &b, &steps);
+    verdict = compare_steps(&a, &b);
     if (!same) {
         name_element(&a, &b);
         verdict = DIFFERENT;
     } else if (verdict == SAME) {
-        printf("same weights: %s; all %llu steps match\n", a.hash, steps);
+        printf("same weights: %s; all %" PRIu64 " steps match\n", a.hash, a.log.lines);
     } else if (verdict == DIFFERENT) {
         printf("the step logs differ, but the final weights match: %s\n", a.hash);
     }

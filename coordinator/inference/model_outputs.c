@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/inference/model_outputs.h>
 
-#include <cluster/util/json_text.h>
+#include <cluster/util/json_writer.h>
 #include <coordinator/inference/prediction.h>
 
 #include <inttypes.h>

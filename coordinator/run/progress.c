@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/run/progress.h>
 
-#include <cluster/util/text.h>
+#include <cluster/util/json_writer.h>
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -31,43 +31,38 @@ void progress_say(struct progress *progress, const char *text)
 {
     end_line(progress);
     if (progress->json) {
-        fputs("{\"note\": \"", stderr);
-        for (const char *at = text; *at; at++) {
-            if (*at == '"' || *at == '\\')
-                fputc('\\', stderr);
-            fputc(*at, stderr);
-        }
-        fputs("\"}\n", stderr);
+        struct json_writer json;
+
+        json_write_begin(&json, stderr, JSON_LAYOUT_SPACED);
+        json_write_text(&json, "note", text);
+        json_write_end(&json);
     } else {
         fprintf(stderr, "%s\n", text);
     }
     fflush(stderr);
 }
 
-double progress_rate(const struct progress *progress, uint64_t now_ns)
-{
-    double seconds = (double)(now_ns - progress->begun_ns) * 1e-9;
-
-    return seconds > 0 ? (double)progress->samples / seconds : 0;
-}
-
 static void show_step(struct progress *progress, uint64_t now_ns)
 {
     const struct record *last = &progress->last;
-    double rate = progress_rate(progress, now_ns);
-    double left = progress->done > 0
-                      ? (double)(now_ns - progress->begun_ns) * 1e-9 *
-                            (double)(progress->steps - last->step - 1) / (double)progress->done
-                      : 0;
-    char loss[TEXT_NUMBER_MAX];
+    const double seconds = (double)(now_ns - progress->begun_ns) * 1e-9;
+    const double rate = seconds > 0 ? (double)progress->samples / seconds : 0;
+    const double left =
+        seconds * (double)(progress->steps - last->step - 1) / (double)progress->done;
 
     if (progress->json) {
-        fprintf(stderr,
-                "{\"step\": %" PRIu64 ", \"steps\": %" PRIu64 ", \"epoch\": %" PRIu32
-                ", \"loss\": %s, \"samples_per_s\": %.1f, \"nodes\": %" PRIu32
-                ", \"bytes_retransmitted\": %" PRIu64 ", \"eta_s\": %.0f}\n",
-                last->step + 1, progress->steps, last->epoch + 1, text_number(last->loss, 6, loss),
-                rate, last->nodes, progress->retransmitted, left);
+        struct json_writer json;
+
+        json_write_begin(&json, stderr, JSON_LAYOUT_SPACED);
+        json_write_uint(&json, "step", last->step + 1);
+        json_write_uint(&json, "steps", progress->steps);
+        json_write_uint(&json, "epoch", last->epoch + 1);
+        json_write_real(&json, "loss", last->loss, 6);
+        json_write_fixed(&json, "samples_per_s", rate, 1);
+        json_write_uint(&json, "nodes", last->nodes);
+        json_write_uint(&json, "bytes_retransmitted", progress->retransmitted);
+        json_write_fixed(&json, "eta_s", left, 0);
+        json_write_end(&json);
     } else {
         fprintf(stderr,
                 "%sepoch %" PRIu32 "/%" PRIu64 "  %s %" PRIu64 "/%" PRIu64
@@ -85,45 +80,51 @@ static void show_step(struct progress *progress, uint64_t now_ns)
 
 static void show_eval(struct progress *progress, const struct record *record)
 {
-    double accuracy = (double)record->correct / (double)record->samples;
-    char number[TEXT_NUMBER_MAX], train[TEXT_NUMBER_MAX + 32] = "", test[64] = "";
-    double mean;
+    const double accuracy = (double)record->correct / (double)record->samples;
+    /* A run resumed for this evaluation has seen no step of the epoch. */
+    const bool has_train = progress->epoch_samples > 0 && progress->last.epoch == record->epoch;
+    const double train_loss =
+        has_train ? progress->epoch_loss / (double)progress->epoch_samples : 0;
+    char train[64] = "", test[64] = "";
 
     end_line(progress);
-    /* A run resumed for this evaluation has seen no step of the epoch. */
-    if (progress->epoch_samples > 0 && progress->last.epoch == record->epoch) {
-        mean = progress->epoch_loss / (double)progress->epoch_samples;
-        if (progress->json)
-            text_format(train, sizeof train, ", \"train_loss\": %s", text_number(mean, 6, number));
-        else
-            text_format(train, sizeof train, "  train loss %.4g", mean);
-    }
-    if (progress->has_accuracy && progress->json)
-        text_format(test, sizeof test, ", \"test_accuracy\": %.6f", accuracy);
-    else if (progress->has_accuracy)
-        text_format(test, sizeof test, "  accuracy %.2f %%", 100 * accuracy);
-    if (progress->json)
-        fprintf(stderr, "{\"epoch\": %" PRIu32 "%s%s, \"test_loss\": %s}\n", record->epoch + 1,
-                train, test, text_number(record->loss, 6, number));
-    else
+    if (progress->json) {
+        struct json_writer json;
+
+        json_write_begin(&json, stderr, JSON_LAYOUT_SPACED);
+        json_write_uint(&json, "epoch", record->epoch + 1);
+        if (has_train)
+            json_write_real(&json, "train_loss", train_loss, 6);
+        if (progress->has_accuracy)
+            json_write_fixed(&json, "test_accuracy", accuracy, 6);
+        json_write_real(&json, "test_loss", record->loss, 6);
+        json_write_end(&json);
+    } else {
+        if (has_train)
+            snprintf(train, sizeof train, "  train loss %.4g", train_loss);
+        if (progress->has_accuracy)
+            snprintf(test, sizeof test, "  accuracy %.2f %%", 100 * accuracy);
         fprintf(stderr, "epoch %" PRIu32 "/%" PRIu64 "%s  test loss %.4g%s\n", record->epoch + 1,
                 progress->epochs, train, record->loss, test);
+    }
     fflush(stderr);
 }
 
 static void show_members(struct progress *progress, const struct record *record)
 {
     end_line(progress);
-    if (record->preparing > 0 && progress->json) {
-        fprintf(stderr,
-                "{\"nodes\": %" PRIu32 ", \"wanted\": %" PRIu32 ", \"preparing\": %" PRIu32 "}\n",
-                record->nodes, record->wanted, record->preparing);
+    if (progress->json) {
+        struct json_writer json;
+
+        json_write_begin(&json, stderr, JSON_LAYOUT_SPACED);
+        json_write_uint(&json, "nodes", record->nodes);
+        json_write_uint(&json, "wanted", record->wanted);
+        if (record->preparing > 0)
+            json_write_uint(&json, "preparing", record->preparing);
+        json_write_end(&json);
     } else if (record->preparing > 0) {
         fprintf(stderr, "%" PRIu32 " %s data before joining\n", record->preparing,
                 record->preparing == 1 ? "node is loading" : "nodes are loading");
-    } else if (progress->json) {
-        fprintf(stderr, "{\"nodes\": %" PRIu32 ", \"wanted\": %" PRIu32 "}\n", record->nodes,
-                record->wanted);
     } else {
         fprintf(stderr, "%" PRIu32 "/%" PRIu32 " nodes joined\n", record->nodes, record->wanted);
     }

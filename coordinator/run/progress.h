@@ -30,7 +30,4 @@ void progress_record(struct progress *progress, const struct record *record, uin
 /* A line of its own: warnings, losses, the end. */
 void progress_say(struct progress *progress, const char *text);
 
-/* Samples a second since the first step. */
-double progress_rate(const struct progress *progress, uint64_t now_ns);
-
 #endif

@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/run/session.h>
-#include <coordinator/store/finished.h>
-#include <coordinator/store/room.h>
-#include <coordinator/store/step_notes.h>
 
 #include <cluster/runtime/process.h>
 #include <cluster/util/memory.h>
@@ -10,6 +7,9 @@
 #include <coordinator/federated/federation.h>
 #include <coordinator/run/datasets.h>
 #include <coordinator/run/template.h>
+#include <coordinator/store/replay.h>
+#include <coordinator/store/room.h>
+#include <coordinator/store/summary.h>
 
 #include <errno.h>
 #include <inttypes.h>
@@ -424,9 +424,9 @@ void session_record(struct session *session, const struct record *record, uint64
         session->scores = record->scores;
     if (record->kind == RECORD_POSITION) {
         session->scores = record->scores;
-        session->loss = rundir_read_log(&session->dir, record->step).loss;
         if (!session->dir.failed && rundir_cut(&session->dir, record->step, record->hash) < 0)
             session->dir.failed = true;
+        session->loss = session->dir.checked.loss;
     }
     if (record->kind != RECORD_STEP && record->kind != RECORD_EVAL)
         return;
@@ -446,26 +446,33 @@ void session_record(struct session *session, const struct record *record, uint64
     }
 }
 
+static void log_line(struct session *session, enum event_kind kind, const char *line)
+{
+    const enum event_printed printed = event_types[kind].printed;
+    struct event event = {.kind = kind};
+
+    rundir_event(&session->dir, line);
+    text_format(event.text, sizeof event.text, "%s", line);
+    monitor_event(session->monitor, &event);
+    session->begun |= kind == EVENT_VIEW;
+    if (printed == PRINTED_ALWAYS || (printed == PRINTED_ONCE_STARTED && session->begun))
+        progress_say(&session->progress, line);
+}
+
 void session_log(struct session *session, const struct event *event)
 {
-    const enum event_printed printed = event_types[event->kind].printed;
-
-    rundir_event(&session->dir, event->text);
-    monitor_event(session->monitor, event);
-    session->begun |= event->kind == EVENT_VIEW;
-    if (printed == PRINTED_ALWAYS || (printed == PRINTED_ONCE_STARTED && session->begun))
-        progress_say(&session->progress, event->text);
+    log_line(session, event->kind, event->text);
 }
 
 void session_event(struct session *session, enum event_kind kind, const char *format, ...)
 {
-    struct event event;
+    char line[EVENT_LINE_MAX];
     va_list args;
 
     va_start(args, format);
-    event_vformat(&event, kind, format, args);
+    event_vprint(line, sizeof line, kind, format, args);
     va_end(args);
-    session_log(session, &event);
+    log_line(session, kind, line);
 }
 
 /* A run that keeps its best weights ends with them. */
@@ -540,8 +547,11 @@ static void say_result(const struct session *session, const struct summary *summ
     char text[SUMMARY_MAX];
 
     if (session->args->json) {
-        summary_print(summary, true, text, sizeof text);
-        printf("%s\n", text);
+        struct json_writer json;
+
+        json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
+        summary_write(&json, summary);
+        json_write_end(&json);
         return;
     }
     printf("%s after %llu %s in %.1f s, %.0f samples/s\n", summary->outcome,
@@ -619,7 +629,8 @@ int session_end(struct session *session, int code, const char *why, const float 
     struct rundir *dir = &session->dir;
     struct summary summary;
     bool saved;
-    char text[SUMMARY_MAX], path[RUNDIR_PATH_MAX + CHECKPOINT_NAME_MAX];
+    struct json_writer json;
+    char path[RUNDIR_PATH_MAX + CHECKPOINT_NAME_MAX];
 
     if (session->progress.open_line)
         progress_say(&session->progress, "");
@@ -638,7 +649,9 @@ int session_end(struct session *session, int code, const char *why, const float 
         text_format(dir->why, sizeof dir->why, "%s", session->save_why);
     }
     fill_summary(session, code, weights, steps, &summary);
-    summary_print(&summary, false, text, sizeof text);
+    json_write_begin(&json, NULL, JSON_LAYOUT_LINES);
+    summary_write(&json, &summary);
+    json_write_end(&json);
     if (summary.stopped_early)
         session_event(session, EVENT_STOPPED_EARLY,
                       "step=%llu metric=%s patience=%u best_step=%llu", (unsigned long long)steps,
@@ -647,7 +660,7 @@ int session_end(struct session *session, int code, const char *why, const float 
     saved =
         !dir->failed && rundir_model(dir, session->setup.model, weights, session->setup.schema_json,
                                      summary.stop_metric ? summary.best_step : steps) == 0;
-    if (saved && rundir_text(dir, "summary.json", text) == 0)
+    if (saved && rundir_text(dir, "summary.json", json.text) == 0)
         end_monitor(session, code, &summary);
     rundir_close(dir);
     process_defer_stop(NULL); /* what there is to save is saved */

@@ -2,36 +2,20 @@
 #include <coordinator/status/history.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/store/run_log.h>
+#include <coordinator/store/text_file.h>
 
-#include <errno.h>
-#include <fcntl.h>
 #include <jansson.h>
 #include <math.h>
 #include <sys/stat.h>
 #include <time.h>
-#include <unistd.h>
 
 enum { LINE_BYTES = 4096 };
 enum { CSV_NAME = 0, CSV_ADDRESS = 2, CSV_THREADS = 4, CSV_LOST = 9, CSV_COLUMNS };
 
-/* Only a regular file: a FIFO or a device might never end. */
-static FILE *open_file(int dir, const char *name)
-{
-    const int fd = openat(dir, name, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    struct stat info;
-
-    if (fd < 0)
-        return NULL;
-    errno = ENOENT;
-    FILE *file = fstat(fd, &info) == 0 && S_ISREG(info.st_mode) ? fdopen(fd, "r") : NULL;
-    if (!file)
-        close(fd);
-    return file;
-}
-
 static json_t *read_json(int dir, const char *name)
 {
-    FILE *file = open_file(dir, name);
+    FILE *file = text_file_open(dir, name);
 
     if (!file)
         return NULL;
@@ -80,25 +64,20 @@ static void read_events(struct status_model *model, FILE *file)
 
 bool history_read_logs(struct status_model *model, int dir)
 {
-    FILE *file = open_file(dir, "run.jsonl");
-    char line[LINE_BYTES];
+    struct run_log log = {.file = text_file_open(dir, "run.jsonl")};
 
-    if (!file)
+    if (!log.file)
         return false;
-    while (fgets(line, sizeof line, file) && strchr(line, '\n') &&
-           to_count(number_after(line, "\"step\":") + 1) == model->step + 1) {
-        const struct record record = {.kind = RECORD_STEP,
-                                      .step = model->step,
-                                      .epoch = (uint32_t)to_count(number_after(line, "\"epoch\":")),
-                                      .loss = number_after(line, "\"loss\":"),
-                                      .samples = to_count(number_after(line, "\"samples\":")),
-                                      .taken_ns =
-                                          to_count(1e9 * number_after(line, "\"seconds\":"))};
-
-        status_model_record(model, &record);
-    }
-    fclose(file);
-    file = open_file(dir, "events.log");
+    while (run_log_next(&log) == RUN_LOG_STEP)
+        status_model_record(model,
+                            &(struct record){.kind = RECORD_STEP,
+                                             .step = log.last.step,
+                                             .epoch = log.last.epoch,
+                                             .loss = log.last.loss,
+                                             .samples = log.last.samples,
+                                             .taken_ns = (uint64_t)(1e9 * log.last.seconds)});
+    fclose(log.file);
+    FILE *file = text_file_open(dir, "events.log");
     if (file) {
         read_events(model, file);
         fclose(file);
@@ -117,28 +96,22 @@ static json_int_t log_bytes(int dir)
 
 bool history_save(struct status_board *board, int dir)
 {
-    static const char temporary[] = "status.json.tmp";
     json_t *document = status_board_json(board, STATUS_ALL);
 
     json_object_set_new(document, "log_bytes", json_integer(log_bytes(dir)));
-    char *text = status_dump(document);
+    char *text = status_dump(document), *line = NULL;
     json_decref(document);
-    unlinkat(dir, temporary, 0);
-    const int fd = openat(dir, temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
-    const bool written = text && fd >= 0 && dprintf(fd, "%s\n", text) > 0;
-    const bool saved =
-        fd >= 0 && close(fd) == 0 && written && renameat(dir, temporary, dir, "status.json") == 0;
-    const int err = errno;
-
-    unlinkat(dir, temporary, 0);
+    if (!text || asprintf(&line, "%s\n", text) < 0)
+        line = NULL;
+    const bool saved = line && text_file_replace(dir, "status.json", line, false);
+    free(line);
     free(text);
-    errno = err;
     return saved;
 }
 
 static void read_nodes(struct status_model *model, int dir)
 {
-    FILE *file = open_file(dir, "nodes.csv");
+    FILE *file = text_file_open(dir, "nodes.csv");
     char line[LINE_BYTES];
 
     if (!file)

@@ -2,6 +2,7 @@
 #include <coordinator/store/checkpoint.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/store/text_file.h>
 
 #include <assert.h>
 #include <dirent.h>
@@ -74,36 +75,23 @@ static int newest_first(const void *left, const void *right)
 /* The steps of all that bear our name, temporary or not. */
 static long list(const char *dir, bool temporary, uint64_t **steps)
 {
-    DIR *entries = opendir(dir);
-    size_t count = 0, cap = 16;
-    struct dirent *entry;
-    uint64_t step;
+    struct dirent **entries;
+    const int total = scandir(dir, &entries, NULL, NULL);
+    size_t count = 0;
 
-    *steps = malloc(cap * sizeof **steps);
-    if (!entries || !*steps)
-        goto fail;
-    while ((entry = readdir(entries))) {
-        if (!step_of(entry->d_name, temporary, &step))
-            continue;
-        if (count == cap) {
-            uint64_t *grown = realloc(*steps, 2 * cap * sizeof *grown);
-
-            if (!grown)
-                goto fail;
-            *steps = grown;
-            cap *= 2;
-        }
-        (*steps)[count++] = step;
+    *steps = NULL;
+    if (total < 0)
+        return -1;
+    *steps = calloc((size_t)total + 1, sizeof **steps);
+    for (int i = 0; i < total; i++) {
+        count += *steps && step_of(entries[i]->d_name, temporary, *steps + count);
+        free(entries[i]);
     }
-    closedir(entries);
+    free(entries);
+    if (!*steps)
+        return -1;
     qsort(*steps, count, sizeof **steps, newest_first);
     return (long)count;
-fail:
-    if (entries)
-        closedir(entries);
-    free(*steps);
-    *steps = NULL;
-    return -1;
 }
 
 long checkpoint_list(const char *dir, uint64_t **steps)
@@ -213,34 +201,14 @@ static int sync_directory(const char *path, char why[CHECKPOINT_WHY_MAX])
     return err;
 }
 
-static int write_all(int fd, const char *text, size_t len)
-{
-    while (len > 0) {
-        ssize_t put = write(fd, text, len);
-
-        if (put < 0 && errno == EINTR)
-            continue;
-        if (put < 0)
-            return -1;
-        text += put;
-        len -= (size_t)put;
-    }
-    return fsync(fd);
-}
-
 static int write_text(const char *dir, const char *name, const char *text,
                       char why[CHECKPOINT_WHY_MAX])
 {
     char path[PATH_BYTES];
-    int fd, err = 0;
 
     text_format(path, sizeof path, "%s/%s", dir, name);
-    fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
-    if (fd < 0 || write_all(fd, text, strlen(text)) < 0)
-        err = fail(why, path, "cannot write");
-    if (fd >= 0 && close(fd) < 0 && err == 0)
-        err = fail(why, path, "cannot write");
-    return err;
+    const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
+    return text_file_write(fd, text, true) ? 0 : fail(why, path, "cannot write");
 }
 
 /* One line of the MANIFEST, from the file as it can be read back. */
@@ -378,32 +346,16 @@ static int read_text(const char *dir, const char *name, char text[CHECKPOINT_TEX
                      char why[CHECKPOINT_WHY_MAX])
 {
     char path[PATH_BYTES];
-    struct stat status;
-    FILE *file = NULL;
-    size_t len;
-    bool bad;
-    int fd;
 
     text_format(path, sizeof path, "%s/%s", dir, name);
-    fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC); /* a FIFO is not waited for */
-    if (fd >= 0 && fstat(fd, &status) == 0 && S_ISREG(status.st_mode))
-        file = fdopen(fd, "r");
-    if (fd >= 0 && !file) {
-        text_format(why, CHECKPOINT_WHY_MAX, "%s: not a regular file", path);
-        close(fd);
-        return -1;
-    }
-    if (!file)
+    const long len = text_file_read(dir, name, text, CHECKPOINT_TEXT_MAX);
+    if (len < 0 && (errno != ENOENT || access(path, F_OK) < 0))
         return fail(why, path, "cannot read");
-    len = fread(text, 1, CHECKPOINT_TEXT_MAX, file);
-    bad = ferror(file) || len == CHECKPOINT_TEXT_MAX || memchr(text, '\0', len);
-    fclose(file);
-    if (bad) {
-        text_format(why, CHECKPOINT_WHY_MAX, "%s: corrupt file", path);
-        return -1;
-    }
-    text[len] = '\0';
-    return 0;
+    if (len >= 0 && len < CHECKPOINT_TEXT_MAX - 1 && strlen(text) == (size_t)len)
+        return 0;
+    text_format(why, CHECKPOINT_WHY_MAX, "%s: %s", path,
+                len < 0 ? "not a regular file" : "corrupt file");
+    return -1;
 }
 
 static int check_file(const char *dir, const struct checkpoint_file *file,

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/store/checkpoint_state.h>
 
+#include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
+#include <coordinator/store/json_reader.h>
 
+#include <assert.h>
 #include <errno.h>
 #include <inttypes.h>
-#include <math.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,245 +16,138 @@
 static const char manifest_head[] = "gradwire checkpoint 1\n";
 static const char manifest_name[] = "MANIFEST";
 
-/* text_append keeps a line one line; these texts have several. */
-__attribute__((format(printf, 2, 3))) static void put(char out[CHECKPOINT_TEXT_MAX],
-                                                      const char *format, ...)
+static void write_digest(struct json_writer *json, const char *key, const struct nn_digest *digest)
 {
-    size_t len = strlen(out);
-    va_list args;
+    char text[2 * sizeof digest->bytes + 1] = "";
 
-    va_start(args, format);
-    vsnprintf(out + len, CHECKPOINT_TEXT_MAX - len, format, args);
-    va_end(args);
-}
-
-static void put_digest(char out[CHECKPOINT_TEXT_MAX], const char *key,
-                       const struct nn_digest *digest)
-{
-    put(out, "  \"%s\": \"", key);
     for (size_t i = 0; i < sizeof digest->bytes; i++)
-        put(out, "%02x", digest->bytes[i]);
-    put(out, "\",\n");
+        text_append(text, sizeof text, "%02x", digest->bytes[i]);
+    json_write_text(json, key, text);
 }
 
 void checkpoint_state_print(const struct checkpoint_state *state, char out[CHECKPOINT_TEXT_MAX])
 {
     const struct checkpoint_figures *figures = &state->figures;
-    char number[TEXT_NUMBER_MAX];
+    struct json_writer json;
 
-    out[0] = '\0';
-    put(out, "{\n  \"step\": %" PRIu64 ",\n  \"epoch\": %" PRIu64 ",\n  \"cursor\": %" PRIu64 ",\n",
-        state->step, state->epoch, state->cursor);
-    put(out, "  \"evaluated\": %d,\n  \"seed\": %" PRIu64 ",\n", state->evaluated, state->seed);
-    put(out, "  \"config_xxh3\": \"%016" PRIx64 "\",\n  \"kernel\": \"%s\",\n", state->config_hash,
-        state->kernel);
-    put(out, "  \"fingerprint\": \"%016" PRIx64 "\",\n", state->fingerprint);
-    put_digest(out, "train_data", &state->train);
-    put_digest(out, "test_data", &state->test);
-    put(out, "  \"weights_xxh3\": \"%s\",\n  \"optimizer_xxh3\": \"%016" PRIx64 "\",\n",
-        state->weights_hash, state->optimizer_hash);
-    put(out, "  \"best_step\": %" PRIu64 ",\n  \"best_correct\": %" PRIu64 ",\n", state->best.step,
-        state->best.correct);
-    put(out, "  \"best_loss\": %s,\n  \"best_stale\": %" PRIu32 ",\n",
-        text_number(state->best.loss, 17, number), state->best.stale);
+    json_write_begin(&json, NULL, JSON_LAYOUT_LINES);
+    json_write_uint(&json, "step", state->step);
+    json_write_uint(&json, "epoch", state->epoch);
+    json_write_uint(&json, "cursor", state->cursor);
+    json_write_uint(&json, "evaluated", state->evaluated);
+    json_write_uint(&json, "seed", state->seed);
+    json_write_hash(&json, "config_xxh3", state->config_hash);
+    json_write_text(&json, "kernel", state->kernel);
+    json_write_hash(&json, "fingerprint", state->fingerprint);
+    write_digest(&json, "train_data", &state->train);
+    write_digest(&json, "test_data", &state->test);
+    json_write_text(&json, "weights_xxh3", state->weights_hash);
+    json_write_hash(&json, "optimizer_xxh3", state->optimizer_hash);
+    json_write_uint(&json, "best_step", state->best.step);
+    json_write_uint(&json, "best_correct", state->best.correct);
+    json_write_real(&json, "best_loss", state->best.loss, 17);
+    json_write_uint(&json, "best_stale", state->best.stale);
     if (state->best.samples > 0)
-        put(out, "  \"best_samples\": %" PRIu64 ",\n", state->best.samples);
-    put(out, "  \"best_xxh3\": \"%s\",\n", state->best.step > 0 ? state->best_hash : "none");
-    put(out, "  \"samples\": %" PRIu64 ",\n  \"taken_ns\": %" PRIu64 ",\n", figures->samples,
-        figures->taken_ns);
-    put(out, "  \"bytes_sent\": %" PRIu64 ",\n  \"bytes_retransmitted\": %" PRIu64 ",\n",
-        figures->bytes_sent, figures->bytes_retransmitted);
-    put(out, "  \"exchange_bytes\": %" PRIu64 ",\n", figures->exchange_bytes);
-    put(out, "  \"loss\": %s,\n  \"evaluations\": %d,\n", text_number(figures->loss, 17, number),
-        figures->has_eval);
-    put(out, "  \"eval_step\": %" PRIu64 ",\n  \"eval_correct\": %" PRIu64 ",\n",
-        figures->eval_step, figures->eval_correct);
-    put(out, "  \"eval_samples\": %" PRIu64 ",\n  \"eval_loss\": %s\n}\n", figures->eval_samples,
-        text_number(figures->eval_loss, 17, number));
+        json_write_uint(&json, "best_samples", state->best.samples);
+    json_write_text(&json, "best_xxh3", state->best.step > 0 ? state->best_hash : "none");
+    json_write_uint(&json, "samples", figures->samples);
+    json_write_uint(&json, "taken_ns", figures->taken_ns);
+    json_write_uint(&json, "bytes_sent", figures->bytes_sent);
+    json_write_uint(&json, "bytes_retransmitted", figures->bytes_retransmitted);
+    json_write_uint(&json, "exchange_bytes", figures->exchange_bytes);
+    json_write_real(&json, "loss", figures->loss, 17);
+    json_write_uint(&json, "evaluations", figures->has_eval);
+    json_write_uint(&json, "eval_step", figures->eval_step);
+    json_write_uint(&json, "eval_correct", figures->eval_correct);
+    json_write_uint(&json, "eval_samples", figures->eval_samples);
+    json_write_real(&json, "eval_loss", figures->eval_loss, 17);
+    json_write_end(&json);
+    assert(json.len < CHECKPOINT_TEXT_MAX);
+    memcpy(out, json.text, json.len + 1);
 }
 
-/* ---------- reading ---------- */
-
-/* What stands after `"key": `, or NULL. */
-static const char *value_of(const char *text, const char *key)
+static void read_digest(struct json_reader *json, const char *key, struct nn_digest *out)
 {
-    char pattern[40];
-    const char *at;
+    char text[2 * sizeof out->bytes + 1];
 
-    text_format(pattern, sizeof pattern, "\"%s\": ", key);
-    at = strstr(text, pattern);
-    return at ? at + strlen(pattern) : NULL;
-}
-
-static bool ends_well(const char *end)
-{
-    return *end == ',' || *end == '\n' || *end == '"';
-}
-
-static bool take_count(const char *text, const char *key, uint64_t *out)
-{
-    const char *at = value_of(text, key);
-    char *end;
-
-    if (!at || *at < '0' || *at > '9')
-        return false;
-    errno = 0;
-    *out = strtoull(at, &end, 10);
-    return errno == 0 && ends_well(end);
-}
-
-static bool take_flag(const char *text, const char *key, bool *out)
-{
-    uint64_t value;
-
-    if (!take_count(text, key, &value) || value > 1)
-        return false;
-    *out = value == 1;
-    return true;
-}
-
-/* `null` is what a number that is not finite was written as. */
-static bool take_number(const char *text, const char *key, double *out)
-{
-    const char *at = value_of(text, key);
-    char *end;
-
-    if (at && strncmp(at, "null", 4) == 0) {
-        *out = (double)NAN;
-        return true;
-    }
-    if (!at)
-        return false;
-    *out = strtod(at, &end);
-    return end != at && ends_well(end);
-}
-
-/* A text of letters, digits and dashes. */
-static bool take_word(const char *text, const char *key, char *out, size_t cap)
-{
-    const char *at = value_of(text, key);
-    size_t len;
-
-    if (!at || *at != '"')
-        return false;
-    len = strcspn(++at, "\"\n");
-    if (at[len] != '"' || len == 0 || len >= cap)
-        return false;
-    memcpy(out, at, len);
-    out[len] = '\0';
-    return true;
-}
-
-static bool to_hash(const char *word, uint64_t *out)
-{
-    char *end;
-
-    if (strspn(word, "0123456789abcdef") != 16)
-        return false;
-    *out = strtoull(word, &end, 16);
-    return end == word + 16;
-}
-
-static bool take_hash(const char *text, const char *key, uint64_t *out)
-{
-    char word[20];
-
-    return take_word(text, key, word, sizeof word) && to_hash(word, out);
-}
-
-static bool take_digest(const char *text, const char *key, struct nn_digest *out)
-{
-    char word[2 * sizeof out->bytes + 2];
-
-    if (!take_word(text, key, word, sizeof word) ||
-        strspn(word, "0123456789abcdef") != 2 * sizeof out->bytes)
-        return false;
-    for (size_t i = 0; i < sizeof out->bytes; i++) {
-        char pair[3] = {word[2 * i], word[2 * i + 1], '\0'};
+    json_read_hex(json, key, text, sizeof text);
+    for (size_t i = 0; i < sizeof out->bytes && !json->failed; i++) {
+        const char pair[3] = {text[2 * i], text[2 * i + 1], '\0'};
 
         out->bytes[i] = (uint8_t)strtoul(pair, NULL, 16);
     }
-    return true;
-}
-
-static bool parse_figures(struct checkpoint_figures *out, const char *text)
-{
-    return take_count(text, "samples", &out->samples) &&
-           take_count(text, "taken_ns", &out->taken_ns) &&
-           take_count(text, "bytes_sent", &out->bytes_sent) &&
-           take_count(text, "bytes_retransmitted", &out->bytes_retransmitted) &&
-           (!value_of(text, "exchange_bytes") ||
-            take_count(text, "exchange_bytes", &out->exchange_bytes)) &&
-           take_number(text, "loss", &out->loss) &&
-           take_flag(text, "evaluations", &out->has_eval) &&
-           take_count(text, "eval_step", &out->eval_step) &&
-           take_count(text, "eval_correct", &out->eval_correct) &&
-           take_count(text, "eval_samples", &out->eval_samples) &&
-           take_number(text, "eval_loss", &out->eval_loss);
-}
-
-static bool parse_best(struct checkpoint_state *out, const char *text)
-{
-    uint64_t stale, hash;
-
-    if (!take_count(text, "best_step", &out->best.step) ||
-        !take_count(text, "best_correct", &out->best.correct) ||
-        !take_number(text, "best_loss", &out->best.loss) ||
-        !take_count(text, "best_stale", &stale) || stale > UINT32_MAX ||
-        !take_word(text, "best_xxh3", out->best_hash, sizeof out->best_hash))
-        return false;
-    out->best.stale = (uint32_t)stale;
-    out->best.samples = 0;
-    if (value_of(text, "best_samples") && !take_count(text, "best_samples", &out->best.samples))
-        return false;
-    return out->best.step == 0 || to_hash(out->best_hash, &hash);
 }
 
 bool checkpoint_state_parse(struct checkpoint_state *out, const char *text)
 {
-    uint64_t hash;
+    struct checkpoint_figures *figures = &out->figures;
+    struct json_reader json = json_read_begin(text);
 
     memset(out, 0, sizeof *out);
-    return take_count(text, "step", &out->step) && take_count(text, "epoch", &out->epoch) &&
-           take_count(text, "cursor", &out->cursor) &&
-           take_flag(text, "evaluated", &out->evaluated) && take_count(text, "seed", &out->seed) &&
-           take_hash(text, "config_xxh3", &out->config_hash) &&
-           take_word(text, "kernel", out->kernel, sizeof out->kernel) &&
-           take_hash(text, "fingerprint", &out->fingerprint) &&
-           take_digest(text, "train_data", &out->train) &&
-           take_digest(text, "test_data", &out->test) &&
-           take_word(text, "weights_xxh3", out->weights_hash, sizeof out->weights_hash) &&
-           to_hash(out->weights_hash, &hash) &&
-           take_hash(text, "optimizer_xxh3", &out->optimizer_hash) && parse_best(out, text) &&
-           parse_figures(&out->figures, text);
+    out->step = json_read_uint(&json, "step", UINT64_MAX);
+    out->epoch = json_read_uint(&json, "epoch", UINT64_MAX);
+    out->cursor = json_read_uint(&json, "cursor", UINT64_MAX);
+    out->evaluated = json_read_uint(&json, "evaluated", 1);
+    out->seed = json_read_uint(&json, "seed", UINT64_MAX);
+    out->config_hash = json_read_hash(&json, "config_xxh3");
+    json_read_text(&json, "kernel", out->kernel, sizeof out->kernel);
+    out->fingerprint = json_read_hash(&json, "fingerprint");
+    read_digest(&json, "train_data", &out->train);
+    read_digest(&json, "test_data", &out->test);
+    json_read_hex(&json, "weights_xxh3", out->weights_hash, sizeof out->weights_hash);
+    out->optimizer_hash = json_read_hash(&json, "optimizer_xxh3");
+    out->best.step = json_read_uint(&json, "best_step", UINT64_MAX);
+    out->best.correct = json_read_uint(&json, "best_correct", UINT64_MAX);
+    out->best.loss = json_read_real(&json, "best_loss");
+    out->best.stale = (uint32_t)json_read_uint(&json, "best_stale", UINT32_MAX);
+    if (json_read_has(&json, "best_samples"))
+        out->best.samples = json_read_uint(&json, "best_samples", UINT64_MAX);
+    if (out->best.step > 0)
+        json_read_hex(&json, "best_xxh3", out->best_hash, sizeof out->best_hash);
+    figures->samples = json_read_uint(&json, "samples", UINT64_MAX);
+    figures->taken_ns = json_read_uint(&json, "taken_ns", UINT64_MAX);
+    figures->bytes_sent = json_read_uint(&json, "bytes_sent", UINT64_MAX);
+    figures->bytes_retransmitted = json_read_uint(&json, "bytes_retransmitted", UINT64_MAX);
+    if (json_read_has(&json, "exchange_bytes")) /* not in version 0.1.0 */
+        figures->exchange_bytes = json_read_uint(&json, "exchange_bytes", UINT64_MAX);
+    figures->loss = json_read_real(&json, "loss");
+    figures->has_eval = json_read_uint(&json, "evaluations", 1);
+    figures->eval_step = json_read_uint(&json, "eval_step", UINT64_MAX);
+    figures->eval_correct = json_read_uint(&json, "eval_correct", UINT64_MAX);
+    figures->eval_samples = json_read_uint(&json, "eval_samples", UINT64_MAX);
+    figures->eval_loss = json_read_real(&json, "eval_loss");
+    return !json.failed;
 }
 
 /* ---------- MANIFEST ---------- */
 
+static void put_line(char out[CHECKPOINT_TEXT_MAX], uint64_t hash, uint64_t len, const char *name)
+{
+    const size_t at = strlen(out);
+
+    snprintf(out + at, CHECKPOINT_TEXT_MAX - at, "%016" PRIx64 " %" PRIu64 " %s\n", hash, len,
+             name);
+}
+
 void checkpoint_manifest_print(const struct checkpoint_manifest *manifest,
                                char out[CHECKPOINT_TEXT_MAX])
 {
-    out[0] = '\0';
-    put(out, "%s", manifest_head);
+    memcpy(out, manifest_head, sizeof manifest_head);
     for (size_t i = 0; i < manifest->count; i++)
-        put(out, "%016" PRIx64 " %" PRIu64 " %s\n", manifest->files[i].hash, manifest->files[i].len,
-            manifest->files[i].name);
-    put(out, "%016" PRIx64 " %zu %s\n", nn_hash64(out, strlen(out)), strlen(out), manifest_name);
+        put_line(out, manifest->files[i].hash, manifest->files[i].len, manifest->files[i].name);
+    put_line(out, nn_hash64(out, strlen(out)), strlen(out), manifest_name);
 }
 
 /* One line, "HASH LENGTH NAME"; what follows it, or NULL. */
 static const char *take_line(struct checkpoint_file *out, const char *text)
 {
-    char hash[20];
     size_t len;
     char *end;
 
-    if (strcspn(text, " ") != 16 || text[16] != ' ')
+    if (strspn(text, "0123456789abcdef") != 16 || text[16] != ' ' || text[17] < '0' ||
+        text[17] > '9')
         return NULL;
-    memcpy(hash, text, 16);
-    hash[16] = '\0';
-    if (!to_hash(hash, &out->hash) || text[17] < '0' || text[17] > '9')
-        return NULL;
+    out->hash = strtoull(text, NULL, 16);
     errno = 0;
     out->len = strtoull(text + 17, &end, 10);
     len = strcspn(end, "\n");

@@ -2,7 +2,8 @@
 #include <coordinator/store/rundir.h>
 
 #include <cluster/util/text.h>
-#include <coordinator/store/step_notes.h>
+#include <coordinator/store/run_log.h>
+#include <coordinator/store/text_file.h>
 #include <nn/data.h>
 
 #include <dirent.h>
@@ -10,7 +11,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
@@ -18,7 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { FILE_MAX = RUNDIR_PATH_MAX + 64, STEP_LINE_MAX = 1024, NAME_BYTES = 256 };
+enum { FILE_MAX = RUNDIR_PATH_MAX + 64, NAME_BYTES = 256 };
 
 /* By the bits of `made`. */
 static const char *const files[] = {"run.jsonl",          "events.log",   "config.json",
@@ -305,57 +305,40 @@ static int bad_log(struct rundir *dir, uint64_t line, const char *what)
 
 int rundir_fits(struct rundir *dir, uint64_t steps, const char *hash)
 {
-    char line[STEP_LINE_MAX], begin[40], end[40];
+    const struct rundir_log log = dir->checked = rundir_read_log(dir, steps);
 
-    text_format(end, sizeof end, "\"weights_xxh3\":\"%s\"", hash);
-    rewind(dir->steps);
-    for (uint64_t step = 0; step < steps; step++) {
-        text_format(begin, sizeof begin, "{\"step\":%" PRIu64 ",", step);
-        if (!fgets(line, sizeof line, dir->steps))
-            return bad_log(dir, step + 1, "the log ends before the checkpoint's step");
-        if (strncmp(line, begin, strlen(begin)) != 0 || !strchr(line, '\n'))
-            return bad_log(dir, step + 1, "invalid or out-of-order step record");
-        if (step + 1 == steps && !strstr(line, end))
-            return bad_log(dir, step + 1, "weights_xxh3 does not match the checkpoint");
-    }
+    if (log.steps < steps)
+        return bad_log(dir, log.steps + 1,
+                       feof(dir->steps) ? "the log ends before the checkpoint's step"
+                                        : "invalid or out-of-order step record");
+    if (steps > 0 && log.hash != strtoull(hash, NULL, 16))
+        return bad_log(dir, steps, "weights_xxh3 does not match the checkpoint");
     return 0;
 }
 
 struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max)
 {
-    static const char hash_key[] = "\"weights_xxh3\":\"", loss_key[] = "\"loss\":";
+    struct run_log reader = {.file = dir->steps};
     struct rundir_log log = {.steps = 0};
-    char line[STEP_LINE_MAX], begin[40];
 
     rewind(dir->steps);
-    while (log.steps < steps_max && fgets(line, sizeof line, dir->steps)) {
-        const char *hash = strstr(line, hash_key), *loss = strstr(line, loss_key);
-
-        text_format(begin, sizeof begin, "{\"step\":%" PRIu64 ",", log.steps);
-        if (strncmp(line, begin, strlen(begin)) != 0 || !strchr(line, '\n'))
-            break;
+    while (log.steps < steps_max && run_log_next(&reader) == RUN_LOG_STEP) {
         log.steps++;
-        log.mode = step_note_parse(line).mode;
-        log.seconds += strtod(strrchr(line, ':') + 1, NULL);
+        log.mode = reader.last.note.mode;
+        log.seconds += reader.last.seconds;
         log.previous_hash = log.hash;
-        log.hash = hash ? strtoull(hash + sizeof hash_key - 1, NULL, 16) : 0;
-        log.loss = loss ? strtod(loss + sizeof loss_key - 1, NULL) : 0;
+        log.hash = reader.last.hash;
+        log.loss = reader.last.loss;
     }
     return log;
 }
 
 bool rundir_began_with(const struct rundir *dir, const char *text)
 {
-    char path[FILE_MAX], head[4096] = "";
-    FILE *file;
+    char head[4096];
 
-    text_format(path, sizeof path, "%s/events.log", dir->stable_path);
-    file = fopen(path, "re");
-    if (!file)
-        return false;
-    head[fread(head, 1, sizeof head - 1, file)] = '\0';
-    fclose(file);
-    return strstr(head, text) != NULL;
+    return text_file_read(dir->stable_path, "events.log", head, sizeof head) >= 0 &&
+           strstr(head, text);
 }
 
 int rundir_cut(struct rundir *dir, uint64_t steps, const char *hash)
@@ -416,16 +399,9 @@ static void end_line(struct rundir *dir, FILE *file, long *whole, const char *na
 
 void rundir_step(struct rundir *dir, const struct record *record)
 {
-    char loss[TEXT_NUMBER_MAX], note[STEP_NOTE_TEXT_MAX];
-
     if (dir->failed)
         return;
-    step_note_print(&record->note, note);
-    fprintf(dir->steps,
-            "{\"step\":%" PRIu64 ",\"epoch\":%" PRIu32 ",\"loss\":%s,\"samples\":%" PRIu64
-            ",\"weights_xxh3\":\"%s\",\"nodes\":%" PRIu32 "%s,\"seconds\":%.6f}\n",
-            record->step, record->epoch, text_number(record->loss, 17, loss), record->samples,
-            record->hash, record->nodes, note, (double)record->taken_ns * 1e-9);
+    run_log_write(dir->steps, record);
     end_line(dir, dir->steps, &dir->steps_len, "run.jsonl");
 }
 
@@ -451,33 +427,16 @@ int rundir_sync(const struct rundir *dir)
 
 static int write_text(struct rundir *dir, const char *name, const char *text, bool durable)
 {
-    char path[FILE_MAX], temporary[FILE_MAX + 8];
-    size_t len = strlen(text);
-    FILE *file = NULL;
-    bool good;
-    int fd;
+    char path[FILE_MAX];
 
     text_format(path, sizeof path, "%s/%s", dir->stable_path, name);
-    text_format(temporary, sizeof temporary, "%s.tmp", path);
-    unlink(temporary); /* of a process that was killed */
-    fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
-    if (fd < 0 || !(file = fdopen(fd, "w"))) {
+    if (!text_file_replace(AT_FDCWD, path, text, durable)) {
         fail(dir, "write", path);
-        if (fd >= 0)
-            close(fd);
         return -1;
     }
-    good = fwrite(text, 1, len, file) == len && fflush(file) == 0 && (!durable || fsync(fd) == 0);
-    if (fclose(file) != 0)
-        good = false;
-    if (good && rename(temporary, path) == 0) {
-        if (dir->made) /* not reopened */
-            dir->made |= bit_of(name);
-        return 0;
-    }
-    fail(dir, "write", path);
-    unlink(temporary);
-    return -1;
+    if (dir->made) /* not reopened */
+        dir->made |= bit_of(name);
+    return 0;
 }
 
 int rundir_text(struct rundir *dir, const char *name, const char *text)
@@ -507,64 +466,4 @@ int rundir_model(struct rundir *dir, const struct nn_model *model, const float *
         rundir_message(dir, error.text, dir->why, sizeof dir->why);
     dir->failed = true;
     return -1;
-}
-
-/* text_append keeps a line one line; a summary has several. */
-__attribute__((format(printf, 3, 4))) static void put(char *out, size_t cap, const char *format,
-                                                      ...)
-{
-    size_t len = strlen(out);
-    va_list args;
-
-    va_start(args, format);
-    vsnprintf(out + len, cap - len, format, args);
-    va_end(args);
-}
-
-/* A text of somebody else's as JSON. */
-static void put_text(char *out, size_t cap, const char *text)
-{
-    put(out, cap, "\"");
-    for (; *text; text++) {
-        if ((unsigned char)*text < ' ')
-            put(out, cap, "\\u%04x", (unsigned)*text);
-        else
-            put(out, cap, "%s%c", *text == '"' || *text == '\\' ? "\\" : "", *text);
-    }
-    put(out, cap, "\"");
-}
-
-void summary_print(const struct summary *summary, bool one_line, char *out, size_t cap)
-{
-    const char *gap = one_line ? "" : "\n  ";
-    const char *sep = one_line ? ", " : ",\n  ";
-    char loss[TEXT_NUMBER_MAX];
-
-    out[0] = '\0';
-    put(out, cap, "{%s\"outcome\": \"%s\"%s\"steps\": %" PRIu64 "%s\"final_loss\": %s", gap,
-        summary->outcome, sep, summary->steps, sep, text_number(summary->final_loss, 17, loss));
-    if (summary->has_test && summary->has_accuracy)
-        put(out, cap, "%s\"test_accuracy\": %.6f", sep, summary->test_accuracy);
-    if (summary->has_test)
-        put(out, cap, "%s\"test_loss\": %s%s\"test_step\": %" PRIu64, sep,
-            text_number(summary->test_loss, 17, loss), sep, summary->test_step);
-    if (summary->stop_metric)
-        put(out, cap, "%s\"stopped_early\": %s%s\"best_step\": %" PRIu64, sep,
-            summary->stopped_early ? "true" : "false", sep, summary->best_step);
-    put(out, cap, "%s\"strategy\": \"%s\"", sep, summary->strategy);
-    if (summary->workers > 0 && summary->sync_every > 0)
-        put(out, cap, "%s\"workers\": %" PRIu32 "%s\"sync_every\": %" PRIu32, sep, summary->workers,
-            sep, summary->sync_every);
-    put(out, cap, "%s\"samples_per_s\": %.1f%s\"seconds\": %.3f", sep, summary->samples_per_s, sep,
-        summary->seconds);
-    put(out, cap, "%s\"nodes\": %" PRIu32 "%s\"bytes_sent\": %" PRIu64, sep, summary->nodes, sep,
-        summary->bytes_sent);
-    put(out, cap, "%s\"exchange_bytes\": %" PRIu64, sep, summary->exchange_bytes);
-    put(out, cap, "%s\"bytes_retransmitted\": %" PRIu64 "%s\"kernel\": \"%s\"", sep,
-        summary->bytes_retransmitted, sep, summary->kernel);
-    if (summary->checkpoint && one_line) {
-        put(out, cap, "%s\"checkpoint\": ", sep);
-        put_text(out, cap, summary->checkpoint);
-    }
-    put(out, cap, "%s\"weights_xxh3\": \"%s\"%s", sep, summary->hash, one_line ? "}" : "\n}\n");
 }

@@ -15,6 +15,15 @@
 enum { RUNDIR_PATH_MAX = 1024, RUNDIR_WHY_MAX = 2 * RUNDIR_PATH_MAX + 512 };
 enum { RUNDIR_FAILED = -1, RUNDIR_TAKEN = -2, RUNDIR_BUSY = -3 };
 
+/* The end of the intact lines of run.jsonl. */
+struct rundir_log {
+    uint64_t steps;
+    uint64_t hash, previous_hash; /* of the weights in the last two lines; 0: none */
+    double loss;
+    double seconds;   /* of all these steps */
+    struct mode mode; /* of the last one */
+};
+
 struct rundir {
     char path[RUNDIR_PATH_MAX]; /* for messages; rundir_close updates it after a rename */
     /* For writing while open: /proc/self/fd/N, which survives a rename (`path` without /proc). */
@@ -23,6 +32,7 @@ struct rundir {
     FILE *steps;
     FILE *events;
     long steps_len, events_len; /* bytes of whole lines */
+    struct rundir_log checked;  /* by the last rundir_fits or rundir_cut */
     bool made_dir;              /* by this process, as the files of these bits ... */
     uint32_t made;
     uint32_t logs;  /* ... and n1.log and so on, of so many local nodes */
@@ -47,15 +57,7 @@ int rundir_reopen(struct rundir *dir, const char *path);
  * negative and `why`. */
 int rundir_fits(struct rundir *dir, uint64_t steps, const char *hash);
 
-/* The end of the intact lines of run.jsonl, up to `steps_max` of them.  rundir_cut must follow. */
-struct rundir_log {
-    uint64_t steps;
-    uint64_t hash, previous_hash; /* of the weights in the last two lines; 0: none */
-    double loss;
-    double seconds;   /* of all these steps */
-    struct mode mode; /* of the last one */
-};
-
+/* Reads up to `steps_max` lines.  rundir_cut must follow. */
 struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max);
 
 /* Whether one of the first lines of events.log contains this text. */
@@ -86,29 +88,5 @@ int rundir_text(struct rundir *dir, const char *name, const char *text);
 int rundir_nodes(struct rundir *dir, const char *table);
 int rundir_model(struct rundir *dir, const struct nn_model *model, const float *weights,
                  const char *schema_json, uint64_t steps);
-
-struct summary {
-    const char *outcome; /* "done", "stopped", ... */
-    uint64_t steps;
-    double final_loss;
-    bool has_test, has_accuracy;
-    double test_accuracy, test_loss;
-    uint64_t test_step;      /* steps done when they were those of the run */
-    const char *stop_metric; /* by which the weights are the best; NULL: they are the last */
-    bool stopped_early;
-    uint64_t best_step;  /* steps done when they were those of the run */
-    uint64_t best_epoch; /* of them, from 1 */
-    const char *strategy;
-    uint32_t workers, sync_every; /* of its rounds; workers 0: none */
-    double samples_per_s, seconds;
-    uint32_t nodes;
-    uint64_t bytes_sent, bytes_retransmitted, exchange_bytes;
-    char hash[COMMIT_HASH_TEXT];
-    const char *kernel;
-    const char *checkpoint; /* its path, where the run can be taken up again; NULL: none */
-};
-
-/* The summary as one line of JSON, or one key a line without the checkpoint: that is for a file. */
-void summary_print(const struct summary *summary, bool one_line, char *out, size_t cap);
 
 #endif

@@ -2,6 +2,7 @@
 #include <cluster/util/cpus.h>
 #include <coordinator/launch/args.h>
 #include <coordinator/store/rundir.h>
+#include <coordinator/store/summary.h>
 
 #include <check.h>
 #include <stdio.h>
@@ -414,13 +415,18 @@ START_TEST(summary__one_line_or_many)
                                     .test_accuracy = 0.875,
                                     .hash = "0123456789abcdef",
                                     .kernel = "Zen"};
-    char text[1024];
+    struct json_writer json;
+    const char *text = json.text;
 
-    summary_print(&summary, true, text, sizeof text);
-    ck_assert_ptr_null(strchr(text, '\n'));
+    json_write_begin(&json, NULL, JSON_LAYOUT_SPACED);
+    summary_write(&json, &summary);
+    json_write_end(&json);
+    ck_assert_str_eq(strchr(text, '\n'), "\n");
     ck_assert_ptr_nonnull(strstr(text, "\"test_accuracy\": 0.875000"));
     ck_assert_ptr_nonnull(strstr(text, "\"weights_xxh3\": \"0123456789abcdef\"}"));
-    summary_print(&summary, false, text, sizeof text);
+    json_write_begin(&json, NULL, JSON_LAYOUT_LINES);
+    summary_write(&json, &summary);
+    json_write_end(&json);
     ck_assert_ptr_nonnull(strstr(text, "\n  \"steps\": 3,\n"));
     ck_assert_str_eq(text + strlen(text) - 2, "}\n");
 }

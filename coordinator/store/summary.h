@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_STORE_SUMMARY_H
+#define COORDINATOR_STORE_SUMMARY_H
+
+/* summary.json, which is also the last line of --json. */
+
+#include <cluster/util/json_writer.h>
+#include <coordinator/job/record.h>
+
+struct summary {
+    const char *outcome; /* "done", "stopped", ... */
+    uint64_t steps;
+    double final_loss;
+    bool has_test, has_accuracy;
+    double test_accuracy, test_loss;
+    uint64_t test_step;      /* steps done when they were those of the run */
+    const char *stop_metric; /* by which the weights are the best; NULL: they are the last */
+    bool stopped_early;
+    uint64_t best_step;  /* steps done when they were those of the run */
+    uint64_t best_epoch; /* of them, from 1 */
+    const char *strategy;
+    uint32_t workers, sync_every; /* of its rounds; workers 0: none */
+    double samples_per_s, seconds;
+    uint32_t nodes;
+    uint64_t bytes_sent, bytes_retransmitted, exchange_bytes;
+    char hash[COMMIT_HASH_TEXT];
+    const char *kernel;
+    const char *checkpoint; /* its path, where the run can be taken up again; NULL: none */
+};
+
+/* Between json_write_begin and json_write_end. */
+void summary_write(struct json_writer *json, const struct summary *summary);
+
+/* What other commands need of a run's summary.json.  false: it is missing or malformed. */
+struct saved_summary {
+    bool is_done;
+    uint64_t steps;
+    uint64_t hash, hash_steps; /* of the saved weights; the steps that had been done by then */
+};
+
+bool summary_read(const char *dir, struct saved_summary *out);
+
+/* Whether summary.json and run.jsonl agree that the run is done, after `steps`. */
+bool run_is_finished(const char *dir, uint64_t *steps);
+
+#endif
