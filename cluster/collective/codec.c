@@ -218,6 +218,7 @@ VECTORISED static void encode_dense(struct codec codec, const float *restrict va
         for (size_t i = 0; i < count; i++)
             store16(bytes + i * HALF_LEN, to_bf16(wanted[i]));
     } else {
+        assert(codec.kind == CODEC_F16);
         for (size_t i = 0; i < count; i++)
             store16(bytes + i * HALF_LEN, to_f16(wanted[i]));
     }

@@ -323,70 +323,53 @@ static int check_together(const struct config_reading *r, const json_t *root)
     return 0;
 }
 
-/* Keys and values of a stranger's file end up in the line. */
-static void make_one_line(char *why)
+/* Fills r->config from the defaults, `root` and the sets, and checks each key on its own. */
+static int take_all(struct config_reading *r, json_t *root, size_t sets_count)
 {
-    for (; *why != '\0'; why++) {
-        if ((unsigned char)*why < ' ' || *why == 0x7f)
-            *why = '?';
-    }
+    set_defaults(r->config);
+    while (r->sets_count < sets_count)
+        if (config_apply_set(r, root, r->sets[r->sets_count++]))
+            return -1;
+    return take_section(r, "", root);
+}
+
+/* Frees what reading needed, and after an error also its result. */
+static int finish(const struct config_reading *r, json_t *root, bool failed)
+{
+    json_decref(root);
+    free(r->text);
+    if (!failed)
+        return 0;
+    /* The file's keys and values end up in the message, which must stay one line. */
+    for (char *at = r->why; *at != '\0'; at++)
+        if ((unsigned char)*at < ' ' || *at == 0x7f)
+            *at = '?';
+    config_free(r->config);
+    return -1;
 }
 
 int config_read(struct config *out, const char *path, const char *const *sets, size_t sets_count,
                 const char *needed, char why[CONFIG_WHY_MAX])
 {
-    struct config config;
+    struct config config = {.model = NULL};
     struct config_reading r = {
         .path = path, .sets = sets, .needed = needed, .config = &config, .why = why};
-    json_t *root = NULL;
-    int err;
+    json_t *root = config_load_text(&r) ? NULL : config_parse(&r);
+    const bool failed = !root || take_all(&r, root, sets_count) || check_missing(&r, root) ||
+                        check_together(&r, root);
 
-    set_defaults(&config);
-    err = config_load_text(&r);
-    if (!err) {
-        root = config_parse(&r);
-        err = root ? 0 : -1;
-    }
-    for (size_t i = 0; !err && i < sets_count; i++) {
-        r.sets_count = i + 1;
-        err = config_apply_set(&r, root, sets[i]);
-    }
-    if (!err)
-        err = take_section(&r, "", root);
-    if (!err)
-        err = check_missing(&r, root);
-    if (!err)
-        err = check_together(&r, root);
-    json_decref(root);
-    free(r.text);
-    if (err) {
-        make_one_line(why);
-        config_free(&config);
-    } else {
+    if (!failed)
         *out = config;
-    }
-    return err;
+    return finish(&r, root, failed);
 }
 
 int config_read_sets(struct config *out, const char *const *sets, size_t sets_count,
                      char why[CONFIG_WHY_MAX])
 {
-    const struct config_reading r = {
-        .path = "--set", .sets = sets, .sets_count = sets_count, .config = out, .why = why};
+    struct config_reading r = {.path = "--set", .sets = sets, .config = out, .why = why};
     json_t *root = json_object();
-    int err = 0;
 
-    set_defaults(out);
-    for (size_t i = 0; !err && i < sets_count; i++)
-        err = config_apply_set(&r, root, sets[i]);
-    if (!err)
-        err = take_section(&r, "", root);
-    json_decref(root);
-    if (err) {
-        make_one_line(why);
-        config_free(out);
-    }
-    return err;
+    return finish(&r, root, take_all(&r, root, sets_count) != 0);
 }
 
 void config_free(struct config *config)

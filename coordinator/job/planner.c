@@ -156,6 +156,11 @@ static int by_speed(const void *left, const void *right)
     return compare(a->leaf_ns / a->threads, b->leaf_ns / b->threads, a, b);
 }
 
+void planner_sort_by_speed(struct planner_node *nodes, uint32_t count)
+{
+    qsort(nodes, count, sizeof *nodes, by_speed);
+}
+
 static int by_rate(const void *left, const void *right)
 {
     const struct planner_node *a = left, *b = right;
@@ -205,7 +210,7 @@ static void try_nodes(const struct planner_problem *problem, const struct planne
 
     plan.size = count;
     memcpy(plan.ranks, nodes, count * sizeof *nodes);
-    qsort(plan.ranks, count, sizeof *nodes, by_speed);
+    planner_sort_by_speed(plan.ranks, count);
     if (problem->schedule == ROUTE_RING) { /* its bits follow the shares, so timing must not */
         share_equally(problem->leaves, &plan);
     } else {

@@ -44,6 +44,9 @@ struct step_plan {
 /* Fills in the plan's times. */
 void planner_estimate(const struct planner_problem *problem, struct step_plan *plan);
 
+/* The fastest first; equal ones by id. */
+void planner_sort_by_speed(struct planner_node *nodes, uint32_t count);
+
 /* Reorders `nodes`, of which there are 1 to ROUTE_RANKS_MAX. */
 void planner_choose(const struct planner_problem *problem, struct planner_node *nodes,
                     uint32_t count, struct step_plan *out);

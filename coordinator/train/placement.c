@@ -1,11 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/train/placement.h>
 
-#include <cluster/util/text.h>
-
 #include <inttypes.h>
 #include <math.h>
-#include <stdlib.h>
 
 /* Moving a worker moves or resets its state, so it must gain this factor; likewise for a server. */
 static const double worth_a_move = 1.15, worth_a_server = 1.5;
@@ -15,15 +12,6 @@ static const double rehearsal_error = 4;
 static double step_ns(const struct planner_node *node)
 {
     return node->leaf_ns;
-}
-
-static int by_speed(const void *left, const void *right)
-{
-    const struct planner_node *a = left, *b = right;
-
-    if (step_ns(a) < step_ns(b) || step_ns(a) > step_ns(b))
-        return step_ns(a) < step_ns(b) ? -1 : 1;
-    return (a->id > b->id) - (a->id < b->id);
 }
 
 /* Its mean distance from its peers, or until it has any, from the coordinator. */
@@ -48,9 +36,10 @@ static uint32_t survey(struct group *group, uint64_t step)
         if (node->apply_ns == 0 && at->leaf_ns < rehearsal_error * group->fastest_leaf_ns)
             at->leaf_ns = group->fastest_leaf_ns;
         at->leaf_ns *= ceil((double)group->problem.leaves / at->threads);
+        at->threads = 1;
         at->rtt_ns = rtt_ns(group, node);
     }
-    qsort(group->nodes, count, sizeof *group->nodes, by_speed);
+    planner_sort_by_speed(group->nodes, count);
     return count;
 }
 
