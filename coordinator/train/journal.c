@@ -123,13 +123,16 @@ struct roster_node *journal_reconcile(struct journal *journal, struct roster *ro
                                       const struct position *snapshot)
 {
     const struct position from = journal->position, previous = previous_of(journal);
-    struct position to = from;
+    struct position to = from, checked = from;
     struct roster_node *ahead = NULL;
 
     for (struct roster_node *node = NULL; (node = roster_next(roster, node));) {
-        if (roster_is_ahead(node, &from) && (!ahead || node->status.step > ahead->status.step) &&
-            roster_covers(roster,
-                          &(struct position){.step = node->status.step, .hash = node->status.hash}))
+        /* Each position is checked once, since that takes a search for every worker. */
+        if (!roster_is_ahead(node, &from) || roster_holds(node, &checked) ||
+            (ahead && node->status.step <= ahead->status.step))
+            continue;
+        checked = (struct position){.step = node->status.step, .hash = node->status.hash};
+        if (roster_covers(roster, &checked))
             ahead = node;
     }
     if (ahead)
