@@ -289,7 +289,7 @@ const float *nn_outputs(const struct nn_scratch *scratch);
 
 /* XXH3 of a fixed self-test over every op and of the gradient of one synthetic
  * leaf of this model at its initial weights: machines whose fingerprints agree compute the same
- * bits. */
+ * bits.  Later releases give the same value for the same model. */
 int nn_fingerprint(const struct nn_model *model, uint64_t seed, size_t leaf, uint64_t *out);
 
 /* ---------- gradients in pieces ---------- */

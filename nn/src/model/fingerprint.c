@@ -2,7 +2,12 @@
 /*
  * Do two machines compute the same bits?  Ask both for the hash of everything they can compute,
  * from inputs that Philox gives both.  It goes through the same doors as training does.
+ *
+ * Checkpoints store the fingerprint and `resume` refuses a mismatch, so the self-test is frozen.
+ * A new layer kind or loss gets an entry in fingerprint_probes instead.
  */
+#include "fingerprint.h"
+
 #include "init.h"
 #include "model.h"
 
@@ -14,13 +19,17 @@ enum {
     TEST_LEAF = 33,
     TEST_FLOATS = 4096, /* at least two optimizer vectors of the model in print_optimisers */
     TEST_CLASSES = 10,
-    HASHES_MAX = 64
+    TEST_LOSSES = NN_HUBER + 1,
+    HASHES_MAX = 64 + 3 * (NN_KINDS + NN_LOSSES) /* the self-test and the model; 3 a probe */
 };
 
 struct prints {
     uint64_t hashes[HASHES_MAX];
     size_t count;
 };
+
+/* Append new kinds to their enum and give each an entry here.  A released entry never changes. */
+const struct probes fingerprint_probes = {.layers = {NULL}, .losses = {NULL}};
 
 static const uint64_t seed_test = UINT64_C(0x6772616477697265);
 
@@ -121,7 +130,7 @@ out:
     return err;
 }
 
-/* Every kind of layer, with every loss. */
+/* The layers of release 0.2.0, with each of its losses. */
 static int print_layers(struct prints *prints)
 {
     static const struct nn_layer layers[] = {
@@ -147,7 +156,7 @@ static int print_layers(struct prints *prints)
         .input = {3, 9, 11}, .layers = layers, .count = sizeof layers / sizeof layers[0]};
     int err = 0;
 
-    for (int kind = 0; err == 0 && kind < NN_LOSSES; kind++) {
+    for (int kind = 0; err == 0 && kind < TEST_LOSSES; kind++) {
         const bool has_number = kind == NN_CROSS_ENTROPY || kind == NN_HUBER;
         struct nn_model *model;
 
@@ -161,7 +170,37 @@ static int print_layers(struct prints *prints)
     return err;
 }
 
-int nn_fingerprint(const struct nn_model *model, uint64_t seed, size_t leaf, uint64_t *out)
+static int hash_probe(struct prints *prints, const char *json)
+{
+    struct nn_model *probe;
+
+    if (json == NULL)
+        return 0;
+    int err = nn_model_open(&probe, json, strlen(json), NULL);
+    if (err < 0)
+        return err;
+    err = print_leaf(prints, probe, seed_test, TEST_LEAF);
+    nn_model_free(probe);
+    return err;
+}
+
+static int hash_probes(struct prints *prints, const struct probes *probes,
+                       const struct graph *graph)
+{
+    bool used[NN_KINDS] = {false};
+    int err = hash_probe(prints, probes->losses[graph->loss.kind]);
+
+    for (uint32_t i = 0; i < graph->count; i++)
+        used[graph->nodes[i].layer.kind] = true;
+    for (int kind = 0; err == 0 && kind < NN_KINDS; kind++) {
+        if (used[kind])
+            err = hash_probe(prints, probes->layers[kind]);
+    }
+    return err;
+}
+
+int fingerprint_compute(const struct probes *probes, const struct nn_model *model, uint64_t seed,
+                        size_t leaf, uint64_t *out)
 {
     struct prints prints = {.count = 0};
     int err = print_ops(&prints);
@@ -171,6 +210,13 @@ int nn_fingerprint(const struct nn_model *model, uint64_t seed, size_t leaf, uin
     if (err == 0)
         err = print_leaf(&prints, model, seed, leaf);
     if (err == 0)
+        err = hash_probes(&prints, probes, &model->graph);
+    if (err == 0)
         *out = nn_hash64(prints.hashes, prints.count * sizeof prints.hashes[0]);
     return err;
+}
+
+int nn_fingerprint(const struct nn_model *model, uint64_t seed, size_t leaf, uint64_t *out)
+{
+    return fingerprint_compute(&fingerprint_probes, model, seed, leaf, out);
 }

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_SRC_FINGERPRINT_H
+#define NN_SRC_FINGERPRINT_H
+
+/*
+ * A probe is a small model, as JSON, that exercises one layer kind or loss added after release
+ * 0.2.0.  It enters the fingerprint of only those models that use its kind.
+ */
+#include "nn/nn.h"
+
+struct probes {
+    const char *layers[NN_KINDS]; /* NULL: the kind has none */
+    const char *losses[NN_LOSSES];
+};
+
+/* The probes of nn_fingerprint. */
+extern const struct probes fingerprint_probes;
+
+int fingerprint_compute(const struct probes *probes, const struct nn_model *model, uint64_t seed,
+                        size_t leaf, uint64_t *out);
+
+#endif
