@@ -6,7 +6,8 @@ function(compat_test case)
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
 endfunction()
 
-foreach(case configs resume edges finished_run matmul cluster exit_codes strategies strategies_on_nodes)
+foreach(case configs resume edges finished_run matmul cluster exit_codes strategies strategies_on_nodes
+    resume_workers replay federated preprocessing status)
   compat_test(${case} e2e)
 endforeach()
 foreach(case configs_on_nodes examples)
@@ -15,4 +16,13 @@ endforeach()
 foreach(case libraries wire)
   compat_test(${case} checks)
 endforeach()
+compat_test(headers checks)
+# Programs built without a sanitizer cannot load libraries built with one.
+if(NOT GRADWIRE_SANITIZE)
+  foreach(case libgradwire blocking_rdt python)
+    compat_test(${case} e2e)
+  endforeach()
+  gradwire_script_test(NAME compat_pytorch TIMEOUT 180 LABELS compat integration
+    COMMAND tests/python/with-torch ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} pytorch)
+endif()
 gradwire_test(NAME compat_fingerprint SOURCES test_fingerprint.c LIBS nn LABELS compat nn)

@@ -9,7 +9,7 @@ MAY_GROW = {"NN_KINDS", "NN_LOSSES", "RDT_CC_MAX"}
 def declarations(header):
     """The text of a header without comments and preprocessor lines."""
     text = re.sub(r"/\*.*?\*/|#ifdef __cplusplus.*?#endif", "", header, flags=re.S)
-    text = re.sub(r"^#.*|RDT_API ", "", text, flags=re.M)
+    text = re.sub(r"^#.*|(RDT|GRADWIRE)_API ", "", text, flags=re.M)
     return "".join(line.rstrip() + "\n" for line in text.splitlines() if line.strip())
 
 
@@ -19,8 +19,8 @@ def require(condition):
 
 def constants(text):
     for body in re.findall(r"^enum \w* ?\{(.*?)\};", text, re.M | re.S):
-        yield "enum {" + re.sub(r"\b(?=RDT_|NN_)", "OLD_", body) + "};"
-        for name in re.findall(r"\b(?:RDT|NN)_\w+", body):
+        yield "enum {" + re.sub(r"\b(?=RDT_|NN_|GRADWIRE_)", "OLD_", body) + "};"
+        for name in re.findall(r"\b(?:RDT|NN|GRADWIRE)_\w+", body):
             yield require(f"(int){name} {'>=' if name in MAY_GROW else '=='} (int)OLD_{name}")
 
 
@@ -34,10 +34,13 @@ def fields(text):
 
 
 def functions(text):
-    for prototype, name in re.findall(r"^(\w[^;{(]*?(\w+)\([^;]*;)", text, re.M):
+    for prototype, name in re.findall(r"^(?!typedef)(\w[^;{(]*?(\w+)\([^;]*;)", text, re.M):
         yield f"void (*use_{name})(void) = (void (*)(void)){name}; {prototype}"
+    for name in re.findall(r"^gradwire_operation (\w+);", text, re.M):
+        yield (f"int (*use_{name})(struct gradwire_group *, const struct gradwire_args *, "
+               f"struct gradwire_request **) = {name};")
 
 
-def program(text):
-    return [*(f"#include <{header}>" for header in HEADERS), *constants(text), *fields(text), *functions(text),
+def program(text, headers=HEADERS):
+    return [*(f"#include <{header}>" for header in headers), *constants(text), *fields(text), *functions(text),
             require("RDT_MESSAGE_MAX == UINT32_MAX"), "int main(void) { return 0; }"]

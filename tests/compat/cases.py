@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The compatibility cases.  Each runs in a Workspace and returns what it observed, as JSON data."""
+"""The cases of release 0.1.0.  Each runs in a Workspace and returns what it observed, as JSON data."""
 import csv
 import json
 import os

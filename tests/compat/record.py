@@ -14,6 +14,8 @@ import sys
 
 import api
 import numpy as np
+import programs
+import strategies
 from releases import CASES, RELEASES
 from workspace import FIXTURES, Workspace, finish
 
@@ -91,6 +93,26 @@ CONFIGS_0_2_0 = {
     "wide": config(IDX_0_2_0, [{"dense": 301}, "batch_norm", "relu", {"dense": 200}, "relu", {"dense": 3}], ADAM,
                    epochs=2),
     "many": config(IDX_0_2_0, [{"dense": 50}, "relu", {"dense": 3}], {"name": "momentum"}, epochs=2, batch=66),
+    # Enough work in a step for `auto` to choose local steps.
+    "conv": config(IDX_0_2_0, [{"conv": 8, "kernel": 5, "pad": 4}, "relu", {"conv": 64, "kernel": 5, "pad": 4}, "relu",
+                               {"conv": 32, "kernel": 5, "pad": 4}, "relu", "global_pool", {"dense": 3}],
+                   {"lr": 0.002}, batch=2, leaf=1),
+}
+
+
+def table_config(table, answer, inputs, layers, loss="cross_entropy", **train):
+    data = {"train": {"table": f"../tables/{table}.csv", **answer}, "standardize": True, "validation": 0.2,
+            "columns": {"drop": ["id"]}}
+    value = config(data, layers, {"name": "momentum", "lr": 0.05}, loss, batch=8, **train)
+    value["model"]["input"] = [inputs]
+    return value
+
+
+CONFIGS_0_2_0 |= {
+    "classes": table_config("east", {"label": "outcome"}, 5, MLP),
+    "targets": table_config("east", {"target": "dose"}, 7, [{"dense": 4}, "tanh", {"dense": 1}], "mse"),
+    "federated": {**table_config("template", {"label": "outcome"}, 5, REGULARIZED, strategy="federated",
+                                 federated={"dataset": "trial"}), "cluster": {"nodes": 3, "min_nodes": 3}},
 }
 
 
@@ -144,13 +166,16 @@ def copy_run(work, run):
             write(str(path.relative_to(work.path)), path.read_bytes())
 
 
-def write_stopped(work, source, run):
-    # The delay leaves time to stop the run in the middle.
-    process = work.coordinator(f"train {source} --standalone 1 --impair delay=30ms --out {run}")
-    work.wait_for_steps(process, run, 6)
+def stop(work, process, run, steps):
+    work.wait_for_steps(process, run, steps)
     process.send_signal(signal.SIGTERM)
     finish(process, 4)
     copy_run(work, run)
+
+
+def write_stopped(work, source, run):
+    # The delay leaves time to stop the run in the middle.
+    stop(work, work.coordinator(f"train {source} --standalone 1 --impair delay=30ms --out {run}"), run, 6)
 
 
 def write_runs(work):
@@ -189,12 +214,59 @@ def write_0_1_0(release, names):
         write_edges(release)
 
 
+def write_tables():
+    """Tables with a column to drop, missing values, categories and named classes."""
+    header, wards, outcomes = "id,dose,age,ward,outcome\n", ("a", "b", "c"), ("better", "same", "worse")
+    for site, count in zip(strategies.SITES, (62, 45, 53), strict=True):
+        rng = np.random.RandomState(count)
+        rows = (f"{row},{rng.normal(row % 3 + count / 10):.2f},{rng.randint(20, 90) if row % 7 else ''},"
+                f"{wards[rng.randint(3)]},{outcomes[row % 3]}\n" for row in range(count))
+        write(f"0.2.0/tables/{site}.csv", header + "".join(rows))
+    rows = (f"{row},{row}.5,{row}.25,{wards[row]},{outcomes[row]}\n" for row in range(3))
+    write("0.2.0/tables/template.csv", header + "".join(rows))
+    write("0.2.0/tables/new.csv", "ward,outcome,age,dose,id\nb,same,33,4.5,1\nc,worse,,6.25,2\nunknown,same,70,3,3\n")
+
+
+def write_adaptive(work):
+    for name, (variant, wanted) in strategies.ADAPTIVE.items():
+        run = f"0.2.0/adaptive/{name}"
+        work.run(f"train {strategies.arguments(variant)} --standalone 2 --threads 1 --impair delay=2ms --out {name}")
+        assert wanted in work.text(f"{name}/run.jsonl"), f"{name} never logged {wanted}; record on an idle machine"
+        for file in ("config.json", "run.jsonl", "events.log", "summary.json"):
+            write(f"{run}/{file}", work.text(f"{name}/{file}"))
+
+
+def write_runs_0_2_0(work):
+    for name in strategies.TABLES:
+        work.run(f"train 0.2.0/configs/{name}.json --standalone 1 --out 0.2.0/finished/{name}")
+        copy_run(work, f"0.2.0/finished/{name}")
+    for name, variant in strategies.STOPPED.items():
+        write_stopped(work, strategies.arguments(variant), f"0.2.0/stopped/{name}")
+    run = "0.2.0/stopped/fedprox"
+    command = f"train {strategies.arguments(strategies.FEDERATED['fedprox'])} --out {run} --impair delay=30ms"
+    stop(work, strategies.start_federation(work, command)[0], run, 3)
+
+
 def write_0_2_0(release, names):
     if names:
         return
     shutil.rmtree(FIXTURES / "0.2.0", ignore_errors=True)
     for name, value in CONFIGS_0_2_0.items():
         write_json(f"0.2.0/configs/{name}.json", value)
+    write_tables()
+    for header in programs.HEADERS:
+        text = next(release.glob(f"*/include/{header}")).read_text()
+        write(f"0.2.0/include/{header}", text)
+    write("0.2.0/keys/passphrase", "a passphrase for the compatibility tests\n")
+    with Workspace(release, release / "build") as work:
+        work.run("keygen 0.2.0/keys/random")
+        write("0.2.0/keys/random", work.text("0.2.0/keys/random"))
+        write_adaptive(work)
+        write_runs_0_2_0(work)
+        (work.path / "0.2.0/saved").mkdir()
+        programs.python(work, "save")
+        programs.pytorch(work, "save")
+        copy_run(work, "0.2.0/saved")
 
 
 def main():

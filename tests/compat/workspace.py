@@ -49,6 +49,11 @@ class Workspace(contextlib.ExitStack):
     def text(self, name):
         return (self.path / name).read_text()
 
+    def private(self, name):
+        """Key files must not be readable by all users, and git does not store that."""
+        (self.path / name).chmod(0o600)
+        return name
+
     def names(self, pattern):
         return sorted(path.stem for path in self.path.glob(pattern))
 

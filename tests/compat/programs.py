@@ -1,0 +1,64 @@
+# SPDX-License-Identifier: MIT
+"""Cases of release 0.2.0 that run the programs in programs/ against the libraries of a build."""
+import json
+import os
+import sys
+
+import api
+from workspace import FIXTURES, finish
+
+PROGRAMS = FIXTURES.parent / "programs"
+# The released copies are in 0.2.0/include.
+HEADERS = ("rdt/rdt.h", "rdt/link.h", "rdt/trace.h", "rdt/uring.h", "rdt/key.h", "rdt/socket.h", "rdt/thread.h",
+           "nn/nn.h", "nn/blas.h", "nn/data.h", "nn/parallel.h", "nn/running.h",
+           "gradwire/gradwire.h", "gradwire/cluster.h")
+KEYS = ("0.2.0/keys/random", "0.2.0/keys/passphrase")
+CC = ("cc", "-std=c17", "-O1", "-D_POSIX_C_SOURCE=200809L", "-pthread", "-Wall", "-Werror")
+
+
+def headers(work):
+    """Today's headers keep every released declaration, and still compile the programs."""
+    lines = api.program("".join(api.declarations(work.text(f"0.2.0/include/{name}")) for name in HEADERS), HEADERS)
+    (work.path / "api.c").write_text("\n".join(lines) + "\n")
+    includes = (f"-I{work.source / library}/include" for library in ("rdt", "nn", "lib"))
+    finish(work.start(*CC, "-fsyntax-only", *includes, "api.c", *PROGRAMS.glob("*.c")))
+    return {"api_checks": len(lines)}
+
+
+def old_binary(work, name, library):
+    """Builds a program with the released headers, and returns a function that runs it with the build's library."""
+    folder = (work.build / library).parent
+    finish(work.start(*CC, "-I0.2.0/include", PROGRAMS / f"{name}.c", work.build / library, f"-Wl,-rpath,{folder}",
+                      "-o", name))
+
+    def run(*arguments):
+        return dict(line.split(": ") for line in finish(work.start(f"./{name}", *arguments))[0].splitlines())
+
+    return run
+
+
+def libgradwire(work):
+    run = old_binary(work, "collectives", "lib/libgradwire.so.0")
+    seen = {f"{ranks} ranks": run(str(ranks)) for ranks in (1, 2, 3, 4, 7)}
+    assert run("2", work.private(KEYS[0])) == seen["2 ranks"], "encryption changed the results"
+    return seen
+
+
+def blocking_rdt(work):
+    return old_binary(work, "blocking", "rdt/librdt.so.1")(*map(work.private, KEYS))
+
+
+def run_python(work, interpreter, script, *arguments):
+    env = {name: value for name, value in os.environ.items() if not name.startswith("GRADWIRE_")}
+    env |= {"PYTHONPATH": str(work.source / "python"), "PYTHONDONTWRITEBYTECODE": "1",
+            "GRADWIRE_BIN": str(work.build / "bin"), "GRADWIRE_BIND": "127.0.0.1:0", "OMP_NUM_THREADS": "1"}
+    return json.loads(finish(work.start(interpreter, PROGRAMS / script, *arguments, env=env))[0])
+
+
+def python(work, *arguments):
+    work.private(KEYS[0])
+    return run_python(work, sys.executable, "package.py", *arguments)
+
+
+def pytorch(work, *arguments):
+    return run_python(work, os.environ["GRADWIRE_PYTHON"], "backend.py", *arguments)
