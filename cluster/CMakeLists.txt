@@ -16,6 +16,11 @@ set_source_files_properties(collective/codec.c collective/element.c collective/e
 target_include_directories(collective PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(collective PRIVATE gradwire_options)
 
+add_library(peer_group STATIC group/hello.c group/peers.c group/window.c)
+set_target_properties(peer_group PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
+target_include_directories(peer_group PUBLIC ${PROJECT_SOURCE_DIR})
+target_link_libraries(peer_group PUBLIC rdt PRIVATE gradwire_options)
+
 add_library(secagg STATIC secagg/client.c secagg/fixed.c secagg/format.c secagg/mask.c
   secagg/secret.c secagg/server.c secagg/shamir.c)
 set_source_files_properties(secagg/fixed.c secagg/mask.c PROPERTIES
@@ -61,7 +66,7 @@ add_library(cluster STATIC
   proto/token.c
   runtime/wire.c)
 target_include_directories(cluster PUBLIC ${PROJECT_SOURCE_DIR})
-target_link_libraries(cluster PUBLIC collective secagg PRIVATE gradwire_options Threads::Threads
+target_link_libraries(cluster PUBLIC collective peer_group secagg PRIVATE gradwire_options Threads::Threads
   PkgConfig::JANSSON PkgConfig::SODIUM m)
 if(TARGET rdt)
   target_link_libraries(cluster PUBLIC rdt)

@@ -10,7 +10,7 @@
 
 #include <cluster/runtime/pieces.h>
 #include <node/config.h>
-#include <node/train/peers.h>
+#include <node/train/peering.h>
 
 /* Both strings are borrowed from the job. */
 struct node_job_error {
@@ -28,7 +28,7 @@ struct node_job_type {
 
     /* On zeroed memory.  The arguments outlive the state. */
     void (*init)(void *state, const struct worker_config *config, struct uplink *uplink,
-                 struct peers *peers);
+                 struct peering *peering);
     void (*close)(void *state); /* the compute thread is idle */
 
     /* Optional.  Takes every message after WELCOME until it returns PIECES_COMPLETE. */

@@ -271,7 +271,7 @@ static int configure(const struct node_args *args, struct worker_config *worker,
         bad(why, "--cpu-limit: expected an integer from 1 to 100, got ", args->cpu_limit);
         return EXIT_BAD_USAGE;
     }
-    host->connections_max = PEERS_LINKS_MAX;
+    host->connections_max = PEERING_CONNECTIONS_MAX;
     host->impaired = impair != NULL;
     host->impair_except = args->impair_peers ? worker->peers : NULL;
     if (impair && rdt_link_parse(&host->impair, impair, reason, sizeof reason) < 0) {

@@ -4,13 +4,13 @@
 
 /* Sends a node's METRICS.  No I/O: the event loop supplies the kernel's figures (sampler.h). */
 
-#include <node/train/peers.h>
+#include <node/train/peering.h>
 
 /* It starts zeroed. */
 struct reporter {
     struct usage usage;
     bool has_sample; /* `usage` is new */
-    struct link_meter coordinator, links[PEERS_LINKS_MAX];
+    struct link_meter coordinator, links[PEERING_CONNECTIONS_MAX];
 };
 
 void reporter_send(struct reporter *reporter, struct uplink *uplink, const struct peers *peers);

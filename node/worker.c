@@ -61,7 +61,7 @@ struct worker {
     uint64_t retry_ns; /* the next pause */
 
     struct uplink uplink;
-    struct peers peers;
+    struct peering peering;
     struct reporter reporter;
     const struct node_job_type *job_type; /* NULL before the first WELCOME */
     void *job_state;
@@ -78,8 +78,7 @@ int worker_open(struct worker **out, const struct worker_config *config)
         return NN_ENOMEM;
     worker->config = *config;
     worker->retry_ns = second_ns;
-    worker->peers.uplink = &worker->uplink;
-    worker->peers.deadline_ns = UINT64_MAX;
+    peering_init(&worker->peering, &worker->uplink);
     *out = worker;
     return 0;
 }
@@ -117,7 +116,7 @@ static void halt_job(struct worker *worker)
 {
     if (worker->job_type && worker->job_type->halt)
         worker->job_type->halt(worker->job_state);
-    peers_close_all(&worker->peers);
+    peering_close_all(&worker->peering);
 }
 
 static void worker_leave(struct worker *worker, enum worker_exit code, const char *text)
@@ -397,7 +396,7 @@ static bool open_job(struct worker *worker, const struct node_job_type *type)
     if (!worker->job_state)
         return false;
     worker->job_type = type;
-    type->init(worker->job_state, &worker->config, &worker->uplink, &worker->peers);
+    type->init(worker->job_state, &worker->config, &worker->uplink, &worker->peering);
     return true;
 }
 
@@ -537,7 +536,7 @@ static bool is_coordinator(const struct worker *worker, const struct input *inpu
 static void on_network(struct worker *worker, const struct input *input)
 {
     if (!is_coordinator(worker, input)) {
-        if (peers_on_input(&worker->peers, input))
+        if (peering_on_input(&worker->peering, input))
             on_message(worker, input);
     } else if (input->kind == IN_CONNECTED) {
         on_connected(worker, input);
@@ -561,7 +560,7 @@ static void dispatch(struct worker *worker, const struct input *input)
         break;
     case IN_RELEASED:
         if (input->head.kind == MSG_CHUNK)
-            peers_on_released(&worker->peers, input);
+            peering_on_released(&worker->peering, input);
         else
             worker->job_type->released(worker->job_state, input);
         break;
@@ -613,12 +612,12 @@ void worker_step(void *state, const struct input *input, uint64_t now_ns, struct
         stop_now(worker);
     if (worker->exiting)
         return;
-    peers_on_time(&worker->peers);
+    peering_on_time(&worker->peering);
     if (worker->state == WORKER_READY && worker->job_type->advance)
         worker_give_up(worker, worker->job_type->advance(worker->job_state));
     meter_set_activity(&worker->uplink.meter, activity_of(worker), now_ns);
     if (worker->reporter.has_sample && worker->state == WORKER_READY)
-        reporter_send(&worker->reporter, &worker->uplink, &worker->peers);
+        reporter_send(&worker->reporter, &worker->uplink, &worker->peering.peers);
     worker->reporter.has_sample = false;
     assert_invariants(worker);
 }
@@ -626,7 +625,7 @@ void worker_step(void *state, const struct input *input, uint64_t now_ns, struct
 uint64_t worker_deadline(const void *state)
 {
     const struct worker *worker = state;
-    uint64_t deadline = worker->peers.deadline_ns;
+    uint64_t deadline = worker->peering.peers.deadline_ns;
 
     if (!worker->begun)
         return 0;

@@ -12,7 +12,7 @@
  */
 
 #include <node/config.h>
-#include <node/train/peers.h>
+#include <node/train/peering.h>
 
 enum worker_exit { WORKER_DONE = 0, WORKER_FAILED = 1, WORKER_NOT_STARTED = 3, WORKER_STOPPED = 4 };
 
@@ -24,7 +24,7 @@ void worker_free(struct worker *worker);
 
 /* The host's view (struct host_client): state is a struct worker.  The step function adds
  * gradients, so its thread must have called nn_thread_init.  Its endpoint must listen and have at
- * most PEERS_LINKS_MAX connections. */
+ * most PEERING_CONNECTIONS_MAX connections. */
 void worker_step(void *state, const struct input *input, uint64_t now_ns, struct actions *out);
 uint64_t worker_deadline(const void *state);
 void worker_run(void *state, void *job);

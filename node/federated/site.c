@@ -34,11 +34,11 @@ struct site {
 };
 
 static void init(void *state, const struct worker_config *config, struct uplink *uplink,
-                 struct peers *peers)
+                 struct peering *peering)
 {
     struct site *site = state;
 
-    (void)peers;
+    (void)peering;
     assert(config->offers);
     site->uplink = uplink;
     site->offers = config->offers;

@@ -48,11 +48,11 @@ struct matrix {
 };
 
 static void init(void *state, const struct worker_config *config, struct uplink *uplink,
-                 struct peers *peers)
+                 struct peering *peering)
 {
     struct matrix *matrix = state;
 
-    (void)peers;
+    (void)peering;
     matrix->uplink = uplink;
     matrix->config = (struct matrix_config){config->threads, config->memory, config->device};
     matrix->error = (struct nn_error){.text = "not enough memory"};

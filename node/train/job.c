@@ -18,11 +18,11 @@ static struct trainer *trainer_of(void *state)
 }
 
 static void init(void *state, const struct worker_config *config, struct uplink *uplink,
-                 struct peers *peers)
+                 struct peering *peering)
 {
     struct trainer *trainer = trainer_of(state);
 
-    trainer_init(trainer, uplink, peers);
+    trainer_init(trainer, uplink, peering);
     trainer->engine.threads = config->threads;
     trainer->engine.data_dir = config->data_dir;
     trainer->engine.store = config->store;

@@ -211,10 +211,10 @@ const char *runner_on_chunk(struct runner *runner, const struct input *input)
 
 static bool send_mail(struct runner *runner)
 {
-    while (runner->outbox.head && runner->peers->unacknowledged < PEERS_UNACKNOWLEDGED_MAX) {
+    while (runner->outbox.head && peering_has_capacity(runner->peering)) {
         const struct mail *mail = runner->outbox.head;
-        uint8_t *bytes = peers_send(runner->peers, mail->rank, CHUNK_OF_SEGMENT,
-                                    sizeof mail->header + mail->len);
+        uint8_t *bytes = peering_send(runner->peering, mail->rank, CHUNK_OF_SEGMENT,
+                                      sizeof mail->header + mail->len);
 
         if (!bytes)
             return false;

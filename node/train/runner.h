@@ -9,13 +9,13 @@
  */
 
 #include <node/train/engine.h>
-#include <node/train/peers.h>
+#include <node/train/peering.h>
 
 struct runner {
     struct job job;
     struct uplink *uplink;
     struct engine *engine;
-    struct peers *peers;
+    struct peering *peering;
 
     enum { RUNNER_IDLE, RUNNER_NEEDS_SAMPLES, RUNNER_RUNNING } state;
     struct segment_config config;

@@ -40,7 +40,7 @@ static uint64_t timing_take(struct timing *timing)
 
 const char *stepper_set_view(struct stepper *stepper, const struct view *view)
 {
-    const struct collective_config config = {view->group, peers_message, stepper->peers};
+    const struct collective_config config = {view->group, peering_message, stepper->peering};
 
     stepper_halt(stepper);
     stepper->view = *view;
@@ -314,7 +314,7 @@ const char *stepper_advance(struct stepper *stepper)
         return NULL;
     err = stepper->err < 0 ? COLLECTIVE_ENOMEM : 0;
     while (err == 0 && stepper->contributed < stepper->computed &&
-           stepper->peers->unacknowledged < PEERS_UNACKNOWLEDGED_MAX)
+           peering_has_capacity(stepper->peering))
         err = contribute(stepper);
     if (err == 0 && stepper->contributed == stepper->buckets_count &&
         !collective_is_pending(stepper->collective)) {

@@ -11,7 +11,7 @@
 
 #include <cluster/collective/collective.h>
 #include <node/train/engine.h>
-#include <node/train/peers.h>
+#include <node/train/peering.h>
 
 struct stepper_job {
     struct job job;
@@ -30,7 +30,7 @@ struct timing {
 struct stepper {
     struct uplink *uplink;
     struct engine *engine;
-    struct peers *peers;
+    struct peering *peering;
     struct view view;
     struct collective *collective; /* NULL: there is no view */
 

@@ -7,15 +7,15 @@
 
 static const char bad_request[] = "the coordinator sent a request that does not fit the run";
 
-void trainer_init(struct trainer *trainer, struct uplink *uplink, struct peers *peers)
+void trainer_init(struct trainer *trainer, struct uplink *uplink, struct peering *peering)
 {
     trainer->uplink = trainer->stepper.uplink = uplink;
-    trainer->peers = peers;
+    trainer->peering = peering;
     trainer->stepper.engine = &trainer->engine;
-    trainer->stepper.peers = trainer->peers;
+    trainer->stepper.peering = trainer->peering;
     trainer->runner.uplink = uplink;
     trainer->runner.engine = &trainer->engine;
-    trainer->runner.peers = trainer->peers;
+    trainer->runner.peering = trainer->peering;
     trainer->job.trainer = trainer;
 }
 
@@ -162,7 +162,7 @@ static const char *on_view(struct trainer *trainer, const struct input *input)
         return bad_request;
     runner_halt(&trainer->runner);
     trainer->uplink->view = input->head.view;
-    peers_set_view(trainer->peers, &view);
+    peering_set_view(trainer->peering, &view);
     return stepper_set_view(&trainer->stepper, &view);
 }
 
@@ -277,7 +277,7 @@ static void send_status(struct trainer *trainer)
         status.asked_hash = engine_report(engine, trainer->request.step)->hash;
     stepper_report(&trainer->stepper, &status);
     runner_report(&trainer->runner, &status);
-    peers_report(trainer->peers, &status);
+    peering_report(trainer->peering, &status);
     if (trainer->measured_ns > 0)
         status.leaf_ns = trainer->measured_ns;
     if (uplink->ep)
@@ -308,7 +308,7 @@ const char *trainer_advance(struct trainer *trainer)
         start_job(trainer, JOB_MEASURE,
                   (double)trainer->engine.schedule.leaf * trainer->engine.threads);
     } else if (trainer->request.kind != 0 &&
-               (trainer->request.kind != MSG_VIEW || peers_are_settled(trainer->peers))) {
+               (trainer->request.kind != MSG_VIEW || peering_is_settled(trainer->peering))) {
         send_status(trainer);
     }
     return NULL;

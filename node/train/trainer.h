@@ -20,7 +20,7 @@ struct trainer_job {
 struct trainer {
     struct uplink *uplink;
     struct engine engine;
-    struct peers *peers;
+    struct peering *peering;
     struct stepper stepper;
     struct runner runner;
     struct trainer_job job;
@@ -36,7 +36,7 @@ struct trainer {
 };
 
 /* On zeroed memory.  The caller then sets the engine's settings. */
-void trainer_init(struct trainer *trainer, struct uplink *uplink, struct peers *peers);
+void trainer_init(struct trainer *trainer, struct uplink *uplink, struct peering *peering);
 void trainer_close(struct trainer *trainer);
 
 /* The coordinator is gone: stops working and keeps the state. */

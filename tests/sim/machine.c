@@ -141,7 +141,8 @@ static void open_node(struct machine *node, struct member_config *member)
 
 static struct rdt_config transport_of(const struct plan *plan, bool is_node)
 {
-    struct rdt_config config = host_transport_config(is_node ? PEERS_LINKS_MAX : MEMBERS_MAX);
+    struct rdt_config config =
+        host_transport_config(is_node ? PEERING_CONNECTIONS_MAX : MEMBERS_MAX);
 
     config.listen = true;
     config.cookies = plan->cookies ? RDT_COOKIES_ALWAYS : RDT_COOKIES_AUTO;

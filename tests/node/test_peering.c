@@ -5,26 +5,27 @@
 #include <string.h>
 
 #include "tests/cluster/actions.h"
-#include <node/train/peers.h>
+#include <node/train/peering.h>
 
 static const struct rdt_conn conn = {.slot = 1, .generation = 1};
+static const struct rdt_addr address = {.ip = {[10] = 0xff, 0xff, 10, 0, 0, 1}, .port = 7};
 static const struct input chunk = {.kind = IN_MESSAGE,
                                    .conn = {.slot = 1, .generation = 1},
                                    .head = {.kind = MSG_CHUNK, .run_id = 99}};
 
 static struct side {
-    struct peers peers;
+    struct peering peering;
     struct uplink uplink;
     struct actions actions; /* all so far */
 } a, b;
 
 static void open_side(struct side *side, uint32_t id)
 {
-    const struct view view = {.peers_count = 1, .peers = {{.id = 3 - id}}};
+    const struct view view = {.peers_count = 1, .peers = {{.id = 3 - id, .addr = address}}};
 
-    *side = (struct side){.uplink = {.run_id = 99, .id = id, .out = &side->actions, .now = 1},
-                          .peers = {.uplink = &side->uplink}};
-    peers_set_view(&side->peers, &view);
+    *side = (struct side){.uplink = {.run_id = 99, .id = id, .out = &side->actions, .now = 1}};
+    peering_init(&side->peering, &side->uplink);
+    peering_set_view(&side->peering, &view);
 }
 
 static void set_up(void)
@@ -42,8 +43,9 @@ static void tear_down(void)
 /* A dials B. */
 static void happens(struct side *side, enum input_kind kind)
 {
-    peers_on_input(&side->peers,
-                   &(struct input){.kind = kind, .conn = conn, .incoming = side == &b});
+    peering_on_input(
+        &side->peering,
+        &(struct input){.kind = kind, .conn = conn, .peer = address, .incoming = side == &b});
 }
 
 /* Delivers the first message of this kind, if there is one, as if the receiver's peer had sent it.
@@ -58,7 +60,7 @@ static void pass(const struct side *from, enum message_kind kind, struct side *t
     input.head = action->head;
     input.body = action->body;
     input.body_len = action->body_len;
-    ck_assert(!peers_on_input(&to->peers, &input));
+    ck_assert(!peering_on_input(&to->peering, &input));
 }
 
 static void handshake(int rounds)
@@ -73,7 +75,7 @@ static void handshake(int rounds)
 
 static bool sends_directly(struct side *side)
 {
-    ck_assert_ptr_nonnull(peers_message(&side->peers, 0, 4));
+    ck_assert_ptr_nonnull(peering_message(&side->peering, 0, 4));
     return step_same_conn(side->actions.items[side->actions.count - 1].conn, conn);
 }
 
@@ -81,7 +83,7 @@ static bool sends_directly(struct side *side)
 static void expect_rejected(struct side *side)
 {
     ck_assert_ptr_nonnull(actions_find(&side->actions, ACT_ABORT));
-    ck_assert(!peers_on_input(&side->peers, &chunk) && !sends_directly(side));
+    ck_assert(!peering_on_input(&side->peering, &chunk) && !sends_directly(side));
     happens(side, IN_CLOSED);
     ck_assert_ptr_null(actions_sent(&side->actions, MSG_FAULT));
 }
@@ -90,20 +92,20 @@ static void pass_ms(struct side *side, uint64_t ms)
 {
     actions_discard(&side->actions);
     side->uplink.now += ms * 1000000;
-    peers_on_time(&side->peers);
+    peering_on_time(&side->peering);
 }
 
-START_TEST(peers__chunks_go_directly_once_both_have_accepted_the_hello)
+START_TEST(peering__chunks_go_directly_once_both_have_accepted_the_hello)
 {
     handshake(1);
-    ck_assert(peers_on_input(&a.peers, &chunk) && peers_on_input(&b.peers, &chunk));
-    ck_assert(!sends_directly(&a) && !peers_are_settled(&a.peers));
+    ck_assert(peering_on_input(&a.peering, &chunk) && peering_on_input(&b.peering, &chunk));
+    ck_assert(!sends_directly(&a) && !peering_is_settled(&a.peering));
     pass(&b, MSG_PEER_READY, &a);
-    ck_assert(sends_directly(&a) && peers_are_settled(&a.peers));
+    ck_assert(sends_directly(&a) && peering_is_settled(&a.peering));
 }
 END_TEST
 
-START_TEST(peers__our_own_id_or_another_run_is_rejected)
+START_TEST(peering__our_own_id_or_another_run_is_rejected)
 {
     if (_i == 0)
         a.uplink.id = b.uplink.id;
@@ -114,15 +116,15 @@ START_TEST(peers__our_own_id_or_another_run_is_rejected)
 }
 END_TEST
 
-START_TEST(peers__a_chunk_before_the_hello_is_rejected)
+START_TEST(peering__a_chunk_before_the_hello_is_rejected)
 {
     handshake(0);
-    ck_assert(!peers_on_input(&b.peers, &chunk));
+    ck_assert(!peering_on_input(&b.peering, &chunk));
     expect_rejected(&b);
 }
 END_TEST
 
-START_TEST(peers__an_unfinished_handshake_expires)
+START_TEST(peering__an_unfinished_handshake_expires)
 {
     handshake(0);
     pass_ms(&b, 10000);
@@ -130,19 +132,19 @@ START_TEST(peers__an_unfinished_handshake_expires)
 }
 END_TEST
 
-START_TEST(peers__the_lower_id_dials_first_and_the_relay_is_the_fallback)
+START_TEST(peering__the_lower_id_dials_first_and_the_relay_is_the_fallback)
 {
     pass_ms(&a, 0);
     pass_ms(&b, 0);
     ck_assert(actions_find(&a.actions, ACT_CONNECT) && !actions_find(&b.actions, ACT_CONNECT));
     pass_ms(&b, 200);
-    ck_assert(actions_find(&b.actions, ACT_CONNECT) && !peers_are_settled(&b.peers));
+    ck_assert(actions_find(&b.actions, ACT_CONNECT) && !peering_is_settled(&b.peering));
     pass_ms(&b, 800);
-    ck_assert(peers_are_settled(&b.peers) && !sends_directly(&b));
+    ck_assert(peering_is_settled(&b.peering) && !sends_directly(&b));
 }
 END_TEST
 
-START_TEST(peers__a_lost_link_is_reported)
+START_TEST(peering__a_lost_link_is_reported)
 {
     handshake(2);
     happens(&a, IN_CLOSED);
@@ -152,18 +154,18 @@ END_TEST
 
 int main(void)
 {
-    Suite *suite = suite_create("peers");
-    TCase *tcase = tcase_create("peers");
+    Suite *suite = suite_create("peering");
+    TCase *tcase = tcase_create("peering");
     SRunner *runner = srunner_create(suite);
     int failed;
 
     tcase_add_checked_fixture(tcase, set_up, tear_down);
-    tcase_add_test(tcase, peers__chunks_go_directly_once_both_have_accepted_the_hello);
-    tcase_add_loop_test(tcase, peers__our_own_id_or_another_run_is_rejected, 0, 2);
-    tcase_add_test(tcase, peers__a_chunk_before_the_hello_is_rejected);
-    tcase_add_test(tcase, peers__an_unfinished_handshake_expires);
-    tcase_add_test(tcase, peers__the_lower_id_dials_first_and_the_relay_is_the_fallback);
-    tcase_add_test(tcase, peers__a_lost_link_is_reported);
+    tcase_add_test(tcase, peering__chunks_go_directly_once_both_have_accepted_the_hello);
+    tcase_add_loop_test(tcase, peering__our_own_id_or_another_run_is_rejected, 0, 2);
+    tcase_add_test(tcase, peering__a_chunk_before_the_hello_is_rejected);
+    tcase_add_test(tcase, peering__an_unfinished_handshake_expires);
+    tcase_add_test(tcase, peering__the_lower_id_dials_first_and_the_relay_is_the_fallback);
+    tcase_add_test(tcase, peering__a_lost_link_is_reported);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);

@@ -1,0 +1,187 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_GROUP_PEERS_H
+#define CLUSTER_GROUP_PEERS_H
+
+/*
+ * A member's connections to the other members of its view, as a state machine without I/O.  Nodes
+ * and the ranks of libgradwire both use it.
+ *
+ * Of two peers the one with the lower id dials first, and the other shortly after if that has not
+ * worked; dialling from both sides opens most NATs.  Both send HELLO before anything else.
+ * Messages for a peer without a connection go through the hub, which every member can reach, and
+ * dialling continues in the background.
+ */
+
+#include <cluster/collective/route.h>
+#include <cluster/group/hello.h>
+#include <cluster/group/window.h>
+#include <rdt/rdt.h>
+
+enum {
+    PEERS_MAX = 256,
+    PEERS_LINKS_PER_PEER = 3, /* one for each of its addresses, and one that it dials */
+    PEERS_LINKS_MAX = PEERS_LINKS_PER_PEER * PEERS_MAX + 32 /* the transport must not have more */
+};
+
+/* The type of a message.  Those below PEERS_TAG_USER must be delivered in order. */
+enum peers_tag {
+    PEERS_TAG_HELLO = 1,
+    PEERS_TAG_READY,
+    PEERS_TAG_FAILURE, /* the user's; may also answer a HELLO */
+    PEERS_TAG_FLUSH,   /* this and the next three: relay.h */
+    PEERS_TAG_FLUSHED,
+    PEERS_TAG_DIRECT,
+    PEERS_TAG_BYE,
+    PEERS_TAG_USER
+};
+
+struct peer_link {
+    enum link_state {
+        LINK_FREE,
+        LINK_NEW,      /* awaits HELLO */
+        LINK_VERIFIED, /* messages are accepted; awaits READY */
+        LINK_OPEN,     /* messages are sent too */
+        LINK_CLOSING
+    } state;
+    struct rdt_conn conn;
+    struct rdt_addr addr;
+    bool is_dialled, is_verified; /* with either, `id` is valid */
+    uint32_t id;
+    struct peer *peer;   /* NULL: unknown, or not in the view */
+    uint64_t expires_ns; /* unless it opens first */
+};
+
+enum peer_address { PEER_OBSERVED /* by the hub */, PEER_ADVERTISED, PEER_ADDRESSES };
+
+struct peer {
+    uint32_t rank, id;
+    uint64_t instance;    /* 0 before its HELLO */
+    struct rdt_addr addr; /* of its connection, or else the best guess */
+    struct peer_candidate {
+        struct rdt_addr addr; /* port 0: none */
+        uint64_t dial_ns;     /* of the next attempt */
+        uint32_t attempts;
+    } candidates[PEER_ADDRESSES];
+    struct peer_link *link; /* NULL: relayed */
+    uint64_t settled_ns;    /* a new view waits for the connection until then */
+    bool has_connected;     /* a link has been open */
+    bool has_relayed;       /* messages to it have gone through the hub */
+    bool has_left;          /* it is not dialled again */
+    struct peer_traffic {
+        uint32_t unacknowledged;                /* messages */
+        uint64_t bytes, busy_ns, busy_since_ns; /* sent; time with unacknowledged messages */
+    } traffic;
+};
+
+struct peers_message {
+    struct rdt_conn conn;
+    uint32_t tag;
+    size_t len;
+    struct peer *to; /* if set, the transport owes one peers_on_released */
+    bool is_relayed; /* `conn` leads to the hub */
+};
+
+/* None of the functions may call the group. */
+struct peers_transport {
+    /* Queues a message, and returns its body for filling.  NULL: no memory. */
+    uint8_t *(*message)(void *context, const struct peers_message *message);
+    /* With `flush`, first delivers what is queued.  peers_on_closed follows. */
+    void (*close)(void *context, struct rdt_conn conn, bool flush);
+    uint64_t (*rtt_ns)(void *context, struct rdt_conn conn); /* 0: unknown */
+    void *context;
+};
+
+/* Starts zeroed, and must not be moved. */
+struct peers {
+    /* Set by the user: */
+    struct peers_transport transport;
+    struct identity self;
+    uint64_t handshake_ns; /* a connection that has not opened after this time is aborted */
+    struct rdt_conn hub;   /* before the first observed address, as is the next */
+    struct rdt_addr hub_addr;
+    uint64_t now_ns; /* before every call */
+
+    struct window window;
+    uint64_t window_review_ns;
+    uint64_t deadline_ns; /* of peers_next_dial */
+    bool is_stopped;
+    uint32_t count, links_count;
+    struct peer list[PEERS_MAX];
+    uint16_t index_of[ROUTE_RANKS_MAX];      /* by rank */
+    struct peer_link links[PEERS_LINKS_MAX]; /* by the connection's slot */
+};
+
+/* ---------- the view ---------- */
+
+struct peers_member {
+    uint32_t rank, id;
+};
+
+/* Replaces the set of peers, which excludes this member.  Those that stay keep their connections
+ * and addresses.  Pointers to peers become invalid. */
+void peers_set_view(struct peers *peers, const struct peers_member *members, uint32_t count);
+
+/* Starts dialling an address.  An observed one also starts the peer's time to connect. */
+void peers_set_address(struct peers *peers, struct peer *peer, enum peer_address kind,
+                       struct rdt_addr addr);
+
+/* Whether every peer has connected or has had its time to connect. */
+bool peers_are_settled(const struct peers *peers);
+
+/* NULL: there is none. */
+struct peer *peers_by_rank(struct peers *peers, uint32_t rank);
+struct peer *peers_by_address(struct peers *peers, const struct rdt_addr *addr);
+struct peer_link *peers_link(struct peers *peers, struct rdt_conn conn);
+
+/* A connection to the peer on which its HELLO was accepted, in any state. */
+struct peer_link *peers_verified_link(struct peers *peers, const struct peer *peer);
+
+/* ---------- connections ---------- */
+
+/* Runs the timers.  Call it after every input, and dial `addr`, until it returns NULL. */
+struct peer *peers_next_dial(struct peers *peers, struct rdt_addr *addr);
+
+/* Dials without the usual delay. */
+void peers_dial_now(struct peers *peers, struct peer *peer);
+
+/* `dialled` is NULL for an incoming connection.  The transport's handshake need not be complete. */
+void peers_on_connected(struct peers *peers, struct rdt_conn conn, const struct rdt_addr *addr,
+                        struct peer *dialled);
+
+/* Unless the result is HELLO_OK, the caller must close the link, and may first send the reason. */
+enum hello_result peers_on_hello(struct peers *peers, struct peer_link *link, struct hello *hello,
+                                 const uint8_t *bytes, size_t len);
+
+/* Takes any other message.  true: it is for the caller.  One that is out of order aborts the link.
+ */
+bool peers_on_message(struct peers *peers, struct peer_link *link, uint32_t tag);
+
+/* Frees the link and returns what it was.  If it was verified, messages may have been lost. */
+struct peer_link peers_on_closed(struct peers *peers, struct peer_link *link);
+
+void peers_close_link(struct peers *peers, struct peer_link *link, bool flush);
+void peers_close_all(struct peers *peers, bool flush);
+
+/* Stops dialling, and aborts present and future connections that are not verified. */
+void peers_stop(struct peers *peers);
+
+/* ---------- messages ---------- */
+
+/* Each returns the body for filling, or NULL if there is no memory.  The first uses the peer's
+ * connection if there is one, the second the hub, and the third a link in any state. */
+uint8_t *peers_send(struct peers *peers, struct peer *peer, uint32_t tag, size_t len);
+uint8_t *peers_send_relayed(struct peers *peers, struct peer *peer, uint32_t tag, size_t len);
+uint8_t *peers_send_on(struct peers *peers, const struct peer_link *link, uint32_t tag, size_t len);
+
+/* A message was acknowledged or dropped.  `to` is NULL if the view has changed since it was sent.
+ */
+void peers_on_released(struct peers *peers, struct peer *to, size_t len);
+
+/* Whether the window allows more bulk data. */
+bool peers_has_capacity(struct peers *peers);
+
+/* Returns this member's sending rate in bytes a second, and stores the bytes sent.  Both cover the
+ * time since the previous call or view. */
+uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes);
+
+#endif
