@@ -334,14 +334,14 @@ static int take_all(struct config_reading *r, json_t *root, size_t sets_count)
 }
 
 /* Frees what reading needed, and after an error also its result. */
-static int finish(const struct config_reading *r, json_t *root, bool failed)
+static int finish(const struct config_reading *r, json_t *root, bool failed, char *why)
 {
     json_decref(root);
     free(r->text);
     if (!failed)
         return 0;
     /* The file's keys and values end up in the message, which must stay one line. */
-    for (char *at = r->why; *at != '\0'; at++)
+    for (char *at = why; *at != '\0'; at++)
         if ((unsigned char)*at < ' ' || *at == 0x7f)
             *at = '?';
     config_free(r->config);
@@ -360,7 +360,7 @@ int config_read(struct config *out, const char *path, const char *const *sets, s
 
     if (!failed)
         *out = config;
-    return finish(&r, root, failed);
+    return finish(&r, root, failed, why);
 }
 
 int config_read_sets(struct config *out, const char *const *sets, size_t sets_count,
@@ -369,7 +369,7 @@ int config_read_sets(struct config *out, const char *const *sets, size_t sets_co
     struct config_reading r = {.path = "--set", .sets = sets, .config = out, .why = why};
     json_t *root = json_object();
 
-    return finish(&r, root, take_all(&r, root, sets_count) != 0);
+    return finish(&r, root, take_all(&r, root, sets_count) != 0, why);
 }
 
 void config_free(struct config *config)
