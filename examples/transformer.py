@@ -40,8 +40,8 @@ def train(text: bytes, steps: int, sync_every: int) -> float:
     rank = dist.get_rank()
     torch.manual_seed(rank)  # for the batches: DDP and DiLoCo both start from the weights of rank 0
     windows = torch.frombuffer(bytearray(text), dtype=torch.uint8).unfold(0, CONTEXT + 1, 1)
-    model = Transformer()
-    optimizer = torch.optim.AdamW(model.parameters(), lr=3e-3)
+    model: nn.Module = Transformer()
+    optimizer: torch.optim.Optimizer | DiLoCo = torch.optim.AdamW(model.parameters(), lr=3e-3)
     if sync_every:
         optimizer = DiLoCo(optimizer, sync_every=sync_every, codec="int8")
     else:
@@ -55,7 +55,7 @@ def train(text: bytes, steps: int, sync_every: int) -> float:
         optimizer.step()
         if rank == 0 and (step % 50 == 0 or step in (1, steps)):
             print(f"step {step}  loss {loss.item():.3f}", flush=True)
-    if sync_every:
+    if isinstance(optimizer, DiLoCo):
         optimizer.sync()
 
     weights = nn.utils.parameters_to_vector(model.parameters()).detach().numpy()

@@ -34,7 +34,9 @@ def has_classes(loss: str | Json, y: Data | None) -> bool:
     """Whether the answers are labels rather than numeric targets."""
     name = loss if isinstance(loss, str) else next(iter(loss))
     if name == "bce":
-        return np.ndim(y) < 2 and np.asarray(y).dtype.kind != "f" and not (isinstance(y, str) and "," in y)
+        if y is None or isinstance(y, str | os.PathLike):
+            return not (isinstance(y, str) and "," in y)
+        return np.ndim(y) < 2 and np.asarray(y).dtype.kind != "f"
     return name == "cross_entropy"
 
 

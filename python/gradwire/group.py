@@ -19,7 +19,7 @@ def _block(array: NDArray[Any]) -> Block:
 
 
 def _input(values: ArrayLike) -> Block:
-    return _block(np.require(values, requirements="CA"))
+    return _block(np.require(values, requirements=["C", "A"]))
 
 
 def _output(array: NDArray[Any]) -> Block:

@@ -7,6 +7,7 @@ Each case first sees the check pass on the untouched copy, so that the report is
 the planted fault and nothing else, then asserts that the report names it.
 """
 import contextlib
+import os
 import pathlib
 import shutil
 import subprocess
@@ -166,10 +167,12 @@ def linters(root):
     faulty = "#!/usr/bin/env python3\nimport os\ndef f(x):\n    return x\n"
     (root / "tools/released.py").write_text(faulty)
     (root / "tools/lint-exempt").write_text("tools/released.py\n")
+    python = os.environ.get("GRADWIRE_PYTHON") or "$GRADWIRE_PYTHON"
     for program, stage, file, text, message in (
             ("clang-format", "format", "cluster/planted.c", SPDX + "int  x ;\n", "clang-format-violations"),
             ("ruff", "ruff", "tests/planted.py", faulty, "imported but unused"),
-            ("mypy", "mypy", "tools/planted", faulty, "missing a type annotation")):
+            (python, "mypy", "tools/planted", faulty, "missing a type annotation"),
+            (python, "mypy", "tools/planted.py", "import numpy\nnumpy.zeros(1).planted\n", 'no attribute "planted"')):
         if shutil.which(program) is None:
             print(f"planted_faults: {program} is not installed, so its stage is not tested")
         elif expect_pass(stage, root, ["tools/check", stage]):

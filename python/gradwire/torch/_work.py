@@ -173,7 +173,7 @@ class Work(dist.Work):
     def get_future(self) -> torch.futures.Future[list[Tensor]]:
         if self._future is None:
             # DDP crashes on a future failed by set_exception, but handles an exception from a callback.
-            trigger = torch.futures.Future()
+            trigger: torch.futures.Future[None] = torch.futures.Future()
             self._future = trigger.then(lambda _: self.result())
             job = functools.partial(trigger.set_result, None)
             if self._completer:

@@ -46,7 +46,7 @@ class ProcessGroup(dist.ProcessGroup):
     """What init_process_group("gradwire") and new_group return."""
 
     def __init__(self, store: dist.Store, rank: int, size: int, timeout: timedelta) -> None:
-        super().__init__(rank, size)
+        super().__init__(rank, size)  # type: ignore[call-arg, arg-type]  # the stub lacks this form
         seconds = timeout.total_seconds()
         self._store, self._name, self._description, self._equal_shares = store, "", "", [1] * size
         route_to = _rendezvous.find_route(store, rank, size, seconds)
@@ -105,7 +105,11 @@ class ProcessGroup(dist.ProcessGroup):
         work.add(self._communicator.start(operation, source, target, **options))
         return work
 
-    def allreduce(self, tensors: Tensors, opts: Options = None, *, op: Options = None) -> Work:
+    # PyTorch's stub overloads some methods with short forms. Those marked "override" have one signature instead, with
+    # different parameter names and no `timeout`; torch.distributed passes an options object, by position.
+
+    def allreduce(self, tensors: Tensors, opts: Options = None, *,  # type: ignore[override]
+                  op: Options = None) -> Work:
         return self.allreduce_coalesced([_only(tensors)], opts if op is None else op)
 
     def allreduce_coalesced(self, tensors: list[Tensor], opts: Options = None) -> Work:
@@ -140,13 +144,14 @@ class ProcessGroup(dist.ProcessGroup):
         with torch.no_grad():
             tensor.copy_(total.coalesce())
 
-    def reduce(self, tensors: Tensors, opts: Options = None) -> Work:
+    def reduce(self, tensors: Tensors, opts: Options = None) -> Work:  # type: ignore[override]
         work = self._work(tensors)
         block = work.write(_only(tensors))
         return self._start(work, "reduce", block, block, opts, peer=_root(opts),
                            reduction=_reduction(getattr(opts, "reduceOp", None)))
 
-    def broadcast(self, tensors: Tensors, opts: Options = None, *, root: int | None = None) -> Work:
+    def broadcast(self, tensors: Tensors, opts: Options = None, *,  # type: ignore[override]
+                  root: int | None = None) -> Work:
         work, peer = self._work(tensors), _root(opts) if root is None else root
         block = read(_only(tensors)) if peer == self.rank() else work.write(_only(tensors))
         return self._start(work, "broadcast", None, block, opts, peer=peer)
@@ -170,7 +175,7 @@ class ProcessGroup(dist.ProcessGroup):
             self._start(work, "all_gather", read(tensor), work.write(output).split(self._equal_shares), opts)
         return work
 
-    def reduce_scatter(self, outputs: Tensors, inputs: list[Any], opts: Options = None) -> Work:
+    def reduce_scatter(self, outputs: Tensors, inputs: list[Any], opts: Options = None) -> Work:  # type: ignore[override]
         work = self._work(outputs)
         return self._start(work, "reduce_scatter", list(map(read, _per_rank(inputs))), work.write(_only(outputs)),
                            opts, reduction=_reduction(opts))
@@ -186,12 +191,12 @@ class ProcessGroup(dist.ProcessGroup):
                         reduction=_reduction(opts))
         return work
 
-    def gather(self, outputs: list[Any], inputs: Tensors, opts: Options = None) -> Work:
+    def gather(self, outputs: list[Any], inputs: Tensors, opts: Options = None) -> Work:  # type: ignore[override]
         work = self._work(_per_rank(outputs))
         blocks = list(map(work.write, _per_rank(outputs))) if self.rank() == _root(opts) else None
         return self._start(work, "gather", read(_only(inputs)), blocks, opts, peer=_root(opts))
 
-    def scatter(self, outputs: Tensors, inputs: list[Any], opts: Options = None) -> Work:
+    def scatter(self, outputs: Tensors, inputs: list[Any], opts: Options = None) -> Work:  # type: ignore[override]
         work = self._work(outputs)
         blocks = list(map(read, _per_rank(inputs))) if self.rank() == _root(opts) else None
         return self._start(work, "scatter", blocks, work.write(_only(outputs)), opts, peer=_root(opts))
@@ -225,9 +230,9 @@ class ProcessGroup(dist.ProcessGroup):
     def recv_anysource(self, tensors: list[Tensor], tag: int) -> Work:
         return self.recv(tensors, ANY_SOURCE, tag)
 
-    # PyTorch's earlier names.
+    # PyTorch's earlier names. Its stub names their parameters differently.
     _allgather_base = all_gather_single
-    _reduce_scatter_base = reduce_scatter_single
-    allgather_into_tensor_coalesced = all_gather_single_coalesced
-    reduce_scatter_tensor_coalesced = reduce_scatter_single_coalesced
-    alltoall_base = all_to_all_single
+    _reduce_scatter_base = reduce_scatter_single  # type: ignore[assignment]
+    allgather_into_tensor_coalesced = all_gather_single_coalesced  # type: ignore[assignment]
+    reduce_scatter_tensor_coalesced = reduce_scatter_single_coalesced  # type: ignore[assignment]
+    alltoall_base = all_to_all_single  # type: ignore[assignment]

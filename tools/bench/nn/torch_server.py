@@ -20,7 +20,7 @@ def train_resnet(path: Path, warmup: int) -> None:
     train = json.loads(path.read_text())["train"]
     images, labels = (torch.frombuffer(bytearray(path.with_name(name).read_bytes()[header:]), dtype=torch.uint8)
                       for name, header in (("images", 20), ("labels", 8)))
-    net = resnet(50).to(memory_format=torch.channels_last)
+    net = resnet(50).to(memory_format=torch.channels_last)  # type: ignore[call-overload]  # not in the stub
     optimizer = torch.optim.SGD(net.parameters(), fused=True,
                                 **{key: train["optimizer"][key] for key in ("lr", "momentum", "weight_decay")})
     starts, batch = [], train["batch"]

@@ -33,6 +33,7 @@ class TimedJob(torch_train.Job):
         for layer in self.model.modules():  # as Gradwire initializes LeNet-5
             if isinstance(layer, torch.nn.Linear | torch.nn.Conv2d):
                 torch.nn.init.xavier_uniform_(layer.weight)
+                assert layer.bias is not None
                 torch.nn.init.zeros_(layer.bias)
         self.settings, self.method, self.cap_s = config["train"], method, cap_s
         self.snapshots: list[tuple[float, dict[str, torch.Tensor]]] = []
@@ -55,8 +56,10 @@ class TimedJob(torch_train.Job):
     @staticmethod
     def average(model: torch.nn.Module) -> None:
         """Averaging replaces tensors by contiguous ones; the fused optimizer needs the original layout."""
-        copies = [parameter.detach().clone() for parameter in model.parameters()]
-        averaging.average_parameters(iter(copies), None)
+        copies = [torch.nn.Parameter(parameter.detach().clone(), requires_grad=False)
+                  for parameter in model.parameters()]
+        assert torch.distributed.group.WORLD is not None
+        averaging.average_parameters(iter(copies), torch.distributed.group.WORLD)
         for parameter, mean in zip(model.parameters(), copies, strict=True):
             parameter.data.copy_(mean)
 
