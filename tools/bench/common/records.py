@@ -4,6 +4,7 @@ import datetime
 import json
 import os
 import platform
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -13,18 +14,36 @@ Record = dict[str, Any]
 ROOT = Path(__file__).resolve().parents[3]
 
 
-def setup() -> dict[str, str]:
-    """Describes the machine and sources. Stored with every result, so pages can be generated elsewhere."""
+def commit(tree: Path) -> str:
+    """The tree's commit, with "-dirty" if a tracked file differs. Saved results and pages do not count."""
+    def git(*arguments: str) -> str:
+        return subprocess.run(["git", "-C", tree, *arguments], capture_output=True, text=True).stdout.strip()
+
+    changes = git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!docs/benchmarks")
+    return (git("rev-parse", "--short", "HEAD") or "unknown") + ("-dirty" if changes else "")
+
+
+def cmake_setting(build: Path, name: str) -> str:
+    lines = (build / "CMakeCache.txt").read_text().splitlines()
+    return next((line.partition("=")[2] for line in lines if line.startswith(f"{name}:")), "")
+
+
+def setup(build: Path | None = None) -> dict[str, str]:
+    """Describes the machine and sources. Stored with every result, so pages can be generated elsewhere.
+
+    With `build`, the sources are those that it was configured from, and its type is included.
+    """
+    tree = Path(cmake_setting(build, "CMAKE_HOME_DIRECTORY")) if build else ROOT
     lines = (line.partition(":") for line in Path("/proc/cpuinfo").read_text().splitlines())
     cpu = {key.strip(): value.strip() for key, _, value in lines}
     flags = cpu.get("flags", "").split()
     simd = "AVX-512" if "avx512f" in flags else "AVX2" if "avx2" in flags else platform.machine()
     cores = f"{len(os.sched_getaffinity(0))} {'virtual ' if 'hypervisor' in flags else ''}cores"
-    commit = subprocess.run("git describe --always --dirty", shell=True, cwd=ROOT, capture_output=True, text=True)
     return {"CPU": f"{cpu.get('model name', 'unknown')}, {simd}, {cores}",
             "Memory": f"{os.sysconf('SC_PAGE_SIZE') * os.sysconf('SC_PHYS_PAGES') / 2 ** 30:.0f} GiB",
             "Linux": platform.release().partition("-")[0],
-            "Commit": commit.stdout.strip() or "unknown",
+            "Commit": commit(tree) if shutil.which("git") else "unknown",
+            **({"Build": cmake_setting(build, "CMAKE_BUILD_TYPE")} if build else {}),
             "Date": datetime.date.today().isoformat()}
 
 

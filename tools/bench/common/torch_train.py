@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Train a config from training.py with PyTorch and print {"sps": samples per second}.
 
-With namespaces, runs DistributedDataParallel over Gloo with one rank in each. The ranks are forked
-from one process, because importing PyTorch takes longer than most measurements.
+It also has the code for one rank of DistributedDataParallel, which train/ddp.py starts.
 """
 import argparse
 import ctypes
@@ -48,7 +47,7 @@ def build_model(specs: list[Any]) -> nn.Module:
             ends[spec["name"]] = len(layers)
     model = nn.Sequential(*layers)
     model(torch.zeros(2, 1, 28, 28))  # sizes the lazy layers
-    return model.to(memory_format=torch.channels_last)
+    return model.to(memory_format=torch.channels_last)  # type: ignore[call-overload]  # not in the stub
 
 
 def build_optimizer(model: nn.Module, spec: dict[str, Any]) -> torch.optim.Optimizer:
@@ -109,17 +108,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("config", type=Path)
     parser.add_argument("warmup", type=int, help="steps that are not timed")
-    parser.add_argument("namespaces", nargs="*", help="paths of network namespaces")
     args = parser.parse_args()
     configure()
-    job = Job(json.loads(args.config.read_text()), args.warmup)
-    if not args.namespaces:
-        job.train(0, 1)
-        return
-    ranks = len(args.namespaces)
-    finished = torch.multiprocessing.get_context("fork").Barrier(ranks)
-    store = args.config.resolve().with_name("store")
-    torch.multiprocessing.start_processes(run_rank, (job, args.namespaces, store, finished), ranks, start_method="fork")
+    Job(json.loads(args.config.read_text()), args.warmup).train(0, 1)
 
 
 if __name__ == "__main__":

@@ -3,20 +3,17 @@
 
   PYTHON_WITH_TORCH tools/bench/train/backend.py --write docs/benchmarks/pytorch.md
 
-Needs a release build, root, iproute2, dataset-fashion-mnist and an idle machine. Exits with 1 if a run fails.
+Needs a release build (in build, or $GRADWIRE_BUILD), root, iproute2, dataset-fashion-mnist and an idle machine.
+Takes about 5 minutes. Exits with 1 if a run fails.
 """
 import argparse
-import contextlib
 import json
 import os
-import statistics
 import subprocess
 import sys
 import tempfile
-import time
 import warnings
 from pathlib import Path
-from typing import Any
 
 sys.dont_write_bytecode = True
 ROOT = Path(__file__).resolve().parents[3]
@@ -25,6 +22,7 @@ import training  # noqa: E402
 
 if training.TORCH_ENVIRONMENT != dict(os.environ):  # glibc reads its settings at start-up
     os.execve(sys.executable, [sys.executable, *sys.argv], training.TORCH_ENVIRONMENT)
+import ddp  # noqa: E402
 import gradwire.torch  # noqa: E402, F401
 import launch  # noqa: E402
 import network  # noqa: E402
@@ -52,6 +50,9 @@ One DistributedDataParallel script, run with the [`gradwire` backend](../guide/p
 congestion controls. Figures are samples per second: the median and range of the rounds. A ratio above 1 favours
 Gradwire.
 
+PyTorch computes on both sides, so the ratios show the effect of the network alone. Those of the
+[training benchmark](training.md#against-pytorch-ddp) also include Gradwire's kernels.
+
 {results}
 
 ## Method
@@ -62,35 +63,13 @@ Gradwire.
   Neither backend compresses gradients, and the emulator moves UDP and TCP alike, one packet at a time.
 - On loopback both ranks share one network namespace, and no emulator is involved.
 - The sides alternate within each round. The first {warmup} steps are not timed.
-- All ranks and the emulator share the cores listed above.
+- All ranks and the emulator share the cores listed above, on one machine. Its speed varies between runs, so compare
+  figures only within a row. "Gloo, BBR" is the training benchmark's DDP, timed here again and over different steps.
 
 To repeat it, as root on an idle machine:
 
     PYTHON_WITH_TORCH tools/bench/train/backend.py --write docs/benchmarks/pytorch.md
 """
-
-
-def run_rank(rank: int, directory: Path, *arguments: Any) -> None:
-    with open(directory / f"{rank}.out", "w") as out, contextlib.redirect_stdout(out):
-        torch_train.run_rank(rank, *arguments)
-
-
-def train(job: torch_train.Job, namespaces: list[str], backend: str, directory: Path) -> float | None:
-    finished = torch.multiprocessing.get_context("fork").Barrier(len(namespaces))
-    arguments = (directory, job, namespaces, directory / "store", finished, backend)
-    ranks = torch.multiprocessing.start_processes(run_rank, arguments, len(namespaces), join=False, start_method="fork")
-    deadline = time.monotonic() + launch.TIMEOUT_S
-    try:
-        while time.monotonic() < deadline:
-            if ranks.join(1):
-                return float(json.loads((directory / "0.out").read_text())["sps"])
-        print(f"{backend}: not finished after {launch.TIMEOUT_S} s", file=sys.stderr)
-    except (torch.multiprocessing.ProcessRaisedException, torch.multiprocessing.ProcessExitedException) as error:
-        print(f"{backend}: {error}", file=sys.stderr)
-    finally:
-        for process in ranks.processes:
-            process.kill()
-    return None
 
 
 def measure(case: Case, job: torch_train.Job, side: str, seed: int) -> float | None:
@@ -102,8 +81,8 @@ def measure(case: Case, job: torch_train.Job, side: str, seed: int) -> float | N
             route = "10.77.0.0/24" if case.link else f"local {net.address(i)} table local"
             subprocess.run([*net.node(i), *f"ip route change {route} dev link0 congctl {side}".split()], check=True)
         with tempfile.TemporaryDirectory() as directory:
-            return train(job, net.state["nodes"] if case.link else net.state["nodes"][:1] * ranks,
-                         "gradwire" if side == "gradwire" else "gloo", Path(directory))
+            return ddp.train(job, net.state["nodes"] if case.link else net.state["nodes"][:1] * ranks,
+                             "gradwire" if side == "gradwire" else "gloo", Path(directory))
     finally:
         with network.locked():
             net.down()
@@ -123,9 +102,7 @@ def run_case(case: Case, sides: list[str], rounds: int) -> dict[str, list[float 
 def row(case: Case, results: dict[str, list[float | None]]) -> list[str]:
     cells = [case.title, str(case.steps), tables.spread(results["gradwire"])]
     for side in SIDES[1:]:
-        ours, theirs = ([value for value in results[name] if value] for name in ("gradwire", side))
-        cells += [tables.spread(results[side]),
-                  f"{statistics.median(ours) / statistics.median(theirs):.2f}x" if ours and theirs else "-"]
+        cells += [tables.spread(results[side]), tables.median_ratio(results["gradwire"], results[side])]
     return cells
 
 
@@ -140,7 +117,9 @@ def main() -> int:
         parser.error("--rounds must be at least 1")
     torch_train.configure()
     warnings.simplefilter("ignore", FutureWarning)  # each rank would repeat them
-    setup = records.setup() | {"Rounds": str(options.rounds), "PyTorch": torch.__version__}
+    build = network.build_directory()
+    os.environ["GRADWIRE_BIN"] = str(build / "bin")  # the library that is measured is the one that is described
+    setup = records.setup(build) | {"Rounds": str(options.rounds), "PyTorch": torch.__version__}
     rows, failed = [], False
     for name in options.cases:
         results = run_case(CASES[name], options.sides, options.rounds)

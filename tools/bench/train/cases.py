@@ -2,9 +2,8 @@
 """The clusters that are measured, and what each is compared with."""
 from dataclasses import dataclass
 
-SIDES = {"gradwire": "Gradwire, all nodes", "batched": "Gradwire, batched", "ddp": "PyTorch DDP",
-         "default": "Gradwire, defaults", "single": "One node", "plain": "Without a key", "encrypted": "With a key"}
-KEY_SIDES = ("plain", "encrypted")
+SIDES = {"gradwire": "Gradwire, all nodes", "encrypted": "Gradwire, with a key", "batched": "Gradwire, batched",
+         "ddp": "PyTorch DDP", "default": "Gradwire, defaults", "single": "One node"}
 OWN_SIDES = ("gradwire", "default", "single")
 
 
@@ -15,7 +14,7 @@ class Case:
     link: str  # a profile of tools/netem, or a link description
     cpu_limits: tuple[int, ...]  # percent of a core for each node, fastest first
     steps: int  # timed
-    sides: tuple[str, ...] = tuple(side for side in SIDES if side not in KEY_SIDES)
+    sides: tuple[str, ...] = tuple(side for side in SIDES if side != "encrypted")
 
     def length(self, side: str) -> tuple[int, int]:
         """Warm-up steps and timed steps."""
@@ -28,12 +27,13 @@ class Case:
 
 CASES = {
     "mlp-lan-2": Case("MLP, lan, 2 nodes", "mlp", "lan", (100,) * 2, 50, tuple(SIDES)),
-    "mlp-lan-4": Case("MLP, lan, 4 nodes", "mlp", "lan", (100,) * 4, 30, tuple(SIDES)),
+    "mlp-lan-4": Case("MLP, lan, 4 nodes", "mlp", "lan", (100,) * 4, 30),
     "lenet-100mbit-8": Case("LeNet-5, 100 Mbit/s, 8 nodes", "lenet", "rate=100mbit,delay=1ms", (100,) * 8, 30),
     "lenet-wifi-2": Case("LeNet-5, wifi, 2 nodes", "lenet", "wifi", (100,) * 2, 40),
     "lenet-wan-4": Case("LeNet-5, wan, 4 nodes", "lenet", "wan", (100,) * 4, 20),
     "lenet-lossy5-4": Case("LeNet-5, lossy5, 4 nodes", "lenet", "lossy5", (100,) * 4, 40),
-    "lenet-lan-2": Case("LeNet-5, lan, 2 nodes", "lenet", "lan", (100,) * 2, 150, (*OWN_SIDES, "batched", *KEY_SIDES)),
-    "cnn-slow-8": Case("CNN, lan, 8 nodes at 15 % of a core", "cnn", "lan", (15,) * 8, 12, OWN_SIDES),
-    "cnn-unequal-2": Case("CNN, lan, a full-speed and a quarter-speed node", "cnn", "lan", (100, 25), 12, OWN_SIDES),
+    "lenet-lan-2": Case("LeNet-5, lan, 2 nodes", "lenet", "lan", (100,) * 2, 150,
+                        ("gradwire", "encrypted", "batched", "default", "single")),
+    "cnn-slow-8": Case("CNN, lan, 8 processes held to 15 % of a core", "cnn", "lan", (15,) * 8, 12, OWN_SIDES),
+    "cnn-unequal-2": Case("CNN, lan, processes at 100 % and 25 % of a core", "cnn", "lan", (100, 25), 12, OWN_SIDES),
 }

@@ -1,14 +1,19 @@
 # SPDX-License-Identifier: MIT
 """One measurement: starts Gradwire or PyTorch on a fresh emulated network."""
 import argparse
+import atexit
 import contextlib
+import functools
+import gzip
 import json
 import os
+import shutil
 import signal
 import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 import links
 import network
@@ -16,7 +21,7 @@ import training
 from cases import Case
 
 TIMEOUT_S = 120
-ALL_NODES = ("gradwire", "batched", "plain", "encrypted")
+ALL_NODES = ("gradwire", "batched", "encrypted")
 Command = Sequence[str | Path]
 
 
@@ -28,7 +33,7 @@ def link_text(case: Case) -> str:
     return case.link if "=" in case.link else links.profiles()[case.link][0]
 
 
-def stop(process: subprocess.Popen[bytes]) -> None:
+def stop(process: subprocess.Popen[Any]) -> None:
     if process.returncode is None:
         os.killpg(process.pid, signal.SIGKILL)
         process.wait()
@@ -76,12 +81,25 @@ def use_bbr(net: network.Network, directory: Path) -> None:
         run_together([[*net.node(i), *"ip route change 10.77.0.0/24 dev link0 congctl bbr".split()]], directory)
 
 
+@functools.cache
+def unpacked(path: str) -> str:
+    """A decompressed copy of a data file. Otherwise every process of every run would spend its start-up on that."""
+    with gzip.open(path) as source, tempfile.NamedTemporaryFile(suffix=f"-{Path(path).stem}", delete=False) as copy:
+        atexit.register(os.unlink, copy.name)
+        shutil.copyfileobj(source, copy)
+        copy.flush()
+        os.fsync(copy.fileno())  # not during a measurement
+    return copy.name
+
+
 def run_gradwire(case: Case, side: str, net: network.Network, config: Path,
                  options: argparse.Namespace) -> dict[str, float]:
     run = config.with_name("run")
     limits = case.cpu_limits[:1] if side == "single" else case.cpu_limits
     coordinator = [*net.node(0), options.build / "bin/gradwire-coordinator", "train", config, "--out", run]
-    for setting in (["cluster.use_all_nodes=true"] if side in ALL_NODES else []) + options.set:
+    images = unpacked(json.loads(config.read_text())["data"]["train"]["images"])
+    settings = [f"data.train.images={images}", *(["cluster.use_all_nodes=true"] if side in ALL_NODES else [])]
+    for setting in settings + options.set:
         coordinator += ["--set", setting]
     if limits == (100,):
         run_together([[*coordinator, "--standalone", "0", "--threads", "1"]], config.parent)
@@ -98,10 +116,29 @@ def run_gradwire(case: Case, side: str, net: network.Network, config: Path,
             "vectors": sent / (warmup + steps) / vector_bytes(run / "model.safetensors")}
 
 
+@functools.cache
+def ddp_process(python: str) -> subprocess.Popen[str]:
+    """Serves all DDP measurements, and sleeps between them."""
+    process = subprocess.Popen([python, Path(__file__).with_name("ddp.py")], stdin=subprocess.PIPE,
+                               stdout=subprocess.PIPE, text=True, env=training.TORCH_ENVIRONMENT,
+                               start_new_session=True)
+    atexit.register(stop, process)
+    return process
+
+
 def run_ddp(case: Case, net: network.Network, config: Path, python: str) -> dict[str, float]:
     use_bbr(net, config.parent)
-    command = [*net.node(0), python, training.TORCH_TRAIN, config, str(case.length("ddp")[0]), *net.state["nodes"]]
-    return json.loads(run_together([command], config.parent, training.TORCH_ENVIRONMENT).splitlines()[-1])
+    process = ddp_process(python)
+    assert process.stdin and process.stdout
+    print(json.dumps([str(config), case.length("ddp")[0], net.state["nodes"]]), file=process.stdin, flush=True)
+    answer = process.stdout.readline()
+    if not answer:
+        ddp_process.cache_clear()
+        raise RunFailed(f"ddp.py exited with code {process.wait()}")
+    rate = json.loads(answer)
+    if rate is None:
+        raise RunFailed("see the message above")
+    return {"sps": rate}
 
 
 def measure(case: Case, side: str, seed: int, options: argparse.Namespace) -> dict[str, float]:

@@ -9,6 +9,7 @@ from programs import CONTENDERS, UPDATE
 
 OTHERS = ["enet", "udt4", "srt", "usrsctp"]
 TCP = ["tcp-cubic", "tcp-bbr"]
+ENCRYPTED = ["rdt-encrypted", "rdt-chacha", "tls"]
 
 GB, MB, KB = 10 ** 9, 10 ** 6, 10 ** 3
 
@@ -73,7 +74,7 @@ def ping_case(name, size, contenders):
                                                               20000 * scale, 0.5))
 
 
-EVERY = ["rdt", "rdt-epoll", *TCP, *OTHERS, "udp"]
+EVERY = ["rdt", "rdt-epoll", *TCP, *OTHERS, "udp", *ENCRYPTED]
 LOOP = Suite("Bulk over loopback", "Up to 2 GB or 0.8 s, limited by the CPU.",
              [loop_case("MTU 65536", Loopback, EVERY)])
 LOOP1472 = Suite("Bulk over loopback at MTU 1500",
@@ -109,16 +110,8 @@ def link_case(where, size, secs, contenders):
 
 LINK = Suite("Bulk over a lossy gigabit link", "1 Gbit/s, 1 ms, random loss, a 5 ms queue; up to 150 MB or 1.5 s.",
              [link_case(loss_path(f"{p} % loss", 1000, 1, p), 150 * MB, 1.5,
-                        ["rdt", *(TCP if p <= 1 else ["tcp-bbr"]), *(OTHERS if p == 1 else [])])
+                        ["rdt", *(TCP if p <= 1 else ["tcp-bbr"]), *{0: ENCRYPTED, 1: OTHERS}.get(p, [])])
               for p in (0, 1, 5, 20)], GOODPUT_PLOT)
-KEYED = ["rdt-encrypted", "rdt", "rdt-chacha", "tls"]
-ENCRYPTED = Suite("Encryption",
-                  "`rdt-encrypted` uses libsodium's AES-256-GCM, and `rdt-chacha` its ChaCha20-Poly1305, the fallback "
-                  "for CPUs without AES instructions. `tls` is OpenSSL's TLS 1.3 with AES-256-GCM over TCP CUBIC, "
-                  "with 16 KiB records and 256 KiB per system call. Sizes are those of the plain suites.",
-                  [link_case(loss_path("1 Gbit/s, 1 ms", 1000, 1, 0), 150 * MB, 1.5, KEYED),
-                   loop_case("Loopback, MTU 65536", Loopback, KEYED),
-                   loop_case("Loopback, MTU 1500", NarrowLoopback, KEYED)])
 PACED = Suite("CPU cost at 1 Gbit/s",
               "150 MB over a 0.2 ms link. Here the emulator passes UDP in batches, like a card with offloads. "
               "It cannot do so for TCP, which is therefore left out.", [
@@ -141,7 +134,7 @@ PINGLINK = Suite("Round trips over a lossy link",
     Case(name, link("rate=1gbit,delay=500us,loss=1%", route=route), contenders, times("ms", 1e3, 2),
          lambda built, who, there, scale: measure.ping(built, who, there, 64, 1500 * scale, 3))
     for name, route, contenders in (("Default settings", "", ["rdt", "tcp-bbr", "enet"]),
-                                    ("TCP with rto_min 1ms", "rto_min 1ms", ["rdt", "tcp-bbr"]))],
+                                    ("TCP with rto_min 1ms", "rto_min 1ms", ["tcp-bbr"]))],
     ("99th percentile round trip in ms (lower is better)", Column("p99", "p99 ms", 1e3)))
 
 # ---------- short messages, several flows ----------
@@ -185,16 +178,18 @@ INCAST = Suite("Many senders",
           Column("again", "% retransmitted", 0.01, 2)], measure.incast)
     for name, place in (("32 senders, 10 Gbit/s port", Port), ("32 senders, loopback", Loopback))])
 IDLE = Suite("Idle connections", "Two processes over loopback for 12 s, which is one keep-alive per connection "
-             "with a 60 s timeout. Figures are for the more expensive side.", [
+             "with a 60 s timeout. Figures are for the more expensive side. Queues hold 16 messages and `busy_max` is "
+             "1,024, so a connection reserves far less than with the "
+             "[defaults](../../rdt/docs/tuning.md#memory).", [
     Case("10,000 connections", Loopback, ["rdt"],
-         [Column("resident", "resident bytes each", 1, 0), Column("taken", "allocated bytes each", 1, 0),
+         [Column("resident", "resident bytes each", 1, 0), Column("taken", "reserved bytes each", 1, 0),
           Column("cpu", "% of a core", 0.01, 2)],
          lambda built, who, there, scale: measure.idle(built, who, there, 10000 * scale,
                                                        max(12 * scale, 1), 60))])
 
 SUITES = {"loop": LOOP, "loop1472": LOOP1472, "ping": PING, "pinglink": PINGLINK, "link": LINK,
           "cpu": PACED, "wan": WAN, "short": SHORT, "bounded": BOUNDED, "fair": FAIR, "incast": INCAST,
-          "idle": IDLE, "encrypted": ENCRYPTED}
+          "idle": IDLE}
 QUICK = ["loop", "ping", "short", "incast", "idle"]  # every role
 
 
