@@ -652,11 +652,12 @@ int session_end(struct session *session, int code, const char *why, const float 
     json_write_begin(&json, NULL, JSON_LAYOUT_LINES);
     summary_write(&json, &summary);
     json_write_end(&json);
-    if (summary.stopped_early)
+    if (summary.stopped_early) {
         session_event(session, EVENT_STOPPED_EARLY,
                       "step=%llu metric=%s patience=%u best_step=%llu", (unsigned long long)steps,
                       summary.stop_metric, session->setup.stop.patience,
                       (unsigned long long)summary.best_step);
+    }
     saved =
         !dir->failed && rundir_model(dir, session->setup.model, weights, session->setup.schema_json,
                                      summary.stop_metric ? summary.best_step : steps) == 0;

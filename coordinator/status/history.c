@@ -68,7 +68,7 @@ bool history_read_logs(struct status_model *model, int dir)
 
     if (!log.file)
         return false;
-    while (run_log_next(&log) == RUN_LOG_STEP)
+    while (run_log_next(&log) == RUN_LOG_STEP) {
         status_model_record(model,
                             &(struct record){.kind = RECORD_STEP,
                                              .step = log.last.step,
@@ -76,6 +76,7 @@ bool history_read_logs(struct status_model *model, int dir)
                                              .loss = log.last.loss,
                                              .samples = log.last.samples,
                                              .taken_ns = (uint64_t)(1e9 * log.last.seconds)});
+    }
     fclose(log.file);
     FILE *file = text_file_open(dir, "events.log");
     if (file) {
