@@ -412,6 +412,48 @@ START_TEST(encryption__key_updates_survive_reordering_and_forget_old_keys)
 }
 END_TEST
 
+/* Both sides would agree on a nonce that ignores part of SEQ, so delivery cannot show it. */
+START_TEST(encryption__no_two_packets_share_a_key_stream)
+{
+    enum { PACKETS = 20, TEXT_LEN = 16 };
+    const enum rdt_cipher ciphers[] = {RDT_CIPHER_CHACHA20_POLY1305, aead_best_cipher()};
+
+    for (size_t c = 0; c < sizeof ciphers / sizeof *ciphers; c++) {
+        uint8_t packets[PACKETS][FRAME_PREFIX_ENCRYPTED + TEXT_LEN] = {{0}};
+        struct traffic tx;
+
+        traffic_init(&tx, ciphers[c], key, other_key);
+        for (size_t i = 0; i < PACKETS; i++) {
+            store_le64(packets[i], (UINT64_C(1) << i) / 2); /* 0, then one bit at a time */
+            traffic_seal(&tx, packets[i], sizeof packets[i]);
+            for (size_t j = 0; j < i; j++)
+                ck_assert_mem_ne(packets[i] + FRAME_PREFIX_ENCRYPTED,
+                                 packets[j] + FRAME_PREFIX_ENCRYPTED, TEXT_LEN);
+        }
+    }
+}
+END_TEST
+
+/* Forward secrecy: the observer has the shared key and both messages, but no ephemeral key. */
+START_TEST(encryption__a_leaked_key_does_not_open_a_recorded_handshake)
+{
+    struct nnpsk0 initiator, responder, observer;
+    struct nnpsk0 *const parties[] = {&initiator, &responder, &observer};
+    uint8_t first[NNPSK0_OVERHEAD], second[NNPSK0_OVERHEAD];
+
+    for (int i = 0; i < 3; i++) {
+        nnpsk0_init(parties[i], key, (const uint8_t *)"", 0);
+        memset(parties[i]->private_key, i + 1, NNPSK0_KEY);
+    }
+    ck_assert(nnpsk0_write(&initiator, first, sizeof first));
+    ck_assert(nnpsk0_read(&responder, first, sizeof first));
+    ck_assert(nnpsk0_write(&responder, second, sizeof second));
+    ck_assert(nnpsk0_read(&initiator, second, sizeof second));
+    ck_assert(nnpsk0_read(&observer, first, sizeof first));
+    ck_assert(!nnpsk0_read(&observer, second, sizeof second));
+}
+END_TEST
+
 static _Alignas(64) uint8_t region[8 << 20];
 
 static void *take_region(void *ctx, size_t size)
@@ -486,6 +528,8 @@ int main(int argc, char **argv)
         encryption__a_peer_that_gets_no_cookie_is_listed_as_unreached,
         encryption__queued_inits_do_not_list_a_peer_as_unreached,
         encryption__key_updates_survive_reordering_and_forget_old_keys,
+        encryption__no_two_packets_share_a_key_stream,
+        encryption__a_leaked_key_does_not_open_a_recorded_handshake,
         encryption__keys_are_wiped_after_use,
         encryption__needs_a_key_and_entropy_that_are_filled_in,
     };
