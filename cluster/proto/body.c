@@ -5,10 +5,7 @@
 
 #include <math.h>
 
-enum {
-    THREADS_MAX = 4096,
-
-};
+enum { THREADS_MAX = 4096 };
 
 /* A text is its length (u16) and its bytes. */
 static void write_text(struct wire_writer *w, const char *text, size_t cap)

@@ -344,11 +344,6 @@ struct rdt_addr host_local(const struct host *host)
     return rdt_uring_local(host->uring);
 }
 
-uint64_t host_now(const struct host *host)
-{
-    return rdt_uring_now(host->uring);
-}
-
 struct rdt_endpoint *host_endpoint(struct host *host)
 {
     return host->ep;

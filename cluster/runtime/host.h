@@ -72,7 +72,6 @@ void host_wake(struct host *host);
 void host_free(struct host *host);
 struct rdt_addr host_local(const struct host *host);
 struct caution_facts host_facts(const struct host *host);
-uint64_t host_now(const struct host *host);
 struct rdt_endpoint *host_endpoint(struct host *host); /* for statistics */
 uint64_t host_garbage(const struct host *host);        /* messages dropped because they were none */
 

@@ -17,7 +17,7 @@ enum input_kind {
     IN_CONNECTED, /* conn, peer, incoming */
     IN_CLOSED,    /* conn, reason */
     IN_MESSAGE,   /* conn, head, body, body_len */
-    IN_RELEASED,  /* conn, head, user, status: the body of a sent message is ours again */
+    IN_RELEASED,  /* conn, head, user: the body of a sent message is ours again */
     IN_COMPUTED,  /* job, busy_ns: done by the compute thread */
     IN_STOP,      /* SIGINT or SIGTERM */
 };
@@ -32,8 +32,7 @@ struct input {
     struct message head;
     const uint8_t *body; /* valid during the step call */
     size_t body_len;
-    void *user; /* RELEASED: of the send */
-    int status;
+    void *user;                    /* RELEASED: of the send */
     void *job;                     /* the step function's own struct, as given in ACT_COMPUTE */
     uint64_t busy_ns;              /* that the job took, including the pause of a CPU limit */
     const struct rdt_endpoint *ep; /* with every input, for statistics; NULL: there is no network */

@@ -124,14 +124,13 @@ static struct entry *entry_of(struct wire *wire, enum input_kind kind, const str
 }
 
 /* Frees the entry.  false: the step function did not ask to hear of it. */
-static bool report(struct entry *entry, int status, struct input *out)
+static bool report(struct entry *entry, struct input *out)
 {
     *out = (struct input){.kind = entry->kind,
                           .conn = entry->conn,
                           .peer = entry->peer,
                           .head = entry->head,
                           .user = entry->user,
-                          .status = entry->kind == IN_RELEASED ? status : 0,
                           .reason = RDT_CLOSED_LOCAL};
     entry_free(entry);
     return out->user || out->kind == IN_CLOSED;
@@ -160,12 +159,6 @@ static int send_now(struct wire *wire, struct entry *send, uint64_t now_ns)
     return err;
 }
 
-static void overflow(struct wire *wire, struct rdt_conn conn, uint64_t now_ns)
-{
-    wire->stats.overflows++;
-    rdt_abort(wire->ep, conn, now_ns);
-}
-
 /* Hands over what waits, until the transport is full.  If the connection is gone, all of it fails.
  */
 static void send_waiting(struct wire *wire, struct slot *slot, uint64_t now_ns)
@@ -177,9 +170,8 @@ static void send_waiting(struct wire *wire, struct slot *slot, uint64_t now_ns)
             if (err == RDT_EAGAIN)
                 return;
             if (err != 0 && err != RDT_ECONN)
-                overflow(wire, slot->conn, now_ns);
+                rdt_abort(wire->ep, slot->conn, now_ns);
             queue_add(err == 0 ? &wire->sent : &wire->failed, queue_remove(queue, queue->first));
-            wire->stats.backlog--;
         }
     }
     if (slot->closes)
@@ -196,9 +188,8 @@ static void send_or_wait(struct wire *wire, const struct action *action, uint64_
     if (!send)
         return;
     queue_add(queue, send);
-    wire->stats.backlog++;
     if (queue->count > WIRE_BACKLOG_MAX)
-        overflow(wire, action->conn, now_ns);
+        rdt_abort(wire->ep, action->conn, now_ns);
     send_waiting(wire, slot, now_ns);
 }
 
@@ -320,7 +311,7 @@ static bool translate(struct wire *wire, const struct rdt_event *event, struct i
         rdt_abort(wire->ep, event->conn, now_ns);
         return false;
     case RDT_EV_RELEASED:
-        return report(queue_remove(&wire->sent, event->user), event->status, out);
+        return report(queue_remove(&wire->sent, event->user), out);
     case RDT_EV_WRITABLE:
         send_waiting(wire, slot_of(wire, event->conn), now_ns);
         return false;
@@ -343,7 +334,7 @@ bool wire_next(struct wire *wire, struct input *out, uint64_t now_ns)
     wire->pooled = NULL;
     for (;;) {
         while (wire->failed.first)
-            if (report(queue_remove(&wire->failed, wire->failed.first), RDT_ABORTED, out))
+            if (report(queue_remove(&wire->failed, wire->failed.first), out))
                 return true;
         if (wire->closing) {
             wire->closing = false;

@@ -31,8 +31,6 @@ enum {
 
 struct wire_stats {
     uint64_t garbage;   /* messages dropped */
-    uint64_t backlog;   /* waiting now */
-    uint64_t overflows; /* connections ended because too much waited */
     bool out_of_memory; /* an action was dropped: the caller must end the process */
 };
 

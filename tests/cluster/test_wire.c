@@ -246,16 +246,14 @@ START_TEST(wire__a_full_transport_delays_sends_in_their_order)
     for (uint64_t step = 0; step < 5; step++)
         send_to(conn, MSG_POLL, step, NULL);
     ck_assert_uint_eq(fake.sent_count, 1);
-    ck_assert_uint_eq(wire_stats(wire).backlog, 4);
     /* There is room again, but what waits goes first. */
     fake.sends_until_full = 2;
     send_to(conn, MSG_POLL, 5, NULL);
     ck_assert_uint_eq(fake.sent_count, 3);
-    ck_assert_uint_eq(wire_stats(wire).backlog, 3);
     fake.sends_until_full = SIZE_MAX;
     happens((struct rdt_event){.kind = RDT_EV_WRITABLE, .conn = conn});
     no_more();
-    ck_assert_uint_eq(wire_stats(wire).backlog, 0);
+    ck_assert_uint_eq(fake.sent_count, 6);
     for (uint64_t step = 0; step < 6; step++)
         ck_assert_uint_eq(fake.heads[step][24], step);
 }
@@ -271,7 +269,7 @@ START_TEST(wire__one_full_connection_does_not_delay_another)
     ck_assert_uint_eq(fake.heads[0][24], 1);
     happens((struct rdt_event){.kind = RDT_EV_WRITABLE, .conn = other});
     no_more();
-    ck_assert_uint_eq(wire_stats(wire).backlog, 1);
+    ck_assert_uint_eq(fake.sent_count, 1);
 }
 END_TEST
 
@@ -313,14 +311,13 @@ START_TEST(wire__bodies_come_back_before_the_connection_is_closed)
     fake.send_err = RDT_ECONN;
     send_to(conn, MSG_CHUNK, 3, &users[3]);
     ck_assert_ptr_eq(next(IN_RELEASED).user, &users[2]);
-    ck_assert_int_eq(next(IN_RELEASED).status, RDT_ABORTED);
+    ck_assert_ptr_eq(next(IN_RELEASED).user, &users[3]);
     ck_assert_int_eq(next(IN_CLOSED).reason, RDT_CLOSED_DEAD);
     no_more();
-    ck_assert_uint_eq(wire_stats(wire).backlog, 0);
 }
 END_TEST
 
-START_TEST(wire__a_send_to_a_gone_connection_comes_back_aborted)
+START_TEST(wire__a_send_to_a_gone_connection_comes_back)
 {
     struct input input;
 
@@ -329,21 +326,20 @@ START_TEST(wire__a_send_to_a_gone_connection_comes_back_aborted)
     send_to(conn, MSG_CHUNK, 1, NULL); /* nobody asked for it back */
     input = next(IN_RELEASED);
     ck_assert_ptr_eq(input.user, &fake);
-    ck_assert_int_eq(input.status, RDT_ABORTED);
     ck_assert_uint_eq(input.conn.slot, conn.slot);
     no_more();
     ck_assert_uint_eq(fake.aborts, 0);
 }
 END_TEST
 
-START_TEST(wire__releases_pass_with_their_status)
+START_TEST(wire__only_sends_with_a_user_come_back)
 {
     send_to(conn, MSG_CHUNK, 0, NULL);
     send_to(conn, MSG_CHUNK, 1, &fake);
     for (size_t i = 0; i < 2; i++)
         happens(
             (struct rdt_event){.kind = RDT_EV_RELEASED, .conn = conn, .user = fake.sent[i].user});
-    ck_assert_int_eq(next(IN_RELEASED).status, RDT_OK);
+    ck_assert_ptr_eq(next(IN_RELEASED).user, &fake);
     no_more();
 }
 END_TEST
@@ -358,7 +354,6 @@ START_TEST(wire__a_backlog_without_end_costs_the_connection)
     ck_assert_uint_eq(fake.aborts, 0);
     send_to(conn, MSG_POLL, 0, &nobody);
     ck_assert_uint_eq(fake.aborts, 1);
-    ck_assert_uint_eq(wire_stats(wire).overflows, 1);
     closes(conn);
     for (uint64_t i = 0; i < WIRE_BACKLOG_MAX; i++)
         ck_assert(wire_next(wire, &input, now) && input.user == &fake);
@@ -454,8 +449,8 @@ int main(void)
     tcase_add_test(tcase, wire__one_full_connection_does_not_delay_another);
     tcase_add_test(tcase, wire__a_close_does_not_overtake_waiting_sends);
     tcase_add_test(tcase, wire__bodies_come_back_before_the_connection_is_closed);
-    tcase_add_test(tcase, wire__a_send_to_a_gone_connection_comes_back_aborted);
-    tcase_add_test(tcase, wire__releases_pass_with_their_status);
+    tcase_add_test(tcase, wire__a_send_to_a_gone_connection_comes_back);
+    tcase_add_test(tcase, wire__only_sends_with_a_user_come_back);
     tcase_add_test(tcase, wire__a_backlog_without_end_costs_the_connection);
     tcase_add_test(tcase, wire__an_oversized_message_ends_the_connection);
     tcase_add_test(tcase, wire__connections_are_counted_and_all_can_be_closed);
