@@ -18,9 +18,9 @@ struct worker_config {
     struct data_store *store; /* borrowed; outlives the worker */
     uint64_t wait_ns;         /* give up after so long without a coordinator; UINT64_MAX: never */
     struct engine_loan loan;  /* inside the coordinator's process: its model and samples */
-    uint64_t memory;          /* as in struct matrix_config, like the next */
-    struct nn_device *device;
-    struct offers *offers; /* borrowed; NULL: the node has no private data */
+    uint64_t memory;          /* for matrix operands and results; 0: by the machine's size */
+    struct nn_device *device; /* borrowed; NULL: the CPU */
+    struct offers *offers;    /* borrowed; NULL: the node has no private data */
 };
 
 #endif

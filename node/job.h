@@ -12,7 +12,7 @@
 #include <node/config.h>
 #include <node/train/peering.h>
 
-/* Both strings are borrowed from the job. */
+/* Both strings are borrowed. */
 struct node_job_error {
     const char *text;    /* for the node's owner; NULL: no error */
     const char *refusal; /* unless NULL, the node declines the run and sends this reason */
@@ -33,9 +33,9 @@ struct node_job_type {
 
     /* Optional.  Takes every message after WELCOME until it returns PIECES_COMPLETE. */
     enum pieces_status (*setup)(void *state, const struct input *input);
-    /* On the compute thread.  After an error the node exits. */
+    /* On the compute thread.  After an error, whose text may be put in `error`, the node exits. */
     struct node_job_error (*prepare)(void *state, const struct message *welcome,
-                                     const uint8_t *body);
+                                     const uint8_t *body, struct nn_error *error);
     /* Logs that the node has joined, and returns the body of READY. */
     struct body_ready (*start)(void *state);
 

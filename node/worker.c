@@ -46,6 +46,7 @@ struct worker {
     struct message welcome;
     uint8_t body[BODY_MAX];      /* of WELCOME until the job is prepared; otherwise scratch */
     struct node_job_error error; /* of preparing */
+    struct nn_error error_buffer;
 
     struct worker_config config;
     enum worker_state state;
@@ -375,7 +376,9 @@ static void run_prepare(struct job *job)
 {
     struct worker *worker = (struct worker *)job;
 
-    worker->error = worker->job_type->prepare(worker->job_state, &worker->welcome, worker->body);
+    worker->error_buffer = (struct nn_error){.text = "not enough memory"};
+    worker->error = worker->job_type->prepare(worker->job_state, &worker->welcome, worker->body,
+                                              &worker->error_buffer);
 }
 
 static void prepare(struct worker *worker)

@@ -24,10 +24,9 @@ static void flag_unprepared(struct finding *job, int err, const struct nn_error 
 static void check_matrices(struct finding list[CHECK_COUNT], const struct worker_config *config,
                            const struct message *welcome, const uint8_t *body)
 {
-    const struct matrix_config limits = {config->threads, config->memory, config->device};
     struct matrix_engine engine = {.threads = 0};
     struct nn_error error = {.text = "not enough memory"};
-    const int err = matrix_engine_open(&engine, &limits, body, welcome->body_len, &error);
+    const int err = matrix_engine_open(&engine, config, body, welcome->body_len, &error);
 
     finding_set(&list[CHECK_DATA], "no files needed; the coordinator sends the operands");
     finding_set(&list[CHECK_JOB], "matrices or inference, with up to %" PRIu64 " MiB",
@@ -135,15 +134,9 @@ static void check_offered_samples(struct finding *data, const struct learner *le
 /* The connection is closed by now, so nothing about the private files leaves this machine. */
 static void check_federated(struct finding list[CHECK_COUNT], const struct inspector *in)
 {
-    const struct learner_config config = {.offers = in->config->offers,
-                                          .threads = in->config->threads,
-                                          .welcome = in->welcome_body,
-                                          .welcome_len = in->welcome.body_len,
-                                          .setup = in->setup.bytes,
-                                          .setup_len = in->setup.len};
     struct learner learner = {.schema = NULL};
 
-    if (learner_open(&learner, &config) < 0) {
+    if (learner_open(&learner, in->config, &in->welcome, in->welcome_body, &in->setup) < 0) {
         finding_set(&list[CHECK_DATA], "%s", learner.error.text);
         finding_flag(&list[CHECK_DATA], VERDICT_FAIL,
                      "correct the offered files or this node's options, or ask the run's owner to "

@@ -24,20 +24,21 @@ __attribute__((format(printf, 2, 3))) static int refuse(struct learner *learner,
     return NN_EINVAL;
 }
 
-static int read_run(struct learner *learner, const struct learner_config *config)
+static int read_run(struct learner *learner, struct offers *offers, const uint8_t *body, size_t len,
+                    const struct pieces *setup)
 {
     const struct federated_settings *settings = &learner->settings;
     struct body_welcome *welcome = &learner->engine.welcome;
-    const uint32_t secure_min = config->offers->secure_min;
+    const uint32_t secure_min = offers->secure_min;
 
-    if (!body_welcome_decode(welcome, config->welcome, config->welcome_len) ||
-        !federated_settings_decode(&learner->settings, config->setup, config->setup_len) ||
+    if (!body_welcome_decode(welcome, body, len) ||
+        !federated_settings_decode(&learner->settings, setup->bytes, setup->len) ||
         (uint64_t)welcome->epochs * settings->local_epochs > INT32_MAX ||
         welcome->batch > FEDERATED_SAMPLES_MAX || welcome->optim.rate_every > 1 << 20 ||
         nn_model_open(&learner->engine.model, welcome->model, welcome->model_len, &learner->error) <
             0 ||
-        nn_schema_parse(&learner->schema, (const char *)config->setup + FEDERATED_SETTINGS_LEN,
-                        config->setup_len - FEDERATED_SETTINGS_LEN) < 0)
+        nn_schema_parse(&learner->schema, (const char *)setup->bytes + FEDERATED_SETTINGS_LEN,
+                        setup->len - FEDERATED_SETTINGS_LEN) < 0)
         return refuse(learner, "the coordinator's description of the run is malformed");
     if (settings->threshold < secure_min) {
         return refuse(learner,
@@ -45,7 +46,7 @@ static int read_run(struct learner *learner, const struct learner_config *config
                       "secure and a cluster.min_nodes of at least %u",
                       secure_min, secure_min);
     }
-    if (!offers_find(config->offers, settings->dataset))
+    if (!offers_find(offers, settings->dataset))
         return refuse(learner, "the node does not offer the data set '%s' (--offer %s=PATH)",
                       settings->dataset, settings->dataset);
     return 0;
@@ -156,15 +157,16 @@ static int plan_rounds(struct learner *learner)
     return 0;
 }
 
-int learner_open(struct learner *learner, const struct learner_config *config)
+int learner_open(struct learner *learner, const struct worker_config *config,
+                 const struct message *welcome, const uint8_t *body, const struct pieces *setup)
 {
     struct engine *engine = &learner->engine;
 
     engine->threads = config->threads;
     learner->refusal =
         (struct nn_error){.text = "the node's files do not fit the run; see the node's log"};
-    if (read_run(learner, config) < 0 || read_files(learner, config->offers) < 0 ||
-        plan_rounds(learner) < 0)
+    if (read_run(learner, config->offers, body, welcome->body_len, setup) < 0 ||
+        read_files(learner, config->offers) < 0 || plan_rounds(learner) < 0)
         return NN_EINVAL;
     const size_t digits = learner_value_count(learner, TASK_STATISTICS);
 

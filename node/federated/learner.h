@@ -8,9 +8,9 @@
  */
 
 #include <cluster/proto/federated.h>
+#include <cluster/runtime/pieces.h>
 #include <nn/data.h>
-#include <node/federated/offers.h>
-#include <node/train/engine.h>
+#include <node/config.h>
 #include <train/rounds.h>
 
 struct learner {
@@ -33,15 +33,10 @@ struct learner {
     struct nn_error refusal; /* the same failure in the coordinator's own terms */
 };
 
-struct learner_config {
-    struct offers *offers; /* borrowed until learner_close */
-    uint32_t threads;
-    const uint8_t *welcome, *setup; /* message bodies */
-    size_t welcome_len, setup_len;
-};
-
-/* Checks the run against the owner's rules and reads the files.  Close it after a failure too. */
-int learner_open(struct learner *learner, const struct learner_config *config);
+/* Checks WELCOME and FED_SETUP against the owner's rules and reads the offered files.  The offers
+ * are borrowed until learner_close.  Close it after a failure too. */
+int learner_open(struct learner *learner, const struct worker_config *config,
+                 const struct message *welcome, const uint8_t *body, const struct pieces *setup);
 void learner_close(struct learner *learner);
 
 size_t learner_value_count(const struct learner *learner, enum federated_task task);

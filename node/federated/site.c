@@ -18,8 +18,7 @@ struct site {
     struct job job;
 
     struct uplink *uplink;
-    struct offers *offers;
-    uint32_t threads;
+    const struct worker_config *config;
 
     enum { SITE_IDLE, SITE_COMPUTING, SITE_COMPUTED, SITE_MASKING } state;
     struct learner learner;
@@ -41,8 +40,7 @@ static void init(void *state, const struct worker_config *config, struct uplink 
     (void)peering;
     assert(config->offers);
     site->uplink = uplink;
-    site->offers = config->offers;
-    site->threads = config->threads;
+    site->config = config;
 }
 
 static void end_task(struct site *site)
@@ -84,17 +82,12 @@ static struct node_job_error error_of(const struct site *site)
 }
 
 static struct node_job_error prepare(void *state, const struct message *welcome,
-                                     const uint8_t *body)
+                                     const uint8_t *body, struct nn_error *error)
 {
     struct site *site = state;
-    const struct learner_config config = {.offers = site->offers,
-                                          .threads = site->threads,
-                                          .welcome = body,
-                                          .welcome_len = welcome->body_len,
-                                          .setup = site->incoming.bytes,
-                                          .setup_len = site->incoming.len};
 
-    site->err = learner_open(&site->learner, &config);
+    (void)error; /* the learner has its own */
+    site->err = learner_open(&site->learner, site->config, welcome, body, &site->incoming);
     return error_of(site);
 }
 
@@ -265,7 +258,7 @@ static const char *on_task(struct site *site, const struct message *task)
         struct secagg_client_config config = {.value_count = value_count(site),
                                               .threshold_min = learner->settings.threshold};
 
-        secagg_next_seed(site->offers->seed, config.seed);
+        secagg_next_seed(site->config->offers->seed, config.seed);
         const int err = secagg_client_open(&site->client, &config);
         if (err < 0)
             return secagg_strerror(err);

@@ -29,10 +29,9 @@ struct matrix_result {
 
 struct matrix {
     struct job job;
-    struct matrix_config config;
+    const struct worker_config *config;
     struct uplink *uplink;
     struct matrix_engine engine;
-    struct nn_error error; /* of preparing */
 
     struct matrix_slot slots[BLOCK_SLOTS];
     uint64_t held; /* bytes in the slots */
@@ -54,8 +53,7 @@ static void init(void *state, const struct worker_config *config, struct uplink 
 
     (void)peering;
     matrix->uplink = uplink;
-    matrix->config = (struct matrix_config){config->threads, config->memory, config->device};
-    matrix->error = (struct nn_error){.text = "not enough memory"};
+    matrix->config = config;
 }
 
 static void free_results(struct matrix *matrix, bool also_lent)
@@ -86,19 +84,19 @@ static void close_job(void *state)
 }
 
 static struct node_job_error prepare(void *state, const struct message *welcome,
-                                     const uint8_t *body)
+                                     const uint8_t *body, struct nn_error *error)
 {
     struct matrix *matrix = state;
-    const int err = matrix_engine_open(&matrix->engine, &matrix->config, body, welcome->body_len,
-                                       &matrix->error);
+    const int err =
+        matrix_engine_open(&matrix->engine, matrix->config, body, welcome->body_len, error);
 
-    return (struct node_job_error){.text = err < 0 ? matrix->error.text : NULL};
+    return (struct node_job_error){.text = err < 0 ? error->text : NULL};
 }
 
 static struct body_ready start(void *state)
 {
     const struct matrix *matrix = state;
-    const struct nn_device *device = matrix->config.device;
+    const struct nn_device *device = matrix->config->device;
 
     actions_event(matrix->uplink->out, EVENT_JOINED, "run=%016" PRIx64 " kernel=%s device=\"%s\"",
                   matrix->uplink->run_id, nn_blas_kernel(),
@@ -227,7 +225,7 @@ static void on_probed(struct matrix *matrix, uint64_t busy_ns)
     if (++matrix->probes < TILE_PROBES)
         return;
     uplink_send(matrix->uplink, (struct message){.kind = MSG_CAPACITY,
-                                                 .first = matrix->config.device != NULL,
+                                                 .first = matrix->config->device != NULL,
                                                  .count = matrix->engine.threads,
                                                  .aux = matrix->engine.memory,
                                                  .busy_ns = matrix->probe_ns});

@@ -42,7 +42,7 @@ static int set_memory(struct matrix_engine *engine, uint64_t limit, uint64_t nee
     return NN_ENOMEM;
 }
 
-int matrix_engine_open(struct matrix_engine *engine, const struct matrix_config *config,
+int matrix_engine_open(struct matrix_engine *engine, const struct worker_config *config,
                        const uint8_t *body, size_t len, struct nn_error *error)
 {
     struct block_welcome welcome;

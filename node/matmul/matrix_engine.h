@@ -5,13 +5,8 @@
 /* The threads, memory limit and device with which a node computes blocks. */
 
 #include <blocks/tile_compute.h>
+#include <node/config.h>
 #include <train/compute.h>
-
-struct matrix_config {
-    uint32_t threads;
-    uint64_t memory;          /* for operands and results; 0: by the machine's size */
-    struct nn_device *device; /* borrowed; NULL: the CPU */
-};
 
 struct matrix_task {
     struct block block;
@@ -27,7 +22,7 @@ struct matrix_engine {
 };
 
 /* For the body of a WELCOME.  Negative nn_err; the engine must be closed either way. */
-int matrix_engine_open(struct matrix_engine *engine, const struct matrix_config *config,
+int matrix_engine_open(struct matrix_engine *engine, const struct worker_config *config,
                        const uint8_t *body, size_t len, struct nn_error *error);
 void matrix_engine_close(struct matrix_engine *engine);
 

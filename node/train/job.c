@@ -1,26 +1,16 @@
 /* SPDX-License-Identifier: MIT */
 
-/* Training as a node job. */
+/* Training as a node job.  Its state is a struct trainer. */
 
 #include <node/job.h>
 #include <node/train/trainer.h>
 
 #include <inttypes.h>
 
-struct training_job {
-    struct trainer trainer;
-    struct nn_error error; /* of preparing */
-};
-
-static struct trainer *trainer_of(void *state)
-{
-    return &((struct training_job *)state)->trainer;
-}
-
 static void init(void *state, const struct worker_config *config, struct uplink *uplink,
                  struct peering *peering)
 {
-    struct trainer *trainer = trainer_of(state);
+    struct trainer *trainer = state;
 
     trainer_init(trainer, uplink, peering);
     trainer->engine.threads = config->threads;
@@ -31,22 +21,21 @@ static void init(void *state, const struct worker_config *config, struct uplink 
 
 static void close_job(void *state)
 {
-    trainer_close(trainer_of(state));
+    trainer_close(state);
 }
 
 static struct node_job_error prepare(void *state, const struct message *welcome,
-                                     const uint8_t *body)
+                                     const uint8_t *body, struct nn_error *error)
 {
-    struct training_job *job = state;
+    struct trainer *trainer = state;
+    const int err = engine_prepare(&trainer->engine, welcome, body, error);
 
-    job->error = (struct nn_error){.text = "not enough memory"};
-    const int err = engine_prepare(&job->trainer.engine, welcome, body, &job->error);
-    return (struct node_job_error){.text = err < 0 ? job->error.text : NULL};
+    return (struct node_job_error){.text = err < 0 ? error->text : NULL};
 }
 
 static struct body_ready start(void *state)
 {
-    const struct trainer *trainer = trainer_of(state);
+    const struct trainer *trainer = state;
     const struct engine *engine = &trainer->engine;
     const struct body_ready ready = {.fingerprint = engine->fingerprint,
                                      .has_train = engine->supplies[BODY_TRAIN].missing == 0,
@@ -60,49 +49,49 @@ static struct body_ready start(void *state)
 
 static const char *on_message(void *state, const struct input *input)
 {
-    return trainer_on_message(trainer_of(state), input);
+    return trainer_on_message(state, input);
 }
 
 static struct node_job_error on_computed(void *state, const struct input *input)
 {
-    trainer_on_computed(trainer_of(state), input);
+    trainer_on_computed(state, input);
     return (struct node_job_error){.text = NULL};
 }
 
 static const char *advance(void *state)
 {
-    return trainer_advance(trainer_of(state));
+    return trainer_advance(state);
 }
 
 static void halt(void *state)
 {
-    trainer_on_lost(trainer_of(state));
+    trainer_on_lost(state);
 }
 
 static bool is_blocked(const void *state)
 {
-    const struct training_job *job = state;
+    const struct trainer *trainer = state;
 
-    return job->trainer.request.kind == MSG_RUN;
+    return trainer->request.kind == MSG_RUN;
 }
 
 static bool needs_handover(const void *state)
 {
-    const struct training_job *job = state;
+    const struct trainer *trainer = state;
 
-    return job->trainer.engine.step != job->trainer.engine.loaded;
+    return trainer->engine.step != trainer->engine.loaded;
 }
 
 static bool holds_other_run(const void *state, uint64_t run_id)
 {
-    const struct training_job *job = state;
-    const struct engine *engine = &job->trainer.engine;
+    const struct trainer *trainer = state;
+    const struct engine *engine = &trainer->engine;
 
     return engine->has_state && engine->step > 0 && engine->run_id != run_id;
 }
 
 const struct node_job_type training_job_type = {
-    .size = sizeof(struct training_job),
+    .size = sizeof(struct trainer),
     .is_persistent = true,
     .init = init,
     .close = close_job,
