@@ -52,6 +52,7 @@ add_library(cluster STATIC
   util/json_text.c
   util/json_writer.c
   util/memory.c
+  util/options.c
   proto/message.c
   proto/metrics.c
   runtime/meter.c

@@ -40,23 +40,27 @@ add_library(coordinator_run STATIC
   launch/args.c launch/dismiss.c launch/launcher.c launch/remote.c launch/standalone.c
   run/datasets.c run/driver.c run/executor.c run/join_command.c run/monitor.c run/progress.c
   run/resume.c run/session.c run/setup.c run/template.c run/training.c
-  serve/dispatch_loop.c matmul/matmul.c matmul/matmul_job.c matmul/operands.c inference/prediction.c
-  cmd/launch.c
-  cmd/eval.c cmd/eval_targets.c cmd/init.c cmd/init_config.c cmd/plan.c cmd/predict.c cmd/verify.c)
+  serve/dispatch_loop.c matmul/matmul.c matmul/matmul_job.c matmul/operands.c inference/prediction.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_run PUBLIC coordinator_status coordinator_core node_core PRIVATE gradwire_options)
 
 add_subdirectory(serve/dashboard)
 add_library(coordinator_serve STATIC serve/matrix_client.c serve/regions.c
   inference/batcher.c inference/inference_api.c inference/model_inputs.c inference/model_outputs.c
-  inference/models.c inference/tensors.c cmd/serve.c)
+  inference/models.c inference/tensors.c)
 target_compile_definitions(coordinator_serve PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(coordinator_serve PUBLIC coordinator_dashboard coordinator_run coordinator_listen
   PRIVATE gradwire_options PkgConfig::JANSSON)
 
 pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
-add_executable(coordinator cmd/main.c cmd/operate.c cmd/top.c)
+add_library(coordinator_cmd STATIC cmd/command.c cmd/list.c
+  cmd/compare.c cmd/eval.c cmd/eval_targets.c cmd/init.c cmd/init_config.c cmd/keygen.c cmd/launch.c
+  cmd/matmul.c cmd/operate.c cmd/plan.c cmd/predict.c cmd/serve.c cmd/top.c cmd/train.c cmd/verify.c)
+target_compile_definitions(coordinator_cmd PRIVATE _GNU_SOURCE)
+target_link_libraries(coordinator_cmd PUBLIC coordinator_serve PRIVATE gradwire_options PkgConfig::NCURSES)
+
+add_executable(coordinator cmd/main.c)
 target_compile_definitions(coordinator PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
-target_link_libraries(coordinator PRIVATE coordinator_serve coordinator_run gradwire_options PkgConfig::NCURSES)
+target_link_libraries(coordinator PRIVATE coordinator_cmd gradwire_options)
 set_target_properties(coordinator PROPERTIES OUTPUT_NAME gradwire-coordinator)
 install(TARGETS coordinator RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

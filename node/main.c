@@ -4,6 +4,7 @@
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/process.h>
 #include <cluster/util/cpus.h>
+#include <cluster/util/options.h>
 #include <cluster/util/text.h>
 #include <nn/parallel.h>
 #include <node/doctor/doctor.h>
@@ -20,7 +21,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { EXIT_BAD_USAGE = 2, WHY_MAX = 512, THREADS_MAX = 256 };
+enum { EXIT_BAD_USAGE = 2, WHY_MAX = OPTIONS_WHY_MAX, THREADS_MAX = 256 };
 
 /* So long an address has to answer when others wait to be tried: INIT goes out eight times. */
 static const uint64_t others_wait_ns = 2500000000;
@@ -87,21 +88,7 @@ struct node_args {
 
 static int bad(char why[WHY_MAX], const char *what, const char *text)
 {
-    text_format(why, WHY_MAX, "%s%s (see gradwire-node --help)", what, text);
-    return -1;
-}
-
-static int to_count(const char *text, uint32_t max, uint32_t *out)
-{
-    char *end;
-    unsigned long value;
-
-    errno = 0;
-    value = strtoul(text, &end, 10);
-    if (errno || end == text || *end || text[0] == '-' || value > max)
-        return -1;
-    *out = (uint32_t)value;
-    return 0;
+    return options_fail("gradwire-node", what, text, why);
 }
 
 static int check_args(struct node_args *args, char why[WHY_MAX])
@@ -118,56 +105,44 @@ static int check_args(struct node_args *args, char why[WHY_MAX])
     return offers_finish(&args->offers, why, WHY_MAX);
 }
 
-static int read_args(struct node_args *args, int argc, char **argv, char why[WHY_MAX])
+static int add_offer(void *offers, const char *name, const char *value, char why[WHY_MAX])
 {
-    for (int i = 1; i < argc; i++) {
-        const char *name = argv[i], *value = argv[i + 1];
-        const char **text = strcmp(name, "--join") == 0           ? &args->join
-                            : strcmp(name, "--bind") == 0         ? &args->bind
-                            : strcmp(name, "--name") == 0         ? &args->name
-                            : strcmp(name, "--data") == 0         ? &args->data
-                            : strcmp(name, "--impair") == 0       ? &args->impair
-                            : strcmp(name, "--impair-peers") == 0 ? &args->impair_peers
-                            : strcmp(name, "--cpu-limit") == 0    ? &args->cpu_limit
-                            : strcmp(name, "--memory") == 0       ? &args->memory
-                            : strcmp(name, "--device") == 0       ? &args->device
-                            : strcmp(name, "--trace") == 0        ? &args->trace
-                            : strcmp(name, "--pcap") == 0         ? &args->pcap
-                            : strcmp(name, "--token-file") == 0   ? &args->token_file
-                                                                  : NULL;
+    return offers_add_option(offers, name, value, why, WHY_MAX);
+}
 
-        if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) {
-            args->help = true;
-            return 0;
-        }
-        if (strcmp(name, "--version") == 0) {
-            args->version = true;
-            return 0;
-        }
-        if (strcmp(name, "--doctor") == 0) {
-            args->doctor = true;
-            continue;
-        }
-        if (!text && !offers_has_option(name) && strcmp(name, "--threads") != 0 &&
-            strcmp(name, "--wait") != 0)
-            return bad(why, name, ": unknown option");
-        if (++i == argc)
-            return bad(why, name, ": missing value");
-        if (text)
-            *text = value;
-        else if (offers_has_option(name)) {
-            if (offers_add_option(&args->offers, name, value, why, WHY_MAX) < 0)
-                return -1;
-        } else if (strcmp(name, "--threads") == 0) {
-            if (to_count(value, THREADS_MAX, &args->threads) < 0 || args->threads == 0)
-                return bad(why, "--threads: expected an integer from 1 to 256, got ", value);
-        } else {
-            if (to_count(value, 1u << 30, &args->wait_s) < 0)
-                return bad(why, "--wait: expected an integer from 0 to 1073741824, got ", value);
-            args->waits = true;
-        }
-    }
-    return check_args(args, why);
+static int read_args(struct node_args *args, char **words, char why[WHY_MAX])
+{
+    const struct option table[] = {
+        {"--join", .text = &args->join},
+        {"--doctor", .given = &args->doctor},
+        {"--bind", .text = &args->bind},
+        {"--name", .text = &args->name},
+        {"--threads", .number = &args->threads, .min = 1, .max = THREADS_MAX},
+        {"--cpu-limit", .text = &args->cpu_limit},
+        {"--memory", .text = &args->memory},
+        {"--device", .text = &args->device},
+        {"--data", .text = &args->data},
+        {"--offer", .take = add_offer},
+        {"--offer-test", .take = add_offer},
+        {"--require-secure", .take = add_offer},
+        {"--set", .take = add_offer},
+        {"--token-file", .text = &args->token_file},
+        {"--wait", .number = &args->wait_s, .max = 1 << 30, .given = &args->waits},
+        {"--impair", .text = &args->impair},
+        {"--impair-peers", .text = &args->impair_peers},
+        {"--trace", .text = &args->trace},
+        {"--pcap", .text = &args->pcap},
+        {"-h", .given = &args->help, .is_final = true},
+        {"--help", .given = &args->help, .is_final = true},
+        {"--version", .given = &args->version, .is_final = true},
+        {NULL},
+    };
+    struct options options = {
+        .program = "gradwire-node", .tables = {table}, .context = &args->offers};
+
+    if (options_read(&options, words, why) < 0)
+        return -1;
+    return args->help || args->version ? 0 : check_args(args, why);
 }
 
 static void choose_name(char out[BODY_NAME_MAX], const char *given)
@@ -240,11 +215,10 @@ static int configure_blocks(const struct node_args *args, struct worker_config *
 {
     struct nn_error error;
     uint32_t mib = 0;
+    const struct option memory = {"--memory", .number = &mib, .min = 1, .max = 1 << 30};
 
-    if (args->memory && (to_count(args->memory, 1u << 30, &mib) < 0 || mib == 0)) {
-        bad(why, "--memory: expected an integer from 1 to 1073741824, got ", args->memory);
+    if (options_number(&memory, args->memory, why) < 0)
         return EXIT_BAD_USAGE;
-    }
     worker->memory = (uint64_t)mib << 20;
     if (!args->device || strcmp(args->device, "cpu") == 0)
         return 0;
@@ -264,13 +238,12 @@ static int configure(const struct node_args *args, struct worker_config *worker,
 {
     char reason[256];
     const char *impair = args->impair ? args->impair : args->impair_peers;
+    const struct option cpu_limit = {"--cpu-limit", .number = &host->cpu_percent, .min = 1,
+                                     .max = 100};
     int err, count;
 
-    if (args->cpu_limit &&
-        (to_count(args->cpu_limit, 100, &host->cpu_percent) < 0 || host->cpu_percent == 0)) {
-        bad(why, "--cpu-limit: expected an integer from 1 to 100, got ", args->cpu_limit);
+    if (options_number(&cpu_limit, args->cpu_limit, why) < 0)
         return EXIT_BAD_USAGE;
-    }
     host->connections_max = PEERING_CONNECTIONS_MAX;
     host->impaired = impair != NULL;
     host->impair_except = args->impair_peers ? worker->peers : NULL;
@@ -366,7 +339,7 @@ int main(int argc, char **argv)
     int code;
 
     process_init();
-    if (read_args(&args, argc, argv, why) < 0) {
+    if (read_args(&args, argv + (argc > 0), why) < 0) {
         fprintf(stderr, "gradwire-node: %s\n", why);
         return EXIT_BAD_USAGE;
     }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/cmd/eval.h>
+/* `eval`: scores a trained model on the test samples, equally for any number of threads. */
+#include <coordinator/cmd/command.h>
 
 #include <cluster/collective/tree.h>
 #include <cluster/util/json_writer.h>
@@ -18,6 +19,14 @@ enum {
     MATRIX_SHOWN = 20,    /* classes whose matrix a terminal has room for */
     MATRIX_COUNTED = 1000 /* and memory and JSON */
 };
+
+static struct {
+    const char *predictions; /* where the outputs go; NULL: nowhere */
+    const char *samples;     /* these instead of data.test, without labels; NULL: none */
+} given;
+
+static const struct option options[] = {
+    {"--predictions", .text = &given.predictions}, {"--samples", .text = &given.samples}, {NULL}};
 
 struct score {
     double loss; /* mean */
@@ -164,7 +173,7 @@ static int print(const struct args *args, const struct setup *setup, const float
     struct score score = {.loss = loss, .schema = setup->schema};
     int err;
 
-    if (args->samples) {
+    if (given.samples) {
         printf(args->json ? "{\"samples\": %llu}\n" : "%llu samples\n",
                (unsigned long long)nn_dataset_count(setup->test));
         return 0;
@@ -232,7 +241,7 @@ static int evaluate(const struct args *args, const struct setup *setup, uint32_t
         goto out;
     for (size_t i = 0; i < outputs->rows; i++)
         nn_schema_restore(setup->schema, outputs->data + i * outputs->cols, outputs->cols);
-    if (args->predictions && nn_npy_write(args->predictions, outputs, &error) < 0)
+    if (given.predictions && nn_npy_write(given.predictions, outputs, &error) < 0)
         text_format(why, SETUP_WHY_MAX, "%s", error.text);
     else if (print(args, setup, outputs->data, loss) == 0)
         code = EXIT_DONE;
@@ -244,14 +253,14 @@ out:
 static int check_request(const struct args *args, const struct setup *setup,
                          char why[SETUP_WHY_MAX])
 {
-    const char *input = args->predictions ? datasets_replaced_by(setup, args->predictions,
-                                                                 args->first, args->samples)
+    const char *input = given.predictions ? datasets_replaced_by(setup, given.predictions,
+                                                                 args->first, given.samples)
                                           : NULL;
 
     if (input) {
         text_format(why, SETUP_WHY_MAX,
                     "--predictions %s: would replace %s (allowed: a different file)",
-                    args->predictions, input);
+                    given.predictions, input);
     } else if (schedule_eval_leaves(nn_dataset_count(setup->test)) > TREE_LEAVES_MAX) {
         text_format(why, SETUP_WHY_MAX, "--samples: more than a million samples: use predict");
     } else {
@@ -260,13 +269,18 @@ static int check_request(const struct args *args, const struct setup *setup,
     return EXIT_USAGE;
 }
 
-int eval_run(const struct args *args, uint32_t threads, char why[SETUP_WHY_MAX])
+static int run(struct args *args, char why[COMMAND_WHY_MAX])
 {
     struct nn_matrix outputs = {.rows = 0};
     struct setup setup;
-    int code =
-        setup_test(&setup, args->second, args->sets, args->sets_count, args->first, args->samples);
 
+    if (given.samples && !given.predictions)
+        return command_misused("--samples needs --predictions F.npy",
+                               ": unlabelled samples cannot be scored", why);
+    if (command_find_weights(args, why) != 0)
+        return EXIT_USAGE;
+    int code =
+        setup_test(&setup, args->second, args->sets, args->sets_count, args->first, given.samples);
     if (code != 0)
         text_format(why, SETUP_WHY_MAX, "%s", setup.why);
     else
@@ -276,9 +290,23 @@ int eval_run(const struct args *args, uint32_t threads, char why[SETUP_WHY_MAX])
         outputs.rows = (size_t)nn_dataset_count(setup.test);
         outputs.cols = nn_model_outputs(setup.model);
         outputs.data = nn_floats(outputs.rows * outputs.cols);
-        code = evaluate(args, &setup, threads, &outputs, why);
+        code = evaluate(args, &setup, args_threads(args), &outputs, why);
         nn_matrix_free(&outputs);
     }
     setup_close(&setup);
     return code;
 }
+
+const struct command eval_command = {
+    .name = "eval",
+    .summary = "  eval MODEL RUN.json  evaluate a model on data.test\n",
+    .operands = {2, 2, "MODEL.safetensors or DIR, and RUN.json"},
+    .shared = "--set --threads --json",
+    .options = options,
+    .help = "eval options:\n"
+            "  --predictions F.npy  write the model's outputs, one row per sample (logits\n"
+            "                       if the loss is cross_entropy or bce)\n"
+            "  --samples FILE       use unlabelled samples in any data format instead\n"
+            "                       of data.test; requires --predictions\n",
+    .run = run,
+};

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/cmd/init.h>
+/* `init`: reports what a data set holds, and writes a configuration that trains on it. */
+#include <coordinator/cmd/command.h>
 
 #include <cluster/util/text.h>
 #include <coordinator/cmd/init_config.h>
@@ -20,6 +21,13 @@ enum {
     HELD_OUT_MAX = 200000,
     ARRAY_CLASSES_FEW = 20
 };
+
+static struct {
+    const char *label, *target; /* NULL: guess */
+} given;
+
+static const struct option init_options[] = {
+    {"--label", .text = &given.label}, {"--target", .text = &given.target}, {NULL}};
 
 struct init {
     const struct args *args;
@@ -167,16 +175,16 @@ static int guess_answer(struct init *init, const struct nn_profile *profile)
 static int inspect_table(struct init *init, const char *path)
 {
     const struct args *args = init->args;
-    const char *columns = args->label ? args->label : args->target;
+    const char *columns = given.label ? given.label : given.target;
     const struct nn_csv csv = datasets_options(&init->config).csv;
     struct config_data *data = &init->config.data;
     struct nn_profile profile;
 
     text_format(data->train.table, CONFIG_PATH_MAX, "%s", path);
     if (columns && (!columns[0] || strlen(columns) >= CONFIG_TEXT_MAX))
-        return fail(init, args->label ? "--label" : "--target", "expected 1 to 255 bytes");
+        return fail(init, given.label ? "--label" : "--target", "expected 1 to 255 bytes");
     if (columns)
-        text_format(args->label ? data->train.label : data->train.target, CONFIG_TEXT_MAX, "%s",
+        text_format(given.label ? data->train.label : data->train.target, CONFIG_TEXT_MAX, "%s",
                     columns);
     struct nn_source source = datasets_source(data, false);
     if (!columns)
@@ -211,7 +219,7 @@ static bool has_labels(const struct init *init)
 static int inspect_arrays(struct init *init, const char *path)
 {
     const struct args *args = init->args;
-    const char *name = args->label ? args->label : args->target;
+    const char *name = given.label ? given.label : given.target;
     struct config_data *data = &init->config.data;
     struct config_files *train = &data->train;
 
@@ -223,7 +231,7 @@ static int inspect_arrays(struct init *init, const char *path)
     text_format(train->labels, CONFIG_PATH_MAX, "%s", path);
     if (name && !train->arrays[0])
         snprintf(train->arrays, CONFIG_LIST_MAX, "\n%.255s\n", name);
-    if (args->target || (!args->label && !has_labels(init))) {
+    if (given.target || (!given.label && !has_labels(init))) {
         text_format(train->targets, CONFIG_PATH_MAX, "%s", path);
         train->labels[0] = '\0';
     }
@@ -256,7 +264,7 @@ static int inspect_folder(struct init *init, const char *path)
     static const char *const held_out[] = {"val", "valid", "validation", "test"};
     struct config_data *data = &init->config.data;
 
-    if (init->args->label || init->args->target)
+    if (given.label || given.target)
         return fail(init, init->args->first,
                     "the subfolders are the labels; --label and --target do not apply");
     if (!find_split(data->train.folder, path, "train")) {
@@ -359,11 +367,13 @@ static void report(const struct init *init)
     printf("wrote %s; train it with:\n %s --standalone 0\n", init->out, command);
 }
 
-int init_run(const struct args *args, char why[SETUP_WHY_MAX])
+static int run(struct args *args, char why[COMMAND_WHY_MAX])
 {
     struct init init = {.args = args, .out = args->out ? args->out : "run.json"};
     int code = EXIT_DONE;
 
+    if (given.label && given.target)
+        return command_misused("--label and --target", " cannot be used together", why);
     if (config_read_sets(&init.config, args->sets, args->sets_count, why) < 0)
         return EXIT_USAGE;
     if (check_arguments(&init) < 0 || inspect(&init) < 0)
@@ -376,3 +386,17 @@ int init_run(const struct args *args, char why[SETUP_WHY_MAX])
     config_free(&init.config);
     return code;
 }
+
+const struct command init_command = {
+    .name = "init",
+    .summary = "  init DATA            inspect a table, .npz file or image folder and write a\n"
+               "                       configuration for it\n",
+    .operands = {1, 1, "DATA"},
+    .shared = "--set -o",
+    .options = init_options,
+    .help = "init options:\n"
+            "  --label COLUMN       column of classes: a name, first, last or '#3'\n"
+            "  --target COLUMNS     columns of numbers to predict, separated by commas\n"
+            "  -o RUN.json          output file (default run.json)\n",
+    .run = run,
+};

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/cmd/launch.h>
+/*
+ * `launch RUN.json`, run by every rank of a job.  Each rank runs a gradwire-node.  Rank 0 also
+ * coordinates: it resumes the run if its directory exists, and starts it otherwise.
+ */
+#include <coordinator/cmd/train.h>
 
 #include <cluster/util/text.h>
 #include <coordinator/launch/dismiss.h>
@@ -20,22 +24,15 @@
 enum {
     NODE_WAIT_S = 300, /* rank 0 reads all the data before it listens */
     DISMISS_WAIT_S = 30,
-    THREADS_MAX = 256,
     WORD_MAX = 32,
 };
-
-static int fail(int code, const char *why)
-{
-    fprintf(stderr, "gradwire-coordinator: %s\n", why);
-    return code;
-}
 
 static int cannot_start(const char *program)
 {
     char why[PATH_MAX];
 
     text_format(why, sizeof why, "launch cannot run %s: %s", program, strerror(errno));
-    return fail(EXIT_NOT_STARTED, why);
+    return command_fail(EXIT_NOT_STARTED, why);
 }
 
 static bool is_loopback(const struct launcher *launcher)
@@ -46,7 +43,7 @@ static bool is_loopback(const struct launcher *launcher)
 /* Returns only on failure. */
 static int exec_node(const char *program, const struct args *args, const struct launcher *launcher)
 {
-    const uint32_t cpus = launcher->cpus < THREADS_MAX ? launcher->cpus : THREADS_MAX;
+    const uint32_t cpus = launcher->cpus < ARGS_THREADS_MAX ? launcher->cpus : ARGS_THREADS_MAX;
     char join[LAUNCHER_HOST_MAX + WORD_MAX], name[WORD_MAX], threads[WORD_MAX], wait[WORD_MAX];
     const char *extra[4] = {NULL}, **next = extra;
 
@@ -169,7 +166,7 @@ static int resume_if_started(struct args *args, char why[CONFIG_WHY_MAX])
     text_format(path, sizeof path, "%s/config.json", train.out);
     if (access(path, F_OK) < 0)
         return 0;
-    args->command = COMMAND_RESUME;
+    args->resumes = true;
     args->first = train.out;
     args->out = NULL;
     args->sets_count = 0;
@@ -188,25 +185,25 @@ static int resume_if_started(struct args *args, char why[CONFIG_WHY_MAX])
     return err;
 }
 
-static int lead(struct args args, const struct launcher *launcher,
-                int (*coordinate)(const struct args *args))
+static int lead(struct args args, const struct launcher *launcher)
 {
-    char dir[PATH_MAX], listen[WORD_MAX], why[CONFIG_WHY_MAX];
+    char dir[PATH_MAX], listen[WORD_MAX], why[COMMAND_WHY_MAX] = "";
     uint64_t steps;
 
     name_directory(args.first, launcher->job, dir);
     /* Not the host's name, which often resolves to 127.0.1.1 on the host itself. */
     text_format(listen, sizeof listen, "%s:%u", is_loopback(launcher) ? launcher->host : "",
                 launcher->port);
-    args.command = COMMAND_TRAIN;
     args.out = args.out ? args.out : dir;
     args.listen = listen;
     args.has_nodes = true;
     args.nodes = launcher->size;
 
     const bool was_finished = run_is_finished(args.out, &steps);
-    const int code = resume_if_started(&args, why) < 0 ? fail(EXIT_USAGE, why) : coordinate(&args);
+    const int code = resume_if_started(&args, why) < 0 ? EXIT_USAGE : train_or_resume(&args, why);
 
+    if (code != EXIT_DONE && why[0])
+        command_fail(code, why); /* before the wait for the nodes */
     if (code == EXIT_STOPPED && !args.json)
         puts(
             "to resume under the launcher, requeue the job or launch with this directory as --out");
@@ -216,15 +213,16 @@ static int lead(struct args args, const struct launcher *launcher,
     return code;
 }
 
-int launch_run(const struct args *args, int (*coordinate)(const struct args *args))
+/* The other ranks return only if they cannot become a node. */
+static int run(struct args *args, char why[COMMAND_WHY_MAX])
 {
-    char program[PATH_MAX] = "gradwire-node", why[LAUNCHER_WHY_MAX];
+    char program[PATH_MAX] = "gradwire-node";
     struct standalone node = {.count = 1, .pipes = {-1}};
     struct launcher launcher;
     int code;
 
     if (launcher_read(&launcher, why) < 0)
-        return fail(EXIT_USAGE, why);
+        return EXIT_USAGE;
     if (standalone_program(program, sizeof program) < 0)
         return cannot_start(program);
     if (launcher.rank > 0)
@@ -232,7 +230,19 @@ int launch_run(const struct args *args, int (*coordinate)(const struct args *arg
     node.pids[0] = fork_node(program, args, &launcher);
     if (node.pids[0] < 0)
         return cannot_start(program);
-    code = lead(*args, &launcher, coordinate);
+    code = lead(*args, &launcher);
     standalone_end(&node);
     return code;
 }
+
+const struct command launch_command = {
+    .name = "launch",
+    .summary = "  launch RUN.json      train or resume as one rank of srun, mpirun or torchrun\n",
+    .operands = {1, 1, "RUN.json"},
+    .shared = "--set --threads --token-file --json --out --wait",
+    .help = "launch options (also --threads and --token-file):\n"
+            "  --out DIR            run directory (default runs/NAME-JOB)\n"
+            "  --wait SECONDS       time to wait for rank 0 (default 300)\n",
+    .runs_job = true,
+    .run = run,
+};

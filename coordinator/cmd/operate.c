@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/cmd/operate.h>
+/* `status`, `top`, `stop`, `drain` and `report`: the commands that use the status of a run. */
+#include <coordinator/cmd/command.h>
 
 #include <cluster/util/text.h>
 #include <coordinator/cmd/top.h>
 #include <coordinator/job/lifecycle.h>
+#include <coordinator/serve/dashboard/report.h>
 #include <coordinator/status/view.h>
 
 #include <errno.h>
@@ -12,6 +14,8 @@
 #include <unistd.h>
 
 enum { EVENTS_SHOWN = 5, DRAIN_POLL_MS = 100 };
+
+extern const struct command top_command, stop_command, drain_command;
 
 static void print_status(const json_t *document)
 {
@@ -53,7 +57,7 @@ static int show(const struct status_source *source, const struct args *args, cha
 
     if (!document)
         return errno == ENOENT ? EXIT_USAGE : EXIT_OTHER;
-    if (args->command == COMMAND_TOP) {
+    if (args->command == &top_command) {
         code = top_run(source, document, why, cap);
     } else if (args->json) {
         char *text = status_dump(document);
@@ -155,15 +159,68 @@ static int drain(const struct status_source *source, const char *node, char *why
     return code;
 }
 
-int operate_run(const struct args *args, char *why, size_t cap)
+static int run(struct args *args, char why[COMMAND_WHY_MAX])
 {
+    const size_t cap = COMMAND_WHY_MAX;
     struct status_source source;
 
     if (!status_source_open(&source, args->first, why, cap))
         return EXIT_USAGE;
-    const int code = args->command == COMMAND_STOP    ? stop(&source, why, cap)
-                     : args->command == COMMAND_DRAIN ? drain(&source, args->second, why, cap)
-                                                      : show(&source, args, why, cap);
+    const int code = args->command == &stop_command    ? stop(&source, why, cap)
+                     : args->command == &drain_command ? drain(&source, args->second, why, cap)
+                                                       : show(&source, args, why, cap);
     close(source.dir);
     return code;
 }
+
+static int report(struct args *args, char why[COMMAND_WHY_MAX])
+{
+    const char *path = args->out ? args->out : "report.html";
+    char line[COMMAND_WHY_MAX];
+    const int code = report_write(path, args->operands, args->operands_count, why, COMMAND_WHY_MAX);
+
+    if (code != 0)
+        return code;
+    text_format(line, sizeof line, "wrote %s", path);
+    puts(line);
+    return 0;
+}
+
+const struct command status_command = {
+    .name = "status",
+    .summary = "  status DIR           print a run's progress, node metrics and bottleneck\n",
+    .operands = {1, 1, "DIR"},
+    .shared = "--json",
+    .run = run,
+};
+
+const struct command top_command = {
+    .name = "top",
+    .summary = "  top DIR              watch a run in the terminal\n",
+    .operands = {1, 1, "DIR"},
+    .run = run,
+};
+
+const struct command stop_command = {
+    .name = "stop",
+    .summary = "  stop DIR             stop a run with a checkpoint, and wait for it\n",
+    .operands = {1, 1, "DIR"},
+    .run = run,
+};
+
+const struct command drain_command = {
+    .name = "drain",
+    .summary = "  drain DIR NODE       take a node out of a run without losing work\n",
+    .operands = {2, 2, "DIR and NODE"},
+    .run = run,
+};
+
+const struct command report_command = {
+    .name = "report",
+    .summary = "  report DIR...        write an HTML page that shows or compares up to 16 runs\n",
+    .operands = {1, ARGS_OPERANDS_MAX, "at least one DIR"},
+    .shared = "-o",
+    .help = "report options:\n"
+            "  -o OUT.html          output file (default report.html)\n",
+    .run = report,
+};

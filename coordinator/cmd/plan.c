@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/cmd/plan.h>
+/* `plan`: the layers of a run's model and what a leaf costs.  The data is not read. */
+#include <coordinator/cmd/command.h>
 
 #include <cluster/util/text.h>
-#include <coordinator/run/setup.h>
 #include <coordinator/train/coord.h>
 
 #include <inttypes.h>
@@ -85,13 +85,13 @@ static void print_json(const struct nn_model *model, uint32_t leaf)
            plain.arena_bytes, plain.forward_bytes, plain.backward_bytes);
 }
 
-int plan_print(const struct args *args)
+static int run(struct args *args, char why[COMMAND_WHY_MAX])
 {
     struct setup setup;
     int code = setup_model(&setup, args->first, args->sets, args->sets_count, NULL);
 
     if (code != 0) {
-        fprintf(stderr, "gradwire-coordinator: %s\n", setup.why);
+        text_format(why, COMMAND_WHY_MAX, "%s", setup.why);
     } else if (args->json) {
         print_json(setup.model, setup.config.train.leaf);
     } else {
@@ -101,3 +101,11 @@ int plan_print(const struct args *args)
     setup_close(&setup);
     return code;
 }
+
+const struct command plan_command = {
+    .name = "plan",
+    .summary = "  plan RUN.json        print layer shapes and estimated costs\n",
+    .operands = {1, 1, "RUN.json"},
+    .shared = "--set --json",
+    .run = run,
+};

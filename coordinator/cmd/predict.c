@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/cmd/predict.h>
+/* `predict`: applies a trained run to unlabelled data and writes one CSV row per sample. */
+#include <coordinator/cmd/command.h>
 
 #include <cluster/util/text.h>
 #include <coordinator/inference/prediction.h>
@@ -147,20 +148,22 @@ static int predict(const struct args *args, const struct setup *setup, struct nn
     return code;
 }
 
-int predict_run(const struct args *args, char why[SETUP_WHY_MAX])
+static int run(struct args *args, char why[COMMAND_WHY_MAX])
 {
-    const char *slash = strrchr(args->first, '/');
     const char *sets[ARGS_SETS_MAX + 1] = {"data.test_limit=0"}; /* every row gets a prediction */
     struct nn_error error = {.key = ""};
     char config[PATH_MAX];
     struct setup setup;
 
+    if (command_find_weights(args, why) != 0)
+        return EXIT_USAGE;
     if (access(args->first, R_OK) < 0) {
         text_format(why, SETUP_WHY_MAX, "%s: %s; expected a run directory", args->first,
                     strerror(errno));
         return EXIT_USAGE;
     }
     memcpy(sets + 1, args->sets, sizeof args->sets);
+    const char *slash = strrchr(args->first, '/');
     text_format(config, sizeof config, "%.*sconfig.json",
                 slash ? (int)(slash + 1 - args->first) : 0, args->first);
     const char *suffix = strrchr(args->first, '.');
@@ -178,3 +181,13 @@ int predict_run(const struct args *args, char why[SETUP_WHY_MAX])
     setup_close(&setup);
     return code;
 }
+
+const struct command predict_command = {
+    .name = "predict",
+    .summary = "  predict DIR DATA     apply a trained run to new data and write CSV\n",
+    .operands = {2, 2, "DIR and DATA"},
+    .shared = "--set -o",
+    .help = "predict options:\n"
+            "  -o OUT.csv           output file (default: standard output)\n",
+    .run = run,
+};

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/cmd/serve.h>
+/* `serve`: the matrix service and the inference server, until a signal drains them. */
+#include <coordinator/cmd/command.h>
 
 #include <cluster/util/json_writer.h>
 #include <cluster/util/memory.h>
@@ -11,10 +12,26 @@
 #include <coordinator/serve/dashboard/dashboard.h>
 #include <coordinator/serve/matrix_client.h>
 
-enum { DEFAULT_QUEUE = 128 };
+enum { DEFAULT_QUEUE = 128, QUEUE_MAX = 256 };
 
 static const char default_socket[] = "gradwire.sock", default_http[] = "127.0.0.1:8000";
 static const uint64_t drain_ns = UINT64_C(60000000000);
+
+static struct {
+    const char *socket;
+    const char *models[MODELS_MAX];
+    size_t models_count;
+    uint32_t queue;
+    bool distribute;
+} given = {.queue = DEFAULT_QUEUE};
+
+static const struct option options[] = {
+    {"--socket", .text = &given.socket},
+    {"--model", .text = given.models, .count = &given.models_count, .max = MODELS_MAX},
+    {"--queue", .number = &given.queue, .min = 1, .max = QUEUE_MAX},
+    {"--distribute", .given = &given.distribute},
+    {NULL},
+};
 
 struct server {
     struct progress progress;
@@ -70,7 +87,7 @@ static void on_turn(void *context, struct dispatcher *dispatcher, uint64_t now_n
 static int open_interfaces(struct server *server, const struct args *args, uint32_t threads,
                            char why[SETUP_WHY_MAX])
 {
-    const enum operation_where where = args->distribute ? OPERATION_NODES : OPERATION_AUTO;
+    const enum operation_where where = given.distribute ? OPERATION_NODES : OPERATION_AUTO;
     const struct unix_listener_config socket = {server->socket, matrix_client_serve,
                                                 matrix_client_refuse, &server->matrices};
     const struct http_config http = {
@@ -84,21 +101,19 @@ static int open_interfaces(struct server *server, const struct args *args, uint3
                                                .where = where,
                                                .check = args->check,
                                                .memory = (uint64_t)memory_here()};
-    server->models = (struct models){.loop = server->loop,
-                                     .where = where,
-                                     .threads = threads,
-                                     .queue_max = args->queue ? args->queue : DEFAULT_QUEUE};
-    int code = models_open(&server->models, args, why);
-    if (code == 0 && (args->http || args->models_count > 0))
+    server->models = (struct models){
+        .loop = server->loop, .where = where, .threads = threads, .queue_max = given.queue};
+    int code = models_open(&server->models, given.models, given.models_count, args->json, why);
+    if (code == 0 && (args->http || given.models_count > 0))
         code = http_open(&server->http, &http, why, SETUP_WHY_MAX);
     if (code == 0 && server->socket)
         code = unix_listener_open(&server->listener, &socket, why, SETUP_WHY_MAX);
     return code;
 }
 
-int serve_run(const struct args *args, struct standalone *nodes, char why[SETUP_WHY_MAX])
+static int serve(const struct args *args, struct standalone *nodes, char why[SETUP_WHY_MAX])
 {
-    struct server server = {.socket = args->socket || args->models_count > 0 ? args->socket
+    struct server server = {.socket = given.socket || given.models_count > 0 ? given.socket
                                                                              : default_socket};
     struct dispatch_loop_config config = {
         .args = args,
@@ -141,3 +156,36 @@ int serve_run(const struct args *args, struct standalone *nodes, char why[SETUP_
     monitor_close(server.monitor);
     return code;
 }
+
+static int run(struct args *args, char why[COMMAND_WHY_MAX])
+{
+    struct standalone nodes;
+
+    if (args->first)
+        return command_misused(args->first,
+                               ": unexpected argument; a model is given as --model NAME=DIR", why);
+    command_catch_signals(args,
+                          "finishing the requests in progress; press Ctrl-C again to exit at once");
+    int code = args_fork_nodes(args, &nodes, why, COMMAND_WHY_MAX);
+    if (code == 0)
+        code = serve(args, &nodes, why);
+    standalone_end(&nodes);
+    return code;
+}
+
+const struct command serve_command = {
+    .name = "serve",
+    .summary = "  serve                stay up as a matrix service and inference server\n",
+    .operands = {0, 2}, /* refused with a hint */
+    .shared = CLUSTER_OPTIONS " " HTTP_OPTIONS " --json --out --check --wait",
+    .options = options,
+    .help = "serve options (also --check and --wait):\n"
+            "  --socket PATH        Unix socket for matrix clients (default gradwire.sock,\n"
+            "                       or none with --model)\n"
+            "  --model NAME=DIR     serve the trained run in DIR over HTTP; repeatable\n"
+            "  --queue N            requests in progress per model, 1 to 256 (default 128)\n"
+            "  --distribute         use the nodes even when this process would be faster\n"
+            "  --out DIR            directory for status, top, stop and drain (default: none)\n",
+    .runs_job = true,
+    .run = run,
+};

@@ -115,13 +115,14 @@ int models_load(struct models *models, struct served_model *model, char why[SETU
     return code;
 }
 
-int models_open(struct models *models, const struct args *args, char why[SETUP_WHY_MAX])
+int models_open(struct models *models, const char *const *specs, size_t count, bool json,
+                char why[SETUP_WHY_MAX])
 {
     pthread_mutex_init(&models->mutex, NULL);
     pthread_mutex_init(&models->loading, NULL);
-    for (; models->count < args->models_count; models->count++) {
+    for (; models->count < count; models->count++) {
         struct served_model *model = &models->all[models->count];
-        const char *given = args->models[models->count];
+        const char *given = specs[models->count];
         const size_t len = strcspn(given, "=");
 
         text_format(model->name, sizeof model->name, "%.*s", (int)len, given);
@@ -136,7 +137,7 @@ int models_open(struct models *models, const struct args *args, char why[SETUP_W
         model->dir = given + len + 1;
         if (models_load(models, model, why) != 0)
             return EXIT_USAGE;
-        datasets_print_notes(&model->current->setup.notes, args->json);
+        datasets_print_notes(&model->current->setup.notes, json);
     }
     return 0;
 }

@@ -10,6 +10,8 @@
 
 #include <limits.h>
 
+enum { MODELS_MAX = 64 };
+
 struct model_version {
     struct setup setup; /* with its model and schema, but no data */
     char config_path[PATH_MAX];
@@ -33,15 +35,16 @@ struct models {
     uint32_t threads;
     uint32_t queue_max; /* requests per model */
 
-    struct served_model all[ARGS_MODELS_MAX];
+    struct served_model all[MODELS_MAX];
     size_t count;
     _Atomic bool is_ready; /* the nodes have joined */
     _Atomic size_t values; /* of the requests in progress */
     pthread_mutex_t mutex, loading;
 };
 
-/* Loads every --model.  Like models_load, returns 0 or an exit code with one line in `why`. */
-int models_open(struct models *models, const struct args *args, char why[SETUP_WHY_MAX]);
+/* Loads each NAME=DIR.  Like models_load, returns 0 or an exit code with one line in `why`. */
+int models_open(struct models *models, const char *const *specs, size_t count, bool json,
+                char why[SETUP_WHY_MAX]);
 void models_close(struct models *models);
 
 /* Reads the run directory again.  After a failure the old version stays. */

@@ -44,24 +44,24 @@ static int read_weights(const char *text, double *x, double *y)
 static int read_op(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 {
     static const char *const names[] = {"mul", "add", "sub", "avg"};
-    const struct args *args = matmul->args;
+    const struct matmul_options *given = &matmul->given;
     struct block *shape = &matmul->shape;
     size_t op = OP_MUL;
     double x = 1, y = 1;
 
-    while (args->op && op <= OP_AVG && strcmp(args->op, names[op]) != 0)
+    while (given->op && op <= OP_AVG && strcmp(given->op, names[op]) != 0)
         op++;
     if (op > OP_AVG) {
-        text_format(why, MATMUL_WHY_MAX, "--op %s: expected one of mul, add, sub, avg", args->op);
+        text_format(why, MATMUL_WHY_MAX, "--op %s: expected one of mul, add, sub, avg", given->op);
         return EXIT_USAGE;
     }
-    if (args->weights && op != OP_AVG) {
+    if (given->weights && op != OP_AVG) {
         text_format(why, MATMUL_WHY_MAX, "--weights: for --op avg only");
         return EXIT_USAGE;
     }
-    if (args->weights && read_weights(args->weights, &x, &y) < 0) {
+    if (given->weights && read_weights(given->weights, &x, &y) < 0) {
         text_format(why, MATMUL_WHY_MAX,
-                    "--weights %s: expected two numbers X,Y whose sum is not 0", args->weights);
+                    "--weights %s: expected two numbers X,Y whose sum is not 0", given->weights);
         return EXIT_USAGE;
     }
     shape->op = op == OP_MUL ? BLOCK_MULTIPLY : BLOCK_COMBINE;
@@ -365,7 +365,7 @@ static void say(const struct matmul *matmul, const struct matmul_result *result)
     const struct args *args = matmul->args;
     const struct nn_matrix *a = &matmul->a, *b = &matmul->b, *c = &matmul->c;
     double gflops = result->seconds > 0 ? matmul->flops / result->seconds * 1e-9 : 0;
-    const char *op = args->op ? args->op : "mul";
+    const char *op = matmul->given.op ? matmul->given.op : "mul";
 
     if (args->json) {
         printf("{\"op\": \"%s\", \"rows\": %zu, \"inner\": %zu, \"cols\": %zu, \"seconds\": %.6f, "

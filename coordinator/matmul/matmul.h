@@ -12,9 +12,15 @@
 #include <coordinator/train/coord.h>
 #include <nn/nn.h>
 
+struct matmul_options {
+    const char *op;      /* NULL: mul */
+    const char *weights; /* "X,Y"; NULL: equal */
+};
+
 /* Operands read and checked, the result's memory taken. */
 struct matmul {
     const struct args *args;
+    struct matmul_options given;
     char out[NN_PATH_MAX];    /* args->out, or what it leads to if that is a symbolic link */
     uint32_t threads;         /* of this process, or of each local node */
     struct operands operands; /* as their files have them */

@@ -71,7 +71,7 @@ static int check_room(struct session *session)
     char room[128], why[RUNDIR_WHY_MAX];
 
     /* A run that goes on takes one away for each that it writes. */
-    if (setup->config.train.checkpoint_every > 0 && session->args->command != COMMAND_RESUME)
+    if (setup->config.train.checkpoint_every > 0 && !session->args->resumes)
         checkpoints += setup->config.train.checkpoint_keep;
     bytes = vector +
             checkpoints * vector *

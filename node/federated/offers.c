@@ -8,11 +8,6 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-bool offers_has_option(const char *option)
-{
-    return config_choice("--offer --offer-test --require-secure --set", option) >= 0;
-}
-
 /* These return NULL, or the problem. */
 static const char *read_paths(struct offer_files *files, const char *paths)
 {

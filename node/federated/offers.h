@@ -28,8 +28,6 @@ struct offers {
     uint8_t seed[SECAGG_SEED_LEN]; /* secret; changes with every secure sum */
 };
 
-bool offers_has_option(const char *option);
-
 /* On zeroed memory: add each option, then finish.  Negative: one line in `why`. */
 int offers_add_option(struct offers *offers, const char *option, const char *value, char *why,
                       size_t cap);

@@ -26,3 +26,4 @@ gradwire_test(NAME test_status SOURCES test_status.c LIBS coordinator_status LAB
 gradwire_test(NAME test_launcher SOURCES test_launcher.c LIBS coordinator_run LABELS coordinator)
 set_source_files_properties(test_records.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 gradwire_test(NAME test_records SOURCES test_records.c LIBS coordinator_run LABELS coordinator)
+gradwire_test(NAME test_command SOURCES test_command.c LIBS coordinator_cmd LABELS coordinator)

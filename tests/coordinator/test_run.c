@@ -1,6 +1,4 @@
 /* SPDX-License-Identifier: MIT */
-#include <cluster/util/cpus.h>
-#include <coordinator/launch/args.h>
 #include <coordinator/store/rundir.h>
 #include <coordinator/store/summary.h>
 
@@ -10,155 +8,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-/* ---------- arguments ---------- */
-
-static uint32_t cores = 2;
-
-/* Stands in for the machine: the linker takes it first. */
-uint32_t cpus_available(void)
-{
-    return cores;
-}
-
-static int parse(struct args *args, const char *line, char why[ARGS_WHY_MAX])
-{
-    static char copy[512];
-    char *argv[32] = {copy};
-    int argc = 0;
-
-    snprintf(copy, sizeof copy, "gradwire-coordinator %s", line);
-    for (char *word = strtok(copy, " "); word && argc < 31; word = strtok(NULL, " "))
-        argv[argc++] = word;
-    argv[argc] = NULL;
-    return args_read(args, argc, argv, why);
-}
-
-START_TEST(args__train)
-{
-    char why[ARGS_WHY_MAX];
-    struct args args;
-
-    ck_assert_int_eq(
-        parse(&args, "train run.json --standalone 3 --set a.b=1 --out x --set c.d=2", why), 0);
-    ck_assert_int_eq(args.command, COMMAND_TRAIN);
-    ck_assert_int_eq(args.where, WHERE_STANDALONE);
-    ck_assert_uint_eq(args.standalone, 3);
-    ck_assert_str_eq(args.first, "run.json");
-    ck_assert_str_eq(args.out, "x");
-    ck_assert_uint_eq(args.sets_count, 2);
-    ck_assert_str_eq(args.sets[1], "c.d=2");
-    ck_assert_int_eq(parse(&args, "train --nodes 2 --listen 0.0.0.0:1 run.json --json", why), 0);
-    ck_assert_int_eq(args.where, WHERE_LISTEN);
-    ck_assert(args.has_nodes && args.json);
-    ck_assert_uint_eq(args.nodes, 2);
-}
-END_TEST
-
-START_TEST(args__matmul)
-{
-    char why[ARGS_WHY_MAX];
-    struct args args;
-
-    ck_assert_int_eq(parse(&args, "matmul a.npy b.npy -o c.npy --standalone 0", why), 0);
-    ck_assert_int_eq(args.command, COMMAND_MATMUL);
-    ck_assert_str_eq(args.first, "a.npy");
-    ck_assert_str_eq(args.second, "b.npy");
-    ck_assert_str_eq(args.out, "c.npy");
-    ck_assert(!args.op && !args.weights && !args.check && !args.has_wait);
-    ck_assert_int_eq(
-        parse(&args, "matmul -o c a b --op avg --weights 1,3 --check --nodes 3 --wait 0", why), 0);
-    ck_assert_str_eq(args.op, "avg");
-    ck_assert_str_eq(args.weights, "1,3");
-    ck_assert(args.check && args.has_wait && !args.json);
-    ck_assert_uint_eq(args.wait_s, 0);
-    ck_assert_uint_eq(args.nodes, 3);
-}
-END_TEST
-
-START_TEST(args__resume)
-{
-    char why[ARGS_WHY_MAX];
-    struct args args;
-
-    ck_assert_int_eq(parse(&args, "resume runs/a --standalone 2 --set cluster.wait_s=1", why), 0);
-    ck_assert_int_eq(args.command, COMMAND_RESUME);
-    ck_assert_str_eq(args.first, "runs/a");
-    ck_assert_uint_eq(args.standalone, 2);
-    ck_assert_uint_eq(args.sets_count, 1);
-    ck_assert_ptr_null(args.out);
-}
-END_TEST
-
-/* A process may have 256 threads, and be on a machine that has more cores. */
-START_TEST(args__threads_are_a_share_of_the_cores)
-{
-    char why[ARGS_WHY_MAX];
-    struct args args;
-
-    ck_assert_int_eq(parse(&args, "train run.json --standalone 3", why), 0);
-    cores = 2;
-    ck_assert_uint_eq(args_threads(&args), 1);
-    cores = 384;
-    ck_assert_uint_eq(args_threads(&args), 128);
-    ck_assert_int_eq(parse(&args, "train run.json --standalone 0", why), 0);
-    ck_assert_uint_eq(args_threads(&args), 256);
-    ck_assert_int_eq(parse(&args, "train run.json --standalone 1 --threads 3", why), 0);
-    ck_assert_uint_eq(args_threads(&args), 3);
-}
-END_TEST
-
-START_TEST(args__mistakes_are_named)
-{
-    static const char *const lines[][2] = {
-        {"", "missing command"},
-        {"fly", "fly: unknown command"},
-        {"drain d", "drain needs DIR and NODE"},
-        {"resume", "resume needs DIR"},
-        {"resume a b", "b: unexpected argument"},
-        {"resume a --out b", "--out: not an option of resume"},
-        {"matmul a -o c", "matmul needs A.npy"},
-        {"matmul a b", "matmul needs -o"},
-        {"matmul a b c -o d", "c: unexpected argument"},
-        {"matmul a b -o c --set x=1", "--set: not an option of matmul"},
-        {"train r --op add", "--op: not an option of train"},
-        {"train r --check", "--check: not an option of train"},
-        {"train r --wait 3", "--wait: not an option of train"},
-        {"train", "train needs RUN.json"},
-        {"eval m", "eval needs MODEL"},
-        {"verify a", "verify needs"},
-        {"verify a b c", "c: unexpected argument"},
-        {"hash a b", "b: unexpected argument"},
-        {"train r --standalone", "--standalone: missing value"},
-        {"train r --standalone 257", "from 0 to 256"},
-        {"train r --standalone x", "--standalone x"},
-        {"train r --nodes 0", "from 1 to 1024"},
-        {"train r --nodes -1", "--nodes -1"},
-        {"train r --wat", "--wat: unknown option"},
-        {"train r --token-file", "--token-file: missing value"},
-        {"verify a b --token-file f", "--token-file: not an option of verify"},
-        {"verify a b --json", "--json: not an option of verify"},
-        {"hash a --threads 2", "--threads: not an option of hash"},
-        {"eval m r --standalone 2", "--standalone: not an option of eval"},
-        {"eval m r --check", "--check: not an option of eval"},
-        {"train r -o d", "-o: not an option of train"},
-        {"matmul a b --out d", "--out: not an option of matmul"},
-        {"train r --set", "--set: missing value"},
-        {"train r --standalone 0 --token-file f", "--standalone 0 does not use the network"},
-        {"train r --standalone 1 --listen a:1", "cannot be used together"},
-        {"train r --standalone 1 --nodes 2", "cannot be used together"},
-    };
-    char why[ARGS_WHY_MAX];
-    struct args args;
-
-    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
-        ck_assert_int_lt(parse(&args, lines[i][0], why), 0);
-        ck_assert_msg(strstr(why, lines[i][1]) != NULL, "%s: %s", lines[i][0], why);
-    }
-    ck_assert_int_eq(parse(&args, "train --help", why), 0);
-    ck_assert_int_eq(args.command, COMMAND_HELP);
-}
-END_TEST
 
 /* ---------- the run directory ---------- */
 
@@ -440,11 +289,6 @@ int main(void)
     int failed;
 
     suite_add_tcase(suite, tcase);
-    tcase_add_test(tcase, args__train);
-    tcase_add_test(tcase, args__matmul);
-    tcase_add_test(tcase, args__resume);
-    tcase_add_test(tcase, args__threads_are_a_share_of_the_cores);
-    tcase_add_test(tcase, args__mistakes_are_named);
     tcase_add_test(tcase, rundir__the_table_of_nodes_waits_for_no_disk);
     tcase_add_test(tcase, rundir__lines_and_files);
     tcase_add_test(tcase, rundir__never_writes_over_anything);

@@ -58,7 +58,7 @@ def bad_cpu_limits():
     with Place(train=1, test=1) as place:
         for value in ("0", "101", "-5", "12.5", "50%", "half", "", "4294967346"):
             _, error = finish(place.node(free_port(), "--cpu-limit", value), expect=2)
-            one_line(error, f"--cpu-limit: expected an integer from 1 to 100, got .?{value}")
+            one_line(error, f"--cpu-limit {value}: expected an integer from 1 to 100")
         one_line(finish(place.node(free_port(), "--cpu-limit"), expect=2)[1], "--cpu-limit")
 
 

@@ -456,6 +456,14 @@ def secagg():
                    for name, fault in faults.items() for stage in range(4)})
 
 
+def command_lines():
+    lines = {"train": "train r --standalone 2 --threads 1 --set a=1 --out d --json",
+             "serve": "serve --model a=b --queue 9 --listen :1 --nodes 2 --http :2 --wait 0",
+             "matmul": "matmul a b -o c --op avg --check", "foreign": "eval m r --label x",
+             "runs": "report" + " d" * 16, "sets": "plan r" + " --set a" * 64, "help": "top -h"}
+    put("command", {name: line.replace(" ", "\n") for name, line in lines.items()})
+
+
 def federated():
     put("federated", {"plain": b"\0", "secure": b"\1",
                       **{f"alter-{how}": bytes([how % 2, 3 + 3 * how, how, 1, 0, 0]) for how in range(10)}})
@@ -468,7 +476,7 @@ def segments():
 
 def main():
     for write in (frame, handshake, encrypted,
-                  endpoint, texts, cluster_messages, collective, coordinator, configs,
+                  endpoint, texts, command_lines, cluster_messages, collective, coordinator, configs,
                   arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs, segments, federated, secagg):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")

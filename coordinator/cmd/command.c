@@ -1,0 +1,184 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/cmd/command.h>
+
+#include <cluster/runtime/process.h>
+#include <cluster/util/text.h>
+#include <coordinator/job/lifecycle.h>
+
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+static const char program[] = "gradwire-coordinator";
+
+static bool is_known(const struct command *const *list, const char *option)
+{
+    for (; *list; list++)
+        if (command_shares(*list, option) || options_find((*list)->options, option))
+            return true;
+    return false;
+}
+
+/* Sets *unknown as in struct options. */
+static enum command_request read_options(struct args *args, char *const *words,
+                                         const char **unknown, char why[COMMAND_WHY_MAX])
+{
+    const struct command *command = args->command;
+    bool help = false, standalone = false;
+    struct option shared[] = {
+        {"--help", .given = &help, .is_final = true},
+        {"-h", .given = &help, .is_final = true},
+        {"--listen", .text = &args->listen},
+        {"--nodes", .number = &args->nodes, .min = 1, .max = COORD_NODES_MAX,
+         .given = &args->has_nodes},
+        {"--standalone", .number = &args->standalone, .max = STANDALONE_MAX, .given = &standalone},
+        {"--threads", .number = &args->threads, .min = 1, .max = ARGS_THREADS_MAX},
+        {"--token-file", .text = &args->token_file},
+        {"--impair", .text = &args->impair},
+        {"--trace", .text = &args->trace},
+        {"--pcap", .text = &args->pcap},
+        {"--set", .text = args->sets, .count = &args->sets_count, .max = ARGS_SETS_MAX},
+        {"--http", .text = &args->http},
+        {"--http-token-file", .text = &args->http_token_file},
+        {"--json", .given = &args->json},
+        {"--out", .text = &args->out},
+        {"-o", .text = &args->out},
+        {"--replay", .text = &args->replay},
+        {"--check", .given = &args->check},
+        {"--wait", .number = &args->wait_s, .max = 1 << 30, .given = &args->has_wait},
+        {NULL},
+    };
+    /* Up to two operands are checked later, so that a --help after them still works. */
+    struct options options = {.program = program,
+                              .tables = {shared, command->options},
+                              .operands = args->operands,
+                              .operands_max =
+                                  command->operands.max > 2 ? command->operands.max : 2};
+    size_t kept = 0;
+
+    for (size_t i = 0; shared[i].name; i++)
+        if (shared[i].is_final || command_shares(command, shared[i].name))
+            shared[kept++] = shared[i];
+    shared[kept].name = NULL;
+    const int err = options_read(&options, words, why);
+    *unknown = options.unknown;
+    args->operands_count = options.operands_count;
+    args->first = args->operands[0];
+    args->second = args->operands[1];
+    args->where = standalone ? WHERE_STANDALONE : WHERE_LISTEN;
+    return err < 0 ? COMMAND_INVALID : help ? COMMAND_HELP : COMMAND_RUN;
+}
+
+static int check(const struct args *args, char why[COMMAND_WHY_MAX])
+{
+    const struct command *command = args->command;
+    const bool is_standalone = args->where == WHERE_STANDALONE;
+    char needs[OPTIONS_WHY_MAX];
+
+    if (args->operands_count < command->operands.min) {
+        text_format(needs, sizeof needs, " needs %s", command->operands.names);
+        return command_misused(command->name, needs, why);
+    }
+    if (args->operands_count > command->operands.max)
+        return command_misused(args->operands[command->operands.max], ": unexpected argument", why);
+    if (is_standalone && args->listen)
+        return command_misused("--standalone and --listen", " cannot be used together", why);
+    if (is_standalone && args->has_nodes && args->nodes != args->standalone)
+        return command_misused("--standalone and --nodes", " cannot be used together", why);
+    if (command_shares(command, "--out") && args->out && !args->out[0])
+        return command_misused("--out \"\"", ": expected a directory name", why);
+    if (is_standalone && args->standalone == 0 && args->token_file)
+        return command_misused("--token-file needs nodes",
+                               ": --standalone 0 does not use the network", why);
+    return 0;
+}
+
+/* `name` may be NULL. */
+static const struct command *find(const struct command *const *list, const char *name,
+                                  char why[COMMAND_WHY_MAX])
+{
+    char text[OPTIONS_WHY_MAX];
+
+    text_format(text, sizeof text, "%s command; expected one of", name ? ": unknown" : "missing");
+    for (; *list; list++) {
+        if (name && strcmp((*list)->name, name) == 0)
+            return *list;
+        text_append(text, sizeof text, " %s%s", (*list)->name, list[1] ? "," : "");
+    }
+    command_misused(name ? name : "", text, why);
+    return NULL;
+}
+
+enum command_request command_read(struct args *args, const struct command *const *list,
+                                  char *const *argv, char why[COMMAND_WHY_MAX])
+{
+    const char *name = argv[0] ? argv[1] : NULL, *unknown;
+    char text[OPTIONS_WHY_MAX];
+
+    *args = (struct args){.program = argv[0]};
+    if (name && config_choice("--help -h help", name) >= 0)
+        return COMMAND_HELP;
+    if (name && strcmp(name, "--version") == 0)
+        return COMMAND_VERSION;
+    args->command = find(list, name, why);
+    if (!args->command)
+        return COMMAND_INVALID;
+    const enum command_request request = read_options(args, argv + 2, &unknown, why);
+    if (unknown && is_known(list, unknown)) {
+        text_format(text, sizeof text, ": not an option of %s", name);
+        command_misused(unknown, text, why);
+    }
+    return request == COMMAND_RUN && check(args, why) != 0 ? COMMAND_INVALID : request;
+}
+
+bool command_shares(const struct command *command, const char *option)
+{
+    return command->shared && config_choice(command->shared, option) >= 0;
+}
+
+int command_misused(const char *start, const char *end, char why[COMMAND_WHY_MAX])
+{
+    options_fail(program, start, end, why);
+    return EXIT_USAGE;
+}
+
+int command_fail(int code, const char *why)
+{
+    fprintf(stderr, "%s: %s\n", program, why);
+    return code;
+}
+
+/* The signal handler writes the line, so it is made now.  A progress line may be open on a
+ * terminal. */
+void command_catch_signals(const struct args *args, const char *notice)
+{
+    static char lines[2][160]; /* the other one may be in use */
+    static size_t idx;
+    char *line = lines[idx++ % 2];
+
+    if (args->json)
+        snprintf(line, sizeof lines[0], "{\"note\": \"%s\"}\n", notice);
+    else
+        snprintf(line, sizeof lines[0], "%s%s\n", isatty(STDERR_FILENO) ? "\n" : "", notice);
+    process_defer_stop(line);
+}
+
+int command_find_weights(struct args *args, char why[COMMAND_WHY_MAX])
+{
+    static char path[PATH_MAX];
+    struct stat status;
+
+    if (stat(args->first, &status) < 0 || !S_ISDIR(status.st_mode))
+        return 0;
+    text_format(path, sizeof path, "%s/model.safetensors", args->first);
+    if (access(path, F_OK) < 0) {
+        text_format(why, COMMAND_WHY_MAX,
+                    "%s: model.safetensors not found; it is written when the run ends",
+                    args->first);
+        return EXIT_USAGE;
+    }
+    args->first = path;
+    return 0;
+}

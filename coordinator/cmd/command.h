@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_CMD_COMMAND_H
+#define COORDINATOR_CMD_COMMAND_H
+
+/* A command of gradwire-coordinator.  To add one, define it in its own file and name it in list.c.
+ */
+
+#include <cluster/util/options.h>
+#include <coordinator/launch/args.h>
+#include <coordinator/run/setup.h>
+
+#define CLUSTER_OPTIONS                                                                            \
+    "--listen --nodes --standalone --threads --token-file --impair --trace --pcap"
+#define HTTP_OPTIONS "--http --http-token-file"
+
+enum { COMMAND_WHY_MAX = SETUP_WHY_MAX };
+
+struct command {
+    const char *name;
+    const char *summary; /* its lines in the list of commands in --help */
+    struct {
+        size_t min, max;
+        const char *names; /* for the message when some are missing */
+    } operands;
+    const char *shared;           /* the options of struct args that it takes, between spaces */
+    const struct option *options; /* those that only it takes; NULL: none */
+    const char *help;             /* its section of --help; NULL: none */
+    bool runs_job; /* its result is not what it prints, so a broken stdout is no failure */
+    /* Returns the exit code.  Unless that is 0, a line left in `why` is printed. */
+    int (*run)(struct args *args, char why[COMMAND_WHY_MAX]);
+};
+
+/* In the order of --help; ends with NULL. */
+extern const struct command *const command_list[];
+
+enum command_request { COMMAND_INVALID, COMMAND_RUN, COMMAND_HELP, COMMAND_VERSION };
+
+/* `argv` ends with NULL.  COMMAND_INVALID leaves one line in `why`. */
+enum command_request command_read(struct args *args, const struct command *const *list,
+                                  char *const *argv, char why[COMMAND_WHY_MAX]);
+
+bool command_shares(const struct command *command, const char *option);
+
+/* Like options_fail, but returns EXIT_USAGE. */
+int command_misused(const char *start, const char *end, char why[COMMAND_WHY_MAX]);
+
+/* Prints an error message now.  Returns `code`. */
+int command_fail(int code, const char *why);
+
+/* Defers a stop request, and answers it with `notice`. */
+void command_catch_signals(const struct args *args, const char *notice);
+
+/* If args->first is a run directory, replaces it with its weights file.  0 or an exit code. */
+int command_find_weights(struct args *args, char why[COMMAND_WHY_MAX]);
+
+#endif

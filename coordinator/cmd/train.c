@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/cmd/train.h>
+
+#include <coordinator/run/resume.h>
+#include <coordinator/run/training.h>
+#include <coordinator/serve/dashboard/dashboard.h>
+#include <coordinator/store/summary.h>
+
+#include <stdio.h>
+
+/* The dashboard opens first, so that a bad --http leaves the run directory untouched. */
+static int run_session(const struct args *args, struct remote_config *config,
+                       struct standalone *nodes, char why[COMMAND_WHY_MAX])
+{
+    struct dashboard dashboard = {.board = NULL};
+    struct http *http = NULL;
+    struct session session;
+    int code = dashboard_listen(&dashboard, &http, args, why, COMMAND_WHY_MAX);
+
+    if (code != 0)
+        return code;
+    why[0] = '\0'; /* a session prints its own errors */
+    code = args->resumes ? resume_open(&session, args) : session_open(&session, args);
+    if (code == 0)
+        code = session_monitor(&session);
+    if (code != 0) {
+        http_close(http);
+        return code;
+    }
+    dashboard.board = monitor_board(session.monitor);
+    code = training_run(&session, config, nodes);
+    monitor_set_outcome(session.monitor, code); /* also if nothing was saved */
+    http_close(http);
+    session_close(&session);
+    return code;
+}
+
+static int train(const struct args *args, char why[COMMAND_WHY_MAX])
+{
+    struct standalone nodes;
+    struct remote_config config = {.has_token = false};
+
+    command_catch_signals(
+        args, "stopping after the current step; press Ctrl-C again to exit without saving");
+    int code = args_fork_nodes(args, &nodes, why, COMMAND_WHY_MAX);
+    if (code == 0)
+        code = remote_config(&config, args, why, COMMAND_WHY_MAX);
+    if (code == 0)
+        code = run_session(args, &config, &nodes, why);
+    code = remote_config_fini(&config, code, why, COMMAND_WHY_MAX);
+    standalone_end(&nodes);
+    return code;
+}
+
+int train_or_resume(struct args *args, char why[COMMAND_WHY_MAX])
+{
+    uint64_t steps;
+
+    if (args->http_token_file && !args->http)
+        return command_misused("--http-token-file", " needs --http ADDR:PORT", why);
+    if (args->resumes && resume_check(args, why, COMMAND_WHY_MAX) < 0)
+        return EXIT_USAGE;
+    if (!args->resumes || !run_is_finished(args->first, &steps))
+        return train(args, why);
+    if (resume_check_values(args, why) < 0)
+        return EXIT_USAGE;
+    printf(args->json ? "{\"outcome\": \"done\", \"steps\": %llu, \"nothing_to_do\": true}\n"
+                      : "nothing to do: the run finished after %llu steps\n",
+           (unsigned long long)steps);
+    return EXIT_DONE;
+}
+
+static int resume(struct args *args, char why[COMMAND_WHY_MAX])
+{
+    if (args->out)
+        return command_misused("--out", ": not an option of resume, which writes to DIR", why);
+    args->resumes = true;
+    return train_or_resume(args, why);
+}
+
+const struct command train_command = {
+    .name = "train",
+    .summary = "  train RUN.json       train a model\n",
+    .operands = {1, 1, "RUN.json"},
+    .shared = CLUSTER_OPTIONS " " HTTP_OPTIONS " --set --json --out --replay",
+    .help = "train options:\n"
+            "  --out DIR            run directory (default runs/NAME-TIME)\n"
+            "  --replay DIR         repeat the decisions and update order of the run in DIR\n",
+    .runs_job = true,
+    .run = train_or_resume,
+};
+
+const struct command resume_command = {
+    .name = "resume",
+    .summary = "  resume DIR           resume a run from its newest valid checkpoint\n",
+    .operands = {1, 1, "DIR"},
+    .shared = CLUSTER_OPTIONS " " HTTP_OPTIONS " --set --json --out" /* refused with a hint */,
+    .runs_job = true,
+    .run = resume,
+};
