@@ -38,7 +38,7 @@ target_link_libraries(coordinator_status PUBLIC coordinator_store coordinator_li
 
 add_library(coordinator_run STATIC
   launch/args.c launch/dismiss.c launch/launcher.c launch/remote.c launch/standalone.c
-  run/datasets.c run/driver.c run/executor.c run/join_command.c run/monitor.c run/progress.c
+  run/datasets.c run/driver.c run/in_process.c run/join_command.c run/monitor.c run/progress.c
   run/resume.c run/session.c run/setup.c run/template.c run/training.c
   serve/dispatch_loop.c matmul/matmul.c matmul/matmul_job.c matmul/operands.c inference/prediction.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)

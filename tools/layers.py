@@ -56,7 +56,7 @@ LAYERS = {
     "lib/examples/":        ({"lib/include/"},               FILES),
     "coordinator/":         ({"coordinator/", "cluster/", "train/", "blocks/"} | PUBLIC, ANY),
     # --standalone 0 runs a node inside the coordinator's process.
-    "coordinator/run/executor.c": ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
+    "coordinator/run/in_process.c": ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
     "train/":               ({"cluster/", "nn/include/"},    PURE | {"stdatomic.h"}),
     "train/compute.c":      ({"train/"},                     ANY),
     "blocks/":              ({"cluster/", "nn/include/"},    PURE),

@@ -122,7 +122,7 @@ int driver_run(struct driver *driver, char *text)
     const struct host_client client = client_of(driver);
 
     return driver->host ? host_run(driver->host, text)
-                        : executor_run(&driver->executor, &client, text);
+                        : in_process_run(&driver->in_process, &client, text);
 }
 
 struct rdt_stats driver_stats(const struct driver *driver)

@@ -7,7 +7,7 @@
 #include <cluster/config/config.h>
 #include <coordinator/launch/remote.h>
 #include <coordinator/launch/standalone.h>
-#include <coordinator/run/executor.h>
+#include <coordinator/run/in_process.h>
 #include <coordinator/run/monitor.h>
 #include <coordinator/run/progress.h>
 
@@ -18,7 +18,7 @@ struct driver {
     struct standalone *nodes; /* forked, not yet started */
     const char *logs;         /* directory for their output */
     uint64_t dead_ns;         /* 0: rdt's default */
-    struct executor_config executor;
+    struct in_process_config in_process;
     struct progress *progress;
     struct monitor *monitor; /* NULL: none */
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/serve/dispatch_loop.h>
 
-#include <cluster/runtime/process.h>
 #include <cluster/util/cpus.h>
 #include <cluster/util/text.h>
 
@@ -18,8 +17,7 @@ enum {
     LOGS_MAX = 1024,
     DEFAULT_WAIT_S = 60,
     STUCK_S = 60,
-    NS_PER_S = 1000000000,
-    TURN_NS = 100000000
+    NS_PER_S = 1000000000
 };
 
 static const char stopped[] = "the service has stopped";
@@ -63,10 +61,8 @@ static uint64_t now_ns(void)
 
 /* ---------- the mailbox ---------- */
 
-static void wake(void *arg)
+static void wake(struct dispatch_loop *loop)
 {
-    struct dispatch_loop *loop = arg;
-
     if (loop->driver.host)
         host_wake(loop->driver.host);
     else
@@ -255,37 +251,6 @@ static void on_turn(void *context, uint64_t now)
     loop->config.on_turn(loop->config.context, loop->dispatcher, now);
 }
 
-/* --standalone 0: there are no members, so the only action that matters is the last. */
-static int run_without_network(struct dispatch_loop *loop, char text[ACTION_TEXT_MAX])
-{
-    const struct lifecycle *life = loop->driver.life;
-    struct actions actions = {.count = 0};
-    uint64_t turn_ns = 0;
-
-    process_watch_stop(wake, loop);
-    while (life->phase != LIFECYCLE_END) {
-        const uint64_t until = deadline(loop);
-
-        if (until > 0) {
-            sem_clockwait(&loop->wake, CLOCK_MONOTONIC,
-                          &(struct timespec){(time_t)(until / NS_PER_S), (long)(until % NS_PER_S)});
-        }
-        const uint64_t now = now_ns();
-        actions.count = 0;
-        step(loop, &(struct input){.kind = process_stop_requested() ? IN_STOP : IN_TIME}, now,
-             &actions);
-        if (now >= turn_ns) {
-            turn_ns = now + TURN_NS;
-            on_turn(loop, now);
-            monitor_turn(loop->config.monitor, loop->driver.life, now);
-        }
-    }
-    process_unwatch_stop();
-    actions_close(&actions);
-    memcpy(text, life->text, ACTION_TEXT_MAX);
-    return (int)life->code;
-}
-
 void dispatch_loop_stop(struct dispatch_loop *loop)
 {
     if (!loop || !loop->dispatcher)
@@ -305,8 +270,7 @@ void dispatch_loop_stop(struct dispatch_loop *loop)
 int dispatch_loop_run(struct dispatch_loop *loop, char *why, size_t cap)
 {
     char text[ACTION_TEXT_MAX];
-    const int code =
-        loop->driver.host ? driver_run(&loop->driver, text) : run_without_network(loop, text);
+    const int code = driver_run(&loop->driver, text);
 
     text_format(why, cap, "%s", text);
     return code;
@@ -417,6 +381,7 @@ int dispatch_loop_open(struct dispatch_loop **out, const struct dispatch_loop_co
                                    .config = &loop->remote,
                                    .nodes = config->nodes,
                                    .logs = loop->logs,
+                                   .in_process = {.wake = &loop->wake},
                                    .progress = config->progress,
                                    .monitor = config->monitor,
                                    .context = loop,

@@ -1,0 +1,205 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/run/in_process.h>
+
+#include <cluster/runtime/process.h>
+#include <cluster/util/text.h>
+#include <node/sampler.h>
+#include <node/worker.h>
+
+#include <stdlib.h>
+#include <time.h>
+
+static const uint64_t second_ns = 1000000000;
+static const struct rdt_conn conn = {.slot = 0, .generation = 1};
+
+struct side {
+    struct host_client client;
+    struct side *other;
+    struct actions queue; /* not yet performed from `next` on */
+    size_t next;
+    struct actions jobs;
+};
+
+struct loop {
+    struct side coordinator, node;
+    sem_t *wake; /* NULL: there is a node */
+    int code;    /* negative while it runs */
+    char text[ACTION_TEXT_MAX];
+};
+
+static uint64_t now_ns(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * second_ns + (uint64_t)now.tv_nsec;
+}
+
+static void step(struct side *side, struct input input)
+{
+    input.conn = conn;
+    side->client.step(side->client.state, &input, now_ns(), &side->queue);
+}
+
+static void deliver(struct side *from, const struct action *send)
+{
+    struct input input = {
+        .kind = IN_MESSAGE, .head = send->head, .body = send->body, .body_len = send->body_len};
+
+    step(from->other, input);
+    free(send->owned);
+    if (send->user)
+        step(from, (struct input){.kind = IN_RELEASED, .head = send->head, .user = send->user});
+}
+
+static void perform(struct loop *loop, struct side *side, const struct action *action)
+{
+    const bool is_node = side == &loop->node;
+
+    switch (action->kind) {
+    case ACT_CONNECT:
+        step(side->other, (struct input){.kind = IN_CONNECTED, .incoming = true});
+        step(side, (struct input){.kind = IN_CONNECTED, .peer = action->peer});
+        break;
+    case ACT_CLOSE:
+        step(side, (struct input){.kind = IN_CLOSED});
+        break;
+    case ACT_ABORT: /* the node's last event says why */
+        loop->code = HOST_EXIT_FAILED;
+        break;
+    case ACT_SEND:
+        deliver(side, action);
+        break;
+    case ACT_COMPUTE:
+        *actions_add(&side->jobs, action->kind) = *action;
+        break;
+    case ACT_EVENT:
+        if (is_node)
+            memcpy(loop->text, action->event.text, EVENT_TEXT_MAX);
+        else
+            side->client.on_event(side->client.state, &action->event, now_ns());
+        break;
+    case ACT_RECORD:
+        side->client.on_record(side->client.state, action->record, now_ns());
+        break;
+    case ACT_EXIT:
+        if (!is_node || action->code != WORKER_DONE)
+            loop->code = is_node ? HOST_EXIT_FAILED : action->code;
+        memcpy(loop->text, action->text, ACTION_TEXT_MAX);
+        break;
+    }
+}
+
+/* false: there was nothing to do. */
+static bool perform_all(struct loop *loop, struct side *side)
+{
+    const bool any = side->queue.count > 0;
+
+    while (side->next < side->queue.count) {
+        const struct action action = side->queue.items[side->next++];
+
+        if (loop->code < 0)
+            perform(loop, side, &action);
+        else
+            free(action.owned);
+    }
+    side->next = side->queue.count = 0;
+    if (side->queue.failed || side->jobs.failed) {
+        loop->code = HOST_EXIT_FAILED;
+        text_format(loop->text, ACTION_TEXT_MAX, "not enough memory for messages");
+    }
+    return any;
+}
+
+static void run_job(struct side *side)
+{
+    const uint64_t started_ns = now_ns();
+    void *job;
+
+    assert(side->jobs.count == 1); /* without messages in flight, one side must have work */
+    job = side->jobs.items[--side->jobs.count].job;
+    side->client.run(side->client.state, job);
+    step(side, (struct input){.kind = IN_COMPUTED, .job = job, .busy_ns = now_ns() - started_ns});
+}
+
+static void post(void *wake)
+{
+    sem_post(wake);
+}
+
+static void sleep_until(sem_t *wake, uint64_t until_ns)
+{
+    const struct timespec until = {(time_t)(until_ns / second_ns), (long)(until_ns % second_ns)};
+
+    sem_clockwait(wake, CLOCK_MONOTONIC, &until);
+}
+
+/* Progress comes before the deadline, which is always due in a busy service. */
+static void run_loop(struct loop *loop)
+{
+    const struct host_client *client = &loop->coordinator.client;
+    uint64_t next_turn_ns = 0;
+    bool stop_seen = false;
+
+    step(loop->wake ? &loop->coordinator : &loop->node, (struct input){.kind = IN_TIME});
+    while (loop->code < 0) {
+        if (perform_all(loop, &loop->coordinator) || perform_all(loop, &loop->node))
+            continue;
+        const uint64_t now = now_ns(), deadline_ns = client->deadline(client->state);
+        if (process_stop_requested() && !stop_seen) {
+            stop_seen = true;
+            step(&loop->coordinator, (struct input){.kind = IN_STOP});
+        } else if (now >= next_turn_ns) {
+            if (!loop->wake)
+                sampler_on_turn(loop->node.client.state, now);
+            client->on_turn(client->state, now);
+            next_turn_ns = now_ns() + HOST_TURN_NS;
+        } else if (now >= deadline_ns) {
+            step(&loop->coordinator, (struct input){.kind = IN_TIME});
+        } else if (loop->wake) {
+            sleep_until(loop->wake, deadline_ns < next_turn_ns ? deadline_ns : next_turn_ns);
+        } else {
+            run_job(loop->coordinator.jobs.count > 0 ? &loop->coordinator : &loop->node);
+        }
+    }
+}
+
+static void close_side(struct loop *loop, struct side *side)
+{
+    perform_all(loop, side);
+    actions_close(&side->queue);
+    actions_close(&side->jobs);
+}
+
+int in_process_run(const struct in_process_config *config, const struct host_client *coordinator,
+                   char text[ACTION_TEXT_MAX])
+{
+    const struct worker_config node = {.peers_count = 1,
+                                       .name = "local",
+                                       .threads = config->threads,
+                                       .wait_ns = UINT64_MAX,
+                                       .loan = {config->model, config->train, config->test}};
+    struct loop loop = {
+        .coordinator = {.client = *coordinator, .other = &loop.node},
+        .node = {.client = {.step = worker_step, .run = worker_run}, .other = &loop.coordinator},
+        .wake = config->wake,
+        .code = -1};
+    struct worker *worker = NULL;
+
+    if (config->wake) {
+        process_watch_stop(post, config->wake);
+    } else if (worker_open(&worker, &node) < 0) {
+        text_format(text, ACTION_TEXT_MAX, "not enough memory");
+        return HOST_EXIT_FAILED;
+    }
+    loop.node.client.state = worker;
+    run_loop(&loop);
+    close_side(&loop, &loop.coordinator);
+    close_side(&loop, &loop.node);
+    if (config->wake)
+        process_unwatch_stop();
+    else
+        worker_free(worker);
+    memcpy(text, loop.text, ACTION_TEXT_MAX);
+    return loop.code;
+}
