@@ -278,7 +278,7 @@ static int configure(const struct node_args *args, struct worker_config *worker,
     return 0;
 }
 
-static int run(const struct worker_config *worker_config, const struct host_config *host_config,
+static int run(const struct worker_config *worker_config, struct host_config *host_config,
                char why[WHY_MAX])
 {
     struct host_client client = {.step = worker_step,
@@ -286,8 +286,6 @@ static int run(const struct worker_config *worker_config, const struct host_conf
                                  .run = worker_run,
                                  .on_event = on_event,
                                  .on_turn = sampler_on_turn};
-    struct host_config with_why = *host_config;
-    char reason[HOST_WHY_MAX];
     struct worker *worker;
     struct host *host;
     int code = WORKER_FAILED;
@@ -303,10 +301,9 @@ static int run(const struct worker_config *worker_config, const struct host_conf
 #endif
     nn_thread_init();
     client.state = worker;
-    with_why.why = reason;
-    with_why.why_cap = sizeof reason;
-    if (host_open(&host, &with_why, &client) < 0) {
-        text_format(why, WHY_MAX, "%s", reason);
+    host_config->why = why;
+    host_config->why_cap = WHY_MAX;
+    if (host_open(&host, host_config, &client) < 0) {
         code = WORKER_NOT_STARTED;
     } else {
         code = host_run(host, why);

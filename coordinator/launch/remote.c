@@ -111,8 +111,7 @@ int remote_listen(struct host **out, const struct remote_config *config,
                   const struct host_client *client, uint64_t dead_ns, char *why, size_t cap)
 {
     uint8_t reset_key[RDT_KEY_BYTES];
-    char reason[HOST_WHY_MAX];
-    const struct host_config host_config = {
+    struct host_config host_config = {
         .bind = config->bind,
         .listen = true,
         .impaired = config->impaired,
@@ -122,16 +121,14 @@ int remote_listen(struct host **out, const struct remote_config *config,
         .recorder = config->recorder,
         .key = config->has_token ? config->key : NULL,
         .reset_key = config->has_token && config->bind.port != 0 ? reset_key : NULL,
-        .why = reason,
-        .why_cap = sizeof reason,
     };
     int err;
 
+    host_config.why = why;
+    host_config.why_cap = cap;
     if (config->has_token)
         derive_reset_key(config, reset_key);
     err = host_open(out, &host_config, client);
     rdt_wipe(reset_key, sizeof reset_key);
-    if (err < 0)
-        text_format(why, cap, "%s", reason);
     return err;
 }

@@ -3,6 +3,7 @@
 #include <coordinator/run/datasets.h>
 #include <coordinator/store/room.h>
 
+#include <cluster/config/config.h>
 #include <cluster/util/cpus.h>
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
@@ -43,15 +44,12 @@ static int read_weights(const char *text, double *x, double *y)
 
 static int read_op(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 {
-    static const char *const names[] = {"mul", "add", "sub", "avg"};
     const struct matmul_options *given = &matmul->given;
     struct block *shape = &matmul->shape;
-    size_t op = OP_MUL;
+    const int op = given->op ? config_choice("mul add sub avg", given->op) : OP_MUL;
     double x = 1, y = 1;
 
-    while (given->op && op <= OP_AVG && strcmp(given->op, names[op]) != 0)
-        op++;
-    if (op > OP_AVG) {
+    if (op < 0) {
         text_format(why, MATMUL_WHY_MAX, "--op %s: expected one of mul, add, sub, avg", given->op);
         return EXIT_USAGE;
     }

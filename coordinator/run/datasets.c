@@ -52,8 +52,7 @@ struct nn_data_options datasets_model_options(const struct setup *setup)
     return options;
 }
 
-/* text NULL: keep the error's. */
-static int fail(struct nn_error *error, const char *key, const char *text)
+int datasets_fail(struct nn_error *error, const char *key, const char *text)
 {
     text_format(error->key, sizeof error->key, "%s", key);
     if (text)
@@ -69,10 +68,10 @@ static int load_test(struct setup *setup, struct nn_error *error)
 
     options.split.fraction = 0;
     if (nn_data_load(&data, setup->schema, &source, &options, &setup->notes, error) < 0)
-        return fail(error, "data.test", NULL);
+        return datasets_fail(error, "data.test", NULL);
     setup->test = data.samples;
     return loading_check_targets(setup->model, setup->test, error) < 0
-               ? fail(error, "data.test", NULL)
+               ? datasets_fail(error, "data.test", NULL)
                : 0;
 }
 
@@ -141,7 +140,7 @@ static int load_training(struct setup *setup, struct nn_data *out, struct nn_err
 
     setup->schema_inherited = inherit_schema(setup, out);
     if (!setup->schema_inherited && nn_data_fit(out, &source, &options, &setup->notes, error) < 0)
-        return fail(error, "data.train", NULL);
+        return datasets_fail(error, "data.train", NULL);
     return 0;
 }
 
@@ -157,17 +156,20 @@ int datasets_open_training(struct setup *setup, struct nn_error *error)
     setup->schema = data.schema;
     setup->schema_json = nn_schema_json(data.schema);
     if (!setup->schema_json || strlen(setup->schema_json) > SCHEMA_BYTES_MAX)
-        return fail(error, "data.train",
-                    "the column names and categories are too large to save (allowed: 47 MiB)");
+        return datasets_fail(
+            error, "data.train",
+            "the column names and categories are too large to save (allowed: 47 MiB)");
     if (loading_check_targets(setup->model, setup->train, error) < 0 ||
         loading_check_targets(setup->model, setup->test, error) < 0)
-        return fail(error, "data.train", NULL);
+        return datasets_fail(error, "data.train", NULL);
     if (config_samples(&setup->config.data.test)[0] && load_test(setup, error) < 0)
         return -1;
-    if (setup->test && nn_dataset_element(setup->test) != nn_dataset_element(setup->train))
-        return fail(error, "data.test",
-                    "its samples are bytes and those of data.train are floats, or vice versa "
-                    "(allowed: the same type in both)");
+    if (setup->test && nn_dataset_element(setup->test) != nn_dataset_element(setup->train)) {
+        return datasets_fail(
+            error, "data.test",
+            "its samples are bytes and those of data.train are floats, or vice versa "
+            "(allowed: the same type in both)");
+    }
     return 0;
 }
 
@@ -290,15 +292,15 @@ static int load_held_out(struct setup *setup, struct nn_error *error)
     struct nn_data data;
 
     if (config_is_federated(&setup->config.train))
-        return fail(
+        return datasets_fail(
             error, "data.test",
             "eval needs test data: the held-out samples of a federated run are on its nodes");
     if (!setup->schema || nn_schema_split(setup->schema).fraction <= 0)
-        return fail(error, "data.test",
-                    "eval needs test data, or a model trained with data.validation");
+        return datasets_fail(error, "data.test",
+                             "eval needs test data, or a model trained with data.validation");
     options.split = nn_schema_split(setup->schema);
     if (nn_data_load(&data, setup->schema, &source, &options, &setup->notes, error) < 0)
-        return fail(error, "data.train", NULL);
+        return datasets_fail(error, "data.train", NULL);
     nn_dataset_free(data.samples);
     setup->test = data.held_out;
     return 0;

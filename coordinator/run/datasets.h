@@ -12,6 +12,9 @@ struct nn_source datasets_source(const struct config_data *data, bool is_test);
 struct nn_data_options datasets_options(const struct config *config);
 struct nn_data_options datasets_model_options(const struct setup *setup);
 
+/* Returns -1.  text NULL: keeps the error's. */
+int datasets_fail(struct nn_error *error, const char *key, const char *text);
+
 /* Reads the file `name`, relative to the directory of the file `neighbour`. */
 int datasets_read_schema(struct nn_schema **out, const char *neighbour, const char *name,
                          struct nn_error *error);

@@ -7,14 +7,6 @@
 
 #include <stdlib.h>
 
-static int fail(struct nn_error *error, const char *key, const char *text)
-{
-    text_format(error->key, sizeof error->key, "%s", key);
-    if (text)
-        text_format(error->text, sizeof error->text, "%s", text);
-    return -1;
-}
-
 bool template_has_targets(const struct setup *setup)
 {
     const struct config *config = &setup->config;
@@ -41,7 +33,8 @@ static int reopen(struct setup *setup, const struct checkpoint_state *saved, str
     const struct nn_digest digest = template_digest(setup);
 
     if (memcmp(digest.bytes, saved->train.bytes, sizeof digest.bytes) != 0)
-        return fail(error, "", "preprocessing.json was changed after the checkpoint was written");
+        return datasets_fail(error, "",
+                             "preprocessing.json was changed after the checkpoint was written");
     return 0;
 }
 
@@ -56,11 +49,11 @@ static int declare(struct setup *setup, struct nn_error *error)
     if (!source.path[0]) {
         if (nn_schema_declare(&setup->schema, &options, setup->config.train.federated.classes,
                               error) < 0)
-            return fail(error, "train.federated.classes", NULL);
+            return datasets_fail(error, "train.federated.classes", NULL);
         return 0;
     }
     if (nn_data_fit(&data, &source, &options, NULL, error) < 0)
-        return fail(error, "data.train", NULL);
+        return datasets_fail(error, "data.train", NULL);
     setup->schema = data.schema;
     data.schema = NULL;
     nn_data_free(&data);
@@ -123,7 +116,8 @@ int template_open(struct setup *setup, const struct checkpoint_state *saved, str
         setup->schema_json = json;
     else
         free(json);
-    return fits ? 0
-                : fail(error, "data",
-                       "the preprocessing is too large to send to nodes (allowed: 16 MiB)");
+    return fits
+               ? 0
+               : datasets_fail(error, "data",
+                               "the preprocessing is too large to send to nodes (allowed: 16 MiB)");
 }

@@ -62,9 +62,8 @@ static void write_nodes(const struct training *training)
 /* How the network was, in numbers, for events.log. */
 static void note_network(const struct training *training)
 {
-    struct rdt_stats stats = {.size = sizeof stats};
+    const struct rdt_stats stats = driver_stats(&training->driver);
 
-    rdt_endpoint_stats(host_endpoint(training->driver.host), &stats);
     session_event(training->session, EVENT_NETWORK,
                   "datagrams_sent=%" PRIu64 " received=%" PRIu64 " lost=%" PRIu64
                   " duplicate=%" PRIu64 " reordered=%" PRIu64 " corrupt=%" PRIu64
