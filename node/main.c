@@ -135,7 +135,7 @@ static int read_args(struct node_args *args, char **words, char why[WHY_MAX])
         {"-h", .given = &args->help, .is_final = true},
         {"--help", .given = &args->help, .is_final = true},
         {"--version", .given = &args->version, .is_final = true},
-        {NULL},
+        {.name = NULL},
     };
     struct options options = {
         .program = "gradwire-node", .tables = {table}, .context = &args->offers};

@@ -48,7 +48,7 @@ static enum command_request read_options(struct args *args, char *const *words,
         {"--replay", .text = &args->replay},
         {"--check", .given = &args->check},
         {"--wait", .number = &args->wait_s, .max = 1 << 30, .given = &args->has_wait},
-        {NULL},
+        {.name = NULL},
     };
     /* Up to two operands are checked later, so that a --help after them still works. */
     struct options options = {.program = program,

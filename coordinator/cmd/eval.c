@@ -25,8 +25,9 @@ static struct {
     const char *samples;     /* these instead of data.test, without labels; NULL: none */
 } given;
 
-static const struct option options[] = {
-    {"--predictions", .text = &given.predictions}, {"--samples", .text = &given.samples}, {NULL}};
+static const struct option options[] = {{"--predictions", .text = &given.predictions},
+                                        {"--samples", .text = &given.samples},
+                                        {.name = NULL}};
 
 struct score {
     double loss; /* mean */

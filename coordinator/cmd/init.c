@@ -27,7 +27,7 @@ static struct {
 } given;
 
 static const struct option init_options[] = {
-    {"--label", .text = &given.label}, {"--target", .text = &given.target}, {NULL}};
+    {"--label", .text = &given.label}, {"--target", .text = &given.target}, {.name = NULL}};
 
 struct init {
     const struct args *args;

@@ -8,7 +8,7 @@
 static struct matmul_options given;
 
 static const struct option options[] = {
-    {"--op", .text = &given.op}, {"--weights", .text = &given.weights}, {NULL}};
+    {"--op", .text = &given.op}, {"--weights", .text = &given.weights}, {.name = NULL}};
 
 static int run(struct args *args, char why[COMMAND_WHY_MAX])
 {

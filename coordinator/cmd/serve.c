@@ -30,7 +30,7 @@ static const struct option options[] = {
     {"--model", .text = given.models, .count = &given.models_count, .max = MODELS_MAX},
     {"--queue", .number = &given.queue, .min = 1, .max = QUEUE_MAX},
     {"--distribute", .given = &given.distribute},
-    {NULL},
+    {.name = NULL},
 };
 
 struct server {
@@ -176,7 +176,7 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
 const struct command serve_command = {
     .name = "serve",
     .summary = "  serve                stay up as a matrix service and inference server\n",
-    .operands = {0, 2}, /* refused with a hint */
+    .operands = {.max = 2}, /* refused with a hint */
     .shared = CLUSTER_OPTIONS " " HTTP_OPTIONS " --json --out --check --wait",
     .options = options,
     .help = "serve options (also --check and --wait):\n"

@@ -55,11 +55,11 @@ START_TEST(options__stores_values_or_names_the_mistake)
     const struct option first[] = {{"--flag", .given = &flag},
                                    {"--text", .text = &text},
                                    {"--final", .is_final = true},
-                                   {NULL}};
+                                   {.name = NULL}};
     const struct option second[] = {{"--number", .number = &number, .min = 2, .max = 9},
                                     {"--list", .text = list, .count = &list_count, .max = LIST_MAX},
                                     {"--take", .take = take},
-                                    {NULL}};
+                                    {.name = NULL}};
     struct options options = {"p", {first, second}, taken, operands, .operands_max = LIST_MAX};
 
     memcpy(line, cases[_i][0], strlen(cases[_i][0]) + 1);
