@@ -71,6 +71,6 @@ row "cluster's signals" never "$network|$thread|$chance" cluster -name process.c
 row "coordinator's step function" never "$pure" \
     coordinator -path '*/coordinator_core.dir/*'
 row "node's step function" never "$pure" \
-    node '(' -name worker.c.o -o -name trainer.c.o -o -name stepper.c.o -o -name peers.c.o \
+    node '(' -name worker.c.o -o -name trainer.c.o -o -name executor.c.o -o -name peers.c.o \
     -o -name job.c.o -o -name supply.c.o -o -name matrix.c.o -o -name site.c.o ')'
 exit $status

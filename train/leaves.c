@@ -426,6 +426,21 @@ void leaves_advance(struct leaves *leaves, size_t first, struct leaves_sum *sums
         sums[i] = sum_results(leaves->leaf_results, leaves->fold.parts[i]);
 }
 
+int leaves_gradient(struct leaves *leaves, struct leaves_work work, float *grad,
+                    struct leaves_sum *sum)
+{
+    struct leaves_sum part;
+
+    work.span = (struct span){0, schedule_pieces(&leaves->config.schedule, work.batch)};
+    if (leaves_reserve(leaves, &work) < 0)
+        return NN_ENOMEM;
+    leaves_begin(leaves, &work, &grad);
+    leaves_advance(leaves, 0, &part);
+    part.bad = sum->bad | part.bad >> 32 << 32;
+    leaves_sum_add(sum, &part);
+    return 0;
+}
+
 struct update_job {
     const struct nn_model *model;
     struct nn_optim optim;

@@ -68,6 +68,11 @@ void leaves_begin(struct leaves *leaves, const struct leaves_work *work, float *
  * that range again.  The call with first = 0 is the last, and fills one sum for each subtree. */
 void leaves_advance(struct leaves *leaves, size_t first, struct leaves_sum *sums);
 
+/* The gradient of all of work.batch, in one call.  Adds to `sum`, but of `bad` only the layer.
+ * NN_ENOMEM. */
+int leaves_gradient(struct leaves *leaves, struct leaves_work work, float *grad,
+                    struct leaves_sum *sum);
+
 /* nn_optim_apply and nn_optim_try, shared by all threads.  Both compute update.clip themselves. */
 void leaves_apply(struct leaves *leaves, const struct nn_optim *optim, struct nn_update update);
 bool leaves_try(struct leaves *leaves, const struct nn_optim *optim, struct nn_update update);

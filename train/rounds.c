@@ -91,66 +91,33 @@ static void way_of(const float *restrict from, const float *restrict to, uint64_
         way[i] = weight * (from[i] - to[i]);
 }
 
-/* FedProx (Li et al. 2020).  Running statistics are not learned, so they are left out. */
-static void add_proximal(struct rounds *rounds, const struct nn_model *model, const float *start,
-                         float factor)
-{
-    for (uint32_t idx = 0; idx < nn_model_tensors(model); idx++) {
-        const struct nn_tensor tensor = nn_model_tensor(model, idx);
-
-        for (size_t i = tensor.offset; !tensor.moving && i < tensor.offset + tensor.count; i++)
-            rounds->grad[i] += factor * (rounds->weights[i] - start[i]);
-    }
-}
-
-/* The local steps of one worker: its weights are in rounds->weights afterwards. */
-static void local_steps(struct rounds *rounds, struct leaves *leaves,
-                        const struct rounds_work *work, struct leaves_sum *sum)
-{
-    uint32_t epoch = schedule_step(&rounds->schedule, work->round).epoch + work->epoch_offset;
-    struct schedule_work local = schedule_work(&rounds->schedule, work->round, work->span.first);
-
-    for (uint32_t idx = 0; idx < local.steps && sum->finite; idx++) {
-        struct leaves_work batch = {.weights = rounds->weights,
-                                    .step = local.first + idx,
-                                    .epoch = epoch,
-                                    .batch = schedule_local(&local, idx)};
-        struct leaves_sum part;
-
-        if (work->cancelled && *work->cancelled)
-            return;
-        batch.span = (struct span){0, schedule_pieces(&rounds->schedule, batch.batch)};
-        leaves_begin(leaves, &batch, &rounds->grad);
-        leaves_advance(leaves, 0, &part);
-        sum->loss += part.loss;
-        sum->samples += part.samples;
-        sum->correct += part.correct;
-        sum->finite = part.finite;
-        if (!part.finite)
-            sum->bad |= part.bad >> 32 << 32; /* the layer */
-        if (work->proximal > 0)
-            add_proximal(rounds, leaves_config(leaves)->model, work->weights,
-                         (float)(work->proximal * (double)part.samples));
-        leaves_apply(leaves, &rounds->optim,
-                     (struct nn_update){.step = local.first + idx + 1,
-                                        .samples = part.samples,
-                                        .weights = rounds->weights,
-                                        .grad_sum = rounds->grad,
-                                        .state = rounds->state});
-    }
-}
-
 static void one_worker(struct rounds *rounds, struct leaves *leaves, const struct rounds_work *work,
                        float *way, struct leaves_sum *sum)
 {
-    *sum = (struct leaves_sum){.finite = true, .bad = work->span.first};
+    struct local_steps steps = {.leaves = leaves,
+                                .weights = rounds->weights,
+                                .gradient = rounds->grad,
+                                .state = rounds->state,
+                                .batches = 1,
+                                .per_steps = 1,
+                                .batch_scale = 1,
+                                .anchor = work->weights,
+                                .proximal = work->proximal,
+                                .cancelled = work->cancelled,
+                                .sum = {.finite = true, .bad = work->span.first}};
+
     memcpy(rounds->weights, work->weights, rounds->parameters * sizeof *rounds->weights);
     memset(rounds->state, 0,
            rounds->parameters * nn_optim_vectors(&rounds->optim) * sizeof *rounds->state);
-    rounds->optim.reset = schedule_work(&rounds->schedule, work->round, work->span.first).first;
-    for (struct rounds_work part = *work; part.round <= work->round + work->extra_rounds;
-         part.round++)
-        local_steps(rounds, leaves, &part, sum);
+    for (uint64_t round = work->round; round <= work->round + work->extra_rounds; round++) {
+        steps.epoch = schedule_step(&rounds->schedule, round).epoch + work->epoch_offset;
+        steps.work = schedule_work(&rounds->schedule, round, work->span.first);
+        steps.taken = 0;
+        const int err = local_steps_run(&steps, UINT64_MAX);
+
+        assert(err == 0); /* rounds_open has reserved the memory */
+    }
+    *sum = steps.sum;
     way_of(work->weights, rounds->weights, sum->samples, rounds->parameters, way);
     sum->finite = sum->finite && nn_all_finite(way, rounds->parameters);
 }

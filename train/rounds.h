@@ -18,9 +18,7 @@
  * state begins anew: it would have to travel with the weights, two or three times the bytes.
  */
 
-#include <train/leaves.h>
-
-#include <stdatomic.h>
+#include <train/local_steps.h>
 
 struct rounds; /* the weights on their way, their optimiser state, sums that wait; opaque */
 
@@ -36,8 +34,8 @@ struct rounds_work {
     /* For a federated node; otherwise zero. */
     uint32_t extra_rounds; /* to continue through without averaging */
     uint32_t epoch_offset; /* selects a different order of the samples */
-    double proximal; /* adds half this times the squared distance from `weights` to the loss */
-    const atomic_bool *cancelled; /* once it is set, the remaining steps are skipped */
+    double proximal;       /* this and the next as in struct local_steps */
+    const atomic_bool *cancelled;
 };
 
 /* The sum of the ways of a subtree.  `leaves` computes the gradients. */

@@ -21,9 +21,6 @@ enum {
     TRAINING_BODY_MAX = 8192       /* of VIEW, RUN, LOADED and STATUS */
 };
 
-/* `aux` of CHUNK. */
-enum chunk_format { CHUNK_OF_COLLECTIVE, CHUNK_OF_SEGMENT };
-
 /* `first` of FAULT. */
 enum training_fault {
     FAULT_LINK,     /* a peer connection ended, so chunks may be lost; aux: the peer's id */

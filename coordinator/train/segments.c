@@ -183,10 +183,8 @@ uint32_t segments_start(struct segments *segments, uint64_t steps_max, bool is_r
     struct wire_writer w = wire_writer(body, sizeof body);
 
     scores_write(&w, &journal->position.scores);
-    if (mode.exchange != EXCHANGE_ALL_REDUCE) {
-        mode.reset |= !is_restored && must_reset(segments);
-        mode_write(&w, &mode);
-    }
+    mode.reset |= mode.workers > 0 && !is_restored && must_reset(segments);
+    mode_write(&w, &mode);
     for (uint32_t i = 0; is_replayed(segments) && mode.workers > 0 && i < head.count; i++)
         write_u16(&w, journal->replay.steps[head.step + i].note.worker);
     log_decision(segments);

@@ -43,7 +43,7 @@ static int open_replica(struct engine *engine, struct nn_error *error)
                    .optim = optim,
                    .seed = welcome->seed,
                    .threads = engine->threads},
-        .update = welcome->rounds.workers > 0 || welcome->strategy.kind == STRATEGY_LOCAL
+        .update = welcome->rounds.workers > 0 || strategy_only_averages(&welcome->strategy)
                       ? optimizer_outer(&welcome->strategy, welcome->rounds.outer_momentum)
                       : optim,
         .keeps_best = welcome->keeps_best,
@@ -290,11 +290,16 @@ void engine_drop_workers(struct engine *engine)
     engine->workers = (struct worker_set){.floats = NULL};
 }
 
-void engine_keep_best(const struct engine *engine, uint64_t step)
+bool engine_holds(const struct engine *engine, uint64_t step)
+{
+    return engine->has_state && engine->step == step;
+}
+
+void engine_keep_best(const struct engine *engine)
 {
     float *state = replica_state(engine->replica);
 
-    if (engine->welcome.keeps_best && engine->scores.best.step == step)
+    if (engine->welcome.keeps_best && engine->scores.best.step == engine->step)
         memcpy(state + engine->state_floats - engine->parameters, state,
                engine->parameters * sizeof *state);
 }
@@ -304,6 +309,8 @@ void engine_send_reports(struct engine *engine, struct uplink *uplink, uint64_t 
     const struct message head = {
         .kind = MSG_REPORT, .step = first, .count = (uint32_t)(engine->step - first)};
     const size_t len = (size_t)head.count * STEP_REPORT_BYTES;
+
+    assert(engine_remembers(engine, first));
     struct wire_writer w =
         wire_writer(actions_new_body(uplink->out, uplink_send(uplink, head), len), len);
 

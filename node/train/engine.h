@@ -10,8 +10,7 @@
 #include <cluster/proto/training.h>
 #include <node/train/data.h>
 #include <node/train/supply.h>
-#include <train/replica.h>
-#include <train/segment/segment.h>
+#include <train/exchange/exchange.h>
 
 /* What a node inside the coordinator's process borrows instead of loading it. */
 struct engine_loan {
@@ -61,8 +60,11 @@ void engine_set_state(struct engine *engine, uint64_t step, uint64_t hash,
 
 void engine_drop_workers(struct engine *engine);
 
-/* Call before the weights after `step` steps change: keeps them if they are the best so far. */
-void engine_keep_best(const struct engine *engine, uint64_t step);
+/* Whether it has the state after so many steps. */
+bool engine_holds(const struct engine *engine, uint64_t step);
+
+/* Call before the weights change: keeps them if they are the best so far. */
+void engine_keep_best(const struct engine *engine);
 
 /* Sends the results of the steps from `first` on, which it must still remember. */
 void engine_send_reports(struct engine *engine, struct uplink *uplink, uint64_t first);

@@ -15,8 +15,7 @@ static uint8_t *new_message(void *context, const struct peers_message *message)
     struct action *action;
 
     if (message->to)
-        head = (struct message){
-            .kind = MSG_CHUNK, .first = message->to->id, .aux = message->tag - PEERS_TAG_USER};
+        head = (struct message){.kind = MSG_CHUNK, .first = message->to->id};
     action = uplink_send(uplink, head);
     action->conn = message->conn;
     action->user = message->to;
@@ -136,16 +135,17 @@ bool peering_on_input(struct peering *peering, const struct input *input)
     return false;
 }
 
-uint8_t *peering_send(struct peering *peering, uint32_t rank, uint32_t aux, size_t len)
-{
-    struct peer *peer = peers_by_rank(&peering->peers, rank);
-
-    return peer ? peers_send(current(peering), peer, PEERS_TAG_USER + aux, len) : NULL;
-}
-
 uint8_t *peering_message(void *context, uint32_t rank, size_t len)
 {
-    return peering_send(context, rank, 0, len);
+    struct peers *peers = current(context);
+    struct peer *peer = peers_by_rank(peers, rank);
+
+    return peer ? peers_send(peers, peer, PEERS_TAG_USER, len) : NULL;
+}
+
+bool peering_has_capacity(void *context)
+{
+    return peers_has_capacity(current(context));
 }
 
 void peering_on_released(struct peering *peering, const struct input *input)
@@ -153,11 +153,6 @@ void peering_on_released(struct peering *peering, const struct input *input)
     const bool is_of_view = input->head.view == peering->uplink->view;
 
     peers_on_released(current(peering), is_of_view ? input->user : NULL, input->head.body_len);
-}
-
-bool peering_has_capacity(struct peering *peering)
-{
-    return peers_has_capacity(current(peering));
 }
 
 void peering_report(struct peering *peering, struct status *status)

@@ -32,13 +32,12 @@ void peering_on_time(struct peering *peering);
 /* Takes an input of any connection but the coordinator's.  true: it is a verified peer's CHUNK. */
 bool peering_on_input(struct peering *peering, const struct input *input);
 
-/* Sends a CHUNK, and returns its body for filling, or NULL. */
-uint8_t *peering_send(struct peering *peering, uint32_t rank, uint32_t aux, size_t len);
-
-/* The `message` function of a collective, with a struct peering as its context. */
+/* Both have a struct peering as their context.  The first sends a CHUNK, and returns its body for
+ * filling, or NULL. */
 uint8_t *peering_message(void *context, uint32_t rank, size_t len);
+bool peering_has_capacity(void *context);
+
 void peering_on_released(struct peering *peering, const struct input *input);
-bool peering_has_capacity(struct peering *peering);
 
 /* Fills in the links and the sending rate since the last call. */
 void peering_report(struct peering *peering, struct status *status);

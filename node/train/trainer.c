@@ -9,28 +9,22 @@ static const char bad_request[] = "the coordinator sent a request that does not 
 
 void trainer_init(struct trainer *trainer, struct uplink *uplink, struct peering *peering)
 {
-    trainer->uplink = trainer->stepper.uplink = uplink;
-    trainer->peering = peering;
-    trainer->stepper.engine = &trainer->engine;
-    trainer->stepper.peering = trainer->peering;
-    trainer->runner.uplink = uplink;
-    trainer->runner.engine = &trainer->engine;
-    trainer->runner.peering = trainer->peering;
+    trainer->uplink = trainer->executor.uplink = uplink;
+    trainer->peering = trainer->executor.peering = peering;
+    trainer->executor.engine = &trainer->engine;
     trainer->job.trainer = trainer;
 }
 
 void trainer_close(struct trainer *trainer)
 {
-    stepper_halt(&trainer->stepper);
-    runner_close(&trainer->runner);
+    executor_close(&trainer->executor);
     engine_close(&trainer->engine);
     free(trainer->job.results);
 }
 
 static void halt(struct trainer *trainer)
 {
-    stepper_halt(&trainer->stepper);
-    runner_halt(&trainer->runner);
+    executor_halt(&trainer->executor);
     trainer->request.kind = 0;
     trainer->job.request.kind = 0; /* the result of an evaluation in progress is not wanted */
     trainer->evals_count = 0;
@@ -58,6 +52,8 @@ static void run_job(struct job *job)
 
 static void start_job(struct trainer *trainer, enum job_kind kind, double samples)
 {
+    assert(trainer->uplink->jobs == 0);
+    assert(!trainer->executor.exchange);
     trainer->job.job = (struct job){run_job, kind, samples};
     uplink_compute(trainer->uplink, &trainer->job.job);
 }
@@ -87,6 +83,7 @@ static const char *start_eval(struct trainer *trainer)
 {
     struct trainer_job *job = &trainer->job;
 
+    assert(engine_holds(&trainer->engine, trainer->evals[0].step));
     job->request = trainer->evals[0];
     memmove(trainer->evals, trainer->evals + 1, --trainer->evals_count * sizeof *trainer->evals);
     free(job->results);
@@ -130,10 +127,8 @@ void trainer_on_computed(struct trainer *trainer, const struct input *input)
     if ((done->kind == JOB_GRADIENT || done->kind == JOB_MEASURE) && done->samples > 0)
         meter_add_work(&trainer->uplink->meter,
                        done->samples * nn_model_flops(trainer->engine.model), input->busy_ns);
-    if (input->job == &trainer->runner.job)
-        runner_on_computed(&trainer->runner, input);
-    else if (input->job != job)
-        stepper_on_computed(&trainer->stepper, input);
+    if (input->job != job)
+        executor_on_computed(&trainer->executor, input);
     else if (job->job.kind == JOB_MEASURE)
         trainer->measured_ns = (input->busy_ns + 1) * rehearsals_per_leaf(&trainer->engine);
     else if (job->request.kind == MSG_EVAL)
@@ -142,50 +137,15 @@ void trainer_on_computed(struct trainer *trainer, const struct input *input)
 
 /* ---------- requests ---------- */
 
-static bool holds(const struct engine *engine, uint64_t step)
-{
-    return engine->has_state && engine->step == step;
-}
-
-static bool shares_leaves(const struct engine *engine, const struct view *view)
-{
-    return view->cuts[view->group.size] == schedule_leaves_max(&engine->schedule);
-}
-
 static const char *on_view(struct trainer *trainer, const struct input *input)
 {
     struct view view;
 
-    if (!view_decode(&view, input->body, input->body_len) ||
-        (strategy_is_plain(&trainer->engine.welcome.strategy) &&
-         !shares_leaves(&trainer->engine, &view)))
+    if (!view_decode(&view, input->body, input->body_len))
         return bad_request;
-    runner_halt(&trainer->runner);
     trainer->uplink->view = input->head.view;
     peering_set_view(trainer->peering, &view);
-    return stepper_set_view(&trainer->stepper, &view);
-}
-
-static const char *on_run(struct trainer *trainer, const struct input *input)
-{
-    const struct message *head = &input->head;
-    struct engine *engine = &trainer->engine;
-    struct wire_reader r = wire_reader(input->body, input->body_len);
-    const struct scores scores = scores_read(&r);
-
-    if (r.failed || !trainer->stepper.collective || !holds(engine, head->step) ||
-        head->count == 0 || head->count > TRAINING_RUN_MAX ||
-        head->count > schedule_steps(&engine->schedule) - head->step)
-        return bad_request;
-    engine->scores = scores;
-    if (r.left > 0)
-        return runner_start(&trainer->runner, &trainer->stepper.view, head->count, &r)
-                   ? NULL
-                   : bad_request;
-    if (!shares_leaves(engine, &trainer->stepper.view))
-        return bad_request;
-    engine_drop_workers(engine);
-    stepper_run(&trainer->stepper, head->count);
+    executor_set_view(&trainer->executor, &view);
     return NULL;
 }
 
@@ -193,7 +153,7 @@ static const char *on_eval(struct trainer *trainer, const struct message *head)
 {
     const uint64_t leaves = schedule_eval_leaves(trainer->engine.welcome.test.count);
 
-    if (trainer->request.kind != 0 || !holds(&trainer->engine, head->step) ||
+    if (trainer->request.kind != 0 || !engine_holds(&trainer->engine, head->step) ||
         trainer->evals_count == TRAINING_EVALS_MAX || head->count == 0 ||
         (uint64_t)head->first + head->count > leaves)
         return bad_request;
@@ -215,7 +175,7 @@ static const char *on_request(struct trainer *trainer, const struct input *input
     if (head->kind == MSG_VIEW)
         return on_view(trainer, input);
     if (head->kind == MSG_RUN)
-        return on_run(trainer, input);
+        return executor_on_run(&trainer->executor, input);
     if (head->kind == MSG_FETCH)
         return transfer_on_fetch(&trainer->engine, trainer->uplink, head) ? NULL : bad_request;
     if (head->kind == MSG_LOADED)
@@ -232,11 +192,8 @@ const char *trainer_on_message(struct trainer *trainer, const struct input *inpu
     const struct message *head = &input->head;
 
     trainer->messages += head->kind == MSG_CHUNK || head->kind == MSG_SAMPLES;
-    if (head->kind == MSG_CHUNK && head->aux == CHUNK_OF_SEGMENT)
-        return head->view == trainer->uplink->view ? runner_on_chunk(&trainer->runner, input)
-                                                   : NULL;
     if (head->kind == MSG_CHUNK)
-        return stepper_on_chunk(&trainer->stepper, input);
+        return executor_on_chunk(&trainer->executor, input);
     if (head->kind == MSG_SAMPLES && head->first <= BODY_TEST)
         return supply_on_samples(&trainer->engine.supplies[head->first], input->body,
                                  input->body_len);
@@ -246,9 +203,8 @@ const char *trainer_on_message(struct trainer *trainer, const struct input *inpu
         uplink_send(trainer->uplink, (struct message){.kind = MSG_ACTIVITY,
                                                       .first = trainer->uplink->jobs > 0,
                                                       .count = (uint32_t)trainer->messages,
-                                                      .aux = stepper_waited_ns(&trainer->stepper) +
-                                                             runner_waited_ns(&trainer->runner),
-                                                      .jobs_done = trainer->runner.jobs_done});
+                                                      .aux = executor_waited_ns(&trainer->executor),
+                                                      .jobs_done = trainer->executor.jobs_done});
         return NULL;
     }
     if (head->kind != MSG_HALT)
@@ -265,18 +221,17 @@ static void send_status(struct trainer *trainer)
     struct engine *engine = &trainer->engine;
     struct uplink *uplink = trainer->uplink;
     struct rdt_stats stats = {.size = sizeof stats};
-    struct status status = {.has_state = engine->has_state,
-                            .step = engine->step,
-                            .hash = engine_report(engine, engine->step)->hash,
-                            .scores = engine->scores,
-                            .workers = engine->workers.span};
+    struct status status = trainer->executor.measured;
     uint8_t body[TRAINING_BODY_MAX];
     struct wire_writer w = wire_writer(body, sizeof body);
 
+    status.has_state = engine->has_state;
+    status.step = engine->step;
+    status.hash = engine_report(engine, engine->step)->hash;
+    status.scores = engine->scores;
+    status.workers = engine->workers.span;
     if (trainer->request.kind == MSG_HALT && engine_remembers(engine, trainer->request.step))
         status.asked_hash = engine_report(engine, trainer->request.step)->hash;
-    stepper_report(&trainer->stepper, &status);
-    runner_report(&trainer->runner, &status);
     peering_report(trainer->peering, &status);
     if (trainer->measured_ns > 0)
         status.leaf_ns = trainer->measured_ns;
@@ -288,18 +243,16 @@ static void send_status(struct trainer *trainer)
     actions_copy_body(uplink->out, uplink_send(uplink, (struct message){.kind = MSG_STATUS}), body,
                       w.len);
     trainer->stats = stats;
+    trainer->executor.measured = (struct status){.leaves = 0};
     trainer->measured_ns = 0;
     trainer->request.kind = 0;
 }
 
 const char *trainer_advance(struct trainer *trainer)
 {
-    const char *error = stepper_advance(&trainer->stepper);
+    const char *error = executor_advance(&trainer->executor);
 
-    if (!error)
-        error = runner_advance(&trainer->runner);
-    if (error || trainer->uplink->jobs > 0 || trainer->runner.state != RUNNER_IDLE ||
-        trainer->stepper.state != STEPPER_IDLE)
+    if (error || trainer->uplink->jobs > 0 || trainer->executor.exchange)
         return error;
     if (trainer->evals_count > 0)
         return has_test_samples(trainer, trainer->evals) ? start_eval(trainer) : NULL;

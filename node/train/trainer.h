@@ -7,8 +7,7 @@
  * answers each with STATUS.  HALT replaces the request in progress.
  */
 
-#include <node/train/runner.h>
-#include <node/train/stepper.h>
+#include <node/train/executor.h>
 
 struct trainer_job {
     struct job job;
@@ -21,8 +20,7 @@ struct trainer {
     struct uplink *uplink;
     struct engine engine;
     struct peering *peering;
-    struct stepper stepper;
-    struct runner runner;
+    struct executor executor;
     struct trainer_job job;
 
     struct message request; /* kind 0: none */

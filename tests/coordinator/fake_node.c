@@ -64,11 +64,11 @@ static struct message work(struct fake_node *node, struct wire_writer *w)
     }
     if (request->kind == MSG_HISTORY && request->step < status->step)
         return report(node, request->step++, w);
-    if (request->kind == MSG_FETCH && request->aux < request->hash) {
+    if (request->kind == MSG_FETCH && request->aux < request->end) {
         const uint64_t first = request->aux;
         const float value = (float)status->step;
 
-        for (; request->aux < request->hash && request->aux - first < TRAINING_STATE_FLOATS;
+        for (; request->aux < request->end && request->aux - first < TRAINING_STATE_FLOATS;
              request->aux++)
             write_bytes(w, &value, sizeof value);
         return (struct message){.kind = MSG_STATE, .aux = first};

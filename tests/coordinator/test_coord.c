@@ -89,7 +89,7 @@ START_TEST(coord__early_stopping_fetches_the_best_weights)
     ck_assert_uint_eq(coord_steps(bench.coord), 6);
     ck_assert_uint_eq(bench.nodes[0].status.scores.best.step, 3);
     /* The last FETCH ended with the third vector of the state. */
-    ck_assert_uint_eq(bench.nodes[0].request.hash, 3 * nn_model_parameters(bench.config.model));
+    ck_assert_uint_eq(bench.nodes[0].request.end, 3 * nn_model_parameters(bench.config.model));
     close_bench();
 }
 END_TEST

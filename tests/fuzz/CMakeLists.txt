@@ -52,6 +52,6 @@ fuzz_target(secagg LIBS secagg LABELS cluster)
 fuzz_target(federated SOURCES ../federated/study.c LIBS coordinator_core node_core fingerprint_once
   LABELS coordinator)
 target_compile_definitions(fuzz_federated PRIVATE _GNU_SOURCE)
-fuzz_target(segment LIBS train LABELS train)
+fuzz_target(exchange SOURCES ../train/ranks.c LIBS train LABELS train)
 fuzz_target(library LIBS gradwire_objects LABELS lib)
 fuzz_target(coordinator SOURCES ../coordinator/fake_node.c LIBS coordinator_core LABELS coordinator)

@@ -470,8 +470,8 @@ def federated():
 
 
 def segments():
-    for kind, name in enumerate(("sync", "local", "ssp", "auto")):
-        put("segment", {f"{name}-{codec}": bytes([kind, codec, codec + 4]) + bytes(24) for codec in (0, 3, 4)})
+    for kind, name in enumerate(("sync", "local", "ssp", "auto", "plain")):
+        put("exchange", {f"{name}-{codec}": bytes([kind, codec, codec + 4]) + bytes(24) for codec in (0, 3, 4)})
 
 
 def main():

@@ -17,6 +17,8 @@ static void request(struct message head)
 
     if (head.kind == MSG_RUN || head.kind == MSG_LOADED)
         scores_write(&w, &scores);
+    if (head.kind == MSG_RUN)
+        mode_write(&w, &(struct mode){.exchange = EXCHANGE_ALL_REDUCE});
     hear(head, body, w.len, NULL);
 }
 

@@ -5,7 +5,7 @@
 #include "state.h"
 #include "tests/regions.h"
 
-#include <node/train/stepper.h>
+#include <node/train/executor.h>
 
 #include <stdlib.h>
 #include <string.h>
@@ -105,7 +105,7 @@ static void node_run(void *state, void *job)
 
     worker_run(node->worker, job);
     if (((const struct job *)job)->kind == JOB_APPLY)
-        verdict_on_applied(node, ((const struct stepper_job *)job)->stepper);
+        verdict_on_applied(node, ((const struct executor_job *)job)->exchange);
 }
 
 static void open_node(struct machine *node, struct member_config *member)

@@ -116,13 +116,13 @@ bool faults_cut(const struct machine *from, const struct machine *to);
 
 /* ---------- verdict.c ---------- */
 
-struct stepper;
+struct exchange;
 
 /* For struct host_client; `state` is a struct machine. */
 void verdict_on_event(void *state, const struct event *event, uint64_t now_ns);
 void verdict_on_record(void *state, const void *bytes, uint64_t now_ns);
 
-void verdict_on_applied(struct machine *node, const struct stepper *stepper);
+void verdict_on_applied(struct machine *node, const struct exchange *exchange);
 void verdict(struct world *world);
 
 /* ---------- restart.c ---------- */

@@ -5,7 +5,7 @@
 #include "oracle.h"
 #include "state.h"
 
-#include <node/train/stepper.h>
+#include <node/train/executor.h>
 
 #include <inttypes.h>
 #include <math.h>
@@ -159,31 +159,38 @@ void verdict_on_record(void *state, const void *bytes, uint64_t now_ns)
     }
 }
 
-void verdict_on_applied(struct machine *node, const struct stepper *stepper)
+void verdict_on_applied(struct machine *node, const struct exchange *exchange)
 {
     struct world *world = node->world;
-    const uint64_t step = stepper->work.step;
-    const size_t floats =
-        stepper->engine->parameters * (1 + nn_optim_vectors(&world->problem->coord.optim));
+    const struct exchange_config *config = &exchange->config;
+    const struct uplink *uplink = ((const struct peering *)config->context)->uplink;
+    const uint64_t step = exchange->outcome.step;
+    const float *state = replica_state(config->replica);
+    const size_t len = nn_model_parameters(exchange->run->model) * sizeof(float);
+    const uint32_t *cuts = &config->cuts[config->group.rank];
+    const uint32_t leaves = schedule_step(&exchange->run->schedule, step).leaves;
     const struct applied own = {
-        stepper->uplink->run_id, stepper->uplink->view,
-        nn_hash64(replica_state(stepper->engine->replica), floats * sizeof(float))};
+        uplink->run_id, uplink->view,
+        nn_hash64(state, len * (1 + nn_optim_vectors(&world->problem->coord.optim)))};
+    struct bucket buckets[REPLICA_BUCKETS_MAX];
     struct applied *other = &world->applied[step];
     struct world_step *first = &world->outcome->steps[step];
 
-    if (!is_ring(world) && !is_adaptive(world) && stepper->hash != world->problem->hashes[step])
+    if (!is_ring(world) && !is_adaptive(world) &&
+        nn_hash64(state, len) != world->problem->hashes[step])
         world_fail(world, "%s differs from the oracle after step %" PRIu64, node->name, step);
     if (other->run_id == own.run_id && other->view == own.view && other->hash != own.hash)
         world_fail(world, "%s differs from its peers after step %" PRIu64, node->name, step);
     *other = own;
     world->meter.at_ns = world->now;
     if (first->group.size == 0)
-        *first = (struct world_step){.meter = world->meter, .group = stepper->view.group};
+        *first = (struct world_step){.meter = world->meter, .group = config->group};
     if (node->idx == 0)
-        first->share = stepper->work.share.count;
-    if (stepper->view.group.size > 1) {
-        world->tally->schedules[stepper->view.group.schedule]++;
-        world->tally->bucketed += stepper->buckets_count > 1;
+        first->share =
+            (cuts[1] < leaves ? cuts[1] : leaves) - (cuts[0] < leaves ? cuts[0] : leaves);
+    if (config->group.size > 1) {
+        world->tally->schedules[config->group.schedule]++;
+        world->tally->bucketed += replica_buckets(config->replica, buckets) > 1;
     }
 }
 

@@ -1,0 +1,298 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * DESIGN: each step computes the gradient bucket by bucket, all-reduces a bucket while the backward
+ * pass continues, and applies the total to the replica.  Chunks are added on the caller's thread:
+ * they are in buckets that the tasks have finished, and adding them costs no more than a copy.
+ */
+#include <cluster/util/text.h>
+#include <train/exchange/common.h>
+
+#include <math.h>
+#include <stdlib.h>
+
+enum { TIMING_SAMPLES = 63 };
+
+/* The last few measurements of a duration. */
+struct timing {
+    uint64_t ns[TIMING_SAMPLES];
+    uint32_t count;
+};
+
+struct all_reduce {
+    struct exchange exchange;
+    struct collective *collective;
+    struct bucket buckets[REPLICA_BUCKETS_MAX];
+    uint32_t buckets_count;
+    uint32_t task_buckets; /* without peers there is nothing to overlap, and one task does all */
+
+    /* The step in progress. */
+    enum { STEP_NEW, STEP_REDUCING, STEP_UPDATING } state;
+    struct schedule_step at;
+    uint32_t cuts[ROUTE_RANKS_MAX + 1];
+    struct replica_work work;
+    struct span subtrees[TREE_PARTS_MAX];
+    size_t subtrees_count;
+    uint32_t computed, contributed; /* buckets */
+    double loss;
+    uint64_t started_ns, busy_ns, computed_ns;
+
+    /* Written by its tasks. */
+    int err;
+    struct leaves_sum sums[TREE_PARTS_MAX];
+    bool is_finite;
+    char bad[NN_NAME_MAX];
+    uint64_t hash;
+
+    struct timing leaf, wait, update;
+    uint64_t leaves;
+};
+
+static void timing_add(struct timing *timing, uint64_t ns)
+{
+    timing->ns[timing->count++ % TIMING_SAMPLES] = ns + 1;
+}
+
+static int ascending(const void *left, const void *right)
+{
+    const uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
+
+    return (a > b) - (a < b);
+}
+
+/* 0: there is no measurement. */
+static uint64_t timing_median(struct timing *timing)
+{
+    const uint32_t count = timing->count < TIMING_SAMPLES ? timing->count : TIMING_SAMPLES;
+
+    qsort(timing->ns, count, sizeof *timing->ns, ascending);
+    return count > 0 ? timing->ns[(count - 1) / 2] : 0;
+}
+
+static bool fits(const struct exchange_config *config)
+{
+    return !config->order &&
+           config->cuts[config->group.size] == schedule_leaves_max(exchange_schedule(config));
+}
+
+/* The last step of an epoch may have fewer leaves; the last ranks then have less to do. */
+static uint32_t cut_at(const struct exchange_config *config, uint32_t rank, uint32_t leaves)
+{
+    return config->cuts[rank] < leaves ? config->cuts[rank] : leaves;
+}
+
+static bool samples(const struct exchange_config *config, uint32_t idx, struct slice *out)
+{
+    const struct schedule *schedule = exchange_schedule(config);
+    const uint64_t step = config->step + idx;
+
+    if (idx >= config->count)
+        return false;
+    const uint32_t leaves = schedule_step(schedule, step).leaves;
+    const uint32_t first = cut_at(config, config->group.rank, leaves);
+    const uint32_t end = cut_at(config, config->group.rank + 1, leaves);
+
+    *out = (struct slice){0, 0};
+    if (first < end) {
+        const struct slice last = schedule_leaf(schedule, step, end - 1);
+
+        out->position = schedule_leaf(schedule, step, first).position;
+        out->count = (uint32_t)(last.position + last.count - out->position);
+    }
+    return true;
+}
+
+static void open_all_reduce(struct exchange *exchange)
+{
+    struct all_reduce *self = (struct all_reduce *)exchange;
+    const struct exchange_config *config = &exchange->config;
+    const struct collective_config collective = {config->group, config->message, config->context};
+
+    free(config->workers->floats);
+    *config->workers = (struct worker_set){.floats = NULL};
+    self->buckets_count = replica_buckets(config->replica, self->buckets);
+    self->task_buckets = config->group.size > 1 ? 1 : self->buckets_count;
+    self->started_ns = exchange->now_ns;
+    outcome_check(&exchange->outcome, collective_open(&self->collective, &collective));
+}
+
+static void close_all_reduce(struct exchange *exchange)
+{
+    collective_free(((struct all_reduce *)exchange)->collective);
+}
+
+static void on_message(struct exchange *exchange, const uint8_t *bytes, size_t len)
+{
+    struct all_reduce *self = (struct all_reduce *)exchange;
+
+    outcome_check(&exchange->outcome, collective_on_message(self->collective, bytes, len));
+}
+
+static void start_step(struct all_reduce *self)
+{
+    struct exchange *exchange = &self->exchange;
+    const struct exchange_config *config = &exchange->config;
+    const uint32_t *own = &self->cuts[config->group.rank];
+    const uint64_t step = config->step + exchange->committed;
+    struct slice own_samples = {0, 0};
+
+    assert(exchange->committed < config->count);
+    exchange->outcome.step = step;
+    self->at = schedule_step(&exchange->run->schedule, step);
+    for (uint32_t rank = 0; rank <= config->group.size; rank++)
+        self->cuts[rank] = cut_at(config, rank, self->at.leaves);
+    self->work = (struct replica_work){step, {own[0], own[1] - own[0]}, config->group.size > 1};
+    self->subtrees_count = tree_parts(self->at.leaves, self->work.share, self->subtrees);
+    self->state = STEP_REDUCING;
+    self->computed = self->contributed = 0;
+    self->busy_ns = exchange->now_ns - self->started_ns; /* waiting for samples counts */
+    samples(config, exchange->committed, &own_samples);
+    const double task_samples =
+        (double)own_samples.count * self->task_buckets / self->buckets_count;
+
+    for (uint32_t i = 0; i < self->buckets_count; i += self->task_buckets)
+        exchange_add_task(exchange,
+                          (struct exchange_task){EXCHANGE_TASK_GRADIENT, i, task_samples});
+}
+
+/* The loss travels with the last bucket. */
+static void contribute(struct all_reduce *self)
+{
+    const struct exchange_config *config = &self->exchange.config;
+    const struct bucket bucket = self->buckets[self->contributed++];
+    const bool is_last = self->contributed == self->buckets_count;
+    struct partial parts[TREE_PARTS_MAX];
+    struct collective_block block = {NULL, replica_gradient(config->replica, 0) + bucket.first,
+                                     bucket.count};
+    const struct collective_call sum = {.schedule = config->group.schedule,
+                                        .blocks = &block,
+                                        .cuts = self->cuts,
+                                        .parts = parts,
+                                        .parts_count = self->subtrees_count,
+                                        .loss = is_last ? &self->loss : NULL};
+
+    for (size_t i = 0; i < sum.parts_count; i++)
+        parts[i] =
+            (struct partial){self->subtrees[i], replica_gradient(config->replica, i) + bucket.first,
+                             is_last ? self->sums[i].loss : 0};
+    outcome_check(&self->exchange.outcome, collective_start_now(self->collective, &sum));
+}
+
+static void advance(struct exchange *exchange)
+{
+    struct all_reduce *self = (struct all_reduce *)exchange;
+    const struct exchange_config *config = &exchange->config;
+
+    assert(exchange->outcome.status == EXCHANGE_RUNNING);
+    if (self->state == STEP_NEW && exchange->runs_held > exchange->committed)
+        start_step(self);
+    exchange->awaits_samples = self->state == STEP_NEW;
+    if (self->state != STEP_REDUCING)
+        return;
+    while (exchange->outcome.status == EXCHANGE_RUNNING && self->contributed < self->computed &&
+           config->has_capacity(config->context))
+        contribute(self);
+    if (exchange->outcome.status == EXCHANGE_RUNNING && self->contributed == self->buckets_count &&
+        !collective_is_pending(self->collective)) {
+        timing_add(&self->wait, exchange->now_ns - self->computed_ns);
+        self->state = STEP_UPDATING;
+        exchange_add_task(exchange, (struct exchange_task){.kind = EXCHANGE_TASK_UPDATE});
+    }
+}
+
+static void run(struct exchange *exchange, struct exchange_task task)
+{
+    struct all_reduce *self = (struct all_reduce *)exchange;
+    struct replica *replica = exchange->config.replica;
+
+    if (task.kind == EXCHANGE_TASK_UPDATE) {
+        self->is_finite =
+            isfinite(self->loss) && replica_apply(replica, self->work.step, self->bad);
+        self->hash = nn_hash64(replica_state(replica),
+                               nn_model_parameters(exchange->run->model) * sizeof(float));
+        return;
+    }
+    for (uint32_t i = 0; i < self->task_buckets && self->err == 0; i++)
+        if (replica_compute(replica, &self->work, task.bucket + i, self->sums) < 0)
+            self->err = COLLECTIVE_ENOMEM;
+}
+
+static void on_backward_done(struct all_reduce *self)
+{
+    struct exchange *exchange = &self->exchange;
+    const uint32_t lanes = exchange_lanes(exchange), leaves = self->work.share.count;
+
+    self->computed_ns = exchange->now_ns;
+    self->leaves += leaves;
+    /* A short step would make the node look faster than it is. */
+    if (leaves > 0 &&
+        self->at.slice.count == schedule_step(&exchange->run->schedule, 0).slice.count)
+        timing_add(&self->leaf, self->busy_ns / ((leaves + lanes - 1) / lanes));
+    for (size_t i = 0; i < self->subtrees_count; i++) {
+        if (!self->sums[i].finite || !isfinite(self->sums[i].loss)) {
+            exchange->outcome.bad = self->sums[i].bad;
+            outcome_set(&exchange->outcome, EXCHANGE_BAD_GRADIENT);
+            return;
+        }
+    }
+}
+
+static void on_updated(struct all_reduce *self)
+{
+    struct exchange *exchange = &self->exchange;
+    struct exchange_outcome *outcome = &exchange->outcome;
+    const double loss = self->loss / (double)self->at.slice.count;
+
+    assert(self->state == STEP_UPDATING);
+    if (!self->is_finite) {
+        outcome->has_diverged = true;
+        text_format(outcome->text, sizeof outcome->text, "%s%sloss %g", self->bad,
+                    self->bad[0] ? ", " : "", loss);
+        outcome_set(outcome, EXCHANGE_BAD_WEIGHTS);
+        return;
+    }
+    exchange->reports[exchange->committed++] = (struct step_report){
+        .loss = loss, .hash = self->hash, .taken_ns = exchange->now_ns - self->started_ns};
+    self->started_ns = exchange->now_ns;
+    self->state = STEP_NEW;
+    if (exchange->committed == exchange->config.count)
+        outcome_set(outcome, EXCHANGE_DONE);
+}
+
+static void on_done(struct exchange *exchange, struct exchange_task task, uint64_t busy_ns)
+{
+    struct all_reduce *self = (struct all_reduce *)exchange;
+
+    if (task.kind == EXCHANGE_TASK_UPDATE) {
+        timing_add(&self->update, busy_ns);
+        on_updated(self);
+        return;
+    }
+    assert(self->state == STEP_REDUCING);
+    assert(task.bucket == self->computed);
+    self->busy_ns += busy_ns;
+    self->computed += self->task_buckets;
+    outcome_check(&exchange->outcome, self->err);
+    if (self->computed == self->buckets_count && self->err == 0)
+        on_backward_done(self);
+}
+
+static void measure(struct exchange *exchange, struct status *status)
+{
+    struct all_reduce *self = (struct all_reduce *)exchange;
+
+    status->leaf_ns = timing_median(&self->leaf);
+    status->wait_ns = timing_median(&self->wait);
+    status->apply_ns = timing_median(&self->update);
+    status->leaves = self->leaves;
+}
+
+const struct exchange_type exchange_all_reduce = {.size = sizeof(struct all_reduce),
+                                                  .fits = fits,
+                                                  .samples = samples,
+                                                  .open = open_all_reduce,
+                                                  .close = close_all_reduce,
+                                                  .on_message = on_message,
+                                                  .advance = advance,
+                                                  .run = run,
+                                                  .on_done = on_done,
+                                                  .measure = measure};

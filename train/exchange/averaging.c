@@ -1,0 +1,441 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * DESIGN: rounds that end in a weighted sum of the workers' encoded updates, whose bits depend on
+ * neither the ranks nor the route.  An update is the gradient of one step, or the weight delta of
+ * local steps.
+ *
+ * A worker with local steps stands at the shared weights minus its residual: it keeps the progress
+ * that it has not sent.  Overlap follows from that.  A round's delta stays in the residual and is
+ * sent during the next round.  Only half of the residual is sent then, because a full correction
+ * that comes one round late makes the workers oscillate around their mean (compare the mixing
+ * factor of Streaming DiLoCo, arXiv 2501.18512).
+ */
+#include <train/exchange/segment_tasks.h>
+#include <train/exchange/shares.h>
+#include <train/local_steps.h>
+#include <train/optimizers.h>
+
+#include <math.h>
+#include <stdlib.h>
+
+/* Adam takes shorter steps on a worker's noisier gradients, so their mean lags behind synchronous
+ * training.  `auto` makes up for that, except in the exchange that gives the evaluated weights. */
+static const double auto_outer_lr = 1.5;
+
+struct averaging {
+    struct segment segment;
+    struct collective *collective;
+    enum { ROUND_NEW, ROUND_COMPUTING, ROUND_EXCHANGING, ROUNDS_DONE } phase;
+    uint32_t round;
+    struct shares shares;
+    uint32_t worker;          /* that computes next */
+    struct local_steps local; /* of that worker; none are planned until it starts */
+
+    /* The sum in flight. */
+    bool overlapped;
+    float weights[STRATEGY_WORKERS_MAX];
+    double round_spread;
+
+    uint64_t hash;
+    double spread, norm; /* sums of squares: of the updates around their mean, of the weights */
+    size_t stride;
+    float *vectors; /* (own workers, stride): local weights, then the update */
+    float *total;   /* (parameters) */
+    float *inner;   /* optimizer state that is not kept */
+    double *losses; /* (workers, rounds) */
+};
+
+static bool has_local_steps(const struct segment *segment)
+{
+    return exchange_traits(segment->config->mode.exchange)->has_rounds;
+}
+
+static float *vector_of(const struct averaging *self, uint32_t worker)
+{
+    const uint32_t idx = worker - self->segment.workers.span.first;
+
+    assert(idx < self->segment.workers.span.count);
+    return self->vectors + idx * self->stride;
+}
+
+static double *loss_of(const struct averaging *self, uint32_t worker, uint32_t round)
+{
+    return self->losses + (size_t)worker * shares_rounds(self->segment.config) + round;
+}
+
+static uint8_t *new_message(void *context, uint32_t rank, size_t len)
+{
+    struct mail *mail = mail_add(context, rank, len);
+
+    return mail ? mail->bytes : NULL;
+}
+
+static void prepare(struct averaging *self)
+{
+    struct segment *segment = &self->segment;
+    const struct exchange_config *config = segment->config;
+    const struct collective_config collective = {config->group, new_message, &segment->outbox};
+    const size_t len = segment->parameters * sizeof(float), workers = segment->workers.span.count;
+
+    self->stride = (segment->parameters + 15) / 16 * 16;
+    self->vectors = segment_zeros(segment, workers * self->stride * sizeof(float));
+    self->total = segment_zeros(segment, len);
+    self->inner = segment_zeros(segment, nn_optim_vectors(&segment->exchange.run->optim) * len);
+    self->losses =
+        segment_zeros(segment, sizeof(double) * config->mode.workers * shares_rounds(config));
+    self->hash = segment_weights_hash(segment);
+    outcome_check(&segment->outcome, collective_open(&self->collective, &collective));
+}
+
+/* ---------- collectives ---------- */
+
+/* Completes an array of items: one for each worker by `cuts`, or without them for each rank. */
+static void all_gather(struct averaging *self, void *items, size_t item_len, const uint32_t *cuts)
+{
+    const struct route_group *group = &self->segment.config->group;
+    struct collective_block blocks[ROUTE_RANKS_MAX];
+    const struct collective_call call = {.kind = COLLECTIVE_ALL_GATHER,
+                                         .schedule = group->schedule,
+                                         .op.type = ELEMENT_U8,
+                                         .blocks = blocks};
+
+    for (uint32_t r = 0; r < group->size; r++) {
+        uint8_t *first = (uint8_t *)items + (cuts ? cuts[r] : r) * item_len;
+
+        blocks[r] =
+            (struct collective_block){first, first, (cuts ? cuts[r + 1] - cuts[r] : 1) * item_len};
+    }
+    outcome_check(&self->segment.outcome, collective_start_now(self->collective, &call));
+}
+
+/* Deltas count by their samples.  With overlap they span rounds, and count equally. */
+static float weight_of(const struct averaging *self, uint32_t worker)
+{
+    const struct exchange_config *config = self->segment.config;
+
+    if (!has_local_steps(&self->segment))
+        return 1;
+    if (config->settings.overlap)
+        return 1 / (float)config->mode.workers;
+    return (float)self->shares.samples[worker].count /
+           (float)shares_round_slice(config, self->round).count;
+}
+
+static void start_sum(struct averaging *self, bool overlapped)
+{
+    struct segment *segment = &self->segment;
+    const struct exchange_config *config = segment->config;
+    const struct worker_layout *layout = &segment->layout;
+    float *residuals = segment->workers.floats;
+    struct collective_block block = {self->vectors, self->total, segment->parameters};
+    const struct collective_call call = {
+        .schedule = config->group.schedule,
+        .blocks = &block,
+        .cuts = config->cuts,
+        .codec = segment->pushes.codec,
+        .total_codec = segment->pulls.codec,
+        .residual = layout->residual > 0 ? residuals : NULL,
+        .total_residual = codec_is_sparse(config->mode.codec) ? residuals + layout->residual : NULL,
+        .weighting = {.weights = self->weights,
+                      .stride = self->stride,
+                      .residual_stride = layout->floats,
+                      .fraction = overlapped ? 0.5F : 1,
+                      .exact = segment->pushes.exact,
+                      .exact_count = segment->pushes.exact_count,
+                      .spread = &self->round_spread}};
+
+    assert(!segment->awaits_mail);
+    assert(!overlapped || call.residual);
+    for (uint32_t worker = 0; worker < config->mode.workers; worker++)
+        self->weights[worker] = weight_of(self, worker);
+    self->overlapped = overlapped;
+    self->round_spread = 0;
+    segment->awaits_mail = true;
+    segment->exchanges++;
+    outcome_check(&segment->outcome, collective_start_now(self->collective, &call));
+}
+
+/* The spread is that of this rank's slices.  Half of a residual has a quarter of its square. */
+static void measure_divergence(struct averaging *self)
+{
+    const struct segment *segment = &self->segment;
+    const struct span own = segment->workers.span;
+    const size_t slice = segment->parameters / segment->config->mode.workers;
+
+    self->spread += self->round_spread * (self->overlapped ? 4 : 1);
+    self->norm += element_sampled_squares(segment->state + own.first * slice, own.count * slice);
+}
+
+/* Local steps do not read the shared weights, so the total can be applied whenever it is there. */
+static void apply_total(struct averaging *self)
+{
+    struct segment *segment = &self->segment;
+    const struct exchange_config *config = segment->config;
+    struct nn_optim optim = config->update;
+    const struct nn_update update = {
+        .step = segment->outcome.step + 1,
+        .samples = has_local_steps(segment) ? 1 : shares_round_slice(config, self->round).count,
+        .weights = segment->state,
+        .grad_sum = self->total,
+        .state = segment->state + segment->parameters};
+
+    segment->awaits_mail = false;
+    measure_divergence(self);
+    if (strategy_traits(config->settings.kind)->tunes_rounds && config->mode.workers > 1 &&
+        self->overlapped && optimizer_is_normalized(&segment->exchange.run->optim))
+        optim.lr = auto_outer_lr;
+    if (!leaves_try(segment->leaves, &optim, update))
+        outcome_set(&segment->outcome, EXCHANGE_BAD_WEIGHTS);
+}
+
+/* ---------- one round ---------- */
+
+/* Whether nothing is left to overlap before this step.  With fixed settings that must not depend on
+ * where segments end.  An adaptive run may reset its workers after any segment. */
+static bool is_drained(const struct segment *segment, uint32_t idx)
+{
+    const struct exchange_config *config = segment->config;
+
+    if (!config->settings.overlap || !has_local_steps(segment))
+        return true;
+    if (strategy_is_adaptive(&config->settings))
+        return idx == 0 || idx == config->count;
+    return (config->step + idx) % schedule_epoch_steps(exchange_schedule(config)) == 0;
+}
+
+static void start_round(struct averaging *self)
+{
+    struct segment *segment = &self->segment;
+    const struct span own = segment->workers.span;
+    const uint32_t idx = shares_first_step(segment->config, self->round);
+
+    shares_next(&self->shares, segment, self->round);
+    if (!segment_is_running(segment))
+        return;
+    if (shares_note_progress(&self->shares, segment, self->round))
+        all_gather(self, self->shares.ranks, sizeof *self->shares.ranks, NULL);
+    segment->outcome.step = segment->config->step + idx;
+    self->worker = own.first;
+    self->phase = ROUND_COMPUTING;
+    for (uint32_t worker = own.first; worker < own.first + own.count; worker++) {
+        float *vector = vector_of(self, worker);
+
+        segment->ready += self->shares.samples[worker].count;
+        if (self->shares.samples[worker].count == 0) {
+            memset(vector, 0, segment->parameters * sizeof *vector);
+        } else if (has_local_steps(segment)) {
+            memcpy(vector, segment->state, segment->parameters * sizeof *vector);
+            element_add_scaled(vector, -1, segment_worker_state(segment, worker),
+                               segment->layout.residual);
+        }
+    }
+    if (!is_drained(segment, idx))
+        start_sum(self, true);
+    /* The delta is these weights minus the final ones, which finish_worker subtracts. */
+    for (uint32_t i = own.first; has_local_steps(segment) && i < own.first + own.count; i++)
+        element_add_scaled(segment_worker_state(segment, i), 1, vector_of(self, i),
+                           segment->layout.residual);
+}
+
+/* The run's batch with which the round starts. */
+static uint64_t first_batch(const struct averaging *self)
+{
+    const struct schedule *schedule = exchange_schedule(self->segment.config);
+
+    return self->segment.epoch * schedule_epoch_batches(schedule) +
+           shares_round_slice(self->segment.config, self->round).position / schedule->batch;
+}
+
+/* A kept optimizer state ends with its age, as a float.  That stops counting at 2^24, long after
+ * Adam's correction has reached 1. */
+static float *kept_age(const struct averaging *self)
+{
+    return segment_worker_state(&self->segment, self->worker) + self->segment.layout.floats - 1;
+}
+
+static void plan_local_steps(struct averaging *self)
+{
+    struct segment *segment = &self->segment;
+    const struct exchange_config *config = segment->config;
+    const struct worker_layout *layout = &segment->layout;
+    const uint64_t scale = config->mode.batch_scale;
+    const struct slice all = shares_round_slice(config, self->round);
+    const struct slice own = self->shares.samples[self->worker];
+    /* A larger share means more local steps, not larger ones. */
+    const uint64_t covered =
+        shares_are_balanced(config) ? (uint64_t)own.count * config->mode.workers : all.count;
+    const uint32_t wanted =
+        (uint32_t)((covered - 1) / (scale * exchange_schedule(config)->batch) + 1);
+
+    self->local = (struct local_steps){
+        .leaves = segment->leaves,
+        .weights = vector_of(self, self->worker),
+        .gradient = segment->gradient,
+        .state = self->inner,
+        .epoch = segment->epoch,
+        .work = {first_batch(self), wanted < own.count ? wanted : own.count, own},
+        .batches = scale * all.count,
+        .per_steps = covered,
+        .batch_scale = config->mode.batch_scale,
+        .sum.finite = true};
+    if (layout->inner > 0) {
+        self->local.state =
+            segment_worker_state(segment, self->worker) + layout->residual + layout->total_residual;
+        self->local.age = (uint64_t)fminf(fmaxf(*kept_age(self), 0), 0x1p24F);
+    } else {
+        memset(self->inner, 0,
+               nn_optim_vectors(&segment->exchange.run->optim) * segment->parameters *
+                   sizeof(float));
+    }
+}
+
+static void finish_worker(struct averaging *self, double loss)
+{
+    struct segment *segment = &self->segment;
+    float *vector = vector_of(self, self->worker);
+
+    if (segment->layout.residual > 0) {
+        element_add_scaled(segment_worker_state(segment, self->worker),
+                           has_local_steps(segment) ? -1 : 1, vector, segment->parameters);
+    } else if (has_local_steps(segment)) {
+        for (size_t i = 0; i < segment->parameters; i++)
+            vector[i] = segment->state[i] - vector[i];
+    }
+    *loss_of(self, self->worker++, self->round) = loss;
+}
+
+static void take_local_steps(struct averaging *self)
+{
+    struct segment *segment = &self->segment;
+    struct local_steps *local = &self->local;
+
+    if (local->taken == local->work.steps)
+        plan_local_steps(self);
+    const uint64_t before = local->sum.samples;
+    const int err = local_steps_run(local, segment->until - segment->samples);
+
+    segment_on_computed(segment, self->worker, local->sum.samples - before, err, &local->sum);
+    if (local->taken < local->work.steps)
+        return;
+    if (segment->layout.inner > 0)
+        *kept_age(self) = fminf((float)local->age, 0x1p24F);
+    finish_worker(self, local->sum.loss);
+}
+
+static void compute(struct averaging *self)
+{
+    struct segment *segment = &self->segment;
+    const struct leaves_work work = {.weights = segment->state,
+                                     .step = first_batch(self),
+                                     .batch = self->shares.samples[self->worker]};
+
+    assert(self->phase == ROUND_COMPUTING);
+    assert(work.batch.count > 0);
+    if (has_local_steps(segment))
+        take_local_steps(self);
+    else
+        finish_worker(self,
+                      segment_gradient(segment, self->worker, work, vector_of(self, self->worker)));
+}
+
+static void finish_computing(struct averaging *self)
+{
+    const struct exchange_config *config = self->segment.config;
+    const uint32_t rounds = shares_rounds(config);
+
+    self->phase = ROUND_EXCHANGING;
+    if (is_drained(&self->segment, shares_first_step(config, self->round + 1)))
+        start_sum(self, false);
+    if (self->round + 1 == rounds)
+        all_gather(self, self->losses, rounds * sizeof *self->losses, config->cuts);
+}
+
+static void finish_round(struct averaging *self)
+{
+    struct segment *segment = &self->segment;
+    const uint32_t last = shares_first_step(segment->config, self->round + 1) - 1;
+
+    for (uint32_t i = shares_first_step(segment->config, self->round); i < last; i++)
+        segment->exchange.reports[i].hash = self->hash;
+    segment->exchange.reports[last].hash = self->hash = segment_weights_hash(segment);
+    self->phase = ++self->round == shares_rounds(segment->config) ? ROUNDS_DONE : ROUND_NEW;
+}
+
+static void finish_segment(struct averaging *self)
+{
+    struct segment *segment = &self->segment;
+    const struct exchange_config *config = segment->config;
+
+    for (uint32_t round = 0; round < shares_rounds(config); round++) {
+        const uint32_t samples = shares_round_slice(config, round).count;
+        double loss = 0;
+
+        for (uint32_t worker = 0; worker < config->mode.workers; worker++)
+            loss += *loss_of(self, worker, round) / samples;
+        for (uint32_t i = shares_first_step(config, round);
+             i < shares_first_step(config, round + 1); i++)
+            segment->exchange.reports[i].loss = loss;
+    }
+    if (has_local_steps(segment) && self->spread > 0 && self->norm > 0)
+        segment->divergence = sqrt(self->spread / self->norm);
+    outcome_set(&segment->outcome, EXCHANGE_DONE);
+}
+
+static void advance(struct averaging *self)
+{
+    struct segment *segment = &self->segment;
+
+    for (struct mail *mail; (mail = mail_pop(&segment->inbox)); free(mail))
+        outcome_check(&segment->outcome,
+                      collective_on_message(self->collective, mail->bytes, mail->len));
+    while (segment_is_running(segment) && !collective_is_pending(self->collective)) {
+        if (segment->awaits_mail)
+            apply_total(self);
+        if (segment->ready > 0 || !segment_is_running(segment))
+            return;
+        switch (self->phase) {
+        case ROUND_NEW:
+            start_round(self);
+            break;
+        case ROUND_COMPUTING:
+            finish_computing(self);
+            break;
+        case ROUND_EXCHANGING:
+            finish_round(self);
+            break;
+        case ROUNDS_DONE:
+            finish_segment(self);
+            break;
+        }
+    }
+}
+
+static void run(struct exchange *exchange, struct exchange_task task)
+{
+    struct averaging *self = (struct averaging *)exchange;
+
+    nn_thread_init();
+    if (task.kind == EXCHANGE_TASK_PREPARE && segment_prepare(&self->segment))
+        prepare(self);
+    if (task.kind == EXCHANGE_TASK_MESSAGES)
+        advance(self);
+    while (segment_should_compute(&self->segment))
+        compute(self);
+}
+
+static void close_averaging(struct exchange *exchange)
+{
+    collective_free(((struct averaging *)exchange)->collective);
+    segment_close(exchange);
+}
+
+const struct exchange_type exchange_averaging = {.size = sizeof(struct averaging),
+                                                 .fits = segment_fits,
+                                                 .samples = shares_samples,
+                                                 .open = segment_open,
+                                                 .close = close_averaging,
+                                                 .on_message = segment_on_message,
+                                                 .advance = segment_advance,
+                                                 .run = run,
+                                                 .on_done = segment_on_done,
+                                                 .measure = segment_measure};

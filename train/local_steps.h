@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef TRAIN_LOCAL_STEPS_H
+#define TRAIN_LOCAL_STEPS_H
+
+/*
+ * The optimizer steps that one worker takes on its own weights between two averages.  The learning
+ * rate follows the run's batches, and Adam's bias correction the age of the optimizer's state.
+ */
+
+#include <train/leaves.h>
+
+#include <stdatomic.h>
+
+/* Pointers are borrowed.  Members that are not named start as zero. */
+struct local_steps {
+    struct leaves *leaves;
+    float *weights, *gradient; /* (parameters) */
+    float *state;              /* (optimizer vectors, parameters) */
+    uint64_t age;              /* steps since that state was zero */
+
+    uint32_t epoch;
+    struct schedule_work work;
+    /* Step i has the rate of the run's batch work.first + i * batches / per_steps, times the square
+     * root of batch_scale. */
+    uint64_t batches, per_steps;
+    uint32_t batch_scale;
+
+    const float *anchor;
+    double proximal; /* adds half this times the squared distance from `anchor` to the loss */
+    const atomic_bool *cancelled; /* once it is set, the remaining steps are skipped; may be NULL */
+
+    uint32_t taken;
+    struct leaves_sum sum; /* of the steps taken; `finite` starts as true */
+};
+
+/* Takes steps until none is left, one is not finite, or they have used so many more samples.
+ * NN_ENOMEM, unless the leaves have reserved memory for the largest step. */
+int local_steps_run(struct local_steps *steps, uint64_t samples);
+
+#endif
