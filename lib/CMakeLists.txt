@@ -9,7 +9,7 @@ add_library(gradwire_objects OBJECT src/address.c src/api.c src/bootstrap.c src/
   src/service_api.c src/service_buffers.c src/service_link.c)
 target_include_directories(gradwire_objects PUBLIC include)
 target_compile_definitions(gradwire_objects PRIVATE GRADWIRE_VERSION="${PROJECT_VERSION}")
-target_link_libraries(gradwire_objects PUBLIC collective rdt m PRIVATE gradwire_options)
+target_link_libraries(gradwire_objects PUBLIC collective peer_group rdt m PRIVATE gradwire_options)
 set_target_properties(gradwire_objects PROPERTIES
   POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 

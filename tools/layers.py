@@ -77,7 +77,7 @@ for stem in ("worker", "job", "train/job", "reporter", "uplink", "matmul/matrix"
              "doctor/inspector", "doctor/link_test", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "blocks/", "cluster/"} | PUBLIC, PURE)
 for stem in ("bootstrap", "links", "mailbox", "member", "sequencer"):
-    LAYERS[f"lib/src/{stem}.c"] = ({"lib/"}, FILES)
+    LAYERS[f"lib/src/{stem}.c"] = ({"lib/", "rdt/include/"}, FILES)
 
 # Subfolders, lowest layer first.  A file may include only its own folder and those before it.
 FOLDER_ORDER = {

@@ -264,7 +264,6 @@ void peers_on_connected(struct peers *peers, struct rdt_conn conn, const struct 
     link->addr = *addr;
     link->expires_ns = peers->now_ns + peers->handshake_ns;
     wake_at(peers, link->expires_ns);
-    peers->links_count++;
     if (peers->is_stopped) {
         peers_close_link(peers, link, false);
     } else if (dialled) {
@@ -327,10 +326,8 @@ struct peer_link peers_on_closed(struct peers *peers, struct peer_link *link)
 {
     const struct peer_link closed = *link;
 
-    assert(peers->links_count > 0);
     set_state(link, LINK_FREE);
     *link = (struct peer_link){0};
-    peers->links_count--;
     if (closed.peer && closed.peer->link == link) {
         closed.peer->link = NULL;
         for (size_t i = 0; i < PEERS_LINKS_MAX; i++)

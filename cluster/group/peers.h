@@ -66,7 +66,12 @@ struct peer {
     uint64_t settled_ns;    /* a new view waits for the connection until then */
     bool has_connected;     /* a link has been open */
     bool has_relayed;       /* messages to it have gone through the hub */
-    bool has_left;          /* it is not dialled again */
+    /* Only with relay.h: */
+    bool has_left;     /* it is not dialled again */
+    bool is_flushing;  /* FLUSH awaits its answer */
+    bool is_direct;    /* it has sent DIRECT */
+    bool is_dismissed; /* it has been sent BYE, or its connections are closing */
+
     struct peer_traffic {
         uint32_t unacknowledged;                /* messages */
         uint64_t bytes, busy_ns, busy_since_ns; /* sent; time with unacknowledged messages */
@@ -105,7 +110,7 @@ struct peers {
     uint64_t window_review_ns;
     uint64_t deadline_ns; /* of peers_next_dial */
     bool is_stopped;
-    uint32_t count, links_count;
+    uint32_t count;
     struct peer list[PEERS_MAX];
     uint16_t index_of[ROUTE_RANKS_MAX];      /* by rank */
     struct peer_link links[PEERS_LINKS_MAX]; /* by the connection's slot */

@@ -90,7 +90,7 @@ static struct rdt_addr first_interface(void)
         address = from_system(at->ifa_addr);
         if (address_is_wildcard(&address) || address.ip[0] == 0xfe)
             continue;
-        if (address_is_loopback(&best) || (rdt_addr_is_v4(&address) && !rdt_addr_is_v4(&best)))
+        if (rdt_addr_is_loopback(&best) || (rdt_addr_is_v4(&address) && !rdt_addr_is_v4(&best)))
             best = address;
     }
     freeifaddrs(list);
@@ -107,7 +107,7 @@ static int find_route(struct rdt_addr *out, const char *host)
     if (address_resolve(&target, "route_to", text) < 0)
         return GRADWIRE_EINVAL;
     /* Debian resolves a machine's own name to 127.0.1.1, which other machines cannot use. */
-    if (address_is_loopback(&target) && rdt_addr_parse(&numeric, text) < 0 &&
+    if (rdt_addr_is_loopback(&target) && rdt_addr_parse(&numeric, text) < 0 &&
         strcmp(host, "localhost") != 0)
         return 0;
     return find_source(out, &target, host);
@@ -122,13 +122,6 @@ int address_choose(struct rdt_addr *out, const char *host)
         found = first_interface();
     memcpy(out->ip, found.ip, sizeof out->ip);
     return err;
-}
-
-bool address_is_loopback(const struct rdt_addr *address)
-{
-    if (rdt_addr_is_v4(address))
-        return address->ip[V4_AT] == 127;
-    return memcmp(address->ip, in6addr_loopback.s6_addr, sizeof address->ip) == 0;
 }
 
 bool address_is_wildcard(const struct rdt_addr *address)

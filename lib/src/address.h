@@ -12,7 +12,6 @@ int address_resolve(struct rdt_addr *out, const char *field, const char *text);
 /* Sets the IP of `out` to that of the interface that leads to `host`, which may be NULL. */
 int address_choose(struct rdt_addr *out, const char *host);
 
-bool address_is_loopback(const struct rdt_addr *address);
 bool address_is_wildcard(const struct rdt_addr *address);
 
 #endif

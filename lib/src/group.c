@@ -2,10 +2,12 @@
 #define _GNU_SOURCE
 #include "group.h"
 
+#include <errno.h>
 #include <fenv.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 #include <unistd.h>
 
 enum { NS_PER_MS = 1000000, FAILED_FLUSH_MS = 1000, LINGER_MS = 500 };
@@ -38,6 +40,22 @@ static void on_socket_failure(void *context, int error)
     member_abort(&group->member, GRADWIRE_ESYS, what);
 }
 
+/* `group` is NULL if there was no memory for it. */
+static int open_member(struct gradwire_group *group, const struct group_config *config)
+{
+    struct member_config member = {.rank = config->rank,
+                                   .size = config->size,
+                                   .dead_ns = after_ms(0, config->dead_ms),
+                                   .rendezvous =
+                                       config->has_rendezvous ? &config->rendezvous : NULL};
+
+    if (getrandom(&member.instance, sizeof member.instance, 0) < 0)
+        return error_set(GRADWIRE_ESYS, "cannot get random bytes: %s", strerror(errno));
+    if (!group || !member_open(&group->member, &member))
+        return error_set(GRADWIRE_ENOMEM, "not enough memory for a group");
+    return 0;
+}
+
 int group_open(struct gradwire_group **out, const struct group_config *config)
 {
     struct rdt_config endpoint = member_endpoint_config(config->size, after_ms(0, config->dead_ms));
@@ -54,12 +72,11 @@ int group_open(struct gradwire_group **out, const struct group_config *config)
                                              .ctx = group,
                                              .why = why,
                                              .why_cap = sizeof why};
-    int err;
+    int err = open_member(group, config);
 
-    if (!group || !member_open(&group->member, config->rank, config->size,
-                               config->has_rendezvous ? &config->rendezvous : NULL)) {
+    if (err < 0) {
         free(group);
-        return error_set(GRADWIRE_ENOMEM, "not enough memory for a group");
+        return err;
     }
     group->config = *config;
     group->pid = getpid();
@@ -85,7 +102,7 @@ static int admit(struct gradwire_group *group, enum call_kind kind,
     struct links *links = &group->member.links;
 
     if (kind != CALL_CONNECT) {
-        if (links->failure.code == 0 && !bootstrap_is_done(&group->member.bootstrap))
+        if (links->failure.code == 0 && !group->member.bootstrap.is_done)
             return error_set(GRADWIRE_EINVAL, "%s: gradwire_connect has not completed",
                              call_name(kind));
         return 0;
@@ -93,9 +110,8 @@ static int admit(struct gradwire_group *group, enum call_kind kind,
     if (group->is_connecting)
         return error_set(GRADWIRE_EINVAL, "connect: it has already been called for this group");
     group->is_connecting = true;
-    for (uint32_t r = 0; addresses && r < links->size; r++)
-        if (r != links->rank && links->to[r].state == LINK_NONE)
-            links->to[r].address = addresses[r];
+    if (addresses)
+        memcpy(group->member.bootstrap.addresses, addresses, links->size * sizeof *addresses);
     return 0;
 }
 

@@ -1,118 +1,199 @@
 /* SPDX-License-Identifier: MIT */
 #include "links.h"
 
+#include <assert.h>
 #include <string.h>
 
-enum {
-    WINDOW_LEN_PER_RANK = 512 << 10,
-    WINDOW_LEN_PER_NS = 2, /* of round-trip time: enough for 16 Gbit/s */
-    WINDOW_LEN_MAX = 32 << 20,
-    WINDOW_REVIEW_NS = 100000000
-};
+enum { SPARE_CONNECTIONS = 2 };
 
-enum { CHANNEL_CONTROL = 0, CHANNEL_COLLECTIVE = 1, CHANNEL_FRAGMENT = 2 };
+enum { CHANNEL_CONTROL = 0, CHANNEL_COLLECTIVE = 1, CHANNEL_FRAGMENT = 2, CHANNEL_RELAY = 3 };
+
+static_assert((int)GRADWIRE_RANKS_MAX <= PEERS_MAX, "every rank is a peer");
+static_assert(sizeof(struct link_header) == sizeof(uint64_t), "it is sent as the tag");
 
 struct outgoing {
     struct outgoing *next;
+    struct rdt_conn conn;
+    struct link_header header; /* tag 0: closes the connection */
     size_t len;
-    enum link_message type;
+    struct peer *to;          /* NULL: outside the window */
+    const uint8_t *forwarded; /* in rdt's pool, in place of `bytes` */
     _Alignas(16) uint8_t bytes[];
 };
+
+uint32_t links_connections_max(uint32_t size)
+{
+    return PEERS_LINKS_PER_PEER * size + SPARE_CONNECTIONS;
+}
+
+static struct outgoing *enqueue(struct links *links, struct rdt_conn conn, size_t len)
+{
+    struct outgoing *message = buffers_take(&links->buffers, sizeof *message + len);
+    struct link_queue *queue = &links->queues[conn.slot];
+
+    assert(conn.slot < links_connections_max(links->size));
+    if (!message) {
+        links_on_no_memory(links);
+        return NULL;
+    }
+    *message = (struct outgoing){.conn = conn, .len = len};
+    *(queue->head ? &queue->tail->next : &queue->head) = message;
+    queue->tail = message;
+    return message;
+}
+
+static uint8_t *new_message(void *context, const struct peers_message *of)
+{
+    struct links *links = context;
+    struct outgoing *message = enqueue(links, of->conn, of->len);
+
+    if (!message)
+        return NULL;
+    if (of->is_relayed)
+        message->header = (struct link_header){
+            .is_relayed = 1, .from = (uint16_t)links->rank, .to = (uint16_t)of->to->rank};
+    message->header.tag = (uint16_t)of->tag;
+    message->to = of->to;
+    return message->bytes;
+}
+
+static void close_connection(void *context, struct rdt_conn conn, bool flush)
+{
+    struct links *links = context;
+
+    if (!flush || !enqueue(links, conn, 0))
+        rdt_abort(links->ep, conn, links->peers.now_ns);
+}
+
+static uint64_t rtt_of(void *context, struct rdt_conn conn)
+{
+    const struct links *links = context;
+    struct rdt_stats stats = {.size = sizeof stats};
+
+    return links->ep && rdt_conn_stats(links->ep, conn, &stats) == 0 ? stats.rtt_min_ns : 0;
+}
+
+void links_open(struct links *links, const struct identity *self, uint64_t handshake_ns)
+{
+    struct peers *peers = &links->peers;
+    struct peers_member members[GRADWIRE_RANKS_MAX] = {{0}};
+    uint32_t count = 0;
+
+    assert(self->id < self->size);
+    assert(self->size <= GRADWIRE_RANKS_MAX);
+    links->rank = self->id;
+    links->size = self->size;
+    peers->transport = (struct peers_transport){new_message, close_connection, rtt_of, links};
+    peers->self = *self;
+    peers->handshake_ns = handshake_ns;
+    for (uint32_t r = 0; r < links->size; r++)
+        if (r != links->rank)
+            members[count++] = (struct peers_member){r, r};
+    peers_set_view(peers, members, count);
+    links->relay = (struct relay){.peers = peers, .hub = links_peer(links, 0)};
+}
 
 void links_close(struct links *links)
 {
     buffers_close(&links->buffers);
 }
 
-void links_attach(struct links *links, uint32_t rank, struct rdt_conn conn)
+struct peer *links_peer(struct links *links, uint32_t rank)
 {
-    struct link *link = &links->to[rank];
-
-    link->conn = conn;
-    rdt_peer(links->ep, conn, &link->address);
+    assert(rank < links->size);
+    return peers_by_rank(&links->peers, rank);
 }
 
-struct link *links_find(struct links *links, struct rdt_conn conn)
+bool links_has_left(struct links *links, uint32_t rank)
 {
-    for (struct link *link = links->to; link < links->to + links->size; link++) {
-        if (link->conn.slot == conn.slot && link->conn.generation == conn.generation)
-            return link;
-    }
-    return NULL;
+    return rank != links->rank && links_peer(links, rank)->has_left;
 }
 
-static struct outgoing *new_message(struct links *links, enum link_message type, size_t len)
+struct link_header links_header(const struct rdt_event *event)
 {
-    struct outgoing *message = buffers_take(&links->buffers, sizeof *message + len);
+    struct link_header header;
 
-    if (!message) {
-        links_on_no_memory(links);
-        return NULL;
-    }
-    *message = (struct outgoing){.len = len, .type = type};
-    links->unacknowledged_len += sizeof *message + len;
-    return message;
+    memcpy(&header, &event->tag, sizeof header);
+    return header;
 }
 
-uint8_t *links_message(struct links *links, uint32_t rank, enum link_message type, size_t len)
+uint8_t *links_message(struct links *links, uint32_t rank, uint32_t tag, size_t len)
 {
-    struct outgoing *message = new_message(links, type, len);
-    struct link *link = &links->to[rank];
-
-    if (!message)
-        return NULL;
-    *(link->head ? &link->tail->next : &link->head) = message;
-    link->tail = message;
-    return message->bytes;
+    assert(rank != links->rank);
+    return peers_send(&links->peers, links_peer(links, rank), tag, len);
 }
 
-void links_send(struct links *links, uint32_t rank, enum link_message type, const void *bytes,
-                size_t len)
+void links_send(struct links *links, uint32_t rank, uint32_t tag, const void *bytes, size_t len)
 {
-    uint8_t *copy = links_message(links, rank, type, len);
+    uint8_t *copy = links_message(links, rank, tag, len);
 
     if (copy)
         memcpy(copy, bytes, len);
 }
 
-static int transmit(struct links *links, struct rdt_conn conn, struct outgoing *message)
+void links_send_failure(struct links *links, const struct peer_link *link,
+                        const struct failure *failure)
 {
-    const uint16_t channel = message->type <= LINK_FAILURE    ? CHANNEL_CONTROL
-                             : message->type == LINK_FRAGMENT ? CHANNEL_FRAGMENT
-                                                              : CHANNEL_COLLECTIVE;
-    const struct rdt_message send = {.body = message->bytes,
-                                     .body_len = message->len,
-                                     .channel = channel,
-                                     .ordered = channel != CHANNEL_COLLECTIVE,
-                                     .tag = message->type,
-                                     .user = message};
+    uint8_t *copy = peers_send_on(&links->peers, link, PEERS_TAG_FAILURE, failure_len(failure));
 
-    return rdt_send(links->ep, conn, &send, links->now_ns);
+    assert(failure->code != 0);
+    if (copy)
+        memcpy(copy, failure, failure_len(failure));
 }
 
-void links_send_failure(struct links *links, struct rdt_conn conn, const struct failure *failure)
+bool links_forward(struct links *links, const struct peer_link *link, const struct rdt_event *event)
 {
-    const size_t len = failure_len(failure);
-    struct outgoing *message = new_message(links, LINK_FAILURE, len);
+    struct outgoing *message = enqueue(links, link->conn, 0);
 
+    assert(event->pooled);
     if (!message)
-        return;
-    memcpy(message->bytes, failure, len);
-    if (transmit(links, conn, message) < 0)
-        links_on_released(links, message);
+        return false;
+    message->header = links_header(event);
+    message->forwarded = event->bytes;
+    message->len = event->len;
+    return true;
+}
+
+static uint16_t channel_of(struct link_header header)
+{
+    if (header.is_relayed)
+        return CHANNEL_RELAY;
+    if (header.tag <= LINK_TABLE)
+        return CHANNEL_CONTROL;
+    return header.tag == LINK_FRAGMENT ? CHANNEL_FRAGMENT : CHANNEL_COLLECTIVE;
+}
+
+/* Unless it returns 0, rdt has not taken the message. */
+static int transmit(struct links *links, struct outgoing *message)
+{
+    struct rdt_message send = {.body = message->forwarded ? message->forwarded : message->bytes,
+                               .body_len = message->len,
+                               .channel = channel_of(message->header),
+                               .ordered = channel_of(message->header) != CHANNEL_COLLECTIVE,
+                               .user = message};
+
+    memcpy(&send.tag, &message->header, sizeof send.tag);
+    if (send.tag == 0) {
+        rdt_close(links->ep, message->conn, RDT_FOREVER, links->peers.now_ns);
+        return RDT_ECONN;
+    }
+    if (links->failure.code != 0 && message->header.tag > PEERS_TAG_FAILURE)
+        return RDT_ABORTED;
+    return rdt_send(links->ep, message->conn, &send, links->peers.now_ns);
 }
 
 void links_flush(struct links *links)
 {
-    for (struct link *link = links->to; link < links->to + links->size; link++) {
-        while (link->head) {
-            struct outgoing *message = link->head;
-            const bool is_obsolete = links->failure.code != 0 && message->type > LINK_FAILURE;
-            const int err = is_obsolete ? RDT_ABORTED : transmit(links, link->conn, message);
+    for (uint32_t slot = 0; slot < links_connections_max(links->size); slot++) {
+        struct link_queue *queue = &links->queues[slot];
+
+        while (queue->head) {
+            struct outgoing *message = queue->head;
+            const int err = transmit(links, message);
 
             if (err == RDT_EAGAIN)
                 break;
-            link->head = message->next;
+            queue->head = message->next;
             if (err < 0)
                 links_on_released(links, message);
         }
@@ -121,38 +202,24 @@ void links_flush(struct links *links)
 
 void links_on_released(struct links *links, struct outgoing *message)
 {
-    links->unacknowledged_len -= sizeof *message + message->len;
+    if (message->to)
+        peers_on_released(&links->peers, message->to, message->len);
+    if (message->forwarded)
+        rdt_release(links->ep, message->forwarded, links->peers.now_ns);
     buffers_give(&links->buffers, message);
 }
 
-/* A long path needs a large window.  On a short one, a small window stays in the cache. */
-void links_size_window(struct links *links)
+bool links_has_capacity(struct links *links)
 {
-    uint64_t rtt_ns = 0, len;
-
-    if (links->now_ns < links->window_review_ns)
-        return;
-    for (uint32_t r = 0; r < links->size; r++) {
-        struct rdt_stats stats = {.size = sizeof stats};
-
-        if (rdt_conn_stats(links->ep, links->to[r].conn, &stats) == 0 && stats.rtt_min_ns > rtt_ns)
-            rtt_ns = stats.rtt_min_ns;
-    }
-    len = (uint64_t)links->size * WINDOW_LEN_PER_RANK + rtt_ns * WINDOW_LEN_PER_NS;
-    links->window_len = len < WINDOW_LEN_MAX ? len : WINDOW_LEN_MAX;
-    links->window_review_ns = links->now_ns + WINDOW_REVIEW_NS;
-}
-
-bool links_has_room(const struct links *links)
-{
-    return links->failure.code == 0 && links->unacknowledged_len < links->window_len;
+    return links->failure.code == 0 && peers_has_capacity(&links->peers);
 }
 
 void links_blame(struct links *links, uint32_t rank, int code, const char *what)
 {
     char address[RDT_ADDR_TEXT_MAX];
 
-    rdt_addr_format(&links->to[rank].address, address);
+    assert(rank != links->rank);
+    rdt_addr_format(&links_peer(links, rank)->addr, address);
     failure_set(&links->failure, code, "rank %u (%s) %s", rank, address, what);
 }
 

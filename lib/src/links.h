@@ -3,69 +3,66 @@
 #define LIB_LINKS_H
 
 /*
- * A rank's connections to the other ranks, and its outgoing messages.  Messages own their bytes, so
- * a call can complete without waiting a round trip for acknowledgements.
+ * Runs the peer layer (cluster/group) on an rdt endpoint, with rank 0 as its hub.  Messages own
+ * their bytes, so a call can complete without waiting a round trip for acknowledgements.
  */
 
 #include "error.h"
 
 #include <cluster/collective/buffers.h>
-#include <rdt/key.h>
-#include <rdt/rdt.h>
+#include <cluster/group/relay.h>
 
-/* Sent as the rdt tag; see docs/protocol.md. */
-enum link_message {
-    LINK_HELLO = 1,
-    LINK_TABLE,
-    LINK_FAILURE,
-    LINK_SIGNATURE,
-    LINK_CHUNK,
-    LINK_FRAGMENT
-};
+enum { LINK_TABLE = PEERS_TAG_USER, LINK_SIGNATURE, LINK_CHUNK, LINK_FRAGMENT };
 
-struct link {
-    enum { LINK_NONE, LINK_DIALING, LINK_OPEN, LINK_CLOSED } state;
-    struct rdt_conn conn;
-    struct rdt_addr address;
-    struct outgoing *head, *tail; /* not yet accepted by rdt */
+/* The contents of an rdt tag; see docs/protocol.md. */
+struct link_header {
+    uint16_t tag;
+    uint16_t is_relayed, from, to; /* zero on the direct path */
 };
 
 struct links {
     uint32_t rank, size;
-    struct rdt_endpoint *ep;
-    uint64_t now_ns;
-    struct failure failure; /* of the group */
+    struct rdt_endpoint *ep; /* NULL before the first step */
+    struct failure failure;  /* of the group */
     struct buffers buffers;
-    size_t unacknowledged_len, window_len;
-    uint64_t window_review_ns;
-    uint32_t closed_count;
-    struct link to[GRADWIRE_RANKS_MAX];
+    struct peers peers;
+    struct relay relay;
+    struct link_queue {
+        struct outgoing *head, *tail; /* not yet accepted by rdt */
+    } queues[PEERS_LINKS_MAX];        /* by the connection's slot */
 };
+
+uint32_t links_connections_max(uint32_t size);
+
+/* `links` is zeroed. */
+void links_open(struct links *links, const struct identity *self, uint64_t handshake_ns);
 
 /* Only after the endpoint has been freed. */
 void links_close(struct links *links);
 
-void links_attach(struct links *links, uint32_t rank, struct rdt_conn conn);
+/* NULL for this rank. */
+struct peer *links_peer(struct links *links, uint32_t rank);
+bool links_has_left(struct links *links, uint32_t rank);
 
-/* NULL: the connection does not belong to a rank. */
-struct link *links_find(struct links *links, struct rdt_conn conn);
+struct link_header links_header(const struct rdt_event *event);
 
 /* Queues a message to be filled before links_flush.  NULL: no memory, and the group has failed. */
-uint8_t *links_message(struct links *links, uint32_t rank, enum link_message type, size_t len);
-void links_send(struct links *links, uint32_t rank, enum link_message type, const void *bytes,
-                size_t len);
+uint8_t *links_message(struct links *links, uint32_t rank, uint32_t tag, size_t len);
+void links_send(struct links *links, uint32_t rank, uint32_t tag, const void *bytes, size_t len);
+void links_send_failure(struct links *links, const struct peer_link *link,
+                        const struct failure *failure);
 
-/* Bypasses the queue.  `conn` need not belong to a rank. */
-void links_send_failure(struct links *links, struct rdt_conn conn, const struct failure *failure);
+/* Sends a received message on without copying it.  It is released once it has been acknowledged,
+ * so rdt's flow control slows its sender to the receiver's rate.  false: it was not taken. */
+bool links_forward(struct links *links, const struct peer_link *link,
+                   const struct rdt_event *event);
 
 /* Passes queued messages to rdt. */
 void links_flush(struct links *links);
 void links_on_released(struct links *links, struct outgoing *message);
 
-void links_size_window(struct links *links);
-
 /* Whether the send window allows more bulk data. */
-bool links_has_room(const struct links *links);
+bool links_has_capacity(struct links *links);
 
 /* Each fails the group.  The first says "rank R (ADDRESS) `what`". */
 void links_blame(struct links *links, uint32_t rank, int code, const char *what);

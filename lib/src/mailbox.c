@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "mailbox.h"
 
+#include <assert.h>
 #include <string.h>
 
 /* As on the wire, before the bytes of every fragment. */
@@ -46,6 +47,8 @@ static bool claim(struct mailbox *mailbox, struct incoming *message,
 {
     struct call *call = &request->call;
 
+    assert(!message->request);
+    assert(accepts(call, message->source, message->tag));
     requests_push(&mailbox->filling, request);
     if (len_of(call) != message->len) {
         failure_set(&mailbox->links->failure, GRADWIRE_EMISMATCH,
@@ -62,6 +65,7 @@ static bool claim(struct mailbox *mailbox, struct incoming *message,
 
 static void finish_if_whole(struct mailbox *mailbox, struct incoming *message)
 {
+    assert(message->filled_len <= message->len);
     if (message->request && message->filled_len == message->len) {
         requests_remove(&mailbox->filling, message->request);
         requests_push(mailbox->done, message->request);
@@ -147,6 +151,7 @@ static void send_fragment(struct mailbox *mailbox, const struct call *call)
     uint8_t *bytes =
         links_message(mailbox->links, (uint32_t)call->peer, LINK_FRAGMENT, sizeof header + len);
 
+    assert(mailbox->sent_len <= len_of(call));
     if (!bytes)
         return;
     memcpy(bytes, &header, sizeof header);
@@ -160,14 +165,18 @@ static void send_fragment(struct mailbox *mailbox, const struct call *call)
 bool mailbox_advance(struct mailbox *mailbox)
 {
     const struct gradwire_request *request = mailbox->sends.head;
+    const struct peer *peer;
 
-    if (!request || !links_has_room(mailbox->links))
+    if (!request || !links_has_capacity(mailbox->links))
         return false;
-    if (mailbox->links->to[request->call.peer].state == LINK_CLOSED)
-        links_blame(mailbox->links, (uint32_t)request->call.peer, GRADWIRE_EPEER,
-                    "has left the group");
-    else
+    assert(request->call.kind == CALL_SEND);
+    peer = links_peer(mailbox->links, (uint32_t)request->call.peer);
+    if (peer->has_left)
+        links_blame(mailbox->links, peer->rank, GRADWIRE_EPEER, "has left the group");
+    else if (relay_is_in_order(peer))
         send_fragment(mailbox, &request->call);
+    else
+        return false;
     return true;
 }
 
@@ -175,14 +184,14 @@ void mailbox_check_sources(struct mailbox *mailbox)
 {
     struct links *links = mailbox->links;
 
-    if (links->closed_count == 0)
+    if (links->relay.left_count == 0)
         return;
     for (const struct gradwire_request *at = mailbox->receives.head; at; at = at->next) {
         const int32_t source = at->call.peer;
 
-        if (source != GRADWIRE_ANY_SOURCE && links->to[source].state == LINK_CLOSED)
+        if (source != GRADWIRE_ANY_SOURCE && links_has_left(links, (uint32_t)source))
             links_blame(links, (uint32_t)source, GRADWIRE_EPEER, "has left the group");
-        else if (links->closed_count + 1 == links->size)
+        else if (links->relay.left_count + 1 == links->size)
             failure_set(&links->failure, GRADWIRE_EPEER, "all other ranks have left the group");
     }
 }

@@ -27,7 +27,7 @@ void mailbox_close(struct mailbox *mailbox);
 void mailbox_receive(struct mailbox *mailbox, struct gradwire_request *request);
 void mailbox_on_fragment(struct mailbox *mailbox, uint32_t rank, const uint8_t *bytes, size_t len);
 
-/* Sends one fragment.  false: there was none, or no room for it. */
+/* Sends one fragment.  false: there was none, or it has to wait. */
 bool mailbox_advance(struct mailbox *mailbox);
 
 /* Fails the group if a receive waits for a rank that has left. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "member.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -8,9 +9,8 @@
 enum {
     CHUNKS_PER_STEP = 16, /* then the endpoint gets a turn to send them */
     MESSAGES_MAX = 512,   /* in flight on one connection */
-    SPARE_CONNECTIONS = 2,
     POOL_LEN = 32 << 20,
-    POOL_LEN_PER_RANK = 1 << 20,
+    POOL_LEN_PER_RANK = 1280 << 10,
     RANKS_TEXT_MAX = 96
 };
 
@@ -19,7 +19,7 @@ struct rdt_config member_endpoint_config(uint32_t size, uint64_t dead_ns)
     return (struct rdt_config){.size = sizeof(struct rdt_config),
                                .listen = true,
                                .send_fifo = true, /* a chunk is of use only once it is whole */
-                               .connections_max = size + SPARE_CONNECTIONS,
+                               .connections_max = links_connections_max(size),
                                .pool_bytes = POOL_LEN + (uint64_t)size * POOL_LEN_PER_RANK,
                                .messages_max = MESSAGES_MAX,
                                .incoming_max = MESSAGES_MAX,
@@ -27,14 +27,20 @@ struct rdt_config member_endpoint_config(uint32_t size, uint64_t dead_ns)
                                .handshake_ns = dead_ns};
 }
 
-bool member_open(struct member *member, uint32_t rank, uint32_t size,
-                 const struct rdt_addr *rendezvous)
+bool member_open(struct member *member, const struct member_config *config)
 {
-    member->links.rank = rank;
-    member->links.size = size;
-    if (rendezvous)
-        member->links.to[0].address = *rendezvous;
-    member->bootstrap = (struct bootstrap){.links = &member->links, .has_rendezvous = rendezvous};
+    const struct identity self = {.version = BOOTSTRAP_VERSION,
+                                  .size = config->size,
+                                  .id = config->rank,
+                                  .instance = config->instance};
+
+    /* rdt's own handshake may take dead_ns, and so may a pause of the peer after it. */
+    links_open(&member->links, &self, 2 * config->dead_ns);
+    member->bootstrap = (struct bootstrap){.links = &member->links,
+                                           .has_rendezvous = config->rendezvous,
+                                           .is_done = config->size == 1};
+    if (config->rendezvous)
+        member->bootstrap.addresses[0] = *config->rendezvous;
     mailbox_init(&member->mailbox, &member->links, &member->done);
     return sequencer_open(&member->sequencer, &member->links);
 }
@@ -80,72 +86,95 @@ static void on_failure(struct links *links, const uint8_t *bytes, size_t len)
     links->failure = failure;
 }
 
-static void on_message(struct member *member, uint32_t rank, const struct rdt_event *event)
+static void deliver(struct member *member, struct peer *peer, const struct rdt_event *event)
 {
-    if (event->tag == LINK_CHUNK)
+    const uint32_t tag = links_header(event).tag;
+
+    if (tag == LINK_CHUNK)
         collective_on_message(member->sequencer.engine, event->bytes, event->len);
-    else if (event->tag == LINK_SIGNATURE)
-        sequencer_on_signature(&member->sequencer, rank, event->bytes, event->len);
-    else if (event->tag == LINK_FRAGMENT)
-        mailbox_on_fragment(&member->mailbox, rank, event->bytes, event->len);
-    else if (event->tag == LINK_TABLE)
-        bootstrap_on_table(&member->bootstrap, rank, event->bytes, event->len);
-    else if (event->tag == LINK_FAILURE)
+    else if (tag == LINK_SIGNATURE)
+        sequencer_on_signature(&member->sequencer, peer->rank, event->bytes, event->len);
+    else if (tag == LINK_FRAGMENT)
+        mailbox_on_fragment(&member->mailbox, peer->rank, event->bytes, event->len);
+    else if (tag == LINK_TABLE)
+        bootstrap_on_table(&member->bootstrap, peer->rank, event->bytes, event->len);
+    else if (tag == PEERS_TAG_FAILURE)
         on_failure(&member->links, event->bytes, event->len);
-    else
-        links_on_malformed(&member->links, rank);
+    else if (!relay_on_message(&member->links.relay, peer, tag))
+        links_on_malformed(&member->links, peer->rank);
 }
 
-static void on_closed(struct member *member, struct link *link, enum rdt_closed reason)
+/* true: the message is being forwarded, and must not be released yet. */
+static bool on_message(struct member *member, struct peer_link *link, const struct rdt_event *event)
+{
+    const struct link_header header = links_header(event);
+    struct links *links = &member->links;
+    struct peer *sender = link->peer;
+
+    if (header.tag == PEERS_TAG_HELLO) {
+        bootstrap_on_hello(&member->bootstrap, link, event->bytes, event->len);
+        return false;
+    }
+    if (links->failure.code != 0 || !peers_on_message(&links->peers, link, header.tag))
+        return false;
+    assert(sender);
+    if (!link->is_verified) { /* a refusal */
+        if (!member->bootstrap.is_done &&
+            bootstrap_is_first_dial(&member->bootstrap, links->rank, sender->rank))
+            on_failure(links, event->bytes, event->len);
+        return false;
+    }
+    if (header.is_relayed && links->rank == 0) {
+        const struct peer_link *next = relay_next_hop(&links->relay, link, header.from, header.to);
+
+        return next && links_forward(links, next, event);
+    }
+    if (header.is_relayed)
+        sender = relay_sender(&links->relay, link, header.from, header.to);
+    if (sender)
+        deliver(member, sender, event);
+    return false;
+}
+
+static void on_closed(struct member *member, struct peer_link *link, enum rdt_closed reason)
 {
     struct links *links = &member->links;
-    const uint32_t rank = (uint32_t)(link - links->to);
+    const struct peer_link closed = peers_on_closed(&links->peers, link);
 
-    if (link->state == LINK_DIALING) {
-        link->state = LINK_NONE;
-        bootstrap_on_closed(&member->bootstrap, rank, reason);
-        return;
-    }
-    link->state = LINK_CLOSED;
-    links->closed_count++;
-    /* A rank that closes in good order has delivered its part of every call that it started. */
-    if (reason != RDT_CLOSED_PEER && !member->is_leaving)
-        links_blame(links, rank, GRADWIRE_EPEER, "has died or cannot be reached");
+    if (closed.is_dialled && !closed.is_verified)
+        bootstrap_on_closed(&member->bootstrap, closed.peer, reason);
+    else if (relay_on_closed(&links->relay, &closed, reason))
+        links_blame(links, closed.id, GRADWIRE_EPEER,
+                    reason == RDT_CLOSED_PEER ? "has left the group"
+                                              : "has died or cannot be reached");
 }
 
 static void on_event(struct member *member, const struct rdt_event *event)
 {
     struct links *links = &member->links;
-    struct link *link;
+    struct peer_link *link = peers_link(&links->peers, event->conn);
 
     if (event->kind == RDT_EV_RELEASED) {
         links_on_released(links, event->user);
-        return;
-    }
-    link = links_find(links, event->conn);
-    if (event->kind == RDT_EV_CLOSED && link) {
+    } else if (event->kind == RDT_EV_CONNECTED && event->incoming) {
+        peers_on_connected(&links->peers, event->conn, &event->peer, NULL);
+    } else if (event->kind == RDT_EV_CLOSED && link) {
         on_closed(member, link, event->reason);
     } else if (event->kind == RDT_EV_OFFER) { /* no rank sends a message this large */
-        rdt_abort(links->ep, event->conn, links->now_ns);
+        rdt_abort(links->ep, event->conn, links->peers.now_ns);
     } else if (event->kind == RDT_EV_MESSAGE) {
-        if (event->tag == LINK_HELLO)
-            bootstrap_on_hello(&member->bootstrap, link, event);
-        else if (!link)
-            rdt_close(links->ep, event->conn, UINT64_MAX, links->now_ns);
-        else if (links->failure.code == 0)
-            on_message(member, (uint32_t)(link - links->to), event);
-        if (event->pooled)
-            rdt_release(links->ep, event->bytes, links->now_ns);
+        assert(event->pooled);
+        if (!link || !on_message(member, link, event))
+            rdt_release(links->ep, event->bytes, links->peers.now_ns);
     }
 }
 
 /* ---------- timeouts ---------- */
 
-static bool waits_for(const struct links *links, const struct gradwire_request *request,
-                      uint32_t rank)
+static bool waits_for(struct links *links, const struct gradwire_request *request, uint32_t rank)
 {
     if (request->call.kind == CALL_CONNECT)
-        return rank != links->rank && links->to[rank].state < LINK_OPEN;
+        return rank != links->rank && !links_peer(links, rank)->has_connected;
     if (request->call.kind >= CALL_SEND)
         return request->call.peer == (int32_t)rank;
     return request->matched_count > 0 && !request->matched[rank];
@@ -178,7 +207,7 @@ static void check_timeouts(struct member *member)
     member->timeout_check_ns = UINT64_MAX;
     for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
         for (const struct gradwire_request *at = lists[i].head; at; at = at->next) {
-            if (at->deadline_ns <= member->links.now_ns)
+            if (at->deadline_ns <= member->links.peers.now_ns)
                 on_timeout(member, at);
             else if (at->deadline_ns < member->timeout_check_ns)
                 member->timeout_check_ns = at->deadline_ns;
@@ -192,6 +221,7 @@ static void start_submitted(struct member *member)
 {
     for (struct gradwire_request *request; (request = requests_pop(&member->submitted));) {
         if (request->call.kind == CALL_CONNECT) {
+            assert(!member->connecting.head);
             requests_push(&member->connecting, request);
             bootstrap_start(&member->bootstrap);
         } else if (request->call.kind == CALL_RECEIVE) {
@@ -199,6 +229,7 @@ static void start_submitted(struct member *member)
         } else if (request->call.kind == CALL_SEND) {
             requests_push(&member->mailbox.sends, request);
         } else {
+            assert(member->bootstrap.is_done);
             requests_push(&member->sequencer.waiting, request);
         }
     }
@@ -212,7 +243,7 @@ static void cancel_pending(struct member *member)
                 member->links.rank);
     /* No other rank depends on a receive, so cancelling one need not fail the group. */
     requests_complete(&member->mailbox.receives, &closed);
-    if (!bootstrap_is_done(&member->bootstrap) || member->sequencer.active.head ||
+    if (!member->bootstrap.is_done || member->sequencer.active.head ||
         member->sequencer.waiting.head || member->mailbox.sends.head)
         failure_set(&member->links.failure, closed.code, "%s", closed.text);
 }
@@ -222,7 +253,6 @@ static bool advance(struct member *member)
 {
     bool has_more = true;
 
-    links_size_window(&member->links);
     for (int i = 0; has_more && i < CHUNKS_PER_STEP; i++) {
         has_more = sequencer_advance(&member->sequencer);
         has_more = mailbox_advance(&member->mailbox) || has_more;
@@ -231,7 +261,7 @@ static bool advance(struct member *member)
     if (member->is_leaving)
         cancel_pending(member);
     mailbox_check_sources(&member->mailbox);
-    if (member->links.now_ns >= member->timeout_check_ns)
+    if (member->links.peers.now_ns >= member->timeout_check_ns)
         check_timeouts(member);
     return has_more;
 }
@@ -240,13 +270,29 @@ static void announce_failure(struct member *member)
 {
     struct links *links = &member->links;
 
+    assert(links->failure.code != 0);
     member->has_announced_failure = true;
     member->timeout_check_ns = UINT64_MAX;
     fail_requests(member);
-    for (uint32_t r = 0; r < links->size; r++) {
-        if (links->to[r].state == LINK_DIALING || links->to[r].state == LINK_OPEN)
-            links_send(links, r, LINK_FAILURE, &links->failure, failure_len(&links->failure));
+    /* Rank 0 repeats it to the ranks that have no connection to this one. */
+    for (size_t i = 0; i < PEERS_LINKS_MAX; i++) {
+        const struct peer_link *link = &links->peers.links[i];
+
+        if (link->peer && link->state != LINK_CLOSING)
+            links_send_failure(links, link, &links->failure);
     }
+}
+
+static uint64_t next_step_ns(const struct member *member, bool has_more)
+{
+    const struct peers *peers = &member->links.peers;
+
+    if (member->links.failure.code != 0)
+        return member->has_announced_failure ? UINT64_MAX : peers->now_ns;
+    if (has_more || member->done.head || peers->deadline_ns < peers->now_ns)
+        return peers->now_ns;
+    return peers->deadline_ns < member->timeout_check_ns ? peers->deadline_ns
+                                                         : member->timeout_check_ns;
 }
 
 uint64_t member_step(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns)
@@ -255,7 +301,7 @@ uint64_t member_step(struct member *member, struct rdt_endpoint *ep, uint64_t no
     bool has_more = false;
 
     links->ep = ep;
-    links->now_ns = now_ns;
+    links->peers.now_ns = now_ns;
     /* One step late, so that their last messages have left before a woken caller takes the CPU. */
     requests_complete(&member->done, NULL);
     for (struct rdt_event event; rdt_next_event(ep, &event);)
@@ -264,20 +310,22 @@ uint64_t member_step(struct member *member, struct rdt_endpoint *ep, uint64_t no
         start_submitted(member);
     if (member->connecting.head)
         bootstrap_check_rejections(&member->bootstrap);
-    if (member->connecting.head && bootstrap_is_done(&member->bootstrap))
+    if (links->failure.code == 0)
+        bootstrap_advance(&member->bootstrap);
+    if (member->connecting.head && member->bootstrap.is_done)
         requests_push(&member->done, requests_pop(&member->connecting));
     if (links->failure.code == 0)
         has_more = advance(member);
     if (links->failure.code != 0 && !member->has_announced_failure)
         announce_failure(member);
+    if (member->is_leaving && links->failure.code != 0)
+        relay_abandon(&links->relay);
+    else if (member->is_leaving)
+        relay_leave(&links->relay);
+    if (links->failure.code == 0)
+        relay_advance(&links->relay);
     links_flush(links);
-    for (uint32_t r = 0; member->is_leaving && r < links->size; r++) {
-        if (links->to[r].state == LINK_OPEN && !links->to[r].head)
-            rdt_close(ep, links->to[r].conn, UINT64_MAX, now_ns);
-    }
-    if (links->failure.code != 0)
-        return UINT64_MAX;
-    return has_more || member->done.head ? now_ns : member->timeout_check_ns;
+    return next_step_ns(member, has_more);
 }
 
 void member_abort(struct member *member, int code, const char *what)
@@ -293,5 +341,5 @@ void member_leave(struct member *member)
 
 bool member_has_left(const struct member *member)
 {
-    return member->is_leaving && member->links.closed_count == member->bootstrap.open_count;
+    return relay_has_left(&member->links.relay);
 }

@@ -21,9 +21,15 @@ struct member {
 /* The endpoint that a member of a group of `size` needs, without its entropy. */
 struct rdt_config member_endpoint_config(uint32_t size, uint64_t dead_ns);
 
-/* `member` is zeroed.  `rendezvous` may be NULL.  false: no memory. */
-bool member_open(struct member *member, uint32_t rank, uint32_t size,
-                 const struct rdt_addr *rendezvous);
+struct member_config {
+    uint32_t rank, size;
+    uint64_t instance; /* random */
+    uint64_t dead_ns;
+    const struct rdt_addr *rendezvous; /* may be NULL */
+};
+
+/* `member` is zeroed.  false: no memory. */
+bool member_open(struct member *member, const struct member_config *config);
 
 /* Only after the endpoint has been freed. */
 void member_close(struct member *member);
@@ -37,7 +43,8 @@ uint64_t member_step(struct member *member, struct rdt_endpoint *ep, uint64_t no
 /* Fails the group with "rank R `what`" and completes every request. */
 void member_abort(struct member *member, int code, const char *what);
 
-/* Aborts pending requests, and closes each connection once its messages are delivered. */
+/* Aborts pending requests, and closes each connection once its messages are delivered.  Rank 0
+ * stays while other ranks need it as their relay. */
 void member_leave(struct member *member);
 bool member_has_left(const struct member *member);
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "sequencer.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <string.h>
 
@@ -41,6 +42,7 @@ static void compare(struct links *links, struct gradwire_request *request, uint3
     if (signature_matches(&own, other)) {
         request->matched_count += !request->matched[rank];
         request->matched[rank] = true;
+        assert(request->matched_count <= links->size);
         return;
     }
     signature_format(&own, own_text);
@@ -86,6 +88,8 @@ static void start(struct sequencer *sequencer, struct gradwire_request *request)
     struct early_signature **list = &sequencer->early[sequencer->started % SEQUENCER_ACTIVE_MAX];
     struct links *links = sequencer->links;
 
+    assert(request->call.kind < CALL_SEND);
+    assert(request->matched_count == 0);
     requests_push(&sequencer->active, request);
     request->matched[links->rank] = true;
     request->matched_count = 1;
@@ -106,12 +110,27 @@ static void start(struct sequencer *sequencer, struct gradwire_request *request)
     collective_start(sequencer->engine, &request->call.collective);
 }
 
+/* The limit on early data applies only while a rank has not started the oldest call.  That rank
+ * needs nothing more from this one to get there, so waiting for it cannot deadlock. */
+static bool may_send(struct sequencer *sequencer)
+{
+    struct links *links = sequencer->links;
+    struct window *window = &links->peers.window;
+    const struct requests *active = &sequencer->active;
+
+    window_set_ahead(window, active->head && active->tail->matched_count < links->size);
+    return active->head && links_has_capacity(links) &&
+           (active->head->matched_count == links->size || window_allows_early(window));
+}
+
 bool sequencer_advance(struct sequencer *sequencer)
 {
+    assert(sequencer->engine);
+    assert(!sequencer->active.head == (sequencer->started == sequencer->completed));
     while (sequencer->waiting.head &&
            sequencer->started - sequencer->completed < SEQUENCER_ACTIVE_MAX)
         start(sequencer, requests_pop(&sequencer->waiting));
-    return links_has_room(sequencer->links) && collective_advance(sequencer->engine);
+    return may_send(sequencer) && collective_advance(sequencer->engine);
 }
 
 void sequencer_collect(struct sequencer *sequencer, struct requests *done)
@@ -120,17 +139,19 @@ void sequencer_collect(struct sequencer *sequencer, struct requests *done)
     const int err = collective_status(sequencer->engine);
     bool all_matched = true;
 
+    assert(sequencer->completed <= collective_finished(sequencer->engine));
+    assert(collective_finished(sequencer->engine) <= sequencer->started);
     while (err == 0 && sequencer->completed < collective_finished(sequencer->engine) &&
            sequencer->active.head->matched_count == links->size) {
         requests_push(done, requests_pop(&sequencer->active));
         sequencer->completed++;
     }
-    if (err == 0 && links->closed_count == 0)
+    if (err == 0 && links->relay.left_count == 0)
         return;
     for (const struct gradwire_request *at = sequencer->active.head; at; at = at->next) {
         all_matched = all_matched && at->matched_count == links->size;
         for (uint32_t r = 0; r < links->size; r++) {
-            if (links->to[r].state == LINK_CLOSED && !at->matched[r])
+            if (!at->matched[r] && links_has_left(links, r))
                 links_blame(links, r, GRADWIRE_EPEER, "has left the group");
         }
     }

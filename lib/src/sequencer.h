@@ -30,7 +30,7 @@ void sequencer_close(struct sequencer *sequencer);
 void sequencer_on_signature(struct sequencer *sequencer, uint32_t rank, const uint8_t *bytes,
                             size_t len);
 
-/* Starts waiting calls and sends one chunk.  false: there was no chunk or no room for it. */
+/* Starts waiting calls and sends one chunk.  false: there was no chunk, or it has to wait. */
 bool sequencer_advance(struct sequencer *sequencer);
 
 /* Moves finished requests to `done`, and fails the group if one can never finish. */

@@ -59,7 +59,7 @@ static int exchange(struct gradwire_group *parent, const struct invitation *own,
         if (err < 0)
             break;
         rdt_thread_lock(parent->thread);
-        addresses[i] = parent->member.links.to[args.peer].address;
+        addresses[i] = links_peer(&parent->member.links, own->ranks[i])->addr;
         addresses[i].port = other.port;
         other.port = own->port;
         if (memcmp(&other, own, sizeof other) != 0) {
@@ -78,7 +78,7 @@ int gradwire_subgroup(struct gradwire_group *parent, const int32_t *ranks, int32
                       struct gradwire_group **out)
 {
     struct group_config config;
-    struct rdt_addr addresses[GRADWIRE_RANKS_MAX];
+    struct rdt_addr addresses[GRADWIRE_RANKS_MAX] = {0};
     struct invitation own = {0};
     struct gradwire_group *group;
     const int rank = take_ranks(&own, &parent->config, ranks, count);

@@ -59,9 +59,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct fuzz_input input = {.at = bytes, .left = len};
     struct started calls[STEPS_MAX] = {{0}};
-    struct member member = {.links.window_len = SIZE_MAX};
+    struct member member = {.links.peers.window.min_len = WINDOW_LEN_MAX};
 
-    if (!member_open(&member, 0, RANKS, NULL))
+    if (!member_open(&member, &(struct member_config){.size = RANKS, .dead_ns = 1}))
         abort();
     for (int i = 0; i < STEPS_MAX && input.left > 0 && member.links.failure.code == 0; i++) {
         const uint8_t choice = fuzz_u8(&input) % 18;
