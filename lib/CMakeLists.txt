@@ -6,7 +6,7 @@ include(CMakePackageConfigHelpers)
 # Tests link these objects to run a member in virtual time.
 add_library(gradwire_objects OBJECT src/address.c src/api.c src/bootstrap.c src/call.c src/error.c
   src/group.c src/links.c src/mailbox.c src/member.c src/request.c src/sequencer.c src/subgroup.c
-  src/service_api.c src/service_buffers.c src/service_link.c)
+  src/matrix/service_api.c src/matrix/service_buffers.c src/matrix/service_link.c)
 target_include_directories(gradwire_objects PUBLIC include)
 target_compile_definitions(gradwire_objects PRIVATE GRADWIRE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(gradwire_objects PUBLIC collective peer_group rdt m PRIVATE gradwire_options)

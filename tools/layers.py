@@ -113,7 +113,7 @@ DOORS = {
     "curses.h":    ("coordinator/cmd/top.c",),
     "microhttpd.h": ("coordinator/listen/http.c",),
     "check.h":     ("tests/",),
-    "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/inference/", "lib/src/service_link.h",
+    "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/inference/", "lib/src/matrix/service_link.h",
                     "coordinator/status/board.c",
                     "rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),

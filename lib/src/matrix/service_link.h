@@ -8,7 +8,7 @@
  * while they wait.
  */
 
-#include "error.h"
+#include "../error.h"
 
 #include <cluster/proto/service.h>
 
