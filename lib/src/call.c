@@ -14,7 +14,8 @@ enum {
     RING_BROADCAST_MIN = 128 << 10, /* bytes per rank; from here the root's link is the limit */
     PIPELINE_DEPTH = 8, /* chunks of a slice, so that totals follow partial sums at once */
     CHUNK_LEN_MIN = 8 << 10,
-    TOPK_PPM_DEFAULT = CODEC_PPM / 100
+    TOPK_PPM_DEFAULT = CODEC_PPM / 100,
+    TOPK_TOTAL_FACTOR_MAX = 3
 };
 
 static const uint64_t block_len_max = (uint64_t)1 << 38;
@@ -63,11 +64,29 @@ static uint32_t parse_ppm(const char *text)
     return *text == '\0' ? ppm : 0;
 }
 
+/* The ranks keep different values, so their total has more that matter. */
+static void compress_totals(struct call *call)
+{
+    struct collective_call *c = &call->collective;
+    const uint32_t factor = call->size < TOPK_TOTAL_FACTOR_MAX ? call->size : TOPK_TOTAL_FACTOR_MAX;
+    const uint32_t keep_ppm = factor * c->codec.keep_ppm;
+    const size_t len = strlen(call->codec);
+
+    c->total_codec = (struct codec){c->codec.kind, keep_ppm < CODEC_PPM ? keep_ppm : CODEC_PPM};
+    c->total_residual = c->residual;
+    snprintf(call->codec + len, sizeof call->codec - len, " both ways");
+}
+
 static int take_codec(struct call *call, const struct gradwire_args *args)
 {
     static const char topk[] = "topk:";
     struct codec codec = {CODEC_TOPK, TOPK_PPM_DEFAULT};
 
+    if (args->flags & ~(uint64_t)GRADWIRE_COMPRESS_TOTALS)
+        return error_set(GRADWIRE_EINVAL, "flags is %#" PRIx64 "; the only flag is %d", args->flags,
+                         GRADWIRE_COMPRESS_TOTALS);
+    if (!args->codec && args->flags)
+        return error_set(GRADWIRE_EINVAL, "compressing the totals needs a codec");
     if (!args->codec)
         return args->residual ? error_set(GRADWIRE_EINVAL, "a residual needs a codec") : 0;
     if (call->kind != CALL_ALL_REDUCE || args->dtype != GRADWIRE_F32 ||
@@ -90,6 +109,8 @@ static int take_codec(struct call *call, const struct gradwire_args *args)
         snprintf(call->codec, sizeof call->codec, "%s", codec_name(codec.kind));
     call->collective.codec = codec;
     call->collective.residual = args->residual;
+    if (args->flags && codec.kind != CODEC_F32)
+        compress_totals(call);
     return 0;
 }
 
@@ -275,11 +296,17 @@ static void choose_schedule(struct call *call)
         c->schedule = ROUTE_RING;
     if (call->kind == CALL_ALL_REDUCE && c->schedule == ROUTE_MESH) {
         const uint64_t encoded = call->codec[0] ? codec_len(c->codec, c->blocks->count) : len;
+        const uint64_t total =
+            c->total_codec.kind != CODEC_F32 ? codec_len(c->total_codec, c->blocks->count) : len;
 
-        if ((n - 1) * encoded <= (n - 1) * (encoded + len) / n + DIRECT_EXTRA_MAX)
+        if ((n - 1) * encoded <= (n - 1) * (encoded + total) / n + DIRECT_EXTRA_MAX) {
             c->schedule = ROUTE_DIRECT;
-        else
+            /* Every rank adds all terms itself, so no total is sent. */
+            c->total_codec = (struct codec){CODEC_F32, 0};
+            c->total_residual = NULL;
+        } else {
             c->chunk_len = len / n / PIPELINE_DEPTH + CHUNK_LEN_MIN;
+        }
     }
 }
 

@@ -9,6 +9,7 @@ from ._native import library
 from .errors import Error, InputError, MismatchError, PeerError, Timeout
 
 PENDING, ANY_SOURCE, FOREVER = 1, -1, -1
+COMPRESS_TOTALS = 1  # of Args.flags
 DTYPES = {name: code for code, name in enumerate(
     "float32 float64 float16 bfloat16 int8 uint8 int16 uint16 int32 uint32 int64 uint64 bool".split())}
 REDUCTIONS = {name: code for code, name in enumerate("sum prod min max avg band bor bxor".split())}
@@ -27,7 +28,7 @@ class Args(ctypes.Structure):
                 ("reduction", c_int), ("peer", c_int32), ("tag", c_int32), ("timeout_ms", c_int64),
                 ("in_counts", POINTER(c_size_t)), ("out_counts", POINTER(c_size_t)),
                 ("in_blocks", POINTER(c_void_p)), ("out_blocks", POINTER(c_void_p)),
-                ("codec", c_char_p), ("residual", c_void_p)]
+                ("codec", c_char_p), ("residual", c_void_p), ("flags", ctypes.c_uint64)]
 
 
 @functools.cache

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from ctypes import c_char_p, c_size_t, c_void_p
 from typing import NamedTuple
 
-from ._binding import DTYPES, FOREVER, PENDING, REDUCTIONS, Args, Options, api, check
+from ._binding import COMPRESS_TOTALS, DTYPES, FOREVER, PENDING, REDUCTIONS, Args, Options, api, check
 from ._keys import KeyFile, key_path, warn_if_exposed
 from ._waiting import slices
 from .errors import Error, InputError, Timeout
@@ -181,10 +181,11 @@ class Communicator:
 
     def start(self, operation: str, source: Side = None, target: Side = None, *, reduction: str | None = None,
               peer: int = 0, tag: int = 0, timeout: float | None = None, codec: str | None = None,
-              residual: Block | None = None) -> Request:
+              residual: Block | None = None, compress_totals: bool = False) -> Request:
         args = _describe(source, target, reduction, self.size)
         args.peer, args.tag = _int32("the rank", peer), _int32("tag", tag)
         args.timeout_ms, args.codec = _milliseconds("timeout", timeout), _text(codec)
+        args.flags = COMPRESS_TOTALS if compress_totals else 0
         if residual:
             if (residual.dtype, residual.nbytes) != ("float32", 4 * args.count):
                 raise InputError(f"residual has {residual.nbytes // residual.itemsize} {residual.dtype} values; "

@@ -63,10 +63,14 @@ class Group:
         return request
 
     def all_reduce(self, array: NDArray[Any], op: str = "sum", *, codec: str | None = None,
-                   residual: NDArray[np.float32] | None = None, wait: bool = True) -> Request:
-        """Reduces in place. With a codec, `residual` carries the compression error to the next call."""
+                   residual: NDArray[np.float32] | None = None, compress_totals: bool = False,
+                   wait: bool = True) -> Request:
+        """Reduces in place. With a codec, `residual` carries the compression error to the next call.
+
+        `compress_totals` also compresses the totals that travel back.
+        """
         block = _output(array)
-        return self._run("all_reduce", block, block, wait, reduction=op, codec=codec,
+        return self._run("all_reduce", block, block, wait, reduction=op, codec=codec, compress_totals=compress_totals,
                          residual=None if residual is None else _output(residual))
 
     def reduce(self, array: NDArray[Any], root: int = 0, op: str = "sum", *, wait: bool = True) -> Request:

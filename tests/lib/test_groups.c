@@ -243,6 +243,8 @@ START_TEST(bad_arguments__are_explained_and_leave_the_group_working)
          "bor is not defined for f32"},
         {gradwire_all_reduce, GRADWIRE_ARGS(.codec = "zip"), "use f32, bf16"},
         {gradwire_all_reduce, GRADWIRE_ARGS(.codec = "topk:1.5"), "use f32, bf16"},
+        {gradwire_all_reduce, GRADWIRE_ARGS(.flags = GRADWIRE_COMPRESS_TOTALS), "needs a codec"},
+        {gradwire_all_reduce, GRADWIRE_ARGS(.codec = "int8", .flags = 2), "flags is 0x2"},
         {gradwire_broadcast, GRADWIRE_ARGS(.codec = "int8"), "needs an all_reduce"},
         {gradwire_broadcast, GRADWIRE_ARGS(.peer = -1), "peer is -1"},
         {gradwire_all_gather, GRADWIRE_ARGS(.out = data, .out_counts = &two), "but 2 in `out`"},

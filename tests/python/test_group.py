@@ -58,6 +58,15 @@ class GroupTest(unittest.TestCase):
         self.assertTrue(residuals.any() and (sums == sums[0]).all())
         assert_allclose(sums[0] + residuals.sum(0), values.sum(0), atol=1e-5)
 
+    def test_compressed_totals_are_equal_and_their_error_is_kept(self):
+        values = np.random.default_rng(1).normal(size=(3, 100_000)).astype(np.float32)
+        sums, residuals = values.copy(), np.zeros_like(values)
+        self.on_all(lambda group: group.all_reduce(sums[group.rank], codec="bf16", residual=residuals[group.rank],
+                                                   compress_totals=True))
+        self.assertTrue((sums == sums[0]).all())
+        self.assertFalse((sums.view(np.uint32) & 0xFFFF).any())  # bf16 values
+        assert_allclose(sums[0] + residuals.sum(0), values.sum(0), atol=1e-5)
+
     def test_bad_arguments_leave_the_group_usable(self):
         group, x = self.groups[0], np.zeros(6, np.float32)
         for text, call in (("contiguous", lambda: group.all_reduce(x[::2])),

@@ -101,7 +101,8 @@ GRADWIRE_API int gradwire_world_size(const struct gradwire_group *group);
 GRADWIRE_API void gradwire_abort(struct gradwire_group *group);
 
 /* Aborts pending calls, delivers what completed calls have sent, and frees the group.  Call it
- * before the process exits, or slower ranks may miss the last messages. */
+ * before the process exits, or slower ranks may miss the last messages.  On rank 0, it waits up to
+ * the group's timeout while other ranks still use that rank as their relay. */
 GRADWIRE_API void gradwire_close(struct gradwire_group *group);
 
 /* ---------- operations ---------- */
@@ -133,6 +134,12 @@ enum gradwire_reduction {
     GRADWIRE_BXOR = 7
 };
 
+enum gradwire_flag {
+    /* With a codec: also compresses the totals that travel back.  `residual` then carries their
+     * error too.  A topk total keeps min(world_size, 3) times the fraction. */
+    GRADWIRE_COMPRESS_TOTALS = 1
+};
+
 /*
  * The struct and its lists are copied.  Buffers are aligned for the dtype and borrowed until the
  * call completes.  Pending calls run concurrently, so one must not use the output of another.
@@ -157,6 +164,7 @@ struct gradwire_args {
     /* For an all-reduce of F32 with SUM or AVG. */
     const char *codec; /* compresses each rank's input: "bf16", "f16", "int8" or "topk[:0.01]" */
     float *residual;   /* optional (count): carries the compression error to the next call */
+    uint64_t flags;    /* of enum gradwire_flag */
 };
 
 #define GRADWIRE_ARGS(...)                                                                         \

@@ -122,12 +122,13 @@ class ProcessGroup(dist.ProcessGroup):
                 self._start(work, "all_reduce", block, block, opts, reduction=_reduction(opts))
         return work
 
-    def allreduce_compressed(self, tensor: Tensor, codec: str | None, residual: Tensor | None = None) -> Work:
+    def allreduce_compressed(self, tensor: Tensor, codec: str | None, residual: Tensor | None = None, *,
+                             compress_totals: bool = False) -> Work:
         """Averages a float32 tensor in place. `residual` carries the compression error to the next call."""
         work = self._work(tensor)
         block = work.write(tensor)
         return self._start(work, "all_reduce", block, block, None, reduction="avg", codec=codec,
-                           residual=None if residual is None else work.write(residual))
+                           residual=None if residual is None else work.write(residual), compress_totals=compress_totals)
 
     def _allreduce_sparse(self, tensor: Tensor, opts: Options) -> None:
         """Gathers all entries and adds them in rank order. Blocks, because the sizes must be known first."""
