@@ -2,7 +2,7 @@
 #ifndef CLUSTER_GROUP_HELLO_H
 #define CLUSTER_GROUP_HELLO_H
 
-/* The first message on a connection between peers.  Layout: docs/protocol.md, "Peer groups". */
+/* The first message on a connection between peers.  Layout: docs/protocol.md, section 13.8. */
 
 #include <stddef.h>
 #include <stdint.h>

@@ -20,5 +20,6 @@ gradwire_test(NAME test_schedule SOURCES test_schedule.c LIBS cluster LABELS clu
 gradwire_test(NAME test_text SOURCES test_text.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_options SOURCES test_options.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_collective SOURCES test_collective.c LIBS collective LABELS cluster)
+gradwire_test(NAME test_peer_group SOURCES test_peer_group.c LIBS peer_group LABELS cluster)
 gradwire_test(NAME test_encoded_sums SOURCES test_encoded_sums.c LIBS collective LABELS cluster)
 gradwire_test(NAME test_training_bodies SOURCES test_training.c LIBS cluster LABELS cluster)

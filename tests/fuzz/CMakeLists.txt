@@ -48,6 +48,7 @@ endforeach()
 fuzz_target(idx LIBS nn ZLIB::ZLIB LABELS nn)
 fuzz_target(codec LIBS collective LABELS cluster)
 fuzz_target(collective LIBS collective LABELS cluster)
+fuzz_target(peers LIBS peer_group LABELS cluster)
 fuzz_target(secagg LIBS secagg LABELS cluster)
 fuzz_target(federated SOURCES ../federated/study.c LIBS coordinator_core node_core fingerprint_once
   LABELS coordinator)

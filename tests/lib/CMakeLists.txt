@@ -3,6 +3,8 @@ foreach(part operations groups)
   gradwire_test(NAME test_lib_${part} SOURCES test_${part}.c ranks.c LIBS gradwire
     LABELS lib threads e2e TIMEOUT 180)
 endforeach()
+gradwire_test(NAME test_lib_members SOURCES test_members.c network.c LIBS gradwire_objects
+  LABELS lib)
 if(NOT GRADWIRE_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
   gradwire_script_test(NAME lib_installed LABELS lib e2e TIMEOUT 180
     COMMAND python3 tests/lib/installed.py ${PROJECT_BINARY_DIR}/lib)

@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef TESTS_LIB_NETWORK_H
+#define TESTS_LIB_NETWORK_H
+
+/* Ranks on real rdt endpoints, joined by a simulated network in virtual time. */
+
+#include <lib/src/member.h>
+
+enum { NETWORK_RANKS_MAX = 6 };
+
+struct network_rank {
+    struct member member;
+    struct rdt_endpoint *ep; /* NULL: its process has ended */
+    uint64_t step_ns;
+    bool is_firewalled; /* it receives only from the ranks that it has sent to */
+    bool is_cut_from[NETWORK_RANKS_MAX];
+    uint64_t sent_len[NETWORK_RANKS_MAX];
+    uint64_t delay_ns; /* of what it sends */
+};
+
+struct network {
+    struct network_rank ranks[NETWORK_RANKS_MAX];
+    uint32_t size;
+    uint32_t loss_percent;
+    uint64_t now_ns, random;
+};
+
+extern struct network network;
+
+void network_open(uint32_t size, bool has_rendezvous);
+void network_close(void);
+void network_cut(uint32_t a, uint32_t b, bool is_cut);
+void network_kill(uint32_t rank);
+void network_leave(uint32_t rank);
+void network_run_ms(uint64_t ms);
+
+/* Connects all ranks, which must succeed. */
+void network_connect(void);
+
+struct gradwire_request *network_start(uint32_t rank, enum call_kind kind,
+                                       const struct gradwire_args *args);
+
+/* Runs until the request completes, which must be with `code` and a message that contains `text`.
+ * Frees it. */
+void network_expect(struct gradwire_request *request, int code, const char *text);
+
+#endif
