@@ -32,18 +32,21 @@ static int check_rounds(const struct config_reading *r)
 static int check_workers(const struct config_reading *r, const struct strategy_settings *settings)
 {
     const struct config_train *train = &r->config->train;
+    const struct exchange_traits *exchange =
+        exchange_traits(strategy_traits(settings->kind)->exchange);
     const char *cause = strategy_traits(settings->kind)->is_adaptive ? "this train.strategy"
                         : settings->codec != CODEC_F32               ? "train.codec"
                         : settings->overlap                          ? "train.overlap"
                         : settings->keeps_inner                      ? "train.inner_state keep"
                                                                      : "automatic settings";
 
-    if (strcmp(train->reduce, "auto") != 0)
+    if (exchange->has_servers && strcmp(train->reduce, "auto") != 0)
         return config_fail(r, "train.reduce", "%s cannot be combined with %s (allowed: auto)",
                            train->reduce, cause);
-    if (train->workers > STRATEGY_SERVED_MAX)
-        return config_fail(r, "train.workers", "is %" PRIu32 " (allowed: at most %d with %s)",
-                           train->workers, STRATEGY_SERVED_MAX, cause);
+    if (train->workers > exchange->workers_max)
+        return config_fail(r, "train.workers",
+                           "is %" PRIu32 " (allowed: at most %" PRIu32 " with %s)", train->workers,
+                           exchange->workers_max, cause);
     if (train->workers > 0 && settings->servers > train->workers) {
         return config_fail(r, "train.servers",
                            "is %" PRIu32

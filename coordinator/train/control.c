@@ -181,8 +181,8 @@ static void wind_down(struct coord *coord)
  * does not show.  So when one rank's state has another origin, all ranks get the same copy. */
 static bool is_mixed_ring(const struct coord *coord)
 {
-    for (uint32_t rank = 0; coord->config.reduce == REDUCE_RING && rank < coord->group.plan.size;
-         rank++) {
+    for (uint32_t rank = 0;
+         coord->group.problem.schedule == ROUTE_RING && rank < coord->group.plan.size; rank++) {
         const struct roster_node *node = group_rank(&coord->group, rank);
 
         if (node->lineage == 0 || node->lineage != coord->lineage ||

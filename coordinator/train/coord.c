@@ -371,6 +371,10 @@ int coord_open(struct coord **out, const struct coord_config *config)
                                                     [REDUCE_MESH] = ROUTE_MESH,
                                                     [REDUCE_TREE] = ROUTE_TREE,
                                                     [REDUCE_RING] = ROUTE_RING};
+    const enum route_schedule reduce = schedules[config->reduce];
+    /* The f32 all-reduce adds in hop order on a ring, which a replay could not repeat.  So an
+     * adaptive run takes those steps on a tree. */
+    const bool adds_in_hop_order = reduce == ROUTE_RING && strategy_is_plain(&config->strategy);
     const size_t parameters = nn_model_parameters(config->model);
     const size_t saved_floats =
         strategy_saved_floats(&config->strategy, parameters, config->inner_vectors);
@@ -392,15 +396,16 @@ int coord_open(struct coord **out, const struct coord_config *config)
     lifecycle_init(&coord->life, &config->lifecycle, &training, coord);
     coord->life.config.nodes_hold_work = config->logged_steps > config->step;
     coord->roster.members = &coord->life.members;
-    coord->roster.waits_for_stragglers = config->reduce == REDUCE_RING || saved_workers > 0;
+    coord->roster.waits_for_stragglers = adds_in_hop_order || saved_workers > 0;
     coord->roster.saved_workers = saved_workers;
     coord->group.roster = coord->evaluation.roster = &coord->roster;
     coord->group.rounds = config->schedule.workers > 0;
+    coord->group.reduce = reduce;
     coord->group.problem = (struct planner_problem){
         .leaves = schedule_leaves_max(&config->schedule),
         .vector_bytes = (double)(parameters * sizeof(float)),
-        .use_all_nodes = config->use_all_nodes || config->reduce == REDUCE_RING,
-        .schedule = schedules[config->reduce],
+        .use_all_nodes = config->use_all_nodes || adds_in_hop_order,
+        .schedule = reduce == ROUTE_RING && !adds_in_hop_order ? ROUTE_TREE : reduce,
         .correction = 1};
     coord->evaluation.samples = config->test ? nn_dataset_count(config->test) : 0;
     coord->segments = (struct segments){.group = &coord->group,

@@ -127,7 +127,7 @@ static void send_views(struct group *group)
         struct route_group connected = view.group;
         struct route_ranks peers;
 
-        if (plan->schedule == ROUTE_RING && plan->size <= RING_MEASURED_MAX)
+        if (plan->schedule == ROUTE_RING && !group->has_workers && plan->size <= RING_MEASURED_MAX)
             connected.schedule = ROUTE_MESH;
         route_peers(&connected, &peers);
         view.peers_count = peers.count;

@@ -13,7 +13,8 @@
 struct group {
     struct roster *roster;
     struct planner_problem problem;
-    bool rounds; /* leaves are virtual workers */
+    bool rounds;                /* leaves are virtual workers */
+    enum route_schedule reduce; /* for modes with workers; ROUTE_SCHEDULES: choose one */
 
     struct step_plan plan;
     bool has_workers; /* the plan is from placement.h, and its leaves are the workers of a mode */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/train/placement.h>
 
+#include <assert.h>
 #include <inttypes.h>
 #include <math.h>
 
@@ -25,7 +26,8 @@ static double rtt_ns(const struct group *group, const struct roster_node *node)
                                         : group_uplink_rtt_ns(group, node);
 }
 
-/* Describes the available nodes in group->nodes, fastest first, as if a step had one leaf. */
+/* Describes the available nodes in group->nodes, fastest first and without workers, as if a
+ * step had one leaf. */
 static uint32_t survey(struct group *group, uint64_t step)
 {
     const uint32_t count = group_survey(group, step);
@@ -52,19 +54,14 @@ static double slowest_ns(const struct planner_node *nodes, uint32_t count, uint3
     return slowest / workers;
 }
 
-/* Gives each worker to the node that finishes it first.  Returns the time of a step. */
-static double share(struct planner_node *nodes, uint32_t count, uint32_t workers, bool use_all)
+/* Gives the next worker to the node that finishes it first.  The nodes are sorted by speed. */
+static void add_worker(struct planner_node *nodes, uint32_t count, uint32_t worker, bool use_all)
 {
-    for (uint32_t i = 0; i < count; i++)
-        nodes[i].leaves = 0;
-    for (uint32_t worker = 0; worker < workers; worker++) {
-        struct planner_node *best = nodes;
+    struct planner_node *best = nodes;
 
-        for (struct planner_node *at = nodes; at < nodes + count && at <= nodes + worker; at++)
-            best = (at->leaves + 1) * step_ns(at) < (best->leaves + 1) * step_ns(best) ? at : best;
-        (use_all && worker < count ? &nodes[worker] : best)->leaves++;
-    }
-    return slowest_ns(nodes, count, workers);
+    for (struct planner_node *at = nodes; at < nodes + count && at <= nodes + worker; at++)
+        best = (at->leaves + 1) * step_ns(at) < (best->leaves + 1) * step_ns(best) ? at : best;
+    (use_all && worker < count ? &nodes[worker] : best)->leaves++;
 }
 
 struct conditions placement_survey(struct group *group, uint64_t step, uint32_t workers,
@@ -75,8 +72,8 @@ struct conditions placement_survey(struct group *group, uint64_t step, uint32_t 
 
     out.alone_ns = step_ns(group->nodes);
     for (uint32_t count = 1; count <= 2 * out.nodes && count <= workers_max; count++) {
-        const double shared_ns =
-            share(group->nodes, out.nodes, count, group->problem.use_all_nodes);
+        add_worker(group->nodes, out.nodes, count - 1, group->problem.use_all_nodes);
+        const double shared_ns = slowest_ns(group->nodes, out.nodes, count);
         /* More workers than nodes balance unequal speeds, but cost bytes and accuracy. */
         const double cost_ns = shared_ns * (count > out.nodes ? worth_a_move * worth_a_move : 1) *
                                (count != workers ? worth_a_move : 1);
@@ -172,6 +169,14 @@ static void log_servers(const struct group *group, uint64_t step, uint32_t serve
     }
 }
 
+/* Other routes than a mesh forward more bytes, but need fewer connections. */
+static enum route_schedule route_of(enum route_schedule reduce, uint32_t size)
+{
+    if (size > ROUTE_FULL_MAX && reduce != ROUTE_RING)
+        return ROUTE_TREE;
+    return reduce == ROUTE_SCHEDULES ? ROUTE_MESH : reduce;
+}
+
 enum group_state placement_update(struct group *group, uint64_t step, const struct mode *mode,
                                   uint32_t nodes_max)
 {
@@ -180,11 +185,13 @@ enum group_state placement_update(struct group *group, uint64_t step, const stru
 
     if (count == 0)
         return GROUP_EMPTY;
-    plan->schedule = ROUTE_MESH;
-    plan->step_ns = plan->compute_ns =
-        share(group->nodes, used, mode->workers, group->problem.use_all_nodes || mode->servers > 0);
+    for (uint32_t worker = 0; worker < mode->workers; worker++)
+        add_worker(group->nodes, used, worker, group->problem.use_all_nodes || mode->servers > 0);
+    plan->step_ns = plan->compute_ns = slowest_ns(group->nodes, used, mode->workers);
     for (plan->size = 0; plan->size < used && group->nodes[plan->size].leaves > 0; plan->size++)
         plan->ranks[plan->size] = group->nodes[plan->size];
+    plan->schedule = route_of(group->reduce, plan->size);
+    assert(mode->servers == 0 || plan->schedule == ROUTE_MESH);
     order_ranks(group, mode->servers);
     if (refresh(group, count, mode) && (nodes_max == 1 || !should_change(group, mode->servers)))
         return group_keep_plan(group);

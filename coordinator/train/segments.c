@@ -44,8 +44,11 @@ enum group_state segments_prepare(struct segments *segments)
     const uint64_t step = segments->journal->position.step;
 
     if (!strategy_is_plain(&context->settings)) {
-        context->now = placement_survey(segments->group, step, segments->next.mode.workers,
-                                        (uint32_t)fmin(context->schedule.batch, ROUTE_FULL_MAX));
+        const enum exchange_kind exchange = strategy_traits(context->settings.kind)->exchange;
+
+        context->now = placement_survey(
+            segments->group, step, segments->next.mode.workers,
+            (uint32_t)fmin(context->schedule.batch, exchange_traits(exchange)->workers_max));
         if (context->now.nodes == 0)
             return GROUP_EMPTY;
     }
@@ -57,7 +60,7 @@ enum group_state segments_prepare(struct segments *segments)
         return group_update(segments->group, step);
     /* A replay keeps its workers on one node, since moving them would reset them. */
     return placement_update(segments->group, step, &segments->next.mode,
-                            is_replayed(segments) ? 1 : ROUTE_FULL_MAX);
+                            is_replayed(segments) ? 1 : ROUTE_RANKS_MAX);
 }
 
 static uint32_t planned_steps(const struct segments *segments, uint64_t steps_max)

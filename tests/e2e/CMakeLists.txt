@@ -65,7 +65,7 @@ foreach(case codecs worker_state_survives one_worker_is_sync server_dies stop_re
   gradwire_script_test(NAME e2e_strategies_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/strategies.py ${case})
 endforeach()
-foreach(case reductions ring peers_with_a_token large_samples)
+foreach(case reductions codec_reductions ring peers_with_a_token large_samples)
   gradwire_script_test(NAME e2e_exchange_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/exchange.py ${case})
 endforeach()

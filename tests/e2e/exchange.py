@@ -24,6 +24,15 @@ def reductions():
             check_whole(place, f"{reduce}{nodes}", "one")
 
 
+def codec_reductions():
+    """More workers than a mesh has nodes.  With a codec, even a ring gives the weights of one node."""
+    with Place(batch=140, epochs=1, codec="int8", workers=70) as place:
+        place.train("one", "--standalone", 1)
+        for reduce, nodes in (("star", 3), ("tree", 5), ("ring", 4)):
+            train_with(place, reduce, reduce, nodes, *ALL_NODES)
+            check_whole(place, reduce, "one")
+
+
 def ring():
     """Its bits depend on the node count but not on timing, and differ only by rounding."""
     with Place(batch=61, leaf=5) as place:
@@ -70,4 +79,4 @@ def large_samples():
 
 
 if __name__ == "__main__":
-    main({case.__name__: case for case in (reductions, ring, peers_with_a_token, large_samples)})
+    main({case.__name__: case for case in (reductions, codec_reductions, ring, peers_with_a_token, large_samples)})

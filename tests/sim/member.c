@@ -177,7 +177,9 @@ void member_start(struct sim_member *member, const struct member_config *config,
     member->random = config->seed;
     draw_entropy(config->seed, rdt.entropy);
     assert(rdt.connections_max <= WATCH_SLOTS);
-    if (rdt_open(&member->ep, &rdt) < 0 || wire_open(&member->wire, member->ep) < 0) {
+    member->watch.loans = malloc(WATCH_LOANS_MAX * sizeof *member->watch.loans);
+    if (!member->watch.loans || rdt_open(&member->ep, &rdt) < 0 ||
+        wire_open(&member->wire, member->ep) < 0) {
         fprintf(stderr, "%s: out of memory\n", config->name);
         abort();
     }
@@ -192,4 +194,5 @@ void member_end(struct sim_member *member)
     member->running = false;
     wire_free(member->wire);
     rdt_free(member->ep);
+    free(member->watch.loans);
 }

@@ -9,7 +9,7 @@
 
 #include "problem.h"
 
-enum { ORACLE_WORKERS_MAX = 24, ORACLE_FLOATS_MAX = 128 };
+enum { ORACLE_WORKERS_MAX = 90, ORACLE_FLOATS_MAX = 128 };
 
 struct oracle_segments {
     struct problem *problem;

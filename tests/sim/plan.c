@@ -193,8 +193,9 @@ void plan_make(struct plan *plan, uint64_t seed)
     plan->problem = problem_make(&state);
     plan->reduce = (enum coord_reduce)below(&state, REDUCE_RING + 1);
     if (seed >= PLAN_STRATEGY_SEEDS) {
-        plan->problem = PROBLEM_INT8 + (uint32_t)below(&state, PROBLEM_CURVE - PROBLEM_INT8);
-        plan->reduce = REDUCE_AUTO;
+        plan->problem = PROBLEM_INT8 + (uint32_t)below(&state, PROBLEM_AUTO + 1 - PROBLEM_INT8);
+        if (plan->problem >= PROBLEM_SSP && plan->problem <= PROBLEM_SWITCH)
+            plan->reduce = REDUCE_AUTO; /* servers allow no other */
     }
     plan->use_all_nodes = !one_in(&state, 3);
     plan->nodes = 1 + (uint32_t)below(&state, PLAN_NODES_MAX);

@@ -53,6 +53,15 @@ static const struct strategy_settings strategies[PROBLEMS_ALL] = {
                       .topk = 0.25,
                       .keeps_inner = true,
                       .overlap = true},
+    /* More workers than parameters, and than the last batch has samples. */
+    [PROBLEM_MANY_GRADIENTS] = {.codec = CODEC_TOPK, .topk = 0.25, .workers = 90},
+    [PROBLEM_MANY_DELTAS] = {.kind = STRATEGY_LOCAL,
+                             .codec = CODEC_INT8,
+                             .workers = 70,
+                             .period = 2,
+                             .keeps_inner = true,
+                             .overlap = true},
+    [PROBLEM_MANY_CHOSEN] = {.codec = CODEC_BF16},
 };
 
 /* Batches that leaves divide and do not, odd and prime sample counts, trees of 1 to 11 leaves. */
@@ -111,6 +120,9 @@ static const struct kind kinds[PROBLEMS_ALL] = {
     [PROBLEM_ASYNC] = {small_model, 61, 4, 2, 3, false, NN_MOMENTUM, 0, 0},
     [PROBLEM_SWITCH] = {small_model, 161, 8, 2, 4, false, NN_ADAM, 0, 0},
     [PROBLEM_AUTO] = {small_model, 241, 8, 2, 3, false, NN_ADAM, 0, 0},
+    [PROBLEM_MANY_GRADIENTS] = {small_model, 130, 100, 2, 3, false, NN_MOMENTUM, 0, 0},
+    [PROBLEM_MANY_DELTAS] = {small_model, 290, 75, 2, 2, false, NN_ADAM, 70, 2},
+    [PROBLEM_MANY_CHOSEN] = {small_model, 150, 75, 2, 3, false, NN_SGD, 0, 0},
 
     {"{\"input\":[12],\"layers\":[{\"dense\":168},\"relu\",{\"dense\":180},\"relu\",{\"dense\":3}],"
      "\"loss\":\"cross_entropy\"}",

@@ -29,6 +29,9 @@ enum {
     PROBLEM_ASYNC,
     PROBLEM_SWITCH,
     PROBLEM_AUTO,
+    PROBLEM_MANY_GRADIENTS, /* this and the next two have more than 64 workers */
+    PROBLEM_MANY_DELTAS,
+    PROBLEM_MANY_CHOSEN,
     PROBLEM_CURVE, /* 1,024 leaves of a large model; last, as it is slow */
     PROBLEMS_ALL,
     PROBLEM_STEPS_MAX = 128

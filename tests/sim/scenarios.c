@@ -326,6 +326,37 @@ static void replay_repeats_a_run(struct scenario *s, uint32_t idx)
     expect(s, "a replay has the same weights", s->outcome.weights_hash == first.weights_hash, 1, 1);
 }
 
+/* The oracle checks every step.  One node is killed, and the others end with `route`. */
+static void many_workers_survive_a_death(struct scenario *s, uint32_t problem, uint32_t nodes,
+                                         enum coord_reduce reduce, const char *route)
+{
+    char plan[ACTION_TEXT_MAX];
+
+    plan_make_perfect(&s->plan, problem, nodes);
+    s->plan.reduce = reduce;
+    s->plan.full_size = nodes > PLAN_NODES_MAX;
+    add_fault(s, (struct plan_fault){
+                     .kind = PLAN_KILL, .moment = PLAN_COLLECTIVE, .step = 2, .skip = nodes});
+    run(s);
+    snprintf(plan, sizeof plan, " nodes=%u reduce=%s ", (unsigned)nodes - 1, route);
+    expect(s, plan, strstr(s->outcome.last_plan, plan) != NULL, 1, 1);
+    expect(s, "relayed chunks", (double)s->tally.relayed, 0, 0);
+}
+
+static void codecs_follow_every_route(struct scenario *s)
+{
+    for (enum coord_reduce reduce = REDUCE_STAR; reduce <= REDUCE_RING; reduce++) {
+        many_workers_survive_a_death(s, PROBLEM_MANY_GRADIENTS, 6, reduce,
+                                     plan_reduce_names[reduce]);
+        many_workers_survive_a_death(s, PROBLEM_MANY_DELTAS, 6, reduce, plan_reduce_names[reduce]);
+    }
+    many_workers_survive_a_death(s, PROBLEM_MANY_GRADIENTS, 67, REDUCE_AUTO, "tree");
+    many_workers_survive_a_death(s, PROBLEM_MANY_DELTAS, 67, REDUCE_RING, "ring");
+    many_workers_survive_a_death(s, PROBLEM_MANY_CHOSEN, 67, REDUCE_STAR, "tree");
+    /* The death makes the group small enough for a mesh. */
+    many_workers_survive_a_death(s, PROBLEM_MANY_DELTAS, 65, REDUCE_AUTO, "mesh");
+}
+
 bool scenarios_run(const struct problem *problems, const struct world_files *files, bool verbose)
 {
     static struct scenario s;
@@ -357,5 +388,6 @@ bool scenarios_run(const struct problem *problems, const struct world_files *fil
     server_is_the_nearest_node_and_may_die(&s);
     for (uint32_t problem = PROBLEM_PERIOD; problem <= PROBLEM_AUTO; problem++)
         replay_repeats_a_run(&s, problem);
+    codecs_follow_every_route(&s);
     return !s.failed;
 }

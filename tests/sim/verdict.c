@@ -15,12 +15,12 @@
 /* Silence for 2.5 s is death, and goodbyes take up to 2 s. */
 static const uint64_t noticed_within = 6ull * 1000000000;
 
-/* A ring adds in another order than the oracle.  Every other schedule must be exact. */
+/* A ring without segments adds in another order than the oracle.  All else must be exact. */
 static const double ring_tolerance = 1e-4;
 
 static bool is_ring(const struct world *world)
 {
-    return world->plan->reduce == REDUCE_RING;
+    return world->plan->reduce == REDUCE_RING && strategy_is_plain(&world->problem->coord.strategy);
 }
 
 /* Then the oracle can follow only when the run's log is complete. */
@@ -77,6 +77,8 @@ void verdict_on_event(void *state, const struct event *event, uint64_t now_ns)
         on_stuck(machine_named(world, text + strlen("lost node=")));
     if (event->kind == EVENT_SERVER)
         world->outcome->server = machine_named(world, text + strlen("server node="))->idx;
+    if (event->kind == EVENT_PLAN)
+        snprintf(world->outcome->last_plan, sizeof world->outcome->last_plan, "%s", text);
     if (event->kind == EVENT_VIEW)
         world->planned_ns = now_ns;
     if (event->kind == EVENT_END)

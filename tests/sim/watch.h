@@ -15,7 +15,10 @@
 
 struct rdt_endpoint;
 
-enum { WATCH_LOANS_MAX = 1024, WATCH_SLOTS = WIRE_SLOTS /* connections of an endpoint */ };
+enum {
+    WATCH_LOANS_MAX = 8192,  /* an exchange has a message for each pair of up to 90 workers */
+    WATCH_SLOTS = WIRE_SLOTS /* connections of an endpoint */
+};
 
 struct watch_loan {
     struct rdt_conn conn;
@@ -26,7 +29,7 @@ struct watch_loan {
 
 struct watch {
     size_t loans_count;
-    struct watch_loan loans[WATCH_LOANS_MAX];
+    struct watch_loan *loans;       /* (WATCH_LOANS_MAX); the member owns them */
     uint64_t heard_ns[WATCH_SLOTS]; /* something valid, by slot of the connection */
     uint64_t stalled_ns;            /* it did not run for so long at once */
     bool all_valid; /* spares counting valid datagrams, which is linear in the connections */
