@@ -528,8 +528,10 @@ static void on_computed(struct worker *worker, const struct input *input)
 
 /* ---------- steps ---------- */
 
-static bool is_coordinator(const struct worker *worker, const struct input *input)
+static bool is_coordinator(struct worker *worker, const struct input *input)
 {
+    if (peers_link(&worker->peering.peers, input->conn))
+        return false;
     if (worker->state == WORKER_CONNECTING)
         return input->kind != IN_MESSAGE && !input->incoming &&
                rdt_addr_equal(&input->peer, peer_of(worker));
