@@ -20,6 +20,7 @@ struct rdt_config member_endpoint_config(uint32_t size, uint64_t dead_ns)
                                .listen = true,
                                .send_fifo = true, /* a chunk is of use only once it is whole */
                                .connections_max = links_connections_max(size),
+                               .busy_max = 2 * size, /* each side may send on a different one */
                                .pool_bytes = POOL_LEN + (uint64_t)size * POOL_LEN_PER_RANK,
                                .messages_max = MESSAGES_MAX,
                                .incoming_max = MESSAGES_MAX,
