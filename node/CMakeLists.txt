@@ -5,7 +5,7 @@
 find_package(Threads REQUIRED)
 
 add_library(node_core STATIC job.c uplink.c worker.c matmul/matrix.c matmul/matrix_engine.c train/data.c
-  train/engine.c train/job.c train/peering.c train/executor.c train/supply.c train/trainer.c
+  train/engine.c train/peering.c train/executor.c train/supply.c train/trainer.c
   train/transfer.c reporter.c sampler.c federated/learner.c federated/offers.c federated/site.c)
 target_compile_definitions(node_core PRIVATE _GNU_SOURCE)
 target_compile_options(node_core PRIVATE -ffp-contract=off)

@@ -72,7 +72,7 @@ LAYERS = {
 for folder in ("membership", "job", "strategy", "train", "federated", "dispatch"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
 LAYERS["coordinator/dispatch/"][0].add("blocks/")
-for stem in ("worker", "job", "train/job", "reporter", "uplink", "matmul/matrix", "train/peering", "train/executor", "train/supply",
+for stem in ("worker", "job", "reporter", "uplink", "matmul/matrix", "train/peering", "train/executor", "train/supply",
              "train/trainer", "train/transfer",
              "doctor/inspector", "doctor/link_test", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "blocks/", "cluster/"} | PUBLIC, PURE)

@@ -1,61 +1,117 @@
 /* SPDX-License-Identifier: MIT */
-#include <node/train/trainer.h>
 
+/*
+ * The node job of a training run: it carries out the coordinator's requests one at a time and
+ * answers each with STATUS.  HALT replaces the request in progress.
+ */
+
+#include <node/job.h>
+#include <node/train/executor.h>
 #include <node/train/transfer.h>
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 static const char bad_request[] = "the coordinator sent a request that does not fit the run";
 
-void trainer_init(struct trainer *trainer, struct uplink *uplink, struct peering *peering)
+struct trainer {
+    struct job job;
+    struct message eval; /* that the job computes */
+    struct nn_result *results;
+
+    struct uplink *uplink;
+    struct engine engine;
+    struct peering *peering;
+    struct executor executor;
+
+    struct message request; /* kind 0: none */
+    bool wants_measure;
+    uint64_t measured_ns;
+    size_t loaded_floats;
+    struct message evals[TRAINING_EVALS_MAX];
+    uint32_t evals_count;
+    uint64_t messages;      /* chunks and samples received: a sign of progress */
+    struct rdt_stats stats; /* at the last STATUS */
+};
+
+static void init(void *state, const struct worker_config *config, struct uplink *uplink,
+                 struct peering *peering)
 {
+    struct trainer *trainer = state;
+
     trainer->uplink = trainer->executor.uplink = uplink;
     trainer->peering = trainer->executor.peering = peering;
     trainer->executor.engine = &trainer->engine;
-    trainer->job.trainer = trainer;
+    trainer->engine.threads = config->threads;
+    trainer->engine.data_dir = config->data_dir;
+    trainer->engine.store = config->store;
+    trainer->engine.loan = config->loan;
 }
 
-void trainer_close(struct trainer *trainer)
+static void close_job(void *state)
 {
+    struct trainer *trainer = state;
+
     executor_close(&trainer->executor);
     engine_close(&trainer->engine);
-    free(trainer->job.results);
+    free(trainer->results);
 }
 
-static void halt(struct trainer *trainer)
+static struct node_job_error prepare(void *state, const struct message *welcome,
+                                     const uint8_t *body, struct nn_error *error)
 {
+    struct trainer *trainer = state;
+    const int err = engine_prepare(&trainer->engine, welcome, body, error);
+
+    return (struct node_job_error){.text = err < 0 ? error->text : NULL};
+}
+
+static struct body_ready start(void *state)
+{
+    const struct trainer *trainer = state;
+    const struct engine *engine = &trainer->engine;
+    const struct body_ready ready = {.fingerprint = engine->fingerprint,
+                                     .has_train = engine->supplies[BODY_TRAIN].missing == 0,
+                                     .has_test = engine->supplies[BODY_TEST].missing == 0};
+
+    actions_event(trainer->uplink->out, EVENT_JOINED,
+                  "run=%016" PRIx64 " train_data=%s test_data=%s", trainer->uplink->run_id,
+                  ready.has_train ? "own" : "sent", ready.has_test ? "own" : "sent");
+    return ready;
+}
+
+/* Stops working and keeps the state. */
+static void halt(void *state)
+{
+    struct trainer *trainer = state;
+
     executor_halt(&trainer->executor);
     trainer->request.kind = 0;
-    trainer->job.request.kind = 0; /* the result of an evaluation in progress is not wanted */
+    trainer->eval.kind = 0; /* the result of an evaluation in progress is not wanted */
     trainer->evals_count = 0;
     trainer->loaded_floats = 0;
-}
-
-void trainer_on_lost(struct trainer *trainer)
-{
-    halt(trainer);
 }
 
 /* ---------- evaluating and measuring ---------- */
 
 static void run_job(struct job *job)
 {
-    const struct trainer_job *self = (const struct trainer_job *)job;
-    struct replica *replica = self->trainer->engine.replica;
+    const struct trainer *trainer = (const struct trainer *)job;
+    struct replica *replica = trainer->engine.replica;
 
     if (job->kind == JOB_MEASURE)
         replica_rehearse(replica);
     else
-        replica_evaluate(replica, (struct span){self->request.first, self->request.count},
-                         self->results);
+        replica_evaluate(replica, (struct span){trainer->eval.first, trainer->eval.count},
+                         trainer->results);
 }
 
 static void start_job(struct trainer *trainer, enum job_kind kind, double samples)
 {
     assert(trainer->uplink->jobs == 0);
     assert(!trainer->executor.exchange);
-    trainer->job.job = (struct job){run_job, kind, samples};
-    uplink_compute(trainer->uplink, &trainer->job.job);
+    trainer->job = (struct job){run_job, kind, samples};
+    uplink_compute(trainer->uplink, &trainer->job);
 }
 
 /* Requests the samples that are missing. */
@@ -81,23 +137,21 @@ static bool has_test_samples(struct trainer *trainer, const struct message *eval
 
 static const char *start_eval(struct trainer *trainer)
 {
-    struct trainer_job *job = &trainer->job;
-
     assert(engine_holds(&trainer->engine, trainer->evals[0].step));
-    job->request = trainer->evals[0];
+    trainer->eval = trainer->evals[0];
     memmove(trainer->evals, trainer->evals + 1, --trainer->evals_count * sizeof *trainer->evals);
-    free(job->results);
-    job->results = calloc(job->request.count, sizeof *job->results);
-    if (!job->results)
+    free(trainer->results);
+    trainer->results = calloc(trainer->eval.count, sizeof *trainer->results);
+    if (!trainer->results)
         return "not enough memory to evaluate";
-    start_job(trainer, JOB_EVALUATE, (double)job->request.count * SCHEDULE_EVAL_LEAF);
+    start_job(trainer, JOB_EVALUATE, (double)trainer->eval.count * SCHEDULE_EVAL_LEAF);
     return NULL;
 }
 
 static void send_evaluated(struct trainer *trainer)
 {
-    const struct nn_result *results = trainer->job.results;
-    struct message head = trainer->job.request;
+    const struct nn_result *results = trainer->results;
+    struct message head = trainer->eval;
     uint8_t *body;
 
     head.kind = MSG_EVALUATED;
@@ -119,20 +173,21 @@ static uint64_t rehearsals_per_leaf(const struct engine *engine)
            ((schedule_pieces_max(schedule) + engine->threads - 1) / engine->threads);
 }
 
-void trainer_on_computed(struct trainer *trainer, const struct input *input)
+static struct node_job_error on_computed(void *state, const struct input *input)
 {
-    const struct trainer_job *job = &trainer->job;
+    struct trainer *trainer = state;
     const struct job *done = input->job;
 
     if ((done->kind == JOB_GRADIENT || done->kind == JOB_MEASURE) && done->samples > 0)
         meter_add_work(&trainer->uplink->meter,
                        done->samples * nn_model_flops(trainer->engine.model), input->busy_ns);
-    if (input->job != job)
+    if (done != &trainer->job)
         executor_on_computed(&trainer->executor, input);
-    else if (job->job.kind == JOB_MEASURE)
+    else if (done->kind == JOB_MEASURE)
         trainer->measured_ns = (input->busy_ns + 1) * rehearsals_per_leaf(&trainer->engine);
-    else if (job->request.kind == MSG_EVAL)
+    else if (trainer->eval.kind == MSG_EVAL)
         send_evaluated(trainer);
+    return (struct node_job_error){.text = NULL};
 }
 
 /* ---------- requests ---------- */
@@ -187,8 +242,9 @@ static const char *on_request(struct trainer *trainer, const struct input *input
     return NULL;
 }
 
-const char *trainer_on_message(struct trainer *trainer, const struct input *input)
+static const char *on_message(void *state, const struct input *input)
 {
+    struct trainer *trainer = state;
     const struct message *head = &input->head;
 
     trainer->messages += head->kind == MSG_CHUNK || head->kind == MSG_SAMPLES;
@@ -248,8 +304,9 @@ static void send_status(struct trainer *trainer)
     trainer->request.kind = 0;
 }
 
-const char *trainer_advance(struct trainer *trainer)
+static const char *advance(void *state)
 {
+    struct trainer *trainer = state;
     const char *error = executor_advance(&trainer->executor);
 
     if (error || trainer->uplink->jobs > 0 || trainer->executor.exchange)
@@ -266,3 +323,41 @@ const char *trainer_advance(struct trainer *trainer)
     }
     return NULL;
 }
+
+static bool is_blocked(const void *state)
+{
+    const struct trainer *trainer = state;
+
+    return trainer->request.kind == MSG_RUN;
+}
+
+static bool needs_handover(const void *state)
+{
+    const struct trainer *trainer = state;
+
+    return trainer->engine.step != trainer->engine.loaded;
+}
+
+static bool holds_other_run(const void *state, uint64_t run_id)
+{
+    const struct trainer *trainer = state;
+    const struct engine *engine = &trainer->engine;
+
+    return engine->has_state && engine->step > 0 && engine->run_id != run_id;
+}
+
+const struct node_job_type training_job_type = {
+    .size = sizeof(struct trainer),
+    .is_persistent = true,
+    .init = init,
+    .close = close_job,
+    .prepare = prepare,
+    .start = start,
+    .message = on_message,
+    .computed = on_computed,
+    .advance = advance,
+    .halt = halt,
+    .is_blocked = is_blocked,
+    .needs_handover = needs_handover,
+    .holds_other_run = holds_other_run,
+};
