@@ -25,7 +25,6 @@ struct item {
     uint8_t *copy;
     size_t len;
     void *user, *job;
-    int status;
     enum rdt_closed reason;
 };
 
@@ -87,7 +86,6 @@ static void close_conn(uint32_t idx, enum rdt_closed reason)
             continue;
         item->kind = ITEM_RELEASED;
         item->to = item->to == 0 ? conn->node : 0;
-        item->status = RDT_ABORTED;
     }
     add(ITEM_CLOSED, 0, idx)->reason = reason;
     add(ITEM_CLOSED, conn->node, idx)->reason = RDT_CLOSED_PEER;
@@ -100,7 +98,6 @@ static void act_send(uint32_t proc, const struct action *action)
     uint32_t to = proc == 0 ? conn->node : 0;
     struct item *item = add(conn->open ? ITEM_MESSAGE : ITEM_RELEASED, conn->open ? to : proc, idx);
 
-    item->status = conn->open ? 0 : RDT_ABORTED;
     item->head = action->head;
     item->len = action->body_len;
     item->user = action->user;
@@ -287,10 +284,7 @@ static void take(struct item *item)
         break;
     case ITEM_RELEASED:
         if (item->user) {
-            feed(item->to, (struct input){.kind = IN_RELEASED,
-                                          .conn = conn,
-                                          .user = item->user,
-                                          .status = item->status});
+            feed(item->to, (struct input){.kind = IN_RELEASED, .conn = conn, .user = item->user});
         }
         break;
     case ITEM_COMPUTED:
