@@ -58,7 +58,8 @@ debian_package(gradwire COMPONENTS Unspecified gradwire gradwire_development rdt
   CONTROL_EXTRA postinst prerm postrm triggers
   DESCRIPTION "neural network training across ordinary machines"
     "The coordinator and node programs, libgradwire, rdt-cat and tools for network"
-    "emulation. Results are bit-identical for any node count or packet loss.")
+    "emulation. With the default strategy and reduction, results are bit-identical"
+    "for any node count or packet loss.")
 debian_package(libgradwire-nn-dev COMPONENTS nn SECTION libdevel
   DEPENDS "libc6-dev, libexif-dev, libjansson-dev, libpng-dev, libturbojpeg0-dev, libxxhash-dev, \
 libzip-dev, pkg-config, zlib1g-dev"
