@@ -8,7 +8,7 @@
 #include <inttypes.h>
 #include <math.h>
 
-static void flush(struct json_writer *json)
+void json_write_flush(struct json_writer *json)
 {
     assert(json->file);
     fwrite(json->text, 1, json->len, json->file);
@@ -19,15 +19,15 @@ static void put(struct json_writer *json, const char *text)
 {
     for (; *text; text++) {
         if (json->len == sizeof json->text - 1)
-            flush(json);
+            json_write_flush(json);
         json->text[json->len++] = *text;
     }
 }
 
-static void put_string(struct json_writer *json, const char *text, size_t len)
+static void put_string(struct json_writer *json, const char *text)
 {
     put(json, "\"");
-    for (size_t i = 0; i < len && text[i] != '\0'; i++) {
+    for (size_t i = 0; text[i] != '\0'; i++) {
         char escaped[8] = {text[i]};
 
         if ((unsigned char)text[i] < ' ')
@@ -40,14 +40,16 @@ static void put_string(struct json_writer *json, const char *text, size_t len)
 }
 
 /* Keys are literals of ours, and need no escapes. */
-static void put_member(struct json_writer *json, const char *key, const char *value)
+void json_write_encoded(struct json_writer *json, const char *key, const char *value)
 {
     if (json->has_members)
         put(json, json->layout == JSON_LAYOUT_SPACED ? ", " : ",");
     json->has_members = true;
-    put(json, json->layout == JSON_LAYOUT_LINES ? "\n  \"" : "\"");
-    put(json, key);
-    put(json, json->layout == JSON_LAYOUT_COMPACT ? "\":" : "\": ");
+    if (key) {
+        put(json, json->layout == JSON_LAYOUT_LINES ? "\n  \"" : "\"");
+        put(json, key);
+        put(json, json->layout == JSON_LAYOUT_COMPACT ? "\":" : "\": ");
+    }
     put(json, value);
 }
 
@@ -65,18 +67,18 @@ void json_write_end(struct json_writer *json)
     put(json, json->layout == JSON_LAYOUT_LINES ? "\n}\n" : "}\n");
     json->text[json->len] = '\0';
     if (json->file)
-        flush(json);
+        json_write_flush(json);
 }
 
 void json_write_text(struct json_writer *json, const char *key, const char *text)
 {
-    put_member(json, key, "");
-    put_string(json, text, SIZE_MAX);
+    json_write_encoded(json, key, "");
+    put_string(json, text);
 }
 
 void json_write_bool(struct json_writer *json, const char *key, bool value)
 {
-    put_member(json, key, value ? "true" : "false");
+    json_write_encoded(json, key, value ? "true" : "false");
 }
 
 void json_write_uint(struct json_writer *json, const char *key, uint64_t value)
@@ -84,7 +86,7 @@ void json_write_uint(struct json_writer *json, const char *key, uint64_t value)
     char text[TEXT_NUMBER_MAX];
 
     snprintf(text, sizeof text, "%" PRIu64, value);
-    put_member(json, key, text);
+    json_write_encoded(json, key, text);
 }
 
 void json_write_hash(struct json_writer *json, const char *key, uint64_t hash)
@@ -92,14 +94,14 @@ void json_write_hash(struct json_writer *json, const char *key, uint64_t hash)
     char text[TEXT_NUMBER_MAX];
 
     snprintf(text, sizeof text, "\"%016" PRIx64 "\"", hash);
-    put_member(json, key, text);
+    json_write_encoded(json, key, text);
 }
 
 void json_write_real(struct json_writer *json, const char *key, double value, int digits)
 {
     char text[TEXT_NUMBER_MAX];
 
-    put_member(json, key, text_number(value, digits, text));
+    json_write_encoded(json, key, text_number(value, digits, text));
 }
 
 void json_write_fixed(struct json_writer *json, const char *key, double value, int decimals)
@@ -107,15 +109,17 @@ void json_write_fixed(struct json_writer *json, const char *key, double value, i
     char text[DBL_MAX_10_EXP + TEXT_NUMBER_MAX];
 
     snprintf(text, sizeof text, "%.*f", decimals, value);
-    put_member(json, key, isfinite(value) ? text : "null");
+    json_write_encoded(json, key, isfinite(value) ? text : "null");
 }
 
-void json_text_quote(FILE *file, const char *text, size_t len)
+void json_write_open(struct json_writer *json, const char *key, enum json_container kind)
 {
-    struct json_writer json; /* not cleared: a response may quote many thousands of labels */
+    json_write_encoded(json, key, kind == JSON_AS_ARRAY ? "[" : "{");
+    json->has_members = false;
+}
 
-    json.file = file;
-    json.len = 0;
-    put_string(&json, text, len);
-    flush(&json);
+void json_write_close(struct json_writer *json, enum json_container kind)
+{
+    put(json, kind == JSON_AS_ARRAY ? "]" : "}");
+    json->has_members = true;
 }

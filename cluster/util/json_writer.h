@@ -5,6 +5,7 @@
 /*
  * Writes one JSON object, member by member, without allocating.  Unlike jansson, it takes unsigned
  * 64-bit values, a precision for each number, and paths that are not UTF-8, whose bytes it keeps.
+ * Keys are not escaped.  The key of an array's element is NULL.
  */
 
 #include <stdbool.h>
@@ -14,8 +15,10 @@
 enum json_layout {
     JSON_LAYOUT_COMPACT, /* {"a":1,"b":2} */
     JSON_LAYOUT_SPACED,  /* {"a": 1, "b": 2} */
-    JSON_LAYOUT_LINES    /* one member on each line */
+    JSON_LAYOUT_LINES    /* one member on each line; no nesting */
 };
+
+enum json_container { JSON_AS_OBJECT, JSON_AS_ARRAY };
 
 struct json_writer {
     FILE *file;
@@ -39,7 +42,14 @@ void json_write_hash(struct json_writer *json, const char *key, uint64_t hash); 
 void json_write_real(struct json_writer *json, const char *key, double value, int digits);
 void json_write_fixed(struct json_writer *json, const char *key, double value, int decimals);
 
-/* Writes a text alone, up to its NUL or `len` bytes, as a JSON string. */
-void json_text_quote(FILE *file, const char *text, size_t len);
+/* A value that is JSON already. */
+void json_write_encoded(struct json_writer *json, const char *key, const char *value);
+
+/* Around the members of a nested object or array. */
+void json_write_open(struct json_writer *json, const char *key, enum json_container kind);
+void json_write_close(struct json_writer *json, enum json_container kind);
+
+/* After json_write_close of the outermost object, this is json_write_end without the newline. */
+void json_write_flush(struct json_writer *json);
 
 #endif

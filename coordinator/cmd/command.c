@@ -2,6 +2,7 @@
 #include <coordinator/cmd/command.h>
 
 #include <cluster/runtime/process.h>
+#include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
 
@@ -158,10 +159,16 @@ void command_catch_signals(const struct args *args, const char *notice)
     static size_t idx;
     char *line = lines[idx++ % 2];
 
-    if (args->json)
-        snprintf(line, sizeof lines[0], "{\"note\": \"%s\"}\n", notice);
-    else
+    if (args->json) {
+        struct json_writer json;
+
+        json_write_begin(&json, NULL, JSON_LAYOUT_SPACED);
+        json_write_text(&json, "note", notice);
+        json_write_end(&json);
+        snprintf(line, sizeof lines[0], "%.*s", (int)sizeof lines[0] - 1, json.text);
+    } else {
         snprintf(line, sizeof lines[0], "%s%s\n", isatty(STDERR_FILENO) ? "\n" : "", notice);
+    }
     process_defer_stop(line);
 }
 

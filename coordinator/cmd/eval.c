@@ -89,33 +89,37 @@ static double share(uint64_t part, uint64_t all)
 
 static void print_json(const struct score *score)
 {
-    char number[TEXT_NUMBER_MAX];
-    size_t classes = score->classes;
+    const size_t classes = score->classes;
+    struct json_writer json;
 
-    printf("{\"test_accuracy\": %.6f, \"test_loss\": %s, \"correct\": %llu, \"samples\": %llu",
-           share(score->correct, score->samples), text_number(score->loss, 9, number),
-           (unsigned long long)score->correct, (unsigned long long)score->samples);
+    json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
+    json_write_fixed(&json, "test_accuracy", share(score->correct, score->samples), 6);
+    json_write_real(&json, "test_loss", score->loss, 9);
+    json_write_uint(&json, "correct", score->correct);
+    json_write_uint(&json, "samples", score->samples);
     if (classes > TOP)
-        printf(", \"top%d_accuracy\": %.6f", TOP, share(score->top, score->samples));
-    printf(", \"recall\": ");
+        json_write_fixed(&json, "top5_accuracy", share(score->top, score->samples), 6);
+    json_write_open(&json, "recall", JSON_AS_ARRAY);
     for (size_t i = 0; i < classes; i++)
-        printf("%s%s", i ? ", " : "[",
-               text_number(share(score->right[i], score->counts[i]), 6, number));
-    printf("]");
+        json_write_real(&json, NULL, share(score->right[i], score->counts[i]), 6);
+    json_write_close(&json, JSON_AS_ARRAY);
     if (score->matrix) {
-        printf(", \"confusion\": ");
+        json_write_open(&json, "confusion", JSON_AS_ARRAY);
         for (size_t i = 0; i < classes; i++) {
-            printf(i ? "], [" : "[[");
+            json_write_open(&json, NULL, JSON_AS_ARRAY);
             for (size_t j = 0; j < classes; j++)
-                printf("%s%llu", j ? ", " : "", (unsigned long long)score->matrix[i * classes + j]);
+                json_write_uint(&json, NULL, score->matrix[i * classes + j]);
+            json_write_close(&json, JSON_AS_ARRAY);
         }
-        printf("]]");
+        json_write_close(&json, JSON_AS_ARRAY);
     }
-    for (size_t i = 0; i < nn_schema_classes(score->schema); i++) {
-        fputs(i ? ", " : ", \"classes\": [", stdout);
-        json_text_quote(stdout, nn_schema_class(score->schema, i), SIZE_MAX);
+    if (nn_schema_classes(score->schema) > 0) {
+        json_write_open(&json, "classes", JSON_AS_ARRAY);
+        for (size_t i = 0; i < nn_schema_classes(score->schema); i++)
+            json_write_text(&json, NULL, nn_schema_class(score->schema, i));
+        json_write_close(&json, JSON_AS_ARRAY);
     }
-    puts(nn_schema_classes(score->schema) > 0 ? "]}" : "}");
+    json_write_end(&json);
 }
 
 static void print_table(const struct score *score)
@@ -167,6 +171,19 @@ static int count_all(struct score *score, const struct setup *setup, const float
     return 0;
 }
 
+static void print_count(uint64_t samples, bool as_json)
+{
+    struct json_writer json;
+
+    if (as_json) {
+        json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
+        json_write_uint(&json, "samples", samples);
+        json_write_end(&json);
+    } else {
+        printf("%llu samples\n", (unsigned long long)samples);
+    }
+}
+
 /* Negative: no memory. */
 static int print(const struct args *args, const struct setup *setup, const float *outputs,
                  double loss)
@@ -175,8 +192,7 @@ static int print(const struct args *args, const struct setup *setup, const float
     int err;
 
     if (given.samples) {
-        printf(args->json ? "{\"samples\": %llu}\n" : "%llu samples\n",
-               (unsigned long long)nn_dataset_count(setup->test));
+        print_count(nn_dataset_count(setup->test), args->json);
         return 0;
     }
     if (nn_dataset_targets(setup->test) > 0)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/cmd/eval_targets.h>
 
+#include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
 
 #include <math.h>
@@ -38,34 +39,33 @@ static void add_sample(struct errors *errors, const float *outputs, const float 
     errors->correct += right == errors->outputs;
 }
 
-static void print_figure(const struct errors *errors, int figure)
+static void write_figure(struct json_writer *json, const struct errors *errors, int figure)
 {
-    char number[TEXT_NUMBER_MAX];
-
-    printf(", \"%s\": ", names[figure]);
+    json_write_open(json, names[figure], JSON_AS_ARRAY);
     for (size_t i = 0; i < errors->outputs; i++)
-        printf("%s%s", i ? ", " : "[", text_number(errors->figures[i][figure], 9, number));
-    printf("]");
+        json_write_real(json, NULL, errors->figures[i][figure], 9);
+    json_write_close(json, JSON_AS_ARRAY);
 }
 
 static void print_json(const struct errors *errors)
 {
-    char number[TEXT_NUMBER_MAX];
+    struct json_writer json;
 
-    printf("{");
-    if (errors->has_accuracy)
-        printf("\"test_accuracy\": %.6f, \"correct\": %llu, ",
-               (double)errors->correct / (double)errors->samples,
-               (unsigned long long)errors->correct);
-    printf("\"test_loss\": %s, \"samples\": %llu", text_number(errors->loss, 9, number),
-           (unsigned long long)errors->samples);
+    json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
     if (errors->has_accuracy) {
-        print_figure(errors, RIGHT);
-    } else {
-        print_figure(errors, ABSOLUTE);
-        print_figure(errors, SQUARED);
+        json_write_fixed(&json, "test_accuracy", (double)errors->correct / (double)errors->samples,
+                         6);
+        json_write_uint(&json, "correct", errors->correct);
     }
-    printf("}\n");
+    json_write_real(&json, "test_loss", errors->loss, 9);
+    json_write_uint(&json, "samples", errors->samples);
+    if (errors->has_accuracy) {
+        write_figure(&json, errors, RIGHT);
+    } else {
+        write_figure(&json, errors, ABSOLUTE);
+        write_figure(&json, errors, SQUARED);
+    }
+    json_write_end(&json);
 }
 
 /* The name of its column or array, or else its number.  Returns the length. */

@@ -58,35 +58,36 @@ static void print_model(FILE *out, const struct init_task *task, bool regression
 struct object {
     FILE *out;
     const char *name;
-    bool started;
+    struct json_writer json; /* has no file before the first member */
 };
 
-static void add_key(struct object *object, const char *key)
+static struct json_writer *writer_of(struct object *object)
 {
-    if (!object->started)
-        fprintf(object->out, "    \"%s\": {", object->name);
-    fprintf(object->out, "%s\"%s\": ", object->started ? ", " : "", key);
-    object->started = true;
+    if (!object->json.file) {
+        fprintf(object->out, "    \"%s\": ", object->name);
+        json_write_begin(&object->json, object->out, JSON_LAYOUT_SPACED);
+    }
+    return &object->json;
 }
 
 static void add_string(struct object *object, const char *key, const char *value, const char *unset)
 {
-    if (strcmp(value, unset) == 0)
-        return;
-    add_key(object, key);
-    json_text_quote(object->out, value, SIZE_MAX);
+    if (strcmp(value, unset) != 0)
+        json_write_text(writer_of(object), key, value);
 }
 
 static void add_list(struct object *object, const char *key, const char *list)
 {
+    char item[CONFIG_LIST_MAX];
+
     if (!list[0])
         return;
-    add_key(object, key);
-    for (const char *item = list, *end; (end = strchr(item, '\n')); item = end + 1) {
-        fputs(item == list ? "[" : ", ", object->out);
-        json_text_quote(object->out, item, (size_t)(end - item));
+    json_write_open(writer_of(object), key, JSON_AS_ARRAY);
+    for (const char *end; (end = strchr(list, '\n')); list = end + 1) {
+        snprintf(item, sizeof item, "%.*s", (int)(end - list), list);
+        json_write_text(&object->json, NULL, item);
     }
-    fputc(']', object->out);
+    json_write_close(&object->json, JSON_AS_ARRAY);
 }
 
 /* Relative if it is below the configuration's directory, so that both can move together. */
@@ -99,16 +100,19 @@ static void add_path(struct object *object, const char *key, const char *path, c
                "");
 }
 
-static void end_object(const struct object *object)
+static void end_object(struct object *object)
 {
-    if (object->started)
-        fputs("},\n", object->out);
+    if (!object->json.file)
+        return;
+    json_write_close(&object->json, JSON_AS_OBJECT);
+    json_write_flush(&object->json);
+    fputs(",\n", object->out);
 }
 
 static void print_files(FILE *out, const char *name, const struct config_files *files,
                         const char *dir)
 {
-    struct object object = {out, name, false};
+    struct object object = {.out = out, .name = name};
 
     add_path(&object, "table", files->table, dir);
     add_path(&object, "folder", files->folder, dir);
@@ -123,7 +127,7 @@ static void print_files(FILE *out, const char *name, const struct config_files *
 
 static void print_data(FILE *out, const struct config_data *data, const char *dir)
 {
-    struct object columns = {out, "columns", false}, csv = {out, "csv", false};
+    struct object columns = {.out = out, .name = "columns"}, csv = {.out = out, .name = "csv"};
 
     fputs("  \"data\": {\n", out);
     print_files(out, "train", &data->train, dir);
@@ -137,10 +141,8 @@ static void print_data(FILE *out, const struct config_data *data, const char *di
     add_string(&csv, "decimal", data->csv.decimal, "auto");
     add_string(&csv, "encoding", data->csv.encoding, "");
     add_list(&csv, "missing", data->csv.missing);
-    if (data->csv.skip_lines > 0) {
-        add_key(&csv, "skip_lines");
-        fprintf(out, "%" PRIu32, data->csv.skip_lines);
-    }
+    if (data->csv.skip_lines > 0)
+        json_write_uint(writer_of(&csv), "skip_lines", data->csv.skip_lines);
     end_object(&csv);
     if (data->validation > 0)
         fprintf(out, "    \"validation\": %g,  // held out and reported as %s\n", data->validation,

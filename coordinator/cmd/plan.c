@@ -2,6 +2,7 @@
 /* `plan`: the layers of a run's model and what a leaf costs.  The data is not read. */
 #include <coordinator/cmd/command.h>
 
+#include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
 #include <coordinator/train/coord.h>
 
@@ -61,28 +62,43 @@ static void print_cost(const struct nn_model *model, uint32_t leaf)
                 plain.forward_bytes + plain.backward_bytes);
 }
 
+static void write_cost(struct json_writer *json, struct nn_cost cost)
+{
+    json_write_uint(json, "arena_bytes", cost.arena_bytes);
+    json_write_uint(json, "forward_bytes", cost.forward_bytes);
+    json_write_uint(json, "backward_bytes", cost.backward_bytes);
+}
+
 static void print_json(const struct nn_model *model, uint32_t leaf)
 {
-    const struct nn_cost planned = nn_model_cost(model, leaf, false);
-    const struct nn_cost plain = nn_model_cost(model, leaf, true);
+    struct json_writer json;
 
-    printf("{\"layers\": [");
+    json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
+    json_write_open(&json, "layers", JSON_AS_ARRAY);
     for (uint32_t i = 0; i < nn_model_layers(model); i++) {
         const struct nn_layer_report layer = nn_model_layer(model, i);
 
-        printf("%s{\"kind\": \"%s\", \"output\": [%" PRIu32 ", %" PRIu32 ", %" PRIu32
-               "], \"parameters\": %" PRIu64 ", \"flops\": %.0f, \"step\": %" PRId32 "}",
-               i == 0 ? "" : ", ", layer.kind, layer.out.channels, layer.out.height,
-               layer.out.width, layer.parameters, layer.flops, (int32_t)layer.step);
+        json_write_open(&json, NULL, JSON_AS_OBJECT);
+        json_write_text(&json, "kind", layer.kind);
+        json_write_open(&json, "output", JSON_AS_ARRAY);
+        json_write_uint(&json, NULL, layer.out.channels);
+        json_write_uint(&json, NULL, layer.out.height);
+        json_write_uint(&json, NULL, layer.out.width);
+        json_write_close(&json, JSON_AS_ARRAY);
+        json_write_uint(&json, "parameters", layer.parameters);
+        json_write_fixed(&json, "flops", layer.flops, 0);
+        json_write_fixed(&json, "step", (int32_t)layer.step, 0); /* -1: it has none */
+        json_write_close(&json, JSON_AS_OBJECT);
     }
-    printf("], \"parameters\": %zu, \"flops\": %.0f, \"leaf\": %" PRIu32,
-           nn_model_parameters(model), nn_model_flops(model), leaf);
-    printf(", \"arena_bytes\": %" PRIu64 ", \"forward_bytes\": %" PRIu64
-           ", \"backward_bytes\": %" PRIu64,
-           planned.arena_bytes, planned.forward_bytes, planned.backward_bytes);
-    printf(", \"unfused\": {\"arena_bytes\": %" PRIu64 ", \"forward_bytes\": %" PRIu64
-           ", \"backward_bytes\": %" PRIu64 "}}\n",
-           plain.arena_bytes, plain.forward_bytes, plain.backward_bytes);
+    json_write_close(&json, JSON_AS_ARRAY);
+    json_write_uint(&json, "parameters", nn_model_parameters(model));
+    json_write_fixed(&json, "flops", nn_model_flops(model), 0);
+    json_write_uint(&json, "leaf", leaf);
+    write_cost(&json, nn_model_cost(model, leaf, false));
+    json_write_open(&json, "unfused", JSON_AS_OBJECT);
+    write_cost(&json, nn_model_cost(model, leaf, true));
+    json_write_close(&json, JSON_AS_OBJECT);
+    json_write_end(&json);
 }
 
 static int run(struct args *args, char why[COMMAND_WHY_MAX])

@@ -48,18 +48,25 @@ struct server {
 
 static void announce(const struct server *server, uint32_t nodes)
 {
-    const bool json = server->progress.json;
+    if (server->progress.json) {
+        struct json_writer json;
 
-    printf(json ? "{\"ready\": true, \"nodes\": %u" : "ready nodes=%u", nodes);
-    if (server->http)
-        printf(json ? ", \"http\": \"%s\"" : " http=%s", http_address(server->http));
-    if (server->socket && json) {
-        fputs(", \"socket\": ", stdout);
-        json_text_quote(stdout, server->socket, strlen(server->socket));
-    } else if (server->socket) {
-        printf(" socket=%s", server->socket);
+        json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
+        json_write_bool(&json, "ready", true);
+        json_write_uint(&json, "nodes", nodes);
+        if (server->http)
+            json_write_text(&json, "http", http_address(server->http));
+        if (server->socket)
+            json_write_text(&json, "socket", server->socket);
+        json_write_end(&json);
+    } else {
+        printf("ready nodes=%u", nodes);
+        if (server->http)
+            printf(" http=%s", http_address(server->http));
+        if (server->socket)
+            printf(" socket=%s", server->socket);
+        putchar('\n');
     }
-    puts(json ? "}" : "");
     fflush(stdout);
 }
 

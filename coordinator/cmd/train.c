@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/cmd/train.h>
 
+#include <cluster/util/json_writer.h>
 #include <coordinator/run/resume.h>
 #include <coordinator/run/training.h>
 #include <coordinator/serve/dashboard/dashboard.h>
@@ -64,9 +65,17 @@ int train_or_resume(struct args *args, char why[COMMAND_WHY_MAX])
         return train(args, why);
     if (resume_check_values(args, why) < 0)
         return EXIT_USAGE;
-    printf(args->json ? "{\"outcome\": \"done\", \"steps\": %llu, \"nothing_to_do\": true}\n"
-                      : "nothing to do: the run finished after %llu steps\n",
-           (unsigned long long)steps);
+    if (args->json) {
+        struct json_writer json;
+
+        json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
+        json_write_text(&json, "outcome", "done");
+        json_write_uint(&json, "steps", steps);
+        json_write_bool(&json, "nothing_to_do", true);
+        json_write_end(&json);
+    } else {
+        printf("nothing to do: the run finished after %llu steps\n", (unsigned long long)steps);
+    }
     return EXIT_DONE;
 }
 

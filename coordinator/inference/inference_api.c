@@ -107,29 +107,47 @@ static void on_load(void *models, struct http_request *http)
 
 /* ---------- inference ---------- */
 
-static void write_head(FILE *json, const struct exchange *exchange)
+/* Text from a request keeps jansson's escapes.  false: no memory. */
+static bool write_string(struct json_writer *json, const char *key, const json_t *string)
 {
-    const json_t *id = json_object_get(exchange->request.options, "id");
+    if (!json_is_string(string))
+        return true;
+    char *encoded = json_dumps(string, JSON_ENCODE_ANY);
+    if (!encoded)
+        return false;
+    json_write_encoded(json, key, encoded);
+    free(encoded);
+    return true;
+}
 
-    fprintf(json, "{\"model_name\":\"%s\",\"model_version\":\"1\",", exchange->name);
-    if (json_is_string(id)) {
-        fputs("\"id\":", json);
-        json_dumpf(id, json, JSON_ENCODE_ANY);
-        fputc(',', json);
-    }
-    fprintf(json, "\"parameters\":{\"weights_xxh3\":\"%s\",\"batch_size\":%zu,\"on_nodes\":%s",
-            exchange->version->hash, exchange->batch.batch_size,
-            exchange->batch.on_nodes ? "true" : "false");
-    for (size_t i = 0; i < exchange->notes->count; i++) {
+static bool write_response(FILE *file, FILE *binary, struct exchange *exchange)
+{
+    struct infer_request *request = &exchange->request;
+    struct json_writer json;
+
+    json_write_begin(&json, file, JSON_LAYOUT_COMPACT);
+    json_write_text(&json, "model_name", exchange->name);
+    json_write_text(&json, "model_version", "1");
+    bool ok = write_string(&json, "id", json_object_get(request->options, "id"));
+    json_write_open(&json, "parameters", JSON_AS_OBJECT);
+    json_write_text(&json, "weights_xxh3", exchange->version->hash);
+    json_write_uint(&json, "batch_size", exchange->batch.batch_size);
+    json_write_bool(&json, "on_nodes", exchange->batch.on_nodes);
+    for (size_t i = 0; ok && i < exchange->notes->count; i++) {
         json_t *note = http_json_text(exchange->notes->lines[i].text);
+        char key[32];
 
-        if (note) {
-            fprintf(json, ",\"note_%zu\":", i + 1);
-            json_dumpf(note, json, JSON_ENCODE_ANY);
-        }
+        snprintf(key, sizeof key, "note_%zu", i + 1);
+        ok = write_string(&json, key, note);
         json_decref(note);
     }
-    fputs("},\"outputs\":", json);
+    json_write_close(&json, JSON_AS_OBJECT);
+    ok = ok ? model_outputs_write(&exchange->version->setup, request, exchange->batch.outputs,
+                                  &json, binary)
+            : infer_no_memory(request);
+    json_write_close(&json, JSON_AS_OBJECT);
+    json_write_flush(&json);
+    return ok;
 }
 
 static bool respond(struct exchange *exchange)
@@ -140,11 +158,8 @@ static bool respond(struct exchange *exchange)
     bool ok = json && binary;
 
     if (ok) {
-        write_head(json, exchange);
-        ok = model_outputs_write(&exchange->version->setup, &exchange->request,
-                                 exchange->batch.outputs, json, binary);
+        ok = write_response(json, binary, exchange);
         fflush(binary);
-        fputc('}', json);
         fwrite(tensors, 1, tensors_len, json);
     }
     if (!json || !binary || ferror(json) || ferror(binary))

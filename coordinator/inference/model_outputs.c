@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/inference/model_outputs.h>
 
-#include <cluster/util/json_writer.h>
 #include <coordinator/inference/prediction.h>
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,9 +15,8 @@ struct output {
 };
 
 struct writer {
-    FILE *out;
-    bool is_binary;
-    size_t count;
+    struct json_writer *json;
+    FILE *binary; /* NULL: the data goes into the JSON */
 };
 
 static size_t list_outputs(const struct setup *setup, struct output out[OUTPUTS_MAX])
@@ -63,41 +60,40 @@ json_t *model_outputs_describe(const struct setup *setup)
     return list;
 }
 
-static void write_integer(struct writer *writer, uint64_t value)
+static void write_integer(const struct writer *writer, uint64_t value)
 {
-    if (writer->is_binary)
-        fwrite(&value, sizeof value, 1, writer->out);
+    if (writer->binary)
+        fwrite(&value, sizeof value, 1, writer->binary);
     else
-        fprintf(writer->out, "%s%" PRIu64, writer->count++ ? "," : "", value);
+        json_write_uint(writer->json, NULL, value);
 }
 
-static void write_class(struct writer *writer, const char *name, size_t idx)
+static void write_class(const struct writer *writer, const char *name, size_t idx)
 {
     char number[24];
 
     snprintf(number, sizeof number, "%zu", idx);
     name = name ? name : number;
     const uint32_t len = (uint32_t)strlen(name);
-    if (writer->is_binary) {
-        fwrite(&len, sizeof len, 1, writer->out);
-        fputs(name, writer->out);
+    if (writer->binary) {
+        fwrite(&len, sizeof len, 1, writer->binary);
+        fputs(name, writer->binary);
     } else {
-        fputs(writer->count++ ? "," : "", writer->out);
-        json_text_quote(writer->out, name, len);
+        json_write_text(writer->json, NULL, name);
     }
 }
 
-static void write_sample(struct writer *writer, const struct setup *setup,
+static void write_sample(const struct writer *writer, const struct setup *setup,
                          const struct output *output, const float *values, float *scores)
 {
     const size_t best = prediction_scores(setup, values, scores);
 
     switch (output->kind) {
     case OUTPUT_SCORES:
-        if (writer->is_binary)
-            fwrite(scores, sizeof *scores, output->width, writer->out);
-        for (size_t i = 0; !writer->is_binary && i < output->width; i++)
-            fprintf(writer->out, "%s%.9g", writer->count++ ? "," : "", (double)scores[i]);
+        if (writer->binary)
+            fwrite(scores, sizeof *scores, output->width, writer->binary);
+        for (size_t i = 0; !writer->binary && i < output->width; i++)
+            json_write_real(writer->json, NULL, (double)scores[i], 9);
         break;
     case OUTPUT_CLASS_NAME:
         write_class(writer, nn_schema_class(setup->schema, best), best);
@@ -112,27 +108,31 @@ static void write_sample(struct writer *writer, const struct setup *setup,
     }
 }
 
-/* binary NULL: the data goes into the JSON. */
-static bool write_output(const struct setup *setup, const struct output *output,
-                         const float *values, size_t samples, FILE *json, FILE *binary)
+static bool write_output(const struct writer *writer, const struct setup *setup,
+                         const struct output *output, const float *values, size_t samples)
 {
-    struct writer writer = {binary ? binary : json, binary != NULL, 0};
+    struct json_writer *json = writer->json;
     float *scores = malloc(prediction_width(setup) * sizeof *scores);
-    const long start = binary ? ftell(binary) : 0;
+    const long start = writer->binary ? ftell(writer->binary) : 0;
+    const enum json_container last = writer->binary ? JSON_AS_OBJECT : JSON_AS_ARRAY;
 
     if (!scores)
         return false;
-    fprintf(json, "{\"name\":\"%s\",\"datatype\":\"%s\",\"shape\":[%zu", output->name,
-            output->datatype, samples);
+    json_write_open(json, NULL, JSON_AS_OBJECT);
+    json_write_text(json, "name", output->name);
+    json_write_text(json, "datatype", output->datatype);
+    json_write_open(json, "shape", JSON_AS_ARRAY);
+    json_write_uint(json, NULL, samples);
     if (output->width > 0)
-        fprintf(json, ",%zu", output->width);
-    fputs(binary ? "]," : "],\"data\":[", json);
+        json_write_uint(json, NULL, output->width);
+    json_write_close(json, JSON_AS_ARRAY);
+    json_write_open(json, writer->binary ? "parameters" : "data", last);
     for (size_t i = 0; i < samples; i++)
-        write_sample(&writer, setup, output, values + i * nn_model_outputs(setup->model), scores);
-    if (binary)
-        fprintf(json, "\"parameters\":{\"binary_data_size\":%ld}}", ftell(binary) - start);
-    else
-        fputs("]}", json);
+        write_sample(writer, setup, output, values + i * nn_model_outputs(setup->model), scores);
+    if (writer->binary)
+        json_write_uint(json, "binary_data_size", (uint64_t)(ftell(writer->binary) - start));
+    json_write_close(json, last);
+    json_write_close(json, JSON_AS_OBJECT);
     free(scores);
     return true;
 }
@@ -143,7 +143,7 @@ static const json_t *parameter(const json_t *object, const char *name)
 }
 
 bool model_outputs_write(const struct setup *setup, struct infer_request *request, float *outputs,
-                         FILE *json, FILE *binary)
+                         struct json_writer *json, FILE *binary)
 {
     const size_t samples = request->inputs[0].shape[0], width = nn_model_outputs(setup->model);
     const json_t *wanted = json_object_get(request->options, "outputs");
@@ -156,6 +156,7 @@ bool model_outputs_write(const struct setup *setup, struct infer_request *reques
             return infer_fail(request, HTTP_BAD_REQUEST, "the output for sample %zu is not finite",
                               i);
     }
+    json_write_open(json, "outputs", JSON_AS_ARRAY);
     for (size_t i = 0; i < (named > 0 ? named : count); i++) {
         const json_t *item = json_array_get(wanted, i), *flag = parameter(item, "binary_data");
         const char *name = item ? json_string_value(json_object_get(item, "name")) : all[i].name;
@@ -169,11 +170,10 @@ bool model_outputs_write(const struct setup *setup, struct infer_request *reques
                 count > 1 ? ", " : "", count > 1 ? all[1].name : "");
         }
         flag = flag ? flag : parameter(request->options, "binary_data_output");
-        fputc(i == 0 ? '[' : ',', json);
-        if (!write_output(setup, output, outputs, samples, json,
-                          json_is_true(flag) ? binary : NULL))
+        const struct writer writer = {json, json_is_true(flag) ? binary : NULL};
+        if (!write_output(&writer, setup, output, outputs, samples))
             return infer_no_memory(request);
     }
-    fputc(']', json);
+    json_write_close(json, JSON_AS_ARRAY);
     return true;
 }

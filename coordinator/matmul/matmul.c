@@ -5,6 +5,7 @@
 
 #include <cluster/config/config.h>
 #include <cluster/util/cpus.h>
+#include <cluster/util/json_writer.h>
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
 
@@ -366,11 +367,21 @@ static void say(const struct matmul *matmul, const struct matmul_result *result)
     const char *op = matmul->given.op ? matmul->given.op : "mul";
 
     if (args->json) {
-        printf("{\"op\": \"%s\", \"rows\": %zu, \"inner\": %zu, \"cols\": %zu, \"seconds\": %.6f, "
-               "\"gflops\": %.3f, \"bytes_moved\": %" PRIu64 ", \"nodes\": %u, \"blocks\": %" PRIu64
-               ", \"blocks_again\": %" PRIu64 ", \"nodes_wrong\": %u}\n",
-               op, c->rows, a->cols, c->cols, result->seconds, gflops, result->bytes, result->nodes,
-               result->blocks, result->again, result->wrong);
+        struct json_writer json;
+
+        json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
+        json_write_text(&json, "op", op);
+        json_write_uint(&json, "rows", c->rows);
+        json_write_uint(&json, "inner", a->cols);
+        json_write_uint(&json, "cols", c->cols);
+        json_write_fixed(&json, "seconds", result->seconds, 6);
+        json_write_fixed(&json, "gflops", gflops, 3);
+        json_write_uint(&json, "bytes_moved", result->bytes);
+        json_write_uint(&json, "nodes", result->nodes);
+        json_write_uint(&json, "blocks", result->blocks);
+        json_write_uint(&json, "blocks_again", result->again);
+        json_write_uint(&json, "nodes_wrong", result->wrong);
+        json_write_end(&json);
         return;
     }
     if (matmul->operands.result_rank == 2)

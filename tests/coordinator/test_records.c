@@ -33,6 +33,22 @@ START_TEST(event__every_kind_is_read_back_from_its_line)
 }
 END_TEST
 
+START_TEST(json__commas_follow_the_nesting)
+{
+    struct json_writer json;
+
+    json_write_begin(&json, NULL, JSON_LAYOUT_COMPACT);
+    json_write_open(&json, "a", JSON_AS_ARRAY);
+    json_write_open(&json, NULL, JSON_AS_OBJECT);
+    json_write_close(&json, JSON_AS_OBJECT);
+    json_write_uint(&json, NULL, 1);
+    json_write_close(&json, JSON_AS_ARRAY);
+    json_write_encoded(&json, "b", "[2]");
+    json_write_end(&json);
+    ck_assert_str_eq(json.text, "{\"a\":[{},1],\"b\":[2]}\n");
+}
+END_TEST
+
 START_TEST(json__values_keep_their_range_and_bytes)
 {
     struct json_writer json;
@@ -204,6 +220,7 @@ int main(void)
     TCase *tcase = tcase_create("records");
 
     tcase_add_test(tcase, event__every_kind_is_read_back_from_its_line);
+    tcase_add_test(tcase, json__commas_follow_the_nesting);
     tcase_add_test(tcase, json__values_keep_their_range_and_bytes);
     tcase_add_test(tcase, progress__a_json_note_survives_control_characters);
     tcase_add_loop_test(tcase, run_log__released_lines_are_written_and_read, 0,
