@@ -120,9 +120,9 @@ static const struct kind kinds[PROBLEMS_ALL] = {
     [PROBLEM_ASYNC] = {small_model, 61, 4, 2, 3, false, NN_MOMENTUM, 0, 0},
     [PROBLEM_SWITCH] = {small_model, 161, 8, 2, 4, false, NN_ADAM, 0, 0},
     [PROBLEM_AUTO] = {small_model, 241, 8, 2, 3, false, NN_ADAM, 0, 0},
-    [PROBLEM_MANY_GRADIENTS] = {small_model, 130, 100, 2, 3, false, NN_MOMENTUM, 0, 0},
+    [PROBLEM_MANY_GRADIENTS] = {small_model, 130, 100, 2, 2, false, NN_MOMENTUM, 0, 0},
     [PROBLEM_MANY_DELTAS] = {small_model, 290, 75, 2, 2, false, NN_ADAM, 70, 2},
-    [PROBLEM_MANY_CHOSEN] = {small_model, 150, 75, 2, 3, false, NN_SGD, 0, 0},
+    [PROBLEM_MANY_CHOSEN] = {small_model, 150, 75, 2, 2, false, NN_SGD, 0, 0},
 
     {"{\"input\":[12],\"layers\":[{\"dense\":168},\"relu\",{\"dense\":180},\"relu\",{\"dense\":3}],"
      "\"loss\":\"cross_entropy\"}",

@@ -345,16 +345,13 @@ static void many_workers_survive_a_death(struct scenario *s, uint32_t problem, u
 
 static void codecs_follow_every_route(struct scenario *s)
 {
-    for (enum coord_reduce reduce = REDUCE_STAR; reduce <= REDUCE_RING; reduce++) {
-        many_workers_survive_a_death(s, PROBLEM_MANY_GRADIENTS, 6, reduce,
-                                     plan_reduce_names[reduce]);
-        many_workers_survive_a_death(s, PROBLEM_MANY_DELTAS, 6, reduce, plan_reduce_names[reduce]);
-    }
-    many_workers_survive_a_death(s, PROBLEM_MANY_GRADIENTS, 67, REDUCE_AUTO, "tree");
-    many_workers_survive_a_death(s, PROBLEM_MANY_DELTAS, 67, REDUCE_RING, "ring");
-    many_workers_survive_a_death(s, PROBLEM_MANY_CHOSEN, 67, REDUCE_STAR, "tree");
-    /* The death makes the group small enough for a mesh. */
-    many_workers_survive_a_death(s, PROBLEM_MANY_DELTAS, 65, REDUCE_AUTO, "mesh");
+    many_workers_survive_a_death(s, PROBLEM_MANY_GRADIENTS, 6, REDUCE_TREE, "tree");
+    many_workers_survive_a_death(s, PROBLEM_MANY_GRADIENTS, 6, REDUCE_RING, "ring");
+    many_workers_survive_a_death(s, PROBLEM_MANY_DELTAS, 6, REDUCE_AUTO, "mesh");
+    many_workers_survive_a_death(s, PROBLEM_MANY_CHOSEN, 66, REDUCE_AUTO, "tree");
+    many_workers_survive_a_death(s, PROBLEM_MANY_DELTAS, 66, REDUCE_RING, "ring");
+    /* A tree, until the death makes the group small enough. */
+    many_workers_survive_a_death(s, PROBLEM_MANY_GRADIENTS, 65, REDUCE_STAR, "star");
 }
 
 bool scenarios_run(const struct problem *problems, const struct world_files *files, bool verbose)

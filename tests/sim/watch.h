@@ -16,7 +16,7 @@
 struct rdt_endpoint;
 
 enum {
-    WATCH_LOANS_MAX = 8192,  /* an exchange has a message for each pair of up to 90 workers */
+    WATCH_LOANS_MAX = 16384, /* the centre of a star forwards 2 * 90^2 messages for 90 workers */
     WATCH_SLOTS = WIRE_SLOTS /* connections of an endpoint */
 };
 
