@@ -5,35 +5,38 @@
 
 enum { HELLO_MAGIC = 0x42494c47 /* "GLIB" */ };
 
+/* Returns whether the fields that every version has are there. */
+static bool wire_hello(struct wire_cursor *c, struct hello *hello)
+{
+    uint32_t magic = HELLO_MAGIC;
+
+    wire_u32(c, &magic);
+    wire_u32(c, &hello->from.version);
+    wire_u32(c, &hello->from.size);
+    wire_u32(c, &hello->from.id);
+    wire_u32(c, &hello->to);
+    const bool has_prefix = !c->failed && magic == HELLO_MAGIC;
+    wire_u64(c, &hello->from.run_id);
+    wire_u64(c, &hello->from.instance);
+    return has_prefix;
+}
+
 void hello_write(const struct hello *hello, uint8_t out[HELLO_LEN])
 {
-    struct wire_writer w = wire_writer(out, HELLO_LEN);
+    struct wire_cursor w = wire_writer(out, HELLO_LEN);
+    struct hello copy = *hello;
 
-    write_u32(&w, HELLO_MAGIC);
-    write_u32(&w, hello->from.version);
-    write_u32(&w, hello->from.size);
-    write_u32(&w, hello->from.id);
-    write_u32(&w, hello->to);
-    write_u64(&w, hello->from.run_id);
-    write_u64(&w, hello->from.instance);
+    wire_hello(&w, &copy);
     assert(w.len == HELLO_LEN);
 }
 
 enum hello_result hello_read(struct hello *out, const struct identity *self, const uint8_t *bytes,
                              size_t len)
 {
-    struct wire_reader r = wire_reader(bytes, len);
-    struct identity *from = &out->from;
-    const uint32_t magic = read_u32(&r);
-    bool has_prefix; /* the fields that every version has */
+    struct wire_cursor r = wire_reader(bytes, len);
+    const struct identity *from = &out->from;
+    const bool has_prefix = wire_hello(&r, out);
 
-    from->version = read_u32(&r);
-    from->size = read_u32(&r);
-    from->id = read_u32(&r);
-    out->to = read_u32(&r);
-    has_prefix = !r.failed && magic == HELLO_MAGIC;
-    from->run_id = read_u64(&r);
-    from->instance = read_u64(&r);
     if (has_prefix && from->version != self->version)
         return HELLO_WRONG_VERSION;
     if (!has_prefix || !read_done(&r))

@@ -3,17 +3,7 @@
 
 #include <cluster/util/bytes.h>
 
-enum {
-    FLAG_F64 = 1,
-    FLAG_TRANSPOSE_A = 2,
-    FLAG_TRANSPOSE_B = 4,
-    FLAG_BROADCAST_A = 8,
-    FLAG_BROADCAST_B = 16,
-    FLAG_EXACT = 32,
-    FLAGS_END = 64,
-    COST_PER_BYTE = 12,
-    COST_PER_CALL = 10000
-};
+enum { COST_PER_BYTE = 12, COST_PER_CALL = 10000 };
 
 static const double elements_max = 0x1p56;
 
@@ -71,43 +61,42 @@ double block_cost(const struct block *block)
            COST_PER_BYTE * (double)bytes;
 }
 
+static void wire_block(struct wire_cursor *c, struct block *block)
+{
+    bool *const flags[] = {&block->f64,
+                           &block->transposed[BLOCK_A],
+                           &block->transposed[BLOCK_B],
+                           &block->broadcast[BLOCK_A],
+                           &block->broadcast[BLOCK_B],
+                           &block->exact};
+
+    wire_narrow(c, &block->op, 1);
+    wire_flags(c, flags, sizeof flags / sizeof *flags);
+    wire_u64(c, &block->batch);
+    wire_u64(c, &block->m);
+    wire_u64(c, &block->n);
+    wire_u64(c, &block->k);
+    wire_u64(c, &block->model_len);
+    wire_u64(c, &block->sample_flops);
+}
+
 size_t block_encode(const struct block *block, uint8_t out[BLOCK_BODY_MAX])
 {
-    struct wire_writer w = wire_writer(out, BLOCK_BODY_MAX);
+    struct wire_cursor w = wire_writer(out, BLOCK_BODY_MAX);
+    struct block copy = *block;
 
     assert(block_ok(block));
-    write_u8(&w, (uint8_t)block->op);
-    write_u8(&w, (uint8_t)(block->f64 * FLAG_F64 | block->exact * FLAG_EXACT |
-                           block->transposed[BLOCK_A] * FLAG_TRANSPOSE_A |
-                           block->transposed[BLOCK_B] * FLAG_TRANSPOSE_B |
-                           block->broadcast[BLOCK_A] * FLAG_BROADCAST_A |
-                           block->broadcast[BLOCK_B] * FLAG_BROADCAST_B));
-    write_u64(&w, block->batch);
-    write_u64(&w, block->m);
-    write_u64(&w, block->n);
-    write_u64(&w, block->k);
-    write_u64(&w, block->model_len);
-    write_u64(&w, block->sample_flops);
+    wire_block(&w, &copy);
     return w.len;
 }
 
 bool block_decode(struct block *out, const uint8_t *body, size_t len)
 {
-    struct wire_reader r = wire_reader(body, len);
-    const uint8_t op = read_u8(&r), flags = read_u8(&r);
-    struct block block = {.op = (enum block_op)op,
-                          .f64 = flags & FLAG_F64,
-                          .transposed = {flags & FLAG_TRANSPOSE_A, flags & FLAG_TRANSPOSE_B},
-                          .broadcast = {flags & FLAG_BROADCAST_A, flags & FLAG_BROADCAST_B},
-                          .exact = flags & FLAG_EXACT};
+    struct wire_cursor r = wire_reader(body, len);
+    struct block block = {0};
 
-    block.batch = read_u64(&r);
-    block.m = read_u64(&r);
-    block.n = read_u64(&r);
-    block.k = read_u64(&r);
-    block.model_len = read_u64(&r);
-    block.sample_flops = read_u64(&r);
-    if (!read_done(&r) || flags >= FLAGS_END || !block_ok(&block))
+    wire_block(&r, &block);
+    if (!read_done(&r) || !block_ok(&block))
         return false;
     *out = block;
     return true;
@@ -115,18 +104,19 @@ bool block_decode(struct block *out, const uint8_t *body, size_t len)
 
 size_t block_welcome_encode(const struct block_welcome *welcome, uint8_t out[BLOCK_BODY_MAX])
 {
-    struct wire_writer w = wire_writer(out, BLOCK_BODY_MAX);
+    struct wire_cursor w = wire_writer(out, BLOCK_BODY_MAX);
 
-    write_u64(&w, welcome->needed);
+    write_bytes(&w, &welcome->needed, sizeof welcome->needed);
     write_bytes(&w, welcome->kernel, strlen(welcome->kernel));
     return w.len;
 }
 
 bool block_welcome_decode(struct block_welcome *out, const uint8_t *body, size_t len)
 {
-    struct wire_reader r = wire_reader(body, len);
-    struct block_welcome welcome = {.needed = read_u64(&r)};
+    struct wire_cursor r = wire_reader(body, len);
+    struct block_welcome welcome = {0};
 
+    read_into(&r, &welcome.needed, sizeof welcome.needed);
     if (r.failed || r.left >= sizeof welcome.kernel)
         return false;
     memcpy(welcome.kernel, r.next, r.left);

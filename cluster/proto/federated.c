@@ -10,33 +10,33 @@ enum {
     DIGITS_EXPONENT = -120 /* likewise; the highest holds a sum of 2^56 squared floats */
 };
 
+static void wire_settings(struct wire_cursor *c, struct federated_settings *settings)
+{
+    wire_u32(c, &settings->local_epochs);
+    wire_u32(c, &settings->threshold);
+    wire_f64(c, &settings->proximal);
+    wire_f64(c, &settings->validation);
+    wire_bool(c, &settings->has_targets);
+    wire_bool(c, &settings->impute);
+    wire_bytes(c, settings->dataset, sizeof settings->dataset);
+}
+
 void federated_settings_encode(const struct federated_settings *settings,
                                uint8_t out[FEDERATED_SETTINGS_LEN])
 {
-    struct wire_writer w = wire_writer(out, FEDERATED_SETTINGS_LEN);
+    struct wire_cursor w = wire_writer(out, FEDERATED_SETTINGS_LEN);
+    struct federated_settings copy = *settings;
 
     assert(body_name_ok(settings->dataset));
-    memset(out, 0, FEDERATED_SETTINGS_LEN);
-    write_u32(&w, settings->local_epochs);
-    write_u32(&w, settings->threshold);
-    write_f64(&w, settings->proximal);
-    write_f64(&w, settings->validation);
-    write_u8(&w, settings->has_targets);
-    write_u8(&w, settings->impute);
-    write_bytes(&w, settings->dataset, strlen(settings->dataset));
+    strncpy(copy.dataset, settings->dataset, sizeof copy.dataset); /* pads with zeros */
+    wire_settings(&w, &copy);
 }
 
 bool federated_settings_decode(struct federated_settings *out, const uint8_t *body, size_t len)
 {
-    struct wire_reader r = wire_reader(body, len);
+    struct wire_cursor r = wire_reader(body, len);
 
-    out->local_epochs = read_u32(&r);
-    out->threshold = read_u32(&r);
-    out->proximal = read_f64(&r);
-    out->validation = read_f64(&r);
-    out->has_targets = read_u8(&r) != 0;
-    out->impute = read_u8(&r) != 0;
-    read_into(&r, out->dataset, sizeof out->dataset);
+    wire_settings(&r, out);
     return !r.failed && out->dataset[BODY_NAME_MAX - 1] == '\0' && body_name_ok(out->dataset) &&
            out->local_epochs >= 1 && out->local_epochs <= FEDERATED_EPOCHS_MAX &&
            out->proximal >= 0 && out->proximal <= 1000 && out->validation >= 0 &&

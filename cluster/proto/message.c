@@ -12,50 +12,45 @@
 
 static_assert(MSG_KIND_END <= UINT8_MAX + 1, "a kind is one byte");
 
+static void wire_header(struct wire_cursor *c, struct message *message)
+{
+    uint8_t version = MESSAGE_VERSION;
+    uint16_t zero = 0;
+
+    wire_u8(c, &version);
+    wire_narrow(c, &message->kind, 1);
+    wire_u16(c, &zero);
+    wire_u32(c, &message->body_len);
+    wire_u64(c, &message->run_id);
+    wire_u64(c, &message->view);
+    wire_u64(c, &message->step);
+    wire_u32(c, &message->first);
+    wire_u32(c, &message->count);
+    wire_u64(c, &message->aux);
+    wire_u64(c, &message->hash);
+    wire_u64(c, &message->total_len);
+    wire_check(c, version == MESSAGE_VERSION && zero == 0);
+}
+
 void message_encode(const struct message *message, uint8_t out[MESSAGE_HEADER])
 {
-    struct wire_writer w = wire_writer(out, MESSAGE_HEADER);
+    struct wire_cursor w = wire_writer(out, MESSAGE_HEADER);
+    struct message copy = *message;
 
     assert(message->kind > 0);
     assert(message->kind < MSG_KIND_END);
-    write_u8(&w, MESSAGE_VERSION);
-    write_u8(&w, (uint8_t)message->kind);
-    write_u16(&w, 0);
-    write_u32(&w, message->body_len);
-    write_u64(&w, message->run_id);
-    write_u64(&w, message->view);
-    write_u64(&w, message->step);
-    write_u32(&w, message->first);
-    write_u32(&w, message->count);
-    write_u64(&w, message->aux);
-    write_u64(&w, message->hash);
-    write_u64(&w, message->total_len);
+    wire_header(&w, &copy);
     assert(w.len == MESSAGE_HEADER);
 }
 
 bool message_decode(struct message *out, const uint8_t *bytes, size_t len)
 {
-    struct wire_reader r = wire_reader(bytes, len);
-    uint8_t version = read_u8(&r);
-    uint8_t kind = read_u8(&r);
-    uint16_t zero = read_u16(&r);
-    struct message message = {.body_len = read_u32(&r)};
+    struct wire_cursor r = wire_reader(bytes, len);
+    struct message message;
 
-    message.run_id = read_u64(&r);
-    message.view = read_u64(&r);
-    message.step = read_u64(&r);
-    message.first = read_u32(&r);
-    message.count = read_u32(&r);
-    message.aux = read_u64(&r);
-    message.hash = read_u64(&r);
-    message.total_len = read_u64(&r);
-    if (zero != 0 || r.failed)
+    wire_header(&r, &message);
+    if (r.failed || !message_is_known(message.kind) || message.body_len != r.left)
         return false;
-    if (version != MESSAGE_VERSION || !message_is_known(kind))
-        return false;
-    if (message.body_len != r.left)
-        return false;
-    message.kind = (enum message_kind)kind;
     *out = message;
     return true;
 }

@@ -12,62 +12,51 @@ void metrics_init(struct metrics *metrics)
     metrics->links_count = 0;
 }
 
-static void write_value(struct wire_writer *w, float value)
+/* NAN passes. */
+static void wire_value(struct wire_cursor *c, float *value, float max)
 {
-    uint32_t bits;
+    wire_bytes(c, value, sizeof *value);
+    wire_check(c, !(*value < 0 || *value > max));
+}
 
-    memcpy(&bits, &value, sizeof bits);
-    write_u32(w, bits);
+static void wire_metrics(struct wire_cursor *c, struct metrics *metrics)
+{
+    for (size_t i = 0; i < METRICS; i++) {
+        const bool is_share =
+            i == METRIC_WAIT_SHARE || i == METRIC_BLOCKED_SHARE || i == METRIC_PACKET_LOSS;
+        float value = (float)metrics->values[i];
+
+        wire_value(c, &value, is_share ? 1 : value_max);
+        metrics->values[i] = (double)value;
+    }
+    if (c->is_reading && c->left <= (size_t)METRICS_LINK_LEN * METRICS_LINKS_MAX)
+        metrics->links_count = (uint32_t)(c->left / METRICS_LINK_LEN);
+    for (uint32_t i = 0; i < metrics->links_count; i++) {
+        struct link_metrics *link = &metrics->links[i];
+
+        wire_u32(c, &link->id);
+        wire_value(c, &link->rtt_s, value_max);
+        wire_value(c, &link->rtt_min_s, value_max);
+        wire_value(c, &link->loss, 1);
+        wire_value(c, &link->goodput, value_max);
+        wire_value(c, &link->packets, value_max);
+    }
 }
 
 size_t metrics_encode(const struct metrics *metrics, uint8_t out[METRICS_BODY_MAX])
 {
-    struct wire_writer w = wire_writer(out, METRICS_BODY_MAX);
+    struct wire_cursor w = wire_writer(out, METRICS_BODY_MAX);
+    struct metrics copy = *metrics;
 
-    for (size_t i = 0; i < METRICS; i++)
-        write_value(&w, (float)metrics->values[i]);
-    for (uint32_t i = 0; i < metrics->links_count; i++) {
-        const struct link_metrics *link = &metrics->links[i];
-
-        write_u32(&w, link->id);
-        write_value(&w, link->rtt_s);
-        write_value(&w, link->rtt_min_s);
-        write_value(&w, link->loss);
-        write_value(&w, link->goodput);
-        write_value(&w, link->packets);
-    }
+    wire_metrics(&w, &copy);
     return w.len;
-}
-
-static float read_value(struct wire_reader *r, float max)
-{
-    const uint32_t bits = read_u32(r);
-    float value;
-
-    memcpy(&value, &bits, sizeof value);
-    r->failed |= value < 0 || value > max;
-    return value;
 }
 
 bool metrics_decode(struct metrics *out, const uint8_t *body, size_t len)
 {
-    struct wire_reader r = wire_reader(body, len);
+    struct wire_cursor r = wire_reader(body, len);
 
-    for (size_t i = 0; i < METRICS; i++) {
-        const bool is_share =
-            i == METRIC_WAIT_SHARE || i == METRIC_BLOCKED_SHARE || i == METRIC_PACKET_LOSS;
-
-        out->values[i] = (double)read_value(&r, is_share ? 1 : value_max);
-    }
-    for (out->links_count = 0; r.left > 0 && out->links_count < METRICS_LINKS_MAX;) {
-        struct link_metrics *link = &out->links[out->links_count++];
-
-        link->id = read_u32(&r);
-        link->rtt_s = read_value(&r, value_max);
-        link->rtt_min_s = read_value(&r, value_max);
-        link->loss = read_value(&r, 1);
-        link->goodput = read_value(&r, value_max);
-        link->packets = read_value(&r, value_max);
-    }
+    metrics_init(out);
+    wire_metrics(&r, out);
     return read_done(&r);
 }

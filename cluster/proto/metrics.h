@@ -28,7 +28,8 @@ enum metric {
 
 enum {
     METRICS_LINKS_MAX = ROUTE_FULL_MAX + 1,
-    METRICS_BODY_MAX = 4 * METRICS + 24 * METRICS_LINKS_MAX
+    METRICS_LINK_LEN = 24,
+    METRICS_BODY_MAX = 4 * METRICS + METRICS_LINK_LEN * METRICS_LINKS_MAX
 };
 
 /* The sending direction of one connection. */

@@ -58,45 +58,32 @@ static bool may_be_sparse(const struct strategy_settings *settings)
     return settings->codec == STRATEGY_CODEC_AUTO || codec_is_sparse(settings->codec);
 }
 
-void strategy_write(struct wire_writer *w, const struct strategy_settings *settings)
+static bool is_valid(const struct strategy_settings *settings)
 {
-    write_u8(w, (uint8_t)settings->kind);
-    write_u8(w, (uint8_t)settings->codec);
-    write_u8(w,
-             (uint8_t)(settings->keeps_inner | settings->overlap << 1 | settings->nesterov << 2));
-    write_u8(w, (uint8_t)settings->servers);
-    write_u32(w, settings->workers);
-    write_u32(w, settings->period);
-    write_u32(w, settings->staleness);
-    write_f64(w, settings->topk);
-    write_f64(w, settings->outer_lr);
+    if (settings->kind >= STRATEGY_KINDS || settings->codec > STRATEGY_CODEC_AUTO ||
+        !isfinite(settings->outer_lr))
+        return false;
+    if (may_be_sparse(settings) && !(settings->topk > 0 && settings->topk <= 1))
+        return false;
+    return strategy_is_plain(settings) ||
+           (settings->workers <= exchanges[strategies[settings->kind].exchange].workers_max &&
+            (settings->workers > 0 || strategy_is_adaptive(settings)));
 }
 
-struct strategy_settings strategy_read(struct wire_reader *r)
+void wire_strategy(struct wire_cursor *c, struct strategy_settings *settings)
 {
-    const uint8_t kind = read_u8(r), codec = read_u8(r), flags = read_u8(r);
-    struct strategy_settings out = {.kind = (enum strategy_kind)kind,
-                                    .codec = codec,
-                                    .keeps_inner = flags & 1,
-                                    .overlap = flags & 2,
-                                    .nesterov = flags & 4,
-                                    .servers = read_u8(r)};
+    bool *const flags[] = {&settings->keeps_inner, &settings->overlap, &settings->nesterov};
 
-    out.workers = read_u32(r);
-    out.period = read_u32(r);
-    out.staleness = read_u32(r);
-    out.topk = read_f64(r);
-    out.outer_lr = read_f64(r);
-    if (kind >= STRATEGY_KINDS || codec > STRATEGY_CODEC_AUTO) {
-        r->failed = true;
-        return (struct strategy_settings){.kind = STRATEGY_SYNC};
-    }
-    r->failed |= flags > 7 || !isfinite(out.outer_lr) ||
-                 (may_be_sparse(&out) && !(out.topk > 0 && out.topk <= 1));
-    if (!strategy_is_plain(&out))
-        r->failed |= out.workers > exchanges[strategies[kind].exchange].workers_max ||
-                     (out.workers == 0 && !strategy_is_adaptive(&out));
-    return out;
+    wire_narrow(c, &settings->kind, 1);
+    wire_narrow(c, &settings->codec, 1);
+    wire_flags(c, flags, sizeof flags / sizeof *flags);
+    wire_narrow(c, &settings->servers, 1);
+    wire_u32(c, &settings->workers);
+    wire_u32(c, &settings->period);
+    wire_u32(c, &settings->staleness);
+    wire_f64(c, &settings->topk);
+    wire_f64(c, &settings->outer_lr);
+    wire_check(c, is_valid(settings));
 }
 
 bool strategy_is_adaptive(const struct strategy_settings *settings)
@@ -164,26 +151,13 @@ bool mode_fits(const struct mode *mode, const struct strategy_settings *settings
            ((is_adaptive && exchange->has_rounds) || mode->period * mode->batch_scale == 1);
 }
 
-void mode_write(struct wire_writer *w, const struct mode *mode)
+void wire_mode(struct wire_cursor *c, struct mode *mode)
 {
-    write_u8(w, mode->exchange);
-    write_u8(w, mode->codec);
-    write_u16(w, mode->workers);
-    write_u16(w, mode->servers);
-    write_u8(w, mode->batch_scale);
-    write_u8(w, mode->reset);
-    write_u16(w, mode->period);
-}
-
-struct mode mode_read(struct wire_reader *r)
-{
-    struct mode mode = {.exchange = read_u8(r)};
-
-    mode.codec = read_u8(r);
-    mode.workers = read_u16(r);
-    mode.servers = read_u16(r);
-    mode.batch_scale = read_u8(r);
-    mode.reset = read_u8(r) != 0;
-    mode.period = read_u16(r);
-    return mode;
+    wire_u8(c, &mode->exchange);
+    wire_u8(c, &mode->codec);
+    wire_u16(c, &mode->workers);
+    wire_u16(c, &mode->servers);
+    wire_u8(c, &mode->batch_scale);
+    wire_bool(c, &mode->reset);
+    wire_u16(c, &mode->period);
 }

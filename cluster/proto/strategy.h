@@ -80,8 +80,7 @@ struct strategy_settings {
     double outer_lr; /* 0: 1 */
 };
 
-void strategy_write(struct wire_writer *w, const struct strategy_settings *settings);
-struct strategy_settings strategy_read(struct wire_reader *r);
+void wire_strategy(struct wire_cursor *c, struct strategy_settings *settings);
 
 /* Whether the weights depend on timing.  A step of such a run is always one batch. */
 bool strategy_is_adaptive(const struct strategy_settings *settings);
@@ -123,8 +122,7 @@ struct mode {
 };
 
 bool mode_fits(const struct mode *mode, const struct strategy_settings *settings);
-void mode_write(struct wire_writer *w, const struct mode *mode);
-struct mode mode_read(struct wire_reader *r);
+void wire_mode(struct wire_cursor *c, struct mode *mode);
 
 /* How a step was taken: enough to repeat it.  All zero with EXCHANGE_ALL_REDUCE. */
 struct step_note {

@@ -44,8 +44,7 @@ struct scores {
     uint64_t samples; /* of the best one, if test sets vary (federated); not sent to nodes */
 };
 
-void scores_write(struct wire_writer *w, const struct scores *scores);
-struct scores scores_read(struct wire_reader *r);
+void wire_scores(struct wire_cursor *c, struct scores *scores);
 
 /* VIEW: a node's place in the group that trains. */
 struct view {
@@ -58,7 +57,7 @@ struct view {
     } peers[ROUTE_FULL_MAX];
 };
 
-void view_write(struct wire_writer *w, const struct view *view);
+void wire_view(struct wire_cursor *c, struct view *view);
 bool view_decode(struct view *out, const uint8_t *body, size_t len);
 
 /* STATUS: a node has done what it was asked to do.  Times and rates are 0 where not measured. */
@@ -82,7 +81,7 @@ struct status {
     } links[ROUTE_FULL_MAX];
 };
 
-void status_write(struct wire_writer *w, const struct status *status);
+void wire_status(struct wire_cursor *c, struct status *status);
 bool status_decode(struct status *out, const uint8_t *body, size_t len);
 
 /* REPORT: one of these for each finished step. */
@@ -95,7 +94,6 @@ struct step_report {
 
 enum { STEP_REPORT_BYTES = 39 };
 
-void step_report_write(struct wire_writer *w, const struct step_report *report);
-struct step_report step_report_read(struct wire_reader *r);
+void wire_step_report(struct wire_cursor *c, struct step_report *report);
 
 #endif

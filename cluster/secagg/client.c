@@ -85,13 +85,13 @@ static bool is_peer(const struct secagg_client *client, uint32_t idx)
     return idx != client->idx && secagg_set_has(&client->members, idx);
 }
 
-static void write_header(const struct secagg_client *client, struct wire_writer *w)
+static void write_header(const struct secagg_client *client, struct wire_cursor *w)
 {
-    secagg_write_header(w, SECAGG_REPLY,
-                        (struct secagg_header){client->params.round, client->idx, client->stage});
+    secagg_wire_header(w, SECAGG_REPLY,
+                       &(struct secagg_header){client->params.round, client->idx, client->stage});
 }
 
-static int read_members(struct secagg_client *client, struct wire_reader *r)
+static int read_members(struct secagg_client *client, struct wire_cursor *r)
 {
     struct secagg_set set;
 
@@ -105,13 +105,13 @@ static int read_members(struct secagg_client *client, struct wire_reader *r)
 }
 
 static int on_params(struct secagg_client *client, struct secagg_header header,
-                     struct wire_reader *r, struct wire_writer *w)
+                     struct wire_cursor *r, struct wire_cursor *w)
 {
     struct secagg_params params = {.round = header.round};
     struct secagg_keys keys;
     uint8_t commitment[SECRET_LEN];
 
-    secagg_read_params(r, &params);
+    secagg_wire_params(r, &params);
     if (!read_done(r) || header.idx >= params.client_count)
         return SECAGG_EMESSAGE;
     if (!secagg_params_are_valid(&params) || params.value_count != client->params.value_count)
@@ -132,7 +132,7 @@ static int on_params(struct secagg_client *client, struct secagg_header header,
     return 0;
 }
 
-static int read_roster(struct secagg_client *client, struct wire_reader *r)
+static int read_roster(struct secagg_client *client, struct wire_cursor *r)
 {
     struct secagg_keys own = client->public_keys[client->idx];
     int err = read_members(client, r);
@@ -148,7 +148,7 @@ static int read_roster(struct secagg_client *client, struct wire_reader *r)
     return 0;
 }
 
-static void write_boxes(struct secagg_client *client, struct wire_writer *w)
+static void write_boxes(struct secagg_client *client, struct wire_cursor *w)
 {
     const struct own_secrets *own = &client->own;
     struct shamir_polynomial mask_key, self_seed;
@@ -171,9 +171,9 @@ static void write_boxes(struct secagg_client *client, struct wire_writer *w)
     secret_wipe(&shares, sizeof shares);
 }
 
-static int on_roster(struct secagg_client *client, struct wire_reader *r, struct wire_writer *w)
+static int on_roster(struct secagg_client *client, struct wire_cursor *r, struct wire_cursor *w)
 {
-    struct wire_reader roster = *r;
+    struct wire_cursor roster = *r;
     int err = read_roster(client, r);
 
     if (err)
@@ -191,7 +191,7 @@ static int on_roster(struct secagg_client *client, struct wire_reader *r, struct
     return 0;
 }
 
-static int on_boxes(struct secagg_client *client, struct wire_reader *r)
+static int on_boxes(struct secagg_client *client, struct wire_cursor *r)
 {
     struct own_secrets *own = &client->own;
     int err = read_members(client, r);
@@ -217,7 +217,7 @@ static int on_boxes(struct secagg_client *client, struct wire_reader *r)
     return 0;
 }
 
-static int on_survivors(struct secagg_client *client, struct wire_reader *r, struct wire_writer *w)
+static int on_survivors(struct secagg_client *client, struct wire_cursor *r, struct wire_cursor *w)
 {
     struct secagg_set sharers = client->members;
     int err = read_members(client, r);
@@ -237,11 +237,11 @@ static int on_survivors(struct secagg_client *client, struct wire_reader *r, str
     return 0;
 }
 
-static int answer(struct secagg_client *client, struct wire_reader *r, struct wire_writer *w)
+static int answer(struct secagg_client *client, struct wire_cursor *r, struct wire_cursor *w)
 {
     struct secagg_header header;
 
-    if (!secagg_read_header(r, SECAGG_REQUEST, &header))
+    if (!secagg_wire_header(r, SECAGG_REQUEST, &header))
         return SECAGG_EMESSAGE;
     if (header.stage != client->stage || secagg_client_needs_input(client))
         return SECAGG_ESTALE;
@@ -259,8 +259,8 @@ static int answer(struct secagg_client *client, struct wire_reader *r, struct wi
 int secagg_client_on_request(struct secagg_client *client, const void *request, size_t len,
                              struct secagg_message *reply)
 {
-    struct wire_reader r = wire_reader(request, len);
-    struct wire_writer w = wire_writer(reply->bytes, sizeof reply->bytes);
+    struct wire_cursor r = wire_reader(request, len);
+    struct wire_cursor w = wire_writer(reply->bytes, sizeof reply->bytes);
     int err = answer(client, &r, &w);
 
     assert(err == 0 || w.len == 0);
@@ -283,7 +283,7 @@ bool secagg_client_needs_input(const struct secagg_client *client)
 int secagg_client_mask(struct secagg_client *client, const struct secagg_input *input, void *masked)
 {
     size_t count = client->params.value_count;
-    struct wire_writer w = wire_writer(masked, secagg_masked_len(count));
+    struct wire_cursor w = wire_writer(masked, secagg_masked_len(count));
     struct secagg_totals totals = {.weight = input->weight};
     uint32_t tile[MASK_TILE];
 

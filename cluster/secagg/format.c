@@ -37,22 +37,16 @@ size_t secagg_masked_len(uint64_t value_count)
     return SECAGG_HEADER_LEN + sizeof(struct secagg_totals) + value_count * sizeof(uint32_t);
 }
 
-void secagg_write_header(struct wire_writer *w, enum secagg_direction direction,
-                         struct secagg_header header)
-{
-    write_u64(w, header.round);
-    write_u32(w, header.idx);
-    write_u16(w, (uint16_t)header.stage);
-    write_u16(w, (uint16_t)direction);
-}
-
-bool secagg_read_header(struct wire_reader *r, enum secagg_direction direction,
+bool secagg_wire_header(struct wire_cursor *c, enum secagg_direction direction,
                         struct secagg_header *header)
 {
-    header->round = read_u64(r);
-    header->idx = read_u32(r);
-    header->stage = (enum secagg_stage)read_u16(r);
-    return read_u16(r) == direction && !r->failed && header->stage <= SECAGG_UNMASK;
+    uint32_t found = direction;
+
+    wire_u64(c, &header->round);
+    wire_u32(c, &header->idx);
+    wire_narrow(c, &header->stage, 2);
+    wire_narrow(c, &found, 2);
+    return wire_check(c, found == direction && header->stage <= SECAGG_UNMASK);
 }
 
 /* Two disjoint groups must not both reach the threshold: each could reveal one of two secrets. */
@@ -67,32 +61,24 @@ bool secagg_params_are_valid(const struct secagg_params *params)
     return params->value_count <= UINT32_MAX && params->clip >= FLT_MIN && params->clip <= FLT_MAX;
 }
 
-void secagg_write_params(struct wire_writer *w, const struct secagg_params *params)
+void secagg_wire_params(struct wire_cursor *c, struct secagg_params *params)
 {
-    write_u64(w, params->value_count);
-    write_u64(w, params->weight_limit);
-    write_bytes(w, &params->clip, sizeof params->clip);
-    write_u32(w, params->client_count);
-    write_u32(w, params->threshold);
-}
-
-void secagg_read_params(struct wire_reader *r, struct secagg_params *params)
-{
-    params->value_count = read_u64(r);
-    params->weight_limit = read_u64(r);
-    read_into(r, &params->clip, sizeof params->clip);
-    params->client_count = read_u32(r);
-    params->threshold = read_u32(r);
+    wire_u64(c, &params->value_count);
+    wire_u64(c, &params->weight_limit);
+    wire_bytes(c, &params->clip, sizeof params->clip);
+    wire_u32(c, &params->client_count);
+    wire_u32(c, &params->threshold);
 }
 
 void secagg_context(const struct secagg_params *params, const uint8_t *roster, size_t roster_len,
                     uint8_t out[SECRET_LEN])
 {
     uint8_t bytes[sizeof *params];
-    struct wire_writer w = wire_writer(bytes, sizeof bytes);
+    struct wire_cursor w = wire_writer(bytes, sizeof bytes);
+    struct secagg_params copy = *params;
 
-    write_u64(&w, params->round);
-    secagg_write_params(&w, params);
+    wire_u64(&w, &copy.round);
+    secagg_wire_params(&w, &copy);
     secret_derive(NULL, "gradwire secagg 1", bytes, w.len, out);
     secret_derive(out, "roster", roster, roster_len, out);
 }
@@ -102,13 +88,12 @@ bool secagg_pair_key(const uint8_t context[SECRET_LEN], uint32_t idx,
                      const uint8_t public_key[SECRET_LEN], uint8_t out[SECRET_LEN])
 {
     uint8_t bytes[SECRET_LEN + 2];
-    struct wire_writer w = wire_writer(bytes, sizeof bytes);
 
     if (!secret_agree(private_key, public_key, out))
         return false;
-    write_bytes(&w, context, SECRET_LEN);
-    write_u8(&w, (uint8_t)(idx < peer ? idx : peer));
-    write_u8(&w, (uint8_t)(idx < peer ? peer : idx));
+    memcpy(bytes, context, SECRET_LEN);
+    bytes[SECRET_LEN] = (uint8_t)(idx < peer ? idx : peer);
+    bytes[SECRET_LEN + 1] = (uint8_t)(idx < peer ? peer : idx);
     secret_derive(out, "pair", bytes, sizeof bytes, out);
     return true;
 }

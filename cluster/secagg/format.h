@@ -35,16 +35,14 @@ struct secagg_shares {
 
 enum { SECAGG_HEADER_LEN = 16, SECAGG_BOX_LEN = sizeof(struct secagg_shares) + SECRET_TAG_LEN };
 
-void secagg_write_header(struct wire_writer *w, enum secagg_direction direction,
-                         struct secagg_header header);
-bool secagg_read_header(struct wire_reader *r, enum secagg_direction direction,
+/* false: what was read is not a header of this direction. */
+bool secagg_wire_header(struct wire_cursor *c, enum secagg_direction direction,
                         struct secagg_header *header);
 
 bool secagg_params_are_valid(const struct secagg_params *params);
 
 /* Without the round, which is in the header. */
-void secagg_write_params(struct wire_writer *w, const struct secagg_params *params);
-void secagg_read_params(struct wire_reader *r, struct secagg_params *params);
+void secagg_wire_params(struct wire_cursor *c, struct secagg_params *params);
 
 /* The hash of what all clients must agree on.  Every pairwise key depends on it. */
 void secagg_context(const struct secagg_params *params, const uint8_t *roster, size_t roster_len,

@@ -105,7 +105,7 @@ uint32_t secagg_server_reply_count(const struct secagg_server *server)
     return server->stage > SECAGG_UNMASK ? 0 : secagg_set_count(&server->replied[server->stage]);
 }
 
-static void write_roster(const struct secagg_server *server, struct wire_writer *w)
+static void write_roster(const struct secagg_server *server, struct wire_cursor *w)
 {
     write_bytes(w, &server->replied[SECAGG_KEYS], sizeof(struct secagg_set));
     for (uint32_t idx = 0; idx < server->params.client_count; idx++) {
@@ -114,7 +114,7 @@ static void write_roster(const struct secagg_server *server, struct wire_writer 
     }
 }
 
-static void write_boxes(const struct secagg_server *server, uint32_t to, struct wire_writer *w)
+static void write_boxes(const struct secagg_server *server, uint32_t to, struct wire_cursor *w)
 {
     write_bytes(w, &server->replied[SECAGG_SHARES], sizeof(struct secagg_set));
     for (uint32_t from = 0; from < server->params.client_count; from++) {
@@ -126,13 +126,14 @@ static void write_boxes(const struct secagg_server *server, uint32_t to, struct 
 void secagg_server_request(const struct secagg_server *server, uint32_t idx,
                            struct secagg_message *request)
 {
-    struct wire_writer w = wire_writer(request->bytes, sizeof request->bytes);
+    struct wire_cursor w = wire_writer(request->bytes, sizeof request->bytes);
+    struct secagg_params params = server->params;
 
     assert(secagg_server_is_waiting(server, idx));
-    secagg_write_header(&w, SECAGG_REQUEST,
-                        (struct secagg_header){server->params.round, idx, server->stage});
+    secagg_wire_header(&w, SECAGG_REQUEST,
+                       &(struct secagg_header){server->params.round, idx, server->stage});
     if (server->stage == SECAGG_KEYS)
-        secagg_write_params(&w, &server->params);
+        secagg_wire_params(&w, &params);
     else if (server->stage == SECAGG_SHARES)
         write_roster(server, &w);
     else if (server->stage == SECAGG_INPUT)
@@ -142,7 +143,7 @@ void secagg_server_request(const struct secagg_server *server, uint32_t idx,
     request->len = w.len;
 }
 
-static bool on_keys(struct secagg_server *server, uint32_t from, struct wire_reader *r)
+static bool on_keys(struct secagg_server *server, uint32_t from, struct wire_cursor *r)
 {
     if (r->left != sizeof server->keys[from] + SECRET_LEN)
         return false;
@@ -151,7 +152,7 @@ static bool on_keys(struct secagg_server *server, uint32_t from, struct wire_rea
     return true;
 }
 
-static bool on_boxes(struct secagg_server *server, uint32_t from, struct wire_reader *r)
+static bool on_boxes(struct secagg_server *server, uint32_t from, struct wire_cursor *r)
 {
     if (r->left != (size_t)(secagg_set_count(&server->replied[SECAGG_KEYS]) - 1) * SECAGG_BOX_LEN)
         return false;
@@ -162,7 +163,7 @@ static bool on_boxes(struct secagg_server *server, uint32_t from, struct wire_re
     return true;
 }
 
-static bool on_input(struct secagg_server *server, struct wire_reader *r)
+static bool on_input(struct secagg_server *server, struct wire_cursor *r)
 {
     const uint8_t *words = read_bytes(r, server->params.value_count * sizeof *server->sum);
     const uint8_t *totals = read_bytes(r, sizeof server->totals);
@@ -174,7 +175,7 @@ static bool on_input(struct secagg_server *server, struct wire_reader *r)
     return true;
 }
 
-static bool on_shares(struct secagg_server *server, uint32_t from, struct wire_reader *r)
+static bool on_shares(struct secagg_server *server, uint32_t from, struct wire_cursor *r)
 {
     if (r->left != (size_t)secagg_set_count(&server->replied[SECAGG_SHARES]) * SECRET_LEN)
         return false;
@@ -185,7 +186,7 @@ static bool on_shares(struct secagg_server *server, uint32_t from, struct wire_r
     return true;
 }
 
-static bool on_body(struct secagg_server *server, uint32_t from, struct wire_reader *r)
+static bool on_body(struct secagg_server *server, uint32_t from, struct wire_cursor *r)
 {
     switch (server->stage) {
     case SECAGG_KEYS:
@@ -206,10 +207,10 @@ static bool on_body(struct secagg_server *server, uint32_t from, struct wire_rea
 int secagg_server_on_reply(struct secagg_server *server, uint32_t idx, const void *reply,
                            size_t len)
 {
-    struct wire_reader r = wire_reader(reply, len);
+    struct wire_cursor r = wire_reader(reply, len);
     struct secagg_header header;
 
-    if (!secagg_read_header(&r, SECAGG_REPLY, &header))
+    if (!secagg_wire_header(&r, SECAGG_REPLY, &header))
         return SECAGG_EMESSAGE;
     if (header.round != server->params.round || header.stage != server->stage ||
         !secagg_server_is_waiting(server, idx))
@@ -232,7 +233,7 @@ int secagg_server_advance(struct secagg_server *server)
 static void recovery_init(struct recovery *recovery, const struct secagg_server *server)
 {
     uint8_t roster[SECAGG_MESSAGE_MAX];
-    struct wire_writer w = wire_writer(roster, sizeof roster);
+    struct wire_cursor w = wire_writer(roster, sizeof roster);
     uint32_t count = 0;
 
     memset(recovery, 0, sizeof *recovery);

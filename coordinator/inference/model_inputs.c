@@ -77,7 +77,7 @@ static bool has_header(const struct setup *setup)
 struct column {
     const char *name;
     const struct datatype *type;
-    struct wire_reader values;
+    struct wire_cursor values;
 };
 
 static void write_cell(FILE *out, struct column *column)

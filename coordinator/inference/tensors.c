@@ -132,13 +132,14 @@ static bool fail_range(struct infer_request *request, const struct tensor *tenso
 
 static bool fits_fp32(struct infer_request *request, const struct tensor *tensor)
 {
-    struct wire_reader r = wire_reader(tensor->bytes, tensor->len);
+    struct wire_cursor r = wire_reader(tensor->bytes, tensor->len);
 
     if (tensor->type->kind != 'f' || tensor->type->item != sizeof(double))
         return true;
     for (size_t i = 0; i < tensor->count; i++) {
-        const double value = read_f64(&r);
+        double value;
 
+        wire_f64(&r, &value);
         if (isfinite(value) && !isfinite((float)value))
             return fail_range(request, tensor, i, value);
     }
@@ -169,12 +170,16 @@ static bool read_json_data(struct infer_request *request, struct tensor *tensor,
 
 static bool has_right_len(const struct tensor *tensor)
 {
-    struct wire_reader r = wire_reader(tensor->bytes, tensor->len);
+    struct wire_cursor r = wire_reader(tensor->bytes, tensor->len);
 
     if (tensor->type->kind != 'S')
         return tensor->len == tensor->count * tensor->type->item;
-    for (size_t i = 0; i < tensor->count && !r.failed; i++)
-        read_bytes(&r, read_u32(&r));
+    for (size_t i = 0; i < tensor->count && !r.failed; i++) {
+        uint32_t len;
+
+        wire_u32(&r, &len);
+        read_bytes(&r, len);
+    }
     return read_done(&r);
 }
 
@@ -198,7 +203,7 @@ static bool read_shape(struct infer_request *request, struct tensor *tensor, con
 }
 
 static bool read_tensor(struct infer_request *request, struct tensor *tensor, const json_t *input,
-                        struct wire_reader *binary)
+                        struct wire_cursor *binary)
 {
     const char *name = json_string_value(json_object_get(input, "name"));
     const char *type = json_string_value(json_object_get(input, "datatype"));
@@ -234,7 +239,7 @@ static bool read_tensor(struct infer_request *request, struct tensor *tensor, co
 }
 
 static bool read_inputs(struct infer_request *request, const json_t *inputs,
-                        struct wire_reader binary)
+                        struct wire_cursor binary)
 {
     const size_t count = json_array_size(inputs);
 

@@ -123,7 +123,7 @@ static void send_views(struct group *group)
         view.cuts[rank + 1] = view.cuts[rank] + plan->ranks[rank].leaves;
     for (; view.group.rank < plan->size; view.group.rank++) {
         struct roster_node *node = group_rank(group, view.group.rank);
-        struct wire_writer w = wire_writer(body, sizeof body);
+        struct wire_cursor w = wire_writer(body, sizeof body);
         struct route_group connected = view.group;
         struct route_ranks peers;
 
@@ -136,7 +136,7 @@ static void send_views(struct group *group)
 
             view.peers[i] = (struct view_peer){peers.ranks[i], peer->id, peer->peer};
         }
-        view_write(&w, &view);
+        wire_view(&w, &view);
         node->view = group->view;
         if (node->on_standby)
             actions_event(group->roster->members->out, EVENT_ACTIVE,

@@ -38,7 +38,7 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
 {
     const struct message *head = &input->head;
     const uint64_t now = journal->life->members.now;
-    struct wire_reader r = wire_reader(input->body, input->body_len);
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
     double total_ns = 1;
 
     if (head->step != journal->position.step || head->count == 0 ||
@@ -46,9 +46,10 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
         input->body_len != (size_t)head->count * STEP_REPORT_BYTES)
         return false;
     for (uint32_t i = 0; i < head->count; i++) {
-        const struct step_report report = step_report_read(&r);
+        struct step_report report = {0};
 
-        if (!mode_fits(&report.note.mode, &journal->settings))
+        wire_step_report(&r, &report);
+        if (r.failed || !mode_fits(&report.note.mode, &journal->settings))
             return false;
         total_ns += (double)report.taken_ns;
     }
@@ -57,7 +58,9 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
     const double elapsed_ns = journal->has_run ? (double)(now - journal->clock_ns) : total_ns;
 
     for (uint64_t step = head->step; step < head->step + head->count; step++) {
-        const struct step_report report = step_report_read(&r);
+        struct step_report report = {0};
+
+        wire_step_report(&r, &report);
         const struct schedule_step at = schedule_step(&journal->schedule, step);
         const uint64_t taken_ns = (uint64_t)((double)report.taken_ns / total_ns * elapsed_ns);
 

@@ -140,11 +140,12 @@ void roster_ask_at(struct roster *roster, struct roster_node *node, struct messa
                    const struct position *position)
 {
     uint8_t body[TRAINING_BODY_MAX];
-    struct wire_writer w = wire_writer(body, sizeof body);
+    struct wire_cursor w = wire_writer(body, sizeof body);
+    struct scores scores = position->scores;
 
     head.step = position->step;
     head.hash = position->hash;
-    scores_write(&w, &position->scores);
+    wire_scores(&w, &scores);
     actions_copy_body(roster->members->out, roster_ask(roster, node, head), body, w.len);
 }
 

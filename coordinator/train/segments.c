@@ -183,13 +183,13 @@ uint32_t segments_start(struct segments *segments, uint64_t steps_max, bool is_r
                                               ? replayed_steps(segments, steps_max)
                                               : planned_steps(segments, steps_max)};
     uint8_t body[TRAINING_BODY_MAX];
-    struct wire_writer w = wire_writer(body, sizeof body);
+    struct wire_cursor w = wire_writer(body, sizeof body);
 
-    scores_write(&w, &journal->position.scores);
+    wire_scores(&w, &journal->position.scores);
     mode.reset |= mode.workers > 0 && !is_restored && must_reset(segments);
-    mode_write(&w, &mode);
+    wire_mode(&w, &mode);
     for (uint32_t i = 0; is_replayed(segments) && mode.workers > 0 && i < head.count; i++)
-        write_u16(&w, journal->replay.steps[head.step + i].note.worker);
+        write_bytes(&w, &journal->replay.steps[head.step + i].note.worker, sizeof(uint16_t));
     log_decision(segments);
     segments->workers_before = current_workers(segments);
     segments->workers_after = mode.workers;

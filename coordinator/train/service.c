@@ -10,7 +10,7 @@ bool service_samples(struct roster *roster, struct roster_node *node, const stru
 {
     const size_t count = input->head.count, size = data ? nn_dataset_sample_bytes(data) : 0;
     const size_t len = count * size;
-    struct wire_reader r = wire_reader(input->body, input->body_len);
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
     struct actions *out = roster->members->out;
     uint8_t *samples;
     bool ok = true;
@@ -24,8 +24,9 @@ bool service_samples(struct roster *roster, struct roster_node *node, const stru
         return true;
     }
     for (size_t i = 0; ok && i < count; i++) {
-        const uint64_t id = read_u64(&r);
+        uint64_t id;
 
+        wire_u64(&r, &id);
         ok = id < nn_dataset_count(data) && nn_dataset_get(data, id, samples + i * size);
     }
     for (size_t at = 0; ok && at < len; at += BODY_MAX) {

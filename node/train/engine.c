@@ -311,11 +311,11 @@ void engine_send_reports(struct engine *engine, struct uplink *uplink, uint64_t 
     const size_t len = (size_t)head.count * STEP_REPORT_BYTES;
 
     assert(engine_remembers(engine, first));
-    struct wire_writer w =
+    struct wire_cursor w =
         wire_writer(actions_new_body(uplink->out, uplink_send(uplink, head), len), len);
 
     for (uint32_t i = 0; w.start && i < head.count; i++)
-        step_report_write(&w, engine_report(engine, first + i + 1));
+        wire_step_report(&w, engine_report(engine, first + i + 1));
 }
 
 struct step_report *engine_report(struct engine *engine, uint64_t steps)

@@ -160,13 +160,14 @@ static bool read_run(struct executor *executor, const struct input *input,
 {
     struct engine *engine = executor->engine;
     const struct body_welcome *welcome = &engine->welcome;
-    struct wire_reader r = wire_reader(input->body, input->body_len);
-    const struct scores scores = scores_read(&r);
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
+    struct scores scores = {0};
 
-    config->mode = mode_read(&r);
+    wire_scores(&r, &scores);
+    wire_mode(&r, &config->mode);
     config->order = r.left > 0 ? executor->order : NULL;
     for (uint32_t i = 0; config->order && i < config->count && i < TRAINING_RUN_MAX; i++)
-        executor->order[i] = read_u16(&r);
+        wire_u16(&r, &executor->order[i]);
     if (!read_done(&r) || !exchange_fits(config))
         return false;
     config->update = exchange_traits(config->mode.exchange)->has_rounds

@@ -279,7 +279,7 @@ static void send_status(struct trainer *trainer)
     struct rdt_stats stats = {.size = sizeof stats};
     struct status status = trainer->executor.measured;
     uint8_t body[TRAINING_BODY_MAX];
-    struct wire_writer w = wire_writer(body, sizeof body);
+    struct wire_cursor w = wire_writer(body, sizeof body);
 
     status.has_state = engine->has_state;
     status.step = engine->step;
@@ -295,7 +295,7 @@ static void send_status(struct trainer *trainer)
         rdt_endpoint_stats(uplink->ep, &stats);
     status.bytes_sent = stats.bytes_sent - trainer->stats.bytes_sent;
     status.bytes_retransmitted = stats.payload_retransmitted - trainer->stats.payload_retransmitted;
-    status_write(&w, &status);
+    wire_status(&w, &status);
     actions_copy_body(uplink->out, uplink_send(uplink, (struct message){.kind = MSG_STATUS}), body,
                       w.len);
     trainer->stats = stats;

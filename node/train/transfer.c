@@ -90,9 +90,10 @@ bool transfer_on_state(struct engine *engine, size_t *loaded, const struct input
 
 bool transfer_on_loaded(struct engine *engine, size_t *loaded, const struct input *input)
 {
-    struct wire_reader r = wire_reader(input->body, input->body_len);
-    const struct scores scores = scores_read(&r);
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
+    struct scores scores = {0};
 
+    wire_scores(&r, &scores);
     assert(*loaded == 0 || !engine->has_state); /* a partly loaded state is never used */
     if (!read_done(&r) || *loaded != held_floats(engine) ||
         input->head.step > schedule_steps(&engine->schedule))

@@ -289,9 +289,10 @@ START_TEST(secagg__both_sides_refuse_unsafe_parameters)
         {7, 4, 9, NAN, 4, 3}, {7, 4, 9, INFINITY, 4, 3}, {7, UINT64_MAX, 9, 1, 4, 3}};
 
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        struct wire_writer w = wire_writer(request_in(SECAGG_KEYS), sizeof *bad);
+        struct wire_cursor w = wire_writer(request_in(SECAGG_KEYS), sizeof *bad);
+        struct secagg_params copy = bad[i];
 
-        secagg_write_params(&w, &bad[i]);
+        secagg_wire_params(&w, &copy);
         expect_refusal(SECAGG_EPARAMS);
         ck_assert_int_eq(secagg_server_open(&server, &bad[i]), SECAGG_EPARAMS);
     }

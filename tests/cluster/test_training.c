@@ -41,9 +41,10 @@ static void expect_bytes(size_t len, const char *golden)
 
 static size_t encode_view(const struct view *view)
 {
-    struct wire_writer w = wire_writer(bytes, sizeof bytes);
+    struct wire_cursor w = wire_writer(bytes, sizeof bytes);
+    struct view copy = *view;
 
-    view_write(&w, view);
+    wire_view(&w, &copy);
     return w.len;
 }
 
@@ -79,9 +80,10 @@ END_TEST
 
 static size_t encode_status(const struct status *status)
 {
-    struct wire_writer w = wire_writer(bytes, sizeof bytes);
+    struct wire_cursor w = wire_writer(bytes, sizeof bytes);
+    struct status copy = *status;
 
-    status_write(&w, status);
+    wire_status(&w, &copy);
     return w.len;
 }
 
@@ -132,15 +134,15 @@ END_TEST
 
 START_TEST(training__report_has_its_golden_bytes)
 {
-    const struct step_report in = {0.5, 0xaa, 1000, {{3, 4, 5, 2, 1, true, 258}, true, 4, 9}};
-    struct wire_writer w = wire_writer(bytes, sizeof bytes);
-    struct wire_reader r = wire_reader(bytes, STEP_REPORT_BYTES);
+    struct step_report in = {0.5, 0xaa, 1000, {{3, 4, 5, 2, 1, true, 258}, true, 4, 9}};
+    struct wire_cursor w = wire_writer(bytes, sizeof bytes);
+    struct wire_cursor r = wire_reader(bytes, STEP_REPORT_BYTES);
     struct step_report out;
 
-    step_report_write(&w, &in);
+    wire_step_report(&w, &in);
     expect_bytes(w.len, "000000000000e03faa00000000000000e803000000000000"
                         "030405000200010102010104000900");
-    out = step_report_read(&r);
+    wire_step_report(&r, &out);
     ck_assert(read_done(&r) && out.hash == in.hash && out.taken_ns == in.taken_ns);
     ck_assert_double_eq(out.loss, in.loss);
     ck_assert_mem_eq(&out.note.mode, &in.note.mode, sizeof in.note.mode);

@@ -14,7 +14,7 @@ void fake_node_init(struct fake_node *node, uint64_t initial_hash)
 void fake_node_receive(struct fake_node *node, const struct action *action)
 {
     const enum message_kind kind = action->head.kind;
-    struct wire_reader r = wire_reader(action->body, action->body_len);
+    struct wire_cursor r = wire_reader(action->body, action->body_len);
 
     if (message_channel(kind) != CHANNEL_STREAM || kind == MSG_SAMPLES || kind == MSG_STATE ||
         kind == MSG_PROBED)
@@ -33,7 +33,7 @@ void fake_node_receive(struct fake_node *node, const struct action *action)
     if (kind == MSG_VIEW)
         r.failed = !view_decode(&node->view, action->body, action->body_len);
     if (kind == MSG_RUN || kind == MSG_LOADED) {
-        node->status.scores = scores_read(&r);
+        wire_scores(&r, &node->status.scores);
         node->status.step = action->head.step;
         node->status.hash = action->head.hash;
     }
@@ -45,14 +45,14 @@ static uint64_t hash_at(const struct fake_node *node, uint64_t step)
     return step == 0 ? node->initial_hash : step + node->hash_offset;
 }
 
-static struct message report(const struct fake_node *node, uint64_t step, struct wire_writer *w)
+static struct message report(const struct fake_node *node, uint64_t step, struct wire_cursor *w)
 {
-    step_report_write(w, &(struct step_report){
-                             .loss = 1, .hash = hash_at(node, step + 1), .taken_ns = UINT32_MAX});
+    wire_step_report(w, &(struct step_report){
+                            .loss = 1, .hash = hash_at(node, step + 1), .taken_ns = UINT32_MAX});
     return (struct message){.kind = MSG_REPORT, .step = step, .count = 1};
 }
 
-static struct message work(struct fake_node *node, struct wire_writer *w)
+static struct message work(struct fake_node *node, struct wire_cursor *w)
 {
     struct message *request = &node->request;
     struct status *status = &node->status;
@@ -77,13 +77,13 @@ static struct message work(struct fake_node *node, struct wire_writer *w)
                              ? hash_at(node, request->step)
                              : 0;
     request->kind = 0;
-    status_write(w, status);
+    wire_status(w, status);
     return (struct message){.kind = MSG_STATUS};
 }
 
 struct message fake_node_next(struct fake_node *node, uint8_t body[BODY_MAX])
 {
-    struct wire_writer w = wire_writer(body, BODY_MAX);
+    struct wire_cursor w = wire_writer(body, BODY_MAX);
     struct message head = {.kind = 0};
 
     if (node->evals_count > 0) {

@@ -51,16 +51,16 @@ static void try_welcome(const struct message *head, const uint8_t *body, size_t 
 
 static void try_training(const struct message *head, const uint8_t *body, size_t len)
 {
-    struct wire_writer w = wire_writer(encoded, TRAINING_BODY_MAX);
+    struct wire_cursor w = wire_writer(encoded, TRAINING_BODY_MAX);
     struct route_ranks peers;
     struct status status;
     struct view view;
 
     if (head->kind == MSG_VIEW && view_decode(&view, body, len)) {
         route_peers(&view.group, &peers);
-        view_write(&w, &view);
+        wire_view(&w, &view);
     } else if (head->kind == MSG_STATUS && status_decode(&status, body, len)) {
-        status_write(&w, &status);
+        wire_status(&w, &status);
     } else {
         return;
     }

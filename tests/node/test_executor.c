@@ -13,13 +13,13 @@ static uint8_t body[BODY_MAX];
 
 static void join_view(void)
 {
-    const struct view view = {.group = {ROUTE_DIRECT, 0, 2},
-                              .cuts = {0, 4, 5},
-                              .peers_count = 1,
-                              .peers = {{.rank = 1, .id = 9}}};
-    struct wire_writer w = wire_writer(body, sizeof body);
+    struct view view = {.group = {ROUTE_DIRECT, 0, 2},
+                        .cuts = {0, 4, 5},
+                        .peers_count = 1,
+                        .peers = {{.rank = 1, .id = 9}}};
+    struct wire_cursor w = wire_writer(body, sizeof body);
 
-    view_write(&w, &view);
+    wire_view(&w, &view);
     hear((struct message){.kind = MSG_VIEW, .view = VIEW}, body, w.len, NULL);
     bench.now += 2000000000;
     tick();
@@ -34,10 +34,10 @@ static void open_node(void)
 
 static void run(uint64_t step, struct mode mode)
 {
-    struct wire_writer w = wire_writer(body, sizeof body);
+    struct wire_cursor w = wire_writer(body, sizeof body);
 
-    scores_write(&w, &(struct scores){.stale = 0});
-    mode_write(&w, &mode);
+    wire_scores(&w, &(struct scores){.stale = 0});
+    wire_mode(&w, &mode);
     hear((struct message){.kind = MSG_RUN, .step = step, .count = 1}, body, w.len, NULL);
 }
 

@@ -13,12 +13,12 @@ static struct scores scores; /* of RUN and LOADED */
 
 static void request(struct message head)
 {
-    struct wire_writer w = wire_writer(body, sizeof body);
+    struct wire_cursor w = wire_writer(body, sizeof body);
 
     if (head.kind == MSG_RUN || head.kind == MSG_LOADED)
-        scores_write(&w, &scores);
+        wire_scores(&w, &scores);
     if (head.kind == MSG_RUN)
-        mode_write(&w, &(struct mode){.exchange = EXCHANGE_ALL_REDUCE});
+        wire_mode(&w, &(struct mode){.exchange = EXCHANGE_ALL_REDUCE});
     hear(head, body, w.len, NULL);
 }
 
@@ -36,13 +36,13 @@ static struct status await_status(void)
 /* Rank 0 of one or two.  The peer never connects, so its chunks are relayed. */
 static void set_view(uint32_t size)
 {
-    const struct view view = {.group = {ROUTE_DIRECT, 0, size},
-                              .cuts = {0, 6 - size, 5},
-                              .peers_count = size - 1,
-                              .peers = {{.rank = 1, .id = 9}}};
-    struct wire_writer w = wire_writer(body, sizeof body);
+    struct view view = {.group = {ROUTE_DIRECT, 0, size},
+                        .cuts = {0, 6 - size, 5},
+                        .peers_count = size - 1,
+                        .peers = {{.rank = 1, .id = 9}}};
+    struct wire_cursor w = wire_writer(body, sizeof body);
 
-    view_write(&w, &view);
+    wire_view(&w, &view);
     hear((struct message){.kind = MSG_VIEW, .view = 5}, body, w.len, NULL);
     bench.now += 2000000000;
     if (size > 1)
