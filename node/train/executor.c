@@ -43,7 +43,6 @@ static void close_exchange(struct executor *executor)
 
 void executor_halt(struct executor *executor)
 {
-    mail_free_all(&executor->early);
     executor->has_view = false;
     executor->is_halted = executor->exchange != NULL;
     if (executor->is_halted && !has_jobs(executor))
@@ -142,6 +141,7 @@ void executor_on_computed(struct executor *executor, const struct input *input)
     assert(has_jobs(executor));
     assert(input->job == job);
     executor->jobs_done++;
+    executor->segment_jobs_done += exchange->config.mode.workers > 0;
     executor->job_ended_ns = exchange->now_ns = executor->uplink->now;
     exchange->type->on_done(exchange, job->task, input->busy_ns);
     record_steps(executor);

@@ -35,7 +35,10 @@ struct executor {
     uint64_t reported, reported_ns; /* steps that the coordinator has been sent; when */
 
     struct executor_job jobs[EXCHANGE_TASKS_MAX]; /* a ring */
-    uint64_t jobs_started, jobs_done;             /* ever; the second is a sign of progress */
+    uint64_t jobs_started, jobs_done;             /* ever */
+    /* Of those, in segments: ranks wait for each other only after many of them, so these show
+     * progress.  In an all-reduce step, a rank that is still computing is behind. */
+    uint64_t segment_jobs_done;
     uint64_t job_ended_ns;
     struct status measured; /* of the last exchange, until it is reported */
 };

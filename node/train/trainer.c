@@ -256,11 +256,12 @@ static const char *on_message(void *state, const struct input *input)
     if (head->kind == MSG_EVAL)
         return on_eval(trainer, head);
     if (head->kind == MSG_POLL) {
-        uplink_send(trainer->uplink, (struct message){.kind = MSG_ACTIVITY,
-                                                      .first = trainer->uplink->jobs > 0,
-                                                      .count = (uint32_t)trainer->messages,
-                                                      .aux = executor_waited_ns(&trainer->executor),
-                                                      .jobs_done = trainer->executor.jobs_done});
+        uplink_send(trainer->uplink,
+                    (struct message){.kind = MSG_ACTIVITY,
+                                     .first = trainer->uplink->jobs > 0,
+                                     .count = (uint32_t)trainer->messages,
+                                     .aux = executor_waited_ns(&trainer->executor),
+                                     .jobs_done = trainer->executor.segment_jobs_done});
         return NULL;
     }
     if (head->kind != MSG_HALT)

@@ -218,6 +218,22 @@ START_TEST(weighted__the_residuals_keep_what_was_not_sent)
 }
 END_TEST
 
+START_TEST(weighted__the_spread_is_the_variance_of_the_terms)
+{
+    double spread = 0;
+
+    weights[0] = weights[1] = 0.5F;
+    for (size_t i = 0; i < 34; i++) {
+        terms[0][i] = 1;
+        terms[1][i] = 5;
+    }
+    plan_weighted((struct route_group){ROUTE_MESH, 0, 1}, 2, 34, (struct codec){CODEC_F32, 0});
+    calls[0].weighting.spread = &spread;
+    run_calls(1);
+    ck_assert_double_eq(spread, 2 * 4); /* each of the two chunks has one sampled value */
+}
+END_TEST
+
 START_TEST(weighted__a_repeated_term_is_an_error)
 {
     const struct route_group hub = {ROUTE_STAR, 0, 2}, other = {ROUTE_STAR, 1, 2};
@@ -280,6 +296,7 @@ int main(void)
                         ROUTE_SCHEDULES);
     tcase_add_test(tcase, weighted__a_tree_has_more_ranks_than_a_mesh_may);
     tcase_add_test(tcase, weighted__the_residuals_keep_what_was_not_sent);
+    tcase_add_test(tcase, weighted__the_spread_is_the_variance_of_the_terms);
     tcase_add_test(tcase, weighted__a_repeated_term_is_an_error);
     tcase_add_loop_test(tcase, compressed__totals_are_encoded_and_their_error_is_kept, 0, 6);
     suite_add_tcase(suite, tcase);

@@ -78,7 +78,7 @@ START_TEST(executor__a_chunk_that_comes_before_its_run_is_kept)
 }
 END_TEST
 
-START_TEST(executor__a_halt_drops_early_chunks)
+START_TEST(executor__a_new_view_drops_early_chunks)
 {
     open_node();
     send_peer_chunk();
@@ -104,6 +104,7 @@ START_TEST(executor__only_the_wait_for_peers_counts_as_waiting)
     send_peer_chunk();
     compute_all();
     ck_assert_uint_eq(waited_ns(), 0);
+    ck_assert_uint_eq(must(sent(MSG_ACTIVITY))->head.jobs_done, 0); /* it would hide a straggler */
     close_bench();
 }
 END_TEST
@@ -129,7 +130,7 @@ int main(void)
     SRunner *runner = srunner_create(suite);
 
     tcase_add_test(tcase, executor__a_chunk_that_comes_before_its_run_is_kept);
-    tcase_add_test(tcase, executor__a_halt_drops_early_chunks);
+    tcase_add_test(tcase, executor__a_new_view_drops_early_chunks);
     tcase_add_test(tcase, executor__only_the_wait_for_peers_counts_as_waiting);
     tcase_add_test(tcase, executor__a_mode_that_the_strategy_lacks_ends_the_connection);
     suite_add_tcase(suite, tcase);

@@ -168,6 +168,21 @@ START_TEST(exchange__the_notes_of_an_adaptive_segment_reproduce_it_on_one_rank)
 }
 END_TEST
 
+START_TEST(exchange__it_measures_its_speed_and_the_divergence_of_local_steps)
+{
+    struct exchange_config config =
+        open_variant((enum variant)_i, CODEC_INT8, (struct route_group){ROUTE_MESH, 0, 1});
+    struct status status = {.leaves = 0};
+
+    run(&config);
+    exchange_of(0)->type->measure(exchange_of(0), &status);
+    ck_assert_uint_eq(status.leaves, 2 * (uint64_t)config.count);
+    ck_assert_uint_eq(status.leaf_ns, RANKS_BATCH / 2 + (_i == PLAIN)); /* a median is never 0 */
+    ck_assert_int_eq(status.divergence_ppm > 0, _i == DELTAS || _i == OVERLAPPED);
+    ranks_close(&ranks);
+}
+END_TEST
+
 START_TEST(exchange__an_unfinished_segment_leaves_the_replica_alone)
 {
     const struct exchange_config config =
@@ -276,6 +291,8 @@ int main(void)
     tcase_add_loop_test(tcase, exchange__the_notes_of_an_adaptive_segment_reproduce_it_on_one_rank,
                         0, 2);
     tcase_add_loop_test(tcase, exchange__an_unfinished_segment_leaves_the_replica_alone, GRADIENTS,
+                        VARIANTS);
+    tcase_add_loop_test(tcase, exchange__it_measures_its_speed_and_the_divergence_of_local_steps, 0,
                         VARIANTS);
     tcase_add_loop_test(tcase, exchange__it_waits_for_samples_and_for_capacity, 0, VARIANTS);
     tcase_add_loop_test(tcase,

@@ -155,15 +155,21 @@ static void start_sum(struct averaging *self, bool overlapped)
     outcome_check(&segment->outcome, collective_start_now(self->collective, &call));
 }
 
-/* The spread is that of this rank's slices.  Half of a residual has a quarter of its square. */
+/* Both sample the same floats of this rank's chunks.  Half of a residual has a quarter of its
+ * square. */
 static void measure_divergence(struct averaging *self)
 {
     const struct segment *segment = &self->segment;
     const struct span own = segment->workers.span;
-    const size_t slice = segment->parameters / segment->config->mode.workers;
+    const uint32_t workers = segment->config->mode.workers;
+    const uint32_t chunks = encoding_chunks(segment->parameters, workers);
 
     self->spread += self->round_spread * (self->overlapped ? 4 : 1);
-    self->norm += element_sampled_squares(segment->state + own.first * slice, own.count * slice);
+    for (uint32_t i = own.first * chunks; i < (own.first + own.count) * chunks; i++) {
+        const struct vector_range range = encoding_chunk(segment->parameters, workers, i);
+
+        self->norm += element_sampled_squares(segment->state + range.first, range.count);
+    }
 }
 
 /* Local steps do not read the shared weights, so the total can be applied whenever it is there. */
