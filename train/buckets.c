@@ -38,7 +38,8 @@ static size_t slow_prefix(const struct nn_model *model)
     return 4 * prefix_flops >= flops && parameters - prefix >= EARLY_FLOATS ? prefix : 0;
 }
 
-uint32_t buckets_cut(const struct nn_model *model, bool overlaps, struct bucket out[BUCKETS_MAX])
+uint32_t buckets_cut(const struct nn_model *model, bool overlaps,
+                     struct vector_range out[BUCKETS_MAX])
 {
     const size_t prefix = overlaps ? slow_prefix(model) : 0;
     const size_t most = prefix > 0 ? BUCKETS_MAX - 1 : BUCKETS_MAX;
@@ -53,10 +54,10 @@ uint32_t buckets_cut(const struct nn_model *model, bool overlaps, struct bucket 
         const size_t first = row_start(model, prefix + rest * i / pieces);
 
         if (first < end)
-            out[count++] = (struct bucket){first, end - first};
+            out[count++] = (struct vector_range){first, end - first};
         end = first;
     }
     if (end > 0)
-        out[count++] = (struct bucket){0, end};
+        out[count++] = (struct vector_range){0, end};
     return count;
 }

@@ -4,17 +4,14 @@
 
 /* Cuts the gradient vector into the ranges that are computed and sent one after another. */
 
+#include <cluster/collective/encoding.h>
 #include <nn/nn.h>
 
 enum { BUCKETS_MAX = 16 };
 
-/* A range of the gradient vector, in floats. */
-struct bucket {
-    size_t first, count;
-};
-
 /* From the end of the vector to its start, cut between rows of tensors.  `overlaps`: buckets can be
  * sent during the backward pass.  Returns their number. */
-uint32_t buckets_cut(const struct nn_model *model, bool overlaps, struct bucket out[BUCKETS_MAX]);
+uint32_t buckets_cut(const struct nn_model *model, bool overlaps,
+                     struct vector_range out[BUCKETS_MAX]);
 
 #endif

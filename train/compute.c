@@ -149,11 +149,6 @@ void crew_free(struct crew *crew)
     free(crew);
 }
 
-uint32_t crew_hands(const struct crew *crew)
-{
-    return crew->count;
-}
-
 void crew_run(struct crew *crew, void (*work)(void *arg, uint32_t hand), void *arg)
 {
     pthread_mutex_lock(&crew->lock);

@@ -18,8 +18,6 @@ struct crew; /* opaque */
 int crew_open(struct crew **out, uint32_t hands, void (*start)(void));
 void crew_free(struct crew *crew);
 
-uint32_t crew_hands(const struct crew *crew);
-
 /* work(arg, hand) on every hand at once; returns when all have returned. */
 void crew_run(struct crew *crew, void (*work)(void *arg, uint32_t hand), void *arg);
 

@@ -22,7 +22,7 @@ struct fold {
     float *carries[FOLD_DEPTH_MAX]; /* vectors for partial sums that wait for a later group */
     struct span group;
     struct nn_packed **packed; /* (group.count) */
-    struct bucket range;       /* to fold: whole rows of tensors */
+    struct vector_range range; /* to fold: whole rows of tensors */
 };
 
 /* Carries needed when a group ends just before this leaf. */

@@ -372,7 +372,7 @@ static void advance_group(struct leaves *leaves, size_t first)
     struct fold *fold = &leaves->fold;
 
     assert(first < fold->range.first);
-    fold->range = (struct bucket){first, fold->range.first - first};
+    fold->range = (struct vector_range){first, fold->range.first - first};
     if (fold->group.count > 1 ||
         nn_model_flops(fold->model) * leaves->config.schedule.leaf >= PARALLEL_FLOPS)
         run(leaves, shared_backward_work, true);
@@ -391,7 +391,7 @@ void leaves_begin(struct leaves *leaves, const struct leaves_work *work, float *
     leaves->paused = 0;
     for (uint32_t first = work->span.first; first < end; first += leaves->group_max) {
         fold->group = (struct span){first, smaller(end - first, leaves->group_max)};
-        fold->range = (struct bucket){leaves->parameters, 0};
+        fold->range = (struct vector_range){leaves->parameters, 0};
         if (first + fold->group.count < end)
             advance_group(leaves, 0);
     }

@@ -13,7 +13,7 @@ struct replica {
     size_t parameters;
     struct leaves *leaves;
     struct rounds *rounds; /* NULL: the strategy is sync */
-    struct bucket buckets[BUCKETS_MAX];
+    struct vector_range buckets[BUCKETS_MAX];
     uint32_t buckets_count;
     uint32_t next_bucket; /* of the step at hand; 0: there is none */
     bool overlaps;        /* the step has work left after bucket 0 */
@@ -91,7 +91,7 @@ struct leaves *replica_leaves(struct replica *replica)
     return replica->leaves;
 }
 
-uint32_t replica_buckets(const struct replica *replica, struct bucket out[REPLICA_BUCKETS_MAX])
+uint32_t replica_buckets(const struct replica *replica, struct vector_range out[BUCKETS_MAX])
 {
     memcpy(out, replica->buckets, replica->buckets_count * sizeof *out);
     return replica->buckets_count;

@@ -13,8 +13,6 @@
 #include <train/buckets.h>
 #include <train/leaves.h>
 
-enum { REPLICA_BUCKETS_MAX = BUCKETS_MAX };
-
 struct replica_config {
     struct leaves_config leaves;
     struct nn_optim update; /* applied to the sum of a step; in rounds, the outer optimizer */
@@ -35,7 +33,7 @@ struct leaves *replica_leaves(struct replica *replica);
 
 /* The buckets cover the vector once, in the order in which the backward pass finishes them.  They
  * depend on the model and the strategy alone, so all nodes agree.  Returns their number. */
-uint32_t replica_buckets(const struct replica *replica, struct bucket out[REPLICA_BUCKETS_MAX]);
+uint32_t replica_buckets(const struct replica *replica, struct vector_range out[BUCKETS_MAX]);
 
 /* The vector for one subtree of the share, counted in the order of tree_parts.  That of part 0
  * always exists; the others once replica_compute has needed them. */

@@ -6,8 +6,7 @@
 #include <string.h>
 
 struct rounds {
-    struct schedule schedule;
-    struct nn_optim optim;
+    const struct leaves_config *config;
     size_t parameters;
     float *weights, *grad, *state; /* of the worker at hand */
     float **waiting;               /* sums of right subtrees, one for each level of the tree */
@@ -29,7 +28,7 @@ static int take_memory(struct rounds *rounds)
 
     rounds->weights = nn_floats(count);
     rounds->grad = nn_floats(count);
-    rounds->state = nn_floats(count * nn_optim_vectors(&rounds->optim) + 1);
+    rounds->state = nn_floats(count * nn_optim_vectors(&rounds->config->optim) + 1);
     rounds->waiting = calloc(rounds->levels + 1, sizeof *rounds->waiting);
     if (!rounds->weights || !rounds->grad || !rounds->state || !rounds->waiting)
         return NN_ENOMEM;
@@ -57,8 +56,7 @@ int rounds_open(struct rounds **out, struct leaves *leaves)
     rounds = calloc(1, sizeof *rounds);
     if (!rounds)
         return NN_ENOMEM;
-    rounds->schedule = config->schedule;
-    rounds->optim = config->optim;
+    rounds->config = config;
     rounds->parameters = nn_model_parameters(config->model);
     rounds->levels = levels_of(schedule_leaves_max(&config->schedule));
     err = take_memory(rounds);
@@ -108,10 +106,10 @@ static void one_worker(struct rounds *rounds, struct leaves *leaves, const struc
 
     memcpy(rounds->weights, work->weights, rounds->parameters * sizeof *rounds->weights);
     memset(rounds->state, 0,
-           rounds->parameters * nn_optim_vectors(&rounds->optim) * sizeof *rounds->state);
+           rounds->parameters * nn_optim_vectors(&rounds->config->optim) * sizeof *rounds->state);
     for (uint64_t round = work->round; round <= work->round + work->extra_rounds; round++) {
-        steps.epoch = schedule_step(&rounds->schedule, round).epoch + work->epoch_offset;
-        steps.work = schedule_work(&rounds->schedule, round, work->span.first);
+        steps.epoch = schedule_step(&rounds->config->schedule, round).epoch + work->epoch_offset;
+        steps.work = schedule_work(&rounds->config->schedule, round, work->span.first);
         steps.taken = 0;
         const int err = local_steps_run(&steps, UINT64_MAX);
 
@@ -122,7 +120,7 @@ static void one_worker(struct rounds *rounds, struct leaves *leaves, const struc
     sum->finite = sum->finite && nn_all_finite(way, rounds->parameters);
 }
 
-/* Like tree_sum: the left part waits in `ways` while the right one is computed. */
+/* Like tree_reduce: the left part waits in `ways` while the right one is computed. */
 static void subtree(struct rounds *rounds, struct leaves *leaves, const struct rounds_work *work,
                     float *ways, uint32_t level, struct leaves_sum *sum)
 {
@@ -146,6 +144,6 @@ static void subtree(struct rounds *rounds, struct leaves *leaves, const struct r
 void rounds_sum(struct rounds *rounds, struct leaves *leaves, const struct rounds_work *work,
                 float *ways, struct leaves_sum *sum)
 {
-    assert(tree_has(schedule_step(&rounds->schedule, work->round).leaves, work->span));
+    assert(tree_has(schedule_step(&rounds->config->schedule, work->round).leaves, work->span));
     subtree(rounds, leaves, work, ways, 0, sum);
 }

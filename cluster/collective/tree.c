@@ -119,36 +119,23 @@ static const void *sum_node(struct sum *sum, struct span node, void *dst, uint8_
     return dst;
 }
 
-static void sum_blocks(uint32_t leaves, const struct partial *partials, struct element_op op,
-                       size_t from, size_t count, uint8_t *out)
+void tree_reduce(uint32_t leaves, const struct partial *partials, size_t partials_count,
+                 struct element_op op, size_t count, void *result)
 {
     const size_t width = element_width(op.type), len = count * width;
     _Alignas(64) uint8_t stack[DEPTH_MAX * BLOCK];
+    uint8_t *out = result;
 
     assert(leaves > 0);
+    assert(tree_covered(leaves, partials, partials_count));
     for (size_t done = 0; done < len; done += BLOCK) {
         const size_t block = len - done < BLOCK ? len - done : BLOCK;
-        struct sum sum = {partials, element_combiner(op), from * width + done, block / width};
+        struct sum sum = {partials, element_combiner(op), done, block / width};
         const void *values = sum_node(&sum, (struct span){0, leaves}, out + done, stack);
 
         if (values != out + done)
             memcpy(out + done, values, block);
     }
-}
-
-void tree_sum(uint32_t leaves, const struct partial *partials, size_t partials_count, size_t from,
-              size_t count, float *out)
-{
-    assert(tree_covered(leaves, partials, partials_count));
-    sum_blocks(leaves, partials, (struct element_op){ELEMENT_F32, ELEMENT_SUM}, from, count,
-               (uint8_t *)out);
-}
-
-void tree_reduce(uint32_t leaves, const struct partial *partials, size_t partials_count,
-                 struct element_op op, size_t count, void *out)
-{
-    assert(tree_covered(leaves, partials, partials_count));
-    sum_blocks(leaves, partials, op, 0, count, out);
 }
 
 static double loss_node(const struct partial **next, struct span node)

@@ -40,20 +40,14 @@ struct partial {
 };
 
 /*
- * Adds partials, in tree order, for the floats [from, from + count) of the vector: out[0 ...
- * count). The partials are sorted by span and cover the tree over `leaves` exactly; `out` overlaps
- * none of them.
+ * Combines partials of `count` elements in tree order.  They are sorted by span and cover the tree
+ * over `leaves` exactly; `result` may be the values of one of them.
  *
  * Every node of the tree is the tree over its own leaves: who sums a subtree of n leaves asks for
  * the tree over n, with spans counted from the subtree's first leaf.
  */
-void tree_sum(uint32_t leaves, const struct partial *partials, size_t partials_count, size_t from,
-              size_t count, float *out);
-
-/* The same from the start of vectors of any type.  `out` may be the values of one of the partials.
- */
 void tree_reduce(uint32_t leaves, const struct partial *partials, size_t partials_count,
-                 struct element_op op, size_t count, void *out);
+                 struct element_op op, size_t count, void *result);
 
 /* The same for the losses. */
 double tree_sum_loss(uint32_t leaves, const struct partial *partials, size_t partials_count);

@@ -49,7 +49,7 @@ void wire_scores(struct wire_cursor *c, struct scores *scores);
 /* VIEW: a node's place in the group that trains. */
 struct view {
     struct route_group group;
-    uint32_t cuts[ROUTE_RANKS_MAX + 1]; /* as in struct collective_sum, for a full batch */
+    uint32_t cuts[ROUTE_RANKS_MAX + 1]; /* as in struct collective_call, for a full batch */
     uint32_t peers_count;
     struct view_peer {
         uint32_t rank, id;

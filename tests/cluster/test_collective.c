@@ -66,7 +66,8 @@ static void open_group(enum route_schedule schedule, uint32_t members, size_t fl
     for (uint32_t i = 0; i < cuts[size]; i++)
         leaves[i] =
             (struct partial){{i, 1}, values + i * count, schedule == ROUTE_RING ? i : 0.1 * i};
-    tree_sum(cuts[size], leaves, cuts[size], 0, count, total);
+    tree_reduce(cuts[size], leaves, cuts[size], (struct element_op){ELEMENT_F32, ELEMENT_SUM},
+                count, total);
 }
 
 static void close_group(void)
@@ -101,7 +102,8 @@ static int start_sum(uint32_t r)
             terms[k] = leaves[spans[i].first + k];
             terms[k].span.first = k;
         }
-        tree_sum(n, terms, n, 0, count, ranks[r].floats + i * count);
+        tree_reduce(n, terms, n, (struct element_op){ELEMENT_F32, ELEMENT_SUM}, count,
+                    ranks[r].floats + i * count);
         parts[i] =
             (struct partial){spans[i], ranks[r].floats + i * count, tree_sum_loss(n, terms, n)};
     }

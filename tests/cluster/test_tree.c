@@ -122,7 +122,8 @@ static size_t member_partials(float (*leaves)[FLOATS], const struct span *parts,
         for (uint32_t k = 0; k < parts[i].count; k++)
             single[k] = (struct partial){
                 {k, 1}, leaves[parts[i].first + k], (double)leaves[parts[i].first + k][0]};
-        tree_sum(parts[i].count, single, parts[i].count, 0, FLOATS, sums[i]);
+        tree_reduce(parts[i].count, single, parts[i].count,
+                    (struct element_op){ELEMENT_F32, ELEMENT_SUM}, FLOATS, sums[i]);
         out[i] = (struct partial){parts[i], sums[i],
                                   tree_sum_loss(parts[i].count, single, parts[i].count)};
     }
@@ -180,8 +181,8 @@ START_TEST(tree__sum_has_the_same_bits_for_any_cut)
             }
             ck_assert(tree_covered(n, partials, count));
             /* The vector in two pieces, as two threads would. */
-            tree_sum(n, partials, count, 0, 20, got);
-            tree_sum(n, partials, count, 20, FLOATS - 20, got + 20);
+            tree_reduce(n, partials, count, (struct element_op){ELEMENT_F32, ELEMENT_SUM}, FLOATS,
+                        got);
             ck_assert_mem_eq(got, want, sizeof want);
             loss = tree_sum_loss(n, partials, count);
             if (members == 1)
@@ -206,7 +207,7 @@ START_TEST(tree__sum_goes_over_long_vectors_in_blocks)
     for (uint32_t i = 0; i < N; i++)
         partials[i] = (struct partial){{i, 1}, leaves + (size_t)i * COUNT, 0};
     out[COUNT] = 42;
-    tree_sum(N, partials, N, 0, COUNT, out);
+    tree_reduce(N, partials, N, (struct element_op){ELEMENT_F32, ELEMENT_SUM}, COUNT, out);
     for (size_t i = 0; i < COUNT; i++) {
         float a = leaves[i] + leaves[COUNT + i];
         float b = leaves[2 * COUNT + i] + leaves[3 * COUNT + i];

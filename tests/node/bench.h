@@ -16,7 +16,7 @@ struct bench {
     uint64_t now;
     struct rdt_conn conn;
     struct rdt_addr dialled;
-    struct job *jobs[REPLICA_BUCKETS_MAX]; /* on the compute thread, oldest first */
+    struct job *jobs[BUCKETS_MAX]; /* on the compute thread, oldest first */
     size_t jobs_count;
 };
 

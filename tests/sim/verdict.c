@@ -174,7 +174,7 @@ void verdict_on_applied(struct machine *node, const struct exchange *exchange)
     const struct applied own = {
         uplink->run_id, uplink->view,
         nn_hash64(state, len * (1 + nn_optim_vectors(&world->problem->coord.optim)))};
-    struct bucket buckets[REPLICA_BUCKETS_MAX];
+    struct vector_range buckets[BUCKETS_MAX];
     struct applied *other = &world->applied[step];
     struct world_step *first = &world->outcome->steps[step];
 

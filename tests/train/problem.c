@@ -77,7 +77,7 @@ void problem_gradient(struct replica *replica, const float *weights, uint64_t st
                       struct span span, float *grad, struct leaves_sum *sum)
 {
     const struct replica_work work = {.step = step, .share = span};
-    struct bucket buckets[REPLICA_BUCKETS_MAX];
+    struct vector_range buckets[BUCKETS_MAX];
     struct leaves_sum sums[TREE_PARTS_MAX];
 
     ck_assert_uint_eq(replica_buckets(replica, buckets), 1);

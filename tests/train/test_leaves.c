@@ -203,7 +203,6 @@ START_TEST(crew__every_hand_works_once_a_round)
         struct tally tally = {.total = 0};
 
         ck_assert_int_eq(crew_open(&tally.crew, hands, NULL), 0);
-        ck_assert_uint_eq(crew_hands(tally.crew), hands);
         for (int round = 0; round < 200; round++)
             crew_run(tally.crew, count, &tally);
         for (uint32_t hand = 0; hand < hands; hand++)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The replica against nn_gradient, tree_sum and nn_optim_apply on whole vectors, bit for bit. */
+/* The replica against nn_gradient, tree_reduce and nn_optim_apply on whole vectors, bit for bit. */
 #include "problem.h"
 #include "tests/nn/nets.h"
 #include "tests/nn/suite.h"
@@ -98,7 +98,8 @@ static struct leaves_sum sum_terms(const struct reference *ref, term_fn *term, s
             (struct partial){.span = {i, 1}, .values = vectors + i * parameters, .loss = one.loss};
         leaves_sum_add(&sum, &one);
     }
-    tree_sum(span.count, partials, span.count, 0, parameters, out);
+    tree_reduce(span.count, partials, span.count, (struct element_op){ELEMENT_F32, ELEMENT_SUM},
+                parameters, out);
     sum.loss = tree_sum_loss(span.count, partials, span.count);
     free(partials);
     nn_floats_free(vectors);
@@ -137,7 +138,7 @@ static struct leaves_sum worker_term(const struct reference *ref, uint32_t idx, 
 static void collect(struct replica *replica, const struct replica_work *work, size_t parts,
                     float *out, struct leaves_sum sums[TREE_PARTS_MAX])
 {
-    struct bucket buckets[REPLICA_BUCKETS_MAX];
+    struct vector_range buckets[BUCKETS_MAX];
     const uint32_t count = replica_buckets(replica, buckets);
     const size_t parameters = buckets[0].first + buckets[0].count;
     float *zeros = nn_floats(parameters);
@@ -340,7 +341,7 @@ START_TEST(replica__finishes_dense_layers_before_convolutions)
         problem_open(&lenet, &(struct schedule){.samples = 8, .batch = 8, .leaf = 4, .epochs = 1});
     struct replica *replica = problem_replica(problem, 1);
     const struct replica_work work = {0, {0, 2}, true};
-    struct bucket buckets[REPLICA_BUCKETS_MAX];
+    struct vector_range buckets[BUCKETS_MAX];
     struct leaves_sum sums[TREE_PARTS_MAX];
 
     ck_assert_uint_eq(buckets_cut(problem->model, false, buckets), 1);
@@ -365,7 +366,7 @@ START_TEST(buckets__cover_the_vector_from_its_end)
         const struct nn_layer layer = {.kind = NN_DENSE, .units = units[i / 2]};
         const struct nn_description description = {
             .input = {1000, 1, 1}, .layers = &layer, .count = 1};
-        struct bucket buckets[BUCKETS_MAX];
+        struct vector_range buckets[BUCKETS_MAX];
         struct nn_model *model;
 
         ck_assert_int_eq(nn_model_build(&model, &description, NULL), 0);

@@ -91,7 +91,7 @@ static void take_step(struct run *run, uint64_t step)
 {
     const struct schedule_step at = schedule_step(&run->problem->schedule, step);
     const struct replica_work work = {.step = step, .share = {0, at.leaves}, .overlap = true};
-    struct bucket buckets[REPLICA_BUCKETS_MAX];
+    struct vector_range buckets[BUCKETS_MAX];
     struct leaves_sum sums[TREE_PARTS_MAX];
     char bad[NN_NAME_MAX];
     bool ok = true;

@@ -21,7 +21,7 @@ struct timing {
 struct all_reduce {
     struct exchange exchange;
     struct collective *collective;
-    struct bucket buckets[REPLICA_BUCKETS_MAX];
+    struct vector_range buckets[BUCKETS_MAX];
     uint32_t buckets_count;
     uint32_t task_buckets; /* without peers there is nothing to overlap, and one task does all */
 
@@ -158,7 +158,7 @@ static void start_step(struct all_reduce *self)
 static void contribute(struct all_reduce *self)
 {
     const struct exchange_config *config = &self->exchange.config;
-    const struct bucket bucket = self->buckets[self->contributed++];
+    const struct vector_range bucket = self->buckets[self->contributed++];
     const bool is_last = self->contributed == self->buckets_count;
     struct partial parts[TREE_PARTS_MAX];
     struct collective_block block = {NULL, replica_gradient(config->replica, 0) + bucket.first,

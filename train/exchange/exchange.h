@@ -54,7 +54,7 @@ struct exchange_task {
     double samples; /* roughly how many it processes */
 };
 
-enum { EXCHANGE_TASKS_MAX = REPLICA_BUCKETS_MAX }; /* started and not yet done */
+enum { EXCHANGE_TASKS_MAX = BUCKETS_MAX }; /* started and not yet done */
 
 struct exchange_outcome {
     enum exchange_status {
