@@ -191,15 +191,15 @@ static int load(struct session *session, const struct checkpoint_state *was)
                                            .optim = &setup->optim,
                                            .strategy = &setup->strategy,
                                            .inner_vectors = setup->inner_vectors};
+    const struct scores scores = {was->figures.eval,
+                                  {was->best.step, was->best.correct, was->best.loss},
+                                  was->best.stale,
+                                  was->best.samples};
     char why[CHECKPOINT_WHY_MAX];
 
     session->saved_step = start->step = was->step;
-    start->figures = was->figures;
-    session->scores =
-        (struct scores){{was->figures.eval_step, was->figures.eval_correct, was->figures.eval_loss},
-                        {was->best.step, was->best.correct, was->best.loss},
-                        was->best.stale,
-                        was->best.samples};
+    session->figures = was->figures;
+    session_set_scores(session, &scores);
     start->weights = nn_floats(parameters);
     start->best = nn_floats(was->best.step > 0 ? parameters : 1);
     start->optimizer = nn_floats(parameters * nn_optim_vectors(&setup->optim) + 1);
@@ -224,11 +224,11 @@ static int trim_log(struct session *session)
                                                     : UINT64_MAX);
     start->unsaved_seconds =
         start->log.seconds - rundir_read_log(&session->dir, start->step).seconds;
-    start->figures.taken_ns += (uint64_t)(start->unsaved_seconds * 1e9);
+    session->figures.taken_ns += (uint64_t)(start->unsaved_seconds * 1e9);
     for (uint64_t step = start->step;
          step < start->log.steps && step < schedule_steps(&session->setup.schedule); step++)
-        start->figures.samples += schedule_step(&session->setup.schedule, step).slice.count;
-    session->loss = start->log.loss;
+        session->figures.samples += schedule_step(&session->setup.schedule, step).slice.count;
+    session->figures.loss = start->log.loss;
     if (start->log.mode.exchange != EXCHANGE_ALL_REDUCE &&
         !mode_fits(&start->log.mode, &session->setup.strategy))
         return bad(session, "run.jsonl: the last step does not fit config.json", "");

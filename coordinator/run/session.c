@@ -314,7 +314,7 @@ int session_monitor(struct session *session)
     model->steps = (double)session->progress.steps;
     model->epochs = (double)session->progress.epochs;
     /* The log has the times of steps, but not those of evaluations. */
-    model->seconds = fmax(model->seconds, (double)session->start.figures.taken_ns / 1e9);
+    model->seconds = fmax(model->seconds, (double)session->figures.taken_ns / 1e9);
     status_board_unlock(monitor_board(session->monitor));
     const char *reason = monitor_listen(session->monitor, why, sizeof why);
     if (reason) /* some file systems cannot hold a socket */
@@ -345,27 +345,18 @@ void session_close(struct session *session)
 
 /* ---------- checkpoints ---------- */
 
-/* The run so far, with what other processes did of it. */
-static struct checkpoint_figures figures_of(const struct session *session)
+void session_set_scores(struct session *session, const struct scores *scores)
 {
-    struct checkpoint_figures figures = session->start.figures;
+    const struct setup *setup = &session->setup;
+    struct checkpoint_figures *figures = &session->figures;
 
-    figures.samples += session->progress.samples;
-    figures.taken_ns += session->taken_ns;
-    figures.bytes_sent += session->bytes_sent;
-    figures.bytes_retransmitted += session->bytes_retransmitted;
-    figures.exchange_bytes += session->exchange_bytes;
-    figures.loss = session->loss;
-    figures.has_eval =
-        (session->setup.test || session->setup.is_federated) && session->scores.last.step > 0;
-    figures.eval_step = session->scores.last.step;
-    figures.eval_correct = session->scores.last.correct;
-    figures.eval_samples = 0;
-    if (figures.has_eval)
-        figures.eval_samples =
-            session->setup.test ? nn_dataset_count(session->setup.test) : FEDERATION_SCORE_SAMPLES;
-    figures.eval_loss = session->scores.last.loss;
-    return figures;
+    session->scores = *scores;
+    figures->eval = scores->last;
+    figures->has_eval = (setup->test || setup->is_federated) && scores->last.step > 0;
+    figures->eval_samples = 0;
+    if (figures->has_eval)
+        figures->eval_samples =
+            setup->test ? nn_dataset_count(setup->test) : FEDERATION_SCORE_SAMPLES;
 }
 
 static void note_state(struct session *session, uint64_t step)
@@ -382,7 +373,7 @@ static void note_state(struct session *session, uint64_t step)
         checkpoint->epoch = next.epoch;
         checkpoint->cursor = next.slice.position;
     }
-    checkpoint->figures = figures_of(session);
+    checkpoint->figures = session->figures;
 }
 
 void session_save(struct session *session, struct save *save)
@@ -413,36 +404,39 @@ void session_save(struct session *session, struct save *save)
 
 /* ---------- while it runs ---------- */
 
+static void log_eval(struct session *session, const struct record *record)
+{
+    char accuracy[32] = "";
+
+    if (session->setup.has_accuracy)
+        text_format(accuracy, sizeof accuracy, " accuracy=%.6f",
+                    (double)record->correct / (double)record->samples);
+    session_event(session, EVENT_EVALUATED, "epoch=%u step=%" PRIu64 "%s loss=%.9g", record->epoch,
+                  record->step, accuracy, record->loss);
+}
+
 void session_record(struct session *session, const struct record *record, uint64_t now_ns)
 {
-    session->progress.retransmitted = session->bytes_retransmitted;
     progress_record(&session->progress, record, now_ns);
     monitor_record(session->monitor, record);
-    if (record->kind == RECORD_SAVE)
+    if (record->kind == RECORD_STEP) {
+        session->figures.taken_ns += record->taken_ns;
+        session->figures.samples += record->samples;
+        session->figures.loss = record->loss;
+        rundir_step(&session->dir, record);
+    } else if (record->kind == RECORD_EVAL) {
+        session->figures.taken_ns += record->taken_ns;
+        session_set_scores(session, &record->scores);
+        log_eval(session, record);
+    } else if (record->kind == RECORD_SAVE) {
         note_state(session, record->step);
-    if (record->kind == RECORD_SCORES)
-        session->scores = record->scores;
-    if (record->kind == RECORD_POSITION) {
-        session->scores = record->scores;
+    } else if (record->kind == RECORD_SCORES) {
+        session_set_scores(session, &record->scores);
+    } else if (record->kind == RECORD_POSITION) {
+        session_set_scores(session, &record->scores);
         if (!session->dir.failed && rundir_cut(&session->dir, record->step, record->hash) < 0)
             session->dir.failed = true;
-        session->loss = session->dir.checked.loss;
-    }
-    if (record->kind != RECORD_STEP && record->kind != RECORD_EVAL)
-        return;
-    session->taken_ns += record->taken_ns;
-    if (record->kind == RECORD_STEP) {
-        session->loss = record->loss;
-        rundir_step(&session->dir, record);
-    } else {
-        char accuracy[32] = "";
-
-        session->scores = record->scores;
-        if (session->setup.has_accuracy)
-            text_format(accuracy, sizeof accuracy, " accuracy=%.6f",
-                        (double)record->correct / (double)record->samples);
-        session_event(session, EVENT_EVALUATED, "epoch=%u step=%" PRIu64 "%s loss=%.9g",
-                      record->epoch, record->step, accuracy, record->loss);
+        session->figures.loss = session->dir.checked.loss;
     }
 }
 
@@ -475,70 +469,58 @@ void session_event(struct session *session, enum event_kind kind, const char *fo
     log_line(session, kind, line);
 }
 
-/* A run that keeps its best weights ends with them. */
-static void fill_best(const struct session *session, uint64_t samples, struct summary *out)
-{
-    const struct schedule *schedule = &session->setup.schedule;
-
-    out->stop_metric = session->setup.config.train.stop_metric;
-    out->stopped_early = out->steps < schedule_steps(schedule);
-    out->best_step = session->scores.best.step;
-    out->best_epoch = schedule_step(schedule, out->best_step - 1).epoch + 1;
-    out->test_accuracy = (double)session->scores.best.correct / (double)samples;
-    out->test_loss = session->scores.best.loss;
-    out->test_step = session->scores.best.step;
-}
-
 static void fill_summary(const struct session *session, int code, const float *weights,
                          uint64_t steps, struct summary *out)
 {
-    const struct checkpoint_figures figures = figures_of(session);
-    double seconds = (double)figures.taken_ns * 1e-9;
+    const struct setup *setup = &session->setup;
+    const double seconds = (double)session->figures.taken_ns * 1e-9;
 
     *out = (struct summary){
         .outcome = code == EXIT_DONE      ? "done"
                    : code == EXIT_STOPPED ? "stopped"
                                           : "failed",
         .steps = steps,
-        .final_loss = figures.loss,
-        .has_test = figures.has_eval,
-        .has_accuracy = session->setup.has_accuracy,
-        .strategy = session->setup.config.train.strategy,
-        .workers = session->setup.schedule.workers,
-        .sync_every = session->setup.is_federated ? 0 : session->setup.schedule.sync_every,
+        .figures = session->figures,
+        .has_accuracy = setup->has_accuracy,
+        .strategy = setup->config.train.strategy,
+        .workers = setup->schedule.workers,
+        .sync_every = setup->is_federated ? 0 : setup->schedule.sync_every,
         .seconds = seconds,
-        .samples_per_s = seconds > 0 ? (double)figures.samples / seconds : 0,
+        .samples_per_s = seconds > 0 ? (double)session->figures.samples / seconds : 0,
         .nodes = session->nodes,
-        .bytes_sent = figures.bytes_sent,
-        .exchange_bytes = figures.exchange_bytes,
-        .bytes_retransmitted = figures.bytes_retransmitted,
-        .kernel = CHECKPOINT_KERNEL,
     };
-    if (figures.has_eval) {
-        out->test_accuracy = (double)figures.eval_correct / (double)figures.eval_samples;
-        out->test_loss = figures.eval_loss;
-        out->test_step = figures.eval_step;
+    nn_weights_hash(weights, nn_model_parameters(setup->model), out->hash);
+    /* A run that keeps its best weights ends with them. */
+    if (code == EXIT_DONE && session->scores.best.step > 0) {
+        out->figures.eval = session->scores.best;
+        out->stop_metric = setup->config.train.stop_metric;
+        out->stopped_early = steps < schedule_steps(&setup->schedule);
     }
-    nn_weights_hash(weights, nn_model_parameters(session->setup.model), out->hash);
-    if (code == EXIT_DONE && session->scores.best.step > 0)
-        fill_best(session, figures.eval_samples, out);
+    if (out->figures.has_eval)
+        out->test_accuracy = (double)out->figures.eval.correct / (double)out->figures.eval_samples;
+}
+
+/* The epoch, counted from 1, after which the summary's evaluation was made. */
+static uint32_t evaluated_epoch(const struct session *session, const struct summary *summary)
+{
+    return schedule_step(&session->setup.schedule, summary->figures.eval.step - 1).epoch + 1;
 }
 
 /* A run that ends within an epoch has weights that nobody evaluated. */
 static void say_test(const struct session *session, const struct summary *summary)
 {
-    const uint64_t step = summary->test_step;
+    const uint64_t step = summary->figures.eval.step;
 
     if (summary->has_accuracy)
         printf("test accuracy %.2f %%", 100 * summary->test_accuracy);
     else
-        printf("test loss %.6g%s%s", summary->test_loss,
+        printf("test loss %.6g%s%s", summary->figures.eval.loss,
                nn_model_loss(session->setup.model) == NN_MSE ? " (mean squared error)" : "",
                nn_schema_scales_targets(session->setup.schema) ? " in standardized units" : "");
     if (!summary->stop_metric && step != summary->steps)
         printf(" after epoch %u, %s %llu: the saved weights are newer",
-               schedule_step(&session->setup.schedule, step - 1).epoch + 1,
-               summary->workers > 0 ? "round" : "step", (unsigned long long)step);
+               evaluated_epoch(session, summary), summary->workers > 0 ? "round" : "step",
+               (unsigned long long)step);
     printf("\n");
 }
 
@@ -557,7 +539,7 @@ static void say_result(const struct session *session, const struct summary *summ
     printf("%s after %llu %s in %.1f s, %.0f samples/s\n", summary->outcome,
            (unsigned long long)summary->steps, summary->workers > 0 ? "rounds" : "steps",
            summary->seconds, summary->samples_per_s);
-    if (summary->has_test)
+    if (summary->figures.has_eval)
         say_test(session, summary);
     printf("weights_xxh3 %s\n%s/model.safetensors\n", summary->hash, session->dir.path);
     if (summary->checkpoint) {
@@ -566,9 +548,9 @@ static void say_result(const struct session *session, const struct summary *summ
         printf("%s\n", text);
     }
     if (summary->stop_metric)
-        printf("%ssaved the weights of epoch %llu, which had the best %s\n",
-               summary->stopped_early ? "stopped early: " : "",
-               (unsigned long long)summary->best_epoch, summary->stop_metric);
+        printf("%ssaved the weights of epoch %u, which had the best %s\n",
+               summary->stopped_early ? "stopped early: " : "", evaluated_epoch(session, summary),
+               summary->stop_metric);
 }
 
 /* Where a run that ended too early can be taken up again. */
@@ -615,9 +597,9 @@ static void end_monitor(struct session *session, int code, const struct summary 
     struct status_model *model = status_board_lock(monitor_board(session->monitor));
     model->seconds = summary->seconds;
     model->samples = summary->seconds * summary->samples_per_s;
-    if (summary->has_test)
-        model->test_loss = summary->test_loss;
-    if (summary->has_test && summary->has_accuracy)
+    if (summary->figures.has_eval)
+        model->test_loss = summary->figures.eval.loss;
+    if (summary->figures.has_eval && summary->has_accuracy)
         model->test_accuracy = summary->test_accuracy;
     status_board_unlock(monitor_board(session->monitor));
     monitor_end(session->monitor, code);
@@ -656,11 +638,11 @@ int session_end(struct session *session, int code, const char *why, const float 
         session_event(session, EVENT_STOPPED_EARLY,
                       "step=%llu metric=%s patience=%u best_step=%llu", (unsigned long long)steps,
                       summary.stop_metric, session->setup.stop.patience,
-                      (unsigned long long)summary.best_step);
+                      (unsigned long long)summary.figures.eval.step);
     }
     saved =
         !dir->failed && rundir_model(dir, session->setup.model, weights, session->setup.schema_json,
-                                     summary.stop_metric ? summary.best_step : steps) == 0;
+                                     summary.stop_metric ? summary.figures.eval.step : steps) == 0;
     if (saved && rundir_text(dir, "summary.json", json.text) == 0)
         end_monitor(session, code, &summary);
     rundir_close(dir);

@@ -20,7 +20,6 @@ struct session_start {
     double unsaved_seconds;            /* that the logged steps after `step` took */
     float *weights, *optimizer, *best; /* NULL: none */
     struct nn_matrix workers;
-    struct checkpoint_figures figures;
 };
 
 struct session {
@@ -30,18 +29,16 @@ struct session {
     struct replay replay;
     struct rundir dir;
     struct progress progress;
-    struct monitor *monitor; /* from session_monitor on */
-    uint64_t taken_ns;       /* by the steps and evaluations of this process, with all pauses */
-    double loss;             /* of the last step */
+    struct monitor *monitor;           /* from session_monitor on */
+    struct checkpoint_figures figures; /* of the run so far, with what earlier processes did */
     struct scores scores;
-    bool begun;     /* all nodes have come; who joins now is said */
-    uint32_t nodes; /* 0: in process */
-    uint64_t bytes_sent, bytes_retransmitted, exchange_bytes; /* since this process started */
-    struct checkpoint_state checkpoint;                       /* the one at hand */
-    char config_path[RUNDIR_PATH_MAX + 16];                   /* `resume`: DIR/config.json */
-    bool has_saved;                                           /* there is a checkpoint ... */
-    uint64_t saved_step;                                      /* ... of so many steps */
-    char save_why[CHECKPOINT_WHY_MAX]; /* why one could not be written; "": none so far */
+    bool begun;                             /* all nodes have come; who joins now is said */
+    uint32_t nodes;                         /* 0: in process */
+    struct checkpoint_state checkpoint;     /* the one at hand */
+    char config_path[RUNDIR_PATH_MAX + 16]; /* `resume`: DIR/config.json */
+    bool has_saved;                         /* there is a checkpoint ... */
+    uint64_t saved_step;                    /* ... of so many steps */
+    char save_why[CHECKPOINT_WHY_MAX];      /* why one could not be written; "": none so far */
 };
 
 /* 0 or an exit code, said on stderr. */
@@ -65,6 +62,9 @@ void session_identity(const struct session *session, struct event *out);
 
 /* One line: there is not enough memory for the run, and how much it takes. */
 void session_no_memory(const struct session *session, char *why, size_t cap);
+
+/* Also sets the evaluation in `figures`. */
+void session_set_scores(struct session *session, const struct scores *scores);
 
 void session_record(struct session *session, const struct record *record, uint64_t now_ns);
 

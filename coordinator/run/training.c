@@ -16,7 +16,8 @@ struct training {
     struct lifecycle *life;
     const struct roster *roster;
     struct driver driver;
-    pid_t pids[STANDALONE_MAX]; /* for nodes.csv: the children may be gone by then */
+    struct checkpoint_figures earlier; /* of the processes before this one */
+    pid_t pids[STANDALONE_MAX];        /* for nodes.csv: the children may be gone by then */
 };
 
 static char *nodes_table(const struct training *training)
@@ -78,12 +79,14 @@ static void count_bytes(void *context, uint64_t now_ns)
     const struct training *training = context;
     const struct roster *roster = training->roster;
     const struct rdt_stats stats = driver_stats(&training->driver);
+    const uint64_t retransmitted = stats.payload_retransmitted + roster->bytes_retransmitted;
+    struct checkpoint_figures *figures = &training->session->figures;
 
     (void)now_ns;
-    training->session->exchange_bytes = roster->exchange_bytes;
-    training->session->bytes_sent = stats.bytes_sent + roster->bytes_sent;
-    training->session->bytes_retransmitted =
-        stats.payload_retransmitted + roster->bytes_retransmitted;
+    figures->exchange_bytes = training->earlier.exchange_bytes + roster->exchange_bytes;
+    figures->bytes_sent = training->earlier.bytes_sent + stats.bytes_sent + roster->bytes_sent;
+    figures->bytes_retransmitted = training->earlier.bytes_retransmitted + retransmitted;
+    training->session->progress.retransmitted = retransmitted;
 }
 
 static void on_event(void *context, const struct event *event)
@@ -245,7 +248,7 @@ static int start(struct training *training, struct remote_config *config, struct
 
 int training_run(struct session *session, struct remote_config *config, struct standalone *nodes)
 {
-    struct training training = {.session = session};
+    struct training training = {.session = session, .earlier = session->figures};
     char why[RUNDIR_WHY_MAX] = "";
     int code;
 

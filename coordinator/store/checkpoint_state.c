@@ -57,10 +57,10 @@ void checkpoint_state_print(const struct checkpoint_state *state, char out[CHECK
     json_write_uint(&json, "exchange_bytes", figures->exchange_bytes);
     json_write_real(&json, "loss", figures->loss, 17);
     json_write_uint(&json, "evaluations", figures->has_eval);
-    json_write_uint(&json, "eval_step", figures->eval_step);
-    json_write_uint(&json, "eval_correct", figures->eval_correct);
+    json_write_uint(&json, "eval_step", figures->eval.step);
+    json_write_uint(&json, "eval_correct", figures->eval.correct);
     json_write_uint(&json, "eval_samples", figures->eval_samples);
-    json_write_real(&json, "eval_loss", figures->eval_loss, 17);
+    json_write_real(&json, "eval_loss", figures->eval.loss, 17);
     json_write_end(&json);
     assert(json.len < CHECKPOINT_TEXT_MAX);
     memcpy(out, json.text, json.len + 1);
@@ -112,10 +112,10 @@ bool checkpoint_state_parse(struct checkpoint_state *out, const char *text)
         figures->exchange_bytes = json_read_uint(&json, "exchange_bytes", UINT64_MAX);
     figures->loss = json_read_real(&json, "loss");
     figures->has_eval = json_read_uint(&json, "evaluations", 1);
-    figures->eval_step = json_read_uint(&json, "eval_step", UINT64_MAX);
-    figures->eval_correct = json_read_uint(&json, "eval_correct", UINT64_MAX);
+    figures->eval.step = json_read_uint(&json, "eval_step", UINT64_MAX);
+    figures->eval.correct = json_read_uint(&json, "eval_correct", UINT64_MAX);
     figures->eval_samples = json_read_uint(&json, "eval_samples", UINT64_MAX);
-    figures->eval_loss = json_read_real(&json, "eval_loss");
+    figures->eval.loss = json_read_real(&json, "eval_loss");
     return !json.failed;
 }
 

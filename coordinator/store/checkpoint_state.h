@@ -21,8 +21,8 @@ struct checkpoint_figures {
     uint64_t bytes_sent, bytes_retransmitted, exchange_bytes;
     double loss; /* of the last step */
     bool has_eval;
-    uint64_t eval_step, eval_correct, eval_samples; /* of the last evaluation */
-    double eval_loss;
+    struct test_score eval; /* the last one */
+    uint64_t eval_samples;
 };
 
 struct checkpoint_state {

@@ -10,18 +10,20 @@
 
 void summary_write(struct json_writer *json, const struct summary *summary)
 {
+    const struct checkpoint_figures *figures = &summary->figures;
+
     json_write_text(json, "outcome", summary->outcome);
     json_write_uint(json, "steps", summary->steps);
-    json_write_real(json, "final_loss", summary->final_loss, 17);
-    if (summary->has_test) {
+    json_write_real(json, "final_loss", figures->loss, 17);
+    if (figures->has_eval) {
         if (summary->has_accuracy)
             json_write_fixed(json, "test_accuracy", summary->test_accuracy, 6);
-        json_write_real(json, "test_loss", summary->test_loss, 17);
-        json_write_uint(json, "test_step", summary->test_step);
+        json_write_real(json, "test_loss", figures->eval.loss, 17);
+        json_write_uint(json, "test_step", figures->eval.step);
     }
     if (summary->stop_metric) {
         json_write_bool(json, "stopped_early", summary->stopped_early);
-        json_write_uint(json, "best_step", summary->best_step);
+        json_write_uint(json, "best_step", figures->eval.step);
     }
     json_write_text(json, "strategy", summary->strategy);
     if (summary->workers > 0 && summary->sync_every > 0) {
@@ -31,10 +33,10 @@ void summary_write(struct json_writer *json, const struct summary *summary)
     json_write_fixed(json, "samples_per_s", summary->samples_per_s, 1);
     json_write_fixed(json, "seconds", summary->seconds, 3);
     json_write_uint(json, "nodes", summary->nodes);
-    json_write_uint(json, "bytes_sent", summary->bytes_sent);
-    json_write_uint(json, "exchange_bytes", summary->exchange_bytes);
-    json_write_uint(json, "bytes_retransmitted", summary->bytes_retransmitted);
-    json_write_text(json, "kernel", summary->kernel);
+    json_write_uint(json, "bytes_sent", figures->bytes_sent);
+    json_write_uint(json, "exchange_bytes", figures->exchange_bytes);
+    json_write_uint(json, "bytes_retransmitted", figures->bytes_retransmitted);
+    json_write_text(json, "kernel", CHECKPOINT_KERNEL);
     if (summary->checkpoint)
         json_write_text(json, "checkpoint", summary->checkpoint);
     json_write_text(json, "weights_xxh3", summary->hash);

@@ -5,26 +5,21 @@
 /* summary.json, which is also the last line of --json. */
 
 #include <cluster/util/json_writer.h>
-#include <coordinator/job/record.h>
+#include <coordinator/store/checkpoint_state.h>
 
 struct summary {
     const char *outcome; /* "done", "stopped", ... */
     uint64_t steps;
-    double final_loss;
-    bool has_test, has_accuracy;
-    double test_accuracy, test_loss;
-    uint64_t test_step;      /* steps done when they were those of the run */
+    struct checkpoint_figures figures; /* with a stop_metric, `eval` is the best evaluation */
+    bool has_accuracy;
+    double test_accuracy;
     const char *stop_metric; /* by which the weights are the best; NULL: they are the last */
     bool stopped_early;
-    uint64_t best_step;  /* steps done when they were those of the run */
-    uint64_t best_epoch; /* of them, from 1 */
     const char *strategy;
     uint32_t workers, sync_every; /* of its rounds; workers 0: none */
     double samples_per_s, seconds;
     uint32_t nodes;
-    uint64_t bytes_sent, bytes_retransmitted, exchange_bytes;
     char hash[COMMIT_HASH_TEXT];
-    const char *kernel;
     const char *checkpoint; /* its path, where the run can be taken up again; NULL: none */
 };
 

@@ -69,25 +69,24 @@ static struct content content_of(uint64_t step)
 
 static struct checkpoint_state state_of(uint64_t step)
 {
-    return (struct checkpoint_state){.step = step,
-                                     .epoch = 2,
-                                     .cursor = 640,
-                                     .evaluated = step % 2,
-                                     .seed = UINT64_C(9223372036854775807),
-                                     .config_hash = UINT64_C(0xfedcba9876543210),
-                                     .kernel = "SkylakeX",
-                                     .fingerprint = 1,
-                                     .train.bytes = {1, 2, 255},
-                                     .figures = {.samples = 7,
-                                                 .taken_ns = 8,
-                                                 .bytes_sent = 9,
-                                                 .bytes_retransmitted = 10,
-                                                 .loss = 0.1,
-                                                 .has_eval = true,
-                                                 .eval_step = 11,
-                                                 .eval_correct = 12,
-                                                 .eval_samples = 13,
-                                                 .eval_loss = 1e-300}};
+    return (struct checkpoint_state){
+        .step = step,
+        .epoch = 2,
+        .cursor = 640,
+        .evaluated = step % 2,
+        .seed = UINT64_C(9223372036854775807),
+        .config_hash = UINT64_C(0xfedcba9876543210),
+        .kernel = "SkylakeX",
+        .fingerprint = 1,
+        .train.bytes = {1, 2, 255},
+        .figures = {.samples = 7,
+                    .taken_ns = 8,
+                    .bytes_sent = 9,
+                    .bytes_retransmitted = 10,
+                    .loss = 0.1,
+                    .has_eval = true,
+                    .eval = {.step = 11, .correct = 12, .loss = 1e-300},
+                    .eval_samples = 13}};
 }
 
 static struct save save_of(uint64_t step, const struct content *content)

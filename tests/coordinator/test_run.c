@@ -258,12 +258,10 @@ START_TEST(summary__one_line_or_many)
                                     .workers = 4,
                                     .sync_every = 10,
                                     .steps = 3,
-                                    .final_loss = 0.25,
-                                    .has_test = true,
+                                    .figures = {.loss = 0.25, .has_eval = true},
                                     .has_accuracy = true,
                                     .test_accuracy = 0.875,
-                                    .hash = "0123456789abcdef",
-                                    .kernel = "Zen"};
+                                    .hash = "0123456789abcdef"};
     struct json_writer json;
     const char *text = json.text;
 
