@@ -125,8 +125,6 @@ void monitor_event(struct monitor *monitor, const struct event *event)
 
 void monitor_record(struct monitor *monitor, const struct record *record)
 {
-    if (!monitor)
-        return;
     monitor->fresh.seconds += (double)record->taken_ns / 1e9;
     if (record->kind == RECORD_STEP) {
         monitor->fresh.steps++;
@@ -308,9 +306,8 @@ void monitor_service_turn(struct monitor *monitor, struct meter *meter, uint64_t
 
 void monitor_set_outcome(struct monitor *monitor, int code)
 {
-    if (!monitor)
-        return;
     struct status_model *model = status_board_lock(monitor->board);
+
     model->time = unix_time();
     status_model_end(model, code == EXIT_DONE      ? RUN_DONE
                             : code == EXIT_STOPPED ? RUN_STOPPED
@@ -322,7 +319,7 @@ void monitor_set_outcome(struct monitor *monitor, int code)
 void monitor_end(struct monitor *monitor, int code)
 {
     monitor_set_outcome(monitor, code);
-    if (monitor && monitor->dir >= 0 && !history_save(monitor->board, monitor->dir))
+    if (monitor->dir >= 0 && !history_save(monitor->board, monitor->dir))
         fprintf(stderr, "gradwire-coordinator: warning: cannot write status.json: %s\n",
                 strerror(errno));
 }

@@ -3,7 +3,7 @@
 #define COORDINATOR_RUN_MONITOR_H
 
 /* Keeps the status model of a job up to date, and carries out `stop` and `drain`.  For the event
- * loop's thread.  From monitor_event on, the functions do nothing if `monitor` is NULL. */
+ * loop's thread.  Events, inputs, turns and monitor_close accept a NULL monitor. */
 
 #include <cluster/runtime/meter.h>
 #include <coordinator/job/lifecycle.h>

@@ -105,21 +105,18 @@ static int choose(struct session *session)
 {
     char why[CHECKPOINT_WHY_MAX], name[CHECKPOINT_NAME_MAX];
     uint64_t *steps;
-    long count = checkpoint_list(session->dir.path, &steps);
-    bool found = false;
+    const long count = checkpoint_list(session->dir.path, &steps);
+    long i;
 
     if (count < 0)
         return bad(session, "cannot list checkpoints: ", strerror(errno));
-    for (long i = 0; i < count && !found; i++) {
-        found = fits(session, steps[i], why);
-        if (found)
-            break;
+    for (i = 0; i < count && !fits(session, steps[i], why); i++) {
         checkpoint_name(steps[i], name);
         session_event(session, EVENT_WARNING, "passed-over=%s reason=\"%s\"", name, why);
     }
     free(steps);
-    session->has_saved = found;
-    if (found || (count == 0 && nodes_may_hold_state(session)))
+    session->has_saved = i < count;
+    if (session->has_saved || (count == 0 && nodes_may_hold_state(session)))
         return 0;
     return bad(session, count > 0 ? "no valid checkpoint" : "no checkpoint", " to resume from");
 }

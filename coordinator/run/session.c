@@ -135,11 +135,10 @@ int session_begin(struct session *session)
     text_format(checkpoint->kernel, sizeof checkpoint->kernel, "%s", CHECKPOINT_KERNEL);
     if (memory_of(session) > memory_here() ||
         nn_fingerprint(setup->model, setup->config.train.seed, setup->schedule.leaf,
-                       &setup->fingerprint) < 0) {
+                       &checkpoint->fingerprint) < 0) {
         session_no_memory(session, why, sizeof why);
         return session_give_up(session, EXIT_OTHER, why);
     }
-    checkpoint->fingerprint = setup->fingerprint;
     progress_init(&session->progress, session->args->json, schedule_steps(&setup->schedule),
                   setup->schedule.epochs);
     session->progress.rounds = setup->schedule.workers > 0;
@@ -376,8 +375,9 @@ static void note_state(struct session *session, uint64_t step)
     checkpoint->figures = session->figures;
 }
 
-void session_save(struct session *session, struct save *save)
+void session_save(void *context, struct save *save)
 {
+    struct session *session = context;
     const struct checkpoint_place place = {.dir = session->dir.stable_path,
                                            .model = session->setup.model,
                                            .optim = &session->setup.optim};
@@ -592,9 +592,8 @@ static void say_what_is_left(struct session *session, uint64_t steps)
 /* The summary has the scores of the saved weights, which may be the best and not the last. */
 static void end_monitor(struct session *session, int code, const struct summary *summary)
 {
-    if (!session->monitor)
-        return;
     struct status_model *model = status_board_lock(monitor_board(session->monitor));
+
     model->seconds = summary->seconds;
     model->samples = summary->seconds * summary->samples_per_s;
     if (summary->figures.has_eval)

@@ -73,9 +73,9 @@ void session_log(struct session *session, const struct event *event);
 __attribute__((format(printf, 3, 4))) void
 session_event(struct session *session, enum event_kind kind, const char *format, ...);
 
-/* Keeps a checkpoint: a job for the thread that computes.  What session_record heard of it (a
- * RECORD_SAVE) is how the run stands then. */
-void session_save(struct session *session, struct save *save);
+/* Keeps a checkpoint of the session `context`: a job for the thread that computes.  What
+ * session_record heard of it (a RECORD_SAVE) is how the run stands then. */
+void session_save(void *context, struct save *save);
 
 /* Writes what the run leaves behind and says the result.  `code` and `why` are how it ended;
  * returns the exit code, which is another when writing fails. */

@@ -36,7 +36,6 @@ struct setup {
     struct best_config stop;
     uint8_t *welcome; /* body of WELCOME, by setup_welcome */
     size_t welcome_len;
-    uint64_t fingerprint; /* our own, by session_begin */
     char why[SETUP_WHY_MAX];
 };
 

@@ -127,11 +127,6 @@ static void on_record(void *context, const struct record *record, uint64_t now_n
         lifecycle_fail(training->driver.life, EXIT_OTHER, dir->why);
 }
 
-static void save(void *session, struct save *job)
-{
-    session_save(session, job);
-}
-
 static int open_federation(struct training *training, const struct coord_config *run)
 {
     const struct setup *setup = &training->session->setup;
@@ -177,11 +172,11 @@ static int open_coord(struct training *training, struct remote_config *remote)
         .inner_vectors = setup->inner_vectors,
         .replay = session->replay,
         .seed = setup->config.train.seed,
-        .fingerprint = setup->fingerprint,
+        .fingerprint = session->checkpoint.fingerprint,
         .stop = setup->stop,
         .reduce = (enum coord_reduce)config_choice(CONFIG_REDUCTIONS, setup->config.train.reduce),
         .use_all_nodes = cluster->use_all_nodes || session->args->where == WHERE_STANDALONE,
-        .save = save,
+        .save = session_save,
         .save_context = session,
         .save_every = setup->config.train.checkpoint_every,
         .step = start->step,
