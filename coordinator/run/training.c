@@ -20,44 +20,38 @@ struct training {
     pid_t pids[STANDALONE_MAX];        /* for nodes.csv: the children may be gone by then */
 };
 
-static char *nodes_table(const struct training *training)
+static void write_node(FILE *table, const struct training *training, const struct coord_node *node)
 {
-    const struct roster *roster = training->roster;
-    size_t cap = 256 * (roster->rows_count + 2);
-    char *text = malloc(cap);
-    size_t len;
+    const unsigned long idx = node->name[0] == 'n' ? strtoul(node->name + 1, NULL, 10) : 0;
+    const pid_t pid = idx >= 1 && idx <= STANDALONE_MAX ? training->pids[idx - 1] : 0;
+    char addr[RDT_ADDR_TEXT_MAX];
 
-    if (!text)
-        return NULL;
-    len = (size_t)snprintf(text, cap,
-                           "name,instance,address,pid,threads,train_data,test_data,leaves,"
-                           "samples_sent,lost\n");
-    for (size_t i = 0; i < roster->rows_count; i++) {
-        struct coord_node node = roster->rows[i];
-        unsigned long idx = node.name[0] == 'n' ? strtoul(node.name + 1, NULL, 10) : 0;
-        pid_t pid = idx >= 1 && idx <= STANDALONE_MAX ? training->pids[idx - 1] : 0;
-        char addr[RDT_ADDR_TEXT_MAX], pid_text[16] = "";
-
-        rdt_addr_format(&node.peer, addr);
-        if (pid > 0)
-            snprintf(pid_text, sizeof pid_text, "%d", (int)pid);
-        len += (size_t)snprintf(
-            text + len, cap - len,
-            "%s,%016" PRIx64 ",%s,%s,%" PRIu32 ",%s,%s,%" PRIu64 ",%" PRIu64 ",%d\n", node.name,
-            node.instance, addr, pid_text, node.threads, node.has_train ? "own" : "sent",
-            node.has_test ? "own" : "sent", node.leaves, node.samples_sent, node.lost);
-    }
-    return text;
+    rdt_addr_format(&node->peer, addr);
+    fprintf(table, "%s,%016" PRIx64 ",%s,", node->name, node->instance, addr);
+    if (pid > 0)
+        fprintf(table, "%d", (int)pid);
+    fprintf(table, ",%" PRIu32 ",%s,%s,%" PRIu64 ",%" PRIu64 ",%d\n", node->threads,
+            node->has_train ? "own" : "sent", node->has_test ? "own" : "sent", node->leaves,
+            node->samples_sent, node->lost);
 }
 
 /* Kept up to date while nodes come: who wants to stop one by hand finds its process here. */
 static void write_nodes(const struct training *training)
 {
-    char *table = nodes_table(training);
+    char *text = NULL;
+    size_t len;
+    FILE *table = open_memstream(&text, &len);
 
-    if (table)
-        rundir_nodes(&training->session->dir, table);
-    free(table);
+    if (!table)
+        return;
+    fputs("name,instance,address,pid,threads,train_data,test_data,leaves,samples_sent,lost\n",
+          table);
+    for (size_t i = 0; i < training->roster->rows_count; i++)
+        write_node(table, training, &training->roster->rows[i]);
+    const bool failed = ferror(table);
+    if (fclose(table) == 0 && !failed)
+        rundir_nodes(&training->session->dir, text);
+    free(text);
 }
 
 /* How the network was, in numbers, for events.log. */
