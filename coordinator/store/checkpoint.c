@@ -53,8 +53,8 @@ static int fail_nn(char why[CHECKPOINT_WHY_MAX], const struct nn_error *error)
 
 /* ---------- what is there ---------- */
 
-/* The step of "ckpt-000120"; with `temporary` of "ckpt-000120.tmp". */
-static bool step_of(const char *name, bool temporary, uint64_t *step)
+/* The step of "ckpt-000120"; with the ending ".tmp" of "ckpt-000120.tmp". */
+static bool step_of(const char *name, const char *ending, uint64_t *step)
 {
     char *end;
 
@@ -62,7 +62,7 @@ static bool step_of(const char *name, bool temporary, uint64_t *step)
         return false;
     errno = 0;
     *step = strtoull(name + 5, &end, 10);
-    return errno == 0 && strcmp(end, temporary ? unfinished : "") == 0;
+    return errno == 0 && strcmp(end, ending) == 0;
 }
 
 static int newest_first(const void *left, const void *right)
@@ -72,8 +72,8 @@ static int newest_first(const void *left, const void *right)
     return (a < b) - (a > b);
 }
 
-/* The steps of all that bear our name, temporary or not. */
-static long list(const char *dir, bool temporary, uint64_t **steps)
+/* The steps of all that bear our name with this ending. */
+static long list(const char *dir, const char *ending, uint64_t **steps)
 {
     struct dirent **entries;
     const int total = scandir(dir, &entries, NULL, NULL);
@@ -84,7 +84,7 @@ static long list(const char *dir, bool temporary, uint64_t **steps)
         return -1;
     *steps = calloc((size_t)total + 1, sizeof **steps);
     for (int i = 0; i < total; i++) {
-        count += *steps && step_of(entries[i]->d_name, temporary, *steps + count);
+        count += *steps && step_of(entries[i]->d_name, ending, *steps + count);
         free(entries[i]);
     }
     free(entries);
@@ -96,7 +96,7 @@ static long list(const char *dir, bool temporary, uint64_t **steps)
 
 long checkpoint_list(const char *dir, uint64_t **steps)
 {
-    return list(dir, false, steps);
+    return list(dir, "", steps);
 }
 
 /* ---------- taking away ---------- */
@@ -130,39 +130,33 @@ static void path_of(const char *dir, uint64_t step, const char *ending, char pat
     text_format(path, PATH_BYTES, "%s/%s%s", dir, name, ending);
 }
 
-static void remove_all(const char *dir, const char *ending, const uint64_t *steps, long count)
+/* Of those with this ending, only the newest `keep` up to step `last` stay. */
+static void remove_others(const char *dir, const char *ending, uint64_t last, uint32_t keep)
 {
     char path[PATH_BYTES];
+    uint64_t *steps;
+    const long count = list(dir, ending, &steps);
 
     for (long i = 0; i < count; i++) {
+        if (steps[i] <= last && keep > 0) {
+            keep--;
+            continue;
+        }
         path_of(dir, steps[i], ending, path);
         remove_directory(path);
     }
+    free(steps);
 }
 
 void checkpoint_clean(const char *dir)
 {
-    uint64_t *steps;
-    long count = list(dir, true, &steps);
-
-    remove_all(dir, unfinished, steps, count);
-    free(steps);
+    remove_others(dir, unfinished, 0, 0);
 }
 
 void checkpoint_prune(const char *dir, uint64_t newest, uint32_t keep)
 {
-    uint64_t *steps;
-    long count, first = 0;
-
     checkpoint_clean(dir);
-    count = list(dir, false, &steps);
-    while (first < count && steps[first] > newest)
-        first++;
-    remove_all(dir, "", steps, first);
-    first += (long)keep;
-    if (count > first)
-        remove_all(dir, "", steps + first, count - first);
-    free(steps);
+    remove_others(dir, "", newest, keep);
 }
 
 /* After errno: was it because something bears this name?  Then it is moved aside. */
@@ -201,54 +195,21 @@ static int sync_directory(const char *path, char why[CHECKPOINT_WHY_MAX])
     return err;
 }
 
-static int write_text(const char *dir, const char *name, const char *text,
-                      char why[CHECKPOINT_WHY_MAX])
+static int write_text(const char *path, const char *text, char why[CHECKPOINT_WHY_MAX])
 {
-    char path[PATH_BYTES];
-
-    text_format(path, sizeof path, "%s/%s", dir, name);
     const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
+
     return text_file_write(fd, text, true) ? 0 : fail(why, path, "cannot write");
 }
 
-/* One line of the MANIFEST, from the file as it can be read back. */
-static int add_file(struct checkpoint_manifest *manifest, const char *dir, const char *name,
-                    char why[CHECKPOINT_WHY_MAX])
+/* Lists a file in the MANIFEST, and returns its path. */
+static const char *add_file(struct checkpoint_manifest *manifest, const char *dir, const char *name,
+                            char path[PATH_BYTES])
 {
-    struct checkpoint_file *file = &manifest->files[manifest->count];
-    struct nn_error error = {.key = ""};
-    char path[PATH_BYTES];
-
     assert(manifest->count < CHECKPOINT_FILES_MAX);
-    text_format(path, sizeof path, "%s/%s", dir, name);
-    text_format(file->name, sizeof file->name, "%s", name);
-    if (nn_hash_file(path, &file->hash, &file->len, &error) < 0)
-        return fail_nn(why, &error);
-    manifest->count++;
-    return 0;
-}
-
-static int write_vectors(const struct checkpoint_place *place, const char *dir,
-                         const struct save *save, char why[CHECKPOINT_WHY_MAX])
-{
-    struct nn_error error = {.key = ""};
-    char path[PATH_BYTES];
-
-    text_format(path, sizeof path, "%s/%s", dir, weights_file);
-    if (nn_safetensors_write(path, place->model, save->weights, NULL, &error) < 0)
-        return fail_nn(why, &error);
-    text_format(path, sizeof path, "%s/%s", dir, optimizer_file);
-    if (nn_optim_vectors(place->optim) > 0 &&
-        nn_optim_write(path, place->model, place->optim, save->optimizer, &error) < 0)
-        return fail_nn(why, &error);
-    text_format(path, sizeof path, "%s/%s", dir, best_file);
-    if (save->best_weights &&
-        nn_safetensors_write(path, place->model, save->best_weights, NULL, &error) < 0)
-        return fail_nn(why, &error);
-    text_format(path, sizeof path, "%s/%s", dir, workers_file);
-    if (save->workers.rows > 0 && nn_npy_write(path, &save->workers, &error) < 0)
-        return fail_nn(why, &error);
-    return 0;
+    text_format(manifest->files[manifest->count++].name, sizeof manifest->files->name, "%s", name);
+    text_format(path, PATH_BYTES, "%s/%s", dir, name);
+    return path;
 }
 
 /* Everything that belongs into the directory, MANIFEST last. */
@@ -257,20 +218,33 @@ static int fill(const struct checkpoint_place *place, const char *dir,
                 char why[CHECKPOINT_WHY_MAX])
 {
     struct checkpoint_manifest manifest = {.count = 0};
-    char text[CHECKPOINT_TEXT_MAX];
+    struct nn_error error = {.key = ""};
+    char path[PATH_BYTES], text[CHECKPOINT_TEXT_MAX];
+    int err = nn_safetensors_write(add_file(&manifest, dir, weights_file, path), place->model,
+                                   save->weights, NULL, &error);
 
+    if (err >= 0 && nn_optim_vectors(place->optim) > 0)
+        err = nn_optim_write(add_file(&manifest, dir, optimizer_file, path), place->model,
+                             place->optim, save->optimizer, &error);
+    if (err >= 0 && save->best_weights)
+        err = nn_safetensors_write(add_file(&manifest, dir, best_file, path), place->model,
+                                   save->best_weights, NULL, &error);
+    if (err >= 0 && save->workers.rows > 0)
+        err = nn_npy_write(add_file(&manifest, dir, workers_file, path), &save->workers, &error);
+    if (err < 0)
+        return fail_nn(why, &error);
     checkpoint_state_print(state, text);
-    if (write_vectors(place, dir, save, why) < 0 || write_text(dir, state_file, text, why) < 0 ||
-        add_file(&manifest, dir, weights_file, why) < 0 ||
-        (nn_optim_vectors(place->optim) > 0 && add_file(&manifest, dir, optimizer_file, why) < 0) ||
-        (save->best_weights && add_file(&manifest, dir, best_file, why) < 0) ||
-        (save->workers.rows > 0 && add_file(&manifest, dir, workers_file, why) < 0) ||
-        add_file(&manifest, dir, state_file, why) < 0)
+    if (write_text(add_file(&manifest, dir, state_file, path), text, why) < 0)
         return -1;
+    /* The hashes are of the files as they can be read back. */
+    for (size_t i = 0; i < manifest.count; i++) {
+        text_format(path, sizeof path, "%s/%s", dir, manifest.files[i].name);
+        if (nn_hash_file(path, &manifest.files[i].hash, &manifest.files[i].len, &error) < 0)
+            return fail_nn(why, &error);
+    }
     checkpoint_manifest_print(&manifest, text);
-    if (write_text(dir, manifest_file, text, why) < 0)
-        return -1;
-    return sync_directory(dir, why);
+    text_format(path, sizeof path, "%s/%s", dir, manifest_file);
+    return write_text(path, text, why) < 0 ? -1 : sync_directory(dir, why);
 }
 
 static size_t optimizer_count(const struct checkpoint_place *place)
