@@ -93,13 +93,6 @@ static uint32_t bit_of(const char *name)
 
 /* ---------- what is there already ---------- */
 
-/* What a look into a directory finds of what a run would write. */
-struct found {
-    char first[NAME_BYTES]; /* by name; "": nothing */
-    uint32_t files;         /* bits */
-    bool checkpoint;
-};
-
 /* Is it "nN.log"? */
 static bool is_node_log(const char *name)
 {
@@ -108,24 +101,9 @@ static bool is_node_log(const char *name)
     return digits > 0 && strcmp(name + 1 + digits, ".log") == 0;
 }
 
-static void find(struct found *found, const char *entry)
+static bool is_checkpoint(const char *name)
 {
-    char name[NAME_BYTES];
-    size_t len = strlen(entry);
-    bool temporary = len > 4 && strcmp(entry + len - 4, ".tmp") == 0;
-    bool checkpoint = strncmp(entry, "ckpt-", 5) == 0 && entry[5] >= '0' && entry[5] <= '9';
-    uint32_t bit;
-
-    text_format(name, sizeof name, "%.*s", (int)(temporary ? len - 4 : len), entry);
-    bit = bit_of(name);
-    if (bit == 0 && !checkpoint && !is_node_log(entry))
-        return;
-    if (!temporary) {
-        found->files |= bit;
-        found->checkpoint = found->checkpoint || checkpoint;
-    }
-    if (!found->first[0] || strcmp(entry, found->first) < 0)
-        text_format(found->first, sizeof found->first, "%s", entry);
+    return strncmp(name, "ckpt-", 5) == 0 && name[5] >= '0' && name[5] <= '9';
 }
 
 /* 0: a run may be written there. */
@@ -133,8 +111,9 @@ static int check_free(struct rundir *dir)
 {
     DIR *entries = opendir(dir->path);
     const uint32_t run = bit_of("run.jsonl") | bit_of("config.json");
-    struct found found = {.first = ""};
-    struct dirent *entry;
+    char first[NAME_BYTES] = "", name[NAME_BYTES]; /* of what a run would write, by name */
+    uint32_t found = 0;
+    bool has_checkpoint = false;
 
     if (!entries) {
         if (errno == ENOTDIR)
@@ -144,15 +123,25 @@ static int check_free(struct rundir *dir)
             fail(dir, "read", dir->path);
         return RUNDIR_FAILED;
     }
-    while ((entry = readdir(entries)))
-        find(&found, entry->d_name);
+    for (const struct dirent *at; (at = readdir(entries));) {
+        const char *entry = at->d_name;
+        const size_t len = strlen(entry);
+        const bool temporary = len > 4 && strcmp(entry + len - 4, ".tmp") == 0;
+
+        text_format(name, sizeof name, "%.*s", (int)(temporary ? len - 4 : len), entry);
+        if (bit_of(name) == 0 && !is_checkpoint(entry) && !is_node_log(entry))
+            continue;
+        found |= bit_of(entry);
+        has_checkpoint |= is_checkpoint(entry) && !temporary;
+        if (!first[0] || strcmp(entry, first) < 0)
+            text_format(first, sizeof first, "%s", entry);
+    }
     closedir(entries);
-    if (!found.first[0])
+    if (!first[0])
         return 0;
     text_format(dir->why, sizeof dir->why,
-                "%s: already contains %s; remove it or choose a different --out", dir->path,
-                found.first);
-    dir->resumable = found.checkpoint && (found.files & run) == run;
+                "%s: already contains %s; remove it or choose a different --out", dir->path, first);
+    dir->resumable = has_checkpoint && (found & run) == run;
     return RUNDIR_TAKEN;
 }
 
