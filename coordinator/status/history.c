@@ -13,7 +13,7 @@
 enum { LINE_BYTES = 4096 };
 enum { CSV_NAME = 0, CSV_ADDRESS = 2, CSV_THREADS = 4, CSV_LOST = 9, CSV_COLUMNS };
 
-static json_t *read_json(int dir, const char *name)
+json_t *history_read_json(int dir, const char *name)
 {
     FILE *file = text_file_open(dir, name);
 
@@ -135,7 +135,8 @@ static void read_nodes(struct status_model *model, int dir)
 
 static void read_outcome(struct status_model *model, int dir)
 {
-    json_t *config = read_json(dir, "config.json"), *summary = read_json(dir, "summary.json");
+    json_t *config = history_read_json(dir, "config.json"),
+           *summary = history_read_json(dir, "summary.json");
     const json_t *train = json_object_get(config, "train");
     const char *outcome = status_text(summary, "outcome");
 
@@ -159,7 +160,7 @@ static void read_outcome(struct status_model *model, int dir)
 
 json_t *history_load(int dir)
 {
-    json_t *document = read_json(dir, "status.json");
+    json_t *document = history_read_json(dir, "status.json");
     const json_t *bytes = json_object_get(document, "log_bytes");
 
     if (bytes && json_integer_value(bytes) == log_bytes(dir) &&

@@ -6,6 +6,9 @@
 
 #include <coordinator/status/board.h>
 
+/* A new reference, or NULL if the file is missing or not JSON. */
+struct json_t *history_read_json(int dir, const char *name);
+
 /* Adds the steps of run.jsonl and the events and evaluations of events.log, as far as they are
  * intact.  false: run.jsonl cannot be opened, with errno. */
 bool history_read_logs(struct status_model *model, int dir);

@@ -101,14 +101,3 @@ json_t *status_source_read(const struct status_source *source, unsigned parts, c
     status_clean(document);
     return document;
 }
-
-json_t *status_load(const char *run_dir, char *why, size_t cap)
-{
-    struct status_source source;
-
-    if (!status_source_open(&source, run_dir, why, cap))
-        return NULL;
-    json_t *document = status_source_read(&source, STATUS_ALL, why, cap);
-    close(source.dir);
-    return document;
-}

@@ -24,7 +24,4 @@ struct json_t *status_source_ask(const struct status_source *source, const char 
 struct json_t *status_source_read(const struct status_source *source, unsigned parts, char *why,
                                   size_t cap);
 
-/* Opens, reads everything and closes. */
-struct json_t *status_load(const char *run_dir, char *why, size_t cap);
-
 #endif

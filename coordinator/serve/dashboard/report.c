@@ -4,31 +4,26 @@
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/serve/dashboard/page.h>
+#include <coordinator/status/history.h>
 #include <coordinator/status/load.h>
 #include <nn/data.h>
 
 #include <jansson.h>
-#include <limits.h>
 #include <strings.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
-/* Adds DIR/KEY.json, if it can be read. */
-static void attach_file(json_t *run, const char *dir, const char *key)
-{
-    char path[PATH_MAX];
-
-    if (snprintf(path, sizeof path, "%s/%s.json", dir, key) < PATH_MAX)
-        json_object_set_new(run, key, json_load_file(path, 0, NULL));
-}
-
+/* With the configuration and the summary, if they can be read. */
 static json_t *load_run(const char *dir, char *why, size_t cap)
 {
-    json_t *run = status_load(dir, why, cap);
+    struct status_source source;
 
-    if (!run)
+    if (!status_source_open(&source, dir, why, cap))
         return NULL;
-    attach_file(run, dir, "config");
-    attach_file(run, dir, "summary");
+    json_t *run = status_source_read(&source, STATUS_ALL, why, cap);
+    json_object_set_new(run, "config", history_read_json(source.dir, "config.json"));
+    json_object_set_new(run, "summary", history_read_json(source.dir, "summary.json"));
+    close(source.dir);
     return run;
 }
 
