@@ -24,6 +24,7 @@ struct connection {
 
 struct unix_listener {
     struct unix_listener_config config;
+    struct sockaddr_un name;
     int fd;
     pthread_t thread;
     _Atomic bool draining;
@@ -76,7 +77,8 @@ static void *accept_all(void *arg)
         if (fd < 0) {
             poll(NULL, 0, ACCEPT_PAUSE_MS);
         } else if (!start_connection(listener, fd)) {
-            listener->config.refuse(fd);
+            if (listener->config.refuse)
+                listener->config.refuse(fd);
             close(fd);
         }
     }
@@ -133,6 +135,7 @@ int unix_listener_open(struct unix_listener **out, const struct unix_listener_co
     struct unix_listener *listener = calloc(1, sizeof *listener);
     if (listener) {
         listener->config = *config;
+        listener->name = name;
         err = start(listener, &name);
     }
     if (err == 0) {
@@ -151,7 +154,7 @@ bool unix_listener_drain(struct unix_listener *listener)
 
     if (!listener->draining) {
         listener->draining = true;
-        unlink(listener->config.path);
+        unlink(listener->name.sun_path);
         shutdown(listener->fd, SHUT_RDWR);
         pthread_join(listener->thread, NULL);
         close(listener->fd);

@@ -13,9 +13,9 @@ struct unix_listener;
 
 /* The listener closes `fd` when a callback returns. */
 struct unix_listener_config {
-    const char *path;                     /* a socket on which no process listens is replaced */
+    const char *path;                     /* copied; a socket without a listener is replaced */
     void (*serve)(void *context, int fd); /* must return after reading end of file */
-    void (*refuse)(int fd);               /* there are too many connections; must not block */
+    void (*refuse)(int fd);               /* too many connections; may be NULL, must not block */
     void *context;
 };
 

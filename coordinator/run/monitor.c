@@ -24,7 +24,7 @@ struct totals {
 struct monitor {
     struct status_board *board;
     int dir; /* negative: none */
-    struct control_socket control;
+    struct unix_listener *control;
     struct totals fresh, recent; /* since the last turn; decaying */
     uint64_t started_ns, stalled_ns;
     struct usage usage;
@@ -328,7 +328,7 @@ void monitor_close(struct monitor *monitor)
 {
     if (!monitor)
         return;
-    unix_listener_close(monitor->control.listener);
+    unix_listener_close(monitor->control);
     status_board_free(monitor->board);
     if (monitor->dir >= 0)
         close(monitor->dir);

@@ -10,7 +10,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-enum { PACKET_BYTES = 32768, REPLY_MAX = 32 << 20 };
+enum { PATH_BYTES = 64, PACKET_BYTES = 32768, REPLY_MAX = 32 << 20 };
 
 /* A socket's path has 107 bytes at most.  This one is short, and survives renaming the run. */
 static void name_socket(int dir, char *out, size_t cap)
@@ -136,19 +136,15 @@ static void serve(void *board, int fd)
     }
 }
 
-/* The client takes a connection without a reply as "try again". */
-static void refuse(int fd)
-{
-    shutdown(fd, SHUT_RDWR);
-}
-
-const char *control_socket_open(struct control_socket *control, int dir, struct status_board *board,
+/* With too many connections, a new one gets no reply, which the client takes as "try again". */
+const char *control_socket_open(struct unix_listener **out, int dir, struct status_board *board,
                                 char *why, size_t cap)
 {
-    const struct unix_listener_config config = {control->path, serve, refuse, board};
+    char path[PATH_BYTES];
+    const struct unix_listener_config config = {.path = path, .serve = serve, .context = board};
 
-    name_socket(dir, control->path, sizeof control->path);
-    if (unix_listener_open(&control->listener, &config, why, cap) == 0)
+    name_socket(dir, path, sizeof path);
+    if (unix_listener_open(out, &config, why, cap) == 0)
         return NULL;
     const char *name = strstr(why, "control.sock");
     return name ? name : why;

@@ -11,15 +11,11 @@
 #include <coordinator/listen/unix_listener.h>
 #include <coordinator/status/board.h>
 
-enum { CONTROL_PATH_MAX = 64, CONTROL_REQUEST_MAX = 256, CONTROL_TIMEOUT_S = 10 };
+enum { CONTROL_REQUEST_MAX = 256, CONTROL_TIMEOUT_S = 10 };
 
-struct control_socket {
-    char path[CONTROL_PATH_MAX];
-    struct unix_listener *listener; /* close it before the directory and the board */
-};
-
-/* `dir` is a descriptor of the directory.  NULL, or the reason for failure, which lies in `why`. */
-const char *control_socket_open(struct control_socket *control, int dir, struct status_board *board,
+/* `dir` is a descriptor of the directory; close the listener before it and before the board.  NULL,
+ * or the reason for failure, which lies in `why`. */
+const char *control_socket_open(struct unix_listener **out, int dir, struct status_board *board,
                                 char *why, size_t cap);
 
 /* The reply as a new reference, or NULL with errno: ENOENT if no coordinator is there, EAGAIN if it
