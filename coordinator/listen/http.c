@@ -22,11 +22,10 @@ enum {
     DISCARD_MAX = 1 << 20,    /* a refused body up to this size is read before the answer */
     STREAM_BLOCK = 32 << 10,
     CLOSE_POLL_MS = 5,
+    V4_OFFSET = 12, /* in an rdt_addr */
     NAME_BYTES = 256,
     ERROR_BYTES = 1024
 };
-
-static const uint8_t v4_prefix[12] = {[10] = 0xff, 0xff};
 
 struct http {
     struct http_config config;
@@ -388,7 +387,7 @@ static void on_connection(void *context, struct MHD_Connection *connection, void
 /* Returns the socket and sets the port that it got; -1 with errno. */
 static int listen_at(struct rdt_addr *addr)
 {
-    const bool is_v4 = memcmp(addr->ip, v4_prefix, sizeof v4_prefix) == 0;
+    const bool is_v4 = rdt_addr_is_v4(addr);
     struct sockaddr_in v4 = {.sin_family = AF_INET, .sin_port = htons(addr->port)};
     struct sockaddr_in6 v6 = {
         .sin6_family = AF_INET6, .sin6_port = v4.sin_port, .sin6_scope_id = addr->scope_id};
@@ -398,7 +397,7 @@ static int listen_at(struct rdt_addr *addr)
 
     if (fd < 0)
         return -1;
-    memcpy(&v4.sin_addr, addr->ip + sizeof v4_prefix, sizeof v4.sin_addr);
+    memcpy(&v4.sin_addr, addr->ip + V4_OFFSET, sizeof v4.sin_addr);
     memcpy(&v6.sin6_addr, addr->ip, sizeof v6.sin6_addr);
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
     if (bind(fd, name, len) < 0 || listen(fd, SOMAXCONN) < 0 || getsockname(fd, name, &len) < 0) {

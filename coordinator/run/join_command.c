@@ -21,12 +21,6 @@ static bool is_wildcard(const struct rdt_addr *addr)
     return memcmp(addr->ip + skip, &in6addr_any, sizeof addr->ip - skip) == 0;
 }
 
-static bool is_loopback(const struct rdt_addr *addr)
-{
-    return rdt_addr_is_v4(addr) ? addr->ip[V4_OFFSET] == IN_LOOPBACKNET
-                                : memcmp(addr->ip, &in6addr_loopback, sizeof addr->ip) == 0;
-}
-
 /* The kernel lists the default route with the lowest metric first. */
 static void find_default_interface(char name[IF_NAMESIZE])
 {
@@ -98,7 +92,7 @@ void join_command_print(struct progress *progress, const struct remote_config *c
                 slash ? (int)(slash + 1 - config->program) : 0, config->program);
     rdt_addr_format(&addresses[0], addr);
     text_format(line, sizeof line,
-                "join%s with:", is_loopback(&addresses[0]) ? " from this machine" : "");
+                "join%s with:", rdt_addr_is_loopback(&addresses[0]) ? " from this machine" : "");
     text_append_word(line, sizeof line, program);
     text_append_word(line, sizeof line, "--join");
     text_append_word(line, sizeof line, addr);

@@ -5,7 +5,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 #include <unistd.h>
 
 static const uint64_t tty_pause_ns = 100000000;
@@ -13,11 +12,8 @@ static const uint64_t plain_pause_ns = 2000000000;
 
 void progress_init(struct progress *progress, bool json, uint64_t steps, uint64_t epochs)
 {
-    memset(progress, 0, sizeof *progress);
-    progress->json = json;
-    progress->tty = !json && isatty(STDERR_FILENO);
-    progress->steps = steps;
-    progress->epochs = epochs;
+    *progress = (struct progress){
+        .json = json, .tty = !json && isatty(STDERR_FILENO), .steps = steps, .epochs = epochs};
 }
 
 static void end_line(struct progress *progress)
@@ -39,7 +35,6 @@ void progress_say(struct progress *progress, const char *text)
     } else {
         fprintf(stderr, "%s\n", text);
     }
-    fflush(stderr);
 }
 
 static void show_step(struct progress *progress, uint64_t now_ns)
@@ -75,7 +70,6 @@ static void show_step(struct progress *progress, uint64_t now_ns)
         progress->open_line = progress->tty;
     }
     progress->shown_ns = now_ns;
-    fflush(stderr);
 }
 
 static void show_eval(struct progress *progress, const struct record *record)
@@ -107,7 +101,6 @@ static void show_eval(struct progress *progress, const struct record *record)
         fprintf(stderr, "epoch %" PRIu32 "/%" PRIu64 "%s  test loss %.4g%s\n", record->epoch + 1,
                 progress->epochs, train, record->loss, test);
     }
-    fflush(stderr);
 }
 
 static void show_members(struct progress *progress, const struct record *record)
@@ -128,7 +121,6 @@ static void show_members(struct progress *progress, const struct record *record)
     } else {
         fprintf(stderr, "%" PRIu32 "/%" PRIu32 " nodes joined\n", record->nodes, record->wanted);
     }
-    fflush(stderr);
 }
 
 void progress_record(struct progress *progress, const struct record *record, uint64_t now_ns)
