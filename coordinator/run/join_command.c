@@ -8,7 +8,6 @@
 #include <net/if.h>
 #include <netinet/in.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { ADDRESSES_MAX = 5, V4_OFFSET = 12, ROUTE_LINE_MAX = 256, COMMAND_MAX = 4 * PATH_MAX };

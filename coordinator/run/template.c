@@ -2,7 +2,6 @@
 #include <coordinator/run/template.h>
 
 #include <cluster/proto/federated.h>
-#include <cluster/util/text.h>
 #include <coordinator/run/datasets.h>
 
 #include <stdlib.h>
