@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/cmd/verify.h>
+/* `verify` and `hash`.  Did two runs train the same weights, after every step?  If not, where do
+ * they part: step, tensor, element. */
+#include <coordinator/cmd/command.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/job/lifecycle.h>
 #include <coordinator/store/run_log.h>
 #include <coordinator/store/summary.h>
 #include <coordinator/store/text_file.h>
@@ -23,23 +26,29 @@ struct run {
     struct run_log log;
 };
 
-static int open_run(struct run *run, const char *dir)
+/* The exit codes of verify. */
+enum verdict { SAME = EXIT_DONE, DIFFERENT = EXIT_OTHER, UNREADABLE = EXIT_USAGE };
+
+static bool open_weights(struct run *run, const char *path)
 {
-    char path[PATH_MAX_HERE];
     struct nn_error error;
 
-    run->dir = dir;
-    text_format(run->log_path, sizeof run->log_path, "%s/run.jsonl", dir);
-    text_format(path, sizeof path, "%s/model.safetensors", dir);
     if (nn_safetensors_open(&run->file, path, &error) < 0) {
-        fprintf(stderr, "gradwire-coordinator: %s\n", error.text);
-        return -1;
+        command_fail(UNREADABLE, error.text);
+        return false;
     }
     nn_weights_hash(run->file.vector, run->file.count, run->hash);
-    return 0;
+    return true;
 }
 
-enum verdict { SAME = 0, DIFFERENT = 1, UNREADABLE = 2 };
+static bool open_run(struct run *run)
+{
+    char path[PATH_MAX_HERE];
+
+    text_format(run->log_path, sizeof run->log_path, "%s/run.jsonl", run->dir);
+    text_format(path, sizeof path, "%s/model.safetensors", run->dir);
+    return open_weights(run, path);
+}
 
 static bool is_step(enum run_log_line line)
 {
@@ -149,24 +158,23 @@ static void check_summary(const struct run *run)
                run->dir, summary.hash, run->hash);
 }
 
-int verify(const char *dir_a, const char *dir_b)
+static int run_verify(struct args *args, char why[COMMAND_WHY_MAX])
 {
-    struct run a = {.dir = NULL}, b = {.dir = NULL};
-    enum verdict verdict;
-    bool same;
+    struct run a = {.dir = args->first}, b = {.dir = args->second};
 
-    if (open_run(&a, dir_a) < 0)
-        return 2;
-    if (open_run(&b, dir_b) < 0) {
+    why[0] = '\0'; /* it prints its own errors */
+    if (!open_run(&a))
+        return UNREADABLE;
+    if (!open_run(&b)) {
         nn_safetensors_close(&a.file);
-        return 2;
+        return UNREADABLE;
     }
-    same = strcmp(a.hash, b.hash) == 0 && a.file.count == b.file.count;
+    const bool same = strcmp(a.hash, b.hash) == 0 && a.file.count == b.file.count;
     check_summary(&a);
     check_summary(&b);
     if (!same)
         printf("weights differ: %s vs %s\n", a.hash, b.hash);
-    verdict = compare_steps(&a, &b);
+    enum verdict verdict = compare_steps(&a, &b);
     if (!same) {
         name_element(&a, &b);
         verdict = DIFFERENT;
@@ -180,18 +188,27 @@ int verify(const char *dir_a, const char *dir_b)
     return (int)verdict;
 }
 
-int verify_hash(const char *path)
+static int run_hash(struct args *args, char why[COMMAND_WHY_MAX])
 {
-    struct nn_safetensors file;
-    struct nn_error error;
-    char hash[HASH_TEXT];
+    struct run run;
 
-    if (nn_safetensors_open(&file, path, &error) < 0) {
-        fprintf(stderr, "gradwire-coordinator: %s\n", error.text);
-        return 2;
-    }
-    nn_weights_hash(file.vector, file.count, hash);
-    printf("%s\n", hash);
-    nn_safetensors_close(&file);
-    return 0;
+    if (command_find_weights(args, why) != 0 || !open_weights(&run, args->first))
+        return EXIT_USAGE;
+    puts(run.hash);
+    nn_safetensors_close(&run.file);
+    return EXIT_DONE;
 }
+
+const struct command verify_command = {
+    .name = "verify",
+    .summary = "  verify DIR_A DIR_B   compare the weights of two runs at every step\n",
+    .operands = {2, 2, "DIR_A and DIR_B"},
+    .run = run_verify,
+};
+
+const struct command hash_command = {
+    .name = "hash",
+    .summary = "  hash MODEL           print the hash of the weights (weights_xxh3)\n",
+    .operands = {1, 1, "MODEL.safetensors or DIR"},
+    .run = run_hash,
+};
