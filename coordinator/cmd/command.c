@@ -5,6 +5,7 @@
 #include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
+#include <coordinator/launch/standalone.h>
 
 #include <limits.h>
 #include <stdio.h>

@@ -19,7 +19,7 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
     if (!args->out)
         return command_misused("matmul", " needs -o C.npy", why);
     process_exit_on_stop("gradwire-coordinator: stopped by the user; nothing was written\n");
-    int code = args_fork_nodes(args, &nodes, why, COMMAND_WHY_MAX);
+    int code = standalone_fork(&nodes, args, why, COMMAND_WHY_MAX);
     if (code == 0)
         code = matmul_open(&matmul, args, why);
     command_catch_signals(

@@ -173,7 +173,7 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
                                ": unexpected argument; a model is given as --model NAME=DIR", why);
     command_catch_signals(args,
                           "finishing the requests in progress; press Ctrl-C again to exit at once");
-    int code = args_fork_nodes(args, &nodes, why, COMMAND_WHY_MAX);
+    int code = standalone_fork(&nodes, args, why, COMMAND_WHY_MAX);
     if (code == 0)
         code = serve(args, &nodes, why);
     standalone_end(&nodes);

@@ -43,7 +43,7 @@ static int train(const struct args *args, char why[COMMAND_WHY_MAX])
 
     command_catch_signals(
         args, "stopping after the current step; press Ctrl-C again to exit without saving");
-    int code = args_fork_nodes(args, &nodes, why, COMMAND_WHY_MAX);
+    int code = standalone_fork(&nodes, args, why, COMMAND_WHY_MAX);
     if (code == 0)
         code = remote_config(&config, args, why, COMMAND_WHY_MAX);
     if (code == 0)

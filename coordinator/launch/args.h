@@ -4,8 +4,6 @@
 
 /* The operands of gradwire-coordinator, and the options that several commands or layers share. */
 
-#include <coordinator/launch/standalone.h>
-
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -45,9 +43,5 @@ struct args {
 
 /* For each process that computes on this machine: as the user says, or its share of the cores. */
 uint32_t args_threads(const struct args *args);
-
-/* Forks the nodes of --standalone, if any; call it while this process is small.  0, or an exit code
- * with one line in `why`.  Call standalone_end either way. */
-int args_fork_nodes(const struct args *args, struct standalone *nodes, char *why, size_t cap);
 
 #endif

@@ -2,6 +2,7 @@
 #include <coordinator/launch/standalone.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/job/lifecycle.h>
 
 #include <errno.h>
 #include <fcntl.h>
@@ -39,8 +40,8 @@ int standalone_program(char *out, size_t cap)
 }
 
 /* The child's side.  Never returns. */
-__attribute__((noreturn)) static void
-be_node(int pipe_fd, uint32_t idx, const struct standalone_config *config, const char *program)
+__attribute__((noreturn)) static void be_node(int pipe_fd, uint32_t idx, const struct args *args,
+                                              const char *program)
 {
     struct order order;
     char join[32], name[16], count[16];
@@ -69,14 +70,14 @@ be_node(int pipe_fd, uint32_t idx, const struct standalone_config *config, const
         dup2(log_fd, STDIN_FILENO);
     text_format(join, sizeof join, "127.0.0.1:%u", order.port);
     text_format(name, sizeof name, "n%u", idx + 1);
-    text_format(count, sizeof count, "%u", config->threads);
-    if (config->token_file) {
+    text_format(count, sizeof count, "%u", args_threads(args));
+    if (args->token_file) {
         *next++ = "--token-file";
-        *next++ = config->token_file;
+        *next++ = args->token_file;
     }
-    if (config->impair) {
+    if (args->impair) {
         *next++ = "--impair-peers";
-        *next = config->impair;
+        *next = args->impair;
     }
     execl(program, "gradwire-node", "--join", join, "--name", name, "--threads", count, "--bind",
           "127.0.0.1", extra[0], extra[1], extra[2], extra[3], (char *)NULL);
@@ -84,24 +85,38 @@ be_node(int pipe_fd, uint32_t idx, const struct standalone_config *config, const
     _exit(127);
 }
 
-int standalone_fork(struct standalone *nodes, const struct standalone_config *config, char *why,
-                    size_t why_cap)
+static int check_no_network(const struct args *args, char *why, size_t why_cap)
+{
+    const char *option = args->impair  ? "--impair"
+                         : args->trace ? "--trace"
+                         : args->pcap  ? "--pcap"
+                                       : NULL;
+
+    if (!option)
+        return 0;
+    text_format(why, why_cap, "%s needs nodes: --standalone 0 does not use the network", option);
+    return EXIT_USAGE;
+}
+
+int standalone_fork(struct standalone *nodes, const struct args *args, char *why, size_t why_cap)
 {
     char program[ORDER_PATH_MAX] = "gradwire-node";
     pid_t parent = getpid();
 
     memset(nodes, 0, sizeof *nodes);
+    if (args->standalone == 0)
+        return args->where == WHERE_STANDALONE ? check_no_network(args, why, why_cap) : 0;
     if (standalone_program(program, sizeof program) < 0) {
         text_format(why, why_cap, "--standalone cannot run %s: %s", program, strerror(errno));
-        return -1;
+        return EXIT_NOT_STARTED;
     }
-    for (uint32_t i = 0; i < config->count; i++) {
+    for (uint32_t i = 0; i < args->standalone; i++) {
         int fds[2];
         pid_t pid;
 
         if (pipe2(fds, O_CLOEXEC) < 0) {
             text_format(why, why_cap, "cannot start node %u: %s", i + 1, strerror(errno));
-            return -1;
+            return EXIT_NOT_STARTED;
         }
         pid = fork();
         if (pid == 0) {
@@ -111,13 +126,13 @@ int standalone_fork(struct standalone *nodes, const struct standalone_config *co
             close(fds[1]);
             for (uint32_t other = 0; other < i; other++)
                 close(nodes->pipes[other]);
-            be_node(fds[0], i, config, program);
+            be_node(fds[0], i, args, program);
         }
         close(fds[0]);
         if (pid < 0) {
             text_format(why, why_cap, "cannot start node %u: %s", i + 1, strerror(errno));
             close(fds[1]);
-            return -1;
+            return EXIT_NOT_STARTED;
         }
         nodes->pids[i] = pid;
         nodes->pipes[i] = fds[1];

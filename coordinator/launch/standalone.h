@@ -8,9 +8,8 @@
  * exec when they are told the port and where to log.  They die with us.
  */
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
+#include <coordinator/launch/args.h>
+
 #include <sys/types.h>
 
 enum { STANDALONE_MAX = 256, STANDALONE_NAME_MAX = 16 };
@@ -21,19 +20,12 @@ struct standalone {
     int pipes[STANDALONE_MAX]; /* -1: told already */
 };
 
-struct standalone_config {
-    uint32_t count;
-    uint32_t threads;       /* of each */
-    const char *impair;     /* of the links between them; NULL: none */
-    const char *token_file; /* they read it themselves; NULL: none */
-};
-
 /* The path of the gradwire-node beside this program.  Negative, with errno: it cannot be run. */
 int standalone_program(char *out, size_t cap);
 
-/* Negative: `why` is one line. */
-int standalone_fork(struct standalone *nodes, const struct standalone_config *config, char *why,
-                    size_t why_cap);
+/* Forks the nodes of --standalone, if any; call it while this process is small.  0, or an exit code
+ * with one line in `why`.  Call standalone_end either way. */
+int standalone_fork(struct standalone *nodes, const struct args *args, char *why, size_t why_cap);
 
 /* Lets them start: node i is named n(i+1), joins 127.0.0.1:port, logs to DIR/NAME.log. */
 int standalone_start(struct standalone *nodes, uint16_t port, const char *dir);
