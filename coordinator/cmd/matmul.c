@@ -12,8 +12,7 @@ static const struct option options[] = {
 
 static int run(struct args *args, char why[COMMAND_WHY_MAX])
 {
-    struct matmul matmul = {.given = given, .threads = args_threads(args)};
-    struct matmul_result result;
+    struct matmul matmul = {.args = args, .given = given, .threads = args_threads(args)};
     struct standalone nodes;
 
     if (!args->out)
@@ -21,14 +20,14 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
     process_exit_on_stop("gradwire-coordinator: stopped by the user; nothing was written\n");
     int code = standalone_fork(&nodes, args, why, COMMAND_WHY_MAX);
     if (code == 0)
-        code = matmul_open(&matmul, args, why);
+        code = matmul_open(&matmul, why);
     command_catch_signals(
         args, "stopping without writing a result; press Ctrl-C again to exit immediately");
     if (code == 0)
-        code = matmul_run(&matmul, &nodes, &result, why);
+        code = matmul_run(&matmul, &nodes, why);
     if (code == 0) {
         command_catch_signals(args, "writing the result; press Ctrl-C again to exit immediately");
-        code = matmul_end(&matmul, &result, why);
+        code = matmul_end(&matmul, why);
     }
     matmul_close(&matmul);
     standalone_end(&nodes);

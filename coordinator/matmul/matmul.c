@@ -46,7 +46,6 @@ static int read_weights(const char *text, double *x, double *y)
 static int read_op(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 {
     const struct matmul_options *given = &matmul->given;
-    struct block *shape = &matmul->shape;
     const int op = given->op ? config_choice("mul add sub avg", given->op) : OP_MUL;
     double x = 1, y = 1;
 
@@ -63,7 +62,7 @@ static int read_op(struct matmul *matmul, char why[MATMUL_WHY_MAX])
                     "--weights %s: expected two numbers X,Y whose sum is not 0", given->weights);
         return EXIT_USAGE;
     }
-    shape->op = op == OP_MUL ? BLOCK_MULTIPLY : BLOCK_COMBINE;
+    matmul->operation.block.op = op == OP_MUL ? BLOCK_MULTIPLY : BLOCK_COMBINE;
     matmul->weights[0] = op == OP_AVG ? x / (x + y) : 1;
     matmul->weights[1] = op == OP_AVG ? y / (x + y) : op == OP_SUB ? -1 : 1;
     return 0;
@@ -182,8 +181,8 @@ static int read_failed(int err, const struct nn_error *error, char why[MATMUL_WH
 
 static int fit(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 {
-    const struct nn_matrix *a = &matmul->a, *b = &matmul->b;
-    struct block *shape = &matmul->shape;
+    const struct nn_matrix *a = &matmul->operands.a, *b = &matmul->operands.b;
+    struct block *shape = &matmul->operation.block;
     bool multiplies = shape->op == BLOCK_MULTIPLY;
     struct nn_error error = {.key = ""};
     const int err = operands_open(&matmul->operands, matmul->args->first, matmul->args->second,
@@ -191,8 +190,6 @@ static int fit(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 
     if (err < 0)
         return read_failed(err, &error, why);
-    matmul->a = matmul->operands.shapes[0];
-    matmul->b = matmul->operands.shapes[1];
     matmul->c = (struct nn_matrix){.rows = a->rows, .cols = b->cols};
     shape->exact = true;
     shape->batch = 1;
@@ -220,7 +217,7 @@ static int take_result(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 {
     double machine = memory_here();
     double bytes = bytes_of(&matmul->c);
-    double all = bytes_of(&matmul->a) + bytes_of(&matmul->b) + bytes;
+    double all = bytes_of(&matmul->operands.a) + bytes_of(&matmul->operands.b) + bytes;
 
     if (bytes <= machine && all > machine) {
         text_format(why, MATMUL_WHY_MAX,
@@ -237,9 +234,10 @@ static int take_result(struct matmul *matmul, char why[MATMUL_WHY_MAX])
     return EXIT_OTHER;
 }
 
-/* What can be refused without reading a single element. */
-static int check_all(struct matmul *matmul, char why[MATMUL_WHY_MAX])
+/* Refuses what it can before it reads a single element. */
+int matmul_open(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 {
+    struct nn_error error = {.key = ""};
     int code = read_op(matmul, why);
 
     if (code == 0)
@@ -248,27 +246,19 @@ static int check_all(struct matmul *matmul, char why[MATMUL_WHY_MAX])
         code = check_output(matmul, why);
     if (code == 0)
         code = take_result(matmul, why);
-    return code == 0 ? check_room(matmul, why) : code;
-}
-
-int matmul_open(struct matmul *matmul, const struct args *args, char why[MATMUL_WHY_MAX])
-{
-    struct nn_error error = {.key = ""};
-    int code;
-
-    matmul->args = args;
-    code = check_all(matmul, why);
+    if (code == 0)
+        code = check_room(matmul, why);
     if (code != 0)
         return code;
-    const int err = operands_read(&matmul->operands, &matmul->a, &matmul->b, &error);
+    const int err = operands_read(&matmul->operands, &error);
     if (err < 0)
         return read_failed(err, &error, why);
-    datasets_print_notes(&matmul->operands.notes, args->json);
+    datasets_print_notes(&matmul->operands.notes, matmul->args->json);
     if (nn_blas_open(NULL, &error) < 0) {
         text_format(why, MATMUL_WHY_MAX, "%s", error.text);
         return EXIT_NOT_STARTED;
     }
-    progress_init(&matmul->progress, args->json, 0, 0);
+    progress_init(&matmul->progress, matmul->args->json, 0, 0);
     progress_say(&matmul->progress, nn_blas_note());
     return 0;
 }
@@ -276,8 +266,6 @@ int matmul_open(struct matmul *matmul, const struct args *args, char why[MATMUL_
 void matmul_close(struct matmul *matmul)
 {
     operands_close(&matmul->operands);
-    nn_matrix_free(&matmul->a);
-    nn_matrix_free(&matmul->b);
     nn_matrix_free(&matmul->c);
 }
 
@@ -299,7 +287,7 @@ static size_t at_most(size_t value, size_t max)
 /* Operations a second of one thread here, from a corner of the problem: the best of three. */
 static double local_rate(const struct matmul *matmul)
 {
-    const struct block *shape = &matmul->shape;
+    const struct block *shape = &matmul->operation.block;
     size_t m = at_most(shape->m, CORNER_ROWS), n = at_most(shape->n, CORNER);
     size_t k = at_most(shape->k, CORNER), elements = at_most(shape->n, CORNER_ELEMENTS);
     float *c = nn_floats(shape->op == BLOCK_MULTIPLY ? m * n : elements);
@@ -309,12 +297,12 @@ static double local_rate(const struct matmul *matmul)
         double begun = now_s(), taken, flops = 2.0 * (double)(m * n) * (double)k;
 
         if (shape->op == BLOCK_MULTIPLY) {
-            nn_matmul(m, n, k, matmul->a.data, matmul->b.data, c);
+            nn_matmul(m, n, k, matmul->operands.a.data, matmul->operands.b.data, c);
         } else {
             const struct nn_combination combination = {
                 .count = elements, .x = matmul->weights[0], .y = matmul->weights[1]};
 
-            nn_combine(&combination, matmul->a.data, matmul->b.data, c);
+            nn_combine(&combination, matmul->operands.a.data, matmul->operands.b.data, c);
             flops = (double)elements;
         }
         taken = now_s() - begun;
@@ -325,45 +313,45 @@ static double local_rate(const struct matmul *matmul)
     return best;
 }
 
-static void advise(struct matmul *matmul, const struct matmul_result *result)
+static void advise(struct matmul *matmul)
 {
     const struct args *args = matmul->args;
     bool here = args->where == WHERE_STANDALONE;
     double rate = local_rate(matmul);
     double cores =
-        fmin((double)matmul->threads * (here ? result->nodes : 1), (double)cpus_available());
+        fmin((double)matmul->threads * (here ? matmul->nodes : 1), (double)cpus_available());
     double local, link;
     char text[512];
 
-    if (rate <= 0 || result->nodes == 0)
+    if (rate <= 0 || matmul->nodes == 0)
         return;
     local = matmul->flops / (rate * cores);
-    if (local >= result->seconds)
+    if (local >= matmul->seconds)
         return;
     text_format(text, sizeof text,
                 "computing locally would take about %.4g s (%.1f GFLOP/s on %.0f threads): %s"
                 "transferring %.1f MB cost more than it saved (use --standalone 0)",
                 local, rate * cores * 1e-9, cores,
                 here ? "the nodes share this machine's cores, and " : "",
-                (double)result->bytes * 1e-6);
+                (double)matmul->bytes * 1e-6);
     progress_say(&matmul->progress, text);
-    if (here || matmul->shape.op != BLOCK_MULTIPLY || result->nodes < 2)
+    if (here || matmul->operation.block.op != BLOCK_MULTIPLY || matmul->nodes < 2)
         return;
     /* Of n x n: 4 (N + 2) n^2 bytes over the link against 2 n^3 (1 - 1/N) operations saved. */
-    link = (double)result->bytes / result->seconds;
+    link = (double)matmul->bytes / matmul->seconds;
     text_format(
         text, sizeof text,
         "on this network (%.0f MB/s) %u such nodes break even at about n = %.0f for n x n matrices",
-        link * 1e-6, result->nodes,
-        2.0 * (result->nodes + 2.0) * rate * cores / link / (1.0 - 1.0 / (double)result->nodes));
+        link * 1e-6, matmul->nodes,
+        2.0 * (matmul->nodes + 2.0) * rate * cores / link / (1.0 - 1.0 / (double)matmul->nodes));
     progress_say(&matmul->progress, text);
 }
 
-static void say(const struct matmul *matmul, const struct matmul_result *result)
+static void say(const struct matmul *matmul)
 {
     const struct args *args = matmul->args;
-    const struct nn_matrix *a = &matmul->a, *b = &matmul->b, *c = &matmul->c;
-    double gflops = result->seconds > 0 ? matmul->flops / result->seconds * 1e-9 : 0;
+    const struct nn_matrix *a = &matmul->operands.a, *b = &matmul->operands.b, *c = &matmul->c;
+    double gflops = matmul->seconds > 0 ? matmul->flops / matmul->seconds * 1e-9 : 0;
     const char *op = matmul->given.op ? matmul->given.op : "mul";
 
     if (args->json) {
@@ -374,13 +362,13 @@ static void say(const struct matmul *matmul, const struct matmul_result *result)
         json_write_uint(&json, "rows", c->rows);
         json_write_uint(&json, "inner", a->cols);
         json_write_uint(&json, "cols", c->cols);
-        json_write_fixed(&json, "seconds", result->seconds, 6);
+        json_write_fixed(&json, "seconds", matmul->seconds, 6);
         json_write_fixed(&json, "gflops", gflops, 3);
-        json_write_uint(&json, "bytes_moved", result->bytes);
-        json_write_uint(&json, "nodes", result->nodes);
-        json_write_uint(&json, "blocks", result->blocks);
-        json_write_uint(&json, "blocks_again", result->again);
-        json_write_uint(&json, "nodes_wrong", result->wrong);
+        json_write_uint(&json, "bytes_moved", matmul->bytes);
+        json_write_uint(&json, "nodes", matmul->nodes);
+        json_write_uint(&json, "blocks", matmul->operation.blocks);
+        json_write_uint(&json, "blocks_again", matmul->operation.repeated);
+        json_write_uint(&json, "nodes_wrong", matmul->nodes_wrong);
         json_write_end(&json);
         return;
     }
@@ -391,15 +379,15 @@ static void say(const struct matmul *matmul, const struct matmul_result *result)
     else
         printf("%s, a scalar", args->out);
     printf(": %s of %zu x %zu and %zu x %zu in %.4g s, %.2f GFLOP/s, %.1f MB moved, ", op, a->rows,
-           a->cols, b->rows, b->cols, result->seconds, gflops, (double)result->bytes * 1e-6);
-    if (result->nodes > 0)
-        printf("%u node%s, %" PRIu64 " blocks\n", result->nodes, result->nodes == 1 ? "" : "s",
-               result->blocks);
+           a->cols, b->rows, b->cols, matmul->seconds, gflops, (double)matmul->bytes * 1e-6);
+    if (matmul->nodes > 0)
+        printf("%u node%s, %" PRIu64 " blocks\n", matmul->nodes, matmul->nodes == 1 ? "" : "s",
+               matmul->operation.blocks);
     else
-        printf("in this process, %" PRIu64 " blocks\n", result->blocks);
+        printf("in this process, %" PRIu64 " blocks\n", matmul->operation.blocks);
 }
 
-int matmul_end(struct matmul *matmul, const struct matmul_result *result, char why[MATMUL_WHY_MAX])
+int matmul_end(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 {
     struct nn_error error = {.key = ""};
 
@@ -410,7 +398,7 @@ int matmul_end(struct matmul *matmul, const struct matmul_result *result, char w
     if (operands_lost_digits(&matmul->operands, &matmul->c))
         progress_say(&matmul->progress,
                      "warning: the result is float32, so integers above 16777216 are rounded");
-    say(matmul, result);
-    advise(matmul, result);
+    say(matmul);
+    advise(matmul);
     return EXIT_DONE;
 }

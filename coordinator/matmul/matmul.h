@@ -4,8 +4,7 @@
 
 /* `matmul` from the command line to the exit code. */
 
-#include <cluster/proto/blocks.h>
-#include <coordinator/launch/args.h>
+#include <coordinator/dispatch/operation.h>
 #include <coordinator/launch/standalone.h>
 #include <coordinator/matmul/operands.h>
 #include <coordinator/run/progress.h>
@@ -21,36 +20,33 @@ struct matmul_options {
 struct matmul {
     const struct args *args;
     struct matmul_options given;
-    char out[NN_PATH_MAX];    /* args->out, or what it leads to if that is a symbolic link */
-    uint32_t threads;         /* of this process, or of each local node */
-    struct operands operands; /* as their files have them */
-    struct nn_matrix a, b, c;
-    struct block shape;
-    double weights[2]; /* of A and B, element by element */
+    char out[NN_PATH_MAX]; /* args->out, or what it leads to if that is a symbolic link */
+    uint32_t threads;      /* of this process, or of each local node */
+    struct operands operands;
+    struct nn_matrix c;
+    struct operation operation;
+    const void *terms[2]; /* the elements of A and B */
+    double weights[2];    /* of A and B, element by element */
     double flops;
     struct progress progress; /* its voice: one line each */
+
+    /* Set by matmul_run. */
+    double seconds;
+    uint64_t bytes; /* of datagrams, both ways */
+    uint32_t nodes; /* 0: in process */
+    uint32_t nodes_wrong;
 };
 
 enum { MATMUL_WHY_MAX = 640 };
 
-/* 0 or an exit code with one line in `why`. */
-int matmul_open(struct matmul *matmul, const struct args *args, char why[MATMUL_WHY_MAX]);
+/* The caller sets args, given and threads.  0 or an exit code with one line in `why`. */
+int matmul_open(struct matmul *matmul, char why[MATMUL_WHY_MAX]);
 void matmul_close(struct matmul *matmul);
 
-/* What a computation says of itself at the end. */
-struct matmul_result {
-    double seconds;
-    uint64_t bytes; /* of datagrams, both ways */
-    uint32_t nodes; /* 0: in process */
-    uint64_t blocks, again;
-    uint32_t wrong;
-};
-
 /* Computes C; `nodes` are the local ones, forked but not started (count 0: none). */
-int matmul_run(struct matmul *matmul, struct standalone *nodes, struct matmul_result *result,
-               char why[MATMUL_WHY_MAX]);
+int matmul_run(struct matmul *matmul, struct standalone *nodes, char why[MATMUL_WHY_MAX]);
 
 /* Writes C and says what happened.  Exit code. */
-int matmul_end(struct matmul *matmul, const struct matmul_result *result, char why[MATMUL_WHY_MAX]);
+int matmul_end(struct matmul *matmul, char why[MATMUL_WHY_MAX]);
 
 #endif

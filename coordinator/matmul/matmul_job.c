@@ -9,8 +9,9 @@
 
 static void show_progress(void *context, struct dispatcher *dispatcher, uint64_t now_ns)
 {
-    const struct operation *operation = context;
-    struct progress *progress = operation->context;
+    struct matmul *matmul = context;
+    const struct operation *operation = &matmul->operation;
+    struct progress *progress = &matmul->progress;
     const uint32_t nodes = dispatcher_status(dispatcher).ready;
 
     (void)now_ns;
@@ -21,50 +22,40 @@ static void show_progress(void *context, struct dispatcher *dispatcher, uint64_t
     progress->open_line = true;
 }
 
-static struct matmul_result result_of(const struct dispatch_loop *loop,
-                                      const struct operation *operation)
+int matmul_run(struct matmul *matmul, struct standalone *nodes, char why[MATMUL_WHY_MAX])
 {
-    uint64_t bytes;
-    const struct dispatcher_status status = dispatch_loop_status(loop, &bytes);
+    const void **terms = matmul->terms;
+    struct operation *operation = &matmul->operation;
 
-    return (struct matmul_result){.seconds = (double)(status.end_ns - status.begun_ns) * 1e-9,
-                                  .bytes = bytes,
-                                  .nodes = status.helped,
-                                  .blocks = operation->blocks,
-                                  .again = operation->repeated,
-                                  .wrong = status.wrong};
-}
-
-int matmul_run(struct matmul *matmul, struct standalone *nodes, struct matmul_result *result,
-               char why[MATMUL_WHY_MAX])
-{
-    const void *const terms[] = {matmul->a.data, matmul->b.data};
-    struct operation operation = {.block = matmul->shape,
-                                  .data = {{terms[0], terms[1]}, matmul->c.data, NULL},
-                                  .where = OPERATION_NODES,
-                                  .tiling = plan_exact(&matmul->shape),
-                                  .context = &matmul->progress};
-    const struct dispatch_loop_config config = {.args = matmul->args,
-                                                .nodes = nodes,
-                                                .progress = &matmul->progress,
-                                                .threads = matmul->threads,
-                                                .needed =
-                                                    plan_memory(&operation.block, operation.tiling),
-                                                .context = &operation,
-                                                .on_turn = show_progress};
+    terms[0] = matmul->operands.a.data;
+    terms[1] = matmul->operands.b.data;
+    operation->data = (struct block_data){{terms[0], terms[1]}, matmul->c.data, NULL};
+    operation->where = OPERATION_NODES;
+    operation->tiling = plan_exact(&operation->block);
+    const struct dispatch_loop_config config = {
+        .args = matmul->args,
+        .nodes = nodes,
+        .progress = &matmul->progress,
+        .threads = matmul->threads,
+        .needed = plan_memory(&operation->block, operation->tiling),
+        .context = matmul,
+        .on_turn = show_progress};
     struct dispatch_loop *loop;
     int code = dispatch_loop_open(&loop, &config, why, MATMUL_WHY_MAX);
 
-    if (operation.block.op == BLOCK_COMBINE)
-        operation.data = (struct block_data){{matmul->weights}, matmul->c.data, terms};
+    if (operation->block.op == BLOCK_COMBINE)
+        operation->data = (struct block_data){{matmul->weights}, matmul->c.data, terms};
     else
-        operation.keys[BLOCK_B] = operation.kept[BLOCK_B] = true;
+        operation->keys[BLOCK_B] = operation->kept[BLOCK_B] = true;
     if (code == 0)
         code = dispatch_loop_listen(loop, why, MATMUL_WHY_MAX);
     if (code == 0) {
-        dispatch_loop_submit(loop, &operation);
+        dispatch_loop_submit(loop, operation);
         code = dispatch_loop_run(loop, why, MATMUL_WHY_MAX);
-        *result = result_of(loop, &operation);
+        const struct dispatcher_status status = dispatch_loop_status(loop, &matmul->bytes);
+        matmul->seconds = (double)(status.end_ns - status.begun_ns) * 1e-9;
+        matmul->nodes = status.helped;
+        matmul->nodes_wrong = status.wrong;
     }
     if (matmul->progress.open_line)
         fputs("\r\033[K", stderr);

@@ -9,7 +9,7 @@
 
 static bool fit_product(struct operands *operands)
 {
-    struct nn_matrix *a = &operands->shapes[0], *b = &operands->shapes[1];
+    struct nn_matrix *a = &operands->a, *b = &operands->b;
 
     /* A vector on the right is a column.  After a single column it stays a row: an outer product.
      */
@@ -33,7 +33,7 @@ static bool broadcast(size_t *a, size_t *b)
 
 static bool fit_elements(struct operands *operands)
 {
-    struct nn_matrix *a = &operands->shapes[0], *b = &operands->shapes[1];
+    struct nn_matrix *a = &operands->a, *b = &operands->b;
 
     operands->result_rank = operands->files[0].rank == 1 ? operands->files[1].rank : 2;
     return broadcast(&a->rows, &b->rows) && broadcast(&a->cols, &b->cols) &&
@@ -43,6 +43,7 @@ static bool fit_elements(struct operands *operands)
 int operands_open(struct operands *operands, const char *a, const char *b, bool multiplies,
                   struct nn_error *error)
 {
+    struct nn_matrix *const taken[] = {&operands->a, &operands->b};
     char shapes[2][48];
 
     operands->paths[0] = a;
@@ -54,7 +55,7 @@ int operands_open(struct operands *operands, const char *a, const char *b, bool 
 
         if (err)
             return err;
-        operands->shapes[i] = (struct nn_matrix){.rows = matrix->rows, .cols = matrix->cols};
+        *taken[i] = (struct nn_matrix){.rows = matrix->rows, .cols = matrix->cols};
         if (operands->files[i].rank == 1)
             text_format(shapes[i], sizeof shapes[i], "a vector of %zu", matrix->cols);
         else
@@ -72,6 +73,8 @@ void operands_close(struct operands *operands)
 {
     nn_matrix_free(&operands->files[0].matrix);
     nn_matrix_free(&operands->files[1].matrix);
+    nn_matrix_free(&operands->a);
+    nn_matrix_free(&operands->b);
 }
 
 static bool has_large_values(const struct nn_matrix *matrix)
@@ -98,7 +101,6 @@ static int read_one(struct operands *operands, int idx, struct nn_matrix *out,
         return NN_EFORMAT;
     }
     operands->rounded |= operands->files[idx].is_integer && has_large_values(file);
-    *out = operands->shapes[idx];
     if (out->rows * out->cols == rows * cols) {
         out->data = file->data;
         file->data = NULL;
@@ -118,12 +120,11 @@ static int read_one(struct operands *operands, int idx, struct nn_matrix *out,
     return 0;
 }
 
-int operands_read(struct operands *operands, struct nn_matrix *a, struct nn_matrix *b,
-                  struct nn_error *error)
+int operands_read(struct operands *operands, struct nn_error *error)
 {
-    const int err = read_one(operands, 0, a, error);
+    const int err = read_one(operands, 0, &operands->a, error);
 
-    return err ? err : read_one(operands, 1, b, error);
+    return err ? err : read_one(operands, 1, &operands->b, error);
 }
 
 int operands_write_result(const struct operands *operands, const char *path,

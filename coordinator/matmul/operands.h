@@ -11,7 +11,7 @@
 struct operands {
     const char *paths[2]; /* borrowed */
     struct nn_operand files[2];
-    struct nn_matrix shapes[2]; /* as the operation takes them; no data */
+    struct nn_matrix a, b; /* as the operation takes them; no data before operands_read */
     uint32_t result_rank;
     bool rounded; /* an integer operand has values that float32 may not hold */
     struct nn_notes notes;
@@ -22,9 +22,7 @@ int operands_open(struct operands *operands, const char *a, const char *b, bool 
                   struct nn_error *error);
 void operands_close(struct operands *operands);
 
-/* The caller frees a and b, even after a failure. */
-int operands_read(struct operands *operands, struct nn_matrix *a, struct nn_matrix *b,
-                  struct nn_error *error);
+int operands_read(struct operands *operands, struct nn_error *error);
 
 /* CSV if the name ends in .csv, else .npy. */
 int operands_write_result(const struct operands *operands, const char *path,
