@@ -4,9 +4,16 @@
 
 #include <nn/blas.h>
 #include <node/federated/offers.h>
-#include <node/train/engine.h>
+#include <node/train/data.h>
+#include <rdt/rdt.h>
 
 enum { WORKER_PEERS_MAX = 8 };
+
+/* What a node inside the coordinator's process borrows instead of loading it. */
+struct engine_loan {
+    struct nn_model *model; /* NULL: nothing is borrowed */
+    struct nn_dataset *train, *test;
+};
 
 struct worker_config {
     struct rdt_addr peers[WORKER_PEERS_MAX]; /* of one coordinator: tried in turn */

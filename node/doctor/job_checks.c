@@ -77,8 +77,8 @@ static void check_samples(struct finding *data, const struct engine *engine)
         return;
     }
     finding_set(data, "the coordinator will send up to %.2f MB of samples", 1e-6 * bytes);
-    if (engine->data_dir)
-        flag_copy(data, lacking, engine->data_dir);
+    if (engine->config->data_dir)
+        flag_copy(data, lacking, engine->config->data_dir);
 }
 
 static void check_model(struct finding *job, size_t parameters, bool same_arithmetic)
@@ -97,8 +97,7 @@ static void check_model(struct finding *job, size_t parameters, bool same_arithm
 static void check_training(struct finding list[CHECK_COUNT], const struct worker_config *config,
                            const struct message *welcome, const uint8_t *body)
 {
-    struct engine engine = {
-        .threads = config->threads, .data_dir = config->data_dir, .store = config->store};
+    struct engine engine = {.config = config};
     struct nn_error error = {.text = "not enough memory"};
     const int err = engine_prepare(&engine, welcome, body, &error);
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/federated/learner.h>
 
-#include <cluster/util/text.h>
 #include <train/loading.h>
 #include <train/optimizers.h>
 
@@ -162,7 +161,7 @@ int learner_open(struct learner *learner, const struct worker_config *config,
 {
     struct engine *engine = &learner->engine;
 
-    engine->threads = config->threads;
+    engine->config = config;
     learner->refusal =
         (struct nn_error){.text = "the node's files do not fit the run; see the node's log"};
     if (read_run(learner, config->offers, body, welcome->body_len, setup) < 0 ||
@@ -234,7 +233,7 @@ static int open_rounds(struct learner *learner)
         .augment = welcome->augment,
         .optim = optimizer_of(&welcome->optim, &engine->schedule),
         .seed = welcome->seed,
-        .threads = engine->threads};
+        .threads = engine->config->threads};
 
     if (!nn_normalize_ok(&config.normalize))
         return refuse(learner, "data.normalize gives values that are not finite");

@@ -10,7 +10,7 @@
 #include <cluster/proto/federated.h>
 #include <cluster/runtime/pieces.h>
 #include <nn/data.h>
-#include <node/config.h>
+#include <node/train/engine.h>
 #include <train/rounds.h>
 
 struct learner {
@@ -33,8 +33,8 @@ struct learner {
     struct nn_error refusal; /* the same failure in the coordinator's own terms */
 };
 
-/* Checks WELCOME and FED_SETUP against the owner's rules and reads the offered files.  The offers
- * are borrowed until learner_close.  Close it after a failure too. */
+/* Checks WELCOME and FED_SETUP against the owner's rules and reads the offered files.  The config
+ * is borrowed until learner_close.  Close it after a failure too. */
 int learner_open(struct learner *learner, const struct worker_config *config,
                  const struct message *welcome, const uint8_t *body, const struct pieces *setup);
 void learner_close(struct learner *learner);

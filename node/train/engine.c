@@ -22,7 +22,7 @@ void engine_close(struct engine *engine)
     supply_close(&engine->supplies[BODY_TEST]);
     replica_free(engine->replica);
     engine_drop_workers(engine);
-    if (engine->model != engine->loan.model)
+    if (engine->model && engine->model != engine->config->loan.model)
         nn_model_free(engine->model);
     engine->replica = NULL;
     engine->model = NULL;
@@ -42,7 +42,7 @@ static int open_replica(struct engine *engine, struct nn_error *error)
                    .augment = welcome->augment,
                    .optim = optim,
                    .seed = welcome->seed,
-                   .threads = engine->threads},
+                   .threads = engine->config->threads},
         .update = welcome->rounds.workers > 0 || strategy_only_averages(&welcome->strategy)
                       ? optimizer_outer(&welcome->strategy, welcome->rounds.outer_momentum)
                       : optim,
@@ -64,12 +64,13 @@ static int open_replica(struct engine *engine, struct nn_error *error)
 
 static int find_data(struct engine *engine, struct nn_error *error)
 {
+    const struct worker_config *config = engine->config;
     const uint32_t classes = (uint32_t)nn_model_outputs(engine->model);
     const struct body_welcome *welcome = &engine->welcome;
-    int err = data_find(engine->store, &welcome->train, engine->data_dir, classes, &engine->train);
+    int err = data_find(config->store, &welcome->train, config->data_dir, classes, &engine->train);
 
     if (err == 0 && welcome->test.count > 0)
-        err = data_find(engine->store, &welcome->test, engine->data_dir, classes, &engine->test);
+        err = data_find(config->store, &welcome->test, config->data_dir, classes, &engine->test);
     if (err < 0)
         text_format(error->text, sizeof error->text, "not enough memory for the samples");
     return err;
@@ -142,7 +143,7 @@ static int check(const struct engine *engine, struct nn_error *error)
 {
     const struct body_welcome *welcome = &engine->welcome;
     const uint64_t floats =
-        (uint64_t)welcome->leaf * nn_model_inputs(engine->model) * engine->threads;
+        (uint64_t)welcome->leaf * nn_model_inputs(engine->model) * engine->config->threads;
 
     if (welcome->parameters != engine->parameters)
         return invalid(
@@ -185,7 +186,7 @@ static double bytes_of(const struct engine *engine)
 
     return (2.0 + nn_optim_vectors(&optim) + engine->welcome.keeps_best) * sizeof(float) *
                (double)engine->parameters +
-           leaf * engine->threads;
+           leaf * engine->config->threads;
 }
 
 int engine_check(struct engine *engine, struct nn_error *error)
@@ -201,7 +202,8 @@ int engine_check(struct engine *engine, struct nn_error *error)
         text_format(error->text, sizeof error->text,
                     "not enough memory: %zu parameters and leaves of %u samples on %u threads need "
                     "at least %.0f bytes",
-                    engine->parameters, leaf_max(engine), engine->threads, bytes_of(engine));
+                    engine->parameters, leaf_max(engine), engine->config->threads,
+                    bytes_of(engine));
         return NN_ENOMEM;
     }
     return 0;
@@ -232,9 +234,9 @@ static int build(struct engine *engine, const uint8_t *body, size_t len, struct 
                                          .drop_last = welcome->drop_last,
                                          .workers = welcome->rounds.workers,
                                          .sync_every = welcome->rounds.sync_every};
-    engine->model = engine->loan.model;
-    engine->train = engine->loan.train;
-    engine->test = engine->loan.test;
+    engine->model = engine->config->loan.model;
+    engine->train = engine->config->loan.train;
+    engine->test = engine->config->loan.test;
     engine->parameters = welcome->parameters;
     if (!engine->model)
         err = load(engine, error);

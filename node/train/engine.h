@@ -8,22 +8,12 @@
  */
 
 #include <cluster/proto/training.h>
-#include <node/train/data.h>
+#include <node/config.h>
 #include <node/train/supply.h>
 #include <train/exchange/exchange.h>
 
-/* What a node inside the coordinator's process borrows instead of loading it. */
-struct engine_loan {
-    struct nn_model *model; /* NULL: nothing is borrowed */
-    struct nn_dataset *train, *test;
-};
-
 struct engine {
-    /* Set once. */
-    uint32_t threads;
-    const char *data_dir;
-    struct data_store *store;
-    struct engine_loan loan;
+    const struct worker_config *config; /* set once */
 
     uint64_t run_id, welcome_hash;
     struct body_welcome welcome; /* its model text is valid only during engine_prepare */

@@ -42,10 +42,7 @@ static void init(void *state, const struct worker_config *config, struct uplink 
     trainer->uplink = trainer->executor.uplink = uplink;
     trainer->peering = trainer->executor.peering = peering;
     trainer->executor.engine = &trainer->engine;
-    trainer->engine.threads = config->threads;
-    trainer->engine.data_dir = config->data_dir;
-    trainer->engine.store = config->store;
-    trainer->engine.loan = config->loan;
+    trainer->engine.config = config;
 }
 
 static void close_job(void *state)
@@ -166,11 +163,12 @@ static void send_evaluated(struct trainer *trainer)
 static uint64_t rehearsals_per_leaf(const struct engine *engine)
 {
     const struct schedule *schedule = &engine->schedule;
+    const uint32_t threads = engine->config->threads;
 
     if (schedule->workers == 0)
         return 1;
     return (uint64_t)schedule_work(schedule, 0, 0).steps *
-           ((schedule_pieces_max(schedule) + engine->threads - 1) / engine->threads);
+           ((schedule_pieces_max(schedule) + threads - 1) / threads);
 }
 
 static struct node_job_error on_computed(void *state, const struct input *input)
@@ -317,7 +315,7 @@ static const char *advance(void *state)
     if (trainer->wants_measure) {
         trainer->wants_measure = false;
         start_job(trainer, JOB_MEASURE,
-                  (double)trainer->engine.schedule.leaf * trainer->engine.threads);
+                  (double)trainer->engine.schedule.leaf * trainer->engine.config->threads);
     } else if (trainer->request.kind != 0 &&
                (trainer->request.kind != MSG_VIEW || peering_is_settled(trainer->peering))) {
         send_status(trainer);

@@ -6,6 +6,7 @@
 #include "tests/coordinator/problem.h"
 
 #include <node/worker.h>
+#include <train/replica.h>
 
 /* A node on a bench: the test is host, compute thread and coordinator. */
 struct bench {
