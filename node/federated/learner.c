@@ -2,7 +2,6 @@
 #include <node/federated/learner.h>
 
 #include <train/loading.h>
-#include <train/optimizers.h>
 
 #include <inttypes.h>
 #include <math.h>
@@ -222,19 +221,10 @@ int learner_measure(struct learner *learner)
 static int open_rounds(struct learner *learner)
 {
     const struct engine *engine = &learner->engine;
-    const struct body_welcome *welcome = &engine->welcome;
-    const struct leaves_config config = {
-        .model = engine->model,
-        .train = engine->train,
-        .test = engine->test,
-        .schedule = engine->schedule,
-        .normalize = {loading_scale(welcome->scale, nn_dataset_element(engine->train)),
-                      welcome->mean, welcome->deviation},
-        .augment = welcome->augment,
-        .optim = optimizer_of(&welcome->optim, &engine->schedule),
-        .seed = welcome->seed,
-        .threads = engine->config->threads};
+    struct leaves_config config = engine_leaves_config(engine);
 
+    config.normalize.scale =
+        loading_scale(engine->welcome.scale, nn_dataset_element(engine->train));
     if (!nn_normalize_ok(&config.normalize))
         return refuse(learner, "data.normalize gives values that are not finite");
     if (leaves_open(&learner->leaves, &config, &learner->error) < 0 ||

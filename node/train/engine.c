@@ -29,23 +29,30 @@ void engine_close(struct engine *engine)
     engine->has_state = false;
 }
 
+struct leaves_config engine_leaves_config(const struct engine *engine)
+{
+    const struct body_welcome *welcome = &engine->welcome;
+
+    return (struct leaves_config){.model = engine->model,
+                                  .train = engine->train,
+                                  .test = engine->test,
+                                  .schedule = engine->schedule,
+                                  .normalize = {welcome->scale, welcome->mean, welcome->deviation},
+                                  .augment = welcome->augment,
+                                  .optim = optimizer_of(&welcome->optim, &engine->schedule),
+                                  .seed = welcome->seed,
+                                  .threads = engine->config->threads};
+}
+
 static int open_replica(struct engine *engine, struct nn_error *error)
 {
     const struct body_welcome *welcome = &engine->welcome;
-    const struct nn_optim optim = optimizer_of(&welcome->optim, &engine->schedule);
+    const struct leaves_config leaves = engine_leaves_config(engine);
     const struct replica_config config = {
-        .leaves = {.model = engine->model,
-                   .train = engine->train,
-                   .test = engine->test,
-                   .schedule = engine->schedule,
-                   .normalize = {welcome->scale, welcome->mean, welcome->deviation},
-                   .augment = welcome->augment,
-                   .optim = optim,
-                   .seed = welcome->seed,
-                   .threads = engine->config->threads},
+        .leaves = leaves,
         .update = welcome->rounds.workers > 0 || strategy_only_averages(&welcome->strategy)
                       ? optimizer_outer(&welcome->strategy, welcome->rounds.outer_momentum)
-                      : optim,
+                      : leaves.optim,
         .keeps_best = welcome->keeps_best,
     };
     const int err = replica_open(&engine->replica, &config, error);

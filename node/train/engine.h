@@ -44,6 +44,8 @@ void engine_close(struct engine *engine);
  * other and this machine, and sets `parameters` and `fingerprint`. */
 int engine_check(struct engine *engine, struct nn_error *error);
 
+struct leaves_config engine_leaves_config(const struct engine *engine);
+
 /* Declares that the state is that after `step` steps. */
 void engine_set_state(struct engine *engine, uint64_t step, uint64_t hash,
                       const struct scores *scores);
