@@ -51,8 +51,9 @@ struct worker {
     struct worker_config config;
     enum worker_state state;
     bool begun, drained, exiting;
-    size_t peer;  /* index of the coordinator's address in use */
-    size_t tried; /* addresses since the last pause */
+    size_t peer;                       /* index of the coordinator's address in use */
+    char peer_text[RDT_ADDR_TEXT_MAX]; /* that address, for messages */
+    size_t tried;                      /* addresses since the last pause */
     bool has_connected;
     bool told_addresses, told_silence;
     uint64_t alone_since;          /* without a coordinator */
@@ -68,6 +69,12 @@ struct worker {
     void *job_state;
 };
 
+static void select_peer(struct worker *worker, size_t idx)
+{
+    worker->peer = idx % worker->config.peers_count;
+    rdt_addr_format(&worker->config.peers[worker->peer], worker->peer_text);
+}
+
 int worker_open(struct worker **out, const struct worker_config *config)
 {
     struct worker *worker = calloc(1, sizeof *worker);
@@ -79,6 +86,7 @@ int worker_open(struct worker **out, const struct worker_config *config)
         return NN_ENOMEM;
     worker->config = *config;
     worker->retry_ns = second_ns;
+    select_peer(worker, 0);
     peering_init(&worker->peering, &worker->uplink);
     *out = worker;
     return 0;
@@ -213,23 +221,16 @@ static const struct rdt_addr *peer_of(const struct worker *worker)
 static void name_peers(const struct worker *worker, char out[PEERS_TEXT_MAX])
 {
     const size_t others = worker->config.peers_count - 1;
-    char addr[RDT_ADDR_TEXT_MAX];
 
-    rdt_addr_format(peer_of(worker), addr);
-    if (others == 0)
-        text_format(out, PEERS_TEXT_MAX, "%s", addr);
-    else
-        text_format(out, PEERS_TEXT_MAX, "%s or %zu other%s", addr, others, others > 1 ? "s" : "");
+    text_format(out, PEERS_TEXT_MAX, "%s", worker->peer_text);
+    if (others > 0)
+        text_append(out, PEERS_TEXT_MAX, " or %zu other%s", others, others > 1 ? "s" : "");
 }
 
 static void connect_now(struct worker *worker)
 {
-    char addr[RDT_ADDR_TEXT_MAX];
-
-    if (!worker->told_addresses) {
-        rdt_addr_format(peer_of(worker), addr);
-        actions_event(worker->uplink.out, EVENT_CONNECTING, "coordinator=%s", addr);
-    }
+    if (!worker->told_addresses)
+        actions_event(worker->uplink.out, EVENT_CONNECTING, "coordinator=%s", worker->peer_text);
     actions_add(worker->uplink.out, ACT_CONNECT)->peer = *peer_of(worker);
     set_state(worker, WORKER_CONNECTING);
 }
@@ -249,7 +250,7 @@ static void tell_silence(struct worker *worker)
 /* Nobody answered at this address.  false: that was the last one, and a pause is due. */
 static bool try_next(struct worker *worker)
 {
-    worker->peer = (worker->peer + 1) % worker->config.peers_count;
+    select_peer(worker, worker->peer + 1);
     worker->tried++;
     if (worker->tried < worker->config.peers_count) {
         connect_now(worker);
@@ -316,10 +317,9 @@ static void on_connected(struct worker *worker, const struct input *input)
 static void on_handshake_refused(struct worker *worker, enum rdt_closed reason)
 {
     const char *problem = token_problem(reason);
-    char text[ACTION_TEXT_MAX], addr[RDT_ADDR_TEXT_MAX];
+    char text[ACTION_TEXT_MAX];
 
-    rdt_addr_format(peer_of(worker), addr);
-    text_format(text, sizeof text, "refused by the coordinator at %s: %s", addr,
+    text_format(text, sizeof text, "refused by the coordinator at %s: %s", worker->peer_text,
                 problem ? problem : "it accepts no more connections");
     if (problem && !worker->has_connected)
         worker_leave(worker, WORKER_NOT_STARTED, text);
@@ -330,17 +330,16 @@ static void on_handshake_refused(struct worker *worker, enum rdt_closed reason)
 
 static void on_closed(struct worker *worker, const struct input *input)
 {
-    char text[ACTION_TEXT_MAX], addr[RDT_ADDR_TEXT_MAX];
+    char text[ACTION_TEXT_MAX];
 
     if (worker->stop_at != 0) {
         stop_now(worker);
         return;
     }
     if (input->reason == RDT_CLOSED_VERSION) {
-        rdt_addr_format(peer_of(worker), addr);
         text_format(text, sizeof text,
-                    "the coordinator at %s uses rdt version %u; this node uses version %d", addr,
-                    input->version, RDT_PROTOCOL_VERSION);
+                    "the coordinator at %s uses rdt version %u; this node uses version %d",
+                    worker->peer_text, input->version, RDT_PROTOCOL_VERSION);
         worker_leave(worker, WORKER_NOT_STARTED, text);
         return;
     }
@@ -353,10 +352,9 @@ static void on_closed(struct worker *worker, const struct input *input)
             return;
     }
     if (!is_alone(worker)) {
-        rdt_addr_format(peer_of(worker), addr);
         actions_event(worker->uplink.out, EVENT_LOST,
                       "coordinator reason=%s: reconnecting to %s (Ctrl-C to quit)",
-                      rdt_closed_name(input->reason), addr);
+                      rdt_closed_name(input->reason), worker->peer_text);
         worker->alone_since = worker->uplink.now;
         worker->retry_ns = second_ns;
     }
@@ -446,13 +444,13 @@ static void on_setup(struct worker *worker, const struct input *input)
 
 static void on_refuse(struct worker *worker, const struct input *input)
 {
-    char reason[BODY_TEXT_MAX], addr[RDT_ADDR_TEXT_MAX];
+    char reason[BODY_TEXT_MAX];
     char text[BODY_TEXT_MAX + RDT_ADDR_TEXT_MAX + 32];
 
     if (!body_refuse_decode(reason, input->body, input->body_len))
         return;
-    rdt_addr_format(peer_of(worker), addr);
-    text_format(text, sizeof text, "refused by the coordinator at %s: %s", addr, reason);
+    text_format(text, sizeof text, "refused by the coordinator at %s: %s", worker->peer_text,
+                reason);
     on_rejected(worker, input, text, input->head.aux != 0);
 }
 
