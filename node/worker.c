@@ -195,21 +195,6 @@ static void worker_give_up(struct worker *worker, const char *why)
     halt_job(worker);
 }
 
-/* A mistake in the command that resumes a run must not cost the steps that this node holds. */
-static void on_rejected(struct worker *worker, const struct input *input, const char *text,
-                        bool for_good)
-{
-    const struct node_job_type *type = worker->job_type;
-    const bool holds_work = is_alone(worker) && type && type->holds_other_run &&
-                            type->holds_other_run(worker->job_state, input->head.run_id);
-
-    text_format(worker->refusal, sizeof worker->refusal, "%s", text);
-    if (for_good && !holds_work)
-        worker_leave(worker, WORKER_NOT_STARTED, text);
-    else
-        worker_give_up(worker, text);
-}
-
 /* ---------- connecting ---------- */
 
 static const struct rdt_addr *peer_of(const struct worker *worker)
@@ -290,27 +275,21 @@ static void on_time(struct worker *worker)
         connect_now(worker);
 }
 
-static void join(struct worker *worker)
+static void on_connected(struct worker *worker, const struct input *input)
 {
     struct body_join join = {.instance = worker->config.instance,
                              .threads = worker->config.threads};
-    size_t len;
 
-    memcpy(join.name, worker->config.name, sizeof join.name);
-    len = body_join_encode(&join, worker->body);
-    worker->uplink.run_id = 0;
-    set_state(worker, WORKER_JOINING);
-    send_message(worker, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, len);
-}
-
-static void on_connected(struct worker *worker, const struct input *input)
-{
     worker->uplink.conn = input->conn;
     worker->uplink.addr = input->peer;
+    worker->uplink.run_id = 0;
     worker->tried = 0;
     worker->told_addresses = true;
     worker->has_connected = true;
-    join(worker);
+    set_state(worker, WORKER_JOINING);
+    memcpy(join.name, worker->config.name, sizeof join.name);
+    send_message(worker, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL},
+                 body_join_encode(&join, worker->body));
 }
 
 /* A key refusal can be forged, so it ends only a node whose key has never worked. */
@@ -442,16 +421,23 @@ static void on_setup(struct worker *worker, const struct input *input)
         worker_give_up(worker, "cannot read the coordinator's description of the run");
 }
 
+/* A mistake in the command that resumes a run must not cost the steps that this node holds. */
 static void on_refuse(struct worker *worker, const struct input *input)
 {
+    const struct node_job_type *type = worker->job_type;
+    const bool for_good = input->head.aux != 0;
+    const bool holds_work = is_alone(worker) && type && type->holds_other_run &&
+                            type->holds_other_run(worker->job_state, input->head.run_id);
     char reason[BODY_TEXT_MAX];
-    char text[BODY_TEXT_MAX + RDT_ADDR_TEXT_MAX + 32];
 
     if (!body_refuse_decode(reason, input->body, input->body_len))
         return;
-    text_format(text, sizeof text, "refused by the coordinator at %s: %s", worker->peer_text,
-                reason);
-    on_rejected(worker, input, text, input->head.aux != 0);
+    text_format(worker->refusal, sizeof worker->refusal, "refused by the coordinator at %s: %s",
+                worker->peer_text, reason);
+    if (for_good && !holds_work)
+        worker_leave(worker, WORKER_NOT_STARTED, worker->refusal);
+    else
+        worker_give_up(worker, worker->refusal);
 }
 
 static void on_message(struct worker *worker, const struct input *input)
