@@ -4,7 +4,6 @@
 #include <cluster/util/text.h>
 
 #include <assert.h>
-#include <inttypes.h>
 #include <string.h>
 
 static const uint64_t refuse_flush_ns = 1000000000;
@@ -107,23 +106,16 @@ static void close_member(struct members *members, struct member *member, uint64_
     member->state = MEMBER_LEAVING;
 }
 
-static void send_refusal(struct members *members, struct member *member, const char *reason,
-                         bool for_good)
-{
-    uint8_t body[BODY_REFUSE_MAX];
-
-    actions_copy_body(
-        members->out,
-        member_send(members, member, (struct message){.kind = MSG_REFUSE, .aux = for_good}), body,
-        body_refuse_encode(reason, body));
-    close_member(members, member, refuse_flush_ns);
-}
-
 void member_refuse(struct members *members, struct member *member, const char *reason,
                    bool for_good)
 {
+    const struct message head = {.kind = MSG_REFUSE, .aux = for_good};
+    uint8_t body[BODY_REFUSE_MAX];
+
     actions_event(members->out, EVENT_REFUSED, "node=%s reason=\"%s\"", member->name, reason);
-    send_refusal(members, member, reason, for_good);
+    actions_copy_body(members->out, member_send(members, member, head), body,
+                      body_refuse_encode(reason, body));
+    member_dismiss(members, member);
 }
 
 void member_dismiss(struct members *members, struct member *member)
