@@ -3,15 +3,6 @@
 
 #include <stdlib.h>
 
-static void check(struct local_task *task, struct checker *checker, const struct tile *tile)
-{
-    const struct operation *operation = task->operation;
-    const enum check_result result = check_tile(checker, tile, &operation->data, task->seed);
-
-    task->failed = result == CHECK_NO_MEMORY;
-    task->wrong = result == CHECK_WRONG;
-}
-
 void local_task_run(struct local_task *task, struct local_context *context)
 {
     struct operation *operation = task->operation;
@@ -20,7 +11,11 @@ void local_task_run(struct local_task *task, struct local_context *context)
     if (task->kind == LOCAL_HASH) {
         operation_set_keys(operation);
     } else if (task->kind == LOCAL_CHECK) {
-        check(task, &context->checker, &tile);
+        const enum check_result result =
+            check_tile(&context->checker, &tile, &operation->data, task->seed);
+
+        task->failed = result == CHECK_NO_MEMORY;
+        task->wrong = result == CHECK_WRONG;
     } else {
         task->failed = !tile_compute(&context->compute, &tile, &operation->data);
     }
