@@ -21,19 +21,19 @@ static void flag_unprepared(struct finding *job, int err, const struct nn_error 
                      : "install the coordinator's release of Gradwire with its dependencies");
 }
 
-static void check_matrices(struct finding list[CHECK_COUNT], const struct worker_config *config,
-                           const struct message *welcome, const uint8_t *body)
+static void check_matrices(struct finding list[CHECK_COUNT], const struct inspector *in)
 {
     struct matrix_engine engine = {.threads = 0};
     struct nn_error error = {.text = "not enough memory"};
-    const int err = matrix_engine_open(&engine, config, body, welcome->body_len, &error);
+    const int err =
+        matrix_engine_open(&engine, in->config, in->welcome_body, in->welcome.body_len, &error);
 
     finding_set(&list[CHECK_DATA], "no files needed; the coordinator sends the operands");
     finding_set(&list[CHECK_JOB], "matrices or inference, with up to %" PRIu64 " MiB",
                 engine.memory >> 20);
     if (err < 0)
         flag_unprepared(&list[CHECK_JOB], err, &error);
-    else if (engine.fingerprint != welcome->hash)
+    else if (engine.fingerprint != in->welcome.hash)
         finding_flag(&list[CHECK_JOB], VERDICT_WARN,
                      "products may differ in rounding; for identical bits, use the coordinator's "
                      "type of CPU and version of OpenBLAS");
@@ -94,18 +94,17 @@ static void check_model(struct finding *job, size_t parameters, bool same_arithm
     }
 }
 
-static void check_training(struct finding list[CHECK_COUNT], const struct worker_config *config,
-                           const struct message *welcome, const uint8_t *body)
+static void check_training(struct finding list[CHECK_COUNT], const struct inspector *in)
 {
-    struct engine engine = {.config = config};
+    struct engine engine = {.config = in->config};
     struct nn_error error = {.text = "not enough memory"};
-    const int err = engine_prepare(&engine, welcome, body, &error);
+    const int err = engine_prepare(&engine, &in->welcome, in->welcome_body, &error);
 
     if (err < 0) {
         flag_unprepared(&list[CHECK_JOB], err, &error);
         return;
     }
-    check_model(&list[CHECK_JOB], engine.parameters, engine.fingerprint == welcome->hash);
+    check_model(&list[CHECK_JOB], engine.parameters, engine.fingerprint == in->welcome.hash);
     check_samples(&list[CHECK_DATA], &engine);
     engine_close(&engine);
 }
@@ -162,8 +161,8 @@ void check_job(struct finding list[CHECK_COUNT], const struct inspector *in)
     } else if (type == &federated_job_type) {
         check_federated(list, in);
     } else if (type == &matrix_job_type) {
-        check_matrices(list, in->config, &in->welcome, in->welcome_body);
+        check_matrices(list, in);
     } else {
-        check_training(list, in->config, &in->welcome, in->welcome_body);
+        check_training(list, in);
     }
 }
