@@ -419,8 +419,9 @@ START_TEST(host__B06_resolve_names_what_it_cannot_take)
         ck_assert_msg(strncmp(why, bad[i], strlen(bad[i])) == 0, "%s", why);
         ck_assert_ptr_nonnull(strstr(why, "(allowed: HOST:PORT"));
     }
-    ck_assert_int_lt(host_resolve(&got, 1, "no-such-host.invalid:7", why, sizeof why), 0);
-    ck_assert_ptr_nonnull(strstr(why, "cannot resolve no-such-host.invalid: "));
+    /* The resolver rejects an empty label without sending a query. */
+    ck_assert_int_lt(host_resolve(&got, 1, "no-such..invalid:7", why, sizeof why), 0);
+    ck_assert_ptr_nonnull(strstr(why, "cannot resolve no-such..invalid: "));
     ck_assert_uint_eq(got.port, 1);
 }
 END_TEST

@@ -62,10 +62,10 @@ def b06_addresses():
             port = taken.getsockname()[1]
             _, error = finish(coordinator_at(place, port), expect=3)
             one_line(error, f"127.0.0.1:{port}", "in use")
-        name = "no-such-host.invalid:7000"
+        name = "no-such..invalid:7000"  # the resolver rejects an empty label without a query
         run = place.coordinator("train", "run.json", "--out", "a", "--listen", name)
-        one_line(finish(run, expect=3)[1], "no-such-host.invalid")
-        one_line(finish(place.start(NODE, "--join", name), expect=3)[1], "no-such-host.invalid")
+        one_line(finish(run, expect=3)[1], "no-such..invalid")
+        one_line(finish(place.start(NODE, "--join", name), expect=3)[1], "no-such..invalid")
         for word in ("nonsense", "127.0.0.1", "127.0.0.1:", "::1"):
             one_line(finish(place.start(NODE, "--join", word), expect=2)[1], word, "HOST:PORT")
             run = place.coordinator("train", "run.json", "--out", "a", "--listen", word)
