@@ -46,7 +46,7 @@ void message_encode(const struct message *message, uint8_t out[MESSAGE_HEADER])
 bool message_decode(struct message *out, const uint8_t *bytes, size_t len)
 {
     struct wire_cursor r = wire_reader(bytes, len);
-    struct message message;
+    struct message message = {0};
 
     wire_header(&r, &message);
     if (r.failed || !message_is_known(message.kind) || message.body_len != r.left)
