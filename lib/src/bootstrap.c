@@ -30,6 +30,14 @@ static void send_tables(struct links *links)
         links_send(links, r, LINK_TABLE, table, links->size * sizeof *table);
 }
 
+/* Two other ranks are relayed if their dial fails.  One of them may even have left by then. */
+static bool is_required_dial(const struct bootstrap *bootstrap, uint32_t to)
+{
+    const uint32_t from = bootstrap->links->rank;
+
+    return (from == 0 || to == 0) && bootstrap_is_first_dial(bootstrap, from, to);
+}
+
 void bootstrap_advance(struct bootstrap *bootstrap)
 {
     struct links *links = bootstrap->links;
@@ -38,11 +46,9 @@ void bootstrap_advance(struct bootstrap *bootstrap)
     struct rdt_conn conn;
 
     for (struct peer *peer; (peer = peers_next_dial(peers, &address));) {
-        const bool is_with_hub = links->rank == 0 || peer->rank == 0;
-
         if (rdt_connect(links->ep, &address, peers->now_ns, &conn) == 0)
             peers_on_connected(peers, conn, &address, peer);
-        else if (is_with_hub && bootstrap_is_first_dial(bootstrap, links->rank, peer->rank))
+        else if (is_required_dial(bootstrap, peer->rank))
             links_blame(links, peer->rank, GRADWIRE_EPEER, "cannot be dialed");
     }
     if (bootstrap->is_done || !peers_are_settled(peers))
@@ -154,7 +160,7 @@ void bootstrap_on_closed(struct bootstrap *bootstrap, struct peer *peer, enum rd
                     "does not answer; it has ended, or UDP is blocked");
     else if (reason == RDT_CLOSED_TIMEOUT && rank == 0)
         peers_dial_now(&links->peers, peer); /* it may not have started yet */
-    else if (reason != RDT_CLOSED_TIMEOUT && bootstrap_is_first_dial(bootstrap, links->rank, rank))
+    else if (reason != RDT_CLOSED_TIMEOUT && is_required_dial(bootstrap, rank))
         links_blame(links, rank, GRADWIRE_EPEER, "ended the connection before joining the group");
 }
 

@@ -183,6 +183,31 @@ START_TEST(a_relayed_rank__learns_who_has_died)
 }
 END_TEST
 
+/* Rank 1 gets its TABLE late, and dials rank 2 while that rank's BYE is still in flight. */
+START_TEST(a_rank_that_leaves_early__does_not_fail_a_late_dial)
+{
+    struct gradwire_request *requests[3];
+
+    network_open(3, true);
+    for (uint32_t r = 0; r < 2; r++)
+        requests[r] = network_start(r, CALL_CONNECT, NULL);
+    network_run_ms(100);
+    network_cut(1, 0, true);
+    network_cut(1, 2, true);
+    requests[2] = network_start(2, CALL_CONNECT, NULL);
+    network_expect(requests[2], 0, "");
+    network_cut(2, 0, true);
+    network_leave(2);
+    network_cut(1, 0, false);
+    network_cut(1, 2, false);
+    for (uint32_t r = 0; r < 2; r++)
+        network_expect(requests[r], 0, "");
+    network_cut(2, 0, false);
+    network_expect(network_start(1, CALL_RECEIVE, GRADWIRE_ARGS(.peer = 2)), GRADWIRE_EPEER,
+                   "rank 2 (10.0.0.3:7171) has left");
+}
+END_TEST
+
 START_TEST(a_rank_that_never_answers__is_named_on_all_ranks)
 {
     struct gradwire_request *requests[2];
@@ -313,6 +338,7 @@ int main(void)
     tcase_add_test(tcase, a_hub_that_leaves__relays_until_it_is_not_needed);
     tcase_add_loop_test(tcase, a_relayed_rank__learns_who_has_left, 0, 2);
     tcase_add_loop_test(tcase, a_relayed_rank__learns_who_has_died, 0, 3);
+    tcase_add_test(tcase, a_rank_that_leaves_early__does_not_fail_a_late_dial);
     tcase_add_test(tcase, a_rank_that_never_answers__is_named_on_all_ranks);
     tcase_add_test(tcase, a_late_rank__gets_a_bounded_amount_of_early_data);
     tcase_add_loop_test(tcase, compressed_totals__take_fewer_bytes, 0, 3);
