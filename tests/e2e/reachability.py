@@ -13,6 +13,7 @@ import sys
 from checkpoints import check_whole
 from gradwire import (
     ALL_NODES,
+    BIN,
     COORDINATOR,
     ENDLESS,
     NODE,
@@ -142,6 +143,19 @@ def loopback_node():
         net.expect([net.server, net.behind_nat(1, "fully-random")], direct=1, relayed=0)
 
 
+def relayed_ranks():
+    """Two ranks of libgradwire cannot reach each other, so rank 0 relays their terms."""
+    with Network(64, 1) as net:
+        machines = [net.server, net.public(1), net.public(2)]
+        net.router.rule("forward", f"{BETWEEN_NODES} counter drop")
+        ranks = [machine.start(BIN.parent / "bin-examples/all_reduce", rank, 3, f"{net.server.address}:{PORT}")
+                 for rank, machine in enumerate(machines)]
+        sums = [finish(rank)[0] for rank in ranks]
+        check(sums == ["3 3\n"] * 3, sums)
+        rules = net.router.shell("nft list ruleset")
+        check(re.search(r"packets [1-9]\d* bytes \d+ drop", rules), rules)
+
+
 def isolate():
     """Restarts the script in a user and network namespace of its own, or skips it."""
     if "GRADWIRE_UNSHARED" not in os.environ:
@@ -156,4 +170,4 @@ def isolate():
 if __name__ == "__main__":
     isolate()
     main({case.__name__: case for case in (firewall, outbound_firewall, firewall_mid_run, hole_punching,
-                                           symmetric_nat, loopback_node)})
+                                           symmetric_nat, loopback_node, relayed_ranks)})
