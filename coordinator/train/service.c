@@ -24,7 +24,7 @@ bool service_samples(struct roster *roster, struct roster_node *node, const stru
         return true;
     }
     for (size_t i = 0; ok && i < count; i++) {
-        uint64_t id;
+        uint64_t id = 0;
 
         wire_u64(&r, &id);
         ok = id < nn_dataset_count(data) && nn_dataset_get(data, id, samples + i * size);

@@ -4,6 +4,7 @@
 #include "fuzz.h"
 
 #include <coordinator/cmd/command.h>
+#include <coordinator/launch/standalone.h>
 #include <coordinator/membership/members.h>
 
 #include <assert.h>
