@@ -77,6 +77,13 @@ static void compress_totals(struct call *call)
     snprintf(call->codec + len, sizeof call->codec - len, " both ways");
 }
 
+static bool overlaps_residual(const struct gradwire_args *args, const void *floats)
+{
+    const uintptr_t a = (uintptr_t)args->residual, b = (uintptr_t)floats;
+
+    return args->residual && floats && (a < b ? b - a : a - b) / sizeof(float) < args->count;
+}
+
 static int take_codec(struct call *call, const struct gradwire_args *args)
 {
     static const char topk[] = "topk:";
@@ -92,6 +99,8 @@ static int take_codec(struct call *call, const struct gradwire_args *args)
     if (call->kind != CALL_ALL_REDUCE || args->dtype != GRADWIRE_F32 ||
         (args->reduction != GRADWIRE_SUM && args->reduction != GRADWIRE_AVG))
         return error_set(GRADWIRE_EINVAL, "a codec needs an all_reduce of f32 with sum or avg");
+    if (overlaps_residual(args, args->in) || overlaps_residual(args, args->out))
+        return error_set(GRADWIRE_EINVAL, "the residual overlaps the data; give it its own array");
     if (strncmp(args->codec, topk, strlen(topk)) == 0)
         codec.keep_ppm = parse_ppm(args->codec + strlen(topk));
     else if (!codec_parse(args->codec, &codec.kind))
