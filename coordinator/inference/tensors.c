@@ -137,7 +137,7 @@ static bool fits_fp32(struct infer_request *request, const struct tensor *tensor
     if (tensor->type->kind != 'f' || tensor->type->item != sizeof(double))
         return true;
     for (size_t i = 0; i < tensor->count; i++) {
-        double value;
+        double value = 0;
 
         wire_f64(&r, &value);
         if (isfinite(value) && !isfinite((float)value))
@@ -175,7 +175,7 @@ static bool has_right_len(const struct tensor *tensor)
     if (tensor->type->kind != 'S')
         return tensor->len == tensor->count * tensor->type->item;
     for (size_t i = 0; i < tensor->count && !r.failed; i++) {
-        uint32_t len;
+        uint32_t len = 0;
 
         wire_u32(&r, &len);
         read_bytes(&r, len);
