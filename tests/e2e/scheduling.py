@@ -80,8 +80,8 @@ def shares_follow_speed():
 def slow_to_prepare():
     """A node that has connected may take longer than cluster.wait_s to build its model."""
     with Place(train=8, test=1, epochs=1) as place:
-        run, port = listen(place, "a", 1, "--set", "cluster.wait_s=3", "--set", "cluster.dead_ms=60000")
-        end = time.monotonic() + 3.5
+        run, port = listen(place, "a", 1, "--set", "cluster.wait_s=2", "--set", "cluster.dead_ms=60000")
+        end = time.monotonic() + 2.1  # a node gives its coordinator up after 2.5 s of silence
         node = place.node(port, "--cpu-limit", 1)
         wait_for(run, "1 node is loading")
         node.send_signal(signal.SIGSTOP)
