@@ -429,7 +429,7 @@ void leaves_advance(struct leaves *leaves, size_t first, struct leaves_sum *sums
 int leaves_gradient(struct leaves *leaves, struct leaves_work work, float *grad,
                     struct leaves_sum *sum)
 {
-    struct leaves_sum part;
+    struct leaves_sum part = {.finite = true};
 
     work.span = (struct span){0, schedule_pieces(&leaves->config.schedule, work.batch)};
     if (leaves_reserve(leaves, &work) < 0)

@@ -242,11 +242,12 @@ START_TEST(weighted__a_repeated_term_is_an_error)
 
     draw_terms(3, 99);
     plan_weighted(hub, 3, 99, (struct codec){CODEC_BF16, 0});
-    for (uint32_t r = 0; r < 2; r++)
+    for (uint32_t r = 0; r < 2; r++) {
         ck_assert_int_eq(
             collective_open(&ranks[r],
                             &(struct collective_config){groups[r], new_message, &groups[r]}),
             0);
+    }
     ck_assert_int_eq(collective_start_now(ranks[1], &calls[1]), 0);
     ck_assert_int_eq(collective_start_now(ranks[0], &calls[0]), 0);
     ck_assert_int_eq(collective_on_message(ranks[0], packets[0].bytes, packets[0].len), 0);

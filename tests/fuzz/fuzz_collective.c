@@ -46,6 +46,7 @@ static int one_call(struct collective *collective, const struct collective_call 
     struct collective_block blocks[RANKS_MAX];
     struct collective_call call = {.schedule = sum->schedule, .blocks = blocks};
 
+    assert(group->size > 0);
     for (uint32_t r = 0; r < group->size; r++)
         blocks[r] = *sum->blocks;
     if (op % 8 > COLLECTIVE_REDUCE)
