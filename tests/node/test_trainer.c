@@ -196,7 +196,9 @@ START_TEST(trainer__B03_the_best_weights_stay)
     run(0, 3);
     await_status();
     scores.last.step = scores.best.step = 3;
-    run(3, 3);
+    run(3, 2);
+    await_status();
+    run(5, 1);
     scores.last.step = scores.best.step = 0;
     await_status();
     ck_assert_uint_eq(hash_of_vector(6, 2), want);
