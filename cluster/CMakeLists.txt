@@ -65,7 +65,9 @@ add_library(cluster STATIC
   runtime/process.c
   util/text.c
   proto/token.c
-  runtime/wire.c)
+  runtime/wire.c
+  member/peering.c member/reporter.c member/sampler.c member/uplink.c member/worker.c)
+set_target_properties(secagg cluster PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 target_include_directories(cluster PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(cluster PUBLIC collective peer_group secagg PRIVATE gradwire_options Threads::Threads
   PkgConfig::JANSSON PkgConfig::SODIUM m)

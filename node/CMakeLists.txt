@@ -4,9 +4,9 @@
 # coordinator's in-process training link it too.
 find_package(Threads REQUIRED)
 
-add_library(node_core STATIC job.c uplink.c worker.c matmul/matrix.c matmul/matrix_engine.c train/data.c
-  train/engine.c train/peering.c train/executor.c train/supply.c train/trainer.c
-  train/transfer.c reporter.c sampler.c federated/learner.c federated/offers.c federated/site.c)
+add_library(node_core STATIC node.c matmul/matrix.c matmul/matrix_engine.c train/data.c
+  train/engine.c train/executor.c train/supply.c train/trainer.c
+  train/transfer.c federated/learner.c federated/offers.c federated/site.c)
 target_compile_definitions(node_core PRIVATE _GNU_SOURCE)
 target_compile_options(node_core PRIVATE -ffp-contract=off)
 target_link_libraries(node_core PUBLIC train blocks cluster nn PRIVATE gradwire_options Threads::Threads)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* gradwire-node: joins a coordinator and computes what it is given. */
+#include <cluster/member/sampler.h>
 #include <cluster/proto/token.h>
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/process.h>
@@ -8,8 +9,7 @@
 #include <cluster/util/text.h>
 #include <nn/parallel.h>
 #include <node/doctor/doctor.h>
-#include <node/sampler.h>
-#include <node/worker.h>
+#include <node/node.h>
 
 #include <errno.h>
 #include <malloc.h>
@@ -210,7 +210,7 @@ static bool is_orphan(pid_t parent)
 }
 
 /* 0 or an exit code. */
-static int configure_blocks(const struct node_args *args, struct worker_config *worker,
+static int configure_blocks(const struct node_args *args, struct node_config *node,
                             char why[WHY_MAX])
 {
     struct nn_error error;
@@ -219,21 +219,21 @@ static int configure_blocks(const struct node_args *args, struct worker_config *
 
     if (options_number(&memory, args->memory, why) < 0)
         return EXIT_BAD_USAGE;
-    worker->memory = (uint64_t)mib << 20;
+    node->memory = (uint64_t)mib << 20;
     if (!args->device || strcmp(args->device, "cpu") == 0)
         return 0;
     if (strcmp(args->device, "opencl") != 0) {
         bad(why, "--device: expected cpu or opencl, got ", args->device);
         return EXIT_BAD_USAGE;
     }
-    if (nn_device_open(&worker->device, &error) == 0)
+    if (nn_device_open(&node->device, &error) == 0)
         return 0;
     text_format(why, WHY_MAX, "--device opencl: %s", error.text);
     return WORKER_NOT_STARTED;
 }
 
 /* From the arguments to what worker and host want.  0 or an exit code. */
-static int configure(const struct node_args *args, struct worker_config *worker,
+static int configure(const struct node_args *args, struct node_config *node,
                      struct host_config *host, char why[WHY_MAX])
 {
     char reason[256];
@@ -246,40 +246,40 @@ static int configure(const struct node_args *args, struct worker_config *worker,
         return EXIT_BAD_USAGE;
     host->connections_max = PEERING_CONNECTIONS_MAX;
     host->impaired = impair != NULL;
-    host->impair_except = args->impair_peers ? worker->peers : NULL;
+    host->impair_except = args->impair_peers ? node->worker.peers : NULL;
     if (impair && rdt_link_parse(&host->impair, impair, reason, sizeof reason) < 0) {
         bad(why, args->impair ? "--impair: " : "--impair-peers: ", reason);
         return EXIT_BAD_USAGE;
     }
-    err = count = host_resolve(worker->peers, WORKER_PEERS_MAX, args->join, why, WHY_MAX);
+    err = count = host_resolve(node->worker.peers, WORKER_PEERS_MAX, args->join, why, WHY_MAX);
     if (err > 0)
         err = resolve_bind(&host->bind, args->bind, why);
     if (err < 0)
         return err == RDT_EINVAL ? EXIT_BAD_USAGE : WORKER_NOT_STARTED;
-    worker->peers_count = (size_t)count;
+    node->worker.peers_count = (size_t)count;
     if (count > 1)
         host->handshake_ns = others_wait_ns;
-    if (worker->peers[0].port == 0) {
+    if (node->worker.peers[0].port == 0) {
         text_format(why, WHY_MAX, "--join %s: invalid port 0 (allowed: 1 to 65535)", args->join);
         return EXIT_BAD_USAGE;
     }
     if (args->data && !is_directory(args->data, why))
         return EXIT_BAD_USAGE;
-    choose_name(worker->name, args->name);
-    worker->threads = args->threads ? args->threads : cpus_available();
-    if (worker->threads > THREADS_MAX)
-        worker->threads = THREADS_MAX;
-    worker->data_dir = args->data;
-    worker->wait_ns = args->waits ? (uint64_t)args->wait_s * 1000000000u : UINT64_MAX;
-    if (getrandom(&worker->instance, sizeof worker->instance, 0) != sizeof worker->instance) {
+    choose_name(node->worker.name, args->name);
+    node->worker.threads = args->threads ? args->threads : cpus_available();
+    if (node->worker.threads > THREADS_MAX)
+        node->worker.threads = THREADS_MAX;
+    node->data_dir = args->data;
+    node->worker.wait_ns = args->waits ? (uint64_t)args->wait_s * 1000000000u : UINT64_MAX;
+    if (getrandom(&node->worker.instance, sizeof node->worker.instance, 0) !=
+        sizeof node->worker.instance) {
         text_format(why, WHY_MAX, "cannot get random bytes: %s", strerror(errno));
         return WORKER_FAILED;
     }
     return 0;
 }
 
-static int run(const struct worker_config *worker_config, struct host_config *host_config,
-               char why[WHY_MAX])
+static int run(const struct node_config *node, struct host_config *host_config, char why[WHY_MAX])
 {
     struct host_client client = {.step = worker_step,
                                  .deadline = worker_deadline,
@@ -290,7 +290,7 @@ static int run(const struct worker_config *worker_config, struct host_config *ho
     struct host *host;
     int code = WORKER_FAILED;
 
-    if (worker_open(&worker, worker_config) < 0) {
+    if (node_open(&worker, node) < 0) {
         text_format(why, WHY_MAX, "not enough memory");
         return code;
     }
@@ -328,7 +328,7 @@ int main(int argc, char **argv)
 {
     struct node_args args = {.join = NULL};
     struct data_store store = {.sets = {{.data = NULL}}};
-    struct worker_config worker = {.store = &store};
+    struct node_config node = {.store = &store};
     struct host_config host = {.listen = true};
     uint8_t key[RDT_KEY_BYTES];
     const pid_t parent = getppid();
@@ -349,13 +349,13 @@ int main(int argc, char **argv)
         return 0;
     }
     process_defer_stop("stopping; press Ctrl-C again to exit immediately\n");
-    worker.offers = args.offers.count > 0 ? &args.offers : NULL;
-    host.listen = !worker.offers; /* federated nodes talk only to the coordinator */
-    code = configure(&args, &worker, &host, why);
+    node.offers = args.offers.count > 0 ? &args.offers : NULL;
+    host.listen = !node.offers; /* federated nodes talk only to the coordinator */
+    code = configure(&args, &node, &host, why);
     if (code == 0)
-        code = configure_blocks(&args, &worker, why);
+        code = configure_blocks(&args, &node, why);
     if (code == 0) {
-        code = read_key(key, args.token_file, worker.peers, why);
+        code = read_key(key, args.token_file, node.worker.peers, why);
         host.key = args.token_file ? key : NULL;
     }
     if (code == 0 && recorder_open(&host.recorder, args.trace, args.pcap, why, sizeof why) < 0)
@@ -363,13 +363,13 @@ int main(int argc, char **argv)
     if (code == 0 && nn_isa_warning())
         fprintf(stderr, "gradwire-node: warning: %s\n", nn_isa_warning());
     if (code == 0)
-        code = args.doctor ? doctor_run(&worker, &host, why, sizeof why) : run(&worker, &host, why);
+        code = args.doctor ? doctor_run(&node, &host, why, sizeof why) : run(&node, &host, why);
     code = end_recording(host.recorder, code, why);
     if (code == WORKER_STOPPED && is_orphan(parent))
         text_format(why, sizeof why, "stopped: the parent process exited");
     if (why[0])
         fprintf(stderr, "gradwire-node: %s\n", why);
-    nn_device_free(worker.device);
+    nn_device_free(node.device);
     rdt_wipe(key, sizeof key);
     data_store_close(&store);
     return code;

@@ -49,6 +49,7 @@ LAYERS = {
     "cluster/runtime/process.c":    ({"cluster/"},                   ANY),
     "cluster/collective/":  (set(),                          PURE),
     "cluster/group/":       ({"cluster/collective/route.h", "cluster/util/bytes.h", "rdt/include/"}, PURE),
+    "cluster/member/":      ({"cluster/", "rdt/include/"},   PURE),
     "cluster/secagg/":      ({"cluster/util/bytes.h"},       PURE),
     "lib/include/":         (set(),                          PURE),
     "lib/src/":             ({"lib/include/", "cluster/collective/", "cluster/group/", "cluster/proto/service.h", "rdt/include/"}, ANY),
@@ -72,7 +73,7 @@ LAYERS = {
 for folder in ("membership", "job", "strategy", "train", "federated", "dispatch"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
 LAYERS["coordinator/dispatch/"][0].add("blocks/")
-for stem in ("worker", "job", "reporter", "uplink", "matmul/matrix", "train/peering", "train/executor", "train/supply",
+for stem in ("node", "matmul/matrix", "train/executor", "train/supply",
              "train/trainer", "train/transfer",
              "doctor/inspector", "doctor/link_test", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "blocks/", "cluster/"} | PUBLIC, PURE)
@@ -83,7 +84,7 @@ for stem in ("bootstrap", "links", "mailbox", "member", "sequencer"):
 FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "crypto", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
     "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
-    "cluster/":  ("collective", "util", "group", "secagg", "schedule", "proto", "config", "runtime"),
+    "cluster/":  ("collective", "util", "group", "secagg", "schedule", "proto", "config", "runtime", "member"),
     "coordinator/": ("membership", "job", "strategy", "train", "federated", "dispatch", "store", "listen", "status",
                      "launch", "run", "serve", "matmul", "inference", "cmd"),
 }

@@ -70,7 +70,8 @@ row "cluster without host" never "$network|$clock|$thread|$chance" \
 row "cluster's signals" never "$network|$thread|$chance" cluster -name process.c.o
 row "coordinator's step function" never "$pure" \
     coordinator -path '*/coordinator_core.dir/*'
+row "a member's step function" never "$pure" cluster -path '*/member/*'
 row "node's step function" never "$pure" \
-    node '(' -name worker.c.o -o -name trainer.c.o -o -name executor.c.o -o -name peers.c.o \
-    -o -name job.c.o -o -name supply.c.o -o -name matrix.c.o -o -name site.c.o ')'
+    node '(' -name trainer.c.o -o -name executor.c.o \
+    -o -name node.c.o -o -name supply.c.o -o -name matrix.c.o -o -name site.c.o ')'
 exit $status

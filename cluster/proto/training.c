@@ -16,6 +16,15 @@ void wire_scores(struct wire_cursor *c, struct scores *scores)
     wire_check(c, scores->best.step <= scores->last.step);
 }
 
+void wire_view_peer(struct wire_cursor *c, struct view_peer *peer)
+{
+    wire_narrow(c, &peer->rank, 2);
+    wire_u32(c, &peer->id);
+    wire_bytes(c, peer->addr.ip, sizeof peer->addr.ip);
+    wire_u16(c, &peer->addr.port);
+    wire_check(c, peer->id != 0);
+}
+
 static bool group_fits(const struct route_group *group)
 {
     const bool is_sparse = group->schedule == ROUTE_TREE || group->schedule == ROUTE_RING;
@@ -39,13 +48,8 @@ void wire_view(struct wire_cursor *c, struct view *view)
         view->cuts[i + 1] = view->cuts[i] + share;
     }
     for (uint32_t i = 0; i < view->peers_count; i++) {
-        struct view_peer *peer = &view->peers[i];
-
-        wire_narrow(c, &peer->rank, 2);
-        wire_u32(c, &peer->id);
-        wire_bytes(c, peer->addr.ip, sizeof peer->addr.ip);
-        wire_u16(c, &peer->addr.port);
-        wire_check(c, peer->rank < view->group.size && peer->id != 0);
+        wire_view_peer(c, &view->peers[i]);
+        wire_check(c, view->peers[i].rank < view->group.size);
     }
 }
 

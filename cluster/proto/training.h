@@ -46,15 +46,20 @@ struct scores {
 
 void wire_scores(struct wire_cursor *c, struct scores *scores);
 
+/* How to reach another member. */
+struct view_peer {
+    uint32_t rank, id;
+    struct rdt_addr addr; /* as the coordinator sees it */
+};
+
+void wire_view_peer(struct wire_cursor *c, struct view_peer *peer);
+
 /* VIEW: a node's place in the group that trains. */
 struct view {
     struct route_group group;
     uint32_t cuts[ROUTE_RANKS_MAX + 1]; /* as in struct collective_call, for a full batch */
     uint32_t peers_count;
-    struct view_peer {
-        uint32_t rank, id;
-        struct rdt_addr addr; /* as the coordinator sees it */
-    } peers[ROUTE_FULL_MAX];
+    struct view_peer peers[ROUTE_FULL_MAX];
 };
 
 void wire_view(struct wire_cursor *c, struct view *view);

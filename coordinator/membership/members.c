@@ -58,6 +58,11 @@ bool member_is_able(const struct member *member)
     return member->state == MEMBER_READY && !member->dropped;
 }
 
+struct view_peer member_as_peer(const struct member *member, uint32_t rank)
+{
+    return (struct view_peer){rank, member->id, member->peer};
+}
+
 struct action *member_send(struct members *members, const struct member *member,
                            struct message head)
 {

@@ -12,6 +12,7 @@
 
 #include <cluster/proto/body.h>
 #include <cluster/proto/metrics.h>
+#include <cluster/proto/training.h>
 #include <cluster/runtime/step.h>
 #include <coordinator/membership/patience.h>
 
@@ -110,6 +111,9 @@ struct member *members_entry(struct members *members, uint32_t id);
 
 uint32_t members_in(const struct members *members, enum member_state state);
 bool member_is_able(const struct member *member); /* ready and not being dropped */
+
+/* What other members need to reach it. */
+struct view_peer member_as_peer(const struct member *member, uint32_t rank);
 
 /* The caller adds the body, if any. */
 struct action *member_send(struct members *members, const struct member *member,

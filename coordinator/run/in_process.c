@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/run/in_process.h>
 
+#include <cluster/member/sampler.h>
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
-#include <node/sampler.h>
-#include <node/worker.h>
+#include <node/node.h>
 
 #include <stdlib.h>
 #include <time.h>
@@ -174,11 +174,11 @@ static void close_side(struct loop *loop, struct side *side)
 int in_process_run(const struct in_process_config *config, const struct host_client *coordinator,
                    char text[ACTION_TEXT_MAX])
 {
-    const struct worker_config node = {.peers_count = 1,
-                                       .name = "local",
-                                       .threads = config->threads,
-                                       .wait_ns = UINT64_MAX,
-                                       .loan = {config->model, config->train, config->test}};
+    const struct node_config node = {.worker = {.peers_count = 1,
+                                                .name = "local",
+                                                .threads = config->threads,
+                                                .wait_ns = UINT64_MAX},
+                                     .loan = {config->model, config->train, config->test}};
     struct loop loop = {
         .coordinator = {.client = *coordinator, .other = &loop.node},
         .node = {.client = {.step = worker_step, .run = worker_run}, .other = &loop.coordinator},
@@ -188,7 +188,7 @@ int in_process_run(const struct in_process_config *config, const struct host_cli
 
     if (config->wake) {
         process_watch_stop(post, config->wake);
-    } else if (worker_open(&worker, &node) < 0) {
+    } else if (node_open(&worker, &node) < 0) {
         text_format(text, ACTION_TEXT_MAX, "not enough memory");
         return HOST_EXIT_FAILED;
     }

@@ -134,7 +134,7 @@ static void send_views(struct group *group)
         for (uint32_t i = 0; i < peers.count; i++) {
             const struct member *peer = group_rank(group, peers.ranks[i])->member;
 
-            view.peers[i] = (struct view_peer){peers.ranks[i], peer->id, peer->peer};
+            view.peers[i] = member_as_peer(peer, peers.ranks[i]);
         }
         wire_view(&w, &view);
         node->view = group->view;

@@ -46,11 +46,11 @@ static int icmp_error(const struct rdt_addr *peer)
     return error;
 }
 
-static uint64_t wait_of(const struct worker_config *node)
+static uint64_t wait_of(const struct node_config *node)
 {
-    if (node->wait_ns == UINT64_MAX)
-        return node->peers_count * wait_each_ns;
-    return node->wait_ns > wait_min_ns ? node->wait_ns : wait_min_ns;
+    if (node->worker.wait_ns == UINT64_MAX)
+        return node->worker.peers_count * wait_each_ns;
+    return node->worker.wait_ns > wait_min_ns ? node->worker.wait_ns : wait_min_ns;
 }
 
 static int inspect(struct inspector *in, struct host_config network, struct caution_facts *facts,
@@ -75,7 +75,7 @@ static int inspect(struct inspector *in, struct host_config network, struct caut
 static int report(struct inspector *in, const struct caution_facts *facts, bool has_key, char *why,
                   size_t cap)
 {
-    const struct worker_config *node = in->config;
+    const struct node_config *node = in->config;
     struct finding list[CHECK_COUNT] = {{.verdict = VERDICT_SKIP}};
 
     process_exit_on_stop("gradwire-node: stopped by the user\n");
@@ -83,9 +83,9 @@ static int report(struct inspector *in, const struct caution_facts *facts, bool 
     check_socket(list, facts);
     if (in->state == INSPECTOR_CONNECTING && in->closed == RDT_CLOSED_LOCAL) {
         /* With several addresses, the send error may belong to a different one. */
-        const bool was_unsent = facts->send_error != 0 && node->peers_count == 1;
+        const bool was_unsent = facts->send_error != 0 && node->worker.peers_count == 1;
 
-        in->uplink.addr = node->peers[0];
+        in->uplink.addr = node->worker.peers[0];
         check_silence(list, in, was_unsent ? facts->send_error : icmp_error(&in->uplink.addr));
     } else {
         check_connection(list, in, has_key);
@@ -102,7 +102,7 @@ static int report(struct inspector *in, const struct caution_facts *facts, bool 
     return failure ? WORKER_NOT_STARTED : WORKER_DONE;
 }
 
-int doctor_run(const struct worker_config *node, const struct host_config *network, char *why,
+int doctor_run(const struct node_config *node, const struct host_config *network, char *why,
                size_t cap)
 {
     struct inspector in = {.config = node, .wait_ns = wait_of(node)};

@@ -13,7 +13,7 @@ static const uint64_t queue_ns = 300 * UINT64_C(1000000000);
 static void connect_now(struct inspector *in)
 {
     in->state = INSPECTOR_CONNECTING;
-    in->uplink.addr = in->config->peers[in->attempts % in->config->peers_count];
+    in->uplink.addr = in->config->worker.peers[in->attempts % in->config->worker.peers_count];
     actions_add(in->uplink.out, ACT_CONNECT)->peer = in->uplink.addr;
 }
 

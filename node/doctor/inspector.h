@@ -7,7 +7,7 @@
 
 #include <cluster/runtime/pieces.h>
 #include <node/doctor/link_test.h>
-#include <node/worker.h>
+#include <node/node.h>
 
 enum inspector_state {
     INSPECTOR_NEW,
@@ -19,7 +19,7 @@ enum inspector_state {
 
 /* Starts zeroed but for the first two fields.  After the exit, `state` says how far it got. */
 struct inspector {
-    const struct worker_config *config;
+    const struct node_config *config;
     uint64_t wait_ns; /* for the first response */
 
     enum inspector_state state;

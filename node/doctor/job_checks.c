@@ -4,8 +4,8 @@
 #include <cluster/util/text.h>
 #include <nn/parallel.h>
 #include <node/federated/learner.h>
-#include <node/job.h>
 #include <node/matmul/matrix_engine.h>
+#include <node/node.h>
 
 #include <errno.h>
 #include <inttypes.h>
@@ -150,7 +150,8 @@ static void check_federated(struct finding list[CHECK_COUNT], const struct inspe
 void check_job(struct finding list[CHECK_COUNT], const struct inspector *in)
 {
     const char *objection;
-    const struct node_job_type *type = node_job_select(in->config, in->welcome.aux, &objection);
+    const struct node_job_type *type =
+        node_job_select(&in->config->worker, in->welcome.aux, &objection);
 
     nn_thread_init();
     if (!type) {

@@ -9,7 +9,7 @@
  * a slow stream of small probes, since the rate tests may overflow a queue by themselves.
  */
 
-#include <node/uplink.h>
+#include <cluster/member/uplink.h>
 
 enum link_direction { LINK_OUT, LINK_IN, LINK_DIRECTIONS };
 enum link_phase { LINK_MTU, LINK_LOSS, LINK_RATE_OUT, LINK_RATE_IN, LINK_DONE };

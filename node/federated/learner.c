@@ -155,7 +155,7 @@ static int plan_rounds(struct learner *learner)
     return 0;
 }
 
-int learner_open(struct learner *learner, const struct worker_config *config,
+int learner_open(struct learner *learner, const struct node_config *config,
                  const struct message *welcome, const uint8_t *body, const struct pieces *setup)
 {
     struct engine *engine = &learner->engine;

@@ -35,7 +35,7 @@ struct learner {
 
 /* Checks WELCOME and FED_SETUP against the owner's rules and reads the offered files.  The config
  * is borrowed until learner_close.  Close it after a failure too. */
-int learner_open(struct learner *learner, const struct worker_config *config,
+int learner_open(struct learner *learner, const struct node_config *config,
                  const struct message *welcome, const uint8_t *body, const struct pieces *setup);
 void learner_close(struct learner *learner);
 

@@ -6,7 +6,7 @@
 #include <cluster/util/text.h>
 #include <nn/running.h>
 #include <node/federated/learner.h>
-#include <node/job.h>
+#include <node/node.h>
 
 #include <assert.h>
 #include <inttypes.h>
@@ -18,7 +18,7 @@ struct site {
     struct job job;
 
     struct uplink *uplink;
-    const struct worker_config *config;
+    const struct node_config *config;
 
     enum { SITE_IDLE, SITE_COMPUTING, SITE_COMPUTED, SITE_MASKING } state;
     struct learner learner;
@@ -38,9 +38,9 @@ static void init(void *state, const struct worker_config *config, struct uplink 
     struct site *site = state;
 
     (void)peering;
-    assert(config->offers);
+    assert(node_config_of(config)->offers);
     site->uplink = uplink;
-    site->config = config;
+    site->config = node_config_of(config);
 }
 
 static void end_task(struct site *site)
@@ -82,11 +82,10 @@ static struct node_job_error error_of(const struct site *site)
 }
 
 static struct node_job_error prepare(void *state, const struct message *welcome,
-                                     const uint8_t *body, struct nn_error *error)
+                                     const uint8_t *body)
 {
     struct site *site = state;
 
-    (void)error; /* the learner has its own */
     site->err = learner_open(&site->learner, site->config, welcome, body, &site->incoming);
     return error_of(site);
 }

@@ -5,8 +5,8 @@
  * sends blocks that name two of them; the node answers the blocks in order.
  */
 
-#include <node/job.h>
 #include <node/matmul/matrix_engine.h>
+#include <node/node.h>
 
 #include <assert.h>
 #include <inttypes.h>
@@ -29,7 +29,8 @@ struct matrix_result {
 
 struct matrix {
     struct job job;
-    const struct worker_config *config;
+    const struct node_config *config;
+    struct nn_error error; /* of preparing */
     struct uplink *uplink;
     struct matrix_engine engine;
 
@@ -53,7 +54,7 @@ static void init(void *state, const struct worker_config *config, struct uplink 
 
     (void)peering;
     matrix->uplink = uplink;
-    matrix->config = config;
+    matrix->config = node_config_of(config);
 }
 
 static void free_results(struct matrix *matrix, bool also_lent)
@@ -84,13 +85,15 @@ static void close_job(void *state)
 }
 
 static struct node_job_error prepare(void *state, const struct message *welcome,
-                                     const uint8_t *body, struct nn_error *error)
+                                     const uint8_t *body)
 {
     struct matrix *matrix = state;
-    const int err =
-        matrix_engine_open(&matrix->engine, matrix->config, body, welcome->body_len, error);
 
-    return (struct node_job_error){.text = err < 0 ? error->text : NULL};
+    matrix->error = (struct nn_error){.text = "not enough memory"};
+    const int err = matrix_engine_open(&matrix->engine, matrix->config, body, welcome->body_len,
+                                       &matrix->error);
+
+    return (struct node_job_error){.text = err < 0 ? matrix->error.text : NULL};
 }
 
 static struct body_ready start(void *state)

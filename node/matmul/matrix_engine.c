@@ -42,7 +42,7 @@ static int set_memory(struct matrix_engine *engine, uint64_t limit, uint64_t nee
     return NN_ENOMEM;
 }
 
-int matrix_engine_open(struct matrix_engine *engine, const struct worker_config *config,
+int matrix_engine_open(struct matrix_engine *engine, const struct node_config *config,
                        const uint8_t *body, size_t len, struct nn_error *error)
 {
     struct block_welcome welcome;
@@ -62,7 +62,7 @@ int matrix_engine_open(struct matrix_engine *engine, const struct worker_config 
 #ifdef M_MMAP_THRESHOLD
     mallopt(M_MMAP_THRESHOLD, HEAP_BLOCK_MAX); /* reuse blocks instead of faulting them in again */
 #endif
-    engine->threads = config->device ? 1 : config->threads;
+    engine->threads = config->device ? 1 : config->worker.threads;
     engine->contexts = calloc(engine->threads, sizeof *engine->contexts);
     uint8_t *probe = engine->probe.data.c = calloc(2, TILE_PROBE_LEN);
     if (!engine->contexts || !probe || nn_product_fingerprint(&engine->fingerprint) < 0 ||

@@ -22,7 +22,7 @@ struct matrix_engine {
 };
 
 /* For the body of a WELCOME.  Negative nn_err; the engine must be closed either way. */
-int matrix_engine_open(struct matrix_engine *engine, const struct worker_config *config,
+int matrix_engine_open(struct matrix_engine *engine, const struct node_config *config,
                        const uint8_t *body, size_t len, struct nn_error *error);
 void matrix_engine_close(struct matrix_engine *engine);
 

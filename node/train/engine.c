@@ -41,7 +41,7 @@ struct leaves_config engine_leaves_config(const struct engine *engine)
                                   .augment = welcome->augment,
                                   .optim = optimizer_of(&welcome->optim, &engine->schedule),
                                   .seed = welcome->seed,
-                                  .threads = engine->config->threads};
+                                  .threads = engine->config->worker.threads};
 }
 
 static int open_replica(struct engine *engine, struct nn_error *error)
@@ -71,7 +71,7 @@ static int open_replica(struct engine *engine, struct nn_error *error)
 
 static int find_data(struct engine *engine, struct nn_error *error)
 {
-    const struct worker_config *config = engine->config;
+    const struct node_config *config = engine->config;
     const uint32_t classes = (uint32_t)nn_model_outputs(engine->model);
     const struct body_welcome *welcome = &engine->welcome;
     int err = data_find(config->store, &welcome->train, config->data_dir, classes, &engine->train);
@@ -150,7 +150,7 @@ static int check(const struct engine *engine, struct nn_error *error)
 {
     const struct body_welcome *welcome = &engine->welcome;
     const uint64_t floats =
-        (uint64_t)welcome->leaf * nn_model_inputs(engine->model) * engine->config->threads;
+        (uint64_t)welcome->leaf * nn_model_inputs(engine->model) * engine->config->worker.threads;
 
     if (welcome->parameters != engine->parameters)
         return invalid(
@@ -193,7 +193,7 @@ static double bytes_of(const struct engine *engine)
 
     return (2.0 + nn_optim_vectors(&optim) + engine->welcome.keeps_best) * sizeof(float) *
                (double)engine->parameters +
-           leaf * engine->config->threads;
+           leaf * engine->config->worker.threads;
 }
 
 int engine_check(struct engine *engine, struct nn_error *error)
@@ -209,7 +209,7 @@ int engine_check(struct engine *engine, struct nn_error *error)
         text_format(error->text, sizeof error->text,
                     "not enough memory: %zu parameters and leaves of %u samples on %u threads need "
                     "at least %.0f bytes",
-                    engine->parameters, leaf_max(engine), engine->config->threads,
+                    engine->parameters, leaf_max(engine), engine->config->worker.threads,
                     bytes_of(engine));
         return NN_ENOMEM;
     }

@@ -13,7 +13,7 @@
 #include <train/exchange/exchange.h>
 
 struct engine {
-    const struct worker_config *config; /* set once */
+    const struct node_config *config; /* set once */
 
     uint64_t run_id, welcome_hash;
     struct body_welcome welcome; /* its model text is valid only during engine_prepare */

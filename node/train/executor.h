@@ -8,8 +8,8 @@
  * carries its messages, and reports its steps.
  */
 
+#include <cluster/member/peering.h>
 #include <node/train/engine.h>
-#include <node/train/peering.h>
 #include <train/exchange/mail.h>
 
 struct executor_job {

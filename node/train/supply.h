@@ -7,8 +7,8 @@
  * order, as one stream of bytes, so a sample may be of any size.
  */
 
+#include <cluster/member/uplink.h>
 #include <nn/nn.h>
-#include <node/uplink.h>
 
 enum { SUPPLY_QUEUE = 4096 }; /* samples requested and not yet received, at most */
 

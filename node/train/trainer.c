@@ -5,7 +5,7 @@
  * answers each with STATUS.  HALT replaces the request in progress.
  */
 
-#include <node/job.h>
+#include <node/node.h>
 #include <node/train/executor.h>
 #include <node/train/transfer.h>
 
@@ -15,6 +15,7 @@
 static const char bad_request[] = "the coordinator sent a request that does not fit the run";
 
 struct trainer {
+    struct nn_error error; /* of preparing */
     struct job job;
     struct message eval; /* that the job computes */
     struct nn_result *results;
@@ -42,7 +43,7 @@ static void init(void *state, const struct worker_config *config, struct uplink 
     trainer->uplink = trainer->executor.uplink = uplink;
     trainer->peering = trainer->executor.peering = peering;
     trainer->executor.engine = &trainer->engine;
-    trainer->engine.config = config;
+    trainer->engine.config = node_config_of(config);
 }
 
 static void close_job(void *state)
@@ -55,12 +56,14 @@ static void close_job(void *state)
 }
 
 static struct node_job_error prepare(void *state, const struct message *welcome,
-                                     const uint8_t *body, struct nn_error *error)
+                                     const uint8_t *body)
 {
     struct trainer *trainer = state;
-    const int err = engine_prepare(&trainer->engine, welcome, body, error);
 
-    return (struct node_job_error){.text = err < 0 ? error->text : NULL};
+    trainer->error = (struct nn_error){.text = "not enough memory"};
+    const int err = engine_prepare(&trainer->engine, welcome, body, &trainer->error);
+
+    return (struct node_job_error){.text = err < 0 ? trainer->error.text : NULL};
 }
 
 static struct body_ready start(void *state)
@@ -163,7 +166,7 @@ static void send_evaluated(struct trainer *trainer)
 static uint64_t rehearsals_per_leaf(const struct engine *engine)
 {
     const struct schedule *schedule = &engine->schedule;
-    const uint32_t threads = engine->config->threads;
+    const uint32_t threads = engine->config->worker.threads;
 
     if (schedule->workers == 0)
         return 1;
@@ -197,7 +200,7 @@ static const char *on_view(struct trainer *trainer, const struct input *input)
     if (!view_decode(&view, input->body, input->body_len))
         return bad_request;
     trainer->uplink->view = input->head.view;
-    peering_set_view(trainer->peering, &view);
+    peering_set_view(trainer->peering, view.peers, view.peers_count);
     executor_set_view(&trainer->executor, &view);
     return NULL;
 }
@@ -315,7 +318,7 @@ static const char *advance(void *state)
     if (trainer->wants_measure) {
         trainer->wants_measure = false;
         start_job(trainer, JOB_MEASURE,
-                  (double)trainer->engine.schedule.leaf * trainer->engine.config->threads);
+                  (double)trainer->engine.schedule.leaf * trainer->engine.config->worker.threads);
     } else if (trainer->request.kind != 0 &&
                (trainer->request.kind != MSG_VIEW || peering_is_settled(trainer->peering))) {
         send_status(trainer);

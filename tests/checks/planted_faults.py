@@ -97,9 +97,9 @@ def layers(root):
             ("coordinator/job/planner.c", "#include <time.h>", "is not allowed <time.h>"),
             ("coordinator/cmd/main.c", "#include <xxhash.h>", "<xxhash.h> may only be included by"),
             ("coordinator/cmd/main.c", "#include <jansson.h>", "<jansson.h> may only be included by"),
-            ("coordinator/cmd/main.c", '#include "node/worker.h"', "must not depend on node/"),
-            ("node/worker.c", "#include <unistd.h>", "is not allowed <unistd.h>"),
-            ("node/worker.c", "#include <stdio.h>", "is not allowed <stdio.h>"),
+            ("coordinator/cmd/main.c", '#include "node/node.h"', "must not depend on node/"),
+            ("cluster/member/worker.c", "#include <unistd.h>", "is not allowed <unistd.h>"),
+            ("cluster/member/worker.c", "#include <stdio.h>", "is not allowed <stdio.h>"),
             ("node/main.c", '#include "rdt/core/wire/frame.h"', "must not depend on rdt/core/")):
         path = root / file
         with planted(path, with_include(path, include)):

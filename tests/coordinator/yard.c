@@ -5,7 +5,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/dispatch/block_plan.h>
-#include <node/worker.h>
+#include <node/node.h>
 
 #include "tests/cluster/actions.h"
 #include <check.h>
@@ -181,16 +181,16 @@ static void feed(uint32_t proc, struct input input)
 static void start_node(void)
 {
     uint32_t proc = yard.procs++;
-    struct worker_config config = {.peers = {rdt_addr_v4(10, 0, 0, 1, 7)},
-                                   .peers_count = 1,
-                                   .instance = 100 + proc,
-                                   .threads = 1 + proc % 3,
-                                   .store = &yard.store,
-                                   .wait_ns = UINT64_MAX};
+    struct node_config config = {.worker = {.peers = {rdt_addr_v4(10, 0, 0, 1, 7)},
+                                            .peers_count = 1,
+                                            .instance = 100 + proc,
+                                            .threads = 1 + proc % 3,
+                                            .wait_ns = UINT64_MAX},
+                                 .store = &yard.store};
 
     ck_assert_uint_lt(proc, PROCS);
-    snprintf(config.name, sizeof config.name, "n%u", proc);
-    ck_assert_int_eq(worker_open(&yard.workers[proc], &config), 0);
+    snprintf(config.worker.name, sizeof config.worker.name, "n%u", proc);
+    ck_assert_int_eq(node_open(&yard.workers[proc], &config), 0);
     feed(proc, (struct input){.kind = IN_TIME});
 }
 

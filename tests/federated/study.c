@@ -84,13 +84,13 @@ struct worker *study_node(uint32_t idx, uint64_t instance, struct rdt_addr coord
 {
     static struct offers all[STUDY_SITES];
     struct offers *offers = &all[idx];
-    struct worker_config config = {.peers = {coordinator},
-                                   .peers_count = 1,
-                                   .instance = instance,
-                                   .name = {'n', (char)('0' + idx)},
-                                   .threads = 1,
-                                   .wait_ns = UINT64_MAX,
-                                   .offers = offers};
+    struct node_config config = {.worker = {.peers = {coordinator},
+                                            .peers_count = 1,
+                                            .instance = instance,
+                                            .name = {'n', (char)('0' + idx)},
+                                            .threads = 1,
+                                            .wait_ns = UINT64_MAX},
+                                 .offers = offers};
     struct worker *worker;
     char why[CONFIG_WHY_MAX];
 
@@ -101,7 +101,7 @@ struct worker *study_node(uint32_t idx, uint64_t instance, struct rdt_addr coord
         abort();
     memset(offers->seed, 0, sizeof offers->seed);
     memcpy(offers->seed, &instance, sizeof instance);
-    if (worker_open(&worker, &config) < 0)
+    if (node_open(&worker, &config) < 0)
         abort();
     return worker;
 }

@@ -6,7 +6,7 @@
  * different size and without one of the classes. */
 
 #include <coordinator/federated/federation.h>
-#include <node/worker.h>
+#include <node/node.h>
 
 enum { STUDY_SITES = 6, STUDY_INPUTS = 2, STUDY_PARAMETERS = 9, STUDY_BATCH = 8, STUDY_ROUNDS = 4 };
 

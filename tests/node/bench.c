@@ -18,11 +18,9 @@ struct problem_config bench_config = {.samples = 90,
 
 void open_bench(void)
 {
-    struct worker_config worker = {.instance = 77,
-                                   .name = "bench",
-                                   .threads = 1,
-                                   .store = &bench.store,
-                                   .wait_ns = 30000000000};
+    struct node_config node = {
+        .worker = {.instance = 77, .name = "bench", .threads = 1, .wait_ns = 30000000000},
+        .store = &bench.store};
 
     memset(&bench, 0, sizeof bench);
     bench.problem = calloc(1, sizeof *bench.problem);
@@ -31,10 +29,10 @@ void open_bench(void)
     memset(bench.store.sets[0].digest.bytes, 1, sizeof bench.store.sets[0].digest.bytes);
     bench.store.sets[1].data = problem_set(bench_config.test_samples, 2);
     memset(bench.store.sets[1].digest.bytes, 2, sizeof bench.store.sets[1].digest.bytes);
-    worker.peers_count = bench_peers ? bench_peers : 1;
-    for (size_t i = 0; i < worker.peers_count; i++)
-        worker.peers[i] = rdt_addr_v4(10, 0, 0, (uint8_t)(1 + i), 7);
-    ck_assert_int_eq(worker_open(&bench.worker, &worker), 0);
+    node.worker.peers_count = bench_peers ? bench_peers : 1;
+    for (size_t i = 0; i < node.worker.peers_count; i++)
+        node.worker.peers[i] = rdt_addr_v4(10, 0, 0, (uint8_t)(1 + i), 7);
+    ck_assert_int_eq(node_open(&bench.worker, &node), 0);
     bench.now = 5000000000;
 }
 

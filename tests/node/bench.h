@@ -5,7 +5,7 @@
 #include "tests/cluster/actions.h"
 #include "tests/coordinator/problem.h"
 
-#include <node/worker.h>
+#include <node/node.h>
 #include <train/replica.h>
 
 /* A node on a bench: the test is host, compute thread and coordinator. */

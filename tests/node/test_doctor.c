@@ -30,7 +30,7 @@ static const struct {
 
 START_TEST(doctor__an_early_end_fails_the_right_check)
 {
-    const struct worker_config config = {.peers_count = 1};
+    const struct node_config config = {.worker = {.peers_count = 1}};
     struct inspector in = {.config = &config, .wait_ns = 10};
     struct finding list[CHECK_COUNT] = {{.verdict = VERDICT_SKIP}};
     struct actions actions = {.count = 0};

@@ -5,7 +5,7 @@
 
 #include <blocks/tile_compute.h>
 #include <cluster/util/text.h>
-#include <node/worker.h>
+#include <node/node.h>
 
 #include "tests/cluster/actions.h"
 #include <check.h>
@@ -98,16 +98,16 @@ static void join(uint64_t needed)
 
 static void open_bench(uint64_t memory)
 {
-    const struct worker_config config = {.peers = {rdt_addr_v4(10, 0, 0, 1, 7)},
-                                         .peers_count = 1,
-                                         .name = "bench",
-                                         .threads = 2,
-                                         .store = &bench.store,
-                                         .wait_ns = UINT64_MAX,
-                                         .memory = memory};
+    const struct node_config config = {.worker = {.peers = {rdt_addr_v4(10, 0, 0, 1, 7)},
+                                                  .peers_count = 1,
+                                                  .name = "bench",
+                                                  .threads = 2,
+                                                  .wait_ns = UINT64_MAX},
+                                       .store = &bench.store,
+                                       .memory = memory};
 
     memset(&bench, 0, sizeof bench);
-    ck_assert_int_eq(worker_open(&bench.worker, &config), 0);
+    ck_assert_int_eq(node_open(&bench.worker, &config), 0);
 }
 
 static void get_ready(void)

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "tests/cluster/actions.h"
-#include <node/train/peering.h>
+#include <cluster/member/peering.h>
 
 static const struct rdt_conn conn = {.slot = 1, .generation = 1};
 static const struct rdt_addr address = {.ip = {[10] = 0xff, 0xff, 10, 0, 0, 1}, .port = 7};
@@ -25,7 +25,7 @@ static void open_side(struct side *side, uint32_t id)
 
     *side = (struct side){.uplink = {.run_id = 99, .id = id, .out = &side->actions, .now = 1}};
     peering_init(&side->peering, &side->uplink);
-    peering_set_view(&side->peering, &view);
+    peering_set_view(&side->peering, view.peers, view.peers_count);
 }
 
 static void set_up(void)

@@ -114,16 +114,16 @@ static void open_node(struct machine *node, struct member_config *member)
     const struct plan_node *plan = &world->plan->node[node->idx];
     const char *const dirs[] = {
         [PLAN_DATA_RIGHT] = world->files->right, [PLAN_DATA_WRONG] = world->files->wrong};
-    struct worker_config config = {.peers = {network_addr(world->coordinator->idx)},
-                                   .peers_count = 1,
-                                   .instance = member->seed - node->idx + plan->identity,
-                                   .threads = 1,
-                                   .data_dir = dirs[plan->data],
-                                   .store = &node->store,
-                                   .wait_ns = UINT64_MAX};
+    struct node_config config = {.worker = {.peers = {network_addr(world->coordinator->idx)},
+                                            .peers_count = 1,
+                                            .instance = member->seed - node->idx + plan->identity,
+                                            .threads = 1,
+                                            .wait_ns = UINT64_MAX},
+                                 .data_dir = dirs[plan->data],
+                                 .store = &node->store};
 
-    memcpy(config.name, node->name, sizeof node->name);
-    if (worker_open(&node->worker, &config) < 0)
+    memcpy(config.worker.name, node->name, sizeof node->name);
+    if (node_open(&node->worker, &config) < 0)
         abort();
     member->client.step = node_step;
     member->client.deadline = node_deadline;

@@ -3,7 +3,7 @@
 
 #include "plan.h"
 
-#include <node/uplink.h>
+#include <cluster/member/uplink.h>
 
 #include <assert.h>
 #include <stdlib.h>

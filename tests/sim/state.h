@@ -7,7 +7,7 @@
 #include "member.h"
 #include "world.h"
 
-#include <node/worker.h>
+#include <node/node.h>
 #include <rdt/core/util/timers.h>
 
 enum { TRAIN_MAX = 65507 };

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: MIT */
-#include <node/worker.h>
+#include <cluster/member/worker.h>
 
+#include <cluster/member/job.h>
+#include <cluster/member/reporter.h>
 #include <cluster/proto/token.h>
 #include <cluster/util/text.h>
-#include <node/job.h>
-#include <node/reporter.h>
 
 #include <assert.h>
 #include <stdlib.h>
@@ -46,9 +46,9 @@ struct worker {
     struct message welcome;
     uint8_t body[BODY_MAX];      /* of WELCOME until the job is prepared; otherwise scratch */
     struct node_job_error error; /* of preparing */
-    struct nn_error error_buffer;
 
-    struct worker_config config;
+    struct worker_config *config; /* owned */
+    const struct worker_program *program;
     enum worker_state state;
     bool begun, drained, exiting;
     size_t peer;                       /* index of the coordinator's address in use */
@@ -71,20 +71,26 @@ struct worker {
 
 static void select_peer(struct worker *worker, size_t idx)
 {
-    worker->peer = idx % worker->config.peers_count;
-    rdt_addr_format(&worker->config.peers[worker->peer], worker->peer_text);
+    worker->peer = idx % worker->config->peers_count;
+    rdt_addr_format(&worker->config->peers[worker->peer], worker->peer_text);
 }
 
-int worker_open(struct worker **out, const struct worker_config *config)
+int worker_open(struct worker **out, const struct worker_config *config,
+                const struct worker_program *program)
 {
     struct worker *worker = calloc(1, sizeof *worker);
+    struct worker_config *copy = malloc(program->config_len);
 
     assert(body_name_ok(config->name));
     assert(config->peers_count >= 1);
     assert(config->peers_count <= WORKER_PEERS_MAX);
-    if (!worker)
-        return NN_ENOMEM;
-    worker->config = *config;
+    if (!worker || !copy) {
+        free(copy);
+        free(worker);
+        return RDT_ENOMEM;
+    }
+    worker->config = memcpy(copy, config, program->config_len);
+    worker->program = program;
     worker->retry_ns = second_ns;
     select_peer(worker, 0);
     peering_init(&worker->peering, &worker->uplink);
@@ -106,6 +112,7 @@ void worker_free(struct worker *worker)
     if (!worker)
         return;
     close_job(worker);
+    free(worker->config);
     free(worker);
 }
 
@@ -199,13 +206,13 @@ static void worker_give_up(struct worker *worker, const char *why)
 
 static const struct rdt_addr *peer_of(const struct worker *worker)
 {
-    return &worker->config.peers[worker->peer];
+    return &worker->config->peers[worker->peer];
 }
 
 /* "10.0.0.1:7171", and how many others the coordinator's name has. */
 static void name_peers(const struct worker *worker, char out[PEERS_TEXT_MAX])
 {
-    const size_t others = worker->config.peers_count - 1;
+    const size_t others = worker->config->peers_count - 1;
 
     text_format(out, PEERS_TEXT_MAX, "%s", worker->peer_text);
     if (others > 0)
@@ -237,7 +244,7 @@ static bool try_next(struct worker *worker)
 {
     select_peer(worker, worker->peer + 1);
     worker->tried++;
-    if (worker->tried < worker->config.peers_count) {
+    if (worker->tried < worker->config->peers_count) {
         connect_now(worker);
         return true;
     }
@@ -248,7 +255,7 @@ static bool try_next(struct worker *worker)
 
 static uint64_t patience_ends(const struct worker *worker)
 {
-    uint64_t wait = worker->config.wait_ns;
+    uint64_t wait = worker->config->wait_ns;
 
     return wait > UINT64_MAX - worker->alone_since ? UINT64_MAX : worker->alone_since + wait;
 }
@@ -266,7 +273,7 @@ static void on_time(struct worker *worker)
     if (is_alone(worker) && worker->uplink.now >= patience_ends(worker)) {
         name_peers(worker, peers);
         text_format(text, sizeof text, "no coordinator at %s within %llu s", peers,
-                    (unsigned long long)(worker->config.wait_ns / second_ns));
+                    (unsigned long long)(worker->config->wait_ns / second_ns));
         worker_leave(worker, WORKER_NOT_STARTED, worker->refusal[0] ? worker->refusal : text);
         return;
     }
@@ -277,8 +284,8 @@ static void on_time(struct worker *worker)
 
 static void on_connected(struct worker *worker, const struct input *input)
 {
-    struct body_join join = {.instance = worker->config.instance,
-                             .threads = worker->config.threads};
+    struct body_join join = {.instance = worker->config->instance,
+                             .threads = worker->config->threads};
 
     worker->uplink.conn = input->conn;
     worker->uplink.addr = input->peer;
@@ -287,7 +294,7 @@ static void on_connected(struct worker *worker, const struct input *input)
     worker->told_addresses = true;
     worker->has_connected = true;
     set_state(worker, WORKER_JOINING);
-    memcpy(join.name, worker->config.name, sizeof join.name);
+    memcpy(join.name, worker->config->name, sizeof join.name);
     send_message(worker, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL},
                  body_join_encode(&join, worker->body));
 }
@@ -353,9 +360,7 @@ static void run_prepare(struct job *job)
 {
     struct worker *worker = (struct worker *)job;
 
-    worker->error_buffer = (struct nn_error){.text = "not enough memory"};
-    worker->error = worker->job_type->prepare(worker->job_state, &worker->welcome, worker->body,
-                                              &worker->error_buffer);
+    worker->error = worker->job_type->prepare(worker->job_state, &worker->welcome, worker->body);
 }
 
 static void prepare(struct worker *worker)
@@ -376,7 +381,7 @@ static bool open_job(struct worker *worker, const struct node_job_type *type)
     if (!worker->job_state)
         return false;
     worker->job_type = type;
-    type->init(worker->job_state, &worker->config, &worker->uplink, &worker->peering);
+    type->init(worker->job_state, worker->config, &worker->uplink, &worker->peering);
     return true;
 }
 
@@ -399,7 +404,7 @@ static void on_welcome(struct worker *worker, const struct input *input)
     worker->welcome.body_len = (uint32_t)input->body_len;
     memcpy(worker->body, input->body, input->body_len);
     const struct node_job_type *type =
-        node_job_select(&worker->config, input->head.aux, &objection);
+        worker->program->select(worker->config, input->head.aux, &objection);
 
     if (!type)
         decline(worker, (struct node_job_error){.text = objection, .refusal = objection});
@@ -586,7 +591,7 @@ static void assert_invariants(const struct worker *worker)
     assert(state != WORKER_PREPARING || uplink->jobs == 1);
     assert(worker->job_type || (is_alone(worker) && uplink->jobs == 0));
     assert(worker->stop_at == 0 || state == WORKER_READY || state == WORKER_CLOSING);
-    assert(worker->tried < worker->config.peers_count);
+    assert(worker->tried < worker->config->peers_count);
 }
 
 void worker_step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
@@ -631,8 +636,10 @@ uint64_t worker_deadline(const void *state)
 
 void worker_run(void *state, void *job)
 {
-    (void)state; /* the job holds all it needs */
-    nn_thread_init();
+    const struct worker *worker = state;
+
+    if (worker->program->before_job)
+        worker->program->before_job();
     ((struct job *)job)->run(job);
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef NODE_SAMPLER_H
-#define NODE_SAMPLER_H
+#ifndef CLUSTER_MEMBER_SAMPLER_H
+#define CLUSTER_MEMBER_SAMPLER_H
 
 #include <stdint.h>
 

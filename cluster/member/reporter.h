@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef NODE_REPORTER_H
-#define NODE_REPORTER_H
+#ifndef CLUSTER_MEMBER_REPORTER_H
+#define CLUSTER_MEMBER_REPORTER_H
 
 /* Sends a node's METRICS.  No I/O: the event loop supplies the kernel's figures (sampler.h). */
 
-#include <node/train/peering.h>
+#include <cluster/member/peering.h>
 
 /* It starts zeroed. */
 struct reporter {

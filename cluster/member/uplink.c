@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <node/uplink.h>
+#include <cluster/member/uplink.h>
 
 struct action *uplink_send(struct uplink *uplink, struct message head)
 {

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef NODE_TRAIN_PEERING_H
-#define NODE_TRAIN_PEERING_H
+#ifndef CLUSTER_MEMBER_PEERING_H
+#define CLUSTER_MEMBER_PEERING_H
 
 /* Runs the peer layer (cluster/group) on a node's inputs and actions.  The coordinator is its hub.
  */
 
 #include <cluster/group/peers.h>
+#include <cluster/member/uplink.h>
 #include <cluster/proto/training.h>
-#include <node/uplink.h>
 
 enum { PEERING_CONNECTIONS_MAX = 2 * ROUTE_FULL_MAX + 32 }; /* of a node, of all kinds */
 
@@ -20,7 +20,7 @@ struct peering {
 void peering_init(struct peering *peering, struct uplink *uplink);
 
 /* Replaces the set of peers.  Existing connections to them are kept. */
-void peering_set_view(struct peering *peering, const struct view *view);
+void peering_set_view(struct peering *peering, const struct view_peer *list, uint32_t count);
 void peering_close_all(struct peering *peering);
 
 /* Whether every peer is connected or has had its time to connect. */

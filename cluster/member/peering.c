@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <node/train/peering.h>
+#include <cluster/member/peering.h>
 
 static const uint64_t handshake_ns = 10000000000;
 
@@ -62,16 +62,16 @@ static struct peers *current(struct peering *peering)
     return peers;
 }
 
-void peering_set_view(struct peering *peering, const struct view *view)
+void peering_set_view(struct peering *peering, const struct view_peer *list, uint32_t count)
 {
     struct peers *peers = current(peering);
     struct peers_member members[ROUTE_FULL_MAX] = {{0}};
 
-    for (uint32_t i = 0; i < view->peers_count; i++)
-        members[i] = (struct peers_member){view->peers[i].rank, view->peers[i].id};
-    peers_set_view(peers, members, view->peers_count);
-    for (uint32_t i = 0; i < view->peers_count; i++)
-        peers_set_address(peers, &peers->list[i], PEER_OBSERVED, view->peers[i].addr);
+    for (uint32_t i = 0; i < count; i++)
+        members[i] = (struct peers_member){list[i].rank, list[i].id};
+    peers_set_view(peers, members, count);
+    for (uint32_t i = 0; i < count; i++)
+        peers_set_address(peers, &peers->list[i], PEER_OBSERVED, list[i].addr);
 }
 
 void peering_close_all(struct peering *peering)

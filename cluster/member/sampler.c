@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
-#include <node/sampler.h>
+#include <cluster/member/sampler.h>
 
-#include <node/reporter.h>
-#include <node/worker.h>
+#include <cluster/member/reporter.h>
+#include <cluster/member/worker.h>
 
 void sampler_on_turn(void *worker, uint64_t now_ns)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <node/reporter.h>
+#include <cluster/member/reporter.h>
 
 void reporter_send(struct reporter *reporter, struct uplink *uplink, const struct peers *peers)
 {

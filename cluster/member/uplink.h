@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef NODE_UPLINK_H
-#define NODE_UPLINK_H
+#ifndef CLUSTER_MEMBER_UPLINK_H
+#define CLUSTER_MEMBER_UPLINK_H
 
 /* A node's connection to its coordinator, and the call of the step function in progress: what every
  * part of the node needs to send messages and start jobs. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef NODE_JOB_H
-#define NODE_JOB_H
+#ifndef CLUSTER_MEMBER_JOB_H
+#define CLUSTER_MEMBER_JOB_H
 
 /*
  * The node's side of a kind of job: training, matrix blocks or federated training.  The worker
@@ -8,9 +8,9 @@
  * lasts for a run; a `struct job` (uplink.h) is one item of work for the compute thread.
  */
 
+#include <cluster/member/config.h>
+#include <cluster/member/peering.h>
 #include <cluster/runtime/pieces.h>
-#include <node/config.h>
-#include <node/train/peering.h>
 
 /* Both strings are borrowed. */
 struct node_job_error {
@@ -33,9 +33,9 @@ struct node_job_type {
 
     /* Optional.  Takes every message after WELCOME until it returns PIECES_COMPLETE. */
     enum pieces_status (*setup)(void *state, const struct input *input);
-    /* On the compute thread.  After an error, whose text may be put in `error`, the node exits. */
+    /* On the compute thread.  After an error, the node exits. */
     struct node_job_error (*prepare)(void *state, const struct message *welcome,
-                                     const uint8_t *body, struct nn_error *error);
+                                     const uint8_t *body);
     /* Logs that the node has joined, and returns the body of READY. */
     struct body_ready (*start)(void *state);
 
@@ -52,11 +52,5 @@ struct node_job_type {
     /* Optional.  Whether it holds progress of a run other than this one. */
     bool (*holds_other_run)(const void *state, uint64_t run_id);
 };
-
-extern const struct node_job_type training_job_type, matrix_job_type, federated_job_type;
-
-/* The job for `aux` of WELCOME.  NULL: this node must not take part, and `objection` says why. */
-const struct node_job_type *node_job_select(const struct worker_config *config, uint64_t purpose,
-                                            const char **objection);
 
 #endif

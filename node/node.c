@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: MIT */
+#include <node/node.h>
+
+int node_open(struct worker **out, const struct node_config *config)
+{
+    static const struct worker_program program = {
+        .config_len = sizeof *config, .select = node_job_select, .before_job = nn_thread_init};
+
+    return worker_open(out, &config->worker, &program);
+}
+
+const struct node_job_type *node_job_select(const struct worker_config *config, uint64_t purpose,
+                                            const char **objection)
+{
+    const bool has_offers = node_config_of(config)->offers;
+
+    if (purpose == PURPOSE_FEDERATED) {
+        *objection = "the run is federated, but the node offers no data (--offer)";
+        return has_offers ? &federated_job_type : NULL;
+    }
+    /* Other jobs name files for the node to open. */
+    *objection = "the node has private data (--offer) and joins only federated runs";
+    if (has_offers)
+        return NULL;
+    return purpose == PURPOSE_PRODUCT ? &matrix_job_type : &training_job_type;
+}
+
+const struct node_config *node_config_of(const struct worker_config *config)
+{
+    static_assert(offsetof(struct node_config, worker) == 0, "one is the start of the other");
+    return (const struct node_config *)config;
+}
