@@ -5,6 +5,7 @@
 add_library(coordinator_core STATIC
   membership/inspection.c membership/members.c membership/patience.c membership/unreached.c
   job/lifecycle.c job/planner.c job/tasks.c
+  elastic/elastic.c elastic/roles.c elastic/roll.c elastic/shares.c
   strategy/async.c strategy/auto.c strategy/compression.c strategy/local.c strategy/ssp.c
   strategy/switch.c strategy/sync.c
   train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c
@@ -54,7 +55,7 @@ target_link_libraries(coordinator_serve PUBLIC coordinator_dashboard coordinator
 
 pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
 add_library(coordinator_cmd STATIC cmd/command.c cmd/list.c
-  cmd/eval.c cmd/eval_targets.c cmd/init.c cmd/init_config.c cmd/keygen.c cmd/launch.c
+  cmd/eval.c cmd/eval_targets.c cmd/group.c cmd/init.c cmd/init_config.c cmd/keygen.c cmd/launch.c
   cmd/matmul.c cmd/operate.c cmd/plan.c cmd/predict.c cmd/serve.c cmd/top.c cmd/train.c cmd/verify.c)
 target_compile_definitions(coordinator_cmd PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_cmd PUBLIC coordinator_serve PRIVATE gradwire_options PkgConfig::NCURSES)

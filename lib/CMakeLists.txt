@@ -7,9 +7,17 @@ include(CMakePackageConfigHelpers)
 add_library(gradwire_objects OBJECT src/address.c src/api.c src/bootstrap.c src/call.c src/error.c
   src/group.c src/links.c src/mailbox.c src/member.c src/request.c src/sequencer.c src/subgroup.c
   src/matrix/service_api.c src/matrix/service_buffers.c src/matrix/service_link.c)
+set(elastic_sources api.c contribution.c entry.c exchange.c journal.c options.c participant.c progress.c
+  rounds.c step.c trainer.c transfer.c)
+list(TRANSFORM elastic_sources PREPEND src/elastic/)
+target_sources(gradwire_objects PRIVATE ${elastic_sources})
+# Members must compute the same weights and grant the same samples on every CPU.
+set_source_files_properties(${elastic_sources} PROPERTIES COMPILE_OPTIONS -ffp-contract=off)
+set_source_files_properties(src/elastic/rounds.c src/elastic/step.c PROPERTIES
+  COMPILE_OPTIONS "-O3;-ffp-contract=off")
 target_include_directories(gradwire_objects PUBLIC include)
 target_compile_definitions(gradwire_objects PRIVATE GRADWIRE_VERSION="${PROJECT_VERSION}")
-target_link_libraries(gradwire_objects PUBLIC collective peer_group rdt m PRIVATE gradwire_options)
+target_link_libraries(gradwire_objects PUBLIC cluster rdt m PRIVATE gradwire_options)
 set_target_properties(gradwire_objects PROPERTIES
   POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 
@@ -19,14 +27,16 @@ target_include_directories(gradwire PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SOU
   $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 target_link_libraries(gradwire PRIVATE gradwire_objects gradwire_options)
 set(script ${CMAKE_CURRENT_SOURCE_DIR}/gradwire.map)
-target_link_options(gradwire PRIVATE LINKER:--version-script=${script})
+target_link_options(gradwire PRIVATE LINKER:--version-script=${script} LINKER:--as-needed)
 set_target_properties(gradwire PROPERTIES
   VERSION ${PROJECT_VERSION} SOVERSION 0 LINK_DEPENDS ${script})
 
-add_executable(all_reduce examples/all_reduce.c)
-target_link_libraries(all_reduce PRIVATE gradwire gradwire_options)
-set_target_properties(all_reduce PROPERTIES
-  RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-examples)
+foreach(example all_reduce elastic_fit)
+  add_executable(${example} examples/${example}.c)
+  target_link_libraries(${example} PRIVATE gradwire gradwire_options)
+  set_target_properties(${example} PROPERTIES
+    RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-examples)
+endforeach()
 
 set(config_dir ${CMAKE_INSTALL_LIBDIR}/cmake/gradwire)
 file(RELATIVE_PATH GRADWIRE_PC_INCLUDEDIR

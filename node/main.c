@@ -145,20 +145,6 @@ static int read_args(struct node_args *args, char **words, char why[WHY_MAX])
     return args->help || args->version ? 0 : check_args(args, why);
 }
 
-static void choose_name(char out[BODY_NAME_MAX], const char *given)
-{
-    char host[40] = "node";
-
-    if (given) {
-        text_format(out, BODY_NAME_MAX, "%s", given);
-        return;
-    }
-    gethostname(host, sizeof host - 1);
-    text_format(out, BODY_NAME_MAX, "%s-%d", host, (int)getpid());
-    if (!body_name_ok(out))
-        text_format(out, BODY_NAME_MAX, "node-%d", (int)getpid());
-}
-
 /* 0 or an exit code. */
 static int read_key(uint8_t key[RDT_KEY_BYTES], const char *path,
                     const struct rdt_addr *coordinator, char why[WHY_MAX])
@@ -265,7 +251,7 @@ static int configure(const struct node_args *args, struct node_config *node,
     }
     if (args->data && !is_directory(args->data, why))
         return EXIT_BAD_USAGE;
-    choose_name(node->worker.name, args->name);
+    process_choose_name(node->worker.name, args->name);
     node->worker.threads = args->threads ? args->threads : cpus_available();
     if (node->worker.threads > THREADS_MAX)
         node->worker.threads = THREADS_MAX;

@@ -18,6 +18,9 @@ const struct node_job_type *node_job_select(const struct worker_config *config, 
         *objection = "the run is federated, but the node offers no data (--offer)";
         return has_offers ? &federated_job_type : NULL;
     }
+    *objection = "the members of this run bring their own model; start yours with GRADWIRE_JOIN";
+    if (purpose == PURPOSE_GROUP)
+        return NULL;
     /* Other jobs name files for the node to open. */
     *objection = "the node has private data (--offer) and joins only federated runs";
     if (has_offers)

@@ -53,6 +53,9 @@ LAYERS = {
     "cluster/secagg/":      ({"cluster/util/bytes.h"},       PURE),
     "lib/include/":         (set(),                          PURE),
     "lib/src/":             ({"lib/include/", "cluster/collective/", "cluster/group/", "cluster/proto/service.h", "rdt/include/"}, ANY),
+    "lib/src/elastic/":     ({"lib/", "cluster/", "rdt/include/"}, PURE),
+    "lib/src/elastic/api.c": ({"lib/", "cluster/", "rdt/include/"}, ANY),
+    "lib/src/elastic/options.c": ({"lib/", "cluster/", "rdt/include/"}, PURE | {"sys/random.h"}),
     "cluster/proto/service.h": (set(),                       PURE),
     "lib/examples/":        ({"lib/include/"},               FILES),
     "coordinator/":         ({"coordinator/", "cluster/", "train/", "blocks/"} | PUBLIC, ANY),
@@ -70,7 +73,7 @@ LAYERS = {
     "tools/":               ({"cluster/", "lib/include/"} | PUBLIC, ANY),
 }
 # The step functions: no clock, socket, file or thread.
-for folder in ("membership", "job", "strategy", "train", "federated", "dispatch"):
+for folder in ("membership", "job", "strategy", "train", "federated", "elastic", "dispatch"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
 LAYERS["coordinator/dispatch/"][0].add("blocks/")
 for stem in ("node", "matmul/matrix", "train/executor", "train/supply",
@@ -85,7 +88,7 @@ FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "crypto", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
     "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
     "cluster/":  ("collective", "util", "group", "secagg", "schedule", "proto", "config", "runtime", "member"),
-    "coordinator/": ("membership", "job", "strategy", "train", "federated", "dispatch", "store", "listen", "status",
+    "coordinator/": ("membership", "job", "strategy", "train", "federated", "elastic", "dispatch", "store", "listen", "status",
                      "launch", "run", "serve", "matmul", "inference", "cmd"),
 }
 
@@ -115,6 +118,7 @@ DOORS = {
     "microhttpd.h": ("coordinator/listen/http.c",),
     "check.h":     ("tests/",),
     "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/inference/", "lib/src/matrix/service_link.h",
+                    "lib/src/elastic/api.c",
                     "coordinator/status/board.c",
                     "rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),

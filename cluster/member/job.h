@@ -46,7 +46,8 @@ struct node_job_type {
     /* Optional.  The connection is gone or the node is exiting; a compute job may be running. */
     void (*halt)(void *state);
 
-    bool (*is_blocked)(const void *state); /* it has work, but waits for the network */
+    bool (*is_blocked)(const void *state);   /* it has work, but waits for the network */
+    bool (*is_computing)(const void *state); /* optional: outside the compute thread */
     /* Optional.  Whether it may hold the only copy of work that the coordinator can still fetch. */
     bool (*needs_handover)(const void *state);
     /* Optional.  Whether it holds progress of a run other than this one. */

@@ -555,7 +555,7 @@ static void dispatch(struct worker *worker, const struct input *input)
     case IN_RELEASED:
         if (input->head.kind == MSG_CHUNK)
             peering_on_released(&worker->peering, input);
-        else
+        else if (worker->job_type->released)
             worker->job_type->released(worker->job_state, input);
         break;
     case IN_COMPUTED:
@@ -571,7 +571,8 @@ static enum meter_activity activity_of(const struct worker *worker)
 {
     if (worker->state != WORKER_READY)
         return METER_IDLE;
-    if (worker->uplink.jobs > 0)
+    if (worker->uplink.jobs > 0 ||
+        (worker->job_type->is_computing && worker->job_type->is_computing(worker->job_state)))
         return METER_COMPUTING;
     return worker->job_type->is_blocked(worker->job_state) ? METER_BLOCKED : METER_IDLE;
 }

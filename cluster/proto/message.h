@@ -64,6 +64,12 @@ enum message_kind {
     MSG_PROBE = 132,     /* --doctor: padding; asks for `count` bytes back */
     MSG_PROBED = 133,    /* coordinator: those, and its counters for the connection */
 
+    MSG_GROUP_DESCRIBE = 150, /* member: its model and settings */
+    MSG_GROUP_REPORT = 151,   /* member: its history, progress and speed */
+    MSG_GROUP_HALT = 152,     /* coordinator: end the view (aux: enum elastic_halt) */
+    MSG_GROUP_VIEW = 153,     /* coordinator: the members, their shares and their donors */
+    MSG_GROUP_START = 154,    /* coordinator: all active members have the view */
+
     MSG_KIND_END
 };
 
@@ -72,7 +78,8 @@ enum message_purpose {
     PURPOSE_TRAINING = 0,
     PURPOSE_PRODUCT = 1,
     PURPOSE_RESUMED = 2,
-    PURPOSE_FEDERATED = 3
+    PURPOSE_FEDERATED = 3,
+    PURPOSE_GROUP = 4
 };
 
 /* Why a node leaves: `aux` of LEAVE. */

@@ -315,7 +315,8 @@ int host_open(struct host **out, const struct host_config *config, const struct 
         errno = saved;
         return err;
     }
-    process_watch_stop(wake, host->uring);
+    if (!config->is_embedded)
+        process_watch_stop(wake, host->uring);
     *out = host;
     return 0;
 }
@@ -330,7 +331,8 @@ void host_free(struct host *host)
     if (!host)
         return;
     stop_thread(host);
-    process_unwatch_stop();
+    if (!host->config.is_embedded)
+        process_unwatch_stop();
     impair_free(host->impair);
     actions_close(&host->actions);
     wire_free(host->wire);

@@ -31,7 +31,8 @@ struct host_client {
 struct host_config {
     struct rdt_addr bind;
     bool listen;
-    bool impaired; /* pass every datagram through `impair`, one link per peer and way */
+    bool is_embedded; /* in another program, whose signals it leaves alone */
+    bool impaired;    /* pass every datagram through `impair`, one link per peer and way */
     struct rdt_link_config impair; /* its seed is varied by peer and direction */
     /* Unless NULL: impair only what is sent, and only to addresses other than this.  Borrowed. */
     const struct rdt_addr *impair_except;

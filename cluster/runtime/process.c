@@ -5,6 +5,8 @@
 
 #include <cluster/runtime/process.h>
 
+#include <cluster/util/text.h>
+
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -153,4 +155,18 @@ void process_init(void)
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN); /* under ulimit -f: write() says EFBIG, and we which file */
     catch_lost_data();
+}
+
+void process_choose_name(char out[BODY_NAME_MAX], const char *given)
+{
+    char host[40] = "node";
+
+    if (given) {
+        text_format(out, BODY_NAME_MAX, "%s", given);
+        return;
+    }
+    gethostname(host, sizeof host - 1);
+    text_format(out, BODY_NAME_MAX, "%s-%d", host, (int)getpid());
+    if (!body_name_ok(out))
+        text_format(out, BODY_NAME_MAX, "node-%d", (int)getpid());
 }

@@ -10,6 +10,8 @@
  * signal twice.  A later one exits immediately with PROCESS_EXIT_FORCED.
  */
 
+#include <cluster/proto/body.h>
+
 #include <stdbool.h>
 
 enum { PROCESS_EXIT_DATA = 2, PROCESS_EXIT_STOPPED = 4, PROCESS_EXIT_FORCED = 7 };
@@ -27,6 +29,9 @@ void process_defer_stop(const char *notice);
 /* From now on a stop request writes `notice` and exits with PROCESS_EXIT_STOPPED.  For work that
  * needs no cleanup and does not poll for requests. */
 void process_exit_on_stop(const char *notice);
+
+/* `given`, or if that is NULL, the host name and the process ID. */
+void process_choose_name(char out[BODY_NAME_MAX], const char *given);
 
 bool process_stop_requested(void);
 

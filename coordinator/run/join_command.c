@@ -79,28 +79,56 @@ static size_t list_addresses(const struct rdt_addr *wildcard, struct rdt_addr ou
     return count > 0 ? count : 1;
 }
 
-void join_command_print(struct progress *progress, const struct remote_config *config,
-                        const struct rdt_addr *local)
+static void append_node_command(char line[COMMAND_MAX], const struct remote_config *config,
+                                const char *addr)
 {
     const char *slash = strrchr(config->program, '/');
-    struct rdt_addr addresses[ADDRESSES_MAX] = {*local};
-    const size_t count = is_wildcard(local) ? list_addresses(local, addresses) : 1;
-    char line[COMMAND_MAX], program[PATH_MAX], addr[RDT_ADDR_TEXT_MAX];
+    char program[PATH_MAX];
 
     text_format(program, sizeof program, "%.*sgradwire-node",
                 slash ? (int)(slash + 1 - config->program) : 0, config->program);
+    text_append_word(line, COMMAND_MAX, program);
+    text_append_word(line, COMMAND_MAX, "--join");
+    text_append_word(line, COMMAND_MAX, addr);
+    if (config->token_file) {
+        text_append_word(line, COMMAND_MAX, "--token-file");
+        text_append_word(line, COMMAND_MAX, config->token_file);
+    }
+    if (config->dataset)
+        text_append(line, COMMAND_MAX, " --offer %s=PATH", config->dataset);
+}
+
+static void append_variable(char line[COMMAND_MAX], const char *name, const char *value)
+{
+    char word[COMMAND_MAX] = "";
+
+    text_append_word(word, sizeof word, value);
+    text_append(line, COMMAND_MAX, " %s=%s", name, word + 1);
+}
+
+static void append_environment(char line[COMMAND_MAX], const struct remote_config *config,
+                               const char *addr)
+{
+    append_variable(line, "GRADWIRE_JOIN", addr);
+    if (config->token_file)
+        append_variable(line, "GRADWIRE_KEY_FILE", config->token_file);
+    text_append(line, COMMAND_MAX, " python SCRIPT");
+}
+
+void join_command_print(struct progress *progress, const struct remote_config *config,
+                        const struct rdt_addr *local)
+{
+    struct rdt_addr addresses[ADDRESSES_MAX] = {*local};
+    const size_t count = is_wildcard(local) ? list_addresses(local, addresses) : 1;
+    char line[COMMAND_MAX], addr[RDT_ADDR_TEXT_MAX];
+
     rdt_addr_format(&addresses[0], addr);
     text_format(line, sizeof line,
                 "join%s with:", rdt_addr_is_loopback(&addresses[0]) ? " from this machine" : "");
-    text_append_word(line, sizeof line, program);
-    text_append_word(line, sizeof line, "--join");
-    text_append_word(line, sizeof line, addr);
-    if (config->token_file) {
-        text_append_word(line, sizeof line, "--token-file");
-        text_append_word(line, sizeof line, config->token_file);
-    }
-    if (config->dataset)
-        text_append(line, sizeof line, " --offer %s=PATH", config->dataset);
+    if (config->is_group)
+        append_environment(line, config, addr);
+    else
+        append_node_command(line, config, addr);
     progress_say(progress, line);
 
     text_format(line, sizeof line, "other addresses of this machine:");

@@ -49,7 +49,7 @@ struct status_node {
 };
 
 struct status_model {
-    bool is_service, has_accuracy, stop_requested;
+    bool is_service, is_group, has_accuracy, stop_requested;
     bool nodes_hold_work; /* a resumed run has not yet learned which nodes have its newest steps */
     char name[STATUS_NAME_MAX], strategy[BODY_NAME_MAX];
     enum run_state state;

@@ -154,7 +154,11 @@ void check_job(struct finding list[CHECK_COUNT], const struct inspector *in)
         node_job_select(&in->config->worker, in->welcome.aux, &objection);
 
     nn_thread_init();
-    if (!type) {
+    if (in->welcome.aux == PURPOSE_GROUP) {
+        finding_set(&list[CHECK_DATA], "no files needed; each member's script reads its own");
+        finding_set(&list[CHECK_JOB], "an elastic group; join it by starting your script with "
+                                      "GRADWIRE_JOIN");
+    } else if (!type) {
         finding_set(&list[CHECK_DATA], "%s", objection);
         finding_flag(&list[CHECK_DATA], VERDICT_FAIL, "%s",
                      in->config->offers ? "omit --offer, or join a federated run"

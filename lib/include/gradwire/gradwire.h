@@ -35,7 +35,9 @@ enum gradwire_status {
     GRADWIRE_EPEER = -4, /* a peer died, left or cannot be reached */
     GRADWIRE_ETIMEOUT = -5,
     GRADWIRE_EMISMATCH = -6, /* the ranks made different calls */
-    GRADWIRE_EABORTED = -7   /* gradwire_abort or gradwire_close on this rank */
+    GRADWIRE_EABORTED = -7,  /* gradwire_abort or gradwire_close on this rank */
+    GRADWIRE_ESTOPPED = -8,  /* this and the next: only in gradwire/elastic.h */
+    GRADWIRE_ENUMERIC = -9
 };
 
 /* One line that explains the calling thread's latest error and names the ranks involved. */

@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: MIT */
+#include <cluster/proto/elastic.h>
+
+#include <math.h>
+
+static const uint64_t count_max = UINT64_C(1) << 40, time_max_ns = UINT64_C(1) << 50;
+
+const char *elastic_mode_name(enum elastic_mode mode)
+{
+    static const char *const names[ELASTIC_MODES] = {"auto", "sync", "local"};
+
+    return names[mode];
+}
+
+/* Control characters other than a newline are refused. */
+static void wire_lines(struct wire_cursor *c, char *text, size_t cap)
+{
+    uint32_t len = c->is_reading ? 0 : (uint32_t)strlen(text);
+
+    wire_narrow(c, &len, 2);
+    if (!wire_check(c, len < cap))
+        return;
+    wire_bytes(c, text, len);
+    text[len] = '\0';
+    for (uint32_t i = 0; i < len; i++)
+        wire_check(c, (unsigned char)text[i] >= ' ' || text[i] == '\n');
+}
+
+static bool is_dense_codec(uint32_t codec)
+{
+    return codec < CODEC_KINDS && !codec_is_sparse((enum codec_kind)codec);
+}
+
+void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model)
+{
+    wire_u64(c, &model->count);
+    wire_narrow(c, &model->mode, 1);
+    wire_narrow(c, &model->codec, 1);
+    wire_lines(c, model->description, sizeof model->description);
+    wire_check(c, model->count > 0 && model->count < count_max && model->mode < ELASTIC_MODES);
+    wire_check(c, model->codec == STRATEGY_CODEC_AUTO || is_dense_codec(model->codec));
+}
+
+void wire_history(struct wire_cursor *c, struct history *history)
+{
+    wire_u64(c, &history->position);
+    wire_u64(c, &history->hash);
+    wire_check(c, history->position < UINT64_MAX / 2);
+}
+
+bool history_equal(struct history a, struct history b)
+{
+    return a.position == b.position && a.hash == b.hash;
+}
+
+void wire_loss(struct wire_cursor *c, struct loss *loss)
+{
+    wire_f64(c, &loss->sum);
+    wire_u64(c, &loss->samples);
+    wire_check(c, isfinite(loss->sum));
+}
+
+void loss_add(struct loss *to, struct loss more)
+{
+    if (!isfinite(to->sum + more.sum))
+        return;
+    to->sum += more.sum;
+    to->samples += more.samples;
+}
+
+double loss_mean_since(struct loss now, struct loss before)
+{
+    if (now.samples <= before.samples)
+        return (double)NAN;
+    return (now.sum - before.sum) / (double)(now.samples - before.samples);
+}
+
+static void wire_batch(struct wire_cursor *c, uint32_t *batch, uint32_t *micro_batch)
+{
+    wire_u32(c, batch);
+    wire_u32(c, micro_batch);
+    wire_check(c, *batch == 0 || (*micro_batch > 0 && *micro_batch <= *batch &&
+                                  elastic_leaves(*batch, *micro_batch) <= TREE_LEAVES_MAX));
+}
+
+static void wire_totals(struct wire_cursor *c, struct elastic_totals *totals)
+{
+    wire_u64(c, &totals->applied);
+    wire_batch(c, &totals->batch, &totals->micro_batch);
+    wire_u64(c, &totals->steps);
+    wire_u64(c, &totals->steps_total);
+    wire_u64(c, &totals->samples);
+    wire_u32(c, &totals->epoch);
+    wire_u32(c, &totals->epochs);
+    wire_loss(c, &totals->loss);
+    wire_bool(c, &totals->is_local);
+}
+
+static void wire_time(struct wire_cursor *c, uint64_t *value)
+{
+    wire_u64(c, value);
+    wire_check(c, *value < time_max_ns);
+}
+
+void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
+{
+    bool *const flags[] = {&report->is_view_over, &report->is_caught_up, &report->is_stalled,
+                           &report->is_finished};
+
+    wire_history(c, &report->history);
+    wire_u64(c, &report->installed);
+    wire_u64(c, &report->halted);
+    wire_u32(c, &report->exchanges);
+    wire_flags(c, flags, sizeof flags / sizeof *flags);
+    wire_totals(c, &report->totals);
+    wire_time(c, &report->times.sample_ns);
+    wire_time(c, &report->times.apply_ns);
+    wire_time(c, &report->times.merge_ns);
+    wire_time(c, &report->times.wait_ns);
+    wire_time(c, &report->times.rate_bps);
+    wire_time(c, &report->times.rtt_ns);
+}
+
+static void wire_seats(struct wire_cursor *c, struct elastic_view *view)
+{
+    uint64_t shares = 0;
+
+    for (uint32_t rank = 0; rank < view->count; rank++) {
+        struct elastic_seat *seat = &view->seats[rank];
+        const bool has_share = rank < view->size && view->batch > 0;
+
+        wire_view_peer(c, &seat->peer);
+        wire_u32(c, &seat->share);
+        wire_narrow(c, &seat->donor, 1);
+        wire_u64(c, &seat->transfer);
+        wire_check(c, seat->peer.rank == rank && (seat->share > 0) == has_share);
+        wire_check(c, seat->share <= view->batch);
+        wire_check(c, seat->transfer == 0 || (seat->donor < view->count && seat->donor != rank));
+        shares += seat->share;
+    }
+    if (!c->failed && view->batch > 0 && !view->is_local)
+        wire_check(c, shares == elastic_leaves(view->batch, view->micro_batch));
+}
+
+void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
+{
+    wire_history(c, &view->start);
+    wire_narrow(c, &view->rank, 1);
+    wire_narrow(c, &view->size, 1);
+    wire_narrow(c, &view->count, 1);
+    wire_batch(c, &view->batch, &view->micro_batch);
+    wire_bool(c, &view->is_local);
+    wire_narrow(c, &view->codec, 1);
+    wire_narrow(c, &view->schedule, 1);
+    wire_time(c, &view->period_ns);
+    wire_check(c, view->size >= 1 && view->size <= view->count && view->rank <= view->count);
+    wire_check(c, view->schedule < ROUTE_SCHEDULES && view->schedule != ROUTE_RING);
+    if (wire_check(c, view->count <= ELASTIC_MEMBERS_MAX && is_dense_codec(view->codec)))
+        wire_seats(c, view);
+    wire_lines(c, view->reason, sizeof view->reason);
+}
+
+uint32_t elastic_leaves(uint32_t batch, uint32_t micro_batch)
+{
+    return (batch - 1) / micro_batch + 1;
+}

@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_PROTO_ELASTIC_H
+#define CLUSTER_PROTO_ELASTIC_H
+
+/* What the members of an elastic group and their coordinator tell each other.  Layouts:
+ * docs/protocol.md, "Elastic groups".  Decoders return false for anything out of range. */
+
+#include <cluster/proto/body.h>
+#include <cluster/proto/training.h>
+
+enum {
+    ELASTIC_MEMBERS_MAX = ROUTE_FULL_MAX,
+    ELASTIC_DESCRIPTION_MAX = 1024, /* with the NUL */
+    ELASTIC_BODY_MAX = 32768
+};
+
+enum elastic_mode { ELASTIC_AUTO, ELASTIC_SYNC, ELASTIC_LOCAL, ELASTIC_MODES };
+
+const char *elastic_mode_name(enum elastic_mode mode);
+
+/* GROUP_DESCRIBE: what all members must agree on. */
+struct elastic_model {
+    uint64_t count; /* floats of an update */
+    enum elastic_mode mode;
+    uint32_t codec; /* enum codec_kind, or STRATEGY_CODEC_AUTO */
+    char description[ELASTIC_DESCRIPTION_MAX];
+};
+
+void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model);
+
+/* Members with the same history hold the same state. */
+struct history {
+    uint64_t position; /* exchanges that have finished */
+    uint64_t hash;     /* of the first state and of all those exchanges */
+};
+
+void wire_history(struct wire_cursor *c, struct history *history);
+bool history_equal(struct history a, struct history b);
+
+/* Over the samples whose loss was reported. */
+struct loss {
+    double sum;
+    uint64_t samples;
+};
+
+void wire_loss(struct wire_cursor *c, struct loss *loss);
+void loss_add(struct loss *to, struct loss more);
+
+/* NAN: none was reported in between. */
+double loss_mean_since(struct loss now, struct loss before);
+
+/* How far the caller of the library has got. */
+struct elastic_totals {
+    uint64_t applied;            /* exchanges */
+    uint32_t batch, micro_batch; /* of the latest pass; 0: none has begun */
+    uint64_t steps, steps_total, samples;
+    uint32_t epoch, epochs;
+    struct loss loss;
+    bool is_local;
+};
+
+/* 0: not measured. */
+struct elastic_times {
+    uint64_t sample_ns; /* to compute one sample */
+    uint64_t apply_ns;  /* of an optimizer step */
+    uint64_t merge_ns;  /* CPU time that a round adds to its local steps */
+    uint64_t wait_ns;   /* of an exchange, once all members have started it */
+    uint64_t rate_bps;  /* bytes a second */
+    uint64_t rtt_ns;
+};
+
+/* GROUP_REPORT. */
+struct elastic_report {
+    struct history history;
+    uint64_t installed; /* the view that it has */
+    uint64_t halted;    /* the GROUP_HALT that it has carried out */
+    uint32_t exchanges; /* that have finished in its view */
+    bool is_view_over;  /* on all members, after the same exchange */
+    bool is_caught_up;  /* with its donor, and ready to work */
+    bool is_stalled;    /* its caller holds up the group */
+    bool is_finished;   /* it will do no more work, and has applied its whole history */
+    struct elastic_totals totals;
+    struct elastic_times times;
+};
+
+void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report);
+
+/* `aux` of GROUP_HALT. */
+enum elastic_halt {
+    HALT_AFTER_EXCHANGE,
+    HALT_NOW,
+    HALT_ALL /* and end a follower's transfer too */
+};
+
+/* `first` of FAULT, besides FAULT_LINK.  `aux` is the id of the follower. */
+enum { ELASTIC_FAULT_BEHIND = 16 /* its donor no longer has the exchanges that it needs */ };
+
+/* GROUP_VIEW.  Ranks below `size` are active.  The others only follow or serve a transfer. */
+struct elastic_view {
+    struct history start;
+    uint32_t rank, size, count;  /* rank == count: the receiver is on standby */
+    uint32_t batch, micro_batch; /* that the shares are for; 0: there are none */
+    bool is_local;
+    uint32_t codec; /* enum codec_kind */
+    enum route_schedule schedule;
+    uint64_t period_ns; /* of a round */
+    struct elastic_seat {
+        struct view_peer peer;
+        uint32_t share;    /* leaves of a step; in local mode, samples */
+        uint32_t donor;    /* rank */
+        uint64_t transfer; /* its number; 0: none */
+    } seats[ELASTIC_MEMBERS_MAX];
+    char reason[BODY_TEXT_MAX]; /* for standby */
+};
+
+void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view);
+
+uint32_t elastic_leaves(uint32_t batch, uint32_t micro_batch);
+
+#endif

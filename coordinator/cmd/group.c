@@ -1,0 +1,228 @@
+/* SPDX-License-Identifier: MIT */
+/* `group`: coordinates processes that train a model of their own. */
+#include <coordinator/cmd/command.h>
+
+#include <cluster/util/json_writer.h>
+#include <cluster/util/text.h>
+#include <coordinator/elastic/elastic.h>
+#include <coordinator/run/driver.h>
+#include <coordinator/serve/dashboard/dashboard.h>
+#include <coordinator/store/rundir.h>
+#include <coordinator/store/text_file.h>
+
+#include <errno.h>
+#include <inttypes.h>
+#include <math.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum {
+    DEFAULT_WAIT_S = 24 * 3600,
+    STUCK_S = 60,
+    NS_PER_MS = 1000000,
+    MARKER_WITHIN = 128 /* bytes */
+};
+
+static const char marker[] = "run job=group";
+
+static struct {
+    bool use_all_nodes;
+    uint32_t dead_ms;
+} given;
+
+static const struct option options[] = {
+    {"--use-all-nodes", .given = &given.use_all_nodes},
+    {"--dead-ms", .number = &given.dead_ms, .min = 100, .max = 3600000},
+    {.name = NULL}};
+
+struct group_run {
+    struct elastic job;
+    struct remote_config remote;
+    struct rundir dir;
+    struct progress progress;
+    struct monitor *monitor;
+    bool is_restart; /* the members were at work before this process */
+};
+
+static void on_event(void *context, const struct event *event)
+{
+    struct group_run *run = context;
+
+    rundir_event(&run->dir, event->text);
+    monitor_event(run->monitor, event);
+    if (event_types[event->kind].printed != PRINTED_NEVER)
+        progress_say(&run->progress, event->text);
+}
+
+static void on_record(void *context, const struct record *record, uint64_t now_ns)
+{
+    struct group_run *run = context;
+    const struct elastic_totals *totals = &run->job.totals;
+
+    run->progress.steps = totals->steps_total > totals->steps ? totals->steps_total : totals->steps;
+    run->progress.epochs = totals->epochs;
+    if (record->preparing == 0)
+        progress_record(&run->progress, record, now_ns);
+    monitor_record(run->monitor, record);
+}
+
+static void on_turn(void *context, uint64_t now_ns)
+{
+    struct group_run *run = context;
+    struct status_model *model = status_board_lock(monitor_board(run->monitor));
+    const struct elastic_totals *totals = &run->job.totals;
+
+    (void)now_ns;
+    text_format(model->strategy, sizeof model->strategy, "%s",
+                run->job.running.is_local ? "local" : "sync");
+    model->steps = totals->steps_total > 0 ? (double)totals->steps_total : (double)NAN;
+    model->epochs = totals->epochs > 0 ? totals->epochs : (double)NAN;
+    status_board_unlock(monitor_board(run->monitor));
+}
+
+/* The directory of an earlier `group` is used again, since that is how a coordinator restarts. */
+static int open_directory(struct group_run *run, const char *path, char why[COMMAND_WHY_MAX])
+{
+    struct rundir *dir = &run->dir;
+    char head[MARKER_WITHIN];
+    const bool is_own =
+        path && text_file_read(path, "events.log", head, sizeof head) >= 0 && strstr(head, marker);
+    const int err = is_own ? rundir_reopen(dir, path) : rundir_open(dir, path, "group");
+
+    if (err < 0) {
+        text_format(why, COMMAND_WHY_MAX, "%s", dir->why);
+        return err == RUNDIR_TAKEN ? EXIT_USAGE : EXIT_NOT_STARTED;
+    }
+    rundir_event(dir, marker);
+    unlinkat(dirfd(dir->handle), "status.json", 0);
+    run->monitor = monitor_open(dir->path);
+    if (!run->monitor) {
+        text_format(why, COMMAND_WHY_MAX, "cannot monitor the run: %s", strerror(errno));
+        return EXIT_NOT_STARTED;
+    }
+    struct status_model *model = status_board_lock(monitor_board(run->monitor));
+
+    model->is_group = true;
+    for (uint32_t i = 0; i < model->events_count; i++) {
+        const enum event_kind kind = model->events[model->event_order[i]].event.kind;
+
+        run->is_restart = kind == EVENT_PLAN || (run->is_restart && kind != EVENT_END);
+    }
+    status_board_unlock(monitor_board(run->monitor));
+    const char *reason = monitor_listen(run->monitor, why, COMMAND_WHY_MAX);
+    struct event event;
+
+    if (reason) { /* some file systems cannot hold a socket */
+        event_format(&event, EVENT_WARNING_TEXT, "%s; stop, drain and live status are unavailable",
+                     reason);
+        on_event(run, &event);
+    }
+    return 0;
+}
+
+static void print_result(const struct group_run *run, bool is_json)
+{
+    const struct elastic_totals *totals = &run->job.totals;
+    struct json_writer json;
+
+    if (!is_json) {
+        printf("done after %" PRIu64 " steps and %" PRIu64 " samples\n", totals->steps,
+               totals->samples);
+        return;
+    }
+    json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
+    json_write_text(&json, "outcome", "done");
+    json_write_uint(&json, "steps", totals->steps);
+    json_write_uint(&json, "samples", totals->samples);
+    json_write_end(&json);
+}
+
+static int coordinate(struct group_run *run, const struct args *args, char why[COMMAND_WHY_MAX])
+{
+    const struct config_cluster cluster = {
+        .nodes = args->has_nodes && !run->is_restart ? args->nodes : 1,
+        .wait_s = args->has_wait ? args->wait_s : DEFAULT_WAIT_S,
+        .stuck_s = STUCK_S};
+    const struct lifecycle_config lifecycle = driver_lifecycle(&run->remote, &cluster);
+    struct driver driver = {.life = &run->job.life,
+                            .config = &run->remote,
+                            .nodes = &(struct standalone){.count = 0},
+                            .dead_ns = (uint64_t)given.dead_ms * NS_PER_MS,
+                            .progress = &run->progress,
+                            .monitor = run->monitor,
+                            .context = run,
+                            .on_event = on_event,
+                            .on_record = on_record,
+                            .on_turn = on_turn};
+    char text[ACTION_TEXT_MAX];
+
+    elastic_init(&run->job, &lifecycle, given.use_all_nodes);
+    int code = driver_open(&driver, why, COMMAND_WHY_MAX);
+
+    if (code == 0) {
+        code = driver_run(&driver, text);
+        text_format(why, COMMAND_WHY_MAX, "%s", text);
+        if (run->progress.open_line)
+            progress_say(&run->progress, "");
+        on_turn(run, 0);
+        monitor_end(run->monitor, code);
+    }
+    if (code == 0)
+        print_result(run, args->json);
+    driver_close(&driver);
+    return code;
+}
+
+static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
+{
+    struct dashboard dashboard = {.board = NULL};
+    struct http *http = NULL;
+
+    if (args->http_token_file && !args->http)
+        return command_misused("--http-token-file", " needs --http ADDR:PORT", why);
+    if (args->has_nodes && args->nodes > ELASTIC_MEMBERS_MAX)
+        return command_misused("--nodes", ": a group has at most 64 members", why);
+    struct group_run *run = calloc(1, sizeof *run);
+
+    if (!run) {
+        text_format(why, COMMAND_WHY_MAX, "not enough memory");
+        return EXIT_OTHER;
+    }
+    command_catch_signals(args, "stopping the members; press Ctrl-C again to exit immediately");
+    progress_init(&run->progress, args->json, 0, 0);
+    int code = remote_config(&run->remote, args, why, COMMAND_WHY_MAX);
+
+    run->remote.is_group = true;
+    if (code == 0)
+        code = dashboard_listen(&dashboard, &http, args, why, COMMAND_WHY_MAX);
+    if (code == 0)
+        code = open_directory(run, args->out, why);
+    if (code == 0) {
+        dashboard.board = monitor_board(run->monitor);
+        code = coordinate(run, args, why);
+    }
+    http_close(http);
+    monitor_close(run->monitor);
+    rundir_close(&run->dir);
+    code = remote_config_fini(&run->remote, code, why, COMMAND_WHY_MAX);
+    free(run);
+    return code;
+}
+
+const struct command group_command = {
+    .name = "group",
+    .summary = "  group                coordinate scripts that train their own model\n",
+    .shared = "--listen --nodes --token-file --impair --trace --pcap " HTTP_OPTIONS
+              " --json --out --wait",
+    .options = options,
+    .help = "group options:\n"
+            "  --out DIR            directory for logs, status, stop and drain; give the same\n"
+            "                       one to restart (default runs/group-TIME)\n"
+            "  --wait SECONDS       time to wait for --nodes members at the start, or after\n"
+            "                       all have gone (default 86400)\n"
+            "  --dead-ms N          silence after which the others take over a member's\n"
+            "                       work (default 2500)\n"
+            "  --use-all-nodes      admit every member at once, even if it slows the run\n",
+    .runs_job = true,
+    .run = run_group,
+};

@@ -1,0 +1,527 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/elastic/elastic.h>
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+
+static const uint64_t review_every_ns = 2000000000, retry_after_ns = 60000000000;
+
+enum { TRIAL_EXCHANGES = 4, RETRY_DOUBLINGS = 4, RECORDS_MAX = 1024, LOGGED_RANKS = 8 };
+
+static struct members *members_of(struct elastic *job)
+{
+    return &job->life.members;
+}
+
+static void want(struct elastic *job, enum change change)
+{
+    job->wanted = change > job->wanted ? change : job->wanted;
+}
+
+static struct roles_config roles_config(struct elastic *job)
+{
+    return (struct roles_config){&job->roll, roll_leader(&job->roll), &job->running, job->use_all,
+                                 members_of(job)->now};
+}
+
+/* ---------- members ---------- */
+
+static void welcome(void *state, struct member *member, struct action *action)
+{
+    (void)state;
+    (void)member;
+    action->head.aux = PURPOSE_GROUP;
+    actions_copy_body(members_of(state)->out, action, &(uint8_t){ELASTIC_MEMBERS_MAX}, 1);
+}
+
+/* Whoever depends on it needs a new view. */
+static void forget(struct elastic *job, struct attendee *attendee)
+{
+    if (attendee->role >= ROLE_FOLLOWER)
+        want(job, attendee->role == ROLE_FOLLOWER ? CHANGE_PLANNED : CHANGE_NOW);
+    *attendee = (struct attendee){.member = NULL};
+}
+
+static bool member_up(void *state, struct member *member, const struct body_ready *ready,
+                      char *details)
+{
+    struct elastic *job = state;
+    struct attendee *attendee = roll_find(&job->roll, NULL);
+
+    (void)ready;
+    if (!attendee) {
+        text_format(details, ACTION_TEXT_MAX, "the group already has the maximum of %d members",
+                    ELASTIC_MEMBERS_MAX);
+        member_refuse(members_of(job), member, details, false);
+        return false;
+    }
+    *attendee = (struct attendee){.member = member};
+    return true;
+}
+
+static void member_down(void *state, struct member *member, enum member_end end, char *details)
+{
+    struct elastic *job = state;
+    struct attendee *attendee = roll_find(&job->roll, member);
+
+    (void)end;
+    text_append(details, ACTION_TEXT_MAX, " step=%" PRIu64, job->life.step);
+    if (attendee)
+        forget(job, attendee);
+}
+
+/* The run's model is that of the members that are at work, or else that of the leader. */
+static void refuse_other_models(struct elastic *job)
+{
+    const struct attendee *reference = roll_leader(&job->roll);
+    char why[BODY_TEXT_MAX];
+
+    for (const struct attendee *at = NULL; (at = roll_next(&job->roll, at));)
+        if (at->role != ROLE_NEW)
+            reference = at;
+    for (struct attendee *at = NULL; (at = roll_next(&job->roll, at));) {
+        if (at->role != ROLE_NEW || !model_differs(&at->model, &reference->model, why))
+            continue;
+        member_refuse(members_of(job), at->member, why, true);
+        forget(job, at);
+    }
+}
+
+/* ---------- messages ---------- */
+
+/* Steps are reported a few times a second, so those between two reports share their mean loss. */
+static void record_steps(struct elastic *job, const struct elastic_totals *totals)
+{
+    const struct elastic_totals before = job->totals;
+    const uint64_t now = members_of(job)->now, elapsed_ns = now - job->recorded_ns;
+    const bool is_first = job->recorded_ns == 0;
+
+    if (!is_first && totals->steps == before.steps)
+        return;
+    job->totals = *totals;
+    job->recorded_ns = now;
+    job->life.step = totals->steps;
+    if (is_first || totals->steps < before.steps || totals->samples <= before.samples)
+        return;
+    const uint64_t steps = totals->steps - before.steps, samples = totals->samples - before.samples;
+    const uint64_t count = steps < RECORDS_MAX ? steps : RECORDS_MAX;
+
+    for (uint64_t i = 0; i < count; i++)
+        lifecycle_record(&job->life,
+                         (struct record){.kind = RECORD_STEP,
+                                         .step = totals->steps - count + i,
+                                         .epoch = totals->epoch,
+                                         .samples = (samples + i) / count,
+                                         .loss = loss_mean_since(totals->loss, before.loss),
+                                         .more_follow = i + 1 < count,
+                                         .taken_ns = elapsed_ns / count});
+}
+
+static bool fits_view(const struct elastic *job, const struct elastic_totals *totals)
+{
+    return totals->batch == job->running.batch && totals->micro_batch == job->running.micro_batch &&
+           totals->is_local <= job->running.is_local;
+}
+
+static void on_report(struct elastic *job, struct attendee *attendee,
+                      const struct elastic_report *report)
+{
+    const struct elastic_report before = attendee->report;
+    const bool is_active = attendee->role == ROLE_ACTIVE && report->installed == job->view;
+
+    job->has_news |= !attendee->has_report || report->is_caught_up > before.is_caught_up ||
+                     report->is_stalled != before.is_stalled ||
+                     report->is_finished != before.is_finished;
+    attendee->report = *report;
+    attendee->has_report = true;
+    attendee->member->plan.rate_bps = report->times.rate_bps;
+    if (!is_active)
+        return;
+    const struct elastic_totals totals = roles_totals(&job->roll);
+
+    record_steps(job, &totals);
+    if (job->phase == ELASTIC_HALTING && report->halted == job->halt && !report->is_view_over)
+        want(job, CHANGE_NOW); /* the others would wait for it in vain */
+    if (job->phase != ELASTIC_HALTING && report->is_view_over)
+        want(job, CHANGE_PLANNED);
+    if (report->is_stalled && (job->phase == ELASTIC_HALTING || job->running.size > 1))
+        want(job, CHANGE_NOW);
+    if (job->phase != ELASTIC_HALTING && !fits_view(job, &totals))
+        want(job, CHANGE_NOW);
+}
+
+static void put_off(struct elastic *job, struct attendee *attendee)
+{
+    attendee->retry_ns = members_of(job)->now + (retry_after_ns << attendee->retries);
+    attendee->retries += attendee->retries < RETRY_DOUBLINGS;
+}
+
+static void on_fault(struct elastic *job, struct attendee *sender, const struct message *head)
+{
+    struct attendee *other = roll_by_id(&job->roll, (uint32_t)head->aux);
+
+    if (!other)
+        return;
+    if (head->first == ELASTIC_FAULT_BEHIND && other->role == ROLE_FOLLOWER) {
+        other->is_behind = true;
+        other->transfer = 0;
+        put_off(job, other);
+        want(job, CHANGE_PLANNED);
+    } else if (head->first != FAULT_LINK) {
+        return;
+    } else if (sender->role >= ROLE_DONOR && other->role >= ROLE_DONOR) {
+        want(job, CHANGE_NOW);
+    } else if (sender->donor_id == other->member->id || other->donor_id == sender->member->id) {
+        (sender->role == ROLE_FOLLOWER ? sender : other)->transfer = 0;
+        want(job, CHANGE_PLANNED);
+    }
+}
+
+static void relay(struct elastic *job, const struct input *input)
+{
+    const struct attendee *to = roll_by_id(&job->roll, input->head.first);
+    struct actions *out = members_of(job)->out;
+
+    if (to)
+        actions_copy_body(out, actions_send(out, to->member->conn, input->head), input->body,
+                          input->body_len);
+}
+
+static void on_message(void *state, struct member *member, const struct input *input)
+{
+    struct elastic *job = state;
+    struct attendee *attendee = roll_find(&job->roll, member);
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
+    struct elastic_report report = {.installed = 0};
+    bool is_valid = true;
+
+    if (!attendee)
+        return;
+    if (input->head.kind == MSG_CHUNK) {
+        relay(job, input);
+    } else if (input->head.kind == MSG_FAULT) {
+        on_fault(job, attendee, &input->head);
+    } else if (input->head.kind == MSG_GROUP_DESCRIBE && !attendee->has_model) {
+        wire_elastic_model(&r, &attendee->model);
+        is_valid = attendee->has_model = read_done(&r);
+    } else if (input->head.kind == MSG_GROUP_REPORT) {
+        wire_elastic_report(&r, &report);
+        is_valid = attendee->has_model && read_done(&r);
+        if (is_valid)
+            on_report(job, attendee, &report);
+    }
+    if (!is_valid)
+        member_drop(members_of(job), member, MEMBER_PROTOCOL);
+}
+
+/* ---------- views ---------- */
+
+/* Without an active member, a follower may hold the longest history, so that must stop growing. */
+static void halt(struct elastic *job)
+{
+    struct members *members = members_of(job);
+
+    job->halting = roll_count(&job->roll, ROLE_ACTIVE) == 0 ? CHANGE_ALL : job->wanted;
+    job->halt = ++members->view;
+    job->phase = ELASTIC_HALTING;
+    const enum elastic_halt how = job->halting == CHANGE_ALL   ? HALT_ALL
+                                  : job->halting == CHANGE_NOW ? HALT_NOW
+                                                               : HALT_AFTER_EXCHANGE;
+
+    for (struct attendee *at = NULL; (at = roll_next(&job->roll, at));) {
+        at->must_halt = at->role == ROLE_ACTIVE || job->halting == CHANGE_ALL;
+        if (at->must_halt)
+            member_send(members, at->member, (struct message){.kind = MSG_GROUP_HALT, .aux = how});
+    }
+}
+
+static bool has_halted(struct elastic *job)
+{
+    for (const struct attendee *at = job->roll.all; at < job->roll.all + ELASTIC_MEMBERS_MAX;
+         at++) {
+        if (!at->member || !member_is_able(at->member))
+            continue;
+        if (at->must_halt ? at->report.halted != job->halt : job->view == 0 && !at->has_report)
+            return false;
+    }
+    return roll_next(&job->roll, NULL);
+}
+
+/* Transfers are spread over the members that can serve them. */
+static uint32_t choose_donor(const struct elastic_view *view, struct attendee *const *seated,
+                             uint32_t rank)
+{
+    for (uint32_t i = 0; i < view->count; i++) {
+        const uint32_t donor = (rank + i) % view->count;
+
+        if (seated[donor]->role >= ROLE_DONOR && (rank < view->size || donor < view->size) &&
+            history_equal(seated[donor]->report.history, view->start))
+            return donor;
+    }
+    return 0; /* which will first catch up itself */
+}
+
+static void assign_transfer(struct elastic *job, struct elastic_view *view,
+                            struct attendee *const *seated, uint32_t rank)
+{
+    struct attendee *attendee = seated[rank];
+    struct elastic_seat *seat = &view->seats[rank];
+    uint32_t donor = 0;
+
+    while (donor < view->size && seated[donor]->member->id != attendee->donor_id)
+        donor++;
+    const bool continues = attendee->transfer != 0 && donor < view->size && donor != rank &&
+                           history_equal(seated[donor]->report.history, view->start);
+
+    if (!continues) {
+        const bool is_current =
+            attendee->role >= ROLE_DONOR && history_equal(attendee->report.history, view->start);
+
+        donor = is_current ? rank : choose_donor(view, seated, rank);
+        attendee->transfer = is_current ? 0 : ++job->transfers;
+        attendee->report.is_caught_up = false;
+    }
+    attendee->donor_id = attendee->transfer != 0 ? seated[donor]->member->id : 0;
+    seat->transfer = attendee->transfer;
+    seat->donor = donor;
+}
+
+static void send_view(struct elastic *job, const struct attendee *attendee,
+                      struct elastic_view *view)
+{
+    struct members *members = members_of(job);
+    uint8_t body[ELASTIC_BODY_MAX];
+    struct wire_cursor w = wire_writer(body, sizeof body);
+
+    wire_elastic_view(&w, view);
+    actions_copy_body(
+        members->out,
+        member_send(members, attendee->member, (struct message){.kind = MSG_GROUP_VIEW}), body,
+        w.len);
+}
+
+static void log_view(struct elastic *job, const struct shares *shares)
+{
+    char text[ACTION_TEXT_MAX] = "";
+
+    if (shares->is_local && shares->size > 1)
+        text_append(text, sizeof text, " codec=%s round_ms=%.0f",
+                    codec_name((enum codec_kind)shares->mode.codec), shares->period_ns / 1e6);
+    for (uint32_t rank = 0; rank < shares->size && rank < LOGGED_RANKS; rank++)
+        text_append(text, sizeof text, "%s%s:%" PRIu32,
+                    rank > 0 ? "," : " shares=", shares->ranks[rank].attendee->member->name,
+                    shares->ranks[rank].count);
+    actions_event(members_of(job)->out, EVENT_PLAN,
+                  "view=%" PRIu64 " step=%" PRIu64 " nodes=%" PRIu32 " mode=%s%s%s", job->view,
+                  job->life.step, shares->size, shares->is_local ? "local" : "sync", text,
+                  shares->size > LOGGED_RANKS ? ",..." : "");
+    if (shares->is_local > job->running.is_local && shares->reason[0])
+        actions_event(members_of(job)->out, EVENT_DECISION, "mode=local reason=\"%s\"",
+                      shares->reason);
+}
+
+static void change_role(struct elastic *job, struct attendee *attendee, enum role role,
+                        const char *why)
+{
+    struct actions *out = members_of(job)->out;
+    const char *name = attendee->member->name;
+
+    if (role == ROLE_STANDBY && attendee->role != ROLE_STANDBY) {
+        actions_event(out, EVENT_STANDBY, "node=%s reason=\"%s\"", name, why);
+        if (!attendee->is_behind)
+            put_off(job, attendee);
+    } else if (role == ROLE_ACTIVE && attendee->role != ROLE_ACTIVE && job->running.size > 0) {
+        actions_event(out, EVENT_ACTIVE, "node=%s reason=\"it has the group's state\"", name);
+    }
+    if (role != ROLE_STANDBY)
+        attendee->member->plan.standby = STANDBY_NO;
+    /* A member that was halted has ended its transfer. */
+    if (attendee->role != ROLE_FOLLOWER || attendee->must_halt || role == ROLE_STANDBY)
+        attendee->transfer = 0;
+    attendee->role = role;
+    attendee->must_halt = false;
+}
+
+static struct elastic_view new_view(const struct roles_config *config, const struct shares *shares)
+{
+    return (struct elastic_view){.start = config->leader->report.history,
+                                 .size = shares->size,
+                                 .batch = shares->batch,
+                                 .micro_batch = shares->micro_batch,
+                                 .is_local = shares->is_local,
+                                 .codec = shares->mode.codec,
+                                 .schedule = shares->schedule,
+                                 .period_ns = (uint64_t)shares->period_ns};
+}
+
+static void install(struct elastic *job)
+{
+    const struct roles_config config = roles_config(job);
+    char reasons[ELASTIC_MEMBERS_MAX][BODY_TEXT_MAX] = {""};
+    struct attendee *seated[ELASTIC_MEMBERS_MAX];
+    struct roles roles;
+
+    roles_choose(&config, &roles);
+    struct elastic_view view = new_view(&config, &roles.shares);
+
+    job->view = ++members_of(job)->view;
+    log_view(job, &roles.shares);
+    for (; view.count < view.size; view.count++)
+        seated[view.count] = roles.shares.ranks[view.count].attendee;
+    for (const struct attendee *at = NULL; (at = roll_next(&job->roll, at));)
+        if (roles.of[at - job->roll.all] == ROLE_STANDBY)
+            roles_explain(&config, &roles, at, reasons[at - job->roll.all]);
+    for (struct attendee *at = NULL; (at = roll_next(&job->roll, at));) {
+        change_role(job, at, roles.of[at - job->roll.all], reasons[at - job->roll.all]);
+        if (at->role == ROLE_FOLLOWER || at->role == ROLE_DONOR)
+            seated[view.count++] = at;
+    }
+    for (uint32_t rank = 0; rank < view.count; rank++) {
+        view.seats[rank].peer = member_as_peer(seated[rank]->member, rank);
+        view.seats[rank].share = rank < view.size ? roles.shares.ranks[rank].count : 0;
+        assign_transfer(job, &view, seated, rank);
+    }
+    for (; view.rank < view.count; view.rank++)
+        send_view(job, seated[view.rank], &view);
+    for (const struct attendee *at = NULL; (at = roll_next(&job->roll, at));) {
+        memcpy(view.reason, reasons[at - job->roll.all], sizeof view.reason);
+        if (at->role == ROLE_STANDBY)
+            send_view(job, at, &view);
+    }
+    job->running = roles.shares;
+    job->phase = ELASTIC_INSTALLING;
+    job->wanted = job->halting = CHANGE_NONE;
+}
+
+static void start_when_installed(struct elastic *job)
+{
+    for (uint32_t rank = 0; rank < job->running.size; rank++)
+        if (job->running.ranks[rank].attendee->report.installed != job->view)
+            return;
+    for (uint32_t rank = 0; rank < job->running.size; rank++)
+        member_send(members_of(job), job->running.ranks[rank].attendee->member,
+                    (struct message){.kind = MSG_GROUP_START});
+    job->phase = ELASTIC_RUNNING;
+}
+
+/* ---------- while a view runs ---------- */
+
+static bool is_measured(struct elastic *job)
+{
+    for (const struct attendee *at = NULL; (at = roll_next(&job->roll, at));)
+        if (at->role == ROLE_ACTIVE &&
+            (at->report.exchanges < TRIAL_EXCHANGES || at->report.is_finished))
+            return false;
+    return true;
+}
+
+static bool is_complete(struct elastic *job)
+{
+    const struct attendee *first = roll_next(&job->roll, NULL);
+
+    for (const struct attendee *at = first; at; at = roll_next(&job->roll, at))
+        if (!at->report.is_finished || !history_equal(at->report.history, first->report.history))
+            return false;
+    return first;
+}
+
+/* A member that has finished stays until it holds up another, or until all active ones have. */
+static bool is_finishing(struct elastic *job)
+{
+    uint32_t finished = 0;
+
+    for (const struct attendee *at = NULL; (at = roll_next(&job->roll, at));)
+        finished += at->role == ROLE_ACTIVE && at->report.is_finished;
+    return finished > 0 && finished < job->running.size;
+}
+
+static void review(struct elastic *job)
+{
+    const uint64_t now = members_of(job)->now;
+    struct roles roles;
+
+    if (is_finishing(job) || (!job->has_news && (now < job->review_ns || !is_measured(job))))
+        return;
+    const struct roles_config config = roles_config(job);
+
+    job->review_ns = job->has_news ? job->review_ns : now + review_every_ns;
+    job->has_news = false;
+    roles_choose(&config, &roles);
+    if (roles.is_better)
+        want(job, CHANGE_PLANNED);
+}
+
+static void advance(void *state)
+{
+    struct elastic *job = state;
+
+    if (job->has_news)
+        refuse_other_models(job);
+    if (is_complete(job)) {
+        const struct elastic_totals totals = roles_totals(&job->roll);
+
+        record_steps(job, &totals);
+        lifecycle_finish(&job->life, EXIT_DONE, "all members have finished");
+        return;
+    }
+    if (job->phase == ELASTIC_INSTALLING && job->wanted < CHANGE_NOW)
+        start_when_installed(job);
+    if (job->phase == ELASTIC_RUNNING && job->wanted == CHANGE_NONE &&
+        roll_count(&job->roll, ROLE_ACTIVE) == job->running.size)
+        review(job);
+    if (job->phase == ELASTIC_HALTING && roll_count(&job->roll, ROLE_ACTIVE) == 0)
+        want(job, CHANGE_ALL);
+    if (job->wanted > job->halting &&
+        (job->phase != ELASTIC_INSTALLING || job->wanted >= CHANGE_NOW))
+        halt(job);
+    if (job->phase == ELASTIC_HALTING && has_halted(job))
+        install(job);
+}
+
+static void tick(void *state)
+{
+    struct elastic *job = state;
+
+    for (struct attendee *at = NULL; (at = roll_next(&job->roll, at));) {
+        if (at->role != ROLE_STANDBY || members_of(job)->now < at->retry_ns)
+            continue;
+        at->is_behind = false;
+        at->stale_sample_ns = at->report.times.sample_ns;
+        put_off(job, at);
+        job->has_news = true;
+    }
+}
+
+static void ignore_job(void *state)
+{
+    (void)state;
+}
+
+static void ignore_member(void *state, struct member *member)
+{
+    (void)state;
+    (void)member;
+}
+
+static void interrupt(void *state, enum exit_code code, const char *text)
+{
+    lifecycle_finish(&((struct elastic *)state)->life, code, text);
+}
+
+void elastic_init(struct elastic *job, const struct lifecycle_config *config, bool use_all)
+{
+    static const struct job_type type = {.welcome = welcome,
+                                         .member_up = member_up,
+                                         .member_down = member_down,
+                                         .start = ignore_job,
+                                         .message = on_message,
+                                         .released = ignore_member,
+                                         .computed = ignore_job,
+                                         .tick = tick,
+                                         .advance = advance,
+                                         .interrupt = interrupt};
+
+    job->use_all = use_all;
+    lifecycle_init(&job->life, config, &type, job);
+}

@@ -1,0 +1,183 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/elastic/roles.h>
+
+#include <cluster/util/text.h>
+
+#include <math.h>
+
+static const double worthwhile = 1.1, worthwhile_local = 1.2; /* gain for which shares change */
+static const double period_change = 1.3;
+static const double follower_periods = 2; /* a round lasts this many times a follower's transfer */
+
+struct elastic_totals roles_totals(struct roll *roll)
+{
+    struct elastic_totals totals = {.applied = 0};
+
+    for (const struct attendee *at = NULL; (at = roll_next(roll, at));)
+        if (at->report.totals.applied > totals.applied)
+            totals = at->report.totals;
+    return totals;
+}
+
+static bool is_ready(const struct roles_config *config, const struct attendee *attendee)
+{
+    const struct history own = attendee->report.history, run = config->leader->report.history;
+
+    if (config->use_all || attendee->role == ROLE_ACTIVE || history_equal(own, run))
+        return true;
+    if (roll_count(config->roll, ROLE_ACTIVE) == 0) /* nobody is held up */
+        return own.position + 1 >= run.position;
+    return attendee->role == ROLE_FOLLOWER && attendee->transfer != 0 &&
+           attendee->report.is_caught_up;
+}
+
+static bool is_willing(const struct attendee *attendee)
+{
+    return !attendee->report.is_stalled && !attendee->is_behind && !attendee->report.is_finished;
+}
+
+/* The running shares count only while all their members are present. */
+static struct shares_problem new_problem(const struct roles_config *config)
+{
+    struct shares_problem problem = {.model = &config->leader->model,
+                                     .totals = roles_totals(config->roll),
+                                     .use_all = config->use_all,
+                                     .running = *config->running};
+
+    for (uint32_t rank = 0; rank < config->running->size; rank++) {
+        const struct attendee *attendee = config->running->ranks[rank].attendee;
+
+        if (!attendee_is_present(attendee) || attendee->role != ROLE_ACTIVE)
+            problem.running.size = 0;
+    }
+    return problem;
+}
+
+static struct shares_problem candidates(const struct roles_config *config, bool must_be_ready)
+{
+    struct shares_problem problem = new_problem(config);
+
+    for (struct attendee *at = NULL; (at = roll_next(config->roll, at));)
+        if (is_willing(at) && (!must_be_ready || is_ready(config, at)))
+            problem.candidates[problem.count++] = at;
+    if (problem.count > 0)
+        return problem;
+    /* Somebody has to hold the state. */
+    for (struct attendee *at = NULL; (at = roll_next(config->roll, at));)
+        if (at == config->leader || at->role == ROLE_ACTIVE)
+            problem.candidates[problem.count++] = at;
+    problem.use_all = true;
+    return problem;
+}
+
+/* When the work is done, every member gets the result. */
+static bool must_follow(const struct roles *roles, const struct shares *wished,
+                        const struct attendee *attendee)
+{
+    bool is_over = true;
+
+    for (uint32_t rank = 0; rank < roles->shares.size; rank++)
+        is_over &= roles->shares.ranks[rank].attendee->report.is_finished;
+    if (is_over)
+        return true;
+    if (!is_willing(attendee))
+        return false;
+    return attendee->role == ROLE_NEW || shares_find(wished, attendee) ||
+           (attendee->role == ROLE_FOLLOWER && !attendee->report.is_caught_up);
+}
+
+/* A follower receives each total as f32. */
+static void leave_time_to_follow(const struct roles_config *config, struct roles *roles)
+{
+    const double bytes = (double)config->leader->model.count * sizeof(float);
+
+    for (const struct attendee *at = NULL; (at = roll_next(config->roll, at));) {
+        const double rate_bps = (double)at->report.times.rate_bps;
+
+        if (roles->of[at - config->roll->all] == ROLE_FOLLOWER && rate_bps > 0)
+            roles->shares.period_ns =
+                fmax(roles->shares.period_ns,
+                     fmin(follower_periods * 1e9 * bytes / rate_bps, 8 * roles->shares.period_ns));
+    }
+}
+
+static bool differ_in_shares(const struct shares *a, const struct shares *b)
+{
+    for (uint32_t rank = 0; rank < a->size; rank++) {
+        const struct share *other = shares_find(b, a->ranks[rank].attendee);
+
+        if (!other || other->count != a->ranks[rank].count)
+            return true;
+    }
+    return a->size != b->size || a->schedule != b->schedule;
+}
+
+static bool is_faster(const struct shares_problem *problem, const struct shares *shares)
+{
+    const struct shares *running = &problem->running;
+
+    if (running->size == 0 || shares->batch != running->batch ||
+        shares->micro_batch != running->micro_batch || shares->is_local != running->is_local)
+        return true;
+    if (shares->batch == 0 || problem->use_all || shares->is_local) {
+        if (shares->size != running->size)
+            return true;
+    }
+    if (shares->batch == 0)
+        return false;
+    if (shares->is_local && (shares->period_ns > period_change * running->period_ns ||
+                             period_change * shares->period_ns < running->period_ns))
+        return true;
+    return differ_in_shares(shares, running) &&
+           (shares->is_local ? worthwhile_local : worthwhile) * shares->step_ns <
+               shares_running_ns(problem);
+}
+
+void roles_choose(const struct roles_config *config, struct roles *out)
+{
+    const struct shares_problem all = candidates(config, false), ready = candidates(config, true);
+    struct shares wished;
+    bool has_state = false;
+
+    shares_choose(&all, &wished);
+    *out = (struct roles){.is_better = false};
+    shares_choose(&ready, &out->shares);
+    for (uint32_t rank = 0; rank < out->shares.size; rank++)
+        has_state |= history_equal(out->shares.ranks[rank].attendee->report.history,
+                                   config->leader->report.history);
+    for (const struct attendee *at = NULL; (at = roll_next(config->roll, at));) {
+        const bool is_wanted = is_ready(config, at) ? false : shares_find(&wished, at) != NULL;
+        enum role *role = &out->of[at - config->roll->all];
+
+        *role = shares_find(&out->shares, at)                              ? ROLE_ACTIVE
+                : at == config->leader && !has_state                       ? ROLE_DONOR
+                : must_follow(out, is_wanted ? &wished : &out->shares, at) ? ROLE_FOLLOWER
+                                                                           : ROLE_STANDBY;
+        /* Whether an active member stays is a matter of speed, which is_faster decides. */
+        out->is_better |= *role != at->role && (at->role != ROLE_ACTIVE || at->report.is_stalled) &&
+                          (*role != ROLE_ACTIVE || at->role != ROLE_STANDBY);
+    }
+    if (out->shares.is_local)
+        leave_time_to_follow(config, out);
+    out->is_better |= is_faster(&ready, &out->shares);
+}
+
+void roles_explain(const struct roles_config *config, const struct roles *roles,
+                   const struct attendee *attendee, char why[BODY_TEXT_MAX])
+{
+    const struct shares_problem problem = candidates(config, false);
+    struct member_plan *plan = &attendee->member->plan;
+
+    plan->standby = attendee->is_behind ? STANDBY_NETWORK : STANDBY_SLOW;
+    if (attendee->report.is_finished)
+        text_format(why, BODY_TEXT_MAX, "it has finished, and waits for the others");
+    else if (attendee->report.is_stalled)
+        text_format(why, BODY_TEXT_MAX,
+                    "its script held up the group; it joins again when it asks for more work");
+    else if (attendee->is_behind)
+        text_format(why, BODY_TEXT_MAX,
+                    "it cannot receive the updates as fast as the group makes them; raise batch, "
+                    "use mode local or a faster link");
+    else
+        shares_explain(&problem, &roles->shares, attendee, plan, why);
+}

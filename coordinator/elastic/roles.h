@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_ELASTIC_ROLES_H
+#define COORDINATOR_ELASTIC_ROLES_H
+
+/*
+ * Which members of an elastic group work, which catch up in the background, and which wait.  A
+ * member becomes active only once it has caught up, so the others never wait for its state.
+ */
+
+#include <coordinator/elastic/shares.h>
+
+struct roles {
+    struct shares shares;
+    enum role of[ELASTIC_MEMBERS_MAX]; /* as in struct roll */
+    bool is_better;                    /* than what runs, by enough to change it */
+};
+
+struct roles_config {
+    struct roll *roll;
+    const struct attendee *leader;
+    const struct shares *running;
+    bool use_all;
+    uint64_t now_ns;
+};
+
+void roles_choose(const struct roles_config *config, struct roles *out);
+
+/* Why a member is on standby. */
+void roles_explain(const struct roles_config *config, const struct roles *roles,
+                   const struct attendee *attendee, char why[BODY_TEXT_MAX]);
+
+/* Those of the member that has applied the most. */
+struct elastic_totals roles_totals(struct roll *roll);
+
+#endif

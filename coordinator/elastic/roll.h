@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_ELASTIC_ROLL_H
+#define COORDINATOR_ELASTIC_ROLL_H
+
+/* What the coordinator knows about the members of an elastic group.  All of it comes from them, so
+ * a restarted coordinator has lost nothing. */
+
+#include <cluster/proto/elastic.h>
+#include <coordinator/membership/members.h>
+
+enum role {
+    ROLE_NEW,
+    ROLE_STANDBY,
+    ROLE_FOLLOWER, /* receives the state and the updates, but has no share */
+    ROLE_DONOR,    /* has no share either, but the state that active members lack */
+    ROLE_ACTIVE
+};
+
+struct attendee {
+    struct member *member; /* NULL: the entry is free */
+    bool has_model, has_report;
+    struct elastic_model model;
+    struct elastic_report report;
+    enum role role;
+    uint32_t share;
+    uint64_t transfer; /* that it receives; 0: none, or it must start again */
+    uint32_t donor_id;
+    bool must_halt;
+    uint64_t retry_ns;        /* on standby: when it is measured again */
+    uint32_t retries;         /* so far */
+    bool is_behind;           /* it could not catch up, and waits for retry_ns */
+    uint64_t stale_sample_ns; /* a measurement that no longer counts */
+};
+
+struct roll {
+    struct attendee all[ELASTIC_MEMBERS_MAX];
+};
+
+/* With NULL, finds a free entry.  NULL: there is none. */
+struct attendee *roll_find(struct roll *roll, const struct member *member);
+struct attendee *roll_by_id(struct roll *roll, uint32_t id);
+
+/* It has described itself, and is not being dropped. */
+bool attendee_is_present(const struct attendee *attendee);
+
+/* The present member after this one, or the first after NULL.  NULL: there is no further one. */
+struct attendee *roll_next(struct roll *roll, const struct attendee *after);
+
+uint32_t roll_count(struct roll *roll, enum role role);
+
+/* The member whose history the group continues: the longest, and of those the most common.  A
+ * follower counts only if no member is active, since its history is still growing. */
+struct attendee *roll_leader(struct roll *roll);
+
+/* false: it is the same.  Otherwise `why` names the first difference. */
+bool model_differs(const struct elastic_model *own, const struct elastic_model *run,
+                   char why[BODY_TEXT_MAX]);
+
+#endif

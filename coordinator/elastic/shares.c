@@ -1,0 +1,399 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/elastic/shares.h>
+
+#include <cluster/util/text.h>
+
+#include <math.h>
+
+static const double assumed_sample_ns = 1e6, assumed_rate_bps = 125e6; /* before any measurement */
+static const double period_min_ns = 1e8, alone_period_ns = 2e9;
+static const double codec_ns_per_float = 2;
+
+enum {
+    MEASURED_EXCHANGES = 3,
+    ROUND_STEPS_MAX = 64 /* a member whose link needs longer rounds costs more than it adds */
+};
+
+static bool is_measured(const struct attendee *attendee)
+{
+    const uint64_t sample_ns = attendee->report.times.sample_ns;
+
+    return sample_ns > 0 && sample_ns != attendee->stale_sample_ns;
+}
+
+/* A member that has not been measured is tried as if it were like the others. */
+static struct elastic_times times_of(const struct shares_problem *problem,
+                                     const struct attendee *attendee)
+{
+    struct elastic_times times = attendee->report.times;
+    uint64_t measured = 0, sample_ns = 0, apply_ns = 0, slowest_bps = 0;
+
+    for (uint32_t i = 0; i < problem->count; i++) {
+        const struct elastic_times *other = &problem->candidates[i]->report.times;
+
+        if (other->rate_bps > 0 && (slowest_bps == 0 || other->rate_bps < slowest_bps))
+            slowest_bps = other->rate_bps;
+        if (!is_measured(problem->candidates[i]))
+            continue;
+        measured++;
+        sample_ns += other->sample_ns;
+        apply_ns += other->apply_ns;
+    }
+    if (!is_measured(attendee)) {
+        times.sample_ns = measured > 0 ? sample_ns / measured : (uint64_t)assumed_sample_ns;
+        times.apply_ns = measured > 0 ? apply_ns / measured : 0;
+    }
+    if (times.rate_bps == 0)
+        times.rate_bps = slowest_bps > 0 ? slowest_bps : (uint64_t)assumed_rate_bps;
+    return times;
+}
+
+/* The mean wait of the member that waits least, which is for the network alone.  0: not known. */
+static double running_wait_ns(const struct shares_problem *problem)
+{
+    double wait_ns = (double)INFINITY;
+
+    for (uint32_t rank = 0; rank < problem->running.size; rank++) {
+        const struct elastic_report *report = &problem->running.ranks[rank].attendee->report;
+
+        if (report->exchanges < MEASURED_EXCHANGES)
+            return 0;
+        if ((double)report->times.wait_ns < wait_ns)
+            wait_ns = (double)report->times.wait_ns;
+    }
+    return problem->running.size > 1 ? wait_ns : 0;
+}
+
+/* ---------- synchronous steps ---------- */
+
+static struct planner_node planner_node(const struct shares_problem *problem,
+                                        const struct attendee *attendee, uint32_t id)
+{
+    const struct elastic_times times = times_of(problem, attendee);
+
+    return (struct planner_node){.id = id,
+                                 .threads = 1,
+                                 .leaf_ns = (double)times.sample_ns * problem->totals.micro_batch,
+                                 .apply_ns = (double)times.apply_ns,
+                                 .rtt_ns = (double)times.rtt_ns,
+                                 .rate_bps = (double)times.rate_bps};
+}
+
+static bool runs_steps(const struct shares_problem *problem)
+{
+    const struct shares *running = &problem->running;
+
+    return running->size > 0 && !running->is_local && running->batch == problem->totals.batch &&
+           running->micro_batch == problem->totals.micro_batch;
+}
+
+/* Also estimates the running plan, if there is one. */
+static struct planner_problem planner_problem(const struct shares_problem *problem,
+                                              struct step_plan *running)
+{
+    const double wait_ns = running_wait_ns(problem);
+    struct planner_problem out = {
+        .leaves = elastic_leaves(problem->totals.batch, problem->totals.micro_batch),
+        .vector_bytes = (double)problem->model->count * sizeof(float),
+        .use_all_nodes = true,
+        .schedule = ROUTE_SCHEDULES,
+        .correction = 1};
+
+    for (uint32_t i = 0; i < problem->count; i++)
+        out.use_all_nodes &= !is_measured(problem->candidates[i]);
+    out.use_all_nodes |= problem->use_all;
+    if (!runs_steps(problem))
+        return out;
+    running->size = problem->running.size;
+    running->schedule = problem->running.schedule;
+    for (uint32_t rank = 0; rank < running->size; rank++) {
+        running->ranks[rank] = planner_node(problem, problem->running.ranks[rank].attendee, rank);
+        running->ranks[rank].leaves = problem->running.ranks[rank].count;
+    }
+    planner_estimate(&out, running);
+    if (wait_ns > 0)
+        out.correction = fmax(wait_ns / running->exchange_ns, 0.25);
+    planner_estimate(&out, running);
+    return out;
+}
+
+static void share_leaves(const struct shares_problem *problem, struct shares *out)
+{
+    struct planner_node nodes[ELASTIC_MEMBERS_MAX];
+    struct step_plan plan;
+    const struct planner_problem steps = planner_problem(problem, &plan);
+
+    for (uint32_t i = 0; i < problem->count; i++)
+        nodes[i] = planner_node(problem, problem->candidates[i], i);
+    planner_choose(&steps, nodes, problem->count, &plan);
+    out->size = plan.size;
+    out->schedule = plan.schedule;
+    out->step_ns = plan.step_ns;
+    for (uint32_t rank = 0; rank < plan.size; rank++)
+        out->ranks[rank] =
+            (struct share){problem->candidates[plan.ranks[rank].id], plan.ranks[rank].leaves};
+}
+
+/* ---------- local steps ---------- */
+
+static double step_of(const struct shares_problem *problem, const struct share *share)
+{
+    const struct elastic_times times = times_of(problem, share->attendee);
+
+    return (double)times.sample_ns * share->count + (double)times.apply_ns;
+}
+
+/* The time in which the members together use one batch. */
+static double batch_ns(const struct shares_problem *problem, const struct shares *shares)
+{
+    double samples_per_ns = 0;
+
+    for (uint32_t rank = 0; rank < shares->size; rank++)
+        samples_per_ns += shares->ranks[rank].count / step_of(problem, &shares->ranks[rank]);
+    return shares->batch / samples_per_ns;
+}
+
+static double round_bytes(const struct shares_problem *problem, uint32_t codec, uint32_t size)
+{
+    const size_t len = codec_len((struct codec){(enum codec_kind)codec, 0}, problem->model->count);
+
+    return 2.0 * (size - 1) / size * (double)len;
+}
+
+static uint32_t local_codec(const struct elastic_model *model)
+{
+    return model->codec == STRATEGY_CODEC_AUTO ? CODEC_INT8 : model->codec;
+}
+
+static double transfer_ns(const struct shares_problem *problem, const struct attendee *attendee,
+                          double bytes)
+{
+    const struct elastic_times times = times_of(problem, attendee);
+
+    return 1e9 * bytes / (double)times.rate_bps + (double)times.rtt_ns;
+}
+
+static double total_speed(const struct shares_problem *problem)
+{
+    double speed = 0;
+
+    for (uint32_t i = 0; i < problem->count; i++)
+        speed += 1 / (double)times_of(problem, problem->candidates[i]).sample_ns;
+    return speed;
+}
+
+static bool is_too_far(const struct shares_problem *problem, const struct attendee *attendee)
+{
+    const double bytes = round_bytes(problem, local_codec(problem->model), problem->count);
+
+    return is_measured(attendee) && attendee->report.times.rate_bps > 0 &&
+           transfer_ns(problem, attendee, bytes) >
+               fmax(ROUND_STEPS_MAX * problem->totals.batch / total_speed(problem),
+                    alone_period_ns);
+}
+
+/* Every member takes steps at the same rate, on a part of the batch that suits its speed.  Batch
+ * norm needs two samples. */
+static void share_samples(const struct shares_problem *problem, struct shares *out)
+{
+    const double speed = total_speed(problem), batch = problem->totals.batch;
+    const struct attendee *fastest = problem->candidates[0];
+
+    for (uint32_t i = 1; i < problem->count; i++)
+        if (times_of(problem, problem->candidates[i]).sample_ns <
+            times_of(problem, fastest).sample_ns)
+            fastest = problem->candidates[i];
+    out->size = 0;
+    for (uint32_t i = 0; i < problem->count; i++) {
+        struct attendee *attendee = problem->candidates[i];
+        const double count = round(batch / (double)times_of(problem, attendee).sample_ns / speed);
+        const bool is_negligible =
+            times_of(problem, attendee).sample_ns > 32 * times_of(problem, fastest).sample_ns;
+
+        if (problem->use_all || attendee == fastest ||
+            (!is_negligible && !is_too_far(problem, attendee)))
+            out->ranks[out->size++] =
+                (struct share){attendee, (uint32_t)fmin(fmax(count, 2), batch)};
+    }
+    if (out->size == 1)
+        out->ranks[0].count = problem->totals.batch;
+    out->schedule = out->size > 2 ? ROUTE_MESH : ROUTE_DIRECT;
+    out->step_ns = batch_ns(problem, out);
+}
+
+/* ---------- the mode ---------- */
+
+/* Without a measurement of these rounds, their exchange is estimated from the links. */
+static struct observation observe_rounds(const struct shares_problem *problem,
+                                         const struct shares *rounds)
+{
+    const struct shares *running = &problem->running;
+    const bool is_same = running->is_local && running->size == rounds->size;
+    const double bytes = round_bytes(problem, local_codec(problem->model), rounds->size);
+    struct observation seen = {.mode = {.exchange = EXCHANGE_DELTAS,
+                                        .codec = (uint8_t)local_codec(problem->model),
+                                        .period = is_same ? running->mode.period : 0},
+                               .steps = 1,
+                               .nodes = rounds->size,
+                               .wait_ns = is_same ? running_wait_ns(problem) : 0};
+    const bool has_wait = seen.wait_ns > 0;
+
+    for (uint32_t rank = 0; rank < rounds->size; rank++) {
+        const struct attendee *attendee = rounds->ranks[rank].attendee;
+        const double cpu_ns = (double)attendee->report.times.merge_ns +
+                              codec_ns_per_float * (double)problem->model->count;
+        const double link_ns = has_wait ? 0 : transfer_ns(problem, attendee, bytes);
+
+        seen.codec_ns = cpu_ns > seen.codec_ns ? cpu_ns : seen.codec_ns;
+        seen.wait_ns = link_ns > seen.wait_ns ? link_ns : seen.wait_ns;
+    }
+    return seen;
+}
+
+static struct strategy_context strategy_context(const struct shares_problem *problem,
+                                                const struct shares *rounds)
+{
+    const struct elastic_totals *totals = &problem->totals;
+    struct strategy_context context = {
+        .settings = {.kind = STRATEGY_AUTO,
+                     .codec = local_codec(problem->model),
+                     .keeps_inner = true,
+                     .overlap = true},
+        /* Rounds go on across epochs. */
+        .schedule = {.samples = (uint64_t)STRATEGY_PERIOD_MAX * totals->batch,
+                     .batch = totals->batch,
+                     .leaf = totals->micro_batch,
+                     .epochs = 1},
+        .parameters = problem->model->count,
+        .now = {.nodes = rounds->size,
+                .workers = rounds->size,
+                .alone_ns = (double)INFINITY,
+                .shared_ns = rounds->step_ns}};
+
+    for (uint32_t rank = 0; rank < rounds->size; rank++) {
+        const struct share alone = {rounds->ranks[rank].attendee, totals->batch};
+        const double rtt_ns = (double)alone.attendee->report.times.rtt_ns;
+
+        if (step_of(problem, &alone) < context.now.alone_ns)
+            context.now.alone_ns = step_of(problem, &alone);
+        context.now.rtt_ns = rtt_ns > context.now.rtt_ns ? rtt_ns : context.now.rtt_ns;
+    }
+    return context;
+}
+
+static void choose_period(const struct shares_problem *problem, struct shares *rounds)
+{
+    struct strategy_context context = strategy_context(problem, rounds);
+    struct decision decision = {.steps_max = 0};
+
+    context.last = observe_rounds(problem, rounds);
+    strategy_local.choose(&context, &decision);
+    rounds->is_local = true;
+    rounds->mode = decision.mode;
+    rounds->period_ns = fmax(decision.mode.period * rounds->step_ns, period_min_ns);
+    if (rounds->size == 1) {
+        rounds->mode = (struct mode){.exchange = EXCHANGE_DELTAS, .codec = CODEC_F32};
+        rounds->period_ns = fmax(rounds->period_ns, alone_period_ns);
+    }
+    text_format(rounds->reason, sizeof rounds->reason, "%s", decision.reason);
+}
+
+/* The best synchronous plan may leave members out, so its loss against `rounds` counts as waiting.
+ */
+static bool rounds_pay(const struct shares_problem *problem, const struct shares *steps,
+                       const struct shares *rounds)
+{
+    struct strategy_context context = strategy_context(problem, rounds);
+    struct decision decision = {.steps_max = 0};
+    bool is_known = problem->running.size == 1 || running_wait_ns(problem) > 0;
+
+    context.last = (struct observation){.steps = 1,
+                                        .nodes = rounds->size,
+                                        .step_ns = steps->step_ns,
+                                        .wait_ns = fmax(steps->step_ns - rounds->step_ns, 0)};
+    strategy_auto.choose(&context, &decision);
+    is_known &= problem->running.size > 0 && is_measured(problem->running.ranks[0].attendee);
+    return is_known && rounds->size > 1 && decision.mode.exchange == EXCHANGE_DELTAS;
+}
+
+void shares_choose(const struct shares_problem *problem, struct shares *out)
+{
+    const enum elastic_mode mode = problem->model->mode;
+
+    assert(problem->count > 0);
+    *out = (struct shares){.batch = problem->totals.batch,
+                           .micro_batch = problem->totals.micro_batch,
+                           .is_local = mode == ELASTIC_LOCAL || problem->totals.is_local ||
+                                       problem->running.is_local,
+                           .period_ns = period_min_ns};
+    if (out->batch == 0) {
+        for (; out->size < problem->count; out->size++)
+            out->ranks[out->size].attendee = problem->candidates[out->size];
+        return;
+    }
+    struct shares rounds = *out;
+
+    share_samples(problem, &rounds);
+    choose_period(problem, &rounds);
+    if (!out->is_local)
+        share_leaves(problem, out);
+    if (out->is_local || (mode == ELASTIC_AUTO && rounds_pay(problem, out, &rounds)))
+        *out = rounds;
+}
+
+double shares_running_ns(const struct shares_problem *problem)
+{
+    struct step_plan plan = {.step_ns = (double)INFINITY};
+    double slowest_ns = 0;
+
+    if (!problem->running.is_local) {
+        planner_problem(problem, &plan);
+        return plan.step_ns;
+    }
+    /* Nobody waits, but a member with too large a share takes fewer steps than the others. */
+    for (uint32_t rank = 0; rank < problem->running.size; rank++)
+        if (step_of(problem, &problem->running.ranks[rank]) > slowest_ns)
+            slowest_ns = step_of(problem, &problem->running.ranks[rank]);
+    return slowest_ns;
+}
+
+const struct share *shares_find(const struct shares *shares, const struct attendee *attendee)
+{
+    for (uint32_t rank = 0; rank < shares->size; rank++)
+        if (shares->ranks[rank].attendee == attendee)
+            return &shares->ranks[rank];
+    return NULL;
+}
+
+void shares_explain(const struct shares_problem *problem, const struct shares *shares,
+                    const struct attendee *attendee, struct member_plan *plan,
+                    char why[BODY_TEXT_MAX])
+{
+    const struct elastic_times times = times_of(problem, attendee);
+    const double leaf_ms = (double)times.sample_ns * shares->micro_batch / 1e6;
+    const double step_ms = shares->step_ns / 1e6;
+
+    if (!shares->is_local && shares->batch > 0 &&
+        shares->size == elastic_leaves(shares->batch, shares->micro_batch)) {
+        plan->standby = STANDBY_SURPLUS;
+        text_format(
+            why, BODY_TEXT_MAX,
+            "every micro-batch of a step already has a member; to use it, lower micro_batch "
+            "or raise batch");
+    } else if (shares->is_local ? !is_too_far(problem, attendee) : leaf_ms >= step_ms) {
+        plan->standby = STANDBY_SLOW;
+        text_format(
+            why, BODY_TEXT_MAX,
+            "it needs %.3g ms for one micro-batch and the others finish a step in %.3g ms%s",
+            leaf_ms, step_ms,
+            shares->is_local ? "" : "; to use it, lower micro_batch or use mode auto");
+    } else {
+        plan->standby = STANDBY_NETWORK;
+        text_format(
+            why, BODY_TEXT_MAX,
+            "exchanging %.0f kB with it at %.3g Mbit/s costs more than it saves of a step of "
+            "%.3g ms; raise batch%s or use a faster link",
+            ceil((double)problem->model->count * sizeof(float) / 1e3),
+            8e-6 * (double)times.rate_bps, step_ms, shares->is_local ? "" : ", use mode auto");
+    }
+}

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_ELASTIC_SHARES_H
+#define COORDINATOR_ELASTIC_SHARES_H
+
+/* How some members of an elastic group would best divide the work, and in which mode.  It asks the
+ * planner and the strategies that built-in models use. */
+
+#include <coordinator/elastic/roll.h>
+#include <coordinator/job/planner.h>
+#include <coordinator/strategy/strategy.h>
+
+struct shares {
+    uint32_t batch,
+        micro_batch; /* 0: no pass has begun, so all candidates are listed without one */
+    bool is_local;
+    struct mode mode; /* of local rounds */
+    enum route_schedule schedule;
+    double step_ns, period_ns;
+    uint32_t size;
+    struct share {
+        struct attendee *attendee;
+        uint32_t count; /* as in struct elastic_seat */
+    } ranks[ELASTIC_MEMBERS_MAX];
+    char reason[STRATEGY_REASON_MAX]; /* for the mode */
+};
+
+struct shares_problem {
+    const struct elastic_model *model;
+    struct elastic_totals totals;
+    bool use_all;
+    struct shares running; /* size 0: none */
+    uint32_t count;
+    struct attendee *candidates[ELASTIC_MEMBERS_MAX]; /* at least one */
+};
+
+void shares_choose(const struct shares_problem *problem, struct shares *out);
+
+/* The time that a step of the running shares should take by the latest measurements. */
+double shares_running_ns(const struct shares_problem *problem);
+
+/* NULL: it has none. */
+const struct share *shares_find(const struct shares *shares, const struct attendee *attendee);
+
+/* Why a candidate has none. */
+void shares_explain(const struct shares_problem *problem, const struct shares *shares,
+                    const struct attendee *attendee, struct member_plan *plan,
+                    char why[BODY_TEXT_MAX]);
+
+#endif

@@ -1,0 +1,180 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef GRADWIRE_ELASTIC_H
+#define GRADWIRE_ELASTIC_H
+
+/*
+ * Elastic training of the caller's own model.  Processes join `gradwire-coordinator group` and
+ * leave it at any time.  The library decides who computes which samples, exchanges the updates, and
+ * brings new members up to date from a peer.  The caller carries out one task after another:
+ *
+ *     gradwire_elastic_join                        then tasks until GRADWIRE_TASK_DONE
+ *     gradwire_elastic_begin    for each pass      likewise
+ *     gradwire_elastic_finish                      likewise
+ *     gradwire_elastic_close
+ *
+ * The members agree on a numbered sequence of exchanges.  One that finished on any surviving member
+ * counts for all; any other is repeated in the next view, that is, the next set of members.
+ *
+ * One thread at a time may call the functions of a member.  A member does not survive fork().
+ */
+
+#include <gradwire/gradwire.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+enum {
+    GRADWIRE_ELASTIC_MEMBERS_MAX = 64,
+    GRADWIRE_ELASTIC_LEAVES_MAX = 4096, /* micro-batches of a step */
+    GRADWIRE_ELASTIC_DESCRIPTION_MAX = 1024,
+    GRADWIRE_ELASTIC_PROGRESS_MAX = 65536
+};
+
+enum gradwire_mode {
+    GRADWIRE_MODE_AUTO = 0, /* SYNC until LOCAL is measured to be faster */
+    GRADWIRE_MODE_SYNC = 1, /* every step adds all gradients in a fixed order */
+    GRADWIRE_MODE_LOCAL = 2 /* members take their own steps and average the weights */
+};
+
+struct gradwire_elastic;
+
+struct gradwire_elastic_options {
+    size_t size;             /* sizeof(struct gradwire_elastic_options) */
+    const char *coordinator; /* "host:port"; NULL: train alone */
+    const char *name;        /* 1 to 63 of A-Z a-z 0-9 . _ -; default: host name and process ID */
+    const char *key_file;    /* the coordinator's --token-file */
+    const char *impair;      /* simulates a bad link, as gradwire-node --impair */
+    int64_t wait_ms;         /* without a coordinator before giving up; default: no limit */
+    uint32_t threads;        /* that the caller computes with; only for `status` */
+
+    /* All members must agree on these four.  The others are refused. */
+    enum gradwire_mode mode;
+    const char *codec;       /* of weight deltas: "f32", "bf16", "f16" or "int8"; default: chosen */
+    size_t count;            /* floats of a gradient, and of the weights */
+    const char *description; /* lines of the form "what: value" about the model and settings */
+
+    /* Members that start with different states all take that of one of them. */
+    uint64_t state_hash;
+    const void *progress; /* from gradwire_elastic_progress, to resume; NULL: start */
+    size_t progress_len;
+
+    /* Optional.  Receives one line for the user, inside gradwire_elastic_next. */
+    void (*log)(void *context, const char *line);
+    void *context;
+};
+
+/* Returns at once; the member connects in the background, and again whenever it has to. */
+GRADWIRE_API int gradwire_elastic_join(struct gradwire_elastic **out,
+                                       const struct gradwire_elastic_options *options);
+
+/* Some epochs over one data set.  All members make the same passes in the same order. */
+struct gradwire_pass {
+    size_t size;      /* sizeof(struct gradwire_pass) */
+    uint64_t samples; /* of an epoch */
+    uint32_t epochs;
+    uint32_t batch;       /* samples of a step, over all members */
+    uint32_t micro_batch; /* samples of a COMPUTE task, at most */
+    uint32_t own_data;    /* 1: each member has its own `samples`.  Needs GRADWIRE_MODE_LOCAL */
+    uint64_t data_hash;   /* must agree too, except with `own_data` */
+};
+
+/* Starts the next pass.  If the group is already past it, the next task is DONE.  Within a pass it
+ * continues that pass instead.  This and gradwire_elastic_finish cancel a COMPUTE task, and with it
+ * the unfinished step; any other task must have been carried out. */
+GRADWIRE_API int gradwire_elastic_begin(struct gradwire_elastic *member,
+                                        const struct gradwire_pass *pass);
+
+/* Does no more work.  DONE follows once all members have finished and hold the same weights. */
+GRADWIRE_API int gradwire_elastic_finish(struct gradwire_elastic *member);
+
+enum gradwire_task_kind {
+    GRADWIRE_TASK_NONE = 0,
+    /* The join, the pass or the run is complete. */
+    GRADWIRE_TASK_DONE = 1,
+    /* Compute the mean gradient of `samples`, times `weight`, and set `loss`.  Write it to
+     * `vector`; if that is NULL, add it to a sum of your own, which starts from zero when `leaf` is
+     * 0.  A step is started again after a failure. */
+    GRADWIRE_TASK_COMPUTE = 2,
+    /* Run the optimizer on the gradient in `vector`, or if that is NULL, on your own sum. */
+    GRADWIRE_TASK_STEP = 3,
+    GRADWIRE_TASK_GET_WEIGHTS = 4, /* write them to `vector` */
+    GRADWIRE_TASK_SET_WEIGHTS = 5, /* take them from `vector` */
+    GRADWIRE_TASK_HASH = 6,        /* set `hash` to a hash of the weights */
+    /* Set `state` to everything that another member needs to continue: weights, optimizer and
+     * schedule.  If `vector` is set, that member gets the weights through SET_WEIGHTS instead. */
+    GRADWIRE_TASK_SAVE = 7,
+    GRADWIRE_TASK_LOAD = 8 /* replace your state by `state` */
+};
+
+/* Starts zeroed, apart from `size`.  What the library stores in it is valid until the next call. */
+struct gradwire_task {
+    size_t size; /* sizeof(struct gradwire_task) */
+    enum gradwire_task_kind kind;
+    uint32_t leaf;           /* COMPUTE: the number of the micro-batch within its step */
+    uint64_t step;           /* COMPUTE, STEP: steps of the run before this one, for a schedule */
+    float *vector;           /* (count) */
+    const uint64_t *samples; /* (samples_count): epoch * samples of an epoch + position in it */
+    size_t samples_count;
+    uint64_t seed; /* COMPUTE: depends only on the pass and the samples */
+    double weight; /* COMPUTE: its fraction of the samples of the step */
+
+    double loss;    /* set by the caller: the mean over the samples; NaN: not known */
+    double seconds; /* optional: what the task took; default: the time between the two calls */
+    uint64_t hash;
+    const void *state; /* SAVE: copied in the next call */
+    size_t state_len;
+};
+
+/*
+ * Takes the result of the task in `task`, and replaces it with the next one.  Returns
+ * GRADWIRE_PENDING, with GRADWIRE_TASK_NONE, if there is none after wait_ms.
+ *
+ * Errors are final: GRADWIRE_EMISMATCH (refused), GRADWIRE_ENUMERIC (this member's update is not
+ * finite, and was not sent), GRADWIRE_ESTOPPED (by `stop` or `drain`), GRADWIRE_EPEER and
+ * GRADWIRE_ENOMEM.  gradwire_elastic_progress still works after them.
+ */
+GRADWIRE_API int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task *task,
+                                       int64_t wait_ms);
+
+enum gradwire_role {
+    GRADWIRE_ROLE_WAITING = 0, /* for the coordinator, or for the first members */
+    GRADWIRE_ROLE_ACTIVE = 1,
+    GRADWIRE_ROLE_CATCHING_UP = 2,
+    GRADWIRE_ROLE_STANDBY = 3
+};
+
+struct gradwire_elastic_status {
+    size_t size; /* sizeof(struct gradwire_elastic_status) */
+    enum gradwire_role role;
+    enum gradwire_mode mode;     /* in use: SYNC or LOCAL */
+    uint64_t view;               /* its number; 0: none */
+    uint32_t rank, members;      /* among the active members */
+    uint32_t share;              /* samples of a step that this member computes */
+    uint32_t passes;             /* that the group has completed */
+    uint64_t exchanges;          /* that this member has applied */
+    uint64_t steps, steps_total; /* of the run: done, and at the end of this pass (0: unknown) */
+    uint64_t samples;            /* that the group has used */
+    double loss;                 /* mean over the group in the latest update; NaN: none yet */
+};
+
+GRADWIRE_API int gradwire_elastic_status(struct gradwire_elastic *member,
+                                         struct gradwire_elastic_status *out);
+
+/*
+ * For a checkpoint: stores the position in the run, and its length in `len`.  It belongs to the
+ * caller's state once the current task has been carried out, except that in local mode `weights` is
+ * set to the (count) weights that the group has agreed on; otherwise to NULL.  They are valid until
+ * gradwire_elastic_next.  Any number of members may resume from it.
+ */
+GRADWIRE_API int gradwire_elastic_progress(struct gradwire_elastic *member,
+                                           uint8_t out[GRADWIRE_ELASTIC_PROGRESS_MAX], size_t *len,
+                                           const float **weights);
+
+/* Leaves the group at once, and frees the member.  The others take over its unfinished work. */
+GRADWIRE_API void gradwire_elastic_close(struct gradwire_elastic *member);
+
+#ifdef __cplusplus
+}
+#endif
+#endif

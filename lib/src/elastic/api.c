@@ -1,0 +1,417 @@
+/* SPDX-License-Identifier: MIT */
+/* gradwire/elastic.h: runs the participant on a node's event loop in a background thread, and the
+ * trainer on the caller's. */
+#define _GNU_SOURCE
+#include "options.h"
+#include "trainer.h"
+
+#include <cluster/member/sampler.h>
+#include <rdt/key.h>
+
+#include <errno.h>
+#include <fenv.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+enum { NS_PER_MS = 1000000, NS_PER_S = 1000000000, LINES_MAX = 16 };
+
+struct gradwire_elastic {
+    struct gradwire_elastic *self; /* for the one callback that gets a const pointer */
+    struct trainer trainer;
+    void (*log)(void *context, const char *line);
+    void *context;
+    pid_t pid;
+    struct worker *worker; /* NULL, as is the next: alone */
+    struct host *host;
+    pthread_t thread;
+    bool has_thread;
+
+    pthread_mutex_t mutex; /* for the rest */
+    pthread_cond_t changed;
+    struct participant participant;
+    bool must_leave, is_leaving, has_ended;
+    int exit_code;
+    char exit_text[ACTION_TEXT_MAX];
+    struct event lines[LINES_MAX]; /* for `log`; further ones are dropped */
+    uint32_t lines_count;
+};
+
+static uint64_t now_ns(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
+}
+
+/* ---------- the background thread ---------- */
+
+static void step(void *state, const struct input *input, uint64_t at_ns, struct actions *out)
+{
+    struct gradwire_elastic *member = state;
+    struct participant *participant = &member->participant;
+
+    pthread_mutex_lock(&member->mutex);
+    if (input->kind == IN_TIME && member->must_leave && !member->is_leaving) {
+        member->is_leaving = true;
+        participant_step(participant, member->worker,
+                         &(struct input){.kind = IN_STOP, .ep = input->ep}, at_ns, out);
+    } else {
+        participant_step(participant, member->worker, input, at_ns, out);
+    }
+    const bool has_changed = participant_take_change(participant);
+
+    pthread_mutex_unlock(&member->mutex);
+    if (has_changed)
+        pthread_cond_signal(&member->changed);
+}
+
+static uint64_t deadline(const void *state)
+{
+    struct gradwire_elastic *member = ((const struct gradwire_elastic *)state)->self;
+
+    pthread_mutex_lock(&member->mutex);
+    const uint64_t at_ns = member->must_leave && !member->is_leaving
+                               ? 0
+                               : participant_deadline(&member->participant, member->worker);
+
+    pthread_mutex_unlock(&member->mutex);
+    return at_ns;
+}
+
+static void run_job(void *state, void *job)
+{
+    worker_run(((struct gradwire_elastic *)state)->worker, job);
+}
+
+static void on_event(void *state, const struct event *event, uint64_t at_ns)
+{
+    struct gradwire_elastic *member = state;
+
+    (void)at_ns;
+    pthread_mutex_lock(&member->mutex);
+    if (member->lines_count < LINES_MAX && event->kind != EVENT_CONNECTING)
+        member->lines[member->lines_count++] = *event;
+    pthread_mutex_unlock(&member->mutex);
+    pthread_cond_signal(&member->changed);
+}
+
+static void on_turn(void *state, uint64_t at_ns)
+{
+    sampler_on_turn(((struct gradwire_elastic *)state)->worker, at_ns);
+}
+
+static void *run_host(void *state)
+{
+    struct gradwire_elastic *member = state;
+    char text[ACTION_TEXT_MAX];
+
+    /* A thread inherits its creator's rounding and subnormal modes, which may differ by member. */
+    fesetenv(FE_DFL_ENV);
+    const int code = host_run(member->host, text);
+
+    pthread_mutex_lock(&member->mutex);
+    member->has_ended = true;
+    member->exit_code = code;
+    memcpy(member->exit_text, text, sizeof text);
+    pthread_mutex_unlock(&member->mutex);
+    pthread_cond_signal(&member->changed);
+    return NULL;
+}
+
+static int start(struct gradwire_elastic *member, const struct worker_config *worker,
+                 struct host_config *host)
+{
+    const struct host_client client = {member, step, deadline, run_job, on_event, NULL, on_turn};
+    char why[HOST_WHY_MAX];
+    sigset_t all, before;
+
+    if (participant_open_worker(&member->worker, &member->participant, worker) < 0)
+        return error_set(GRADWIRE_ENOMEM, "not enough memory for a member");
+    host->why = why;
+    host->why_cap = sizeof why;
+    if (host_open(&member->host, host, &client) < 0)
+        return error_set(GRADWIRE_ESYS, "%s", why);
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    const int err = pthread_create(&member->thread, NULL, run_host, member);
+
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    member->has_thread = err == 0;
+    return err ? error_set(GRADWIRE_ESYS, "cannot start a thread: %s", strerror(err)) : 0;
+}
+
+/* ---------- the caller's thread ---------- */
+
+static int open_member(struct gradwire_elastic *member,
+                       const struct gradwire_elastic_options *options)
+{
+    struct wire_cursor resumed = wire_reader(options->progress, options->progress_len);
+    struct worker_config worker = {.instance = 1};
+    struct host_config host = {.listen = true};
+    struct elastic_model model;
+    uint8_t key[RDT_KEY_BYTES];
+    int err = options_read_model(&model, options);
+
+    member->trainer.is_alone = !options->coordinator;
+    if (err == 0 && options->coordinator)
+        err = options_read_network(&worker, &host, key, options);
+    if (err == 0 && !trainer_init(&member->trainer, &member->participant, &model, worker.instance,
+                                  options->state_hash, options->progress ? &resumed : NULL))
+        err = error_set(GRADWIRE_EINVAL, "the saved progress is damaged, or from a newer release");
+    if (err == 0 && options->coordinator)
+        err = start(member, &worker, &host);
+    rdt_wipe(key, sizeof key);
+    return err;
+}
+
+int gradwire_elastic_join(struct gradwire_elastic **out,
+                          const struct gradwire_elastic_options *given)
+{
+    struct gradwire_elastic_options options;
+    pthread_condattr_t monotonic;
+    int err = error_check_struct(&options, sizeof options, given, "gradwire_elastic_options");
+
+    if (err < 0 || !out)
+        return err < 0 ? err : error_set(GRADWIRE_EINVAL, "join: `out` is NULL");
+    struct gradwire_elastic *member = calloc(1, sizeof *member);
+
+    if (!member)
+        return error_set(GRADWIRE_ENOMEM, "not enough memory for a member");
+    member->self = member;
+    member->trainer.participant = &member->participant;
+    member->log = options.log;
+    member->context = options.context;
+    member->pid = getpid();
+    pthread_mutex_init(&member->mutex, NULL);
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    pthread_cond_init(&member->changed, &monotonic);
+    pthread_condattr_destroy(&monotonic);
+    err = open_member(member, &options);
+    if (err < 0)
+        gradwire_elastic_close(member);
+    else
+        *out = member;
+    return err;
+}
+
+static int check(const struct gradwire_elastic *member)
+{
+    if (!member)
+        return error_set(GRADWIRE_EINVAL, "the member is NULL");
+    if (member->pid != getpid())
+        return error_set(GRADWIRE_EINVAL, "a member cannot be used in the child of a fork");
+    return 0;
+}
+
+int gradwire_elastic_begin(struct gradwire_elastic *member, const struct gradwire_pass *pass)
+{
+    struct pass_settings settings;
+    int err = check(member);
+
+    if (err == 0 && member->trainer.goal == GOAL_FINISH)
+        err = error_set(GRADWIRE_EINVAL, "begin: this member has finished");
+    if (err == 0)
+        err = options_read_pass(&settings, pass, member->participant.model.mode);
+    if (err == 0)
+        trainer_begin(&member->trainer, &settings);
+    return err;
+}
+
+int gradwire_elastic_finish(struct gradwire_elastic *member)
+{
+    const int err = check(member);
+
+    if (err == 0)
+        trainer_finish(&member->trainer);
+    return err;
+}
+
+/* With the lock.  A member that has finished still carries out the tasks that are left. */
+static void note_end(struct gradwire_elastic *member)
+{
+    const bool is_stop = member->exit_code == WORKER_DONE || member->exit_code == WORKER_STOPPED;
+    const bool is_refusal = member->exit_code == WORKER_NOT_STARTED &&
+                            strncmp(member->exit_text, "refused", strlen("refused")) == 0;
+
+    if (!member->has_ended || (is_stop && member->participant.caller.is_finished))
+        return;
+    failure_set(&member->trainer.failure,
+                is_stop      ? GRADWIRE_ESTOPPED
+                : is_refusal ? GRADWIRE_EMISMATCH
+                             : GRADWIRE_EPEER,
+                "%s", member->exit_text);
+}
+
+/* With the lock, which it releases meanwhile. */
+static void deliver_lines(struct gradwire_elastic *member)
+{
+    struct event lines[LINES_MAX];
+    const uint32_t count = member->lines_count;
+
+    if (count == 0)
+        return;
+    memcpy(lines, member->lines, count * sizeof *lines);
+    member->lines_count = 0;
+    pthread_mutex_unlock(&member->mutex);
+    for (uint32_t i = 0; member->log && i < count; i++)
+        member->log(member->context, lines[i].text);
+    pthread_mutex_lock(&member->mutex);
+}
+
+static enum trainer_result poll_or_wait(struct gradwire_elastic *member, struct gradwire_task *task,
+                                        uint64_t until_ns)
+{
+    struct trainer *trainer = &member->trainer;
+
+    pthread_mutex_lock(&member->mutex);
+    deliver_lines(member);
+    note_end(member);
+    enum trainer_result result = trainer_poll(trainer, task, now_ns());
+    const uint64_t wake_ns = trainer->deadline_ns < until_ns ? trainer->deadline_ns : until_ns;
+    const struct timespec wake = {(time_t)(wake_ns / NS_PER_S), (long)(wake_ns % NS_PER_S)};
+
+    member->must_leave |= result == TRAINER_FAILED;
+    if (member->host && (member->participant.has_news || member->must_leave))
+        host_wake(member->host);
+    if (result == TRAINER_WAIT && member->has_ended) {
+        task->kind = GRADWIRE_TASK_DONE;
+        result = TRAINER_TASK;
+    } else if (result == TRAINER_WAIT) {
+        pthread_cond_timedwait(&member->changed, &member->mutex, &wake);
+    }
+    pthread_mutex_unlock(&member->mutex);
+    return result;
+}
+
+static void work(struct trainer *trainer, const struct gradwire_task *task)
+{
+    fenv_t callers;
+
+    fegetenv(&callers);
+    fesetenv(FE_DFL_ENV);
+    if (task)
+        trainer_take(trainer, task, now_ns());
+    else
+        trainer_work(trainer);
+    fesetenv(&callers);
+}
+
+int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task *task,
+                          int64_t wait_ms)
+{
+    const bool is_limited = wait_ms >= 0 && wait_ms < INT64_MAX / NS_PER_MS / 2;
+    const uint64_t until_ns = is_limited ? now_ns() + (uint64_t)wait_ms * NS_PER_MS : INT64_MAX;
+    const int err = check(member);
+
+    if (err < 0)
+        return err;
+    struct trainer *trainer = &member->trainer;
+
+    if (!task || task->size < sizeof *task)
+        return error_set(GRADWIRE_EINVAL, "next: set task.size to sizeof(struct gradwire_task)");
+    if (trainer->task == GRADWIRE_TASK_SAVE && !task->state && task->state_len > 0)
+        return error_set(GRADWIRE_EINVAL, "next: task.state is NULL, but has a length");
+    work(trainer, task);
+    for (;;) {
+        const enum trainer_result result = poll_or_wait(member, task, until_ns);
+
+        if (result == TRAINER_TASK)
+            return GRADWIRE_OK;
+        if (result == TRAINER_FAILED)
+            return error_set(trainer->failure.code, "%s", trainer->failure.text);
+        if (result == TRAINER_WORK)
+            work(trainer, NULL);
+        else if (now_ns() >= until_ns)
+            return GRADWIRE_PENDING;
+    }
+}
+
+static void describe_view(const struct participant *p, struct gradwire_elastic_status *status)
+{
+    const struct elastic_view *view = &p->view;
+    const uint64_t share = view->rank < view->size ? view->seats[view->rank].share : 0;
+    const uint64_t samples = view->is_local ? share : share * view->micro_batch;
+
+    status->view = p->view_number;
+    status->role = p->view_number == 0        ? GRADWIRE_ROLE_WAITING
+                   : view->rank < view->size  ? GRADWIRE_ROLE_ACTIVE
+                   : view->rank < view->count ? GRADWIRE_ROLE_CATCHING_UP
+                                              : GRADWIRE_ROLE_STANDBY;
+    status->rank = view->rank < view->size ? view->rank : 0;
+    status->members = view->size;
+    status->share = samples < view->batch ? (uint32_t)samples : view->batch;
+}
+
+int gradwire_elastic_status(struct gradwire_elastic *member, struct gradwire_elastic_status *out)
+{
+    const int err = check(member);
+
+    if (err < 0)
+        return err;
+    if (!out || out->size < sizeof *out)
+        return error_set(GRADWIRE_EINVAL, "status: set `size` to the size of the struct");
+    const struct trainer *trainer = &member->trainer;
+    const struct elastic_totals totals = progress_totals(&trainer->progress);
+    const bool is_local = totals.is_local || member->participant.model.mode == ELASTIC_LOCAL;
+
+    *out = (struct gradwire_elastic_status){.size = out->size,
+                                            .role = GRADWIRE_ROLE_ACTIVE,
+                                            .mode =
+                                                is_local ? GRADWIRE_MODE_LOCAL : GRADWIRE_MODE_SYNC,
+                                            .members = 1,
+                                            .share = totals.batch,
+                                            .passes = trainer->progress.passes,
+                                            .exchanges = trainer->applied,
+                                            .steps = totals.steps,
+                                            .steps_total = totals.steps_total,
+                                            .samples = totals.samples,
+                                            .loss = trainer->loss};
+    pthread_mutex_lock(&member->mutex);
+    if (!trainer->is_alone)
+        describe_view(&member->participant, out);
+    pthread_mutex_unlock(&member->mutex);
+    return 0;
+}
+
+int gradwire_elastic_progress(struct gradwire_elastic *member,
+                              uint8_t out[GRADWIRE_ELASTIC_PROGRESS_MAX], size_t *len,
+                              const float **weights)
+{
+    struct wire_cursor w = wire_writer(out, GRADWIRE_ELASTIC_PROGRESS_MAX);
+    const int err = check(member);
+
+    if (err < 0 || !out || !len || !weights)
+        return err < 0 ? err : error_set(GRADWIRE_EINVAL, "progress: an argument is NULL");
+    struct trainer *trainer = &member->trainer;
+
+    if (trainer->work == WORK_START && trainer->task == GRADWIRE_TASK_LOAD)
+        work(trainer, NULL);
+    trainer_write_progress(trainer, &w);
+    *len = w.len;
+    *weights = trainer->has_agreed ? trainer->rounds.agreed : NULL;
+    return 0;
+}
+
+void gradwire_elastic_close(struct gradwire_elastic *member)
+{
+    if (!member || member->pid != getpid())
+        return;
+    if (member->has_thread) {
+        pthread_mutex_lock(&member->mutex);
+        member->must_leave = true;
+        pthread_mutex_unlock(&member->mutex);
+        host_wake(member->host);
+        pthread_join(member->thread, NULL);
+    }
+    host_free(member->host);
+    worker_free(member->worker);
+    trainer_fini(&member->trainer);
+    pthread_cond_destroy(&member->changed);
+    pthread_mutex_destroy(&member->mutex);
+    free(member);
+}

@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: MIT */
+#include "contribution.h"
+
+static const uint64_t samples_max = UINT64_C(1) << 52; /* of a pass */
+
+bool pass_settings_are_valid(const struct pass_settings *settings)
+{
+    return (settings->samples > 0 || settings->has_own_data) && settings->epochs > 0 &&
+           settings->samples <= samples_max / settings->epochs && settings->micro_batch > 0 &&
+           settings->micro_batch <= settings->batch &&
+           elastic_leaves(settings->batch, settings->micro_batch) <= TREE_LEAVES_MAX;
+}
+
+bool pass_settings_equal(const struct pass_settings *a, const struct pass_settings *b)
+{
+    return a->samples == b->samples && a->data_hash == b->data_hash && a->epochs == b->epochs &&
+           a->batch == b->batch && a->micro_batch == b->micro_batch &&
+           a->has_own_data == b->has_own_data;
+}
+
+void wire_pass_settings(struct wire_cursor *c, struct pass_settings *settings)
+{
+    wire_u64(c, &settings->samples);
+    wire_u64(c, &settings->data_hash);
+    wire_u32(c, &settings->epochs);
+    wire_u32(c, &settings->batch);
+    wire_u32(c, &settings->micro_batch);
+    wire_bool(c, &settings->has_own_data);
+}
+
+void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
+{
+    bool *const flags[] = {&contribution->is_local, &contribution->ends_view};
+
+    wire_narrow(c, &contribution->content, 1);
+    wire_u64(c, &contribution->instance);
+    wire_flags(c, flags, sizeof flags / sizeof *flags);
+    wire_u64(c, &contribution->serial);
+    wire_u64(c, &contribution->samples);
+    wire_loss(c, &contribution->loss);
+    wire_u64(c, &contribution->weights_hash);
+    wire_u64(c, &contribution->wanted);
+    wire_u32(c, &contribution->unit);
+    wire_pass_settings(c, &contribution->settings);
+    wire_check(c, contribution->content < CONTENTS);
+    wire_check(c, contribution->samples <= samples_max && contribution->wanted <= samples_max);
+    wire_check(c, contribution->content == CONTENT_SETTINGS
+                      ? pass_settings_are_valid(&contribution->settings)
+                      : contribution->is_local == (contribution->content == CONTENT_DELTA));
+}
+
+const struct contribution *contribution_of(const struct contribution *list, uint32_t count,
+                                           uint64_t instance)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (list[i].instance == instance)
+            return &list[i];
+    return NULL;
+}
+
+const struct contribution *contribution_majority(const struct contribution *list, uint32_t count,
+                                                 bool (*equal)(const struct contribution *,
+                                                               const struct contribution *))
+{
+    const struct contribution *best = list;
+    uint32_t best_votes = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t votes = 0;
+
+        for (uint32_t j = 0; j < count; j++)
+            votes += equal(&list[i], &list[j]);
+        if (votes > best_votes) {
+            best = &list[i];
+            best_votes = votes;
+        }
+    }
+    return best;
+}
+
+/* The finalizer of SplitMix64 (Steele, Lea and Flood, 2014). */
+uint64_t hash_mix(uint64_t hash, uint64_t value)
+{
+    uint64_t x = hash * UINT64_C(0x9e3779b97f4a7c15) + value + 1;
+
+    x = (x ^ x >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
+    x = (x ^ x >> 27) * UINT64_C(0x94d049bb133111eb);
+    return x ^ x >> 31;
+}

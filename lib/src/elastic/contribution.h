@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_CONTRIBUTION_H
+#define LIB_ELASTIC_CONTRIBUTION_H
+
+/* What a member adds to one exchange, besides its vector.  Every member receives all of them. */
+
+#include <cluster/proto/elastic.h>
+
+struct pass_settings {
+    uint64_t samples; /* of an epoch; 0 where members compare settings for data of their own */
+    uint64_t data_hash;
+    uint32_t epochs, batch, micro_batch;
+    bool has_own_data;
+};
+
+bool pass_settings_are_valid(const struct pass_settings *settings);
+bool pass_settings_equal(const struct pass_settings *a, const struct pass_settings *b);
+void wire_pass_settings(struct wire_cursor *c, struct pass_settings *settings);
+
+enum exchange_content {
+    CONTENT_SETTINGS, /* no vector: opens a pass */
+    CONTENT_GRADIENT,
+    CONTENT_DELTA, /* of the weights, times the member's samples over the batch */
+    CONTENTS
+};
+
+struct contribution {
+    enum exchange_content content;
+    uint64_t instance; /* the member's process */
+    bool is_local, ends_view;
+    uint64_t serial;  /* of the offer that it carries; 0: none */
+    uint64_t samples; /* that it was computed from */
+    struct loss loss;
+    uint64_t weights_hash; /* 0: not compared in this exchange */
+    uint64_t wanted;       /* samples that it asks to hold; 0: it returns all that it holds */
+    uint32_t unit;         /* samples of its local step */
+    struct pass_settings settings;
+};
+
+enum { CONTRIBUTION_LEN = 91 };
+
+void wire_contribution(struct wire_cursor *c, struct contribution *contribution);
+
+/* NULL: there is none from this process. */
+const struct contribution *contribution_of(const struct contribution *list, uint32_t count,
+                                           uint64_t instance);
+
+/* The first of those that have the most equals. */
+const struct contribution *contribution_majority(const struct contribution *list, uint32_t count,
+                                                 bool (*equal)(const struct contribution *,
+                                                               const struct contribution *));
+
+/* A step of a 64-bit hash that is not cryptographic. */
+uint64_t hash_mix(uint64_t hash, uint64_t value);
+
+#endif

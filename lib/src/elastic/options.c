@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: MIT */
+#include "options.h"
+
+#include "../error.h"
+
+#include <cluster/member/peering.h>
+#include <cluster/proto/token.h>
+#include <cluster/runtime/process.h>
+
+#include <errno.h>
+#include <inttypes.h>
+#include <sys/random.h>
+
+static_assert((int)GRADWIRE_MODE_SYNC == ELASTIC_SYNC && (int)GRADWIRE_MODE_LOCAL == ELASTIC_LOCAL,
+              "the public values are those on the wire");
+static_assert((int)GRADWIRE_ELASTIC_MEMBERS_MAX == ELASTIC_MEMBERS_MAX, "as is this");
+static_assert((int)GRADWIRE_ELASTIC_DESCRIPTION_MAX == ELASTIC_DESCRIPTION_MAX, "and this");
+static_assert((int)GRADWIRE_ELASTIC_LEAVES_MAX == TREE_LEAVES_MAX, "and this");
+
+enum { THREADS_MAX = 4096, NS_PER_MS = 1000000 };
+
+int options_read_model(struct elastic_model *out, const struct gradwire_elastic_options *options)
+{
+    const char *description = options->description ? options->description : "";
+    enum codec_kind codec = CODEC_F32;
+
+    if (options->count == 0 || options->count >= UINT64_C(1) << 40)
+        return error_set(GRADWIRE_EINVAL, "count is %zu (allowed: 1 to 2^40 - 1)", options->count);
+    if ((unsigned)options->mode >= ELASTIC_MODES)
+        return error_set(GRADWIRE_EINVAL, "unknown mode %d (allowed: auto, sync, local)",
+                         (int)options->mode);
+    if (options->codec && (!codec_parse(options->codec, &codec) || codec_is_sparse(codec)))
+        return error_set(GRADWIRE_EINVAL, "unknown codec '%s' (allowed: f32, bf16, f16, int8)",
+                         options->codec);
+    if (codec != CODEC_F32 && options->mode == GRADWIRE_MODE_SYNC)
+        return error_set(GRADWIRE_EINVAL, "mode sync is exact and takes no codec; use mode local");
+    if (strlen(description) >= sizeof out->description)
+        return error_set(GRADWIRE_EINVAL, "the description has %zu bytes (allowed: up to %zu)",
+                         strlen(description), sizeof out->description - 1);
+    *out = (struct elastic_model){.count = options->count,
+                                  .mode = (enum elastic_mode)options->mode,
+                                  .codec = options->codec ? codec : STRATEGY_CODEC_AUTO};
+    for (size_t i = 0; description[i]; i++) {
+        const bool is_control = (unsigned char)description[i] < ' ' && description[i] != '\n';
+
+        out->description[i] = is_control ? '?' : description[i];
+    }
+    return 0;
+}
+
+static int read_identity(struct worker_config *worker,
+                         const struct gradwire_elastic_options *options)
+{
+    if (options->name && !body_name_ok(options->name))
+        return error_set(GRADWIRE_EINVAL,
+                         "invalid name '%s' (allowed: 1 to 63 of A-Z a-z 0-9 . _ -)",
+                         options->name);
+    process_choose_name(worker->name, options->name);
+    worker->threads = options->threads > THREADS_MAX ? THREADS_MAX : options->threads;
+    worker->threads += worker->threads == 0;
+    if (getrandom(&worker->instance, sizeof worker->instance, 0) != sizeof worker->instance)
+        return error_set(GRADWIRE_ESYS, "cannot get random bytes: %s", strerror(errno));
+    worker->instance |= 1; /* 0 owns the free samples */
+    return 0;
+}
+
+int options_read_network(struct worker_config *worker, struct host_config *host,
+                         uint8_t key[RDT_KEY_BYTES], const struct gradwire_elastic_options *options)
+{
+    const bool waits = options->wait_ms > 0 && options->wait_ms < INT64_MAX / NS_PER_MS;
+    char why[ERROR_TEXT_MAX];
+    const int count =
+        host_resolve(worker->peers, WORKER_PEERS_MAX, options->coordinator, why, sizeof why);
+
+    if (count < 0)
+        return error_set(count == RDT_EINVAL ? GRADWIRE_EINVAL : GRADWIRE_EPEER, "%s", why);
+    if (worker->peers[0].port == 0)
+        return error_set(GRADWIRE_EINVAL, "%s: invalid port 0 (allowed: 1 to 65535)",
+                         options->coordinator);
+    worker->peers_count = (size_t)count;
+    worker->wait_ns = waits ? (uint64_t)options->wait_ms * NS_PER_MS : UINT64_MAX;
+    *host = (struct host_config){.listen = true,
+                                 .is_embedded = true,
+                                 .connections_max = PEERING_CONNECTIONS_MAX,
+                                 .impaired = options->impair,
+                                 .key = options->key_file ? key : NULL};
+    if (options->impair && rdt_link_parse(&host->impair, options->impair, why, sizeof why) < 0)
+        return error_set(GRADWIRE_EINVAL, "impair: %s", why);
+    if (options->key_file && token_read_key(key, options->key_file, why, sizeof why) < 0)
+        return error_set(GRADWIRE_EINVAL, "%s", why);
+    return read_identity(worker, options);
+}
+
+int options_read_pass(struct pass_settings *out, const struct gradwire_pass *given,
+                      enum elastic_mode mode)
+{
+    struct gradwire_pass pass;
+    const int err = error_check_struct(&pass, sizeof pass, given, "gradwire_pass");
+
+    if (err < 0)
+        return err;
+    *out = (struct pass_settings){
+        .samples = pass.samples,
+        .data_hash = pass.data_hash,
+        .epochs = pass.epochs > 0 ? pass.epochs : 1,
+        .batch = pass.batch,
+        .micro_batch =
+            pass.micro_batch > 0 && pass.micro_batch < pass.batch ? pass.micro_batch : pass.batch,
+        .has_own_data = pass.own_data != 0};
+    if (pass.samples == 0 || !pass_settings_are_valid(out))
+        return error_set(GRADWIRE_EINVAL,
+                         "cannot make steps of %" PRIu32 " samples in micro-batches of %" PRIu32
+                         " from %" PRIu64 " samples (allowed: at least 1 of each, and up to %d "
+                         "micro-batches in a step)",
+                         out->batch, out->micro_batch, pass.samples, TREE_LEAVES_MAX);
+    if (out->has_own_data && mode != ELASTIC_LOCAL)
+        return error_set(GRADWIRE_EINVAL, "members with data of their own need mode local, not %s",
+                         elastic_mode_name(mode));
+    return 0;
+}

@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_OPTIONS_H
+#define LIB_ELASTIC_OPTIONS_H
+
+/* Checks the arguments of the functions in gradwire/elastic.h.  Each returns 0 or an error, with
+ * its text set. */
+
+#include "contribution.h"
+
+#include <cluster/member/config.h>
+#include <cluster/runtime/host.h>
+#include <gradwire/elastic.h>
+
+int options_read_model(struct elastic_model *out, const struct gradwire_elastic_options *options);
+
+/* `host` borrows `key`. */
+int options_read_network(struct worker_config *worker, struct host_config *host,
+                         uint8_t key[RDT_KEY_BYTES],
+                         const struct gradwire_elastic_options *options);
+
+int options_read_pass(struct pass_settings *out, const struct gradwire_pass *given,
+                      enum elastic_mode mode);
+
+#endif

@@ -1,0 +1,608 @@
+/* SPDX-License-Identifier: MIT */
+#include "participant.h"
+
+#include <cluster/member/job.h>
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+#include <math.h>
+
+static const uint64_t report_every_ns = 250000000;
+
+/* How long a busy caller may hold up the group.  A first step may compile the model. */
+static const double patience_ns = 10e9, unmeasured_patience_ns = 600e9, patience_steps = 4;
+
+enum { RATE_BYTES_MIN = 1 << 18 /* the time for fewer is latency */ };
+
+struct program_config {
+    struct worker_config worker;
+    struct participant *participant;
+};
+
+static struct participant *of(const void *state)
+{
+    return *(struct participant *const *)state;
+}
+
+static uint64_t blend(uint64_t mean, uint64_t sample)
+{
+    return mean == 0 ? sample : (3 * mean + sample) / 4;
+}
+
+void participant_init(struct participant *participant, const struct elastic_model *model,
+                      uint64_t instance, struct history history)
+{
+    participant->model = *model;
+    participant->instance = instance;
+    participant->journal.end = history;
+    participant->caller.totals.applied = history.position;
+}
+
+/* ---------- the journal ---------- */
+
+static bool is_active(const struct participant *p)
+{
+    return p->phase == VIEW_INSTALLED || p->phase == VIEW_RUNNING;
+}
+
+/* An active member follows a donor only until it has reached the start of its view. */
+static bool is_current(const struct participant *p)
+{
+    return is_active(p) && p->follower.transfer == 0;
+}
+
+static void append(struct participant *p, struct block *block, const struct entry *entry)
+{
+    const struct contribution *own = contribution_of(entry->list, entry->count, p->instance);
+
+    journal_append(&p->journal, block, entry->hash);
+    if (!own || own->serial == p->offer.contribution.serial || p->offer_position != UINT64_MAX)
+        p->has_offer = false;
+}
+
+static bool have_same_weights(const struct contribution *a, const struct contribution *b)
+{
+    return a->weights_hash == b->weights_hash;
+}
+
+/* A member whose weights differ from most gets a history of its own, and so a snapshot later. */
+static void on_finished(struct participant *p, struct block *block, struct entry *entry)
+{
+    const struct contribution *usual =
+        contribution_majority(entry->list, entry->count, have_same_weights);
+    const uint64_t own_hash = entry->list[p->view.rank].weights_hash;
+
+    entry->before = p->journal.end;
+    entry->hash = hash_mix(hash_mix(entry->before.hash, p->uplink->run_id), p->view_number);
+    if (own_hash != usual->weights_hash) {
+        entry->hash = hash_mix(entry->hash, own_hash);
+        actions_event(p->uplink->out, EVENT_NOTE,
+                      "the weights differ from the group's after step %" PRIu64
+                      ", as they may on unequal hardware; fetching the group's",
+                      p->caller.totals.steps);
+    }
+    for (uint32_t rank = 0; rank < entry->count; rank++)
+        if (entry->list[rank].ends_view || !have_same_weights(&entry->list[rank], usual))
+            p->phase = VIEW_OVER;
+    entry_write(block, entry);
+    append(p, block, entry);
+    p->exchanges++;
+}
+
+static bool on_snapshot(struct participant *p, struct block *block)
+{
+    struct wire_cursor r = wire_reader(block->bytes, block->len);
+    struct history history = {0};
+
+    wire_history(&r, &history);
+    if (r.failed)
+        return false;
+    journal_reset(&p->journal, history);
+    block_release(p->snapshot);
+    p->snapshot = block_hold(block);
+    p->has_offer = false;
+    return true;
+}
+
+static bool on_entry(struct participant *p, struct block *block)
+{
+    struct entry entry;
+
+    if (!entry_read(&entry, block, p->model.count) || !history_equal(entry.before, p->journal.end))
+        return false;
+    append(p, block_hold(block), &entry);
+    return true;
+}
+
+static bool is_journal_full(const struct participant *p)
+{
+    return p->journal.count == JOURNAL_ENTRIES_MAX;
+}
+
+/* false: the donor has sent something that does not fit. */
+static bool follow(struct participant *p)
+{
+    struct follower *follower = &p->follower;
+    bool ok = true;
+
+    follower_advance(follower, p->journal.end, p->peering);
+    for (struct block *block; ok && !is_journal_full(p) && (block = follower_next(follower));) {
+        ok = follower->number > 1 ? on_entry(p, block) : block->len == 0 || on_snapshot(p, block);
+        block_release(block);
+        p->has_state |= ok;
+    }
+    if (follower->rate_bps > 0)
+        p->rate_bps = follower->rate_bps;
+    if (is_active(p) && follower->transfer != 0 && history_equal(p->journal.end, p->view.start)) {
+        follower_set_transfer(follower, 0, 0);
+        p->has_state = true;
+    }
+    return ok;
+}
+
+/* The position from which the trainer still needs entries. */
+static uint64_t unapplied(const struct participant *p)
+{
+    return p->snapshot ? p->journal.end.position - p->journal.count : p->caller.totals.applied;
+}
+
+/* ---------- views ---------- */
+
+static void leave_view(struct participant *p)
+{
+    exchange_close(&p->exchange);
+    p->phase = VIEW_PASSIVE;
+    p->has_offer &= p->offer_view == 0;
+}
+
+static void end_transfers(struct participant *p)
+{
+    donor_set_view(&p->donor, NULL);
+    follower_set_transfer(&p->follower, 0, 0);
+}
+
+static void on_halt(struct participant *p, const struct message *head)
+{
+    p->halt = head->view;
+    if (head->aux == HALT_AFTER_EXCHANGE)
+        return;
+    if (p->view.rank < p->view.size || head->aux == HALT_ALL)
+        follower_set_transfer(&p->follower, 0, 0);
+    leave_view(p);
+}
+
+static void connect_peers(struct participant *p)
+{
+    const struct elastic_view *view = &p->view;
+    struct view_peer peers[ELASTIC_MEMBERS_MAX];
+    uint32_t count = 0;
+
+    for (uint32_t rank = 0; view->rank < view->count && rank < view->count; rank++)
+        if (rank != view->rank)
+            peers[count++] = view->seats[rank].peer;
+    peering_set_view(p->peering, peers, count);
+}
+
+static const char *on_view(struct participant *p, const struct input *input)
+{
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
+    const bool was_on_standby = p->view_number != 0 && p->view.rank == p->view.count;
+    const struct elastic_view *view = &p->view;
+    struct elastic_view next = {.count = 0};
+
+    wire_elastic_view(&r, &next);
+    if (!read_done(&r) || input->head.view == 0)
+        return "cannot read the coordinator's view";
+    leave_view(p);
+    p->view = next;
+    p->uplink->view = p->view_number = input->head.view;
+    p->exchanges = 0;
+    p->wait_ns = 0;
+    connect_peers(p);
+    if (view->rank == view->count) {
+        end_transfers(p);
+        if (!was_on_standby && !p->caller.is_finished)
+            actions_event(p->uplink->out, EVENT_NOTE, "on standby: %s", view->reason);
+        return NULL;
+    }
+    const struct elastic_seat *seat = &view->seats[view->rank];
+
+    donor_set_view(&p->donor, view);
+    follower_set_transfer(&p->follower, seat->transfer, seat->donor);
+    if (seat->transfer == 0 && !history_equal(p->journal.end, view->start))
+        return "the coordinator's view does not fit this member's state";
+    p->has_state |= seat->transfer == 0;
+    if (view->rank >= view->size)
+        return NULL;
+    if (!exchange_open(&p->exchange, p->peering, view, p->model.count))
+        return "not enough memory";
+    p->phase = VIEW_INSTALLED;
+    return NULL;
+}
+
+static const char *on_post(struct participant *p, const struct input *input)
+{
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
+    const bool is_for_exchange = is_active(p) && input->head.view == p->view_number;
+    const bool may_donate = !p->snapshot && p->follower.transfer == 0;
+    uint64_t kind = POST_KINDS;
+    bool ok = true;
+
+    wire_u64(&r, &kind);
+    if (r.failed || kind >= POST_KINDS)
+        ok = false;
+    else if (kind == POST_CONTRIBUTION && is_for_exchange)
+        exchange_on_contribution(&p->exchange, &r);
+    else if (kind == POST_COLLECTIVE && is_for_exchange)
+        exchange_on_chunk(&p->exchange, r.next, r.left);
+    else if (kind == POST_WANT && may_donate)
+        ok = donor_on_want(&p->donor, &p->journal, &r);
+    else if (kind == POST_PIECE)
+        ok = follower_on_piece(&p->follower, &r, p->uplink->now);
+    return ok ? NULL : "cannot read or store another member's message";
+}
+
+static const char *on_message(void *state, const struct input *input)
+{
+    struct participant *p = of(state);
+
+    if (input->head.kind == MSG_CHUNK)
+        return on_post(p, input);
+    if (!step_same_conn(input->conn, p->uplink->conn))
+        return NULL;
+    if (input->head.kind == MSG_GROUP_VIEW)
+        return on_view(p, input);
+    if (input->head.kind == MSG_GROUP_HALT)
+        on_halt(p, &input->head);
+    if (input->head.kind == MSG_GROUP_START && p->phase == VIEW_INSTALLED) {
+        p->phase = VIEW_RUNNING;
+        p->follower.want_ns = p->follower.want_ns == UINT64_MAX ? UINT64_MAX : 0;
+    }
+    return NULL;
+}
+
+/* ---------- exchanges ---------- */
+
+static void wake_at(struct participant *p, uint64_t at_ns)
+{
+    if (at_ns < p->deadline_ns)
+        p->deadline_ns = at_ns;
+}
+
+/* When this member joins a round that others have started, even with nothing to offer. */
+static uint64_t empty_round_ns(const struct participant *p)
+{
+    uint64_t since_ns = 0;
+    const struct contribution *other = exchange_waiting(&p->exchange, &since_ns);
+
+    if (!other || other->content != CONTENT_DELTA || journal_is_long(&p->journal, unapplied(p)))
+        return UINT64_MAX;
+    return since_ns + (p->caller.is_idle ? 0 : p->view.period_ns);
+}
+
+static void start_exchange(struct participant *p)
+{
+    struct offer offer = {.contribution = {.content = CONTENT_DELTA,
+                                           .wanted = p->caller.wanted,
+                                           .unit = p->caller.unit}};
+
+    if (p->has_offer) {
+        offer = p->offer;
+    } else if (p->uplink->now < empty_round_ns(p)) {
+        wake_at(p, empty_round_ns(p));
+        return;
+    }
+    offer.contribution.instance = p->instance;
+    offer.contribution.is_local = p->view.is_local;
+    offer.contribution.ends_view = p->halt > p->halted;
+    exchange_start(&p->exchange, &p->journal, &offer);
+}
+
+static void measure_exchange(struct participant *p, const struct entry *entry, uint64_t wait_ns)
+{
+    uint64_t bytes = 0;
+    const uint64_t rate_bps = peers_take_rate(&p->peering->peers, &bytes);
+
+    if (entry->list[0].content != CONTENT_SETTINGS)
+        p->wait_ns = blend(p->wait_ns, wait_ns);
+    if (bytes >= RATE_BYTES_MIN && p->view.size > 1)
+        p->rate_bps = blend(p->rate_bps, rate_bps);
+}
+
+static void advance_exchange(struct participant *p)
+{
+    struct entry entry;
+    uint64_t wait_ns = 0;
+
+    if (p->phase != VIEW_RUNNING || !is_current(p) || is_journal_full(p))
+        return;
+    if (!p->exchange.block)
+        start_exchange(p);
+    if (exchange_advance(&p->exchange))
+        wake_at(p, 0);
+    struct block *block = exchange_finish(&p->exchange, &entry, &wait_ns);
+
+    if (block) {
+        measure_exchange(p, &entry, wait_ns);
+        on_finished(p, block, &entry);
+        wake_at(p, 0);
+    }
+}
+
+/* A graceful halt takes effect after the next exchange, unless none is to be expected. */
+static void advance_halt(struct participant *p)
+{
+    const bool is_resting = !p->caller.is_in_pass && !p->exchange.block && !p->has_offer;
+
+    if (p->halt == p->halted || (is_active(p) && !is_resting))
+        return;
+    if (is_active(p)) {
+        follower_set_transfer(&p->follower, 0, 0);
+        leave_view(p);
+    }
+    p->halted = p->halt;
+}
+
+/* ---------- reports ---------- */
+
+static bool is_stalled(struct participant *p)
+{
+    const struct caller *caller = &p->caller;
+    const double step_ns = (double)caller->times.sample_ns * caller->totals.micro_batch +
+                           (double)caller->times.apply_ns;
+    const double limit_ns = caller->times.sample_ns == 0
+                                ? unmeasured_patience_ns
+                                : fmax(patience_ns, patience_steps * step_ns);
+    uint64_t since_ns = 0;
+    const struct contribution *other = exchange_waiting(&p->exchange, &since_ns);
+    const bool is_needed = other || unapplied(p) < p->journal.end.position;
+
+    if (caller->is_finished)
+        return other && other->content != CONTENT_DELTA;
+    if (journal_is_long(&p->journal, unapplied(p)) ||
+        (is_needed && !caller->is_waiting && p->uplink->now > caller->busy_ns &&
+         (double)(p->uplink->now - caller->busy_ns) > limit_ns))
+        p->gave_way_ns = p->uplink->now;
+    return p->gave_way_ns > caller->busy_ns && !caller->is_waiting;
+}
+
+static uint64_t longest_rtt_ns(const struct participant *p)
+{
+    const struct peers *peers = &p->peering->peers;
+    const uint64_t hub_ns = step_conn_stats(p->uplink->ep, p->uplink->conn).rtt_min_ns;
+    uint64_t longest_ns = peers->count == 0 ? hub_ns : 0;
+
+    for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
+        const uint64_t rtt_ns =
+            peer->link ? step_conn_stats(p->uplink->ep, peer->link->conn).rtt_min_ns : 2 * hub_ns;
+
+        longest_ns = rtt_ns > longest_ns ? rtt_ns : longest_ns;
+    }
+    return longest_ns;
+}
+
+static bool is_urgent(const struct elastic_report *now, const struct elastic_report *last)
+{
+    enum { TRIAL_EXCHANGES = 4 }; /* the coordinator plans again after these */
+
+    return now->installed != last->installed || now->halted != last->halted ||
+           now->is_view_over != last->is_view_over || now->is_stalled != last->is_stalled ||
+           now->is_finished != last->is_finished || now->is_caught_up > last->is_caught_up ||
+           now->totals.batch != last->totals.batch ||
+           now->totals.micro_batch != last->totals.micro_batch ||
+           (now->exchanges != last->exchanges && now->exchanges <= TRIAL_EXCHANGES) ||
+           (now->is_finished && !history_equal(now->history, last->history));
+}
+
+static void report(struct participant *p)
+{
+    const uint64_t lag = p->journal.end.position - unapplied(p);
+    const bool is_following = p->follower.number > 0 && !p->snapshot;
+    struct elastic_report now = {.history = p->journal.end,
+                                 .installed = p->view_number,
+                                 .halted = p->halted,
+                                 .exchanges = p->exchanges,
+                                 .is_view_over = p->phase == VIEW_OVER,
+                                 .is_caught_up = is_following && p->follower.backlog + lag <= 1 &&
+                                                 p->caller.is_in_pass,
+                                 .is_stalled = is_stalled(p),
+                                 .is_finished = p->caller.is_finished && lag == 0 && !p->snapshot,
+                                 .totals = p->caller.totals,
+                                 .times = p->caller.times};
+    uint8_t body[ELASTIC_BODY_MAX];
+    struct wire_cursor w = wire_writer(body, sizeof body);
+
+    if (p->uplink->now < p->report_ns && !is_urgent(&now, &p->reported))
+        return;
+    now.times.wait_ns = p->wait_ns;
+    now.times.rate_bps = p->rate_bps;
+    now.times.rtt_ns = longest_rtt_ns(p);
+    wire_elastic_report(&w, &now);
+    actions_copy_body(p->uplink->out,
+                      uplink_send(p->uplink, (struct message){.kind = MSG_GROUP_REPORT}), body,
+                      w.len);
+    p->reported = now;
+    p->report_ns = p->uplink->now + report_every_ns;
+}
+
+static void describe(struct participant *p)
+{
+    uint8_t body[ELASTIC_BODY_MAX];
+    struct wire_cursor w = wire_writer(body, sizeof body);
+
+    wire_elastic_model(&w, &p->model);
+    actions_copy_body(p->uplink->out,
+                      uplink_send(p->uplink, (struct message){.kind = MSG_GROUP_DESCRIBE}), body,
+                      w.len);
+    p->is_described = true;
+    p->report_ns = 0;
+}
+
+/* ---------- the job ---------- */
+
+static void init(void *state, const struct worker_config *config, struct uplink *uplink,
+                 struct peering *peering)
+{
+    struct participant *p = ((const struct program_config *)config)->participant;
+
+    *(struct participant **)state = p;
+    p->uplink = uplink;
+    p->peering = peering;
+}
+
+static void halt(void *state)
+{
+    struct participant *p = of(state);
+
+    leave_view(p);
+    end_transfers(p);
+    p->is_connected = p->is_described = false;
+    p->view_number = p->halt = p->halted = 0;
+}
+
+static struct node_job_error prepare(void *state, const struct message *welcome,
+                                     const uint8_t *body)
+{
+    (void)state;
+    (void)welcome;
+    (void)body;
+    return (struct node_job_error){.text = NULL};
+}
+
+static struct body_ready start(void *state)
+{
+    of(state)->is_connected = true;
+    return (struct body_ready){.fingerprint = 0};
+}
+
+static const char *advance(void *state)
+{
+    struct participant *p = of(state);
+    const uint64_t needed = donor_needed(&p->donor);
+
+    p->deadline_ns = UINT64_MAX;
+    if (!p->is_described)
+        describe(p);
+    journal_trim(&p->journal, needed < unapplied(p) ? needed : unapplied(p));
+    if (!follow(p))
+        return "the state from another member does not fit this one";
+    advance_exchange(p);
+    if (p->exchange.has_failed)
+        return "another member's update does not fit this one";
+    advance_halt(p);
+    donor_advance(&p->donor, &p->journal, p->peering);
+    report(p);
+    wake_at(p, p->report_ns);
+    if (p->follower.transfer != 0)
+        wake_at(p, p->follower.want_ns);
+    return NULL;
+}
+
+static bool is_blocked(const void *state)
+{
+    return is_active(of(state)) && of(state)->caller.is_in_pass;
+}
+
+static bool is_computing(const void *state)
+{
+    return !of(state)->caller.is_waiting;
+}
+
+static const struct node_job_type *select_job(const struct worker_config *config, uint64_t purpose,
+                                              const char **objection)
+{
+    static const struct node_job_type type = {.size = sizeof(struct participant *),
+                                              .is_persistent = true,
+                                              .init = init,
+                                              .close = halt,
+                                              .prepare = prepare,
+                                              .start = start,
+                                              .message = on_message,
+                                              .advance = advance,
+                                              .halt = halt,
+                                              .is_blocked = is_blocked,
+                                              .is_computing = is_computing};
+
+    (void)config;
+    *objection = "this process brings its own model, and joins only 'gradwire-coordinator group'";
+    return purpose == PURPOSE_GROUP ? &type : NULL;
+}
+
+void participant_fini(struct participant *participant)
+{
+    halt(&participant);
+    journal_reset(&participant->journal, participant->journal.end);
+    block_release(participant->snapshot);
+    participant->snapshot = NULL;
+}
+
+int participant_open_worker(struct worker **out, struct participant *participant,
+                            const struct worker_config *config)
+{
+    static const struct worker_program program = {.config_len = sizeof(struct program_config),
+                                                  .select = select_job};
+    const struct program_config own = {*config, participant};
+
+    return worker_open(out, &own.worker, &program);
+}
+
+void participant_step(struct participant *participant, struct worker *worker,
+                      const struct input *input, uint64_t now_ns, struct actions *out)
+{
+    const char *failure = participant->caller.failure;
+
+    participant->has_news = false;
+    if (input->kind == IN_STOP && failure[0] && participant->is_connected) {
+        uint8_t body[BODY_REFUSE_MAX];
+
+        participant->uplink->out = out;
+        actions_copy_body(out,
+                          uplink_send(participant->uplink,
+                                      (struct message){.kind = MSG_LEAVE, .aux = LEAVE_DECLINED}),
+                          body, body_refuse_encode(failure, body));
+    }
+    worker_step(worker, input, now_ns, out);
+}
+
+uint64_t participant_deadline(const struct participant *participant, const struct worker *worker)
+{
+    const uint64_t worker_ns = worker_deadline(worker);
+    const uint64_t own_ns = participant->has_news ? 0 : participant->deadline_ns;
+
+    return participant->is_connected && own_ns < worker_ns ? own_ns : worker_ns;
+}
+
+bool participant_take_change(struct participant *participant)
+{
+    const struct participant *p = participant;
+    const uint64_t facts[] = {p->journal.end.hash,
+                              p->view_number,
+                              p->has_state,
+                              p->has_offer,
+                              p->snapshot != NULL,
+                              participant_is_due(p),
+                              donor_needs_snapshot(&p->donor)};
+    const uint64_t before = p->seen;
+
+    participant->seen = 0;
+    for (size_t i = 0; i < sizeof facts / sizeof *facts; i++)
+        participant->seen = hash_mix(p->seen, facts[i]);
+    return p->seen != before;
+}
+
+bool participant_is_due(const struct participant *participant)
+{
+    return is_current(participant) && !participant->has_offer && !participant->exchange.block;
+}
+
+void participant_offer(struct participant *participant, const struct offer *offer)
+{
+    assert(!participant->has_offer);
+    assert(participant->caller.totals.applied == participant->journal.end.position);
+    assert(offer->contribution.serial != 0);
+    assert(offer->delta || participant_is_due(participant));
+    participant->offer = *offer;
+    participant->offer_position = offer->delta ? UINT64_MAX : participant->journal.end.position;
+    participant->offer_view = offer->delta ? 0 : participant->view_number;
+    participant->has_offer = participant->has_news = true;
+}

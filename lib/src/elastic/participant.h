@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_PARTICIPANT_H
+#define LIB_ELASTIC_PARTICIPANT_H
+
+/*
+ * The network side of a member of an elastic group: a job of the worker (cluster/member), without
+ * I/O.  It takes part in views and exchanges, and fills the journal.  The trainer (trainer.h), on
+ * the caller's thread, empties the journal and makes the offers.  Both run under one lock.
+ */
+
+#include "exchange.h"
+#include "transfer.h"
+
+#include <cluster/member/worker.h>
+
+/* What the trainer keeps up to date. */
+struct caller {
+    struct elastic_totals totals;
+    struct elastic_times times;
+    uint64_t wanted; /* as in a contribution, for rounds to which it offers nothing */
+    uint32_t unit;
+    bool is_waiting;  /* for a task; otherwise it has been busy ... */
+    uint64_t busy_ns; /* ... since this time */
+    bool is_in_pass;  /* in the one that its history has reached */
+    bool is_idle;     /* in local mode: it has no samples, and nothing to offer */
+    bool is_finished;
+    char failure[BODY_TEXT_MAX]; /* why it leaves; "": it does not */
+};
+
+struct participant {
+    struct elastic_model model;
+    uint64_t instance;
+    struct caller caller;
+    bool has_news; /* from the trainer: the worker must take a step */
+
+    struct journal journal;
+    struct block *snapshot; /* received, and not yet loaded; the journal begins after it */
+    bool has_state;         /* its history has been that of the group */
+    bool has_offer;
+    struct offer offer;
+    uint64_t offer_position, offer_view; /* UINT64_MAX, 0: any */
+
+    /* NULL, and all the rest unused, before the first WELCOME. */
+    struct uplink *uplink;
+    struct peering *peering;
+    bool is_connected, is_described;
+    uint64_t view_number; /* 0: none on this connection */
+    struct elastic_view view;
+    enum view_phase {
+        VIEW_PASSIVE,   /* it is not active, or has been halted */
+        VIEW_INSTALLED, /* the others may not have it yet */
+        VIEW_RUNNING,
+        VIEW_OVER
+    } phase;
+    uint64_t halt, halted; /* the latest GROUP_HALT received, and carried out */
+    struct exchange exchange;
+    struct donor donor;
+    struct follower follower;
+    uint32_t exchanges;
+    uint64_t wait_ns, rate_bps;
+    uint64_t gave_way_ns; /* when it last found that its caller holds up the group; 0: never */
+    struct elastic_report reported;
+    uint64_t report_ns, deadline_ns;
+    uint64_t seen; /* by participant_take_change */
+};
+
+/* On zeroed memory. */
+void participant_init(struct participant *participant, const struct elastic_model *model,
+                      uint64_t instance, struct history history);
+void participant_fini(struct participant *participant);
+
+/* A worker whose only job is this participant, which must outlive it.  Use worker_run with it, and
+ * the next two in place of worker_step and worker_deadline.  Negative: no memory. */
+int participant_open_worker(struct worker **out, struct participant *participant,
+                            const struct worker_config *config);
+void participant_step(struct participant *participant, struct worker *worker,
+                      const struct input *input, uint64_t now_ns, struct actions *out);
+uint64_t participant_deadline(const struct participant *participant, const struct worker *worker);
+
+/* ---------- for the trainer ---------- */
+
+/* Whether anything that the trainer may be waiting for has happened since the last call. */
+bool participant_take_change(struct participant *participant);
+
+/* Whether the next exchange needs this member. */
+bool participant_is_due(const struct participant *participant);
+
+/* The trainer has applied the whole journal.  A delta waits for whichever exchange can carry it,
+ * and is dropped only if the group goes on without this member.  Other offers are for the next
+ * exchange of this view. */
+void participant_offer(struct participant *participant, const struct offer *offer);
+
+#endif

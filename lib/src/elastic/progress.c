@@ -1,0 +1,326 @@
+/* SPDX-License-Identifier: MIT */
+#include "progress.h"
+
+#include <math.h>
+
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* ---------- ranges; free ones have the owner 0 ---------- */
+
+static uint64_t ranges_total(const struct sample_ranges *ranges, uint64_t owner)
+{
+    uint64_t total = 0;
+
+    for (const struct sample_range *at = ranges->list; at < ranges->list + ranges->count; at++)
+        total += at->owner == owner ? at->end - at->first : 0;
+    return total;
+}
+
+static void ranges_remove(struct sample_ranges *ranges, uint32_t idx)
+{
+    ranges->count--;
+    memmove(&ranges->list[idx], &ranges->list[idx + 1],
+            (ranges->count - idx) * sizeof *ranges->list);
+}
+
+static void ranges_drop_first(struct sample_ranges *ranges, uint64_t owner, uint64_t count)
+{
+    for (uint32_t i = 0; count > 0;) {
+        struct sample_range *range = &ranges->list[i];
+
+        assert(i < ranges->count);
+        const uint64_t taken =
+            range->owner == owner ? smaller(count, range->end - range->first) : 0;
+
+        range->first += taken;
+        count -= taken;
+        if (range->first == range->end)
+            ranges_remove(ranges, i);
+        else
+            i++;
+    }
+}
+
+static void ranges_list(const struct sample_ranges *ranges, uint64_t owner, uint64_t skipped,
+                        uint32_t count, uint64_t *out)
+{
+    for (const struct sample_range *at = ranges->list; count > 0; at++) {
+        assert(at < ranges->list + ranges->count);
+        if (at->owner != owner)
+            continue;
+        const uint64_t passed = smaller(skipped, at->end - at->first);
+
+        skipped -= passed;
+        for (uint64_t sample = at->first + passed; sample < at->end && count > 0; sample++, count--)
+            *out++ = sample;
+    }
+}
+
+static void join_next(struct sample_ranges *ranges, uint32_t idx)
+{
+    if (idx + 1 < ranges->count && ranges->list[idx].end == ranges->list[idx + 1].first) {
+        ranges->list[idx].end = ranges->list[idx + 1].end;
+        ranges_remove(ranges, idx + 1);
+    }
+}
+
+static void release(struct progress *progress, uint32_t lease)
+{
+    const struct sample_range range = progress->leases.list[lease];
+    struct sample_ranges *free = &progress->free;
+    uint32_t at = 0;
+
+    ranges_remove(&progress->leases, lease);
+    while (at < free->count && free->list[at].first < range.first)
+        at++;
+    assert(free->count < PROGRESS_RANGES_MAX);
+    memmove(&free->list[at + 1], &free->list[at], (free->count++ - at) * sizeof *free->list);
+    free->list[at] = (struct sample_range){range.first, range.end, 0};
+    join_next(free, at);
+    if (at > 0)
+        join_next(free, at - 1);
+}
+
+/* With no space for another range, a whole free one is leased. */
+static void lease(struct progress *progress, uint64_t owner, uint64_t count)
+{
+    while (count > 0 && progress->free.count > 0) {
+        const struct sample_range free = progress->free.list[0];
+        const bool is_full = progress->free.count + progress->leases.count == PROGRESS_RANGES_MAX;
+        const uint64_t taken = smaller(is_full ? UINT64_MAX : count, free.end - free.first);
+
+        ranges_drop_first(&progress->free, 0, taken);
+        progress->leases.list[progress->leases.count++] =
+            (struct sample_range){free.first, free.first + taken, owner};
+        count -= smaller(count, taken);
+    }
+}
+
+/* ---------- exchanges ---------- */
+
+/* When too few samples are left for all wishes, each member gets the same fraction of its own, so
+ * that all finish together.  Grants are whole local steps, and never leave a single sample over. */
+static void grant_leases(struct progress *progress, const struct contribution *list, uint32_t count)
+{
+    double wanted = 0, unused = (double)ranges_total(&progress->free, 0);
+
+    for (uint32_t i = 0; i < count; i++) {
+        wanted += (double)list[i].wanted;
+        unused += (double)progress_leased(progress, list[i].instance);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        const uint64_t held = progress_leased(progress, list[i].instance);
+        const uint64_t unit = list[i].unit > 0 ? list[i].unit : 1;
+        const uint64_t target =
+            list[i].wanted > 0 ? (uint64_t)ceil((double)list[i].wanted * fmin(unused / wanted, 1))
+                               : 0;
+        const uint64_t grant = target > held ? (target - held + unit - 1) / unit * unit : 0;
+
+        lease(progress, list[i].instance,
+              grant + (grant > 0 && ranges_total(&progress->free, 0) == grant + 1));
+    }
+}
+
+static void update_leases(struct progress *progress, const struct contribution *list,
+                          uint32_t count)
+{
+    for (uint32_t i = progress->leases.count; i-- > 0;) {
+        const struct contribution *owner =
+            contribution_of(list, count, progress->leases.list[i].owner);
+
+        if (!owner || owner->wanted == 0)
+            release(progress, i);
+    }
+    grant_leases(progress, list, count);
+}
+
+static bool have_same_settings(const struct contribution *a, const struct contribution *b)
+{
+    return pass_settings_equal(&a->settings, &b->settings);
+}
+
+static void open_pass(struct progress *progress, const struct pass_settings *settings)
+{
+    progress->is_open = true;
+    progress->settings = *settings;
+    progress->free.count = !settings->has_own_data;
+    progress->free.list[0] = (struct sample_range){0, settings->samples * settings->epochs, 0};
+}
+
+static void close_pass(struct progress *progress)
+{
+    progress->earlier_steps = progress_steps(progress, 0);
+    progress->used = 0;
+    progress->is_open = false;
+    progress->passes++;
+}
+
+static bool use_samples(struct progress *progress, const struct contribution *list, uint32_t count)
+{
+    const bool is_shared = !progress->settings.has_own_data;
+    uint64_t samples = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        if (is_shared && list[i].is_local) {
+            if (list[i].samples > progress_leased(progress, list[i].instance))
+                return false;
+            ranges_drop_first(&progress->leases, list[i].instance, list[i].samples);
+        }
+        samples += list[i].samples;
+        loss_add(&progress->loss, list[i].loss);
+    }
+    if (!list->is_local) {
+        if (progress->is_local || !is_shared || samples != progress_step_len(progress))
+            return false;
+        ranges_drop_first(&progress->free, 0, samples);
+    }
+    progress->used += samples;
+    progress->samples += samples;
+    return true;
+}
+
+static bool is_complete(const struct progress *progress, const struct contribution *list,
+                        uint32_t count)
+{
+    for (uint32_t i = 0; progress->settings.has_own_data && i < count; i++)
+        if (list[i].wanted > 0)
+            return false;
+    return progress->free.count + progress->leases.count == 0;
+}
+
+bool progress_apply(struct progress *progress, const struct contribution *list, uint32_t count)
+{
+    assert(count > 0);
+    if (progress->is_open == (list->content == CONTENT_SETTINGS))
+        return false;
+    if (!progress->is_open)
+        open_pass(progress, &contribution_majority(list, count, have_same_settings)->settings);
+    else if (!use_samples(progress, list, count))
+        return false;
+    progress->is_local |= list->is_local;
+    if (list->is_local)
+        update_leases(progress, list, count);
+    if (is_complete(progress, list, count))
+        close_pass(progress);
+    return true;
+}
+
+void progress_free_leases(struct progress *progress)
+{
+    while (progress->leases.count > 0)
+        release(progress, progress->leases.count - 1);
+    progress->is_local = false;
+}
+
+/* ---------- queries ---------- */
+
+uint64_t progress_steps(const struct progress *progress, uint64_t more)
+{
+    const struct pass_settings *settings = &progress->settings;
+    const uint64_t used = progress->used + more;
+
+    if (!progress->is_open)
+        return progress->earlier_steps;
+    if (settings->has_own_data)
+        return progress->earlier_steps + used / settings->batch;
+    const uint64_t epoch_steps = (settings->samples - 1) / settings->batch + 1;
+    const uint64_t within = smaller(used, settings->samples * settings->epochs);
+
+    return progress->earlier_steps + within / settings->samples * epoch_steps +
+           within % settings->samples / settings->batch;
+}
+
+uint32_t progress_step_len(const struct progress *progress)
+{
+    const struct sample_ranges *free = &progress->free;
+    const uint64_t epoch_len = progress->settings.samples;
+    uint64_t len = 0;
+
+    assert(epoch_len > 0);
+    const uint64_t epoch_end = (free->list[0].first / epoch_len + 1) * epoch_len;
+
+    for (uint32_t i = 0; i < free->count && free->list[i].first < epoch_end; i++)
+        len += smaller(free->list[i].end, epoch_end) - free->list[i].first;
+    return (uint32_t)smaller(len, progress->settings.batch);
+}
+
+void progress_list_free(const struct progress *progress, uint64_t skipped, uint32_t count,
+                        uint64_t *out)
+{
+    ranges_list(&progress->free, 0, skipped, count, out);
+}
+
+void progress_list_leased(const struct progress *progress, uint64_t owner, uint64_t skipped,
+                          uint32_t count, uint64_t *out)
+{
+    ranges_list(&progress->leases, owner, skipped, count, out);
+}
+
+uint64_t progress_leased(const struct progress *progress, uint64_t owner)
+{
+    return ranges_total(&progress->leases, owner);
+}
+
+struct elastic_totals progress_totals(const struct progress *progress)
+{
+    const struct pass_settings *settings = &progress->settings;
+    const uint64_t all = settings->samples * settings->epochs;
+    const uint64_t last = progress->is_open ? smaller(progress->used, all - 1) : all - 1;
+
+    return (struct elastic_totals){.batch = settings->batch,
+                                   .micro_batch = settings->micro_batch,
+                                   .steps = progress_steps(progress, 0),
+                                   .steps_total = all > 0 ? progress_steps(progress, all) : 0,
+                                   .samples = progress->samples,
+                                   .epoch = all > 0 ? (uint32_t)(last / settings->samples) : 0,
+                                   .epochs = settings->epochs,
+                                   .loss = progress->loss,
+                                   .is_local = progress->is_local};
+}
+
+/* ---------- layout ---------- */
+
+static void wire_ranges(struct wire_cursor *c, struct sample_ranges *ranges, uint64_t end,
+                        bool are_leases)
+{
+    wire_narrow(c, &ranges->count, 2);
+    if (!wire_check(c, ranges->count <= PROGRESS_RANGES_MAX))
+        ranges->count = 0;
+    for (struct sample_range *at = ranges->list; at < ranges->list + ranges->count; at++) {
+        wire_u64(c, &at->first);
+        wire_u64(c, &at->end);
+        if (are_leases)
+            wire_u64(c, &at->owner);
+        else
+            at->owner = 0;
+        wire_check(c, at->first < at->end && at->end <= end);
+        wire_check(c, are_leases || at == ranges->list || at[-1].end <= at->first);
+    }
+}
+
+void wire_progress(struct wire_cursor *c, struct progress *progress)
+{
+    bool *const flags[] = {&progress->is_open, &progress->is_local};
+    struct pass_settings *settings = &progress->settings;
+
+    wire_u32(c, &progress->passes);
+    wire_flags(c, flags, sizeof flags / sizeof *flags);
+    wire_pass_settings(c, settings);
+    wire_u64(c, &progress->earlier_steps);
+    wire_u64(c, &progress->used);
+    wire_u64(c, &progress->samples);
+    wire_loss(c, &progress->loss);
+    wire_ranges(c, &progress->free, settings->samples * settings->epochs, false);
+    wire_ranges(c, &progress->leases, settings->samples * settings->epochs, true);
+    const uint32_t ranges = progress->free.count + progress->leases.count;
+    const bool has_begun = progress->is_open || progress->passes > 0;
+
+    wire_check(c, ranges <= PROGRESS_RANGES_MAX);
+    wire_check(c, has_begun ? pass_settings_are_valid(settings)
+                            : pass_settings_equal(settings, &(struct pass_settings){0}));
+    wire_check(c, (ranges > 0) == (progress->is_open && !settings->has_own_data));
+    wire_check(c, progress->is_local || progress->leases.count == 0);
+}

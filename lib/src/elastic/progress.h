@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_PROGRESS_H
+#define LIB_ELASTIC_PROGRESS_H
+
+/*
+ * Which samples of a run have been used.  Every member derives the same from the same exchanges.
+ *
+ * A sample is numbered epoch * samples of an epoch + position.  Until it has been used it is either
+ * free or, in local mode, leased to one member.  A member uses its leases in the order of their
+ * grant, and loses them in the first exchange that it has no part in.
+ */
+
+#include "contribution.h"
+
+enum { PROGRESS_RANGES_MAX = 1024 /* free and leased together */ };
+
+struct sample_range {
+    uint64_t first, end;
+    uint64_t owner; /* of a lease */
+};
+
+struct sample_ranges {
+    uint32_t count;
+    struct sample_range list[PROGRESS_RANGES_MAX];
+};
+
+/* Starts zeroed. */
+struct progress {
+    uint32_t passes; /* completed */
+    bool is_open, is_local;
+    struct pass_settings settings; /* of the open pass, or the last one */
+    uint64_t earlier_steps;        /* of completed passes */
+    uint64_t used;                 /* samples of the open pass */
+    uint64_t samples;              /* of all passes, as is the next */
+    struct loss loss;
+    struct sample_ranges free; /* sorted */
+    struct sample_ranges leases;
+};
+
+void wire_progress(struct wire_cursor *c, struct progress *progress);
+
+/* Takes the contributions to one exchange.  false: it cannot follow the earlier ones. */
+bool progress_apply(struct progress *progress, const struct contribution *list, uint32_t count);
+
+/* For a checkpoint, from which other members may resume in any mode. */
+void progress_free_leases(struct progress *progress);
+
+/* Steps of the run, once `more` further samples have been used. */
+uint64_t progress_steps(const struct progress *progress, uint64_t more);
+
+/* The number of samples of the next synchronous step, which are the first free ones. */
+uint32_t progress_step_len(const struct progress *progress);
+
+/* Each lists `count` samples after the first `skipped`.  They must exist. */
+void progress_list_free(const struct progress *progress, uint64_t skipped, uint32_t count,
+                        uint64_t *out);
+void progress_list_leased(const struct progress *progress, uint64_t owner, uint64_t skipped,
+                          uint32_t count, uint64_t *out);
+
+uint64_t progress_leased(const struct progress *progress, uint64_t owner);
+
+struct elastic_totals progress_totals(const struct progress *progress);
+
+#endif

@@ -1,0 +1,693 @@
+/* SPDX-License-Identifier: MIT */
+#include "trainer.h"
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+#include <math.h>
+
+/* A member holds enough samples to keep working while the group notices that another is gone. */
+static const double lease_ns = 3e9;
+
+enum {
+    PROGRESS_VERSION = 1,
+    HASH_EVERY = 32, /* synchronous exchanges */
+    WARM_UP_TASKS = 2,
+    LEASE_STEPS_MIN = 8,
+    LEASE_STEPS_MAX = 1 << 16
+};
+
+static void wire_checkpoint(struct wire_cursor *c, uint64_t *applied, uint64_t *own_used,
+                            struct progress *progress)
+{
+    uint32_t version = PROGRESS_VERSION;
+
+    wire_u32(c, &version);
+    wire_u64(c, applied);
+    wire_u64(c, own_used);
+    wire_progress(c, progress);
+    wire_check(c, version == PROGRESS_VERSION && !progress->is_local && *applied < UINT64_MAX / 2);
+}
+
+bool trainer_init(struct trainer *t, struct participant *participant,
+                  const struct elastic_model *model, uint64_t instance, uint64_t state_hash,
+                  struct wire_cursor *resumed)
+{
+    t->participant = participant;
+    t->step.floats = t->rounds.floats = model->count;
+    t->loss = (double)NAN;
+    if (resumed)
+        wire_checkpoint(resumed, &t->applied, &t->own_used, &t->progress);
+    participant_init(participant, model, instance,
+                     (struct history){t->applied, hash_mix(state_hash, t->progress.samples)});
+    return !resumed || read_done(resumed);
+}
+
+void trainer_fini(struct trainer *t)
+{
+    participant_fini(t->participant);
+    block_release(t->held);
+    block_release(t->saved);
+    step_fini(&t->step);
+    rounds_close(&t->rounds);
+}
+
+void trainer_write_progress(const struct trainer *t, struct wire_cursor *w)
+{
+    struct progress progress = t->progress;
+    uint64_t applied = t->applied, own_used = t->own_used;
+
+    progress_free_leases(&progress);
+    wire_checkpoint(w, &applied, &own_used, &progress);
+}
+
+static void cancel_compute(struct trainer *t)
+{
+    if (t->task != GRADWIRE_TASK_COMPUTE)
+        return;
+    t->task = GRADWIRE_TASK_NONE;
+    t->step.is_open = false;
+}
+
+void trainer_begin(struct trainer *t, const struct pass_settings *settings)
+{
+    cancel_compute(t);
+    t->goal = GOAL_PASS;
+    t->settings = *settings;
+    t->settings.has_own_data &= !t->is_alone;
+    t->own_samples = settings->samples * settings->epochs;
+    if (t->settings.has_own_data)
+        t->settings.samples = t->settings.data_hash = 0;
+}
+
+void trainer_finish(struct trainer *t)
+{
+    cancel_compute(t);
+    t->goal = GOAL_FINISH;
+}
+
+static enum trainer_result fail_memory(struct trainer *t)
+{
+    failure_set(&t->failure, GRADWIRE_ENOMEM, "not enough memory for vectors of %zu floats",
+                t->step.floats);
+    return TRAINER_FAILED;
+}
+
+/* ---------- results and work, without the lock ---------- */
+
+static uint64_t blend(uint64_t mean, uint64_t sample)
+{
+    return mean == 0 ? sample + 1 : (7 * mean + sample + 1) / 8;
+}
+
+static void fail_not_finite(struct trainer *t, const char *what)
+{
+    failure_set(&t->failure, GRADWIRE_ENUMERIC,
+                "this member's %s NaN or infinity at step %" PRIu64
+                "; lower the learning rate, or check its data and hardware",
+                what, t->step_number + 1);
+}
+
+static void take_leaf(struct trainer *t, double loss, uint64_t taken_ns)
+{
+    const uint32_t before = t->step.computed;
+
+    if (!step_add_leaf(&t->step, loss))
+        fail_not_finite(t, "gradient has");
+    if (t->measured++ <= WARM_UP_TASKS)
+        t->times.sample_ns = t->times.apply_ns = 0;
+    t->times.sample_ns = blend(t->times.sample_ns, taken_ns / (t->step.computed - before));
+}
+
+static void take_state(struct trainer *t, const struct gradwire_task *task, uint64_t hash)
+{
+    struct snapshot snapshot = {{t->applied, hash}, t->rounds.agreed, task->state, task->state_len};
+
+    t->saved = snapshot_write(&snapshot, &t->progress, t->step.floats);
+    if (!t->saved)
+        fail_memory(t);
+}
+
+void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t now_ns)
+{
+    const bool is_timed = task->seconds > 0 && task->seconds < 1e6;
+    const uint64_t taken_ns = is_timed ? (uint64_t)(1e9 * task->seconds) : now_ns - t->task_ns;
+
+    switch (t->task) {
+    case GRADWIRE_TASK_COMPUTE:
+        take_leaf(t, task->loss, taken_ns);
+        break;
+    case GRADWIRE_TASK_STEP:
+        t->times.apply_ns = blend(t->times.apply_ns, taken_ns);
+        break;
+    case GRADWIRE_TASK_GET_WEIGHTS:
+    case GRADWIRE_TASK_SET_WEIGHTS:
+        t->round_cpu_ns += 2 * taken_ns; /* rounds_update takes about as long */
+        break;
+    case GRADWIRE_TASK_HASH:
+        t->hash = task->hash | 1;
+        t->hashed = t->applied + 1;
+        break;
+    case GRADWIRE_TASK_SAVE:
+        take_state(t, task, t->hash);
+        break;
+    case GRADWIRE_TASK_NONE:
+    case GRADWIRE_TASK_DONE:
+    case GRADWIRE_TASK_LOAD:
+        break;
+    }
+    t->task = GRADWIRE_TASK_NONE;
+}
+
+void trainer_work(struct trainer *t)
+{
+    switch (t->work) {
+    case WORK_NONE:
+        break;
+    case WORK_START:
+        rounds_start(&t->rounds, t->source);
+        t->has_agreed = true;
+        break;
+    case WORK_ADD:
+        rounds_add(&t->rounds, t->source, t->scale);
+        break;
+    case WORK_UPDATE:
+        t->must_set = t->rounds.is_stale;
+        t->must_offer = t->scale > 0;
+        if (!rounds_update(&t->rounds, t->scale))
+            fail_not_finite(t, "weights have");
+        break;
+    case WORK_SUMS:
+        t->sums.parts_count = t->step.subtrees_count;
+        if (!step_list_sums(&t->step, t->sums.parts))
+            fail_memory(t);
+        break;
+    }
+    t->work = WORK_NONE;
+}
+
+/* ---------- the journal ---------- */
+
+static enum trainer_result give(struct gradwire_task *task, enum gradwire_task_kind kind,
+                                float *vector)
+{
+    task->kind = kind;
+    task->vector = vector;
+    return TRAINER_TASK;
+}
+
+static enum trainer_result fail_history(struct trainer *t)
+{
+    failure_set(&t->failure, GRADWIRE_EPEER,
+                "update %" PRIu64 " of the group does not follow from this member's state",
+                t->applied + 1);
+    return TRAINER_FAILED;
+}
+
+static void discard_work(struct trainer *t)
+{
+    rounds_discard(&t->rounds);
+    t->must_offer = false;
+}
+
+static enum trainer_result load(struct trainer *t, struct gradwire_task *task)
+{
+    const uint32_t passes = t->progress.passes;
+    struct progress progress;
+    struct snapshot snapshot;
+
+    t->held = t->participant->snapshot;
+    t->participant->snapshot = NULL;
+    if (!snapshot_read(&snapshot, &progress, t->held, t->step.floats))
+        return fail_history(t);
+    if (snapshot.weights && !rounds_open(&t->rounds))
+        return fail_memory(t);
+    if (!snapshot.weights)
+        rounds_close(&t->rounds);
+    discard_work(t);
+    t->progress = progress;
+    t->applied = snapshot.history.position;
+    t->own_used = progress.passes == passes ? t->own_used : 0;
+    t->step.is_open = t->has_agreed = false;
+    t->hashed = 0;
+    t->work = snapshot.weights ? WORK_START : WORK_NONE;
+    t->source = snapshot.weights;
+    task->state = snapshot.state;
+    task->state_len = snapshot.state_len;
+    return give(task, GRADWIRE_TASK_LOAD, NULL);
+}
+
+static enum trainer_result save(struct trainer *t, struct gradwire_task *task)
+{
+    const struct journal *journal = &t->participant->journal;
+
+    assert(t->applied == journal->end.position);
+    t->hash = journal->end.hash;
+    t->hashed = 0;
+    return give(task, GRADWIRE_TASK_SAVE, t->rounds.agreed);
+}
+
+/* Returns the samples of all contributions, or -1 if they do not fit. */
+static double record(struct trainer *t, const struct contribution *list, uint32_t count)
+{
+    const struct elastic_totals before = progress_totals(&t->progress);
+    const uint32_t passes = t->progress.passes;
+
+    if (!progress_apply(&t->progress, list, count))
+        return -1;
+    const double samples = (double)(t->progress.samples - before.samples);
+
+    t->applied++;
+    if (t->progress.loss.samples > before.loss.samples)
+        t->loss = loss_mean_since(t->progress.loss, before.loss);
+    if (t->progress.passes != passes)
+        t->own_used = 0;
+    return samples;
+}
+
+static void settle_offer(struct trainer *t, const struct entry *entry)
+{
+    const struct contribution *own =
+        contribution_of(entry->list, entry->count, t->participant->instance);
+
+    if (!own) {
+        discard_work(t);
+    } else if (own->serial == t->serial && own->samples > 0 && own->is_local) {
+        t->own_used += own->samples;
+        t->rounds.offered = 0;
+    }
+}
+
+static enum trainer_result apply(struct trainer *t, struct gradwire_task *task)
+{
+    struct block *block = journal_at(&t->participant->journal, t->applied);
+    struct entry entry;
+
+    if (!block || !entry_read(&entry, block, t->step.floats))
+        return fail_history(t);
+    if (entry.list->is_local && !t->has_agreed) {
+        if (!rounds_open(&t->rounds))
+            return fail_memory(t);
+        t->work = WORK_START;
+        t->source = t->rounds.weights;
+        return give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
+    }
+    task->step = progress_steps(&t->progress, 0);
+    settle_offer(t, &entry);
+    const double samples = record(t, entry.list, entry.count);
+
+    if (samples < 0)
+        return fail_history(t);
+    t->held = block_hold(block);
+    t->step.is_open = false;
+    if (entry.list->content == CONTENT_GRADIENT)
+        return give(task, GRADWIRE_TASK_STEP, entry.total);
+    if (entry.list->content == CONTENT_DELTA && samples > 0) {
+        t->work = WORK_ADD;
+        t->source = entry.total;
+        t->scale = (float)(t->progress.settings.batch / samples);
+    }
+    return TRAINER_WORK;
+}
+
+/* ---------- steps ---------- */
+
+static enum trainer_result compute(struct trainer *t, struct gradwire_task *task)
+{
+    if (!step_describe_leaf(&t->step, task))
+        return fail_memory(t);
+    task->step = t->step_number;
+    task->loss = (double)NAN;
+    task->seed = hash_mix(hash_mix(t->pass, task->samples[0]),
+                          t->settings.has_own_data ? t->participant->instance : 0);
+    return TRAINER_TASK;
+}
+
+static void offer(struct trainer *t, struct offer *offer, uint64_t now_ns)
+{
+    offer->contribution.serial = ++t->serial;
+    offer->contribution.wanted = t->participant->caller.wanted;
+    offer->contribution.unit = t->unit;
+    t->offered_ns = now_ns;
+    participant_offer(t->participant, offer);
+}
+
+static struct span own_share(const struct elastic_view *view)
+{
+    struct span share = {0, view->seats[view->rank].share};
+
+    for (uint32_t rank = 0; rank < view->rank; rank++)
+        share.first += view->seats[rank].share;
+    return share;
+}
+
+static enum trainer_result open_shared_step(struct trainer *t)
+{
+    const struct participant *p = t->participant;
+    const uint32_t leaves = elastic_leaves(t->settings.batch, t->settings.micro_batch);
+    const struct step_shape shape = {.len = progress_step_len(&t->progress),
+                                     .leaf_len = t->settings.micro_batch,
+                                     .leaves = leaves,
+                                     .share = t->is_alone ? (struct span){0, leaves}
+                                                          : own_share(&p->view),
+                                     .adds = !t->is_alone || p->model.mode == ELASTIC_SYNC};
+
+    if (!step_open(&t->step, shape))
+        return fail_memory(t);
+    progress_list_free(&t->progress, 0, shape.len, t->step.samples);
+    t->step_view = p->view_number;
+    t->step_number = progress_steps(&t->progress, 0);
+    t->sums.parts_count = 0;
+    return TRAINER_WORK;
+}
+
+static struct contribution step_contribution(const struct trainer *t)
+{
+    return (struct contribution){.content = CONTENT_GRADIENT,
+                                 .samples = t->step.computed,
+                                 .loss = t->step.loss,
+                                 .weights_hash = t->hashed == t->applied + 1 ? t->hash : 0};
+}
+
+static enum trainer_result next_alone(struct trainer *t, struct gradwire_task *task)
+{
+    struct contribution own = {.content = CONTENT_SETTINGS, .settings = t->settings};
+
+    if (!t->progress.is_open)
+        return record(t, &own, 1) < 0 ? fail_history(t) : TRAINER_WORK;
+    if (!t->step.is_open)
+        return open_shared_step(t);
+    if (step_has_leaf(&t->step))
+        return compute(t, task);
+    own = step_contribution(t);
+    if (record(t, &own, 1) < 0)
+        return fail_history(t);
+    t->step.is_open = false;
+    task->step = t->step_number;
+    return give(task, GRADWIRE_TASK_STEP, t->step.shape.adds ? t->step.vectors[0] : NULL);
+}
+
+static enum trainer_result next_synchronous(struct trainer *t, struct gradwire_task *task,
+                                            uint64_t now_ns)
+{
+    const struct participant *p = t->participant;
+
+    if (!participant_is_due(p) || t->progress.is_local || p->view.batch != t->settings.batch ||
+        p->view.micro_batch != t->settings.micro_batch)
+        return TRAINER_WAIT;
+    if (p->view.size > 1 && t->applied % HASH_EVERY == 0 && t->hashed != t->applied + 1)
+        return give(task, GRADWIRE_TASK_HASH, NULL);
+    if (!t->step.is_open || t->step_view != p->view_number)
+        return open_shared_step(t);
+    if (step_has_leaf(&t->step))
+        return compute(t, task);
+    if (t->sums.parts_count == 0) {
+        t->work = WORK_SUMS;
+        return TRAINER_WORK;
+    }
+    t->sums.contribution = step_contribution(t);
+    offer(t, &t->sums, now_ns);
+    return TRAINER_WAIT;
+}
+
+/* ---------- local steps ---------- */
+
+static bool has_seat(const struct participant *p)
+{
+    return p->view_number != 0 && p->view.rank < p->view.size;
+}
+
+static void follow_plan(struct trainer *t)
+{
+    const struct elastic_view *view = &t->participant->view;
+    const uint32_t batch = t->settings.batch;
+
+    if (!has_seat(t->participant) || !view->is_local || batch == 0)
+        return;
+    t->unit = view->batch == batch ? view->seats[view->rank].share : (batch - 1) / view->size + 1;
+    t->period_ns = view->period_ns;
+}
+
+static uint64_t unused_own_samples(const struct trainer *t)
+{
+    const uint64_t used = t->own_used + t->rounds.offered;
+
+    return t->own_samples > used ? t->own_samples - used : 0;
+}
+
+static uint64_t wanted_samples(const struct trainer *t)
+{
+    const double step_ns = (double)t->times.sample_ns * t->unit + (double)t->times.apply_ns;
+    const double span_ns =
+        lease_ns + 2 * (double)t->period_ns + 3 * (double)t->participant->wait_ns;
+    const double steps = t->times.sample_ns > 0 ? fmin(span_ns / step_ns, LEASE_STEPS_MAX) : 0;
+    const bool is_done =
+        t->goal == GOAL_FINISH || (t->settings.has_own_data && unused_own_samples(t) == 0);
+
+    if (is_done && t->rounds.unsent == 0)
+        return 0;
+    return (uint64_t)(t->unit + (t->unit == 0)) * (uint64_t)fmax(steps, LEASE_STEPS_MIN);
+}
+
+/* Those that it can use now. */
+static uint64_t available_samples(const struct trainer *t)
+{
+    const struct participant *p = t->participant;
+    const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
+
+    if (t->goal != GOAL_PASS || t->pass != t->progress.passes || !t->has_agreed || t->unit == 0 ||
+        !t->progress.is_open || (p->view_number != 0 && !has_seat(p)))
+        return 0;
+    if (!t->settings.has_own_data)
+        return progress_leased(&t->progress, p->instance) - in_progress;
+    return in_progress < wanted_samples(t) + t->unit ? unused_own_samples(t) - t->rounds.unsent : 0;
+}
+
+static enum trainer_result open_local_step(struct trainer *t, uint64_t available)
+{
+    const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
+    const uint32_t len = available <= (uint64_t)t->unit + 1 ? (uint32_t)available : t->unit;
+    const uint32_t leaves = elastic_leaves(len, t->settings.micro_batch);
+
+    if (!step_open(&t->step,
+                   (struct step_shape){len, (len - 1) / leaves + 1, leaves, {0, leaves}, false}))
+        return fail_memory(t);
+    if (!t->settings.has_own_data)
+        progress_list_leased(&t->progress, t->participant->instance, in_progress, len,
+                             t->step.samples);
+    for (uint32_t i = 0; t->settings.has_own_data && i < len; i++)
+        t->step.samples[i] = t->own_used + in_progress + i;
+    /* The others have taken about as many steps as this member since the last round. */
+    t->step_number = progress_steps(&t->progress, in_progress * t->settings.batch / t->unit);
+    return TRAINER_WORK;
+}
+
+static enum trainer_result continue_local_step(struct trainer *t, struct gradwire_task *task)
+{
+    if (step_has_leaf(&t->step))
+        return compute(t, task);
+    t->step.is_open = false;
+    t->rounds.unsent += t->step.computed;
+    loss_add(&t->rounds.unsent_loss, t->step.loss);
+    task->step = t->step_number;
+    return give(task, GRADWIRE_TASK_STEP, NULL);
+}
+
+static bool is_round_over(const struct trainer *t, uint64_t available, uint64_t now_ns)
+{
+    uint64_t since_ns;
+
+    return participant_is_due(t->participant) &&
+           (available == 0 || now_ns >= t->offered_ns + t->period_ns ||
+            exchange_waiting(&t->participant->exchange, &since_ns));
+}
+
+static void offer_delta(struct trainer *t, uint64_t now_ns)
+{
+    struct offer delta = {.contribution = {.content = CONTENT_DELTA,
+                                           .samples = t->rounds.offered,
+                                           .loss = t->rounds.offered_loss},
+                          .delta = t->rounds.delta};
+
+    t->must_offer = false;
+    t->times.merge_ns = blend(t->times.merge_ns, t->round_cpu_ns);
+    t->round_cpu_ns = 0;
+    offer(t, &delta, now_ns);
+}
+
+/* A member without samples starts rounds too: only a round grants leases and frees lost ones. */
+static enum trainer_result ask_for_samples(struct trainer *t, uint64_t now_ns)
+{
+    const uint64_t due_ns = t->progress.free.count > 0 ? 0 : t->offered_ns + t->period_ns;
+
+    if (t->goal != GOAL_PASS || !participant_is_due(t->participant))
+        return TRAINER_WAIT;
+    if (now_ns >= due_ns)
+        offer(t, &(struct offer){.contribution.content = CONTENT_DELTA}, now_ns);
+    else
+        t->deadline_ns = due_ns;
+    return TRAINER_WAIT;
+}
+
+static enum trainer_result merge(struct trainer *t, struct gradwire_task *task, bool offers)
+{
+    t->work = WORK_UPDATE;
+    t->scale = offers ? (float)((double)t->rounds.unsent / t->settings.batch) : 0;
+    if (t->rounds.unsent == 0)
+        return TRAINER_WORK;
+    return give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
+}
+
+/* ---------- choosing the next task ---------- */
+
+static enum trainer_result fail_settings(struct trainer *t)
+{
+    const struct pass_settings *own = &t->settings, *run = &t->progress.settings;
+    const struct {
+        const char *name;
+        uint64_t own, run;
+    } fields[] = {{"own_data", own->has_own_data, run->has_own_data},
+                  {"number of samples", own->samples, run->samples},
+                  {"batch", own->batch, run->batch},
+                  {"micro_batch", own->micro_batch, run->micro_batch},
+                  {"number of epochs", own->epochs, run->epochs}};
+
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
+        if (fields[i].own != fields[i].run)
+            failure_set(&t->failure, GRADWIRE_EMISMATCH,
+                        "this member's %s is %" PRIu64 ", but the run's is %" PRIu64,
+                        fields[i].name, fields[i].own, fields[i].run);
+    failure_set(&t->failure, GRADWIRE_EMISMATCH,
+                "this member's data set has other contents than the run's");
+    return TRAINER_FAILED;
+}
+
+static enum trainer_result done(struct trainer *t, struct gradwire_task *task)
+{
+    t->pass += t->goal == GOAL_PASS;
+    t->goal = t->goal == GOAL_FINISH ? GOAL_FINISH : GOAL_NONE;
+    return give(task, GRADWIRE_TASK_DONE, NULL);
+}
+
+static enum trainer_result next_in_group(struct trainer *t, struct gradwire_task *task,
+                                         uint64_t now_ns)
+{
+    const struct participant *p = t->participant;
+    const uint64_t available = available_samples(t);
+
+    if (t->rounds.unsent > 0 && t->rounds.offered == 0 && is_round_over(t, available, now_ns))
+        return merge(t, task, true);
+    if (available > 0)
+        return open_local_step(t, available);
+    if (t->goal != GOAL_PASS || t->rounds.unsent + t->rounds.offered > 0)
+        return TRAINER_WAIT;
+    if (t->progress.is_open)
+        return p->view.is_local ? ask_for_samples(t, now_ns) : next_synchronous(t, task, now_ns);
+    if (participant_is_due(p))
+        offer(
+            t,
+            &(struct offer){.contribution = {.content = CONTENT_SETTINGS, .settings = t->settings}},
+            now_ns);
+    return TRAINER_WAIT;
+}
+
+static bool is_on_standby(const struct participant *p)
+{
+    return p->view_number != 0 && p->view.rank == p->view.count;
+}
+
+static enum trainer_result next_for_goal(struct trainer *t, struct gradwire_task *task,
+                                         uint64_t now_ns)
+{
+    const struct participant *p = t->participant;
+    const bool has_state = t->is_alone || p->has_state;
+
+    if (t->goal == GOAL_NONE || (t->goal == GOAL_JOIN && (has_state || is_on_standby(p))) ||
+        (t->goal == GOAL_FINISH && t->is_alone))
+        return done(t, task);
+    if (!has_state)
+        return TRAINER_WAIT;
+    if (t->goal == GOAL_PASS && t->progress.passes > t->pass)
+        return done(t, task);
+    if (t->goal == GOAL_PASS && t->progress.passes < t->pass) /* it has taken an older state */
+        t->pass = t->progress.passes;
+    if (t->goal == GOAL_PASS && t->progress.is_open &&
+        !pass_settings_equal(&t->settings, &t->progress.settings))
+        return fail_settings(t);
+    return t->is_alone ? next_alone(t, task) : next_in_group(t, task, now_ns);
+}
+
+static enum trainer_result choose(struct trainer *t, struct gradwire_task *task, uint64_t now_ns)
+{
+    struct participant *p = t->participant;
+    const bool is_behind = !t->is_alone && t->applied < p->journal.end.position;
+
+    if (t->must_set) {
+        t->must_set = false;
+        if (t->must_offer && !is_behind && !p->snapshot)
+            offer_delta(t, now_ns);
+        return give(task, GRADWIRE_TASK_SET_WEIGHTS, t->rounds.weights);
+    }
+    if (p->snapshot)
+        return load(t, task);
+    if (t->step.is_open && t->has_agreed)
+        return continue_local_step(t, task);
+    if (is_behind)
+        return apply(t, task);
+    if (t->must_offer)
+        offer_delta(t, now_ns);
+    if (rounds_can_merge(&t->rounds))
+        return merge(t, task, t->rounds.unsent > 0 && is_round_over(t, 1, now_ns));
+    if (donor_needs_snapshot(&p->donor))
+        return save(t, task);
+    return next_for_goal(t, task, now_ns);
+}
+
+static void publish(struct trainer *t, enum trainer_result result, uint64_t now_ns)
+{
+    struct participant *p = t->participant;
+    struct caller *caller = &p->caller;
+    const struct caller before = *caller;
+    const bool is_waiting = result == TRAINER_WAIT;
+    const bool has_work = t->rounds.unsent + t->rounds.offered > 0 || p->has_offer;
+
+    caller->totals = progress_totals(&t->progress);
+    caller->totals.applied = t->applied;
+    caller->times = t->times;
+    caller->is_waiting = is_waiting;
+    caller->busy_ns = now_ns;
+    caller->is_in_pass = t->goal == GOAL_PASS && t->pass == t->progress.passes;
+    caller->is_idle = (is_waiting || t->goal != GOAL_PASS) && t->rounds.unsent == 0;
+    caller->is_finished = t->goal == GOAL_FINISH && !has_work && (is_waiting || before.is_finished);
+    text_format(caller->failure, sizeof caller->failure, "%s", t->failure.text);
+    p->has_news |= is_waiting != before.is_waiting || caller->is_in_pass != before.is_in_pass ||
+                   caller->is_finished != before.is_finished || t->applied != before.totals.applied;
+}
+
+enum trainer_result trainer_poll(struct trainer *t, struct gradwire_task *task, uint64_t now_ns)
+{
+    struct participant *p = t->participant;
+    enum trainer_result result = TRAINER_FAILED;
+
+    assert(t->task == GRADWIRE_TASK_NONE);
+    *task = (struct gradwire_task){.size = task->size};
+    if (t->work != WORK_NONE && t->failure.code == 0)
+        return TRAINER_WORK;
+    if (t->saved && journal_continues(&p->journal, (struct history){t->applied, t->hash})) {
+        donor_on_snapshot(&p->donor, t->saved, t->applied);
+        p->has_news = true;
+    }
+    block_release(t->saved);
+    block_release(t->held);
+    t->saved = t->held = NULL;
+    t->deadline_ns = UINT64_MAX;
+    follow_plan(t);
+    p->caller.wanted = wanted_samples(t);
+    p->caller.unit = t->unit;
+    if (t->failure.code == 0)
+        result = choose(t, task, now_ns);
+    t->task = result == TRAINER_TASK ? task->kind : GRADWIRE_TASK_NONE;
+    t->task_ns = now_ns;
+    publish(t, result, now_ns);
+    return result;
+}

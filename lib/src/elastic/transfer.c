@@ -1,0 +1,282 @@
+/* SPDX-License-Identifier: MIT */
+#include "transfer.h"
+
+#include <stdlib.h>
+
+static const uint64_t want_again_ns = 100000000;
+
+enum {
+    WANT_LEN = 24,
+    PIECE_HEADER = 40,
+    PIECE_LEN_MAX = 64000,
+    /* For each follower.  Together they stay well below the window that the exchange needs. */
+    UNACKNOWLEDGED_MAX = 24,
+    MEASURED_LEN_MIN = 4 * PIECE_LEN_MAX
+};
+
+struct piece {
+    uint64_t transfer, number, len, offset, backlog;
+};
+
+static void wire_piece(struct wire_cursor *c, struct piece *piece)
+{
+    wire_u64(c, &piece->transfer);
+    wire_u64(c, &piece->number);
+    wire_u64(c, &piece->len);
+    wire_u64(c, &piece->offset);
+    wire_u64(c, &piece->backlog);
+}
+
+/* ---------- the donor ---------- */
+
+static struct outgoing *find_outgoing(struct donor *donor, uint64_t transfer)
+{
+    for (uint32_t i = 0; i < donor->count; i++)
+        if (donor->list[i].transfer == transfer)
+            return &donor->list[i];
+    return NULL;
+}
+
+void donor_set_view(struct donor *donor, const struct elastic_view *view)
+{
+    struct donor next = {.count = 0};
+
+    for (uint32_t rank = 0; view && rank < view->count; rank++) {
+        const struct elastic_seat *seat = &view->seats[rank];
+        struct outgoing *known = find_outgoing(donor, seat->transfer);
+        struct outgoing *out = &next.list[next.count];
+
+        if (seat->transfer == 0 || seat->donor != view->rank)
+            continue;
+        *out = known ? *known : (struct outgoing){.transfer = seat->transfer, .id = seat->peer.id};
+        out->rank = rank;
+        out->until = rank < view->size ? view->start.position : UINT64_MAX;
+        next.count++;
+        if (known)
+            known->block = NULL;
+    }
+    for (uint32_t i = 0; i < donor->count; i++)
+        block_release(donor->list[i].block);
+    *donor = next;
+}
+
+bool donor_on_want(struct donor *donor, const struct journal *journal, struct wire_cursor *r)
+{
+    struct history history = {0};
+    uint64_t transfer = 0;
+
+    wire_u64(r, &transfer);
+    wire_history(r, &history);
+    if (!read_done(r))
+        return false;
+    struct outgoing *out = find_outgoing(donor, transfer);
+
+    if (!out || out->state != OUTGOING_UNASKED)
+        return true;
+    if (journal_continues(journal, history))
+        out->block = block_new(0);
+    out->state = out->block ? OUTGOING_SENDING : OUTGOING_NEEDS_SNAPSHOT;
+    out->next = history.position;
+    return true;
+}
+
+bool donor_needs_snapshot(const struct donor *donor)
+{
+    for (uint32_t i = 0; i < donor->count; i++)
+        if (donor->list[i].state == OUTGOING_NEEDS_SNAPSHOT)
+            return true;
+    return false;
+}
+
+void donor_on_snapshot(struct donor *donor, struct block *snapshot, uint64_t position)
+{
+    for (struct outgoing *out = donor->list; out < donor->list + donor->count; out++) {
+        if (out->state != OUTGOING_NEEDS_SNAPSHOT)
+            continue;
+        out->state = OUTGOING_SENDING;
+        out->block = block_hold(snapshot);
+        out->next = position;
+    }
+}
+
+static bool send_piece(struct outgoing *out, const struct journal *journal, struct peering *peering)
+{
+    const size_t left = out->block->len - out->sent_len;
+    const size_t len = left < PIECE_LEN_MAX ? left : PIECE_LEN_MAX;
+    struct piece piece = {out->transfer, out->number, out->block->len, out->sent_len,
+                          journal->end.position - out->next};
+    uint8_t *bytes = post_send(peering, out->rank, POST_PIECE, PIECE_HEADER + len);
+    struct wire_cursor w = wire_writer(bytes, PIECE_HEADER + len);
+
+    if (!bytes)
+        return false;
+    wire_piece(&w, &piece);
+    write_bytes(&w, out->block->bytes + out->sent_len, len);
+    out->sent_len += len;
+    if (len == left) {
+        block_release(out->block);
+        out->block = NULL;
+        out->sent_len = 0;
+        out->number++;
+    }
+    return true;
+}
+
+static void send_blocks(struct outgoing *out, const struct journal *journal,
+                        struct peering *peering)
+{
+    const struct peer *peer = peers_by_rank(&peering->peers, out->rank);
+
+    while (peer && peer->traffic.unacknowledged < UNACKNOWLEDGED_MAX) {
+        if (!out->block && out->next >= out->until)
+            out->state = OUTGOING_OVER;
+        else if (!out->block && journal_at(journal, out->next))
+            out->block = block_hold(journal_at(journal, out->next++));
+        if (!out->block || !send_piece(out, journal, peering))
+            return;
+    }
+}
+
+void donor_advance(struct donor *donor, const struct journal *journal, struct peering *peering)
+{
+    for (struct outgoing *out = donor->list; out < donor->list + donor->count; out++) {
+        if (out->state != OUTGOING_SENDING)
+            continue;
+        if (out->until != UINT64_MAX || !journal_is_long(journal, out->next)) {
+            send_blocks(out, journal, peering);
+            continue;
+        }
+        out->state = OUTGOING_OVER;
+        block_release(out->block);
+        out->block = NULL;
+        uplink_send(
+            peering->uplink,
+            (struct message){.kind = MSG_FAULT, .first = ELASTIC_FAULT_BEHIND, .aux = out->id});
+    }
+}
+
+uint64_t donor_needed(const struct donor *donor)
+{
+    uint64_t needed = UINT64_MAX;
+
+    for (uint32_t i = 0; i < donor->count; i++)
+        if (donor->list[i].state == OUTGOING_SENDING && donor->list[i].next < needed)
+            needed = donor->list[i].next;
+    return needed;
+}
+
+/* ---------- the follower ---------- */
+
+struct incoming {
+    struct incoming *next;
+    struct block *block;
+    uint64_t number, backlog, started_ns;
+    size_t missing_len;
+};
+
+static struct incoming **find_incoming(struct follower *follower, uint64_t number)
+{
+    struct incoming **at = &follower->incoming;
+
+    while (*at && (*at)->number != number)
+        at = &(*at)->next;
+    return at;
+}
+
+static struct block *take_incoming(struct incoming **at)
+{
+    struct incoming *incoming = *at;
+    struct block *block = incoming->block;
+
+    *at = incoming->next;
+    free(incoming);
+    return block;
+}
+
+void follower_set_transfer(struct follower *follower, uint64_t transfer, uint32_t donor)
+{
+    if (transfer != follower->transfer) {
+        while (follower->incoming)
+            block_release(take_incoming(&follower->incoming));
+        *follower = (struct follower){.transfer = transfer};
+    }
+    follower->donor = donor;
+}
+
+void follower_advance(struct follower *follower, struct history history, struct peering *peering)
+{
+    const uint64_t now = peering->uplink->now;
+
+    if (follower->transfer == 0 || now < follower->want_ns)
+        return;
+    uint8_t *bytes = post_send(peering, follower->donor, POST_WANT, WANT_LEN);
+    struct wire_cursor w = wire_writer(bytes, WANT_LEN);
+
+    follower->want_ns = now + want_again_ns;
+    if (!bytes)
+        return;
+    wire_u64(&w, &follower->transfer);
+    wire_history(&w, &history);
+}
+
+static struct incoming *new_incoming(const struct piece *piece, uint64_t now_ns)
+{
+    struct incoming *incoming = malloc(sizeof *incoming);
+    struct block *block = incoming ? block_new(piece->len) : NULL;
+
+    if (!block) {
+        free(incoming);
+        return NULL;
+    }
+    *incoming = (struct incoming){
+        .block = block, .number = piece->number, .started_ns = now_ns, .missing_len = piece->len};
+    return incoming;
+}
+
+static void measure(struct follower *follower, const struct incoming *incoming, uint64_t now_ns)
+{
+    const size_t len = incoming->block->len;
+
+    if (len < MEASURED_LEN_MIN || len <= follower->measured_len || now_ns == incoming->started_ns)
+        return;
+    follower->measured_len = len;
+    follower->rate_bps =
+        (uint64_t)(1e9 * (double)(len - PIECE_LEN_MAX) / (double)(now_ns - incoming->started_ns));
+}
+
+bool follower_on_piece(struct follower *follower, struct wire_cursor *r, uint64_t now_ns)
+{
+    struct piece piece = {0};
+
+    wire_piece(r, &piece);
+    if (r->failed || piece.offset > piece.len || r->left > piece.len - piece.offset)
+        return false;
+    if (piece.transfer != follower->transfer || follower->transfer == 0)
+        return true;
+    if (piece.number - follower->number >= JOURNAL_ENTRIES_MAX)
+        return false;
+    struct incoming **at = find_incoming(follower, piece.number);
+
+    if (!*at)
+        *at = new_incoming(&piece, now_ns);
+    if (!*at || (*at)->block->len != piece.len || r->left > (*at)->missing_len)
+        return false;
+    follower->want_ns = UINT64_MAX;
+    (*at)->missing_len -= r->left;
+    (*at)->backlog = piece.backlog;
+    read_into(r, (*at)->block->bytes + piece.offset, r->left);
+    if ((*at)->missing_len == 0)
+        measure(follower, *at, now_ns);
+    return true;
+}
+
+struct block *follower_next(struct follower *follower)
+{
+    struct incoming **at = find_incoming(follower, follower->number);
+
+    if (!*at || (*at)->missing_len > 0)
+        return NULL;
+    follower->number++;
+    follower->backlog = (*at)->backlog;
+    return take_incoming(at);
+}

@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_TRANSFER_H
+#define LIB_ELASTIC_TRANSFER_H
+
+/*
+ * Brings a member up to date while the group goes on.  The follower names its history.  The donor
+ * answers with numbered blocks: first a snapshot, which is empty if its journal continues that
+ * history, and then every later entry.  The coordinator numbers the transfers, and starts a new one
+ * if a message may have been lost.
+ */
+
+#include "journal.h"
+#include "post.h"
+
+/* Starts zeroed. */
+struct donor {
+    uint32_t count;
+    struct outgoing {
+        enum { OUTGOING_UNASKED, OUTGOING_NEEDS_SNAPSHOT, OUTGOING_SENDING, OUTGOING_OVER } state;
+        uint64_t transfer;
+        uint32_t rank, id;
+        uint64_t next, until; /* positions of entries */
+        struct block *block;  /* being sent */
+        uint64_t number;      /* of that block */
+        size_t sent_len;
+    } list[ELASTIC_MEMBERS_MAX];
+};
+
+/* Keeps the transfers that the view continues.  NULL ends all. */
+void donor_set_view(struct donor *donor, const struct elastic_view *view);
+
+/* false: the message is malformed. */
+bool donor_on_want(struct donor *donor, const struct journal *journal, struct wire_cursor *r);
+
+bool donor_needs_snapshot(const struct donor *donor);
+void donor_on_snapshot(struct donor *donor, struct block *snapshot, uint64_t position);
+
+/* Sends what the links take, and gives up on a follower that is too far behind. */
+void donor_advance(struct donor *donor, const struct journal *journal, struct peering *peering);
+
+/* The first position that a transfer still needs; UINT64_MAX: none. */
+uint64_t donor_needed(const struct donor *donor);
+
+/* Starts zeroed. */
+struct follower {
+    uint64_t transfer; /* 0: none */
+    uint32_t donor;    /* rank */
+    uint64_t want_ns;  /* when to ask; UINT64_MAX: the donor has answered */
+    uint64_t number;   /* of the next block */
+    uint64_t backlog;  /* entries that the donor had after the last block */
+    uint64_t rate_bps; /* of the largest block; 0: not measured */
+    size_t measured_len;
+    struct incoming *incoming;
+};
+
+/* Continues a transfer with the same number.  0 ends it. */
+void follower_set_transfer(struct follower *follower, uint64_t transfer, uint32_t donor);
+
+/* The donor may not have its view yet, so this asks again until it answers. */
+void follower_advance(struct follower *follower, struct history history, struct peering *peering);
+
+/* false: the message is malformed, or there is no memory for its block. */
+bool follower_on_piece(struct follower *follower, struct wire_cursor *r, uint64_t now_ns);
+
+/* The next block, with its reference, or NULL if that is not complete. */
+struct block *follower_next(struct follower *follower);
+
+#endif
