@@ -15,9 +15,9 @@
 static const char bad_request[] = "the coordinator sent a request that does not fit the run";
 
 struct trainer {
-    struct nn_error error; /* of preparing */
     struct job job;
-    struct message eval; /* that the job computes */
+    struct nn_error error; /* of preparing */
+    struct message eval;   /* that the job computes */
     struct nn_result *results;
 
     struct uplink *uplink;
@@ -34,6 +34,8 @@ struct trainer {
     uint64_t messages;      /* chunks and samples received: a sign of progress */
     struct rdt_stats stats; /* at the last STATUS */
 };
+
+static_assert(offsetof(struct trainer, job) == 0, "run_job casts one to the other");
 
 static void init(void *state, const struct worker_config *config, struct uplink *uplink,
                  struct peering *peering)
