@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * The text of a simulated link (--impair): what is accepted opens, and a datagram passes or not.
+ * tools/netem reads the same text with further keys.
  */
 #include "fuzz.h"
 
 #include <rdt/link.h>
+#include <tools/netem/settings.h>
 
 #include <assert.h>
 #include <math.h>
@@ -47,6 +49,7 @@ static void pass_some(const struct rdt_link_config *config)
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct rdt_link_config config = {0};
+    struct settings settings;
     char *text = malloc(len + 1);
     char why[96] = "";
     int err;
@@ -64,6 +67,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     } else {
         expect_in_range(&config);
         pass_some(&config);
+    }
+    if (settings_parse(&settings, text, why, sizeof why)) {
+        expect_in_range(&settings.link);
+        for (int i = 0; i < settings.outages.count; i++)
+            assert(outages_cover(&settings.outages, settings.outages.all[i].start_ns));
     }
     free(text);
     return 0;

@@ -4,6 +4,11 @@ if(NOT TARGET linkemu)
 endif()
 gradwire_test(NAME test_train SOURCES test_train.c ${PROJECT_SOURCE_DIR}/tools/netem/train.c
   LABELS netem)
+gradwire_test(NAME test_medium SOURCES test_medium.c ${PROJECT_SOURCE_DIR}/tools/netem/medium.c
+  ${PROJECT_SOURCE_DIR}/tools/netem/settings.c LIBS rdt::rdt LABELS netem)
+target_compile_definitions(test_medium PRIVATE _GNU_SOURCE)
+gradwire_script_test(NAME netem_stations LABELS netns TIMEOUT 120
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/stations.py ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME linkemu LABELS netns TIMEOUT 120
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/linkemu.py ${PROJECT_BINARY_DIR})
 foreach(case up_exec_down loss_counts training product t05_narrow_path)

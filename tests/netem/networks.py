@@ -373,7 +373,7 @@ def without_programs():
 def profiles_parse():
     """rdt reads every profile, and tc every netem line made of one: the kernel's no is a later one."""
     table = profiles()
-    check(set(table) == {"lan", "wifi", "wan", "lossy5", "lossy20", "satellite"}, str(list(table)))
+    check(set(table) == {"lan", "wifi", "wifi-shared", "wan", "lossy5", "lossy20", "satellite"}, str(list(table)))
     texts = [text for text, _ in table.values()] + ["reorder=2%,corrupt=1%,duplicate=3%", "burst=1:20"]
     for text in texts:
         subprocess.run([LINKEMU, "--check", "--link", text], check=True)

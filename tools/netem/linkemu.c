@@ -11,12 +11,17 @@
  *
  * Two nodes are joined by a cable.  More hang on a switch: what a node sends passes its own link
  * with all that is wrong with it, and then the rate, the queue and the MTU of the receiver's.
+ * A node on the shared medium sends and receives through that instead of at a rate of its own, so a
+ * packet between two such nodes crosses it twice, as it does through an access point.
  *
  * The namespaces end with this process.  tools/netem/net is the user's door to it.
  */
+#include "medium.h"
 #include "place.h"
+#include "settings.h"
 #include "train.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -42,7 +47,9 @@ enum {
     COALESCE_NS = 50000,
     STREAM_NS = 200000, /* packets closer together than this are a stream */
     SPIN_NS = 80000,    /* before a lone packet is due, and after, when it may be answered */
-    COMMAND_MAX = 64,
+    COMMAND_MAX = SETTINGS_TEXT_MAX,
+    WHY_MAX = 256,
+    QUEUE_DEFAULT_MIN = 65536, /* as in rdt/link.h */
     REPORT_MAX = NODES_MAX * 512,
     COMMAND_PATIENCE_US = 200000,
 };
@@ -51,8 +58,12 @@ struct node {
     struct place place;
     char address[24];
     int mtu;
-    struct rdt_link *up;   /* what it sends */
-    struct rdt_link *down; /* what the switch sends it; NULL: a cable */
+    struct rdt_link *up;                    /* what it sends */
+    struct rdt_link *down;                  /* what the switch sends it; NULL: a cable */
+    struct medium_queue *air_up, *air_down; /* NULL: not on the shared medium */
+    struct outages outages;
+    uint64_t outages_ns; /* the start of their schedule */
+    uint64_t outage_dropped;
     struct coupling coupling;
     uint64_t astray;  /* sent to an address nobody has */
     uint64_t too_big; /* for this node's MTU */
@@ -60,6 +71,9 @@ struct node {
 
 static struct node nodes[NODES_MAX];
 static int node_count;
+static struct medium medium;
+static struct node *senders[MEDIUM_QUEUES_MAX]; /* by queue; NULL: the access point */
+static_assert(2 * NODES_MAX <= MEDIUM_QUEUES_MAX, "two queues for each node");
 static const char *texts[NODES_MAX]; /* --link, in their order */
 static int text_count;
 static bool check;
@@ -87,6 +101,15 @@ static uint64_t now_ns(void)
 
 /* ---------- forwarding ---------- */
 
+/* Counts the packet if it falls into an outage. */
+static bool is_cut_off(struct node *node, uint64_t now)
+{
+    const bool is_out = outages_cover(&node->outages, now - node->outages_ns);
+
+    node->outage_dropped += is_out;
+    return is_out;
+}
+
 /* The addressee travels beside the bytes: damage on the way must not change it. */
 static void put_packet(struct node *from, void *packet, size_t len, uint64_t now)
 {
@@ -100,7 +123,12 @@ static void put_packet(struct node *from, void *packet, size_t len, uint64_t now
         return;
     }
     one.from.port = to[3] - 1;
-    rdt_link_put(from->up, &one, now);
+    if (is_cut_off(from, now))
+        return;
+    if (from->air_up)
+        medium_put(from->air_up, &one, now);
+    else
+        rdt_link_put(from->up, &one, now);
 }
 
 /* false: there was nothing. */
@@ -145,8 +173,10 @@ static void flush(struct node *to)
     coupling_clear(c);
 }
 
-static void deliver(struct node *to, const struct rdt_arrival *one)
+static void deliver(struct node *to, const struct rdt_arrival *one, uint64_t now)
 {
+    if (is_cut_off(to, now))
+        return;
     if (one->len > (size_t)to->mtu) {
         to->too_big++;
         return;
@@ -165,19 +195,29 @@ static bool give_packets(uint64_t now)
     struct rdt_arrival one;
     bool any = false;
 
+    for (const struct medium_queue *queue; (queue = medium_next(&medium, now, &one)); any = true) {
+        const struct node *from = senders[queue - medium.queues];
+
+        if (from)
+            rdt_link_put(from->up, &one, now);
+        else
+            deliver(&nodes[one.from.port], &one, now);
+    }
     for (int i = 0; i < node_count; i++) {
         for (; rdt_link_next(nodes[i].up, now, &one); any = true) {
             struct node *to = &nodes[one.from.port];
 
-            if (to->down)
+            if (to->air_down)
+                medium_put(to->air_down, &one, now);
+            else if (to->down)
                 rdt_link_put(to->down, &one, now);
             else
-                deliver(to, &one);
+                deliver(to, &one, now);
         }
     }
     for (int i = 0; i < node_count; i++) {
         while (nodes[i].down && rdt_link_next(nodes[i].down, now, &one))
-            deliver(&nodes[i], &one);
+            deliver(&nodes[i], &one, now);
         flush(&nodes[i]);
     }
     if (any) {
@@ -189,7 +229,7 @@ static bool give_packets(uint64_t now)
 
 static uint64_t next_due(void)
 {
-    uint64_t due = UINT64_MAX;
+    uint64_t due = medium_deadline(&medium);
 
     for (int i = 0; i < node_count; i++) {
         const uint64_t up = rdt_link_deadline(nodes[i].up);
@@ -264,13 +304,19 @@ static int report_node(char *at, size_t room, int i)
     rdt_link_stats(n->up, &up);
     if (n->down)
         rdt_link_stats(n->down, &down);
+    if (n->air_up) {
+        up.put += n->air_up->dropped;
+        up.queue_dropped += n->air_up->dropped;
+        down.queue_dropped = n->air_down->dropped;
+    }
     return snprintf(at, room,
                     "from %d put=%" PRIu64 " delivered=%" PRIu64 " lost=%" PRIu64
                     " queue_dropped=%" PRIu64 " duplicated=%" PRIu64 " corrupted=%" PRIu64
                     " reordered=%" PRIu64 " bytes=%" PRIu64 " astray=%" PRIu64
-                    " switch_dropped=%" PRIu64 " too_big=%" PRIu64 "\n",
+                    " switch_dropped=%" PRIu64 " too_big=%" PRIu64 " outage_dropped=%" PRIu64 "\n",
                     i, up.put, up.delivered, up.lost, up.queue_dropped, up.duplicated, up.corrupted,
-                    up.reordered, up.bytes_put, n->astray, down.queue_dropped, n->too_big);
+                    up.reordered, up.bytes_put, n->astray, down.queue_dropped, n->too_big,
+                    n->outage_dropped);
 }
 
 static size_t report(char *text, size_t cap)
@@ -291,10 +337,24 @@ static void print_stats(void)
         fprintf(stderr, "linkemu: %s\n", line);
 }
 
+/* "I TEXT".  Returns the length of the answer. */
+static size_t set_outages(const char *words, char *text, size_t cap)
+{
+    char *end, why[WHY_MAX] = "ok";
+    const long i = strtol(words, &end, 10);
+
+    if (end == words || *end != ' ' || i < 0 || i >= node_count)
+        snprintf(why, sizeof why, "expected a node from 0 to %d", node_count - 1);
+    else if (outages_parse(&nodes[i].outages, end + 1, why, sizeof why))
+        nodes[i].outages_ns = now_ns();
+    return (size_t)snprintf(text, cap, "%s\n", why);
+}
+
 /*
  * One command for each connection, from the owner of the socket's directory:
- *     counters   answered by a line for each node
- *     stay       lives on when its parent ends; answered by "ok"
+ *     counters        answered by a line for each node
+ *     stay            lives on when its parent ends; answered by "ok"
+ *     outage I TEXT   replaces node I's outages, counted from now; answered by "ok" or an error
  */
 static void answer(void)
 {
@@ -315,6 +375,8 @@ static void answer(void)
         } else if (strcmp(command, "stay") == 0) {
             prctl(PR_SET_PDEATHSIG, 0UL);
             len = (size_t)snprintf(text, sizeof text, "ok\n");
+        } else if (strncmp(command, "outage ", strlen("outage ")) == 0) {
+            len = set_outages(command + strlen("outage "), text, sizeof text);
         } else {
             len = (size_t)snprintf(text, sizeof text, "unknown command\n");
         }
@@ -353,11 +415,12 @@ static void usage(FILE *to)
         "  --link TEXT     impair a node's outgoing traffic; repeat for successive nodes.\n"
         "                  The last applies to all remaining nodes.  Example:\n"
         "                  loss=5%,burst=4,delay=2ms,jitter=500us,reorder=1%,duplicate=1%,\n"
-        "                  corrupt=1%,rate=100mbit,queue=64k,mtu=1500,seed=7\n"
+        "                  corrupt=1%,rate=100mbit,queue=64k,mtu=1500,seed=7,\n"
+        "                  medium=shared,outage=12s:4s:16s\n"
         "  --check         validate the links and exit with 0 (valid) or 2 (invalid)\n"
         "  --hold          only create the namespaces, plus one for a switch\n"
         "  --single        forward one packet per system call, as before Linux 6.2\n"
-        "  --control PATH  control socket for the commands \"counters\" and \"stay\"\n"
+        "  --control PATH  control socket for the commands counters, stay and outage\n"
         "Prints READY and the namespaces, then forwards until SIGTERM or until its parent exits.\n"
         "Creates a user namespace when run without root.\n",
         to);
@@ -374,17 +437,32 @@ static struct rdt_link *open_link(const struct rdt_link_config *config)
     return link;
 }
 
+/* The medium takes over the link's rate and queue. */
+static void join_medium(struct node *node, struct rdt_link_config *config)
+{
+    const uint64_t tenth_second = config->rate_bps / 8 / 10;
+    const uint64_t usual = tenth_second > QUEUE_DEFAULT_MIN ? tenth_second : QUEUE_DEFAULT_MIN;
+    const uint64_t limit = config->queue_bytes > 0 ? config->queue_bytes : usual;
+
+    senders[medium.count] = node;
+    node->air_up = medium_add(&medium, config->rate_bps, limit);
+    node->air_down = medium_add(&medium, config->rate_bps, limit);
+    config->rate_bps = 0;
+}
+
 static void open_node(int i)
 {
     struct node *node = &nodes[i];
     const char *text = text_count > 0 ? texts[i < text_count ? i : text_count - 1] : "";
-    struct rdt_link_config config;
-    char why[160];
+    struct settings settings;
+    char why[WHY_MAX];
 
-    if (rdt_link_parse(&config, text, why, sizeof why)) {
+    if (!settings_parse(&settings, text, why, sizeof why)) {
         fprintf(stderr, "linkemu: --link: %s\n", why);
         exit(2);
     }
+    struct rdt_link_config config = settings.link;
+
     if (config.mtu > 0 && config.mtu < PLACE_MTU_MIN) {
         fprintf(stderr, "linkemu: --link: mtu=%" PRIu32 ": expected %d to %d\n", config.mtu,
                 PLACE_MTU_MIN, PLACE_MTU_MAX);
@@ -395,8 +473,11 @@ static void open_node(int i)
     config.mtu = 0;            /* the device sees to that */
     config.overhead_bytes = 0; /* the headers are among the bytes here */
     config.seed ^= (uint64_t)i * UINT64_C(0x5851f42d4c957f2d);
+    node->outages = settings.outages;
+    if (settings.is_shared)
+        join_medium(node, &config);
     node->up = open_link(&config);
-    if (node_count > NODES_MIN) {
+    if (node_count > NODES_MIN && !settings.is_shared) {
         const struct rdt_link_config last = {.rate_bps = config.rate_bps,
                                              .queue_bytes = config.queue_bytes};
         node->down = open_link(&last);
@@ -477,6 +558,8 @@ static void emulate(void)
         place_open(&nodes[i].place);
         place_add_tun(&nodes[i].place, nodes[i].address, nodes[i].mtu, !single);
     }
+    for (int i = 0; i < node_count; i++)
+        nodes[i].outages_ns = now_ns();
     print_ready(NULL);
     forward();
     print_stats();
@@ -512,5 +595,6 @@ int main(int argc, char **argv)
         rdt_link_free(nodes[i].up);
         rdt_link_free(nodes[i].down);
     }
+    medium_close(&medium);
     return 0;
 }

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Links as text: the profiles, and their settings as numbers.
 
-The text is that of rdt/link.h ("loss=5%,delay=2ms,...").  Whether it makes sense is for rdt's own
+The text is that of settings.h ("loss=5%,delay=2ms,...").  Whether it makes sense is for linkemu's
 parser to say, which every text passes before anything is built.
 """
 import pathlib
@@ -79,6 +79,9 @@ class Link:
         self.mtu = int(keys.get("mtu", MTU_DEFAULT))
         self.queue = number(keys["queue"], SIZES) if "queue" in keys else max(65536, self.rate / 80)
         self.ecn = "ecn" in keys
+        # The settings that the kernel's netem cannot emulate.
+        self.needs_linkemu = [f"{key}={keys[key]}" for key, off in (("ecn", None), ("medium", "own"), ("outage", "none"))
+                              if keys.get(key, off) != off]
         burst = keys.get("burst", "1")
         if ":" in burst:  # enter and leave in percent; the long-run loss follows from them
             enter, leave = (float(value) / 100 for value in burst.split(":"))

@@ -248,6 +248,14 @@ class Network:
             return kernel.counters(self.enter, self.state["hub"], len(self.state["nodes"]))
         return kernel.parse_counters(self.ask("counters"))
 
+    def outage(self, i: int, schedule: str) -> None:
+        """Replaces a node's outages, counted from now."""
+        self.node(i)
+        if self.state["engine"] == "kernel":
+            raise Failure(f"{self.name} uses the kernel engine, which has no outages; use --engine ours", 3)
+        if (answer := self.ask(f"outage {i} {schedule}").strip()) != "ok":
+            raise Failure(answer, 2)
+
     def down(self):
         """Ends what was started in it, then the holder, and with it all the rest."""
         for note in sorted(self.path.glob("exec-*")):
@@ -303,7 +311,10 @@ def choose(engine, links):
     netem = kernel.has_netem()
     if engine == "auto":
         usable = netem and all(map(kernel.has_tool, kernel.TOOLS))
-        return "kernel" if usable and not any(link.ecn for link in links) else "ours"
+        return "kernel" if usable and not any(link.needs_linkemu for link in links) else "ours"
+    for link in links:
+        if link.needs_linkemu and not link.ecn:  # qdiscs.py explains that one
+            raise Failure(f"{link.needs_linkemu[0]}: the kernel engine does not support it; use --engine ours", 3)
     kernel.need_tools()
     if not netem and not all(link.is_perfect() for link in links):
         raise Failure("this kernel has no netem (sch_netem, sch_tbf); use --engine ours", 3)
