@@ -11,6 +11,13 @@ foreach(part group keys model rdt)
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
 
+if(EXISTS "$ENV{GRADWIRE_PYTHON}" AND NOT CMAKE_CROSSCOMPILING)
+  add_custom_command(OUTPUT standin.stamp DEPENDS standin.cpp standin.py
+    COMMAND env GRADWIRE_BIN=${PROJECT_BINARY_DIR}/bin $ENV{GRADWIRE_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/standin.py
+    COMMAND ${CMAKE_COMMAND} -E touch standin.stamp)
+  add_custom_target(standin ALL DEPENDS standin.stamp)
+endif()
+
 set(with_torch ${with_package} tests/python/with-torch)
 gradwire_script_test(NAME python_torch LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/test_torch.py)

@@ -1,0 +1,387 @@
+// SPDX-License-Identifier: MIT
+/*
+ * DESIGN: a PyTorch device that turns every missing synchronization into a wrong value.  A stream
+ * runs a copy only when something waits for it, new memory holds NaN, and device pointers fault on
+ * the host.  All kernels run on the CPU, between such copies.
+ */
+#define TORCH_ASSERT_ONLY_METHOD_OPERATORS
+#include <ATen/EmptyTensor.h>
+#include <ATen/detail/PrivateUse1HooksInterface.h>
+#include <ATen/ops/_reshape_alias_native.h>
+#include <ATen/ops/as_strided_native.h>
+#include <ATen/ops/from_blob.h>
+#include <ATen/ops/set_native.h>
+#include <ATen/ops/unfold_native.h>
+#include <ATen/ops/view_native.h>
+#include <c10/core/impl/DeviceGuardImplInterface.h>
+#include <torch/library.h>
+
+#include <cstring>
+#include <deque>
+#include <map>
+#include <mutex>
+
+namespace at::native
+{
+/* Its header includes the whole dispatcher, which is slow to compile. */
+void cpu_fallback(const c10::OperatorHandle &, torch::jit::Stack *, bool, c10::DispatchKey);
+} // namespace at::native
+
+namespace
+{
+using at::Tensor;
+using std::optional;
+using Bytes = std::shared_ptr<char[]>;
+using Lock = std::lock_guard<std::recursive_mutex>;
+
+constexpr c10::DeviceType TYPE = c10::DeviceType::PrivateUse1;
+constexpr uintptr_t UNMAPPED = uintptr_t(1) << 62;
+const c10::Device DEVICE(TYPE, 0);
+
+struct Stream {
+    std::deque<std::function<void()>> jobs;
+    size_t done = 0;
+};
+
+struct Event {
+    size_t stream, jobs;
+};
+
+/* Never destroyed: tensors are freed until the process ends. */
+auto &mutex = *new std::recursive_mutex;
+auto &streams = *new std::deque<Stream>(1);
+auto &pinned = *new std::map<const char *, size_t>;
+size_t pageable_copies;
+thread_local size_t current;
+thread_local int kernel_depth;
+
+void enqueue(size_t stream, std::function<void()> job)
+{
+    Lock lock(mutex);
+    streams[stream].jobs.push_back(std::move(job));
+}
+
+Event end_of(size_t stream)
+{
+    Lock lock(mutex);
+    return {stream, streams[stream].done + streams[stream].jobs.size()};
+}
+
+void run_until(Event event)
+{
+    Lock lock(mutex);
+    for (Stream &stream = streams[event.stream]; stream.done < event.jobs;) {
+        std::function<void()> job = std::move(stream.jobs.front());
+        stream.jobs.pop_front();
+        stream.done++;
+        job();
+    }
+}
+
+bool is_pinned(const void *address)
+{
+    Lock lock(mutex);
+    auto next = pinned.upper_bound(static_cast<const char *>(address));
+    return next != pinned.begin() && address <= std::prev(next)->first + std::prev(next)->second;
+}
+
+Bytes bytes_of(const c10::DataPtr &pointer)
+{
+    return *static_cast<Bytes *>(pointer.get_context());
+}
+
+struct Allocator final : c10::Allocator {
+    const bool on_host;
+
+    explicit Allocator(bool host) : on_host(host)
+    {
+    }
+
+    static void release(void *context)
+    {
+        Lock lock(mutex);
+        pinned.erase(static_cast<Bytes *>(context)->get());
+        delete static_cast<Bytes *>(context);
+    }
+
+    c10::DataPtr allocate(size_t len) override
+    {
+        auto *bytes = new Bytes(new char[len + 1]);
+        memset(bytes->get(), 0xff, len);
+        if (!on_host)
+            return {(void *)(uintptr_t(bytes->get()) | UNMAPPED), bytes, release, DEVICE};
+        Lock lock(mutex);
+        pinned[bytes->get()] = len;
+        return {bytes->get(), bytes, release, at::kCPU};
+    }
+
+    void copy_data(void *to, const void *from, size_t len) const override
+    {
+        run_until(end_of(current));
+        memcpy((void *)(uintptr_t(to) & ~UNMAPPED), (void *)(uintptr_t(from) & ~UNMAPPED), len);
+    }
+} device_memory(false), pinned_memory(true);
+
+void resize_storage(const c10::Storage &storage, size_t len)
+{
+    c10::DataPtr fresh = device_memory.allocate(len);
+    if (size_t kept = std::min(len, storage.nbytes()))
+        enqueue(current, [to = bytes_of(fresh), from = bytes_of(storage.data_ptr()), kept] {
+            memcpy(to.get(), from.get(), kept);
+        });
+    storage.set_data_ptr_noswap(std::move(fresh));
+    storage.set_nbytes(len);
+}
+
+struct Guard final : c10::impl::NoOpDeviceGuardImpl<TYPE> {
+    static c10::Stream stream(size_t id)
+    {
+        return c10::Stream(c10::Stream::UNSAFE, DEVICE, id);
+    }
+
+    c10::Device exchangeDevice(c10::Device) const override
+    {
+        return DEVICE;
+    }
+
+    c10::Device getDevice() const override
+    {
+        return DEVICE;
+    }
+
+    c10::Stream getStream(c10::Device) const noexcept override
+    {
+        return stream(current);
+    }
+
+    c10::Stream getDefaultStream(c10::Device) const override
+    {
+        return stream(0);
+    }
+
+    c10::Stream getNewStream(c10::Device, int) const override
+    {
+        Lock lock(mutex);
+        streams.emplace_back();
+        return stream(streams.size() - 1);
+    }
+
+    c10::Stream getStreamFromGlobalPool(c10::Device device, bool) const override
+    {
+        return getNewStream(device, 0);
+    }
+
+    c10::Stream exchangeStream(c10::Stream next) const noexcept override
+    {
+        return stream(std::exchange(current, next.id()));
+    }
+
+    void record(void **event, const c10::Stream &on, c10::DeviceIndex,
+                c10::EventFlag) const override
+    {
+        destroyEvent(std::exchange(*event, new Event(end_of(on.id()))), 0);
+    }
+
+    void destroyEvent(void *event, c10::DeviceIndex) const noexcept override
+    {
+        delete static_cast<Event *>(event);
+    }
+
+    void block(void *event, const c10::Stream &waiter) const override
+    {
+        if (event)
+            enqueue(waiter.id(), [awaited = *static_cast<Event *>(event)] { run_until(awaited); });
+    }
+
+    void synchronizeEvent(void *event) const override
+    {
+        if (event)
+            run_until(*static_cast<Event *>(event));
+    }
+
+    bool queryEvent(void *event) const override
+    {
+        synchronizeEvent(event); /* or a loop that polls would never end */
+        return true;
+    }
+
+    void synchronizeStream(const c10::Stream &awaited) const override
+    {
+        run_until(end_of(awaited.id()));
+    }
+
+    bool queryStream(const c10::Stream &awaited) const override
+    {
+        synchronizeStream(awaited);
+        return true;
+    }
+
+    void synchronizeDevice(c10::DeviceIndex) const override
+    {
+        Lock lock(mutex);
+        for (size_t id = 0; id < streams.size(); id++)
+            run_until(end_of(id));
+    }
+};
+
+struct Hooks final : at::PrivateUse1HooksInterface {
+    bool isBuilt() const override
+    {
+        return true;
+    }
+
+    bool isAvailable() const override
+    {
+        return true;
+    }
+
+    bool hasPrimaryContext(c10::DeviceIndex) const override
+    {
+        return true;
+    }
+
+    bool isPinnedPtr(const void *address) const override
+    {
+        return is_pinned(address);
+    }
+
+    c10::Allocator *getPinnedMemoryAllocator() const override
+    {
+        return &pinned_memory;
+    }
+
+    void resizePrivateUse1Bytes(const c10::Storage &storage, size_t len) const override
+    {
+        resize_storage(storage, len);
+    }
+};
+
+bool is_pageable(const Tensor &tensor)
+{
+    return tensor.is_cpu() && !is_pinned(tensor.storage().data());
+}
+
+/* A CPU view that has no Python object, so that a job needs no GIL. */
+Tensor host_view(const Tensor &tensor)
+{
+    Bytes owner = is_pageable(tensor) ? nullptr : bytes_of(tensor.storage().data_ptr());
+    return at::from_blob((void *)(uintptr_t(tensor.data_ptr()) & ~UNMAPPED), tensor.sizes(),
+                         tensor.strides(), [owner](void *) {}, at::TensorOptions(tensor.dtype()));
+}
+
+/* As in CUDA, the host waits unless the copy is within the device, or asynchronous and pinned. */
+Tensor copy(const Tensor &source, const Tensor &target, bool non_blocking)
+{
+    if (target.numel() == 0)
+        return target;
+    c10::InferenceMode no_autograd;
+    Tensor from = is_pageable(source) ? host_view(source).clone() : host_view(source);
+    enqueue(current, [from, to = host_view(target)] {
+        c10::InferenceMode still_no_autograd;
+        to.copy_(from);
+    });
+    bool crosses = target.is_cpu() || (source.is_cpu() && kernel_depth == 0);
+    if (is_pageable(target) || (crosses && !non_blocking))
+        run_until(end_of(current));
+    Lock lock(mutex);
+    pageable_copies += kernel_depth == 0 && (is_pageable(source) || is_pageable(target));
+    return target;
+}
+
+const Tensor &resize(const Tensor &tensor, c10::IntArrayRef sizes, optional<at::MemoryFormat>)
+{
+    if (tensor.sizes() == sizes)
+        return tensor;
+    tensor.unsafeGetTensorImpl()->set_sizes_contiguous(sizes);
+    size_t len = (tensor.storage_offset() + tensor.numel()) * tensor.itemsize();
+    if (len > tensor.storage().nbytes())
+        resize_storage(tensor.storage(), len);
+    return tensor;
+}
+
+Tensor resize_and_copy(const Tensor &source, const Tensor &target)
+{
+    return copy(source, resize(target, source.sizes(), {}), false);
+}
+
+Tensor empty(c10::IntArrayRef sizes, optional<at::ScalarType> dtype, optional<at::Layout>,
+             optional<at::Device>, optional<bool>, optional<at::MemoryFormat> format)
+{
+    return at::detail::empty_generic(sizes, &device_memory,
+                                     c10::DispatchKeySet(c10::DispatchKey::PrivateUse1),
+                                     c10::dtype_or_default(dtype), format);
+}
+
+Tensor empty_strided(c10::IntArrayRef sizes, c10::IntArrayRef strides,
+                     optional<at::ScalarType> dtype, optional<at::Layout>, optional<at::Device>,
+                     optional<bool>)
+{
+    return at::detail::empty_strided_generic(sizes, strides, &device_memory,
+                                             c10::DispatchKeySet(c10::DispatchKey::PrivateUse1),
+                                             c10::dtype_or_default(dtype));
+}
+
+Tensor &set_storage(Tensor &tensor, c10::Storage storage, int64_t offset, c10::IntArrayRef sizes,
+                    c10::IntArrayRef strides)
+{
+    c10::TensorImpl *impl = tensor.unsafeGetTensorImpl();
+    impl->set_storage_keep_dtype(std::move(storage));
+    if (strides.empty())
+        impl->set_sizes_contiguous(sizes);
+    else
+        impl->set_sizes_and_strides(sizes, strides);
+    impl->set_storage_offset(offset);
+    return tensor;
+}
+
+void run_on_cpu(const c10::OperatorHandle &op, torch::jit::Stack *stack)
+{
+    kernel_depth++;
+    std::shared_ptr<void> leave(nullptr, [](void *) { kernel_depth--; });
+    at::native::cpu_fallback(op, stack, false, c10::DispatchKey::CPU);
+}
+
+/* Jobs own the memory that they use, so a missing call of this goes unnoticed. */
+void record_stream(Tensor &, c10::Stream)
+{
+}
+
+C10_REGISTER_GUARD_IMPL(PrivateUse1, Guard);
+
+TORCH_LIBRARY_IMPL(aten, PrivateUse1, kernels)
+{
+    c10::SetAllocator(TYPE, &device_memory);
+    at::RegisterPrivateUse1HooksInterface(new Hooks);
+    kernels.impl("empty.memory_format", empty);
+    kernels.impl("empty_strided", empty_strided);
+    kernels.impl("as_strided", at::native::as_strided_tensorimpl);
+    kernels.impl("view", at::native::view);
+    kernels.impl("unfold", at::native::unfold);
+    kernels.impl("_reshape_alias", at::native::_reshape_alias);
+    kernels.impl("resize_", resize);
+    kernels.impl("_copy_from", copy);
+    kernels.impl("_copy_from_and_resize", resize_and_copy);
+    kernels.impl("set_.source_Tensor", at::native::set_tensor_);
+    kernels.impl("set_.source_Storage",
+                 static_cast<Tensor &(*)(Tensor &, c10::Storage)>(at::native::set_));
+    kernels.impl("set_.source_Storage_storage_offset", set_storage);
+    kernels.impl("record_stream", record_stream);
+}
+
+TORCH_LIBRARY_IMPL(_, PrivateUse1, others)
+{
+    others.fallback(torch::CppFunction::makeFromBoxedFunction<&run_on_cpu>());
+}
+} // namespace
+
+extern "C" size_t standin_pinned_buffers()
+{
+    Lock lock(mutex);
+    return pinned.size();
+}
+
+extern "C" size_t standin_pageable_copies()
+{
+    Lock lock(mutex);
+    return pageable_copies;
+}
