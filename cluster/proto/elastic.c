@@ -45,12 +45,19 @@ void wire_history(struct wire_cursor *c, struct history *history)
 {
     wire_u64(c, &history->position);
     wire_u64(c, &history->hash);
+    wire_u64(c, &history->samples);
     wire_check(c, history->position < UINT64_MAX / 2);
+}
+
+/* Rounds differ in length, so of two unrelated histories the one with fewer may be further. */
+bool history_is_longer(struct history a, struct history b)
+{
+    return a.samples != b.samples ? a.samples > b.samples : a.position > b.position;
 }
 
 bool history_equal(struct history a, struct history b)
 {
-    return a.position == b.position && a.hash == b.hash;
+    return a.position == b.position && a.hash == b.hash && a.samples == b.samples;
 }
 
 void wire_loss(struct wire_cursor *c, struct loss *loss)
@@ -121,22 +128,23 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_time(c, &report->times.rtt_ns);
 }
 
-static void wire_seats(struct wire_cursor *c, struct elastic_view *view)
+static void wire_members(struct wire_cursor *c, struct elastic_view *view)
 {
     uint64_t shares = 0;
 
     for (uint32_t rank = 0; rank < view->count; rank++) {
-        struct elastic_seat *seat = &view->seats[rank];
+        struct view_member *listed = &view->members[rank];
         const bool has_share = rank < view->size && view->batch > 0;
 
-        wire_view_peer(c, &seat->peer);
-        wire_u32(c, &seat->share);
-        wire_narrow(c, &seat->donor, 1);
-        wire_u64(c, &seat->transfer);
-        wire_check(c, seat->peer.rank == rank && (seat->share > 0) == has_share);
-        wire_check(c, seat->share <= view->batch);
-        wire_check(c, seat->transfer == 0 || (seat->donor < view->count && seat->donor != rank));
-        shares += seat->share;
+        wire_view_peer(c, &listed->peer);
+        wire_u32(c, &listed->share);
+        wire_narrow(c, &listed->donor, 1);
+        wire_u64(c, &listed->transfer);
+        wire_check(c, listed->peer.rank == rank && (listed->share > 0) == has_share);
+        wire_check(c, listed->share <= view->batch);
+        wire_check(c,
+                   listed->transfer == 0 || (listed->donor < view->count && listed->donor != rank));
+        shares += listed->share;
     }
     if (!c->failed && view->batch > 0 && !view->is_local)
         wire_check(c, shares == elastic_leaves(view->batch, view->micro_batch));
@@ -156,7 +164,7 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
     wire_check(c, view->size >= 1 && view->size <= view->count && view->rank <= view->count);
     wire_check(c, view->schedule < ROUTE_SCHEDULES && view->schedule != ROUTE_RING);
     if (wire_check(c, view->count <= ELASTIC_MEMBERS_MAX && is_dense_codec(view->codec)))
-        wire_seats(c, view);
+        wire_members(c, view);
     wire_lines(c, view->reason, sizeof view->reason);
 }
 

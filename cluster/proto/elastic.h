@@ -32,9 +32,11 @@ void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model);
 struct history {
     uint64_t position; /* exchanges that have finished */
     uint64_t hash;     /* of the first state and of all those exchanges */
+    uint64_t samples;  /* that went into them */
 };
 
 void wire_history(struct wire_cursor *c, struct history *history);
+bool history_is_longer(struct history a, struct history b);
 bool history_equal(struct history a, struct history b);
 
 /* Over the samples whose loss was reported. */
@@ -104,12 +106,12 @@ struct elastic_view {
     uint32_t codec; /* enum codec_kind */
     enum route_schedule schedule;
     uint64_t period_ns; /* of a round */
-    struct elastic_seat {
+    struct view_member {
         struct view_peer peer;
         uint32_t share;    /* leaves of a step; in local mode, samples */
         uint32_t donor;    /* rank */
         uint64_t transfer; /* its number; 0: none */
-    } seats[ELASTIC_MEMBERS_MAX];
+    } members[ELASTIC_MEMBERS_MAX];
     char reason[BODY_TEXT_MAX]; /* for standby */
 };
 

@@ -21,8 +21,8 @@ static void want(struct elastic *job, enum change change)
 
 static struct roles_config roles_config(struct elastic *job)
 {
-    return (struct roles_config){&job->roll, roll_leader(&job->roll), &job->running, job->use_all,
-                                 members_of(job)->now};
+    return (struct roles_config){&job->table, table_leader(&job->table), &job->running,
+                                 job->use_all, members_of(job)->now};
 }
 
 /* ---------- members ---------- */
@@ -36,51 +36,51 @@ static void welcome(void *state, struct member *member, struct action *action)
 }
 
 /* Whoever depends on it needs a new view. */
-static void forget(struct elastic *job, struct attendee *attendee)
+static void forget(struct elastic *job, struct group_member *who)
 {
-    if (attendee->role >= ROLE_FOLLOWER)
-        want(job, attendee->role == ROLE_FOLLOWER ? CHANGE_PLANNED : CHANGE_NOW);
-    *attendee = (struct attendee){.member = NULL};
+    if (who->role >= ROLE_FOLLOWER)
+        want(job, who->role == ROLE_FOLLOWER ? CHANGE_PLANNED : CHANGE_NOW);
+    *who = (struct group_member){.member = NULL};
 }
 
 static bool member_up(void *state, struct member *member, const struct body_ready *ready,
                       char *details)
 {
     struct elastic *job = state;
-    struct attendee *attendee = roll_find(&job->roll, NULL);
+    struct group_member *who = table_find(&job->table, NULL);
 
     (void)ready;
-    if (!attendee) {
+    if (!who) {
         text_format(details, ACTION_TEXT_MAX, "the group already has the maximum of %d members",
                     ELASTIC_MEMBERS_MAX);
         member_refuse(members_of(job), member, details, false);
         return false;
     }
-    *attendee = (struct attendee){.member = member};
+    *who = (struct group_member){.member = member};
     return true;
 }
 
 static void member_down(void *state, struct member *member, enum member_end end, char *details)
 {
     struct elastic *job = state;
-    struct attendee *attendee = roll_find(&job->roll, member);
+    struct group_member *who = table_find(&job->table, member);
 
     (void)end;
     text_append(details, ACTION_TEXT_MAX, " step=%" PRIu64, job->life.step);
-    if (attendee)
-        forget(job, attendee);
+    if (who)
+        forget(job, who);
 }
 
 /* The run's model is that of the members that are at work, or else that of the leader. */
 static void refuse_other_models(struct elastic *job)
 {
-    const struct attendee *reference = roll_leader(&job->roll);
+    const struct group_member *reference = table_leader(&job->table);
     char why[BODY_TEXT_MAX];
 
-    for (const struct attendee *at = NULL; (at = roll_next(&job->roll, at));)
+    for (const struct group_member *at = NULL; (at = table_next(&job->table, at));)
         if (at->role != ROLE_NEW)
             reference = at;
-    for (struct attendee *at = NULL; (at = roll_next(&job->roll, at));) {
+    for (struct group_member *at = NULL; (at = table_next(&job->table, at));) {
         if (at->role != ROLE_NEW || !model_differs(&at->model, &reference->model, why))
             continue;
         member_refuse(members_of(job), at->member, why, true);
@@ -124,21 +124,21 @@ static bool fits_view(const struct elastic *job, const struct elastic_totals *to
            totals->is_local <= job->running.is_local;
 }
 
-static void on_report(struct elastic *job, struct attendee *attendee,
+static void on_report(struct elastic *job, struct group_member *who,
                       const struct elastic_report *report)
 {
-    const struct elastic_report before = attendee->report;
-    const bool is_active = attendee->role == ROLE_ACTIVE && report->installed == job->view;
+    const struct elastic_report before = who->report;
+    const bool is_active = who->role == ROLE_ACTIVE && report->installed == job->view;
 
-    job->has_news |= !attendee->has_report || report->is_caught_up > before.is_caught_up ||
+    job->has_news |= !who->has_report || report->is_caught_up > before.is_caught_up ||
                      report->is_stalled != before.is_stalled ||
                      report->is_finished != before.is_finished;
-    attendee->report = *report;
-    attendee->has_report = true;
-    attendee->member->plan.rate_bps = report->times.rate_bps;
+    who->report = *report;
+    who->has_report = true;
+    who->member->plan.rate_bps = report->times.rate_bps;
     if (!is_active)
         return;
-    const struct elastic_totals totals = roles_totals(&job->roll);
+    const struct elastic_totals totals = roles_totals(&job->table);
 
     record_steps(job, &totals);
     if (job->phase == ELASTIC_HALTING && report->halted == job->halt && !report->is_view_over)
@@ -147,19 +147,19 @@ static void on_report(struct elastic *job, struct attendee *attendee,
         want(job, CHANGE_PLANNED);
     if (report->is_stalled && (job->phase == ELASTIC_HALTING || job->running.size > 1))
         want(job, CHANGE_NOW);
-    if (job->phase != ELASTIC_HALTING && !fits_view(job, &totals))
+    if (!fits_view(job, &totals))
         want(job, CHANGE_NOW);
 }
 
-static void put_off(struct elastic *job, struct attendee *attendee)
+static void put_off(struct elastic *job, struct group_member *who)
 {
-    attendee->retry_ns = members_of(job)->now + (retry_after_ns << attendee->retries);
-    attendee->retries += attendee->retries < RETRY_DOUBLINGS;
+    who->retry_ns = members_of(job)->now + (retry_after_ns << who->retries);
+    who->retries += who->retries < RETRY_DOUBLINGS;
 }
 
-static void on_fault(struct elastic *job, struct attendee *sender, const struct message *head)
+static void on_fault(struct elastic *job, struct group_member *sender, const struct message *head)
 {
-    struct attendee *other = roll_by_id(&job->roll, (uint32_t)head->aux);
+    struct group_member *other = table_by_id(&job->table, (uint32_t)head->aux);
 
     if (!other)
         return;
@@ -180,7 +180,7 @@ static void on_fault(struct elastic *job, struct attendee *sender, const struct 
 
 static void relay(struct elastic *job, const struct input *input)
 {
-    const struct attendee *to = roll_by_id(&job->roll, input->head.first);
+    const struct group_member *to = table_by_id(&job->table, input->head.first);
     struct actions *out = members_of(job)->out;
 
     if (to)
@@ -191,25 +191,25 @@ static void relay(struct elastic *job, const struct input *input)
 static void on_message(void *state, struct member *member, const struct input *input)
 {
     struct elastic *job = state;
-    struct attendee *attendee = roll_find(&job->roll, member);
+    struct group_member *who = table_find(&job->table, member);
     struct wire_cursor r = wire_reader(input->body, input->body_len);
     struct elastic_report report = {.installed = 0};
     bool is_valid = true;
 
-    if (!attendee)
+    if (!who)
         return;
     if (input->head.kind == MSG_CHUNK) {
         relay(job, input);
     } else if (input->head.kind == MSG_FAULT) {
-        on_fault(job, attendee, &input->head);
-    } else if (input->head.kind == MSG_GROUP_DESCRIBE && !attendee->has_model) {
-        wire_elastic_model(&r, &attendee->model);
-        is_valid = attendee->has_model = read_done(&r);
+        on_fault(job, who, &input->head);
+    } else if (input->head.kind == MSG_GROUP_DESCRIBE && !who->has_model) {
+        wire_elastic_model(&r, &who->model);
+        is_valid = who->has_model = read_done(&r);
     } else if (input->head.kind == MSG_GROUP_REPORT) {
         wire_elastic_report(&r, &report);
-        is_valid = attendee->has_model && read_done(&r);
+        is_valid = who->has_model && read_done(&r);
         if (is_valid)
-            on_report(job, attendee, &report);
+            on_report(job, who, &report);
     }
     if (!is_valid)
         member_drop(members_of(job), member, MEMBER_PROTOCOL);
@@ -222,14 +222,14 @@ static void halt(struct elastic *job)
 {
     struct members *members = members_of(job);
 
-    job->halting = roll_count(&job->roll, ROLE_ACTIVE) == 0 ? CHANGE_ALL : job->wanted;
+    job->halting = table_count(&job->table, ROLE_ACTIVE) == 0 ? CHANGE_ALL : job->wanted;
     job->halt = ++members->view;
     job->phase = ELASTIC_HALTING;
     const enum elastic_halt how = job->halting == CHANGE_ALL   ? HALT_ALL
                                   : job->halting == CHANGE_NOW ? HALT_NOW
                                                                : HALT_AFTER_EXCHANGE;
 
-    for (struct attendee *at = NULL; (at = roll_next(&job->roll, at));) {
+    for (struct group_member *at = NULL; (at = table_next(&job->table, at));) {
         at->must_halt = at->role == ROLE_ACTIVE || job->halting == CHANGE_ALL;
         if (at->must_halt)
             member_send(members, at->member, (struct message){.kind = MSG_GROUP_HALT, .aux = how});
@@ -238,56 +238,56 @@ static void halt(struct elastic *job)
 
 static bool has_halted(struct elastic *job)
 {
-    for (const struct attendee *at = job->roll.all; at < job->roll.all + ELASTIC_MEMBERS_MAX;
+    for (const struct group_member *at = job->table.all; at < job->table.all + ELASTIC_MEMBERS_MAX;
          at++) {
         if (!at->member || !member_is_able(at->member))
             continue;
         if (at->must_halt ? at->report.halted != job->halt : job->view == 0 && !at->has_report)
             return false;
     }
-    return roll_next(&job->roll, NULL);
+    return table_next(&job->table, NULL);
 }
 
 /* Transfers are spread over the members that can serve them. */
-static uint32_t choose_donor(const struct elastic_view *view, struct attendee *const *seated,
+static uint32_t choose_donor(const struct elastic_view *view, struct group_member *const *ranked,
                              uint32_t rank)
 {
     for (uint32_t i = 0; i < view->count; i++) {
         const uint32_t donor = (rank + i) % view->count;
 
-        if (seated[donor]->role >= ROLE_DONOR && (rank < view->size || donor < view->size) &&
-            history_equal(seated[donor]->report.history, view->start))
+        if (ranked[donor]->role >= ROLE_DONOR && (rank < view->size || donor < view->size) &&
+            history_equal(ranked[donor]->report.history, view->start))
             return donor;
     }
     return 0; /* which will first catch up itself */
 }
 
 static void assign_transfer(struct elastic *job, struct elastic_view *view,
-                            struct attendee *const *seated, uint32_t rank)
+                            struct group_member *const *ranked, uint32_t rank)
 {
-    struct attendee *attendee = seated[rank];
-    struct elastic_seat *seat = &view->seats[rank];
+    struct group_member *who = ranked[rank];
+    struct view_member *listed = &view->members[rank];
     uint32_t donor = 0;
 
-    while (donor < view->size && seated[donor]->member->id != attendee->donor_id)
+    while (donor < view->size && ranked[donor]->member->id != who->donor_id)
         donor++;
-    const bool continues = attendee->transfer != 0 && donor < view->size && donor != rank &&
-                           history_equal(seated[donor]->report.history, view->start);
+    const bool continues = who->transfer != 0 && donor < view->size && donor != rank &&
+                           history_equal(ranked[donor]->report.history, view->start);
 
     if (!continues) {
         const bool is_current =
-            attendee->role >= ROLE_DONOR && history_equal(attendee->report.history, view->start);
+            who->role >= ROLE_DONOR && history_equal(who->report.history, view->start);
 
-        donor = is_current ? rank : choose_donor(view, seated, rank);
-        attendee->transfer = is_current ? 0 : ++job->transfers;
-        attendee->report.is_caught_up = false;
+        donor = is_current ? rank : choose_donor(view, ranked, rank);
+        who->transfer = is_current ? 0 : ++job->transfers;
+        who->report.is_caught_up = false;
     }
-    attendee->donor_id = attendee->transfer != 0 ? seated[donor]->member->id : 0;
-    seat->transfer = attendee->transfer;
-    seat->donor = donor;
+    who->donor_id = who->transfer != 0 ? ranked[donor]->member->id : 0;
+    listed->transfer = who->transfer;
+    listed->donor = donor;
 }
 
-static void send_view(struct elastic *job, const struct attendee *attendee,
+static void send_view(struct elastic *job, const struct group_member *who,
                       struct elastic_view *view)
 {
     struct members *members = members_of(job);
@@ -295,10 +295,9 @@ static void send_view(struct elastic *job, const struct attendee *attendee,
     struct wire_cursor w = wire_writer(body, sizeof body);
 
     wire_elastic_view(&w, view);
-    actions_copy_body(
-        members->out,
-        member_send(members, attendee->member, (struct message){.kind = MSG_GROUP_VIEW}), body,
-        w.len);
+    actions_copy_body(members->out,
+                      member_send(members, who->member, (struct message){.kind = MSG_GROUP_VIEW}),
+                      body, w.len);
 }
 
 static void log_view(struct elastic *job, const struct shares *shares)
@@ -310,7 +309,7 @@ static void log_view(struct elastic *job, const struct shares *shares)
                     codec_name((enum codec_kind)shares->mode.codec), shares->period_ns / 1e6);
     for (uint32_t rank = 0; rank < shares->size && rank < LOGGED_RANKS; rank++)
         text_append(text, sizeof text, "%s%s:%" PRIu32,
-                    rank > 0 ? "," : " shares=", shares->ranks[rank].attendee->member->name,
+                    rank > 0 ? "," : " shares=", shares->ranks[rank].who->member->name,
                     shares->ranks[rank].count);
     actions_event(members_of(job)->out, EVENT_PLAN,
                   "view=%" PRIu64 " step=%" PRIu64 " nodes=%" PRIu32 " mode=%s%s%s", job->view,
@@ -321,26 +320,26 @@ static void log_view(struct elastic *job, const struct shares *shares)
                       shares->reason);
 }
 
-static void change_role(struct elastic *job, struct attendee *attendee, enum role role,
+static void change_role(struct elastic *job, struct group_member *who, enum role role,
                         const char *why)
 {
     struct actions *out = members_of(job)->out;
-    const char *name = attendee->member->name;
+    const char *name = who->member->name;
 
-    if (role == ROLE_STANDBY && attendee->role != ROLE_STANDBY) {
+    if (role == ROLE_STANDBY && who->role != ROLE_STANDBY) {
         actions_event(out, EVENT_STANDBY, "node=%s reason=\"%s\"", name, why);
-        if (!attendee->is_behind)
-            put_off(job, attendee);
-    } else if (role == ROLE_ACTIVE && attendee->role != ROLE_ACTIVE && job->running.size > 0) {
+        if (!who->is_behind)
+            put_off(job, who);
+    } else if (role == ROLE_ACTIVE && who->role != ROLE_ACTIVE && job->running.size > 0) {
         actions_event(out, EVENT_ACTIVE, "node=%s reason=\"it has the group's state\"", name);
     }
     if (role != ROLE_STANDBY)
-        attendee->member->plan.standby = STANDBY_NO;
+        who->member->plan.standby = STANDBY_NO;
     /* A member that was halted has ended its transfer. */
-    if (attendee->role != ROLE_FOLLOWER || attendee->must_halt || role == ROLE_STANDBY)
-        attendee->transfer = 0;
-    attendee->role = role;
-    attendee->must_halt = false;
+    if (who->role != ROLE_FOLLOWER || who->must_halt || role == ROLE_STANDBY)
+        who->transfer = 0;
+    who->role = role;
+    who->must_halt = false;
 }
 
 static struct elastic_view new_view(const struct roles_config *config, const struct shares *shares)
@@ -359,7 +358,7 @@ static void install(struct elastic *job)
 {
     const struct roles_config config = roles_config(job);
     char reasons[ELASTIC_MEMBERS_MAX][BODY_TEXT_MAX] = {""};
-    struct attendee *seated[ELASTIC_MEMBERS_MAX];
+    struct group_member *ranked[ELASTIC_MEMBERS_MAX];
     struct roles roles;
 
     roles_choose(&config, &roles);
@@ -368,24 +367,24 @@ static void install(struct elastic *job)
     job->view = ++members_of(job)->view;
     log_view(job, &roles.shares);
     for (; view.count < view.size; view.count++)
-        seated[view.count] = roles.shares.ranks[view.count].attendee;
-    for (const struct attendee *at = NULL; (at = roll_next(&job->roll, at));)
-        if (roles.of[at - job->roll.all] == ROLE_STANDBY)
-            roles_explain(&config, &roles, at, reasons[at - job->roll.all]);
-    for (struct attendee *at = NULL; (at = roll_next(&job->roll, at));) {
-        change_role(job, at, roles.of[at - job->roll.all], reasons[at - job->roll.all]);
+        ranked[view.count] = roles.shares.ranks[view.count].who;
+    for (const struct group_member *at = NULL; (at = table_next(&job->table, at));)
+        if (roles.of[at - job->table.all] == ROLE_STANDBY)
+            roles_explain(&config, &roles, at, reasons[at - job->table.all]);
+    for (struct group_member *at = NULL; (at = table_next(&job->table, at));) {
+        change_role(job, at, roles.of[at - job->table.all], reasons[at - job->table.all]);
         if (at->role == ROLE_FOLLOWER || at->role == ROLE_DONOR)
-            seated[view.count++] = at;
+            ranked[view.count++] = at;
     }
     for (uint32_t rank = 0; rank < view.count; rank++) {
-        view.seats[rank].peer = member_as_peer(seated[rank]->member, rank);
-        view.seats[rank].share = rank < view.size ? roles.shares.ranks[rank].count : 0;
-        assign_transfer(job, &view, seated, rank);
+        view.members[rank].peer = member_as_peer(ranked[rank]->member, rank);
+        view.members[rank].share = rank < view.size ? roles.shares.ranks[rank].count : 0;
+        assign_transfer(job, &view, ranked, rank);
     }
     for (; view.rank < view.count; view.rank++)
-        send_view(job, seated[view.rank], &view);
-    for (const struct attendee *at = NULL; (at = roll_next(&job->roll, at));) {
-        memcpy(view.reason, reasons[at - job->roll.all], sizeof view.reason);
+        send_view(job, ranked[view.rank], &view);
+    for (const struct group_member *at = NULL; (at = table_next(&job->table, at));) {
+        memcpy(view.reason, reasons[at - job->table.all], sizeof view.reason);
         if (at->role == ROLE_STANDBY)
             send_view(job, at, &view);
     }
@@ -397,10 +396,10 @@ static void install(struct elastic *job)
 static void start_when_installed(struct elastic *job)
 {
     for (uint32_t rank = 0; rank < job->running.size; rank++)
-        if (job->running.ranks[rank].attendee->report.installed != job->view)
+        if (job->running.ranks[rank].who->report.installed != job->view)
             return;
     for (uint32_t rank = 0; rank < job->running.size; rank++)
-        member_send(members_of(job), job->running.ranks[rank].attendee->member,
+        member_send(members_of(job), job->running.ranks[rank].who->member,
                     (struct message){.kind = MSG_GROUP_START});
     job->phase = ELASTIC_RUNNING;
 }
@@ -409,7 +408,7 @@ static void start_when_installed(struct elastic *job)
 
 static bool is_measured(struct elastic *job)
 {
-    for (const struct attendee *at = NULL; (at = roll_next(&job->roll, at));)
+    for (const struct group_member *at = NULL; (at = table_next(&job->table, at));)
         if (at->role == ROLE_ACTIVE &&
             (at->report.exchanges < TRIAL_EXCHANGES || at->report.is_finished))
             return false;
@@ -418,9 +417,9 @@ static bool is_measured(struct elastic *job)
 
 static bool is_complete(struct elastic *job)
 {
-    const struct attendee *first = roll_next(&job->roll, NULL);
+    const struct group_member *first = table_next(&job->table, NULL);
 
-    for (const struct attendee *at = first; at; at = roll_next(&job->roll, at))
+    for (const struct group_member *at = first; at; at = table_next(&job->table, at))
         if (!at->report.is_finished || !history_equal(at->report.history, first->report.history))
             return false;
     return first;
@@ -431,7 +430,7 @@ static bool is_finishing(struct elastic *job)
 {
     uint32_t finished = 0;
 
-    for (const struct attendee *at = NULL; (at = roll_next(&job->roll, at));)
+    for (const struct group_member *at = NULL; (at = table_next(&job->table, at));)
         finished += at->role == ROLE_ACTIVE && at->report.is_finished;
     return finished > 0 && finished < job->running.size;
 }
@@ -459,7 +458,7 @@ static void advance(void *state)
     if (job->has_news)
         refuse_other_models(job);
     if (is_complete(job)) {
-        const struct elastic_totals totals = roles_totals(&job->roll);
+        const struct elastic_totals totals = roles_totals(&job->table);
 
         record_steps(job, &totals);
         lifecycle_finish(&job->life, EXIT_DONE, "all members have finished");
@@ -468,9 +467,9 @@ static void advance(void *state)
     if (job->phase == ELASTIC_INSTALLING && job->wanted < CHANGE_NOW)
         start_when_installed(job);
     if (job->phase == ELASTIC_RUNNING && job->wanted == CHANGE_NONE &&
-        roll_count(&job->roll, ROLE_ACTIVE) == job->running.size)
+        table_count(&job->table, ROLE_ACTIVE) == job->running.size)
         review(job);
-    if (job->phase == ELASTIC_HALTING && roll_count(&job->roll, ROLE_ACTIVE) == 0)
+    if (job->phase == ELASTIC_HALTING && table_count(&job->table, ROLE_ACTIVE) == 0)
         want(job, CHANGE_ALL);
     if (job->wanted > job->halting &&
         (job->phase != ELASTIC_INSTALLING || job->wanted >= CHANGE_NOW))
@@ -483,7 +482,7 @@ static void tick(void *state)
 {
     struct elastic *job = state;
 
-    for (struct attendee *at = NULL; (at = roll_next(&job->roll, at));) {
+    for (struct group_member *at = NULL; (at = table_next(&job->table, at));) {
         if (at->role != ROLE_STANDBY || members_of(job)->now < at->retry_ns)
             continue;
         at->is_behind = false;

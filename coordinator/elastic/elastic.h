@@ -19,7 +19,7 @@
 struct elastic {
     struct lifecycle life;
     bool use_all;
-    struct roll roll;
+    struct group_table table;
     struct shares running;
     enum { ELASTIC_HALTING, ELASTIC_INSTALLING, ELASTIC_RUNNING } phase;
     enum change { CHANGE_NONE, CHANGE_PLANNED, CHANGE_NOW, CHANGE_ALL } wanted, halting;

@@ -9,45 +9,46 @@ static const double worthwhile = 1.1, worthwhile_local = 1.2; /* gain for which 
 static const double period_change = 1.3;
 static const double follower_periods = 2; /* a round lasts this many times a follower's transfer */
 
-struct elastic_totals roles_totals(struct roll *roll)
+struct elastic_totals roles_totals(struct group_table *table)
 {
     struct elastic_totals totals = {.applied = 0};
 
-    for (const struct attendee *at = NULL; (at = roll_next(roll, at));)
-        if (at->report.totals.applied > totals.applied)
+    for (const struct group_member *at = NULL; (at = table_next(table, at));)
+        if (at->report.totals.samples > totals.samples ||
+            (at->report.totals.samples == totals.samples &&
+             at->report.totals.applied > totals.applied))
             totals = at->report.totals;
     return totals;
 }
 
-static bool is_ready(const struct roles_config *config, const struct attendee *attendee)
+static bool is_ready(const struct roles_config *config, const struct group_member *who)
 {
-    const struct history own = attendee->report.history, run = config->leader->report.history;
+    const struct history own = who->report.history, run = config->leader->report.history;
 
-    if (config->use_all || attendee->role == ROLE_ACTIVE || history_equal(own, run))
+    if (config->use_all || who->role == ROLE_ACTIVE || history_equal(own, run))
         return true;
-    if (roll_count(config->roll, ROLE_ACTIVE) == 0) /* nobody is held up */
+    if (table_count(config->table, ROLE_ACTIVE) == 0) /* nobody is held up */
         return own.position + 1 >= run.position;
-    return attendee->role == ROLE_FOLLOWER && attendee->transfer != 0 &&
-           attendee->report.is_caught_up;
+    return who->role == ROLE_FOLLOWER && who->transfer != 0 && who->report.is_caught_up;
 }
 
-static bool is_willing(const struct attendee *attendee)
+static bool is_willing(const struct group_member *who)
 {
-    return !attendee->report.is_stalled && !attendee->is_behind && !attendee->report.is_finished;
+    return !who->report.is_stalled && !who->is_behind && !who->report.is_finished;
 }
 
 /* The running shares count only while all their members are present. */
 static struct shares_problem new_problem(const struct roles_config *config)
 {
     struct shares_problem problem = {.model = &config->leader->model,
-                                     .totals = roles_totals(config->roll),
+                                     .totals = roles_totals(config->table),
                                      .use_all = config->use_all,
                                      .running = *config->running};
 
     for (uint32_t rank = 0; rank < config->running->size; rank++) {
-        const struct attendee *attendee = config->running->ranks[rank].attendee;
+        const struct group_member *who = config->running->ranks[rank].who;
 
-        if (!attendee_is_present(attendee) || attendee->role != ROLE_ACTIVE)
+        if (!group_member_is_present(who) || who->role != ROLE_ACTIVE)
             problem.running.size = 0;
     }
     return problem;
@@ -57,13 +58,13 @@ static struct shares_problem candidates(const struct roles_config *config, bool 
 {
     struct shares_problem problem = new_problem(config);
 
-    for (struct attendee *at = NULL; (at = roll_next(config->roll, at));)
+    for (struct group_member *at = NULL; (at = table_next(config->table, at));)
         if (is_willing(at) && (!must_be_ready || is_ready(config, at)))
             problem.candidates[problem.count++] = at;
     if (problem.count > 0)
         return problem;
     /* Somebody has to hold the state. */
-    for (struct attendee *at = NULL; (at = roll_next(config->roll, at));)
+    for (struct group_member *at = NULL; (at = table_next(config->table, at));)
         if (at == config->leader || at->role == ROLE_ACTIVE)
             problem.candidates[problem.count++] = at;
     problem.use_all = true;
@@ -72,18 +73,20 @@ static struct shares_problem candidates(const struct roles_config *config, bool 
 
 /* When the work is done, every member gets the result. */
 static bool must_follow(const struct roles *roles, const struct shares *wished,
-                        const struct attendee *attendee)
+                        const struct group_member *who)
 {
     bool is_over = true;
 
     for (uint32_t rank = 0; rank < roles->shares.size; rank++)
-        is_over &= roles->shares.ranks[rank].attendee->report.is_finished;
+        is_over &= roles->shares.ranks[rank].who->report.is_finished;
     if (is_over)
         return true;
-    if (!is_willing(attendee))
+    if (!is_willing(who))
         return false;
-    return attendee->role == ROLE_NEW || shares_find(wished, attendee) ||
-           (attendee->role == ROLE_FOLLOWER && !attendee->report.is_caught_up);
+    if (who->role == ROLE_NEW || (who->role == ROLE_FOLLOWER && !who->report.is_caught_up))
+        return true;
+    return shares_find(wished, who) &&
+           (who->role == ROLE_FOLLOWER ? 1 : worthwhile) * wished->step_ns < roles->shares.step_ns;
 }
 
 /* A follower receives each total as f32. */
@@ -91,10 +94,10 @@ static void leave_time_to_follow(const struct roles_config *config, struct roles
 {
     const double bytes = (double)config->leader->model.count * sizeof(float);
 
-    for (const struct attendee *at = NULL; (at = roll_next(config->roll, at));) {
+    for (const struct group_member *at = NULL; (at = table_next(config->table, at));) {
         const double rate_bps = (double)at->report.times.rate_bps;
 
-        if (roles->of[at - config->roll->all] == ROLE_FOLLOWER && rate_bps > 0)
+        if (roles->of[at - config->table->all] == ROLE_FOLLOWER && rate_bps > 0)
             roles->shares.period_ns =
                 fmax(roles->shares.period_ns,
                      fmin(follower_periods * 1e9 * bytes / rate_bps, 8 * roles->shares.period_ns));
@@ -104,7 +107,7 @@ static void leave_time_to_follow(const struct roles_config *config, struct roles
 static bool differ_in_shares(const struct shares *a, const struct shares *b)
 {
     for (uint32_t rank = 0; rank < a->size; rank++) {
-        const struct share *other = shares_find(b, a->ranks[rank].attendee);
+        const struct share *other = shares_find(b, a->ranks[rank].who);
 
         if (!other || other->count != a->ranks[rank].count)
             return true;
@@ -143,18 +146,17 @@ void roles_choose(const struct roles_config *config, struct roles *out)
     *out = (struct roles){.is_better = false};
     shares_choose(&ready, &out->shares);
     for (uint32_t rank = 0; rank < out->shares.size; rank++)
-        has_state |= history_equal(out->shares.ranks[rank].attendee->report.history,
+        has_state |= history_equal(out->shares.ranks[rank].who->report.history,
                                    config->leader->report.history);
-    for (const struct attendee *at = NULL; (at = roll_next(config->roll, at));) {
-        const bool is_wanted = is_ready(config, at) ? false : shares_find(&wished, at) != NULL;
-        enum role *role = &out->of[at - config->roll->all];
+    for (const struct group_member *at = NULL; (at = table_next(config->table, at));) {
+        enum role *role = &out->of[at - config->table->all];
 
-        *role = shares_find(&out->shares, at)                              ? ROLE_ACTIVE
-                : at == config->leader && !has_state                       ? ROLE_DONOR
-                : must_follow(out, is_wanted ? &wished : &out->shares, at) ? ROLE_FOLLOWER
-                                                                           : ROLE_STANDBY;
+        *role = shares_find(&out->shares, at)        ? ROLE_ACTIVE
+                : at == config->leader && !has_state ? ROLE_DONOR
+                : must_follow(out, &wished, at)      ? ROLE_FOLLOWER
+                                                     : ROLE_STANDBY;
         /* Whether an active member stays is a matter of speed, which is_faster decides. */
-        out->is_better |= *role != at->role && (at->role != ROLE_ACTIVE || at->report.is_stalled) &&
+        out->is_better |= *role != at->role && (at->role != ROLE_ACTIVE || !is_willing(at)) &&
                           (*role != ROLE_ACTIVE || at->role != ROLE_STANDBY);
     }
     if (out->shares.is_local)
@@ -163,21 +165,21 @@ void roles_choose(const struct roles_config *config, struct roles *out)
 }
 
 void roles_explain(const struct roles_config *config, const struct roles *roles,
-                   const struct attendee *attendee, char why[BODY_TEXT_MAX])
+                   const struct group_member *who, char why[BODY_TEXT_MAX])
 {
     const struct shares_problem problem = candidates(config, false);
-    struct member_plan *plan = &attendee->member->plan;
+    struct member_plan *plan = &who->member->plan;
 
-    plan->standby = attendee->is_behind ? STANDBY_NETWORK : STANDBY_SLOW;
-    if (attendee->report.is_finished)
+    plan->standby = who->is_behind ? STANDBY_NETWORK : STANDBY_SLOW;
+    if (who->report.is_finished)
         text_format(why, BODY_TEXT_MAX, "it has finished, and waits for the others");
-    else if (attendee->report.is_stalled)
+    else if (who->report.is_stalled)
         text_format(why, BODY_TEXT_MAX,
                     "its script held up the group; it joins again when it asks for more work");
-    else if (attendee->is_behind)
+    else if (who->is_behind)
         text_format(why, BODY_TEXT_MAX,
                     "it cannot receive the updates as fast as the group makes them; raise batch, "
                     "use mode local or a faster link");
     else
-        shares_explain(&problem, &roles->shares, attendee, plan, why);
+        shares_explain(&problem, &roles->shares, who, plan, why);
 }

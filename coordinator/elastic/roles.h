@@ -11,13 +11,13 @@
 
 struct roles {
     struct shares shares;
-    enum role of[ELASTIC_MEMBERS_MAX]; /* as in struct roll */
+    enum role of[ELASTIC_MEMBERS_MAX]; /* as in struct group_table */
     bool is_better;                    /* than what runs, by enough to change it */
 };
 
 struct roles_config {
-    struct roll *roll;
-    const struct attendee *leader;
+    struct group_table *table;
+    const struct group_member *leader;
     const struct shares *running;
     bool use_all;
     uint64_t now_ns;
@@ -27,9 +27,9 @@ void roles_choose(const struct roles_config *config, struct roles *out);
 
 /* Why a member is on standby. */
 void roles_explain(const struct roles_config *config, const struct roles *roles,
-                   const struct attendee *attendee, char why[BODY_TEXT_MAX]);
+                   const struct group_member *who, char why[BODY_TEXT_MAX]);
 
 /* Those of the member that has applied the most. */
-struct elastic_totals roles_totals(struct roll *roll);
+struct elastic_totals roles_totals(struct group_table *table);
 
 #endif

@@ -14,18 +14,18 @@ enum {
     ROUND_STEPS_MAX = 64 /* a member whose link needs longer rounds costs more than it adds */
 };
 
-static bool is_measured(const struct attendee *attendee)
+static bool is_measured(const struct group_member *who)
 {
-    const uint64_t sample_ns = attendee->report.times.sample_ns;
+    const uint64_t sample_ns = who->report.times.sample_ns;
 
-    return sample_ns > 0 && sample_ns != attendee->stale_sample_ns;
+    return sample_ns > 0 && sample_ns != who->stale_sample_ns;
 }
 
 /* A member that has not been measured is tried as if it were like the others. */
 static struct elastic_times times_of(const struct shares_problem *problem,
-                                     const struct attendee *attendee)
+                                     const struct group_member *who)
 {
-    struct elastic_times times = attendee->report.times;
+    struct elastic_times times = who->report.times;
     uint64_t measured = 0, sample_ns = 0, apply_ns = 0, slowest_bps = 0;
 
     for (uint32_t i = 0; i < problem->count; i++) {
@@ -39,7 +39,7 @@ static struct elastic_times times_of(const struct shares_problem *problem,
         sample_ns += other->sample_ns;
         apply_ns += other->apply_ns;
     }
-    if (!is_measured(attendee)) {
+    if (!is_measured(who)) {
         times.sample_ns = measured > 0 ? sample_ns / measured : (uint64_t)assumed_sample_ns;
         times.apply_ns = measured > 0 ? apply_ns / measured : 0;
     }
@@ -54,7 +54,7 @@ static double running_wait_ns(const struct shares_problem *problem)
     double wait_ns = (double)INFINITY;
 
     for (uint32_t rank = 0; rank < problem->running.size; rank++) {
-        const struct elastic_report *report = &problem->running.ranks[rank].attendee->report;
+        const struct elastic_report *report = &problem->running.ranks[rank].who->report;
 
         if (report->exchanges < MEASURED_EXCHANGES)
             return 0;
@@ -67,9 +67,9 @@ static double running_wait_ns(const struct shares_problem *problem)
 /* ---------- synchronous steps ---------- */
 
 static struct planner_node planner_node(const struct shares_problem *problem,
-                                        const struct attendee *attendee, uint32_t id)
+                                        const struct group_member *who, uint32_t id)
 {
-    const struct elastic_times times = times_of(problem, attendee);
+    const struct elastic_times times = times_of(problem, who);
 
     return (struct planner_node){.id = id,
                                  .threads = 1,
@@ -107,7 +107,7 @@ static struct planner_problem planner_problem(const struct shares_problem *probl
     running->size = problem->running.size;
     running->schedule = problem->running.schedule;
     for (uint32_t rank = 0; rank < running->size; rank++) {
-        running->ranks[rank] = planner_node(problem, problem->running.ranks[rank].attendee, rank);
+        running->ranks[rank] = planner_node(problem, problem->running.ranks[rank].who, rank);
         running->ranks[rank].leaves = problem->running.ranks[rank].count;
     }
     planner_estimate(&out, running);
@@ -138,7 +138,7 @@ static void share_leaves(const struct shares_problem *problem, struct shares *ou
 
 static double step_of(const struct shares_problem *problem, const struct share *share)
 {
-    const struct elastic_times times = times_of(problem, share->attendee);
+    const struct elastic_times times = times_of(problem, share->who);
 
     return (double)times.sample_ns * share->count + (double)times.apply_ns;
 }
@@ -165,10 +165,10 @@ static uint32_t local_codec(const struct elastic_model *model)
     return model->codec == STRATEGY_CODEC_AUTO ? CODEC_INT8 : model->codec;
 }
 
-static double transfer_ns(const struct shares_problem *problem, const struct attendee *attendee,
+static double transfer_ns(const struct shares_problem *problem, const struct group_member *who,
                           double bytes)
 {
-    const struct elastic_times times = times_of(problem, attendee);
+    const struct elastic_times times = times_of(problem, who);
 
     return 1e9 * bytes / (double)times.rate_bps + (double)times.rtt_ns;
 }
@@ -182,12 +182,12 @@ static double total_speed(const struct shares_problem *problem)
     return speed;
 }
 
-static bool is_too_far(const struct shares_problem *problem, const struct attendee *attendee)
+static bool is_too_far(const struct shares_problem *problem, const struct group_member *who)
 {
     const double bytes = round_bytes(problem, local_codec(problem->model), problem->count);
 
-    return is_measured(attendee) && attendee->report.times.rate_bps > 0 &&
-           transfer_ns(problem, attendee, bytes) >
+    return is_measured(who) && who->report.times.rate_bps > 0 &&
+           transfer_ns(problem, who, bytes) >
                fmax(ROUND_STEPS_MAX * problem->totals.batch / total_speed(problem),
                     alone_period_ns);
 }
@@ -197,7 +197,7 @@ static bool is_too_far(const struct shares_problem *problem, const struct attend
 static void share_samples(const struct shares_problem *problem, struct shares *out)
 {
     const double speed = total_speed(problem), batch = problem->totals.batch;
-    const struct attendee *fastest = problem->candidates[0];
+    const struct group_member *fastest = problem->candidates[0];
 
     for (uint32_t i = 1; i < problem->count; i++)
         if (times_of(problem, problem->candidates[i]).sample_ns <
@@ -205,15 +205,13 @@ static void share_samples(const struct shares_problem *problem, struct shares *o
             fastest = problem->candidates[i];
     out->size = 0;
     for (uint32_t i = 0; i < problem->count; i++) {
-        struct attendee *attendee = problem->candidates[i];
-        const double count = round(batch / (double)times_of(problem, attendee).sample_ns / speed);
+        struct group_member *who = problem->candidates[i];
+        const double count = round(batch / (double)times_of(problem, who).sample_ns / speed);
         const bool is_negligible =
-            times_of(problem, attendee).sample_ns > 32 * times_of(problem, fastest).sample_ns;
+            times_of(problem, who).sample_ns > 32 * times_of(problem, fastest).sample_ns;
 
-        if (problem->use_all || attendee == fastest ||
-            (!is_negligible && !is_too_far(problem, attendee)))
-            out->ranks[out->size++] =
-                (struct share){attendee, (uint32_t)fmin(fmax(count, 2), batch)};
+        if (problem->use_all || who == fastest || (!is_negligible && !is_too_far(problem, who)))
+            out->ranks[out->size++] = (struct share){who, (uint32_t)fmin(fmax(count, 2), batch)};
     }
     if (out->size == 1)
         out->ranks[0].count = problem->totals.batch;
@@ -239,10 +237,10 @@ static struct observation observe_rounds(const struct shares_problem *problem,
     const bool has_wait = seen.wait_ns > 0;
 
     for (uint32_t rank = 0; rank < rounds->size; rank++) {
-        const struct attendee *attendee = rounds->ranks[rank].attendee;
-        const double cpu_ns = (double)attendee->report.times.merge_ns +
-                              codec_ns_per_float * (double)problem->model->count;
-        const double link_ns = has_wait ? 0 : transfer_ns(problem, attendee, bytes);
+        const struct group_member *who = rounds->ranks[rank].who;
+        const double cpu_ns =
+            (double)who->report.times.merge_ns + codec_ns_per_float * (double)problem->model->count;
+        const double link_ns = has_wait ? 0 : transfer_ns(problem, who, bytes);
 
         seen.codec_ns = cpu_ns > seen.codec_ns ? cpu_ns : seen.codec_ns;
         seen.wait_ns = link_ns > seen.wait_ns ? link_ns : seen.wait_ns;
@@ -271,8 +269,8 @@ static struct strategy_context strategy_context(const struct shares_problem *pro
                 .shared_ns = rounds->step_ns}};
 
     for (uint32_t rank = 0; rank < rounds->size; rank++) {
-        const struct share alone = {rounds->ranks[rank].attendee, totals->batch};
-        const double rtt_ns = (double)alone.attendee->report.times.rtt_ns;
+        const struct share alone = {rounds->ranks[rank].who, totals->batch};
+        const double rtt_ns = (double)alone.who->report.times.rtt_ns;
 
         if (step_of(problem, &alone) < context.now.alone_ns)
             context.now.alone_ns = step_of(problem, &alone);
@@ -312,7 +310,7 @@ static bool rounds_pay(const struct shares_problem *problem, const struct shares
                                         .step_ns = steps->step_ns,
                                         .wait_ns = fmax(steps->step_ns - rounds->step_ns, 0)};
     strategy_auto.choose(&context, &decision);
-    is_known &= problem->running.size > 0 && is_measured(problem->running.ranks[0].attendee);
+    is_known &= problem->running.size > 0 && is_measured(problem->running.ranks[0].who);
     return is_known && rounds->size > 1 && decision.mode.exchange == EXCHANGE_DELTAS;
 }
 
@@ -328,7 +326,7 @@ void shares_choose(const struct shares_problem *problem, struct shares *out)
                            .period_ns = period_min_ns};
     if (out->batch == 0) {
         for (; out->size < problem->count; out->size++)
-            out->ranks[out->size].attendee = problem->candidates[out->size];
+            out->ranks[out->size].who = problem->candidates[out->size];
         return;
     }
     struct shares rounds = *out;
@@ -357,19 +355,19 @@ double shares_running_ns(const struct shares_problem *problem)
     return slowest_ns;
 }
 
-const struct share *shares_find(const struct shares *shares, const struct attendee *attendee)
+const struct share *shares_find(const struct shares *shares, const struct group_member *who)
 {
     for (uint32_t rank = 0; rank < shares->size; rank++)
-        if (shares->ranks[rank].attendee == attendee)
+        if (shares->ranks[rank].who == who)
             return &shares->ranks[rank];
     return NULL;
 }
 
 void shares_explain(const struct shares_problem *problem, const struct shares *shares,
-                    const struct attendee *attendee, struct member_plan *plan,
+                    const struct group_member *who, struct member_plan *plan,
                     char why[BODY_TEXT_MAX])
 {
-    const struct elastic_times times = times_of(problem, attendee);
+    const struct elastic_times times = times_of(problem, who);
     const double leaf_ms = (double)times.sample_ns * shares->micro_batch / 1e6;
     const double step_ms = shares->step_ns / 1e6;
 
@@ -380,7 +378,7 @@ void shares_explain(const struct shares_problem *problem, const struct shares *s
             why, BODY_TEXT_MAX,
             "every micro-batch of a step already has a member; to use it, lower micro_batch "
             "or raise batch");
-    } else if (shares->is_local ? !is_too_far(problem, attendee) : leaf_ms >= step_ms) {
+    } else if (shares->is_local ? !is_too_far(problem, who) : leaf_ms >= step_ms) {
         plan->standby = STANDBY_SLOW;
         text_format(
             why, BODY_TEXT_MAX,

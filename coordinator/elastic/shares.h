@@ -5,7 +5,7 @@
 /* How some members of an elastic group would best divide the work, and in which mode.  It asks the
  * planner and the strategies that built-in models use. */
 
-#include <coordinator/elastic/roll.h>
+#include <coordinator/elastic/table.h>
 #include <coordinator/job/planner.h>
 #include <coordinator/strategy/strategy.h>
 
@@ -18,8 +18,8 @@ struct shares {
     double step_ns, period_ns;
     uint32_t size;
     struct share {
-        struct attendee *attendee;
-        uint32_t count; /* as in struct elastic_seat */
+        struct group_member *who;
+        uint32_t count; /* as in struct view_member */
     } ranks[ELASTIC_MEMBERS_MAX];
     char reason[STRATEGY_REASON_MAX]; /* for the mode */
 };
@@ -30,7 +30,7 @@ struct shares_problem {
     bool use_all;
     struct shares running; /* size 0: none */
     uint32_t count;
-    struct attendee *candidates[ELASTIC_MEMBERS_MAX]; /* at least one */
+    struct group_member *candidates[ELASTIC_MEMBERS_MAX]; /* at least one */
 };
 
 void shares_choose(const struct shares_problem *problem, struct shares *out);
@@ -39,11 +39,11 @@ void shares_choose(const struct shares_problem *problem, struct shares *out);
 double shares_running_ns(const struct shares_problem *problem);
 
 /* NULL: it has none. */
-const struct share *shares_find(const struct shares *shares, const struct attendee *attendee);
+const struct share *shares_find(const struct shares *shares, const struct group_member *who);
 
 /* Why a candidate has none. */
 void shares_explain(const struct shares_problem *problem, const struct shares *shares,
-                    const struct attendee *attendee, struct member_plan *plan,
+                    const struct group_member *who, struct member_plan *plan,
                     char why[BODY_TEXT_MAX]);
 
 #endif

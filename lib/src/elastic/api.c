@@ -334,7 +334,7 @@ int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task 
 static void describe_view(const struct participant *p, struct gradwire_elastic_status *status)
 {
     const struct elastic_view *view = &p->view;
-    const uint64_t share = view->rank < view->size ? view->seats[view->rank].share : 0;
+    const uint64_t share = view->rank < view->size ? view->members[view->rank].share : 0;
     const uint64_t samples = view->is_local ? share : share * view->micro_batch;
 
     status->view = p->view_number;

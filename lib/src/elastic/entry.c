@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-enum { ENTRY_HEAD_LEN = 25, ALIGNMENT = 64, SNAPSHOT_HEAD_MAX = 32768 };
+enum { ENTRY_HEAD_LEN = 33, ALIGNMENT = 64, SNAPSHOT_HEAD_MAX = 32768 };
 
 static size_t padded(size_t len)
 {

@@ -8,7 +8,7 @@ enum {
 
 static uint8_t *new_chunk(void *peering, uint32_t rank, size_t len)
 {
-    return post_send(peering, rank, POST_COLLECTIVE, len);
+    return peer_message_send(peering, rank, PEER_COLLECTIVE, len);
 }
 
 bool exchange_open(struct exchange *exchange, struct peering *peering,
@@ -22,7 +22,7 @@ bool exchange_open(struct exchange *exchange, struct peering *peering,
     *exchange = (struct exchange){
         .peering = peering, .view = view, .floats = floats, .position = view->start.position};
     for (uint32_t rank = 0; rank < view->size; rank++)
-        exchange->cuts[rank + 1] = exchange->cuts[rank] + view->seats[rank].share;
+        exchange->cuts[rank + 1] = exchange->cuts[rank] + view->members[rank].share;
     return collective_open(&exchange->collective, &config) == 0;
 }
 
@@ -88,8 +88,8 @@ static void announce(struct exchange *exchange, struct contribution contribution
 
     for (uint32_t rank = 0; rank < exchange->view->size; rank++) {
         uint8_t *bytes = rank == own_rank ? NULL
-                                          : post_send(exchange->peering, rank, POST_CONTRIBUTION,
-                                                      ANNOUNCEMENT_LEN);
+                                          : peer_message_send(exchange->peering, rank,
+                                                              PEER_CONTRIBUTION, ANNOUNCEMENT_LEN);
         struct wire_cursor w = wire_writer(bytes, ANNOUNCEMENT_LEN);
 
         if (!bytes)
@@ -123,13 +123,13 @@ static int start_sum(struct exchange *exchange, const struct offer *offer)
     return collective_start(exchange->collective, &call);
 }
 
-void exchange_start(struct exchange *exchange, struct journal *journal, const struct offer *offer)
+void exchange_start(struct exchange *exchange, struct update_log *log, const struct offer *offer)
 {
     const size_t floats = offer->contribution.content == CONTENT_SETTINGS ? 0 : exchange->floats;
 
     assert(!exchange->block);
-    assert(journal->end.position == exchange->position);
-    exchange->block = journal_new_block(journal, entry_len(exchange->view->size, floats));
+    assert(log->end.position == exchange->position);
+    exchange->block = update_log_new_block(log, entry_len(exchange->view->size, floats));
     if (!exchange->block) {
         exchange->peering->uplink->out->failed = true;
         return;

@@ -8,8 +8,8 @@
  * it has finished the one before, so no two are ever more than one exchange apart.
  */
 
-#include "journal.h"
-#include "post.h"
+#include "peer_message.h"
+#include "update_log.h"
 
 #include <cluster/collective/collective.h>
 
@@ -50,7 +50,7 @@ void exchange_on_chunk(struct exchange *exchange, const uint8_t *bytes, size_t l
 /* A contribution that awaits this member's, and when the first arrived.  NULL: there is none. */
 const struct contribution *exchange_waiting(const struct exchange *exchange, uint64_t *since_ns);
 
-void exchange_start(struct exchange *exchange, struct journal *journal, const struct offer *offer);
+void exchange_start(struct exchange *exchange, struct update_log *log, const struct offer *offer);
 
 /* Sends what the window allows.  true: there is more to do at once. */
 bool exchange_advance(struct exchange *exchange);

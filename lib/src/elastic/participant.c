@@ -34,11 +34,11 @@ void participant_init(struct participant *participant, const struct elastic_mode
 {
     participant->model = *model;
     participant->instance = instance;
-    participant->journal.end = history;
+    participant->log.end = history;
     participant->caller.totals.applied = history.position;
 }
 
-/* ---------- the journal ---------- */
+/* ---------- the log ---------- */
 
 static bool is_active(const struct participant *p)
 {
@@ -55,8 +55,8 @@ static void append(struct participant *p, struct block *block, const struct entr
 {
     const struct contribution *own = contribution_of(entry->list, entry->count, p->instance);
 
-    journal_append(&p->journal, block, entry->hash);
-    if (!own || own->serial == p->offer.contribution.serial || p->offer_position != UINT64_MAX)
+    update_log_append(&p->log, block, entry);
+    if (!own || own->serial == p->offer.contribution.serial || p->is_offer_bound)
         p->has_offer = false;
 }
 
@@ -72,7 +72,7 @@ static void on_finished(struct participant *p, struct block *block, struct entry
         contribution_majority(entry->list, entry->count, have_same_weights);
     const uint64_t own_hash = entry->list[p->view.rank].weights_hash;
 
-    entry->before = p->journal.end;
+    entry->before = p->log.end;
     entry->hash = hash_mix(hash_mix(entry->before.hash, p->uplink->run_id), p->view_number);
     if (own_hash != usual->weights_hash) {
         entry->hash = hash_mix(entry->hash, own_hash);
@@ -97,7 +97,7 @@ static bool on_snapshot(struct participant *p, struct block *block)
     wire_history(&r, &history);
     if (r.failed)
         return false;
-    journal_reset(&p->journal, history);
+    update_log_reset(&p->log, history);
     block_release(p->snapshot);
     p->snapshot = block_hold(block);
     p->has_offer = false;
@@ -108,15 +108,15 @@ static bool on_entry(struct participant *p, struct block *block)
 {
     struct entry entry;
 
-    if (!entry_read(&entry, block, p->model.count) || !history_equal(entry.before, p->journal.end))
+    if (!entry_read(&entry, block, p->model.count) || !history_equal(entry.before, p->log.end))
         return false;
     append(p, block_hold(block), &entry);
     return true;
 }
 
-static bool is_journal_full(const struct participant *p)
+static bool is_log_full(const struct participant *p)
 {
-    return p->journal.count == JOURNAL_ENTRIES_MAX;
+    return p->log.count == UPDATE_LOG_ENTRIES_MAX;
 }
 
 /* false: the donor has sent something that does not fit. */
@@ -125,15 +125,15 @@ static bool follow(struct participant *p)
     struct follower *follower = &p->follower;
     bool ok = true;
 
-    follower_advance(follower, p->journal.end, p->peering);
-    for (struct block *block; ok && !is_journal_full(p) && (block = follower_next(follower));) {
+    follower_advance(follower, p->log.end, p->peering);
+    for (struct block *block; ok && !is_log_full(p) && (block = follower_next(follower));) {
         ok = follower->number > 1 ? on_entry(p, block) : block->len == 0 || on_snapshot(p, block);
         block_release(block);
         p->has_state |= ok;
     }
     if (follower->rate_bps > 0)
         p->rate_bps = follower->rate_bps;
-    if (is_active(p) && follower->transfer != 0 && history_equal(p->journal.end, p->view.start)) {
+    if (is_active(p) && follower->transfer != 0 && history_equal(p->log.end, p->view.start)) {
         follower_set_transfer(follower, 0, 0);
         p->has_state = true;
     }
@@ -143,7 +143,7 @@ static bool follow(struct participant *p)
 /* The position from which the trainer still needs entries. */
 static uint64_t unapplied(const struct participant *p)
 {
-    return p->snapshot ? p->journal.end.position - p->journal.count : p->caller.totals.applied;
+    return p->snapshot ? p->log.end.position - p->log.count : p->caller.totals.applied;
 }
 
 /* ---------- views ---------- */
@@ -152,7 +152,7 @@ static void leave_view(struct participant *p)
 {
     exchange_close(&p->exchange);
     p->phase = VIEW_PASSIVE;
-    p->has_offer &= p->offer_view == 0;
+    p->has_offer &= !p->is_offer_bound;
 }
 
 static void end_transfers(struct participant *p)
@@ -179,7 +179,7 @@ static void connect_peers(struct participant *p)
 
     for (uint32_t rank = 0; view->rank < view->count && rank < view->count; rank++)
         if (rank != view->rank)
-            peers[count++] = view->seats[rank].peer;
+            peers[count++] = view->members[rank].peer;
     peering_set_view(p->peering, peers, count);
 }
 
@@ -195,6 +195,7 @@ static const char *on_view(struct participant *p, const struct input *input)
         return "cannot read the coordinator's view";
     leave_view(p);
     p->view = next;
+    p->views++;
     p->uplink->view = p->view_number = input->head.view;
     p->exchanges = 0;
     p->wait_ns = 0;
@@ -205,13 +206,13 @@ static const char *on_view(struct participant *p, const struct input *input)
             actions_event(p->uplink->out, EVENT_NOTE, "on standby: %s", view->reason);
         return NULL;
     }
-    const struct elastic_seat *seat = &view->seats[view->rank];
+    const struct view_member *listed = &view->members[view->rank];
 
     donor_set_view(&p->donor, view);
-    follower_set_transfer(&p->follower, seat->transfer, seat->donor);
-    if (seat->transfer == 0 && !history_equal(p->journal.end, view->start))
+    follower_set_transfer(&p->follower, listed->transfer, listed->donor);
+    if (listed->transfer == 0 && !history_equal(p->log.end, view->start))
         return "the coordinator's view does not fit this member's state";
-    p->has_state |= seat->transfer == 0;
+    p->has_state |= listed->transfer == 0;
     if (view->rank >= view->size)
         return NULL;
     if (!exchange_open(&p->exchange, p->peering, view, p->model.count))
@@ -220,24 +221,24 @@ static const char *on_view(struct participant *p, const struct input *input)
     return NULL;
 }
 
-static const char *on_post(struct participant *p, const struct input *input)
+static const char *on_peer_message(struct participant *p, const struct input *input)
 {
     struct wire_cursor r = wire_reader(input->body, input->body_len);
     const bool is_for_exchange = is_active(p) && input->head.view == p->view_number;
     const bool may_donate = !p->snapshot && p->follower.transfer == 0;
-    uint64_t kind = POST_KINDS;
+    uint64_t kind = PEER_KINDS;
     bool ok = true;
 
     wire_u64(&r, &kind);
-    if (r.failed || kind >= POST_KINDS)
+    if (r.failed || kind >= PEER_KINDS)
         ok = false;
-    else if (kind == POST_CONTRIBUTION && is_for_exchange)
+    else if (kind == PEER_CONTRIBUTION && is_for_exchange)
         exchange_on_contribution(&p->exchange, &r);
-    else if (kind == POST_COLLECTIVE && is_for_exchange)
+    else if (kind == PEER_COLLECTIVE && is_for_exchange)
         exchange_on_chunk(&p->exchange, r.next, r.left);
-    else if (kind == POST_WANT && may_donate)
-        ok = donor_on_want(&p->donor, &p->journal, &r);
-    else if (kind == POST_PIECE)
+    else if (kind == PEER_WANT && may_donate)
+        ok = donor_on_want(&p->donor, &p->log, &r);
+    else if (kind == PEER_PIECE)
         ok = follower_on_piece(&p->follower, &r, p->uplink->now);
     return ok ? NULL : "cannot read or store another member's message";
 }
@@ -247,7 +248,7 @@ static const char *on_message(void *state, const struct input *input)
     struct participant *p = of(state);
 
     if (input->head.kind == MSG_CHUNK)
-        return on_post(p, input);
+        return on_peer_message(p, input);
     if (!step_same_conn(input->conn, p->uplink->conn))
         return NULL;
     if (input->head.kind == MSG_GROUP_VIEW)
@@ -275,7 +276,7 @@ static uint64_t empty_round_ns(const struct participant *p)
     uint64_t since_ns = 0;
     const struct contribution *other = exchange_waiting(&p->exchange, &since_ns);
 
-    if (!other || other->content != CONTENT_DELTA || journal_is_long(&p->journal, unapplied(p)))
+    if (!other || other->content != CONTENT_DELTA || update_log_is_long(&p->log, unapplied(p)))
         return UINT64_MAX;
     return since_ns + (p->caller.is_idle ? 0 : p->view.period_ns);
 }
@@ -295,7 +296,7 @@ static void start_exchange(struct participant *p)
     offer.contribution.instance = p->instance;
     offer.contribution.is_local = p->view.is_local;
     offer.contribution.ends_view = p->halt > p->halted;
-    exchange_start(&p->exchange, &p->journal, &offer);
+    exchange_start(&p->exchange, &p->log, &offer);
 }
 
 static void measure_exchange(struct participant *p, const struct entry *entry, uint64_t wait_ns)
@@ -314,7 +315,7 @@ static void advance_exchange(struct participant *p)
     struct entry entry;
     uint64_t wait_ns = 0;
 
-    if (p->phase != VIEW_RUNNING || !is_current(p) || is_journal_full(p))
+    if (p->phase != VIEW_RUNNING || !is_current(p) || is_log_full(p))
         return;
     if (!p->exchange.block)
         start_exchange(p);
@@ -355,11 +356,11 @@ static bool is_stalled(struct participant *p)
                                 : fmax(patience_ns, patience_steps * step_ns);
     uint64_t since_ns = 0;
     const struct contribution *other = exchange_waiting(&p->exchange, &since_ns);
-    const bool is_needed = other || unapplied(p) < p->journal.end.position;
+    const bool is_needed = other || unapplied(p) < p->log.end.position;
 
     if (caller->is_finished)
         return other && other->content != CONTENT_DELTA;
-    if (journal_is_long(&p->journal, unapplied(p)) ||
+    if (update_log_is_long(&p->log, unapplied(p)) ||
         (is_needed && !caller->is_waiting && p->uplink->now > caller->busy_ns &&
          (double)(p->uplink->now - caller->busy_ns) > limit_ns))
         p->gave_way_ns = p->uplink->now;
@@ -396,9 +397,9 @@ static bool is_urgent(const struct elastic_report *now, const struct elastic_rep
 
 static void report(struct participant *p)
 {
-    const uint64_t lag = p->journal.end.position - unapplied(p);
+    const uint64_t lag = p->log.end.position - unapplied(p);
     const bool is_following = p->follower.number > 0 && !p->snapshot;
-    struct elastic_report now = {.history = p->journal.end,
+    struct elastic_report now = {.history = p->log.end,
                                  .installed = p->view_number,
                                  .halted = p->halted,
                                  .exchanges = p->exchanges,
@@ -483,14 +484,14 @@ static const char *advance(void *state)
     p->deadline_ns = UINT64_MAX;
     if (!p->is_described)
         describe(p);
-    journal_trim(&p->journal, needed < unapplied(p) ? needed : unapplied(p));
+    update_log_trim(&p->log, needed < unapplied(p) ? needed : unapplied(p));
     if (!follow(p))
         return "the state from another member does not fit this one";
     advance_exchange(p);
     if (p->exchange.has_failed)
         return "another member's update does not fit this one";
     advance_halt(p);
-    donor_advance(&p->donor, &p->journal, p->peering);
+    donor_advance(&p->donor, &p->log, p->peering);
     report(p);
     wake_at(p, p->report_ns);
     if (p->follower.transfer != 0)
@@ -531,7 +532,7 @@ static const struct node_job_type *select_job(const struct worker_config *config
 void participant_fini(struct participant *participant)
 {
     halt(&participant);
-    journal_reset(&participant->journal, participant->journal.end);
+    update_log_reset(&participant->log, participant->log.end);
     block_release(participant->snapshot);
     participant->snapshot = NULL;
 }
@@ -575,13 +576,10 @@ uint64_t participant_deadline(const struct participant *participant, const struc
 bool participant_take_change(struct participant *participant)
 {
     const struct participant *p = participant;
-    const uint64_t facts[] = {p->journal.end.hash,
-                              p->view_number,
-                              p->has_state,
-                              p->has_offer,
-                              p->snapshot != NULL,
-                              participant_is_due(p),
-                              donor_needs_snapshot(&p->donor)};
+    const uint64_t facts[] = {p->log.end.hash,       p->views,
+                              p->view_number,        p->has_state,
+                              p->has_offer,          p->snapshot != NULL,
+                              participant_is_due(p), donor_needs_snapshot(&p->donor)};
     const uint64_t before = p->seen;
 
     participant->seen = 0;
@@ -598,11 +596,10 @@ bool participant_is_due(const struct participant *participant)
 void participant_offer(struct participant *participant, const struct offer *offer)
 {
     assert(!participant->has_offer);
-    assert(participant->caller.totals.applied == participant->journal.end.position);
+    assert(participant->caller.totals.applied == participant->log.end.position);
     assert(offer->contribution.serial != 0);
     assert(offer->delta || participant_is_due(participant));
     participant->offer = *offer;
-    participant->offer_position = offer->delta ? UINT64_MAX : participant->journal.end.position;
-    participant->offer_view = offer->delta ? 0 : participant->view_number;
+    participant->is_offer_bound = !offer->delta;
     participant->has_offer = participant->has_news = true;
 }

@@ -4,8 +4,8 @@
 
 /*
  * The network side of a member of an elastic group: a job of the worker (cluster/member), without
- * I/O.  It takes part in views and exchanges, and fills the journal.  The trainer (trainer.h), on
- * the caller's thread, empties the journal and makes the offers.  Both run under one lock.
+ * I/O.  It takes part in views and exchanges, and fills the log.  The trainer (trainer.h), on
+ * the caller's thread, empties the log and makes the offers.  Both run under one lock.
  */
 
 #include "exchange.h"
@@ -33,18 +33,19 @@ struct participant {
     struct caller caller;
     bool has_news; /* from the trainer: the worker must take a step */
 
-    struct journal journal;
-    struct block *snapshot; /* received, and not yet loaded; the journal begins after it */
+    struct update_log log;
+    struct block *snapshot; /* received, and not yet loaded; the log begins after it */
     bool has_state;         /* its history has been that of the group */
     bool has_offer;
     struct offer offer;
-    uint64_t offer_position, offer_view; /* UINT64_MAX, 0: any */
+    bool is_offer_bound; /* to the next exchange of this view */
 
     /* NULL, and all the rest unused, before the first WELCOME. */
     struct uplink *uplink;
     struct peering *peering;
     bool is_connected, is_described;
     uint64_t view_number; /* 0: none on this connection */
+    uint64_t views;       /* so far; a restarted coordinator uses the same numbers again */
     struct elastic_view view;
     enum view_phase {
         VIEW_PASSIVE,   /* it is not active, or has been halted */
@@ -85,7 +86,7 @@ bool participant_take_change(struct participant *participant);
 /* Whether the next exchange needs this member. */
 bool participant_is_due(const struct participant *participant);
 
-/* The trainer has applied the whole journal.  A delta waits for whichever exchange can carry it,
+/* The trainer has applied the whole log.  A delta waits for whichever exchange can carry it,
  * and is dropped only if the group goes on without this member.  Other offers are for the next
  * exchange of this view. */
 void participant_offer(struct participant *participant, const struct offer *offer);

@@ -39,7 +39,8 @@ bool trainer_init(struct trainer *t, struct participant *participant,
     if (resumed)
         wire_checkpoint(resumed, &t->applied, &t->own_used, &t->progress);
     participant_init(participant, model, instance,
-                     (struct history){t->applied, hash_mix(state_hash, t->progress.samples)});
+                     (struct history){t->applied, hash_mix(state_hash, t->progress.samples),
+                                      t->progress.samples});
     return !resumed || read_done(resumed);
 }
 
@@ -119,9 +120,9 @@ static void take_leaf(struct trainer *t, double loss, uint64_t taken_ns)
     t->times.sample_ns = blend(t->times.sample_ns, taken_ns / (t->step.computed - before));
 }
 
-static void take_state(struct trainer *t, const struct gradwire_task *task, uint64_t hash)
+static void take_state(struct trainer *t, const struct gradwire_task *task)
 {
-    struct snapshot snapshot = {{t->applied, hash}, t->rounds.agreed, task->state, task->state_len};
+    struct snapshot snapshot = {t->saved_history, t->rounds.agreed, task->state, task->state_len};
 
     t->saved = snapshot_write(&snapshot, &t->progress, t->step.floats);
     if (!t->saved)
@@ -149,7 +150,7 @@ void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t 
         t->hashed = t->applied + 1;
         break;
     case GRADWIRE_TASK_SAVE:
-        take_state(t, task, t->hash);
+        take_state(t, task);
         break;
     case GRADWIRE_TASK_NONE:
     case GRADWIRE_TASK_DONE:
@@ -177,6 +178,11 @@ void trainer_work(struct trainer *t)
         if (!rounds_update(&t->rounds, t->scale))
             fail_not_finite(t, "weights have");
         break;
+    case WORK_CHECK:
+        t->is_checked = floats_are_finite(t->rounds.weights, t->rounds.floats);
+        if (!t->is_checked)
+            fail_not_finite(t, "weights have");
+        break;
     case WORK_SUMS:
         t->sums.parts_count = t->step.subtrees_count;
         if (!step_list_sums(&t->step, t->sums.parts))
@@ -186,7 +192,7 @@ void trainer_work(struct trainer *t)
     t->work = WORK_NONE;
 }
 
-/* ---------- the journal ---------- */
+/* ---------- the log ---------- */
 
 static enum trainer_result give(struct gradwire_task *task, enum gradwire_task_kind kind,
                                 float *vector)
@@ -237,13 +243,15 @@ static enum trainer_result load(struct trainer *t, struct gradwire_task *task)
     return give(task, GRADWIRE_TASK_LOAD, NULL);
 }
 
+/* Local steps that nobody has checked may have put NaN into the optimizer's state. */
 static enum trainer_result save(struct trainer *t, struct gradwire_task *task)
 {
-    const struct journal *journal = &t->participant->journal;
-
-    assert(t->applied == journal->end.position);
-    t->hash = journal->end.hash;
-    t->hashed = 0;
+    if (t->rounds.unsent > 0 && !t->is_checked) {
+        t->work = WORK_CHECK;
+        return give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
+    }
+    t->saved_history = t->participant->log.end;
+    assert(t->applied == t->saved_history.position);
     return give(task, GRADWIRE_TASK_SAVE, t->rounds.agreed);
 }
 
@@ -280,11 +288,12 @@ static void settle_offer(struct trainer *t, const struct entry *entry)
 
 static enum trainer_result apply(struct trainer *t, struct gradwire_task *task)
 {
-    struct block *block = journal_at(&t->participant->journal, t->applied);
+    struct block *block = update_log_at(&t->participant->log, t->applied);
     struct entry entry;
 
     if (!block || !entry_read(&entry, block, t->step.floats))
         return fail_history(t);
+    t->step.is_open = false; /* a synchronous one, of an earlier view */
     if (entry.list->is_local && !t->has_agreed) {
         if (!rounds_open(&t->rounds))
             return fail_memory(t);
@@ -299,7 +308,6 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task)
     if (samples < 0)
         return fail_history(t);
     t->held = block_hold(block);
-    t->step.is_open = false;
     if (entry.list->content == CONTENT_GRADIENT)
         return give(task, GRADWIRE_TASK_STEP, entry.total);
     if (entry.list->content == CONTENT_DELTA && samples > 0) {
@@ -326,7 +334,8 @@ static enum trainer_result compute(struct trainer *t, struct gradwire_task *task
 static void offer(struct trainer *t, struct offer *offer, uint64_t now_ns)
 {
     offer->contribution.serial = ++t->serial;
-    offer->contribution.wanted = t->participant->caller.wanted;
+    if (!offer->delta)
+        offer->contribution.wanted = t->participant->caller.wanted;
     offer->contribution.unit = t->unit;
     t->offered_ns = now_ns;
     participant_offer(t->participant, offer);
@@ -334,10 +343,10 @@ static void offer(struct trainer *t, struct offer *offer, uint64_t now_ns)
 
 static struct span own_share(const struct elastic_view *view)
 {
-    struct span share = {0, view->seats[view->rank].share};
+    struct span share = {0, view->members[view->rank].share};
 
     for (uint32_t rank = 0; rank < view->rank; rank++)
-        share.first += view->seats[rank].share;
+        share.first += view->members[rank].share;
     return share;
 }
 
@@ -355,7 +364,7 @@ static enum trainer_result open_shared_step(struct trainer *t)
     if (!step_open(&t->step, shape))
         return fail_memory(t);
     progress_list_free(&t->progress, 0, shape.len, t->step.samples);
-    t->step_view = p->view_number;
+    t->step_view = p->views;
     t->step_number = progress_steps(&t->progress, 0);
     t->sums.parts_count = 0;
     return TRAINER_WORK;
@@ -397,7 +406,7 @@ static enum trainer_result next_synchronous(struct trainer *t, struct gradwire_t
         return TRAINER_WAIT;
     if (p->view.size > 1 && t->applied % HASH_EVERY == 0 && t->hashed != t->applied + 1)
         return give(task, GRADWIRE_TASK_HASH, NULL);
-    if (!t->step.is_open || t->step_view != p->view_number)
+    if (!t->step.is_open || t->step_view != p->views)
         return open_shared_step(t);
     if (step_has_leaf(&t->step))
         return compute(t, task);
@@ -412,7 +421,7 @@ static enum trainer_result next_synchronous(struct trainer *t, struct gradwire_t
 
 /* ---------- local steps ---------- */
 
-static bool has_seat(const struct participant *p)
+static bool is_listed_as_active(const struct participant *p)
 {
     return p->view_number != 0 && p->view.rank < p->view.size;
 }
@@ -422,9 +431,9 @@ static void follow_plan(struct trainer *t)
     const struct elastic_view *view = &t->participant->view;
     const uint32_t batch = t->settings.batch;
 
-    if (!has_seat(t->participant) || !view->is_local || batch == 0)
+    if (!is_listed_as_active(t->participant) || !view->is_local || batch == 0)
         return;
-    t->unit = view->batch == batch ? view->seats[view->rank].share : (batch - 1) / view->size + 1;
+    t->unit = view->batch == batch ? view->members[view->rank].share : (batch - 1) / view->size + 1;
     t->period_ns = view->period_ns;
 }
 
@@ -435,7 +444,8 @@ static uint64_t unused_own_samples(const struct trainer *t)
     return t->own_samples > used ? t->own_samples - used : 0;
 }
 
-static uint64_t wanted_samples(const struct trainer *t)
+/* `pending` are samples that the same contribution does not account for. */
+static uint64_t wanted_samples(const struct trainer *t, uint64_t pending)
 {
     const double step_ns = (double)t->times.sample_ns * t->unit + (double)t->times.apply_ns;
     const double span_ns =
@@ -444,7 +454,7 @@ static uint64_t wanted_samples(const struct trainer *t)
     const bool is_done =
         t->goal == GOAL_FINISH || (t->settings.has_own_data && unused_own_samples(t) == 0);
 
-    if (is_done && t->rounds.unsent == 0)
+    if (is_done && pending == 0)
         return 0;
     return (uint64_t)(t->unit + (t->unit == 0)) * (uint64_t)fmax(steps, LEASE_STEPS_MIN);
 }
@@ -456,11 +466,14 @@ static uint64_t available_samples(const struct trainer *t)
     const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
 
     if (t->goal != GOAL_PASS || t->pass != t->progress.passes || !t->has_agreed || t->unit == 0 ||
-        !t->progress.is_open || (p->view_number != 0 && !has_seat(p)))
+        !t->progress.is_open || (p->view_number != 0 && !is_listed_as_active(p)))
         return 0;
     if (!t->settings.has_own_data)
         return progress_leased(&t->progress, p->instance) - in_progress;
-    return in_progress < wanted_samples(t) + t->unit ? unused_own_samples(t) - t->rounds.unsent : 0;
+    if (t->applied < p->view.start.position) /* earlier rounds would discard its steps */
+        return 0;
+    return in_progress < wanted_samples(t, 0) + t->unit ? unused_own_samples(t) - t->rounds.unsent
+                                                        : 0;
 }
 
 static enum trainer_result open_local_step(struct trainer *t, uint64_t available)
@@ -487,6 +500,7 @@ static enum trainer_result continue_local_step(struct trainer *t, struct gradwir
     if (step_has_leaf(&t->step))
         return compute(t, task);
     t->step.is_open = false;
+    t->is_checked = false;
     t->rounds.unsent += t->step.computed;
     loss_add(&t->rounds.unsent_loss, t->step.loss);
     task->step = t->step_number;
@@ -506,6 +520,7 @@ static void offer_delta(struct trainer *t, uint64_t now_ns)
 {
     struct offer delta = {.contribution = {.content = CONTENT_DELTA,
                                            .samples = t->rounds.offered,
+                                           .wanted = wanted_samples(t, t->rounds.unsent),
                                            .loss = t->rounds.offered_loss},
                           .delta = t->rounds.delta};
 
@@ -609,8 +624,13 @@ static enum trainer_result next_for_goal(struct trainer *t, struct gradwire_task
         return TRAINER_WAIT;
     if (t->goal == GOAL_PASS && t->progress.passes > t->pass)
         return done(t, task);
-    if (t->goal == GOAL_PASS && t->progress.passes < t->pass) /* it has taken an older state */
-        t->pass = t->progress.passes;
+    if (t->goal == GOAL_PASS && t->progress.passes < t->pass) {
+        failure_set(&t->failure, GRADWIRE_EMISMATCH,
+                    "this member is in pass %" PRIu32
+                    " over its data, but the run is in pass %" PRIu32,
+                    t->pass + 1, t->progress.passes + 1);
+        return TRAINER_FAILED;
+    }
     if (t->goal == GOAL_PASS && t->progress.is_open &&
         !pass_settings_equal(&t->settings, &t->progress.settings))
         return fail_settings(t);
@@ -620,7 +640,7 @@ static enum trainer_result next_for_goal(struct trainer *t, struct gradwire_task
 static enum trainer_result choose(struct trainer *t, struct gradwire_task *task, uint64_t now_ns)
 {
     struct participant *p = t->participant;
-    const bool is_behind = !t->is_alone && t->applied < p->journal.end.position;
+    const bool is_behind = !t->is_alone && t->applied < p->log.end.position;
 
     if (t->must_set) {
         t->must_set = false;
@@ -673,7 +693,7 @@ enum trainer_result trainer_poll(struct trainer *t, struct gradwire_task *task, 
     *task = (struct gradwire_task){.size = task->size};
     if (t->work != WORK_NONE && t->failure.code == 0)
         return TRAINER_WORK;
-    if (t->saved && journal_continues(&p->journal, (struct history){t->applied, t->hash})) {
+    if (t->saved && update_log_continues(&p->log, t->saved_history)) {
         donor_on_snapshot(&p->donor, t->saved, t->applied);
         p->has_news = true;
     }
@@ -682,12 +702,13 @@ enum trainer_result trainer_poll(struct trainer *t, struct gradwire_task *task, 
     t->saved = t->held = NULL;
     t->deadline_ns = UINT64_MAX;
     follow_plan(t);
-    p->caller.wanted = wanted_samples(t);
+    p->caller.wanted = wanted_samples(t, t->rounds.offered + t->rounds.unsent);
     p->caller.unit = t->unit;
     if (t->failure.code == 0)
         result = choose(t, task, now_ns);
     t->task = result == TRAINER_TASK ? task->kind : GRADWIRE_TASK_NONE;
     t->task_ns = now_ns;
     publish(t, result, now_ns);
+    participant_take_change(p); /* the trainer has seen all of it, and has caused some */
     return result;
 }

@@ -3,7 +3,7 @@
 #define LIB_ELASTIC_TRAINER_H
 
 /*
- * The caller's side of a member of an elastic group: turns the participant's journal and view into
+ * The caller's side of a member of an elastic group: turns the participant's log and view into
  * tasks, and their results into offers.  No I/O.  Only trainer_poll touches the participant, and it
  * leaves all work on whole vectors to the other two, so that the lock is never held for long:
  *
@@ -40,16 +40,18 @@ struct trainer {
     uint64_t serial, offered_ns; /* of the latest offer */
     bool must_offer, must_set;   /* rounds_update has left a delta, or new weights */
     bool has_agreed;             /* weights, in `rounds` */
+    bool is_checked;             /* the caller's weights are finite, after its latest local step */
     uint64_t hash, hashed;       /* of the weights, and `applied` + 1 at that time */
 
     enum gradwire_task_kind task; /* that the caller is carrying out */
     uint64_t task_ns;
-    enum { WORK_NONE, WORK_START, WORK_ADD, WORK_UPDATE, WORK_SUMS } work;
+    enum { WORK_NONE, WORK_START, WORK_ADD, WORK_UPDATE, WORK_CHECK, WORK_SUMS } work;
     const float *source; /* of WORK_START and WORK_ADD */
     float scale;         /* of WORK_ADD and WORK_UPDATE */
     struct block *held;  /* what the task or the work points into */
     struct block *saved; /* for the donor */
-    struct offer sums;   /* of the step, once WORK_SUMS is done */
+    struct history saved_history;
+    struct offer sums; /* of the step, once WORK_SUMS is done */
     struct elastic_times times;
     uint64_t measured, round_cpu_ns; /* COMPUTE tasks so far; merging since the last offer */
     uint64_t deadline_ns;            /* with TRAINER_WAIT */

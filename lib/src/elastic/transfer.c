@@ -6,7 +6,7 @@
 static const uint64_t want_again_ns = 100000000;
 
 enum {
-    WANT_LEN = 24,
+    WANT_LEN = 32,
     PIECE_HEADER = 40,
     PIECE_LEN_MAX = 64000,
     /* For each follower.  Together they stay well below the window that the exchange needs. */
@@ -42,13 +42,14 @@ void donor_set_view(struct donor *donor, const struct elastic_view *view)
     struct donor next = {.count = 0};
 
     for (uint32_t rank = 0; view && rank < view->count; rank++) {
-        const struct elastic_seat *seat = &view->seats[rank];
-        struct outgoing *known = find_outgoing(donor, seat->transfer);
+        const struct view_member *listed = &view->members[rank];
+        struct outgoing *known = find_outgoing(donor, listed->transfer);
         struct outgoing *out = &next.list[next.count];
 
-        if (seat->transfer == 0 || seat->donor != view->rank)
+        if (listed->transfer == 0 || listed->donor != view->rank)
             continue;
-        *out = known ? *known : (struct outgoing){.transfer = seat->transfer, .id = seat->peer.id};
+        *out =
+            known ? *known : (struct outgoing){.transfer = listed->transfer, .id = listed->peer.id};
         out->rank = rank;
         out->until = rank < view->size ? view->start.position : UINT64_MAX;
         next.count++;
@@ -60,7 +61,7 @@ void donor_set_view(struct donor *donor, const struct elastic_view *view)
     *donor = next;
 }
 
-bool donor_on_want(struct donor *donor, const struct journal *journal, struct wire_cursor *r)
+bool donor_on_want(struct donor *donor, const struct update_log *log, struct wire_cursor *r)
 {
     struct history history = {0};
     uint64_t transfer = 0;
@@ -73,7 +74,7 @@ bool donor_on_want(struct donor *donor, const struct journal *journal, struct wi
 
     if (!out || out->state != OUTGOING_UNASKED)
         return true;
-    if (journal_continues(journal, history))
+    if (update_log_continues(log, history))
         out->block = block_new(0);
     out->state = out->block ? OUTGOING_SENDING : OUTGOING_NEEDS_SNAPSHOT;
     out->next = history.position;
@@ -99,13 +100,13 @@ void donor_on_snapshot(struct donor *donor, struct block *snapshot, uint64_t pos
     }
 }
 
-static bool send_piece(struct outgoing *out, const struct journal *journal, struct peering *peering)
+static bool send_piece(struct outgoing *out, const struct update_log *log, struct peering *peering)
 {
     const size_t left = out->block->len - out->sent_len;
     const size_t len = left < PIECE_LEN_MAX ? left : PIECE_LEN_MAX;
     struct piece piece = {out->transfer, out->number, out->block->len, out->sent_len,
-                          journal->end.position - out->next};
-    uint8_t *bytes = post_send(peering, out->rank, POST_PIECE, PIECE_HEADER + len);
+                          log->end.position - out->next};
+    uint8_t *bytes = peer_message_send(peering, out->rank, PEER_PIECE, PIECE_HEADER + len);
     struct wire_cursor w = wire_writer(bytes, PIECE_HEADER + len);
 
     if (!bytes)
@@ -122,28 +123,27 @@ static bool send_piece(struct outgoing *out, const struct journal *journal, stru
     return true;
 }
 
-static void send_blocks(struct outgoing *out, const struct journal *journal,
-                        struct peering *peering)
+static void send_blocks(struct outgoing *out, const struct update_log *log, struct peering *peering)
 {
     const struct peer *peer = peers_by_rank(&peering->peers, out->rank);
 
     while (peer && peer->traffic.unacknowledged < UNACKNOWLEDGED_MAX) {
         if (!out->block && out->next >= out->until)
             out->state = OUTGOING_OVER;
-        else if (!out->block && journal_at(journal, out->next))
-            out->block = block_hold(journal_at(journal, out->next++));
-        if (!out->block || !send_piece(out, journal, peering))
+        else if (!out->block && update_log_at(log, out->next))
+            out->block = block_hold(update_log_at(log, out->next++));
+        if (!out->block || !send_piece(out, log, peering))
             return;
     }
 }
 
-void donor_advance(struct donor *donor, const struct journal *journal, struct peering *peering)
+void donor_advance(struct donor *donor, const struct update_log *log, struct peering *peering)
 {
     for (struct outgoing *out = donor->list; out < donor->list + donor->count; out++) {
         if (out->state != OUTGOING_SENDING)
             continue;
-        if (out->until != UINT64_MAX || !journal_is_long(journal, out->next)) {
-            send_blocks(out, journal, peering);
+        if (out->until != UINT64_MAX || !update_log_is_long(log, out->next)) {
+            send_blocks(out, log, peering);
             continue;
         }
         out->state = OUTGOING_OVER;
@@ -209,7 +209,7 @@ void follower_advance(struct follower *follower, struct history history, struct 
 
     if (follower->transfer == 0 || now < follower->want_ns)
         return;
-    uint8_t *bytes = post_send(peering, follower->donor, POST_WANT, WANT_LEN);
+    uint8_t *bytes = peer_message_send(peering, follower->donor, PEER_WANT, WANT_LEN);
     struct wire_cursor w = wire_writer(bytes, WANT_LEN);
 
     follower->want_ns = now + want_again_ns;
@@ -253,7 +253,7 @@ bool follower_on_piece(struct follower *follower, struct wire_cursor *r, uint64_
         return false;
     if (piece.transfer != follower->transfer || follower->transfer == 0)
         return true;
-    if (piece.number - follower->number >= JOURNAL_ENTRIES_MAX)
+    if (piece.number - follower->number >= UPDATE_LOG_ENTRIES_MAX)
         return false;
     struct incoming **at = find_incoming(follower, piece.number);
 

@@ -4,13 +4,13 @@
 
 /*
  * Brings a member up to date while the group goes on.  The follower names its history.  The donor
- * answers with numbered blocks: first a snapshot, which is empty if its journal continues that
+ * answers with numbered blocks: first a snapshot, which is empty if its log continues that
  * history, and then every later entry.  The coordinator numbers the transfers, and starts a new one
  * if a message may have been lost.
  */
 
-#include "journal.h"
-#include "post.h"
+#include "peer_message.h"
+#include "update_log.h"
 
 /* Starts zeroed. */
 struct donor {
@@ -30,13 +30,13 @@ struct donor {
 void donor_set_view(struct donor *donor, const struct elastic_view *view);
 
 /* false: the message is malformed. */
-bool donor_on_want(struct donor *donor, const struct journal *journal, struct wire_cursor *r);
+bool donor_on_want(struct donor *donor, const struct update_log *log, struct wire_cursor *r);
 
 bool donor_needs_snapshot(const struct donor *donor);
 void donor_on_snapshot(struct donor *donor, struct block *snapshot, uint64_t position);
 
 /* Sends what the links take, and gives up on a follower that is too far behind. */
-void donor_advance(struct donor *donor, const struct journal *journal, struct peering *peering);
+void donor_advance(struct donor *donor, const struct update_log *log, struct peering *peering);
 
 /* The first position that a transfer still needs; UINT64_MAX: none. */
 uint64_t donor_needed(const struct donor *donor);

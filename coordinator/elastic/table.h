@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef COORDINATOR_ELASTIC_ROLL_H
-#define COORDINATOR_ELASTIC_ROLL_H
+#ifndef COORDINATOR_ELASTIC_TABLE_H
+#define COORDINATOR_ELASTIC_TABLE_H
 
 /* What the coordinator knows about the members of an elastic group.  All of it comes from them, so
  * a restarted coordinator has lost nothing. */
@@ -16,7 +16,7 @@ enum role {
     ROLE_ACTIVE
 };
 
-struct attendee {
+struct group_member {
     struct member *member; /* NULL: the entry is free */
     bool has_model, has_report;
     struct elastic_model model;
@@ -32,25 +32,25 @@ struct attendee {
     uint64_t stale_sample_ns; /* a measurement that no longer counts */
 };
 
-struct roll {
-    struct attendee all[ELASTIC_MEMBERS_MAX];
+struct group_table {
+    struct group_member all[ELASTIC_MEMBERS_MAX];
 };
 
 /* With NULL, finds a free entry.  NULL: there is none. */
-struct attendee *roll_find(struct roll *roll, const struct member *member);
-struct attendee *roll_by_id(struct roll *roll, uint32_t id);
+struct group_member *table_find(struct group_table *table, const struct member *member);
+struct group_member *table_by_id(struct group_table *table, uint32_t id);
 
 /* It has described itself, and is not being dropped. */
-bool attendee_is_present(const struct attendee *attendee);
+bool group_member_is_present(const struct group_member *who);
 
 /* The present member after this one, or the first after NULL.  NULL: there is no further one. */
-struct attendee *roll_next(struct roll *roll, const struct attendee *after);
+struct group_member *table_next(struct group_table *table, const struct group_member *after);
 
-uint32_t roll_count(struct roll *roll, enum role role);
+uint32_t table_count(struct group_table *table, enum role role);
 
 /* The member whose history the group continues: the longest, and of those the most common.  A
  * follower counts only if no member is active, since its history is still growing. */
-struct attendee *roll_leader(struct roll *roll);
+struct group_member *table_leader(struct group_table *table);
 
 /* false: it is the same.  Otherwise `why` names the first difference. */
 bool model_differs(const struct elastic_model *own, const struct elastic_model *run,

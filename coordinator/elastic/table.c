@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/elastic/roll.h>
+#include <coordinator/elastic/table.h>
 
 #include <cluster/util/text.h>
 
@@ -7,50 +7,50 @@
 
 enum { QUOTED_MAX = 96 };
 
-struct attendee *roll_find(struct roll *roll, const struct member *member)
+struct group_member *table_find(struct group_table *table, const struct member *member)
 {
-    for (struct attendee *at = roll->all; at < roll->all + ELASTIC_MEMBERS_MAX; at++)
+    for (struct group_member *at = table->all; at < table->all + ELASTIC_MEMBERS_MAX; at++)
         if (at->member == member)
             return at;
     return NULL;
 }
 
-struct attendee *roll_by_id(struct roll *roll, uint32_t id)
+struct group_member *table_by_id(struct group_table *table, uint32_t id)
 {
-    for (struct attendee *at = NULL; (at = roll_next(roll, at));)
+    for (struct group_member *at = NULL; (at = table_next(table, at));)
         if (at->member->id == id)
             return at;
     return NULL;
 }
 
-bool attendee_is_present(const struct attendee *attendee)
+bool group_member_is_present(const struct group_member *who)
 {
-    return attendee->member && attendee->has_report && member_is_able(attendee->member);
+    return who->member && who->has_report && member_is_able(who->member);
 }
 
-struct attendee *roll_next(struct roll *roll, const struct attendee *after)
+struct group_member *table_next(struct group_table *table, const struct group_member *after)
 {
-    for (ptrdiff_t i = after ? after - roll->all + 1 : 0; i < ELASTIC_MEMBERS_MAX; i++)
-        if (attendee_is_present(&roll->all[i]))
-            return &roll->all[i];
+    for (ptrdiff_t i = after ? after - table->all + 1 : 0; i < ELASTIC_MEMBERS_MAX; i++)
+        if (group_member_is_present(&table->all[i]))
+            return &table->all[i];
     return NULL;
 }
 
-uint32_t roll_count(struct roll *roll, enum role role)
+uint32_t table_count(struct group_table *table, enum role role)
 {
     uint32_t count = 0;
 
-    for (const struct attendee *at = NULL; (at = roll_next(roll, at));)
+    for (const struct group_member *at = NULL; (at = table_next(table, at));)
         count += at->role == role;
     return count;
 }
 
-static uint32_t support(struct roll *roll, const struct attendee *candidate)
+static uint32_t support(struct group_table *table, const struct group_member *candidate)
 {
     char why[BODY_TEXT_MAX];
     uint32_t votes = 0;
 
-    for (const struct attendee *at = NULL; (at = roll_next(roll, at));) {
+    for (const struct group_member *at = NULL; (at = table_next(table, at));) {
         const bool has_same_history = history_equal(at->report.history, candidate->report.history);
 
         if (!model_differs(&at->model, &candidate->model, why))
@@ -59,18 +59,17 @@ static uint32_t support(struct roll *roll, const struct attendee *candidate)
     return votes;
 }
 
-struct attendee *roll_leader(struct roll *roll)
+struct group_member *table_leader(struct group_table *table)
 {
-    const bool is_running = roll_count(roll, ROLE_ACTIVE) > 0;
-    struct attendee *best = NULL;
+    const bool is_running = table_count(table, ROLE_ACTIVE) > 0;
+    struct group_member *best = NULL;
 
-    for (struct attendee *at = NULL; (at = roll_next(roll, at));) {
-        const uint64_t position = at->report.history.position;
-
+    for (struct group_member *at = NULL; (at = table_next(table, at));) {
         if (is_running && at->role == ROLE_FOLLOWER)
             continue;
-        if (!best || position > best->report.history.position ||
-            (position == best->report.history.position && support(roll, at) > support(roll, best)))
+        if (!best || history_is_longer(at->report.history, best->report.history) ||
+            (!history_is_longer(best->report.history, at->report.history) &&
+             support(table, at) > support(table, best)))
             best = at;
     }
     return best;

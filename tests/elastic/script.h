@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef TESTS_ELASTIC_SCRIPT_H
+#define TESTS_ELASTIC_SCRIPT_H
+
+/*
+ * A user's training script in virtual time: it drives a trainer as gradwire_elastic_next does.
+ *
+ * The model has one weight for each sample of the run, which only that sample moves, so a sample
+ * that was never used shows.  The other weights depend on everything, with momentum.
+ */
+
+#include <lib/src/elastic/trainer.h>
+
+enum { SCRIPT_PASSES = 2, SCRIPT_MARKS_MAX = 2048, SCRIPT_FLOATS_MAX = 20000 };
+
+struct script_plan {
+    struct elastic_model model;
+    struct pass_settings passes[SCRIPT_PASSES];
+};
+
+struct script {
+    const struct script_plan *plan;
+    struct trainer trainer;
+    struct participant participant;
+    struct gradwire_task task;
+    uint32_t phase; /* 0: joining; then the passes; then finishing */
+    uint64_t sample_ns, ready_ns;
+    bool is_waiting, has_failed, makes_nan;
+    uint64_t computed; /* samples */
+    struct script_state {
+        float weights[SCRIPT_FLOATS_MAX], momentum[SCRIPT_FLOATS_MAX];
+    } state;
+    float sum[SCRIPT_FLOATS_MAX], saved[2 * SCRIPT_FLOATS_MAX];
+};
+
+/* `instance` 0 trains alone.  Scripts with different `variant`s start from different weights. */
+void script_open(struct script *script, const struct script_plan *plan, uint64_t instance,
+                 uint32_t variant);
+
+/* Carries out tasks until one takes time, or there is none.  Call it again at `ready_ns`, and while
+ * `is_waiting` also whenever participant_take_change says so. */
+void script_run(struct script *script, uint64_t now_ns);
+
+bool script_has_finished(const struct script *script);
+bool script_has_used_every_sample(const struct script *script);
+
+#endif

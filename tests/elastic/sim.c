@@ -1,0 +1,485 @@
+/* SPDX-License-Identifier: MIT */
+/* sim_elastic FIRST COUNT: elastic groups in virtual time, one for each seed, with the production
+ * coordinator and members.  A single seed prints its events. */
+#include "script.h"
+#include "tests/regions.h"
+#include "tests/sim/member.h"
+#include "tests/sim/plan.h"
+
+#include <cluster/util/text.h>
+#include <coordinator/elastic/elastic.h>
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+static const uint64_t second = 1000000000, millisecond = 1000000;
+
+enum { HUB = 5, MACHINES, FIRST_PORT = 9000, FAULTS_MAX = 6 };
+enum mishap { KILL, LEAVE, HANG, OUTAGE, POISON, DRIFT, MISHAPS };
+
+struct machine {
+    struct sim_member member;
+    struct worker *worker;
+    struct script script;
+    struct script_plan plan;
+    struct rdt_link *link; /* towards it */
+    uint64_t start_ns, dark_until_ns, hung_until_ns, sample_ns;
+    bool is_behind_nat, is_stranger, has_result;
+};
+
+static struct world {
+    uint64_t seed, random, now;
+    bool verbose, use_all, has_faults, has_drifted, is_over;
+    uint32_t nodes, faults;
+    uint64_t fault_ns, run_id, computed;
+    struct script_plan plan;
+    struct machine machines[MACHINES];
+    struct elastic *job;
+} world;
+
+static struct {
+    uint32_t standby, admitted, realigned, switched, refused, poisoned, restarted, exact;
+} seen;
+
+static void require(bool holds, const char *failure)
+{
+    if (holds)
+        return;
+    fprintf(stderr, "seed %" PRIu64 ": %s\n", world.seed, failure);
+    abort();
+}
+
+static uint32_t draw(uint32_t count)
+{
+    return (uint32_t)(plan_random(&world.random) % count);
+}
+
+static struct rdt_addr addr_of(uint32_t idx)
+{
+    return rdt_addr_v4(10, 0, 0, (uint8_t)(idx + 1), (uint16_t)(FIRST_PORT + idx));
+}
+
+/* ---------- processes ---------- */
+
+static void step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
+{
+    struct machine *machine = state;
+    struct script *script = &machine->script;
+
+    if (!machine->worker) {
+        lifecycle_step(&world.job->life, input, now_ns, out);
+        return;
+    }
+    participant_step(&script->participant, machine->worker, input, now_ns, out);
+    if (participant_take_change(&script->participant) && script->is_waiting)
+        script->ready_ns = now_ns;
+}
+
+static uint64_t deadline(const void *state)
+{
+    const struct machine *machine = state;
+
+    return machine->worker ? participant_deadline(&machine->script.participant, machine->worker)
+                           : lifecycle_deadline(&world.job->life);
+}
+
+static void run(void *state, void *job)
+{
+    worker_run(((struct machine *)state)->worker, job);
+}
+
+static void on_event(void *state, const struct event *event, uint64_t now_ns)
+{
+    if (world.verbose)
+        fprintf(stderr, "%8.3f %td %s\n", (double)now_ns / 1e9,
+                (struct machine *)state - world.machines, event->text);
+    require(event->kind != EVENT_DISCONNECT || strstr(event->text, "refused"), event->text);
+    require(!strstr(event->text, "protocol-error"), event->text);
+    seen.standby += event->kind == EVENT_STANDBY;
+    seen.admitted += event->kind == EVENT_ACTIVE;
+    seen.realigned += strstr(event->text, "the weights differ") != NULL;
+    seen.switched += event->kind == EVENT_DECISION && world.plan.model.mode == ELASTIC_AUTO;
+}
+
+static void on_record(void *state, const void *bytes, uint64_t now_ns)
+{
+    struct record record;
+
+    (void)state;
+    (void)now_ns;
+    memcpy(&record, bytes, sizeof record);
+    require(record.kind != RECORD_STEP || (record.loss > 0.99 && record.loss < 2.01),
+            "a wrong loss");
+}
+
+static void close_member(struct machine *machine)
+{
+    member_end(&machine->member);
+    if (!machine->worker)
+        return;
+    world.computed += machine->script.computed;
+    worker_free(machine->worker);
+    trainer_fini(&machine->script.trainer);
+    machine->worker = NULL;
+}
+
+static void open_coordinator(void)
+{
+    const struct lifecycle_config config = {.members = {.run_id = ++world.run_id},
+                                            .nodes = world.job && world.job->view ? 1 : world.nodes,
+                                            .wait_ns = 1000 * second};
+
+    seen.restarted += world.job != NULL;
+    free(world.job);
+    world.job = calloc(1, sizeof *world.job);
+    require(world.job, "out of memory");
+    elastic_init(world.job, &config, world.use_all);
+}
+
+static void open_member(uint32_t idx, uint64_t instance)
+{
+    struct machine *machine = &world.machines[idx];
+    const struct worker_config config = {.peers = {addr_of(HUB)},
+                                         .peers_count = 1,
+                                         .instance = instance,
+                                         .name = {'m', (char)('0' + idx)},
+                                         .threads = 1,
+                                         .wait_ns = UINT64_MAX};
+
+    machine->plan = world.plan;
+    if (machine->is_stranger)
+        text_format(machine->plan.model.description, ELASTIC_DESCRIPTION_MAX, "model: another");
+    script_open(&machine->script, &machine->plan, instance, draw(2));
+    machine->script.sample_ns = machine->sample_ns;
+    require(participant_open_worker(&machine->worker, &machine->script.participant, &config) == 0,
+            "out of memory");
+}
+
+static void start(uint32_t idx)
+{
+    struct machine *machine = &world.machines[idx];
+    struct member_config config = {.name = "machine",
+                                   .addr = addr_of(idx),
+                                   .client = {machine, step, deadline, run, on_event, on_record},
+                                   .transport = host_transport_config(24),
+                                   .seed = plan_random(&world.random) | 1};
+
+    config.transport.listen = true;
+    config.transport.datagram_max = 8000;
+    config.transport.busy_max = 12;
+    config.transport.pool_bytes = 16 << 20;
+    config.transport.allocator = regions_allocator();
+    close_member(machine);
+    if (idx == HUB)
+        open_coordinator();
+    else
+        open_member(idx, config.seed);
+    machine->start_ns = UINT64_MAX;
+    member_start(&machine->member, &config, world.now);
+}
+
+/* ---------- faults ---------- */
+
+static void strike(void)
+{
+    const uint32_t idx = draw(5) ? draw(HUB) : HUB;
+    const uint64_t until_ns = world.now + (1 + draw(draw(3) ? 4000 : 20000)) * millisecond;
+    const enum mishap mishap = idx == HUB ? (draw(2) ? KILL : OUTAGE) : (enum mishap)draw(MISHAPS);
+    struct machine *machine = &world.machines[idx];
+
+    world.fault_ns =
+        --world.faults > 0 ? world.now + draw(draw(2) ? 60 : 3000) * millisecond : UINT64_MAX;
+    if (world.verbose)
+        fprintf(stderr, "%8.3f %" PRIu32 " mishap %d until %.3f\n", (double)world.now / 1e9, idx,
+                mishap, (double)until_ns / 1e9);
+    if (!machine->member.running || mishap == KILL || mishap == LEAVE)
+        machine->start_ns = until_ns;
+    if (!machine->member.running)
+        return;
+    if (mishap == KILL)
+        close_member(machine);
+    else if (mishap == LEAVE)
+        member_stop(&machine->member, world.now);
+    else if (mishap == HANG)
+        machine->hung_until_ns = until_ns;
+    else if (mishap == OUTAGE)
+        machine->dark_until_ns = until_ns;
+    else if (mishap == POISON)
+        machine->script.makes_nan = true;
+    else if (world.plan.model.mode == ELASTIC_SYNC && world.job->life.step < 20) {
+        machine->script.state.weights[SCRIPT_MARKS_MAX] += 1;
+        world.has_drifted = true;
+    }
+}
+
+/* ---------- datagrams and turns ---------- */
+
+static void send_all(struct machine *from)
+{
+    static uint8_t buf[65507];
+    struct rdt_train train;
+
+    while (from->member.running &&
+           rdt_next_train(from->member.ep, world.now, buf, sizeof buf, &train)) {
+        struct machine *to = &world.machines[train.to.port - FIRST_PORT];
+        const bool is_lost =
+            world.now < from->dark_until_ns || (from->is_behind_nat && to->is_behind_nat);
+
+        for (size_t at = 0; !is_lost && at < train.len; at += train.segment_len) {
+            const struct rdt_arrival datagram = {
+                .from = from->member.addr,
+                .local = train.to,
+                .bytes = buf + at,
+                .len = train.len - at < train.segment_len ? train.len - at : train.segment_len};
+
+            rdt_link_put(to->link, &datagram, world.now);
+        }
+    }
+}
+
+static uint64_t earlier(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t script_ns(const struct machine *machine)
+{
+    if (!machine->worker || machine->member.exited)
+        return UINT64_MAX;
+    return machine->script.ready_ns > machine->hung_until_ns ? machine->script.ready_ns
+                                                             : machine->hung_until_ns;
+}
+
+static uint64_t due_ns(const struct machine *machine)
+{
+    const uint64_t own = machine->member.running ? member_deadline(&machine->member) : UINT64_MAX;
+
+    return earlier(earlier(own, script_ns(machine)),
+                   earlier(rdt_link_deadline(machine->link), machine->start_ns));
+}
+
+static void on_exit_of(struct machine *machine)
+{
+    const struct script *script = &machine->script;
+
+    if (machine->is_stranger && machine->member.code == WORKER_NOT_STARTED) {
+        require(strstr(machine->member.text, "'model: another'"), machine->member.text);
+        seen.refused++;
+    } else if (script->has_failed) {
+        require(script->makes_nan && script->trainer.failure.code == GRADWIRE_ENUMERIC,
+                script->trainer.failure.text);
+        machine->start_ns = world.now + second;
+        seen.poisoned++;
+    } else {
+        require(machine->member.code != WORKER_NOT_STARTED, machine->member.text);
+    }
+    member_end(&machine->member);
+}
+
+static void take_turn(uint32_t idx)
+{
+    struct machine *machine = &world.machines[idx];
+    struct sim_member *member = &machine->member;
+    struct rdt_arrival arrival;
+
+    if (world.now >= machine->start_ns)
+        start(idx);
+    while (rdt_link_next(machine->link, world.now, &arrival))
+        if (member->running && world.now >= machine->dark_until_ns)
+            member_arrival(member, &arrival, world.now);
+    if (!member->running)
+        return;
+    if (world.now >= script_ns(machine)) {
+        script_run(&machine->script, world.now);
+        if (machine->script.has_failed)
+            member_stop(member, world.now);
+    }
+    member_turn(member, world.now);
+    require(!member->watch.fault, member->watch.fault);
+    send_all(machine);
+    if (idx != HUB && member_is_done(member, world.now))
+        on_exit_of(machine);
+}
+
+/* ---------- a run ---------- */
+
+static void draw_script(struct script_plan *plan)
+{
+    *plan = (struct script_plan){
+        .model = {.count = draw(4) ? SCRIPT_MARKS_MAX + 100 : SCRIPT_FLOATS_MAX,
+                  .mode = (enum elastic_mode)draw(ELASTIC_MODES),
+                  .description = "model: marks"}};
+    plan->model.codec =
+        plan->model.mode == ELASTIC_SYNC || draw(2) ? CODEC_F32 : STRATEGY_CODEC_AUTO;
+    const bool has_own_data = plan->model.mode == ELASTIC_LOCAL && draw(5) == 0;
+
+    for (uint32_t i = 0; i < SCRIPT_PASSES; i++) {
+        struct pass_settings *pass = &plan->passes[i];
+
+        pass->samples = (i == 0 ? 300 : 1) + draw(200);
+        pass->epochs = i == 0 ? 3 : 1 + draw(2);
+        pass->batch = 4 + draw(12);
+        pass->micro_batch = 1 + draw(draw(4) ? 3 : pass->batch);
+        pass->has_own_data = has_own_data;
+    }
+}
+
+static void draw_world(void)
+{
+    const uint64_t delay_ns = draw(draw(2) ? 200000 : 20000000);
+
+    draw_script(&world.plan);
+    world.nodes = 1 + draw(4);
+    world.use_all = draw(3) == 0;
+    world.faults = draw(4) ? 1 + draw(FAULTS_MAX) : 0;
+    world.has_faults = world.faults > 0;
+    world.fault_ns = world.has_faults ? second + draw(4000) * millisecond : UINT64_MAX;
+    for (uint32_t i = 0; i < MACHINES; i++) {
+        struct machine *machine = &world.machines[i];
+        struct rdt_link_config link = {.reorder = 0.02, .seed = world.seed * MACHINES + i};
+
+        link.loss = 0.02 * draw(3);
+        link.delay_ns = delay_ns;
+        link.rate_bps = draw(8) ? 0 : 8000000;
+        require(rdt_link_open(&machine->link, &link, 0) == 0, "out of memory");
+        machine->sample_ns = (draw(4) ? 8 + draw(4) : 1 + draw(60)) * millisecond;
+        machine->is_behind_nat = i != HUB && draw(4) == 0;
+        machine->start_ns = second + draw(100) * millisecond;
+        if (i >= world.nodes && i != HUB)
+            machine->start_ns = draw(2) ? UINT64_MAX : (2 + draw(6)) * second;
+    }
+    /* It would be the run's only model if it came when nobody else is there. */
+    world.machines[HUB - 1].is_stranger = !world.has_faults && draw(2);
+}
+
+static void check_against_one_process(const struct script *result)
+{
+    static struct script alone;
+
+    /* The group starts from the weights of one of its members. */
+    for (uint32_t variant = 0; variant < 2; variant++) {
+        script_open(&alone, &world.plan, 0, variant);
+        while (!script_has_finished(&alone))
+            script_run(&alone, 0);
+        trainer_fini(&alone.trainer);
+        if (memcmp((const void *)&alone.state, (const void *)&result->state, sizeof alone.state) ==
+            0) {
+            seen.exact++;
+            return;
+        }
+    }
+    require(false, "the weights differ from those of one process");
+}
+
+static void check_results(void)
+{
+    const struct script *first = NULL;
+    uint64_t computed = world.computed;
+
+    for (struct machine *at = world.machines; at < world.machines + HUB; at++) {
+        computed += at->worker ? at->script.computed : 0;
+        if (!at->has_result)
+            continue;
+        script_run(&at->script, world.now); /* the tasks that are left */
+        first = first ? first : &at->script;
+        require(script_has_finished(&at->script), "the run ended before a member had finished");
+        require(world.has_drifted || memcmp((const void *)first->state.weights,
+                                            (const void *)at->script.state.weights,
+                                            sizeof first->state.weights) == 0,
+                "the members' weights differ");
+    }
+    require(first, "no member has the result");
+    require(script_has_used_every_sample(first), "a sample was not used exactly once");
+    require(world.has_faults || computed == first->trainer.progress.samples,
+            "work was repeated without a failure");
+    if (world.plan.model.mode == ELASTIC_SYNC && !world.has_drifted)
+        check_against_one_process(first);
+}
+
+static void note_end(void)
+{
+    if (world.is_over || !world.job || world.job->life.phase != LIFECYCLE_END)
+        return;
+    world.is_over = true;
+    for (uint32_t i = 0; i < HUB; i++) {
+        struct machine *machine = &world.machines[i];
+
+        for (uint32_t j = 0; machine->worker && j < ELASTIC_MEMBERS_MAX; j++) {
+            const struct group_member *who = &world.job->table.all[j];
+
+            machine->has_result |= who->member && who->report.is_finished &&
+                                   who->member->instance == machine->script.participant.instance;
+        }
+    }
+}
+
+static void print_members(void)
+{
+    fprintf(stderr, "coordinator: phase %d, wanted %d, halting %d\n", world.job->phase,
+            world.job->wanted, world.job->halting);
+    for (const struct machine *at = world.machines; at < world.machines + HUB; at++) {
+        const struct participant *p = &at->script.participant;
+        const struct trainer *t = &at->script.trainer;
+
+        fprintf(stderr,
+                "m%td: view %" PRIu64 " rank %" PRIu32 "/%" PRIu32 "/%" PRIu32
+                " phase %d position %" PRIu64 " applied %" PRIu64 " transfer %" PRIu64
+                " offer %d exchanging %d goal %d free %" PRIu32 " leases %" PRIu32 "\n",
+                at - world.machines, p->view_number, p->view.rank, p->view.size, p->view.count,
+                p->phase, p->log.end.position, t->applied, p->follower.transfer, p->has_offer,
+                p->exchange.block != NULL, t->goal, t->progress.free.count,
+                t->progress.leases.count);
+    }
+}
+
+static void simulate(uint64_t seed, bool verbose)
+{
+    memset(&world, 0, sizeof world);
+    world.seed = world.random = seed;
+    world.verbose = verbose;
+    draw_world();
+    while (!world.is_over) {
+        uint32_t next = 0;
+
+        for (uint32_t i = 1; i < MACHINES; i++)
+            next = due_ns(&world.machines[i]) < due_ns(&world.machines[next]) ? i : next;
+        const uint64_t due = earlier(due_ns(&world.machines[next]), world.fault_ns);
+
+        world.now = due > world.now ? due : world.now + 1;
+        if (world.now >= 400 * second)
+            print_members();
+        require(world.job == NULL || world.job->view < 200, "the plan keeps changing");
+        require(world.now < 400 * second, "the run does not end");
+        if (world.now >= world.fault_ns)
+            strike();
+        else
+            take_turn(next);
+        note_end();
+    }
+    require(world.job->life.code == EXIT_DONE, world.job->life.text);
+    check_results();
+    for (uint32_t i = 0; i < MACHINES; i++) {
+        close_member(&world.machines[i]);
+        rdt_link_free(world.machines[i].link);
+    }
+    free(world.job);
+}
+
+int main(int argc, char **argv)
+{
+    require(argc == 3, "usage: sim_elastic FIRST COUNT");
+    const uint64_t first = strtoull(argv[1], NULL, 10), count = strtoull(argv[2], NULL, 10);
+
+    for (uint64_t seed = first; seed < first + count; seed++)
+        simulate(seed, count == 1);
+    fprintf(stderr,
+            "standby %u, admitted %u, realigned %u, switched %u, refused %u, poisoned %u, "
+            "restarted %u, equal to one process %u\n",
+            seen.standby, seen.admitted, seen.realigned, seen.switched, seen.refused, seen.poisoned,
+            seen.restarted, seen.exact);
+    require(count < 100 || (seen.standby && seen.admitted && seen.realigned && seen.switched &&
+                            seen.refused && seen.poisoned && seen.restarted && seen.exact),
+            "some kind of event never occurred");
+    return 0;
+}
