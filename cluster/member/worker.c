@@ -561,6 +561,8 @@ static void dispatch(struct worker *worker, const struct input *input)
     case IN_COMPUTED:
         on_computed(worker, input);
         break;
+    case IN_MOVED:
+        break;
     case IN_STOP:
         on_stop(worker);
         break;

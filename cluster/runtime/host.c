@@ -217,6 +217,7 @@ struct rdt_config host_transport_config(uint32_t connections_max)
     return (struct rdt_config){
         .size = sizeof(struct rdt_config),
         .send_fifo = true, /* a chunk can be added and passed on once it is whole */
+        .monitor_peers = true,
         .connections_max = connections_max,
         .messages_max = MESSAGES_MAX,
         .busy_max = connections_max < BUSY_MAX ? connections_max : BUSY_MAX,
@@ -382,6 +383,7 @@ static void perform(struct host *host, const struct action *action, uint64_t now
     case ACT_CONNECT:
     case ACT_CLOSE:
     case ACT_ABORT:
+    case ACT_SET_DEAD:
     case ACT_SEND:
         wire_perform(host->wire, action, now);
         break;

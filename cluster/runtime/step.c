@@ -90,3 +90,8 @@ struct rdt_stats step_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn 
         rdt_conn_stats(ep, conn, &stats);
     return stats;
 }
+
+uint64_t step_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t now_ns)
+{
+    return ep ? rdt_silence_ns(ep, conn, now_ns) : 0;
+}

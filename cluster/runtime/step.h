@@ -20,6 +20,7 @@ enum input_kind {
     IN_RELEASED,  /* conn, head, user: the body of a sent message is ours again */
     IN_COMPUTED,  /* job, busy_ns: done by the compute thread */
     IN_STOP,      /* SIGINT or SIGTERM */
+    IN_MOVED,     /* conn, peer: the peer has a new address */
 };
 
 struct input {
@@ -39,14 +40,15 @@ struct input {
 };
 
 enum action_kind {
-    ACT_CONNECT, /* peer */
-    ACT_CLOSE,   /* conn: after flushing up to flush_ns */
-    ACT_ABORT,   /* conn */
-    ACT_SEND,    /* conn, head, body (borrowed until IN_RELEASED with `user`) */
-    ACT_COMPUTE, /* job: hand it to the compute thread */
-    ACT_EVENT,   /* event */
-    ACT_RECORD,  /* record: a finished step or evaluation, for run.jsonl and the progress line */
-    ACT_EXIT     /* code, text: flush, say why, leave with this exit code */
+    ACT_CONNECT,  /* peer */
+    ACT_CLOSE,    /* conn: after flushing up to flush_ns */
+    ACT_ABORT,    /* conn */
+    ACT_SEND,     /* conn, head, body (borrowed until IN_RELEASED with `user`) */
+    ACT_SET_DEAD, /* conn, dead_ns: the silence that ends it on this side; 0: the host's */
+    ACT_COMPUTE,  /* job: hand it to the compute thread */
+    ACT_EVENT,    /* event */
+    ACT_RECORD,   /* record: a finished step or evaluation, for run.jsonl and the progress line */
+    ACT_EXIT      /* code, text: flush, say why, leave with this exit code */
 };
 
 enum { ACTION_TEXT_MAX = 320 };
@@ -62,6 +64,7 @@ struct action {
     void *job;
     void *owned; /* the body, if whoever performs the action must free() it */
     uint64_t flush_ns;
+    uint64_t dead_ns;
     int code;
     union {
         struct event event;
@@ -98,5 +101,8 @@ bool step_same_conn(struct rdt_conn a, struct rdt_conn b);
 
 /* All zero without an endpoint or the connection. */
 struct rdt_stats step_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn);
+
+/* How long the peer has been silent, without this process's own pauses.  0 likewise. */
+uint64_t step_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t now_ns);
 
 #endif

@@ -229,6 +229,9 @@ bool wire_perform(struct wire *wire, const struct action *action, uint64_t now_n
     case ACT_ABORT:
         rdt_abort(wire->ep, action->conn, now_ns);
         return true;
+    case ACT_SET_DEAD:
+        rdt_set_dead(wire->ep, action->conn, action->dead_ns, now_ns);
+        return true;
     case ACT_SEND:
         send_or_wait(wire, action, now_ns);
         return true;
@@ -301,6 +304,9 @@ static bool translate(struct wire *wire, const struct rdt_event *event, struct i
                               .conn = event->conn,
                               .peer = event->peer,
                               .incoming = event->incoming};
+        return true;
+    case RDT_EV_MOVED:
+        *out = (struct input){.kind = IN_MOVED, .conn = event->conn, .peer = event->peer};
         return true;
     case RDT_EV_MESSAGE:
         return on_message(wire, event, out, now_ns);

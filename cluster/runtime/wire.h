@@ -44,7 +44,7 @@ void wire_free(struct wire *wire);
  * the one that returned it. */
 bool wire_next(struct wire *wire, struct input *out, uint64_t now_ns);
 
-/* Performs CONNECT, CLOSE, ABORT and SEND; false: another kind, not done. */
+/* Performs CONNECT, CLOSE, ABORT, SET_DEAD and SEND; false: another kind, not done. */
 bool wire_perform(struct wire *wire, const struct action *action, uint64_t now_ns);
 
 /* Closes every connection, flushing each for up to flush_ns. */

@@ -232,6 +232,8 @@ static void dispatch(struct lifecycle *life, const struct input *input)
         life->computing = false;
         life->type->computed(life->job);
         break;
+    case IN_MOVED:
+        break;
     case IN_STOP:
         if (life->phase != LIFECYCLE_END)
             life->type->interrupt(life->job, EXIT_STOPPED, "stopped by the user");

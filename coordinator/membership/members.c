@@ -339,6 +339,7 @@ static enum member_end end_for(enum rdt_closed reason)
         return MEMBER_PROTOCOL;
     case RDT_CLOSED_RESET:
         return MEMBER_RESTARTED;
+    case RDT_CLOSED_EXITED:
     case RDT_CLOSED_LOCAL:
     case RDT_CLOSED_TIMEOUT:
     case RDT_CLOSED_REFUSED:

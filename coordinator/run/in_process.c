@@ -67,6 +67,8 @@ static void perform(struct loop *loop, struct side *side, const struct action *a
     case ACT_ABORT: /* the node's last event says why */
         loop->code = HOST_EXIT_FAILED;
         break;
+    case ACT_SET_DEAD:
+        break;
     case ACT_SEND:
         deliver(side, action);
         break;

@@ -99,6 +99,7 @@ static bool dispatch(struct inspector *in, const struct input *input)
         return on_message(in, input);
     case IN_STOP:
         return false;
+    case IN_MOVED:
     case IN_RELEASED:
     case IN_COMPUTED:
         break;

@@ -129,6 +129,7 @@ static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_
     case RDT_EV_CLOSED:
         on_closed(s, event->reason, now_ns);
         return 0;
+    case RDT_EV_MOVED:
     case RDT_EV_WRITABLE:
     case RDT_EV_SEGMENT:
         return 0;

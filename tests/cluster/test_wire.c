@@ -22,6 +22,7 @@ static struct fake {
     uint8_t heads[CALLS_MAX][RDT_HEAD_MAX];
     unsigned aborts, closes, releases;
     uint64_t closed_after; /* sends before the last close */
+    uint64_t dead_ns;
     struct rdt_conn aborted;
     const void *released;
 } fake;
@@ -86,6 +87,19 @@ int rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn c, struct rdt_
 {
     (void)ep, (void)c, (void)out;
     return RDT_ECONN;
+}
+
+uint64_t rdt_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn c, uint64_t now_ns)
+{
+    (void)ep, (void)c, (void)now_ns;
+    return 0;
+}
+
+int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn c, uint64_t dead_ns, uint64_t now_ns)
+{
+    (void)ep, (void)c, (void)now_ns;
+    fake.dead_ns = dead_ns;
+    return 0;
 }
 
 bool rdt_next_event(struct rdt_endpoint *ep, struct rdt_event *out)
@@ -434,6 +448,21 @@ START_TEST(wire__control_overtakes_a_waiting_stream)
 }
 END_TEST
 
+START_TEST(wire__dead_times_go_down_and_moves_come_up)
+{
+    const struct action action = {.kind = ACT_SET_DEAD, .conn = conn, .dead_ns = 60};
+    const struct rdt_addr peer = {.port = 77};
+    struct input input;
+
+    ck_assert(wire_perform(wire, &action, now));
+    ck_assert_uint_eq(fake.dead_ns, 60);
+    happens((struct rdt_event){.kind = RDT_EV_MOVED, .conn = conn, .peer = peer});
+    input = next(IN_MOVED);
+    ck_assert(step_same_conn(input.conn, conn));
+    ck_assert_uint_eq(input.peer.port, 77);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("wire");
@@ -457,6 +486,7 @@ int main(void)
     tcase_add_test(tcase, wire__a_connect_that_cannot_begin_is_closed);
     tcase_add_test(tcase, wire__other_actions_are_not_its_business);
     tcase_add_test(tcase, wire__control_overtakes_a_waiting_stream);
+    tcase_add_test(tcase, wire__dead_times_go_down_and_moves_come_up);
     suite_add_tcase(suite, tcase);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

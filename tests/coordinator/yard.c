@@ -141,6 +141,8 @@ static void act(uint32_t proc, const struct action *action)
     case ACT_ABORT:
         close_conn(action->conn.slot, RDT_CLOSED_LOCAL);
         break;
+    case ACT_SET_DEAD:
+        break;
     case ACT_SEND:
         act_send(proc, action);
         break;

@@ -457,6 +457,8 @@ static void on_event(struct play *play, unsigned side, const struct rdt_event *e
     case RDT_EV_CANCELLED:
         on_cancelled(play, &play->sides[side], event);
         break;
+    case RDT_EV_MOVED:
+        break;
     case RDT_EV_WRITABLE:
         assert(conn->is_blocked);
         conn->is_blocked = false;

@@ -69,6 +69,7 @@ static void on_event(struct sim_pair *sim, int side, const struct rdt_event *eve
         b->is_blocked = false;
         b->writable++;
         break;
+    case RDT_EV_MOVED:
     case RDT_EV_CONNECTED:
     case RDT_EV_CLOSED:
     case RDT_EV_SEGMENT:

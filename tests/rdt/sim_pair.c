@@ -112,6 +112,7 @@ static void note_event(struct sim_pair *sim, int side, const struct rdt_event *e
     case RDT_EV_MESSAGE:
     case RDT_EV_OFFER:
     case RDT_EV_RELEASED:
+    case RDT_EV_MOVED:
     case RDT_EV_WRITABLE:
     case RDT_EV_SEGMENT:
     case RDT_EV_CANCELLED:

@@ -286,6 +286,8 @@ static void on_event(struct sim_pair *sim, int side, const struct rdt_event *eve
     case RDT_EV_RELEASED:
         on_released(w, side, event);
         break;
+    case RDT_EV_MOVED:
+        break;
     case RDT_EV_WRITABLE:
         ck_assert(w->is_blocked[side]);
         w->is_blocked[side] = false;

@@ -122,6 +122,7 @@ static void take_events(struct town *town, struct party *p)
             p->closed_peer = event.peer;
             break;
         case RDT_EV_OFFER:
+        case RDT_EV_MOVED:
         case RDT_EV_WRITABLE:
             break;
         }

@@ -157,6 +157,7 @@ static void on_server_event(struct server *s, const struct rdt_event *event)
         s->reason = event->reason;
         break;
     case RDT_EV_CONNECTED:
+    case RDT_EV_MOVED:
     case RDT_EV_WRITABLE:
     case RDT_EV_SEGMENT:
     case RDT_EV_CANCELLED:
@@ -212,6 +213,7 @@ static void on_client_event(struct client *c, const struct rdt_event *event)
     case RDT_EV_CLOSED:
         c->closed = true;
         break;
+    case RDT_EV_MOVED:
     case RDT_EV_WRITABLE:
     case RDT_EV_SEGMENT:
     case RDT_EV_CANCELLED:

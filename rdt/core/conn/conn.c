@@ -106,6 +106,14 @@ void conn_on_moved(struct conn *c, uint64_t random)
     begin_path(c, random);
 }
 
+void conn_tell_moved(struct conn *c)
+{
+    if (!c->env->config.monitor_peers || c->moved_queued)
+        return;
+    c->moved_queued = true;
+    push_event(c, RDT_EV_MOVED, 0, 0);
+}
+
 static void init_modules(struct conn *c, const struct conn_seed *seed)
 {
     const struct rdt_config *config = &c->env->config;
@@ -127,6 +135,7 @@ static void init_modules(struct conn *c, const struct conn_seed *seed)
     if (psk_is_set(&c->env->psk))
         c->session = (void *)(memory + rounded(inbox_bytes(&incoming)));
     sent_init(&c->sent, NULL, CONN_SENT_RECORDS, 0);
+    liveness_init(&c->live, config->dead_ns, config->ping_ns);
     ranges_init(&c->received);
     loss_init(&c->loss);
     rate_init(&c->rate);

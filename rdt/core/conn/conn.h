@@ -34,6 +34,7 @@
 #include "../wire/frame.h"
 #include "../wire/handshake.h"
 #include "lender.h"
+#include "liveness.h"
 #include "mtu.h"
 #include "path.h"
 
@@ -44,6 +45,7 @@ enum {
     CONN_PING_STEPS = 16,      /* moments in ping_ns at which idle connections ping, all together */
     CONN_PATIENCE = 16,        /* such a part of a silence may go on until it is asked again */
     CONN_PING_RETRIES = 4,     /* in ping_ns, in the long run, while nobody answers */
+    CONN_PINGS_PER_DEAD = 5,
     CONN_CLOSE_TRIES = 5,
     CONN_CLOSE_WAIT_MAX = 1000000000, /* ns before the second: a peer chooses its round trip */
     CONN_PROBES = 2,                  /* packets sent by one PTO whatever the window says */
@@ -118,6 +120,7 @@ struct conn {
     bool announced;       /* the application knows of it */
     bool closed_taken;    /* RDT_EV_CLOSED was given to the application */
     bool writable_queued; /* RDT_EV_WRITABLE waits to be taken */
+    bool moved_queued;    /* RDT_EV_MOVED, likewise */
     bool handshake_due;   /* send INIT or ACCEPT */
     bool confirm_due;     /* send CONFIRM unless something else does */
     bool ping_due;
@@ -168,6 +171,8 @@ struct conn {
     uint64_t flush_news;   /* version of the news that the peer must have before CLOSE is sent */
 
     uint64_t valid_ns;    /* the last valid packet came */
+    uint64_t heard_end;   /* the peer has acknowledged the SEQ before this, tracked or not */
+    uint64_t bounced_seq; /* the packet whose ICMP error `live` knows of */
     uint64_t passed_ns;   /* a round trip was not measured then; 0: the newest was */
     uint64_t ack_now_seq; /* the newest packet with data and ACK_NOW */
     uint64_t share_seq;   /* the packet that said what the share is */
@@ -186,6 +191,7 @@ struct conn {
     uint16_t urgent;       /* datagrams that passed the window since the last acknowledgement */
     uint32_t hurried;      /* packets still to be acknowledged one by one */
 
+    struct liveness live;
     struct ranges received;
     struct sent sent;
     struct rtt rtt;
@@ -300,6 +306,9 @@ void conn_on_news_lost(struct conn *c, uint64_t version);
  * the old one goes again, or it would count (RFC 9000, 9.4). */
 void conn_on_moved(struct conn *c, uint64_t random);
 
+/* RDT_EV_MOVED, if the application wants it and none waits. */
+void conn_tell_moved(struct conn *c);
+
 /* The size of datagrams is what `mtu` says now. */
 void conn_on_mtu(struct conn *c);
 
@@ -351,6 +360,13 @@ void conn_on_timeout(struct conn *c, uint64_t now_ns);
 
 /* A PING or CONFIRM left that nobody keeps a record of. */
 void conn_on_asked(struct conn *c, uint64_t now_ns);
+
+/* rdt_silence_ns and rdt_set_dead, without the handle. */
+uint64_t conn_silence_ns(const struct conn *c, uint64_t now_ns);
+void conn_set_dead(struct conn *c, uint64_t dead_ns);
+
+/* The packet with this SEQ caused an ICMP "port unreachable". */
+void conn_on_bounce(struct conn *c, uint64_t seq, uint64_t now_ns);
 
 /* The probe timeout as it is now, without back-off. */
 uint64_t conn_pto_ns(const struct conn *c);

@@ -231,6 +231,11 @@ static bool on_ack(struct conn *c, const struct ack *ack, uint64_t seq, uint64_t
 
     if (ack->range_count > 0 && !sent_is_used(&c->sent, ack->ranges[0].last))
         return false;
+    if (ack->range_count > 0 && ack->ranges[0].last >= c->heard_end) {
+        c->heard_end = ack->ranges[0].last + 1;
+        if (c->heard_end > c->bounced_seq)
+            liveness_forget_bounce(&c->live);
+    }
     for (unsigned i = 0; i < ack->range_count; i++)
         on_range(c, ack->ranges[i], &sample, arrived_ns, now_ns);
     take_marks(c, ack, c->sent.acked_end > acked_end, &sample, now_ns);

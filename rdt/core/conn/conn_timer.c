@@ -61,7 +61,50 @@ bool conn_was_away(const struct conn *c, uint64_t now_ns)
 
 static uint64_t dead_deadline(const struct conn *c)
 {
-    return conn_wait_end(c->valid_ns, c->env->config.dead_ns);
+    return conn_wait_end(liveness_silent_from(&c->live, c->valid_ns), c->live.dead_ns);
+}
+
+static uint64_t exit_deadline(const struct conn *c)
+{
+    if (c->live.exit_ns == 0)
+        return UINT64_MAX;
+    return conn_wait_end(liveness_exit_deadline(&c->live, c->valid_ns), conn_pto_ns(c));
+}
+
+uint64_t conn_silence_ns(const struct conn *c, uint64_t now_ns)
+{
+    struct liveness live = c->live;
+    uint64_t from_ns;
+
+    if (!conn_is_open(c))
+        return 0;
+    if (c->env->config.monitor_peers)
+        liveness_check(&live, c->valid_ns, now_ns);
+    from_ns = liveness_silent_from(&live, c->valid_ns);
+    return now_ns > from_ns ? now_ns - from_ns : 0;
+}
+
+void conn_set_dead(struct conn *c, uint64_t dead_ns)
+{
+    const struct rdt_config *config = &c->env->config;
+
+    c->live.dead_ns = dead_ns > 0 ? dead_ns : config->dead_ns;
+    c->live.ping_ns = config->ping_ns;
+    if (dead_ns > 0)
+        c->live.ping_ns = earlier(config->ping_ns, later(dead_ns / CONN_PINGS_PER_DEAD, 1));
+}
+
+void conn_on_bounce(struct conn *c, uint64_t seq, uint64_t now_ns)
+{
+    const bool is_recent = seq >= c->heard_end && sent_is_used(&c->sent, seq);
+
+    if (!c->env->config.monitor_peers || !conn_is_open(c) || !is_recent)
+        return;
+    liveness_check(&c->live, c->valid_ns, now_ns);
+    if (!liveness_on_bounce(&c->live, c->valid_ns, now_ns))
+        return;
+    c->bounced_seq = seq;
+    c->ping_due = true; /* a live peer clears itself at once */
 }
 
 /* The first wait is a probe timeout, but a part of the silence where that is longer: who has not
@@ -70,9 +113,10 @@ static uint64_t dead_deadline(const struct conn *c)
 void conn_on_asked(struct conn *c, uint64_t now_ns)
 {
     const uint64_t silence_ns = now_ns - c->valid_ns;
-    const uint64_t pto = earlier(conn_pto_ns(c), c->env->config.ping_ns);
+    const uint64_t pto = earlier(conn_pto_ns(c), c->live.ping_ns);
     const uint64_t first = later(pto, silence_ns / CONN_PATIENCE);
-    const uint64_t most = later(pto, c->env->config.ping_ns / CONN_PING_RETRIES);
+    const bool is_outage = silence_ns / CONN_PATIENCE > c->live.ping_ns;
+    const uint64_t most = later(pto, c->live.ping_ns / (is_outage ? 1 : CONN_PING_RETRIES));
 
     c->asked_count = c->asked_ns > c->valid_ns ? c->asked_count + 1 : 1;
     c->asked_ns = now_ns;
@@ -84,12 +128,14 @@ void conn_on_asked(struct conn *c, uint64_t now_ns)
  * that one of the two need not. */
 static uint64_t ping_deadline(const struct conn *c)
 {
-    const uint64_t step_ns = c->env->config.ping_ns / CONN_PING_STEPS;
-    const uint64_t at_ns = conn_wait_end(c->valid_ns, c->env->config.ping_ns);
+    const uint64_t step_ns = c->live.ping_ns / CONN_PING_STEPS;
+    const uint64_t at_ns = conn_wait_end(c->valid_ns, c->live.ping_ns);
     uint64_t early_ns;
 
-    if (c->sent.in_flight_count > 0 || c->ping_due)
-        return UINT64_MAX; /* probes do the same */
+    if (c->ping_due)
+        return UINT64_MAX;
+    if (c->sent.in_flight_count > 0 && !c->env->config.monitor_peers)
+        return UINT64_MAX; /* probes do the same, though a long probe timeout makes them rare */
     if (c->asked_ns > c->valid_ns)
         return c->ask_again_ns; /* nobody has answered */
     if (step_ns == 0 || at_ns == UINT64_MAX)
@@ -104,6 +150,7 @@ static uint64_t open_deadline(const struct conn *c)
 {
     uint64_t deadline = dead_deadline(c);
 
+    deadline = earlier(deadline, exit_deadline(c));
     deadline = earlier(deadline, c->flush_end_ns);
     deadline = earlier(deadline, outbox_deadline(&c->outbox));
     deadline = earlier(deadline, inbox_deadline(&c->inbox));
@@ -199,6 +246,12 @@ static void on_pto(struct conn *c, uint64_t now_ns)
 
 static void open_timeout(struct conn *c, uint64_t now_ns)
 {
+    if (c->env->config.monitor_peers)
+        liveness_check(&c->live, c->valid_ns, now_ns);
+    if (now_ns >= exit_deadline(c)) {
+        conn_end(c, CONN_DEAD, RDT_CLOSED_EXITED, now_ns);
+        return;
+    }
     if (now_ns >= dead_deadline(c)) {
         conn_end(c, CONN_DEAD, RDT_CLOSED_DEAD, now_ns);
         return;

@@ -281,7 +281,10 @@ static size_t write_data(struct conn *c, uint64_t now_ns, uint8_t *buf)
  * asked together take longer than a probe timeout, which would ask them all again. */
 static bool asks_for_life(const struct conn *c)
 {
-    return !c->confirm_due && c->probes == 0 && c->rtt.min_ns > 0;
+    /* A record would restart the probe timeout of what is in flight. */
+    const bool is_beside_probes = c->env->config.monitor_peers && c->sent.in_flight_count > 0;
+
+    return !c->confirm_due && c->probes == 0 && (c->rtt.min_ns > 0 || is_beside_probes);
 }
 
 /* A packet without content that asks for an acknowledgement. */

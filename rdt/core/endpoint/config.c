@@ -15,7 +15,7 @@
 #include <stdlib.h>
 
 enum {
-    EVENTS_PER_CONN = 3, /* CONNECTED, WRITABLE, CLOSED */
+    EVENTS_PER_CONN = 3, /* CONNECTED, WRITABLE, CLOSED; with monitor_peers also MOVED */
     DATAGRAM_MAX = 65507,
     COUNT_LIMIT = 1 << 20,
     SMALL_MESSAGES_TOTAL = 1 << 19, /* by default, over all connections */
@@ -25,7 +25,8 @@ enum {
     RECEIVE_BUFFER = 212992, /* Linux's own default */
 };
 
-static const uint64_t ping_most_ns = 15000000000; /* a NAT forgets who is silent for longer */
+static const uint64_t ping_most_ns = 15000000000;  /* a NAT forgets who is silent for longer */
+static const uint64_t ping_monitor_ns = 200000000; /* an exit is noticed within half a second */
 static const uint64_t pool_limit = 1ull << 38;
 
 static void *default_alloc(void *ctx, size_t size)
@@ -78,7 +79,8 @@ struct rdt_config config_complete(const struct rdt_config *given)
     c.pool_bytes = or64(c.pool_bytes, 16ull << 20);
     c.fixed_window = or64(c.fixed_window, 1ull << 20);
     c.dead_ns = or64(c.dead_ns, 2500000000u);
-    c.ping_ns = or64(c.ping_ns, c.dead_ns / 5 < ping_most_ns ? c.dead_ns / 5 : ping_most_ns);
+    c.ping_ns =
+        or64(c.ping_ns, cc_least(c.dead_ns / 5, c.monitor_peers ? ping_monitor_ns : ping_most_ns));
     c.ping_ns = or64(c.ping_ns, 1); /* not in the moment of the last packet, again and again */
     c.handshake_ns = or64(c.handshake_ns, 10000000000u);
     c.max_ack_delay_ns = or64(c.max_ack_delay_ns, 1000000u);
@@ -154,7 +156,7 @@ bool config_is_sound(const struct rdt_config *c)
 uint64_t config_events(const struct rdt_config *c)
 {
     return (uint64_t)c->connections_max *
-               (EVENTS_PER_CONN + (uint64_t)c->messages_max + 2 * (uint64_t)c->incoming_max +
-                3 * c->small_messages_max) +
+               (EVENTS_PER_CONN + (uint64_t)c->monitor_peers + c->messages_max +
+                2 * (uint64_t)c->incoming_max + 3 * c->small_messages_max) +
            SEGMENTS_MAX;
 }

@@ -214,7 +214,9 @@ static void follow(struct rdt_endpoint *ep, struct conn *c, const struct rdt_arr
     c->path = (struct path){.is_asked = false};
     c->acker.due = true; /* what was acknowledged meanwhile went to the old place */
     ecn_on_path_changed(&c->ecn, c->sent.next_seq);
+    liveness_forget_bounce(&c->live);
     c->stats.paths_changed++;
+    conn_tell_moved(c);
 }
 
 static void take_packet(struct rdt_endpoint *ep, struct conn *c, const struct frame *frame,
@@ -240,12 +242,12 @@ static void take_packet(struct rdt_endpoint *ep, struct conn *c, const struct fr
     c->path.is_answered = false;
 }
 
-static bool decode(const struct rdt_endpoint *ep, struct frame *out,
-                   const struct rdt_arrival *arrival)
+static bool decode(const struct rdt_endpoint *ep, struct frame *out, const uint8_t *bytes,
+                   size_t len)
 {
     if (psk_is_set(&ep->env.psk))
-        return frame_decode_encrypted(out, arrival->bytes, arrival->len);
-    return frame_decode(out, arrival->bytes, arrival->len);
+        return frame_decode_encrypted(out, bytes, len);
+    return frame_decode(out, bytes, len);
 }
 
 static bool open_packet(struct conn *c, const struct rdt_arrival *arrival)
@@ -262,7 +264,7 @@ void rdt_input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, uint6
 
     ep->now_ns = now_ns;
     assert(!rdt_has_segments(ep)); /* they would change under the reader */
-    if (!decode(ep, &frame, arrival)) {
+    if (!decode(ep, &frame, arrival->bytes, arrival->len)) {
         ep->stats.malformed++;
         return;
     }
@@ -288,4 +290,20 @@ void rdt_input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, uint6
     take_packet(ep, c, &frame, arrival);
     endpoint_settle(ep, c);
     share_out(ep);
+}
+
+void rdt_input_unreachable(struct rdt_endpoint *ep, const struct rdt_addr *to, const void *quoted,
+                           size_t len, uint64_t now_ns)
+{
+    struct frame frame;
+    struct conn *c;
+
+    ep->now_ns = now_ns;
+    if (!decode(ep, &frame, quoted, len) || frame_is_public((enum frame_type)frame.type))
+        return;
+    c = endpoint_find_sender(ep, frame.cid, to);
+    if (!c)
+        return;
+    conn_on_bounce(c, frame.seq, now_ns);
+    endpoint_settle(ep, c);
 }

@@ -98,6 +98,25 @@ int rdt_peer(const struct rdt_endpoint *ep, struct rdt_conn conn, struct rdt_add
     return 0;
 }
 
+uint64_t rdt_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t now_ns)
+{
+    const struct conn *c = endpoint_find(ep, conn);
+
+    return c ? conn_silence_ns(c, now_ns) : 0;
+}
+
+int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t dead_ns, uint64_t now_ns)
+{
+    struct conn *c = endpoint_find(ep, conn);
+
+    if (!c)
+        return RDT_ECONN;
+    ep->now_ns = now_ns;
+    conn_set_dead(c, dead_ns);
+    endpoint_settle(ep, c);
+    return 0;
+}
+
 int rdt_set_user(struct rdt_endpoint *ep, struct rdt_conn conn, void *user)
 {
     struct conn *c = endpoint_find(ep, conn);
@@ -271,6 +290,11 @@ static void fill_event(struct rdt_endpoint *ep, struct conn *c, const struct eve
         out->user = c->user;
         c->writable_queued = false;
         break;
+    case RDT_EV_MOVED:
+        out->user = c->user;
+        out->peer = c->peer;
+        c->moved_queued = false;
+        break;
     case RDT_EV_CLOSED:
         out->user = c->user;
         out->peer = c->peer;
@@ -409,6 +433,7 @@ int rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn, struct r
     stats.pacing_bps = c->cc.pacing_bps;
     stats.datagram_bytes = c->datagram;
     stats.ecn_capable = c->ecn.state == ECN_CAPABLE;
+    stats.silent_ns = conn_silence_ns(c, ep->now_ns);
     give_stats(&stats, out);
     return 0;
 }

@@ -67,6 +67,8 @@ const char *rdt_closed_name(enum rdt_closed reason)
         return "key-required";
     case RDT_CLOSED_KEY_UNEXPECTED:
         return "key-unexpected";
+    case RDT_CLOSED_EXITED:
+        return "exited";
     }
     return "unknown";
 }

@@ -240,6 +240,11 @@ struct rdt_config {
      * always required.  `entropy` must be secret and never used twice.  Wipe your copy of it after
      * rdt_open: together with the key it decrypts recorded traffic. */
     const uint8_t *key;
+    /* For programs that keep connections through outages and act on silence themselves.  ping_ns
+     * defaults to 200 ms at most, however long dead_ns is, and PINGs go beside probes, too.  Time
+     * for which this process was paused is not the peer's silence.  RDT_EV_MOVED and
+     * RDT_CLOSED_EXITED occur only with it; the latter assumes that the peer has it, too. */
+    bool monitor_peers;
 };
 
 struct rdt_endpoint; /* opaque */
@@ -286,6 +291,15 @@ RDT_API bool rdt_next_train_lent(struct rdt_endpoint *ep, uint64_t now_ns, void 
 RDT_API void rdt_route_limit(struct rdt_endpoint *ep, const struct rdt_addr *peer,
                              uint32_t datagram_bytes);
 
+/*
+ * The host at `to` answered a datagram with ICMP "port unreachable"; `quoted` is the part of its
+ * UDP payload that came back.  With monitor_peers, the connection that sent it ends with
+ * RDT_CLOSED_EXITED unless its peer is heard within 1.5 ping_ns and a round trip.  Errors that
+ * quote no recent packet of an open connection are ignored.
+ */
+RDT_API void rdt_input_unreachable(struct rdt_endpoint *ep, const struct rdt_addr *to,
+                                   const void *quoted, size_t len, uint64_t now_ns);
+
 /* Whether rdt_next_train should be called before sleeping.  It may still find nothing to send. */
 RDT_API bool rdt_has_output(const struct rdt_endpoint *ep);
 
@@ -324,11 +338,21 @@ RDT_API int rdt_close_status(const struct rdt_endpoint *ep, struct rdt_conn conn
 /* Ends it now, telling the peer once.  RDT_EV_RELEASED (RDT_ABORTED) and RDT_EV_CLOSED follow. */
 RDT_API int rdt_abort(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t now_ns);
 
-/* The peer's address.  RDT_ECONN. */
+/* The peer's current address.  RDT_ECONN. */
 RDT_API int rdt_peer(const struct rdt_endpoint *ep, struct rdt_conn conn, struct rdt_addr *out);
 
+/* How long no valid packet has come from the peer; 0 unless the connection is open. */
+RDT_API uint64_t rdt_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn conn,
+                                uint64_t now_ns);
+
+/* Replaces rdt_config.dead_ns for this side of one connection; 0 restores it.  The silence so far
+ * counts.  PINGs go every fifth of it, if that is less than ping_ns.  RDT_ECONN. */
+RDT_API int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t dead_ns,
+                         uint64_t now_ns);
+
 /* A pointer of yours for the connection; NULL at first.  Taking RDT_EV_CLOSED ends the handle, so
- * that event carries the pointer in `user`, as do RDT_EV_CONNECTED and RDT_EV_WRITABLE. */
+ * that event carries the pointer in `user`, as do RDT_EV_CONNECTED, RDT_EV_WRITABLE and
+ * RDT_EV_MOVED. */
 RDT_API int rdt_set_user(struct rdt_endpoint *ep, struct rdt_conn conn, void *user);
 RDT_API void *rdt_user(const struct rdt_endpoint *ep, struct rdt_conn conn);
 
@@ -466,6 +490,7 @@ enum rdt_event_kind {
                       Comes after rdt_next_train gave the farewell to the peer, if there is one */
     RDT_EV_CANCELLED, /* the sender took back or gave up a message that was under way, see below */
     RDT_EV_SEGMENT,   /* a stretch of a message that was posted with `segments`, see below */
+    RDT_EV_MOVED,     /* with monitor_peers: the peer has proved a new address, `peer` */
 };
 
 /* RDT_EV_CANCELLED tells of messages that were offered or that have a posted buffer, which is yours
@@ -483,6 +508,7 @@ enum rdt_closed {
     RDT_CLOSED_KEY_MISMATCH = 8,    /* the two sides have different keys */
     RDT_CLOSED_KEY_REQUIRED = 9,    /* only the listening side has a key */
     RDT_CLOSED_KEY_UNEXPECTED = 10, /* only the connecting side has a key */
+    RDT_CLOSED_EXITED = 11,         /* with monitor_peers: the peer's socket is gone */
 };
 
 RDT_API const char *rdt_closed_name(enum rdt_closed reason);
@@ -505,7 +531,7 @@ struct rdt_gap {
 struct rdt_event {
     enum rdt_event_kind kind;
     struct rdt_conn conn;
-    struct rdt_addr peer; /* CONNECTED, CLOSED */
+    struct rdt_addr peer; /* CONNECTED, CLOSED, MOVED */
     bool incoming;        /* CONNECTED: the peer began */
     bool pooled;      /* MESSAGE: rdt_release(bytes) when done; else bytes is your posted buffer */
     uint16_t channel; /* MESSAGE, OFFER, CANCELLED, SEGMENT */
@@ -597,6 +623,7 @@ struct rdt_stats {
     uint64_t cipher;           /* connection only: an enum rdt_cipher */
     uint64_t key_exchanges;    /* endpoint only: incoming handshakes that reached Diffie-Hellman */
     uint64_t handshakes_rejected; /* endpoint only: see rdt_next_rejection */
+    uint64_t silent_ns; /* connection only: rdt_silence_ns at the endpoint's latest call */
 };
 
 RDT_API void rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats *out);

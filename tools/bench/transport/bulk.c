@@ -139,6 +139,7 @@ static void on_receiver_event(struct receiver *r, const struct rdt_event *event)
         }
         break;
     case RDT_EV_RELEASED:
+    case RDT_EV_MOVED:
     case RDT_EV_WRITABLE:
     case RDT_EV_CANCELLED:
         break;
