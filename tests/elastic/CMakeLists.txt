@@ -8,3 +8,7 @@ if(GRADWIRE_SANITIZE)
   set(seeds 12)
 endif()
 gradwire_script_test(NAME sim_elastic COMMAND sim_elastic 1 ${seeds} LABELS sim TIMEOUT 300)
+if(NOT CMAKE_CROSSCOMPILING)
+  gradwire_script_test(NAME e2e_elastic_operate LABELS lib e2e threads TIMEOUT 180
+    COMMAND python3 tests/elastic/operate.py ${PROJECT_BINARY_DIR})
+endif()

@@ -58,5 +58,7 @@ fuzz_target(federated SOURCES ../federated/study.c LIBS coordinator_core node_co
   LABELS coordinator)
 target_compile_definitions(fuzz_federated PRIVATE _GNU_SOURCE)
 fuzz_target(exchange SOURCES ../train/ranks.c LIBS train LABELS train)
-fuzz_target(library LIBS gradwire_objects LABELS lib)
+foreach(target library elastic)
+  fuzz_target(${target} LIBS gradwire_objects LABELS lib)
+endforeach()
 fuzz_target(coordinator SOURCES ../coordinator/fake_node.c LIBS coordinator_core LABELS coordinator)

@@ -1,0 +1,106 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""operate.py BUILD: an elastic group of the C example, with a key, as its operator sees it."""
+import contextlib
+import json
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from pathlib import Path
+
+BUILD = Path(sys.argv[1])
+COORDINATOR, NODE = BUILD / "bin/gradwire-coordinator", BUILD / "bin/gradwire-node"
+EXAMPLE = BUILD / "bin-examples/elastic_fit"
+ENDLESS = "1000000"
+
+
+def free_address(kind):
+    with socket.socket(socket.AF_INET, kind) as probe:
+        probe.bind(("127.0.0.1", 0))
+        return f"127.0.0.1:{probe.getsockname()[1]}"
+
+
+def run(*command):
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+
+
+class Group:
+    def __init__(self, cleanup):
+        self.cleanup = cleanup
+        self.root = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        self.key, self.out = self.root / "key", self.root / "run"
+        self.address, self.http = free_address(socket.SOCK_DGRAM), free_address(socket.SOCK_STREAM)
+        assert run(COORDINATOR, "keygen", self.key).returncode == 0
+
+    def start(self, *command, **options):
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, **options)
+        self.cleanup.callback(process.kill)
+        return process
+
+    def coordinator(self):
+        return self.start(COORDINATOR, "group", "--listen", self.address, "--nodes", "2", "--use-all-nodes", "--out",
+                          self.out, "--token-file", self.key, "--http", self.http, "--impair", "delay=1ms")
+
+    def member(self, epochs):
+        return self.start(EXAMPLE, self.address, epochs, env={"GRADWIRE_KEY_FILE": str(self.key)},
+                          stderr=subprocess.PIPE)
+
+    def wait_for(self, members, after_step=0):
+        """Returns the status once so many are active and have gone past the step."""
+        deadline = time.monotonic() + 60
+        while time.monotonic() < deadline:
+            status = json.loads(run(COORDINATOR, "status", self.out, "--json").stdout or "{}")
+            active = [node for node in status.get("nodes", []) if node["state"] == "active"]
+            if status.get("state") == "running" and len(active) == members and status["step"] > after_step:
+                return status
+            time.sleep(0.05)
+        raise AssertionError(f"not {members} members after step {after_step}: {status}")
+
+
+def operate(group):
+    coordinator, members = group.coordinator(), [group.member(ENDLESS) for _ in range(2)]
+    status = group.wait_for(2)
+    assert status["job"] == "group" and 0 <= status["loss"] < 2, status
+    with urllib.request.urlopen(f"http://{group.http}/metrics", timeout=30) as response:
+        assert re.search(r"^gradwire_\w*loss\S* \d", response.read().decode(), re.MULTILINE)
+
+    node = [NODE, "--join", group.address, "--token-file", group.key]
+    assert "an elastic group" in run(*node, "--doctor").stdout
+    declined = run(*node)
+    assert declined.returncode == 3 and "GRADWIRE_JOIN" in declined.stderr, declined
+    keyless = run(EXAMPLE, group.address)
+    assert keyless.returncode == 1 and "refused" in keyless.stderr, keyless
+
+    coordinator.kill()
+    coordinator.wait()
+    coordinator = group.coordinator()
+    status = group.wait_for(2, status["step"])
+
+    name = next(node["name"] for node in status["nodes"] if node["name"].endswith(f"-{members[0].pid}"))
+    assert run(COORDINATOR, "drain", group.out, name).returncode == 0
+    assert "drained" in members[0].communicate(timeout=60)[1]
+    group.wait_for(1, status["step"])
+
+    assert run(COORDINATOR, "stop", group.out).returncode == 0
+    assert coordinator.wait(60) == 4
+    assert "the run is over" in members[1].communicate(timeout=60)[1]
+    assert json.loads(run(COORDINATOR, "status", group.out, "--json").stdout)["state"] == "stopped"
+
+
+def finish(group):
+    coordinator, members = group.coordinator(), [group.member("5") for _ in range(2)]
+    alone = run(EXAMPLE, "", "5").stdout
+    assert alone.startswith("y = ")
+    assert [member.communicate(timeout=60)[0] for member in members] == [alone] * 2
+    assert coordinator.communicate(timeout=60)[0] == "done after 80 steps and 5000 samples\n"
+    assert coordinator.returncode == 0
+
+
+with contextlib.ExitStack() as stack:
+    shared = Group(stack)
+    operate(shared)
+    finish(shared)

@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: MIT */
+/* What members of an elastic group read from each other, their coordinator and checkpoints.  The
+ * first byte selects the format.  What is accepted is written back as the same bytes, or used. */
+#include "fuzz.h"
+
+#include <lib/src/elastic/transfer.h>
+
+#include <stdlib.h>
+
+enum { FLOATS = 4, BLOCK_LEN_MAX = 1 << 16 };
+enum format { MODEL, REPORT, VIEW, ENTRY, SNAPSHOT, PIECES, FORMATS };
+
+static void round_trip(enum format format, const uint8_t *bytes, size_t len)
+{
+    static uint8_t written[ELASTIC_BODY_MAX];
+    struct wire_cursor cursors[] = {wire_reader(bytes, len), wire_writer(written, sizeof written)};
+    struct elastic_model model = {.count = 0};
+    struct elastic_report report = {.installed = 0};
+    struct elastic_view view = {.count = 0};
+
+    for (size_t i = 0; i < 2; i++) {
+        if (format == MODEL)
+            wire_elastic_model(&cursors[i], &model);
+        else if (format == REPORT)
+            wire_elastic_report(&cursors[i], &report);
+        else
+            wire_elastic_view(&cursors[i], &view);
+        if (!read_done(&cursors[0]))
+            return;
+    }
+    assert(cursors[1].len == len && memcmp(written, bytes, len) == 0);
+}
+
+/* The caller's state is taken as the contributions to further exchanges. */
+static void continue_snapshot(const struct block *block)
+{
+    static struct progress progress;
+    struct snapshot snapshot;
+
+    if (!snapshot_read(&snapshot, &progress, block, FLOATS))
+        return;
+    struct wire_cursor r = wire_reader(snapshot.state, snapshot.state_len);
+
+    for (;;) {
+        struct contribution list[2] = {{.serial = 0}, {.serial = 0}};
+        const uint64_t samples = progress.samples;
+
+        progress_totals(&progress);
+        wire_contribution(&r, &list[0]);
+        wire_contribution(&r, &list[1]);
+        if (r.failed || list[0].content != list[1].content ||
+            list[0].is_local != list[1].is_local || !progress_apply(&progress, list, 2))
+            break;
+        assert(progress.free.count + progress.leases.count <= PROGRESS_RANGES_MAX);
+        assert(list->content == CONTENT_SETTINGS ||
+               progress.samples == samples + list[0].samples + list[1].samples);
+    }
+    progress_free_leases(&progress);
+}
+
+static void assemble(struct fuzz_input input)
+{
+    struct follower follower = {.transfer = 1};
+
+    while (input.left > 0) {
+        const struct fuzz_input piece = fuzz_take(&input, fuzz_u8(&input));
+        struct wire_cursor r = wire_reader(piece.at, piece.left);
+        struct fuzz_input header = piece;
+
+        fuzz_take(&header, 2 * sizeof(uint64_t));
+        if (fuzz_u64(&header) > BLOCK_LEN_MAX || !follower_on_piece(&follower, &r, input.left))
+            break;
+        block_release(follower_next(&follower));
+    }
+    follower_set_transfer(&follower, 0, 0);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
+{
+    struct fuzz_input input = {bytes, len};
+    const enum format format = (enum format)(fuzz_u8(&input) % FORMATS);
+    struct block *block = block_new(input.left);
+    struct entry entry;
+
+    assert(block);
+    if (input.left > 0)
+        memcpy(block->bytes, input.at, input.left);
+    if (format <= VIEW)
+        round_trip(format, block->bytes, block->len);
+    else if (format == SNAPSHOT)
+        continue_snapshot(block);
+    else if (format == PIECES)
+        assemble(input);
+    else if (entry_read(&entry, block, FLOATS) && entry.total)
+        assert((const uint8_t *)(entry.total + FLOATS) == block->bytes + block->len);
+    block_release(block);
+    return 0;
+}
