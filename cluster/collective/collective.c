@@ -32,9 +32,14 @@ struct header {
 static_assert(sizeof(struct header) == COLLECTIVE_HEADER, "no padding");
 static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are sent as they are stored");
 
+struct charge {
+    uint32_t sender, len;
+};
+
 /* A received message that cannot be used yet. */
 struct piece {
     struct piece *next;
+    struct charge charge;
     struct header header;
     size_t len;
     uint8_t bytes[];
@@ -47,6 +52,8 @@ struct collective {
     struct operation *pending; /* oldest first */
     struct piece *early, **early_end;
     struct buffers buffers;
+    struct charge charge; /* of the message in hand, until it is used or kept */
+    uint64_t sent_len, used_len[ROUTE_RANKS_MAX];
     uint8_t scratch[COLLECTIVE_CHUNK_LEN];
     struct partial terms[TREE_LEAVES_MAX];
 };
@@ -83,6 +90,36 @@ void collective_free(struct collective *collective)
     free(collective);
 }
 
+/* ---------- flow control ---------- */
+
+/* An encoded message may be kept decoded. */
+static uint32_t cost_of(const struct header *header, size_t len)
+{
+    return (uint32_t)(COLLECTIVE_HEADER + (header->is_encoded ? COLLECTIVE_CHUNK_LEN : len));
+}
+
+static void settle(struct collective *c, struct charge *charge)
+{
+    c->used_len[charge->sender] += charge->len;
+    charge->len = 0;
+}
+
+static void free_piece(struct collective *c, struct piece *piece)
+{
+    settle(c, &piece->charge);
+    buffers_give(&c->buffers, piece);
+}
+
+uint64_t collective_sent_len(const struct collective *collective)
+{
+    return collective->sent_len;
+}
+
+uint64_t collective_used_len(const struct collective *collective, uint32_t sender)
+{
+    return collective->used_len[sender];
+}
+
 /* ---------- one chunk ---------- */
 
 static struct partial own_part(const struct operation *op, const struct chunk *chunk, size_t idx)
@@ -112,6 +149,7 @@ static void send_bytes(struct collective *c, const struct route_ranks *ranks, st
             c->err = COLLECTIVE_ENOMEM;
             return;
         }
+        c->sent_len += cost_of(&header, len);
         memcpy(bytes, &header, sizeof header);
         if (len > 0)
             memcpy(bytes + sizeof header, body, len);
@@ -274,7 +312,7 @@ static void reduce(struct collective *c, struct operation *op, struct chunk *chu
         pass_on(c, op, chunk, &route, add_in_list_order(c, op, count, chunk->range.count));
     else
         add_in_tree_order(c, op, chunk, &route, count);
-    for (struct piece *piece; (piece = chunk->pieces); buffers_give(&c->buffers, piece))
+    for (struct piece *piece; (piece = chunk->pieces); free_piece(c, piece))
         chunk->pieces = piece->next;
     if (op->call.kind != COLLECTIVE_ALL_REDUCE && chunk->state != CHUNK_DONE)
         finish(op, chunk);
@@ -290,7 +328,8 @@ static void *keep(struct collective *c, struct piece **list, const struct header
         c->err = COLLECTIVE_ENOMEM;
         return NULL;
     }
-    *piece = (struct piece){.next = *list, .header = *header, .len = len};
+    *piece = (struct piece){.next = *list, .charge = c->charge, .header = *header, .len = len};
+    c->charge.len = 0;
     *list = piece;
     return piece->bytes;
 }
@@ -453,7 +492,9 @@ static bool receive_early(struct collective *c, struct operation *op)
     *at = piece->next;
     if (!*at)
         c->early_end = at;
+    c->charge = piece->charge;
     receive(c, op, &piece->header, piece->bytes, piece->len);
+    settle(c, &c->charge);
     buffers_give(&c->buffers, piece);
     return true;
 }
@@ -500,6 +541,27 @@ bool collective_advance(struct collective *collective)
     return false;
 }
 
+bool collective_take_early(struct collective *collective)
+{
+    for (struct piece *piece = collective->early; piece && collective->err == 0;
+         piece = piece->next) {
+        struct operation **at;
+
+        if (piece->header.sequence >= collective->sequence)
+            continue;
+        at = find(collective, piece->header.sequence);
+        if (!*at) {
+            collective->err = COLLECTIVE_EPROTOCOL;
+            return false;
+        }
+        receive_early(collective, *at);
+        if ((*at)->unfinished == 0)
+            remove_operation(at);
+        return true;
+    }
+    return false;
+}
+
 int collective_start_now(struct collective *collective, const struct collective_call *call)
 {
     collective_start(collective, call);
@@ -510,6 +572,12 @@ int collective_start_now(struct collective *collective, const struct collective_
 
 int collective_on_message(struct collective *collective, const uint8_t *bytes, size_t len)
 {
+    return collective_on_message_from(collective, collective->config.group.rank, bytes, len);
+}
+
+int collective_on_message_from(struct collective *collective, uint32_t sender, const uint8_t *bytes,
+                               size_t len)
+{
     const size_t body_len = len - COLLECTIVE_HEADER;
     struct operation **at;
     struct header header;
@@ -519,6 +587,10 @@ int collective_on_message(struct collective *collective, const uint8_t *bytes, s
     if (collective->err < 0)
         return collective->err;
     memcpy(&header, bytes, sizeof header);
+    assert(sender < collective->config.group.size);
+    collective->charge = (struct charge){sender, cost_of(&header, body_len)};
+    if (header.span.count == 0)
+        settle(collective, &collective->charge);
     at = find(collective, header.sequence);
     if (*at) {
         receive(collective, *at, &header, bytes + sizeof header, body_len);
@@ -530,6 +602,7 @@ int collective_on_message(struct collective *collective, const uint8_t *bytes, s
         memcpy((*collective->early_end)->bytes, bytes + sizeof header, body_len);
         collective->early_end = &(*collective->early_end)->next;
     }
+    settle(collective, &collective->charge);
     return collective->err;
 }
 

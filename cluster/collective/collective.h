@@ -106,6 +106,22 @@ int collective_start_now(struct collective *collective, const struct collective_
 /* Takes a message from another rank.  One for an operation not yet started is kept until then. */
 int collective_on_message(struct collective *collective, const uint8_t *bytes, size_t len);
 
+/*
+ * For flow control.  Each message has a cost, about the memory that it takes to keep it.  A rank
+ * that is told its messages' senders adds the cost to the sender's used length once the message has
+ * been added or passed on.  A total counts as used on arrival, because ranks forward totals out of
+ * turn.  A rank may stop calling collective_advance while the others have not used what it sent,
+ * provided that it calls collective_take_early.  This cannot deadlock: a rank that has not started
+ * the group's oldest unfinished chunk has nothing unused.
+ */
+int collective_on_message_from(struct collective *collective, uint32_t sender, const uint8_t *bytes,
+                               size_t len);
+uint64_t collective_sent_len(const struct collective *collective);
+uint64_t collective_used_len(const struct collective *collective, uint32_t sender);
+
+/* Takes one message that came before its operation started.  false: there is none. */
+bool collective_take_early(struct collective *collective);
+
 /* Whether an operation has not yet finished on this rank. */
 bool collective_is_pending(const struct collective *collective);
 

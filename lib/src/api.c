@@ -6,12 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum {
-    TIMEOUT_MS_DEFAULT = 30 * 60 * 1000,
-    DEAD_MS_DEFAULT = 5000,
-    DEAD_MS_MIN = 100,
-    DEAD_MS_MAX = 24 * 3600 * 1000
-};
+enum { TIMEOUT_MS_DEFAULT = 30 * 60 * 1000, DEAD_MS_MIN = 100, DEAD_MS_MAX = 24 * 3600 * 1000 };
 
 const char *gradwire_version(void)
 {
@@ -34,14 +29,14 @@ static int take_settings(struct group_config *config, const struct gradwire_opti
         .size = (uint32_t)options->world_size,
         .has_rendezvous = options->rendezvous,
         .timeout_ms = options->timeout_ms ? options->timeout_ms : TIMEOUT_MS_DEFAULT,
-        .dead_ms = options->dead_ms ? options->dead_ms : DEAD_MS_DEFAULT};
+        .dead_ms = options->dead_ms ? options->dead_ms : 5000};
     if (config->size < 1 || config->size > GRADWIRE_RANKS_MAX)
         return error_set(GRADWIRE_EINVAL, "world_size is %d; it must be 1 to %d",
                          options->world_size, GRADWIRE_RANKS_MAX);
     if (config->rank >= config->size)
         return error_set(GRADWIRE_EINVAL, "rank is %d; it must be 0 to %u", options->rank,
                          config->size - 1);
-    if (config->dead_ms < DEAD_MS_MIN || config->dead_ms > DEAD_MS_MAX)
+    if (options->dead_ms && (config->dead_ms < DEAD_MS_MIN || config->dead_ms > DEAD_MS_MAX))
         return error_set(GRADWIRE_EINVAL, "dead_ms is %" PRId64 "; it must be %d to %d",
                          config->dead_ms, DEAD_MS_MIN, DEAD_MS_MAX);
     if (options->impair &&
@@ -130,6 +125,16 @@ int gradwire_rank(const struct gradwire_group *group)
 int gradwire_world_size(const struct gradwire_group *group)
 {
     return (int)group->config.size;
+}
+
+int gradwire_set_timeout(struct gradwire_group *group, int64_t timeout_ms)
+{
+    if (!group)
+        return error_set(GRADWIRE_EINVAL, "set_timeout: group is NULL");
+    if (check_timeout(timeout_ms) < 0)
+        return GRADWIRE_EINVAL;
+    group->config.timeout_ms = timeout_ms ? timeout_ms : TIMEOUT_MS_DEFAULT;
+    return 0;
 }
 
 static int start(struct gradwire_group *group, enum call_kind kind,

@@ -122,9 +122,9 @@ static int submit(struct gradwire_group *group, struct gradwire_request *request
 
     if (group->pid != getpid())
         return error_set(GRADWIRE_EINVAL, "a group cannot be used in the child of a fork");
-    if (request->timeout_ms == 0)
+    request->has_own_timeout = request->timeout_ms != 0;
+    if (!request->has_own_timeout)
         request->timeout_ms = group->config.timeout_ms;
-    request->deadline_ns = after_ms(rdt_thread_now(group->thread), request->timeout_ms);
     rdt_thread_lock(group->thread);
     err = admit(group, request->call.kind, addresses);
     if (err == 0) {

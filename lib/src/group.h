@@ -17,7 +17,8 @@ struct group_config {
     bool has_rendezvous;
     struct rdt_addr rendezvous, bind;
     struct rdt_addr advertised; /* without its port */
-    int64_t timeout_ms, dead_ms;
+    _Atomic int64_t timeout_ms;
+    int64_t dead_ms; /* may be GRADWIRE_FOREVER */
     char impair[GROUP_IMPAIR_MAX];
     bool has_key;
     uint8_t key[RDT_KEY_BYTES]; /* kept for subgroups; wipe every copy */

@@ -6,6 +6,9 @@
 
 enum { SPARE_CONNECTIONS = 2 };
 
+static const uint64_t silent_ns = 2000000000;
+static const uint64_t farewell_ns = 5000000000; /* for messages that no completed call needs */
+
 enum { CHANNEL_CONTROL = 0, CHANNEL_COLLECTIVE = 1, CHANNEL_FRAGMENT = 2, CHANNEL_RELAY = 3 };
 
 static_assert((int)GRADWIRE_RANKS_MAX <= PEERS_MAX, "every rank is a peer");
@@ -109,6 +112,26 @@ bool links_has_left(struct links *links, uint32_t rank)
     return rank != links->rank && links_peer(links, rank)->has_left;
 }
 
+bool links_is_silent(struct links *links, uint32_t rank)
+{
+    const struct peer *peer = links_peer(links, rank);
+
+    return peer && peer->link &&
+           rdt_silence_ns(links->ep, peer->link->conn, links->peers.now_ns) >= silent_ns;
+}
+
+void links_announce_exit(struct links *links, uint32_t rank)
+{
+    assert(links->rank == 0);
+    for (uint32_t r = 1; r < links->size; r++) {
+        const struct peer_link *link = links_peer(links, r)->link;
+        struct outgoing *message = link && r != rank ? enqueue(links, link->conn, 0) : NULL;
+
+        if (message)
+            message->header = (struct link_header){LINK_EXITED, 1, (uint16_t)rank, (uint16_t)r};
+    }
+}
+
 struct link_header links_header(const struct rdt_event *event)
 {
     struct link_header header;
@@ -158,9 +181,9 @@ static uint16_t channel_of(struct link_header header)
 {
     if (header.is_relayed)
         return CHANNEL_RELAY;
-    if (header.tag <= LINK_TABLE)
-        return CHANNEL_CONTROL;
-    return header.tag == LINK_FRAGMENT ? CHANNEL_FRAGMENT : CHANNEL_COLLECTIVE;
+    if (header.tag == LINK_SIGNATURE || header.tag == LINK_CHUNK)
+        return CHANNEL_COLLECTIVE;
+    return header.tag == LINK_FRAGMENT ? CHANNEL_FRAGMENT : CHANNEL_CONTROL;
 }
 
 /* Unless it returns 0, rdt has not taken the message. */
@@ -174,7 +197,8 @@ static int transmit(struct links *links, struct outgoing *message)
 
     memcpy(&send.tag, &message->header, sizeof send.tag);
     if (send.tag == 0) {
-        rdt_close(links->ep, message->conn, RDT_FOREVER, links->peers.now_ns);
+        rdt_close(links->ep, message->conn, links->must_flush ? RDT_FOREVER : farewell_ns,
+                  links->peers.now_ns);
         return RDT_ECONN;
     }
     if (links->failure.code != 0 && message->header.tag > PEERS_TAG_FAILURE)
@@ -202,6 +226,10 @@ void links_flush(struct links *links)
 
 void links_on_released(struct links *links, struct outgoing *message)
 {
+    if (message->to && message->header.tag == LINK_CHUNK)
+        links->chunk_ns = links->peers.now_ns;
+    if (message->to && message->header.tag == LINK_FRAGMENT)
+        links->fragment_sent_ns[message->to->rank] = links->peers.now_ns;
     if (message->to)
         peers_on_released(&links->peers, message->to, message->len);
     if (message->forwarded)
@@ -221,6 +249,13 @@ void links_blame(struct links *links, uint32_t rank, int code, const char *what)
     assert(rank != links->rank);
     rdt_addr_format(&links_peer(links, rank)->addr, address);
     failure_set(&links->failure, code, "rank %u (%s) %s", rank, address, what);
+}
+
+void links_blame_departure(struct links *links, uint32_t rank)
+{
+    links_blame(links, rank, GRADWIRE_EPEER,
+                links->has_exited[rank] ? "has died or exited without closing the group"
+                                        : "has left the group");
 }
 
 void links_on_malformed(struct links *links, uint32_t rank)

@@ -12,7 +12,14 @@
 #include <cluster/collective/buffers.h>
 #include <cluster/group/relay.h>
 
-enum { LINK_TABLE = PEERS_TAG_USER, LINK_SIGNATURE, LINK_CHUNK, LINK_FRAGMENT };
+enum {
+    LINK_TABLE = PEERS_TAG_USER,
+    LINK_SIGNATURE,
+    LINK_CHUNK,
+    LINK_FRAGMENT,
+    LINK_RECEIPT,
+    LINK_EXITED
+};
 
 /* The contents of an rdt tag; see docs/protocol.md. */
 struct link_header {
@@ -27,6 +34,11 @@ struct links {
     struct buffers buffers;
     struct peers peers;
     struct relay relay;
+    bool has_exited[GRADWIRE_RANKS_MAX]; /* ranks that have left without closing the group */
+    bool must_flush; /* a call has completed unconfirmed, so closing waits for acknowledgements */
+    /* The latest progress of collectives, and of messages to and from each rank. */
+    uint64_t chunk_ns, fragment_sent_ns[GRADWIRE_RANKS_MAX],
+        fragment_received_ns[GRADWIRE_RANKS_MAX];
     struct link_queue {
         struct outgoing *head, *tail; /* not yet accepted by rdt */
     } queues[PEERS_LINKS_MAX];        /* by the connection's slot */
@@ -43,6 +55,12 @@ void links_close(struct links *links);
 /* NULL for this rank. */
 struct peer *links_peer(struct links *links, uint32_t rank);
 bool links_has_left(struct links *links, uint32_t rank);
+
+/* Whether the rank's connection has carried nothing for several keep-alives. */
+bool links_is_silent(struct links *links, uint32_t rank);
+
+/* On rank 0: tells the others that a rank's process has ended, after all that it relays from it. */
+void links_announce_exit(struct links *links, uint32_t rank);
 
 struct link_header links_header(const struct rdt_event *event);
 
@@ -66,6 +84,7 @@ bool links_has_capacity(struct links *links);
 
 /* Each fails the group.  The first says "rank R (ADDRESS) `what`". */
 void links_blame(struct links *links, uint32_t rank, int code, const char *what);
+void links_blame_departure(struct links *links, uint32_t rank);
 void links_on_malformed(struct links *links, uint32_t rank);
 void links_on_no_memory(struct links *links);
 

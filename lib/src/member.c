@@ -1,18 +1,22 @@
 /* SPDX-License-Identifier: MIT */
 #include "member.h"
 
+#include "timeouts.h"
+
 #include <assert.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 enum {
     CHUNKS_PER_STEP = 16, /* then the endpoint gets a turn to send them */
     MESSAGES_MAX = 512,   /* in flight on one connection */
     POOL_LEN = 32 << 20,
-    POOL_LEN_PER_RANK = 1280 << 10,
-    RANKS_TEXT_MAX = 96
+    POOL_LEN_PER_RANK = 1280 << 10
 };
+
+static uint64_t handshake_ns(uint64_t dead_ns)
+{
+    return dead_ns == RDT_FOREVER ? 5000000000 : dead_ns;
+}
 
 struct rdt_config member_endpoint_config(uint32_t size, uint64_t dead_ns)
 {
@@ -25,7 +29,8 @@ struct rdt_config member_endpoint_config(uint32_t size, uint64_t dead_ns)
                                .messages_max = MESSAGES_MAX,
                                .incoming_max = MESSAGES_MAX,
                                .dead_ns = dead_ns,
-                               .handshake_ns = dead_ns};
+                               .handshake_ns = handshake_ns(dead_ns),
+                               .monitor_peers = true};
 }
 
 bool member_open(struct member *member, const struct member_config *config)
@@ -35,19 +40,30 @@ bool member_open(struct member *member, const struct member_config *config)
                                   .id = config->rank,
                                   .instance = config->instance};
 
-    /* rdt's own handshake may take dead_ns, and so may a pause of the peer after it. */
-    links_open(&member->links, &self, 2 * config->dead_ns);
+    /* rdt's own handshake may take that long, and so may a pause of the peer after it. */
+    links_open(&member->links, &self, 2 * handshake_ns(config->dead_ns));
     member->bootstrap = (struct bootstrap){.links = &member->links,
                                            .has_rendezvous = config->rendezvous,
                                            .is_done = config->size == 1};
     if (config->rendezvous)
         member->bootstrap.addresses[0] = *config->rendezvous;
-    mailbox_init(&member->mailbox, &member->links, &member->done);
-    return sequencer_open(&member->sequencer, &member->links);
+    member->receipts.links = &member->links;
+    mailbox_init(&member->mailbox, &member->receipts, &member->done);
+    return sequencer_open(&member->sequencer, &member->receipts);
 }
 
 static void fail_requests(struct member *member)
 {
+    /* A message that has arrived can be received even though its sender was the relay. */
+    for (struct gradwire_request *at = member->submitted.head, *next; at; at = next) {
+        next = at->next;
+        if (member->links.failure.code == GRADWIRE_EPEER && at->call.kind == CALL_RECEIVE &&
+            mailbox_has_message(&member->mailbox, &at->call)) {
+            requests_remove(&member->submitted, at);
+            mailbox_receive(&member->mailbox, at);
+        }
+    }
+    mailbox_collect(&member->mailbox);
     requests_complete(&member->done, NULL);
     requests_complete(&member->connecting, &member->links.failure);
     sequencer_close(&member->sequencer);
@@ -65,8 +81,6 @@ void member_submit(struct member *member, struct gradwire_request *request)
 {
     atomic_fetch_add(&request->references, 1);
     requests_push(&member->submitted, request);
-    if (request->deadline_ns < member->timeout_check_ns)
-        member->timeout_check_ns = request->deadline_ns;
     if (member->links.failure.code != 0)
         fail_requests(member);
 }
@@ -87,12 +101,34 @@ static void on_failure(struct links *links, const uint8_t *bytes, size_t len)
     links->failure = failure;
 }
 
+/* Its completed calls have been confirmed, so only the calls that still need it fail. */
+static void on_exited(struct links *links, struct peer *peer)
+{
+    if (peer->has_left)
+        return;
+    links->has_exited[peer->rank] = true;
+    relay_on_message(&links->relay, peer, PEERS_TAG_BYE);
+    for (size_t i = 0; i < PEERS_LINKS_MAX; i++)
+        if (links->peers.links[i].peer == peer)
+            peers_close_link(&links->peers, &links->peers.links[i], false);
+    if (links->rank == 0)
+        links_announce_exit(links, peer->rank);
+}
+
 static void deliver(struct member *member, struct peer *peer, const struct rdt_event *event)
 {
     const uint32_t tag = links_header(event).tag;
 
     if (tag == LINK_CHUNK)
-        collective_on_message(member->sequencer.engine, event->bytes, event->len);
+        member->links.chunk_ns = member->links.peers.now_ns;
+    if (tag == LINK_CHUNK)
+        collective_on_message_from(member->sequencer.engine, peer->rank, event->bytes, event->len);
+    else if (tag == LINK_RECEIPT)
+        receipts_on_message(&member->receipts, peer->rank, event->bytes, event->len);
+    else if (tag == LINK_EXITED && member->bootstrap.is_done)
+        on_exited(&member->links, peer);
+    else if (tag == LINK_EXITED)
+        links_blame(&member->links, peer->rank, GRADWIRE_EPEER, "has died");
     else if (tag == LINK_SIGNATURE)
         sequencer_on_signature(&member->sequencer, peer->rank, event->bytes, event->len);
     else if (tag == LINK_FRAGMENT)
@@ -141,13 +177,19 @@ static void on_closed(struct member *member, struct peer_link *link, enum rdt_cl
 {
     struct links *links = &member->links;
     const struct peer_link closed = peers_on_closed(&links->peers, link);
+    const bool has_exited = (reason == RDT_CLOSED_EXITED || reason == RDT_CLOSED_RESET) &&
+                            closed.is_verified && closed.peer && member->bootstrap.is_done;
 
-    if (closed.is_dialled && !closed.is_verified)
+    if (has_exited)
+        on_exited(links, closed.peer);
+    if (closed.is_dialled && !closed.is_verified) {
         bootstrap_on_closed(&member->bootstrap, closed.peer, reason);
-    else if (relay_on_closed(&links->relay, &closed, reason))
-        links_blame(links, closed.id, GRADWIRE_EPEER,
-                    reason == RDT_CLOSED_PEER ? "has left the group"
-                                              : "has died or cannot be reached");
+    } else if (relay_on_closed(&links->relay, &closed, reason)) {
+        if (has_exited || reason == RDT_CLOSED_PEER)
+            links_blame_departure(links, closed.id);
+        else
+            links_blame(links, closed.id, GRADWIRE_EPEER, "has died or cannot be reached");
+    }
 }
 
 static void on_event(struct member *member, const struct rdt_event *event)
@@ -170,57 +212,12 @@ static void on_event(struct member *member, const struct rdt_event *event)
     }
 }
 
-/* ---------- timeouts ---------- */
-
-static bool waits_for(struct links *links, const struct gradwire_request *request, uint32_t rank)
-{
-    if (request->call.kind == CALL_CONNECT)
-        return rank != links->rank && !links_peer(links, rank)->has_connected;
-    if (request->call.kind >= CALL_SEND)
-        return request->call.peer == (int32_t)rank;
-    return request->matched_count > 0 && !request->matched[rank];
-}
-
-static void on_timeout(struct member *member, const struct gradwire_request *request)
-{
-    struct links *links = &member->links;
-    char ranks[RANKS_TEXT_MAX + 32] = "";
-    size_t len = 0;
-
-    for (uint32_t r = 0; r < links->size && len < RANKS_TEXT_MAX; r++) {
-        if (waits_for(links, request, r))
-            len += (size_t)snprintf(ranks + len, sizeof ranks - len, "%s %u",
-                                    len ? "," : " waiting for rank", r);
-    }
-    failure_set(&links->failure, GRADWIRE_ETIMEOUT,
-                "%s on rank %u timed out%s%s; the timeout is %" PRId64 " ms%s",
-                call_name(request->call.kind), links->rank, ranks,
-                len < RANKS_TEXT_MAX ? "" : " ...", request->timeout_ms,
-                request->call.kind == CALL_CONNECT ? member->bootstrap.rejection : "");
-}
-
-static void check_timeouts(struct member *member)
-{
-    const struct requests lists[] = {member->connecting,        member->sequencer.active,
-                                     member->sequencer.waiting, member->mailbox.sends,
-                                     member->mailbox.receives,  member->mailbox.filling};
-
-    member->timeout_check_ns = UINT64_MAX;
-    for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
-        for (const struct gradwire_request *at = lists[i].head; at; at = at->next) {
-            if (at->deadline_ns <= member->links.peers.now_ns)
-                on_timeout(member, at);
-            else if (at->deadline_ns < member->timeout_check_ns)
-                member->timeout_check_ns = at->deadline_ns;
-        }
-    }
-}
-
 /* ---------- steps ---------- */
 
 static void start_submitted(struct member *member)
 {
     for (struct gradwire_request *request; (request = requests_pop(&member->submitted));) {
+        request->timed_ns = member->links.peers.now_ns;
         if (request->call.kind == CALL_CONNECT) {
             assert(!member->connecting.head);
             requests_push(&member->connecting, request);
@@ -244,14 +241,34 @@ static void cancel_pending(struct member *member)
                 member->links.rank);
     /* No other rank depends on a receive, so cancelling one need not fail the group. */
     requests_complete(&member->mailbox.receives, &closed);
+    /* Closing delivers what these have sent. */
+    while (member->sequencer.unconfirmed.head)
+        sequencer_give_up_confirmation(&member->sequencer, &member->done);
+    while (member->mailbox.unconfirmed.head) {
+        member->links.must_flush = true;
+        requests_push(&member->done, requests_pop(&member->mailbox.unconfirmed));
+    }
     if (!member->bootstrap.is_done || member->sequencer.active.head ||
         member->sequencer.waiting.head || member->mailbox.sends.head)
         failure_set(&member->links.failure, closed.code, "%s", closed.text);
 }
 
-/* true: there is more to send. */
+static void check_timeouts(struct member *member)
+{
+    const uint64_t now_ns = member->links.peers.now_ns;
+
+    if (member->timeout_check_ns == UINT64_MAX) /* this step may have added a call */
+        member->timeout_check_ns = now_ns + TIMEOUTS_PERIOD_NS;
+    else if (now_ns >= member->timeout_check_ns)
+        member->timeout_check_ns = timeouts_check(
+            &(struct timed_calls){&member->connecting, &member->done, &member->sequencer,
+                                  &member->mailbox, member->bootstrap.rejection});
+}
+
+/* true: there is more to do at once. */
 static bool advance(struct member *member)
 {
+    const uint64_t completed = member->sequencer.completed;
     bool has_more = true;
 
     for (int i = 0; has_more && i < CHUNKS_PER_STEP; i++) {
@@ -259,12 +276,15 @@ static bool advance(struct member *member)
         has_more = mailbox_advance(&member->mailbox) || has_more;
     }
     sequencer_collect(&member->sequencer, &member->done);
+    mailbox_collect(&member->mailbox);
     if (member->is_leaving)
         cancel_pending(member);
     mailbox_check_sources(&member->mailbox);
-    if (member->links.peers.now_ns >= member->timeout_check_ns)
-        check_timeouts(member);
-    return has_more;
+    check_timeouts(member);
+    /* A sender must not end before this rank has connected.  Leaving confirms everything. */
+    if (member->bootstrap.is_done && !member->links.relay.is_leaving)
+        receipts_send(&member->receipts);
+    return has_more || member->sequencer.completed != completed;
 }
 
 static void announce_failure(struct member *member)
@@ -305,6 +325,8 @@ uint64_t member_step(struct member *member, struct rdt_endpoint *ep, uint64_t no
     links->peers.now_ns = now_ns;
     /* One step late, so that their last messages have left before a woken caller takes the CPU. */
     requests_complete(&member->done, NULL);
+    for (struct gradwire_request *at = member->sequencer.unconfirmed.head; at; at = at->next)
+        request_announce_result(at);
     for (struct rdt_event event; rdt_next_event(ep, &event);)
         on_event(member, &event);
     if (links->failure.code == 0)

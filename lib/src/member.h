@@ -11,6 +11,7 @@
 struct member {
     struct links links;
     struct bootstrap bootstrap;
+    struct receipts receipts;
     struct sequencer sequencer;
     struct mailbox mailbox;
     struct requests submitted, connecting, done;
@@ -18,7 +19,8 @@ struct member {
     bool has_announced_failure, is_leaving;
 };
 
-/* The endpoint that a member of a group of `size` needs, without its entropy. */
+/* The endpoint that a member of a group of `size` needs, without its entropy.  With a `dead_ns` of
+ * RDT_FOREVER, silence alone never ends a connection. */
 struct rdt_config member_endpoint_config(uint32_t size, uint64_t dead_ns);
 
 struct member_config {

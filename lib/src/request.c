@@ -11,7 +11,13 @@
 #include <unistd.h>
 
 /* Unlike a condition variable, a futex lets a signal end the wait. */
-enum { STATE_DONE = 1, STATE_HAS_WAITERS = 2 };
+enum {
+    STATE_DONE = 1,
+    STATE_HAS_WAITERS = 2,
+    STATE_HAS_RESULT = 4,
+    STATE_HAS_RESULT_WAITERS = 8,
+    STATE_WAS_AWAITED = 16
+};
 
 struct gradwire_request *request_new(enum call_kind kind, uint32_t rank, uint32_t size)
 {
@@ -26,25 +32,64 @@ struct gradwire_request *request_new(enum call_kind kind, uint32_t rank, uint32_
     return request;
 }
 
-int gradwire_wait(struct gradwire_request *request, int64_t wait_ms)
+void request_announce_result(struct gradwire_request *request)
+{
+    const unsigned before = atomic_fetch_or(&request->state, STATE_HAS_RESULT);
+
+    if ((before & STATE_HAS_RESULT_WAITERS) && !(before & STATE_HAS_RESULT))
+        syscall(SYS_futex, &request->state, FUTEX_WAKE_PRIVATE, INT_MAX);
+}
+
+bool request_poll_waiters(struct gradwire_request *request)
+{
+    const unsigned before = atomic_fetch_and(&request->state, ~(unsigned)STATE_WAS_AWAITED);
+
+    return (before & STATE_WAS_AWAITED) || atomic_load(&request->waiters) > 0;
+}
+
+/* Until the state has one of the bits of `goal`. */
+static void block(struct gradwire_request *request, int64_t wait_ms, unsigned goal)
 {
     /* Always a finite time, or SA_RESTART would resume the wait after a signal. */
     const struct timespec limit = wait_ms < 0
                                       ? (struct timespec){INT_MAX, 0}
                                       : (struct timespec){wait_ms / 1000, wait_ms % 1000 * 1000000};
+    const unsigned marks = STATE_WAS_AWAITED | STATE_HAS_WAITERS |
+                           (goal & STATE_HAS_RESULT ? STATE_HAS_RESULT_WAITERS : 0);
 
-    if (!request)
-        return error_set(GRADWIRE_EINVAL, "wait: request is NULL");
-    while (wait_ms != 0 && !(atomic_fetch_or(&request->state, STATE_HAS_WAITERS) & STATE_DONE)) {
-        if (syscall(SYS_futex, &request->state, FUTEX_WAIT_PRIVATE, STATE_HAS_WAITERS, &limit) <
-                0 &&
+    atomic_fetch_add(&request->waiters, 1);
+    for (unsigned state; !((state = atomic_fetch_or(&request->state, marks)) & goal);) {
+        if (syscall(SYS_futex, &request->state, FUTEX_WAIT_PRIVATE, state | marks, &limit) < 0 &&
             errno != EAGAIN)
             break;
     }
-    if (!(atomic_load(&request->state) & STATE_DONE))
+    atomic_fetch_sub(&request->waiters, 1);
+}
+
+static int wait_for(struct gradwire_request *request, int64_t wait_ms, unsigned goal)
+{
+    unsigned state;
+
+    if (!request)
+        return error_set(GRADWIRE_EINVAL, "wait: request is NULL");
+    if (wait_ms != 0)
+        block(request, wait_ms, goal);
+    state = atomic_load(&request->state);
+    if (!(state & goal))
         return GRADWIRE_PENDING;
-    return request->failure.code ? error_set(request->failure.code, "%s", request->failure.text)
-                                 : 0;
+    if ((state & STATE_DONE) && request->failure.code)
+        return error_set(request->failure.code, "%s", request->failure.text);
+    return 0;
+}
+
+int gradwire_wait(struct gradwire_request *request, int64_t wait_ms)
+{
+    return wait_for(request, wait_ms, STATE_DONE);
+}
+
+int gradwire_wait_result(struct gradwire_request *request, int64_t wait_ms)
+{
+    return wait_for(request, wait_ms, STATE_DONE | STATE_HAS_RESULT);
 }
 
 int gradwire_source(const struct gradwire_request *request)

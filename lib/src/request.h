@@ -12,17 +12,25 @@
 struct gradwire_request {
     struct gradwire_request *next;
     struct call call;
-    int64_t timeout_ms;
-    uint64_t deadline_ns;
+    int64_t timeout_ms; /* none unless positive */
+    bool has_own_timeout, was_awaited;
+    uint64_t timed_ns; /* when its timeout began to run */
+    uint64_t ordinal;  /* among the collectives, or the messages to its peer; from 1 */
     bool matched[GRADWIRE_RANKS_MAX]; /* ranks known to have started this collective */
     uint32_t matched_count;
     struct failure failure;
-    atomic_uint references;
+    atomic_uint references, waiters;
     atomic_uint state; /* a futex */
 };
 
 /* NULL, with the thread's error message set, if there is no memory. */
 struct gradwire_request *request_new(enum call_kind kind, uint32_t rank, uint32_t size);
+
+/* Wakes the callers of gradwire_wait_result.  May be repeated. */
+void request_announce_result(struct gradwire_request *request);
+
+/* Whether a caller is blocked on it, or has been since the previous call. */
+bool request_poll_waiters(struct gradwire_request *request);
 
 /* First in, first out.  Starts zeroed. */
 struct requests {

@@ -16,12 +16,13 @@ static uint8_t *new_chunk(void *links, uint32_t rank, size_t len)
     return links_message(links, rank, LINK_CHUNK, len);
 }
 
-bool sequencer_open(struct sequencer *sequencer, struct links *links)
+bool sequencer_open(struct sequencer *sequencer, struct receipts *receipts)
 {
+    struct links *links = receipts->links;
     const struct collective_config config = {
         {ROUTE_MESH, links->rank, links->size}, new_chunk, links};
 
-    *sequencer = (struct sequencer){.links = links};
+    *sequencer = (struct sequencer){.links = links, .receipts = receipts};
     return collective_open(&sequencer->engine, &config) == 0;
 }
 
@@ -29,6 +30,7 @@ void sequencer_close(struct sequencer *sequencer)
 {
     collective_free(sequencer->engine);
     sequencer->engine = NULL;
+    requests_complete(&sequencer->unconfirmed, NULL);
     requests_complete(&sequencer->active, &sequencer->links->failure);
     requests_complete(&sequencer->waiting, &sequencer->links->failure);
 }
@@ -106,7 +108,7 @@ static void start(struct sequencer *sequencer, struct gradwire_request *request)
         compare(links, request, early->rank, &early->signature);
         buffers_give(&links->buffers, early);
     }
-    sequencer->started++;
+    request->ordinal = ++sequencer->started;
     collective_start(sequencer->engine, &request->call.collective);
 }
 
@@ -123,6 +125,15 @@ static bool may_send(struct sequencer *sequencer)
            (active->head->matched_count == links->size || window_allows_early(window));
 }
 
+/* Bounds what the other ranks store while they wait for the slowest one. */
+static bool is_too_far_ahead(const struct sequencer *sequencer)
+{
+    const uint64_t sent_len = collective_sent_len(sequencer->engine);
+    const uint64_t used_len = sequencer->receipts->chunk_len;
+
+    return sent_len > used_len && sent_len - used_len >= RECEIPTS_AHEAD_LEN;
+}
+
 bool sequencer_advance(struct sequencer *sequencer)
 {
     assert(sequencer->engine);
@@ -130,7 +141,29 @@ bool sequencer_advance(struct sequencer *sequencer)
     while (sequencer->waiting.head &&
            sequencer->started - sequencer->completed < SEQUENCER_ACTIVE_MAX)
         start(sequencer, requests_pop(&sequencer->waiting));
-    return may_send(sequencer) && collective_advance(sequencer->engine);
+    if (!may_send(sequencer))
+        return false;
+    if (is_too_far_ahead(sequencer))
+        return collective_take_early(sequencer->engine);
+    return collective_advance(sequencer->engine);
+}
+
+static void confirm(struct sequencer *sequencer, struct requests *done)
+{
+    struct receipts *receipts = sequencer->receipts;
+    struct links *links = sequencer->links;
+    uint64_t confirmed = UINT64_MAX;
+
+    for (uint32_t r = 0; r < links->size; r++) {
+        const uint64_t count = receipts->received[r].collectives;
+
+        receipts->due[r].collectives = sequencer->completed;
+        receipts->due[r].chunk_len = collective_used_len(sequencer->engine, r);
+        if (r != links->rank && !links_has_left(links, r) && count < confirmed)
+            confirmed = count;
+    }
+    while (sequencer->unconfirmed.head && sequencer->unconfirmed.head->ordinal <= confirmed)
+        requests_push(done, requests_pop(&sequencer->unconfirmed));
 }
 
 void sequencer_collect(struct sequencer *sequencer, struct requests *done)
@@ -143,16 +176,19 @@ void sequencer_collect(struct sequencer *sequencer, struct requests *done)
     assert(collective_finished(sequencer->engine) <= sequencer->started);
     while (err == 0 && sequencer->completed < collective_finished(sequencer->engine) &&
            sequencer->active.head->matched_count == links->size) {
-        requests_push(done, requests_pop(&sequencer->active));
+        requests_push(&sequencer->unconfirmed, requests_pop(&sequencer->active));
         sequencer->completed++;
+        links->chunk_ns = links->peers.now_ns;
     }
+    confirm(sequencer, done);
     if (err == 0 && links->relay.left_count == 0)
         return;
     for (const struct gradwire_request *at = sequencer->active.head; at; at = at->next) {
         all_matched = all_matched && at->matched_count == links->size;
         for (uint32_t r = 0; r < links->size; r++) {
-            if (!at->matched[r] && links_has_left(links, r))
-                links_blame(links, r, GRADWIRE_EPEER, "has left the group");
+            /* Had an exited rank completed this call, this rank would have its result. */
+            if (links->has_exited[r] || (!at->matched[r] && links_has_left(links, r)))
+                links_blame_departure(links, r);
         }
     }
     /* A chunk that does not fit usually means a mismatch, which a signature will explain better. */
@@ -161,4 +197,10 @@ void sequencer_collect(struct sequencer *sequencer, struct requests *done)
     else if (err < 0 && all_matched)
         failure_set(&links->failure, GRADWIRE_EMISMATCH,
                     "rank %u received data that does not fit its calls", links->rank);
+}
+
+void sequencer_give_up_confirmation(struct sequencer *sequencer, struct requests *done)
+{
+    sequencer->links->must_flush = true;
+    requests_push(done, requests_pop(&sequencer->unconfirmed));
 }

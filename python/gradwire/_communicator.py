@@ -2,13 +2,15 @@
 """A libgradwire group on raw memory. Owns the C handles, and keeps buffers alive while C uses them."""
 import atexit
 import collections
+import contextlib
 import ctypes
+import functools
 import math
 import os
 import threading
 from collections.abc import Sequence
 from ctypes import c_char_p, c_size_t, c_void_p
-from typing import NamedTuple
+from typing import NamedTuple, NoReturn
 
 from ._binding import COMPRESS_TOTALS, DTYPES, FOREVER, PENDING, REDUCTIONS, Args, Options, api, check
 from ._keys import KeyFile, key_path, warn_if_exposed
@@ -109,13 +111,23 @@ def _describe(source: Side, target: Side, reduction: str | None, ranks: int) -> 
 class Request:
     """An operation that has started. Its buffers must not be touched until it is done."""
 
-    def __init__(self, communicator: "Communicator", buffers: object) -> None:
+    def __init__(self, communicator: "Communicator", buffers: object, confirm: bool = True) -> None:
         self._communicator, self._buffers, self._api = communicator, buffers, api()
+        self._wait = self._api.gradwire_wait if confirm else self._api.gradwire_wait_result
         self._handle = c_void_p()
 
     def _status(self, wait_s: float) -> int:
         self._communicator.check_process()
-        return int(self._api.gradwire_wait(self._handle, math.ceil(wait_s * 1000)))
+        status = int(self._wait(self._handle, math.ceil(wait_s * 1000)))
+        if status != PENDING:
+            self._buffers = None
+        return status
+
+    def _confirm(self) -> None:
+        """If it has its result, waits until the other ranks have theirs."""
+        if self.done():
+            self._wait = self._api.gradwire_wait
+            self.wait()
 
     def done(self) -> bool:
         """Whether `wait` would return or raise at once."""
@@ -154,6 +166,7 @@ class Communicator:
         self.rank, self.size, self.forked = rank, size, False
         self._api, self._handle = api(), c_void_p()
         self._lock = threading.RLock()  # keeps close() from freeing the group under another call
+        self._unconfirmed: list[Request] = []  # the latest such collective that has its result, and later ones
         self._abandoned: collections.deque[tuple[c_void_p, object]] = collections.deque()
         check(self._api.gradwire_open(self._handle, options))
         _open.add(self)
@@ -163,15 +176,20 @@ class Communicator:
         if self.forked:
             raise Error("a group cannot be used in a forked child; create a new one there")
 
-    def _submit(self, function: str, argument: object, buffers: object) -> Request:
+    def _submit(self, function: str, argument: object, buffers: object, confirm: bool = True) -> Request:
         self.check_process()
-        request = Request(self, buffers)
+        request = Request(self, buffers, confirm)
         with self._lock:
             if not self._handle:
                 raise Error("the group is closed")
             for _ in range(min(2, len(self._abandoned))):  # faster than they can accumulate
                 self.release(*self._abandoned.popleft())
             check(getattr(self._api, f"gradwire_{function}")(self._handle, argument, request._handle))
+            if not confirm:
+                _confirm_before_exit()
+                while len(self._unconfirmed) > 1 and self._unconfirmed[1].done():
+                    del self._unconfirmed[0]
+                self._unconfirmed.append(request)
         return request
 
     def connect(self, addresses: Sequence[str] | None) -> None:
@@ -181,7 +199,8 @@ class Communicator:
 
     def start(self, operation: str, source: Side = None, target: Side = None, *, reduction: str | None = None,
               peer: int = 0, tag: int = 0, timeout: float | None = None, codec: str | None = None,
-              residual: Block | None = None, compress_totals: bool = False) -> Request:
+              residual: Block | None = None, compress_totals: bool = False, confirm: bool = True) -> Request:
+        """Without `confirm`, a collective is done once it has its result, and Python's exits wait for the rest."""
         args = _describe(source, target, reduction, self.size)
         args.peer, args.tag = _int32("the rank", peer), _int32("tag", tag)
         args.timeout_ms, args.codec = _milliseconds("timeout", timeout), _text(codec)
@@ -191,7 +210,13 @@ class Communicator:
                 raise InputError(f"residual has {residual.nbytes // residual.itemsize} {residual.dtype} values; "
                                  f"expected {args.count} of float32")
             args.residual = residual.address
-        return self._submit(operation, args, (source, target, residual))
+        return self._submit(operation, args, (source, target, residual), confirm)
+
+    def set_timeout(self, seconds: float) -> None:
+        self.check_process()
+        with self._lock:
+            if self._handle:
+                check(self._api.gradwire_set_timeout(self._handle, _milliseconds("timeout", seconds)))
 
     def release(self, request: c_void_p, buffers: object) -> None:
         """Frees a request, or keeps it with its buffers if it is still pending."""
@@ -214,6 +239,7 @@ class Communicator:
             if handle:
                 self._api.gradwire_close(handle)
             _open.discard(self)
+            self._unconfirmed.clear()
             while self._abandoned:
                 self._api.gradwire_request_free(self._abandoned.popleft()[0])
 
@@ -222,6 +248,23 @@ class Communicator:
 def _close_all() -> None:
     for communicator in list(_open):
         communicator.close()
+
+
+@functools.cache
+def _confirm_before_exit() -> None:
+    """Wraps os._exit, which skips atexit and ends every forked child of multiprocessing."""
+    exit_now = os._exit
+
+    def confirm_and_exit(status: int) -> NoReturn:
+        try:
+            for communicator in list(_open):
+                for request in list(communicator._unconfirmed):
+                    with contextlib.suppress(Error):
+                        request._confirm()
+        finally:
+            exit_now(status)
+
+    os._exit = confirm_and_exit
 
 
 def _disown_all() -> None:

@@ -38,7 +38,7 @@ class Group:
                  timeout: float | None = None, impair: str | None = None, key_file: KeyFile = None) -> None:
         """Joins at `rendezvous`, the "host:port" where rank 0 listens. Without one, call `connect`.
 
-        `timeout` limits each operation, in seconds; the default is 30 minutes.
+        `timeout` limits the seconds that an operation may go without progress; the default is 30 minutes.
         `key_file`, or else GRADWIRE_KEY_FILE, turns on encryption. All ranks need the same key.
         """
         self._communicator = Communicator(rank, world_size, rendezvous=rendezvous, bind=bind, timeout=timeout,

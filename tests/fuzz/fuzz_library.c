@@ -7,7 +7,7 @@
 #include <lib/src/member.h>
 #include <stdlib.h>
 
-enum { RANKS = 3, STEPS_MAX = 24 };
+enum { RANKS = 3, STEPS_MAX = 24, CHOICES = 19 };
 
 struct started {
     struct gradwire_request *request;
@@ -46,8 +46,10 @@ static void receive(struct member *member, uint8_t choice, struct fuzz_input *in
     uint8_t *bytes = fuzz_copy(message.at, message.left);
     struct fuzz_input header = message;
 
-    if (choice % 3 == 0)
-        collective_on_message(member->sequencer.engine, bytes, message.left);
+    if (choice == CHOICES - 1)
+        receipts_on_message(&member->receipts, rank, bytes, message.left);
+    else if (choice % 3 == 0)
+        collective_on_message_from(member->sequencer.engine, rank, bytes, message.left);
     else if (choice % 3 == 1)
         sequencer_on_signature(&member->sequencer, rank, bytes, message.left);
     else if ((int64_t)fuzz_u64(&header) < 1 << 20) /* libFuzzer treats a large malloc as a fault */
@@ -64,7 +66,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     if (!member_open(&member, &(struct member_config){.size = RANKS, .dead_ns = 1}))
         abort();
     for (int i = 0; i < STEPS_MAX && input.left > 0 && member.links.failure.code == 0; i++) {
-        const uint8_t choice = fuzz_u8(&input) % 18;
+        const uint8_t choice = fuzz_u8(&input) % CHOICES;
 
         if (choice < CALL_CONNECT)
             calls[i] = start(&member, (enum call_kind)choice, &input);
@@ -73,6 +75,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         while (sequencer_advance(&member.sequencer) || mailbox_advance(&member.mailbox))
             continue;
         sequencer_collect(&member.sequencer, &member.done);
+        mailbox_collect(&member.mailbox);
+        receipts_send(&member.receipts);
     }
     member_close(&member);
     for (int i = 0; i < STEPS_MAX; i++) {

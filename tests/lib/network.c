@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { NS_PER_MS = 1000000, TICK_NS = NS_PER_MS, DEAD_MS = 5000, WAIT_MS_MAX = 20000 };
+enum { NS_PER_MS = 1000000, TICK_NS = NS_PER_MS, WAIT_MS_MAX = 20000 };
 enum { DATAGRAM_LEN = 8000, TRAIN_LEN = 65507 };
 
 struct datagram {
@@ -17,6 +17,7 @@ struct datagram {
 };
 
 struct network network;
+uint64_t network_dead_ns = RDT_FOREVER;
 
 static struct datagram *in_flight[NETWORK_RANKS_MAX], *newest[NETWORK_RANKS_MAX]; /* by sender */
 
@@ -28,7 +29,7 @@ static struct rdt_addr address_of(uint32_t rank)
 void network_open(uint32_t size, bool has_rendezvous)
 {
     const struct rdt_addr hub = address_of(0);
-    const uint64_t dead_ns = (uint64_t)DEAD_MS * NS_PER_MS;
+    const uint64_t dead_ns = network_dead_ns;
 
     memset(&network, 0, sizeof network);
     network.size = size;
@@ -103,12 +104,16 @@ static void deliver(uint32_t from)
     while (in_flight[from] && in_flight[from]->due_ns <= network.now_ns) {
         struct datagram *datagram = in_flight[from];
         const struct network_rank *to = &network.ranks[datagram->to];
+        const struct rdt_addr target = address_of(datagram->to);
         const struct rdt_arrival arrival = {
             .from = address_of(from), .bytes = datagram->bytes, .len = datagram->len};
 
         in_flight[from] = datagram->next;
         if (to->ep && (!to->is_firewalled || to->sent_len[from] > 0))
             rdt_input(to->ep, &arrival, network.now_ns);
+        else if (!to->ep && network.ranks[from].ep)
+            rdt_input_unreachable(network.ranks[from].ep, &target, datagram->bytes, datagram->len,
+                                  network.now_ns);
         free(datagram);
     }
 }
@@ -160,7 +165,7 @@ struct gradwire_request *network_start(uint32_t rank, enum call_kind kind,
 
     if (args)
         ck_assert_int_eq(call_open(&request->call, args), 0);
-    request->deadline_ns = UINT64_MAX;
+    request->timeout_ms = network.timeout_ms;
     member_submit(&network.ranks[rank].member, request);
     network.ranks[rank].step_ns = 0;
     return request;
@@ -170,6 +175,7 @@ void network_expect(struct gradwire_request *request, int code, const char *text
 {
     int result = gradwire_wait(request, 0);
 
+    request->waiters++;
     for (int ms = 0; result == GRADWIRE_PENDING && ms < WAIT_MS_MAX; ms++) {
         network_run_ms(1);
         result = gradwire_wait(request, 0);

@@ -22,10 +22,12 @@ struct network {
     struct network_rank ranks[NETWORK_RANKS_MAX];
     uint32_t size;
     uint32_t loss_percent;
+    int64_t timeout_ms; /* the group's, for calls that start later */
     uint64_t now_ns, random;
 };
 
 extern struct network network;
+extern uint64_t network_dead_ns; /* for network_open */
 
 void network_open(uint32_t size, bool has_rendezvous);
 void network_close(void);
@@ -40,8 +42,8 @@ void network_connect(void);
 struct gradwire_request *network_start(uint32_t rank, enum call_kind kind,
                                        const struct gradwire_args *args);
 
-/* Runs until the request completes, which must be with `code` and a message that contains `text`.
- * Frees it. */
+/* Runs, as a blocked caller, until the request completes, which must be with `code` and a message
+ * that contains `text`. Frees it. */
 void network_expect(struct gradwire_request *request, int code, const char *text);
 
 #endif

@@ -11,6 +11,9 @@
  * A dead peer, a timeout or mismatched calls fail the group on all ranks: every pending and later
  * call returns that error.  Any thread may call any function.  A group does not survive fork().
  *
+ * A call completes when its receivers have confirmed it, so the process may then end in any way.
+ * A rank whose process has ended fails the group as soon as a call needs that rank.
+ *
  * Structs begin with their size and grow only at the end.  Zero in a field selects the default.
  */
 
@@ -27,7 +30,7 @@ enum { GRADWIRE_RANKS_MAX = 256, GRADWIRE_ANY_SOURCE = -1, GRADWIRE_FOREVER = -1
 
 /* What functions that return int return, unless stated otherwise. */
 enum gradwire_status {
-    GRADWIRE_PENDING = 1, /* only from gradwire_wait */
+    GRADWIRE_PENDING = 1, /* only from the two waits */
     GRADWIRE_OK = 0,
     GRADWIRE_EINVAL = -1, /* a bad argument; nothing was started and the group still works */
     GRADWIRE_ENOMEM = -2,
@@ -55,6 +58,11 @@ struct gradwire_request;
  * after a signal handler has run.  May be repeated, also by several threads at once. */
 GRADWIRE_API int gradwire_wait(struct gradwire_request *request, int64_t wait_ms);
 
+/* Like gradwire_wait, but returns as soon as a collective has its result and has released its
+ * buffers, one trip across the network earlier.  If the process then ends without gradwire_close
+ * or a completed later collective, the call may fail on other ranks. */
+GRADWIRE_API int gradwire_wait_result(struct gradwire_request *request, int64_t wait_ms);
+
 /* The rank whose message completed a gradwire_receive. */
 GRADWIRE_API int gradwire_source(const struct gradwire_request *request);
 
@@ -74,9 +82,9 @@ struct gradwire_options {
     const char *bind;       /* local "host:port", where port 0 is any; default: all interfaces */
     const char *route_to;   /* gradwire_address names the interface that leads to this host;
                                default: the first interface other than loopback */
-    int64_t timeout_ms;     /* of each call, or GRADWIRE_FOREVER; default 30 minutes */
-    int64_t dead_ms;        /* a peer that is silent for this long is dead; default 5000 */
-    const char *impair;     /* simulates a bad incoming link: "loss=5%,delay=10ms" */
+    int64_t timeout_ms;   /* for a call without progress, or GRADWIRE_FOREVER; default 30 minutes */
+    int64_t dead_ms;      /* a peer that is silent for this long is dead; default: no limit */
+    const char *impair;   /* simulates a bad incoming link: "loss=5%,delay=10ms" */
     const char *key_file; /* from `gradwire-coordinator keygen`, the same on all ranks: encrypts the
                              group and its subgroups; NULL: no encryption */
 };
@@ -99,12 +107,14 @@ GRADWIRE_API int gradwire_subgroup(struct gradwire_group *parent, const int32_t 
 GRADWIRE_API int gradwire_rank(const struct gradwire_group *group);
 GRADWIRE_API int gradwire_world_size(const struct gradwire_group *group);
 
+/* Replaces the group's timeout_ms for the calls that this rank starts from now on. */
+GRADWIRE_API int gradwire_set_timeout(struct gradwire_group *group, int64_t timeout_ms);
+
 /* Fails the group on all ranks.  No buffer of this rank is in use after it returns. */
 GRADWIRE_API void gradwire_abort(struct gradwire_group *group);
 
-/* Aborts pending calls, delivers what completed calls have sent, and frees the group.  Call it
- * before the process exits, or slower ranks may miss the last messages.  On rank 0, it waits up to
- * the group's timeout while other ranks still use that rank as their relay. */
+/* Aborts pending calls, delivers what has been sent, and frees the group.  On rank 0, it waits up
+ * to the group's timeout while other ranks still use that rank as their relay. */
 GRADWIRE_API void gradwire_close(struct gradwire_group *group);
 
 /* ---------- operations ---------- */
@@ -156,7 +166,8 @@ struct gradwire_args {
     enum gradwire_reduction reduction;
     int32_t peer;       /* the root, destination or source */
     int32_t tag;        /* send and receive; not negative */
-    int64_t timeout_ms; /* default: the group's */
+    int64_t timeout_ms; /* default: the group's, which for a send or receive runs only while a
+                           thread is blocked on it */
     /* For a side that has N blocks, one per rank.  By default they have `count` elements each and
      * follow each other in `in` or `out`. */
     const size_t *in_counts;
@@ -187,7 +198,8 @@ GRADWIRE_API gradwire_operation gradwire_all_to_all;     /* N -> N */
 GRADWIRE_API gradwire_operation gradwire_barrier;        /* args may be NULL */
 
 /* Messages with the same source and tag are received in the order sent, and both sides must give
- * the same number of bytes.  A send completes without waiting for the matching receive. */
+ * the same number of bytes.  A send completes without the matching receive, but is delayed while
+ * the receiver stores too much; see the guide's limits. */
 GRADWIRE_API gradwire_operation gradwire_send;    /* `in` */
 GRADWIRE_API gradwire_operation gradwire_receive; /* `out`; peer may be GRADWIRE_ANY_SOURCE */
 
