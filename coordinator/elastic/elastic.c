@@ -145,7 +145,8 @@ static void on_report(struct elastic *job, struct group_member *who,
         want(job, CHANGE_NOW); /* the others would wait for it in vain */
     if (job->phase != ELASTIC_HALTING && report->is_view_over)
         want(job, CHANGE_PLANNED);
-    if (report->is_stalled && (job->phase == ELASTIC_HALTING || job->running.size > 1))
+    if (report->is_stalled &&
+        (job->phase == ELASTIC_HALTING || (!before.is_stalled && job->running.size > 1)))
         want(job, CHANGE_NOW);
     if (!fits_view(job, &totals))
         want(job, CHANGE_NOW);
