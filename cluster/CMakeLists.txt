@@ -67,6 +67,8 @@ add_library(cluster STATIC
   util/text.c
   proto/token.c
   runtime/wire.c
+  runtime/lookup.c
+  member/config.c member/dialer.c
   member/peering.c member/reporter.c member/sampler.c member/uplink.c member/worker.c)
 set_target_properties(secagg cluster PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 target_include_directories(cluster PUBLIC ${PROJECT_SOURCE_DIR})

@@ -23,9 +23,6 @@
 
 enum { EXIT_BAD_USAGE = 2, WHY_MAX = OPTIONS_WHY_MAX, THREADS_MAX = 256 };
 
-/* So long an address has to answer when others wait to be tried: INIT goes out eight times. */
-static const uint64_t others_wait_ns = 2500000000;
-
 static const char help_text[] =
     "Usage: gradwire-node --join HOST:PORT [options]\n"
     "\n"
@@ -59,6 +56,7 @@ static const char help_text[] =
     "  --token-file FILE  encrypt with the coordinator's key (16 to 1024 bytes;\n"
     "                     the file must not be world-readable or world-writable)\n"
     "  --wait SECONDS     exit after this long without a coordinator (default: never)\n"
+    "  --stay             when a job ends, wait for the next one instead of exiting\n"
     "  --impair SPEC      simulate a bad network link, e.g. loss=5%,delay=2ms\n"
     "  --impair-peers SPEC\n"
     "                     the same, only for what is sent to other nodes\n"
@@ -83,7 +81,7 @@ struct node_args {
     bool waits;
     uint32_t wait_s;
     struct offers offers;
-    bool doctor, help, version;
+    bool stay, doctor, help, version;
 };
 
 static int bad(char why[WHY_MAX], const char *what, const char *text)
@@ -128,6 +126,7 @@ static int read_args(struct node_args *args, char **words, char why[WHY_MAX])
         {"--set", .take = add_offer},
         {"--token-file", .text = &args->token_file},
         {"--wait", .number = &args->wait_s, .max = 1 << 30, .given = &args->waits},
+        {"--stay", .given = &args->stay},
         {"--impair", .text = &args->impair},
         {"--impair-peers", .text = &args->impair_peers},
         {"--trace", .text = &args->trace},
@@ -218,6 +217,29 @@ static int configure_blocks(const struct node_args *args, struct node_config *no
     return WORKER_NOT_STARTED;
 }
 
+/* A name that is not known yet is left to the worker, unless an option needs its address now.  0 or
+ * an exit code. */
+static int configure_join(const struct node_args *args, struct worker_config *worker,
+                          char why[WHY_MAX])
+{
+    char reason[WHY_MAX];
+
+    if (!worker_config_set_coordinator(worker, args->join, reason, sizeof reason)) {
+        text_format(why, WHY_MAX, "--join %s", reason);
+        return EXIT_BAD_USAGE;
+    }
+    const int count =
+        host_resolve(worker->peers, WORKER_PEERS_MAX, args->join, reason, sizeof reason);
+
+    if (count < 0 && (args->doctor || args->impair_peers)) {
+        text_format(why, WHY_MAX, "%s", reason);
+        return WORKER_NOT_STARTED;
+    }
+    worker->peers_count = count > 0 ? (size_t)count : 0;
+    worker->stays = args->stay;
+    return 0;
+}
+
 /* From the arguments to what worker and host want.  0 or an exit code. */
 static int configure(const struct node_args *args, struct node_config *node,
                      struct host_config *host, char why[WHY_MAX])
@@ -226,7 +248,7 @@ static int configure(const struct node_args *args, struct node_config *node,
     const char *impair = args->impair ? args->impair : args->impair_peers;
     const struct option cpu_limit = {"--cpu-limit", .number = &host->cpu_percent, .min = 1,
                                      .max = 100};
-    int err, count;
+    int err;
 
     if (options_number(&cpu_limit, args->cpu_limit, why) < 0)
         return EXIT_BAD_USAGE;
@@ -237,18 +259,14 @@ static int configure(const struct node_args *args, struct node_config *node,
         bad(why, args->impair ? "--impair: " : "--impair-peers: ", reason);
         return EXIT_BAD_USAGE;
     }
-    err = count = host_resolve(node->worker.peers, WORKER_PEERS_MAX, args->join, why, WHY_MAX);
-    if (err > 0)
-        err = resolve_bind(&host->bind, args->bind, why);
+    err = configure_join(args, &node->worker, why);
+    if (err != 0)
+        return err;
+    err = resolve_bind(&host->bind, args->bind, why);
     if (err < 0)
         return err == RDT_EINVAL ? EXIT_BAD_USAGE : WORKER_NOT_STARTED;
-    node->worker.peers_count = (size_t)count;
-    if (count > 1)
-        host->handshake_ns = others_wait_ns;
-    if (node->worker.peers[0].port == 0) {
-        text_format(why, WHY_MAX, "--join %s: invalid port 0 (allowed: 1 to 65535)", args->join);
-        return EXIT_BAD_USAGE;
-    }
+    if (node->worker.peers_count > 1 || (node->worker.resolver && !args->doctor))
+        host->handshake_ns = worker_handshake_ns;
     if (args->data && !is_directory(args->data, why))
         return EXIT_BAD_USAGE;
     process_choose_name(node->worker.name, args->name);

@@ -42,6 +42,7 @@ LAYERS = {
     "cluster/runtime/host.c":       ({"cluster/", "rdt/include/"},   ANY),
     "cluster/config/config_value.c": ({"cluster/"},                 TEXT | {"sys/stat.h"}),
     "cluster/util/cpus.c":       ({"cluster/"},                   TEXT | {"sched.h"}),
+    "cluster/runtime/lookup.c":   ({"cluster/", "rdt/include/"},  ANY),
     "cluster/runtime/recorder.c": ({"cluster/", "rdt/include/"},  TEXT | {"time.h"}),
     "nn/src/base/memory.c":      ({"nn/include/"},                TEXT | {"sys/mman.h"}),
     "nn/src/base/cpu.c":         ({"nn/src/"},                    TEXT | {"sys/auxv.h"}),
@@ -119,10 +120,10 @@ DOORS = {
     "check.h":     ("tests/",),
     "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/inference/", "lib/src/matrix/service_link.h",
                     "lib/src/elastic/api.c",
-                    "coordinator/status/board.c",
+                    "coordinator/status/board.c", "cluster/runtime/lookup.c",
                     "rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),
-    "rdt/uring.h": ("rdt/include/", "rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "lib/src/",
+    "rdt/uring.h": ("rdt/include/", "rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "cluster/runtime/lookup.c", "lib/src/",
                     "tools/", "tests/"),
 }
 

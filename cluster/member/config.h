@@ -3,18 +3,28 @@
 #define CLUSTER_MEMBER_CONFIG_H
 
 #include <cluster/proto/body.h>
-#include <rdt/rdt.h>
+#include <cluster/runtime/lookup.h>
 
-enum { WORKER_PEERS_MAX = 8 };
+enum { WORKER_PEERS_MAX = LOOKUP_ADDRS_MAX };
+
+/* For host_config.handshake_ns with a resolver: other addresses may be waiting to be tried. */
+static const uint64_t worker_handshake_ns = 2500000000;
 
 /* How a process joins a run.  It is the first field of that program's own configuration. */
 struct worker_config {
     struct rdt_addr peers[WORKER_PEERS_MAX]; /* of one coordinator: tried in turn */
-    size_t peers_count;
-    uint64_t instance; /* random: this process */
+    size_t peers_count;                      /* may be 0 with a resolver */
+    const struct resolver *resolver;         /* NULL: the addresses never change */
+    char coordinator[LOOKUP_TEXT_MAX];       /* what it resolves */
+    uint64_t instance;                       /* random: this process */
     char name[BODY_NAME_MAX];
     uint32_t threads;
     uint64_t wait_ns; /* give up after so long without a coordinator; UINT64_MAX: never */
+    bool stays;       /* after a run, wait for the next one */
 };
+
+/* Takes "HOST:PORT" or "[IPV6]:PORT" without resolving it.  false: invalid, as `why` explains. */
+bool worker_config_set_coordinator(struct worker_config *config, const char *text, char *why,
+                                   size_t why_cap);
 
 #endif

@@ -12,7 +12,8 @@
 #include <cluster/member/peering.h>
 #include <cluster/runtime/pieces.h>
 
-/* Both strings are borrowed. */
+/* Both strings are borrowed.  Here and wherever a job returns a string, one that contains "not
+ * enough memory" is also sent to the coordinator, unless there is a refusal. */
 struct node_job_error {
     const char *text;    /* for the node's owner; NULL: no error */
     const char *refusal; /* unless NULL, the node declines the run and sends this reason */

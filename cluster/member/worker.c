@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <cluster/member/worker.h>
 
+#include <cluster/member/dialer.h>
 #include <cluster/member/job.h>
 #include <cluster/member/reporter.h>
 #include <cluster/proto/token.h>
@@ -10,18 +11,17 @@
 #include <stdlib.h>
 #include <string.h>
 
+static const uint64_t millisecond_ns = 1000000;
 static const uint64_t second_ns = 1000000000;
-static const uint64_t retry_max_ns = 5 * 1000000000ull;
-static const uint64_t silence_ns = 10 * 1000000000ull; /* and a person should hear of it */
+static const uint64_t unanswered_ns = 10 * 1000000000ull; /* and a person should hear of it */
+static const uint64_t search_ns = MESSAGE_SILENCE_MS * 1000000ull; /* of silence, until it dials */
+static const uint64_t watch_ns = 100000000; /* between looks at a silent connection */
 
 static const uint64_t handover_ns =
     120 * 1000000000ull; /* for the coordinator to fetch the state */
 
-enum { PEERS_TEXT_MAX = RDT_ADDR_TEXT_MAX + 16 };
-
 enum worker_state {
-    WORKER_IDLE, /* connects at retry_at, once the compute thread is idle */
-    WORKER_CONNECTING,
+    WORKER_IDLE,      /* takes the dialer's connection, once the compute thread is idle */
     WORKER_JOINING,   /* sent JOIN */
     WORKER_SETUP,     /* the job reads the messages that follow WELCOME */
     WORKER_PREPARING, /* builds the model, looks for the data */
@@ -32,8 +32,7 @@ enum worker_state {
 enum { DISCONNECTED_STATES = 1 << WORKER_CLOSING | 1 << WORKER_IDLE };
 
 static const unsigned next_states[] = {
-    [WORKER_IDLE] = 1 << WORKER_CONNECTING,
-    [WORKER_CONNECTING] = 1 << WORKER_JOINING | 1 << WORKER_CONNECTING | 1 << WORKER_IDLE,
+    [WORKER_IDLE] = 1 << WORKER_JOINING,
     [WORKER_JOINING] = 1 << WORKER_SETUP | 1 << WORKER_PREPARING | DISCONNECTED_STATES,
     [WORKER_SETUP] = 1 << WORKER_PREPARING | DISCONNECTED_STATES,
     [WORKER_PREPARING] = 1 << WORKER_READY | DISCONNECTED_STATES,
@@ -51,29 +50,22 @@ struct worker {
     const struct worker_program *program;
     enum worker_state state;
     bool begun, drained, exiting;
-    size_t peer;                       /* index of the coordinator's address in use */
-    char peer_text[RDT_ADDR_TEXT_MAX]; /* that address, for messages */
-    size_t tried;                      /* addresses since the last pause */
-    bool has_connected;
-    bool told_addresses, told_silence;
+    bool has_connected, told_silence;
+    bool is_absent;                /* the coordinator has been silent for uplink.silence_ns */
+    bool is_job_over;              /* its state is freed once the compute thread is idle */
+    uint64_t watch_at;             /* when to look at the coordinator's silence again */
     uint64_t alone_since;          /* without a coordinator */
     uint64_t stop_at;              /* after a signal: when it exits at the latest; 0: no signal */
+    uint64_t ended_run_id;         /* that it will not join again; 0: none */
     char refusal[ACTION_TEXT_MAX]; /* the last one since it was a member; "": none */
-    uint64_t retry_at;
-    uint64_t retry_ns; /* the next pause */
 
+    struct dialer dialer;
     struct uplink uplink;
     struct peering peering;
     struct reporter reporter;
     const struct node_job_type *job_type; /* NULL before the first WELCOME */
     void *job_state;
 };
-
-static void select_peer(struct worker *worker, size_t idx)
-{
-    worker->peer = idx % worker->config->peers_count;
-    rdt_addr_format(&worker->config->peers[worker->peer], worker->peer_text);
-}
 
 int worker_open(struct worker **out, const struct worker_config *config,
                 const struct worker_program *program)
@@ -82,8 +74,6 @@ int worker_open(struct worker **out, const struct worker_config *config,
     struct worker_config *copy = malloc(program->config_len);
 
     assert(body_name_ok(config->name));
-    assert(config->peers_count >= 1);
-    assert(config->peers_count <= WORKER_PEERS_MAX);
     if (!worker || !copy) {
         free(copy);
         free(worker);
@@ -91,8 +81,8 @@ int worker_open(struct worker **out, const struct worker_config *config,
     }
     worker->config = memcpy(copy, config, program->config_len);
     worker->program = program;
-    worker->retry_ns = second_ns;
-    select_peer(worker, 0);
+    worker->uplink.silence_ns = search_ns;
+    dialer_init(&worker->dialer, worker->config, &worker->uplink);
     peering_init(&worker->peering, &worker->uplink);
     *out = worker;
     return 0;
@@ -105,6 +95,7 @@ static void close_job(struct worker *worker)
     free(worker->job_state);
     worker->job_type = NULL;
     worker->job_state = NULL;
+    worker->is_job_over = false;
 }
 
 void worker_free(struct worker *worker)
@@ -112,6 +103,7 @@ void worker_free(struct worker *worker)
     if (!worker)
         return;
     close_job(worker);
+    dialer_close(&worker->dialer);
     free(worker->config);
     free(worker);
 }
@@ -142,15 +134,72 @@ static void worker_leave(struct worker *worker, enum worker_exit code, const cha
     actions_exit(worker->uplink.out, (int)code, text);
 }
 
+static bool is_alone(const struct worker *worker)
+{
+    return worker->is_absent ||
+           (worker->state != WORKER_PREPARING && worker->state != WORKER_READY);
+}
+
+/* 0: the host's own limit. */
+static void set_dead(struct worker *worker, struct rdt_conn conn, uint64_t dead_ns)
+{
+    struct action *action = actions_add(worker->uplink.out, ACT_SET_DEAD);
+
+    action->conn = conn;
+    action->dead_ns = dead_ns;
+}
+
+/* Ends the connection, with ACT_ABORT or, to deliver what is queued, with ACT_CLOSE. */
+static void disconnect(struct worker *worker, enum action_kind how)
+{
+    if (how == ACT_CLOSE)
+        set_dead(worker, worker->uplink.conn, 0);
+    struct action *action = actions_add(worker->uplink.out, how);
+
+    action->conn = worker->uplink.conn;
+    action->flush_ns = second_ns;
+    if (!is_alone(worker))
+        worker->alone_since = worker->uplink.now;
+    set_state(worker, WORKER_CLOSING);
+    halt_job(worker);
+}
+
+/* The node has no further part in this run.  It exits, or waits for a different run. */
+static void end_run(struct worker *worker, uint64_t run_id, enum worker_exit code, const char *text)
+{
+    if (!worker->config->stays || worker->stop_at != 0) {
+        worker_leave(worker, code, text);
+        return;
+    }
+    actions_event(worker->uplink.out, EVENT_NOTE, "%s; waiting for the next job (Ctrl-C to quit)",
+                  text);
+    worker->ended_run_id = run_id;
+    worker->is_job_over = worker->told_silence = true;
+    disconnect(worker, ACT_CLOSE);
+}
+
+/* Within one process there is nobody else to inform. */
+static bool must_report_memory(const struct worker *worker, const char *text)
+{
+    return worker->uplink.ep && strstr(text, "not enough memory");
+}
+
+static void send_leave(struct worker *worker, enum message_leave why, const char *text)
+{
+    send_message(worker, (struct message){.kind = MSG_LEAVE, .aux = why},
+                 text ? body_refuse_encode(text, worker->body) : 0);
+}
+
 /* The node cannot take part in this run. */
 static void decline(struct worker *worker, struct node_job_error error)
 {
     if (error.refusal)
-        send_message(worker, (struct message){.kind = MSG_LEAVE, .aux = LEAVE_DECLINED},
-                     body_refuse_encode(error.refusal, worker->body));
+        send_leave(worker, LEAVE_DECLINED, error.refusal);
+    else if (must_report_memory(worker, error.text))
+        send_leave(worker, LEAVE_NO_MEMORY, error.text);
     else
-        send_message(worker, (struct message){.kind = MSG_LEAVE}, 0);
-    worker_leave(worker, WORKER_NOT_STARTED, error.text);
+        send_leave(worker, LEAVE_SIGNAL, NULL);
+    end_run(worker, worker->uplink.run_id, WORKER_NOT_STARTED, error.text);
 }
 
 static void stop_now(struct worker *worker)
@@ -183,74 +232,32 @@ static void on_stop(struct worker *worker)
     send_message(worker, (struct message){.kind = MSG_FAULT, .first = FAULT_LEAVING}, 0);
 }
 
-static bool is_alone(const struct worker *worker)
-{
-    return worker->state != WORKER_PREPARING && worker->state != WORKER_READY;
-}
-
 /* Drops the connection and joins again, unless `why` is NULL. */
 static void worker_give_up(struct worker *worker, const char *why)
 {
     if (!why)
         return;
+    const bool reports = must_report_memory(worker, why);
 
     actions_event(worker->uplink.out, EVENT_DISCONNECT, "reason=\"%s\"", why);
-    actions_add(worker->uplink.out, ACT_ABORT)->conn = worker->uplink.conn;
-    if (!is_alone(worker))
-        worker->alone_since = worker->uplink.now;
-    set_state(worker, WORKER_CLOSING);
-    halt_job(worker);
+    if (reports)
+        send_leave(worker, LEAVE_NO_MEMORY, why);
+    disconnect(worker, reports ? ACT_CLOSE : ACT_ABORT);
 }
 
 /* ---------- connecting ---------- */
 
-static const struct rdt_addr *peer_of(const struct worker *worker)
-{
-    return &worker->config->peers[worker->peer];
-}
-
-/* "10.0.0.1:7171", and how many others the coordinator's name has. */
-static void name_peers(const struct worker *worker, char out[PEERS_TEXT_MAX])
-{
-    const size_t others = worker->config->peers_count - 1;
-
-    text_format(out, PEERS_TEXT_MAX, "%s", worker->peer_text);
-    if (others > 0)
-        text_append(out, PEERS_TEXT_MAX, " or %zu other%s", others, others > 1 ? "s" : "");
-}
-
-static void connect_now(struct worker *worker)
-{
-    if (!worker->told_addresses)
-        actions_event(worker->uplink.out, EVENT_CONNECTING, "coordinator=%s", worker->peer_text);
-    actions_add(worker->uplink.out, ACT_CONNECT)->peer = *peer_of(worker);
-    set_state(worker, WORKER_CONNECTING);
-}
-
 static void tell_silence(struct worker *worker)
 {
-    char peers[PEERS_TEXT_MAX];
+    char peers[DIALER_TEXT_MAX];
 
-    if (worker->told_silence || worker->uplink.now - worker->alone_since < silence_ns)
+    if (worker->told_silence || !is_alone(worker) ||
+        worker->uplink.now - worker->alone_since < unanswered_ns)
         return;
     worker->told_silence = true;
-    name_peers(worker, peers);
+    dialer_describe(&worker->dialer, peers);
     actions_event(worker->uplink.out, EVENT_NOTE,
                   "no response from %s; retrying (Ctrl-C to quit, --doctor to diagnose)", peers);
-}
-
-/* Nobody answered at this address.  false: that was the last one, and a pause is due. */
-static bool try_next(struct worker *worker)
-{
-    select_peer(worker, worker->peer + 1);
-    worker->tried++;
-    if (worker->tried < worker->config->peers_count) {
-        connect_now(worker);
-        return true;
-    }
-    worker->tried = 0;
-    worker->told_addresses = true;
-    return false;
 }
 
 static uint64_t patience_ends(const struct worker *worker)
@@ -262,41 +269,40 @@ static uint64_t patience_ends(const struct worker *worker)
 
 static void on_time(struct worker *worker)
 {
-    char text[ACTION_TEXT_MAX], peers[PEERS_TEXT_MAX];
+    const struct lookup_result *known = &worker->dialer.known;
+    char text[ACTION_TEXT_MAX], peers[DIALER_TEXT_MAX];
 
     if (!worker->begun) {
         worker->begun = true;
         worker->alone_since = worker->uplink.now;
-        connect_now(worker);
         return;
     }
-    if (is_alone(worker) && worker->uplink.now >= patience_ends(worker)) {
-        name_peers(worker, peers);
-        text_format(text, sizeof text, "no coordinator at %s within %llu s", peers,
-                    (unsigned long long)(worker->config->wait_ns / second_ns));
-        worker_leave(worker, WORKER_NOT_STARTED, worker->refusal[0] ? worker->refusal : text);
+    if (!is_alone(worker) || worker->uplink.now < patience_ends(worker))
         return;
-    }
-    if (worker->state == WORKER_IDLE && worker->uplink.jobs == 0 &&
-        worker->uplink.now >= worker->retry_at)
-        connect_now(worker);
+    dialer_describe(&worker->dialer, peers);
+    text_format(text, sizeof text, "no coordinator at %s within %llu s", peers,
+                (unsigned long long)(worker->config->wait_ns / second_ns));
+    if (known->count == 0 && known->why[0])
+        text_append(text, sizeof text, " (%s)", known->why);
+    worker_leave(worker, WORKER_NOT_STARTED, worker->refusal[0] ? worker->refusal : text);
 }
 
-static void on_connected(struct worker *worker, const struct input *input)
+static void join(struct worker *worker)
 {
-    struct body_join join = {.instance = worker->config->instance,
+    struct body_join body = {.instance = worker->config->instance,
                              .threads = worker->config->threads};
 
-    worker->uplink.conn = input->conn;
-    worker->uplink.addr = input->peer;
+    dialer_hand_over(&worker->dialer);
     worker->uplink.run_id = 0;
-    worker->tried = 0;
-    worker->told_addresses = true;
     worker->has_connected = true;
+    worker->uplink.silence_ns = search_ns;
+    worker->watch_at = worker->uplink.now + search_ns;
     set_state(worker, WORKER_JOINING);
-    memcpy(join.name, worker->config->name, sizeof join.name);
-    send_message(worker, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL},
-                 body_join_encode(&join, worker->body));
+    memcpy(body.name, worker->config->name, sizeof body.name);
+    send_message(
+        worker,
+        (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL, .hash = worker->ended_run_id},
+        body_join_encode(&body, worker->body));
 }
 
 /* A key refusal can be forged, so it ends only a node whose key has never worked. */
@@ -305,7 +311,7 @@ static void on_handshake_refused(struct worker *worker, enum rdt_closed reason)
     const char *problem = token_problem(reason);
     char text[ACTION_TEXT_MAX];
 
-    text_format(text, sizeof text, "refused by the coordinator at %s: %s", worker->peer_text,
+    text_format(text, sizeof text, "refused by the coordinator at %s: %s", worker->dialer.addr_text,
                 problem ? problem : "it accepts no more connections");
     if (problem && !worker->has_connected)
         worker_leave(worker, WORKER_NOT_STARTED, text);
@@ -314,44 +320,107 @@ static void on_handshake_refused(struct worker *worker, enum rdt_closed reason)
     text_format(worker->refusal, sizeof worker->refusal, "%s", text);
 }
 
+static void on_dial_closed(struct worker *worker, const struct input *input)
+{
+    const bool is_refused = input->reason == RDT_CLOSED_REFUSED || token_problem(input->reason);
+    char text[ACTION_TEXT_MAX];
+
+    if (input->reason == RDT_CLOSED_VERSION) {
+        text_format(text, sizeof text,
+                    "the coordinator at %s uses rdt version %u; this node uses version %d",
+                    worker->dialer.addr_text, input->version, RDT_PROTOCOL_VERSION);
+        worker_leave(worker, WORKER_NOT_STARTED, text);
+    } else if (is_refused) {
+        on_handshake_refused(worker, input->reason);
+    } else if (worker->dialer.state == DIALER_CONNECTING) {
+        tell_silence(worker);
+    }
+    if (!worker->exiting)
+        dialer_on_closed(&worker->dialer, is_refused);
+}
+
+static void log_loss(struct worker *worker, enum rdt_closed reason)
+{
+    actions_event(worker->uplink.out, EVENT_LOST,
+                  "coordinator reason=%s: reconnecting to %s (Ctrl-C to quit)",
+                  rdt_closed_name(reason), worker->dialer.addr_text);
+    worker->alone_since = worker->uplink.now;
+}
+
 static void on_closed(struct worker *worker, const struct input *input)
 {
-    char text[ACTION_TEXT_MAX];
+    const bool was_member = worker->state == WORKER_PREPARING || worker->state == WORKER_READY;
 
     if (worker->stop_at != 0) {
         stop_now(worker);
         return;
     }
-    if (input->reason == RDT_CLOSED_VERSION) {
-        text_format(text, sizeof text,
-                    "the coordinator at %s uses rdt version %u; this node uses version %d",
-                    worker->peer_text, input->version, RDT_PROTOCOL_VERSION);
-        worker_leave(worker, WORKER_NOT_STARTED, text);
-        return;
-    }
-    if (worker->state == WORKER_CONNECTING) {
-        if (input->reason == RDT_CLOSED_REFUSED || token_problem(input->reason))
-            on_handshake_refused(worker, input->reason);
-        else
-            tell_silence(worker);
-        if (worker->exiting || try_next(worker))
-            return;
-    }
-    if (!is_alone(worker)) {
-        actions_event(worker->uplink.out, EVENT_LOST,
-                      "coordinator reason=%s: reconnecting to %s (Ctrl-C to quit)",
-                      rdt_closed_name(input->reason), worker->peer_text);
-        worker->alone_since = worker->uplink.now;
-        worker->retry_ns = second_ns;
-    }
+    if (!is_alone(worker))
+        log_loss(worker, input->reason);
+    if (was_member)
+        dialer_reset_pause(&worker->dialer);
+    /* A reset shows that a coordinator is listening. */
+    if (!was_member || input->reason != RDT_CLOSED_RESET)
+        dialer_back_off(&worker->dialer);
     set_state(worker, WORKER_IDLE);
+    worker->is_absent = false;
     worker->uplink.conn = (struct rdt_conn){.slot = 0};
     worker->uplink.id = 0;
     halt_job(worker);
-    worker->retry_at = worker->uplink.now + worker->retry_ns;
-    worker->retry_ns *= 2;
-    if (worker->retry_ns > retry_max_ns)
-        worker->retry_ns = retry_max_ns;
+}
+
+/* Whether the dialer's connection has had answers for so long that the old one would have too. */
+static bool is_superseded(const struct worker *worker)
+{
+    const struct dialer *dialer = &worker->dialer;
+    const struct uplink *uplink = &worker->uplink;
+    const uint64_t heard_ns = uplink->now - step_silence_ns(uplink->ep, dialer->conn, uplink->now);
+    const uint64_t rtt_ns = step_conn_stats(uplink->ep, dialer->conn).rtt_smoothed_ns;
+
+    return heard_ns >= dialer->connected_ns + second_ns + 4 * rtt_ns;
+}
+
+/* While there is a connection.  Returns whether to look for the coordinator. */
+static bool watch_coordinator(struct worker *worker)
+{
+    struct uplink *uplink = &worker->uplink;
+    const uint64_t silent_ns = step_silence_ns(uplink->ep, uplink->conn, uplink->now);
+    const bool is_absent = silent_ns >= worker->uplink.silence_ns;
+
+    if (is_absent && !is_alone(worker))
+        log_loss(worker, RDT_CLOSED_DEAD);
+    if (!is_absent && worker->is_absent) {
+        actions_event(uplink->out, EVENT_RETURNED, "coordinator");
+        worker->refusal[0] = '\0';
+    }
+    worker->is_absent = is_absent;
+    worker->watch_at = uplink->now + (silent_ns < search_ns ? search_ns - silent_ns : watch_ns);
+    return silent_ns >= search_ns;
+}
+
+static void find_coordinator(struct worker *worker)
+{
+    struct dialer *dialer = &worker->dialer;
+    const bool is_idle = worker->state == WORKER_IDLE;
+
+    if (worker->state == WORKER_CLOSING)
+        return;
+    const bool is_wanted = is_idle ? worker->uplink.jobs == 0 : watch_coordinator(worker);
+
+    if (is_idle && is_wanted && worker->is_job_over)
+        close_job(worker);
+    if (dialer->state != DIALER_CONNECTED) {
+        if (is_wanted)
+            dialer_advance(dialer);
+    } else if (!is_wanted) {
+        dialer_drop(dialer);
+    } else if (is_idle) {
+        join(worker);
+    } else if (is_superseded(worker)) {
+        if (!is_alone(worker))
+            log_loss(worker, RDT_CLOSED_RESET);
+        disconnect(worker, ACT_ABORT);
+    }
 }
 
 /* ---------- messages ---------- */
@@ -399,6 +468,8 @@ static void on_welcome(struct worker *worker, const struct input *input)
         return;
     }
     worker->uplink.id = input->head.count;
+    set_dead(worker, worker->uplink.conn,
+             worker->uplink.silence_ns + MESSAGE_ABSENCE_MS * millisecond_ns);
     worker->refusal[0] = '\0';
     worker->welcome = input->head;
     worker->welcome.body_len = (uint32_t)input->body_len;
@@ -438,9 +509,9 @@ static void on_refuse(struct worker *worker, const struct input *input)
     if (!body_refuse_decode(reason, input->body, input->body_len))
         return;
     text_format(worker->refusal, sizeof worker->refusal, "refused by the coordinator at %s: %s",
-                worker->peer_text, reason);
+                worker->dialer.addr_text, reason);
     if (for_good && !holds_work)
-        worker_leave(worker, WORKER_NOT_STARTED, worker->refusal);
+        end_run(worker, input->head.run_id, WORKER_NOT_STARTED, worker->refusal);
     else
         worker_give_up(worker, worker->refusal);
 }
@@ -457,6 +528,11 @@ static void on_message(struct worker *worker, const struct input *input)
         on_refuse(worker, input);
         return;
     }
+    if (kind == MSG_TIMEOUT) {
+        if (worker->state == WORKER_JOINING && input->head.count > MESSAGE_SILENCE_MS)
+            worker->uplink.silence_ns = input->head.count * millisecond_ns;
+        return;
+    }
     if (kind == MSG_DRAIN) {
         worker->drained = true;
         if (worker->stop_at == 0)
@@ -468,7 +544,7 @@ static void on_message(struct worker *worker, const struct input *input)
     if (kind == MSG_BYE && worker->stop_at != 0)
         return;
     if (kind == MSG_BYE) {
-        worker_leave(worker, WORKER_DONE, "the run is over");
+        end_run(worker, input->head.run_id, WORKER_DONE, "the run is over");
         return;
     }
     if (worker->state == WORKER_SETUP)
@@ -488,7 +564,7 @@ static void on_prepared(struct worker *worker)
     const struct body_ready ready = worker->job_type->start(worker->job_state);
 
     set_state(worker, WORKER_READY);
-    worker->retry_ns = second_ns;
+    dialer_reset_pause(&worker->dialer);
     send_message(worker, (struct message){.kind = MSG_READY},
                  body_ready_encode(&ready, worker->body));
 }
@@ -517,28 +593,43 @@ static void on_computed(struct worker *worker, const struct input *input)
 
 /* ---------- steps ---------- */
 
-static bool is_coordinator(struct worker *worker, const struct input *input)
+static bool is_uplink(const struct worker *worker, const struct input *input)
 {
-    if (peers_link(&worker->peering.peers, input->conn))
-        return false;
-    if (worker->state == WORKER_CONNECTING)
-        return input->kind != IN_MESSAGE && !input->incoming &&
-               rdt_addr_equal(&input->peer, peer_of(worker));
     return worker->state != WORKER_IDLE && step_same_conn(worker->uplink.conn, input->conn);
+}
+
+static void on_uplink(struct worker *worker, const struct input *input)
+{
+    if (input->kind == IN_CLOSED) {
+        on_closed(worker, input);
+    } else if (input->kind == IN_MOVED) {
+        worker->uplink.addr = input->peer;
+        dialer_add_address(&worker->dialer, &input->peer);
+    } else if (input->kind == IN_MESSAGE && worker->state != WORKER_CLOSING) {
+        watch_coordinator(worker);
+        on_message(worker, input);
+    }
+}
+
+static void on_peer(struct worker *worker, const struct input *input)
+{
+    if (input->kind == IN_CONNECTED && worker->uplink.silence_ns > search_ns)
+        set_dead(worker, input->conn, worker->uplink.silence_ns);
+    if (input->kind != IN_MOVED && peering_on_input(&worker->peering, input))
+        on_message(worker, input);
 }
 
 static void on_network(struct worker *worker, const struct input *input)
 {
-    if (!is_coordinator(worker, input)) {
-        if (peering_on_input(&worker->peering, input))
-            on_message(worker, input);
-    } else if (input->kind == IN_CONNECTED) {
-        on_connected(worker, input);
-    } else if (input->kind == IN_CLOSED) {
-        on_closed(worker, input);
-    } else if (worker->state != WORKER_CLOSING) {
-        on_message(worker, input);
-    }
+    if (is_uplink(worker, input))
+        on_uplink(worker, input);
+    else if (peers_link(&worker->peering.peers, input->conn) ||
+             !dialer_owns(&worker->dialer, input))
+        on_peer(worker, input);
+    else if (input->kind == IN_CONNECTED)
+        dialer_on_connected(&worker->dialer, input);
+    else if (input->kind == IN_CLOSED)
+        on_dial_closed(worker, input);
 }
 
 static void dispatch(struct worker *worker, const struct input *input)
@@ -550,6 +641,7 @@ static void dispatch(struct worker *worker, const struct input *input)
     case IN_CONNECTED:
     case IN_CLOSED:
     case IN_MESSAGE:
+    case IN_MOVED:
         on_network(worker, input);
         break;
     case IN_RELEASED:
@@ -560,8 +652,6 @@ static void dispatch(struct worker *worker, const struct input *input)
         break;
     case IN_COMPUTED:
         on_computed(worker, input);
-        break;
-    case IN_MOVED:
         break;
     case IN_STOP:
         on_stop(worker);
@@ -584,9 +674,8 @@ static void assert_invariants(const struct worker *worker)
 {
     const struct uplink *uplink = &worker->uplink;
     const enum worker_state state = worker->state;
-    const bool is_connected = state != WORKER_IDLE && state != WORKER_CONNECTING;
-    const bool is_joining =
-        state == WORKER_CONNECTING || state == WORKER_JOINING || state == WORKER_SETUP;
+    const bool is_connected = state != WORKER_IDLE;
+    const bool is_joining = state == WORKER_JOINING || state == WORKER_SETUP;
 
     assert(is_connected == (uplink->conn.generation != 0));
     assert(is_connected || uplink->id == 0);
@@ -594,7 +683,7 @@ static void assert_invariants(const struct worker *worker)
     assert(state != WORKER_PREPARING || uplink->jobs == 1);
     assert(worker->job_type || (is_alone(worker) && uplink->jobs == 0));
     assert(worker->stop_at == 0 || state == WORKER_READY || state == WORKER_CLOSING);
-    assert(worker->tried < worker->config->peers_count);
+    assert(is_connected || !worker->is_absent);
 }
 
 void worker_step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
@@ -604,8 +693,14 @@ void worker_step(void *state, const struct input *input, uint64_t now_ns, struct
     worker->uplink.out = out;
     worker->uplink.ep = input->ep;
     worker->uplink.now = now_ns;
+    /* A node that was paused must learn that the coordinator is back before its wait ends. */
+    if (input->kind == IN_TIME && worker->is_absent && worker->state != WORKER_CLOSING)
+        watch_coordinator(worker);
     dispatch(worker, input);
-    if (!worker->exiting && worker->stop_at != 0 && now_ns >= worker->stop_at)
+    if (!worker->exiting && worker->begun)
+        find_coordinator(worker);
+    if (!worker->exiting && worker->stop_at != 0 &&
+        (now_ns >= worker->stop_at || worker->is_absent))
         stop_now(worker);
     if (worker->exiting)
         return;
@@ -613,10 +708,20 @@ void worker_step(void *state, const struct input *input, uint64_t now_ns, struct
     if (worker->state == WORKER_READY && worker->job_type->advance)
         worker_give_up(worker, worker->job_type->advance(worker->job_state));
     meter_set_activity(&worker->uplink.meter, activity_of(worker), now_ns);
-    if (worker->reporter.has_sample && worker->state == WORKER_READY)
+    if (worker->reporter.has_sample && worker->state == WORKER_READY && !worker->is_absent)
         reporter_send(&worker->reporter, &worker->uplink, &worker->peering.peers);
     worker->reporter.has_sample = false;
+    /* The host is about to end the process, but this message may still fit. */
+    if (out->failed && worker->uplink.id != 0)
+        send_leave(worker, LEAVE_NO_MEMORY, NULL);
     assert_invariants(worker);
+}
+
+static uint64_t search_deadline(const struct worker *worker)
+{
+    if (worker->state == WORKER_IDLE)
+        return worker->uplink.jobs == 0 ? dialer_deadline(&worker->dialer) : UINT64_MAX;
+    return worker->state != WORKER_CLOSING && worker->uplink.ep ? worker->watch_at : UINT64_MAX;
 }
 
 uint64_t worker_deadline(const void *state)
@@ -632,8 +737,8 @@ uint64_t worker_deadline(const void *state)
         return 0;
     if (is_alone(worker) && patience_ends(worker) < deadline)
         deadline = patience_ends(worker);
-    if (worker->state == WORKER_IDLE && worker->uplink.jobs == 0 && worker->retry_at < deadline)
-        deadline = worker->retry_at;
+    if (search_deadline(worker) < deadline)
+        deadline = search_deadline(worker);
     return worker->stop_at != 0 && worker->stop_at < deadline ? worker->stop_at : deadline;
 }
 

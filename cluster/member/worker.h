@@ -7,8 +7,11 @@
  * connections to the coordinator and to peers, and passes everything else to its job (job.h).  No
  * clock, socket, file or thread; reading data and computing happen on the compute thread.
  *
- *     idle -> connecting -> joining -> (setup) -> preparing -> ready -> exit
- *       ^------------------------ connection lost ---------------'
+ *     idle -> joining -> (setup) -> preparing -> ready -> exit
+ *       ^--------------- connection lost ----------'
+ *
+ * A silent coordinator keeps its connection for minutes, and the job continues.  Meanwhile the
+ * dialer (dialer.h) looks for it: if only a new connection gets answers, that replaces the old one.
  */
 
 #include <cluster/member/config.h>

@@ -17,6 +17,9 @@ enum { MESSAGE_HEADER = 64, MESSAGE_VERSION = 1 };
 /* The version of everything after JOIN; `first` of JOIN and WELCOME.  Release 0.1.0 sends 0. */
 enum { MESSAGE_PROTOCOL = 5 };
 
+/* Silence after which a member is absent, by default; and for how long it may then return. */
+enum { MESSAGE_SILENCE_MS = 2500, MESSAGE_ABSENCE_MS = 300000 };
+
 enum message_kind {
     MSG_JOIN = 1,        /* node: who I am (body: instance, name, threads) */
     MSG_WELCOME = 2,     /* coordinator: the run (body: model, data, seed ...) */
@@ -58,6 +61,7 @@ enum message_kind {
     MSG_FED_IDLE = 107,    /* node: the task has been abandoned */
     MSG_METRICS = 120,     /* node: what it has measured, about once a second */
     MSG_DRAIN = 121,       /* coordinator: leave as after a signal */
+    MSG_TIMEOUT = 122,     /* coordinator: cluster.dead_ms is `count` */
 
     MSG_INSPECT = 130,   /* --doctor: asks for the job's description without joining */
     MSG_INSPECTED = 131, /* coordinator: its version, and how much may be probed */
@@ -83,7 +87,11 @@ enum message_purpose {
 };
 
 /* Why a node leaves: `aux` of LEAVE. */
-enum message_leave { LEAVE_SIGNAL = 0, LEAVE_DECLINED = 2 /* body: text */ };
+enum message_leave {
+    LEAVE_SIGNAL = 0,
+    LEAVE_DECLINED = 2, /* body: text */
+    LEAVE_NO_MEMORY = 3 /* body: text, or none */
+};
 
 /* Channels of a connection, most urgent first.  Control and stream are ordered; bulk is not. */
 enum { CHANNEL_CONTROL = 0, CHANNEL_BULK = 1, CHANNEL_STREAM = 2, CHANNELS };

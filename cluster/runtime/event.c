@@ -19,6 +19,8 @@ const struct event_type event_types[EVENT_KINDS] = {
     [EVENT_JOINED] = {.name = "joined", .printed = PRINTED_ONCE_STARTED},
     [EVENT_LEFT] = {.name = "left", .printed = PRINTED_ALWAYS},
     [EVENT_LOST] = {.name = "lost", .printed = PRINTED_ALWAYS},
+    [EVENT_RETURNED] = {.name = "returned", .printed = PRINTED_ALWAYS},
+    [EVENT_MOVED] = {.name = "moved"},
     [EVENT_REFUSED] = {.name = "refused", .printed = PRINTED_ALWAYS},
     [EVENT_DROPPED] = {.name = "dropped"},
     [EVENT_DRAINING] = {.name = "draining"},

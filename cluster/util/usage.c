@@ -98,3 +98,17 @@ void usage_read(struct usage *usage, const char *root)
         usage->free_bytes = fmax(usage->limit_bytes - usage->resident_bytes, 0);
     read_energy(usage, root);
 }
+
+double usage_oom_kills(const char *root)
+{
+    char path[PATH_BYTES], line[128];
+    double count = (double)NAN;
+
+    text_format(path, sizeof path, "%s/proc/vmstat", root);
+    FILE *file = fopen(path, "re");
+    while (file && isnan(count) && fgets(line, sizeof line, file))
+        count = number_after(line, "oom_kill ");
+    if (file)
+        fclose(file);
+    return count;
+}

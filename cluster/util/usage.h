@@ -23,4 +23,7 @@ struct usage {
 /* `root` is prepended to every path: "" for the running system. */
 void usage_read(struct usage *usage, const char *root);
 
+/* Processes that the kernel has killed for lack of memory since it started; NAN: unknown. */
+double usage_oom_kills(const char *root);
+
 #endif

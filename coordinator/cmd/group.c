@@ -19,7 +19,6 @@
 enum {
     DEFAULT_WAIT_S = 24 * 3600,
     STUCK_S = 60,
-    NS_PER_MS = 1000000,
     MARKER_WITHIN = 128 /* bytes */
 };
 
@@ -142,12 +141,12 @@ static int coordinate(struct group_run *run, const struct args *args, char why[C
     const struct config_cluster cluster = {
         .nodes = args->has_nodes && !run->is_restart ? args->nodes : 1,
         .wait_s = args->has_wait ? args->wait_s : DEFAULT_WAIT_S,
+        .dead_ms = given.dead_ms,
         .stuck_s = STUCK_S};
     const struct lifecycle_config lifecycle = driver_lifecycle(&run->remote, &cluster);
     struct driver driver = {.life = &run->job.life,
                             .config = &run->remote,
                             .nodes = &(struct standalone){.count = 0},
-                            .dead_ns = (uint64_t)given.dead_ms * NS_PER_MS,
                             .progress = &run->progress,
                             .monitor = run->monitor,
                             .context = run,

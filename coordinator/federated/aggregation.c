@@ -13,15 +13,16 @@ static void begin_stage(struct aggregation *aggregation)
     struct members *members = config->members;
     struct secagg_message request;
 
-    aggregation->awaited = aggregation->answers = 0;
+    aggregation->awaited = aggregation->absent = aggregation->answers = 0;
     aggregation->until_ns = members->now + config->deadline_ns;
     aggregation->began_unmasking = server && secagg_server_stage(server) == SECAGG_UNMASK;
     for (uint32_t i = 0; i < config->params.client_count; i++) {
         struct participant *participant = &aggregation->cohort[i];
-        const struct member *member = members_by_id(members, participant->id);
+        const struct member *member = members_ready_by_id(members, participant->id);
 
         participant->is_awaited = member && (!server || secagg_server_is_waiting(server, i));
         aggregation->awaited += participant->is_awaited;
+        aggregation->absent += participant->is_awaited && member->absent;
         if (participant->is_awaited && server) {
             secagg_server_request(server, i, &request);
             actions_copy_body(members->out, member_send(members, member, head), request.bytes,
@@ -122,14 +123,30 @@ void aggregation_on_lost(struct aggregation *aggregation, const struct member *m
     if (participant) {
         participant->is_awaited = false;
         aggregation->awaited--;
+        aggregation->absent -= member->absent;
     }
+}
+
+void aggregation_on_presence(struct aggregation *aggregation, const struct member *member)
+{
+    if (!find_awaited(aggregation, member))
+        return;
+    if (member->absent)
+        aggregation->absent++;
+    else
+        aggregation->absent--;
+    assert(aggregation->absent <= aggregation->awaited);
 }
 
 static bool is_stage_over(const struct aggregation *aggregation)
 {
+    const struct members *members = aggregation->config.members;
     const uint32_t threshold = aggregation->config.params.threshold;
+    /* Neither this sum nor a new attempt could succeed without them. */
+    const bool needs_absent = aggregation->answers < threshold && members->able < threshold;
 
-    return aggregation->awaited == 0 || aggregation->config.members->now >= aggregation->until_ns ||
+    return (aggregation->awaited == aggregation->absent && !needs_absent) ||
+           members->now >= aggregation->until_ns ||
            aggregation->answers + aggregation->awaited < threshold ||
            (aggregation->began_unmasking && aggregation->answers >= threshold);
 }

@@ -3,7 +3,8 @@
 #define COORDINATOR_FEDERATED_AGGREGATION_H
 
 /* Collects a cohort's answers to one task and sums them, in the clear or by secure aggregation.
- * Every stage ends when all have answered or left, or at its deadline. */
+ * Every stage ends when all have answered, left or are absent, or at its deadline.  The answer of a
+ * node that returns before then counts. */
 
 #include <cluster/proto/federated.h>
 #include <cluster/runtime/pieces.h>
@@ -33,6 +34,7 @@ struct aggregation {
     } cohort[MEMBERS_MAX];
     uint16_t places[MEMBERS_MAX]; /* in the cohort, by member index */
     uint32_t awaited, answers;    /* in this stage */
+    uint32_t absent;              /* of the awaited */
     uint32_t inputs;
     uint64_t until_ns;
     uint64_t bytes; /* received */
@@ -52,6 +54,9 @@ void aggregation_close(struct aggregation *aggregation);
 enum pieces_status aggregation_on_message(struct aggregation *aggregation,
                                           const struct member *member, const struct input *input);
 void aggregation_on_lost(struct aggregation *aggregation, const struct member *member);
+
+/* After member->absent has changed. */
+void aggregation_on_presence(struct aggregation *aggregation, const struct member *member);
 
 /* Call after every input while it is collecting. */
 void aggregation_advance(struct aggregation *aggregation);

@@ -92,6 +92,17 @@ static void on_member_down(void *job, struct member *member, enum member_end end
     aggregation_on_lost(&fed->aggregation, member);
 }
 
+/* It keeps its task.  If that was cancelled meanwhile, its time to confirm starts on its return. */
+static void on_presence(void *job, struct member *member, char *details)
+{
+    struct federation *fed = job;
+
+    text_append(details, ACTION_TEXT_MAX, " step=%" PRIu64, fed->life.step);
+    fed->roster.rows[fed->roster.nodes[member->idx].row].lost = member->absent;
+    fed->sites.entries[member->idx].cancelled_ns = fed->life.members.now;
+    aggregation_on_presence(&fed->aggregation, member);
+}
+
 static void on_start(void *job)
 {
     struct federation *fed = job;
@@ -128,6 +139,8 @@ static const struct job_type federated = {
     .welcome = on_welcome,
     .member_up = on_member_up,
     .member_down = on_member_down,
+    .member_absent = on_presence,
+    .member_returned = on_presence,
     .start = on_start,
     .message = on_message,
     .run = round_run,

@@ -216,7 +216,7 @@ static void release_cohort(struct federation *fed, bool counts)
     struct members *members = &fed->life.members;
 
     for (uint32_t i = 0; i < aggregation->config.params.client_count; i++) {
-        const struct member *member = members_by_id(members, aggregation->cohort[i].id);
+        const struct member *member = members_ready_by_id(members, aggregation->cohort[i].id);
 
         if (!member)
             continue;
@@ -226,7 +226,7 @@ static void release_cohort(struct federation *fed, bool counts)
             continue;
         }
         sites_cancel(&fed->sites, member);
-        if (counts || members->now >= aggregation->until_ns)
+        if (!member->absent && (counts || members->now >= aggregation->until_ns))
             actions_event(members->out, EVENT_STRAGGLER,
                           "node=%s round=%" PRIu32 " task=%s reason=deadline", member->name,
                           round_of(fed) + 1, task_names[fed->task]);

@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 
+static const uint64_t millisecond_ns = 1000000;
 static const uint64_t second_ns = 1000000000;
 static const uint64_t goodbye_ns = 1000000000;
 static const uint64_t tick_every_ns = 100000000;
@@ -16,6 +17,7 @@ void lifecycle_init(struct lifecycle *life, const struct lifecycle_config *confi
 {
     assert(config->nodes >= 1 || config->needs_no_nodes);
     assert(config->nodes <= COORD_NODES_MAX);
+    assert(!type->member_absent == !type->member_returned);
     life->config = *config;
     if (config->min_nodes == 0 || config->needs_no_nodes)
         life->config.min_nodes = !config->needs_no_nodes;
@@ -30,6 +32,13 @@ static bool has_started(const struct lifecycle *life)
 }
 
 /* ---------- members ---------- */
+
+static uint64_t silence_limit_ns(const struct lifecycle *life)
+{
+    const uint64_t given_ns = life->config.members.silence_ns;
+
+    return given_ns > 0 ? given_ns : MESSAGE_SILENCE_MS * millisecond_ns;
+}
 
 static void record_members(struct lifecycle *life, uint32_t preparing)
 {
@@ -52,6 +61,10 @@ static void on_joined(struct lifecycle *life, struct member *member)
         actions_event(members->out, EVENT_JOINING,
                       "node=%s instance=%016" PRIx64 " threads=%" PRIu32, member->name,
                       member->instance, member->threads);
+    if (silence_limit_ns(life) != MESSAGE_SILENCE_MS * millisecond_ns)
+        member_send(members, member,
+                    (struct message){.kind = MSG_TIMEOUT,
+                                     .count = (uint32_t)(silence_limit_ns(life) / millisecond_ns)});
     life->type->welcome(life->job, member, member_send(members, member, head));
     /* Reading large data takes a while, and would look like a missing node. */
     if (life->phase == LIFECYCLE_GATHER && members->able + preparing >= life->config.nodes)
@@ -75,11 +88,32 @@ static void on_ready(struct lifecycle *life, struct member *member, const struct
     if (!life->type->member_up(life->job, member, ready, details))
         return;
     member_accept(members, member);
+    if (life->type->member_absent && members->ep) {
+        struct action *action = actions_add(members->out, ACT_SET_DEAD);
+
+        action->conn = member->conn;
+        action->dead_ns = silence_limit_ns(life) + MESSAGE_ABSENCE_MS * millisecond_ns;
+    }
     if (!life->config.in_process)
         actions_event(members->out, EVENT_JOINED, "node=%s%s nodes=%" PRIu32, member->name, details,
                       members->able);
     record_members(life, 0);
     start_if_gathered(life);
+}
+
+static void log_loss(struct lifecycle *life, const struct member *member, enum member_end end,
+                     const char *details)
+{
+    actions_event(life->members.out, end == MEMBER_LEFT ? EVENT_LEFT : EVENT_LOST,
+                  "node=%s reason=%s%s", member->name, member_end_name(end), details);
+    if (member->was_ready)
+        text_format(life->last_lost, sizeof life->last_lost,
+                    "node %s lost at step %" PRIu64 " (%s)", member->name, life->step,
+                    member_end_name(end));
+    if (end == MEMBER_NO_MEMORY)
+        text_format(life->lacked_memory, sizeof life->lacked_memory, "%s", member->name);
+    if (member->was_ready)
+        record_members(life, 0);
 }
 
 static void on_closed(struct lifecycle *life, struct member *member, enum rdt_closed reason)
@@ -93,13 +127,65 @@ static void on_closed(struct lifecycle *life, struct member *member, enum rdt_cl
         return;
     members->view++;
     life->type->member_down(life->job, member, end, details);
-    actions_event(members->out, end == MEMBER_LEFT ? EVENT_LEFT : EVENT_LOST, "node=%s reason=%s%s",
-                  member->name, member_end_name(end), details);
-    if (state != MEMBER_READY)
-        return;
-    text_format(life->last_lost, sizeof life->last_lost, "node %s lost at step %" PRIu64 " (%s)",
-                member->name, life->step, member_end_name(end));
+    if (member->absent)
+        actions_event(members->out, EVENT_DROPPED, "node=%s reason=%s", member->name,
+                      member_end_name(end));
+    else
+        log_loss(life, member, end, details);
+}
+
+static void on_absent(struct lifecycle *life, struct member *member, uint64_t silence_ns)
+{
+    char details[ACTION_TEXT_MAX] = "";
+
+    member->heard_ns = life->members.now - silence_ns;
+    member_set_absent(&life->members, member, true);
+    life->type->member_absent(life->job, member, details);
+    log_loss(life, member, MEMBER_SILENT, details);
+}
+
+static void on_returned(struct lifecycle *life, struct member *member)
+{
+    struct members *members = &life->members;
+    char details[ACTION_TEXT_MAX] = "";
+
+    member_set_absent(members, member, false);
+    life->type->member_returned(life->job, member, details);
+    actions_event(members->out, EVENT_RETURNED, "node=%s absent_s=%.1f%s nodes=%" PRIu32,
+                  member->name, (double)(members->now - member->heard_ns) / (double)second_ns,
+                  details, members->able);
     record_members(life, 0);
+    start_if_gathered(life);
+}
+
+static void watch_silence(struct lifecycle *life)
+{
+    struct members *members = &life->members;
+
+    for (struct member *member = members->all; member < members->all + members->end; member++) {
+        if (!member_is_ready(member))
+            continue;
+        const uint64_t silence_ns = member_silence_ns(members, member);
+        const bool is_silent = silence_ns >= silence_limit_ns(life);
+
+        if (is_silent && !life->type->member_absent)
+            member_drop(members, member, MEMBER_SILENT);
+        else if (is_silent && !member->absent)
+            on_absent(life, member, silence_ns);
+        else if (!is_silent && member->absent)
+            on_returned(life, member);
+    }
+}
+
+static void on_moved(struct lifecycle *life, struct member *member, const struct rdt_addr *peer)
+{
+    char addr[RDT_ADDR_TEXT_MAX];
+
+    member->peer = *peer;
+    if (!member_is_ready(member))
+        return;
+    rdt_addr_format(peer, addr);
+    actions_event(life->members.out, EVENT_MOVED, "node=%s peer=%s", member->name, addr);
 }
 
 static void on_inspection(struct lifecycle *life, struct member *peer, const struct input *input)
@@ -117,6 +203,8 @@ static void on_message(struct lifecycle *life, struct member *member, const stru
 {
     struct body_ready ready;
 
+    if (member->absent && member_is_ready(member))
+        on_returned(life, member);
     switch (member_heard(&life->members, member, input, &ready)) {
     case MEMBER_NEWS_NONE:
         break;
@@ -137,7 +225,7 @@ static void on_message(struct lifecycle *life, struct member *member, const stru
 static void append_names(const struct members *members, enum member_state state, char *text)
 {
     for (uint32_t i = 0; i < members->end; i++)
-        if (members->all[i].state == state)
+        if (members->all[i].state == state && !members->all[i].absent)
             text_append(text, ACTION_TEXT_MAX, " %s", members->all[i].name);
 }
 
@@ -156,6 +244,8 @@ static void end_gathering(struct lifecycle *life)
         text_append(text, sizeof text, "; still preparing:");
     append_names(members, MEMBER_JOINING, text);
     text_append(text, sizeof text, ")");
+    if (life->lacked_memory[0])
+        text_append(text, sizeof text, "; node %s ran out of memory", life->lacked_memory);
     unreached_append(&life->unreached, members->now, text);
     lifecycle_finish(life, EXIT_NOT_STARTED, text);
 }
@@ -225,7 +315,7 @@ static void dispatch(struct lifecycle *life, const struct input *input)
             on_message(life, member, input);
         break;
     case IN_RELEASED:
-        if (member && member_is_able(member))
+        if (member && member_is_ready(member))
             life->type->released(life->job, member);
         break;
     case IN_COMPUTED:
@@ -233,6 +323,8 @@ static void dispatch(struct lifecycle *life, const struct input *input)
         life->type->computed(life->job);
         break;
     case IN_MOVED:
+        if (member)
+            on_moved(life, member, &input->peer);
         break;
     case IN_STOP:
         if (life->phase != LIFECYCLE_END)
@@ -252,6 +344,7 @@ static void tick(struct lifecycle *life)
     if (was_suspended || life->config.in_process)
         return;
     members_tick(members);
+    watch_silence(life);
     unreached_poll(&life->unreached, members->ep, members->now, members->out);
     if (has_started(life))
         life->type->tick(life->job);

@@ -34,6 +34,12 @@ struct job_type {
     bool (*member_up)(void *job, struct member *member, const struct body_ready *ready,
                       char *details);
     void (*member_down)(void *job, struct member *member, enum member_end end, char *details);
+    /* Optional, but both or neither.  Without them, a silent member loses its connection.  With
+     * them it becomes absent instead: it is not able, but messages in both directions are kept and
+     * bodies stay borrowed.  It returns before its next message, which may answer an old request.
+     * If it does not, member_down follows with member->absent still set. */
+    void (*member_absent)(void *job, struct member *member, char *details);
+    void (*member_returned)(void *job, struct member *member, char *details);
     void (*start)(void *job);
     void (*message)(void *job, struct member *member, const struct input *input);
     void (*released)(void *job, struct member *member);
@@ -68,6 +74,7 @@ struct lifecycle {
     bool computing, failing;
     enum exit_code code;
     char text[ACTION_TEXT_MAX], last_lost[ACTION_TEXT_MAX];
+    char lacked_memory[BODY_NAME_MAX]; /* the last node that ran out of it */
 };
 
 /* On zeroed memory. */

@@ -2,6 +2,7 @@
 #include <coordinator/launch/standalone.h>
 
 #include <cluster/util/text.h>
+#include <cluster/util/usage.h>
 #include <coordinator/job/lifecycle.h>
 
 #include <errno.h>
@@ -143,6 +144,7 @@ int standalone_fork(struct standalone *nodes, const struct args *args, char *why
 
 int standalone_start(struct standalone *nodes, uint16_t port, const char *dir)
 {
+    nodes->oom_kills = usage_oom_kills("");
     for (uint32_t i = 0; i < nodes->count; i++) {
         struct order order = {.port = port};
         ssize_t len;
@@ -210,6 +212,11 @@ bool standalone_lost(struct standalone *nodes, char name[STANDALONE_NAME_MAX], c
             text_format(why, why_cap, "killed by signal %d", WTERMSIG(status));
         else
             text_format(why, why_cap, "exit code %d; see the node's log", WEXITSTATUS(status));
+        if (WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL &&
+            usage_oom_kills("") > nodes->oom_kills) {
+            nodes->oom_kills++;
+            text_append(why, why_cap, ", probably by the kernel for lack of memory");
+        }
         return true;
     }
     return false;

@@ -18,6 +18,7 @@ struct standalone {
     uint32_t count;
     pid_t pids[STANDALONE_MAX];
     int pipes[STANDALONE_MAX]; /* -1: told already */
+    double oom_kills;          /* of this machine that are accounted for */
 };
 
 /* The path of the gradwire-node beside this program.  Negative, with errno: it cannot be run. */

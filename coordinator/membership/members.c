@@ -8,6 +8,11 @@
 
 static const uint64_t refuse_flush_ns = 1000000000;
 static const uint64_t join_ns = 10 * UINT64_C(1000000000); /* from the connection to JOIN */
+static const uint64_t twin_silence_ns = 1000000000;        /* several keep-alives */
+static const uint64_t tick_max_ns = 200000000; /* the rest of a longer one was our own pause */
+static const uint64_t unacked_min_ns = MESSAGE_SILENCE_MS * UINT64_C(1000000); /* above any RTT */
+static const double mebibyte = 1 << 20;
+static const double memory_low = 0.05; /* of what a process could use is still free */
 
 enum {
     STRIKES_BAN = 3,
@@ -33,10 +38,17 @@ struct member *members_find(struct members *members, struct rdt_conn conn)
 
 struct member *members_by_id(struct members *members, uint32_t id)
 {
+    struct member *member = members_ready_by_id(members, id);
+
+    return member && !member->absent ? member : NULL;
+}
+
+struct member *members_ready_by_id(struct members *members, uint32_t id)
+{
     struct member *member = members_entry(members, id);
 
     static_assert((int)MEMBERS_MAX <= (int)ID_STRIDE, "an id holds an index");
-    return member->id == id && member_is_able(member) ? member : NULL;
+    return member->id == id && member_is_ready(member) ? member : NULL;
 }
 
 struct member *members_entry(struct members *members, uint32_t id)
@@ -53,9 +65,23 @@ uint32_t members_in(const struct members *members, enum member_state state)
     return count;
 }
 
-bool member_is_able(const struct member *member)
+bool member_is_ready(const struct member *member)
 {
     return member->state == MEMBER_READY && !member->dropped;
+}
+
+bool member_is_able(const struct member *member)
+{
+    return member_is_ready(member) && !member->absent;
+}
+
+uint64_t member_silence_ns(const struct members *members, const struct member *member)
+{
+    const uint64_t silence_ns = step_silence_ns(members->ep, member->conn, members->now);
+
+    return member->unacked_ns >= unacked_min_ns && member->unacked_ns > silence_ns
+               ? member->unacked_ns
+               : silence_ns;
 }
 
 struct view_peer member_as_peer(const struct member *member, uint32_t rank)
@@ -97,6 +123,19 @@ void member_accept(struct members *members, struct member *member)
     member->state = MEMBER_READY;
     member->was_ready = true;
     members->able++;
+}
+
+void member_set_absent(struct members *members, struct member *member, bool absent)
+{
+    assert(member_is_ready(member));
+    assert(member->absent != absent);
+    members->able -= member_is_able(member);
+    member->absent = absent;
+    if (!absent)
+        member->unacked_ns = 0;
+    members->able += member_is_able(member);
+    members->view++;
+    member_moved(members, member);
 }
 
 /* ---------- turning away ---------- */
@@ -174,6 +213,18 @@ static struct member *twin_of(struct members *members, const struct member *memb
     return NULL;
 }
 
+/* The member that has been absent for longest; NULL: all are present. */
+static struct member *longest_absent(struct members *members)
+{
+    struct member *longest = NULL;
+
+    for (struct member *member = members->all; member < members->all + members->end; member++)
+        if (member_is_ready(member) && member->absent &&
+            (!longest || member->heard_ns < longest->heard_ns))
+            longest = member;
+    return longest;
+}
+
 /* May it become a member?  Else it is refused. */
 static bool is_welcome(struct members *members, struct member *member)
 {
@@ -186,14 +237,17 @@ static bool is_welcome(struct members *members, struct member *member)
         member_refuse(members, member, ban, true);
         return false;
     }
-    if (twin && !rdt_addr_equal(&twin->peer, &member->peer)) {
-        /* Its old connection is about to be found dead, or somebody copied a machine. */
+    if (twin && !rdt_addr_equal(&twin->peer, &member->peer) &&
+        member_silence_ns(members, twin) < twin_silence_ns) {
+        /* Two processes use one identity: a running machine was copied. */
         member_refuse(members, member, "this node is already a member", false);
         return false;
     }
-    if (twin) /* the same socket: it has given its old connection up */
-        member_drop(members, twin, MEMBER_REPLACED);
-    if (taken < COORD_NODES_MAX || twin)
+    struct member *replaced = twin || taken < COORD_NODES_MAX ? twin : longest_absent(members);
+
+    if (replaced)
+        member_drop(members, replaced, twin ? MEMBER_REPLACED : MEMBER_SILENT);
+    if (taken < COORD_NODES_MAX || replaced)
         return true;
     text_format(text, sizeof text, "the run already has the maximum of %d nodes", COORD_NODES_MAX);
     member_refuse(members, member, text, false);
@@ -208,6 +262,11 @@ static enum member_news heard_join(struct members *members, struct member *membe
 
     if (member->state != MEMBER_CONNECTED || !body_join_decode(&join, input->body, input->body_len))
         return MEMBER_NEWS_NONE;
+    /* A node that stays for the next run has declined this one, or was refused. */
+    if (input->head.hash != 0 && input->head.hash == members->config.run_id) {
+        member_dismiss(members, member);
+        return MEMBER_NEWS_NONE;
+    }
     member->instance = join.instance;
     member->threads = join.threads;
     text_format(member->name, sizeof member->name, "%s", join.name);
@@ -240,12 +299,14 @@ static enum member_news heard_ready(struct members *members, struct member *memb
 
 static void heard_leave(struct members *members, struct member *member, const struct input *input)
 {
+    const bool lacks_memory = input->head.aux == LEAVE_NO_MEMORY;
     char reason[BODY_TEXT_MAX];
 
-    if (input->head.aux == LEAVE_DECLINED && member->name[0] &&
+    if ((input->head.aux == LEAVE_DECLINED || lacks_memory) && member->name[0] &&
         body_refuse_decode(reason, input->body, input->body_len))
-        actions_event(members->out, EVENT_REFUSED, "node=%s reason=\"%s\"", member->name, reason);
-    member_drop(members, member, MEMBER_LEFT);
+        actions_event(members->out, lacks_memory ? EVENT_WARNING : EVENT_REFUSED,
+                      "node=%s reason=\"%s\"", member->name, reason);
+    member_drop(members, member, lacks_memory ? MEMBER_NO_MEMORY : MEMBER_LEFT);
 }
 
 static enum member_news heard_metrics(struct members *members, struct member *member,
@@ -323,6 +384,7 @@ const char *member_end_name(enum member_end end)
         [MEMBER_RESTARTED] = "restarted",
         [MEMBER_REPLACED] = "replaced",
         [MEMBER_STUCK] = "stuck",
+        [MEMBER_NO_MEMORY] = "out-of-memory",
     };
 
     return names[end];
@@ -340,6 +402,7 @@ static enum member_end end_for(enum rdt_closed reason)
     case RDT_CLOSED_RESET:
         return MEMBER_RESTARTED;
     case RDT_CLOSED_EXITED:
+        return MEMBER_ENDED;
     case RDT_CLOSED_LOCAL:
     case RDT_CLOSED_TIMEOUT:
     case RDT_CLOSED_REFUSED:
@@ -369,6 +432,19 @@ static void note_conduct(struct members *members, const struct member *member, e
     conduct->why = end;
 }
 
+/* A process that the kernel kills cannot report it, so its last metrics are the only evidence. */
+static void warn_of_low_memory(struct members *members, const struct member *member)
+{
+    const double used = member->metrics[METRIC_RESIDENT_BYTES];
+    const double available = member->metrics[METRIC_FREE_BYTES];
+
+    if (available < memory_low * (used + available))
+        actions_event(members->out, EVENT_WARNING,
+                      "node=%s reason=\"probably killed for lack of memory: it last used %.0f MiB, "
+                      "with %.0f MiB free\"",
+                      member->name, used / mebibyte, available / mebibyte);
+}
+
 enum member_end member_closed(struct members *members, struct member *member,
                               enum rdt_closed reason)
 {
@@ -376,6 +452,8 @@ enum member_end member_closed(struct members *members, struct member *member,
 
     if (member->name[0] && (end != MEMBER_STUCK || member->state == MEMBER_READY))
         note_conduct(members, member, end);
+    if (end == MEMBER_ENDED || end == MEMBER_SILENT)
+        warn_of_low_memory(members, member);
     members->able -= member_is_able(member);
     member->state = MEMBER_FREE;
     member->end = end;
@@ -391,7 +469,7 @@ void members_goodbye(struct members *members, int code, uint64_t flush_ns)
         if (member->state == MEMBER_FREE || member->state == MEMBER_LEAVING)
             continue;
         member_send(members, member, (struct message){.kind = MSG_BYE, .aux = (uint64_t)code});
-        close_member(members, member, flush_ns);
+        close_member(members, member, member->absent ? 0 : flush_ns);
     }
 }
 
@@ -414,8 +492,22 @@ static void note_never_joined(struct members *members, const struct member *memb
     actions_event(members->out, EVENT_DROPPED, "peer=%s reason=never-joined", addr);
 }
 
+static void watch_acks(struct member *member, const struct rdt_stats *stats, uint64_t passed_ns)
+{
+    const uint64_t acks = stats->messages_sent + stats->rtt_smoothed_ns;
+
+    if (acks != member->acks)
+        member->unacked_ns = 0;
+    else if (stats->in_flight_bytes > 0)
+        member->unacked_ns += passed_ns < tick_max_ns ? passed_ns : tick_max_ns;
+    member->acks = acks;
+}
+
 void members_tick(struct members *members)
 {
+    const uint64_t passed_ns = members->now - members->ticked_ns;
+
+    members->ticked_ns = members->now;
     for (size_t i = 0; i < members->end; i++) {
         struct member *member = &members->all[i];
         struct rdt_stats stats;
@@ -433,6 +525,7 @@ void members_tick(struct members *members)
             member_drop(members, member, member->ended ? MEMBER_ENDED : MEMBER_STUCK);
         }
         stats = step_conn_stats(members->ep, member->conn);
+        watch_acks(member, &stats, passed_ns);
         /* Headers do not count, or polling a stalled node would keep it alive. */
         const uint64_t headers = MESSAGE_HEADER * (stats.messages_sent + stats.messages_received);
 

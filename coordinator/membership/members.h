@@ -8,6 +8,8 @@
  *
  *     free -> connected -> joining -> ready -> free
  *                 '-----------'---> leaving -----^
+ *
+ * A ready member may be absent: it is silent, so it gets no work, but it keeps its connection.
  */
 
 #include <cluster/proto/body.h>
@@ -40,7 +42,8 @@ enum member_end {
     MEMBER_ENDED,     /* its process has exited */
     MEMBER_RESTARTED, /* has forgotten the connection */
     MEMBER_REPLACED,  /* by itself, on a new connection */
-    MEMBER_STUCK      /* exceeded the progress timeout */
+    MEMBER_STUCK,     /* exceeded the progress timeout */
+    MEMBER_NO_MEMORY  /* reported that it ran out of memory */
 };
 
 /* What the scheduler has concluded about a member, for the status model. */
@@ -59,8 +62,12 @@ struct member {
     uint32_t threads;
     char name[BODY_NAME_MAX]; /* "" before JOIN */
     bool was_ready;
-    bool dropped; /* its connection is being aborted, for this reason: */
+    bool absent;
+    uint64_t heard_ns; /* absent: when it was last heard */
+    bool dropped;      /* its connection is being aborted, for this reason: */
     enum member_end end;
+    uint64_t acks;             /* changes with every acknowledgement from it */
+    uint64_t unacked_ns;       /* for how long packets to it have been in flight without one */
     uint64_t asked_ns;         /* of its last result or request */
     uint64_t moved_ns;         /* of its last sign of progress */
     uint64_t payload;          /* message bytes in both directions at that time */
@@ -74,7 +81,8 @@ struct member {
 
 struct members_config {
     uint64_t run_id;
-    uint64_t stuck_ns; /* the least progress timeout (patience.h); 0: none */
+    uint64_t stuck_ns;   /* the least progress timeout (patience.h); 0: none */
+    uint64_t silence_ns; /* cluster.dead_ms; 0: MESSAGE_SILENCE_MS */
 };
 
 struct members {
@@ -92,6 +100,7 @@ struct members {
     } conduct[MEMBERS_MAX];
     size_t conduct_count;
     struct patience patience;
+    uint64_t ticked_ns;
 
     /* Of the call in progress. */
     struct actions *out;
@@ -104,13 +113,18 @@ void members_init(struct members *members, const struct members_config *config);
 
 /* NULL: none. */
 struct member *members_find(struct members *members, struct rdt_conn conn);
-struct member *members_by_id(struct members *members, uint32_t id);
+struct member *members_by_id(struct members *members, uint32_t id);       /* if it is able */
+struct member *members_ready_by_id(struct members *members, uint32_t id); /* or absent */
 
 /* The entry that an id was given for, which may be free or reused by now. */
 struct member *members_entry(struct members *members, uint32_t id);
 
 uint32_t members_in(const struct members *members, enum member_state state);
-bool member_is_able(const struct member *member); /* ready and not being dropped */
+bool member_is_ready(const struct member *member); /* and not being dropped; it may be absent */
+bool member_is_able(const struct member *member);  /* ready and present */
+
+/* For how long it has sent nothing or, if only that direction works, acknowledged nothing. */
+uint64_t member_silence_ns(const struct members *members, const struct member *member);
 
 /* What other members need to reach it. */
 struct view_peer member_as_peer(const struct member *member, uint32_t rank);
@@ -134,6 +148,9 @@ enum member_news member_heard(struct members *members, struct member *member,
 void member_accept(struct members *members, struct member *member);
 void member_refuse(struct members *members, struct member *member, const char *reason,
                    bool for_good);
+
+/* Of a ready member.  A change raises the view and restarts its progress timeout. */
+void member_set_absent(struct members *members, struct member *member, bool absent);
 
 /* Closes its connection after delivering what is queued. */
 void member_dismiss(struct members *members, struct member *member);

@@ -12,7 +12,9 @@ struct lifecycle_config driver_lifecycle(struct remote_config *config,
                                          const struct config_cluster *cluster)
 {
     return (struct lifecycle_config){
-        .members = {.run_id = config->run_id, .stuck_ns = cluster->stuck_s * second_ns},
+        .members = {.run_id = config->run_id,
+                    .stuck_ns = cluster->stuck_s * second_ns,
+                    .silence_ns = cluster->dead_ms * (second_ns / 1000)},
         .nodes = config->in_process ? 1 : cluster->nodes,
         .min_nodes = config->in_process ? 1 : cluster->min_nodes,
         .wait_ns = cluster->wait_s * second_ns,
@@ -93,7 +95,8 @@ int driver_open(struct driver *driver, char *why, size_t cap)
 
     if (driver->config->in_process)
         return 0;
-    if (remote_listen(&driver->host, driver->config, &client, driver->dead_ns, why, cap) < 0)
+    if (remote_listen(&driver->host, driver->config, &client,
+                      driver->life->config.members.silence_ns, why, cap) < 0)
         return EXIT_NOT_STARTED;
     local = host_local(driver->host);
     rdt_addr_format(&local, addr);

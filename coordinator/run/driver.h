@@ -17,7 +17,6 @@ struct driver {
     const struct remote_config *config;
     struct standalone *nodes; /* forked, not yet started */
     const char *logs;         /* directory for their output */
-    uint64_t dead_ns;         /* 0: rdt's default */
     struct in_process_config in_process;
     struct progress *progress;
     struct monitor *monitor; /* NULL: none */

@@ -220,7 +220,6 @@ static int start(struct training *training, struct remote_config *config, struct
                                        .config = config,
                                        .nodes = nodes,
                                        .logs = session->dir.path,
-                                       .dead_ns = setup->config.cluster.dead_ms * UINT64_C(1000000),
                                        .progress = &session->progress,
                                        .monitor = session->monitor,
                                        .in_process = {.threads = args_threads(session->args),

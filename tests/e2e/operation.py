@@ -65,7 +65,8 @@ def b06_addresses():
         name = "no-such..invalid:7000"  # the resolver rejects an empty label without a query
         run = place.coordinator("train", "run.json", "--out", "a", "--listen", name)
         one_line(finish(run, expect=3)[1], "no-such..invalid")
-        one_line(finish(place.start(NODE, "--join", name), expect=3)[1], "no-such..invalid")
+        error = finish(place.start(NODE, "--join", name, "--wait", 1), expect=3)[1]
+        one_line(error, "no coordinator at no-such..invalid:7000 within 1 s", "cannot resolve")
         for word in ("nonsense", "127.0.0.1", "127.0.0.1:", "::1"):
             one_line(finish(place.start(NODE, "--join", word), expect=2)[1], word, "HOST:PORT")
             run = place.coordinator("train", "run.json", "--out", "a", "--listen", word)

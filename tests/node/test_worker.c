@@ -106,6 +106,7 @@ START_TEST(worker__coordinator_of_another_version_is_an_end)
 }
 END_TEST
 
+/* Only a refusal shows that the attempts cost the coordinator something. */
 START_TEST(worker__tries_again_ever_more_slowly)
 {
     static const uint64_t pauses[] = {1, 2, 4, 5, 5};
@@ -113,9 +114,12 @@ START_TEST(worker__tries_again_ever_more_slowly)
     open_bench();
     tick();
     for (size_t i = 0; i < sizeof pauses / sizeof *pauses; i++) {
-        feed((struct input){.kind = IN_CLOSED, .reason = RDT_CLOSED_TIMEOUT});
-        ck_assert_uint_eq(worker_deadline(bench.worker), bench.now + pauses[i] * second);
-        bench.now += pauses[i] * second;
+        const uint64_t pause_ns = _i ? pauses[i] * second : second;
+
+        feed((struct input){.kind = IN_CLOSED,
+                            .reason = _i ? RDT_CLOSED_REFUSED : RDT_CLOSED_TIMEOUT});
+        ck_assert_uint_eq(worker_deadline(bench.worker), bench.now + pause_ns);
+        bench.now += pause_ns;
         tick();
         ck_assert_ptr_nonnull(did(ACT_CONNECT));
     }
@@ -301,7 +305,7 @@ int main(void)
     tcase_add_test(tcase, worker__is_ready_when_the_run_is_prepared);
     tcase_add_loop_test(tcase, worker__refuses_a_run_whose_samples_make_no_sense, 0, 4);
     tcase_add_test(tcase, worker__evaluates_test_leaves);
-    tcase_add_test(tcase, worker__tries_again_ever_more_slowly);
+    tcase_add_loop_test(tcase, worker__tries_again_ever_more_slowly, 0, 2);
     tcase_add_test(tcase, worker__patience_ends);
     tcase_add_test(tcase, worker__coordinator_of_another_version_is_an_end);
     tcase_add_test(tcase, worker__lost_coordinator_starts_patience_anew);

@@ -5,7 +5,7 @@
 #include <rdt/core/endpoint/endpoint.h>
 #include <rdt/core/util/bytes.h>
 
-static const uint64_t dead_ns = 2500000000; /* rdt's default */
+static const uint64_t default_dead_ns = 2500000000; /* rdt's default */
 
 static void fault(struct watch *watch, const char *text)
 {
@@ -56,6 +56,8 @@ void watch_action(struct watch *watch, const struct action *action)
 {
     const void *lent = action->owned ? NULL : action->body;
 
+    if (action->kind == ACT_SET_DEAD)
+        watch->dead_ns[action->conn.slot] = action->dead_ns;
     if (action->kind != ACT_SEND || !action->user)
         return;
     if (watch->loans_count == WATCH_LOANS_MAX) {
@@ -89,6 +91,8 @@ static void on_released(struct watch *watch, const struct input *input)
 static void on_closed(struct watch *watch, const struct input *input, uint64_t now_ns)
 {
     const uint64_t silence = now_ns - watch->heard_ns[input->conn.slot];
+    const uint64_t own_ns = watch->dead_ns[input->conn.slot];
+    const uint64_t dead_ns = own_ns > 0 ? own_ns : default_dead_ns;
 
     for (size_t i = 0; i < watch->loans_count; i++)
         if (same(watch->loans[i].conn, input->conn))
@@ -106,6 +110,8 @@ void watch_input(struct watch *watch, const struct input *input, uint64_t now_ns
 {
     if (input->kind == IN_RELEASED)
         on_released(watch, input);
+    else if (input->kind == IN_CONNECTED)
+        watch->dead_ns[input->conn.slot] = 0;
     else if (input->kind == IN_CLOSED)
         on_closed(watch, input, now_ns);
 }

@@ -31,6 +31,7 @@ struct watch {
     size_t loans_count;
     struct watch_loan *loans;       /* (WATCH_LOANS_MAX); the member owns them */
     uint64_t heard_ns[WATCH_SLOTS]; /* something valid, by slot of the connection */
+    uint64_t dead_ns[WATCH_SLOTS];  /* from ACT_SET_DEAD; 0: the default */
     uint64_t stalled_ns;            /* it did not run for so long at once */
     bool all_valid; /* spares counting valid datagrams, which is linear in the connections */
     uint64_t deaths, releases;

@@ -69,18 +69,13 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
 {
     const bool waits = options->wait_ms > 0 && options->wait_ms < INT64_MAX / NS_PER_MS;
     char why[ERROR_TEXT_MAX];
-    const int count =
-        host_resolve(worker->peers, WORKER_PEERS_MAX, options->coordinator, why, sizeof why);
 
-    if (count < 0)
-        return error_set(count == RDT_EINVAL ? GRADWIRE_EINVAL : GRADWIRE_EPEER, "%s", why);
-    if (worker->peers[0].port == 0)
-        return error_set(GRADWIRE_EINVAL, "%s: invalid port 0 (allowed: 1 to 65535)",
-                         options->coordinator);
-    worker->peers_count = (size_t)count;
+    if (!worker_config_set_coordinator(worker, options->coordinator, why, sizeof why))
+        return error_set(GRADWIRE_EINVAL, "%s", why);
     worker->wait_ns = waits ? (uint64_t)options->wait_ms * NS_PER_MS : UINT64_MAX;
     *host = (struct host_config){.listen = true,
                                  .is_embedded = true,
+                                 .handshake_ns = worker->resolver ? worker_handshake_ns : 0,
                                  .connections_max = PEERING_CONNECTIONS_MAX,
                                  .impaired = options->impair,
                                  .key = options->key_file ? key : NULL};

@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: MIT */
+
+/* For pthread_sigmask. */
+#define _GNU_SOURCE
+
+#include <cluster/runtime/lookup.h>
+
+#include <cluster/util/text.h>
+#include <rdt/uring.h>
+
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+
+/* getaddrinfo cannot be cancelled, so the thread is detached and the last user frees this. */
+struct lookup {
+    atomic_int users;
+    char text[LOOKUP_TEXT_MAX];
+    struct lookup_result result;
+};
+
+static void release(struct lookup *lookup)
+{
+    if (atomic_fetch_sub(&lookup->users, 1) == 1)
+        free(lookup);
+}
+
+static void *resolve(void *arg)
+{
+    struct lookup *lookup = arg;
+    struct lookup_result *result = &lookup->result;
+    const int count =
+        rdt_resolve(result->addrs, LOOKUP_ADDRS_MAX, lookup->text, result->why, sizeof result->why);
+
+    result->count = count > 0 ? (size_t)count : 0;
+    release(lookup);
+    return NULL;
+}
+
+static struct lookup *open_lookup(const char *text)
+{
+    struct lookup *lookup = calloc(1, sizeof *lookup);
+    sigset_t all, before;
+    pthread_t thread;
+
+    if (!lookup)
+        return NULL;
+    atomic_init(&lookup->users, 2);
+    text_format(lookup->text, sizeof lookup->text, "%s", text);
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    const int err = pthread_create(&thread, NULL, resolve, lookup);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (err != 0) {
+        free(lookup);
+        return NULL;
+    }
+    pthread_detach(thread);
+    return lookup;
+}
+
+static bool poll_lookup(struct lookup *lookup, struct lookup_result *out)
+{
+    if (atomic_load(&lookup->users) > 1)
+        return false;
+    *out = lookup->result;
+    return true;
+}
+
+const struct resolver system_resolver = {open_lookup, poll_lookup, release};

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_LOOKUP_H
+#define CLUSTER_LOOKUP_H
+
+/* Resolves a name in the background.  A step function polls for the result, so it never blocks. */
+
+#include <rdt/rdt.h>
+
+enum { LOOKUP_ADDRS_MAX = 8, LOOKUP_TEXT_MAX = 264, LOOKUP_WHY_MAX = 200 };
+
+struct lookup_result {
+    struct rdt_addr addrs[LOOKUP_ADDRS_MAX];
+    size_t count; /* 0: it failed, and `why` explains */
+    char why[LOOKUP_WHY_MAX];
+};
+
+struct lookup; /* opaque */
+
+struct resolver {
+    struct lookup *(*open)(const char *text); /* "HOST:PORT"; NULL: no memory or no thread */
+    bool (*poll)(struct lookup *lookup, struct lookup_result *out); /* false: not finished */
+    void (*close)(struct lookup *lookup);                           /* at any time; never waits */
+};
+
+/* Asks the C library, on a thread for each lookup. */
+extern const struct resolver system_resolver;
+
+#endif
