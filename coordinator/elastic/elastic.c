@@ -416,14 +416,16 @@ static bool is_measured(struct elastic *job)
     return true;
 }
 
+/* The last view must be current, because its rank 0 is the member that saves the result. */
 static bool is_complete(struct elastic *job)
 {
     const struct group_member *first = table_next(&job->table, NULL);
 
     for (const struct group_member *at = first; at; at = table_next(&job->table, at))
-        if (!at->report.is_finished || !history_equal(at->report.history, first->report.history))
+        if (!at->report.is_finished || at->report.installed != job->view ||
+            !history_equal(at->report.history, first->report.history))
             return false;
-    return first;
+    return first && job->phase != ELASTIC_HALTING && job->wanted < CHANGE_NOW;
 }
 
 /* A member that has finished stays until it holds up another, or until all active ones have. */

@@ -158,6 +158,7 @@ struct gradwire_elastic_status {
     double loss;                 /* mean over the group in the latest update; NaN: none yet */
 };
 
+/* Once the run is complete, exactly one member is active with rank 0, and can save the result. */
 GRADWIRE_API int gradwire_elastic_status(struct gradwire_elastic *member,
                                          struct gradwire_elastic_status *out);
 

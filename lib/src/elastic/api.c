@@ -333,12 +333,14 @@ int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task 
 
 static void describe_view(const struct participant *p, struct gradwire_elastic_status *status)
 {
+    /* A member that has finished keeps its last role when the coordinator leaves. */
+    const bool has_view = p->view_number != 0 || (p->caller.is_finished && p->views > 0);
     const struct elastic_view *view = &p->view;
     const uint64_t share = view->rank < view->size ? view->members[view->rank].share : 0;
     const uint64_t samples = view->is_local ? share : share * view->micro_batch;
 
     status->view = p->view_number;
-    status->role = p->view_number == 0        ? GRADWIRE_ROLE_WAITING
+    status->role = !has_view                  ? GRADWIRE_ROLE_WAITING
                    : view->rank < view->size  ? GRADWIRE_ROLE_ACTIVE
                    : view->rank < view->count ? GRADWIRE_ROLE_CATCHING_UP
                                               : GRADWIRE_ROLE_STANDBY;
