@@ -5,6 +5,7 @@
 #include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
 #include <coordinator/elastic/elastic.h>
+#include <coordinator/launch/launcher.h>
 #include <coordinator/run/driver.h>
 #include <coordinator/serve/dashboard/dashboard.h>
 #include <coordinator/store/rundir.h>
@@ -25,12 +26,13 @@ enum {
 static const char marker[] = "run job=group";
 
 static struct {
-    bool use_all_nodes;
+    bool use_all_nodes, show_launcher;
     uint32_t dead_ms;
 } given;
 
 static const struct option options[] = {
     {"--use-all-nodes", .given = &given.use_all_nodes},
+    {"--show-launcher", .given = &given.show_launcher},
     {"--dead-ms", .number = &given.dead_ms, .min = 100, .max = 3600000},
     {.name = NULL}};
 
@@ -172,11 +174,35 @@ static int coordinate(struct group_run *run, const struct args *args, char why[C
     return code;
 }
 
+/* For members in other languages, so that they need not know each launcher's variables. */
+static int show_launcher(char why[COMMAND_WHY_MAX])
+{
+    struct launcher launcher;
+    struct json_writer json;
+
+    if (!launcher_is_present()) {
+        puts("null");
+        return EXIT_DONE;
+    }
+    if (launcher_read(&launcher, why) < 0)
+        return EXIT_USAGE;
+    json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
+    json_write_uint(&json, "rank", launcher.rank);
+    json_write_uint(&json, "size", launcher.size);
+    json_write_text(&json, "host", launcher.host);
+    json_write_uint(&json, "port", launcher.port);
+    json_write_text(&json, "job", launcher.job);
+    json_write_end(&json);
+    return EXIT_DONE;
+}
+
 static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
 {
     struct dashboard dashboard = {.board = NULL};
     struct http *http = NULL;
 
+    if (given.show_launcher)
+        return show_launcher(why);
     if (args->http_token_file && !args->http)
         return command_misused("--http-token-file", " needs --http ADDR:PORT", why);
     if (args->has_nodes && args->nodes > ELASTIC_MEMBERS_MAX)
@@ -221,7 +247,9 @@ const struct command group_command = {
             "                       all have gone (default 86400)\n"
             "  --dead-ms N          silence after which the others take over a member's\n"
             "                       work (default 2500)\n"
-            "  --use-all-nodes      admit every member at once, even if it slows the run\n",
+            "  --use-all-nodes      admit every member at once, even if it slows the run\n"
+            "  --show-launcher      print the rank, size and rank 0's address under srun,\n"
+            "                       mpirun or torchrun as JSON (otherwise null), and exit\n",
     .runs_job = true,
     .run = run_group,
 };

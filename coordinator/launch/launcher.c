@@ -121,6 +121,11 @@ static const struct kind *find_kind(void)
     return NULL;
 }
 
+bool launcher_is_present(void)
+{
+    return find_kind();
+}
+
 static int read_address(struct launcher *launcher, const struct placement *place, char *why)
 {
     const char *host = variable("MASTER_ADDR")[0] ? variable("MASTER_ADDR") : place->host;

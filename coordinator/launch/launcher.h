@@ -4,6 +4,7 @@
 
 /* This process's place in a job of torchrun, mpirun or srun, read from the environment. */
 
+#include <stdbool.h>
 #include <stdint.h>
 
 enum { LAUNCHER_HOST_MAX = 256, LAUNCHER_JOB_MAX = 64, LAUNCHER_WHY_MAX = 512 };
@@ -16,6 +17,8 @@ struct launcher {
     uint32_t port;
     char job[LAUNCHER_JOB_MAX]; /* unchanged by a restart and safe in a file name; may be "" */
 };
+
+bool launcher_is_present(void);
 
 /* Negative: `why` is one line. */
 int launcher_read(struct launcher *launcher, char why[LAUNCHER_WHY_MAX]);
