@@ -21,6 +21,8 @@ endif()
 set(with_torch ${with_package} tests/python/with-torch)
 gradwire_script_test(NAME python_torch LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/test_torch.py)
+gradwire_script_test(NAME python_elastic LABELS python integration TIMEOUT 400
+  COMMAND ${with_torch} tests/python/test_elastic.py)
 gradwire_script_test(NAME python_conformance LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/conformance.py --short)
 gradwire_script_test(NAME python_install LABELS python integration TIMEOUT 600

@@ -1,0 +1,131 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""Fine-tunes a Hugging Face causal language model with LoRA on a text file, on any number of machines.
+
+    python examples/finetune.py distilbert/distilgpt2 book.txt                          # alone
+    GRADWIRE_JOIN=host:7171 python examples/finetune.py distilbert/distilgpt2 book.txt  # in a group
+
+Needs transformers and peft. See docs/guide/elastic.md.
+"""
+import argparse
+import math
+import sys
+from pathlib import Path
+from typing import Any
+
+import gradwire
+import torch
+from gradwire.torch import Elastic
+from peft import LoraConfig, get_peft_model
+from torch import Tensor
+from torch.nn import functional
+from transformers import AutoModelForCausalLM, AutoTokenizer
+from transformers.pytorch_utils import Conv1D
+
+VALIDATION_FRACTION = 0.05
+
+
+def positive(text: str) -> int:
+    if not text.isdecimal() or int(text) < 1:
+        raise argparse.ArgumentTypeError(f"expected a positive integer, not {text!r}")
+    return int(text)
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("model", metavar="MODEL", help="a name on the Hugging Face Hub, or a directory")
+    parser.add_argument("text", metavar="TEXT", type=Path, help="a UTF-8 file; its end is held out for validation")
+    parser.add_argument("--steps", type=positive, help="optimizer steps (default: one epoch)")
+    for name, default, meaning in (("batch", 8, "windows of text in a step, over all machines"),
+                                   ("micro-batch", 2, "windows in one forward pass"),
+                                   ("context", 128, "tokens in a window"), ("rank", 8, "LoRA's rank"),
+                                   ("validation", 32, "held-out windows, at most")):
+        parser.add_argument(f"--{name}", type=positive, default=default, help=f"{meaning} (default {default})")
+    parser.add_argument("--lr", type=float, default=5e-4, help="peak learning rate (default %(default)s)")
+    parser.add_argument("--mode", choices=("auto", "sync", "local"), default="auto")
+    parser.add_argument("--device", help="default: the accelerator if there is one, otherwise cpu")
+    parser.add_argument("--out", type=Path, default=Path("adapter"), help="the adapter's directory (default adapter)")
+    return parser.parse_args()
+
+
+def load_data(args: argparse.Namespace) -> tuple[Tensor, Tensor]:
+    """Training and validation windows, (windows, context + 1) each. A window's targets are its next tokens."""
+    try:
+        text = args.text.read_text(encoding="utf-8")
+    except UnicodeDecodeError as error:
+        raise ValueError(f"{args.text} is not UTF-8: invalid byte at offset {error.start}") from None
+    tokens = AutoTokenizer.from_pretrained(args.model)(text, verbose=False)["input_ids"]
+    if len(tokens) <= 2 * args.context:
+        raise ValueError(f"{args.text} has {len(tokens)} tokens; --context {args.context} needs {2 * args.context + 1}")
+    windows = torch.tensor(tokens).unfold(0, args.context + 1, args.context)
+    held = min(args.validation, math.ceil(VALIDATION_FRACTION * len(windows)))
+    return windows[:-held], windows[-held:]
+
+
+def choose_order(windows: int, args: argparse.Namespace) -> Tensor:
+    """The windows to train on: shuffled epochs, cut off after --steps."""
+    count = args.steps * args.batch if args.steps else windows
+    generator = torch.Generator().manual_seed(0)
+    return torch.cat([torch.randperm(windows, generator=generator) for _ in range(math.ceil(count / windows))])[:count]
+
+
+def load_model(args: argparse.Namespace) -> Any:
+    device = torch.device(args.device or torch.accelerator.current_accelerator(check_available=True) or "cpu")
+    base = AutoModelForCausalLM.from_pretrained(args.model, dtype=torch.float32 if device.type == "cpu" else "auto")
+    limit = getattr(base.config, "max_position_embeddings", None) or args.context
+    if args.context > limit:
+        raise ValueError(f"--context is {args.context}; {args.model} allows up to {limit}")
+    torch.manual_seed(0)
+    config = LoraConfig(task_type="CAUSAL_LM", r=args.rank, lora_alpha=2 * args.rank, target_modules="all-linear",
+                        fan_in_fan_out=any(isinstance(module, Conv1D) for module in base.modules()))
+    return get_peft_model(base, config).to(device)
+
+
+def loss_of(model: Any, windows: Tensor) -> Tensor:
+    windows = windows.to(model.device)
+    logits = model(input_ids=windows[:, :-1], use_cache=False).logits
+    return functional.cross_entropy(logits.flatten(0, 1).float(), windows[:, 1:].flatten())
+
+
+def train(model: Any, windows: Tensor, args: argparse.Namespace) -> bool:
+    """Returns whether this process should save the result."""
+    windows = windows[choose_order(len(windows), args)]
+    steps = math.ceil(len(windows) / args.batch)
+    warm_up = math.ceil(steps / 20)
+    optimizer = torch.optim.AdamW([tensor for tensor in model.parameters() if tensor.requires_grad], args.lr)
+    scheduler = torch.optim.lr_scheduler.LambdaLR(optimizer, lambda step: min((step + 1) / warm_up, 1 - step / steps))
+    model.train()
+    with Elastic(model, optimizer, scheduler=scheduler, mode=args.mode, clip=1.0) as run:
+        for batch in run.batches(windows, batch=args.batch, micro_batch=args.micro_batch, shuffle=False):
+            loss = loss_of(model, batch)
+            loss.backward()
+            run.step(loss)
+    return run.is_main
+
+
+@torch.no_grad()
+def evaluate(model: Any, windows: Tensor, micro_batch: int) -> float:
+    model.eval()
+    return sum(loss_of(model, part).item() * len(part) for part in windows.split(micro_batch)) / len(windows)
+
+
+def save_adapter(model: Any, directory: Path) -> None:
+    model.save_pretrained(directory, save_embedding_layers=False)
+    print(f"saved the adapter in {directory}")
+
+
+def main() -> None:
+    args = parse_arguments()
+    try:
+        training, validation = load_data(args)
+        model = load_model(args)
+        args.out.mkdir(parents=True, exist_ok=True)  # a bad path fails before the training
+        if train(model, training, args):
+            save_adapter(model, args.out)
+    except (OSError, ValueError, gradwire.Error) as error:
+        sys.exit(f"finetune.py: {error}")
+    print(f"validation loss {evaluate(model, validation, args.micro_batch):.4f}")
+
+
+if __name__ == "__main__":
+    main()

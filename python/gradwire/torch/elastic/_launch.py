@@ -1,0 +1,83 @@
+# SPDX-License-Identifier: MIT
+"""Finds the coordinator. Under torchrun, srun or mpirun, rank 0 starts it."""
+import contextlib
+import json
+import os
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+from ..._coordinator import call
+from ..._native import program
+from ..._waiting import slices
+from ...errors import Error
+from ._checkpoints import script_name
+from ._console import log
+
+_WAIT_S = 300  # for the other ranks, as in `launch`
+_LEAVE_S, _POLL_S = 3, 0.1
+_RUNS = Path("runs")
+
+
+class Placement:
+    """`address` is None if this process trains alone."""
+
+    def __init__(self, join: str | None) -> None:
+        self.address = join or os.environ.get("GRADWIRE_JOIN") or None
+        self.name: str | None = None
+        self.wait_s = 0  # no limit
+        self._process: subprocess.Popen[bytes] | None = None
+        self._launcher = None if self.address else json.loads(call("group", "--show-launcher", scratch=_RUNS))
+        if self._launcher and self._launcher["size"] > 1:
+            self.address = f"{self._launcher['host']}:{self._launcher['port']}"
+            self.name, self.wait_s = f"rank{self._launcher['rank']}", _WAIT_S
+
+    def start_coordinator(self, key_file: bytes | None) -> None:
+        """In a session of its own and without our pipes, so that it outlives this rank and holds up no launcher."""
+        if self.name != "rank0" or not self._launcher:
+            return
+        host, port = self._launcher["host"], self._launcher["port"]
+        self._directory = (_RUNS / f"{script_name()}-group-{self._launcher['job'] or port}").absolute()
+        # Not the host's name, which often resolves to 127.0.1.1 on the host itself.
+        listen = f"{host if host == '127.0.0.1' else ''}:{port}"
+        key = () if key_file is None else ("--token-file", key_file)
+        self._errors = tempfile.TemporaryFile()  # noqa: SIM115
+        self._process = subprocess.Popen(
+            [program("coordinator"), "group", "--listen", listen, "--nodes", str(self._launcher["size"]),
+             "--wait", str(_WAIT_S), "--out", self._directory, *key],
+            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=self._errors, start_new_session=True)
+        log(f"starting the coordinator; watch it with: gradwire-coordinator top {self._directory}")
+        if key_file is None and host != "127.0.0.1":
+            log("warning: without GRADWIRE_KEY_FILE any host can join, and traffic is not encrypted")
+
+    def report_failure(self) -> None:
+        """Not fatal: after a restart of this rank, the earlier coordinator still has the port."""
+        if self._process and self._process.poll():
+            self._errors.seek(0)
+            reason = self._errors.read().decode(errors="replace").strip().rpartition("\n")[2]
+            log(f"this rank's coordinator has ended ({reason}); using any other at {self.address}")
+            self._forget()
+
+    def _has_members(self) -> bool:
+        with contextlib.suppress(Error):
+            status = json.loads(call("status", self._directory, "--json", scratch=_RUNS))
+            return any(node["state"] not in ("lost", "left") for node in status["nodes"])
+        return False
+
+    def _forget(self) -> None:
+        self._errors.close()
+        self._process = None
+
+    def close(self) -> None:
+        """Ends this rank's coordinator, unless other members continue."""
+        if not self._process:
+            return
+        for pause in slices(_LEAVE_S, _POLL_S):
+            if self._process.poll() is not None or not self._has_members():
+                self._process.terminate()
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    self._process.wait(_LEAVE_S)
+                break
+            time.sleep(pause)
+        self._forget()

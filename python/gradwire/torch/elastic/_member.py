@@ -1,0 +1,125 @@
+# SPDX-License-Identifier: MIT
+"""gradwire/elastic.h through ctypes."""
+import ctypes
+import enum
+import functools
+from collections.abc import Callable
+from ctypes import POINTER, byref, c_char_p, c_double, c_int, c_int64, c_size_t, c_uint32, c_uint64, c_void_p
+from typing import Any
+
+from ..._binding import api, check
+from ..._native import library
+from ...errors import NumericError
+from ._signals import Stopped
+
+MODES = ("auto", "sync", "local")
+ROLES = ("waiting", "active", "catching up", "standby")
+DESCRIPTION_MAX = 1024
+_PROGRESS_MAX = 65536
+_ESTOPPED, _ENUMERIC = -8, -9
+_WAIT_MS = 200  # Python handles signals only between calls into C
+_Log = ctypes.CFUNCTYPE(None, c_void_p, c_char_p)
+
+
+class Kind(enum.IntEnum):
+    NONE = 0
+    DONE = 1
+    COMPUTE = 2
+    STEP = 3
+    GET_WEIGHTS = 4
+    SET_WEIGHTS = 5
+    HASH = 6
+    SAVE = 7
+    LOAD = 8
+
+
+class Options(ctypes.Structure):
+    _fields_ = [("size", c_size_t), ("coordinator", c_char_p), ("name", c_char_p), ("key_file", c_char_p),
+                ("impair", c_char_p), ("wait_ms", c_int64), ("threads", c_uint32), ("mode", c_int),
+                ("codec", c_char_p), ("count", c_size_t), ("description", c_char_p), ("state_hash", c_uint64),
+                ("progress", c_char_p), ("progress_len", c_size_t), ("log", _Log), ("context", c_void_p)]
+
+
+class Pass(ctypes.Structure):
+    _fields_ = [("size", c_size_t), ("samples", c_uint64), ("epochs", c_uint32), ("batch", c_uint32),
+                ("micro_batch", c_uint32), ("own_data", c_uint32), ("data_hash", c_uint64)]
+
+
+class Task(ctypes.Structure):
+    _fields_ = [("size", c_size_t), ("kind", c_int), ("leaf", c_uint32), ("step", c_uint64), ("vector", c_void_p),
+                ("samples", POINTER(c_uint64)), ("samples_count", c_size_t), ("seed", c_uint64), ("weight", c_double),
+                ("loss", c_double), ("seconds", c_double), ("hash", c_uint64), ("state", c_void_p),
+                ("state_len", c_size_t)]
+
+
+class Status(ctypes.Structure):
+    _fields_ = [("size", c_size_t), ("role", c_int), ("mode", c_int), ("view", c_uint64), ("rank", c_uint32),
+                ("members", c_uint32), ("share", c_uint32), ("passes", c_uint32), ("exchanges", c_uint64),
+                ("steps", c_uint64), ("steps_total", c_uint64), ("samples", c_uint64), ("loss", c_double)]
+
+
+@functools.cache
+def _api() -> ctypes.CDLL:
+    signatures: dict[str, tuple[Any, ...]] = {
+        "join": (c_int, POINTER(c_void_p), POINTER(Options)),
+        "begin": (c_int, c_void_p, POINTER(Pass)),
+        "finish": (c_int, c_void_p),
+        "next": (c_int, c_void_p, POINTER(Task), c_int64),
+        "status": (c_int, c_void_p, POINTER(Status)),
+        "progress": (c_int, c_void_p, c_char_p, POINTER(c_size_t), POINTER(c_void_p)),
+        "close": (None, c_void_p),
+    }
+    for name, signature in signatures.items():
+        function = getattr(library(), f"gradwire_elastic_{name}")
+        function.restype, *function.argtypes = signature
+    return library()
+
+
+class Member:
+    """Owns the C handle, and what the library borrows from Python."""
+
+    def __init__(self, options: Options, log: Callable[[str], None]) -> None:
+        self.task = Task(size=ctypes.sizeof(Task))
+        self._handle = c_void_p()
+        self._state: bytes | None = None
+        self._log = options.log = _Log(lambda _, line: log(line.decode(errors="replace")))
+        options.size = ctypes.sizeof(Options)
+        check(_api().gradwire_elastic_join(byref(self._handle), options))
+
+    def begin(self, settings: Pass) -> None:
+        settings.size = ctypes.sizeof(Pass)
+        check(_api().gradwire_elastic_begin(self._handle, settings))
+
+    def finish(self) -> None:
+        check(_api().gradwire_elastic_finish(self._handle))
+
+    def next(self) -> None:
+        """Hands in the result of `task` and replaces it. Its kind is NONE if a short wait brought no other."""
+        code = _api().gradwire_elastic_next(self._handle, self.task, _WAIT_MS)
+        self._state = None
+        if code in (_ESTOPPED, _ENUMERIC):
+            message = api().gradwire_last_error().decode(errors="replace")
+            raise Stopped(message) if code == _ESTOPPED else NumericError(message)
+        check(code)
+
+    def give_state(self, state: bytes) -> None:
+        self._state = state
+        self.task.state, self.task.state_len = ctypes.cast(c_char_p(state), c_void_p), len(state)
+
+    def take_state(self) -> bytes:
+        return bytes((ctypes.c_char * self.task.state_len).from_address(self.task.state))
+
+    def status(self) -> Status:
+        status = Status(size=ctypes.sizeof(Status))
+        check(_api().gradwire_elastic_status(self._handle, status))
+        return status
+
+    def progress(self) -> tuple[bytes, int | None]:
+        """The position in the run, and in local mode the address of the weights that belong to it."""
+        out, length, weights = ctypes.create_string_buffer(_PROGRESS_MAX), c_size_t(), c_void_p()
+        check(_api().gradwire_elastic_progress(self._handle, out, byref(length), byref(weights)))
+        return out.raw[:length.value], weights.value
+
+    def close(self) -> None:
+        handle, self._handle = self._handle, c_void_p()
+        _api().gradwire_elastic_close(handle)

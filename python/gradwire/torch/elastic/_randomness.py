@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: MIT
+"""The random number generators that a micro-batch may use: PyTorch's, NumPy's global one and Python's."""
+import random
+from collections.abc import Iterable
+from typing import Any
+
+import numpy as np
+import torch
+
+
+class Generators:
+    def __init__(self, devices: Iterable[torch.device]) -> None:
+        modules = {device: getattr(torch, device.type, None) for device in devices if device.type != "cpu"}
+        self._devices: dict[torch.device, Any] = {device: module for device, module in modules.items()
+                                                  if hasattr(module, "get_rng_state")}
+        self._saved: tuple[Any, ...] | None = None
+
+    def seed(self, seed: int) -> None:
+        """The script's own states are kept until `restore`."""
+        if self._saved is None:
+            self._saved = (torch.get_rng_state(), np.random.get_state(), random.getstate(),  # noqa: NPY002
+                           [module.get_rng_state(device) for device, module in self._devices.items()])
+        torch.default_generator.manual_seed(seed)  # torch.manual_seed visits every kind of device, which is slow
+        np.random.seed(seed >> 32)  # noqa: NPY002
+        random.seed(seed)
+        for module in self._devices.values():
+            (getattr(module, "manual_seed_all", None) or module.manual_seed)(seed)
+
+    def restore(self) -> None:
+        if self._saved is None:
+            return
+        (of_torch, of_numpy, of_python, of_devices), self._saved = self._saved, None
+        torch.set_rng_state(of_torch)
+        np.random.set_state(of_numpy)  # noqa: NPY002
+        random.setstate(of_python)
+        for (device, module), state in zip(self._devices.items(), of_devices, strict=True):
+            module.set_rng_state(state, device)

@@ -1,0 +1,64 @@
+# SPDX-License-Identifier: MIT
+"""Turns the library's sample numbers into collated micro-batches."""
+import functools
+from collections.abc import Callable
+from typing import Any
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from torch import Tensor
+from torch.utils.data import IterableDataset, TensorDataset, default_collate
+
+from ...errors import InputError
+from ._hashing import checksum
+
+Collate = Callable[[list[Any]], Any]
+_HASHED_ITEMS, _HASHED_BYTES = 16, 1 << 22
+_CACHED_EPOCHS = 3  # in local mode, samples of earlier epochs come back from members that left
+
+
+def _spread(length: int, count: int) -> list[int]:
+    return [int(index) for index in np.linspace(0, length - 1, min(length, max(count, 2))).round()]
+
+
+class Samples:
+    def __init__(self, dataset: Any, collate: Collate | None, shuffle_seed: list[int] | None) -> None:
+        is_indexed = hasattr(dataset, "__len__") and hasattr(dataset, "__getitem__")
+        if isinstance(dataset, IterableDataset) or not is_indexed:
+            raise InputError(f"the data set is a {type(dataset).__name__}; expected a tensor, or an object with "
+                             "__len__ and __getitem__ (of a DataLoader, pass its .dataset)")
+        self.count = len(dataset)
+        if self.count == 0:
+            raise InputError("the data set is empty")
+        self._dataset, self._collate, self._shuffle_seed = dataset, collate, shuffle_seed
+        self._tensors: tuple[Tensor, ...] = (
+            (dataset,) if isinstance(dataset, Tensor) else dataset.tensors if type(dataset) is TensorDataset else ())
+        self._order = functools.lru_cache(_CACHED_EPOCHS)(self._permutation)
+
+    def _permutation(self, epoch: int) -> NDArray[Any]:
+        """RandomState gives the same numbers in every release of NumPy."""
+        return np.random.RandomState([*(self._shuffle_seed or ()), epoch]).permutation(self.count)
+
+    def _items(self, indices: list[int]) -> list[Any]:
+        if getattr(self._dataset, "__getitems__", None):
+            return self._dataset.__getitems__(indices)
+        return [self._dataset[index] for index in indices]
+
+    def hash(self) -> int:
+        """Of evenly spaced samples. The caller seeds the generators, because reading one may augment it."""
+        if not self._tensors:
+            return checksum(self._items(_spread(self.count, _HASHED_ITEMS)))
+        rows = _HASHED_BYTES // max(1, sum(tensor[0].nbytes for tensor in self._tensors))
+        return checksum([[tensor[::-(-self.count // max(rows, 2))], tensor[-1]] for tensor in self._tensors])
+
+    def fetch(self, numbers: list[int]) -> Any:
+        if self._shuffle_seed is None:
+            indices = [number % self.count for number in numbers]
+        else:
+            indices = [self._order(number // self.count).item(number % self.count) for number in numbers]
+        if self._collate or not self._tensors:
+            return (self._collate or default_collate)(self._items(indices))
+        index = torch.from_numpy(np.array(indices))
+        columns = [tensor.index_select(0, index.to(tensor.device)) for tensor in self._tensors]
+        return columns[0] if isinstance(self._dataset, Tensor) else columns

@@ -1,0 +1,74 @@
+# SPDX-License-Identifier: MIT
+"""The tensors that training changes: trainable parameters and buffers."""
+import torch
+from torch import Tensor, nn
+from torch.optim import Optimizer
+
+from ...errors import InputError
+from ._buffers import find_buffers
+from ._hashing import checksum
+from ._layout import Layout, as_real, copy_all
+
+
+def _optimized(optimizer: Optimizer) -> list[Tensor]:
+    return [parameter for group in optimizer.param_groups for parameter in group["params"]]
+
+
+class Weights:
+    def __init__(self, model: nn.Module, optimizer: Optimizer) -> None:
+        if any(isinstance(module, nn.parallel.DistributedDataParallel) for module in model.modules()):
+            raise InputError("the model is wrapped in DistributedDataParallel; give Elastic the plain model")
+        if any(map(nn.parameter.is_lazy, [*model.parameters(), *model.buffers()])):
+            raise InputError("the model has uninitialized lazy modules; run one forward pass before Elastic")
+        self._optimizer = optimizer
+        optimized = _optimized(optimizer)
+        self._optimized_count = len(optimized)
+        self._idle = [parameter for parameter in optimized if not parameter.requires_grad]
+        trainable = {id(parameter): parameter for parameter in optimized if parameter.requires_grad}
+        if not trainable:
+            raise InputError("none of the optimizer's parameters requires a gradient")
+        own = {id(parameter): parameter for parameter in model.parameters()}
+        self.parameters = list(trainable.values())
+        self.frozen = [parameter for key, parameter in own.items() if key not in trainable]
+        self.outside = [parameter for key, parameter in trainable.items() if key not in own]  # of the model
+        self.buffers = find_buffers(model)
+        self.layout = Layout(self.parameters, [group.count for group in self.buffers])
+
+    def tensors(self) -> list[Tensor]:
+        return [*self.parameters, *(tensor for group in self.buffers for tensor in group.tensors())]
+
+    def check_unchanged(self) -> None:
+        count = sum(len(group["params"]) for group in self._optimizer.param_groups)
+        if count != self._optimized_count or any(parameter.requires_grad for parameter in self._idle):
+            raise InputError("parameters were added or unfrozen inside the Elastic block; start a new block for that")
+
+    def are_finite(self) -> bool:
+        return all(bool(parameter.isfinite().all()) for parameter in self.parameters)
+
+    def hash(self) -> int:
+        return checksum(self.tensors()) << 1  # the library ignores the lowest bit
+
+    @torch.no_grad()
+    def write(self, address: int) -> None:
+        with self.layout.write(address) as vector:
+            copy_all(vector.parameters, as_real(self.parameters))
+            for group, out in zip(self.buffers, vector.buffers, strict=True):
+                group.write_values(out)
+
+    @torch.no_grad()
+    def read(self, address: int) -> None:
+        vector = self.layout.read(address)
+        copy_all(as_real(self.parameters), vector.parameters)
+        for group, encoded in zip(self.buffers, vector.buffers, strict=True):
+            group.set_values(encoded)
+
+    @torch.no_grad()
+    def copies(self, address: int) -> dict[int, Tensor]:
+        """What `read` would store, by the id of each tensor."""
+        vector, tensors = self.layout.at(address), self.tensors()
+        values = list(vector.parameters)
+        for group, encoded in zip(self.buffers, vector.buffers, strict=True):
+            values += group.decoded(encoded)
+        copies = [torch.empty_like(tensor, device="cpu") for tensor in tensors]
+        copy_all(as_real(copies), values)
+        return dict(zip(map(id, tensors), copies, strict=True))
