@@ -8,8 +8,8 @@ add_library(gradwire_objects OBJECT src/address.c src/api.c src/bootstrap.c src/
   src/group.c src/links.c src/mailbox.c src/member.c src/request.c src/sequencer.c src/subgroup.c
   src/receipts.c src/timeouts.c
   src/matrix/service_api.c src/matrix/service_buffers.c src/matrix/service_link.c)
-set(elastic_sources api.c contribution.c entry.c exchange.c options.c participant.c progress.c
-  rounds.c step.c trainer.c transfer.c update_log.c)
+set(elastic_sources api.c contribution.c entry.c exchange.c local_steps.c options.c participant.c progress.c
+  reports.c rounds.c step.c task.c trainer.c transfer.c update_log.c)
 list(TRANSFORM elastic_sources PREPEND src/elastic/)
 target_sources(gradwire_objects PRIVATE ${elastic_sources})
 # Members must compute the same weights and grant the same samples on every CPU.

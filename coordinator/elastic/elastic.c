@@ -107,7 +107,7 @@ static void record_steps(struct elastic *job, const struct elastic_totals *total
     const uint64_t steps = totals->steps - before.steps, samples = totals->samples - before.samples;
     const uint64_t count = steps < RECORDS_MAX ? steps : RECORDS_MAX;
 
-    for (uint64_t i = 0; i < count; i++)
+    for (uint64_t i = 0; i < count; i++) {
         lifecycle_record(&job->life,
                          (struct record){.kind = RECORD_STEP,
                                          .step = totals->steps - count + i,
@@ -116,6 +116,7 @@ static void record_steps(struct elastic *job, const struct elastic_totals *total
                                          .loss = loss_mean_since(totals->loss, before.loss),
                                          .more_follow = i + 1 < count,
                                          .taken_ns = elapsed_ns / count});
+    }
 }
 
 static bool fits_view(const struct elastic *job, const struct elastic_totals *totals)
@@ -340,6 +341,7 @@ static void change_role(struct elastic *job, struct group_member *who, enum role
     if (who->role != ROLE_FOLLOWER || who->must_halt || role == ROLE_STANDBY)
         who->transfer = 0;
     who->role = role;
+    who->needs_state = false;
     who->must_halt = false;
 }
 
@@ -489,6 +491,7 @@ static void tick(void *state)
         if (at->role != ROLE_STANDBY || members_of(job)->now < at->retry_ns)
             continue;
         at->is_behind = false;
+        at->needs_state = job->running.size == 1;
         at->stale_sample_ns = at->report.times.sample_ns;
         put_off(job, at);
         job->has_news = true;

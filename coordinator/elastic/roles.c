@@ -13,11 +13,12 @@ struct elastic_totals roles_totals(struct group_table *table)
 {
     struct elastic_totals totals = {.applied = 0};
 
-    for (const struct group_member *at = NULL; (at = table_next(table, at));)
+    for (const struct group_member *at = NULL; (at = table_next(table, at));) {
         if (at->report.totals.samples > totals.samples ||
             (at->report.totals.samples == totals.samples &&
              at->report.totals.applied > totals.applied))
             totals = at->report.totals;
+    }
     return totals;
 }
 
@@ -83,7 +84,8 @@ static bool must_follow(const struct roles *roles, const struct shares *wished,
         return true;
     if (!is_willing(who))
         return false;
-    if (who->role == ROLE_NEW || (who->role == ROLE_FOLLOWER && !who->report.is_caught_up))
+    if (who->role == ROLE_NEW || who->needs_state ||
+        (who->role == ROLE_FOLLOWER && !who->report.is_caught_up))
         return true;
     return shares_find(wished, who) &&
            (who->role == ROLE_FOLLOWER ? 1 : worthwhile) * wished->step_ns < roles->shares.step_ns;
@@ -176,10 +178,11 @@ void roles_explain(const struct roles_config *config, const struct roles *roles,
     else if (who->report.is_stalled)
         text_format(why, BODY_TEXT_MAX,
                     "its script held up the group; it joins again when it asks for more work");
-    else if (who->is_behind)
+    else if (who->is_behind) {
         text_format(why, BODY_TEXT_MAX,
                     "it cannot receive the updates as fast as the group makes them; raise batch, "
                     "use mode local or a faster link");
-    else
+    } else {
         shares_explain(&problem, &roles->shares, who, plan, why);
+    }
 }

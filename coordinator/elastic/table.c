@@ -99,15 +99,16 @@ bool model_differs(const struct elastic_model *own, const struct elastic_model *
     if (a[at] != b[at])
         text_format(why, BODY_TEXT_MAX, "it has '%.*s', but the run has '%.*s'",
                     quoted_len(a + line), a + line, quoted_len(b + line), b + line);
-    else if (own->count != run->count)
+    else if (own->count != run->count) {
         text_format(why, BODY_TEXT_MAX,
                     "its model has %" PRIu64 " values, but the run's has %" PRIu64, own->count,
                     run->count);
-    else if (own->mode != run->mode)
+    } else if (own->mode != run->mode) {
         text_format(why, BODY_TEXT_MAX, "its mode is %s, but the run's is %s",
                     elastic_mode_name(own->mode), elastic_mode_name(run->mode));
-    else if (own->codec != run->codec)
+    } else if (own->codec != run->codec) {
         text_format(why, BODY_TEXT_MAX, "its codec is %s, but the run's is %s",
                     codec_text(own->codec), codec_text(run->codec));
+    }
     return why[0] != '\0';
 }

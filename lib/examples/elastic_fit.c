@@ -8,6 +8,7 @@
  */
 #include <gradwire/elastic.h>
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -41,6 +42,8 @@ static void carry_out(struct model *model, struct gradwire_task *task)
 {
     const float *gradient = task->vector ? task->vector : model->gradient;
 
+    assert(task->vector ||
+           (task->kind != GRADWIRE_TASK_GET_WEIGHTS && task->kind != GRADWIRE_TASK_SET_WEIGHTS));
     switch (task->kind) {
     case GRADWIRE_TASK_COMPUTE:
         compute(model, task);

@@ -159,11 +159,12 @@ static void open_member(uint32_t idx, uint64_t instance)
 static void start(uint32_t idx)
 {
     struct machine *machine = &world.machines[idx];
-    struct member_config config = {.name = "machine",
-                                   .addr = addr_of(idx),
-                                   .client = {machine, step, deadline, run, on_event, on_record},
-                                   .transport = host_transport_config(24),
-                                   .seed = plan_random(&world.random) | 1};
+    struct member_config config = {
+        .name = "machine",
+        .addr = addr_of(idx),
+        .client = {machine, step, deadline, run, on_event, on_record, NULL},
+        .transport = host_transport_config(24),
+        .seed = plan_random(&world.random) | 1};
 
     config.transport.listen = true;
     config.transport.datagram_max = 8000;

@@ -102,12 +102,13 @@ int options_read_pass(struct pass_settings *out, const struct gradwire_pass *giv
         .micro_batch =
             pass.micro_batch > 0 && pass.micro_batch < pass.batch ? pass.micro_batch : pass.batch,
         .has_own_data = pass.own_data != 0};
-    if (pass.samples == 0 || !pass_settings_are_valid(out))
+    if (pass.samples == 0 || !pass_settings_are_valid(out)) {
         return error_set(GRADWIRE_EINVAL,
                          "cannot make steps of %" PRIu32 " samples in micro-batches of %" PRIu32
                          " from %" PRIu64 " samples (allowed: at least 1 of each, and up to %d "
                          "micro-batches in a step)",
                          out->batch, out->micro_batch, pass.samples, TREE_LEAVES_MAX);
+    }
     if (out->has_own_data && mode != ELASTIC_LOCAL)
         return error_set(GRADWIRE_EINVAL, "members with data of their own need mode local, not %s",
                          elastic_mode_name(mode));

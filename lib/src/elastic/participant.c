@@ -1,16 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 #include "participant.h"
 
+#include "reports.h"
+
 #include <cluster/member/job.h>
 #include <cluster/util/text.h>
 
 #include <inttypes.h>
-#include <math.h>
-
-static const uint64_t report_every_ns = 250000000;
-
-/* How long a busy caller may hold up the group.  A first step may compile the model. */
-static const double patience_ns = 10e9, unmeasured_patience_ns = 600e9, patience_steps = 4;
 
 enum { RATE_BYTES_MIN = 1 << 18 /* the time for fewer is latency */ };
 
@@ -138,12 +134,6 @@ static bool follow(struct participant *p)
         p->has_state = true;
     }
     return ok;
-}
-
-/* The position from which the trainer still needs entries. */
-static uint64_t unapplied(const struct participant *p)
-{
-    return p->snapshot ? p->log.end.position - p->log.count : p->caller.totals.applied;
 }
 
 /* ---------- views ---------- */
@@ -276,7 +266,8 @@ static uint64_t empty_round_ns(const struct participant *p)
     uint64_t since_ns = 0;
     const struct contribution *other = exchange_waiting(&p->exchange, &since_ns);
 
-    if (!other || other->content != CONTENT_DELTA || update_log_is_long(&p->log, unapplied(p)))
+    if (!other || other->content != CONTENT_DELTA ||
+        update_log_is_long(&p->log, reports_unapplied(p)))
         return UINT64_MAX;
     return since_ns + (p->caller.is_idle ? 0 : p->view.period_ns);
 }
@@ -344,101 +335,6 @@ static void advance_halt(struct participant *p)
     p->halted = p->halt;
 }
 
-/* ---------- reports ---------- */
-
-static bool is_stalled(struct participant *p)
-{
-    const struct caller *caller = &p->caller;
-    const double step_ns = (double)caller->times.sample_ns * caller->totals.micro_batch +
-                           (double)caller->times.apply_ns;
-    const double limit_ns = caller->times.sample_ns == 0
-                                ? unmeasured_patience_ns
-                                : fmax(patience_ns, patience_steps * step_ns);
-    uint64_t since_ns = 0;
-    const struct contribution *other = exchange_waiting(&p->exchange, &since_ns);
-    const bool is_needed = other || unapplied(p) < p->log.end.position;
-
-    if (caller->is_finished)
-        return other && other->content != CONTENT_DELTA;
-    if (update_log_is_long(&p->log, unapplied(p)) ||
-        (is_needed && !caller->is_waiting && p->uplink->now > caller->busy_ns &&
-         (double)(p->uplink->now - caller->busy_ns) > limit_ns))
-        p->gave_way_ns = p->uplink->now;
-    return p->gave_way_ns > caller->busy_ns && !caller->is_waiting;
-}
-
-static uint64_t longest_rtt_ns(const struct participant *p)
-{
-    const struct peers *peers = &p->peering->peers;
-    const uint64_t hub_ns = step_conn_stats(p->uplink->ep, p->uplink->conn).rtt_min_ns;
-    uint64_t longest_ns = peers->count == 0 ? hub_ns : 0;
-
-    for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
-        const uint64_t rtt_ns =
-            peer->link ? step_conn_stats(p->uplink->ep, peer->link->conn).rtt_min_ns : 2 * hub_ns;
-
-        longest_ns = rtt_ns > longest_ns ? rtt_ns : longest_ns;
-    }
-    return longest_ns;
-}
-
-static bool is_urgent(const struct elastic_report *now, const struct elastic_report *last)
-{
-    enum { TRIAL_EXCHANGES = 4 }; /* the coordinator plans again after these */
-
-    return now->installed != last->installed || now->halted != last->halted ||
-           now->is_view_over != last->is_view_over || now->is_stalled != last->is_stalled ||
-           now->is_finished != last->is_finished || now->is_caught_up > last->is_caught_up ||
-           now->totals.batch != last->totals.batch ||
-           now->totals.micro_batch != last->totals.micro_batch ||
-           (now->exchanges != last->exchanges && now->exchanges <= TRIAL_EXCHANGES) ||
-           (now->is_finished && !history_equal(now->history, last->history));
-}
-
-static void report(struct participant *p)
-{
-    const uint64_t lag = p->log.end.position - unapplied(p);
-    const bool is_following = p->follower.number > 0 && !p->snapshot;
-    struct elastic_report now = {.history = p->log.end,
-                                 .installed = p->view_number,
-                                 .halted = p->halted,
-                                 .exchanges = p->exchanges,
-                                 .is_view_over = p->phase == VIEW_OVER,
-                                 .is_caught_up = is_following && p->follower.backlog + lag <= 1 &&
-                                                 p->caller.is_in_pass,
-                                 .is_stalled = is_stalled(p),
-                                 .is_finished = p->caller.is_finished && lag == 0 && !p->snapshot,
-                                 .totals = p->caller.totals,
-                                 .times = p->caller.times};
-    uint8_t body[ELASTIC_BODY_MAX];
-    struct wire_cursor w = wire_writer(body, sizeof body);
-
-    if (p->uplink->now < p->report_ns && !is_urgent(&now, &p->reported))
-        return;
-    now.times.wait_ns = p->wait_ns;
-    now.times.rate_bps = p->rate_bps;
-    now.times.rtt_ns = longest_rtt_ns(p);
-    wire_elastic_report(&w, &now);
-    actions_copy_body(p->uplink->out,
-                      uplink_send(p->uplink, (struct message){.kind = MSG_GROUP_REPORT}), body,
-                      w.len);
-    p->reported = now;
-    p->report_ns = p->uplink->now + report_every_ns;
-}
-
-static void describe(struct participant *p)
-{
-    uint8_t body[ELASTIC_BODY_MAX];
-    struct wire_cursor w = wire_writer(body, sizeof body);
-
-    wire_elastic_model(&w, &p->model);
-    actions_copy_body(p->uplink->out,
-                      uplink_send(p->uplink, (struct message){.kind = MSG_GROUP_DESCRIBE}), body,
-                      w.len);
-    p->is_described = true;
-    p->report_ns = 0;
-}
-
 /* ---------- the job ---------- */
 
 static void init(void *state, const struct worker_config *config, struct uplink *uplink,
@@ -483,8 +379,8 @@ static const char *advance(void *state)
 
     p->deadline_ns = UINT64_MAX;
     if (!p->is_described)
-        describe(p);
-    update_log_trim(&p->log, needed < unapplied(p) ? needed : unapplied(p));
+        reports_describe(p);
+    update_log_trim(&p->log, needed < reports_unapplied(p) ? needed : reports_unapplied(p));
     if (!follow(p))
         return "the state from another member does not fit this one";
     advance_exchange(p);
@@ -492,7 +388,7 @@ static const char *advance(void *state)
         return "another member's update does not fit this one";
     advance_halt(p);
     donor_advance(&p->donor, &p->log, p->peering);
-    report(p);
+    reports_advance(p);
     wake_at(p, p->report_ns);
     if (p->follower.transfer != 0)
         wake_at(p, p->follower.want_ns);

@@ -46,6 +46,7 @@ bool step_has_leaf(const struct step *step)
 static float *next_vector(struct step *step)
 {
     assert(step->depth < STEP_VECTORS_MAX);
+    assert(step->floats > 0);
     if (!step->vectors[step->depth])
         step->vectors[step->depth] = calloc(step->floats, sizeof(float));
     return step->vectors[step->depth];

@@ -1,20 +1,18 @@
 /* SPDX-License-Identifier: MIT */
 #include "trainer.h"
 
+#include "local_steps.h"
+#include "task.h"
+
 #include <cluster/util/text.h>
 
 #include <inttypes.h>
 #include <math.h>
 
-/* A member holds enough samples to keep working while the group notices that another is gone. */
-static const double lease_ns = 3e9;
-
 enum {
     PROGRESS_VERSION = 1,
     HASH_EVERY = 32, /* synchronous exchanges */
-    WARM_UP_TASKS = 2,
-    LEASE_STEPS_MIN = 8,
-    LEASE_STEPS_MAX = 1 << 16
+    WARM_UP_TASKS = 2
 };
 
 static void wire_checkpoint(struct wire_cursor *c, uint64_t *applied, uint64_t *own_used,
@@ -87,19 +85,7 @@ void trainer_finish(struct trainer *t)
     t->goal = GOAL_FINISH;
 }
 
-static enum trainer_result fail_memory(struct trainer *t)
-{
-    failure_set(&t->failure, GRADWIRE_ENOMEM, "not enough memory for vectors of %zu floats",
-                t->step.floats);
-    return TRAINER_FAILED;
-}
-
 /* ---------- results and work, without the lock ---------- */
-
-static uint64_t blend(uint64_t mean, uint64_t sample)
-{
-    return mean == 0 ? sample + 1 : (7 * mean + sample + 1) / 8;
-}
 
 static void fail_not_finite(struct trainer *t, const char *what)
 {
@@ -117,7 +103,7 @@ static void take_leaf(struct trainer *t, double loss, uint64_t taken_ns)
         fail_not_finite(t, "gradient has");
     if (t->measured++ <= WARM_UP_TASKS)
         t->times.sample_ns = t->times.apply_ns = 0;
-    t->times.sample_ns = blend(t->times.sample_ns, taken_ns / (t->step.computed - before));
+    t->times.sample_ns = task_mean_ns(t->times.sample_ns, taken_ns / (t->step.computed - before));
 }
 
 static void take_state(struct trainer *t, const struct gradwire_task *task)
@@ -126,7 +112,7 @@ static void take_state(struct trainer *t, const struct gradwire_task *task)
 
     t->saved = snapshot_write(&snapshot, &t->progress, t->step.floats);
     if (!t->saved)
-        fail_memory(t);
+        task_fail_memory(t);
 }
 
 void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t now_ns)
@@ -139,7 +125,7 @@ void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t 
         take_leaf(t, task->loss, taken_ns);
         break;
     case GRADWIRE_TASK_STEP:
-        t->times.apply_ns = blend(t->times.apply_ns, taken_ns);
+        t->times.apply_ns = task_mean_ns(t->times.apply_ns, taken_ns);
         break;
     case GRADWIRE_TASK_GET_WEIGHTS:
     case GRADWIRE_TASK_SET_WEIGHTS:
@@ -186,21 +172,13 @@ void trainer_work(struct trainer *t)
     case WORK_SUMS:
         t->sums.parts_count = t->step.subtrees_count;
         if (!step_list_sums(&t->step, t->sums.parts))
-            fail_memory(t);
+            task_fail_memory(t);
         break;
     }
     t->work = WORK_NONE;
 }
 
 /* ---------- the log ---------- */
-
-static enum trainer_result give(struct gradwire_task *task, enum gradwire_task_kind kind,
-                                float *vector)
-{
-    task->kind = kind;
-    task->vector = vector;
-    return TRAINER_TASK;
-}
 
 static enum trainer_result fail_history(struct trainer *t)
 {
@@ -227,7 +205,7 @@ static enum trainer_result load(struct trainer *t, struct gradwire_task *task)
     if (!snapshot_read(&snapshot, &progress, t->held, t->step.floats))
         return fail_history(t);
     if (snapshot.weights && !rounds_open(&t->rounds))
-        return fail_memory(t);
+        return task_fail_memory(t);
     if (!snapshot.weights)
         rounds_close(&t->rounds);
     discard_work(t);
@@ -240,7 +218,7 @@ static enum trainer_result load(struct trainer *t, struct gradwire_task *task)
     t->source = snapshot.weights;
     task->state = snapshot.state;
     task->state_len = snapshot.state_len;
-    return give(task, GRADWIRE_TASK_LOAD, NULL);
+    return task_give(task, GRADWIRE_TASK_LOAD, NULL);
 }
 
 /* Local steps that nobody has checked may have put NaN into the optimizer's state. */
@@ -248,11 +226,11 @@ static enum trainer_result save(struct trainer *t, struct gradwire_task *task)
 {
     if (t->rounds.unsent > 0 && !t->is_checked) {
         t->work = WORK_CHECK;
-        return give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
+        return task_give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
     }
     t->saved_history = t->participant->log.end;
     assert(t->applied == t->saved_history.position);
-    return give(task, GRADWIRE_TASK_SAVE, t->rounds.agreed);
+    return task_give(task, GRADWIRE_TASK_SAVE, t->rounds.agreed);
 }
 
 /* Returns the samples of all contributions, or -1 if they do not fit. */
@@ -296,10 +274,10 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task)
     t->step.is_open = false; /* a synchronous one, of an earlier view */
     if (entry.list->is_local && !t->has_agreed) {
         if (!rounds_open(&t->rounds))
-            return fail_memory(t);
+            return task_fail_memory(t);
         t->work = WORK_START;
         t->source = t->rounds.weights;
-        return give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
+        return task_give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
     }
     task->step = progress_steps(&t->progress, 0);
     settle_offer(t, &entry);
@@ -309,7 +287,7 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task)
         return fail_history(t);
     t->held = block_hold(block);
     if (entry.list->content == CONTENT_GRADIENT)
-        return give(task, GRADWIRE_TASK_STEP, entry.total);
+        return task_give(task, GRADWIRE_TASK_STEP, entry.total);
     if (entry.list->content == CONTENT_DELTA && samples > 0) {
         t->work = WORK_ADD;
         t->source = entry.total;
@@ -319,27 +297,6 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task)
 }
 
 /* ---------- steps ---------- */
-
-static enum trainer_result compute(struct trainer *t, struct gradwire_task *task)
-{
-    if (!step_describe_leaf(&t->step, task))
-        return fail_memory(t);
-    task->step = t->step_number;
-    task->loss = (double)NAN;
-    task->seed = hash_mix(hash_mix(t->pass, task->samples[0]),
-                          t->settings.has_own_data ? t->participant->instance : 0);
-    return TRAINER_TASK;
-}
-
-static void offer(struct trainer *t, struct offer *offer, uint64_t now_ns)
-{
-    offer->contribution.serial = ++t->serial;
-    if (!offer->delta)
-        offer->contribution.wanted = t->participant->caller.wanted;
-    offer->contribution.unit = t->unit;
-    t->offered_ns = now_ns;
-    participant_offer(t->participant, offer);
-}
 
 static struct span own_share(const struct elastic_view *view)
 {
@@ -362,7 +319,7 @@ static enum trainer_result open_shared_step(struct trainer *t)
                                      .adds = !t->is_alone || p->model.mode == ELASTIC_SYNC};
 
     if (!step_open(&t->step, shape))
-        return fail_memory(t);
+        return task_fail_memory(t);
     progress_list_free(&t->progress, 0, shape.len, t->step.samples);
     t->step_view = p->views;
     t->step_number = progress_steps(&t->progress, 0);
@@ -387,13 +344,13 @@ static enum trainer_result next_alone(struct trainer *t, struct gradwire_task *t
     if (!t->step.is_open)
         return open_shared_step(t);
     if (step_has_leaf(&t->step))
-        return compute(t, task);
+        return task_compute(t, task);
     own = step_contribution(t);
     if (record(t, &own, 1) < 0)
         return fail_history(t);
     t->step.is_open = false;
     task->step = t->step_number;
-    return give(task, GRADWIRE_TASK_STEP, t->step.shape.adds ? t->step.vectors[0] : NULL);
+    return task_give(task, GRADWIRE_TASK_STEP, t->step.shape.adds ? t->step.vectors[0] : NULL);
 }
 
 static enum trainer_result next_synchronous(struct trainer *t, struct gradwire_task *task,
@@ -405,152 +362,18 @@ static enum trainer_result next_synchronous(struct trainer *t, struct gradwire_t
         p->view.micro_batch != t->settings.micro_batch)
         return TRAINER_WAIT;
     if (p->view.size > 1 && t->applied % HASH_EVERY == 0 && t->hashed != t->applied + 1)
-        return give(task, GRADWIRE_TASK_HASH, NULL);
+        return task_give(task, GRADWIRE_TASK_HASH, NULL);
     if (!t->step.is_open || t->step_view != p->views)
         return open_shared_step(t);
     if (step_has_leaf(&t->step))
-        return compute(t, task);
+        return task_compute(t, task);
     if (t->sums.parts_count == 0) {
         t->work = WORK_SUMS;
         return TRAINER_WORK;
     }
     t->sums.contribution = step_contribution(t);
-    offer(t, &t->sums, now_ns);
+    task_offer(t, &t->sums, now_ns);
     return TRAINER_WAIT;
-}
-
-/* ---------- local steps ---------- */
-
-static bool is_listed_as_active(const struct participant *p)
-{
-    return p->view_number != 0 && p->view.rank < p->view.size;
-}
-
-static void follow_plan(struct trainer *t)
-{
-    const struct elastic_view *view = &t->participant->view;
-    const uint32_t batch = t->settings.batch;
-
-    if (!is_listed_as_active(t->participant) || !view->is_local || batch == 0)
-        return;
-    t->unit = view->batch == batch ? view->members[view->rank].share : (batch - 1) / view->size + 1;
-    t->period_ns = view->period_ns;
-}
-
-static uint64_t unused_own_samples(const struct trainer *t)
-{
-    const uint64_t used = t->own_used + t->rounds.offered;
-
-    return t->own_samples > used ? t->own_samples - used : 0;
-}
-
-/* `pending` are samples that the same contribution does not account for. */
-static uint64_t wanted_samples(const struct trainer *t, uint64_t pending)
-{
-    const double step_ns = (double)t->times.sample_ns * t->unit + (double)t->times.apply_ns;
-    const double span_ns =
-        lease_ns + 2 * (double)t->period_ns + 3 * (double)t->participant->wait_ns;
-    const double steps = t->times.sample_ns > 0 ? fmin(span_ns / step_ns, LEASE_STEPS_MAX) : 0;
-    const bool is_done =
-        t->goal == GOAL_FINISH || (t->settings.has_own_data && unused_own_samples(t) == 0);
-
-    if (is_done && pending == 0)
-        return 0;
-    return (uint64_t)(t->unit + (t->unit == 0)) * (uint64_t)fmax(steps, LEASE_STEPS_MIN);
-}
-
-/* Those that it can use now. */
-static uint64_t available_samples(const struct trainer *t)
-{
-    const struct participant *p = t->participant;
-    const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
-
-    if (t->goal != GOAL_PASS || t->pass != t->progress.passes || !t->has_agreed || t->unit == 0 ||
-        !t->progress.is_open || (p->view_number != 0 && !is_listed_as_active(p)))
-        return 0;
-    if (!t->settings.has_own_data)
-        return progress_leased(&t->progress, p->instance) - in_progress;
-    if (t->applied < p->view.start.position) /* earlier rounds would discard its steps */
-        return 0;
-    return in_progress < wanted_samples(t, 0) + t->unit ? unused_own_samples(t) - t->rounds.unsent
-                                                        : 0;
-}
-
-static enum trainer_result open_local_step(struct trainer *t, uint64_t available)
-{
-    const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
-    const uint32_t len = available <= (uint64_t)t->unit + 1 ? (uint32_t)available : t->unit;
-    const uint32_t leaves = elastic_leaves(len, t->settings.micro_batch);
-
-    if (!step_open(&t->step,
-                   (struct step_shape){len, (len - 1) / leaves + 1, leaves, {0, leaves}, false}))
-        return fail_memory(t);
-    if (!t->settings.has_own_data)
-        progress_list_leased(&t->progress, t->participant->instance, in_progress, len,
-                             t->step.samples);
-    for (uint32_t i = 0; t->settings.has_own_data && i < len; i++)
-        t->step.samples[i] = t->own_used + in_progress + i;
-    /* The others have taken about as many steps as this member since the last round. */
-    t->step_number = progress_steps(&t->progress, in_progress * t->settings.batch / t->unit);
-    return TRAINER_WORK;
-}
-
-static enum trainer_result continue_local_step(struct trainer *t, struct gradwire_task *task)
-{
-    if (step_has_leaf(&t->step))
-        return compute(t, task);
-    t->step.is_open = false;
-    t->is_checked = false;
-    t->rounds.unsent += t->step.computed;
-    loss_add(&t->rounds.unsent_loss, t->step.loss);
-    task->step = t->step_number;
-    return give(task, GRADWIRE_TASK_STEP, NULL);
-}
-
-static bool is_round_over(const struct trainer *t, uint64_t available, uint64_t now_ns)
-{
-    uint64_t since_ns;
-
-    return participant_is_due(t->participant) &&
-           (available == 0 || now_ns >= t->offered_ns + t->period_ns ||
-            exchange_waiting(&t->participant->exchange, &since_ns));
-}
-
-static void offer_delta(struct trainer *t, uint64_t now_ns)
-{
-    struct offer delta = {.contribution = {.content = CONTENT_DELTA,
-                                           .samples = t->rounds.offered,
-                                           .wanted = wanted_samples(t, t->rounds.unsent),
-                                           .loss = t->rounds.offered_loss},
-                          .delta = t->rounds.delta};
-
-    t->must_offer = false;
-    t->times.merge_ns = blend(t->times.merge_ns, t->round_cpu_ns);
-    t->round_cpu_ns = 0;
-    offer(t, &delta, now_ns);
-}
-
-/* A member without samples starts rounds too: only a round grants leases and frees lost ones. */
-static enum trainer_result ask_for_samples(struct trainer *t, uint64_t now_ns)
-{
-    const uint64_t due_ns = t->progress.free.count > 0 ? 0 : t->offered_ns + t->period_ns;
-
-    if (t->goal != GOAL_PASS || !participant_is_due(t->participant))
-        return TRAINER_WAIT;
-    if (now_ns >= due_ns)
-        offer(t, &(struct offer){.contribution.content = CONTENT_DELTA}, now_ns);
-    else
-        t->deadline_ns = due_ns;
-    return TRAINER_WAIT;
-}
-
-static enum trainer_result merge(struct trainer *t, struct gradwire_task *task, bool offers)
-{
-    t->work = WORK_UPDATE;
-    t->scale = offers ? (float)((double)t->rounds.unsent / t->settings.batch) : 0;
-    if (t->rounds.unsent == 0)
-        return TRAINER_WORK;
-    return give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
 }
 
 /* ---------- choosing the next task ---------- */
@@ -567,11 +390,12 @@ static enum trainer_result fail_settings(struct trainer *t)
                   {"micro_batch", own->micro_batch, run->micro_batch},
                   {"number of epochs", own->epochs, run->epochs}};
 
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
         if (fields[i].own != fields[i].run)
             failure_set(&t->failure, GRADWIRE_EMISMATCH,
                         "this member's %s is %" PRIu64 ", but the run's is %" PRIu64,
                         fields[i].name, fields[i].own, fields[i].run);
+    }
     failure_set(&t->failure, GRADWIRE_EMISMATCH,
                 "this member's data set has other contents than the run's");
     return TRAINER_FAILED;
@@ -581,28 +405,30 @@ static enum trainer_result done(struct trainer *t, struct gradwire_task *task)
 {
     t->pass += t->goal == GOAL_PASS;
     t->goal = t->goal == GOAL_FINISH ? GOAL_FINISH : GOAL_NONE;
-    return give(task, GRADWIRE_TASK_DONE, NULL);
+    return task_give(task, GRADWIRE_TASK_DONE, NULL);
 }
 
 static enum trainer_result next_in_group(struct trainer *t, struct gradwire_task *task,
                                          uint64_t now_ns)
 {
     const struct participant *p = t->participant;
-    const uint64_t available = available_samples(t);
+    const uint64_t available = local_available(t);
 
-    if (t->rounds.unsent > 0 && t->rounds.offered == 0 && is_round_over(t, available, now_ns))
-        return merge(t, task, true);
+    if (t->rounds.unsent > 0 && t->rounds.offered == 0 && local_is_round_over(t, available, now_ns))
+        return local_merge(t, task, true);
     if (available > 0)
-        return open_local_step(t, available);
+        return local_open_step(t, available);
     if (t->goal != GOAL_PASS || t->rounds.unsent + t->rounds.offered > 0)
         return TRAINER_WAIT;
     if (t->progress.is_open)
-        return p->view.is_local ? ask_for_samples(t, now_ns) : next_synchronous(t, task, now_ns);
-    if (participant_is_due(p))
-        offer(
+        return p->view.is_local ? local_ask_for_samples(t, now_ns)
+                                : next_synchronous(t, task, now_ns);
+    if (participant_is_due(p)) {
+        task_offer(
             t,
             &(struct offer){.contribution = {.content = CONTENT_SETTINGS, .settings = t->settings}},
             now_ns);
+    }
     return TRAINER_WAIT;
 }
 
@@ -645,19 +471,19 @@ static enum trainer_result choose(struct trainer *t, struct gradwire_task *task,
     if (t->must_set) {
         t->must_set = false;
         if (t->must_offer && !is_behind && !p->snapshot)
-            offer_delta(t, now_ns);
-        return give(task, GRADWIRE_TASK_SET_WEIGHTS, t->rounds.weights);
+            local_offer(t, now_ns);
+        return task_give(task, GRADWIRE_TASK_SET_WEIGHTS, t->rounds.weights);
     }
     if (p->snapshot)
         return load(t, task);
     if (t->step.is_open && t->has_agreed)
-        return continue_local_step(t, task);
+        return local_continue_step(t, task);
     if (is_behind)
         return apply(t, task);
     if (t->must_offer)
-        offer_delta(t, now_ns);
+        local_offer(t, now_ns);
     if (rounds_can_merge(&t->rounds))
-        return merge(t, task, t->rounds.unsent > 0 && is_round_over(t, 1, now_ns));
+        return local_merge(t, task, t->rounds.unsent > 0 && local_is_round_over(t, 1, now_ns));
     if (donor_needs_snapshot(&p->donor))
         return save(t, task);
     return next_for_goal(t, task, now_ns);
@@ -701,8 +527,8 @@ enum trainer_result trainer_poll(struct trainer *t, struct gradwire_task *task, 
     block_release(t->held);
     t->saved = t->held = NULL;
     t->deadline_ns = UINT64_MAX;
-    follow_plan(t);
-    p->caller.wanted = wanted_samples(t, t->rounds.offered + t->rounds.unsent);
+    local_follow_plan(t);
+    p->caller.wanted = local_wanted(t, t->rounds.offered + t->rounds.unsent);
     p->caller.unit = t->unit;
     if (t->failure.code == 0)
         result = choose(t, task, now_ns);

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_LOCAL_STEPS_H
+#define LIB_ELASTIC_LOCAL_STEPS_H
+
+/* A trainer in local mode: which samples it takes, and when it merges and offers its steps.  All of
+ * it runs within trainer_poll. */
+
+#include "trainer.h"
+
+/* Takes its share and the period from the view, and keeps them while it has none. */
+void local_follow_plan(struct trainer *t);
+
+/* The samples that it asks to hold.  `pending` are those that it has used, but that the same
+ * contribution does not account for. */
+uint64_t local_wanted(const struct trainer *t, uint64_t pending);
+
+/* The samples that it can use now. */
+uint64_t local_available(const struct trainer *t);
+
+enum trainer_result local_open_step(struct trainer *t, uint64_t available);
+enum trainer_result local_continue_step(struct trainer *t, struct gradwire_task *task);
+
+/* Whether it is time to offer the unsent steps. */
+bool local_is_round_over(const struct trainer *t, uint64_t available, uint64_t now_ns);
+
+/* Offers the delta that local_merge has made. */
+void local_offer(struct trainer *t, uint64_t now_ns);
+
+/* A member without samples starts rounds too: only a round grants leases and frees lost ones. */
+enum trainer_result local_ask_for_samples(struct trainer *t, uint64_t now_ns);
+
+/* Starts rounds_update, which makes a delta if it `offers`. */
+enum trainer_result local_merge(struct trainer *t, struct gradwire_task *task, bool offers);
+
+#endif

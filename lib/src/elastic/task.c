@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: MIT */
+#include "task.h"
+
+#include <math.h>
+
+uint64_t task_mean_ns(uint64_t mean, uint64_t sample)
+{
+    return mean == 0 ? sample + 1 : (7 * mean + sample + 1) / 8;
+}
+
+enum trainer_result task_give(struct gradwire_task *task, enum gradwire_task_kind kind,
+                              float *vector)
+{
+    task->kind = kind;
+    task->vector = vector;
+    return TRAINER_TASK;
+}
+
+enum trainer_result task_fail_memory(struct trainer *t)
+{
+    failure_set(&t->failure, GRADWIRE_ENOMEM, "not enough memory for vectors of %zu floats",
+                t->step.floats);
+    return TRAINER_FAILED;
+}
+
+enum trainer_result task_compute(struct trainer *t, struct gradwire_task *task)
+{
+    if (!step_describe_leaf(&t->step, task))
+        return task_fail_memory(t);
+    task->step = t->step_number;
+    task->loss = (double)NAN;
+    task->seed = hash_mix(hash_mix(t->pass, task->samples[0]),
+                          t->settings.has_own_data ? t->participant->instance : 0);
+    return TRAINER_TASK;
+}
+
+void task_offer(struct trainer *t, struct offer *offer, uint64_t now_ns)
+{
+    offer->contribution.serial = ++t->serial;
+    if (!offer->delta)
+        offer->contribution.wanted = t->participant->caller.wanted;
+    offer->contribution.unit = t->unit;
+    t->offered_ns = now_ns;
+    participant_offer(t->participant, offer);
+}

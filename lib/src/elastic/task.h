@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_TASK_H
+#define LIB_ELASTIC_TASK_H
+
+/* How a trainer hands out a task or makes an offer, in either mode. */
+
+#include "trainer.h"
+
+/* A moving average, which is 0 only before its first sample. */
+uint64_t task_mean_ns(uint64_t mean, uint64_t sample);
+
+enum trainer_result task_give(struct gradwire_task *task, enum gradwire_task_kind kind,
+                              float *vector);
+enum trainer_result task_fail_memory(struct trainer *t);
+
+/* The next leaf of the open step. */
+enum trainer_result task_compute(struct trainer *t, struct gradwire_task *task);
+
+/* Numbers the offer, and passes it to the participant. */
+void task_offer(struct trainer *t, struct offer *offer, uint64_t now_ns);
+
+#endif
