@@ -2,6 +2,7 @@
 """The entry points that pyproject.toml declares."""
 import os
 import sys
+import warnings
 from typing import Any
 
 from ._native import program
@@ -15,10 +16,29 @@ def node() -> None:
     os.execv(program("node"), sys.argv)
 
 
-def _create_process_group(*arguments: Any) -> Any:
+def _create_process_group(options: Any, _backend_options: Any) -> Any:
     from .torch.process_group import ProcessGroup
 
-    return ProcessGroup(*arguments)
+    # PyTorch does not tell a backend whether it shares the group, but a returned ProcessGroup replaces all the others.
+    config = sys._getframe(1).f_locals.get("backend_config")
+    shared = config is not None and len(set(config.get_device_backend_map().values())) > 1
+    can_share = hasattr(options, "process_group")  # came with Python subclasses of Backend
+    if shared and not can_share:
+        warnings.warn(f'"{config}" needs PyTorch 2.14; gradwire will carry the tensors of every device', stacklevel=2)
+    group = ProcessGroup(options.store, options.group_rank, options.group_size, options.timeout,
+                         connect=shared or not getattr(options, "enable_reconfigure", False))
+    if shared and can_share:
+        from .torch._device_backend import DeviceBackend
+
+        return DeviceBackend(group)
+    return group
+
+
+class _Plugins(dict[str, Any]):
+    """PyTorch 2.13 leaves a "cpu:gloo" group without a default backend if `keys()` lists any plugin."""
+
+    def keys(self) -> Any:
+        return {name: plugin for name, plugin in self.items() if name != "GRADWIRE"}.keys()
 
 
 def register_backend() -> None:
@@ -26,4 +46,8 @@ def register_backend() -> None:
     from torch import distributed
 
     if distributed.is_available() and not hasattr(distributed.Backend, "GRADWIRE"):
-        distributed.Backend.register_backend("gradwire", _create_process_group, devices=["cpu"])
+        if "GLOO" not in distributed.Backend._plugins:  # from 2.14, Gloo is a plugin too
+            distributed.Backend._plugins = _Plugins(distributed.Backend._plugins)
+        # Naming a device that has no default backend would make this one its default. Others work all the same.
+        distributed.Backend.register_backend("gradwire", _create_process_group, extended_api=True,
+                                             devices=["cpu", "cuda", "xpu"])

@@ -20,7 +20,7 @@ endif()
 
 set(with_torch ${with_package} tests/python/with-torch)
 gradwire_script_test(NAME python_torch LABELS python integration TIMEOUT 400
-  COMMAND ${with_torch} tests/python/test_torch.py)
+  COMMAND ${with_torch} tests/python/backend.py)
 gradwire_script_test(NAME python_elastic LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/test_elastic.py)
 gradwire_script_test(NAME python_conformance LABELS python integration TIMEOUT 400

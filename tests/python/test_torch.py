@@ -164,7 +164,7 @@ class BackendTest(unittest.TestCase):
         dist.all_reduce(torch.empty(0))
         dist.reduce_scatter(x := torch.empty(rank), [torch.ones(size) for size in range(RANKS)])
         self.assertEqual(x.tolist(), [3] * rank)
-        self.assertRaisesRegex(ValueError, "only CPU tensors.*meta", dist.all_reduce, torch.ones(1, device="meta"))
+        self.assertRaisesRegex(ValueError, "on meta .allowed: cpu", dist.all_reduce, torch.ones(1, device="meta"))
         # A copy would be written back only by wait().
         dist.all_reduce(x := torch.ones(5), async_op=True)
         dist.barrier()

@@ -16,6 +16,8 @@ from torch import distributed as dist
 
 from .._communicator import Block, Request
 from ..errors import Error, InputError
+from . import _staging
+from ._compiler import never_compiled
 
 
 class Completer:
@@ -62,7 +64,7 @@ class Completer:
     def forget_done(self) -> None:
         with self._lock:
             while self._unfinished and self._unfinished[0].is_settled():
-                self._unfinished.popleft()
+                self._unfinished.popleft().deliver()
 
     def finish(self) -> None:
         """Waits for all futures and collectives. Errors stay with their work."""
@@ -85,13 +87,10 @@ def _is_hook(caller: FrameType | None) -> bool:
 
 
 def _is_plain(tensor: Tensor) -> bool:
-    """Whether the tensor's memory holds its values in order."""
-    if not tensor.is_cpu:
-        raise InputError(f"the gradwire backend supports only CPU tensors, but got one on {tensor.device}; "
-                         "move it with .cpu(), or use another backend for that device")
+    """Whether the tensor is host memory that holds its values in order."""
     if tensor.layout != torch.strided:
         raise InputError(f"got a tensor of layout {tensor.layout}; expected a dense one, or sparse COO in all_reduce")
-    return bool(tensor.is_contiguous() and not tensor.is_conj() and not tensor.is_neg())
+    return bool(tensor.is_cpu and tensor.is_contiguous() and not tensor.is_conj() and not tensor.is_neg())
 
 
 def _block(tensor: Tensor) -> Block:
@@ -99,39 +98,64 @@ def _block(tensor: Tensor) -> Block:
                  tensor.untyped_storage())
 
 
-def _plain_copy(tensor: Tensor) -> Tensor:
-    return tensor.detach().clone(memory_format=torch.contiguous_format)
-
-
-def read(tensor: Tensor) -> Block:
-    return _block(tensor if _is_plain(tensor) else _plain_copy(tensor))
-
-
+@never_compiled
 class Work(dist.Work):
     def __init__(self, completer: Completer | None, result: list[Tensor]) -> None:
         """Without a completer, the work may finish in any order."""
         super().__init__()
-        self.requests: list[Request] = []
+        self.requests: list[Request | _staging.Deferred] = []
+        self.devices: set[torch.device] = set()  # of the staged tensors
         self._completer, self._result = completer, result
         self._copies: list[tuple[Tensor, Tensor]] = []
         self._lock = threading.Lock()
         self._future: torch.futures.Future[list[Tensor]] | None = None
+        self._profiled: list[torch.futures.Future[None]] = []
 
-    def write(self, tensor: Tensor) -> Block:
-        """The tensor's memory, or a contiguous copy that is written back on completion."""
+    def _plain_copy(self, tensor: Tensor, with_values: bool) -> Tensor:
+        if tensor.is_cpu:
+            return tensor.detach().clone(memory_format=torch.contiguous_format)
+        self.devices.add(tensor.device)
+        return _staging.download(tensor) if with_values else _staging.host_buffer(tensor)
+
+    def read(self, tensor: Tensor) -> Block:
+        """The tensor's memory, or a contiguous copy on the host."""
+        return _block(tensor if _is_plain(tensor) else self._plain_copy(tensor, True))
+
+    def write(self, tensor: Tensor, *, reads: bool = False) -> Block:
+        """Likewise, but a copy is written back on completion. It starts with the tensor's values if `reads`."""
         if _is_plain(tensor):
             return _block(tensor)
-        self._copies.append((tensor, _plain_copy(tensor)))
+        self._copies.append((tensor, self._plain_copy(tensor, reads)))
         return _block(self._copies[-1][1])
 
-    def wait(self, timeout: timedelta | None = None) -> bool:
+    def profile(self, name: str) -> None:
+        """Opens an event of PyTorch's profiler, which any thread's `wait` ends."""
+        self._profiled.append(torch.futures.Future())
+        with torch.profiler.record_function(name) as event:
+            event._call_end_callbacks_on_future(self._profiled[-1])
+
+    def _finish(self, timeout: float | None) -> None:
         for request in self.requests:
-            request.wait(timeout.total_seconds() if timeout else None)
+            request.wait(timeout)
         with self._lock:
             while self._copies:
                 tensor, copy = self._copies.pop()
                 with torch.inference_mode(tensor.is_inference()):
-                    tensor.data.copy_(copy)
+                    if tensor.is_cpu:
+                        tensor.data.copy_(copy)
+                    else:
+                        _staging.upload(tensor.data, copy)
+            while self._profiled:
+                self._profiled.pop().set_result(None)
+
+    def deliver(self) -> None:
+        """Writes a settled work's results back although nobody has waited for it. Errors stay with the work."""
+        if self.devices or self._copies or self._profiled:
+            with contextlib.suppress(Error):
+                self._finish(None)
+
+    def wait(self, timeout: timedelta | None = None) -> bool:
+        self._finish(timeout.total_seconds() if timeout else None)
         if self._completer:
             self._completer.forget_done()
         return True
@@ -139,10 +163,11 @@ class Work(dist.Work):
     def is_settled(self) -> bool:
         return all(request.done() for request in self.requests)
 
-    def add(self, request: Request) -> None:
-        self.requests.append(request)
+    def started(self) -> "Work":
+        """Call it after adding the last request."""
         if self._completer:
             self._completer.track(self)
+        return self
 
     def is_completed(self) -> bool:
         done = self.is_settled()
@@ -172,8 +197,9 @@ class Work(dist.Work):
 
     def get_future(self) -> torch.futures.Future[list[Tensor]]:
         if self._future is None:
+            # With `devices`, PyTorch orders the streams of the future's callbacks and of those who wait for it.
             # DDP crashes on a future failed by set_exception, but handles an exception from a callback.
-            trigger: torch.futures.Future[None] = torch.futures.Future()
+            trigger: torch.futures.Future[None] = torch.futures.Future(devices=list(self.devices))
             self._future = trigger.then(lambda _: self.result())
             job = functools.partial(trigger.set_result, None)
             if self._completer:

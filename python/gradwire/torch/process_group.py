@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: MIT
 """Maps the methods of PyTorch's ProcessGroup to the operations of libgradwire."""
 import atexit
+import functools
+import secrets
 from datetime import timedelta
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import torch
 from torch import Tensor
@@ -10,13 +12,34 @@ from torch import distributed as dist
 
 from .._binding import ANY_SOURCE
 from .._communicator import Block, Communicator, Side
-from ..errors import InputError
-from . import _rendezvous
-from ._work import Completer, Work, read
+from ..errors import Error, InputError
+from . import _rendezvous, _staging
+from ._compiler import never_compiled
+from ._work import Completer, Work
 
 Tensors: TypeAlias = Tensor | list[Tensor]
-# PyTorch's methods take an options object, or in their short forms just a ReduceOp or a root rank.
+# PyTorch's methods take an options object, or in their short forms a ReduceOp, a root rank or a timeout in its place.
 Options = Any
+
+
+class _ShortForm(NamedTuple):
+    """The arguments of a short form, under their names in an options object."""
+
+    timeout: timedelta | None
+    reduceOp: Options
+    rootRank: int
+
+
+def _options(opts: Options, timeout: timedelta | None, op: Options = None, root: int | None = None) -> Options:
+    if hasattr(opts, "timeout"):
+        return opts
+    if isinstance(opts, timedelta):
+        timeout = opts
+    elif isinstance(opts, int):
+        root = opts
+    elif opts is not None:
+        op = opts
+    return _ShortForm(timeout, op, root or 0)
 
 
 def _listed(tensors: Tensors) -> list[Tensor]:
@@ -38,17 +61,26 @@ def _reduction(opts: Options) -> str:
     return "sum" if op is None else str(getattr(op, "op", op).name).lower().replace("product", "prod")
 
 
-def _root(opts: Options) -> int:
-    return int(getattr(opts, "rootRank", opts or 0))
-
-
+@never_compiled
 class ProcessGroup(dist.ProcessGroup):
     """What init_process_group("gradwire") and new_group return."""
 
-    def __init__(self, store: dist.Store, rank: int, size: int, timeout: timedelta) -> None:
+    # The group is its own backend; see `_get_backend`.
+    supports_splitting = supports_coalescing = supports_time_estimate = supports_shrinking = False
+    supports_reconfigure = True
+
+    def __init__(self, store: dist.Store, rank: int, size: int, timeout: timedelta, *, connect: bool = True) -> None:
+        """Without `connect`, the group has no members until `reconfigure`."""
         super().__init__(rank, size)  # type: ignore[call-arg, arg-type]  # the stub lacks this form
+        self._store, self._name, self._description = store, "", ""
+        self._rank, self._size, self._timeout = rank, size, timeout
+        self._handle, self._connected = secrets.token_hex(16), False
+        self._used_uuids: set[int] = set()
+        if connect:
+            self._connect(store, rank, size, timeout)
+
+    def _connect(self, store: dist.Store, rank: int, size: int, timeout: timedelta) -> None:
         seconds = timeout.total_seconds()
-        self._store, self._name, self._description, self._equal_shares = store, "", "", [1] * size
         route_to = _rendezvous.find_route(store, rank, size, seconds)
         self._communicator = Communicator(rank, size, route_to=route_to, timeout=seconds)
         try:
@@ -56,28 +88,71 @@ class ProcessGroup(dist.ProcessGroup):
         except BaseException:
             self._communicator.close()
             raise
-        self._completer = Completer()
+        self._rank, self._size, self._equal_shares = rank, size, [1] * size
+        self._starter, self._completer, self._connected = _staging.Starter(), Completer(), True
         atexit.register(self._close)  # the completer must not be inside PyTorch when the interpreter ends
 
     def shutdown(self) -> None:
         try:
-            self._completer.finish()
+            if self._connected:
+                self._completer.finish()
         finally:
             self._close()
 
     def _close(self) -> None:
         atexit.unregister(self._close)
-        self._communicator.close()
-        self._completer.close()
+        if self._connected:
+            self._communicator.close()
+            self._starter.close()
+            self._completer.close()
 
     def abort(self) -> None:
-        self._communicator.abort()
+        if self._connected:
+            self._communicator.abort()
         self._close()
+
+    def get_reconfigure_handle(self) -> str:
+        return self._handle
+
+    def reconfigure(self, opts: Options) -> Work:
+        """Connects the owners of `opts.handles` as the new members, before it returns. Pending work fails."""
+        handles = sorted(opts.handles) if isinstance(opts.handles, set) else list(opts.handles)
+        if self._handle not in handles or len(set(handles)) != len(handles):
+            raise InputError(f"got the handles {handles}; expected distinct ones that include our own, {self._handle}")
+        if opts.uuid in self._used_uuids:
+            raise InputError(f"the uuid {opts.uuid} was already used; expected a new one for each reconfiguration")
+        self._used_uuids.add(opts.uuid)
+        self._close()
+        self._connected = False
+        store = dist.PrefixStore(f"reconfigure/{opts.uuid}", self._store)
+        self._connect(store, handles.index(self._handle), len(handles), opts.timeout or self._timeout)
+        return Work(None, [])
 
     # The base class keeps these in a C++ backend, which this group does not have.
 
     def getBackendName(self) -> str:
         return "gradwire"
+
+    def getRank(self) -> int:
+        return self._rank
+
+    def getSize(self) -> int:
+        return self._size
+
+    @property
+    def _device_types(self) -> list[torch.device]:
+        return list(map(torch.device, _staging.device_types()))
+
+    def _get_backend(self, device: torch.device) -> Any:
+        if device.type not in _staging.device_types():
+            raise Error(f"the group has no backend for {device.type} (allowed: {', '.join(_staging.device_types())})")
+        return self
+
+    get_backend = _get_backend
+
+    def get_error(self) -> Any:
+        """As in Gloo, errors are reported only by the work that failed."""
+        return torch._C._distributed_c10d.ErrorType.SUCCESS
 
     def getGroupName(self) -> str:
         return self._name
@@ -94,23 +169,36 @@ class ProcessGroup(dist.ProcessGroup):
     def get_group_store(self) -> dist.Store:
         return self._store
 
-    def _work(self, result: Tensors) -> Work:
-        self._completer.wait_for_hooks()
-        return Work(self._completer, _listed(result))
+    def _work(self, result: Tensors, *, ordered: bool = True) -> Work:
+        if not self._connected:
+            raise Error("the group has no members yet; call torch.distributed._reconfigure")
+        if ordered:
+            self._completer.wait_for_hooks()
+        return Work(self._completer if ordered else None, _listed(result))
 
-    def _start(self, work: Work, operation: str, source: Side, target: Side, opts: Options, **options: Any) -> Work:
+    def _add(self, work: Work, operation: str, source: Side, target: Side, opts: Options, **options: Any) -> None:
         timeout = getattr(opts, "timeout", None)  # negative if not set
         if timeout and timeout.days >= 0:
             options["timeout"] = timeout.total_seconds()
-        work.add(self._communicator.start(operation, source, target, **options))
-        return work
+        if torch.autograd._profiler_enabled():
+            work.profile(f"gradwire:{operation}")
+        if work.devices or self._starter.busy:
+            self._communicator.check_process()
+            start = functools.partial(self._communicator.start, operation, source, target, **options)
+            work.requests.append(self._starter.submit(_staging.mark(work.devices), start))
+        else:
+            work.requests.append(self._communicator.start(operation, source, target, **options))
+
+    def _start(self, work: Work, operation: str, source: Side, target: Side, opts: Options, **options: Any) -> Work:
+        self._add(work, operation, source, target, opts, **options)
+        return work.started()
 
     # PyTorch's stub overloads some methods with short forms. Those marked "override" have one signature instead, with
-    # different parameter names and no `timeout`; torch.distributed passes an options object, by position.
+    # different parameter names; torch.distributed passes an options object, by position.
 
-    def allreduce(self, tensors: Tensors, opts: Options = None, *,  # type: ignore[override]
-                  op: Options = None) -> Work:
-        return self.allreduce_coalesced([_only(tensors)], opts if op is None else op)
+    def allreduce(self, tensors: Tensors, opts: Options = None,  # type: ignore[override]
+                  timeout: timedelta | None = None, *, op: Options = None) -> Work:
+        return self.allreduce_coalesced([_only(tensors)], _options(opts, timeout, op))
 
     def allreduce_coalesced(self, tensors: list[Tensor], opts: Options = None) -> Work:
         work = self._work(tensors)
@@ -118,54 +206,57 @@ class ProcessGroup(dist.ProcessGroup):
             if tensor.is_sparse:
                 self._allreduce_sparse(tensor, opts)
             else:
-                block = work.write(tensor)
-                self._start(work, "all_reduce", block, block, opts, reduction=_reduction(opts))
-        return work
+                block = work.write(tensor, reads=True)
+                self._add(work, "all_reduce", block, block, opts, reduction=_reduction(opts))
+        return work.started()
 
     def allreduce_compressed(self, tensor: Tensor, codec: str | None, residual: Tensor | None = None, *,
                              compress_totals: bool = False) -> Work:
         """Averages a float32 tensor in place. `residual` carries the compression error to the next call."""
         work = self._work(tensor)
-        block = work.write(tensor)
-        return self._start(work, "all_reduce", block, block, None, reduction="avg", codec=codec,
-                           residual=None if residual is None else work.write(residual), compress_totals=compress_totals)
+        block, errors = work.write(tensor, reads=True), None if residual is None else work.write(residual, reads=True)
+        return self._start(work, "all_reduce", block, block, None, reduction="avg", codec=codec, residual=errors,
+                           compress_totals=compress_totals)
 
     def _allreduce_sparse(self, tensor: Tensor, opts: Options) -> None:
         """Gathers all entries and adds them in rank order. Blocks, because the sizes must be known first."""
         if _reduction(opts) != "sum":
             raise InputError(f"cannot take the {_reduction(opts)} of sparse tensors (allowed: sum)")
-        own = tensor.detach().coalesce()
-        counts = torch.empty(self.size(), dtype=torch.int64)
-        self.all_gather_single(counts, torch.tensor([len(own.values())]), opts).wait()
+        own = tensor.detach().cpu().coalesce()  # all ranks add on the CPU, and get the same bits
+        counts = own.indices().new_empty(self._size)
+        self.all_gather_single(counts, counts.new_tensor([len(own.values())]), opts).wait()
         indices = [own.indices().new_empty(own.sparse_dim(), count) for count in counts.tolist()]
         values = [own.values().new_empty(count, *own.values().shape[1:]) for count in counts.tolist()]
         self.allgather_coalesced([list(pair) for pair in zip(indices, values, strict=True)],
                                  [own.indices(), own.values()], opts).wait()
-        total = torch.sparse_coo_tensor(torch.cat(indices, 1), torch.cat(values), own.shape, check_invariants=True)
+        total = torch.sparse_coo_tensor(torch.cat(indices, 1), torch.cat(values), own.shape, device="cpu",
+                                        check_invariants=True)
         with torch.no_grad():
-            tensor.copy_(total.coalesce())
+            tensor.copy_(total.coalesce().to(tensor.device))
 
-    def reduce(self, tensors: Tensors, opts: Options = None) -> Work:  # type: ignore[override]
-        work = self._work(tensors)
-        block = work.write(_only(tensors))
-        return self._start(work, "reduce", block, block, opts, peer=_root(opts),
-                           reduction=_reduction(getattr(opts, "reduceOp", None)))
+    def reduce(self, tensors: Tensors, opts: Options = None, op: Options = None,  # type: ignore[override]
+               timeout: timedelta | None = None, *, root: int | None = None) -> Work:
+        work, opts = self._work(tensors), _options(opts, timeout, op, root)
+        block = work.write(_only(tensors), reads=True)
+        return self._start(work, "reduce", block, block, opts, peer=opts.rootRank, reduction=_reduction(opts))
 
-    def broadcast(self, tensors: Tensors, opts: Options = None, *,  # type: ignore[override]
-                  root: int | None = None) -> Work:
-        work, peer = self._work(tensors), _root(opts) if root is None else root
-        block = read(_only(tensors)) if peer == self.rank() else work.write(_only(tensors))
-        return self._start(work, "broadcast", None, block, opts, peer=peer)
+    def broadcast(self, tensors: Tensors, opts: Options = None,  # type: ignore[override]
+                  timeout: timedelta | None = None, *, root: int | None = None) -> Work:
+        work, opts = self._work(tensors), _options(opts, timeout, root=root)
+        block = work.read(_only(tensors)) if opts.rootRank == self._rank else work.write(_only(tensors))
+        return self._start(work, "broadcast", None, block, opts, peer=opts.rootRank)
 
-    def allgather(self, outputs: list[Any], inputs: Tensors, opts: Options = None) -> Work:
-        return self.allgather_coalesced([[output] for output in _per_rank(outputs)], [_only(inputs)], opts)
+    def allgather(self, outputs: list[Any], inputs: Tensors, opts: Options = None,  # type: ignore[override]
+                  timeout: timedelta | None = None) -> Work:
+        return self.allgather_coalesced([[output] for output in _per_rank(outputs)], [_only(inputs)],
+                                        _options(opts, timeout))
 
     def allgather_coalesced(self, outputs: list[list[Tensor]], inputs: list[Tensor], opts: Options = None) -> Work:
         """outputs[r][i] receives inputs[i] of rank r."""
         work = self._work(_per_rank(outputs))
         for tensor, *gathered in zip(inputs, *outputs, strict=True):
-            self._start(work, "all_gather", read(tensor), list(map(work.write, gathered)), opts)
-        return work
+            self._add(work, "all_gather", work.read(tensor), list(map(work.write, gathered)), opts)
+        return work.started()
 
     def all_gather_single(self, output: Tensor, input: Tensor, opts: Options = None) -> Work:
         return self.all_gather_single_coalesced([output], [input], opts)
@@ -173,13 +264,14 @@ class ProcessGroup(dist.ProcessGroup):
     def all_gather_single_coalesced(self, outputs: list[Tensor], inputs: list[Tensor], opts: Options = None) -> Work:
         work = self._work(outputs)
         for output, tensor in zip(outputs, inputs, strict=True):
-            self._start(work, "all_gather", read(tensor), work.write(output).split(self._equal_shares), opts)
-        return work
+            self._add(work, "all_gather", work.read(tensor), work.write(output).split(self._equal_shares), opts)
+        return work.started()
 
-    def reduce_scatter(self, outputs: Tensors, inputs: list[Any], opts: Options = None) -> Work:  # type: ignore[override]
-        work = self._work(outputs)
-        return self._start(work, "reduce_scatter", list(map(read, _per_rank(inputs))), work.write(_only(outputs)),
-                           opts, reduction=_reduction(opts))
+    def reduce_scatter(self, outputs: Tensors, inputs: list[Any], opts: Options = None,  # type: ignore[override]
+                       timeout: timedelta | None = None, *, op: Options = None) -> Work:
+        work, opts = self._work(outputs), _options(opts, timeout, op)
+        return self._start(work, "reduce_scatter", list(map(work.read, _per_rank(inputs))),
+                           work.write(_only(outputs)), opts, reduction=_reduction(opts))
 
     def reduce_scatter_single(self, output: Tensor, input: Tensor, opts: Options = None) -> Work:
         return self.reduce_scatter_single_coalesced([output], [input], opts)
@@ -188,50 +280,60 @@ class ProcessGroup(dist.ProcessGroup):
                                         opts: Options = None) -> Work:
         work = self._work(outputs)
         for output, tensor in zip(outputs, inputs, strict=True):
-            self._start(work, "reduce_scatter", read(tensor).split(self._equal_shares), work.write(output), opts,
-                        reduction=_reduction(opts))
-        return work
+            self._add(work, "reduce_scatter", work.read(tensor).split(self._equal_shares), work.write(output), opts,
+                      reduction=_reduction(opts))
+        return work.started()
 
-    def gather(self, outputs: list[Any], inputs: Tensors, opts: Options = None) -> Work:  # type: ignore[override]
-        work = self._work(_per_rank(outputs))
-        blocks = list(map(work.write, _per_rank(outputs))) if self.rank() == _root(opts) else None
-        return self._start(work, "gather", read(_only(inputs)), blocks, opts, peer=_root(opts))
+    def gather(self, outputs: list[Any], inputs: Tensors, opts: Options = None,  # type: ignore[override]
+               timeout: timedelta | None = None, *, root: int | None = None) -> Work:
+        work, opts = self._work(_per_rank(outputs)), _options(opts, timeout, root=root)
+        blocks = list(map(work.write, _per_rank(outputs))) if self._rank == opts.rootRank else None
+        return self._start(work, "gather", work.read(_only(inputs)), blocks, opts, peer=opts.rootRank)
 
-    def scatter(self, outputs: Tensors, inputs: list[Any], opts: Options = None) -> Work:  # type: ignore[override]
-        work = self._work(outputs)
-        blocks = list(map(read, _per_rank(inputs))) if self.rank() == _root(opts) else None
-        return self._start(work, "scatter", blocks, work.write(_only(outputs)), opts, peer=_root(opts))
+    def gather_single(self, output: Tensor, input: Tensor, opts: Options = None) -> Work:
+        work, opts = self._work(output), _options(opts, None)
+        blocks = work.write(output).split(self._equal_shares) if self._rank == opts.rootRank else None
+        return self._start(work, "gather", work.read(input), blocks, opts, peer=opts.rootRank)
 
-    def alltoall(self, outputs: list[Tensor], inputs: list[Tensor], opts: Options = None) -> Work:
-        work = self._work(outputs)
-        return self._start(work, "all_to_all", list(map(read, inputs)), list(map(work.write, outputs)), opts)
+    def scatter(self, outputs: Tensors, inputs: list[Any], opts: Options = None,  # type: ignore[override]
+                timeout: timedelta | None = None, *, root: int | None = None) -> Work:
+        work, opts = self._work(outputs), _options(opts, timeout, root=root)
+        blocks = list(map(work.read, _per_rank(inputs))) if self._rank == opts.rootRank else None
+        return self._start(work, "scatter", blocks, work.write(_only(outputs)), opts, peer=opts.rootRank)
+
+    def alltoall(self, outputs: list[Tensor], inputs: list[Tensor], opts: Options = None,  # type: ignore[override]
+                 timeout: timedelta | None = None) -> Work:
+        work, opts = self._work(outputs), _options(opts, timeout)
+        return self._start(work, "all_to_all", list(map(work.read, inputs)), list(map(work.write, outputs)), opts)
 
     def _split_rows(self, block: Block, rows: int, sizes: list[int]) -> list[Block]:
-        sizes = list(map(int, sizes)) or [rows // self.size()] * self.size()
+        sizes = list(map(int, sizes)) or [rows // self._size] * self._size
         if sum(sizes) != rows or min(sizes) < 0:
             raise InputError(f"cannot split {rows} rows into parts of sizes {sizes}")
         return block.split(sizes)
 
     def all_to_all_single(self, output: Tensor, input: Tensor, output_sizes: list[int], input_sizes: list[int],
-                          opts: Options = None) -> Work:
-        work = self._work(output)
-        return self._start(work, "all_to_all", self._split_rows(read(input), len(input), input_sizes),
+                          opts: Options = None, timeout: timedelta | None = None) -> Work:
+        work, opts = self._work(output), _options(opts, timeout)
+        return self._start(work, "all_to_all", self._split_rows(work.read(input), len(input), input_sizes),
                            self._split_rows(work.write(output), len(output), output_sizes), opts)
 
-    def barrier(self, opts: Options = None) -> Work:
-        return self._start(self._work([]), "barrier", None, None, opts)
+    def barrier(self, opts: Options = None, timeout: timedelta | None = None) -> Work:
+        return self._start(self._work([]), "barrier", None, None, _options(opts, timeout))
 
     def send(self, tensors: list[Tensor], destination: int, tag: int) -> Work:
-        return self._start(Work(None, tensors), "send", read(_only(tensors)), None, None, peer=destination, tag=tag)
+        work = self._work(tensors, ordered=False)
+        return self._start(work, "send", work.read(_only(tensors)), None, None, peer=destination, tag=tag)
 
     def recv(self, tensors: list[Tensor], source: int, tag: int) -> Work:
-        work = Work(None, tensors)
+        work = self._work(tensors, ordered=False)
         return self._start(work, "receive", None, work.write(_only(tensors)), None, peer=source, tag=tag)
 
     def recv_anysource(self, tensors: list[Tensor], tag: int) -> Work:
         return self.recv(tensors, ANY_SOURCE, tag)
 
     # PyTorch's earlier names. Its stub names their parameters differently.
+    gather_into_tensor = gather_single
     _allgather_base = all_gather_single
     _reduce_scatter_base = reduce_scatter_single  # type: ignore[assignment]
     allgather_into_tensor_coalesced = all_gather_single_coalesced  # type: ignore[assignment]

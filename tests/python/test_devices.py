@@ -1,0 +1,161 @@
+# SPDX-License-Identifier: MIT
+"""Tensors on the stand-in accelerator must give the bits of tensors on the CPU."""
+import functools
+import gc
+import threading
+import unittest
+import warnings
+
+import gradwire.torch
+import torch
+from gradwire.torch import _staging
+from test_torch import BATCHES, TIMEOUT, network, on_ranks, train
+from torch import distributed as dist
+from torch.distributed.algorithms.ddp_comm_hooks import default_hooks
+from torch.distributed.fsdp import fully_shard
+from torch.distributed.pipelining import PipelineStage, Schedule1F1B
+from torch.nn.parallel import DistributedDataParallel
+from torch.testing import assert_close
+
+TWO = (0, 0)
+HAS_PYTHON_BACKENDS = torch.__version__ >= "2.14"
+
+
+def load_standin():
+    """Only in the ranks: the other tests of this process must not see an accelerator."""
+    import standin
+    return standin
+
+
+def operations(rank, device):
+    def values(offset=0):  # the device has not computed them yet when the call is made
+        return torch.arange(8.0).to(device) * (rank + 2) + offset
+
+    def outputs():
+        return [torch.empty(8, device=device) for _ in range(2)]
+
+    def overwritten(count=8):  # by a kernel that must run before the result arrives
+        return torch.empty(count, device=device).fill_(-1)
+
+    def after(function, output, *arguments, **options):
+        function(output, *arguments, **options)
+        return output
+
+    peer, gathered, residual = 1 - rank, outputs() if rank else None, values(0.25)
+    dist.gather(values(), gathered, 1)
+    dist.group.WORLD.allreduce_compressed(compressed := values(0.1), "int8", residual).wait()
+    for work in dist.batch_isend_irecv([dist.P2POp(dist.isend, values(), peer),
+                                        dist.P2POp(dist.irecv, exchanged := overwritten(), peer)]):
+        work.wait()
+    if rank:
+        assert dist.recv(passed := overwritten()) == 0
+    else:
+        dist.send(passed := values(), 1)
+    dist.group.WORLD.allreduce_coalesced(coalesced := [values(), values(1)]).wait()
+    return [gathered or [], compressed, residual, exchanged, passed, coalesced,
+            after(dist.all_reduce, values()),
+            after(dist.all_reduce, values().bfloat16(), dist.ReduceOp.MAX),
+            after(dist.all_reduce, values().view(2, 4)[:, ::2]),
+            after(dist.all_reduce, values()[:0]),
+            after(dist.reduce, values(), 1),
+            after(dist.broadcast, values(), 1),
+            after(dist.all_gather, outputs(), values()),
+            after(dist.all_gather_single, overwritten(16), values()),
+            after(dist.reduce_scatter, overwritten(), [values(), values(1)]),
+            after(dist.reduce_scatter_single, overwritten(4), values()),
+            after(dist.scatter, overwritten(), [values(), values(1)] if rank else None, 1),
+            after(dist.all_to_all, outputs(), [values(), values(1)]),
+            after(dist.all_to_all_single, overwritten(6 + 4 * rank), values(), [3 + 2 * rank] * 2, [3, 5])]
+
+
+def ddp(rank, device, hook=None):
+    model = DistributedDataParallel(network(2 + rank).to(device), bucket_cap_mb=0.001)
+    if hook:
+        model.register_comm_hook(None, hook)
+    return train(model, BATCHES[:3, rank].to(device))
+
+
+def fsdp2(rank, device):
+    model, mesh = network().to(device), dist.device_mesh.init_device_mesh(device, (2,))
+    for module in (model[0], model[2], model):
+        fully_shard(module, mesh=mesh)
+    return [shard.to_local() for shard in train(model, BATCHES[:3, rank].to(device))]
+
+
+def pipeline(rank, device):
+    part, batch = (network()[2:] if rank else network()[:2]).to(device), BATCHES[0, 0].to(device)
+    schedule = Schedule1F1B(PipelineStage(part, rank, 2, torch.device(device)), 2, torch.nn.functional.mse_loss)
+    schedule.step(target=batch) if rank else schedule.step(batch)
+    return [parameter.grad for parameter in part.parameters()]
+
+
+def assert_same_bits(case, rank, device):
+    assert_close(case(rank, device), case(rank, "cpu"), rtol=0, atol=0, check_device=False)
+
+
+class DeviceTest(unittest.TestCase):
+    @on_ranks(TWO)
+    def test_results_equal_those_on_the_cpu(self, rank):
+        load_standin()
+        hooked = functools.partial(ddp, hook=default_hooks.fp16_compress_hook)
+        for case in (operations, ddp, hooked, fsdp2, pipeline):
+            assert_same_bits(case, rank, "standin")
+        for case in (operations, ddp):
+            assert_same_bits(case, rank, "standin" if rank else "cpu")
+        torch.accelerator.set_stream(torch.Stream("standin"))
+        for case in (operations, hooked):
+            assert_same_bits(case, rank, "standin")
+
+    @on_ranks(TWO)
+    def test_staging(self, rank):
+        standin = load_standin()
+        gc.disable()
+        first, last, on_cpu = torch.ones(3, device="standin"), torch.ones(5, device="standin"), torch.ones(4)
+        pageable = standin.pageable_copies()
+
+        # Calls return while the device is busy, and a CPU tensor does not overtake.
+        mark, device_is_done = _staging.mark, threading.Event()
+        busy = type("Event", (), {"synchronize": device_is_done.wait})
+        _staging.mark = lambda devices: [busy, *mark(devices)] if rank and devices else mark(devices)
+        works = [dist.all_reduce(tensor, async_op=True) for tensor in (first, on_cpu, last)]
+        self.assertFalse(rank and works[1].is_completed())
+        device_is_done.set()
+        works[2].get_future().wait()  # delivers the earlier results too
+        self.assertEqual(standin.pageable_copies(), pageable)
+        self.assertEqual([tensor.tolist() for tensor in (first, on_cpu, last)], [[2] * 3, [2] * 4, [2] * 5])
+
+        self.assertRaisesRegex(ValueError, "expected one dtype", dist.all_gather_single, last[:2], first[:1].int())
+        self.assertRaisesRegex(ValueError, r"on meta \(allowed: cpu, standin", dist.all_reduce, first.to("meta"))
+        dist.barrier()
+        dist.destroy_process_group()
+        del works
+        gc.collect()
+        self.assertEqual(standin.pinned_buffers(), 0)  # all are back with the allocator
+
+        dist.init_process_group("gradwire", store=self.store, rank=rank, world_size=2, timeout=TIMEOUT,
+                                device_id=standin.DEVICE)
+        dist.all_reduce(first, group=(group := dist.new_group()))
+        dist.barrier(group, device_ids=[0])
+        self.assertEqual(first.tolist(), [4] * 3)
+
+    @on_ranks(TWO, GLOO_SOCKET_IFNAME="lo")
+    def test_a_group_of_two_backends(self, rank):
+        load_standin()
+        with warnings.catch_warnings(record=True) as warned:
+            warnings.simplefilter("always")
+            groups = [dist.new_group(backend=name) for name in ("cpu:gloo,standin:gradwire", "cpu:gradwire,cuda:gloo")]
+        self.assertEqual(sum("needs PyTorch 2.14" in str(entry.message) for entry in warned),
+                         0 if HAS_PYTHON_BACKENDS else 2)
+        if HAS_PYTHON_BACKENDS:
+            self.assertEqual([group._get_backend(torch.device("cpu")).name() for group in groups], ["gloo", "gradwire"])
+        else:
+            self.assertIsInstance(groups[0], gradwire.torch.ProcessGroup)
+        gc.collect()
+        for group, device in ((groups[0], "standin"), (groups[0], "cpu"), (groups[1], "cpu")):
+            model = DistributedDataParallel(network(2 + rank).to(device), process_group=group)
+            assert_close(train(model, BATCHES[:3, rank].to(device)), ddp(rank, "cpu"), check_device=False)
+            dist.barrier(group)
+
+
+if __name__ == "__main__":
+    unittest.main()
