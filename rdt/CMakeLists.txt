@@ -72,7 +72,7 @@ set(core
   flow/credit flow/granter flow/promises
   msg/events msg/inbox msg/inbox_bounded msg/inbox_grants msg/inbox_landing
   msg/inlane msg/outbox msg/outbox_bounded msg/posts msg/segments
-  conn/conn conn/conn_desk conn/conn_draft conn/conn_rx conn/conn_timer conn/conn_trace
+  conn/batching conn/conn conn/conn_desk conn/conn_draft conn/conn_rx conn/conn_timer conn/conn_trace
   conn/conn_tx conn/lender conn/liveness conn/mtu conn/path
   endpoint/config endpoint/endpoint endpoint/endpoint_calls endpoint/endpoint_handshake
   endpoint/endpoint_lend endpoint/endpoint_open endpoint/endpoint_peers endpoint/endpoint_train

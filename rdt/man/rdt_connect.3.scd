@@ -16,6 +16,10 @@ int rdt_connect(struct rdt_endpoint *ep, const struct rdt_addr *peer,
 void rdt_set_listen(struct rdt_endpoint *ep, bool listen);
 int rdt_peer(const struct rdt_endpoint *ep, struct rdt_conn conn,
         struct rdt_addr *out);
+uint64_t rdt_silence_ns(const struct rdt_endpoint *ep,
+        struct rdt_conn conn, uint64_t now_ns);
+int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn conn,
+        uint64_t dead_ns, uint64_t now_ns);
 int rdt_set_user(struct rdt_endpoint *ep, struct rdt_conn conn,
         void *user);
 void *rdt_user(const struct rdt_endpoint *ep, struct rdt_conn conn);
@@ -35,11 +39,15 @@ const char *rdt_closed_name(enum rdt_closed reason);
 None of these calls blocks. *rdt_connect*() starts a handshake;
 *RDT_EV_CONNECTED* or *RDT_EV_CLOSED* follows. Messages may be queued at once.
 *rdt_set_listen*() starts or stops accepting connections. *rdt_peer*() gives the
-peer's address.
+peer's current address. With _monitor_peers_, *RDT_EV_MOVED* reports a change.
+
+*rdt_silence_ns*() returns how long the peer of an open connection has been
+silent, and otherwise 0. *rdt_set_dead*() sets the silence that ends the
+connection on this side; 0 restores the endpoint's _dead_ns_.
 
 *rdt_set_user*() attaches a pointer to a connection, and *rdt_user*() returns it
-or NULL. It is also the _user_ field of *RDT_EV_CONNECTED*, *RDT_EV_WRITABLE*
-and *RDT_EV_CLOSED*.
+or NULL. It is also the _user_ field of *RDT_EV_CONNECTED*, *RDT_EV_WRITABLE*,
+*RDT_EV_MOVED* and *RDT_EV_CLOSED*.
 
 *rdt_close*() ends the connection once queued messages are acknowledged, or
 after _flush_ns_. *rdt_shutdown*() has no time limit, and also waits until the

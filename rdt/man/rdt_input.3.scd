@@ -24,6 +24,9 @@ bool rdt_has_events(const struct rdt_endpoint *ep);
 bool rdt_has_segments(const struct rdt_endpoint *ep);
 void rdt_route_limit(struct rdt_endpoint *ep,
         const struct rdt_addr *peer, uint32_t datagram_bytes);
+void rdt_input_unreachable(struct rdt_endpoint *ep,
+        const struct rdt_addr *to, const void *quoted, size_t len,
+        uint64_t now_ns);
 ```
 
 # DESCRIPTION
@@ -44,6 +47,10 @@ it before the next input, event or close.
 
 Set the Don't Fragment bit, and report a route's size limit with
 *rdt_route_limit*().
+
+When the host at _to_ answers with ICMP "port unreachable", pass the quoted UDP
+payload to *rdt_input_unreachable*(). With _monitor_peers_, the connection ends
+with *RDT_CLOSED_EXITED* unless its peer is heard again soon.
 
 # SEE ALSO
 

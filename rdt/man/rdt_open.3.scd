@@ -35,6 +35,11 @@ _listen_, _connections_max_
 _key_, _no_aes_
 	A pre-shared key that turns on encryption; see *rdt_key_read*(3).
 
+_monitor_peers_
+	Keep connections through outages: send frequent keep-alives, discount this
+	process's own pauses, and report peers that exit or move. The driver needs
+	_icmp_errors_.
+
 _dead_ns_
 	The silence after which a peer is dead (2.5 s).
 

@@ -78,6 +78,10 @@ foreach(cases life move strangers)
     LABELS rdt TIMEOUT 120)
 endforeach()
 
+# Silence, exits, new addresses and dropped batches, with and without a key.
+gradwire_test(NAME test_rdt_case_outage SOURCES test_case_outage.c LIBS rdt_harness rdt_core
+  LABELS rdt TIMEOUT 120)
+
 # Encryption: hostile paths, the seeded pairs, and a second implementation.
 gradwire_test(NAME test_rdt_encryption SOURCES test_encryption.c LIBS rdt_harness rdt_core LABELS rdt)
 add_test(NAME test_rdt_pair_encrypted COMMAND test_rdt_pair --seeds 100)

@@ -92,6 +92,14 @@ void town_say(struct town *town, unsigned from, size_t len)
 
 /* ---------- one instant ---------- */
 
+static struct party *party_at(struct town *town, const struct rdt_addr *addr)
+{
+    for (unsigned i = 0; i < TOWN_PARTIES; i++)
+        if (rdt_addr_equal(&town->party[i].addr, addr))
+            return &town->party[i];
+    return NULL;
+}
+
 static void take_events(struct town *town, struct party *p)
 {
     struct rdt_event event;
@@ -121,20 +129,15 @@ static void take_events(struct town *town, struct party *p)
             p->closed_conn = event.conn;
             p->closed_peer = event.peer;
             break;
-        case RDT_EV_OFFER:
         case RDT_EV_MOVED:
+            p->moved++;
+            ck_assert(party_at(town, &event.peer));
+            break;
+        case RDT_EV_OFFER:
         case RDT_EV_WRITABLE:
             break;
         }
     }
-}
-
-static struct party *party_at(struct town *town, const struct rdt_addr *addr)
-{
-    for (unsigned i = 0; i < TOWN_PARTIES; i++)
-        if (rdt_addr_equal(&town->party[i].addr, addr))
-            return &town->party[i];
-    return NULL;
 }
 
 static void post(struct town *town, const struct letter *letter)
@@ -167,8 +170,11 @@ static bool send(struct town *town, struct party *p)
         any = true;
         for (size_t at = 0; at < train.len; at += train.segment_len) {
             const size_t left = train.len - at;
-            struct letter letter = {
-                .due_ns = town->now_ns + TOWN_DELAY_NS, .from = p->addr, .to = train.to};
+            struct letter letter = {.due_ns = town->now_ns + TOWN_DELAY_NS,
+                                    .from = p->addr,
+                                    .to = train.to,
+                                    .source = train.local,
+                                    .is_batched = train.len > train.segment_len};
 
             letter.len = left < train.segment_len ? left : train.segment_len;
             memcpy(letter.bytes, buf + at, letter.len);

@@ -26,7 +26,7 @@ struct party {
     struct rdt_config config;
     uint64_t clock_ns;    /* ahead of the town's */
     struct rdt_conn conn; /* the last that was opened */
-    unsigned connected, closed, messages, released;
+    unsigned connected, closed, messages, released, moved;
     uint64_t connected_ns, closed_ns; /* the town's time, of the last */
     enum rdt_closed reason;
     uint32_t version;
@@ -38,6 +38,8 @@ struct party {
 struct letter {
     uint64_t due_ns;
     struct rdt_addr from, to;
+    struct rdt_addr source; /* that the sender asked for; all zero: any */
+    bool is_batched;
     size_t len;
     uint8_t bytes[TOWN_BYTES];
 };

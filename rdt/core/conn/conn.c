@@ -103,6 +103,7 @@ void conn_on_moved(struct conn *c, uint64_t random)
 {
     while (c->sent.in_flight_count > 0)
         conn_give_up_oldest(c);
+    c->batching = (struct batching){.is_off = false};
     begin_path(c, random);
 }
 

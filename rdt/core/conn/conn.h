@@ -33,6 +33,7 @@
 #include "../wire/ecn.h"
 #include "../wire/frame.h"
 #include "../wire/handshake.h"
+#include "batching.h"
 #include "lender.h"
 #include "liveness.h"
 #include "mtu.h"
@@ -46,6 +47,7 @@ enum {
     CONN_PATIENCE = 16,        /* such a part of a silence may go on until it is asked again */
     CONN_PING_RETRIES = 4,     /* in ping_ns, in the long run, while nobody answers */
     CONN_PINGS_PER_DEAD = 5,
+    CONN_ROAM_PINGS = 2, /* times ping_ns of silence: our own address may have changed */
     CONN_CLOSE_TRIES = 5,
     CONN_CLOSE_WAIT_MAX = 1000000000, /* ns before the second: a peer chooses its round trip */
     CONN_PROBES = 2,                  /* packets sent by one PTO whatever the window says */
@@ -128,6 +130,8 @@ struct conn {
     bool closed_owed;           /* RDT_EV_CLOSED follows when the farewell has been written */
     bool has_aborted;           /* messages were unacknowledged when it ended */
     bool is_half_open;          /* endpoint's: it is counted as such */
+    bool is_roaming;            /* `local` is in doubt, see try_other_source */
+    bool was_unpinned;          /* the last train left from whichever address the route has */
     bool is_loud;               /* a probe left that a peer which has forgotten us answers */
     bool is_echo;               /* what goes next goes the second time, see echo_tail */
     bool is_last;               /* nothing was to follow the newest packet in flight */
@@ -201,6 +205,7 @@ struct conn {
     struct ecn ecn;
     struct pacer pacer;
     struct mtu mtu;
+    struct batching batching;
     struct acker acker;
     struct news news;
     struct outbox outbox;
@@ -350,7 +355,8 @@ void conn_give_up_oldest(struct conn *c);
 size_t conn_next_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t cap,
                        struct rdt_train *out);
 
-/* What it sends next, if anything, is one datagram of at most CONN_BRIEF_MAX bytes, to the peer. */
+/* What it sends next, if anything, is one datagram of at most CONN_BRIEF_MAX bytes, to the peer,
+ * and may share a train. */
 bool conn_is_brief(const struct conn *c);
 
 /* ---------- conn_timer.c ---------- */

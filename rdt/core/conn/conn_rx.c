@@ -42,6 +42,9 @@ struct cc_loss conn_find_lost(struct conn *c, uint64_t now_ns)
         on_packet_lost(c, record);
         if (mtu_on_lost(&c->mtu, record->seq, record->bytes, c->sent.next_seq))
             c->stats.mtu_falls++;
+        if (!record->alone &&
+            batching_on_lost(&c->batching, record->seq, record->bytes, c->sent.next_seq, now_ns))
+            c->stats.batching_stops++;
     }
     conn_on_mtu(c);
     return loss;
@@ -69,6 +72,7 @@ static void on_packet_acked(struct conn *c, struct sent_record *record)
         conn_trace_record(c, RDT_TRACE_ACKED, record);
     sent_on_acked(&c->sent, record);
     mtu_on_acked(&c->mtu, record->bytes);
+    batching_on_acked(&c->batching, record->alone, record->bytes);
     if (record->marked)
         ecn_on_acked(&c->ecn, record->seq);
     for (unsigned i = 0; i < record->span_count; i++) {

@@ -452,25 +452,42 @@ static size_t probe_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t 
     return len;
 }
 
+/* Probes go alone: they must pass where batches do not, and so tell the two apart. */
+static uint32_t segments_max(struct conn *c, uint64_t now_ns)
+{
+    if (c->probes > 0 || !batching_admits(&c->batching, now_ns))
+        return 1;
+    return c->env->config.train_segments_max;
+}
+
+static void mark_alone(struct conn *c)
+{
+    struct sent_record *record = sent_find(&c->sent, c->sent.next_seq - 1);
+
+    if (record)
+        record->alone = true;
+}
+
 /* Data fills datagram after datagram; anything else ends the train. */
 static size_t open_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t cap,
                          size_t *segment_len)
 {
     const uint64_t budget = pacer_budget(&c->pacer, now_ns);
+    const uint32_t count = segments_max(c, now_ns);
     size_t most = cap < c->env->config.train_bytes_max ? cap : c->env->config.train_bytes_max;
     size_t len = 0;
 
-    for (uint32_t i = 0; i < c->env->config.train_segments_max; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         bool may_data;
         size_t part;
 
-        if (most - len < c->datagram || (len > 0 && len >= budget && c->probes == 0))
+        if (most - len < c->datagram || (len > 0 && len >= budget))
             break;
         may_data = may_send_data(c, now_ns);
         if (!may_data && !c->pace_blocked)
             pacer_on_blocked(&c->pacer);
-        if (len > 0 && (!may_data || data_room(c) < c->datagram))
-            break; /* a train may be dropped as one: what is to pass alone is alone */
+        if (len > 0 && !may_data)
+            break;
         part = next_datagram(c, now_ns, buf + len, may_data);
         if (len == 0)
             *segment_len = part;
@@ -480,9 +497,23 @@ static size_t open_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t c
         c->env->may_lend = false; /* only what goes alone */
         c->mtu.is_wanted = c->mtu.is_wanted || part == c->datagram;
     }
+    if (c->paced_bytes > 0 && len == *segment_len)
+        mark_alone(c);
     pacer_spend(&c->pacer, c->paced_bytes, now_ns);
     c->paced_bytes = 0;
     return len;
+}
+
+/* The peer may be silent because our address is gone.  Every other train then leaves from the
+ * address that the route has now, and a peer that receives one follows it (path.h). */
+static void try_other_source(struct conn *c, uint64_t now_ns, struct rdt_train *out)
+{
+    if (now_ns <= c->valid_ns || (now_ns - c->valid_ns) / CONN_ROAM_PINGS < c->live.ping_ns)
+        return;
+    c->is_roaming = true;
+    c->was_unpinned = !c->was_unpinned;
+    if (c->was_unpinned)
+        out->local = (struct rdt_addr){.port = 0};
 }
 
 size_t conn_next_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t cap,
@@ -507,6 +538,8 @@ size_t conn_next_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t cap
         out->ecn = ecn_begin_train(&c->ecn);
         len = open_train(c, now_ns, buf, cap, &segment_len);
         ecn_end_train(&c->ecn);
+        if (len > 0)
+            try_other_source(c, now_ns, out);
         break;
     case CONN_CLOSING:
     case CONN_DRAINING:
@@ -524,6 +557,9 @@ size_t conn_next_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t cap
 bool conn_is_brief(const struct conn *c)
 {
     if (outbox_has_work(&c->outbox) || c->state != CONN_OPEN)
+        return false;
+    /* A lost batch of keep-alives leaves no evidence, and would look like silence. */
+    if (c->env->config.monitor_peers || c->batching.is_off)
         return false;
     return c->probes == 0 && c->sent.in_flight_count == 0 && !c->mtu.is_wanted &&
            !c->path.question_due && !c->path.answer_due && c->inbox.grant_count == 0 &&

@@ -219,6 +219,16 @@ static void follow(struct rdt_endpoint *ep, struct conn *c, const struct rdt_arr
     conn_tell_moved(c);
 }
 
+/* The peer is heard again, at the address of ours that works.  A PATH question only tries one. */
+static void adopt_local(struct conn *c, const struct frame *frame,
+                        const struct rdt_arrival *arrival)
+{
+    if (!rdt_addr_equal(&arrival->from, &c->peer))
+        return;
+    c->local = arrival->local;
+    c->is_roaming = frame->type == FRAME_PATH;
+}
+
 static void take_packet(struct rdt_endpoint *ep, struct conn *c, const struct frame *frame,
                         const struct rdt_arrival *arrival)
 {
@@ -239,6 +249,8 @@ static void take_packet(struct rdt_endpoint *ep, struct conn *c, const struct fr
     if (is_newest && c->stats.datagrams_received != taken && conn_is_open(c) &&
         !rdt_addr_equal(&arrival->from, &c->peer))
         follow(ep, c, arrival);
+    if (c->is_roaming && is_newest && c->stats.datagrams_received != taken)
+        adopt_local(c, frame, arrival);
     c->path.is_answered = false;
 }
 

@@ -367,6 +367,7 @@ void endpoint_add_stats(struct rdt_stats *sum, const struct rdt_stats *part)
     sum->paths_changed += part->paths_changed;
     sum->mtu_probes += part->mtu_probes;
     sum->mtu_falls += part->mtu_falls;
+    sum->batching_stops += part->batching_stops;
     sum->messages_sent += part->messages_sent;
     sum->messages_received += part->messages_received;
     sum->marks_received += part->marks_received;
@@ -433,6 +434,7 @@ int rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn, struct r
     stats.pacing_bps = c->cc.pacing_bps;
     stats.datagram_bytes = c->datagram;
     stats.ecn_capable = c->ecn.state == ECN_CAPABLE;
+    stats.drops_batches = c->batching.wait_ns > 0;
     stats.silent_ns = conn_silence_ns(c, ep->now_ns);
     give_stats(&stats, out);
     return 0;

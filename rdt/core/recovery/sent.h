@@ -52,6 +52,7 @@ struct sent_record {
     uint8_t state; /* an enum sent_state */
     uint8_t span_count;
     bool app_limited;
+    bool alone;  /* the only datagram of its train */
     bool probe;  /* sent by a PTO */
     bool repeat; /* owner's: it carries bytes once more, and may be echoed */
     bool marked; /* sent as ECT(0) */

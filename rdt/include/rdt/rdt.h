@@ -623,7 +623,9 @@ struct rdt_stats {
     uint64_t cipher;           /* connection only: an enum rdt_cipher */
     uint64_t key_exchanges;    /* endpoint only: incoming handshakes that reached Diffie-Hellman */
     uint64_t handshakes_rejected; /* endpoint only: see rdt_next_rejection */
-    uint64_t silent_ns; /* connection only: rdt_silence_ns at the endpoint's latest call */
+    uint64_t silent_ns;      /* connection only: rdt_silence_ns at the endpoint's latest call */
+    uint64_t batching_stops; /* times that a path lost whole trains, and got single datagrams */
+    uint64_t drops_batches;  /* connection only; 1: no train has arrived since the last of those */
 };
 
 RDT_API void rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats *out);
