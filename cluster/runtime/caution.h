@@ -17,6 +17,7 @@ struct caution_facts {
     uint64_t send_bytes;
     int send_error;       /* errno of the newest refusal to send; 0: none */
     int io_uring_refused; /* errno; 0: it is in use */
+    bool has_gso;
 };
 
 struct caution {

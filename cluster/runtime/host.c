@@ -271,6 +271,7 @@ static int open_parts(struct host *host)
     struct rdt_uring_config uring = {
         .size = sizeof uring,
         .bind = host->config.bind,
+        .icmp_errors = true,
         .why = host->config.why,
         .why_cap = host->config.why_cap,
     };
@@ -455,6 +456,8 @@ static size_t take_arrivals(struct host *host)
     }
     while (host->impair && impair_next_in(host->impair, now, &arrival))
         rdt_input(host->ep, &arrival, now);
+    while (rdt_uring_next_unreachable(host->uring, &arrival))
+        rdt_input_unreachable(host->ep, &arrival.from, arrival.bytes, arrival.len, now);
     return bytes;
 }
 
@@ -533,6 +536,7 @@ struct caution_facts host_facts(const struct host *host)
         .receive_bytes = stats.receive_buffer_granted,
         .send_bytes = stats.send_buffer_granted,
         .send_error = stats.last_send_error,
+        .has_gso = stats.gso,
         .io_uring_refused = stats.io_uring_refused,
     };
 }

@@ -189,11 +189,15 @@ static int explain(const struct rdt_thread_config *config, const char *action, i
 static int open_driver(struct rdt_thread *t)
 {
     struct rdt_uring_config config;
+    struct rdt_config endpoint;
 
     if (!sized_read(&config, sizeof config, t->config.driver))
         return sized_reject("rdt_uring_config", t->config.why, t->config.why_cap);
     config.why = t->config.why;
     config.why_cap = t->config.why_cap;
+    if (sized_read(&endpoint, sizeof endpoint, t->config.endpoint) && endpoint.monitor_peers)
+        config.icmp_errors = true;
+    rdt_wipe(&endpoint, sizeof endpoint);
     return rdt_uring_open(&t->driver, &config);
 }
 

@@ -37,6 +37,8 @@ void rdt_uring_stats(const struct rdt_uring *u,
         struct rdt_uring_stats *out);
 bool rdt_uring_next_narrow(struct rdt_uring *u, struct rdt_addr *peer,
         uint32_t *datagram_bytes);
+bool rdt_uring_next_unreachable(struct rdt_uring *u,
+        struct rdt_arrival *out);
 uint32_t rdt_uring_route_datagram(const struct rdt_addr *peer);
 int rdt_uring_entropy(uint8_t entropy[32]);
 ```
@@ -73,7 +75,14 @@ needs only one such turn per tick.
 To intercept datagrams, fill *rdt_uring_train_buffer*(), queue it with
 *rdt_uring_send_train*(), submit with *rdt_uring_wait*() and read with
 *rdt_uring_next_arrival*(). Pass the results of *rdt_uring_next_narrow*() to
-*rdt_route_limit*(3).
+*rdt_route_limit*(3). With _icmp_errors_, pass those of
+*rdt_uring_next_unreachable*() to *rdt_input_unreachable*(3) after each wait.
+
+# ENVIRONMENT
+
+*RDT_NO_OFFLOAD*
+	1 turns GSO and GRO off, as _no_gso_ and _no_gro_ do. Opening fails for
+	values other than 0, 1 and the empty string.
 
 # RETURN VALUE
 

@@ -41,6 +41,8 @@ enum {
     TICK_NS = 1000000,          /* a turn that follows so late and does not sleep is a tick */
     TICK_WORK_NS = 4000000,     /* for how long a tick refills the send buffers */
     ABSENCE_WAITS = 1024,       /* so often it is emptied then */
+    ERRORS_PER_WAIT = 256,      /* taken from the socket's error queue */
+    QUOTED_MAX = 64,            /* bytes of a datagram that are read from there: its prefix fits */
 };
 
 struct rdt_uring {
@@ -65,6 +67,8 @@ struct rdt_uring {
     struct pollfd wakers[1 + PORT_WATCHES_MAX]; /* wake_fd, then the watched descriptors */
     uint32_t watch_count;
     uint64_t submits;
+    uint32_t errors_taken; /* since the last wait */
+    uint8_t quoted[QUOTED_MAX];
 };
 
 /* ---------- open and free ---------- */
@@ -90,6 +94,21 @@ static bool is_valid(const struct rdt_uring_config *c)
                  RDT_BACKEND_EPOLL);
     else
         return true;
+    return false;
+}
+
+/* For networks that drop batches, or deliver them wrongly.  false: explained in `why`. */
+static bool read_environment(struct rdt_uring_config *c)
+{
+    const char *value = secure_getenv("RDT_NO_OFFLOAD");
+
+    if (!value || strcmp(value, "") == 0 || strcmp(value, "0") == 0)
+        return true;
+    c->no_gso = c->no_gro = true;
+    if (strcmp(value, "1") == 0)
+        return true;
+    snprintf(c->why, c->why ? c->why_cap : 0, "RDT_NO_OFFLOAD is \"%.20s\"; it must be 0 or 1",
+             value);
     return false;
 }
 
@@ -130,6 +149,7 @@ static int open_parts(struct rdt_uring *u, const struct rdt_uring_config *config
         .gro = !config->no_gro,
         .gso = !config->no_gso,
         .reuse_port = config->reuse_port,
+        .icmp_errors = config->icmp_errors,
     };
     int err = sender_open(&u->sender, &u->socket, send_buffers);
 
@@ -164,7 +184,8 @@ int rdt_uring_open(struct rdt_uring **out, const struct rdt_uring_config *config
     assert(config);
     if (!sized_read(&own, sizeof own, config))
         return sized_reject("rdt_uring_config", own.why, own.why_cap);
-    if (!is_valid(&own) || (own.impair && rdt_link_parse(&link, own.impair, own.why, own.why_cap)))
+    if (!is_valid(&own) || !read_environment(&own) ||
+        (own.impair && rdt_link_parse(&link, own.impair, own.why, own.why_cap)))
         return RDT_EINVAL;
     u = calloc(1, sizeof *u);
     if (u) {
@@ -317,6 +338,26 @@ bool rdt_uring_next_narrow(struct rdt_uring *u, struct rdt_addr *peer, uint32_t 
     return true;
 }
 
+bool rdt_uring_next_unreachable(struct rdt_uring *u, struct rdt_arrival *out)
+{
+    while (u->socket.has_errors && u->errors_taken < ERRORS_PER_WAIT) {
+        struct rdt_arrival error = {.bytes = u->quoted, .len = sizeof u->quoted};
+        const enum udp_error kind = udp_next_error(&u->socket, &error);
+
+        if (kind == UDP_ERROR_NONE) {
+            u->socket.has_errors = false;
+            break;
+        }
+        u->errors_taken++;
+        u->receiver.paused = false; /* what ended the receive is gone */
+        if (kind == UDP_ERROR_PORT) {
+            *out = error;
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool next_from_socket(struct rdt_uring *u, struct rdt_arrival *out)
 {
     while (!receiver_next_datagram(&u->receiver, out)) {
@@ -355,6 +396,8 @@ static void on_done(struct rdt_uring *u, const struct port_done *done)
 {
     bool was_stalled;
 
+    if (done->result < 0 && done->result != -ENOBUFS && done->result != -EAGAIN)
+        u->socket.has_errors = u->socket.icmp_errors;
     switch (done->kind) {
     case PORT_RECEIVED:
         receiver_on_received(&u->receiver, done);
@@ -398,7 +441,7 @@ static int enter(struct rdt_uring *u, unsigned completions, uint64_t timeout_ns)
 
 static bool has_come(const struct rdt_uring *u)
 {
-    return u->woken || u->has_room || !receiver_is_empty(&u->receiver);
+    return u->woken || u->has_room || u->socket.has_errors || !receiver_is_empty(&u->receiver);
 }
 
 /* An io_uring is watched in its shared memory: no system call until there is something to get. */
@@ -480,6 +523,7 @@ int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns)
         err = sleep_until(u, now, until_ns);
     }
     u->taken = 0;
+    u->errors_taken = 0;
     u->woken = u->woken && !may_sleep;
     if (err || u->receiver.fault == 0)
         return err;
@@ -515,6 +559,10 @@ static size_t take_arrivals(struct rdt_uring *u, struct rdt_endpoint *ep)
     while (!rdt_has_segments(ep) && rdt_uring_next_arrival(u, &arrival)) {
         bytes += arrival.len;
         rdt_input(ep, &arrival, u->looked_ns);
+    }
+    while (rdt_uring_next_unreachable(u, &arrival)) {
+        rdt_input_unreachable(ep, &arrival.from, arrival.bytes, arrival.len, u->looked_ns);
+        u->is_due = true;
     }
     return bytes;
 }

@@ -34,10 +34,11 @@ void receiver_arm(struct receiver *r)
         r->armed = port_receive(r->port);
 }
 
-static bool is_fatal(int error)
+/* EOPNOTSUPP is also what an ICMP "source route failed" becomes. */
+static bool is_fatal(const struct receiver *r, int error)
 {
     return error == EBADF || error == EFAULT || error == EINVAL || error == ENOTSOCK ||
-           error == EOPNOTSUPP;
+           (error == EOPNOTSUPP && !r->socket->icmp_errors);
 }
 
 void receiver_on_received(struct receiver *r, const struct port_done *done)
@@ -58,7 +59,7 @@ void receiver_on_received(struct receiver *r, const struct port_done *done)
     } else if (done->result < 0) {
         r->stats.errors++;
         r->paused = true;
-        if (is_fatal(-done->result))
+        if (is_fatal(r, -done->result))
             r->fault = -done->result;
     }
 }

@@ -9,6 +9,9 @@
  * the socket becomes full between two of them, the next piece waits for room like a train.
  * Everything else that the kernel refuses is lost: the core hears no acknowledgement, sends less
  * and less often, and repeats it.
+ *
+ * With icmp_errors, a send also fails when an ICMP error about any earlier datagram is pending.  It
+ * is tried again, in pieces, so that a peer that is gone causes no loss to the others.
  */
 #include "sender.h"
 
@@ -21,6 +24,7 @@ enum {
     TRAIN_BYTES = 65536,
     TRAIN_STRIDE = TRAIN_BYTES + 192, /* a power of two would put all trains into one cache set */
     REFUSALS_MAX = 2,                 /* pieces in a train, then the rest of it is given up */
+    RETRIES_MAX = 3, /* of a train that may have failed for an earlier datagram's error */
 };
 
 struct send_slot {
@@ -29,8 +33,9 @@ struct send_slot {
     uint32_t segments;
     uint32_t sent;
     uint32_t refused; /* pieces */
-    bool lent;        /* its body is the application's */
-    bool patient;     /* handed in again, waiting for room in the socket */
+    uint32_t retries;
+    bool lent;    /* its body is the application's */
+    bool patient; /* handed in again, waiting for room in the socket */
     bool in_pieces;
     int train_error; /* what the kernel said to the whole train, if anything */
     size_t behind;   /* bytes after the piece that waits */
@@ -126,12 +131,24 @@ static void wait_for_room(struct sender *s, uint32_t index)
 
 static void on_refused(struct sender *s, uint32_t index, int error)
 {
+    /* A socket without icmp_errors sees neither: an ICMP error, and a drop by a full queue. */
+    if (s->socket->icmp_errors && (error == ECONNREFUSED || error == ENOBUFS))
+        return;
     if (error != EMSGSIZE) {
         s->stats.last_error = error;
         return;
     }
     s->is_narrow = true;
     s->narrow = udp_addr_of_name(&s->slots[index].send.to);
+}
+
+/* Notes a failed send.  true: the error may be an earlier datagram's, so try again. */
+static bool should_retry(struct sender *s, uint32_t index, int error)
+{
+    if (!s->socket->icmp_errors || error == ENOBUFS)
+        return false;
+    s->socket->has_errors = true;
+    return s->slots[index].segment_len > 0 && s->slots[index].retries++ < RETRIES_MAX;
 }
 
 /* ---------- pieces ---------- */
@@ -175,6 +192,8 @@ static void go_on_in_pieces(struct sender *s, uint32_t index)
             piece_waits(s, index);
             return;
         }
+        if (should_retry(s, index, errno))
+            continue;
         on_refused(s, index, errno);
         slot->refused++;
         udp_send_skip(&slot->send, slot->segment_len);
@@ -257,6 +276,9 @@ void sender_on_sent(struct sender *s, uint32_t index, int result)
         finish(s, index);
     } else if (may_pass_in_pieces(slot, -result)) {
         slot->train_error = -result;
+        start_in_pieces(s, index);
+    } else if (should_retry(s, index, -result)) {
+        keep_body(s, index);
         start_in_pieces(s, index);
     } else {
         on_refused(s, index, -result);

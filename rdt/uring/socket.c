@@ -17,10 +17,13 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <linux/errqueue.h> /* needs time.h */
+
 enum {
     ECN_MASK = 3,
     ECN_USUAL = 2,   /* ECT(0): what nearly all of a connection's datagrams carry */
     PIECES_MAX = 64, /* of one sendmmsg */
+    ERROR_CONTROL_MAX = 256,
     BIND_TRIES = 50,
     BIND_WAIT_NS = 1000000,
 };
@@ -149,6 +152,12 @@ static int set_options(struct udp_socket *s, const struct udp_socket_config *con
     /* Setting "no segments" changes nothing and fails where the kernel knows no segments. */
     s->gso = config->gso && set_option(s->fd, SOL_UDP, UDP_SEGMENT, 0) == 0;
     s->segments_max = UDP_SEGMENTS_MAX;
+    s->icmp_errors = config->icmp_errors;
+    if (s->icmp_errors) {
+        set_option(s->fd, IPPROTO_IP, IP_RECVERR, 1);
+        if (s->dual)
+            set_option(s->fd, IPPROTO_IPV6, IPV6_RECVERR, 1);
+    }
     return 0;
 }
 
@@ -385,7 +394,7 @@ static int send_batch(const struct udp_send *send, const struct udp_socket *s, s
     return sendmmsg(s->fd, batch, count, MSG_DONTWAIT);
 }
 
-size_t udp_send_pieces(struct udp_send *send, const struct udp_socket *s, size_t segment_len)
+size_t udp_send_pieces(struct udp_send *send, struct udp_socket *s, size_t segment_len)
 {
     size_t sent = 0;
 
@@ -398,6 +407,8 @@ size_t udp_send_pieces(struct udp_send *send, const struct udp_socket *s, size_t
         sent += (size_t)taken;
         for (int i = 0; i < taken; i++)
             udp_send_skip(send, segment_len);
+        if (send->bytes.iov_len > 0) /* sendmmsg may have swallowed an error */
+            s->has_errors = s->icmp_errors;
     }
     return sent;
 }
@@ -457,4 +468,48 @@ void udp_read_control(struct udp_received *out, const struct udp_socket *s, stru
         memset(&out->local, 0, sizeof out->local);
     if (!is_unknown(&out->local))
         out->local.port = s->local.port;
+}
+
+/* ---------- errors ---------- */
+
+/* A firewall on the way can send the same error, but from an address of its own. */
+static bool is_closed_port(const struct cmsghdr *c, const struct rdt_addr *to)
+{
+    const bool is_error = (c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_RECVERR) ||
+                          (c->cmsg_level == IPPROTO_IPV6 && c->cmsg_type == IPV6_RECVERR);
+    struct sock_extended_err error;
+    union udp_name name = {.v6 = {.sin6_family = AF_UNSPEC}};
+    struct rdt_addr sender;
+    size_t name_len;
+
+    if (!is_error || c->cmsg_len < CMSG_LEN(sizeof error))
+        return false;
+    name_len = c->cmsg_len - CMSG_LEN(sizeof error);
+    memcpy(&error, CMSG_DATA(c), sizeof error);
+    memcpy(&name, CMSG_DATA(c) + sizeof error, name_len < sizeof name ? name_len : sizeof name);
+    sender = udp_addr_of_name(&name);
+    return error.ee_errno == ECONNREFUSED && memcmp(sender.ip, to->ip, sizeof to->ip) == 0;
+}
+
+enum udp_error udp_next_error(const struct udp_socket *s, struct rdt_arrival *out)
+{
+    alignas(struct cmsghdr) uint8_t control[ERROR_CONTROL_MAX];
+    union udp_name to = {.v6 = {.sin6_family = AF_UNSPEC}};
+    struct iovec quoted = {.iov_base = out->bytes, .iov_len = out->len};
+    struct msghdr message = {.msg_name = &to,
+                             .msg_namelen = sizeof to,
+                             .msg_iov = &quoted,
+                             .msg_iovlen = 1,
+                             .msg_control = control,
+                             .msg_controllen = sizeof control};
+    const ssize_t len = recvmsg(s->fd, &message, MSG_ERRQUEUE | MSG_DONTWAIT);
+
+    if (len < 0)
+        return UDP_ERROR_NONE;
+    out->from = udp_addr_of_name(&to);
+    out->len = (size_t)len;
+    for (struct cmsghdr *c = CMSG_FIRSTHDR(&message); c; c = CMSG_NXTHDR(&message, c))
+        if (is_closed_port(c, &out->from))
+            return UDP_ERROR_PORT;
+    return UDP_ERROR_OTHER;
 }

@@ -32,6 +32,7 @@ struct udp_socket_config {
     bool gro;
     bool gso;
     bool reuse_port;
+    bool icmp_errors;
 };
 
 struct udp_socket {
@@ -40,7 +41,9 @@ struct udp_socket {
     bool is_fixed; /* bound to one address: nobody need say which */
     uint8_t ecn;   /* what a datagram carries that says nothing else */
     bool gro;
-    bool gso;               /* cleared when a device turns out not to do it */
+    bool gso;         /* cleared when a device turns out not to do it */
+    bool icmp_errors; /* the kernel queues them, and fails the next call of any kind with each */
+    bool has_errors;  /* a call failed, so that queue may hold some */
     uint32_t segments_max;  /* of a train with UDP_SEGMENT */
     uint64_t asked_bytes;   /* for either buffer */
     uint64_t receive_bytes; /* granted */
@@ -83,7 +86,7 @@ void udp_send_whole(struct udp_send *send);
  * kernel took: their number is returned.  What is left begins with the first that it did not take,
  * and errno says why.
  */
-size_t udp_send_pieces(struct udp_send *send, const struct udp_socket *s, size_t segment_len);
+size_t udp_send_pieces(struct udp_send *send, struct udp_socket *s, size_t segment_len);
 
 /* Takes the first datagram from `send` without sending it. */
 void udp_send_skip(struct udp_send *send, size_t segment_len);
@@ -94,5 +97,11 @@ socklen_t udp_name_of_addr(union udp_name *name, const struct rdt_addr *addr, bo
 
 /* Reads the control data of a received message. */
 void udp_read_control(struct udp_received *out, const struct udp_socket *s, struct msghdr *message);
+
+enum udp_error { UDP_ERROR_NONE, UDP_ERROR_OTHER, UDP_ERROR_PORT };
+
+/* Takes one entry from the error queue.  UDP_ERROR_PORT: the host of out->from has no socket there,
+ * and out->bytes, which had room for out->len, holds the start of what was sent to it. */
+enum udp_error udp_next_error(const struct udp_socket *s, struct rdt_arrival *out);
 
 #endif

@@ -655,7 +655,7 @@ def killed_remote_node():
         nodes = [place.node(port, "--name", name) for name in ("left", "right")]
         steps_done(place, "b", 5)
         nodes[0].kill()
-        wait_until(lambda: "lost node=left reason=silent" in place.events("b"), "the loss")
+        wait_until(lambda: "lost node=left reason=process-ended" in place.events("b"), "the loss")
         stop_and_compare(place, run, "b")
         finish(nodes[1])
 

@@ -35,6 +35,7 @@ struct peer peer_open(struct rdt_uring_config driver, struct rdt_addr bind, uint
         .connections_max = 8, /* 64 take 580 MB, which a sanitizer marks byte by byte */
         .datagram_max = datagram_max ? datagram_max : DATAGRAM,
         .dead_ns = patience_ns,
+        .monitor_peers = driver.icmp_errors,
     };
     struct peer p = {.u = NULL};
 
@@ -212,6 +213,7 @@ static void on_client_event(struct client *c, const struct rdt_event *event)
         break;
     case RDT_EV_CLOSED:
         c->closed = true;
+        c->reason = event->reason;
         break;
     case RDT_EV_MOVED:
     case RDT_EV_WRITABLE:

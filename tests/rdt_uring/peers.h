@@ -20,7 +20,8 @@ struct peer {
 };
 
 /* `bind` and `size` of the configurations are filled in; datagram_max 0 is 1452.  Dead after
- * patience_ns: a sanitizer takes seconds to invert a large message on the loop's thread. */
+ * patience_ns: a sanitizer takes seconds to invert a large message on the loop's thread.
+ * icmp_errors sets monitor_peers. */
 struct peer peer_open(struct rdt_uring_config driver, struct rdt_addr bind, uint32_t datagram_max,
                       bool listen);
 void peer_close(struct peer *p);
@@ -47,6 +48,7 @@ struct client {
     struct rdt_conn conn;
     bool connected;
     bool closed;
+    enum rdt_closed reason;
     uint32_t answers;
     uint32_t released;
     const size_t *sizes; /* of the answer to each tag */

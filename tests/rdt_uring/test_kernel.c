@@ -278,6 +278,45 @@ START_TEST(kernel__T37_a_train_arrives_whole_through_an_interface)
 }
 END_TEST
 
+START_TEST(kernel__a_path_that_drops_batches_gets_single_datagrams)
+{
+    struct rdt_stats stats = {.size = sizeof stats};
+    struct bed b;
+
+    one_namespace();
+    netns_run("nft 'add table ip t; add chain ip t c { type filter hook input priority 0; }; "
+              "add rule ip t c meta length > 1500 drop'");
+    open_bed(&b, (struct rdt_uring_config){.size = 0}, 0);
+    client_ask(&b.c, 1, sizes[1]);
+    client_await(&b.c, 2);
+    ck_assert_int_eq(rdt_conn_stats(b.c.peer.ep, b.c.conn, &stats), 0);
+    ck_assert_uint_eq(stats.drops_batches, 1);
+    close_bed(&b);
+}
+END_TEST
+
+START_TEST(kernel__a_connection_outlives_its_local_address)
+{
+    const struct rdt_uring_config driver = {.icmp_errors = true};
+    const int pid = two_namespaces();
+    struct bed b;
+
+    netns_visit(pid);
+    b.s = (struct server){.peer = peer_open(driver, server_addr(), 0, true)};
+    netns_return();
+    b.c = (struct client){.peer = peer_open(driver, (struct rdt_addr){.port = 0}, 0, false),
+                          .sizes = sizes};
+    server_start(&b.s);
+    client_connect(&b.c, rdt_uring_local(b.s.peer.u));
+    client_ask(&b.c, 0, sizes[0]);
+    client_await(&b.c, 1);
+    netns_run("ip addr del 10.0.0.1/24 dev v0 && ip addr add 10.0.0.7/24 dev v0");
+    client_ask(&b.c, 1, sizes[1]);
+    client_await(&b.c, 2);
+    close_bed(&b);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("kernel");
@@ -300,6 +339,8 @@ int main(void)
     tcase_add_test(tc, kernel__T21_a_full_socket_between_pieces_loses_nothing);
     tcase_add_test(tc, kernel__T35_an_interface_without_checksum_offload);
     tcase_add_test(tc, kernel__T37_a_train_arrives_whole_through_an_interface);
+    tcase_add_test(tc, kernel__a_path_that_drops_batches_gets_single_datagrams);
+    tcase_add_test(tc, kernel__a_connection_outlives_its_local_address);
     suite_add_tcase(suite, tc);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);

@@ -35,7 +35,7 @@ struct rdt_uring_config {
                                  64 KiB */
     uint32_t send_buffers;    /* 16 trains under way, at most 4096 */
     uint32_t socket_bytes;    /* 4 MiB asked for in SO_RCVBUF and SO_SNDBUF */
-    bool no_gso;
+    bool no_gso;              /* RDT_NO_OFFLOAD=1 in the environment sets both */
     bool no_gro;
     bool spin; /* poll instead of sleeping: the lowest latency, a busy core.  Who never sleeps asks
                   the socket itself, so AUTO takes epoll's system calls then: they are quicker at it
@@ -46,6 +46,7 @@ struct rdt_uring_config {
     enum rdt_uring_backend backend;
     bool reuse_port;    /* share `bind` with other drivers, see below */
     const char *impair; /* NULL, or a simulated link for received datagrams: see rdt_link_parse */
+    bool icmp_errors;   /* read the socket's error queue, for an endpoint with monitor_peers */
 };
 
 /*
@@ -165,7 +166,7 @@ RDT_API int rdt_uring_watch(struct rdt_uring *u, int fd);
  * after dead_ns.  Two refusals lose nothing: EAGAIN waits until the socket has room; EIO or EINVAL
  * for a train that passes as single datagrams switches UDP_SEGMENT off for good.  EMSGSIZE, a
  * datagram larger than the route's MTU, makes those that follow smaller (rdt_uring_next_narrow).
- * ICMP errors are not looked at.
+ * Of ICMP errors only "port unreachable" is looked at, and only with icmp_errors.
  */
 struct rdt_uring_stats {
     size_t size;
@@ -201,6 +202,14 @@ RDT_API void rdt_uring_stats(const struct rdt_uring *u, struct rdt_uring_stats *
  */
 RDT_API bool rdt_uring_next_narrow(struct rdt_uring *u, struct rdt_addr *peer,
                                    uint32_t *datagram_bytes);
+
+/*
+ * With icmp_errors: the next "port unreachable" that came from the host which the datagram was for.
+ * out->from is that destination, and the bytes, valid until the next call, are the datagram's
+ * first: tell rdt_input_unreachable.  rdt_uring_turn does that by itself; any other loop must call
+ * this after each wait until it is false, or no wait sleeps.
+ */
+RDT_API bool rdt_uring_next_unreachable(struct rdt_uring *u, struct rdt_arrival *out);
 
 /* The largest UDP payload that fits the route to `peer` without fragments, by the kernel's table
  * (1472 for Ethernet, 65507 for loopback); 1452 when the kernel does not say. */
