@@ -108,11 +108,12 @@ struct message {
     /* Releases 0.1.0 and 0.2.0 drop a message in which this is not 0, so the kinds that detect a
      * version mismatch must not use it: JOIN, WELCOME, REFUSE, LEAVE, INSPECT and INSPECTED. */
     union {
-        uint64_t total_len; /* OPERAND, and any body that is sent in pieces */
-        uint64_t end;       /* FETCH: the index after the last float */
-        uint64_t workers;   /* STATE: virtual workers in the run */
-        uint64_t busy_ns;   /* RESULT, CAPACITY: time spent computing */
-        uint64_t jobs_done; /* ACTIVITY: compute jobs finished */
+        uint64_t total_len;     /* OPERAND, and any body that is sent in pieces */
+        uint64_t end;           /* FETCH: the index after the last float */
+        uint64_t workers;       /* STATE: virtual workers in the run */
+        uint64_t busy_ns;       /* RESULT, CAPACITY: time spent computing */
+        uint64_t jobs_done;     /* ACTIVITY: compute jobs finished */
+        uint64_t drops_batches; /* PROBED: 1 if the path to the node drops GSO batches */
     };
     uint32_t body_len;
 };

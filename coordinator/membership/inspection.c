@@ -45,7 +45,8 @@ void inspection_on_message(struct members *members, struct member *peer, const s
                                  .first = (uint32_t)stats.datagram_bytes,
                                  .count = (uint32_t)(stats.mtu_probes + stats.mtu_falls),
                                  .step = stats.datagrams_sent,
-                                 .aux = stats.datagrams_received};
+                                 .aux = stats.datagrams_received,
+                                 .drops_batches = stats.drops_batches};
     struct action *answer = member_send(members, peer, head);
 
     answer->body = probe_padding();

@@ -36,9 +36,9 @@ static void print_row(FILE *out, const char *verdict, const char *name, const ch
 const struct finding *checklist_print(FILE *out, const struct finding list[CHECK_COUNT])
 {
     static const char *const verdicts[] = {"skip", "ok", "warn", "FAIL"};
-    static const char *const names[CHECK_COUNT] = {"outbound", "inbound", "key",  "version",
-                                                   "mtu",      "loss",    "rate", "buffers",
-                                                   "io_uring", "job",     "data"};
+    static const char *const names[CHECK_COUNT] = {"outbound", "inbound",  "key",  "version",
+                                                   "mtu",      "loss",     "rate", "offload",
+                                                   "buffers",  "io_uring", "job",  "data"};
     const struct finding *failure = NULL;
 
     for (size_t i = 0; i < CHECK_COUNT; i++) {

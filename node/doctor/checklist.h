@@ -14,6 +14,7 @@ enum check {
     CHECK_MTU,
     CHECK_LOSS,
     CHECK_RATE,
+    CHECK_OFFLOAD,
     CHECK_BUFFERS,
     CHECK_IO_URING,
     CHECK_JOB,

@@ -17,8 +17,9 @@ static const uint64_t wait_min_ns = 1000000000;
 
 enum { ICMP_TRIES = 3, ICMP_WAIT_MS = 500, V4_OFFSET = 12 };
 
-/* The transport ignores ICMP.  A connected socket reports it, which tells a closed port from a
- * silent firewall.  Hosts limit ICMP to about one message a second.  Returns an errno or 0. */
+/* The transport ignores ICMP during a handshake.  A connected socket reports it, which tells a
+ * closed port from a silent firewall.  Hosts limit ICMP to about one message a second.  Returns an
+ * errno or 0. */
 static int icmp_error(const struct rdt_addr *peer)
 {
     struct sockaddr_in v4 = {.sin_family = AF_INET, .sin_port = htons(peer->port)};
@@ -89,6 +90,7 @@ static int report(struct inspector *in, const struct caution_facts *facts, bool 
         check_silence(list, in, was_unsent ? facts->send_error : icmp_error(&in->uplink.addr));
     } else {
         check_connection(list, in, has_key);
+        check_offload(&list[CHECK_OFFLOAD], &in->link, facts->has_gso);
     }
     if (in->has_job && list[CHECK_JOB].verdict != VERDICT_FAIL)
         check_job(list, in);

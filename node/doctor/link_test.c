@@ -95,6 +95,8 @@ void link_test_on_answer(struct link_test *test, const struct uplink *uplink,
     test->rtt_ns = own.rtt_min_ns;
     test->datagram_bytes[LINK_OUT] = (uint32_t)own.datagram_bytes;
     test->datagram_bytes[LINK_IN] = answer->first;
+    test->drops_batches[LINK_OUT] = own.drops_batches != 0;
+    test->drops_batches[LINK_IN] = answer->drops_batches != 0;
     test->latest[LINK_OUT].received = answer->aux;
     test->latest[LINK_IN] = (struct link_counts){answer->step, own.datagrams_received};
     if (test->phase == LINK_LOSS && test->answered == 1)

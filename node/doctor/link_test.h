@@ -25,6 +25,7 @@ struct link_test {
     uint32_t datagram_bytes[LINK_DIRECTIONS];
     double loss[LINK_DIRECTIONS]; /* 0 to 1 */
     double bytes_per_s[LINK_DIRECTIONS];
+    bool drops_batches[LINK_DIRECTIONS]; /* the rate tests supply the batches */
     uint64_t rtt_ns;
 
     uint32_t sent, answered; /* probes of this phase */

@@ -79,6 +79,24 @@ void check_silence(struct finding list[CHECK_COUNT], const struct inspector *in,
     }
 }
 
+void check_offload(struct finding *offload, const struct link_test *link, bool has_gso)
+{
+    const bool out = has_gso && link->drops_batches[LINK_OUT], in = link->drops_batches[LINK_IN];
+
+    if (link->phase != LINK_DONE)
+        return;
+    if (!out && !in) {
+        finding_set(offload, has_gso ? "no loss of GSO batches was detected"
+                                     : "this machine sends no GSO batches");
+        return;
+    }
+    finding_set(offload, "the path drops GSO batches %s; single datagrams pass",
+                out ? (in ? "in both directions" : "to the coordinator") : "from the coordinator");
+    finding_flag(offload, VERDICT_WARN,
+                 "connections stop batching by themselves after a delay; to avoid it, set "
+                 "RDT_NO_OFFLOAD=1 on both machines");
+}
+
 static void check_link(struct finding list[CHECK_COUNT], const struct inspector *in)
 {
     const struct link_test *link = &in->link;

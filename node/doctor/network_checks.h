@@ -16,4 +16,7 @@ void check_silence(struct finding list[CHECK_COUNT], const struct inspector *in,
 /* For one that did. */
 void check_connection(struct finding list[CHECK_COUNT], const struct inspector *in, bool has_key);
 
+/* What became of GSO batches in a link test that has finished. */
+void check_offload(struct finding *offload, const struct link_test *link, bool has_gso);
+
 #endif

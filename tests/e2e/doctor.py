@@ -27,7 +27,7 @@ from gradwire import (
 )
 from reachability import PORT, Machine, Network, isolate
 
-CHECKS = "outbound inbound key version mtu loss rate buffers io_uring job data".split()
+CHECKS = "outbound inbound key version mtu loss rate offload buffers io_uring job data".split()
 PATIENT = ("--doctor", "--wait", PATIENCE)
 SLOW = ("--impair", "rate=2mbit")  # keeps the rate test cheap
 

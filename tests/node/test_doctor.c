@@ -62,6 +62,21 @@ START_TEST(doctor__small_buffers_get_the_sysctl)
 }
 END_TEST
 
+START_TEST(doctor__dropped_batches_get_the_switch)
+{
+    struct link_test link = {.phase = LINK_DONE, .sent = 1};
+    struct finding offload;
+
+    check_offload(&offload, &link, true);
+    ck_assert_int_eq(offload.verdict, VERDICT_OK);
+    link_test_on_answer(&link, &(struct uplink){.ep = NULL}, &(struct message){.drops_batches = 1});
+    check_offload(&offload, &link, true);
+    ck_assert_int_eq(offload.verdict, VERDICT_WARN);
+    ck_assert_ptr_nonnull(strstr(offload.text, "from the coordinator"));
+    ck_assert_ptr_nonnull(strstr(offload.fix, "RDT_NO_OFFLOAD=1"));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("doctor");
@@ -72,6 +87,7 @@ int main(void)
     tcase_add_loop_test(tcase, doctor__an_early_end_fails_the_right_check, 0,
                         sizeof endings / sizeof *endings);
     tcase_add_test(tcase, doctor__small_buffers_get_the_sysctl);
+    tcase_add_test(tcase, doctor__dropped_batches_get_the_switch);
     srunner_run_all(runner, CK_NORMAL);
     const int failed = srunner_ntests_failed(runner);
     srunner_free(runner);
