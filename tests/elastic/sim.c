@@ -15,7 +15,7 @@
 
 static const uint64_t second = 1000000000, millisecond = 1000000;
 
-enum { HUB = 5, MACHINES, FIRST_PORT = 9000, FAULTS_MAX = 6 };
+enum { HUB = 5, MACHINES, FIRST_PORT = 9000, FAULTS_MAX = 6, COMPARED_WITHIN = 70 /* exchanges */ };
 enum mishap { KILL, LEAVE, HANG, OUTAGE, POISON, DRIFT, MISHAPS };
 
 struct machine {
@@ -32,7 +32,7 @@ static struct world {
     uint64_t seed, random, now;
     bool verbose, use_all, has_faults, has_drifted, is_over;
     uint32_t nodes, faults;
-    uint64_t fault_ns, run_id, computed;
+    uint64_t fault_ns, drift_position, run_id, computed;
     struct script_plan plan;
     struct machine machines[MACHINES];
     struct elastic *job;
@@ -208,9 +208,10 @@ static void strike(void)
         machine->dark_until_ns = until_ns;
     else if (mishap == POISON)
         machine->script.makes_nan = true;
-    else if (world.plan.model.mode == ELASTIC_SYNC && world.job->life.step < 20) {
+    else if (world.plan.model.mode == ELASTIC_SYNC) {
         machine->script.state.weights[SCRIPT_MARKS_MAX] += 1;
         world.has_drifted = true;
+        world.drift_position = machine->script.trainer.applied;
     }
 }
 
@@ -385,9 +386,11 @@ static void check_results(void)
         script_run(&at->script, world.now); /* the tasks that are left */
         first = first ? first : &at->script;
         require(script_has_finished(&at->script), "the run ended before a member had finished");
-        require(world.has_drifted || memcmp((const void *)first->state.weights,
-                                            (const void *)at->script.state.weights,
-                                            sizeof first->state.weights) == 0,
+        require((world.has_drifted &&
+                 first->trainer.applied < world.drift_position + COMPARED_WITHIN) ||
+                    memcmp((const void *)first->state.weights,
+                           (const void *)at->script.state.weights,
+                           sizeof first->state.weights) == 0,
                 "the members' weights differ");
     }
     require(first, "no member has the result");
