@@ -29,7 +29,7 @@ static int take_settings(struct group_config *config, const struct gradwire_opti
         .size = (uint32_t)options->world_size,
         .has_rendezvous = options->rendezvous,
         .timeout_ms = options->timeout_ms ? options->timeout_ms : TIMEOUT_MS_DEFAULT,
-        .dead_ms = options->dead_ms ? options->dead_ms : 5000};
+        .dead_ms = options->dead_ms ? options->dead_ms : GRADWIRE_FOREVER};
     if (config->size < 1 || config->size > GRADWIRE_RANKS_MAX)
         return error_set(GRADWIRE_EINVAL, "world_size is %d; it must be 1 to %d",
                          options->world_size, GRADWIRE_RANKS_MAX);
