@@ -3,12 +3,15 @@
 import unittest
 
 import test_devices
+import test_diloco
+import test_faults
 import test_interfaces
 import test_torch
 
 
 def load_tests(loader, _tests, _pattern):
-    return unittest.TestSuite(map(loader.loadTestsFromModule, (test_torch, test_devices, test_interfaces)))
+    modules = (test_torch, test_devices, test_interfaces, test_faults, test_diloco)
+    return unittest.TestSuite(map(loader.loadTestsFromModule, modules))
 
 
 if __name__ == "__main__":

@@ -26,7 +26,8 @@ def _ddp_synchronises(parameters: list[Tensor], group: dist.ProcessGroup) -> boo
     Frameworks add the wrapper after the optimizer exists, and nothing leads from a parameter to it.
     """
     own, ranks = set(map(id, parameters)), set(dist.get_process_group_ranks(group))
-    wrappers = [item for item in gc.get_objects() if issubclass(type(item), DistributedDataParallel)]
+    classes = [DistributedDataParallel, *DistributedDataParallel.__subclasses__()]
+    wrappers: list[Any] = [item for item in gc.get_referrers(*classes) if type(item) in classes]
     return any(getattr(wrapper, "require_forward_param_sync", False)
                and not own.isdisjoint(map(id, wrapper.parameters()))
                and len(ranks.intersection(dist.get_process_group_ranks(wrapper.process_group))) > 1

@@ -3,6 +3,7 @@
 import atexit
 import functools
 import secrets
+import sys
 from datetime import timedelta
 from typing import Any, NamedTuple, TypeAlias
 
@@ -61,6 +62,15 @@ def _reduction(opts: Options) -> str:
     return "sum" if op is None else str(getattr(op, "op", op).name).lower().replace("product", "prod")
 
 
+class _TimeoutSetter:
+    """What `_set_pg_timeout` of PyTorch 2.13 takes for a Gloo backend. It ignores all other kinds."""
+
+    __class__ = property(lambda _: dist.ProcessGroupGloo)  # type: ignore[assignment]
+
+    def __init__(self, group: "ProcessGroup") -> None:
+        self._set_default_timeout = group.set_timeout
+
+
 @never_compiled
 class ProcessGroup(dist.ProcessGroup):
     """What init_process_group("gradwire") and new_group return."""
@@ -111,6 +121,12 @@ class ProcessGroup(dist.ProcessGroup):
             self._communicator.abort()
         self._close()
 
+    def set_timeout(self, timeout: timedelta) -> None:
+        """For the calls that this rank starts from now on."""
+        if self._connected:
+            self._communicator.set_timeout(timeout.total_seconds())
+        self._timeout = timeout
+
     def get_reconfigure_handle(self) -> str:
         return self._handle
 
@@ -146,7 +162,8 @@ class ProcessGroup(dist.ProcessGroup):
     def _get_backend(self, device: torch.device) -> Any:
         if device.type not in _staging.device_types():
             raise Error(f"the group has no backend for {device.type} (allowed: {', '.join(_staging.device_types())})")
-        return self
+        caller = sys._getframe().f_back
+        return _TimeoutSetter(self) if caller and caller.f_code.co_name == "_set_pg_timeout" else self
 
     get_backend = _get_backend
 
@@ -180,6 +197,8 @@ class ProcessGroup(dist.ProcessGroup):
         timeout = getattr(opts, "timeout", None)  # negative if not set
         if timeout and timeout.days >= 0:
             options["timeout"] = timeout.total_seconds()
+        if torch._C._current_graph_task_id() != -1 and operation not in ("send", "receive"):
+            options["confirm"] = False  # in a backward pass, the extra trip would slow every training step
         if torch.autograd._profiler_enabled():
             work.profile(f"gradwire:{operation}")
         if work.devices or self._starter.busy:
