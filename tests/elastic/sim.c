@@ -16,7 +16,7 @@
 static const uint64_t second = 1000000000, millisecond = 1000000;
 
 enum { HUB = 5, MACHINES, FIRST_PORT = 9000, FAULTS_MAX = 6, COMPARED_WITHIN = 70 /* exchanges */ };
-enum mishap { KILL, LEAVE, HANG, OUTAGE, POISON, DRIFT, MISHAPS };
+enum mishap { KILL, LEAVE, HANG, OUTAGE, POISON, DRIFT };
 
 struct machine {
     struct sim_member member;
@@ -24,7 +24,7 @@ struct machine {
     struct script script;
     struct script_plan plan;
     struct rdt_link *link; /* towards it */
-    uint64_t start_ns, dark_until_ns, hung_until_ns, sample_ns;
+    uint64_t start_ns, dark_until_ns, hung_until_ns, sample_ns, drift_position;
     bool is_behind_nat, is_stranger, has_result;
 };
 
@@ -32,7 +32,7 @@ static struct world {
     uint64_t seed, random, now;
     bool verbose, use_all, has_faults, has_drifted, is_over;
     uint32_t nodes, faults;
-    uint64_t fault_ns, drift_position, run_id, computed;
+    uint64_t fault_ns, run_id, computed;
     struct script_plan plan;
     struct machine machines[MACHINES];
     struct elastic *job;
@@ -184,9 +184,12 @@ static void start(uint32_t idx)
 
 static void strike(void)
 {
-    const uint32_t idx = draw(5) ? draw(HUB) : HUB;
+    const bool drifts = world.plan.model.mode == ELASTIC_SYNC && draw(6) == 0;
+    const uint32_t idx = drifts ? draw(world.nodes) : draw(5) ? draw(HUB) : HUB;
     const uint64_t until_ns = world.now + (1 + draw(draw(3) ? 4000 : 20000)) * millisecond;
-    const enum mishap mishap = idx == HUB ? (draw(2) ? KILL : OUTAGE) : (enum mishap)draw(MISHAPS);
+    const enum mishap mishap = drifts       ? DRIFT
+                               : idx == HUB ? (draw(2) ? KILL : OUTAGE)
+                                            : (enum mishap)draw(DRIFT);
     struct machine *machine = &world.machines[idx];
 
     world.fault_ns =
@@ -208,10 +211,10 @@ static void strike(void)
         machine->dark_until_ns = until_ns;
     else if (mishap == POISON)
         machine->script.makes_nan = true;
-    else if (world.plan.model.mode == ELASTIC_SYNC) {
+    else {
         machine->script.state.weights[SCRIPT_MARKS_MAX] += 1;
         world.has_drifted = true;
-        world.drift_position = machine->script.trainer.applied;
+        machine->drift_position = machine->script.trainer.applied + 1;
     }
 }
 
@@ -279,6 +282,30 @@ static void on_exit_of(struct machine *machine)
     member_end(&machine->member);
 }
 
+/* Active members compare their weights, so a drifted one does not stay in a view for long. */
+static void check_drift(const struct machine *machine)
+{
+    const struct participant *p = &machine->script.participant;
+    const uint64_t since = p->view.start.position > machine->drift_position
+                               ? p->view.start.position
+                               : machine->drift_position;
+
+    if (machine->drift_position > 0 && p->phase == VIEW_RUNNING && p->view.size > 1 &&
+        p->log.end.position > since + COMPARED_WITHIN) {
+        for (const struct machine *at = world.machines; at < world.machines + HUB; at++) {
+            const bool is_in_step = at->worker && at->script.participant.phase == VIEW_RUNNING &&
+                                    history_equal(at->script.participant.log.end, p->log.end) &&
+                                    at->drift_position <= since &&
+                                    at->script.trainer.applied == machine->script.trainer.applied;
+
+            require(!is_in_step ||
+                        memcmp((const void *)&at->script.state,
+                               (const void *)&machine->script.state, sizeof at->script.state) == 0,
+                    "a drifted member was not aligned again");
+        }
+    }
+}
+
 static void take_turn(uint32_t idx)
 {
     struct machine *machine = &world.machines[idx];
@@ -294,6 +321,7 @@ static void take_turn(uint32_t idx)
         return;
     if (world.now >= script_ns(machine)) {
         script_run(&machine->script, world.now);
+        check_drift(machine);
         if (machine->script.has_failed)
             member_stop(member, world.now);
     }
@@ -386,11 +414,9 @@ static void check_results(void)
         script_run(&at->script, world.now); /* the tasks that are left */
         first = first ? first : &at->script;
         require(script_has_finished(&at->script), "the run ended before a member had finished");
-        require((world.has_drifted &&
-                 first->trainer.applied < world.drift_position + COMPARED_WITHIN) ||
-                    memcmp((const void *)first->state.weights,
-                           (const void *)at->script.state.weights,
-                           sizeof first->state.weights) == 0,
+        require(world.has_drifted || memcmp((const void *)first->state.weights,
+                                            (const void *)at->script.state.weights,
+                                            sizeof first->state.weights) == 0,
                 "the members' weights differ");
     }
     require(first, "no member has the result");

@@ -133,7 +133,7 @@ def elastic(machine: Machine) -> None:
 
     run, task = machine.run, machine.task
     micro_batch = 2 if min(run.speeds) < 1 else run.batch // len(run.speeds)
-    with Elastic(task.model, task.optimizer, scheduler=machine.scheduler, mode=run.setting) as group:
+    with Elastic(task.model, task.optimizer, scheduler=machine.scheduler, mode=run.setting, checkpoint=False) as group:
         machine.start = time.perf_counter()
         (machine.directory / f"started-{machine.rank}").touch()
         for batch in group.batches(task.train, batch=run.batch, micro_batch=micro_batch):
