@@ -193,6 +193,7 @@ static void send_leave(struct worker *worker, enum message_leave why, const char
 /* The node cannot take part in this run. */
 static void decline(struct worker *worker, struct node_job_error error)
 {
+    assert(error.text);
     if (error.refusal)
         send_leave(worker, LEAVE_DECLINED, error.refusal);
     else if (must_report_memory(worker, error.text))

@@ -438,11 +438,12 @@ static void warn_of_low_memory(struct members *members, const struct member *mem
     const double used = member->metrics[METRIC_RESIDENT_BYTES];
     const double available = member->metrics[METRIC_FREE_BYTES];
 
-    if (available < memory_low * (used + available))
+    if (available < memory_low * (used + available)) {
         actions_event(members->out, EVENT_WARNING,
                       "node=%s reason=\"probably killed for lack of memory: it last used %.0f MiB, "
                       "with %.0f MiB free\"",
                       member->name, used / mebibyte, available / mebibyte);
+    }
 }
 
 enum member_end member_closed(struct members *members, struct member *member,

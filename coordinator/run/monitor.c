@@ -136,19 +136,25 @@ void monitor_record(struct monitor *monitor, const struct record *record)
 
 /* ---------- nodes ---------- */
 
+static bool is_present(const struct member *member)
+{
+    return (member->state == MEMBER_JOINING || member->state == MEMBER_READY) && !member->absent;
+}
+
 static void update_node(const struct monitor *monitor, struct status_model *model,
                         struct status_node *node, struct members *members)
 {
     struct member *member = members_entry(members, node->id);
     const uint64_t reported_ns = monitor->members[member->idx].reported_ns;
 
-    if (member->id != node->id ||
-        (member->state != MEMBER_JOINING && member->state != MEMBER_READY)) {
+    if (member->id != node->id || !is_present(member)) {
         const bool has_left = member->id == node->id && member->end == MEMBER_LEFT;
 
         status_model_depart(model, node, has_left ? NODE_LEFT : NODE_LOST);
         return;
     }
+    if (node->address[0])
+        rdt_addr_format(&member->peer, node->address);
     node->plan = member->plan;
     if (reported_ns > 0)
         node->age_s = (double)(members->now - reported_ns) / 1e9;
@@ -183,8 +189,9 @@ static void update_nodes(struct monitor *monitor, struct status_model *model,
     for (uint32_t i = 0; i < life->members.end; i++) {
         const struct member *member = &life->members.all[i];
 
-        if (monitor->members[i].id != member->id &&
-            (member->state == MEMBER_JOINING || member->state == MEMBER_READY))
+        if (member->absent) /* it is listed again when it returns */
+            monitor->members[i].id = 0;
+        else if (monitor->members[i].id != member->id && is_present(member))
             list_member(monitor, model, member, life->config.in_process);
     }
     for (uint32_t i = 0; i < model->nodes_count; i++)

@@ -118,6 +118,9 @@ START_TEST(usage__respects_the_limit_and_follows_a_wrapping_energy_counter)
     ck_assert_double_eq_tol(usage.cpu_s, 3, 1e-9);
     ck_assert_double_eq_tol(usage.free_bytes, 10000 - 2048, 1e-9);
     ck_assert_double_eq_tol(usage.joules, 5, 1e-9);
+    ck_assert(isnan(usage_oom_kills(root)));
+    put("proc/vmstat", "pgfault 7\noom_kill 3\nthp_fault_alloc 9");
+    ck_assert_double_eq(usage_oom_kills(root), 3);
 }
 END_TEST
 

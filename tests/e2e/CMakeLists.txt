@@ -87,7 +87,7 @@ foreach(case firewall outbound_firewall firewall_mid_run hole_punching symmetric
   gradwire_script_test(NAME e2e_reachability_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/reachability.py ${case})
 endforeach()
-foreach(case printed_command one_way)
+foreach(case printed_command one_way late_name_and_stay)
   gradwire_script_test(NAME e2e_joining_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/joining.py ${case})
 endforeach()

@@ -38,6 +38,24 @@ def one_way():
         check(error.count("replies do not reach") == 1, error)
 
 
+def late_name_and_stay():
+    """One node process starts before its coordinator's name is known, and then serves two jobs."""
+    with Network(64, 1) as net:
+        (net.path / "hosts").touch()
+        (net.path / "nss").write_text("hosts: files\n")
+        private = 'mount --bind hosts /etc/hosts && mount --bind nss /etc/nsswitch.conf && exec "$@"'
+        node = net.public(1).start("unshare", "-m", "sh", "-c", private, "sh", NODE, "--join", f"desk:{PORT}", "--stay")
+        wait_for(node, "cannot resolve desk")
+        (net.path / "hosts").write_text(f"{net.server.address} desk\n")
+        train = (COORDINATOR, "train", "run.json", "--nodes", 1, "--listen", f":{PORT}")
+        for out in "ab":
+            finish(net.server.start(*train, "--out", out))
+        check(net.hash("a") == net.hash("b"), "the second job gave different weights")
+        node.terminate()
+        error = finish(node, expect=4)[1]
+        check(error.count("the run is over; waiting for the next job") == 2, error)
+
+
 if __name__ == "__main__":
     isolate()
-    main({case.__name__: case for case in (printed_command, one_way)})
+    main({case.__name__: case for case in (printed_command, one_way, late_name_and_stay)})

@@ -237,6 +237,10 @@ def federated():
         place.node(port, "--name", "near", *offer)
         watch(place, "a", lambda s: (s["bottleneck"]["kind"], s["bottleneck"]["node"]) == ("slow_link", "far") and
               all(node["gflops"] for node in s["nodes"]))
+        for number, state in ((signal.SIGSTOP, "lost"), (signal.SIGCONT, "active")):
+            far.send_signal(number)
+            watch(place, "a", lambda s, state=state: [node["state"] for node in s["nodes"]] == [state, "active"])
+        check(place.events("a").count("joined node=far") == 1, "a pause cost the node its connection")
         command(place, "drain", "a", "far")
         finish(far)
         more_steps(place, "a", 2)

@@ -771,9 +771,13 @@ def t44_restarted_coordinator():
         node = place.node(port, "--token-file", token)
         wait_for(run, "1/2 nodes joined")
         wait_for_state(node.pid, "S")
+        node.send_signal(signal.SIGSTOP)  # or it would notice the closed port first
+        wait_for_state(node.pid, "T")
         run.kill()
         run.wait()
         run = coordinator_at(place, port, "--nodes", 1, "--token-file", token, out="b")
+        wait_for(run, "listening at")
+        node.send_signal(signal.SIGCONT)
         wait_for(node, "lost coordinator reason=reset")
         finish(run)
         finish(node)

@@ -26,7 +26,8 @@ struct machine {
     uint32_t countdown; /* messages, or the coordinator's rounds, until its mishap; 0: none */
     enum mishap mishap;
     bool is_struck;
-    uint32_t task_id; /* its member id when it was last sent a task */
+    uint32_t task_id;  /* its member id when it was last sent a task */
+    bool has_returned; /* from an absence, since then */
 };
 
 static struct world {
@@ -39,7 +40,7 @@ static struct world {
 } world;
 
 static struct {
-    uint32_t dropouts[SECAGG_DONE], aborted, late, stuck, resumed, waited;
+    uint32_t dropouts[SECAGG_DONE], aborted, late, stuck, resumed, waited, kept;
 } seen;
 
 static void require(bool holds, const char *failure)
@@ -88,8 +89,10 @@ static void step(void *state, const struct input *input, uint64_t now_ns, struct
     for (size_t i = 0; i < out->count; i++) {
         const struct member *to = &world.fed->life.members.all[out->items[i].conn.slot];
 
-        if (out->items[i].head.kind == MSG_FED_TASK)
-            world.machines[to->name[1] - '0'].task_id = to->id;
+        if (out->items[i].head.kind != MSG_FED_TASK)
+            continue;
+        world.machines[to->name[1] - '0'].task_id = to->id;
+        world.machines[to->name[1] - '0'].has_returned = false;
     }
 }
 
@@ -114,6 +117,8 @@ static void check_round(const struct federation *fed)
 
             round.chosen |= bit;
             round.answered |= aggregation->cohort[i].has_input ? bit : 0;
+            seen.kept +=
+                aggregation->cohort[i].has_input && bit && world.machines[site].has_returned;
         }
     }
     const uint32_t count = (uint32_t)__builtin_popcount(round.answered);
@@ -151,6 +156,8 @@ static void on_event(void *state, const struct event *event, uint64_t now_ns)
         fprintf(stderr, "%8.3f %td %s\n", (double)now_ns / 1e9,
                 (struct machine *)state - world.machines, text);
     require(!strstr(text, "protocol-error") && !strstr(text, "disconnect"), text);
+    if (event->kind == EVENT_RETURNED && state == &world.machines[HUB])
+        world.machines[text[strlen("returned node=n")] - '0'].has_returned = true;
     seen.aborted += strstr(text, "aborted=") != NULL;
     seen.late += strstr(text, "straggler") != NULL;
     seen.stuck += strstr(text, "reason=stuck") != NULL;
@@ -228,7 +235,8 @@ static void strike(struct machine *machine)
     if (machine->mishap == HANG)
         machine->member.hung_until_ns = until_ns;
     else if (machine->mishap == PARTITION)
-        machine->dark_until_ns = until_ns;
+        machine->dark_until_ns =
+            draw(2) ? until_ns : world.now + 27 * second / 10; /* or just absent */
     else
         machine->start_ns = until_ns;
     if (machine->mishap == LEAVE)
@@ -370,14 +378,14 @@ int main(int argc, char **argv)
 
     for (uint64_t seed = first; seed < first + count; seed++)
         simulate(seed, count == 1);
-    fprintf(
-        stderr,
-        "drop-outs by stage %u %u %u %u, aborted %u, late %u, stuck %u, resumed %u, waited %u\n",
-        seen.dropouts[0], seen.dropouts[1], seen.dropouts[2], seen.dropouts[3], seen.aborted,
-        seen.late, seen.stuck, seen.resumed, seen.waited);
-    require(count < 150 ||
-                (seen.dropouts[0] && seen.dropouts[1] && seen.dropouts[2] && seen.dropouts[3] &&
-                 seen.aborted && seen.late && seen.stuck && seen.resumed && seen.waited),
+    fprintf(stderr,
+            "drop-outs by stage %u %u %u %u, aborted %u, late %u, stuck %u, resumed %u, waited %u, "
+            "counted after an absence %u\n",
+            seen.dropouts[0], seen.dropouts[1], seen.dropouts[2], seen.dropouts[3], seen.aborted,
+            seen.late, seen.stuck, seen.resumed, seen.waited, seen.kept);
+    require(count < 150 || (seen.dropouts[0] && seen.dropouts[1] && seen.dropouts[2] &&
+                            seen.dropouts[3] && seen.aborted && seen.late && seen.stuck &&
+                            seen.resumed && seen.waited && seen.kept),
             "some kind of fault never occurred");
     return 0;
 }
