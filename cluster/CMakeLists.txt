@@ -16,7 +16,8 @@ set_source_files_properties(collective/codec.c collective/element.c collective/e
 target_include_directories(collective PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(collective PRIVATE gradwire_options)
 
-add_library(peer_group STATIC group/hello.c group/peers.c group/relay.c group/window.c)
+add_library(peer_group STATIC group/candidates.c group/hello.c group/peers.c group/relay.c
+  group/trial.c group/window.c)
 set_target_properties(peer_group PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 target_include_directories(peer_group PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(peer_group PUBLIC rdt PRIVATE gradwire_options)
@@ -50,6 +51,7 @@ add_library(cluster STATIC
   proto/training.c
   runtime/host.c
   runtime/impair.c
+  runtime/interfaces.c
   util/json_text.c
   util/json_writer.c
   util/memory.c

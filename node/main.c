@@ -310,6 +310,7 @@ static int run(const struct node_config *node, struct host_config *host_config, 
     if (host_open(&host, host_config, &client) < 0) {
         code = WORKER_NOT_STARTED;
     } else {
+        sampler_start(worker, host_local(host));
         code = host_run(host, why);
         host_free(host);
     }

@@ -47,13 +47,15 @@ LAYERS = {
     "nn/src/base/memory.c":      ({"nn/include/"},                TEXT | {"sys/mman.h"}),
     "nn/src/base/cpu.c":         ({"nn/src/"},                    TEXT | {"sys/auxv.h"}),
     "cluster/util/memory.c":     ({"cluster/"},                   TEXT | {"unistd.h"}),
+    "cluster/runtime/interfaces.c": ({"cluster/"},                   ANY),
     "cluster/runtime/process.c":    ({"cluster/"},                   ANY),
     "cluster/collective/":  (set(),                          PURE),
     "cluster/group/":       ({"cluster/collective/route.h", "cluster/util/bytes.h", "rdt/include/"}, PURE),
     "cluster/member/":      ({"cluster/", "rdt/include/"},   PURE),
     "cluster/secagg/":      ({"cluster/util/bytes.h"},       PURE),
     "lib/include/":         (set(),                          PURE),
-    "lib/src/":             ({"lib/include/", "cluster/collective/", "cluster/group/", "cluster/proto/service.h", "rdt/include/"}, ANY),
+    "lib/src/":             ({"lib/include/", "cluster/collective/", "cluster/group/", "cluster/proto/service.h",
+                              "cluster/runtime/interfaces.h", "rdt/include/"}, ANY),
     "lib/src/elastic/":     ({"lib/", "cluster/", "rdt/include/"}, PURE),
     "lib/src/elastic/api.c": ({"lib/", "cluster/", "rdt/include/"}, ANY),
     "lib/src/elastic/options.c": ({"lib/", "cluster/", "rdt/include/"}, PURE | {"sys/random.h"}),
@@ -81,7 +83,7 @@ for stem in ("node", "matmul/matrix", "train/executor", "train/supply",
              "train/trainer", "train/transfer",
              "doctor/inspector", "doctor/link_test", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "blocks/", "cluster/"} | PUBLIC, PURE)
-for stem in ("bootstrap", "links", "mailbox", "member", "sequencer"):
+for stem in ("bootstrap", "links", "mailbox", "member", "mux", "sequencer"):
     LAYERS[f"lib/src/{stem}.c"] = ({"lib/", "rdt/include/"}, FILES)
 
 # Subfolders, lowest layer first.  A file may include only its own folder and those before it.
@@ -119,7 +121,7 @@ DOORS = {
     "microhttpd.h": ("coordinator/listen/http.c",),
     "check.h":     ("tests/",),
     "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/inference/", "lib/src/matrix/service_link.h",
-                    "lib/src/elastic/api.c",
+                    "lib/src/elastic/api.c", "lib/src/port.c",
                     "coordinator/status/board.c", "cluster/runtime/lookup.c",
                     "rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),

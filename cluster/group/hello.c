@@ -18,6 +18,7 @@ static bool wire_hello(struct wire_cursor *c, struct hello *hello)
     const bool has_prefix = !c->failed && magic == HELLO_MAGIC;
     wire_u64(c, &hello->from.run_id);
     wire_u64(c, &hello->from.instance);
+    wire_u64(c, &hello->to_instance);
     return has_prefix;
 }
 
@@ -41,9 +42,19 @@ enum hello_result hello_read(struct hello *out, const struct identity *self, con
         return HELLO_WRONG_VERSION;
     if (!has_prefix || !read_done(&r))
         return HELLO_MALFORMED;
+    if (out->to_instance != 0 && out->to_instance != self->instance)
+        return HELLO_MISDIRECTED;
     if (from->size != self->size || from->run_id != self->run_id)
         return HELLO_WRONG_GROUP;
     if (out->to != self->id || from->id == self->id || (self->size > 0 && from->id >= self->size))
         return HELLO_WRONG_ID;
     return HELLO_OK;
+}
+
+uint64_t hello_receiver(const uint8_t *bytes, size_t len)
+{
+    struct wire_cursor r = wire_reader(bytes, len);
+    struct hello hello = {.to = 0};
+
+    return wire_hello(&r, &hello) && read_done(&r) ? hello.to_instance : 0;
 }

@@ -4,12 +4,14 @@
 #include <assert.h>
 #include <string.h>
 
-static const uint64_t second_dial_ns = 200000000; /* plus two round trips to the hub */
+static const uint64_t second_dial_ns = 200000000; /* plus two round trips */
 static const uint64_t settle_ns = 1000000000;     /* plus eight */
-static const uint64_t redial_ns = 15000000000;    /* longer than rdt's handshake; doubles */
+static const uint64_t per_peer_ns = 4000000;      /* added to both */
+static const uint64_t rtt_max_ns = 2000000000;
+static const uint64_t other_paths_ns = 20000000; /* after the first link; plus two round trips */
 static const uint64_t window_review_ns = 100000000;
 
-enum { BACKOFF_MAX = 5, KEPT_LINKS_MAX = ROUTE_FULL_MAX };
+enum { KEPT_LINKS_MAX = ROUTE_FULL_MAX };
 
 static void set_state(struct peer_link *link, enum link_state next)
 {
@@ -31,23 +33,31 @@ static uint64_t rtt_of(const struct peers *peers, struct rdt_conn conn)
 
 /* ---------- the view ---------- */
 
-static struct peer *peer_by_id(struct peers *peers, uint32_t id)
-{
-    for (uint32_t i = 0; i < peers->count; i++)
-        if (peers->list[i].id == id)
-            return &peers->list[i];
-    return NULL;
-}
-
-/* A peer may have several open links.  All messages use the first, which keeps them in order. */
-static void use_link(struct peer_link *link)
+static void use_link(struct peers *peers, struct peer_link *link)
 {
     struct peer *peer = link->peer;
+    struct peer_link *previous = peer->link;
 
-    if (link->state == LINK_OPEN && peer && !peer->link) {
-        peer->link = link;
-        peer->has_connected = true;
+    assert(link->state == LINK_OPEN);
+    assert(!link->is_retiring);
+    if (previous) {
+        link->predecessor = previous->has_carried ? previous : previous->predecessor;
+        if (peers_link(peers, peers->hub) == previous)
+            peers->hub = link->conn;
     }
+    peer->link = link;
+    peer->addr = link->addr;
+    peer->has_connected = peer->has_settled = true;
+}
+
+/* NULL: the peer has no other link that it could use. */
+static struct peer_link *spare_link(struct peers *peers, const struct peer *peer)
+{
+    for (struct peer_link *link = peers->links; link < peers->links + peers->links_end; link++)
+        if (link->peer == peer && link != peer->link && link->state == LINK_OPEN &&
+            !link->is_retiring)
+            return link;
+    return NULL;
 }
 
 /* Unused connections stay open for later views while there is space, since they know their path. */
@@ -55,9 +65,10 @@ static void assign_links(struct peers *peers)
 {
     uint32_t kept = peers->count;
 
-    for (struct peer_link *link = peers->links; link < peers->links + PEERS_LINKS_MAX; link++) {
-        link->peer = link->is_dialled || link->is_verified ? peer_by_id(peers, link->id) : NULL;
-        use_link(link);
+    for (struct peer_link *link = peers->links; link < peers->links + peers->links_end; link++) {
+        link->peer = link->is_dialled || link->is_verified ? peers_by_id(peers, link->id) : NULL;
+        if (link->state == LINK_OPEN && link->peer && !link->peer->link && !link->is_retiring)
+            use_link(peers, link);
         if (link->state == LINK_OPEN && !link->peer && ++kept > KEPT_LINKS_MAX)
             peers_close_link(peers, link, false);
     }
@@ -77,10 +88,10 @@ void peers_set_view(struct peers *peers, const struct peers_member *members, uin
 
     assert(count <= PEERS_MAX);
     for (uint32_t i = 0; i < count; i++) {
-        const struct peer *known = peer_by_id(peers, members[i].id);
+        const struct peer *known = peers_by_id(peers, members[i].id);
 
         assert(members[i].rank < ROUTE_RANKS_MAX);
-        list[i] = known ? *known : (struct peer){.id = members[i].id, .settled_ns = UINT64_MAX};
+        list[i] = known ? *known : (struct peer){.id = members[i].id};
         list[i].rank = members[i].rank;
         if (is_listed(list, i, members[i].id)) /* the first entry gets the connection */
             list[i].link = NULL;
@@ -90,7 +101,7 @@ void peers_set_view(struct peers *peers, const struct peers_member *members, uin
     peers->count = count;
     memcpy(peers->list, list, count * sizeof *list);
     assign_links(peers);
-    peers->deadline_ns = peers->window_review_ns = 0;
+    peers->deadline_ns = peers->window_review_ns = peers->slowest_rtt_ns = 0;
 }
 
 /* A peer that the hub sees on loopback runs on the hub's machine. */
@@ -103,35 +114,47 @@ static struct rdt_addr address_from_here(struct rdt_addr addr, const struct rdt_
     return addr;
 }
 
-void peers_set_address(struct peers *peers, struct peer *peer, enum peer_address kind,
-                       struct rdt_addr addr)
+void peers_set_contact(struct peers *peers, struct peer *peer, struct contact contact)
 {
-    struct peer_candidate *candidate = &peer->candidates[kind];
-    const struct peer_candidate *other = &peer->candidates[PEER_ADDRESSES - 1 - kind];
-    const uint64_t rtt_ns = rtt_of(peers, peers->hub);
-    const bool dials_first = peers->self.id < peer->id && other->addr.port == 0;
-
-    peers->deadline_ns = 0;
-    if (kind == PEER_OBSERVED) {
-        addr = address_from_here(addr, &peers->hub_addr);
-        if (peer->settled_ns == UINT64_MAX)
-            peer->settled_ns = peers->now_ns + settle_ns + 8 * rtt_ns;
-    }
-    if (rdt_addr_equal(&addr, &other->addr))
+    if (peers->hub_addr.port != 0)
+        contact.observed = address_from_here(contact.observed, &peers->hub_addr);
+    if (!peer->link)
+        peer->addr = contact.observed;
+    if (!candidates_update(&peer->candidates, &contact, &peers->own) && peer->has_contact)
         return;
-    if (candidate->addr.port == 0)
-        candidate->dial_ns = peers->now_ns + (dials_first ? 0 : second_dial_ns + 2 * rtt_ns);
-    candidate->addr = addr;
-    if (peer->instance == 0 && !peer->link)
-        peer->addr = addr;
+    peer->has_contact = true;
+    struct candidate *in_use = candidates_find(&peer->candidates, &peer->addr);
+
+    if (!peer->link)
+        candidates_restart(&peer->candidates);
+    else if (in_use)
+        candidate_on_attempt(in_use, peers->now_ns);
+    peer->changed_ns = peers->now_ns;
+    peers->deadline_ns = 0;
+}
+
+void peers_redial(struct peers *peers)
+{
+    for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++)
+        if (!peer->link)
+            candidates_restart(&peer->candidates);
+    peers->deadline_ns = 0;
 }
 
 bool peers_are_settled(const struct peers *peers)
 {
     for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++)
-        if (!peer->link && !peer->has_left && peers->now_ns < peer->settled_ns)
+        if (!peer->has_left && (!peer->has_settled || peer->is_comparing))
             return false;
     return true;
+}
+
+struct peer *peers_by_id(struct peers *peers, uint32_t id)
+{
+    for (uint32_t i = 0; i < peers->count; i++)
+        if (peers->list[i].id == id)
+            return &peers->list[i];
+    return NULL;
 }
 
 struct peer *peers_by_rank(struct peers *peers, uint32_t rank)
@@ -143,11 +166,17 @@ struct peer *peers_by_rank(struct peers *peers, uint32_t rank)
 
 struct peer *peers_by_address(struct peers *peers, const struct rdt_addr *addr)
 {
-    for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++)
-        for (size_t i = 0; i < PEER_ADDRESSES; i++)
-            if (addr->port != 0 && rdt_addr_equal(&peer->candidates[i].addr, addr))
-                return peer;
-    return NULL;
+    struct peer *found = NULL;
+
+    for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
+        const struct candidate *candidate = candidates_find(&peer->candidates, addr);
+
+        if (candidate && candidate->is_dialling)
+            return peer;
+        if (candidate && !found)
+            found = peer;
+    }
+    return found;
 }
 
 struct peer_link *peers_link(struct peers *peers, struct rdt_conn conn)
@@ -160,13 +189,15 @@ struct peer_link *peers_link(struct peers *peers, struct rdt_conn conn)
 
 struct peer_link *peers_verified_link(struct peers *peers, const struct peer *peer)
 {
-    for (struct peer_link *link = peers->links; link < peers->links + PEERS_LINKS_MAX; link++)
+    if (peer->link)
+        return peer->link;
+    for (struct peer_link *link = peers->links; link < peers->links + peers->links_end; link++)
         if (link->peer == peer && link->is_verified)
             return link;
     return NULL;
 }
 
-/* ---------- dialling ---------- */
+/* ---------- the choice of a path ---------- */
 
 static void wake_at(struct peers *peers, uint64_t at_ns)
 {
@@ -174,71 +205,178 @@ static void wake_at(struct peers *peers, uint64_t at_ns)
         peers->deadline_ns = at_ns;
 }
 
-static bool is_connecting(const struct peers *peers, const struct peer *peer,
-                          const struct rdt_addr *addr)
+static bool has_passed(struct peers *peers, uint64_t at_ns)
 {
-    for (size_t i = 0; i < PEERS_LINKS_MAX; i++) {
-        const struct peer_link *link = &peers->links[i];
-
-        if (link->peer == peer && (link->state == LINK_VERIFIED ||
-                                   (link->state == LINK_NEW && rdt_addr_equal(&link->addr, addr))))
-            return true;
-    }
-    return false;
+    wake_at(peers, at_ns);
+    return peers->now_ns >= at_ns;
 }
 
-/* Schedules the next attempt.  true: one is due now. */
-static bool take_attempt(struct peers *peers, const struct peer *peer,
-                         struct peer_candidate *candidate)
+static bool chooses_path(const struct peers *peers, uint32_t id)
 {
-    const bool is_due = peers->now_ns >= candidate->dial_ns;
-
-    if (candidate->addr.port == 0)
-        return false;
-    if (is_due) {
-        candidate->dial_ns = peers->now_ns + (redial_ns << candidate->attempts);
-        candidate->attempts += candidate->attempts < BACKOFF_MAX;
-    }
-    wake_at(peers, candidate->dial_ns);
-    return is_due && !is_connecting(peers, peer, &candidate->addr);
+    return peers->self.id < id;
 }
 
-static void expire_handshakes(struct peers *peers)
+/* true: the result is final. */
+static bool measure(struct peers *peers, struct peer_link *link)
 {
-    for (struct peer_link *link = peers->links; link < peers->links + PEERS_LINKS_MAX; link++) {
+    if (trial_start_round(&link->trial, peers->now_ns)) {
+        uint8_t *body = peers_send_on(peers, link, PEERS_TAG_PROBE, TRIAL_PROBE_LEN);
+
+        if (body)
+            memset(body, 0, TRIAL_PROBE_LEN);
+    }
+    return has_passed(peers, trial_end_ns(&link->trial));
+}
+
+/* Retires either the spare link or the one in use, once it is known which is faster. */
+static void compare(struct peers *peers, struct peer_link *spare)
+{
+    struct peer_link *used = spare->peer->link, *slower = spare;
+
+    if (!rdt_addr_equal(&spare->addr, &used->addr)) {
+        const bool knows_used = measure(peers, used), knows_spare = measure(peers, spare);
+
+        if (!knows_used || !knows_spare) {
+            spare->peer->is_comparing = true;
+            return;
+        }
+        if (trial_is_faster(&spare->trial, &used->trial)) {
+            use_link(peers, spare);
+            slower = used;
+        }
+    }
+    slower->is_retiring = true;
+}
+
+static void retire(struct peers *peers, struct peer_link *link)
+{
+    if (link->peer && link->peer->link == link) {
+        struct peer_link *spare = spare_link(peers, link->peer);
+
+        if (!spare) /* the link that the peer has chosen is about to open */
+            return;
+        use_link(peers, spare);
+    }
+    if (!link->has_sent_retire && link->unacknowledged == 0) {
+        peers_send_on(peers, link, PEERS_TAG_RETIRE, 0);
+        link->has_sent_retire = true;
+    }
+    if (link->has_sent_retire && link->has_received_retire && chooses_path(peers, link->id))
+        peers_close_link(peers, link, true);
+}
+
+static bool is_spare(const struct peer_link *link)
+{
+    const struct peer_link *used = link->peer ? link->peer->link : NULL;
+
+    return link->state == LINK_OPEN && !link->is_retiring && used && used != link &&
+           used->state == LINK_OPEN;
+}
+
+static void review_open_links(struct peers *peers)
+{
+    struct peer_link *const end = peers->links + peers->links_end;
+
+    for (struct peer_link *link = peers->links; link < end && !peers->is_stopped; link++)
+        if (is_spare(link) && chooses_path(peers, link->id))
+            compare(peers, link);
+    for (struct peer_link *link = peers->links; link < end; link++)
+        if (link->state == LINK_OPEN && link->is_retiring)
+            retire(peers, link);
+}
+
+/* ---------- dialling ---------- */
+
+/* Aborts those that have expired, and returns the number of dials that await a HELLO. */
+static uint32_t review_handshakes(struct peers *peers)
+{
+    uint32_t dials = 0;
+
+    for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
+        const uint32_t before = dials;
+
+        for (uint32_t i = 0; i < peer->candidates.count; i++)
+            dials += peer->candidates.list[i].is_dialling;
+        peer->is_dialling = dials > before;
+        peer->is_opening = peer->is_comparing = false;
+    }
+    for (struct peer_link *link = peers->links; link < peers->links + peers->links_end; link++) {
         if (link->state != LINK_NEW && link->state != LINK_VERIFIED)
             continue;
-        if (peers->now_ns >= link->expires_ns)
+        dials += link->state == LINK_NEW && link->is_dialled;
+        if (has_passed(peers, link->expires_ns))
             peers_close_link(peers, link, false);
-        wake_at(peers, link->expires_ns);
+        else if (link->peer)
+            *(link->state == LINK_NEW ? &link->peer->is_dialling : &link->peer->is_opening) = true;
     }
+    return dials;
+}
+
+/* On a busy machine handshakes are slow, and a large group has many.  Giving up on them would add
+ * to the load, so the timers start again with each one that advances, and follow its duration. */
+static uint64_t timer_ns(const struct peers *peers, const struct peer *peer, uint64_t wait_ns)
+{
+    const bool follows_progress = !peer->has_settled && peers->progress_ns > peer->changed_ns;
+
+    return (follows_progress ? peers->progress_ns : peer->changed_ns) + wait_ns +
+           (peers->count - 1) * per_peer_ns;
+}
+
+static void review_settling(struct peers *peers, struct peer *peer, uint64_t rtt_ns)
+{
+    if (peer->link && (peer->is_dialling || peer->is_opening) &&
+        !has_passed(peers, peer->changed_ns + other_paths_ns + 2 * rtt_ns))
+        peer->is_comparing = true;
+    if (!peer->has_settled && peer->has_contact)
+        peer->has_settled = has_passed(peers, timer_ns(peers, peer, settle_ns + 8 * rtt_ns));
+}
+
+/* A connected peer's other addresses get one attempt, in case they are faster. */
+static bool is_due(struct peers *peers, const struct peer *peer, const struct candidate *candidate,
+                   uint64_t rtt_ns)
+{
+    if (peer->has_left || peer->is_opening || peers->is_stopped)
+        return false;
+    if (candidate->attempts > 0)
+        return !peer->link && has_passed(peers, candidate->redial_ns);
+    return chooses_path(peers, peer->id) || (peer->is_urgent && !peer->link) ||
+           has_passed(peers, timer_ns(peers, peer, second_dial_ns + 2 * rtt_ns));
 }
 
 struct peer *peers_next_dial(struct peers *peers, struct rdt_addr *addr)
 {
     if (peers->now_ns < peers->deadline_ns)
         return NULL;
+    assert(peers->dials_max > 0);
     peers->deadline_ns = UINT64_MAX;
-    for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
-        if (peer->link || peer->has_left || peers->is_stopped)
-            continue;
-        for (size_t i = 0; i < PEER_ADDRESSES; i++) {
-            if (take_attempt(peers, peer, &peer->candidates[i])) {
-                *addr = peer->candidates[i].addr;
-                peers->deadline_ns = 0;
-                return peer;
-            }
+    const bool may_dial = review_handshakes(peers) < peers->dials_max;
+    uint64_t rtt_ns = rtt_of(peers, peers->hub);
+
+    rtt_ns = peers->slowest_rtt_ns > rtt_ns ? peers->slowest_rtt_ns : rtt_ns;
+    /* Every peer's best address comes before any second one. */
+    for (uint32_t i = 0; may_dial && i < CANDIDATES_MAX; i++) {
+        for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
+            struct candidate *candidate = &peer->candidates.list[i];
+
+            if (i >= peer->candidates.count || !is_due(peers, peer, candidate, rtt_ns))
+                continue;
+            candidate_on_attempt(candidate, peers->now_ns);
+            candidate->is_dialling = true;
+            *addr = candidate->addr;
+            peers->deadline_ns = 0;
+            return peer;
         }
-        wake_at(peers, peer->settled_ns);
     }
-    expire_handshakes(peers);
+    review_open_links(peers);
+    for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++)
+        review_settling(peers, peer, rtt_ns);
     return NULL;
 }
 
 void peers_dial_now(struct peers *peers, struct peer *peer)
 {
-    for (size_t i = 0; i < PEER_ADDRESSES; i++)
-        peer->candidates[i].dial_ns = 0;
+    candidates_restart(&peer->candidates);
+    peer->is_urgent = true;
     peers->deadline_ns = 0;
 }
 
@@ -249,7 +387,18 @@ static void send_hello(struct peers *peers, const struct peer_link *link)
     uint8_t *body = peers_send_on(peers, link, PEERS_TAG_HELLO, HELLO_LEN);
 
     if (body)
-        hello_write(&(struct hello){peers->self, link->id}, body);
+        hello_write(&(struct hello){peers->self, link->id, link->peer ? link->peer->instance : 0},
+                    body);
+}
+
+static void end_dial(struct peers *peers, struct peer *peer, const struct rdt_addr *addr)
+{
+    struct candidate *candidate = peer ? candidates_find(&peer->candidates, addr) : NULL;
+
+    if (candidate) {
+        candidate->is_dialling = false;
+        peers->deadline_ns = 0;
+    }
 }
 
 void peers_on_connected(struct peers *peers, struct rdt_conn conn, const struct rdt_addr *addr,
@@ -264,6 +413,9 @@ void peers_on_connected(struct peers *peers, struct rdt_conn conn, const struct 
     link->addr = *addr;
     link->expires_ns = peers->now_ns + peers->handshake_ns;
     wake_at(peers, link->expires_ns);
+    if (conn.slot >= peers->links_end)
+        peers->links_end = conn.slot + 1;
+    end_dial(peers, dialled, addr);
     if (peers->is_stopped) {
         peers_close_link(peers, link, false);
     } else if (dialled) {
@@ -274,11 +426,36 @@ void peers_on_connected(struct peers *peers, struct rdt_conn conn, const struct 
     }
 }
 
+void peers_on_dial_failed(struct peers *peers, const struct rdt_addr *addr)
+{
+    end_dial(peers, peers_by_address(peers, addr), addr);
+}
+
+void peers_on_moved(struct peer_link *link, const struct rdt_addr *addr)
+{
+    link->addr = *addr;
+    if (link->peer && link->peer->link == link)
+        link->peer->addr = *addr;
+}
+
+static void on_verified(struct peers *peers, struct peer *peer, const struct peer_link *link)
+{
+    struct candidate *candidate = candidates_find(&peer->candidates, &link->addr);
+
+    if (candidate && candidate->attempts == 0)
+        candidate_on_attempt(candidate, peers->now_ns);
+    if (!peer->link)
+        peer->addr = link->addr;
+    if (!peer->has_settled)
+        peers->progress_ns = peers->now_ns;
+    peers->deadline_ns = 0;
+}
+
 enum hello_result peers_on_hello(struct peers *peers, struct peer_link *link, struct hello *hello,
                                  const uint8_t *bytes, size_t len)
 {
     const enum hello_result result = hello_read(hello, &peers->self, bytes, len);
-    struct peer *peer = peer_by_id(peers, hello->from.id);
+    struct peer *peer = peers_by_id(peers, hello->from.id);
 
     if (link->state != LINK_NEW)
         return HELLO_MALFORMED;
@@ -288,9 +465,9 @@ enum hello_result peers_on_hello(struct peers *peers, struct peer_link *link, st
         return HELLO_WRONG_ID;
     if (peer && peer->instance != 0 && peer->instance != hello->from.instance)
         return HELLO_DUPLICATE;
-    if (peer && !peer->link) {
+    if (peer) {
         peer->instance = hello->from.instance;
-        peer->addr = link->addr;
+        on_verified(peers, peer, link);
     }
     set_state(link, LINK_VERIFIED);
     link->is_verified = true;
@@ -303,37 +480,89 @@ enum hello_result peers_on_hello(struct peers *peers, struct peer_link *link, st
     return HELLO_OK;
 }
 
+static void on_open(struct peers *peers, struct peer_link *link)
+{
+    const uint64_t rtt_ns = rtt_of(peers, link->conn);
+    struct peer *peer = link->peer;
+
+    set_state(link, LINK_OPEN);
+    if (!peer)
+        return;
+    if (!peer->has_settled)
+        peers->progress_ns = peers->now_ns;
+    if (rtt_ns > peers->slowest_rtt_ns)
+        peers->slowest_rtt_ns = rtt_ns < rtt_max_ns ? rtt_ns : rtt_max_ns;
+    if (!peer->link) {
+        use_link(peers, link);
+        peer->changed_ns = peers->now_ns;
+    } else if (!peer->link->trial.is_waiting) {
+        peer->link->trial = (struct trial){0};
+    }
+}
+
+/* false: it is out of order. */
+static bool on_own_message(struct peers *peers, struct peer_link *link, uint32_t tag)
+{
+    if (link->state != (tag == PEERS_TAG_READY ? LINK_VERIFIED : LINK_OPEN))
+        return false;
+    if (tag == PEERS_TAG_READY)
+        on_open(peers, link);
+    else if (tag == PEERS_TAG_PROBE)
+        peers_send_on(peers, link, PEERS_TAG_PROBED, 0);
+    else if (tag == PEERS_TAG_PROBED)
+        trial_on_answer(&link->trial, peers->now_ns);
+    else if (tag == PEERS_TAG_RETIRE)
+        link->is_retiring = link->has_received_retire = true;
+    else
+        return false;
+    peers->deadline_ns = 0;
+    return true;
+}
+
 bool peers_on_message(struct peers *peers, struct peer_link *link, uint32_t tag)
 {
     assert(link->state != LINK_FREE);
     assert(tag != PEERS_TAG_HELLO);
-    if (tag == PEERS_TAG_READY && link->state == LINK_VERIFIED) {
-        set_state(link, LINK_OPEN);
-        use_link(link);
-        return false;
-    }
     if (link->state == LINK_CLOSING)
         return false;
-    if (link->is_verified ? tag != PEERS_TAG_READY : link->is_dialled && tag == PEERS_TAG_FAILURE)
+    if (link->is_verified ? tag >= PEERS_TAG_FAILURE : link->is_dialled && tag == PEERS_TAG_FAILURE)
         return true;
-    peers_close_link(peers, link, false);
+    if (!on_own_message(peers, link, tag))
+        peers_close_link(peers, link, false);
     return false;
 }
 
 /* ---------- closing ---------- */
 
+static void replace_lost_link(struct peers *peers, struct peer *peer)
+{
+    struct peer_link *spare = spare_link(peers, peer);
+
+    if (spare) {
+        use_link(peers, spare);
+        return;
+    }
+    peer->link = NULL;
+    peer->changed_ns = peers->now_ns;
+    candidates_restart(&peer->candidates);
+}
+
 struct peer_link peers_on_closed(struct peers *peers, struct peer_link *link)
 {
-    const struct peer_link closed = *link;
+    struct peer_link closed = *link;
+    const bool was_in_use = link->peer && link->peer->link == link;
+    const bool is_drained = link->has_sent_retire && link->has_received_retire;
 
+    /* If the peer has sent something on a link that this side never used, the peer will notice. */
+    closed.is_lost = was_in_use || (link->has_carried && !is_drained);
+    if (was_in_use)
+        replace_lost_link(peers, link->peer);
+    for (struct peer_link *other = peers->links; other < peers->links + peers->links_end; other++)
+        if (other->predecessor == link)
+            other->predecessor = link->predecessor;
     set_state(link, LINK_FREE);
     *link = (struct peer_link){0};
-    if (closed.peer && closed.peer->link == link) {
-        closed.peer->link = NULL;
-        for (size_t i = 0; i < PEERS_LINKS_MAX; i++)
-            use_link(&peers->links[i]);
-        peers->deadline_ns = 0;
-    }
+    peers->deadline_ns = 0;
     return closed;
 }
 
@@ -347,27 +576,36 @@ void peers_close_link(struct peers *peers, struct peer_link *link, bool flush)
 
 void peers_close_all(struct peers *peers, bool flush)
 {
-    for (size_t i = 0; i < PEERS_LINKS_MAX; i++)
+    for (size_t i = 0; i < peers->links_end; i++)
         peers_close_link(peers, &peers->links[i], flush);
 }
 
 void peers_stop(struct peers *peers)
 {
     peers->is_stopped = true;
-    for (size_t i = 0; i < PEERS_LINKS_MAX; i++)
+    for (size_t i = 0; i < peers->links_end; i++)
         if (peers->links[i].state == LINK_NEW)
             peers_close_link(peers, &peers->links[i], false);
 }
 
 /* ---------- messages ---------- */
 
+static void count_on_link(struct peer_link *link)
+{
+    link->unacknowledged++;
+    link->has_carried = true;
+}
+
 static uint8_t *send_counted(struct peers *peers, const struct peers_message *message)
 {
     struct peer_traffic *traffic = &message->to->traffic;
+    struct peer_link *link = peers_link(peers, message->conn);
     uint8_t *body = peers->transport.message(peers->transport.context, message);
 
     if (!body)
         return NULL;
+    if (link)
+        count_on_link(link);
     if (traffic->unacknowledged++ == 0)
         traffic->busy_since_ns = peers->now_ns;
     traffic->bytes += message->len;
@@ -377,7 +615,7 @@ static uint8_t *send_counted(struct peers *peers, const struct peers_message *me
 
 uint8_t *peers_send(struct peers *peers, struct peer *peer, uint32_t tag, size_t len)
 {
-    assert(tag > PEERS_TAG_READY);
+    assert(tag >= PEERS_TAG_FAILURE);
     if (!peer->link)
         return peers_send_relayed(peers, peer, tag, len);
     assert(peer->link->peer == peer);
@@ -398,8 +636,27 @@ uint8_t *peers_send_on(struct peers *peers, const struct peer_link *link, uint32
                                     &(struct peers_message){link->conn, tag, len, NULL, false});
 }
 
-void peers_on_released(struct peers *peers, struct peer *to, size_t len)
+void peers_on_forwarding(struct peer_link *link)
 {
+    count_on_link(link);
+}
+
+static void count_release(struct peers *peers, struct rdt_conn conn)
+{
+    struct peer_link *link = peers_link(peers, conn);
+
+    if (link && link->unacknowledged > 0 && --link->unacknowledged == 0 && link->is_retiring)
+        peers->deadline_ns = 0;
+}
+
+void peers_on_forwarded(struct peers *peers, struct rdt_conn conn)
+{
+    count_release(peers, conn);
+}
+
+void peers_on_released(struct peers *peers, struct rdt_conn conn, struct peer *to, size_t len)
+{
+    count_release(peers, conn);
     window_on_released(&peers->window, len);
     if (to && to->traffic.unacknowledged > 0 && --to->traffic.unacknowledged == 0)
         to->traffic.busy_ns += peers->now_ns - to->traffic.busy_since_ns;

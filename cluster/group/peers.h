@@ -6,27 +6,34 @@
  * A member's connections to the other members of its view, as a state machine without I/O.  Nodes
  * and the ranks of libgradwire both use it.
  *
- * Of two peers the one with the lower id dials first, and the other shortly after if that has not
- * worked; dialling from both sides opens most NATs.  Both send HELLO before anything else.
- * Messages for a peer without a connection go through the hub, which every member can reach, and
- * dialling continues in the background.
+ * Of two peers the one with the lower id dials all of the other's addresses first, and the other
+ * does the same shortly after; dialling from both sides opens most NATs.  Both send HELLO before
+ * anything else.  Messages for a peer without a connection go through the hub, which every member
+ * can reach, and dialling continues in the background.
+ *
+ * If several connections open, the lower id measures them and retires all but the fastest.  Each
+ * side sends RETIRE once its messages on that connection are acknowledged, so none is lost.
  */
 
 #include <cluster/collective/route.h>
+#include <cluster/group/candidates.h>
 #include <cluster/group/hello.h>
+#include <cluster/group/trial.h>
 #include <cluster/group/window.h>
 #include <rdt/rdt.h>
 
 enum {
     PEERS_MAX = 256,
-    PEERS_LINKS_PER_PEER = 3, /* one for each of its addresses, and one that it dials */
-    PEERS_LINKS_MAX = PEERS_LINKS_PER_PEER * PEERS_MAX + 32 /* the transport must not have more */
+    PEERS_LINKS_MAX = 3 * PEERS_MAX + 32 /* the transport must not have more */
 };
 
 /* The type of a message.  Those below PEERS_TAG_USER must be delivered in order. */
 enum peers_tag {
     PEERS_TAG_HELLO = 1,
     PEERS_TAG_READY,
+    PEERS_TAG_PROBE,
+    PEERS_TAG_PROBED,
+    PEERS_TAG_RETIRE,
     PEERS_TAG_FAILURE, /* the user's; may also answer a HELLO */
     PEERS_TAG_FLUSH,   /* this and the next three: relay.h */
     PEERS_TAG_FLUSHED,
@@ -49,21 +56,30 @@ struct peer_link {
     uint32_t id;
     struct peer *peer;   /* NULL: unknown, or not in the view */
     uint64_t expires_ns; /* unless it opens first */
+    struct trial trial;
+    uint32_t unacknowledged; /* messages to the peer or forwarded to it */
+    bool has_carried;        /* there has been such a message */
+    bool is_retiring, has_sent_retire, has_received_retire;
+    /* The link that this one replaced, until it has closed.  A transport that keeps messages in
+     * order holds those from PEERS_TAG_FAILURE on back for so long. */
+    struct peer_link *predecessor;
+    bool
+        is_lost; /* only from peers_on_closed: the peer's link has ended, or messages may be lost */
 };
-
-enum peer_address { PEER_OBSERVED /* by the hub */, PEER_ADVERTISED, PEER_ADDRESSES };
 
 struct peer {
     uint32_t rank, id;
-    uint64_t instance;    /* 0 before its HELLO */
+    uint64_t instance;    /* 0: unknown before its HELLO; the user may set it */
     struct rdt_addr addr; /* of its connection, or else the best guess */
-    struct peer_candidate {
-        struct rdt_addr addr; /* port 0: none */
-        uint64_t dial_ns;     /* of the next attempt */
-        uint32_t attempts;
-    } candidates[PEER_ADDRESSES];
+    struct candidates candidates;
     struct peer_link *link; /* NULL: relayed */
-    uint64_t settled_ns;    /* a new view waits for the connection until then */
+    uint64_t changed_ns;    /* when its candidates changed, or it gained or lost its link */
+    bool has_contact;       /* which may lack a usable address */
+    bool is_urgent;         /* it is dialled without delay */
+    bool is_opening;        /* a link to it is verified, but not open */
+    bool is_dialling;       /* a dial awaits its HELLO */
+    bool is_comparing;      /* a faster link may replace the present one at any moment */
+    bool has_settled;       /* it has connected, or has had its time to */
     bool has_connected;     /* a link has been open */
     bool has_relayed;       /* messages to it have gone through the hub */
     /* Only with relay.h: */
@@ -102,15 +118,20 @@ struct peers {
     struct peers_transport transport;
     struct identity self;
     uint64_t handshake_ns; /* a connection that has not opened after this time is aborted */
-    struct rdt_conn hub;   /* before the first observed address, as is the next */
+    uint32_t dials_max;    /* at a time; leaves connections for the peers that dial */
+    struct addresses own;
+    struct rdt_conn hub; /* before the first contact that the hub has sent, as is the next */
     struct rdt_addr hub_addr;
     uint64_t now_ns; /* before every call */
 
     struct window window;
     uint64_t window_review_ns;
-    uint64_t deadline_ns; /* of peers_next_dial */
+    uint64_t deadline_ns;    /* of peers_next_dial */
+    uint64_t progress_ns;    /* when a handshake that the view waits for last advanced */
+    uint64_t slowest_rtt_ns; /* of the handshakes of this view */
     bool is_stopped;
     uint32_t count;
+    uint32_t links_end; /* slots from here on have never been used */
     struct peer list[PEERS_MAX];
     uint16_t index_of[ROUTE_RANKS_MAX];      /* by rank */
     struct peer_link links[PEERS_LINKS_MAX]; /* by the connection's slot */
@@ -126,24 +147,29 @@ struct peers_member {
  * and addresses.  Pointers to peers become invalid. */
 void peers_set_view(struct peers *peers, const struct peers_member *members, uint32_t count);
 
-/* Starts dialling an address.  An observed one also starts the peer's time to connect. */
-void peers_set_address(struct peers *peers, struct peer *peer, enum peer_address kind,
-                       struct rdt_addr addr);
+/* Starts dialling the addresses that are new.  The first call starts the peer's time to connect. */
+void peers_set_contact(struct peers *peers, struct peer *peer, struct contact contact);
+
+/* This member's address has changed, so peers without a connection are dialled again soon. */
+void peers_redial(struct peers *peers);
 
 /* Whether every peer has connected or has had its time to connect. */
 bool peers_are_settled(const struct peers *peers);
 
-/* NULL: there is none. */
+/* NULL: there is none.  Of several peers with one address, one that is being dialled is preferred.
+ */
+struct peer *peers_by_id(struct peers *peers, uint32_t id);
 struct peer *peers_by_rank(struct peers *peers, uint32_t rank);
 struct peer *peers_by_address(struct peers *peers, const struct rdt_addr *addr);
 struct peer_link *peers_link(struct peers *peers, struct rdt_conn conn);
 
-/* A connection to the peer on which its HELLO was accepted, in any state. */
+/* A connection to the peer on which its HELLO was accepted, in any state; preferably its link. */
 struct peer_link *peers_verified_link(struct peers *peers, const struct peer *peer);
 
 /* ---------- connections ---------- */
 
-/* Runs the timers.  Call it after every input, and dial `addr`, until it returns NULL. */
+/* Runs the timers.  Call it after every input, and dial `addr`, until it returns NULL.  Each
+ * dial ends in peers_on_connected or peers_on_dial_failed. */
 struct peer *peers_next_dial(struct peers *peers, struct rdt_addr *addr);
 
 /* Dials without the usual delay. */
@@ -153,6 +179,11 @@ void peers_dial_now(struct peers *peers, struct peer *peer);
 void peers_on_connected(struct peers *peers, struct rdt_conn conn, const struct rdt_addr *addr,
                         struct peer *dialled);
 
+void peers_on_dial_failed(struct peers *peers, const struct rdt_addr *addr);
+
+/* The transport has followed the peer to a new address. */
+void peers_on_moved(struct peer_link *link, const struct rdt_addr *addr);
+
 /* Unless the result is HELLO_OK, the caller must close the link, and may first send the reason. */
 enum hello_result peers_on_hello(struct peers *peers, struct peer_link *link, struct hello *hello,
                                  const uint8_t *bytes, size_t len);
@@ -161,7 +192,7 @@ enum hello_result peers_on_hello(struct peers *peers, struct peer_link *link, st
  */
 bool peers_on_message(struct peers *peers, struct peer_link *link, uint32_t tag);
 
-/* Frees the link and returns what it was.  If it was verified, messages may have been lost. */
+/* Frees the link and returns what it was. */
 struct peer_link peers_on_closed(struct peers *peers, struct peer_link *link);
 
 void peers_close_link(struct peers *peers, struct peer_link *link, bool flush);
@@ -178,9 +209,13 @@ uint8_t *peers_send(struct peers *peers, struct peer *peer, uint32_t tag, size_t
 uint8_t *peers_send_relayed(struct peers *peers, struct peer *peer, uint32_t tag, size_t len);
 uint8_t *peers_send_on(struct peers *peers, const struct peer_link *link, uint32_t tag, size_t len);
 
+/* The hub has queued a different member's message on `link`, and later released it. */
+void peers_on_forwarding(struct peer_link *link);
+void peers_on_forwarded(struct peers *peers, struct rdt_conn conn);
+
 /* A message was acknowledged or dropped.  `to` is NULL if the view has changed since it was sent.
  */
-void peers_on_released(struct peers *peers, struct peer *to, size_t len);
+void peers_on_released(struct peers *peers, struct rdt_conn conn, struct peer *to, size_t len);
 
 /* Whether the window allows more bulk data. */
 bool peers_has_capacity(struct peers *peers);

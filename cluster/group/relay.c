@@ -3,8 +3,8 @@
 
 #include <assert.h>
 
-const struct peer_link *relay_next_hop(struct relay *relay, const struct peer_link *link,
-                                       uint32_t from, uint32_t to)
+struct peer_link *relay_next_hop(struct relay *relay, const struct peer_link *link, uint32_t from,
+                                 uint32_t to)
 {
     const struct peer *receiver = peers_by_rank(relay->peers, to);
 
@@ -59,7 +59,7 @@ bool relay_on_closed(struct relay *relay, const struct peer_link *closed, enum r
 
     if (!peer || !closed->is_verified)
         return false;
-    is_lost = is_watching && reason != RDT_CLOSED_PEER && !peer->has_left;
+    is_lost = closed->is_lost && is_watching && reason != RDT_CLOSED_PEER && !peer->has_left;
     if (!peer->has_connected || peers_verified_link(relay->peers, peer))
         return is_lost;
     on_left(relay, peer);

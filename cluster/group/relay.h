@@ -27,8 +27,8 @@ struct relay {
 
 /* For a relayed message between two ranks that arrived on `link`.  On the hub, the first returns
  * the link to forward it on; elsewhere, the second returns its sender.  NULL: drop it. */
-const struct peer_link *relay_next_hop(struct relay *relay, const struct peer_link *link,
-                                       uint32_t from, uint32_t to);
+struct peer_link *relay_next_hop(struct relay *relay, const struct peer_link *link, uint32_t from,
+                                 uint32_t to);
 struct peer *relay_sender(struct relay *relay, const struct peer_link *link, uint32_t from,
                           uint32_t to);
 

@@ -26,6 +26,7 @@ struct node_job_type {
     /* The state outlives the connection: it is reused if the next WELCOME is for this type, and
      * `computed` is also called while the node is disconnected. */
     bool is_persistent;
+    bool has_peers; /* so the coordinator is sent this machine's addresses, and passes them on */
 
     /* On zeroed memory.  The arguments outlive the state. */
     void (*init)(void *state, const struct worker_config *config, struct uplink *uplink,

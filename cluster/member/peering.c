@@ -2,32 +2,48 @@
 #include <cluster/member/peering.h>
 
 static const uint64_t handshake_ns = 10000000000;
+static const uint64_t absence_ns = MESSAGE_ABSENCE_MS * UINT64_C(1000000);
+static const uint64_t quiet_ns = 1000000000; /* several keep-alives */
+static const uint64_t watch_period_ns = 250000000;
 
 enum { WINDOW_LEN_MIN = 16 << 20 }; /* whole buckets are sent while the backward pass continues */
 
 static_assert((int)PEERING_CONNECTIONS_MAX <= PEERS_LINKS_MAX, "every connection has a link");
 
+static const enum message_kind kinds[] = {
+    [PEERS_TAG_HELLO] = MSG_PEER_HELLO,   [PEERS_TAG_READY] = MSG_PEER_READY,
+    [PEERS_TAG_PROBE] = MSG_PEER_PROBE,   [PEERS_TAG_PROBED] = MSG_PEER_PROBED,
+    [PEERS_TAG_RETIRE] = MSG_PEER_RETIRE, [PEERS_TAG_USER] = MSG_CHUNK};
+
+/* 0: peers do not send it. */
+static uint32_t tag_of(enum message_kind kind)
+{
+    uint32_t tag = PEERS_TAG_USER;
+
+    while (tag > 0 && kinds[tag] != kind)
+        tag--;
+    return tag;
+}
+
 static uint8_t *new_message(void *context, const struct peers_message *message)
 {
     struct uplink *uplink = context;
-    struct message head = {.kind =
-                               message->tag == PEERS_TAG_HELLO ? MSG_PEER_HELLO : MSG_PEER_READY};
-    struct action *action;
+    struct action *action =
+        uplink_send(uplink, (struct message){.kind = kinds[message->tag],
+                                             .first = message->to ? message->to->id : 0});
 
-    if (message->to)
-        head = (struct message){.kind = MSG_CHUNK, .first = message->to->id};
-    action = uplink_send(uplink, head);
     action->conn = message->conn;
     action->user = message->to;
     return actions_new_body(uplink->out, action, message->len);
 }
 
-static void abort_connection(void *context, struct rdt_conn conn, bool flush)
+static void close_connection(void *context, struct rdt_conn conn, bool flush)
 {
     const struct uplink *uplink = context;
+    struct action *action = actions_add(uplink->out, flush ? ACT_CLOSE : ACT_ABORT);
 
-    assert(!flush);
-    actions_add(uplink->out, ACT_ABORT)->conn = conn;
+    action->conn = conn;
+    action->flush_ns = handshake_ns;
 }
 
 static uint64_t rtt_of(void *context, struct rdt_conn conn)
@@ -42,8 +58,9 @@ void peering_init(struct peering *peering, struct uplink *uplink)
     struct peers *peers = &peering->peers;
 
     peering->uplink = uplink;
-    peers->transport = (struct peers_transport){new_message, abort_connection, rtt_of, uplink};
+    peers->transport = (struct peers_transport){new_message, close_connection, rtt_of, uplink};
     peers->handshake_ns = handshake_ns;
+    peers->dials_max = (PEERING_CONNECTIONS_MAX - ROUTE_FULL_MAX) / 2;
     peers->window.min_len = WINDOW_LEN_MIN;
     peers->deadline_ns = UINT64_MAX;
 }
@@ -62,6 +79,43 @@ static struct peers *current(struct peering *peering)
     return peers;
 }
 
+void peering_set_addresses(struct peering *peering, const struct addresses *own)
+{
+    peering->must_report = peering->must_report || !addresses_equal(own, &peering->peers.own);
+    peering->peers.own = *own;
+}
+
+void peering_report_addresses(struct peering *peering, bool is_welcomed)
+{
+    if (!peering->must_report && !is_welcomed)
+        return;
+    uint8_t body[CONTACT_LEN_MAX];
+    struct wire_cursor w = wire_writer(body, sizeof body);
+
+    wire_addresses(&w, &peering->peers.own);
+    actions_copy_body(peering->uplink->out,
+                      uplink_send(peering->uplink, (struct message){.kind = MSG_ADDRESSES}), body,
+                      w.len);
+    peering->must_report = false;
+}
+
+void peering_on_moved(struct peering *peering, const struct input *input)
+{
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
+    struct peers *peers = current(peering);
+    struct view_peer moved = {.id = 0};
+
+    wire_view_peer(&r, &moved);
+    if (!read_done(&r))
+        return;
+    struct peer *peer = peers_by_id(peers, moved.id);
+
+    if (moved.id == peers->self.id)
+        peers_redial(peers);
+    else if (peer)
+        peers_set_contact(peers, peer, moved.contact);
+}
+
 void peering_set_view(struct peering *peering, const struct view_peer *list, uint32_t count)
 {
     struct peers *peers = current(peering);
@@ -70,8 +124,9 @@ void peering_set_view(struct peering *peering, const struct view_peer *list, uin
     for (uint32_t i = 0; i < count; i++)
         members[i] = (struct peers_member){list[i].rank, list[i].id};
     peers_set_view(peers, members, count);
+    peering->grace_ns = peers->now_ns + quiet_ns;
     for (uint32_t i = 0; i < count; i++)
-        peers_set_address(peers, &peers->list[i], PEER_OBSERVED, list[i].addr);
+        peers_set_contact(peers, &peers->list[i], list[i].contact);
 }
 
 void peering_close_all(struct peering *peering)
@@ -85,32 +140,64 @@ bool peering_is_settled(struct peering *peering)
     return peers_are_settled(current(peering));
 }
 
+/* Links live through an outage of either node: the coordinator takes that node out of the view, or
+ * is silent too.  A link that stays silent otherwise has a broken path, and the relay takes over.
+ */
+static void abort_broken_links(struct peering *peering)
+{
+    const struct uplink *uplink = peering->uplink;
+    struct peers *peers = current(peering);
+
+    peering->watch_ns = uplink->now + watch_period_ns;
+    if (step_silence_ns(uplink->ep, uplink->conn, uplink->now) >= quiet_ns)
+        peering->grace_ns = uplink->now + quiet_ns + watch_period_ns;
+    if (uplink->now < peering->grace_ns)
+        return;
+    for (struct peer_link *link = peers->links; link < peers->links + peers->links_end; link++)
+        if (link->peer && link->state == LINK_OPEN &&
+            step_silence_ns(uplink->ep, link->conn, uplink->now) >= uplink->silence_ns + quiet_ns)
+            peers_close_link(peers, link, false);
+}
+
 void peering_on_time(struct peering *peering)
 {
+    if (peering->uplink->now >= peering->watch_ns)
+        abort_broken_links(peering);
     for (struct rdt_addr addr; peers_next_dial(current(peering), &addr);)
         actions_add(peering->uplink->out, ACT_CONNECT)->peer = addr;
+}
+
+uint64_t peering_deadline(const struct peering *peering)
+{
+    const bool watches = peering->uplink->ep && peering->peers.count > 0;
+
+    return watches && peering->watch_ns < peering->peers.deadline_ns ? peering->watch_ns
+                                                                     : peering->peers.deadline_ns;
 }
 
 static void on_connected(struct peering *peering, const struct input *input)
 {
     struct peers *peers = &peering->peers;
     struct peer *dialled = input->incoming ? NULL : peers_by_address(peers, &input->peer);
+    struct action *set_dead = actions_add(peering->uplink->out, ACT_SET_DEAD);
 
+    set_dead->conn = input->conn;
+    set_dead->dead_ns = peering->uplink->silence_ns + absence_ns;
     if (input->incoming || dialled)
         peers_on_connected(peers, input->conn, &input->peer, dialled);
     else /* the peer is no longer in the view */
-        abort_connection(peering->uplink, input->conn, false);
+        close_connection(peering->uplink, input->conn, false);
 }
 
 static bool on_message(struct peers *peers, struct peer_link *link, const struct input *input)
 {
-    const enum message_kind kind = input->head.kind;
+    const uint32_t tag = tag_of(input->head.kind);
     const bool has_joined = peers->self.id != 0;
     struct hello hello;
 
-    if (kind == MSG_CHUNK || kind == MSG_PEER_READY)
-        return peers_on_message(peers, link, kind == MSG_CHUNK ? PEERS_TAG_USER : PEERS_TAG_READY);
-    if (kind != MSG_PEER_HELLO || !has_joined ||
+    if (tag > PEERS_TAG_HELLO)
+        return peers_on_message(peers, link, tag);
+    if (tag != PEERS_TAG_HELLO || !has_joined ||
         peers_on_hello(peers, link, &hello, input->body, input->body_len) != HELLO_OK)
         peers_close_link(peers, link, false);
     return false;
@@ -126,9 +213,13 @@ bool peering_on_input(struct peering *peering, const struct input *input)
     } else if (link && input->kind == IN_CLOSED) {
         const struct peer_link closed = peers_on_closed(peers, link);
 
-        if (closed.is_verified && closed.peer)
+        if (closed.is_lost && closed.peer)
             uplink_send(peering->uplink,
                         (struct message){.kind = MSG_FAULT, .first = FAULT_LINK, .aux = closed.id});
+    } else if (input->kind == IN_CLOSED) {
+        peers_on_dial_failed(peers, &input->peer);
+    } else if (link && input->kind == IN_MOVED) {
+        peers_on_moved(link, &input->peer);
     } else if (link) {
         return on_message(peers, link, input);
     }
@@ -152,7 +243,8 @@ void peering_on_released(struct peering *peering, const struct input *input)
 {
     const bool is_of_view = input->head.view == peering->uplink->view;
 
-    peers_on_released(current(peering), is_of_view ? input->user : NULL, input->head.body_len);
+    peers_on_released(current(peering), input->conn, is_of_view ? input->user : NULL,
+                      input->head.body_len);
 }
 
 void peering_report(struct peering *peering, struct status *status)

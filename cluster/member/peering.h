@@ -9,15 +9,28 @@
 #include <cluster/member/uplink.h>
 #include <cluster/proto/training.h>
 
-enum { PEERING_CONNECTIONS_MAX = 2 * ROUTE_FULL_MAX + 32 }; /* of a node, of all kinds */
+enum { PEERING_CONNECTIONS_MAX = 4 * ROUTE_FULL_MAX + 32 }; /* of a node, of all kinds */
 
 struct peering {
     struct uplink *uplink;
     struct peers peers;
+    struct rdt_addr bound; /* of the socket; port 0: there is none */
+    uint64_t watch_ns;     /* when to look for silent links again */
+    uint64_t grace_ns;     /* until when silence may be due to an outage that has just ended */
+    bool must_report;      /* the coordinator lacks `peers.own` */
 };
 
 /* On zeroed memory. */
 void peering_init(struct peering *peering, struct uplink *uplink);
+
+/* Takes this machine's addresses, at any time. */
+void peering_set_addresses(struct peering *peering, const struct addresses *own);
+
+/* Sends them to the coordinator if they have changed, or if it has just sent WELCOME. */
+void peering_report_addresses(struct peering *peering, bool is_welcomed);
+
+/* Takes the coordinator's PEER_MOVED. */
+void peering_on_moved(struct peering *peering, const struct input *input);
 
 /* Replaces the set of peers.  Existing connections to them are kept. */
 void peering_set_view(struct peering *peering, const struct view_peer *list, uint32_t count);
@@ -26,8 +39,9 @@ void peering_close_all(struct peering *peering);
 /* Whether every peer is connected or has had its time to connect. */
 bool peering_is_settled(struct peering *peering);
 
-/* Call it after every input, and at `peers.deadline_ns`. */
+/* Call it after every input, and at its deadline. */
 void peering_on_time(struct peering *peering);
+uint64_t peering_deadline(const struct peering *peering);
 
 /* Takes an input of any connection but the coordinator's.  true: it is a verified peer's CHUNK. */
 bool peering_on_input(struct peering *peering, const struct input *input);

@@ -488,6 +488,15 @@ static void on_welcome(struct worker *worker, const struct input *input)
         prepare(worker);
 }
 
+static void report_addresses(struct worker *worker, const struct input *input)
+{
+    const bool is_welcomed = input->kind == IN_MESSAGE && input->head.kind == MSG_WELCOME;
+    const bool is_member = worker->state >= WORKER_SETUP && worker->state <= WORKER_READY;
+
+    if (is_member && worker->job_type->has_peers)
+        peering_report_addresses(&worker->peering, is_welcomed);
+}
+
 static void on_setup(struct worker *worker, const struct input *input)
 {
     const enum pieces_status status = worker->job_type->setup(worker->job_state, input);
@@ -532,6 +541,10 @@ static void on_message(struct worker *worker, const struct input *input)
     if (kind == MSG_TIMEOUT) {
         if (worker->state == WORKER_JOINING && input->head.count > MESSAGE_SILENCE_MS)
             worker->uplink.silence_ns = input->head.count * millisecond_ns;
+        return;
+    }
+    if (kind == MSG_PEER_MOVED) {
+        peering_on_moved(&worker->peering, input);
         return;
     }
     if (kind == MSG_DRAIN) {
@@ -614,9 +627,7 @@ static void on_uplink(struct worker *worker, const struct input *input)
 
 static void on_peer(struct worker *worker, const struct input *input)
 {
-    if (input->kind == IN_CONNECTED && worker->uplink.silence_ns > search_ns)
-        set_dead(worker, input->conn, worker->uplink.silence_ns);
-    if (input->kind != IN_MOVED && peering_on_input(&worker->peering, input))
+    if (peering_on_input(&worker->peering, input))
         on_message(worker, input);
 }
 
@@ -705,6 +716,7 @@ void worker_step(void *state, const struct input *input, uint64_t now_ns, struct
         stop_now(worker);
     if (worker->exiting)
         return;
+    report_addresses(worker, input);
     peering_on_time(&worker->peering);
     if (worker->state == WORKER_READY && worker->job_type->advance)
         worker_give_up(worker, worker->job_type->advance(worker->job_state));
@@ -728,7 +740,7 @@ static uint64_t search_deadline(const struct worker *worker)
 uint64_t worker_deadline(const void *state)
 {
     const struct worker *worker = state;
-    uint64_t deadline = worker->peering.peers.deadline_ns;
+    uint64_t deadline = peering_deadline(&worker->peering);
 
     if (!worker->begun)
         return 0;
@@ -758,4 +770,9 @@ struct reporter *worker_due_reporter(struct worker *worker, uint64_t now_ns)
         worker->state == WORKER_READY && meter_is_due(&worker->uplink.meter, now_ns);
 
     return is_due ? &worker->reporter : NULL;
+}
+
+struct peering *worker_peering(struct worker *worker)
+{
+    return &worker->peering;
 }

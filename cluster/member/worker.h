@@ -44,4 +44,6 @@ void worker_run(void *state, void *job);
 /* NULL unless it is time to send metrics. */
 struct reporter *worker_due_reporter(struct worker *worker, uint64_t now_ns);
 
+struct peering *worker_peering(struct worker *worker);
+
 #endif

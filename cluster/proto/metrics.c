@@ -9,7 +9,7 @@ void metrics_init(struct metrics *metrics)
 {
     for (size_t i = 0; i < METRICS; i++)
         metrics->values[i] = (double)NAN;
-    metrics->links_count = 0;
+    metrics->relayed_id = metrics->links_count = 0;
 }
 
 /* NAN passes. */
@@ -29,6 +29,7 @@ static void wire_metrics(struct wire_cursor *c, struct metrics *metrics)
         wire_value(c, &value, is_share ? 1 : value_max);
         metrics->values[i] = (double)value;
     }
+    wire_u32(c, &metrics->relayed_id);
     if (c->is_reading && c->left <= (size_t)METRICS_LINK_LEN * METRICS_LINKS_MAX)
         metrics->links_count = (uint32_t)(c->left / METRICS_LINK_LEN);
     for (uint32_t i = 0; i < metrics->links_count; i++) {

@@ -29,7 +29,7 @@ enum metric {
 enum {
     METRICS_LINKS_MAX = ROUTE_FULL_MAX + 1,
     METRICS_LINK_LEN = 24,
-    METRICS_BODY_MAX = 4 * METRICS + METRICS_LINK_LEN * METRICS_LINKS_MAX
+    METRICS_BODY_MAX = 4 * METRICS + 4 + METRICS_LINK_LEN * METRICS_LINKS_MAX
 };
 
 /* The sending direction of one connection. */
@@ -41,6 +41,7 @@ struct link_metrics {
 
 struct metrics {
     double values[METRICS];
+    uint32_t relayed_id; /* a peer that it reaches only through the coordinator; 0: none */
     uint32_t links_count;
     struct link_metrics links[METRICS_LINKS_MAX];
 };

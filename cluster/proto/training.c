@@ -20,8 +20,7 @@ void wire_view_peer(struct wire_cursor *c, struct view_peer *peer)
 {
     wire_narrow(c, &peer->rank, 2);
     wire_u32(c, &peer->id);
-    wire_bytes(c, peer->addr.ip, sizeof peer->addr.ip);
-    wire_u16(c, &peer->addr.port);
+    wire_contact(c, &peer->contact);
     wire_check(c, peer->id != 0);
 }
 

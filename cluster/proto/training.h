@@ -9,6 +9,7 @@
 
 #include <cluster/collective/route.h>
 #include <cluster/collective/tree.h>
+#include <cluster/group/candidates.h>
 #include <cluster/proto/strategy.h>
 #include <cluster/util/bytes.h>
 #include <rdt/rdt.h>
@@ -18,7 +19,7 @@ enum {
     TRAINING_STATE_FLOATS = 16320, /* of one STATE message at most */
     TRAINING_WANT_BYTES = 1 << 18, /* of the samples of one WANT, unless it asks for only one */
     TRAINING_EVALS_MAX = 2,        /* unanswered EVAL messages of a node */
-    TRAINING_BODY_MAX = 8192       /* of VIEW, RUN, LOADED and STATUS */
+    TRAINING_BODY_MAX = 12288      /* of VIEW, RUN, LOADED and STATUS */
 };
 
 /* `first` of FAULT. */
@@ -49,8 +50,10 @@ void wire_scores(struct wire_cursor *c, struct scores *scores);
 /* How to reach another member. */
 struct view_peer {
     uint32_t rank, id;
-    struct rdt_addr addr; /* as the coordinator sees it */
+    struct contact contact;
 };
+
+enum { VIEW_PEER_LEN_MAX = 6 + CONTACT_LEN_MAX };
 
 void wire_view_peer(struct wire_cursor *c, struct view_peer *peer);
 

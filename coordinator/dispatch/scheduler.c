@@ -5,11 +5,11 @@
 #include <string.h>
 
 enum {
-    SPARE_BLOCKS = 2,        /* one arrives and one leaves while the node computes */
-    OVERHEAD_NS = 200000,    /* of a remote block, beyond the round trip */
-    SHARED_BYTE_COST = 250,  /* in block_cost, of a byte to or from a node on this machine */
-    CANDIDATES_MAX = 64,     /* blocks compared for what the node already holds */
-    SPREAD_BLOCKS_MAX = 4096 /* more are taken in order, which needs no search */
+    SPARE_BLOCKS = 2,         /* one arrives and one leaves while the node computes */
+    OVERHEAD_NS = 200000,     /* of a remote block, beyond the round trip */
+    SHARED_BYTE_COST = 250,   /* in block_cost, of a byte to or from a node on this machine */
+    NODE_CANDIDATES_MAX = 64, /* blocks compared for what the node already holds */
+    SPREAD_BLOCKS_MAX = 4096  /* more are taken in order, which needs no search */
 };
 
 static const double gain_min = 1.2;  /* estimates are rough, and computing locally is safe */
@@ -134,7 +134,7 @@ static uint64_t choose_block(struct node_queue *node, const struct operation *op
     size_t most = 0;
     uint64_t best = 0;
 
-    for (uint64_t i = 0, seen = 0; i < operation->blocks && seen < CANDIDATES_MAX; i++) {
+    for (uint64_t i = 0, seen = 0; i < operation->blocks && seen < NODE_CANDIDATES_MAX; i++) {
         const uint64_t idx = (start + i) % operation->blocks;
 
         if (!tasks_is_free(&operation->tasks, idx))

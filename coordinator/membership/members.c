@@ -86,7 +86,7 @@ uint64_t member_silence_ns(const struct members *members, const struct member *m
 
 struct view_peer member_as_peer(const struct member *member, uint32_t rank)
 {
-    return (struct view_peer){rank, member->id, member->peer};
+    return (struct view_peer){rank, member->id, {member->peer, member->local}};
 }
 
 struct action *member_send(struct members *members, const struct member *member,
@@ -122,6 +122,7 @@ void member_accept(struct members *members, struct member *member)
     assert(member->state == MEMBER_JOINING);
     member->state = MEMBER_READY;
     member->was_ready = true;
+    member->announced = member_as_peer(member, 0).contact;
     members->able++;
 }
 
@@ -322,6 +323,18 @@ static enum member_news heard_metrics(struct members *members, struct member *me
     return MEMBER_NEWS_NONE;
 }
 
+static enum member_news heard_addresses(struct members *members, struct member *member,
+                                        const struct input *input)
+{
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
+
+    wire_addresses(&r, &member->local);
+    member->has_peers = true;
+    if (!read_done(&r))
+        member_drop(members, member, MEMBER_PROTOCOL);
+    return MEMBER_NEWS_NONE;
+}
+
 enum member_news member_heard(struct members *members, struct member *member,
                               const struct input *input, struct body_ready *ready)
 {
@@ -335,6 +348,8 @@ enum member_news member_heard(struct members *members, struct member *member,
         return MEMBER_NEWS_NONE;
     if (kind == MSG_READY)
         return heard_ready(members, member, input, ready);
+    if (kind == MSG_ADDRESSES)
+        return heard_addresses(members, member, input);
     if (kind == MSG_METRICS && member->state == MEMBER_READY)
         return heard_metrics(members, member, input);
     if (kind != MSG_LEAVE)
@@ -504,6 +519,26 @@ static void watch_acks(struct member *member, const struct rdt_stats *stats, uin
     member->acks = acks;
 }
 
+/* The member that has moved is sent it too, since it must dial to open its new NAT. */
+static void announce_move(struct members *members, struct member *moved)
+{
+    if (rdt_addr_equal(&moved->peer, &moved->announced.observed) &&
+        addresses_equal(&moved->local, &moved->announced.local))
+        return;
+    struct view_peer peer = member_as_peer(moved, 0);
+    uint8_t body[VIEW_PEER_LEN_MAX];
+    struct wire_cursor w = wire_writer(body, sizeof body);
+
+    moved->announced = peer.contact;
+    wire_view_peer(&w, &peer);
+    for (struct member *member = members->all; member < members->all + members->end; member++)
+        if (member_is_ready(member) && member->has_peers)
+            actions_copy_body(
+                members->out,
+                member_send(members, member, (struct message){.kind = MSG_PEER_MOVED}), body,
+                w.len);
+}
+
 void members_tick(struct members *members)
 {
     const uint64_t passed_ns = members->now - members->ticked_ns;
@@ -515,6 +550,8 @@ void members_tick(struct members *members)
 
         if (member->state == MEMBER_FREE || member->state == MEMBER_LEAVING || member->dropped)
             continue;
+        if (member->state == MEMBER_READY && member->has_peers)
+            announce_move(members, member);
         if (member->must_drain && !member->draining) {
             member->draining = true;
             actions_event(members->out, EVENT_DRAINING, "node=%s", member->name);

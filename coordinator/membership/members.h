@@ -58,6 +58,9 @@ struct member {
     uint32_t id;  /* names this connection to other nodes; never 0 */
     struct rdt_conn conn;
     struct rdt_addr peer;
+    bool has_peers;           /* it has sent ADDRESSES */
+    struct addresses local;   /* from there */
+    struct contact announced; /* as the other members know it */
     uint64_t instance;
     uint32_t threads;
     char name[BODY_NAME_MAX]; /* "" before JOIN */

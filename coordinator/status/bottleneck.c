@@ -240,6 +240,26 @@ static const char *divide_finer(const struct status_model *model)
                                                 : "raise train.workers";
 }
 
+static bool explain_relay(const struct status_model *model, double share, struct bottleneck *out)
+{
+    const struct status_node *const end = model->nodes + model->nodes_count;
+
+    for (const struct status_node *node = model->nodes; node < end; node++) {
+        if (!is_measured(node) || node->metrics.relayed_id == 0)
+            continue;
+        for (const struct status_node *peer = model->nodes; peer < end; peer++) {
+            if (peer->id != node->metrics.relayed_id || peer->state != NODE_ACTIVE)
+                continue;
+            text_format(blame(out, "relay", NULL), sizeof out->text,
+                        "The coordinator relays between %s and %s, and transfers take %.0f %% of "
+                        "the time; allow UDP between the nodes, or %s.",
+                        node->name, peer->name, 100 * share, send_less(model));
+            return true;
+        }
+    }
+    return false;
+}
+
 static void explain_network(const struct status_model *model, double share, struct bottleneck *out)
 {
     const struct outlier far = worst_by(model, nearest_rtt_s);
@@ -392,7 +412,8 @@ void bottleneck_find(const struct status_model *model, struct bottleneck *out)
                     model->state < RUN_DONE ? "No work has been measured yet."
                                             : "No node was active and measured at the end.");
     } else if (network >= share_min && network > imbalance) {
-        explain_network(model, network, out);
+        if (!explain_relay(model, network, out))
+            explain_network(model, network, out);
     } else if (imbalance >= share_min) {
         explain_imbalance(model, busiest.node, out);
     } else if (!explain_standby(model, out)) {

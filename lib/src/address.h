@@ -2,16 +2,27 @@
 #ifndef LIB_ADDRESS_H
 #define LIB_ADDRESS_H
 
-/* Host names, and the choice of the address at which other ranks reach this one. */
+/* Host names, and the choice of the addresses at which other ranks reach this one. */
 
-#include <rdt/rdt.h>
+#include <cluster/runtime/interfaces.h>
+#include <gradwire/gradwire.h>
 
-/* Resolves "host:port", preferring IPv4.  `field` names it in the thread's error message. */
-int address_resolve(struct rdt_addr *out, const char *field, const char *text);
+enum { ADDRESS_TEXT_MAX = RDT_ADDR_TEXT_MAX + 17 };
 
-/* Sets the IP of `out` to that of the interface that leads to `host`, which may be NULL. */
-int address_choose(struct rdt_addr *out, const char *host);
+/* As text, "host:port", followed by "#" and the instance in hexadecimal unless that is 0. */
+struct rank_address {
+    struct rdt_addr addr;
+    uint64_t instance; /* selects a group on a shared port; 0: the default one */
+};
 
-bool address_is_wildcard(const struct rdt_addr *address);
+/* Resolves a name to an address that has a route, preferably IPv4.  `field` names the text in the
+ * thread's error message. */
+int address_resolve(struct rank_address *out, const char *field, const char *text);
+void address_format(const struct rank_address *address, char out[ADDRESS_TEXT_MAX]);
+
+/* Lists the addresses of a socket that is bound to `bind`, starting with the one to advertise.
+ * Port 0 stands for that of the socket.  `preferred` may be NULL. */
+int address_list_own(struct addresses *out, const struct gradwire_options *options,
+                     const struct rdt_addr *bind, const struct rdt_addr *preferred);
 
 #endif

@@ -29,49 +29,49 @@ static int take_settings(struct group_config *config, const struct gradwire_opti
         .size = (uint32_t)options->world_size,
         .has_rendezvous = options->rendezvous,
         .timeout_ms = options->timeout_ms ? options->timeout_ms : TIMEOUT_MS_DEFAULT,
-        .dead_ms = options->dead_ms ? options->dead_ms : GRADWIRE_FOREVER};
+        .port.dead_ns = options->dead_ms ? (uint64_t)options->dead_ms * 1000000 : RDT_FOREVER};
     if (config->size < 1 || config->size > GRADWIRE_RANKS_MAX)
         return error_set(GRADWIRE_EINVAL, "world_size is %d; it must be 1 to %d",
                          options->world_size, GRADWIRE_RANKS_MAX);
     if (config->rank >= config->size)
         return error_set(GRADWIRE_EINVAL, "rank is %d; it must be 0 to %u", options->rank,
                          config->size - 1);
-    if (options->dead_ms && (config->dead_ms < DEAD_MS_MIN || config->dead_ms > DEAD_MS_MAX))
+    if (options->dead_ms && (options->dead_ms < DEAD_MS_MIN || options->dead_ms > DEAD_MS_MAX))
         return error_set(GRADWIRE_EINVAL, "dead_ms is %" PRId64 "; it must be %d to %d",
-                         config->dead_ms, DEAD_MS_MIN, DEAD_MS_MAX);
+                         options->dead_ms, DEAD_MS_MIN, DEAD_MS_MAX);
     if (options->impair &&
-        snprintf(config->impair, GROUP_IMPAIR_MAX, "%s", options->impair) >= GROUP_IMPAIR_MAX)
-        return error_set(GRADWIRE_EINVAL, "impair is longer than %d bytes", GROUP_IMPAIR_MAX - 1);
+        snprintf(config->port.impair, PORT_IMPAIR_MAX, "%s", options->impair) >= PORT_IMPAIR_MAX)
+        return error_set(GRADWIRE_EINVAL, "impair is longer than %d bytes", PORT_IMPAIR_MAX - 1);
     return check_timeout(options->timeout_ms);
 }
 
 static int take_addresses(struct group_config *config, const struct gradwire_options *options)
 {
     const bool listens = options->rendezvous && config->rank == 0;
+    const struct rdt_addr *rendezvous = &config->rendezvous.addr;
+    struct rank_address bind = {.instance = 0};
 
-    if ((options->bind && address_resolve(&config->bind, "bind", options->bind) < 0) ||
+    if ((options->bind && address_resolve(&bind, "bind", options->bind) < 0) ||
         (options->rendezvous &&
          address_resolve(&config->rendezvous, "rendezvous", options->rendezvous) < 0))
         return GRADWIRE_EINVAL;
     if (options->rendezvous && !listens &&
-        (config->rendezvous.port == 0 || address_is_wildcard(&config->rendezvous)))
+        (rendezvous->port == 0 || interfaces_is_wildcard(rendezvous)))
         return error_set(GRADWIRE_EINVAL, "rendezvous is %s; it needs the host and port of rank 0",
                          options->rendezvous);
-    if (listens && config->bind.port == 0)
-        config->bind.port = config->rendezvous.port;
-    config->advertised =
-        listens && address_is_wildcard(&config->bind) ? config->rendezvous : config->bind;
-    return address_is_wildcard(&config->advertised)
-               ? address_choose(&config->advertised, options->route_to)
-               : 0;
+    config->port.is_shared = bind.addr.port != 0;
+    config->port.bind = bind.addr;
+    if (listens && bind.addr.port == 0)
+        config->port.bind.port = rendezvous->port;
+    return address_list_own(&config->own, options, &bind.addr, listens ? rendezvous : NULL);
 }
 
 static int take_key(struct group_config *config, const char *path)
 {
     char why[ERROR_TEXT_MAX];
-    const int err = rdt_key_read(config->key, path, why, sizeof why);
+    const int err = rdt_key_read(config->port.key, path, why, sizeof why);
 
-    config->has_key = true;
+    config->port.has_key = true;
     return err ? error_set(err == RDT_ENOMEM ? GRADWIRE_ENOMEM : GRADWIRE_EINVAL, "key_file %s",
                            why)
                : 0;
@@ -91,7 +91,7 @@ int gradwire_open(struct gradwire_group **out, const struct gradwire_options *op
         err = take_key(&config, own.key_file);
     if (err == 0)
         err = group_open(out, &config);
-    rdt_wipe(config.key, sizeof config.key);
+    rdt_wipe(config.port.key, sizeof config.port.key);
     return err;
 }
 
@@ -103,7 +103,7 @@ const char *gradwire_address(const struct gradwire_group *group)
 int gradwire_connect(struct gradwire_group *group, const char *const *addresses,
                      struct gradwire_request **request)
 {
-    struct rdt_addr resolved[GRADWIRE_RANKS_MAX];
+    struct rank_address resolved[GRADWIRE_RANKS_MAX];
 
     if (!group)
         return error_set(GRADWIRE_EINVAL, "connect: group is NULL");

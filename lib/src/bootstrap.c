@@ -6,39 +6,184 @@
 #include <stdio.h>
 #include <string.h>
 
-static_assert(sizeof(struct rdt_addr) == 24, "a TABLE holds addresses as they are stored");
+static const uint64_t grace_ns = 2000000000; /* for the other side's dial to arrive */
+
+enum { TABLE_LEN_MAX = GRADWIRE_RANKS_MAX * (2 + 8 + CONTACT_LEN_MAX) };
+
+/* ---------- addresses ---------- */
+
+/* Other pairs of ranks are relayed if they cannot connect. */
+static bool is_required(const struct bootstrap *bootstrap, const struct peer *peer)
+{
+    return (bootstrap->links->rank == 0 || peer->rank == 0) && !peer->has_connected;
+}
+
+/* The address from the caller comes after an observed one. */
+static void describe(struct bootstrap *bootstrap, struct peer *peer)
+{
+    const struct contact *known = &bootstrap->contacts[peer->rank];
+    const struct rdt_addr *given = &bootstrap->addresses[peer->rank];
+    struct contact contact = {.observed = known->observed.port != 0 ? known->observed : *given};
+
+    if (given->port != 0 && !rdt_addr_equal(given, &contact.observed))
+        addresses_add(&contact.local, given);
+    for (uint32_t i = 0; i < known->local.count; i++)
+        addresses_add(&contact.local, &known->local.list[i]);
+    peers_set_contact(&bootstrap->links->peers, peer, contact);
+}
 
 void bootstrap_start(struct bootstrap *bootstrap)
 {
     struct links *links = bootstrap->links;
     struct peers *peers = &links->peers;
 
+    /* With a rendezvous, the ranks may start at any time. */
+    bootstrap->has_deadline = !bootstrap->has_rendezvous;
+    bootstrap->started_ns = peers->now_ns;
     for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++)
-        peers_set_address(peers, peer, PEER_ADVERTISED, bootstrap->addresses[peer->rank]);
+        if (bootstrap->has_table || is_required(bootstrap, peer))
+            describe(bootstrap, peer);
     if (bootstrap->has_rendezvous && links->relay.hub)
         peers_dial_now(peers, links->relay.hub);
 }
 
-static void send_tables(struct links *links)
+void bootstrap_learn(struct bootstrap *bootstrap, struct bootstrap *other)
 {
-    struct rdt_addr table[GRADWIRE_RANKS_MAX] = {0};
+    const struct peers *peers = &other->links->peers;
 
-    assert(links->rank == 0);
-    for (uint32_t r = 1; r < links->size; r++)
-        table[r] = links_peer(links, r)->addr;
-    for (uint32_t r = 1; r < links->size; r++)
-        links_send(links, r, LINK_TABLE, table, links->size * sizeof *table);
+    for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
+        const struct rdt_addr *given = &other->addresses[peer->rank];
+
+        for (uint32_t r = 0; peer->link && given->port != 0 && r < bootstrap->links->size; r++)
+            if (rdt_addr_equal(&bootstrap->addresses[r], given))
+                addresses_add(&bootstrap->contacts[r].local, &peer->addr);
+    }
 }
 
-/* Two other ranks are relayed if their dial fails.  One of them may even have left by then. */
-static bool is_required_dial(const struct bootstrap *bootstrap, uint32_t to)
-{
-    const uint32_t from = bootstrap->links->rank;
+struct entry {
+    uint32_t rank;
+    uint64_t instance;
+    struct contact contact;
+};
 
-    return (from == 0 || to == 0) && bootstrap_is_first_dial(bootstrap, from, to);
+static void wire_entry(struct wire_cursor *c, struct entry *entry)
+{
+    wire_narrow(c, &entry->rank, 2);
+    wire_u64(c, &entry->instance);
+    wire_contact(c, &entry->contact);
 }
 
-void bootstrap_advance(struct bootstrap *bootstrap)
+/* Sends the entries of the ranks from `first` to before `end`: to rank 0, or from there to all. */
+static void send_table(struct bootstrap *bootstrap, uint32_t first, uint32_t end)
+{
+    struct links *links = bootstrap->links;
+    uint8_t table[TABLE_LEN_MAX];
+    struct wire_cursor w = wire_writer(table, sizeof table);
+
+    for (uint32_t r = first; r < end; r++) {
+        struct entry entry = {r, links->peers.self.instance, {.local = links->peers.own}};
+
+        if (r != links->rank)
+            entry = (struct entry){r, links_peer(links, r)->instance, bootstrap->contacts[r]};
+        wire_entry(&w, &entry);
+    }
+    for (uint32_t r = 0; r < (links->rank == 0 ? links->size : 1); r++)
+        if (r != links->rank && links_peer(links, r)->link)
+            links_send(links, r, LINK_TABLE, table, w.len);
+}
+
+static void take_entry(struct bootstrap *bootstrap, const struct peer *sender, struct entry *entry)
+{
+    struct links *links = bootstrap->links;
+    struct peer *peer = links_peer(links, entry->rank);
+
+    if (!peer) {
+        if (bootstrap->has_table)
+            peers_redial(&links->peers);
+        return;
+    }
+    if (peer == sender)
+        entry->contact.observed = sender->addr;
+    peer->instance = entry->instance;
+    bootstrap->contacts[peer->rank] = entry->contact;
+    describe(bootstrap, peer);
+}
+
+void bootstrap_on_table(struct bootstrap *bootstrap, uint32_t rank, const uint8_t *bytes,
+                        size_t len)
+{
+    struct links *links = bootstrap->links;
+    const struct peer *sender = links_peer(links, rank);
+    struct wire_cursor r = wire_reader(bytes, len);
+    const bool is_report = links->rank == 0;
+    uint32_t count = 0;
+
+    wire_check(&r, sender->link && (is_report ? !bootstrap->has_reported[rank] : rank == 0));
+    if (!r.failed && !is_report) {
+        links->peers.hub = sender->link->conn;
+        links->peers.hub_addr = sender->addr;
+    }
+    for (; !r.failed && r.left > 0; count++) {
+        struct entry entry = {.rank = 0};
+
+        wire_entry(&r, &entry);
+        if (wire_check(&r, is_report ? entry.rank == rank : entry.rank < links->size) && !r.failed)
+            take_entry(bootstrap, sender, &entry);
+    }
+    if (r.failed || count != (is_report || bootstrap->has_table ? 1 : links->size)) {
+        links_on_malformed(links, rank);
+    } else if (is_report) {
+        bootstrap->has_reported[rank] = true;
+        bootstrap->reported_count++;
+    } else {
+        bootstrap->has_table = true;
+    }
+}
+
+void bootstrap_on_moved(struct bootstrap *bootstrap, struct peer_link *link,
+                        const struct rdt_addr *addr)
+{
+    const struct peer *peer = link->peer;
+
+    peers_on_moved(link, addr);
+    if (bootstrap->links->rank != 0 || !peer || peer->link != link)
+        return;
+    bootstrap->contacts[peer->rank].observed = *addr;
+    if (bootstrap->has_table && bootstrap->links->failure.code == 0)
+        send_table(bootstrap, peer->rank, peer->rank + 1);
+}
+
+/* ---------- connecting ---------- */
+
+/* Also makes the member step at that time. */
+static bool has_passed(struct peers *peers, uint64_t at_ns)
+{
+    if (at_ns > peers->now_ns && at_ns < peers->deadline_ns)
+        peers->deadline_ns = at_ns;
+    return peers->now_ns >= at_ns;
+}
+
+static void check_deadlines(struct bootstrap *bootstrap)
+{
+    struct links *links = bootstrap->links;
+    struct peers *peers = &links->peers;
+    const uint64_t since_ns =
+        peers->progress_ns > bootstrap->started_ns ? peers->progress_ns : bootstrap->started_ns;
+
+    if (bootstrap->refusal.code != 0 && links_peer(links, bootstrap->refused_rank)->has_connected)
+        bootstrap->refusal.code = 0;
+    if (bootstrap->refusal.code != 0 && has_passed(peers, bootstrap->refused_ns + grace_ns))
+        failure_set(&links->failure, bootstrap->refusal.code, "%s", bootstrap->refusal.text);
+    if (!bootstrap->has_deadline ||
+        !has_passed(peers, since_ns + peers->handshake_ns / 2 + grace_ns))
+        return;
+    for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++)
+        if (is_required(bootstrap, peer))
+            links_blame(links, peer->rank, GRADWIRE_EPEER,
+                        "does not answer; it has ended, or UDP is blocked");
+}
+
+static void dial(struct bootstrap *bootstrap)
 {
     struct links *links = bootstrap->links;
     struct peers *peers = &links->peers;
@@ -46,16 +191,44 @@ void bootstrap_advance(struct bootstrap *bootstrap)
     struct rdt_conn conn;
 
     for (struct peer *peer; (peer = peers_next_dial(peers, &address));) {
-        if (rdt_connect(links->ep, &address, peers->now_ns, &conn) == 0)
+        const int err = rdt_connect(links->ep, &address, peers->now_ns, &conn);
+
+        if (err == 0)
             peers_on_connected(peers, conn, &address, peer);
-        else if (is_required_dial(bootstrap, peer->rank))
+        else
+            peers_on_dial_failed(peers, &address);
+        if (err != 0 && is_required(bootstrap, peer) && peer->candidates.count == 1)
             links_blame(links, peer->rank, GRADWIRE_EPEER, "cannot be dialed");
     }
-    if (bootstrap->is_done || !peers_are_settled(peers))
+}
+
+void bootstrap_advance(struct bootstrap *bootstrap)
+{
+    struct links *links = bootstrap->links;
+    const struct peer *hub = links->relay.hub;
+
+    dial(bootstrap);
+    if (bootstrap->is_done)
         return;
-    bootstrap->is_done = true;
-    if (links->rank == 0)
-        send_tables(links);
+    if (hub && hub->link && !bootstrap->has_reported[links->rank]) {
+        bootstrap->has_reported[links->rank] = true;
+        send_table(bootstrap, links->rank, links->rank + 1);
+    }
+    if (!hub && !bootstrap->has_table && bootstrap->reported_count + 1 == links->size) {
+        bootstrap->has_table = true;
+        send_table(bootstrap, 0, links->size);
+    }
+    if (!bootstrap->has_table)
+        check_deadlines(bootstrap);
+    bootstrap->is_done = bootstrap->has_table && peers_are_settled(&links->peers);
+}
+
+/* ---------- refusals ---------- */
+
+/* A private address may lead to a stranger or to a different rank.  These cannot. */
+static bool is_certain(const struct bootstrap *bootstrap, const struct rdt_addr *addr)
+{
+    return bootstrap->has_rendezvous || rdt_addr_is_loopback(addr);
 }
 
 static void explain(const struct links *links, enum hello_result result, const struct hello *hello,
@@ -82,6 +255,7 @@ static void explain(const struct links *links, enum hello_result result, const s
         failure_set(out, GRADWIRE_EMISMATCH, "two processes have rank %u", from->id);
         break;
     case HELLO_OK:
+    case HELLO_MISDIRECTED:
     case HELLO_MALFORMED:
         break;
     }
@@ -100,8 +274,12 @@ void bootstrap_on_hello(struct bootstrap *bootstrap, struct peer_link *link, con
         if (result == HELLO_OK)
             return;
         explain(links, result, &hello, &refusal);
-        /* A stray process must not end a group that is complete. */
-        if (!bootstrap->is_done && bootstrap_is_first_dial(bootstrap, hello.from.id, hello.to))
+        const bool is_from_rank =
+            is_certain(bootstrap, &link->addr) ||
+            (result != HELLO_WRONG_ID && peers_by_address(&links->peers, &link->addr));
+
+        /* A stray process must not end a group whose ranks have all arrived. */
+        if (!bootstrap->has_table && is_from_rank)
             links->failure = refusal;
     }
     if (refusal.code != 0)
@@ -109,59 +287,48 @@ void bootstrap_on_hello(struct bootstrap *bootstrap, struct peer_link *link, con
     peers_close_link(&links->peers, link, refusal.code != 0);
 }
 
-void bootstrap_on_table(struct bootstrap *bootstrap, uint32_t rank, const uint8_t *bytes,
-                        size_t len)
+void bootstrap_on_refusal(struct bootstrap *bootstrap, const struct peer *peer,
+                          const struct failure *refusal)
 {
-    struct links *links = bootstrap->links;
-    struct peers *peers = &links->peers;
-    const struct peer *hub = links->relay.hub;
-
-    if (rank != 0 || !hub->link || len != links->size * sizeof(struct rdt_addr)) {
-        links_on_malformed(links, rank);
+    if (!is_required(bootstrap, peer))
         return;
-    }
-    peers->hub = hub->link->conn;
-    peers->hub_addr = hub->addr;
-    for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
-        struct rdt_addr address;
-
-        memcpy(&address, bytes + peer->rank * sizeof address, sizeof address);
-        if (peer != hub)
-            peers_set_address(peers, peer, PEER_OBSERVED, address);
+    if (is_certain(bootstrap, &bootstrap->addresses[peer->rank])) {
+        failure_set(&bootstrap->links->failure, refusal->code, "%s", refusal->text);
+    } else if (bootstrap->refusal.code == 0) {
+        bootstrap->refusal = *refusal;
+        bootstrap->refused_rank = peer->rank;
+        bootstrap->refused_ns = bootstrap->links->peers.now_ns;
     }
 }
 
-bool bootstrap_is_first_dial(const struct bootstrap *bootstrap, uint32_t from, uint32_t to)
+static struct failure key_failure(const struct peer *peer, enum rdt_closed reason)
 {
-    return from < to || (bootstrap->has_rendezvous && to == 0);
-}
+    struct failure failure = {0};
+    char address[RDT_ADDR_TEXT_MAX];
 
-static void blame_key(struct links *links, uint32_t rank, enum rdt_closed reason)
-{
-    char what[ERROR_TEXT_MAX];
-
-    snprintf(what, sizeof what, "failed the key check: %s; give all ranks the same key file",
-             rdt_key_problem(reason));
-    links_blame(links, rank, GRADWIRE_EPEER, what);
+    rdt_addr_format(&peer->addr, address);
+    failure_set(&failure, GRADWIRE_EPEER,
+                "rank %u (%s) failed the key check: %s; give all ranks the same key file",
+                peer->rank, address, rdt_key_problem(reason));
+    return failure;
 }
 
 void bootstrap_on_closed(struct bootstrap *bootstrap, struct peer *peer, enum rdt_closed reason)
 {
     struct links *links = bootstrap->links;
-    const uint32_t rank = peer->rank;
 
-    if (bootstrap->is_done || peer->has_left || peers_verified_link(&links->peers, peer))
+    if (!is_required(bootstrap, peer) || peers_verified_link(&links->peers, peer))
         return;
-    /* Two ranks that cannot reach each other are relayed, so only rank 0 reports silence. */
-    if (rdt_key_problem(reason))
-        blame_key(links, rank, reason);
-    else if (reason == RDT_CLOSED_TIMEOUT && links->rank == 0)
-        links_blame(links, rank, GRADWIRE_EPEER,
-                    "does not answer; it has ended, or UDP is blocked");
-    else if (reason == RDT_CLOSED_TIMEOUT && rank == 0)
+    if (rdt_key_problem(reason)) {
+        const struct failure failure = key_failure(peer, reason);
+
+        bootstrap_on_refusal(bootstrap, peer, &failure);
+    } else if (reason == RDT_CLOSED_TIMEOUT) {
         peers_dial_now(&links->peers, peer); /* it may not have started yet */
-    else if (reason != RDT_CLOSED_TIMEOUT && is_required_dial(bootstrap, rank))
-        links_blame(links, rank, GRADWIRE_EPEER, "ended the connection before joining the group");
+    } else if (is_certain(bootstrap, &bootstrap->addresses[peer->rank])) {
+        links_blame(links, peer->rank, GRADWIRE_EPEER,
+                    "ended the connection before joining the group");
+    }
 }
 
 void bootstrap_check_rejections(struct bootstrap *bootstrap)
@@ -175,7 +342,7 @@ void bootstrap_check_rejections(struct bootstrap *bootstrap)
         rdt_addr_format(&rejection.peer, address);
         snprintf(bootstrap->rejection, sizeof bootstrap->rejection, "; refused %s: %s", address,
                  rdt_key_problem(rejection.reason));
-        if (peer && !peer->has_connected)
-            blame_key(links, peer->rank, rejection.reason);
+        if (peer && is_required(bootstrap, peer) && links->failure.code == 0)
+            links->failure = key_failure(peer, rejection.reason);
     }
 }

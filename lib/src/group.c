@@ -3,41 +3,16 @@
 #include "group.h"
 
 #include <errno.h>
-#include <fenv.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
 #include <unistd.h>
 
-enum { NS_PER_MS = 1000000, FAILED_FLUSH_MS = 1000, LINGER_MS = 500 };
+enum { NS_PER_MS = 1000000, FAILED_FLUSH_MS = 1000 };
 
 static uint64_t after_ms(uint64_t now_ns, int64_t ms)
 {
     return ms < 0 || ms > INT64_MAX / NS_PER_MS ? UINT64_MAX : now_ns + (uint64_t)ms * NS_PER_MS;
-}
-
-static uint64_t step(void *context, struct rdt_endpoint *ep, uint64_t now_ns)
-{
-    struct gradwire_group *group = context;
-    uint64_t next_ns;
-
-    /* A thread inherits its creator's rounding and subnormal modes, which may differ by rank. */
-    if (!group->member.links.ep)
-        fesetenv(FE_DFL_ENV);
-    next_ns = member_step(&group->member, ep, now_ns);
-    if (member_has_left(&group->member))
-        rdt_thread_notify(group->thread);
-    return next_ns;
-}
-
-static void on_socket_failure(void *context, int error)
-{
-    struct gradwire_group *group = context;
-    char what[ERROR_TEXT_MAX];
-
-    snprintf(what, sizeof what, "cannot use its socket: %s", strerror(error));
-    member_abort(&group->member, GRADWIRE_ESYS, what);
 }
 
 /* `group` is NULL if there was no memory for it. */
@@ -45,59 +20,81 @@ static int open_member(struct gradwire_group *group, const struct group_config *
 {
     struct member_config member = {.rank = config->rank,
                                    .size = config->size,
-                                   .dead_ns = after_ms(0, config->dead_ms),
+                                   .dead_ns = config->port.dead_ns,
                                    .rendezvous =
-                                       config->has_rendezvous ? &config->rendezvous : NULL};
+                                       config->has_rendezvous ? &config->rendezvous.addr : NULL};
 
     if (getrandom(&member.instance, sizeof member.instance, 0) < 0)
         return error_set(GRADWIRE_ESYS, "cannot get random bytes: %s", strerror(errno));
     if (!group || !member_open(&group->member, &member))
         return error_set(GRADWIRE_ENOMEM, "not enough memory for a group");
+    if (config->has_rendezvous && config->rank != 0)
+        links_peer(&group->member.links, 0)->instance = config->rendezvous.instance;
     return 0;
+}
+
+/* With the lock. */
+static void set_addresses(struct gradwire_group *group)
+{
+    struct peers *peers = &group->member.links.peers;
+
+    for (uint32_t i = 0; i < group->config.own.count; i++) {
+        struct rdt_addr addr = group->config.own.list[i];
+
+        if (addr.port == 0)
+            addr.port = rdt_thread_local(group->thread).port;
+        addresses_add(&peers->own, &addr);
+    }
+    group->advertised.addr = peers->own.list[0];
+    if (group->port->mux.default_member != &group->member)
+        group->advertised.instance = peers->self.instance;
+    address_format(&group->advertised, group->address);
 }
 
 int group_open(struct gradwire_group **out, const struct group_config *config)
 {
-    struct rdt_config endpoint = member_endpoint_config(config->size, after_ms(0, config->dead_ms));
-    const struct rdt_uring_config driver = {.size = sizeof driver,
-                                            .bind = config->bind,
-                                            .impair = config->impair[0] ? config->impair : NULL};
     struct gradwire_group *group = calloc(1, sizeof *group);
-    char why[ERROR_TEXT_MAX];
-    const struct rdt_thread_config thread = {.size = sizeof thread,
-                                             .endpoint = &endpoint,
-                                             .driver = &driver,
-                                             .step = step,
-                                             .on_failure = on_socket_failure,
-                                             .ctx = group,
-                                             .why = why,
-                                             .why_cap = sizeof why};
     int err = open_member(group, config);
 
     if (err < 0) {
         free(group);
         return err;
     }
-    group->config = *config;
-    group->pid = getpid();
-    endpoint.key = config->has_key ? config->key : NULL;
-    err = rdt_thread_start(&group->thread, &thread);
+    err = port_join(&group->port, &config->port, &group->member,
+                    config->has_rendezvous && config->rank == 0);
     if (err < 0) {
         member_close(&group->member);
-        rdt_wipe(group->config.key, sizeof group->config.key);
         free(group);
-        if (err == RDT_EINVAL)
-            return error_set(GRADWIRE_EINVAL, "%s", why);
-        return error_set(err == RDT_ENOMEM ? GRADWIRE_ENOMEM : GRADWIRE_ESYS, "%s", why);
+        return err;
     }
-    group->config.advertised.port = rdt_thread_local(group->thread).port;
-    rdt_addr_format(&group->config.advertised, group->address);
+    group->config = *config;
+    group->pid = getpid();
+    group->thread = group->port->thread;
+    rdt_thread_lock(group->thread);
+    set_addresses(group);
+    rdt_thread_unlock(group->thread);
     *out = group;
     return 0;
 }
 
+static void give_addresses(struct gradwire_group *group, const struct rank_address *addresses)
+{
+    struct member *member = &group->member;
+
+    for (uint32_t r = 0; r < member->links.size; r++) {
+        struct peer *peer = links_peer(&member->links, r);
+
+        member->bootstrap.addresses[r] = addresses[r].addr;
+        if (peer && peer->instance == 0)
+            peer->instance = addresses[r].instance;
+    }
+    for (struct member *other = group->port->mux.members; other; other = other->next)
+        if (other != member)
+            bootstrap_learn(&member->bootstrap, &other->bootstrap);
+}
+
 static int admit(struct gradwire_group *group, enum call_kind kind,
-                 const struct rdt_addr *addresses)
+                 const struct rank_address *addresses)
 {
     struct links *links = &group->member.links;
 
@@ -111,12 +108,12 @@ static int admit(struct gradwire_group *group, enum call_kind kind,
         return error_set(GRADWIRE_EINVAL, "connect: it has already been called for this group");
     group->is_connecting = true;
     if (addresses)
-        memcpy(group->member.bootstrap.addresses, addresses, links->size * sizeof *addresses);
+        give_addresses(group, addresses);
     return 0;
 }
 
 static int submit(struct gradwire_group *group, struct gradwire_request *request,
-                  const struct rdt_addr *addresses)
+                  const struct rank_address *addresses)
 {
     int err;
 
@@ -150,7 +147,7 @@ static int hand_out_or_wait(struct gradwire_request *request, int err,
     return status;
 }
 
-int group_connect(struct gradwire_group *group, const struct rdt_addr *addresses,
+int group_connect(struct gradwire_group *group, const struct rank_address *addresses,
                   struct gradwire_request **out)
 {
     struct gradwire_request *request =
@@ -198,8 +195,8 @@ void gradwire_close(struct gradwire_group *group)
     while (!member_has_left(&group->member) && rdt_thread_wait(group->thread, until_ns) == 0)
         continue;
     rdt_thread_unlock(group->thread);
-    rdt_thread_stop(group->thread, after_ms(0, LINGER_MS));
+    port_leave(group->port, &group->member);
     member_close(&group->member);
-    rdt_wipe(group->config.key, sizeof group->config.key);
+    rdt_wipe(group->config.port.key, sizeof group->config.port.key);
     free(group);
 }

@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <string.h>
 
-enum { SPARE_CONNECTIONS = 2 };
+enum { CONNECTIONS_PER_RANK = 8 /* most only while its addresses are tried */ };
 
 static const uint64_t silent_ns = 2000000000;
 static const uint64_t farewell_ns = 5000000000; /* for messages that no completed call needs */
@@ -26,7 +26,8 @@ struct outgoing {
 
 uint32_t links_connections_max(uint32_t size)
 {
-    return PEERS_LINKS_PER_PEER * size + SPARE_CONNECTIONS;
+    return CONNECTIONS_PER_RANK * size < PEERS_LINKS_MAX ? CONNECTIONS_PER_RANK * size
+                                                         : PEERS_LINKS_MAX;
 }
 
 static struct outgoing *enqueue(struct links *links, struct rdt_conn conn, size_t len)
@@ -34,7 +35,7 @@ static struct outgoing *enqueue(struct links *links, struct rdt_conn conn, size_
     struct outgoing *message = buffers_take(&links->buffers, sizeof *message + len);
     struct link_queue *queue = &links->queues[conn.slot];
 
-    assert(conn.slot < links_connections_max(links->size));
+    assert(conn.slot < links->peers.links_end);
     if (!message) {
         links_on_no_memory(links);
         return NULL;
@@ -89,6 +90,7 @@ void links_open(struct links *links, const struct identity *self, uint64_t hands
     peers->transport = (struct peers_transport){new_message, close_connection, rtt_of, links};
     peers->self = *self;
     peers->handshake_ns = handshake_ns;
+    peers->dials_max = (links_connections_max(links->size) - links->size) / 2;
     for (uint32_t r = 0; r < links->size; r++)
         if (r != links->rank)
             members[count++] = (struct peers_member){r, r};
@@ -164,7 +166,7 @@ void links_send_failure(struct links *links, const struct peer_link *link,
         memcpy(copy, failure, failure_len(failure));
 }
 
-bool links_forward(struct links *links, const struct peer_link *link, const struct rdt_event *event)
+bool links_forward(struct links *links, struct peer_link *link, const struct rdt_event *event)
 {
     struct outgoing *message = enqueue(links, link->conn, 0);
 
@@ -174,6 +176,7 @@ bool links_forward(struct links *links, const struct peer_link *link, const stru
     message->header = links_header(event);
     message->forwarded = event->bytes;
     message->len = event->len;
+    peers_on_forwarding(link);
     return true;
 }
 
@@ -184,6 +187,16 @@ static uint16_t channel_of(struct link_header header)
     if (header.tag == LINK_SIGNATURE || header.tag == LINK_CHUNK)
         return CHANNEL_COLLECTIVE;
     return header.tag == LINK_FRAGMENT ? CHANNEL_FRAGMENT : CHANNEL_CONTROL;
+}
+
+/* While a faster link replaces the old one, messages must not overtake those in flight there. */
+static bool must_wait(struct links *links, const struct outgoing *message)
+{
+    const struct peer_link *link = peers_link(&links->peers, message->conn);
+    const uint32_t tag = message->header.tag;
+
+    return link && link->predecessor && links->failure.code == 0 &&
+           (tag == 0 || tag >= PEERS_TAG_FAILURE);
 }
 
 /* Unless it returns 0, rdt has not taken the message. */
@@ -208,10 +221,10 @@ static int transmit(struct links *links, struct outgoing *message)
 
 void links_flush(struct links *links)
 {
-    for (uint32_t slot = 0; slot < links_connections_max(links->size); slot++) {
+    for (uint32_t slot = 0; slot < links->peers.links_end; slot++) {
         struct link_queue *queue = &links->queues[slot];
 
-        while (queue->head) {
+        while (queue->head && !must_wait(links, queue->head)) {
             struct outgoing *message = queue->head;
             const int err = transmit(links, message);
 
@@ -231,9 +244,11 @@ void links_on_released(struct links *links, struct outgoing *message)
     if (message->to && message->header.tag == LINK_FRAGMENT)
         links->fragment_sent_ns[message->to->rank] = links->peers.now_ns;
     if (message->to)
-        peers_on_released(&links->peers, message->to, message->len);
-    if (message->forwarded)
+        peers_on_released(&links->peers, message->conn, message->to, message->len);
+    if (message->forwarded) {
+        peers_on_forwarded(&links->peers, message->conn);
         rdt_release(links->ep, message->forwarded, links->peers.now_ns);
+    }
     buffers_give(&links->buffers, message);
 }
 

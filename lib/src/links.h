@@ -49,7 +49,7 @@ uint32_t links_connections_max(uint32_t size);
 /* `links` is zeroed. */
 void links_open(struct links *links, const struct identity *self, uint64_t handshake_ns);
 
-/* Only after the endpoint has been freed. */
+/* Only once the endpoint holds none of its messages. */
 void links_close(struct links *links);
 
 /* NULL for this rank. */
@@ -72,8 +72,7 @@ void links_send_failure(struct links *links, const struct peer_link *link,
 
 /* Sends a received message on without copying it.  It is released once it has been acknowledged,
  * so rdt's flow control slows its sender to the receiver's rate.  false: it was not taken. */
-bool links_forward(struct links *links, const struct peer_link *link,
-                   const struct rdt_event *event);
+bool links_forward(struct links *links, struct peer_link *link, const struct rdt_event *event);
 
 /* Passes queued messages to rdt. */
 void links_flush(struct links *links);

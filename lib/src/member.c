@@ -9,6 +9,7 @@
 enum {
     CHUNKS_PER_STEP = 16, /* then the endpoint gets a turn to send them */
     MESSAGES_MAX = 512,   /* in flight on one connection */
+    FREQUENT_PINGS_SIZE_MAX = 50,
     POOL_LEN = 32 << 20,
     POOL_LEN_PER_RANK = 1280 << 10
 };
@@ -16,6 +17,14 @@ enum {
 static uint64_t handshake_ns(uint64_t dead_ns)
 {
     return dead_ns == RDT_FOREVER ? 5000000000 : dead_ns;
+}
+
+/* 0: rdt's default.  Keep-alives grow with the square of the size, so large groups send fewer. */
+static uint64_t ping_ns(uint32_t size, uint64_t dead_ns)
+{
+    const uint64_t scaled_ns = size * UINT64_C(4000000);
+
+    return size <= FREQUENT_PINGS_SIZE_MAX ? 0 : scaled_ns < dead_ns / 5 ? scaled_ns : dead_ns / 5;
 }
 
 struct rdt_config member_endpoint_config(uint32_t size, uint64_t dead_ns)
@@ -29,6 +38,7 @@ struct rdt_config member_endpoint_config(uint32_t size, uint64_t dead_ns)
                                .messages_max = MESSAGES_MAX,
                                .incoming_max = MESSAGES_MAX,
                                .dead_ns = dead_ns,
+                               .ping_ns = ping_ns(size, dead_ns),
                                .handshake_ns = handshake_ns(dead_ns),
                                .monitor_peers = true};
 }
@@ -87,7 +97,7 @@ void member_submit(struct member *member, struct gradwire_request *request)
 
 /* ---------- events ---------- */
 
-static void on_failure(struct links *links, const uint8_t *bytes, size_t len)
+static struct failure read_failure(const uint8_t *bytes, size_t len)
 {
     struct failure failure = {0};
 
@@ -98,7 +108,7 @@ static void on_failure(struct links *links, const uint8_t *bytes, size_t len)
     }
     if (failure.code != GRADWIRE_EMISMATCH && failure.code != GRADWIRE_ETIMEOUT)
         failure.code = GRADWIRE_EPEER;
-    links->failure = failure;
+    return failure;
 }
 
 /* Its completed calls have been confirmed, so only the calls that still need it fail. */
@@ -136,7 +146,7 @@ static void deliver(struct member *member, struct peer *peer, const struct rdt_e
     else if (tag == LINK_TABLE)
         bootstrap_on_table(&member->bootstrap, peer->rank, event->bytes, event->len);
     else if (tag == PEERS_TAG_FAILURE)
-        on_failure(&member->links, event->bytes, event->len);
+        member->links.failure = read_failure(event->bytes, event->len);
     else if (!relay_on_message(&member->links.relay, peer, tag))
         links_on_malformed(&member->links, peer->rank);
 }
@@ -155,14 +165,14 @@ static bool on_message(struct member *member, struct peer_link *link, const stru
     if (links->failure.code != 0 || !peers_on_message(&links->peers, link, header.tag))
         return false;
     assert(sender);
-    if (!link->is_verified) { /* a refusal */
-        if (!member->bootstrap.is_done &&
-            bootstrap_is_first_dial(&member->bootstrap, links->rank, sender->rank))
-            on_failure(links, event->bytes, event->len);
+    if (!link->is_verified) {
+        const struct failure refusal = read_failure(event->bytes, event->len);
+
+        bootstrap_on_refusal(&member->bootstrap, sender, &refusal);
         return false;
     }
     if (header.is_relayed && links->rank == 0) {
-        const struct peer_link *next = relay_next_hop(&links->relay, link, header.from, header.to);
+        struct peer_link *next = relay_next_hop(&links->relay, link, header.from, header.to);
 
         return next && links_forward(links, next, event);
     }
@@ -192,22 +202,23 @@ static void on_closed(struct member *member, struct peer_link *link, enum rdt_cl
     }
 }
 
-static void on_event(struct member *member, const struct rdt_event *event)
+void member_on_event(struct member *member, const struct rdt_event *event)
 {
     struct links *links = &member->links;
     struct peer_link *link = peers_link(&links->peers, event->conn);
 
+    assert(link);
     if (event->kind == RDT_EV_RELEASED) {
         links_on_released(links, event->user);
-    } else if (event->kind == RDT_EV_CONNECTED && event->incoming) {
-        peers_on_connected(&links->peers, event->conn, &event->peer, NULL);
-    } else if (event->kind == RDT_EV_CLOSED && link) {
+    } else if (event->kind == RDT_EV_MOVED) {
+        bootstrap_on_moved(&member->bootstrap, link, &event->peer);
+    } else if (event->kind == RDT_EV_CLOSED) {
         on_closed(member, link, event->reason);
     } else if (event->kind == RDT_EV_OFFER) { /* no rank sends a message this large */
         rdt_abort(links->ep, event->conn, links->peers.now_ns);
     } else if (event->kind == RDT_EV_MESSAGE) {
         assert(event->pooled);
-        if (!link || !on_message(member, link, event))
+        if (!on_message(member, link, event))
             rdt_release(links->ep, event->bytes, links->peers.now_ns);
     }
 }
@@ -316,19 +327,21 @@ static uint64_t next_step_ns(const struct member *member, bool has_more)
                                                          : member->timeout_check_ns;
 }
 
-uint64_t member_step(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns)
+void member_begin_step(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns)
 {
-    struct links *links = &member->links;
-    bool has_more = false;
-
-    links->ep = ep;
-    links->peers.now_ns = now_ns;
+    member->links.ep = ep;
+    member->links.peers.now_ns = now_ns;
     /* One step late, so that their last messages have left before a woken caller takes the CPU. */
     requests_complete(&member->done, NULL);
     for (struct gradwire_request *at = member->sequencer.unconfirmed.head; at; at = at->next)
         request_announce_result(at);
-    for (struct rdt_event event; rdt_next_event(ep, &event);)
-        on_event(member, &event);
+}
+
+uint64_t member_end_step(struct member *member)
+{
+    struct links *links = &member->links;
+    bool has_more = false;
+
     if (links->failure.code == 0)
         start_submitted(member);
     if (member->connecting.head)
@@ -365,4 +378,29 @@ void member_leave(struct member *member)
 bool member_has_left(const struct member *member)
 {
     return relay_has_left(&member->links.relay);
+}
+
+void member_disconnect(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns)
+{
+    const struct peers *peers = &member->links.peers;
+
+    assert(member->is_leaving);
+    member->is_disconnecting = true;
+    member_abort(member, GRADWIRE_EABORTED, "closed the group");
+    member->has_announced_failure = true;
+    for (const struct peer_link *link = peers->links; link < peers->links + peers->links_end;
+         link++)
+        if (link->state != LINK_FREE)
+            rdt_abort(ep, link->conn, now_ns);
+}
+
+bool member_is_disconnected(const struct member *member)
+{
+    const struct peers *peers = &member->links.peers;
+
+    for (const struct peer_link *link = peers->links; link < peers->links + peers->links_end;
+         link++)
+        if (link->state != LINK_FREE)
+            return false;
+    return true;
 }

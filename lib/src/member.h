@@ -16,7 +16,8 @@ struct member {
     struct mailbox mailbox;
     struct requests submitted, connecting, done;
     uint64_t timeout_check_ns;
-    bool has_announced_failure, is_leaving;
+    bool has_announced_failure, is_leaving, is_disconnecting;
+    struct member *next; /* on the same endpoint */
 };
 
 /* The endpoint that a member of a group of `size` needs, without its entropy.  With a `dead_ns` of
@@ -33,14 +34,17 @@ struct member_config {
 /* `member` is zeroed.  false: no memory. */
 bool member_open(struct member *member, const struct member_config *config);
 
-/* Only after the endpoint has been freed. */
+/* Only after the endpoint has been freed, or member_is_disconnected. */
 void member_close(struct member *member);
 
 /* Takes a reference to the request, which starts in the next step. */
 void member_submit(struct member *member, struct gradwire_request *request);
 
-/* Handles the endpoint's events and does a bounded amount of work.  Returns when to step again. */
-uint64_t member_step(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns);
+/* The parts of a step (mux.h).  The second takes an event of one of this member's connections.  The
+ * third does a bounded amount of work, and returns when to step again. */
+void member_begin_step(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns);
+void member_on_event(struct member *member, const struct rdt_event *event);
+uint64_t member_end_step(struct member *member);
 
 /* Fails the group with "rank R `what`" and completes every request. */
 void member_abort(struct member *member, int code, const char *what);
@@ -49,5 +53,9 @@ void member_abort(struct member *member, int code, const char *what);
  * stays while other ranks need it as their relay. */
 void member_leave(struct member *member);
 bool member_has_left(const struct member *member);
+
+/* After member_leave: aborts the connections that remain.  They end in the next steps. */
+void member_disconnect(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns);
+bool member_is_disconnected(const struct member *member);
 
 #endif

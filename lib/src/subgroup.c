@@ -8,7 +8,10 @@ enum { TAG_INVITATION = -1 };
 
 /* As on the wire. */
 struct invitation {
-    uint16_t port, count;
+    uint64_t instance; /* as in struct rank_address */
+    uint16_t port;     /* 0: that of the parent */
+    uint16_t count;
+    uint32_t zero;
     uint16_t ranks[GRADWIRE_RANKS_MAX];
 };
 
@@ -35,8 +38,32 @@ static int take_ranks(struct invitation *out, const struct group_config *parent,
                                 parent->rank);
 }
 
+/* With the parent's lock. */
+static struct rank_address address_of(struct gradwire_group *parent, uint32_t rank,
+                                      const struct invitation *invitation)
+{
+    struct rank_address address = {links_peer(&parent->member.links, rank)->addr,
+                                   invitation->instance};
+
+    if (invitation->port != 0)
+        address.addr.port = invitation->port;
+    return address;
+}
+
+/* On the parent's port if that is shared and has room, and otherwise on any. */
+static int open_group(struct gradwire_group **out, struct group_config *config)
+{
+    if (config->port.is_shared && group_open(out, config) == 0)
+        return 0;
+    config->port.is_shared = false;
+    config->port.bind.port = 0;
+    for (uint32_t i = 0; i < config->own.count; i++)
+        config->own.list[i].port = 0;
+    return group_open(out, config);
+}
+
 static int exchange(struct gradwire_group *parent, const struct invitation *own,
-                    struct rdt_addr *addresses)
+                    struct rank_address *addresses)
 {
     struct invitation other = *own;
     struct gradwire_args args = {.in = own,
@@ -59,8 +86,8 @@ static int exchange(struct gradwire_group *parent, const struct invitation *own,
         if (err < 0)
             break;
         rdt_thread_lock(parent->thread);
-        addresses[i] = links_peer(&parent->member.links, own->ranks[i])->addr;
-        addresses[i].port = other.port;
+        addresses[i] = address_of(parent, own->ranks[i], &other);
+        other.instance = own->instance;
         other.port = own->port;
         if (memcmp(&other, own, sizeof other) != 0) {
             member_abort(&parent->member, GRADWIRE_EMISMATCH,
@@ -78,7 +105,7 @@ int gradwire_subgroup(struct gradwire_group *parent, const int32_t *ranks, int32
                       struct gradwire_group **out)
 {
     struct group_config config;
-    struct rdt_addr addresses[GRADWIRE_RANKS_MAX] = {0};
+    struct rank_address addresses[GRADWIRE_RANKS_MAX] = {0};
     struct invitation own = {0};
     struct gradwire_group *group;
     const int rank = take_ranks(&own, &parent->config, ranks, count);
@@ -90,12 +117,12 @@ int gradwire_subgroup(struct gradwire_group *parent, const int32_t *ranks, int32
     config.rank = (uint32_t)rank;
     config.size = own.count;
     config.has_rendezvous = false;
-    config.bind.port = 0;
-    err = group_open(&group, &config);
-    rdt_wipe(config.key, sizeof config.key);
+    err = open_group(&group, &config);
+    rdt_wipe(config.port.key, sizeof config.port.key);
     if (err < 0)
         return err;
-    own.port = group->config.advertised.port;
+    own.instance = group->advertised.instance;
+    own.port = group->port == parent->port ? 0 : group->advertised.addr.port;
     err = exchange(parent, &own, addresses);
     if (err == 0)
         err = group_connect(group, addresses, NULL);

@@ -353,6 +353,7 @@ static bool holds_other_run(const void *state, uint64_t run_id)
 const struct node_job_type training_job_type = {
     .size = sizeof(struct trainer),
     .is_persistent = true,
+    .has_peers = true,
     .init = init,
     .close = close_job,
     .prepare = prepare,

@@ -20,7 +20,7 @@ _ERRORS: dict[int, type[Error]] = {-1: InputError, -4: PeerError, -5: Timeout, -
 class Options(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("rank", c_int32), ("world_size", c_int32), ("rendezvous", c_char_p),
                 ("bind", c_char_p), ("route_to", c_char_p), ("timeout_ms", c_int64), ("dead_ms", c_int64),
-                ("impair", c_char_p), ("key_file", c_char_p)]
+                ("impair", c_char_p), ("key_file", c_char_p), ("interfaces", c_char_p), ("advertise", c_char_p)]
 
 
 class Args(ctypes.Structure):

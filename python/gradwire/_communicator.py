@@ -154,14 +154,15 @@ class Request:
 class Communicator:
     def __init__(self, rank: int, size: int, *, rendezvous: str | None = None, route_to: str | None = None,
                  bind: str | None = None, timeout: float | None = None, impair: str | None = None,
-                 key_file: KeyFile = None) -> None:
+                 key_file: KeyFile = None, interfaces: str | None = None) -> None:
         dead_ms = os.environ.get("GRADWIRE_DEAD_MS") or "0"
         if not dead_ms.isdecimal():
             raise InputError(f"GRADWIRE_DEAD_MS is {dead_ms!r}; expected a whole number of milliseconds")
         options = Options(ctypes.sizeof(Options), _int32("rank", rank), _int32("world_size", size), _text(rendezvous),
                           _text(bind or os.environ.get("GRADWIRE_BIND")), _text(route_to),
                           _milliseconds("timeout", timeout), _int32("GRADWIRE_DEAD_MS", int(dead_ms)),
-                          _text(impair or os.environ.get("GRADWIRE_IMPAIR")), key_path(key_file))
+                          _text(impair or os.environ.get("GRADWIRE_IMPAIR")), key_path(key_file),
+                          _text(interfaces), _text(os.environ.get("GRADWIRE_ADVERTISE")))
         warn_if_exposed(options.bind, options.key_file)
         self.rank, self.size, self.forked = rank, size, False
         self._api, self._handle = api(), c_void_p()

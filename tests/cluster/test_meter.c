@@ -80,7 +80,7 @@ START_TEST(metrics__lengths_and_ranges_are_checked)
     ck_assert_mem_eq(body, again, sizeof again);
     for (size_t len = 0; len <= sizeof body; len++)
         ck_assert(metrics_decode(&out, body, len) ==
-                  (len >= 60 && len <= METRICS_BODY_MAX && (len - 60) % 24 == 0));
+                  (len >= 64 && len <= METRICS_BODY_MAX && (len - 64) % 24 == 0));
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         in.values[METRIC_WAIT_SHARE] = bad[i];
         ck_assert(!metrics_decode(&out, body, metrics_encode(&in, body)));

@@ -6,7 +6,7 @@
 
 #include <cluster/group/relay.h>
 
-enum { MS = 1000000, HANDSHAKE_MS = 10000, HUB_SLOT = 9 };
+enum { MS = 1000000, HANDSHAKE_MS = 10000, HUB_SLOT = 9, SECOND_DIAL_MS = 204, SETTLE_MS = 1004 };
 
 static const struct identity self = {.version = 2, .size = 4, .id = 2, .run_id = 99, .instance = 1};
 static const struct peers_member members[] = {{.rank = 0, .id = 1}, {.rank = 2, .id = 3}};
@@ -19,7 +19,7 @@ static uint64_t path_rtt_ns;
 
 static uint8_t *new_message(void *context, const struct peers_message *message)
 {
-    static uint8_t body[HELLO_LEN];
+    static uint8_t body[TRIAL_PROBE_LEN];
 
     (void)context;
     last = *message;
@@ -46,19 +46,25 @@ static struct rdt_addr address_of(uint32_t id)
     return rdt_addr_v4(10, 0, 0, (uint8_t)id, 7);
 }
 
+static void observe(struct peer *peer, struct rdt_addr addr)
+{
+    peers_set_contact(&peers, peer, (struct contact){.observed = addr});
+}
+
 static void set_up(void)
 {
     memset(&peers, 0, sizeof peers);
     peers.transport = (struct peers_transport){new_message, close_connection, rtt_of, NULL};
     peers.self = self;
     peers.handshake_ns = (uint64_t)HANDSHAKE_MS * MS;
+    peers.dials_max = 4;
     peers.hub = (struct rdt_conn){HUB_SLOT, 1};
     peers.hub_addr = address_of(HUB_SLOT);
     closed_count = 0;
     path_rtt_ns = 0;
     peers_set_view(&peers, members, 2);
-    peers_set_address(&peers, lower, PEER_OBSERVED, address_of(1));
-    peers_set_address(&peers, higher, PEER_OBSERVED, address_of(3));
+    observe(lower, address_of(1));
+    observe(higher, address_of(3));
 }
 
 /* The ids that are dialled at this time, as bits. */
@@ -84,7 +90,7 @@ static struct peer_link *accept_link(uint32_t slot)
 
 static struct hello hello_from(uint32_t id)
 {
-    struct hello hello = {self, self.id};
+    struct hello hello = {self, self.id, 0};
 
     hello.from.id = id;
     return hello;
@@ -117,10 +123,10 @@ static uint32_t slot_towards(struct peer *peer)
 START_TEST(hello__has_its_golden_bytes)
 {
     static const uint8_t golden[HELLO_LEN] = {
-        'G', 'L', 'I', 'B', [4] = 2, [8] = 4, [12] = 2, [16] = 3, [20] = 99, [28] = 1};
+        'G', 'L', 'I', 'B', [4] = 2, [8] = 4, [12] = 2, [16] = 3, [20] = 99, [28] = 1, [36] = 5};
     uint8_t bytes[HELLO_LEN];
 
-    hello_write(&(struct hello){self, 3}, bytes);
+    hello_write(&(struct hello){self, 3, 5}, bytes);
     ck_assert_mem_eq(bytes, golden, sizeof golden);
 }
 END_TEST
@@ -132,14 +138,15 @@ START_TEST(hello__is_refused_with_the_reason)
         struct hello hello;
         size_t len;
         enum hello_result result;
-    } cases[] = {{{{2, 4, 1, 99, 1}, 2}, HELLO_LEN - 1, HELLO_MALFORMED},
-                 {{{1, 4, 1, 99, 1}, 2}, RELEASED_LEN, HELLO_WRONG_VERSION},
-                 {{{2, 5, 1, 99, 1}, 2}, HELLO_LEN, HELLO_WRONG_GROUP},
-                 {{{2, 4, 1, 98, 1}, 2}, HELLO_LEN, HELLO_WRONG_GROUP},
-                 {{{2, 4, 1, 99, 1}, 3}, HELLO_LEN, HELLO_WRONG_ID},
-                 {{{2, 4, 2, 99, 1}, 2}, HELLO_LEN, HELLO_WRONG_ID},
-                 {{{2, 4, 4, 99, 1}, 2}, HELLO_LEN, HELLO_WRONG_ID},
-                 {{{2, 4, 1, 99, 7}, 2}, HELLO_LEN, HELLO_DUPLICATE}};
+    } cases[] = {{{{2, 4, 1, 99, 1}, 2, 0}, HELLO_LEN - 1, HELLO_MALFORMED},
+                 {{{1, 4, 1, 99, 1}, 2, 0}, RELEASED_LEN, HELLO_WRONG_VERSION},
+                 {{{2, 5, 1, 99, 1}, 2, 0}, HELLO_LEN, HELLO_WRONG_GROUP},
+                 {{{2, 4, 1, 98, 1}, 2, 0}, HELLO_LEN, HELLO_WRONG_GROUP},
+                 {{{2, 4, 1, 99, 1}, 3, 0}, HELLO_LEN, HELLO_WRONG_ID},
+                 {{{2, 4, 2, 99, 1}, 2, 0}, HELLO_LEN, HELLO_WRONG_ID},
+                 {{{2, 4, 4, 99, 1}, 2, 0}, HELLO_LEN, HELLO_WRONG_ID},
+                 {{{2, 5, 1, 99, 1}, 3, 8}, HELLO_LEN, HELLO_MISDIRECTED},
+                 {{{2, 4, 1, 99, 7}, 2, 0}, HELLO_LEN, HELLO_DUPLICATE}};
 
     open_link(0, 1);
     for (uint32_t i = 0; i < sizeof cases / sizeof *cases; i++) {
@@ -154,8 +161,8 @@ END_TEST
 START_TEST(peers__the_lower_id_dials_first_and_both_back_off)
 {
     ck_assert_uint_eq(dials_at(0), 1U << 3);
-    ck_assert_uint_eq(peers.deadline_ns, (uint64_t)200 * MS);
-    ck_assert_uint_eq(dials_at(200), 1U << 1);
+    ck_assert_uint_eq(peers.deadline_ns, (uint64_t)SECOND_DIAL_MS * MS);
+    ck_assert_uint_eq(dials_at(SECOND_DIAL_MS), 1U << 1);
     open_link(0, 1);
     ck_assert_uint_eq(dials_at(14999), 0);
     ck_assert_uint_eq(dials_at(15000), 1U << 3);
@@ -167,12 +174,74 @@ END_TEST
 START_TEST(peers__a_view_waits_one_second_for_connections)
 {
     open_link(0, 1);
-    dials_at(999);
+    dials_at(SETTLE_MS - 1);
     ck_assert(!peers_are_settled(&peers));
     peers_set_view(&peers, members, 2);
-    peers_set_address(&peers, higher, PEER_OBSERVED, address_of(3));
-    dials_at(1000);
+    observe(higher, address_of(3));
+    dials_at(SETTLE_MS);
     ck_assert(peers_are_settled(&peers));
+}
+END_TEST
+
+START_TEST(peers__the_timers_restart_with_each_handshake_and_follow_its_duration)
+{
+    dials_at(100);
+    path_rtt_ns = (uint64_t)500 * MS;
+    open_link(0, 3);
+    path_rtt_ns = 0;
+    ck_assert_uint_eq(dials_at(100 + SECOND_DIAL_MS + 999) & 1U << 1, 0);
+    ck_assert_uint_eq(dials_at(100 + SECOND_DIAL_MS + 1000), 1U << 1);
+    dials_at(100 + SETTLE_MS + 3999);
+    ck_assert(!peers_are_settled(&peers));
+    dials_at(100 + SETTLE_MS + 4000);
+    ck_assert(peers_are_settled(&peers));
+}
+END_TEST
+
+START_TEST(peers__a_lost_link_is_dialled_again_at_once)
+{
+    dials_at(0);
+    ck_assert(peers_on_closed(&peers, open_link(0, 3)).is_lost);
+    ck_assert_uint_eq(dials_at(1), 1U << 3);
+}
+END_TEST
+
+START_TEST(peers__a_link_is_retired_only_once_its_messages_are_acknowledged)
+{
+    struct peer_link *old = open_link(0, 1), *chosen = open_link(1, 1);
+
+    slot_towards(lower);
+    peers_on_message(&peers, old, PEERS_TAG_RETIRE);
+    dials_at(0);
+    ck_assert(!old->has_sent_retire && lower->link == chosen && chosen->predecessor == old);
+    if (_i == 0) {
+        peers_on_released(&peers, old->conn, lower, 0);
+        dials_at(0);
+        ck_assert(last.tag == PEERS_TAG_RETIRE && last.conn.slot == 0);
+    }
+    ck_assert(peers_on_closed(&peers, old).is_lost == (_i == 1) && !chosen->predecessor);
+}
+END_TEST
+
+START_TEST(candidates__omit_addresses_that_lead_to_this_machine)
+{
+    const struct rdt_addr lan = rdt_addr_v4(192, 168, 1, 2, 7),
+                          docker = rdt_addr_v4(172, 17, 0, 1, 7);
+    const struct addresses own = {2, {lan, docker}};
+    struct contact contact = {address_of(1), own};
+    struct candidates candidates = {.count = 0};
+
+    contact.local.list[0].port = contact.local.list[1].port = 8;
+    ck_assert(candidates_update(&candidates, &contact, &own)); /* on this machine, behind a NAT */
+    ck_assert(candidates.count == 2 && candidates_find(&candidates, &contact.local.list[0]));
+    contact.observed = rdt_addr_v4(127, 0, 0, 1, 8);
+    candidates_update(&candidates, &contact, &own);
+    ck_assert_uint_eq(candidates.count, 1);
+    contact.observed = address_of(1);
+    contact.local.list[0].ip[15]++; /* a neighbour with the same docker0 */
+    candidates_update(&candidates, &contact, &own);
+    ck_assert(candidates.count == 2 && candidates_find(&candidates, &contact.local.list[0]));
+    ck_assert(!candidates_update(&candidates, &contact, &own));
 }
 END_TEST
 
@@ -180,7 +249,7 @@ START_TEST(peers__an_observed_loopback_address_means_the_machine_of_the_hub)
 {
     const struct rdt_addr expected = address_of(HUB_SLOT);
 
-    peers_set_address(&peers, higher, PEER_OBSERVED, rdt_addr_v4(127, 0, 0, 1, 7));
+    observe(higher, rdt_addr_v4(127, 0, 0, 1, 7));
     ck_assert_ptr_eq(peers_by_address(&peers, &expected), higher);
 }
 END_TEST
@@ -233,7 +302,7 @@ START_TEST(peers__the_window_follows_the_round_trip_time)
     path_rtt_ns = MS;
     dials_at(500);
     ck_assert(peers_has_capacity(&peers));
-    peers_on_released(&peers, lower, LEN);
+    peers_on_released(&peers, peers.hub, lower, LEN);
     ck_assert_uint_eq(peers.window.unacknowledged_len, 0);
     ck_assert_uint_eq(peers_take_rate(&peers, &bytes), (uint64_t)2 * LEN);
     ck_assert_uint_eq(bytes, LEN);
@@ -279,7 +348,7 @@ START_TEST(relay__a_peer_has_left_when_its_last_connection_closes)
         ck_assert(!relay_on_closed(&relay, &closed, RDT_CLOSED_PEER));
     }
     ck_assert(lower->has_left);
-    ck_assert_uint_eq(dials_at(200), 1U << 3);
+    ck_assert_uint_eq(dials_at(SECOND_DIAL_MS), 1U << 3);
 }
 END_TEST
 
@@ -295,6 +364,11 @@ int main(void)
     tcase_add_test(tcase, hello__is_refused_with_the_reason);
     tcase_add_test(tcase, peers__the_lower_id_dials_first_and_both_back_off);
     tcase_add_test(tcase, peers__a_view_waits_one_second_for_connections);
+    tcase_add_test(tcase, peers__the_timers_restart_with_each_handshake_and_follow_its_duration);
+    tcase_add_test(tcase, peers__a_lost_link_is_dialled_again_at_once);
+    tcase_add_loop_test(tcase, peers__a_link_is_retired_only_once_its_messages_are_acknowledged, 0,
+                        2);
+    tcase_add_test(tcase, candidates__omit_addresses_that_lead_to_this_machine);
     tcase_add_test(tcase, peers__an_observed_loopback_address_means_the_machine_of_the_hub);
     tcase_add_test(tcase, peers__messages_are_relayed_until_ready_and_then_keep_their_link);
     tcase_add_test(tcase, peers__connections_outlive_views_and_ranks);

@@ -11,7 +11,10 @@ static const struct view view_example = {
     .group = {ROUTE_TREE, 1, 2},
     .cuts = {0, 4, 5},
     .peers_count = 1,
-    .peers = {{0, 2048, {.ip = {[10] = 0xff, 0xff, 10, 0, 0, 1}, .port = 7171}}}};
+    .peers = {{0,
+               2048,
+               {{.ip = {[10] = 0xff, 0xff, 10, 0, 0, 1}, .port = 7171},
+                {1, {{.ip = {[10] = 0xff, 0xff, 192, 168, 1, 2}, .port = 7}}}}}}};
 static const struct status status_example = {.exchange_bytes = 8,
                                              .workers = {1, 2},
                                              .divergence_ppm = 3,
@@ -51,7 +54,7 @@ static size_t encode_view(const struct view *view)
 START_TEST(training__view_has_its_golden_bytes_and_one_length)
 {
     static const char golden[] = "0201000200010400010000000008000000000000000000000000ffff0a000001"
-                                 "031c";
+                                 "031c0100000000000000000000ffffc0a801020700";
     const size_t len = encode_view(&view_example);
     struct view out;
 
@@ -64,9 +67,9 @@ END_TEST
 
 START_TEST(training__view_out_of_range_is_rejected)
 {
-    /* Offset and value: schedule, rank, size, peers, the peer's rank and id. */
+    /* Offset and value: schedule, rank, size, peers, the peer's rank, id and addresses. */
     static const uint8_t bad[][2] = {
-        {0, ROUTE_SCHEDULES}, {1, 2}, {4, 255}, {5, 255}, {10, 2}, {13, 0}};
+        {0, ROUTE_SCHEDULES}, {1, 2}, {4, 255}, {5, 255}, {10, 2}, {13, 0}, {34, 6}};
     struct view out;
 
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {

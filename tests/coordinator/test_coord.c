@@ -131,7 +131,7 @@ START_TEST(coord__a_ring_is_ordered_by_measured_round_trips)
             const struct view_peer *peer = &node->view.peers[k];
 
             node->status.links[k] = (struct status_link){
-                peer->id, 1000 * (uint32_t)abs(places[i] - places[peer->addr.ip[15]])};
+                peer->id, 1000 * (uint32_t)abs(places[i] - places[peer->contact.observed.ip[15]])};
         }
     }
     ck_assert(run_until(MSG_RUN));

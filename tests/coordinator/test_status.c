@@ -97,6 +97,8 @@ START_TEST(bottleneck__bad_links_are_traced_to_their_common_end)
     expect("lossy_link", "n3", "of n3 loses 10 %");
     link_of(4, 1)->loss = 0.1F;
     expect("lossy_link", "", "The network loses");
+    model->nodes[1].metrics.relayed_id = model->nodes[2].id;
+    expect("relay", "", "relays between n2 and n3");
 }
 END_TEST
 

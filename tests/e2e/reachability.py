@@ -21,9 +21,11 @@ from gradwire import (
     check,
     finish,
     main,
+    more_steps,
     steps_done,
     stop_and_compare,
     wait_for,
+    wait_until,
     workers,
 )
 
@@ -38,7 +40,7 @@ class Machine:
     """A network namespace, optionally attached to a gateway.  It ends with the test."""
 
     def __init__(self, place, gateway=None, subnet=None):
-        self.place = place
+        self.place, self.gateway = place, gateway
         holder = place.start("unshare", "-n", "sh", "-c", "echo; exec cat", stdin=subprocess.PIPE)
         holder.stdout.readline()
         self.enter = ("nsenter", "-t", str(holder.pid), "-n")
@@ -130,6 +132,27 @@ def hole_punching():
         net.expect([net.behind_nat(1), net.behind_nat(2)], direct=1, relayed=0)
 
 
+def same_nat():
+    """The NAT does no hairpinning, so the nodes must find each other on their own side of it."""
+    with Network() as net:
+        first = net.behind_nat(1)
+        net.expect([first, Machine(net, first.gateway, "192.168.2")], direct=0, relayed=0)
+
+
+def new_address():
+    """Each NAT drops what comes from the other's new address, until the nodes have dialled again."""
+    with Network(epochs=ENDLESS) as net:
+        machines = [net.behind_nat(1), net.behind_nat(2)]
+        run = net.start_run(machines)
+        steps_done(net, "a", 5)
+        machines[1].gateway.shell("ip addr flush dev up0; ip addr add 10.77.2.9/24 dev up0;"
+                                  "ip route add default via 10.77.2.1")
+        wait_until(lambda: "moved node=m1 peer=10.77.2.9" in net.events("a"), "the new address")
+        more_steps(net, "a", 200)
+        stop_and_compare(net, run, "a")
+        check(" relay " not in net.events("a"), net.events("a"))
+
+
 def symmetric_nat():
     """With a new public port for each destination, only the public node can be reached."""
     with Network() as net:
@@ -170,4 +193,4 @@ def isolate():
 if __name__ == "__main__":
     isolate()
     main({case.__name__: case for case in (firewall, outbound_firewall, firewall_mid_run, hole_punching,
-                                           symmetric_nat, loopback_node, relayed_ranks)})
+                                           same_nat, new_address, symmetric_nat, loopback_node, relayed_ranks)})

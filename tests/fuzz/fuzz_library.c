@@ -7,7 +7,7 @@
 #include <lib/src/member.h>
 #include <stdlib.h>
 
-enum { RANKS = 3, STEPS_MAX = 24, CHOICES = 19 };
+enum { RANKS = 3, STEPS_MAX = 24, CHOICES = 20 };
 
 struct started {
     struct gradwire_request *request;
@@ -39,6 +39,16 @@ static struct started start(struct member *member, enum call_kind kind, struct f
     return (struct started){request, args.out};
 }
 
+/* Only a connected rank's table is read. */
+static void take_table(struct member *member, uint32_t rank, const uint8_t *bytes, size_t len)
+{
+    struct peer *peer = links_peer(&member->links, rank);
+
+    peer->link = member->links.peers.links;
+    bootstrap_on_table(&member->bootstrap, rank, bytes, len);
+    peer->link = NULL;
+}
+
 static void receive(struct member *member, uint8_t choice, struct fuzz_input *input)
 {
     const struct fuzz_input message = fuzz_take(input, fuzz_u8(input));
@@ -48,6 +58,8 @@ static void receive(struct member *member, uint8_t choice, struct fuzz_input *in
 
     if (choice == CHOICES - 1)
         receipts_on_message(&member->receipts, rank, bytes, message.left);
+    else if (choice == CHOICES - 2)
+        take_table(member, rank, bytes, message.left);
     else if (choice % 3 == 0)
         collective_on_message_from(member->sequencer.engine, rank, bytes, message.left);
     else if (choice % 3 == 1)

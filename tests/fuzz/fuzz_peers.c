@@ -9,13 +9,24 @@
 #include <string.h>
 
 enum { IDS = 4, SLOTS = 6, STEPS_MAX = 64, TICK_NS = 100000000 };
-enum { OP_CONNECT, OP_HELLO, OP_BYTES, OP_MESSAGE, OP_CLOSE, OP_SEND, OP_VIEW, OP_LEAVE, OPS };
+enum {
+    OP_CONNECT,
+    OP_HELLO,
+    OP_BYTES,
+    OP_MESSAGE,
+    OP_CLOSE,
+    OP_SEND,
+    OP_VIEW,
+    OP_LEAVE,
+    OP_CONTACT,
+    OPS
+};
 
 static struct peers peers;
 
 static uint8_t *new_message(void *context, const struct peers_message *message)
 {
-    static uint8_t body[HELLO_LEN];
+    static uint8_t body[TRIAL_PROBE_LEN];
 
     (void)context;
     if (message->to && !message->is_relayed) {
@@ -42,7 +53,7 @@ static void on_link(struct relay *relay, struct peer_link *link, unsigned op,
                     struct fuzz_input *input)
 {
     const uint8_t choice = fuzz_u8(input);
-    struct hello hello = {peers.self, peers.self.id};
+    struct hello hello = {peers.self, peers.self.id, 0};
 
     if (op == OP_HELLO) {
         uint8_t bytes[HELLO_LEN];
@@ -78,10 +89,21 @@ static void set_view(struct relay *relay, uint8_t ids)
     peers_set_view(&peers, members, IDS - 1);
     relay->left_count = 0;
     for (uint32_t i = 0; i < IDS - 1; i++) {
-        peers_set_address(&peers, &peers.list[i], PEER_OBSERVED,
-                          rdt_addr_v4(10, 0, 0, (uint8_t)i, 7));
+        peers_set_contact(&peers, &peers.list[i],
+                          (struct contact){.observed = rdt_addr_v4(10, 0, 0, (uint8_t)i, 7)});
         relay->left_count += peers.list[i].has_left;
     }
+}
+
+static void set_contact(struct peer *peer, struct fuzz_input *input)
+{
+    const struct fuzz_input message = fuzz_take(input, fuzz_u8(input));
+    struct wire_cursor r = wire_reader(message.at, message.left);
+    struct contact contact = {.local.count = 0};
+
+    wire_contact(&r, &contact);
+    if (!r.failed)
+        peers_set_contact(&peers, peer, contact);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
@@ -94,6 +116,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     peers.transport = (struct peers_transport){new_message, close_connection, rtt_of, NULL};
     peers.self = (struct identity){.version = 1, .size = IDS, .id = IDS - 1};
     peers.handshake_ns = (uint64_t)20 * TICK_NS;
+    peers.dials_max = SLOTS;
     set_view(&relay, 1 << 2 | 2 << 4);
     for (int i = 0; i < STEPS_MAX && input.left > 0; i++) {
         const unsigned op = fuzz_u8(&input) % OPS;
@@ -106,6 +129,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
             peers_on_connected(&peers, conn, &addr, peer);
         else if (op == OP_SEND && peer)
             peers_send(&peers, peer, PEERS_TAG_USER, 0);
+        else if (op == OP_CONTACT && peer)
+            set_contact(peer, &input);
         else if (op == OP_VIEW)
             set_view(&relay, choice);
         else if (op == OP_LEAVE)

@@ -10,7 +10,7 @@ enum { DATAGRAM_LEN = 8000, TRAIN_LEN = 65507 };
 
 struct datagram {
     struct datagram *next;
-    uint32_t to;
+    struct rdt_addr from, to;
     uint64_t due_ns;
     size_t len;
     uint8_t bytes[];
@@ -19,34 +19,58 @@ struct datagram {
 struct network network;
 uint64_t network_dead_ns = RDT_FOREVER;
 
-static struct datagram *in_flight[NETWORK_RANKS_MAX], *newest[NETWORK_RANKS_MAX]; /* by sender */
+static struct queue {
+    struct datagram *oldest, **end;
+    uint64_t busy_until_ns;
+} queues[NETWORK_RANKS_MAX][NETWORK_PATHS]; /* by sender */
 
-static struct rdt_addr address_of(uint32_t rank)
+struct rdt_addr network_address(uint32_t rank, uint32_t path)
 {
-    return rdt_addr_v4(10, 0, 0, (uint8_t)(rank + 1), 7171);
+    return rdt_addr_v4(10, (uint8_t)path, network.ranks[rank].moves, (uint8_t)(rank + 1), 7171);
+}
+
+static uint32_t rank_at(const struct rdt_addr *addr)
+{
+    return addr->ip[15] - 1U;
+}
+
+static void open_member(uint32_t r, uint32_t size, bool has_rendezvous)
+{
+    struct member *member = &network.ranks[r].member;
+    const struct rdt_addr hub = network_address(0, 0);
+    const struct member_config config = {r, size, r + 1, network_dead_ns,
+                                         has_rendezvous ? &hub : NULL};
+
+    ck_assert(member_open(member, &config));
+    member->links.peers.own = (struct addresses){1, {network_address(r, 0)}};
+    for (uint32_t k = 0; !has_rendezvous && k < size; k++)
+        member->bootstrap.addresses[k] = network_address(k, 0);
 }
 
 void network_open(uint32_t size, bool has_rendezvous)
 {
-    const struct rdt_addr hub = address_of(0);
-    const uint64_t dead_ns = network_dead_ns;
-
     memset(&network, 0, sizeof network);
+    memset(queues, 0, sizeof queues);
     network.size = size;
     network.now_ns = network.random = 1;
     for (uint32_t r = 0; r < size; r++) {
         struct network_rank *rank = &network.ranks[r];
-        const struct member_config config = {r, size, r + 1, dead_ns, has_rendezvous ? &hub : NULL};
-        struct rdt_config endpoint = member_endpoint_config(size, dead_ns);
+        struct rdt_config endpoint = member_endpoint_config(size, network_dead_ns);
 
         endpoint.entropy[0] = (uint8_t)(r + 1);
         endpoint.datagram_max = endpoint.datagram_first = DATAGRAM_LEN;
         endpoint.receive_buffer_bytes = UINT64_MAX;
         ck_assert_int_eq(rdt_open(&rank->ep, &endpoint), 0);
-        ck_assert(member_open(&rank->member, &config));
-        for (uint32_t k = 0; !has_rendezvous && k < size; k++)
-            rank->member.bootstrap.addresses[k] = address_of(k);
+        open_member(r, size, has_rendezvous);
+        mux_add(&rank->mux, &rank->member, true);
     }
+}
+
+void network_reopen(uint32_t rank, uint32_t size)
+{
+    member_close(&network.ranks[rank].member);
+    memset(&network.ranks[rank].member, 0, sizeof(struct member));
+    open_member(rank, size, false);
 }
 
 void network_close(void)
@@ -54,11 +78,13 @@ void network_close(void)
     for (uint32_t r = 0; r < network.size; r++) {
         network_kill(r);
         member_close(&network.ranks[r].member);
-        while (in_flight[r]) {
-            struct datagram *datagram = in_flight[r];
+        for (struct queue *queue = queues[r]; queue < queues[r] + NETWORK_PATHS; queue++) {
+            while (queue->oldest) {
+                struct datagram *datagram = queue->oldest;
 
-            in_flight[r] = datagram->next;
-            free(datagram);
+                queue->oldest = datagram->next;
+                free(datagram);
+            }
         }
     }
 }
@@ -81,39 +107,67 @@ void network_leave(uint32_t rank)
     network.ranks[rank].step_ns = 0;
 }
 
-static void put(uint32_t from, uint32_t to, const uint8_t *bytes, size_t len)
+static void put(uint32_t from, const struct rdt_addr *target, const uint8_t *bytes, size_t len)
 {
+    const uint32_t to = rank_at(target), path = target->ip[13];
     struct network_rank *sender = &network.ranks[from];
+    struct queue *queue = &queues[from][path];
+    const bool needs_hairpin =
+        path == 0 && sender->is_behind_nat && network.ranks[to].is_behind_nat;
     struct datagram *datagram;
 
     sender->sent_len[to] += len;
+    sender->contacted[path][to] |= 1U << target->ip[14];
     network.random = network.random * 6364136223846793005U + 1442695040888963407U;
-    if (sender->is_cut_from[to] || (network.random >> 33) % 100 < network.loss_percent)
+    if (sender->is_cut_from[to] || needs_hairpin || network.paths[path].is_down ||
+        (network.random >> 33) % 100 < network.loss_percent)
         return;
     datagram = malloc(sizeof *datagram + len);
     if (!datagram)
         abort();
-    *datagram = (struct datagram){NULL, to, network.now_ns + sender->delay_ns, len};
+    if (queue->busy_until_ns < network.now_ns)
+        queue->busy_until_ns = network.now_ns;
+    queue->busy_until_ns += len * network.paths[path].byte_ns;
+    *datagram = (struct datagram){
+        NULL, network_address(from, path), *target,
+        queue->busy_until_ns + sender->delay_ns + network.paths[path].delay_ns, len};
     memcpy(datagram->bytes, bytes, len);
-    *(in_flight[from] ? &newest[from]->next : &in_flight[from]) = datagram;
-    newest[from] = datagram;
+    *(queue->oldest ? queue->end : &queue->oldest) = datagram;
+    queue->end = &datagram->next;
 }
 
-static void deliver(uint32_t from)
+static bool has_cpu(uint32_t r)
 {
-    while (in_flight[from] && in_flight[from]->due_ns <= network.now_ns) {
-        struct datagram *datagram = in_flight[from];
-        const struct network_rank *to = &network.ranks[datagram->to];
-        const struct rdt_addr target = address_of(datagram->to);
-        const struct rdt_arrival arrival = {
-            .from = address_of(from), .bytes = datagram->bytes, .len = datagram->len};
+    const uint32_t period_ms = network.period_ms;
 
-        in_flight[from] = datagram->next;
-        if (to->ep && (!to->is_firewalled || to->sent_len[from] > 0))
+    return period_ms == 0 || network.now_ns / NS_PER_MS % period_ms == r * 7919 % period_ms;
+}
+
+static void deliver(uint32_t from, uint32_t path)
+{
+    struct queue *queue = &queues[from][path];
+
+    for (struct datagram **at = &queue->oldest; *at && (*at)->due_ns <= network.now_ns;) {
+        struct datagram *datagram = *at;
+        const struct network_rank *to = &network.ranks[rank_at(&datagram->to)];
+        const struct rdt_addr current = network_address(rank_at(&datagram->to), path);
+        const struct rdt_arrival arrival = {
+            .from = datagram->from, .bytes = datagram->bytes, .len = datagram->len};
+        const bool passes =
+            !to->is_firewalled || to->contacted[path][from] & 1U << datagram->from.ip[14];
+
+        if (!has_cpu(rank_at(&datagram->to))) {
+            at = &datagram->next;
+            continue;
+        }
+        *at = datagram->next;
+        if (!*at)
+            queue->end = at;
+        if (to->ep && passes && rdt_addr_equal(&current, &datagram->to))
             rdt_input(to->ep, &arrival, network.now_ns);
         else if (!to->ep && network.ranks[from].ep)
-            rdt_input_unreachable(network.ranks[from].ep, &target, datagram->bytes, datagram->len,
-                                  network.now_ns);
+            rdt_input_unreachable(network.ranks[from].ep, &datagram->to, datagram->bytes,
+                                  datagram->len, network.now_ns);
         free(datagram);
     }
 }
@@ -128,10 +182,10 @@ static void turn(uint32_t r)
     if (rdt_deadline(rank->ep) <= now_ns)
         rdt_on_timeout(rank->ep, now_ns);
     while (rank->step_ns <= now_ns || rdt_has_events(rank->ep))
-        rank->step_ns = member_step(&rank->member, rank->ep, now_ns);
+        rank->step_ns = mux_step(&rank->mux, rank->ep, now_ns);
     for (struct rdt_train train; rdt_next_train(rank->ep, now_ns, buffer, sizeof buffer, &train);)
         for (size_t at = 0; at < train.len; at += train.segment_len)
-            put(r, train.to.ip[15] - 1U, buffer + at,
+            put(r, &train.to, buffer + at,
                 train.len - at < train.segment_len ? train.len - at : train.segment_len);
 }
 
@@ -140,9 +194,10 @@ void network_run_ms(uint64_t ms)
     for (uint64_t i = 0; i < ms; i++) {
         network.now_ns += TICK_NS;
         for (uint32_t r = 0; r < network.size; r++)
-            deliver(r);
+            for (uint32_t path = 0; path < NETWORK_PATHS; path++)
+                deliver(r, path);
         for (uint32_t r = 0; r < network.size; r++)
-            if (network.ranks[r].ep)
+            if (network.ranks[r].ep && has_cpu(r))
                 turn(r);
     }
 }
@@ -161,7 +216,8 @@ void network_connect(void)
 struct gradwire_request *network_start(uint32_t rank, enum call_kind kind,
                                        const struct gradwire_args *args)
 {
-    struct gradwire_request *request = request_new(kind, rank, network.size);
+    struct gradwire_request *request =
+        request_new(kind, rank, network.ranks[rank].member.links.size);
 
     if (args)
         ck_assert_int_eq(call_open(&request->call, args), 0);

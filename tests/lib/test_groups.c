@@ -5,6 +5,7 @@
 
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/time.h>
@@ -204,6 +205,98 @@ START_TEST(subgroups__run_beside_a_parent_that_several_threads_use)
 }
 END_TEST
 
+/* Stores the subgroup four slots after its parent. */
+static void *form_pair(void *slot)
+{
+    struct gradwire_group **parent = slot;
+
+    if (gradwire_subgroup(*parent, (int32_t[]){0, 1}, 2, parent + 4) != 0)
+        abort();
+    return NULL;
+}
+
+/* Three groups of the same two ranks, the last a subgroup.  Each outlives the one before. */
+START_TEST(groups__share_a_fixed_port)
+{
+    char binds[2][64];
+    struct gradwire_options options[2] = {ranks_options(0, 2), ranks_options(1, 2)};
+    pthread_t thread;
+
+    for (int r = 0; r < 2; r++) {
+        expect_error(gradwire_open(&groups[r], &options[r]), 0, "");
+        snprintf(binds[r], sizeof binds[r], "%s", gradwire_address(groups[r]));
+        options[r].bind = binds[r];
+    }
+    ranks_close();
+    for (int i = 0; i < 4; i++)
+        expect_error(gradwire_open(&groups[i], &options[i % 2]), 0, "");
+    for (int i = 0; i < 4; i++) {
+        const char *addresses[] = {gradwire_address(groups[i & 2]),
+                                   gradwire_address(groups[i | 1])};
+
+        expect_error(gradwire_connect(groups[i], addresses, &requests[i]), 0, "");
+    }
+    ranks_expect(0, "");
+    ck_assert_int_eq(pthread_create(&thread, NULL, form_pair, &groups[1]), 0);
+    form_pair(&groups[0]);
+    pthread_join(thread, NULL);
+    ck_assert_str_eq(gradwire_address(groups[1]), binds[1]);
+    ck_assert_mem_eq(gradwire_address(groups[5]), binds[1], strlen(binds[1]));
+    for (int first = 0; first < 6; first += 2) {
+        int32_t sums[6];
+
+        for (int i = first; i < 6; i++) {
+            sums[i] = i;
+            ranks_start(
+                i, gradwire_all_reduce,
+                GRADWIRE_ARGS(.in = &sums[i], .out = &sums[i], .count = 1, .dtype = GRADWIRE_I32));
+        }
+        ranks_expect(0, "");
+        for (int i = first; i < 6; i++)
+            ck_assert_int_eq(sums[i], (i & ~1) + (i | 1));
+        options[0].dead_ms = 1000;
+        expect_error(gradwire_open(&groups[6], &options[0]), GRADWIRE_ESYS,
+                     "the same key_file, dead_ms");
+        if (first == 2)
+            gradwire_abort(groups[first]);
+        for (int i = first; i < first + 2; i++) {
+            gradwire_close(groups[i]);
+            groups[i] = NULL;
+        }
+    }
+    expect_error(gradwire_open(&groups[0], &options[0]), 0, ""); /* the port is free again */
+}
+END_TEST
+
+START_TEST(addresses__follow_the_options)
+{
+    static const struct {
+        const char *interfaces, *advertise;
+        int code;
+        const char *text; /* the start of the address, or part of the error */
+    } cases[] = {{"none0,lo", NULL, 0, "127.0.0.1:"},
+                 {"lo", "127.0.0.9", 0, "127.0.0.9:"},
+                 {"lo", "::1", 0, "[::1]:"},
+                 {"lo", "[::1]:77", 0, "[::1]:77"},
+                 {"l", NULL, GRADWIRE_EINVAL, "\"l\" have no usable address"},
+                 {NULL, "0.0.0.0", GRADWIRE_EINVAL, "advertise is 0.0.0.0"},
+                 {NULL, "127.0.0.1:x", GRADWIRE_EINVAL, "advertise: "}};
+    struct gradwire_options options = ranks_options(0, 1);
+
+    options.bind = NULL;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        options.interfaces = cases[i].interfaces;
+        options.advertise = cases[i].advertise;
+        expect_error(gradwire_open(&groups[i], &options), cases[i].code,
+                     cases[i].code ? cases[i].text : "");
+        if (cases[i].code == 0)
+            ck_assert_mem_eq(gradwire_address(groups[i]), cases[i].text, strlen(cases[i].text));
+    }
+    expect_error(gradwire_connect(groups[0], (const char *[]){"127.0.0.1:7#12"}, NULL),
+                 GRADWIRE_EINVAL, "not the whole text");
+}
+END_TEST
+
 START_TEST(subgroups__inherit_the_key)
 {
     static const char passphrase[] = "known to all ranks";
@@ -303,6 +396,8 @@ int main(void)
     tcase_add_test(tcase, a_killed_rank__is_named_by_every_pending_call);
     tcase_add_test(tcase, a_signal__interrupts_a_wait);
     tcase_add_test(tcase, subgroups__run_beside_a_parent_that_several_threads_use);
+    tcase_add_test(tcase, groups__share_a_fixed_port);
+    tcase_add_test(tcase, addresses__follow_the_options);
     tcase_add_test(tcase, subgroups__inherit_the_key);
     tcase_add_test(tcase, bad_arguments__are_explained_and_leave_the_group_working);
     tcase_add_test(tcase, options__are_checked_and_may_come_from_another_header_version);

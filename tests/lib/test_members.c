@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { RANKS = NETWORK_RANKS_MAX, COUNT = 100000, REDIAL_MS = 15000 };
+enum { RANKS = 6, COUNT = 100000, REDIAL_MS = 15000 };
 
 static float in[RANKS][COUNT], out[RANKS][COUNT], residuals[RANKS][COUNT];
 static struct network_rank *const ranks = network.ranks;

@@ -21,7 +21,8 @@ static struct side {
 
 static void open_side(struct side *side, uint32_t id)
 {
-    const struct view view = {.peers_count = 1, .peers = {{.id = 3 - id, .addr = address}}};
+    const struct view view = {.peers_count = 1,
+                              .peers = {{.id = 3 - id, .contact.observed = address}}};
 
     *side = (struct side){.uplink = {.run_id = 99, .id = id, .out = &side->actions, .now = 1}};
     peering_init(&side->peering, &side->uplink);

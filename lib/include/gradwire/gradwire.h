@@ -79,14 +79,18 @@ struct gradwire_options {
     int32_t rank;
     int32_t world_size;
     const char *rendezvous; /* "host:port" at which rank 0 listens; NULL: exchange addresses */
-    const char *bind;       /* local "host:port", where port 0 is any; default: all interfaces */
+    const char *bind;       /* local "host:port", where port 0 is any; default: all interfaces.
+                               The groups of a process may share a fixed port */
     const char *route_to;   /* gradwire_address names the interface that leads to this host;
-                               default: the first interface other than loopback */
+                               default: that of the default route */
     int64_t timeout_ms;   /* for a call without progress, or GRADWIRE_FOREVER; default 30 minutes */
     int64_t dead_ms;      /* a peer that is silent for this long is dead; default: no limit */
     const char *impair;   /* simulates a bad incoming link: "loss=5%,delay=10ms" */
     const char *key_file; /* from `gradwire-coordinator keygen`, the same on all ranks: encrypts the
                              group and its subgroups; NULL: no encryption */
+    const char *interfaces; /* the only ones whose addresses other ranks are given: "eth0,ib0" */
+    const char
+        *advertise; /* "host" or "host:port" for gradwire_address, such as a forwarded port */
 };
 
 GRADWIRE_API int gradwire_open(struct gradwire_group **out, const struct gradwire_options *options);

@@ -135,6 +135,7 @@ static int start(struct gradwire_elastic *member, const struct worker_config *wo
     host->why_cap = sizeof why;
     if (host_open(&member->host, host, &client) < 0)
         return error_set(GRADWIRE_ESYS, "%s", why);
+    sampler_start(member->worker, host_local(member->host));
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
     const int err = pthread_create(&member->thread, NULL, run_host, member);

@@ -409,6 +409,7 @@ static const struct node_job_type *select_job(const struct worker_config *config
                                               const char **objection)
 {
     static const struct node_job_type type = {.size = sizeof(struct participant *),
+                                              .has_peers = true,
                                               .is_persistent = true,
                                               .init = init,
                                               .close = halt,

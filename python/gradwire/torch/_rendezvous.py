@@ -6,17 +6,29 @@ So addresses are only ever read from keys that contain a random value which the 
 """
 import ipaddress
 import json
+import os
 import secrets
 import socket
 import time
 
 from torch import distributed as dist
 
+from .._communicator import Communicator
 from .._waiting import slices
-from ..errors import Timeout
+from ..errors import Error, PeerError, Timeout
 
 _POLL_S = 0.01
+_READ_S = 10.0
+_FAILED = "failed: "  # in place of an address
 _SESSION = "gradwire/session"
+
+
+def _wait_until_read(store: dist.Store, replies: list[str]) -> None:
+    """Rank 0 often hosts the store, which ends with it. A rank that never reads is named by the next step."""
+    for pause in slices(_READ_S, _POLL_S):
+        if store.check([f"{reply}/read" for reply in replies]):
+            return
+        time.sleep(pause)
 
 
 def _collect(store: dist.Store, size: int, address: str, timeout: float) -> list[str]:
@@ -29,6 +41,7 @@ def _collect(store: dist.Store, size: int, address: str, timeout: float) -> list
             addresses = [address, *(entry["address"] for entry in entries)]
             for entry in entries:
                 store.set(entry["reply"], json.dumps(addresses))
+            _wait_until_read(store, [entry["reply"] for entry in entries])
             return addresses
         time.sleep(pause)
     missing = [rank for rank, key in enumerate(keys, 1) if not store.check([key])]
@@ -41,7 +54,9 @@ def _announce(store: dist.Store, rank: int, address: str, timeout: float) -> lis
         # Rank 0 replies before it starts its next session, so in this order that one is never joined.
         session = store.get(_SESSION).decode() if store.check([_SESSION]) else None
         if store.check([reply]):
-            return list(json.loads(store.get(reply)))
+            addresses = list(json.loads(store.get(reply)))
+            store.set(f"{reply}/read", "")
+            return addresses
         if session != joined:
             store.set(f"{session}/{rank}", json.dumps({"address": address, "reply": reply}))
             joined = session
@@ -55,19 +70,31 @@ def exchange(store: dist.Store, rank: int, size: int, address: str, timeout: flo
     return _collect(store, size, address, timeout) if rank == 0 else _announce(store, rank, address, timeout)
 
 
+def _has_route(family: int, address: str) -> bool:
+    """Connecting a UDP socket sends nothing."""
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.connect((address, 1))
+    except OSError:
+        return False
+    return True
+
+
 def _store_address(store: dist.Store) -> str:
-    """The IP address of the store's host, preferably IPv4; empty if there is none."""
+    """The IP address of the store's host that has a route, preferably IPv4; empty if there is none."""
     while isinstance(store, dist.PrefixStore):
         store = store.underlying_store
     if not isinstance(store, dist.TCPStore):
         return ""
     try:
-        return str(min(socket.getaddrinfo(store.host, None), key=lambda entry: entry[0])[4][0])
+        found = [(entry[0], str(entry[4][0])) for entry in socket.getaddrinfo(store.host, None)]
     except socket.gaierror:
         return ""
+    return next((address for family, address in sorted(found, key=lambda entry: entry[0])
+                 if _has_route(family, address)), "")
 
 
-def find_route(store: dist.Store, rank: int, size: int, timeout: float) -> str | None:
+def _find_route(store: dist.Store, rank: int, size: int, timeout: float) -> str | None:
     """An address on the cluster's network: that of the store's host, which every rank reaches.
 
     On the host itself, its name may resolve to loopback. The other ranks then know better.
@@ -75,6 +102,28 @@ def find_route(store: dist.Store, rank: int, size: int, timeout: float) -> str |
     own = _store_address(store)
     for address in filter(None, [own, *exchange(store, rank, size, own, timeout)]):
         parsed = ipaddress.ip_address(address)
-        if not parsed.is_loopback and not parsed.is_unspecified:
+        family = socket.AF_INET if parsed.version == 4 else socket.AF_INET6
+        if not parsed.is_loopback and not parsed.is_unspecified and _has_route(family, address):
             return address
     return own or None
+
+
+def connect(store: dist.Store, rank: int, size: int, timeout: float) -> Communicator:
+    """Forms the group. If one rank cannot open its socket, all of them raise."""
+    route_to = _find_route(store, rank, size, timeout)
+    try:
+        communicator = Communicator(rank, size, route_to=route_to, timeout=timeout,
+                                    interfaces=os.environ.get("GLOO_SOCKET_IFNAME"))
+    except Error as error:
+        exchange(store, rank, size, f"{_FAILED}{error}", timeout)
+        raise
+    try:
+        addresses = exchange(store, rank, size, communicator.address, timeout)
+        for other, address in enumerate(addresses):
+            if address.startswith(_FAILED):
+                raise PeerError(f"rank {other} cannot join the group: {address.removeprefix(_FAILED)}")
+        communicator.connect(addresses)
+    except BaseException:
+        communicator.close()
+        raise
+    return communicator

@@ -12,7 +12,7 @@ from torch import Tensor
 from torch import distributed as dist
 
 from .._binding import ANY_SOURCE
-from .._communicator import Block, Communicator, Side
+from .._communicator import Block, Side
 from ..errors import Error, InputError
 from . import _rendezvous, _staging
 from ._compiler import never_compiled
@@ -91,13 +91,7 @@ class ProcessGroup(dist.ProcessGroup):
 
     def _connect(self, store: dist.Store, rank: int, size: int, timeout: timedelta) -> None:
         seconds = timeout.total_seconds()
-        route_to = _rendezvous.find_route(store, rank, size, seconds)
-        self._communicator = Communicator(rank, size, route_to=route_to, timeout=seconds)
-        try:
-            self._communicator.connect(_rendezvous.exchange(store, rank, size, self._communicator.address, seconds))
-        except BaseException:
-            self._communicator.close()
-            raise
+        self._communicator = _rendezvous.connect(store, rank, size, seconds)
         self._rank, self._size, self._equal_shares = rank, size, [1] * size
         self._starter, self._completer, self._connected = _staging.Starter(), Completer(), True
         atexit.register(self._close)  # the completer must not be inside PyTorch when the interpreter ends

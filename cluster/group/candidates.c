@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: MIT */
+#include <cluster/group/candidates.h>
+
+#include <assert.h>
+#include <string.h>
+
+static const uint64_t redial_ns = 15000000000; /* longer than rdt's handshake */
+
+enum { DOUBLINGS_MAX = 2 };
+
+static bool has_address(const struct addresses *addresses, const struct rdt_addr *addr)
+{
+    for (uint32_t i = 0; i < addresses->count; i++)
+        if (rdt_addr_equal(&addresses->list[i], addr))
+            return true;
+    return false;
+}
+
+void addresses_add(struct addresses *addresses, const struct rdt_addr *addr)
+{
+    if (addresses->count < ADDRESSES_MAX && !has_address(addresses, addr))
+        addresses->list[addresses->count++] = *addr;
+}
+
+bool addresses_equal(const struct addresses *a, const struct addresses *b)
+{
+    for (uint32_t i = 0; i < a->count; i++)
+        if (!has_address(b, &a->list[i]))
+            return false;
+    return a->count == b->count;
+}
+
+static void wire_address(struct wire_cursor *c, struct rdt_addr *addr)
+{
+    if (c->is_reading)
+        *addr = (struct rdt_addr){.port = 0};
+    wire_bytes(c, addr->ip, sizeof addr->ip);
+    wire_u16(c, &addr->port);
+}
+
+void wire_addresses(struct wire_cursor *c, struct addresses *addresses)
+{
+    wire_narrow(c, &addresses->count, 1);
+    if (!wire_check(c, addresses->count <= ADDRESSES_MAX))
+        addresses->count = 0;
+    for (uint32_t i = 0; i < addresses->count; i++)
+        wire_address(c, &addresses->list[i]);
+}
+
+void wire_contact(struct wire_cursor *c, struct contact *contact)
+{
+    wire_address(c, &contact->observed);
+    wire_addresses(c, &contact->local);
+}
+
+static bool has_ip(const struct addresses *addresses, const struct rdt_addr *addr)
+{
+    for (uint32_t i = 0; i < addresses->count; i++)
+        if (memcmp(addresses->list[i].ip, addr->ip, sizeof addr->ip) == 0)
+            return true;
+    return false;
+}
+
+static bool leads_here(const struct addresses *own, const struct rdt_addr *addr)
+{
+    return rdt_addr_is_loopback(addr) || has_ip(own, addr);
+}
+
+static bool may_be_here(const struct addresses *own, const struct contact *contact)
+{
+    for (uint32_t i = 0; i < own->count; i++)
+        if (!has_ip(&contact->local, &own->list[i]))
+            return false;
+    return true;
+}
+
+static bool has_family(const struct addresses *own, const struct rdt_addr *addr)
+{
+    for (uint32_t i = 0; i < own->count; i++)
+        if (rdt_addr_is_v4(&own->list[i]) == rdt_addr_is_v4(addr))
+            return true;
+    return own->count == 0;
+}
+
+/* true: it is new. */
+static bool keep(struct candidates *next, struct candidates *previous, const struct rdt_addr *addr)
+{
+    const struct candidate *known = candidates_find(previous, addr);
+
+    if (addr->port == 0 || candidates_find(next, addr))
+        return false;
+    assert(next->count < CANDIDATES_MAX);
+    next->list[next->count++] = known ? *known : (struct candidate){.addr = *addr};
+    return !known;
+}
+
+bool candidates_update(struct candidates *candidates, const struct contact *contact,
+                       const struct addresses *own)
+{
+    struct candidates previous = *candidates;
+    /* Many machines have the same docker0 address.  An address of this machine is useful only if
+     * the peer runs here, and then one is enough. */
+    bool needs_own_ip = may_be_here(own, contact) && !leads_here(own, &contact->observed);
+
+    candidates->count = 0;
+    bool has_new = keep(candidates, &previous, &contact->observed);
+
+    for (uint32_t i = 0; i < contact->local.count; i++) {
+        const struct rdt_addr *addr = &contact->local.list[i];
+        const bool is_own_ip = leads_here(own, addr);
+
+        if (has_address(own, addr) || !has_family(own, addr) || (is_own_ip && !needs_own_ip))
+            continue;
+        needs_own_ip = needs_own_ip && !is_own_ip;
+        has_new = keep(candidates, &previous, addr) || has_new;
+    }
+    return has_new;
+}
+
+struct candidate *candidates_find(struct candidates *candidates, const struct rdt_addr *addr)
+{
+    for (uint32_t i = 0; i < candidates->count; i++)
+        if (rdt_addr_equal(&candidates->list[i].addr, addr))
+            return &candidates->list[i];
+    return NULL;
+}
+
+void candidates_restart(struct candidates *candidates)
+{
+    for (uint32_t i = 0; i < candidates->count; i++)
+        candidates->list[i].attempts = 0;
+}
+
+void candidate_on_attempt(struct candidate *candidate, uint64_t now_ns)
+{
+    candidate->redial_ns =
+        now_ns +
+        (redial_ns << (candidate->attempts < DOUBLINGS_MAX ? candidate->attempts : DOUBLINGS_MAX));
+    candidate->attempts++;
+}

@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: MIT */
+#define _GNU_SOURCE
+#include <cluster/runtime/interfaces.h>
+
+#include <ifaddrs.h>
+#include <limits.h>
+#include <net/if.h>
+#include <netinet/in.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { V4_OFFSET = 12, ROUTE_LINE_MAX = 256, UNUSABLE = INT_MAX };
+enum { DEFAULT_V4, OTHER_V4, DEFAULT_V6, OTHER_V6, BRIDGE_V4, BRIDGE_V6 };
+
+struct preferences {
+    const char *names;
+    char default_v4[IF_NAMESIZE], default_v6[IF_NAMESIZE];
+    bool has_v6;
+};
+
+bool interfaces_is_wildcard(const struct rdt_addr *addr)
+{
+    const size_t skip = rdt_addr_is_v4(addr) ? V4_OFFSET : 0;
+
+    return memcmp(addr->ip + skip, &in6addr_any, sizeof addr->ip - skip) == 0;
+}
+
+/* The kernel lists the default route with the lowest metric first.  Its mask or prefix length is
+ * zero.  IPv6 also has one on loopback, which rejects everything. */
+static void find_default_interface(char name[IF_NAMESIZE], bool is_v4)
+{
+    FILE *routes = fopen(is_v4 ? "/proc/net/route" : "/proc/net/ipv6_route", "re");
+    char line[ROUTE_LINE_MAX], mask[sizeof "00000000"];
+    bool found = false;
+
+    while (routes && !found && fgets(line, sizeof line, routes)) {
+        const int fields =
+            is_v4 ? sscanf(line, "%15s %*s %*s %*s %*s %*s %*s %8s", name, mask)
+                  : sscanf(line, "%*s %8s %*s %*s %*s %*s %*s %*s %*s %15s", mask, name);
+
+        found = fields == 2 && mask[strspn(mask, "0")] == '\0' && strcmp(name, "lo") != 0;
+    }
+    if (!found)
+        name[0] = '\0';
+    if (routes)
+        fclose(routes);
+}
+
+static bool is_bridge(const char *name)
+{
+    static const char *const prefixes[] = {"docker", "br-",   "virbr", "veth",   "cni",
+                                           "podman", "lxcbr", "lxdbr", "flannel"};
+
+    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+        if (strncmp(name, prefixes[i], strlen(prefixes[i])) == 0)
+            return true;
+    return false;
+}
+
+/* -1: it is not in the list. */
+static int position_of(const char *name, const char *names)
+{
+    for (int position = 0; *names; position++) {
+        const size_t len = strcspn(names, ",");
+
+        if (len == strlen(name) && memcmp(names, name, len) == 0)
+            return position;
+        names += len + (names[len] == ',');
+    }
+    return -1;
+}
+
+/* Stores the IP of the entry, and returns its rank.  Lower is better. */
+static int read_address(const struct ifaddrs *entry, const struct preferences *preferences,
+                        struct rdt_addr *out)
+{
+    const struct sockaddr_in *v4 = (const void *)entry->ifa_addr;
+    const struct sockaddr_in6 *v6 = (const void *)entry->ifa_addr;
+
+    if (!v4 || !(entry->ifa_flags & IFF_RUNNING))
+        return UNUSABLE;
+    const bool is_v4 = v4->sin_family == AF_INET;
+
+    if (is_v4) {
+        *out = rdt_addr_v4(0, 0, 0, 0, out->port);
+        memcpy(out->ip + V4_OFFSET, &v4->sin_addr, sizeof v4->sin_addr);
+    } else if (v6->sin6_family == AF_INET6 && v6->sin6_scope_id == 0 && preferences->has_v6) {
+        memcpy(out->ip, &v6->sin6_addr, sizeof out->ip);
+    } else {
+        return UNUSABLE;
+    }
+    if (preferences->names) {
+        const int position = position_of(entry->ifa_name, preferences->names);
+
+        return position < 0 ? UNUSABLE : 2 * position + !is_v4;
+    }
+    if (entry->ifa_flags & IFF_LOOPBACK)
+        return UNUSABLE;
+    if (strcmp(entry->ifa_name, is_v4 ? preferences->default_v4 : preferences->default_v6) == 0)
+        return is_v4 ? DEFAULT_V4 : DEFAULT_V6;
+    if (is_bridge(entry->ifa_name))
+        return is_v4 ? BRIDGE_V4 : BRIDGE_V6;
+    return is_v4 ? OTHER_V4 : OTHER_V6;
+}
+
+/* Adds the addresses of one rank, and returns the next rank that has any. */
+static int add_rank(struct addresses *out, const struct ifaddrs *all,
+                    const struct preferences *preferences, uint16_t port, int wanted)
+{
+    const char *latest_v6 = ""; /* an interface may have many temporary ones, for the same path */
+    int next = UNUSABLE;
+
+    for (const struct ifaddrs *at = all; at; at = at->ifa_next) {
+        struct rdt_addr addr = {.port = port};
+        const int rank = read_address(at, preferences, &addr);
+
+        if (rank > wanted && rank < next)
+            next = rank;
+        if (rank != wanted || strcmp(at->ifa_name, latest_v6) == 0)
+            continue;
+        addresses_add(out, &addr);
+        if (!rdt_addr_is_v4(&addr))
+            latest_v6 = at->ifa_name;
+    }
+    return next;
+}
+
+struct addresses interfaces_list(const struct rdt_addr *bound, const char *names)
+{
+    struct preferences preferences = {.names = names, .has_v6 = !rdt_addr_is_v4(bound)};
+    struct addresses addresses = {.count = 0};
+    struct ifaddrs *all;
+
+    if (!interfaces_is_wildcard(bound))
+        return (struct addresses){1, {*bound}};
+    if (getifaddrs(&all) < 0)
+        return addresses;
+    find_default_interface(preferences.default_v4, true);
+    find_default_interface(preferences.default_v6, false);
+    for (int rank = 0; rank != UNUSABLE;)
+        rank = add_rank(&addresses, all, &preferences, bound->port, rank);
+    freeifaddrs(all);
+    return addresses;
+}

@@ -1,0 +1,201 @@
+/* SPDX-License-Identifier: MIT */
+#include "port.h"
+
+#include <assert.h>
+#include <fenv.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static const uint64_t linger_ns = 500000000;
+
+enum { SHARED_SIZE_MIN = 32 }; /* a shared endpoint has the buffers of a group this large */
+
+static pthread_once_t shared_once = PTHREAD_ONCE_INIT;
+static pthread_mutex_t shared_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct port *shared_ports;
+
+static void forget_shared_ports(void)
+{
+    shared_ports = NULL;
+    pthread_mutex_init(&shared_lock, NULL);
+}
+
+static void watch_forks(void)
+{
+    pthread_atfork(NULL, NULL, forget_shared_ports);
+}
+
+static uint64_t step(void *context, struct rdt_endpoint *ep, uint64_t now_ns)
+{
+    struct port *port = context;
+
+    /* A thread inherits its creator's rounding and subnormal modes, which may differ by rank. */
+    if (!port->has_stepped)
+        fesetenv(FE_DFL_ENV);
+    port->has_stepped = true;
+    const uint64_t next_ns = mux_step(&port->mux, ep, now_ns);
+
+    for (const struct member *member = port->mux.members; member; member = member->next)
+        if (member->is_disconnecting || member_has_left(member))
+            rdt_thread_notify(port->thread);
+    return next_ns;
+}
+
+static void on_socket_failure(void *context, int error)
+{
+    struct port *port = context;
+    char what[ERROR_TEXT_MAX];
+
+    port->socket_error = error;
+    snprintf(what, sizeof what, "cannot use its socket: %s", strerror(error));
+    for (struct member *member = port->mux.members; member; member = member->next)
+        member_abort(member, GRADWIRE_ESYS, what);
+}
+
+/* While two ranks dial each other, they have two. */
+static uint32_t connections_of(const struct member *member)
+{
+    return 2 * member->links.size;
+}
+
+static void free_port(struct port *port)
+{
+    rdt_wipe(port->config.key, sizeof port->config.key);
+    free(port);
+}
+
+static int open_port(struct port **out, const struct port_config *config, struct member *member)
+{
+    const uint32_t size = member->links.size;
+    struct rdt_config endpoint = member_endpoint_config(
+        config->is_shared && size < SHARED_SIZE_MIN ? SHARED_SIZE_MIN : size, config->dead_ns);
+    const struct rdt_uring_config driver = {.size = sizeof driver,
+                                            .bind = config->bind,
+                                            .impair = config->impair[0] ? config->impair : NULL};
+    struct port *port = calloc(1, sizeof *port);
+    char why[ERROR_TEXT_MAX];
+    const struct rdt_thread_config thread = {.size = sizeof thread,
+                                             .endpoint = &endpoint,
+                                             .driver = &driver,
+                                             .step = step,
+                                             .on_failure = on_socket_failure,
+                                             .ctx = port,
+                                             .why = why,
+                                             .why_cap = sizeof why};
+
+    if (!port)
+        return error_set(GRADWIRE_ENOMEM, "not enough memory for a group");
+    port->config = *config;
+    port->reserved_count = connections_of(member);
+    mux_add(&port->mux, member, true);
+    endpoint.key = config->has_key ? config->key : NULL;
+    if (config->is_shared)
+        endpoint.connections_max = PEERS_LINKS_MAX;
+    const int err = rdt_thread_start(&port->thread, &thread);
+
+    if (err == 0) {
+        *out = port;
+        return 0;
+    }
+    free_port(port);
+    if (err == RDT_EINVAL)
+        return error_set(GRADWIRE_EINVAL, "%s", why);
+    return error_set(err == RDT_ENOMEM ? GRADWIRE_ENOMEM : GRADWIRE_ESYS, "%s", why);
+}
+
+/* NULL: the member may share the port. */
+static const char *obstacle(const struct port *port, const struct port_config *config,
+                            const struct member *member, bool listens)
+{
+    const struct port_config *own = &port->config;
+
+    if (port->socket_error)
+        return "its socket has failed";
+    if (own->has_key != config->has_key || memcmp(own->key, config->key, sizeof own->key) != 0 ||
+        own->dead_ns != config->dead_ns || strcmp(own->impair, config->impair) != 0)
+        return "groups that share a port need the same key_file, dead_ms and impair";
+    if (listens && port->mux.default_member)
+        return "rank 0 of a rendezvous must be the first group on its port";
+    static_assert(PEERS_LINKS_MAX == 2 * 400, "the message states the limit");
+    if (port->reserved_count + connections_of(member) > PEERS_LINKS_MAX)
+        return "the sizes of the groups on one port may add up to 400";
+    return NULL;
+}
+
+static int share_port(struct port *port, const struct port_config *config, struct member *member,
+                      bool listens)
+{
+    char address[RDT_ADDR_TEXT_MAX];
+
+    rdt_thread_lock(port->thread);
+    const char *why = obstacle(port, config, member, listens);
+
+    if (!why) {
+        port->reserved_count += connections_of(member);
+        mux_add(&port->mux, member, listens);
+    }
+    rdt_thread_unlock(port->thread);
+    rdt_addr_format(&config->bind, address);
+    return why ? error_set(GRADWIRE_ESYS, "%s is in use by this process: %s", address, why) : 0;
+}
+
+int port_join(struct port **out, const struct port_config *config, struct member *member,
+              bool listens)
+{
+    if (!config->is_shared)
+        return open_port(out, config, member);
+    pthread_once(&shared_once, watch_forks);
+    pthread_mutex_lock(&shared_lock);
+    struct port *port = shared_ports;
+
+    while (port && !rdt_addr_equal(&port->config.bind, &config->bind))
+        port = port->next;
+    const bool is_new = !port;
+    const int err =
+        is_new ? open_port(&port, config, member) : share_port(port, config, member, listens);
+
+    if (is_new && port) {
+        port->next = shared_ports;
+        shared_ports = port;
+    }
+    pthread_mutex_unlock(&shared_lock);
+    if (err == 0)
+        *out = port;
+    return err;
+}
+
+static void close_port(struct port *port)
+{
+    rdt_thread_stop(port->thread, linger_ns);
+    free_port(port);
+}
+
+void port_leave(struct port *port, struct member *member)
+{
+    if (!port->config.is_shared) {
+        close_port(port);
+        return;
+    }
+    struct rdt_endpoint *ep = rdt_thread_lock(port->thread);
+
+    member_disconnect(member, ep, rdt_thread_now(port->thread));
+    rdt_thread_wake(port->thread);
+    while (!member_is_disconnected(member) && rdt_thread_wait(port->thread, RDT_FOREVER) == 0)
+        continue;
+    mux_remove(&port->mux, member);
+    rdt_thread_unlock(port->thread);
+
+    pthread_mutex_lock(&shared_lock);
+    port->reserved_count -= connections_of(member);
+    if (port->reserved_count == 0) {
+        struct port **at = &shared_ports;
+
+        while (*at != port)
+            at = &(*at)->next;
+        *at = port->next;
+        close_port(port); /* with the lock, so that the next group finds the port free */
+    }
+    pthread_mutex_unlock(&shared_lock);
+}

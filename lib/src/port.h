@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_PORT_H
+#define LIB_PORT_H
+
+/*
+ * A UDP socket with its endpoint and background thread.  The groups of a process that are bound to
+ * the same fixed port share one.  The thread's lock guards the members.
+ */
+
+#include "mux.h"
+
+#include <rdt/key.h>
+#include <rdt/thread.h>
+
+enum { PORT_IMPAIR_MAX = 256 };
+
+/* What groups must have in common to share a port. */
+struct port_config {
+    struct rdt_addr bind;
+    bool is_shared; /* the caller has chosen the port number */
+    uint64_t dead_ns;
+    char impair[PORT_IMPAIR_MAX];
+    bool has_key;
+    uint8_t key[RDT_KEY_BYTES]; /* kept for subgroups; wipe every copy */
+};
+
+struct port {
+    struct port_config config;
+    struct rdt_thread *thread;
+    struct mux mux;
+    bool has_stepped;
+    int socket_error; /* that has ended the thread's loop */
+    /* Under the lock of the list of shared ports: */
+    struct port *next;
+    uint32_t reserved_count; /* connections */
+};
+
+/* Starts to run the member.  The one that opens the port is its default member (mux.h), and so is
+ * one that `listens` for a rendezvous.  Sets the thread's error message. */
+int port_join(struct port **out, const struct port_config *config, struct member *member,
+              bool listens);
+
+/* Ends the member's remaining connections, and the port with its last member.  Afterwards the
+ * member may be closed. */
+void port_leave(struct port *port, struct member *member);
+
+#endif
