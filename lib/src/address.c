@@ -165,11 +165,12 @@ int address_list_own(struct addresses *out, const struct gradwire_options *optio
     int err = 0;
 
     out->count = 0;
-    if (options->interfaces && local.count == 0)
+    if (options->interfaces && local.count == 0) {
         return error_set(GRADWIRE_EINVAL,
                          "the interfaces \"%s\" have no usable address; `ip address` lists this "
                          "machine's",
                          options->interfaces);
+    }
     if (options->advertise)
         err = add_advertised(out, options->advertise);
     else if (interfaces_is_wildcard(bind) && preferred && !interfaces_is_wildcard(preferred))

@@ -35,7 +35,7 @@ static struct outgoing *enqueue(struct links *links, struct rdt_conn conn, size_
     struct outgoing *message = buffers_take(&links->buffers, sizeof *message + len);
     struct link_queue *queue = &links->queues[conn.slot];
 
-    assert(conn.slot < links->peers.links_end);
+    assert(conn.slot < PEERS_LINKS_MAX);
     if (!message) {
         links_on_no_memory(links);
         return NULL;

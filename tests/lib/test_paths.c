@@ -92,11 +92,12 @@ START_TEST(a_change_of_path__neither_loses_nor_reorders_messages)
     network.loss_percent = 3;
     for (int32_t i = 0; i < MESSAGES; i++) {
         sent[i][0] = sent[i][COUNT - 1] = i;
-        for (uint32_t r = 1; r <= 2; r++)
+        for (uint32_t r = 1; r <= 2; r++) {
             sends[r - 1][i] =
                 network_start(r, CALL_SEND,
                               GRADWIRE_ARGS(.in = sent[i], .count = COUNT, .dtype = GRADWIRE_I32,
                                             .peer = 3 - (int)r));
+        }
         network_run_ms(50);
         network.paths[1].is_down = false;
     }
