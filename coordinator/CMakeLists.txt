@@ -26,7 +26,7 @@ target_link_libraries(coordinator_listen PUBLIC cluster nn
   PRIVATE gradwire_options Threads::Threads PkgConfig::JANSSON ${MICROHTTPD})
 
 add_library(coordinator_store STATIC store/checkpoint.c store/checkpoint_state.c store/csv_writer.c
-  store/text_file.c store/json_reader.c store/replay.c store/room.c store/run_log.c store/rundir.c
+  store/text_file.c store/json_reader.c store/log_file.c store/replay.c store/room.c store/run_log.c store/rundir.c
   store/summary.c)
 target_compile_definitions(coordinator_store PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_store PUBLIC cluster nn PRIVATE gradwire_options m)
@@ -39,8 +39,8 @@ target_link_libraries(coordinator_status PUBLIC coordinator_store coordinator_li
 
 add_library(coordinator_run STATIC
   launch/args.c launch/dismiss.c launch/launcher.c launch/remote.c launch/standalone.c
-  run/datasets.c run/driver.c run/in_process.c run/join_command.c run/monitor.c run/progress.c
-  run/resume.c run/session.c run/setup.c run/template.c run/training.c
+  run/datasets.c run/driver.c run/ending.c run/in_process.c run/join_command.c run/monitor.c run/progress.c
+  run/result.c run/resume.c run/session.c run/setup.c run/template.c run/training.c
   serve/dispatch_loop.c matmul/matmul.c matmul/matmul_job.c matmul/operands.c inference/prediction.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_run PUBLIC coordinator_status coordinator_core node_core PRIVATE gradwire_options)

@@ -12,6 +12,5 @@
 #SBATCH --open-mode=append
 
 # Some Slurm versions do not pass --cpus-per-task on to srun.
-# Periodic checkpoints limit what is repeated if the first machine crashes.
 srun --cpus-per-task="$SLURM_CPUS_PER_TASK" \
-    gradwire-coordinator launch --set train.checkpoint_every=1000 "$@"
+    gradwire-coordinator launch "$@"

@@ -91,6 +91,7 @@ static void set_defaults(struct config *config)
                   .epochs = 1,
                   .batch = 64,
                   .seed = 1,
+                  .checkpoint_every_s = 30,
                   .checkpoint_keep = 2,
                   .momentum = 0.9,
                   .beta1 = 0.9,
@@ -282,6 +283,21 @@ static int check_preprocessing(const struct config_reading *r, const json_t *roo
     return 0;
 }
 
+/* A configuration that chooses an interval gets no other.  Federated runs save every round, since
+ * their nodes keep no state that a killed coordinator could resume from. */
+static void fill_checkpoints(struct config *config, const json_t *root)
+{
+    struct config_train *train = &config->train;
+    const bool has_steps = lookup(root, "train.checkpoint_every") != NULL;
+
+    config->has_checkpoint_every_s = lookup(root, "train.checkpoint_every_s") != NULL;
+    if (config->has_checkpoint_every_s || (!has_steps && !config_is_federated(train)))
+        return;
+    train->checkpoint_every_s = 0;
+    if (!has_steps)
+        train->checkpoint_every = 1;
+}
+
 /* What one key says of another. */
 static int check_together(const struct config_reading *r, const json_t *root)
 {
@@ -304,9 +320,7 @@ static int check_together(const struct config_reading *r, const json_t *root)
                 ? (train->batch + train->workers - 1) / train->workers
                 : train->batch;
     fill_optimizer(train, root);
-    /* Federated nodes keep no state that a killed coordinator could resume from. */
-    if (config_is_federated(train) && !lookup(root, "train.checkpoint_every"))
-        train->checkpoint_every = 1;
+    fill_checkpoints(r->config, root);
     if (train->leaf == 0)
         train->leaf = batch < 256 ? 32 : 64;
     leaves = ((uint64_t)batch + train->leaf - 1) / train->leaf;

@@ -76,7 +76,8 @@ struct config_train {
     uint64_t seed;                     /* 1 */
     bool drop_last;                    /* false */
     char init[CONFIG_PATH_MAX]; /* the first weights; "": new ones.  Nothing looks for it here */
-    uint32_t checkpoint_every;  /* steps; 0: only when the run stops before its end */
+    uint32_t checkpoint_every;  /* steps; 0: not by steps */
+    double checkpoint_every_s;  /* at least; 0: not by time */
     uint32_t checkpoint_keep;   /* the newest so many checkpoints; 2 */
     char optimizer[CONFIG_NAME_MAX];   /* "sgd" */
     double lr;                         /* 0.1; adam, adamw, rmsprop: 0.001 */
@@ -132,6 +133,7 @@ struct config {
     struct config_data data;
     struct config_train train;
     struct config_cluster cluster;
+    bool has_checkpoint_every_s; /* train.checkpoint_every_s was given */
 };
 
 /* Reads the file, applies the `sets` ("train.optimizer.lr=0.1", from --set) and checks everything,

@@ -63,6 +63,7 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("train.init", FIELD_PATH, train.init)},
     {FIELD("train.drop_last", FIELD_BOOL, train.drop_last)},
     {FIELD("train.checkpoint_every", FIELD_U32, train.checkpoint_every), .high = 1e9},
+    {FIELD("train.checkpoint_every_s", FIELD_REAL, train.checkpoint_every_s), .high = 1e9},
     {FIELD("train.checkpoint_keep", FIELD_U32, train.checkpoint_keep), .low = 1, .high = 1000},
     {FIELD("train.optimizer.name", FIELD_ONE, train.optimizer), .choices = CONFIG_OPTIMIZERS},
     {FIELD("train.optimizer.lr", FIELD_REAL, train.lr), .high = 1000, .low_open = true},

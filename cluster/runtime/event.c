@@ -26,6 +26,7 @@ const struct event_type event_types[EVENT_KINDS] = {
     [EVENT_DRAINING] = {.name = "draining"},
     [EVENT_DOCTOR] = {.name = "doctor"},
     [EVENT_WAITING] = {.name = "waiting", .printed = PRINTED_ALWAYS},
+    [EVENT_PAUSED] = {.name = "paused", .printed = PRINTED_ALWAYS},
     [EVENT_RESUMED] = {.name = "resumed", .printed = PRINTED_ALWAYS},
     [EVENT_VIEW] = {.name = "view"},
     [EVENT_PLAN] = {.name = "plan", .is_routine = true},

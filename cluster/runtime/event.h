@@ -31,6 +31,7 @@ enum event_kind {
     EVENT_DRAINING,
     EVENT_DOCTOR,
     EVENT_WAITING,
+    EVENT_PAUSED,
     EVENT_RESUMED,
     /* Training */
     EVENT_VIEW,

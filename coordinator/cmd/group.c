@@ -95,6 +95,12 @@ static int open_directory(struct group_run *run, const char *path, char why[COMM
         return err == RUNDIR_TAKEN ? EXIT_USAGE : EXIT_NOT_STARTED;
     }
     rundir_event(dir, marker);
+    if (dir->warning[0]) {
+        struct event event;
+
+        event_format(&event, EVENT_WARNING_TEXT, "%s", dir->warning);
+        on_event(run, &event);
+    }
     unlinkat(dirfd(dir->handle), "status.json", 0);
     run->monitor = monitor_open(dir->path);
     if (!run->monitor) {

@@ -134,6 +134,9 @@ static int compare_configs(struct config *wanted, const struct config *saved, co
         wanted->data.scale = saved->data.scale;
     if (realpath(wanted->train.init, init))
         text_format(wanted->train.init, sizeof wanted->train.init, "%s", init);
+    /* The default depends on the version that began the run. */
+    if (!wanted->has_checkpoint_every_s)
+        wanted->train.checkpoint_every_s = saved->train.checkpoint_every_s;
 
     char *wanted_text = config_print(wanted), *saved_text = config_print(saved);
     const int err = compare_texts(wanted_text, saved_text, dir, why);

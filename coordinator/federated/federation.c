@@ -112,6 +112,8 @@ static void on_start(void *job)
                   "view=%" PRIu64 " nodes=%" PRIu32 " reason=all-nodes-ready", members->view,
                   members->able);
     fed->clock_ns = members->now;
+    fed->save_clock.every_ns = fed->config.run.save_every_ns;
+    save_clock_start(&fed->save_clock, members->now);
 }
 
 static void on_message(void *job, struct member *member, const struct input *input)

@@ -350,7 +350,7 @@ void round_on_computed(void *job)
     struct federation *fed = job;
 
     if (fed->is_saving)
-        save_report(&fed->save, &fed->life, fed->end_code);
+        save_report(&fed->save, &fed->save_clock, &fed->life);
     else if (fed->outcome.err < 0)
         abort_task(fed, secagg_strerror(fed->outcome.err));
     else
@@ -363,7 +363,10 @@ void round_on_computed(void *job)
 /* Only the compute thread changes the weights, so the next round can start meanwhile. */
 static void save(struct federation *fed)
 {
-    if (!fed->config.run.save || fed->life.computing || fed->save.step == fed->life.step)
+    const bool is_saved = fed->save.step == fed->life.step && !fed->save_clock.has_failed;
+
+    if (!fed->config.run.save || fed->life.computing || is_saved ||
+        save_clock_backs_off(&fed->save_clock, fed->life.members.now))
         return;
     fed->save = (struct save){.step = fed->life.step,
                               .evaluated = !fed->must_evaluate,
@@ -372,14 +375,17 @@ static void save(struct federation *fed)
                               .best = best_state_of(&fed->scores),
                               .best_weights = fed->scores.best.step > 0 ? fed->best_weights : NULL};
     fed->is_saving = true;
-    lifecycle_record(&fed->life, (struct record){.kind = RECORD_SAVE, .step = fed->life.step});
-    lifecycle_compute(&fed->life, &fed->save);
+    save_begin(&fed->save, &fed->save_clock, &fed->life, &fed->scores);
 }
 
 static void begin_next(struct federation *fed)
 {
     const struct coord_config *run = &fed->config.run;
 
+    if (fed->save_clock.has_failed)
+        save(fed);
+    if (fed->life.is_paused || fed->save_clock.has_failed)
+        return;
     if (fed->must_evaluate)
         start_task(fed, TASK_EVALUATE);
     if (fed->must_evaluate)
@@ -388,7 +394,8 @@ static void begin_next(struct federation *fed)
         lifecycle_finish(&fed->life, EXIT_DONE, "done");
         return;
     }
-    if (run->save_every > 0 && fed->life.step % run->save_every == 0)
+    if ((run->save_every > 0 && fed->life.step % run->save_every == 0) ||
+        save_clock_is_due(&fed->save_clock, fed->life.members.now, 0))
         save(fed);
     start_task(fed, fed->config.has_statistics ? TASK_TRAIN : TASK_STATISTICS);
 }
@@ -404,9 +411,11 @@ void round_advance(void *job)
             abort_task(fed, "too few nodes answered in time");
     }
     if (fed->end_code != EXIT_DONE) {
-        if (fed->end_code != EXIT_NUMERIC)
+        const bool is_resumable = fed->end_code != EXIT_NUMERIC;
+
+        if (is_resumable)
             save(fed);
-        if (!fed->life.computing)
+        if (!fed->life.computing && !(is_resumable && fed->save_clock.has_failed))
             lifecycle_finish(&fed->life, fed->end_code, fed->end_text);
     } else if (aggregation->state == AGGREGATION_CLOSED) {
         begin_next(fed);

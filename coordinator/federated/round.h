@@ -37,6 +37,7 @@ struct federation {
     uint64_t clock_ns;       /* when the last task ended */
 
     struct save save; /* the newest */
+    struct save_clock save_clock;
     bool is_saving;
     enum exit_code end_code; /* EXIT_DONE: the run has not been interrupted */
     char end_text[ACTION_TEXT_MAX];

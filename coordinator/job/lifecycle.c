@@ -372,7 +372,7 @@ void lifecycle_step(void *state, const struct input *input, uint64_t now_ns, str
     check_quorum(life);
     if (has_started(life))
         life->type->advance(life->job);
-    if (life->phase == LIFECYCLE_END && !life->computing &&
+    if (life->phase == LIFECYCLE_END && !life->computing && !life->holds_nodes &&
         (members_in(&life->members, MEMBER_LEAVING) == 0 || now_ns >= life->until_ns))
         actions_exit(out, (int)life->code, life->text);
 }
@@ -400,6 +400,18 @@ void lifecycle_fail(struct lifecycle *life, enum exit_code code, const char *tex
     text_format(life->text, sizeof life->text, "%s", text);
 }
 
+void lifecycle_release(struct lifecycle *life, bool dismisses)
+{
+    assert(life->phase == LIFECYCLE_END);
+    life->holds_nodes = false;
+    life->until_ns = life->members.now + 2 * goodbye_ns;
+    life->tick_ns = life->members.now; /* the next step may exit */
+    actions_event(life->members.out, EVENT_END, "code=%d step=%" PRIu64 " reason=\"%s\"",
+                  (int)life->code, life->step, life->text);
+    if (dismisses)
+        members_goodbye(&life->members, (int)life->code, goodbye_ns);
+}
+
 void lifecycle_compute(struct lifecycle *life, void *task)
 {
     assert(!life->computing);
@@ -422,10 +434,10 @@ void lifecycle_finish(struct lifecycle *life, enum exit_code code, const char *t
         return;
     lifecycle_fail(life, code, text);
     life->failing = false;
+    life->holds_nodes = life->config.defers_goodbye && has_started(life);
     life->phase = LIFECYCLE_END;
-    life->until_ns = life->members.now + 2 * goodbye_ns;
-    actions_event(life->members.out, EVENT_END, "code=%d step=%" PRIu64 " reason=\"%s\"",
-                  (int)life->code, life->step, life->text);
-    if (dismisses)
-        members_goodbye(&life->members, (int)life->code, goodbye_ns);
+    if (life->holds_nodes)
+        life->members.closed = true;
+    else
+        lifecycle_release(life, dismisses);
 }

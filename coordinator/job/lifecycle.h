@@ -57,6 +57,7 @@ struct lifecycle_config {
     uint32_t min_nodes;   /* to continue with; 0 is 1 */
     uint64_t wait_ns;     /* for nodes to join, or to return */
     bool nodes_hold_work; /* if the job does not start, leave them waiting for another attempt */
+    bool defers_goodbye;  /* a job that has started ends only with lifecycle_release */
     bool needs_no_nodes;  /* the job goes on without any, and `nodes` may be 0 */
     bool in_process;      /* the only node is this process, and is not reported as one */
 };
@@ -72,6 +73,8 @@ struct lifecycle {
     uint64_t until_ns; /* GATHER, WAIT, END: of the phase */
     uint64_t tick_ns;
     bool computing, failing;
+    bool is_paused;   /* set by the owner while it cannot write: the job starts no new work */
+    bool holds_nodes; /* END, before lifecycle_release */
     enum exit_code code;
     char text[ACTION_TEXT_MAX], last_lost[ACTION_TEXT_MAX];
     char lacked_memory[BODY_NAME_MAX]; /* the last node that ran out of it */
@@ -86,8 +89,12 @@ void lifecycle_step(void *state, const struct input *input, uint64_t now_ns, str
 uint64_t lifecycle_deadline(const void *state);
 void lifecycle_run(void *state, void *task);
 
-/* Ends the run at the next step.  For failures outside the step function, such as a full disk. */
+/* Ends the run at the next step.  For failures outside the step function, such as a lost process.
+ */
 void lifecycle_fail(struct lifecycle *life, enum exit_code code, const char *text);
+
+/* Within a step, while holds_nodes.  Nodes that are not dismissed wait for a new coordinator. */
+void lifecycle_release(struct lifecycle *life, bool dismisses);
 
 /* For the job.  It may have one task on the compute thread at a time. */
 void lifecycle_compute(struct lifecycle *life, void *task);

@@ -13,6 +13,8 @@ enum record_kind {
     RECORD_STEP,
     RECORD_EVAL,
     RECORD_SAVE,    /* a checkpoint is about to be written */
+    RECORD_SAVED,   /* that attempt is over */
+    RECORD_RESULT,  /* the result is about to be written */
     RECORD_SCORES,  /* `scores` changed without an evaluation */
     RECORD_POSITION /* the run continues from `step` with `scores`; later steps will be repeated */
 };

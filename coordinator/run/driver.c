@@ -42,7 +42,12 @@ static uint64_t deadline(const void *state)
 
 static void run(void *state, void *job)
 {
-    lifecycle_run(((struct driver *)state)->life, job);
+    const struct driver *driver = state;
+
+    if (driver->run)
+        driver->run(driver->context, job);
+    else
+        lifecycle_run(driver->life, job);
 }
 
 static void on_event(void *state, const struct event *event, uint64_t now_ns)

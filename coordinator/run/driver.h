@@ -25,9 +25,10 @@ struct driver {
     void (*on_event)(void *context, const struct event *event);
     void (*on_record)(void *context, const struct record *record, uint64_t now_ns);
     void (*on_turn)(void *context, uint64_t now_ns);
-    /* For a job that wraps the lifecycle's step and deadline; otherwise NULL. */
+    /* For a job that wraps the lifecycle's step, deadline or compute tasks; otherwise NULL. */
     void (*step)(void *context, const struct input *input, uint64_t now_ns, struct actions *out);
     uint64_t (*deadline)(const void *context);
+    void (*run)(void *context, void *task);
 
     struct host *host; /* NULL: in process */
 };

@@ -118,7 +118,7 @@ static void run_job(struct side *side)
     const uint64_t started_ns = now_ns();
     void *job;
 
-    assert(side->jobs.count == 1); /* without messages in flight, one side must have work */
+    assert(side->jobs.count == 1);
     job = side->jobs.items[--side->jobs.count].job;
     side->client.run(side->client.state, job);
     step(side, (struct input){.kind = IN_COMPUTED, .job = job, .busy_ns = now_ns() - started_ns});
@@ -133,7 +133,10 @@ static void sleep_until(sem_t *wake, uint64_t until_ns)
 {
     const struct timespec until = {(time_t)(until_ns / second_ns), (long)(until_ns % second_ns)};
 
-    sem_clockwait(wake, CLOCK_MONOTONIC, &until);
+    if (wake)
+        sem_clockwait(wake, CLOCK_MONOTONIC, &until);
+    else
+        clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
 }
 
 /* Progress comes before the deadline, which is always due in a busy service. */
@@ -158,7 +161,7 @@ static void run_loop(struct loop *loop)
             next_turn_ns = now_ns() + HOST_TURN_NS;
         } else if (now >= deadline_ns) {
             step(&loop->coordinator, (struct input){.kind = IN_TIME});
-        } else if (loop->wake) {
+        } else if (loop->wake || loop->coordinator.jobs.count + loop->node.jobs.count == 0) {
             sleep_until(loop->wake, deadline_ns < next_turn_ns ? deadline_ns : next_turn_ns);
         } else {
             run_job(loop->coordinator.jobs.count > 0 ? &loop->coordinator : &loop->node);

@@ -254,7 +254,8 @@ static void update_rates(struct monitor *monitor, struct status_model *model, ui
         model->step_s = recent->seconds / recent->steps;
         monitor->fresh = (struct totals){0, 0, 0};
         monitor->stalled_ns = now_ns + (uint64_t)(1e9 * (stalled_s + 3 * fresh.seconds));
-    } else if (recent->steps > 0 && (now_ns > monitor->stalled_ns || model->state == RUN_WAITING)) {
+    } else if (recent->steps > 0 && (now_ns > monitor->stalled_ns || model->state == RUN_WAITING ||
+                                     model->state == RUN_PAUSED)) {
         model->throughput = 0;
     }
 }
@@ -270,7 +271,9 @@ void monitor_turn(struct monitor *monitor, struct lifecycle *life, uint64_t now_
     model->time = unix_time();
     model->nodes_needed = gathers ? life->config.nodes : life->config.min_nodes;
     model->nodes_hold_work = gathers && life->config.nodes_hold_work;
-    if (must_stop || process_stop_requested() || life->phase == LIFECYCLE_END)
+    if (life->is_paused)
+        model->state = RUN_PAUSED;
+    else if (must_stop || process_stop_requested() || life->phase == LIFECYCLE_END)
         model->state = RUN_STOPPING;
     else if (!gathers)
         model->state = life->phase == LIFECYCLE_RUN ? RUN_RUNNING : RUN_WAITING;

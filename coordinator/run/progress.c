@@ -136,6 +136,8 @@ void progress_record(struct progress *progress, const struct record *record, uin
         show_eval(progress, record);
         return;
     case RECORD_SAVE:
+    case RECORD_SAVED:
+    case RECORD_RESULT:
     case RECORD_SCORES:
     case RECORD_POSITION:
         return;

@@ -2,9 +2,11 @@
 #include <coordinator/run/resume.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/status/control_socket.h>
 
 #include <errno.h>
 #include <inttypes.h>
+#include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -225,6 +227,7 @@ static int trim_log(struct session *session)
          step < start->log.steps && step < schedule_steps(&session->setup.schedule); step++)
         session->figures.samples += schedule_step(&session->setup.schedule, step).slice.count;
     session->figures.loss = start->log.loss;
+    session->logged_steps = start->log.steps;
     if (start->log.mode.exchange != EXCHANGE_ALL_REDUCE &&
         !mode_fits(&start->log.mode, &session->setup.strategy))
         return bad(session, "run.jsonl: the last step does not fit config.json", "");
@@ -253,6 +256,18 @@ static void say_where(struct session *session, const struct checkpoint_state *wa
     session_event(session, EVENT_RESUMED, "%s", text);
 }
 
+/* Without locks, a coordinator on this machine can still be found by its socket. */
+static bool has_coordinator(const struct rundir *dir)
+{
+    if (!dir->warning[0] || !dir->handle)
+        return false;
+    json_t *reply = control_socket_ask(dirfd(dir->handle), "status 0", 1);
+    const bool is_there = reply || errno == EAGAIN;
+
+    json_decref(reply);
+    return is_there;
+}
+
 int resume_open(struct session *session, const struct args *args)
 {
     struct checkpoint_state was;
@@ -268,6 +283,11 @@ int resume_open(struct session *session, const struct args *args)
     if (code < 0)
         return session_give_up(session, code == RUNDIR_BUSY ? EXIT_NOT_STARTED : EXIT_USAGE,
                                session->dir.why);
+    if (has_coordinator(&session->dir)) {
+        text_format(session->dir.why, sizeof session->dir.why, "%s: in use by another process",
+                    session->dir.path);
+        return session_give_up(session, EXIT_NOT_STARTED, session->dir.why);
+    }
     code = choose(session);
     if (code == 0)
         code = check_config(session);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/run/session.h>
 
-#include <cluster/runtime/process.h>
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
 #include <coordinator/federated/federation.h>
@@ -17,8 +16,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SUMMARY_MAX = 8 * RUNDIR_PATH_MAX };
 
 int session_give_up(struct session *session, int code, const char *why)
 {
@@ -61,24 +58,32 @@ static int check_room(struct session *session)
 {
     enum { STEP_LINE_BYTES = 160 };
     const struct setup *setup = &session->setup;
+    const struct config_train *train = &setup->config.train;
     uint64_t vector = nn_model_parameters(setup->model) * sizeof(float);
     const uint32_t workers =
         setup->strategy.workers > 0 ? setup->strategy.workers : 1; /* at least */
     const struct worker_layout layout = strategy_worker_layout(
         &setup->strategy, workers, nn_model_parameters(setup->model), setup->inner_vectors);
-    uint64_t checkpoints = 1; /* there is one more while the next is written */
-    uint64_t bytes;
+    const uint64_t checkpoint =
+        vector * (1 + nn_optim_vectors(&setup->optim) + (setup->stop.metric != BEST_NONE)) +
+        workers * layout.floats * sizeof(float);
+    /* There is one more while the next is written.  A resumed run deletes one for each it writes.
+     */
+    const uint64_t least =
+        vector + checkpoint + schedule_epoch_steps(&setup->schedule) * STEP_LINE_BYTES;
+    const uint64_t most = least + (session->has_saved ? 0 : train->checkpoint_keep * checkpoint);
+    const bool is_asked_for =
+        train->checkpoint_every > 0 ||
+        (setup->config.has_checkpoint_every_s && train->checkpoint_every_s > 0);
     char room[128], why[RUNDIR_WHY_MAX];
 
-    /* A run that goes on takes one away for each that it writes. */
-    if (setup->config.train.checkpoint_every > 0 && !session->args->resumes)
-        checkpoints += setup->config.train.checkpoint_keep;
-    bytes = vector +
-            checkpoints * vector *
-                (1 + nn_optim_vectors(&setup->optim) + (setup->stop.metric != BEST_NONE)) +
-            checkpoints * workers * layout.floats * sizeof(float) +
-            schedule_epoch_steps(&setup->schedule) * STEP_LINE_BYTES;
-    if (room_for(session->dir.path, bytes, room, sizeof room))
+    if (room_for(session->dir.path, most, room, sizeof room))
+        return 0;
+    /* The default checkpoints must not stop a run that fits without them. */
+    if (train->checkpoint_every_s > 0)
+        session->checkpoint_obstacle = "the disk has space only for the result";
+    if ((!is_asked_for || session->args->resumes) &&
+        room_for(session->dir.path, least, room, sizeof room))
         return 0;
     text_format(why, sizeof why, "%s: %s (model, checkpoints and run.jsonl)", session->dir.path,
                 room);
@@ -120,6 +125,18 @@ void session_no_memory(const struct session *session, char *why, size_t cap)
                 nn_model_parameters(session->setup.model), need, machine);
 }
 
+/* In process, a checkpoint adds two copies of the state beyond the weights. */
+static void check_checkpoint_memory(struct session *session)
+{
+    const struct setup *setup = &session->setup;
+    const double vectors = nn_optim_vectors(&setup->optim) + (setup->stop.metric != BEST_NONE);
+    const double extra = 2 * vectors * sizeof(float) * (double)nn_model_parameters(setup->model);
+
+    if (session->args->where == WHERE_STANDALONE && session->args->standalone == 0 &&
+        setup->config.train.checkpoint_every_s > 0 && memory_of(session) + extra > memory_here())
+        session->checkpoint_obstacle = "not enough memory for a copy of the training state";
+}
+
 int session_begin(struct session *session)
 {
     struct setup *setup = &session->setup;
@@ -147,6 +164,7 @@ int session_begin(struct session *session)
     if (setup->config.cluster.kernel[0])
         progress_say(&session->progress,
                      "cluster.kernel has no effect: training does not use OpenBLAS");
+    check_checkpoint_memory(session);
     return check_room(session);
 }
 
@@ -169,8 +187,7 @@ static int write_config(struct session *session)
                            config ? session->dir.why : "not enough memory for config.json");
 }
 
-/* Appends the command that goes on with this run, at the same place. */
-static void say_how_to_resume(const struct session *session, char *out, size_t cap)
+void session_append_resume(const struct session *session, char *out, size_t cap)
 {
     const struct args *args = session->args;
     const char *path = session->dir.path;
@@ -250,7 +267,7 @@ static void say_what_is_there(struct session *session)
                     dir->path, steps, dir->path);
     } else if (dir->resumable) {
         text_append(dir->why, sizeof dir->why, "; or resume with:");
-        say_how_to_resume(session, dir->why, sizeof dir->why);
+        session_append_resume(session, dir->why, sizeof dir->why);
     }
 }
 
@@ -315,6 +332,11 @@ int session_monitor(struct session *session)
     /* The log has the times of steps, but not those of evaluations. */
     model->seconds = fmax(model->seconds, (double)session->figures.taken_ns / 1e9);
     status_board_unlock(monitor_board(session->monitor));
+    if (session->dir.warning[0])
+        session_event(session, EVENT_WARNING_TEXT, "%s", session->dir.warning);
+    if (session->checkpoint_obstacle)
+        session_event(session, EVENT_WARNING_TEXT, "checkpoints by time are off: %s",
+                      session->checkpoint_obstacle);
     const char *reason = monitor_listen(session->monitor, why, sizeof why);
     if (reason) /* some file systems cannot hold a socket */
         session_event(session, EVENT_WARNING_TEXT,
@@ -340,6 +362,8 @@ void session_close(struct session *session)
     setup_close(&session->setup);
     free(session->replay.steps);
     session->replay.steps = NULL;
+    free(session->nodes_table);
+    session->nodes_table = NULL;
 }
 
 /* ---------- checkpoints ---------- */
@@ -385,9 +409,13 @@ void session_save(void *context, struct save *save)
 
     session->checkpoint.evaluated = save->evaluated;
     /* A checkpoint without the lines of its steps would be none to go on from. */
-    if (rundir_sync(&session->dir) < 0) {
-        save->outcome = SAVE_FAILED;
-        text_format(why, sizeof why, "run.jsonl: cannot sync to disk: %s", strerror(errno));
+    save->outcome = SAVE_FAILED;
+    if (session->write_blocker[0]) {
+        text_format(why, sizeof why, "%s", session->write_blocker);
+    } else if (rundir_sync(&session->dir) < 0) {
+        session->sync_failed = true;
+        text_format(why, sizeof why, "%s/run.jsonl: cannot sync to disk: %s", place.dir,
+                    strerror(errno));
     } else {
         save->outcome = checkpoint_write(&place, &session->checkpoint, save, why);
     }
@@ -398,8 +426,78 @@ void session_save(void *context, struct save *save)
     } else {
         rundir_message(&session->dir, why, save->why, sizeof save->why);
     }
-    if (save->outcome == SAVE_FAILED)
-        text_format(session->save_why, sizeof session->save_why, "%s", save->why);
+    rundir_message(&session->dir, save->outcome == SAVE_FAILED ? why : "", session->save_why,
+                   sizeof session->save_why);
+}
+
+/* ---------- failed writes ---------- */
+
+/* 0, or negative and the directory's `why`.  What `resume` needs comes first. */
+static int write_pending(struct session *session)
+{
+    struct rundir *dir = &session->dir;
+
+    if (session->must_write_schema &&
+        rundir_text(dir, "preprocessing.json", session->setup.schema_json) < 0)
+        return -1;
+    session->must_write_schema = false;
+    if (rundir_flush(dir) < 0 ||
+        (session->nodes_table && rundir_nodes(dir, session->nodes_table) < 0))
+        return -1;
+    free(session->nodes_table);
+    session->nodes_table = NULL;
+    return 0;
+}
+
+static const char *pause_reason(struct session *session)
+{
+    if (session->write_error[0])
+        return session->write_error;
+    return write_pending(session) < 0 ? session->dir.why : "";
+}
+
+void session_flush(struct session *session)
+{
+    char why[ACTION_TEXT_MAX];
+
+    text_format(why, sizeof why, "%s", pause_reason(session));
+    if (session->is_paused == (why[0] != '\0'))
+        return;
+    session->is_paused = !session->is_paused;
+    struct status_model *model = status_board_lock(monitor_board(session->monitor));
+
+    text_format(model->write_error, sizeof model->write_error, "%s", why);
+    status_board_unlock(monitor_board(session->monitor));
+    if (session->is_paused)
+        session_event(session, EVENT_PAUSED,
+                      "step=%" PRIu64 " reason=\"%s\" hint=\"free space or fix the error, and the "
+                      "run continues by itself\"",
+                      session->logged_steps, why);
+    else
+        session_event(session, EVENT_RESUMED, "step=%" PRIu64 " reason=writable",
+                      session->logged_steps);
+}
+
+void session_prepare_write(struct session *session, uint64_t steps)
+{
+    struct rundir *dir = &session->dir;
+
+    write_pending(session);
+    /* After a failed sync the kernel may have dropped lines that it had accepted. */
+    if (session->sync_failed && !dir->failed && rundir_read_log(dir, steps).steps < steps) {
+        text_format(dir->why, sizeof dir->why, "%s/run.jsonl: the file system has lost lines",
+                    dir->path);
+        dir->failed = true;
+    }
+    session->sync_failed = false;
+    text_format(session->write_blocker, sizeof session->write_blocker, "%s",
+                dir->failed || dir->steps.error || session->must_write_schema ? dir->why : "");
+}
+
+void session_on_written(struct session *session, const char *why)
+{
+    text_format(session->write_error, sizeof session->write_error, "%s", why);
+    session_flush(session);
 }
 
 /* ---------- while it runs ---------- */
@@ -423,6 +521,7 @@ void session_record(struct session *session, const struct record *record, uint64
         session->figures.taken_ns += record->taken_ns;
         session->figures.samples += record->samples;
         session->figures.loss = record->loss;
+        session->logged_steps = record->step + 1;
         rundir_step(&session->dir, record);
     } else if (record->kind == RECORD_EVAL) {
         session->figures.taken_ns += record->taken_ns;
@@ -430,6 +529,9 @@ void session_record(struct session *session, const struct record *record, uint64
         log_eval(session, record);
     } else if (record->kind == RECORD_SAVE) {
         note_state(session, record->step);
+        session_prepare_write(session, record->step);
+    } else if (record->kind == RECORD_SAVED) {
+        session_on_written(session, session->save_why);
     } else if (record->kind == RECORD_SCORES) {
         session_set_scores(session, &record->scores);
     } else if (record->kind == RECORD_POSITION) {
@@ -437,7 +539,10 @@ void session_record(struct session *session, const struct record *record, uint64
         if (!session->dir.failed && rundir_cut(&session->dir, record->step, record->hash) < 0)
             session->dir.failed = true;
         session->figures.loss = session->dir.checked.loss;
+        session->logged_steps = record->step;
     }
+    if (session->dir.steps.error && !session->is_paused)
+        session_flush(session);
 }
 
 static void log_line(struct session *session, enum event_kind kind, const char *line)
@@ -467,193 +572,4 @@ void session_event(struct session *session, enum event_kind kind, const char *fo
     event_vprint(line, sizeof line, kind, format, args);
     va_end(args);
     log_line(session, kind, line);
-}
-
-static void fill_summary(const struct session *session, int code, const float *weights,
-                         uint64_t steps, struct summary *out)
-{
-    const struct setup *setup = &session->setup;
-    const double seconds = (double)session->figures.taken_ns * 1e-9;
-
-    *out = (struct summary){
-        .outcome = code == EXIT_DONE      ? "done"
-                   : code == EXIT_STOPPED ? "stopped"
-                                          : "failed",
-        .steps = steps,
-        .figures = session->figures,
-        .has_accuracy = setup->has_accuracy,
-        .strategy = setup->config.train.strategy,
-        .workers = setup->schedule.workers,
-        .sync_every = setup->is_federated ? 0 : setup->schedule.sync_every,
-        .seconds = seconds,
-        .samples_per_s = seconds > 0 ? (double)session->figures.samples / seconds : 0,
-        .nodes = session->nodes,
-    };
-    nn_weights_hash(weights, nn_model_parameters(setup->model), out->hash);
-    /* A run that keeps its best weights ends with them. */
-    if (code == EXIT_DONE && session->scores.best.step > 0) {
-        out->figures.eval = session->scores.best;
-        out->stop_metric = setup->config.train.stop_metric;
-        out->stopped_early = steps < schedule_steps(&setup->schedule);
-    }
-    if (out->figures.has_eval)
-        out->test_accuracy = (double)out->figures.eval.correct / (double)out->figures.eval_samples;
-}
-
-/* The epoch, counted from 1, after which the summary's evaluation was made. */
-static uint32_t evaluated_epoch(const struct session *session, const struct summary *summary)
-{
-    return schedule_step(&session->setup.schedule, summary->figures.eval.step - 1).epoch + 1;
-}
-
-/* A run that ends within an epoch has weights that nobody evaluated. */
-static void say_test(const struct session *session, const struct summary *summary)
-{
-    const uint64_t step = summary->figures.eval.step;
-
-    if (summary->has_accuracy)
-        printf("test accuracy %.2f %%", 100 * summary->test_accuracy);
-    else
-        printf("test loss %.6g%s%s", summary->figures.eval.loss,
-               nn_model_loss(session->setup.model) == NN_MSE ? " (mean squared error)" : "",
-               nn_schema_scales_targets(session->setup.schema) ? " in standardized units" : "");
-    if (!summary->stop_metric && step != summary->steps)
-        printf(" after epoch %u, %s %llu: the saved weights are newer",
-               evaluated_epoch(session, summary), summary->workers > 0 ? "round" : "step",
-               (unsigned long long)step);
-    printf("\n");
-}
-
-static void say_result(const struct session *session, const struct summary *summary)
-{
-    char text[SUMMARY_MAX];
-
-    if (session->args->json) {
-        struct json_writer json;
-
-        json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
-        summary_write(&json, summary);
-        json_write_end(&json);
-        return;
-    }
-    printf("%s after %llu %s in %.1f s, %.0f samples/s\n", summary->outcome,
-           (unsigned long long)summary->steps, summary->workers > 0 ? "rounds" : "steps",
-           summary->seconds, summary->samples_per_s);
-    if (summary->figures.has_eval)
-        say_test(session, summary);
-    printf("weights_xxh3 %s\n%s/model.safetensors\n", summary->hash, session->dir.path);
-    if (summary->checkpoint) {
-        text_format(text, sizeof text, "checkpoint %s; resume with:", summary->checkpoint);
-        say_how_to_resume(session, text, sizeof text);
-        printf("%s\n", text);
-    }
-    if (summary->stop_metric)
-        printf("%ssaved the weights of epoch %u, which had the best %s\n",
-               summary->stopped_early ? "stopped early: " : "", evaluated_epoch(session, summary),
-               summary->stop_metric);
-}
-
-/* Where a run that ended too early can be taken up again. */
-static const char *name_checkpoint(const struct session *session, int code,
-                                   char path[RUNDIR_PATH_MAX + CHECKPOINT_NAME_MAX])
-{
-    char name[CHECKPOINT_NAME_MAX];
-
-    if (!session->has_saved || (code != EXIT_STOPPED && code != EXIT_NODES))
-        return NULL;
-    checkpoint_name(session->saved_step, name);
-    text_format(path, RUNDIR_PATH_MAX + CHECKPOINT_NAME_MAX, "%s/%s", session->dir.path, name);
-    return path;
-}
-
-/* What is whole when the model could not be written. */
-static void say_what_is_left(struct session *session, uint64_t steps)
-{
-    char text[SUMMARY_MAX], name[CHECKPOINT_NAME_MAX];
-
-    checkpoint_name(session->saved_step, name);
-    if (session->has_saved) {
-        text_format(text, sizeof text,
-                    "the weights after step %llu were not saved; fix the write error and resume "
-                    "from %s with:",
-                    (unsigned long long)steps, name);
-        say_how_to_resume(session, text, sizeof text);
-    } else {
-        text_format(text, sizeof text,
-                    "the weights after step %llu were not saved, and there is no checkpoint%s",
-                    (unsigned long long)steps,
-                    session->setup.config.train.checkpoint_every > 0
-                        ? ""
-                        : " (see train.checkpoint_every)");
-    }
-    progress_say(&session->progress, text);
-}
-
-/* The summary has the scores of the saved weights, which may be the best and not the last. */
-static void end_monitor(struct session *session, int code, const struct summary *summary)
-{
-    struct status_model *model = status_board_lock(monitor_board(session->monitor));
-
-    model->seconds = summary->seconds;
-    model->samples = summary->seconds * summary->samples_per_s;
-    if (summary->figures.has_eval)
-        model->test_loss = summary->figures.eval.loss;
-    if (summary->figures.has_eval && summary->has_accuracy)
-        model->test_accuracy = summary->test_accuracy;
-    status_board_unlock(monitor_board(session->monitor));
-    monitor_end(session->monitor, code);
-}
-
-int session_end(struct session *session, int code, const char *why, const float *weights,
-                uint64_t steps)
-{
-    struct rundir *dir = &session->dir;
-    struct summary summary;
-    bool saved;
-    struct json_writer json;
-    char path[RUNDIR_PATH_MAX + CHECKPOINT_NAME_MAX];
-
-    if (session->progress.open_line)
-        progress_say(&session->progress, "");
-    if (code != EXIT_DONE)
-        fprintf(stderr, "gradwire-coordinator: %s\n", why);
-    if (code == EXIT_NOT_STARTED ||
-        (steps == 0 && !session->has_saved && (code == EXIT_STOPPED || code == EXIT_NODES))) {
-        if (code != EXIT_STOPPED)
-            dir->logs = 0; /* they may say why */
-        rundir_discard(dir);
-        return code;
-    }
-    if (session->save_why[0] && !dir->failed) {
-        /* The disk that had no room for a checkpoint has none for a model. */
-        dir->failed = true;
-        text_format(dir->why, sizeof dir->why, "%s", session->save_why);
-    }
-    fill_summary(session, code, weights, steps, &summary);
-    json_write_begin(&json, NULL, JSON_LAYOUT_LINES);
-    summary_write(&json, &summary);
-    json_write_end(&json);
-    if (summary.stopped_early) {
-        session_event(session, EVENT_STOPPED_EARLY,
-                      "step=%llu metric=%s patience=%u best_step=%llu", (unsigned long long)steps,
-                      summary.stop_metric, session->setup.stop.patience,
-                      (unsigned long long)summary.figures.eval.step);
-    }
-    saved =
-        !dir->failed && rundir_model(dir, session->setup.model, weights, session->setup.schema_json,
-                                     summary.stop_metric ? summary.figures.eval.step : steps) == 0;
-    if (saved && rundir_text(dir, "summary.json", json.text) == 0)
-        end_monitor(session, code, &summary);
-    rundir_close(dir);
-    process_defer_stop(NULL); /* what there is to save is saved */
-    if (dir->failed) {
-        if (strcmp(dir->why, why) != 0)
-            fprintf(stderr, "gradwire-coordinator: %s\n", dir->why);
-        if (!saved)
-            say_what_is_left(session, steps);
-        return code == EXIT_DONE || code == EXIT_STOPPED ? EXIT_OTHER : code;
-    }
-    summary.checkpoint = name_checkpoint(session, code, path);
-    say_result(session, &summary);
-    return code;
 }

@@ -3,7 +3,7 @@
 #define COORDINATOR_SESSION_H
 
 /* One `train` or `resume` from the command line to the exit code, whoever computes: setup, run
- * directory, progress, checkpoints, and the files that are written at the end. */
+ * directory, progress, checkpoints, and pauses while the directory cannot be written. */
 
 #include <coordinator/launch/args.h>
 #include <coordinator/run/monitor.h>
@@ -38,7 +38,16 @@ struct session {
     char config_path[RUNDIR_PATH_MAX + 16]; /* `resume`: DIR/config.json */
     bool has_saved;                         /* there is a checkpoint ... */
     uint64_t saved_step;                    /* ... of so many steps */
-    char save_why[CHECKPOINT_WHY_MAX];      /* why one could not be written; "": none so far */
+    const char *checkpoint_obstacle;        /* why there are none by time; NULL: no reason */
+    uint64_t logged_steps;
+
+    bool is_paused; /* a write has failed, and has not been repeated with success */
+    bool must_write_schema;
+    char *nodes_table;                    /* nodes.csv, until it is written */
+    char write_error[CHECKPOINT_WHY_MAX]; /* of the last checkpoint or result; "": none */
+    /* The compute thread's, from session_prepare_write until session_on_written. */
+    char write_blocker[CHECKPOINT_WHY_MAX], save_why[CHECKPOINT_WHY_MAX];
+    bool sync_failed;
 };
 
 /* 0 or an exit code, said on stderr. */
@@ -77,9 +86,17 @@ session_event(struct session *session, enum event_kind kind, const char *format,
  * session_record heard of it (a RECORD_SAVE) is how the run stands then. */
 void session_save(void *context, struct save *save);
 
-/* Writes what the run leaves behind and says the result.  `code` and `why` are how it ended;
- * returns the exit code, which is another when writing fails. */
-int session_end(struct session *session, int code, const char *why, const float *weights,
-                uint64_t steps);
+/* Before a checkpoint or the result is written: sets `write_blocker` unless the directory holds all
+ * that these depend on, such as the lines of their `steps` steps. */
+void session_prepare_write(struct session *session, uint64_t steps);
+
+/* After that attempt; `why` is "" if it succeeded. */
+void session_on_written(struct session *session, const char *why);
+
+/* Tries again to write what is pending, and sets `is_paused`. */
+void session_flush(struct session *session);
+
+/* Appends the command that resumes this run, at the same place. */
+void session_append_resume(const struct session *session, char *out, size_t cap);
 
 #endif

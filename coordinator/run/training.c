@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/federated/federation.h>
+#include <coordinator/run/ending.h>
 #include <coordinator/run/template.h>
 #include <train/optimizers.h>
 
@@ -16,6 +17,7 @@ struct training {
     struct lifecycle *life;
     const struct roster *roster;
     struct driver driver;
+    struct ending ending;
     struct checkpoint_figures earlier; /* of the processes before this one */
     pid_t pids[STANDALONE_MAX];        /* for nodes.csv: the children may be gone by then */
 };
@@ -49,9 +51,13 @@ static void write_nodes(const struct training *training)
     for (size_t i = 0; i < training->roster->rows_count; i++)
         write_node(table, training, &training->roster->rows[i]);
     const bool failed = ferror(table);
-    if (fclose(table) == 0 && !failed)
-        rundir_nodes(&training->session->dir, text);
-    free(text);
+    if (fclose(table) != 0 || failed) {
+        free(text);
+        return;
+    }
+    free(training->session->nodes_table);
+    training->session->nodes_table = text;
+    session_flush(training->session);
 }
 
 /* How the network was, in numbers, for events.log. */
@@ -68,19 +74,26 @@ static void note_network(const struct training *training)
                   host_garbage(training->driver.host));
 }
 
-static void count_bytes(void *context, uint64_t now_ns)
+static void count_bytes(const struct training *training)
 {
-    const struct training *training = context;
     const struct roster *roster = training->roster;
     const struct rdt_stats stats = driver_stats(&training->driver);
     const uint64_t retransmitted = stats.payload_retransmitted + roster->bytes_retransmitted;
     struct checkpoint_figures *figures = &training->session->figures;
 
-    (void)now_ns;
     figures->exchange_bytes = training->earlier.exchange_bytes + roster->exchange_bytes;
     figures->bytes_sent = training->earlier.bytes_sent + stats.bytes_sent + roster->bytes_sent;
     figures->bytes_retransmitted = training->earlier.bytes_retransmitted + retransmitted;
     training->session->progress.retransmitted = retransmitted;
+}
+
+static void on_turn(void *context, uint64_t now_ns)
+{
+    const struct training *training = context;
+
+    (void)now_ns;
+    count_bytes(training);
+    session_flush(training->session);
 }
 
 static void on_event(void *context, const struct event *event)
@@ -98,27 +111,58 @@ static void keep_schema(const struct training *training)
 
     setup->schema_json = strdup(federation_schema(training->federation));
     session->checkpoint.train = template_digest(setup);
+    session->must_write_schema = setup->schema_json != NULL;
     if (setup->schema_json)
-        rundir_text(&session->dir, "preprocessing.json", setup->schema_json);
+        session_flush(session);
     else
         lifecycle_fail(training->life, EXIT_OTHER, "not enough memory for the preprocessing");
 }
 
+/* When the job has ended. */
+static void take_result(struct training *training, int code)
+{
+    struct result *result = &training->ending.result;
+    const struct coord *coord = training->coord;
+
+    result->code = code;
+    result->weights = coord ? coord_result(coord) : federation_weights(training->federation);
+    result->steps = coord ? coord_steps(coord) : federation_steps(training->federation);
+    if (training->driver.host) {
+        count_bytes(training);
+        training->session->nodes = (uint32_t)training->roster->rows_count;
+    }
+}
+
 static void on_record(void *context, const struct record *record, uint64_t now_ns)
 {
-    const struct training *training = context;
-    const struct rundir *dir = &training->session->dir;
+    struct training *training = context;
 
     if (record->kind == RECORD_STEP && training->federation &&
         !training->session->setup.schema_json)
         keep_schema(training);
     if (record->kind == RECORD_SAVE)
-        count_bytes(context, now_ns);
+        count_bytes(training);
+    if (record->kind == RECORD_RESULT)
+        take_result(training, (int)training->life->code);
     session_record(training->session, record, now_ns);
     if (record->kind == RECORD_MEMBERS)
         write_nodes(training);
-    if (dir->failed)
-        lifecycle_fail(training->driver.life, EXIT_OTHER, dir->why);
+    ending_on_record(&training->ending, record);
+}
+
+static void step(void *context, const struct input *input, uint64_t now_ns, struct actions *out)
+{
+    ending_step(&((struct training *)context)->ending, input, now_ns, out);
+}
+
+static void run_task(void *context, void *task)
+{
+    struct training *training = context;
+
+    if (task == &training->ending.result)
+        result_write(task, training->session);
+    else
+        lifecycle_run(training->life, task);
 }
 
 static int open_federation(struct training *training, const struct coord_config *run)
@@ -173,6 +217,9 @@ static int open_coord(struct training *training, struct remote_config *remote)
         .save = session_save,
         .save_context = session,
         .save_every = setup->config.train.checkpoint_every,
+        .save_every_ns = session->checkpoint_obstacle
+                             ? 0
+                             : (uint64_t)(setup->config.train.checkpoint_every_s * 1e9),
         .step = start->step,
         .scores = session->scores,
         .start_weights = start->weights,
@@ -216,6 +263,11 @@ static int start(struct training *training, struct remote_config *config, struct
         session_no_memory(session, why, RUNDIR_WHY_MAX);
         return EXIT_OTHER;
     }
+    training->life->config.defers_goodbye = true;
+    training->ending.session = session;
+    training->ending.life = training->life;
+    training->ending.nodes_can_keep_state =
+        training->coord && session->args->where != WHERE_STANDALONE;
     training->driver = (struct driver){.life = training->life,
                                        .config = config,
                                        .nodes = nodes,
@@ -229,7 +281,9 @@ static int start(struct training *training, struct remote_config *config, struct
                                        .context = training,
                                        .on_event = on_event,
                                        .on_record = on_record,
-                                       .on_turn = count_bytes};
+                                       .on_turn = on_turn,
+                                       .step = step,
+                                       .run = run_task};
     session->dir.logs = nodes->count;
     return driver_open(&training->driver, why, RUNDIR_WHY_MAX);
 }
@@ -245,22 +299,20 @@ int training_run(struct session *session, struct remote_config *config, struct s
     if (code == 0)
         code = driver_run(&training.driver, why);
     if (training.driver.host) {
-        count_bytes(&training, 0);
         note_network(&training);
-        session->nodes = (uint32_t)training.roster->rows_count;
         write_nodes(&training);
     }
-    if (training.coord && training.driver.life->phase > LIFECYCLE_GATHER) {
-        code = session_end(session, code, why, coord_result(training.coord),
-                           coord_steps(training.coord));
-    } else if (training.federation && training.life->phase > LIFECYCLE_GATHER) {
-        code = session_end(session, code, why, federation_weights(training.federation),
-                           federation_steps(training.federation));
+    const bool has_job = training.life && training.life->phase > LIFECYCLE_GATHER;
+
+    if (has_job)
+        take_result(&training, code);
+    driver_close(&training.driver); /* also waits for a write in progress */
+    if (has_job) {
+        code = result_report(&training.ending.result, session, why);
     } else {
         fprintf(stderr, "gradwire-coordinator: %s\n", why);
         rundir_discard(&session->dir);
     }
-    driver_close(&training.driver);
     coord_free(training.coord);
     federation_free(training.federation);
     return code;

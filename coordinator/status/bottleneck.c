@@ -300,7 +300,11 @@ static bool explain_health(const struct status_model *model, struct bottleneck *
     const struct outlier silent = worst_by(model, age_s), full = worst_by(model, memory_shortage);
     const size_t cap = sizeof out->text;
 
-    if (model->state == RUN_GATHERING || model->state == RUN_WAITING) {
+    if (model->state == RUN_PAUSED) {
+        text_format(blame(out, "disk", NULL), cap,
+                    "The run is paused until the coordinator can write again: %s.",
+                    model->write_error);
+    } else if (model->state == RUN_GATHERING || model->state == RUN_WAITING) {
         text_format(blame(out, "nodes", NULL), cap,
                     "Too few nodes are ready (%u needed); start gradwire-node, or check one that "
                     "does not join with --doctor.",

@@ -139,8 +139,9 @@ static json_t *bottleneck_json(const struct status_model *model)
 
 json_t *status_document(const struct status_model *model, unsigned parts)
 {
-    static const char *const states[] = {"gathering", "running", "waiting", "stopping",
-                                         "done",      "stopped", "failed",  "interrupted"};
+    static const char *const states[] = {"gathering", "running",  "waiting",
+                                         "paused",    "stopping", "done",
+                                         "stopped",   "failed",   "interrupted"};
     const struct time_split split = split_of_run(model);
     json_t *out = json_object(), *nodes = json_array();
     const struct {

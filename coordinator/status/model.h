@@ -20,6 +20,7 @@ enum run_state {
     RUN_GATHERING,
     RUN_RUNNING,
     RUN_WAITING,
+    RUN_PAUSED,
     RUN_STOPPING,
     RUN_DONE, /* from here on, it has ended */
     RUN_STOPPED,
@@ -53,6 +54,7 @@ struct status_model {
     bool nodes_hold_work; /* a resumed run has not yet learned which nodes have its newest steps */
     char name[STATUS_NAME_MAX], strategy[BODY_NAME_MAX];
     enum run_state state;
+    char write_error[ACTION_TEXT_MAX]; /* why the run is paused; "": it is not */
     uint32_t pid, nodes_needed;
     uint64_t step, departures;
     double time, seconds, samples, steps, epoch, epochs;

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/store/run_log.h>
 
-#include <cluster/util/json_writer.h>
 #include <coordinator/store/json_reader.h>
 
 #include <string.h>
@@ -29,21 +28,19 @@ static void write_note(struct json_writer *json, const struct step_note *note)
         json_write_text(json, "segment", mode->reset ? "reset" : "keep");
 }
 
-void run_log_write(FILE *file, const struct record *record)
+void run_log_format(struct json_writer *json, const struct record *record)
 {
-    struct json_writer json;
-
-    json_write_begin(&json, file, JSON_LAYOUT_COMPACT);
-    json_write_uint(&json, "step", record->step);
-    json_write_uint(&json, "epoch", record->epoch);
-    json_write_real(&json, "loss", record->loss, 17);
-    json_write_uint(&json, "samples", record->samples);
-    json_write_text(&json, "weights_xxh3", record->hash);
-    json_write_uint(&json, "nodes", record->nodes);
+    json_write_begin(json, NULL, JSON_LAYOUT_COMPACT);
+    json_write_uint(json, "step", record->step);
+    json_write_uint(json, "epoch", record->epoch);
+    json_write_real(json, "loss", record->loss, 17);
+    json_write_uint(json, "samples", record->samples);
+    json_write_text(json, "weights_xxh3", record->hash);
+    json_write_uint(json, "nodes", record->nodes);
     if (record->note.mode.exchange != EXCHANGE_ALL_REDUCE)
-        write_note(&json, &record->note);
-    json_write_fixed(&json, "seconds", (double)record->taken_ns * 1e-9, 6);
-    json_write_end(&json);
+        write_note(json, &record->note);
+    json_write_fixed(json, "seconds", (double)record->taken_ns * 1e-9, 6);
+    json_write_end(json);
 }
 
 static uint16_t read_optional(struct json_reader *json, const char *key, uint16_t max,

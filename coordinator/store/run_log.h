@@ -4,10 +4,12 @@
 
 /* The lines of run.jsonl; see docs/reference/run-directory.md. */
 
+#include <cluster/util/json_writer.h>
 #include <coordinator/job/record.h>
 #include <stdio.h>
 
-void run_log_write(FILE *file, const struct record *record);
+/* The line is in `json->text`. */
+void run_log_format(struct json_writer *json, const struct record *record);
 
 /* A reader.  Set `file`, which the caller opens and closes, and zero the rest. */
 struct run_log {

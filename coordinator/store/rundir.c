@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/store/rundir.h>
 
+#include <cluster/runtime/event.h>
 #include <cluster/util/text.h>
 #include <coordinator/store/run_log.h>
 #include <coordinator/store/text_file.h>
@@ -24,6 +25,10 @@ enum { FILE_MAX = RUNDIR_PATH_MAX + 64, NAME_BYTES = 256 };
 static const char *const files[] = {"run.jsonl",          "events.log",   "config.json",
                                     "nodes.csv",          "summary.json", "model.safetensors",
                                     "preprocessing.json", "status.json",  "control.sock"};
+/* The last line of events.log after rundir_abandon. */
+static const char abandoned[] =
+    "abandoned reason=\"no step was completed; a new run in this directory replaces the logs\"";
+
 enum { FILES = sizeof files / sizeof *files };
 
 void rundir_message(const struct rundir *dir, const char *message, char *out, size_t cap)
@@ -37,14 +42,19 @@ void rundir_message(const struct rundir *dir, const char *message, char *out, si
         text_format(out, cap, "%s", message);
 }
 
-static void fail(struct rundir *dir, const char *what, const char *path)
+static void explain(const struct rundir *dir, const char *what, const char *path,
+                    char why[RUNDIR_WHY_MAX])
 {
     char message[RUNDIR_WHY_MAX];
 
     text_format(message, sizeof message, "%s: cannot %s: %s", path, what, strerror(errno));
+    rundir_message(dir, message, why, RUNDIR_WHY_MAX);
+}
+
+static void fail(struct rundir *dir, const char *what, const char *path)
+{
     if (!dir->failed)
-        rundir_message(dir, message, dir->why, sizeof dir->why);
-    dir->failed = true;
+        explain(dir, what, path, dir->why);
 }
 
 static void name_directory(struct rundir *dir, const char *config_path)
@@ -106,6 +116,29 @@ static bool is_checkpoint(const char *name)
     return strncmp(name, "ckpt-", 5) == 0 && name[5] >= '0' && name[5] <= '9';
 }
 
+static bool is_abandoned(int dir)
+{
+    FILE *file = text_file_open(dir, "events.log");
+    char last[sizeof abandoned]; /* with a newline instead of the NUL */
+
+    if (!file)
+        return false;
+    const bool ends_so = fseek(file, -(long)sizeof last, SEEK_END) == 0 &&
+                         fread(last, sizeof last, 1, file) == 1 &&
+                         memcmp(last, abandoned, sizeof last - 1) == 0;
+
+    fclose(file);
+    return ends_so;
+}
+
+static void remove_logs(DIR *entries)
+{
+    rewinddir(entries);
+    for (const struct dirent *at; (at = readdir(entries));)
+        if (is_node_log(at->d_name) || strcmp(at->d_name, "events.log") == 0)
+            unlinkat(dirfd(entries), at->d_name, 0);
+}
+
 /* 0: a run may be written there. */
 static int check_free(struct rundir *dir)
 {
@@ -123,6 +156,8 @@ static int check_free(struct rundir *dir)
             fail(dir, "read", dir->path);
         return RUNDIR_FAILED;
     }
+    const bool replaces_logs = is_abandoned(dirfd(entries));
+
     for (const struct dirent *at; (at = readdir(entries));) {
         const char *entry = at->d_name;
         const size_t len = strlen(entry);
@@ -131,11 +166,15 @@ static int check_free(struct rundir *dir)
         text_format(name, sizeof name, "%.*s", (int)(temporary ? len - 4 : len), entry);
         if (bit_of(name) == 0 && !is_checkpoint(entry) && !is_node_log(entry))
             continue;
+        if (replaces_logs && (is_node_log(entry) || strcmp(entry, "events.log") == 0))
+            continue;
         found |= bit_of(entry);
         has_checkpoint |= is_checkpoint(entry) && !temporary;
         if (!first[0] || strcmp(entry, first) < 0)
             text_format(first, sizeof first, "%s", entry);
     }
+    if (replaces_logs && !first[0])
+        remove_logs(entries);
     closedir(entries);
     if (!first[0])
         return 0;
@@ -148,25 +187,27 @@ static int check_free(struct rundir *dir)
 /* ---------- opening ---------- */
 
 /* Nothing but a file: a FIFO would be waited for. */
-static FILE *open_log(struct rundir *dir, const char *name, int flags)
+static bool open_log(struct rundir *dir, struct log_file *log, const char *name, int flags)
 {
-    const char *mode = flags & O_EXCL ? "w+" : flags & O_APPEND ? "a" : "r+";
     char path[FILE_MAX];
     struct stat status;
-    FILE *file = NULL;
     int fd;
 
     text_format(path, sizeof path, "%s/%s", dir->path, name);
     fd = open(path, flags | O_NONBLOCK | O_CLOEXEC, 0666);
     if (fd >= 0 && (flags & O_EXCL))
         dir->made |= bit_of(name);
-    if (fd >= 0 ? fstat(fd, &status) == 0 && !S_ISREG(status.st_mode) : errno == ENXIO)
+    const bool is_open = fd >= 0 && fstat(fd, &status) == 0;
+
+    if (is_open ? !S_ISREG(status.st_mode) : errno == ENXIO)
         text_format(dir->why, sizeof dir->why, "%s: not a regular file", path);
-    else if (fd < 0 || !(file = fdopen(fd, mode)))
+    else if (!is_open)
         fail(dir, flags & O_CREAT ? "write" : "open", path);
-    if (fd >= 0 && !file)
+    else
+        log_file_init(log, fd, status.st_size);
+    if (fd >= 0 && !log->is_open)
         close(fd);
-    return file;
+    return log->is_open;
 }
 
 static void open_handle(struct rundir *dir)
@@ -194,11 +235,19 @@ static void close_handle(struct rundir *dir)
 }
 
 /* `status` tests the lock by sharing it for a moment, which must not keep a run from starting. */
-static bool take_lock(int fd)
+static bool take_lock(struct rundir *dir)
 {
     enum { PAUSE_MS = 10, PAUSES_MAX = 500 };
+    const int fd = dir->steps.fd;
 
     for (int i = 0; flock(fd, LOCK_EX | LOCK_NB) < 0; i++) {
+        if (errno != EWOULDBLOCK) {
+            text_format(dir->warning, sizeof dir->warning,
+                        "cannot lock run.jsonl: %s; make sure that no other coordinator uses this "
+                        "run directory",
+                        strerror(errno));
+            return true;
+        }
         if (i == PAUSES_MAX || flock(fd, LOCK_SH | LOCK_NB) < 0)
             return false;
         flock(fd, LOCK_UN);
@@ -210,18 +259,19 @@ static bool take_lock(int fd)
 /* 0 or a code; then nothing is open. */
 static int open_logs(struct rundir *dir, int steps_flags, int events_flags)
 {
+    int err = RUNDIR_FAILED;
+
     open_handle(dir);
-    dir->steps = open_log(dir, "run.jsonl", steps_flags);
-    if (dir->steps && !take_lock(fileno(dir->steps))) {
+    if (open_log(dir, &dir->steps, "run.jsonl", steps_flags) && !take_lock(dir)) {
         text_format(dir->why, sizeof dir->why, "%s: in use by another process", dir->path);
-        rundir_close(dir);
-        return RUNDIR_BUSY;
-    }
-    dir->events = dir->steps ? open_log(dir, "events.log", events_flags) : NULL;
-    if (dir->events)
+        err = RUNDIR_BUSY;
+    } else if (dir->steps.is_open && open_log(dir, &dir->events, "events.log", events_flags)) {
+        /* Its last writer may have added lines before it released the lock. */
+        dir->steps.len = lseek(dir->steps.fd, 0, SEEK_END);
         return 0;
+    }
     rundir_close(dir);
-    return RUNDIR_FAILED;
+    return err;
 }
 
 static int take_path(struct rundir *dir, const char *path)
@@ -268,22 +318,10 @@ int rundir_make(const char *path)
 
 int rundir_reopen(struct rundir *dir, const char *path)
 {
-    int err;
-
     memset(dir, 0, sizeof *dir);
     if (take_path(dir, path) < 0)
         return RUNDIR_FAILED;
-    err = open_logs(dir, O_RDWR, O_WRONLY | O_CREAT | O_APPEND);
-    if (err == 0 && (fseek(dir->events, 0, SEEK_END) < 0 || fseek(dir->steps, 0, SEEK_END) < 0)) {
-        fail(dir, "read", dir->path);
-        rundir_close(dir);
-        return RUNDIR_FAILED;
-    }
-    if (err == 0) {
-        dir->events_len = ftell(dir->events);
-        dir->steps_len = ftell(dir->steps);
-    }
-    return err;
+    return open_logs(dir, O_RDWR, O_WRONLY | O_CREAT | O_APPEND);
 }
 
 static int bad_log(struct rundir *dir, uint64_t line, const char *what)
@@ -298,8 +336,8 @@ int rundir_fits(struct rundir *dir, uint64_t steps, const char *hash)
 
     if (log.steps < steps)
         return bad_log(dir, log.steps + 1,
-                       feof(dir->steps) ? "the log ends before the checkpoint's step"
-                                        : "invalid or out-of-order step record");
+                       log.is_last ? "the log ends before the checkpoint's step"
+                                   : "invalid or out-of-order step record");
     if (steps > 0 && log.hash != strtoull(hash, NULL, 16))
         return bad_log(dir, steps, "weights_xxh3 does not match the checkpoint");
     return 0;
@@ -307,10 +345,11 @@ int rundir_fits(struct rundir *dir, uint64_t steps, const char *hash)
 
 struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max)
 {
-    struct run_log reader = {.file = dir->steps};
+    struct run_log reader = {.file = log_file_reader(&dir->steps)};
     struct rundir_log log = {.steps = 0};
 
-    rewind(dir->steps);
+    if (!reader.file)
+        return log;
     while (log.steps < steps_max && run_log_next(&reader) == RUN_LOG_STEP) {
         log.steps++;
         log.mode = reader.last.note.mode;
@@ -318,7 +357,10 @@ struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max)
         log.previous_hash = log.hash;
         log.hash = reader.last.hash;
         log.loss = reader.last.loss;
+        log.len = ftello(reader.file);
     }
+    log.is_last = feof(reader.file);
+    fclose(reader.file);
     return log;
 }
 
@@ -334,21 +376,14 @@ int rundir_cut(struct rundir *dir, uint64_t steps, const char *hash)
 {
     if (rundir_fits(dir, steps, hash) < 0)
         return RUNDIR_FAILED;
-    dir->steps_len = ftell(dir->steps);
-    if (dir->steps_len < 0 || ftruncate(fileno(dir->steps), dir->steps_len) < 0 ||
-        fseek(dir->steps, dir->steps_len, SEEK_SET) < 0)
-        return bad_log(dir, steps, strerror(errno));
+    log_file_cut(&dir->steps, dir->checked.len);
     return 0;
 }
 
 void rundir_close(struct rundir *dir)
 {
-    if (dir->steps && fclose(dir->steps) != 0)
-        fail(dir, "write", "run.jsonl");
-    if (dir->events && fclose(dir->events) != 0)
-        fail(dir, "write", "events.log");
-    dir->steps = NULL;
-    dir->events = NULL;
+    log_file_close(&dir->steps);
+    log_file_close(&dir->events);
     if (dir->handle)
         close_handle(dir);
 }
@@ -374,44 +409,73 @@ void rundir_discard(struct rundir *dir)
     dir->made_dir = false;
 }
 
-/* Ends a line.  One that did not reach the disk whole is taken back. */
-static void end_line(struct rundir *dir, FILE *file, long *whole, const char *name)
+void rundir_abandon(struct rundir *dir)
 {
-    if (fflush(file) == 0) {
-        *whole = ftell(file);
-        return;
+    if (dir->made) {
+        rundir_event(dir, abandoned);
+        dir->made &= ~bit_of("events.log");
+        dir->logs = 0;
     }
-    fail(dir, "write", name);
-    if (ftruncate(fileno(file), *whole) < 0)
-        text_append(dir->why, sizeof dir->why, "; the last line is incomplete");
+    rundir_discard(dir);
+}
+
+bool rundir_is_deleted(const struct rundir *dir)
+{
+    struct stat status;
+
+    return stat(dir->stable_path, &status) == 0 && status.st_nlink == 0;
 }
 
 void rundir_step(struct rundir *dir, const struct record *record)
 {
-    if (dir->failed)
+    struct json_writer json;
+
+    run_log_format(&json, record);
+    if (dir->failed || log_file_append(&dir->steps, json.text))
         return;
-    run_log_write(dir->steps, record);
-    end_line(dir, dir->steps, &dir->steps_len, "run.jsonl");
+    text_format(dir->why, sizeof dir->why, "%s/run.jsonl: not enough memory for unwritten lines",
+                dir->path);
+    dir->failed = true;
 }
 
 void rundir_event(struct rundir *dir, const char *text)
 {
     struct timespec now;
     struct tm tm;
-    char stamp[32];
+    char stamp[32], line[sizeof stamp + EVENT_LINE_MAX + 8];
 
-    if (dir->failed || !dir->events)
+    if (!dir->events.is_open)
         return;
     clock_gettime(CLOCK_REALTIME, &now);
     gmtime_r(&now.tv_sec, &tm);
     strftime(stamp, sizeof stamp, "%Y-%m-%dT%H:%M:%S", &tm);
-    fprintf(dir->events, "%s.%03ldZ %s\n", stamp, now.tv_nsec / 1000000, text);
-    end_line(dir, dir->events, &dir->events_len, "events.log");
+    snprintf(line, sizeof line, "%s.%03dZ %.*s\n", stamp, (int)(now.tv_nsec / 1000000 % 1000),
+             EVENT_LINE_MAX - 1, text);
+    log_file_append(&dir->events, line); /* an event is not worth ending the run for */
+}
+
+static bool flush(struct rundir *dir, struct log_file *log, const char *name)
+{
+    char path[FILE_MAX];
+
+    if (log_file_flush(log))
+        return true;
+    text_format(path, sizeof path, "%s/%s", dir->stable_path, name);
+    errno = log->error;
+    fail(dir, "write", path);
+    return false;
+}
+
+int rundir_flush(struct rundir *dir)
+{
+    return flush(dir, &dir->steps, "run.jsonl") && flush(dir, &dir->events, "events.log")
+               ? 0
+               : RUNDIR_FAILED;
 }
 
 int rundir_sync(const struct rundir *dir)
 {
-    return fdatasync(fileno(dir->steps));
+    return fdatasync(dir->steps.fd);
 }
 
 static int write_text(struct rundir *dir, const char *name, const char *text, bool durable)
@@ -438,8 +502,8 @@ int rundir_nodes(struct rundir *dir, const char *table)
     return write_text(dir, "nodes.csv", table, false);
 }
 
-int rundir_model(struct rundir *dir, const struct nn_model *model, const float *weights,
-                 const char *schema_json, uint64_t steps)
+int rundir_model(const struct rundir *dir, const struct nn_model *model, const float *weights,
+                 const char *schema_json, uint64_t steps, char why[RUNDIR_WHY_MAX])
 {
     char path[FILE_MAX], text[32], hash[COMMIT_HASH_TEXT];
     const char *const metadata[] = {
@@ -451,8 +515,17 @@ int rundir_model(struct rundir *dir, const struct nn_model *model, const float *
     nn_weights_hash(weights, nn_model_parameters(model), hash);
     if (nn_safetensors_write(path, model, weights, metadata, &error) == 0)
         return 0;
-    if (!dir->failed)
-        rundir_message(dir, error.text, dir->why, sizeof dir->why);
-    dir->failed = true;
+    rundir_message(dir, error.text, why, RUNDIR_WHY_MAX);
+    return -1;
+}
+
+int rundir_summary(const struct rundir *dir, const char *text, char why[RUNDIR_WHY_MAX])
+{
+    char path[FILE_MAX];
+
+    text_format(path, sizeof path, "%s/summary.json", dir->stable_path);
+    if (text_file_replace(AT_FDCWD, path, text, true))
+        return 0;
+    explain(dir, "write", path, why);
     return -1;
 }

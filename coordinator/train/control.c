@@ -124,7 +124,8 @@ static bool has_checkpoint(struct coord *coord)
 
     if (!coord->config.save || coord->saved_step == at->step)
         return true;
-    if (!has_snapshot_with_workers(coord))
+    if (!has_snapshot_with_workers(coord) ||
+        save_clock_backs_off(&coord->save_clock, coord->life.members.now))
         return false;
     coord->saved_step = at->step;
     coord->save =
@@ -135,10 +136,41 @@ static bool has_checkpoint(struct coord *coord)
                       .workers = coord->snapshot.workers,
                       .best = best_state_of(&at->scores),
                       .best_weights = at->scores.best.step > 0 ? state + best_offset(coord) : NULL};
-    lifecycle_record(&coord->life,
-                     (struct record){.kind = RECORD_SAVE, .step = at->step, .scores = at->scores});
-    lifecycle_compute(&coord->life, &coord->save);
+    save_begin(&coord->save, &coord->save_clock, &coord->life, &at->scores);
     return true;
+}
+
+/* A checkpoint by time waits for the next snapshot, so that it adds no pause of its own. */
+static bool is_checkpoint_due(const struct coord *coord)
+{
+    const struct coord_config *config = &coord->config;
+    const struct snapshot *snapshot = &coord->snapshot;
+    const uint64_t step = coord->journal.position.step, now = coord->life.members.now;
+    const uint32_t workers = stateful_workers(coord);
+    /* An adaptive run fetches its workers only for checkpoints.  In units of a snapshot: */
+    const size_t extra = workers > 0 && coord->roster.saved_workers == 0
+                             ? 1 + workers * worker_floats(coord, workers) / (snapshot->floats + 1)
+                             : 0;
+
+    if (step == 0 || step >= schedule_steps(&config->schedule))
+        return false;
+    if (config->save_every > 0 && step % config->save_every == 0)
+        return true;
+    if (coord->life.computing)
+        return false;
+    if (config->lifecycle.in_process) /* copying the state costs less than writing it */
+        return save_clock_is_due(&coord->save_clock, now, 0);
+    return save_clock_is_due(&coord->save_clock, now, extra * snapshot->cost_ns) &&
+           (snapshot->position.step == step || snapshot_is_due(snapshot, now));
+}
+
+/* While the disk fails, the coordinator keeps a copy of the newest state, so nodes may leave. */
+static void await_disk(struct coord *coord)
+{
+    if (coord->save_clock.has_failed)
+        has_checkpoint(coord);
+    else if (!coord->config.lifecycle.in_process)
+        has_snapshot(coord);
 }
 
 static void finish(struct coord *coord, const float *state)
@@ -323,8 +355,6 @@ static void decide(struct coord *coord)
     const uint64_t steps = schedule_steps(&config->schedule);
     struct roster_node *ahead =
         journal_reconcile(&coord->journal, &coord->roster, &coord->snapshot.position);
-    const bool wants_checkpoint = config->save_every > 0 && at->step % config->save_every == 0 &&
-                                  at->step > 0 && at->step < steps;
     const bool wants_evaluation = config->test &&
                                   at->step % schedule_epoch_steps(&config->schedule) == 0 &&
                                   at->scores.last.step != at->step;
@@ -343,7 +373,9 @@ static void decide(struct coord *coord)
         release_leaving(coord);
     } else if (coord->end_code != EXIT_DONE || is_done) {
         wind_down(coord);
-    } else if (wants_checkpoint && !has_checkpoint(coord)) {
+    } else if (coord->life.is_paused || coord->save_clock.has_failed) {
+        await_disk(coord);
+    } else if (is_checkpoint_due(coord) && !has_checkpoint(coord)) {
         return;
     } else if (wants_evaluation) {
         evaluate(coord);

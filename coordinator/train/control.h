@@ -43,6 +43,7 @@ struct coord {
     uint64_t lineage;    /* of the ring's ranks; 0: none has been formed */
     uint64_t saved_step; /* of the newest checkpoint; UINT64_MAX: step 0 needs one */
     struct save save;
+    struct save_clock save_clock;
 
     enum exit_code end_code; /* EXIT_DONE unless the run was interrupted */
     char end_text[ACTION_TEXT_MAX];

@@ -93,6 +93,7 @@ static void on_start(void *job)
     actions_event(members->out, EVENT_VIEW, "view=%" PRIu64 " nodes=%" PRIu32 " reason=%s",
                   members->view, nodes, nodes > 0 ? "all-nodes-ready" : "in-process");
     coord->journal.clock_ns = coord->snapshot.taken_ns = members->now;
+    save_clock_start(&coord->save_clock, members->now);
 }
 
 static bool on_report(struct coord *coord, const struct roster_node *node,
@@ -236,7 +237,9 @@ static void on_saved(void *job)
 {
     struct coord *coord = job;
 
-    save_report(&coord->save, &coord->life, coord->end_code);
+    save_report(&coord->save, &coord->save_clock, &coord->life);
+    if (coord->save_clock.has_failed)
+        coord->saved_step = UINT64_MAX;
 }
 
 /* Nodes that are slow to halt are not waited for, provided that another has the state. */
@@ -393,6 +396,7 @@ int coord_open(struct coord **out, const struct coord_config *config)
     }
     coord->config = *config;
     coord->parameters = parameters;
+    coord->save_clock.every_ns = config->save_every_ns;
     lifecycle_init(&coord->life, &config->lifecycle, &training, coord);
     coord->life.config.nodes_hold_work = config->logged_steps > config->step;
     coord->roster.members = &coord->life.members;

@@ -44,7 +44,8 @@ struct coord_config {
     void (*save)(void *context,
                  struct save *save); /* on the compute thread; NULL: no checkpoints */
     void *save_context;
-    uint32_t save_every; /* steps; 0: only when the run stops before its end */
+    uint32_t save_every;    /* steps; 0: not by steps */
+    uint64_t save_every_ns; /* at least; 0: not by time */
 
     /* The state to start from, which is copied.  Weights NULL: the model's initial ones. */
     uint64_t step;

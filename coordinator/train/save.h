@@ -32,7 +32,26 @@ struct save {
     char why[ACTION_TEXT_MAX]; /* unless SAVE_DONE */
 };
 
-/* Logs the outcome, and ends the run if the disk failed.  end_code: why it is ending, if it is. */
-void save_report(const struct save *save, struct lifecycle *life, enum exit_code end_code);
+/* When to write.  Starts zeroed but for every_ns. */
+struct save_clock {
+    uint64_t every_ns;           /* 0: no checkpoints by time */
+    uint64_t begun_ns, ended_ns; /* of the last attempt; before any, when the run started */
+    bool has_failed;             /* the last attempt, which must be repeated */
+};
+
+void save_clock_start(struct save_clock *clock, uint64_t now_ns);
+void save_clock_end(struct save_clock *clock, uint64_t now_ns, bool has_failed);
+
+/* Whether every_ns has passed, and 100 times the cost of a checkpoint: that of the last write, plus
+ * `fetch_ns` for gathering the state. */
+bool save_clock_is_due(const struct save_clock *clock, uint64_t now_ns, uint64_t fetch_ns);
+
+/* Whether it is too soon after a failure to try again. */
+bool save_clock_backs_off(const struct save_clock *clock, uint64_t now_ns);
+
+/* Hands the save to the compute thread, and reports its outcome when it is back. */
+void save_begin(struct save *save, struct save_clock *clock, struct lifecycle *life,
+                const struct scores *scores);
+void save_report(const struct save *save, struct save_clock *clock, struct lifecycle *life);
 
 #endif

@@ -72,7 +72,8 @@ static const struct bad_config bad_configs[] = {
     {12, "\"epoch\": 1,", NULL, 12, "train.epoch",
      "closest match is train.epochs (allowed: strategy, codec, topk, reduce, epochs, batch, leaf, "
      "seed, init, "
-     "drop_last, checkpoint_every, checkpoint_keep, optimizer, stop, sync_every, workers, "
+     "drop_last, checkpoint_every, checkpoint_every_s, checkpoint_keep, optimizer, stop, "
+     "sync_every, workers, "
      "inner_state, overlap, servers, staleness, switch, outer, federated)"},
     {12, "\"epcohs\": 1,", NULL, 12, "train.epcohs", "closest match is train.epochs"},
     {12, "\"Epochs\": 1,", NULL, 12, "train.Epochs", "closest match is train.epochs"},

@@ -18,6 +18,9 @@ gradwire_test(NAME test_checkpoint SOURCES test_checkpoint.c disk_calls.c LIBS c
   LABELS coordinator)
 target_link_options(test_checkpoint PRIVATE LINKER:--wrap=open,--wrap=write,--wrap=fsync
   LINKER:--wrap=rename,--wrap=linkat,--wrap=mkdir,--wrap=unlinkat,--wrap=rmdir)
+set_source_files_properties(test_storage.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
+gradwire_test(NAME test_storage SOURCES test_storage.c LIBS coordinator_store LABELS coordinator)
+target_link_options(test_storage PRIVATE LINKER:--wrap=pwrite,--wrap=flock)
 gradwire_test(NAME test_product SOURCES test_product.c yard.c LIBS coordinator_core node_core
   LABELS coordinator TIMEOUT 300)
 gradwire_test(NAME test_product_members SOURCES test_product_members.c LIBS coordinator_core

@@ -147,9 +147,11 @@ START_TEST(run_log__released_lines_are_written_and_read)
                                   .note = released[_i].note,
                                   .taken_ns = 1500000};
     struct run_log log = open_log("", 0);
+    struct json_writer json;
     char line[512];
 
-    run_log_write(log.file, &record);
+    run_log_format(&json, &record);
+    fputs(json.text, log.file);
     rewind(log.file);
     ck_assert_pstr_eq(fgets(line, sizeof line, log.file), released[_i].line);
     rewind(log.file);

@@ -188,7 +188,7 @@ START_TEST(rundir__goes_on_behind_the_steps_that_are_kept)
     snprintf(log, sizeof log, "%s/run.jsonl", path);
     ck_assert_int_eq(rundir_open(&dir, path, "x.json"), 0);
     write_steps(&dir, 0, 5);
-    fputs("{\"step\":5,\"ep", dir.steps); /* killed in the middle of a line */
+    log_file_append(&dir.steps, "{\"step\":5,\"ep"); /* killed in the middle of a line */
     ck_assert_int_eq(rundir_reopen(&other, path), RUNDIR_BUSY);
     ck_assert_ptr_nonnull(strstr(other.why, "in use by another process"));
     rundir_event(&dir, "first");
@@ -236,21 +236,6 @@ START_TEST(rundir__discarded_it_was_never_there)
 }
 END_TEST
 
-START_TEST(rundir__full_disk_is_an_error_once)
-{
-    const struct record record = {.kind = RECORD_STEP, .hash = "x"};
-    struct rundir dir = {.path = "/dev"};
-
-    dir.steps = fopen("/dev/full", "w");
-    ck_assert_ptr_nonnull(dir.steps);
-    rundir_step(&dir, &record);
-    ck_assert(dir.failed);
-    ck_assert_ptr_nonnull(strstr(dir.why, "run.jsonl: cannot write: No space left"));
-    rundir_step(&dir, &record);
-    rundir_close(&dir);
-}
-END_TEST
-
 START_TEST(summary__one_line_or_many)
 {
     const struct summary summary = {.outcome = "done",
@@ -293,7 +278,6 @@ int main(void)
     tcase_add_test(tcase, rundir__says_what_can_be_resumed);
     tcase_add_test(tcase, rundir__goes_on_behind_the_steps_that_are_kept);
     tcase_add_test(tcase, rundir__discarded_it_was_never_there);
-    tcase_add_test(tcase, rundir__full_disk_is_an_error_once);
     tcase_add_test(tcase, summary__one_line_or_many);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

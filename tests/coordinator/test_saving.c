@@ -68,13 +68,44 @@ START_TEST(saving__the_end_waits_for_the_checkpoint)
 END_TEST
 
 /* Also after a stop request: exit code 4 would promise a checkpoint. */
-START_TEST(saving__a_full_disk_ends_the_run)
+START_TEST(saving__a_failed_checkpoint_is_repeated_before_the_run_goes_on)
 {
     open_saving((uint32_t)_i);
-    finish_save(SAVE_FAILED);
-    expect_exit(EXIT_OTHER);
-    ck_assert_str_eq(the_exit()->text, "no room");
+    for (int i = 0; i < 3; i++) {
+        const size_t steps = bench.steps_recorded;
+
+        finish_save(SAVE_FAILED);
+        ck_assert(!bench.life->computing);
+        run_until(MSG_KIND_END);
+        pass_seconds(1);
+        ck_assert(bench.life->computing);
+        ck_assert_uint_eq(bench.steps_recorded, steps);
+        ck_assert_int_eq(bench.life->phase, LIFECYCLE_RUN);
+    }
+    while (bench.life->computing) {
+        finish_save(SAVE_DONE);
+        run_until(MSG_KIND_END);
+    }
+    expect_exit(_i == 0 ? EXIT_STOPPED : EXIT_DONE);
     close_bench();
+}
+END_TEST
+
+START_TEST(save_clock__keeps_the_cost_at_one_percent)
+{
+    const uint64_t s = 1000000000;
+    struct save_clock clock = {.every_ns = 30 * s};
+
+    save_clock_start(&clock, 100 * s);
+    ck_assert(!save_clock_is_due(&clock, 129 * s, 0));
+    ck_assert(save_clock_is_due(&clock, 130 * s, 0));
+    save_clock_start(&clock, 130 * s);
+    save_clock_end(&clock, 132 * s, false);
+    ck_assert(!save_clock_is_due(&clock, 331 * s, 0));
+    ck_assert(save_clock_is_due(&clock, 332 * s, 0));
+    ck_assert(!save_clock_is_due(&clock, 332 * s, s));
+    clock.every_ns = 0;
+    ck_assert(!save_clock_is_due(&clock, 9999 * s, 0));
 }
 END_TEST
 
@@ -119,7 +150,9 @@ int main(void)
 
     tcase_add_test(tcase, saving__steps_continue_up_to_the_next_checkpoint);
     tcase_add_test(tcase, saving__the_end_waits_for_the_checkpoint);
-    tcase_add_loop_test(tcase, saving__a_full_disk_ends_the_run, 0, 2);
+    tcase_add_loop_test(tcase, saving__a_failed_checkpoint_is_repeated_before_the_run_goes_on, 0,
+                        2);
+    tcase_add_test(tcase, save_clock__keeps_the_cost_at_one_percent);
     tcase_add_test(tcase, saving__what_is_refused_costs_a_warning);
     tcase_add_test(tcase, snapshot__workers_in_transit_outlive_the_next_commit);
     suite_add_tcase(suite, tcase);

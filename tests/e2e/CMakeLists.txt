@@ -19,6 +19,11 @@ foreach(case b04_any_order b05_too_few_nodes b06_addresses several_addresses b06
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/operation.py ${case})
 endforeach()
+foreach(case pauses_and_continues federated_run_pauses nodes_keep_the_only_copy
+             local_run_gives_up_only_when_told checkpoints_by_time)
+  gradwire_script_test(NAME e2e_storage_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/storage.py ${case})
+endforeach()
 gradwire_script_test(NAME e2e_installed TIMEOUT 180 LABELS e2e slow
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/training.py installed)
 # A signal in the first milliseconds, which under a sanitizer are those of its own start.
@@ -120,7 +125,7 @@ foreach(case b03_resumed b11_resume_other_n stopped_says_where resumed_with_a_to
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/checkpoints.py ${case})
 endforeach()
 # Long under a sanitizer, and what is new in them for one is in the others.
-foreach(case b09_scale killed_coordinator exit_6_is_resumed damaged no_room)
+foreach(case b09_scale killed_coordinator exit_6_is_resumed damaged)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e slow
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/checkpoints.py ${case})
 endforeach()

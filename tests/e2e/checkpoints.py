@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: MIT
 """Runs that are stopped or killed, and go on: with another number of nodes, to the same weights."""
 from gradwire import *  # noqa: F403
-import resource
 import shlex
 import shutil
 
@@ -350,29 +349,8 @@ def resume_refuses():
         one_line(resume(place, "d", "--standalone", 0, expect=2)[1], "d/events.log: not a regular")
 
 
-def no_room():
-    """A disk that is full: one line, and the checkpoint before is still whole."""
-    with Place(epochs=100) as place:
-        place.train("whole", "--standalone", 0)
-
-        def small_files():
-            resource.setrlimit(resource.RLIMIT_FSIZE, (12000, 12000))
-
-        for nodes in (0, 2):
-            out = f"n{nodes}"
-            # Pacing keeps run.jsonl below the limit.
-            stop(begin(place, out, 5, "--standalone", 1))
-            before = checkpoints(place, out)
-            run = place.coordinator("resume", out, "--standalone", nodes, "--set",
-                                    "train.checkpoint_every=1", preexec_fn=small_files)
-            one_line(finish(run, expect=1)[1], r"ckpt-\d+\.tmp/weights", "[Ff]ile too large")
-            check(checkpoints(place, out) == before, f"{before} {checkpoints(place, out)}")
-            resume(place, out, "--standalone", nodes)
-            check_whole(place, out, "whole")
-
-
 if __name__ == "__main__":
     main({function.__name__: function for function in (
         b03_resumed, b11_resume_other_n, stopped_says_where, resumed_with_a_token,
         done_is_not_resumed, b12_killed_at_any_time, b09_scale, killed_coordinator,
-        exit_6_is_resumed, damaged, short_log, in_the_way, resume_refuses, no_room)})
+        exit_6_is_resumed, damaged, short_log, in_the_way, resume_refuses)})

@@ -375,40 +375,13 @@ def b25_less_than_the_machine():
         finish(place.start(*words, COORDINATOR, "train", "run.json", "--out", "b", "--standalone", 0))
 
 
-def small_files(limit):
-    def prepare():
-        resource.setrlimit(resource.RLIMIT_FSIZE, (limit, limit))
-    return prepare
-
-
 def b22_disk():
-    """No room and no permission: one clear line, and no half-written file."""
+    """A directory that cannot be made: one clear line."""
     with Place() as place:
         (place.path / "file").write_text("in the way")
         for out in ("file/a", "/proc/gradwire"):
             run = place.coordinator("train", "run.json", "--out", out, "--standalone", 0)
             one_line(finish(run, expect=3)[1], re.escape(out))
-        # The first limit is hit by the model (20 KB), the second by the log of the steps.
-        for number, limit in enumerate((8000, 2000)):
-            for nodes in (0, 2):
-                out = f"full{number}{nodes}"
-                run = place.coordinator("train", "run.json", "--out", out, "--standalone", nodes,
-                                        preexec_fn=small_files(limit))
-                _, error = finish(run, expect=1)
-                one_line(error, "[Ff]ile too large")
-                check(re.search(r"the weights after step \d+ were not saved", error), error)
-                left = sorted(p.name for p in (place.path / out).iterdir())
-                check("model.safetensors" not in left and "summary.json" not in left, str(left))
-                check(not [name for name in left if "tmp" in name], str(left))
-                text = (place.path / out / "run.jsonl").read_text()
-                check(text.endswith("}\n"), f"half a line: {text[-80:]}")
-        # Who asked for checkpoints is not told how to.
-        for every, said in ((0, " (see train.checkpoint_every)\n"), (1, "\n")):
-            run = place.coordinator("train", "run.json", "--out", f"every{every}", "--standalone", 0,
-                                    "--set", f"train.checkpoint_every={every}",
-                                    preexec_fn=small_files(8000))
-            check(f"not saved, and there is no checkpoint{said}" in finish(run, expect=1)[1],
-                  run.log.read_text())
 
 
 def b22_no_room():
@@ -729,7 +702,7 @@ def no_node_left():
 
 
 def no_node_left_at_once():
-    """Nothing is done before the first step is: there is nothing to keep, nor to go on from."""
+    """Nothing is done before the first step is: only the log is kept, and a new run replaces it."""
     with Place() as place:
         port = free_port()
         run = coordinator_at(place, port, "--nodes", 1, "--set", "cluster.wait_s=5")
@@ -740,7 +713,10 @@ def no_node_left_at_once():
         node.kill()
         out, error = finish(run, expect=6)
         one_line(error, "node slow lost at step 0", "0 of at least 1 nodes left after waiting 5 s")
-        check(out == "" and not (place.path / "a").exists(), "a run directory of a run that never was")
+        left = [path.name for path in (place.path / "a").iterdir()]
+        check(out == "" and left == ["events.log"] and "lost node=slow" in place.events("a"), str(left))
+        place.train("a", "--standalone", 0)
+        check("slow" not in place.events("a"), "the old log was kept")
 
 
 def lost_coordinator():

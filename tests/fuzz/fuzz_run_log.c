@@ -23,10 +23,12 @@ static void write_and_read(const struct logged_step *step)
                             .note = step->note};
     char text[1024];
     struct run_log log = {.file = fmemopen(text, sizeof text, "w+")};
+    struct json_writer json;
 
     assert(log.file);
     snprintf(record.hash, sizeof record.hash, "%016" PRIx64, step->hash);
-    run_log_write(log.file, &record);
+    run_log_format(&json, &record);
+    fputs(json.text, log.file);
     rewind(log.file);
     const enum run_log_line line = run_log_next(&log);
     assert(line == (step->step == 0 ? RUN_LOG_STEP : RUN_LOG_OUT_OF_ORDER));

@@ -16,6 +16,7 @@ import { drawSplit } from "./split.js";
 const NOTICES = new Map([
   ["starting", "The coordinator is loading its configuration and data."],
   ["waiting", "Too few nodes remain. Waiting for more to join."],
+  ["paused", "The coordinator cannot write to the run directory. The run continues when it can."],
   ["done", "The run has finished. These are its final figures."],
   ["stopped", "The run was stopped. These are its final figures."],
   ["failed", "The run has failed. See the events and the coordinator's output."],
