@@ -10,10 +10,23 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tools/bench/common"))
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools/bench/train"))
 import records  # noqa: E402
 import tables  # noqa: E402
+from churn_timeline import Timeline  # noqa: E402
 
 CLEAN = {"CPU": "a", "Commit": "1234567", "Build": "Release", "Date": "2026-01-01"}
+
+
+class Churn(unittest.TestCase):
+    def test_a_lost_node_costs_only_the_pause(self):
+        """Each node does a step per second. One of four dies at 10 s, and the others wait for 2 s."""
+        progress = [(t, 4 * t) for t in range(11)] + [(t, 40 + 3 * (t - 12)) for t in range(13, 21)]
+        timeline = Timeline(progress, [(0, 4), (10, 3)])
+        self.assertAlmostEqual(timeline.rate(0.5, 9.5), 1)
+        self.assertAlmostEqual(timeline.rate(10, 20), 0.8)
+        self.assertAlmostEqual(timeline.longest_pause(0, 10, 1), 0)
+        self.assertAlmostEqual(timeline.longest_pause(10, 20, 1), 2)
 
 
 class Setup(unittest.TestCase):

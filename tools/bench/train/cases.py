@@ -30,6 +30,7 @@ CASES = {
     "mlp-lan-4": Case("MLP, lan, 4 nodes", "mlp", "lan", (100,) * 4, 30),
     "lenet-100mbit-8": Case("LeNet-5, 100 Mbit/s, 8 nodes", "lenet", "rate=100mbit,delay=1ms", (100,) * 8, 30),
     "lenet-wifi-2": Case("LeNet-5, wifi, 2 nodes", "lenet", "wifi", (100,) * 2, 40),
+    "lenet-wifi-shared-2": Case("LeNet-5, wifi-shared, 2 nodes", "lenet", "wifi-shared", (100,) * 2, 30),
     "lenet-wan-4": Case("LeNet-5, wan, 4 nodes", "lenet", "wan", (100,) * 4, 20),
     "lenet-lossy5-4": Case("LeNet-5, lossy5, 4 nodes", "lenet", "lossy5", (100,) * 4, 40),
     "lenet-lan-2": Case("LeNet-5, lan, 2 nodes", "lenet", "lan", (100,) * 2, 150,

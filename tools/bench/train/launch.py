@@ -66,13 +66,17 @@ def vector_bytes(model: Path) -> int:
     return len(content) - 8 - int.from_bytes(content[:8], "little")
 
 
+def node_command(build: Path, address: str, cpu_limit: int) -> Command:
+    return [build / "bin/gradwire-node", "--join", address, "--threads", "1", "--wait", "60",
+            *(["--cpu-limit", str(cpu_limit)] if cpu_limit < 100 else [])]
+
+
 def cluster_commands(coordinator: Command, limits: Sequence[int], net: network.Network, build: Path) -> list[Command]:
     """The coordinator, and one node for each CPU limit."""
     address = f"{net.address(0)}:7171"
     commands: list[Command] = [[*coordinator, "--listen", address, "--nodes", str(len(limits))]]
     for i, limit in enumerate(limits):
-        commands.append([*net.node(i), build / "bin/gradwire-node", "--join", address, "--threads", "1",
-                         "--wait", "60", *(["--cpu-limit", str(limit)] if limit < 100 else [])])
+        commands.append([*net.node(i), *node_command(build, address, limit)])
     return commands
 
 

@@ -40,7 +40,8 @@ All nodes with `--token-file`. The ratio is to "Gradwire, all nodes" above, whic
 Traffic is what the busiest node sends per step with all nodes in use, in parameter vectors. It includes packet headers,
 acknowledgements and retransmissions. The coordinator's machine is excluded, since it also carries control
 traffic. An optimal all-reduce sends 2(N-1)/N vectors. Delays are one-way. Every node has its own full-duplex link with
-these settings. That includes `wifi`, so it is not a shared medium as real Wi-Fi is.
+these settings, also on `wifi`. Only on `wifi-shared` do all nodes share one half-duplex medium, which each packet
+crosses twice, as through an access point.
 
 {traffic}
 

@@ -35,12 +35,17 @@ def ddp(title: str, method: str) -> Run:
 GROUPS = {
     "speedup": {
         "lenet-one": Run("Gradwire, one node", nodes=1),
-        "lenet-wifi": Run("Gradwire auto", "wifi", train=AUTO),
         "lenet-wan": Run("Gradwire auto", "wan", train=AUTO),
-        "mlp-one": Run("Gradwire, one node", nodes=1, model="mlp"),
-        "mlp-wifi": Run("Gradwire auto", "wifi", train=AUTO, model="mlp"),
         "limited-one": Run("Gradwire, one node", "wan", 1, {"epochs": 1}, cpu_limit=30),
         "limited-wan": Run("Gradwire auto", "wan", 4, AUTO, cpu_limit=30),
+    },
+    "wifi": {  # with baselines of its own, so that it can be measured alone
+        "lenet-wifi-one": Run("Gradwire, one node", nodes=1),
+        "lenet-wifi": Run("Gradwire auto", "wifi", train=AUTO),
+        "lenet-wifi-shared": Run("Gradwire auto", "wifi-shared", train=AUTO),
+        "mlp-one": Run("Gradwire, one node", nodes=1, model="mlp"),
+        "mlp-wifi": Run("Gradwire auto", "wifi", train=AUTO, model="mlp"),
+        "mlp-wifi-shared": Run("Gradwire auto", "wifi-shared", train=AUTO, model="mlp"),
     },
     "strategies": {
         "sync": strategy("sync"),
@@ -65,8 +70,10 @@ RUNS = {name: run for group in GROUPS.values() for name, run in group.items()}
 
 # For each cluster: its title, and the baselines for time and for accuracy.
 SPEEDUPS = {
-    "lenet-wifi": ("LeNet-5, wifi, 2 nodes", "lenet-one", "lenet-one"),
+    "lenet-wifi": ("LeNet-5, wifi, 2 nodes", "lenet-wifi-one", "lenet-wifi-one"),
+    "lenet-wifi-shared": ("LeNet-5, wifi-shared, 2 nodes", "lenet-wifi-one", "lenet-wifi-one"),
     "lenet-wan": ("LeNet-5, wan, 2 nodes", "lenet-one", "lenet-one"),
     "mlp-wifi": ("MLP, wifi, 2 nodes", "mlp-one", "mlp-one"),
+    "mlp-wifi-shared": ("MLP, wifi-shared, 2 nodes", "mlp-one", "mlp-one"),
     "limited-wan": ("LeNet-5, wan, 4 nodes at 30 % of a core", "limited-one", "lenet-one"),
 }

@@ -55,7 +55,8 @@ These runs are not timed, and their weights are the same on every machine.
 - The models are `lenet5-fashion.json` and `fashion-mlp.json` from `examples/`. Times are the median and range of the
   seeds. Accuracies are means, and their differences compare equal seeds. Plots show the first seed.
 - `wifi` is `{wifi}`; `wan` is `{wan}`.
-  Each node has its own full-duplex link, so `wifi` is not a shared medium as real Wi-Fi is.
+  There each node has its own full-duplex link. `wifi-shared` is `wifi` on one half-duplex medium for all nodes, which
+  each packet crosses twice, as through an access point.
 - All nodes are processes on one machine. Those at 30 % of a core are held to it by `--cpu-limit`.
 - Each node has one compute thread and its own copy of the data. The emulator and PyTorch's settings are those of the
   [training benchmark](training.md#method).
