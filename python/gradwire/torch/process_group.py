@@ -325,13 +325,14 @@ class ProcessGroup(dist.ProcessGroup):
             raise InputError(f"cannot split {rows} rows into parts of sizes {sizes}")
         return block.split(sizes)
 
-    def all_to_all_single(self, output: Tensor, input: Tensor, output_sizes: list[int], input_sizes: list[int],
-                          opts: Options = None, timeout: timedelta | None = None) -> Work:
+    def all_to_all_single(self, output: Tensor, input: Tensor,  # type: ignore[override]
+                          output_sizes: list[int], input_sizes: list[int], opts: Options = None,
+                          timeout: timedelta | None = None) -> Work:
         work, opts = self._work(output), _options(opts, timeout)
         return self._start(work, "all_to_all", self._split_rows(work.read(input), len(input), input_sizes),
                            self._split_rows(work.write(output), len(output), output_sizes), opts)
 
-    def barrier(self, opts: Options = None, timeout: timedelta | None = None) -> Work:
+    def barrier(self, opts: Options = None, timeout: timedelta | None = None) -> Work:  # type: ignore[override]
         return self._start(self._work([]), "barrier", None, None, _options(opts, timeout))
 
     def send(self, tensors: list[Tensor], destination: int, tag: int) -> Work:
