@@ -1,0 +1,88 @@
+# SPDX-License-Identifier: MIT
+"""Runs the framework recipes of docs/guide/pytorch.md on two ranks, in a network namespace that has only loopback.
+
+  PYTHONPATH=python python tests/python/recipes.py -v
+
+CI does not run this. A recipe whose framework is not installed is skipped, and -v shows why.
+"""
+import importlib.util
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+TIMEOUT_S = 400
+TORCHRUN = ["-m", "torch.distributed.run", "--master-addr", "127.0.0.1", "--nproc-per-node", "2"]
+ISOLATED = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc",
+            "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+
+# What the recipes leave to the reader. Each rank records its backend and weights whenever it computes a loss.
+PROBLEM = """
+import os, torch
+
+class Model(torch.nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.weight = torch.nn.Parameter(torch.zeros(4))
+
+    def forward(self, x, labels):
+        with open(f"{os.environ['HOME']}/rank{torch.distributed.get_rank()}", "a") as log:
+            print(torch.distributed.get_backend(), self.weight.tolist(), file=log)
+        return {"loss": (x @ self.weight - labels).square().mean()}
+
+rows = torch.randn(64, 4, generator=torch.Generator().manual_seed(0))
+dataset = [{"x": row, "labels": row.sum()} for row in rows]
+"""
+PREAMBLE = "from problem import Model, dataset\n"
+
+
+def recipe(heading):
+    guide = (ROOT / "docs/guide/pytorch.md").read_text()
+    return re.search(rf"^### {heading}\n[^#]*?```python\n(.*?)```", guide, re.M | re.S)[1]
+
+
+def needs(*packages):
+    missing = [name for name in packages if not importlib.util.find_spec(name)]
+    return unittest.skipIf(missing, f"{sys.executable} lacks {' and '.join(missing)}")
+
+
+class RecipeTest(unittest.TestCase):
+    def check(self, script, launcher=()):
+        home = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (home / "gradwire-0.dist-info").mkdir()  # lets PyTorch find the checkout's backend as it does an installed one
+        for name, text in {"gradwire-0.dist-info/METADATA": "Name: gradwire\nVersion: 0\n",
+                           "gradwire-0.dist-info/entry_points.txt":
+                               "[torch.backends]\ngradwire = gradwire._entry_points:register_backend\n",
+                           "problem.py": PROBLEM,
+                           "train.py": PREAMBLE + script}.items():
+            (home / name).write_text(text)
+        environment = os.environ | {
+            "HOME": str(home), "PYTHONPATH": f"{ROOT / 'python'}:{home}",
+            "OMP_NUM_THREADS": "1", "HF_HUB_OFFLINE": "1", "HF_HUB_DISABLE_TELEMETRY": "1"}
+        run = subprocess.run([*ISOLATED, sys.executable, *launcher, "train.py"], cwd=home, env=environment, text=True,
+                             timeout=TIMEOUT_S, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        self.assertEqual(run.returncode, 0, run.stdout)
+        steps, other = ((home / f"rank{rank}").read_text().splitlines() for rank in range(2))
+        self.assertEqual(steps, other)  # although the ranks see different rows
+        self.assertEqual({step.split()[0] for step in steps}, {"gradwire"})
+        self.assertEqual((len(steps), len(set(steps))), (4, 4))  # 64 rows in batches of 8 on 2 ranks
+
+    @needs("transformers", "accelerate")
+    def test_trainer(self):
+        self.check(recipe("Hugging Face Trainer"), TORCHRUN)
+
+    @needs("accelerate")
+    def test_accelerate(self):
+        self.check(recipe("Accelerate"), TORCHRUN)
+
+    @needs("lightning")
+    def test_lightning(self):
+        self.check(recipe("Lightning"))
+
+
+if __name__ == "__main__":
+    unittest.main()
