@@ -136,6 +136,7 @@ class ProcessGroup(dist.ProcessGroup):
         self._connected = False
         store = dist.PrefixStore(f"reconfigure/{opts.uuid}", self._store)
         self._connect(store, handles.index(self._handle), len(handles), opts.timeout or self._timeout)
+        self.set_timeout(self._timeout)  # that of `opts` is only for connecting
         return Work(None, [])
 
     # The base class keeps these in a C++ backend, which this group does not have.
