@@ -147,14 +147,15 @@ static void say_what_is_left(struct session *session, const struct result *resul
     checkpoint_name(session->saved_step, name);
     text_format(text, sizeof text, "the weights after step %llu were not saved",
                 (unsigned long long)session->logged_steps);
-    if (result->is_left_to_nodes)
+    if (result->is_left_to_nodes) {
         text_append(text, sizeof text,
                     ", but the nodes hold them; leave the nodes running, fix the error and resume "
                     "with:");
-    else if (session->has_saved)
+    } else if (session->has_saved) {
         text_append(text, sizeof text, "; fix the write error and resume from %s with:", name);
-    else
+    } else {
         text_append(text, sizeof text, ", and there is no checkpoint");
+    }
     if (result->is_left_to_nodes || session->has_saved)
         session_append_resume(session, text, sizeof text);
     progress_say(&session->progress, text);

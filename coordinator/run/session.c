@@ -468,14 +468,15 @@ void session_flush(struct session *session)
 
     text_format(model->write_error, sizeof model->write_error, "%s", why);
     status_board_unlock(monitor_board(session->monitor));
-    if (session->is_paused)
+    if (session->is_paused) {
         session_event(session, EVENT_PAUSED,
                       "step=%" PRIu64 " reason=\"%s\" hint=\"free space or fix the error, and the "
                       "run continues by itself\"",
                       session->logged_steps, why);
-    else
+    } else {
         session_event(session, EVENT_RESUMED, "step=%" PRIu64 " reason=writable",
                       session->logged_steps);
+    }
 }
 
 void session_prepare_write(struct session *session, uint64_t steps)
