@@ -31,6 +31,9 @@ function(gradwire_test)
   target_include_directories(${T_NAME} PRIVATE ${PROJECT_SOURCE_DIR})
   target_link_libraries(${T_NAME} PRIVATE ${T_LIBS} gradwire_options
     gradwire_test_options PkgConfig::CHECK Threads::Threads m rt)
+  if(GRADWIRE_TESTS_WERROR)
+    target_compile_options(${T_NAME} PRIVATE -O1 -Werror)
+  endif()
   # Beside build/bin, not in it: a user looking for the programs should see only those.
   set_target_properties(${T_NAME} PROPERTIES
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)

@@ -101,14 +101,15 @@ need() {
         apt-get install -q -y --no-install-recommends "${missing[@]}" </dev/null >&2
 }
 
-# build PRESET [CMAKE_OPTION...]: configures when needed and builds $goal, or all; release lands in
-# build/, the others in build/PRESET.
+# build PRESET [CMAKE_OPTION...]: configures when needed and builds the targets in $goal, or all;
+# release lands in build/, the others in build/PRESET.
 build() {
     local preset=$1
     shift
     say "building $preset"
     cmake --preset "$preset" "$@" >/dev/null
-    cmake --build --preset "$preset" -j "$jobs" --target "${goal:-all}"
+    # shellcheck disable=SC2086 # a list of names
+    cmake --build --preset "$preset" -j "$jobs" --target ${goal:-all}
 }
 
 build_dir() {

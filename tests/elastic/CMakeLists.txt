@@ -11,4 +11,5 @@ gradwire_script_test(NAME sim_elastic COMMAND sim_elastic 1 ${seeds} LABELS sim 
 if(NOT CMAKE_CROSSCOMPILING)
   gradwire_script_test(NAME e2e_elastic_operate LABELS lib e2e threads TIMEOUT 180
     COMMAND python3 tests/elastic/operate.py ${PROJECT_BINARY_DIR})
+  add_dependencies(tests_with_threads elastic_fit)
 endif()
