@@ -187,8 +187,9 @@ static void on_closed(struct member *member, struct peer_link *link, enum rdt_cl
 {
     struct links *links = &member->links;
     const struct peer_link closed = peers_on_closed(&links->peers, link);
+    /* A live peer also resets a spare connection, if the news of its end was lost. */
     const bool has_exited = (reason == RDT_CLOSED_EXITED || reason == RDT_CLOSED_RESET) &&
-                            closed.is_verified && closed.peer && member->bootstrap.is_done;
+                            closed.is_lost && closed.peer && member->bootstrap.is_done;
 
     if (has_exited)
         on_exited(links, closed.peer);

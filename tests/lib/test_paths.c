@@ -113,6 +113,37 @@ START_TEST(a_change_of_path__neither_loses_nor_reorders_messages)
 }
 END_TEST
 
+static bool has_sent_retire(uint32_t rank)
+{
+    const struct peers *peers = &ranks[rank].member.links.peers;
+
+    for (uint32_t i = 0; i < peers->links_end; i++)
+        if (peers->links[i].has_sent_retire)
+            return true;
+    return false;
+}
+
+/* Rank 1 misses the close of the slower connection, and later gets a reset for it. */
+START_TEST(a_reset_of_a_retired_connection__is_not_an_exit)
+{
+    network_dead_ns = RDT_FOREVER;
+    network_open(2, false);
+    add_second_interfaces();
+    network.paths[0].delay_ns = (uint64_t)SLOW_MS * MS;
+    network_connect();
+    for (int ms = 0; ms < 2000 && !has_sent_retire(1); ms++)
+        network_run_ms(1);
+    network_run_ms(SLOW_MS / 2);
+    network.paths[0].is_down = true;
+    network_run_ms(40000);
+    ck_assert(has_sent_retire(1) && !has_sent_retire(0));
+    network.paths[0].is_down = false;
+    network_run_ms(2000);
+    ck_assert(!has_sent_retire(1));
+    barrier();
+}
+END_TEST
+
 /* As behind one NAT without hairpinning. */
 START_TEST(ranks__connect_over_their_own_network)
 {
@@ -214,6 +245,7 @@ int main(void)
     tcase_add_checked_fixture(tcase, NULL, network_close);
     tcase_add_loop_test(tcase, ranks__keep_only_the_fastest_path, 0, 3);
     tcase_add_loop_test(tcase, a_change_of_path__neither_loses_nor_reorders_messages, 0, 4);
+    tcase_add_test(tcase, a_reset_of_a_retired_connection__is_not_an_exit);
     tcase_add_test(tcase, ranks__connect_over_their_own_network);
     tcase_add_loop_test(tcase, an_address_that_leads_elsewhere__is_harmless, 0, 3);
     tcase_add_loop_test(tcase, a_new_address__gets_its_direct_paths_back, 0, 2);
