@@ -156,8 +156,6 @@ static void update_node(const struct monitor *monitor, struct status_model *mode
     if (node->address[0])
         rdt_addr_format(&member->peer, node->address);
     node->plan = member->plan;
-    if (node->address[0])
-        rdt_addr_format(&member->peer, node->address);
     if (reported_ns > 0)
         node->age_s = (double)(members->now - reported_ns) / 1e9;
     if (node->state == NODE_DRAINING)
