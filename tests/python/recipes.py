@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parents[2]
 TIMEOUT_S = 400
 TORCHRUN = ["-m", "torch.distributed.run", "--master-addr", "127.0.0.1", "--nproc-per-node", "2"]
 ISOLATED = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc",
-            "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+            "sh", "-c", 'ip link set lo up && "$@"; exit', "sh"]  # the shell stays, as process 1
 
 # What the recipes leave to the reader. Each rank records its backend and weights whenever it computes a loss.
 PROBLEM = """
@@ -39,6 +39,12 @@ dataset = [{"x": row, "labels": row.sum()} for row in rows]
 """
 PREAMBLE = "from problem import Model, dataset\n"
 
+# Ray reports usage, and asks cloud metadata services about the machine even with reports turned off. It does not if
+# it finds a cluster configuration in the home directory, and the answers about TPUs in the environment.
+QUIET_RAY = {"RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0", "TPU_NAME": "none",
+             "TPU_WORKER_ID": "0", "TPU_TOPOLOGY": "1x1", "TPU_ACCELERATOR_TYPE": "v2-8"}
+START_RAY = 'import ray; ray.init(num_cpus=4, include_dashboard=False, object_store_memory=100 << 20)\n'
+
 
 def recipe(heading):
     guide = (ROOT / "docs/guide/pytorch.md").read_text()
@@ -57,11 +63,11 @@ class RecipeTest(unittest.TestCase):
         for name, text in {"gradwire-0.dist-info/METADATA": "Name: gradwire\nVersion: 0\n",
                            "gradwire-0.dist-info/entry_points.txt":
                                "[torch.backends]\ngradwire = gradwire._entry_points:register_backend\n",
-                           "problem.py": PROBLEM,
+                           "ray_bootstrap_config.yaml": "{}", "problem.py": PROBLEM,
                            "train.py": PREAMBLE + script}.items():
             (home / name).write_text(text)
-        environment = os.environ | {
-            "HOME": str(home), "PYTHONPATH": f"{ROOT / 'python'}:{home}",
+        environment = os.environ | QUIET_RAY | {
+            "HOME": str(home), "RAY_TMPDIR": str(home), "PYTHONPATH": f"{ROOT / 'python'}:{home}",
             "OMP_NUM_THREADS": "1", "HF_HUB_OFFLINE": "1", "HF_HUB_DISABLE_TELEMETRY": "1"}
         run = subprocess.run([*ISOLATED, sys.executable, *launcher, "train.py"], cwd=home, env=environment, text=True,
                              timeout=TIMEOUT_S, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
@@ -82,6 +88,10 @@ class RecipeTest(unittest.TestCase):
     @needs("lightning")
     def test_lightning(self):
         self.check(recipe("Lightning"))
+
+    @needs("ray")
+    def test_ray(self):
+        self.check(START_RAY + recipe("Ray Train"))
 
 
 if __name__ == "__main__":
