@@ -305,6 +305,18 @@ class Together(Case):
         for name, value in torch.load("saved/final.pt")["model"].items():
             assert_close(value, weights[name], rtol=0, atol=0)
 
+    def test_stop_saves_a_checkpoint(self):
+        def stop(run, loss):
+            if run.steps == 2 and not Path("stopping").exists():
+                Path("stopping").touch()
+                subprocess.run([program("coordinator"), "stop", *Path().glob("*/run")], capture_output=True, check=True)
+            return loss
+
+        member = Child(self, train, stop, join=self.coordinator(1), checkpoint="saved")
+        self.assertEqual(member.exit_code(), 4, member.log())
+        self.assert_same(Child(self, train, checkpoint="saved").result(), Child(self, train).result())
+        self.assertRegex(member.log(), r"saved .*step-\d+\.pt")
+
     def test_members_may_have_their_own_data(self):
         options = {"join": self.coordinator(2), "mode": "auto", "own_data": True}
         parts = [range(10), range(10, SAMPLES)]
