@@ -238,6 +238,18 @@ bool mailbox_advance(struct mailbox *mailbox)
     return false;
 }
 
+uint64_t mailbox_unheld_ns(struct mailbox *mailbox, uint32_t rank)
+{
+    struct mailbox_peer *peer = &mailbox->peers[rank];
+    struct links *links = mailbox->links;
+    const uint64_t now_ns = links->peers.now_ns;
+
+    if (!is_within(mailbox, peer->sent_len, &mailbox->receipts->received[rank]) &&
+        !links_is_silent(links, rank) && now_ns - links->fragment_sent_ns[rank] <= idle_relief_ns)
+        peer->held_ns = now_ns;
+    return now_ns - peer->held_ns;
+}
+
 void mailbox_collect(struct mailbox *mailbox)
 {
     for (struct gradwire_request *at = mailbox->unconfirmed.head, *next; at; at = next) {

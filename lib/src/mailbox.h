@@ -21,6 +21,7 @@ struct mailbox {
     struct mailbox_peer {
         size_t offset; /* in the first send to it */
         uint64_t sent_count, sent_len;
+        uint64_t held_ns; /* when sends to it were last seen waiting for its store to grow */
         struct incoming *arriving;
         uint64_t received_len, extra_len; /* by which its store has been enlarged */
         uint64_t active_ns;               /* of the latest fragment or claim */
@@ -40,6 +41,10 @@ bool mailbox_advance(struct mailbox *mailbox);
 
 /* Whether the message that a receive would take has arrived whole. */
 bool mailbox_has_message(struct mailbox *mailbox, const struct call *call);
+
+/* The time since the rank's full store last held sends back.  A store does not count if the rank
+ * is silent, or should have enlarged it by now. */
+uint64_t mailbox_unheld_ns(struct mailbox *mailbox, uint32_t rank);
 
 /* Moves confirmed sends to `done`. */
 void mailbox_collect(struct mailbox *mailbox);

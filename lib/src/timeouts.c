@@ -62,6 +62,14 @@ static bool has_timed_out(const struct links *links, const struct gradwire_reque
            stalled_ns(links, request) / NS_PER_MS >= (uint64_t)request->timeout_ms;
 }
 
+/* A send needs no matching receive, so the time for which it waits for one does not count. */
+static bool was_held_back(struct mailbox *mailbox, const struct gradwire_request *request)
+{
+    return request->call.kind == CALL_SEND &&
+           mailbox_unheld_ns(mailbox, (uint32_t)request->call.peer) / NS_PER_MS <
+               (uint64_t)request->timeout_ms;
+}
+
 /* Returns for how long a caller has been waiting without progress. */
 static uint64_t check(const struct timed_calls *calls, struct gradwire_request *request)
 {
@@ -71,7 +79,7 @@ static uint64_t check(const struct timed_calls *calls, struct gradwire_request *
     if (is_message(request) && !request->has_own_timeout && !(is_awaited && request->was_awaited))
         request->timed_ns = links->peers.now_ns;
     request->was_awaited = is_awaited;
-    if (has_timed_out(links, request))
+    if (!was_held_back(calls->mailbox, request) && has_timed_out(links, request))
         on_timeout(calls, request);
     return is_awaited ? stalled_ns(links, request) : 0;
 }

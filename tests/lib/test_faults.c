@@ -240,6 +240,26 @@ START_TEST(a_late_receiver__holds_back_only_its_own_messages)
 }
 END_TEST
 
+/* As in release 0.2.0, where nothing held a send back.  In odd runs the receiver is cut off. */
+START_TEST(a_send__does_not_time_out_for_a_full_store)
+{
+    const size_t len = RECEIPTS_AHEAD_LEN / 2;
+    uint8_t *bytes = calloc(1, len);
+    struct gradwire_request *send;
+
+    connect_ranks(RANKS, _i / 2);
+    network.timeout_ms = 3000;
+    send = start_bytes(1, CALL_SEND, 2, bytes, len);
+    block_ms(send, 2000);
+    network_cut(2, _i / 2 ? 0 : 1, _i % 2);
+    block_ms(send, 6000);
+    ck_assert_int_eq(gradwire_wait(send, 0), _i == 1 ? GRADWIRE_ETIMEOUT : GRADWIRE_PENDING);
+    block_ms(send, 22000);
+    network_expect(send, _i % 2 ? GRADWIRE_ETIMEOUT : 0, "");
+    free(bytes);
+}
+END_TEST
+
 START_TEST(ranks_that_send_before_they_receive__do_not_deadlock)
 {
     const size_t len = RECEIPTS_AHEAD_LEN / 2 + MIB;
@@ -277,6 +297,7 @@ int main(void)
     tcase_add_test(tcase, a_result__comes_one_trip_before_its_confirmation);
     tcase_add_loop_test(tcase, a_slow_rank__stores_a_bounded_part_of_a_reduction, 0, 2);
     tcase_add_loop_test(tcase, a_late_receiver__holds_back_only_its_own_messages, 0, 2);
+    tcase_add_loop_test(tcase, a_send__does_not_time_out_for_a_full_store, 0, 4);
     tcase_add_test(tcase, ranks_that_send_before_they_receive__do_not_deadlock);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_ENV);
