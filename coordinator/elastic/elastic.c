@@ -71,6 +71,35 @@ static void member_down(void *state, struct member *member, enum member_end end,
         forget(job, who);
 }
 
+/* It keeps its connection, and comes back as a new member with the history that it has. */
+static void member_absent(void *state, struct member *member, char *details)
+{
+    struct elastic *job = state;
+    struct group_member *who = table_find(&job->table, member);
+
+    text_append(details, ACTION_TEXT_MAX, " step=%" PRIu64, job->life.step);
+    if (!who)
+        return;
+    const struct group_member kept = {
+        .member = member, .has_model = who->has_model, .model = who->model};
+
+    forget(job, who);
+    *who = kept;
+}
+
+/* It may still be in a view that the others have left. */
+static void member_returned(void *state, struct member *member, char *details)
+{
+    struct elastic *job = state;
+    struct group_member *who = table_find(&job->table, member);
+
+    text_append(details, ACTION_TEXT_MAX, " step=%" PRIu64, job->life.step);
+    if (!who)
+        return;
+    who->return_halt = ++members_of(job)->view;
+    member_send(members_of(job), member, (struct message){.kind = MSG_GROUP_HALT, .aux = HALT_ALL});
+}
+
 /* The run's model is that of the members that are at work, or else that of the leader. */
 static void refuse_other_models(struct elastic *job)
 {
@@ -210,7 +239,7 @@ static void on_message(void *state, struct member *member, const struct input *i
     } else if (input->head.kind == MSG_GROUP_REPORT) {
         wire_elastic_report(&r, &report);
         is_valid = who->has_model && read_done(&r);
-        if (is_valid)
+        if (is_valid && report.halted >= who->return_halt)
             on_report(job, who, &report);
     }
     if (!is_valid)
@@ -519,6 +548,8 @@ void elastic_init(struct elastic *job, const struct lifecycle_config *config, bo
     static const struct job_type type = {.welcome = welcome,
                                          .member_up = member_up,
                                          .member_down = member_down,
+                                         .member_absent = member_absent,
+                                         .member_returned = member_returned,
                                          .start = ignore_job,
                                          .message = on_message,
                                          .released = ignore_member,

@@ -384,7 +384,8 @@ void shares_explain(const struct shares_problem *problem, const struct shares *s
             why, BODY_TEXT_MAX,
             "it needs %.3g ms for one micro-batch and the others finish a step in %.3g ms%s",
             leaf_ms, step_ms,
-            shares->is_local ? "" : "; to use it, lower micro_batch or use mode auto");
+            problem->model->mode == ELASTIC_SYNC ? "; to use it, lower micro_batch or use mode auto"
+                                                 : "");
     } else {
         plan->standby = STANDBY_NETWORK;
         text_format(
@@ -392,6 +393,7 @@ void shares_explain(const struct shares_problem *problem, const struct shares *s
             "exchanging %.0f kB with it at %.3g Mbit/s costs more than it saves of a step of "
             "%.3g ms; raise batch%s or use a faster link",
             ceil((double)problem->model->count * sizeof(float) / 1e3),
-            8e-6 * (double)times.rate_bps, step_ms, shares->is_local ? "" : ", use mode auto");
+            8e-6 * (double)times.rate_bps, step_ms,
+            problem->model->mode == ELASTIC_SYNC ? ", use mode auto" : "");
     }
 }

@@ -26,10 +26,11 @@ struct group_member {
     uint64_t transfer; /* that it receives; 0: none, or it must start again */
     uint32_t donor_id;
     bool must_halt;
-    uint64_t retry_ns; /* on standby: when it is measured again */
-    uint32_t retries;  /* so far */
-    bool is_behind;    /* it could not catch up, and waits for retry_ns */
-    bool needs_state;  /* on standby: it is to follow once, as a copy in case the others fail */
+    uint64_t return_halt; /* after an absence: its reports count once it has carried this out */
+    uint64_t retry_ns;    /* on standby: when it is measured again */
+    uint32_t retries;     /* so far */
+    bool is_behind;       /* it could not catch up, and waits for retry_ns */
+    bool needs_state;     /* on standby: it is to follow once, as a copy in case the others fail */
     uint64_t stale_sample_ns; /* a measurement that no longer counts */
 };
 

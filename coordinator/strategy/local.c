@@ -48,8 +48,9 @@ static void choose_period(const struct strategy_context *context, struct decisio
                 "a step computes for %.1f ms and an exchange %s %.1f ms",
                 context->now.shared_ns / 1e6, is_measured ? "takes" : "may take", wait_ns / 1e6);
     if (is_measured)
-        text_append(out->reason, sizeof out->reason,
-                    " (%.1f ms of CPU); workers diverge by %.1f %%", codec_ns / 1e6,
+        text_append(out->reason, sizeof out->reason, " (%.1f ms of CPU)", codec_ns / 1e6);
+    if (is_measured && last->divergence > 0)
+        text_append(out->reason, sizeof out->reason, "; workers diverge by %.1f %%",
                     100 * last->divergence);
 }
 
