@@ -75,6 +75,8 @@ static void step(struct script *script, const struct gradwire_task *task)
         state->momentum[i] = (i < SCRIPT_MARKS_MAX ? 0 : 0.5f) * state->momentum[i] + gradient[i];
         state->weights[i] -= rate * state->momentum[i];
     }
+    if (script->rounds_differently && task->vector)
+        state->weights[SCRIPT_MARKS_MAX] += 1e-3f;
 }
 
 static void next_phase(struct script *script)

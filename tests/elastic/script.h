@@ -26,7 +26,8 @@ struct script {
     uint32_t phase; /* 0: joining; then the passes; then finishing */
     uint64_t sample_ns, ready_ns;
     bool is_waiting, has_failed, makes_nan;
-    uint64_t computed; /* samples */
+    bool rounds_differently; /* in synchronous steps, as other hardware may */
+    uint64_t computed;       /* samples */
     struct script_state {
         float weights[SCRIPT_FLOATS_MAX], momentum[SCRIPT_FLOATS_MAX];
     } state;

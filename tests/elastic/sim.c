@@ -30,7 +30,7 @@ struct machine {
 
 static struct world {
     uint64_t seed, random, now;
-    bool verbose, use_all, has_faults, has_drifted, is_over;
+    bool verbose, use_all, has_faults, has_drifted, has_unequal_hardware, is_over;
     uint32_t nodes, faults;
     uint64_t fault_ns, run_id, computed;
     struct script_plan plan;
@@ -152,6 +152,7 @@ static void open_member(uint32_t idx, uint64_t instance)
         text_format(machine->plan.model.description, ELASTIC_DESCRIPTION_MAX, "model: another");
     script_open(&machine->script, &machine->plan, instance, draw(2));
     machine->script.sample_ns = machine->sample_ns;
+    machine->script.rounds_differently = world.has_unequal_hardware && idx == 1;
     require(participant_open_worker(&machine->worker, &machine->script.participant, &config) == 0,
             "out of memory");
 }
@@ -381,6 +382,7 @@ static void draw_world(void)
     }
     /* It would be the run's only model if it came when nobody else is there. */
     world.machines[HUB - 1].is_stranger = !world.has_faults && draw(2);
+    world.has_unequal_hardware = world.plan.model.mode == ELASTIC_AUTO && world.seed % 2 == 0;
 }
 
 static void check_against_one_process(const struct script *result)
@@ -402,9 +404,17 @@ static void check_against_one_process(const struct script *result)
     require(false, "the weights differ from those of one process");
 }
 
+/* On unequal hardware, those that have averaged their weights. */
+static bool must_agree(const struct script *script)
+{
+    return !world.has_drifted &&
+           (!world.has_unequal_hardware ||
+            (script->trainer.has_agreed && script->trainer.times.merge_ns > 0));
+}
+
 static void check_results(void)
 {
-    const struct script *first = NULL;
+    const struct script *first = NULL, *agreeing = NULL;
     uint64_t computed = world.computed;
 
     for (struct machine *at = world.machines; at < world.machines + HUB; at++) {
@@ -414,14 +424,17 @@ static void check_results(void)
         script_run(&at->script, world.now); /* the tasks that are left */
         first = first ? first : &at->script;
         require(script_has_finished(&at->script), "the run ended before a member had finished");
-        require(world.has_drifted || memcmp((const void *)first->state.weights,
-                                            (const void *)at->script.state.weights,
-                                            sizeof first->state.weights) == 0,
+        if (!must_agree(&at->script))
+            continue;
+        agreeing = agreeing ? agreeing : &at->script;
+        require(memcmp((const void *)agreeing->state.weights,
+                       (const void *)at->script.state.weights, sizeof first->state.weights) == 0,
                 "the members' weights differ");
     }
     require(first, "no member has the result");
     require(script_has_used_every_sample(first), "a sample was not used exactly once");
-    require(world.has_faults || computed == first->trainer.progress.samples,
+    require(world.has_faults || world.has_unequal_hardware ||
+                computed == first->trainer.progress.samples,
             "work was repeated without a failure");
     if (world.plan.model.mode == ELASTIC_SYNC && !world.has_drifted)
         check_against_one_process(first);

@@ -90,6 +90,7 @@ struct block *snapshot_write(struct snapshot *snapshot, struct progress *progres
 
     wire_history(&w, &snapshot->history);
     wire_progress(&w, progress);
+    wire_u64(&w, &snapshot->origin);
     const size_t head_len = padded(w.len);
     struct block *block = block_new(head_len + weights_len + snapshot->state_len);
 
@@ -109,6 +110,7 @@ bool snapshot_read(struct snapshot *out, struct progress *progress, const struct
 
     wire_history(&r, &out->history);
     wire_progress(&r, progress);
+    wire_u64(&r, &out->origin);
     const size_t head_len = block->len - r.left;
 
     read_bytes(&r, padded(head_len) - head_len);

@@ -44,6 +44,7 @@ struct snapshot {
     const float *weights; /* that the group has agreed on, in local mode; otherwise NULL */
     const void *state;    /* the caller's */
     size_t state_len;
+    uint64_t origin; /* as in struct trainer */
 };
 
 /* NULL: no memory. */

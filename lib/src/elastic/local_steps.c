@@ -55,8 +55,10 @@ uint64_t local_available(const struct trainer *t)
     if (t->goal != GOAL_PASS || t->pass != t->progress.passes || !t->has_agreed || t->unit == 0 ||
         !t->progress.is_open || (p->view_number != 0 && !is_listed_as_active(p)))
         return 0;
+    const uint64_t leased = progress_leased(&t->progress, p->instance);
+
     if (!t->settings.has_own_data)
-        return progress_leased(&t->progress, p->instance) - in_progress;
+        return leased > in_progress ? leased - in_progress : 0;
     if (t->applied < p->view.start.position) /* earlier rounds would discard its steps */
         return 0;
     return in_progress < local_wanted(t, 0) + t->unit ? unused_own_samples(t) - t->rounds.unsent
@@ -66,7 +68,9 @@ uint64_t local_available(const struct trainer *t)
 enum trainer_result local_open_step(struct trainer *t, uint64_t available)
 {
     const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
-    const uint32_t len = available <= (uint64_t)t->unit + 1 ? (uint32_t)available : t->unit;
+    const uint32_t wanted = available <= (uint64_t)t->unit + 1 ? (uint32_t)available : t->unit;
+    const uint64_t len_max = (uint64_t)TREE_LEAVES_MAX * t->settings.micro_batch;
+    const uint32_t len = wanted < len_max ? wanted : (uint32_t)len_max;
     const uint32_t leaves = elastic_leaves(len, t->settings.micro_batch);
 
     if (!step_open(&t->step,
@@ -133,7 +137,7 @@ enum trainer_result local_ask_for_samples(struct trainer *t, uint64_t now_ns)
 enum trainer_result local_merge(struct trainer *t, struct gradwire_task *task, bool offers)
 {
     t->work = WORK_UPDATE;
-    t->scale = offers ? (float)((double)t->rounds.unsent / t->settings.batch) : 0;
+    t->scale = offers ? (float)((double)t->rounds.unsent / t->progress.settings.batch) : 0;
     if (t->rounds.unsent == 0)
         return TRAINER_WORK;
     return task_give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);

@@ -58,7 +58,12 @@ static void append(struct participant *p, struct block *block, const struct entr
 
 static bool have_same_weights(const struct contribution *a, const struct contribution *b)
 {
-    return a->weights_hash == b->weights_hash;
+    return a->weights_hash != 0 && a->weights_hash == b->weights_hash;
+}
+
+static bool has_other_weights(const struct contribution *own, const struct contribution *usual)
+{
+    return own->weights_hash != 0 && own->weights_hash != usual->weights_hash;
 }
 
 /* A member whose weights differ from most gets a history of its own, and so a snapshot later. */
@@ -66,19 +71,19 @@ static void on_finished(struct participant *p, struct block *block, struct entry
 {
     const struct contribution *usual =
         contribution_majority(entry->list, entry->count, have_same_weights);
-    const uint64_t own_hash = entry->list[p->view.rank].weights_hash;
+    const struct contribution *own = &entry->list[p->view.rank];
 
     entry->before = p->log.end;
     entry->hash = hash_mix(hash_mix(entry->before.hash, p->uplink->run_id), p->view_number);
-    if (own_hash != usual->weights_hash) {
-        entry->hash = hash_mix(entry->hash, own_hash);
+    if (has_other_weights(own, usual)) {
+        entry->hash = hash_mix(entry->hash, own->weights_hash);
         actions_event(p->uplink->out, EVENT_NOTE,
                       "the weights differ from the group's after step %" PRIu64
                       ", as they may on unequal hardware; fetching the group's",
                       p->caller.totals.steps);
     }
     for (uint32_t rank = 0; rank < entry->count; rank++)
-        if (entry->list[rank].ends_view || !have_same_weights(&entry->list[rank], usual))
+        if (entry->list[rank].ends_view || has_other_weights(&entry->list[rank], usual))
             p->phase = VIEW_OVER;
     entry_write(block, entry);
     append(p, block, entry);
@@ -286,6 +291,9 @@ static void start_exchange(struct participant *p)
     }
     offer.contribution.instance = p->instance;
     offer.contribution.is_local = p->view.is_local;
+    /* Rounds keep equal weights equal, but synchronous steps before them may not have. */
+    if (p->view.is_local)
+        offer.contribution.weights_hash = p->snapshot ? 0 : p->caller.origin;
     offer.contribution.ends_view = p->halt > p->halted;
     exchange_start(&p->exchange, &p->log, &offer);
 }

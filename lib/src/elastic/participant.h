@@ -19,6 +19,7 @@ struct caller {
     struct elastic_times times;
     uint64_t wanted; /* as in a contribution, for rounds to which it offers nothing */
     uint32_t unit;
+    uint64_t origin;  /* as in struct trainer */
     bool is_waiting;  /* for a task; otherwise it has been busy ... */
     uint64_t busy_ns; /* ... since this time */
     bool is_in_pass;  /* in the one that its history has reached */

@@ -108,7 +108,8 @@ static void take_leaf(struct trainer *t, double loss, uint64_t taken_ns)
 
 static void take_state(struct trainer *t, const struct gradwire_task *task)
 {
-    struct snapshot snapshot = {t->saved_history, t->rounds.agreed, task->state, task->state_len};
+    struct snapshot snapshot = {t->saved_history, t->rounds.agreed, task->state, task->state_len,
+                                t->origin};
 
     t->saved = snapshot_write(&snapshot, &t->progress, t->step.floats);
     if (!t->saved)
@@ -146,6 +147,19 @@ void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t 
     t->task = GRADWIRE_TASK_NONE;
 }
 
+static uint64_t hash_floats(const float *values, size_t count)
+{
+    uint64_t hash = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        uint32_t bits;
+
+        memcpy(&bits, &values[i], sizeof bits);
+        hash = hash_mix(hash, bits);
+    }
+    return hash | 1;
+}
+
 void trainer_work(struct trainer *t)
 {
     switch (t->work) {
@@ -154,6 +168,8 @@ void trainer_work(struct trainer *t)
     case WORK_START:
         rounds_start(&t->rounds, t->source);
         t->has_agreed = true;
+        if (t->origin == 0)
+            t->origin = hash_floats(t->source, t->rounds.floats);
         break;
     case WORK_ADD:
         rounds_add(&t->rounds, t->source, t->scale);
@@ -214,6 +230,7 @@ static enum trainer_result load(struct trainer *t, struct gradwire_task *task)
     t->own_used = progress.passes == passes ? t->own_used : 0;
     t->step.is_open = t->has_agreed = false;
     t->hashed = 0;
+    t->origin = snapshot.weights ? snapshot.origin : 0;
     t->work = snapshot.weights ? WORK_START : WORK_NONE;
     t->source = snapshot.weights;
     task->state = snapshot.state;
@@ -500,6 +517,7 @@ static void publish(struct trainer *t, enum trainer_result result, uint64_t now_
     caller->totals = progress_totals(&t->progress);
     caller->totals.applied = t->applied;
     caller->times = t->times;
+    caller->origin = t->origin;
     caller->is_waiting = is_waiting;
     caller->busy_ns = now_ns;
     caller->is_in_pass = t->goal == GOAL_PASS && t->pass == t->progress.passes;
@@ -517,7 +535,7 @@ enum trainer_result trainer_poll(struct trainer *t, struct gradwire_task *task, 
 
     assert(t->task == GRADWIRE_TASK_NONE);
     *task = (struct gradwire_task){.size = task->size};
-    if (t->work != WORK_NONE && t->failure.code == 0)
+    if (t->work != WORK_NONE) /* even after a failure, since a checkpoint may follow */
         return TRAINER_WORK;
     if (t->saved && update_log_continues(&p->log, t->saved_history)) {
         donor_on_snapshot(&p->donor, t->saved, t->applied);

@@ -42,6 +42,7 @@ struct trainer {
     bool has_agreed;             /* weights, in `rounds` */
     bool is_checked;             /* the caller's weights are finite, after its latest local step */
     uint64_t hash, hashed;       /* of the weights, and `applied` + 1 at that time */
+    uint64_t origin; /* a hash of the weights that local mode began with; 0: it has not begun */
 
     enum gradwire_task_kind task; /* that the caller is carrying out */
     uint64_t task_ns;

@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: MIT */
+/* A trainer in local mode, at moments that the simulator does not reach. */
+#include "script.h"
+
+#include <check.h>
+#include <stdlib.h>
+
+enum { INSTANCE = 3, FLOATS = 4 };
+
+static const struct script_plan plan = {.model = {.count = FLOATS, .mode = ELASTIC_LOCAL}};
+static const float agreed[FLOATS] = {1, 2, 3, 4};
+static struct script script;
+
+static enum trainer_result next(void)
+{
+    enum trainer_result result;
+
+    trainer_take(&script.trainer, &script.task, 0);
+    while ((result = trainer_poll(&script.trainer, &script.task, 0)) == TRAINER_WORK)
+        trainer_work(&script.trainer);
+    return result;
+}
+
+/* The only active member loads a snapshot in which it holds all samples of the pass. */
+static void load(struct pass_settings settings)
+{
+    const struct contribution own = {.content = CONTENT_SETTINGS,
+                                     .instance = INSTANCE,
+                                     .is_local = true,
+                                     .wanted = settings.samples,
+                                     .settings = settings};
+    struct participant *p = &script.participant;
+    struct snapshot snapshot = {.history = {.position = 1}, .weights = agreed};
+    struct progress progress = {.passes = 0};
+
+    script_open(&script, &plan, INSTANCE, 0);
+    ck_assert(progress_apply(&progress, &own, 1));
+    update_log_reset(&p->log, snapshot.history);
+    p->snapshot = snapshot_write(&snapshot, &progress, FLOATS);
+    p->has_state = true;
+    p->view_number = 1;
+    p->phase = VIEW_RUNNING;
+    p->view =
+        (struct elastic_view){.size = 1, .count = 1, .is_local = true, .period_ns = 1000000000};
+    trainer_begin(&script.trainer, &settings);
+    ck_assert_int_eq(next(), TRAINER_TASK);
+    ck_assert_int_eq(script.task.kind, GRADWIRE_TASK_LOAD);
+}
+
+static void skip_to(enum gradwire_task_kind kind)
+{
+    while (script.task.kind != kind)
+        ck_assert_int_eq(next(), TRAINER_TASK);
+}
+
+static void close_script(void)
+{
+    trainer_fini(&script.trainer);
+}
+
+/* A checkpoint takes its weights from there, since the snapshot's state has none. */
+START_TEST(trainer__keeps_the_loaded_weights_when_it_is_stopped)
+{
+    load((struct pass_settings){.samples = 8, .epochs = 1, .batch = 4, .micro_batch = 4});
+    failure_set(&script.trainer.failure, GRADWIRE_ESTOPPED, "stopped");
+    ck_assert_int_eq(next(), TRAINER_FAILED);
+    ck_assert(script.trainer.has_agreed);
+    ck_assert_mem_eq(script.trainer.rounds.agreed, agreed, sizeof agreed);
+}
+END_TEST
+
+START_TEST(trainer__takes_a_last_sample_beyond_the_most_micro_batches)
+{
+    uint64_t computed = 0;
+
+    load((struct pass_settings){
+        .samples = TREE_LEAVES_MAX + 1, .epochs = 1, .batch = TREE_LEAVES_MAX, .micro_batch = 1});
+    while (next() == TRAINER_TASK)
+        computed += script.task.samples_count;
+    ck_assert_uint_eq(computed, TREE_LEAVES_MAX + 1);
+}
+END_TEST
+
+START_TEST(trainer__weights_its_delta_by_the_batch_of_the_run)
+{
+    struct pass_settings settings = {.samples = 16, .epochs = 1, .batch = 4, .micro_batch = 4};
+
+    load(settings);
+    skip_to(GRADWIRE_TASK_STEP);
+    skip_to(GRADWIRE_TASK_COMPUTE);
+    settings.batch = settings.micro_batch = 1;
+    trainer_begin(&script.trainer, &settings);
+    trainer_finish(&script.trainer);
+    ck_assert_int_eq(next(), TRAINER_TASK);
+    ck_assert_int_eq(script.task.kind, GRADWIRE_TASK_GET_WEIGHTS);
+    script.task.vector[0] += 1;
+    ck_assert_int_eq(next(), TRAINER_WAIT);
+    ck_assert_float_eq(script.participant.offer.delta[0], 1);
+}
+END_TEST
+
+/* An entry from a peer can take away leases that the member has already used. */
+START_TEST(trainer__has_no_samples_after_losing_its_leases)
+{
+    load((struct pass_settings){.samples = 16, .epochs = 1, .batch = 4, .micro_batch = 4});
+    skip_to(GRADWIRE_TASK_STEP);
+    const struct contribution own = {
+        .content = CONTENT_DELTA, .instance = INSTANCE, .is_local = true};
+
+    ck_assert(progress_apply(&script.trainer.progress, &own, 1));
+    ck_assert_int_eq(next(), TRAINER_TASK);
+    ck_assert_int_eq(script.task.kind, GRADWIRE_TASK_GET_WEIGHTS);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("trainer");
+    TCase *tcase = tcase_create("trainer");
+
+    tcase_add_checked_fixture(tcase, NULL, close_script);
+    tcase_add_test(tcase, trainer__keeps_the_loaded_weights_when_it_is_stopped);
+    tcase_add_test(tcase, trainer__takes_a_last_sample_beyond_the_most_micro_batches);
+    tcase_add_test(tcase, trainer__weights_its_delta_by_the_batch_of_the_run);
+    tcase_add_test(tcase, trainer__has_no_samples_after_losing_its_leases);
+    suite_add_tcase(suite, tcase);
+    SRunner *runner = srunner_create(suite);
+
+    srunner_run_all(runner, CK_NORMAL);
+    const int failed = srunner_ntests_failed(runner);
+
+    srunner_free(runner);
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
