@@ -249,6 +249,9 @@ class Alone(Case):
         with contextlib.redirect_stderr(io.StringIO()) as log:
             self.assertEqual(train(checkpoint="file/saved", checkpoint_every=0)["steps"], STEPS)
         self.assertIn("cannot write", log.getvalue())
+        os.makedirs("saved/final.pt")
+        train(checkpoint="saved", checkpoint_every=0)
+        self.assertEqual(len(list(Path("saved").glob("step-*.pt"))), 1)
 
     @forked
     def test_a_state_cannot_run_code(self):

@@ -140,7 +140,6 @@ class Checkpoints:
         return path
 
     def finish(self, state: StateDict | None) -> None:
-        """Leaves nothing to resume from."""
-        if state:
-            self._write(_FINAL, state)
-        self._remove_before(float("inf"))
+        """Leaves nothing to resume from, unless the final state cannot be written."""
+        if not state or self._write(_FINAL, state):
+            self._remove_before(float("inf"))
