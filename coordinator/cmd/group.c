@@ -164,6 +164,7 @@ static int coordinate(struct group_run *run, const struct args *args, char why[C
     char text[ACTION_TEXT_MAX];
 
     elastic_init(&run->job, &lifecycle, given.use_all_nodes);
+    run->job.is_restart = run->is_restart;
     int code = driver_open(&driver, why, COMMAND_WHY_MAX);
 
     if (code == 0) {

@@ -7,6 +7,8 @@
 
 static const uint64_t review_every_ns = 2000000000, retry_after_ns = 60000000000;
 
+static const uint64_t reconnect_ns = 10000000000; /* for all members to find a new coordinator */
+
 enum { TRIAL_EXCHANGES = 4, RETRY_DOUBLINGS = 4, RECORDS_MAX = 1024, LOGGED_RANKS = 8 };
 
 static struct members *members_of(struct elastic *job)
@@ -491,7 +493,9 @@ static void advance(void *state)
 
     if (job->has_news)
         refuse_other_models(job);
-    if (is_complete(job)) {
+    if (job->earliest_end_ns == 0)
+        job->earliest_end_ns = members_of(job)->now + (job->is_restart ? reconnect_ns : 0);
+    if (members_of(job)->now >= job->earliest_end_ns && is_complete(job)) {
         const struct elastic_totals totals = roles_totals(&job->table);
 
         record_steps(job, &totals);

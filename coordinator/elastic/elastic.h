@@ -19,6 +19,9 @@
 struct elastic {
     struct lifecycle life;
     bool use_all;
+    bool
+        is_restart; /* set by the user: members that have not reconnected yet may need the result */
+    uint64_t earliest_end_ns;
     struct group_table table;
     struct shares running;
     enum { ELASTIC_HALTING, ELASTIC_INSTALLING, ELASTIC_RUNNING } phase;

@@ -196,7 +196,8 @@ static bool is_too_far(const struct shares_problem *problem, const struct group_
  * norm needs two samples. */
 static void share_samples(const struct shares_problem *problem, struct shares *out)
 {
-    const double speed = total_speed(problem), batch = problem->totals.batch;
+    const double batch = problem->totals.batch;
+    double speed = 0;
     const struct group_member *fastest = problem->candidates[0];
 
     for (uint32_t i = 1; i < problem->count; i++)
@@ -206,15 +207,19 @@ static void share_samples(const struct shares_problem *problem, struct shares *o
     out->size = 0;
     for (uint32_t i = 0; i < problem->count; i++) {
         struct group_member *who = problem->candidates[i];
-        const double count = round(batch / (double)times_of(problem, who).sample_ns / speed);
         const bool is_negligible =
             times_of(problem, who).sample_ns > 32 * times_of(problem, fastest).sample_ns;
 
-        if (problem->use_all || who == fastest || (!is_negligible && !is_too_far(problem, who)))
-            out->ranks[out->size++] = (struct share){who, (uint32_t)fmin(fmax(count, 2), batch)};
+        if (problem->use_all || who == fastest || (!is_negligible && !is_too_far(problem, who))) {
+            out->ranks[out->size++].who = who;
+            speed += 1 / (double)times_of(problem, who).sample_ns;
+        }
     }
-    if (out->size == 1)
-        out->ranks[0].count = problem->totals.batch;
+    for (struct share *at = out->ranks; at < out->ranks + out->size; at++) {
+        const double count = round(batch / (double)times_of(problem, at->who).sample_ns / speed);
+
+        at->count = (uint32_t)fmin(fmax(count, 2), batch);
+    }
     out->schedule = out->size > 2 ? ROUTE_MESH : ROUTE_DIRECT;
     out->step_ns = batch_ns(problem, out);
 }

@@ -135,6 +135,7 @@ static void open_coordinator(void)
     world.job = calloc(1, sizeof *world.job);
     require(world.job, "out of memory");
     elastic_init(world.job, &config, world.use_all);
+    world.job->is_restart = config.nodes < world.nodes;
 }
 
 static void open_member(uint32_t idx, uint64_t instance)

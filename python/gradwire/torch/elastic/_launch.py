@@ -59,11 +59,12 @@ class Placement:
             log(f"this rank's coordinator has ended ({reason}); using any other at {self.address}")
             self._forget()
 
-    def _has_members(self) -> bool:
+    def _may_have_members(self) -> bool:
+        """A coordinator that does not answer is left to end by itself."""
         with contextlib.suppress(Error):
             status = json.loads(call("status", self._directory, "--json", scratch=_RUNS))
             return any(node["state"] not in ("lost", "left") for node in status["nodes"])
-        return False
+        return True
 
     def _forget(self) -> None:
         self._errors.close()
@@ -74,7 +75,7 @@ class Placement:
         if not self._process:
             return
         for pause in slices(_LEAVE_S, _POLL_S):
-            if self._process.poll() is not None or not self._has_members():
+            if self._process.poll() is not None or not self._may_have_members():
                 self._process.terminate()
                 with contextlib.suppress(subprocess.TimeoutExpired):
                     self._process.wait(_LEAVE_S)
