@@ -9,6 +9,7 @@ add_library(coordinator_core STATIC
   strategy/async.c strategy/auto.c strategy/compression.c strategy/local.c strategy/ssp.c
   strategy/switch.c strategy/sync.c
   train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c
+  train/admission.c train/link_probe.c train/link_rates.c
   train/placement.c train/segments.c train/service.c train/snapshot.c train/watchdog.c
   train/save.c federated/aggregation.c federated/federation.c federated/round.c federated/sites.c
   dispatch/block_plan.c dispatch/dispatcher.c dispatch/local_task.c dispatch/node_queue.c

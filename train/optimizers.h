@@ -18,4 +18,8 @@ struct nn_optim optimizer_outer(const struct strategy_settings *settings, double
  * square root of the batch size. */
 bool optimizer_is_normalized(const struct nn_optim *optim);
 
+/* Makes a state that has seen `age` steps give the same update when it counts as `new_age` old. */
+void optimizer_set_age(const struct nn_optim *optim, float *state, size_t parameters, uint64_t age,
+                       uint64_t new_age);
+
 #endif

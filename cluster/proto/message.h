@@ -37,7 +37,7 @@ enum message_kind {
     MSG_STATUS = 14,      /* node: the request is done */
     MSG_LEAVE = 15,       /* node: I am going (a signal) */
     MSG_BYE = 16,         /* coordinator: the run is over (aux: its exit code) */
-    MSG_HALT = 19,        /* coordinator: abandon the work in progress (aux: measure the speed) */
+    MSG_HALT = 19,        /* coordinator: abandon the work in progress (aux: enum halt_task) */
     MSG_VIEW = 20,        /* coordinator: the node's rank, the shares, its peers */
     MSG_REPORT = 21,      /* node: loss and hash of `count` steps from `step` */
     MSG_HISTORY = 22,     /* coordinator: report the steps from `step` on */
@@ -70,8 +70,8 @@ enum message_kind {
 
     MSG_INSPECT = 130,   /* --doctor: asks for the job's description without joining */
     MSG_INSPECTED = 131, /* coordinator: its version, and how much may be probed */
-    MSG_PROBE = 132,     /* --doctor: padding; asks for `count` bytes back */
-    MSG_PROBED = 133,    /* coordinator: those, and its counters for the connection */
+    MSG_PROBE = 132,     /* --doctor, or a training run: padding; asks for `count` bytes back */
+    MSG_PROBED = 133,    /* those; for --doctor, with counters of the connection */
 
     MSG_GROUP_DESCRIBE = 150, /* member: its model and settings */
     MSG_GROUP_REPORT = 151,   /* member: its history, progress and speed */

@@ -151,6 +151,11 @@ bool mode_fits(const struct mode *mode, const struct strategy_settings *settings
            ((is_adaptive && exchange->has_rounds) || mode->period * mode->batch_scale == 1);
 }
 
+bool mode_leaves_optimizer(const struct mode *mode)
+{
+    return !exchange_traits(mode->exchange)->has_rounds || mode->workers == 1;
+}
+
 void wire_mode(struct wire_cursor *c, struct mode *mode)
 {
     wire_u8(c, &mode->exchange);

@@ -55,7 +55,7 @@ struct strategy_traits {
     bool is_adaptive;            /* whatever its settings */
     bool may_all_reduce;         /* in some segments of an adaptive run */
     /* It sets up its rounds itself: they overlap, keep the inner state and have balanced shares.
-     * It never returns from them to all-reduce. */
+     * A single worker leaves its optimizer state as the shared one, for a return to all-reduce. */
     bool tunes_rounds;
 };
 
@@ -122,6 +122,10 @@ struct mode {
 };
 
 bool mode_fits(const struct mode *mode, const struct strategy_settings *settings);
+
+/* With `tunes_rounds`: whether the shared optimizer state is up to date after such a segment. */
+bool mode_leaves_optimizer(const struct mode *mode);
+
 void wire_mode(struct wire_cursor *c, struct mode *mode);
 
 /* How a step was taken: enough to repeat it.  All zero with EXCHANGE_ALL_REDUCE. */

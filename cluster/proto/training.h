@@ -22,6 +22,9 @@ enum {
     TRAINING_BODY_MAX = 12288      /* of VIEW, RUN, LOADED and STATUS */
 };
 
+/* Bits of `aux` in HALT: what the node does before it answers. */
+enum halt_task { HALT_MEASURE = 1, HALT_FETCH_SAMPLES = 2 };
+
 /* `first` of FAULT. */
 enum training_fault {
     FAULT_LINK,     /* a peer connection ended, so chunks may be lost; aux: the peer's id */

@@ -44,6 +44,20 @@ static double vectors_of(const struct step_plan *plan, uint32_t rank, double own
     return plan->schedule == ROUTE_TREE && (plan->size & (plan->size - 1)) != 0 ? 1.5 * mesh : mesh;
 }
 
+/* Vectors that all ranks send together, when rank 0 has `first` of `all` partial sums. */
+static double total_vectors(const struct step_plan *plan, double first, double all)
+{
+    const double n = plan->size, mesh = (all / n + 1) * (n - 1);
+
+    if (plan->schedule == ROUTE_DIRECT)
+        return all * (n - 1);
+    if (plan->schedule == ROUTE_STAR)
+        return all - first + n - 1;
+    if (plan->schedule == ROUTE_RING)
+        return 2 * (n - 1);
+    return plan->schedule == ROUTE_TREE && (plan->size & (plan->size - 1)) != 0 ? 1.5 * mesh : mesh;
+}
+
 static double latency_ns(const struct step_plan *plan, double rtt_ns)
 {
     const double others = plan->size - 1;
@@ -74,8 +88,12 @@ void planner_estimate(const struct planner_problem *problem, struct step_plan *p
     for (uint32_t i = 0; i < plan->size; i++)
         transfer_ns = larger(transfer_ns, 1e9 * vectors_of(plan, i, parts[i], all) *
                                               problem->vector_bytes / plan->ranks[i].rate_bps);
+    if (problem->medium_bps > 0 && plan->size > 1)
+        transfer_ns = larger(transfer_ns, 1e9 * total_vectors(plan, parts[0], all) *
+                                              problem->vector_bytes / problem->medium_bps);
     plan->exchange_ns = plan->size > 1 ? transfer_ns + latency_ns(plan, rtt_ns) : 0;
-    plan->step_ns = plan->compute_ns + problem->correction * plan->exchange_ns;
+    plan->step_ns = plan->compute_ns + problem->correction * plan->exchange_ns +
+                    (plan->size > 1 ? problem->overhead_ns : 0);
 }
 
 /* ---------- shares: the ranks are sorted by speed, and each gets at least one leaf ---------- */
@@ -166,6 +184,11 @@ static int by_rate(const void *left, const void *right)
     const struct planner_node *a = left, *b = right;
 
     return compare(b->rate_bps, a->rate_bps, a, b);
+}
+
+void planner_sort_by_rate(struct planner_node *nodes, uint32_t count)
+{
+    qsort(nodes, count, sizeof *nodes, by_rate);
 }
 
 static int by_rtt(const void *left, const void *right)

@@ -30,6 +30,8 @@ struct planner_problem {
     enum route_schedule schedule; /* ROUTE_SCHEDULES: choose one */
     bool rates_unknown;           /* then no plan spends bytes to save a hop */
     double correction;            /* measured over estimated exchange time */
+    double overhead_ns; /* of a step with peers, beyond its typical compute and exchange times */
+    double medium_bps;  /* bytes a second that all nodes can send together; 0: no such limit */
 };
 
 struct step_plan {
@@ -46,6 +48,7 @@ void planner_estimate(const struct planner_problem *problem, struct step_plan *p
 
 /* The fastest first; equal ones by id. */
 void planner_sort_by_speed(struct planner_node *nodes, uint32_t count);
+void planner_sort_by_rate(struct planner_node *nodes, uint32_t count);
 
 /* Reorders `nodes`, of which there are 1 to ROUTE_RANKS_MAX. */
 void planner_choose(const struct planner_problem *problem, struct planner_node *nodes,

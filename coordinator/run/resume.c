@@ -220,8 +220,10 @@ static int trim_log(struct session *session)
                                                         session->setup.is_federated
                                                     ? start->step
                                                     : UINT64_MAX);
-    start->unsaved_seconds =
-        start->log.seconds - rundir_read_log(&session->dir, start->step).seconds;
+    const struct rundir_log saved = rundir_read_log(&session->dir, start->step);
+
+    start->unsaved_seconds = start->log.seconds - saved.seconds;
+    start->mode = saved.mode;
     session->figures.taken_ns += (uint64_t)(start->unsaved_seconds * 1e9);
     for (uint64_t step = start->step;
          step < start->log.steps && step < schedule_steps(&session->setup.schedule); step++)

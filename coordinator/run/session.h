@@ -18,6 +18,7 @@ struct session_start {
     uint64_t step;
     struct rundir_log log;             /* of a resumed run; it may go beyond `step` */
     double unsaved_seconds;            /* that the logged steps after `step` took */
+    struct mode mode;                  /* of the step before `step` */
     float *weights, *optimizer, *best; /* NULL: none */
     struct nn_matrix workers;
 };

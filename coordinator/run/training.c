@@ -226,6 +226,7 @@ static int open_coord(struct training *training, struct remote_config *remote)
         .start_optimizer = start->optimizer,
         .start_best_weights = start->best,
         .start_workers = start->workers,
+        .start_mode = start->mode,
         .resumed = session->args->resumes,
         .logged_steps = start->log.steps,
         .logged_ns = (uint64_t)(start->unsaved_seconds * 1e9),

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * Uses all-reduce while that is nearly as fast as the nodes can compute, and otherwise `local` with
- * overlap.  It does not return: short rounds suit a fast link as well, and the shared optimizer
- * state is out of date once the workers have their own.
+ * overlap.  It returns when the link has recovered, or when one node alone would be faster.
  */
 #include <cluster/util/text.h>
 #include <coordinator/strategy/strategy.h>
@@ -11,16 +10,27 @@
 
 static const double worthwhile = 1.25; /* speed-up for which exact synchronous steps are given up */
 static const double fastest_ns_per_byte = 0.8, segment_ns = 1e6;
+static const double affordable = 0.1; /* exchange over compute time at which all-reduce returns */
+static const double recovery = 3;  /* factor by which a sparse exchange must have become faster */
+static const double stay_ns = 3e9; /* after the first return; doubles */
 
 enum { EPOCH_STEPS_MIN = 16, BATCH_SCALE_MAX = 4, WORKER_BATCH = 64 };
+enum { LOSSES_MAX = 2, STAY_SEGMENTS = 20, STAY_DOUBLINGS = 6 };
+
+/* To send one byte for each parameter. */
+static double bytes_ns(const struct strategy_context *context)
+{
+    const double rate_bps = context->now.rate_bps;
+
+    return (rate_bps > 0 ? 1e9 / rate_bps : fastest_ns_per_byte) * (double)context->parameters;
+}
 
 /* Until it is measured, the best case: a trial on a slow link takes as long as many steps. */
 static double all_reduce_ns(const struct strategy_context *context)
 {
     const struct conditions *now = &context->now;
     const struct observation *last = &context->last;
-    const double best_ns =
-        now->rtt_ns / 2 + fastest_ns_per_byte * sizeof(float) * (double)context->parameters;
+    const double best_ns = now->rtt_ns / 2 + sizeof(float) * bytes_ns(context);
 
     if (last->steps == 0)
         return now->shared_ns + best_ns;
@@ -32,8 +42,9 @@ static bool local_pays(const struct strategy_context *context)
 {
     const struct conditions *now = &context->now;
     const double steps = (double)schedule_epoch_steps(&context->schedule);
-    const double local_ns =
-        now->shared_ns + (segment_ns + now->rtt_ns + context->last.wait_ns / 4) / steps;
+    const double int8_ns =
+        fmax(context->last.wait_ns / 4, now->rate_bps > 0 ? bytes_ns(context) : 0);
+    const double local_ns = now->shared_ns + (segment_ns + now->rtt_ns + int8_ns) / steps;
 
     return steps >= EPOCH_STEPS_MIN &&
            worthwhile * local_ns < fmin(all_reduce_ns(context), now->alone_ns);
@@ -61,6 +72,10 @@ static void choose(const struct strategy_context *context, struct decision *out)
     const bool is_local = context->last.mode.exchange == EXCHANGE_DELTAS;
     struct mode *mode = &out->mode;
 
+    if (context->auto_state.stay_ns > 0) {
+        text_format(out->reason, sizeof out->reason, "%s", context->auto_state.reason);
+        return;
+    }
     if (!is_local && !local_pays(context)) {
         explain_sync(context, out);
         return;
@@ -77,4 +92,58 @@ static void choose(const struct strategy_context *context, struct decision *out)
                     all_reduce_ns(context) / 1e6);
 }
 
-const struct strategy strategy_auto = {.choose = choose};
+/* Sparse messages say little about the rate, except by how much faster they have become. */
+static bool has_recovered(const struct strategy_context *context)
+{
+    const struct observation *last = &context->last;
+    const double latency_ns = fmin(context->now.rtt_ns + last->codec_ns, last->wait_ns);
+    const double expansion = last->mode.codec == CODEC_F32 ? 1 : sizeof(float);
+
+    if (codec_is_sparse(last->mode.codec) &&
+        recovery * last->wait_ns > context->auto_state.slowest_wait_ns)
+        return false;
+    return latency_ns + expansion * (last->wait_ns - latency_ns) <
+           affordable * context->now.shared_ns + last->codec_ns;
+}
+
+static void begin_return(struct auto_state *state, double at_least_ns)
+{
+    state->is_returning = true;
+    state->stay_ns = at_least_ns * (1U << state->returns);
+    state->returns += state->returns < STAY_DOUBLINGS;
+    state->slowest_wait_ns = 0;
+    state->losses = 0;
+}
+
+static void observe(struct strategy_context *context)
+{
+    const struct observation *last = &context->last;
+    struct auto_state *state = &context->auto_state;
+
+    if (last->mode.exchange == EXCHANGE_ALL_REDUCE) {
+        state->is_returning = false;
+        state->stay_ns = fmax(state->stay_ns - last->steps * last->step_ns, 0);
+    }
+    if (last->mode.exchange == EXCHANGE_ALL_REDUCE || state->is_returning || last->nodes < 2)
+        return;
+    if (last->mode.codec != state->codec) {
+        state->codec = last->mode.codec;
+        state->slowest_wait_ns = 0;
+        state->losses = 0;
+    }
+    state->slowest_wait_ns = fmax(state->slowest_wait_ns, last->wait_ns);
+    state->losses = last->step_ns > context->now.alone_ns ? state->losses + 1 : 0;
+    if (has_recovered(context)) {
+        text_format(state->reason, sizeof state->reason,
+                    "an exchange now takes %.1f ms and a step computes for %.1f ms",
+                    last->wait_ns / 1e6, context->now.shared_ns / 1e6);
+        begin_return(state, stay_ns);
+    } else if (state->losses >= LOSSES_MAX) {
+        text_format(state->reason, sizeof state->reason,
+                    "a local step takes %.1f ms, and the fastest node alone needs %.1f ms",
+                    last->step_ns / 1e6, context->now.alone_ns / 1e6);
+        begin_return(state, fmax(stay_ns, STAY_SEGMENTS * last->steps * last->step_ns));
+    }
+}
+
+const struct strategy strategy_auto = {.choose = choose, .observe = observe};

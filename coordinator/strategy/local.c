@@ -33,8 +33,9 @@ static void choose_period(const struct strategy_context *context, struct decisio
     const struct observation *last = &context->last;
     const bool is_measured = last->steps > 0 && last->mode.exchange == EXCHANGE_DELTAS;
     const double parameters = (double)context->parameters;
-    const double wait_ns =
-        is_measured ? last->wait_ns : context->now.rtt_ns + assumed_wait_ns * parameters;
+    const double rate_bps = context->now.rate_bps;
+    const double int8_ns = fmax(assumed_wait_ns, rate_bps > 0 ? 1e9 / rate_bps : 0) * parameters;
+    const double wait_ns = is_measured ? last->wait_ns : context->now.rtt_ns + int8_ns;
     const double codec_ns = is_measured ? last->codec_ns : assumed_codec_ns * parameters;
     const double round_ns = fmax(wait_ns * (context->settings.overlap ? per_hidden_wait : per_wait),
                                  codec_ns * per_codec);

@@ -19,6 +19,7 @@ struct conditions {
     double alone_ns;  /* to compute a step on the fastest node ... */
     double shared_ns; /* ... and in those parts */
     double rtt_ns;
+    double rate_bps; /* bytes a second of a typical node while all send; 0: unknown */
 };
 
 /* The last segment. */
@@ -48,6 +49,16 @@ struct switch_state {
     char reason[STRATEGY_REASON_MAX];
 };
 
+struct auto_state {
+    bool is_returning; /* to all-reduce */
+    uint32_t returns;
+    double stay_ns; /* with all-reduce, before local steps are considered again */
+    uint8_t codec;  /* of the last local steps, and for that codec: */
+    double slowest_wait_ns;
+    uint32_t losses; /* consecutive segments that one node would have finished sooner */
+    char reason[STRATEGY_REASON_MAX]; /* for the last return */
+};
+
 struct strategy_context {
     struct strategy_settings settings;
     struct switch_config switching;
@@ -57,6 +68,7 @@ struct strategy_context {
     struct conditions now;
     struct observation last;
     struct switch_state switch_state;
+    struct auto_state auto_state;
 };
 
 struct decision {

@@ -7,6 +7,7 @@
 #include <coordinator/train/control.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/train/link_probe.h>
 
 #include <inttypes.h>
 
@@ -57,12 +58,12 @@ static void fetch_workers(struct coord *coord, uint32_t workers)
                          "not enough memory for a copy of the workers' state");
 }
 
-/* Once `auto` takes local steps, it never reads the shared optimizer state again. */
+/* While several workers of `auto` take local steps, the shared optimizer state is out of date. */
 static size_t floats_in_use(const struct coord *coord)
 {
     const bool only_weights =
         strategy_traits(coord->config.strategy.kind)->tunes_rounds && coord->journal.at_mode &&
-        coord->journal.mode.exchange == EXCHANGE_DELTAS && coord->config.stop.metric == BEST_NONE;
+        !mode_leaves_optimizer(&coord->journal.mode) && coord->config.stop.metric == BEST_NONE;
 
     return only_weights ? coord->parameters : coord->snapshot.floats;
 }
@@ -284,6 +285,8 @@ static void run_steps(struct coord *coord)
     coord->run_until = at->step + segments_start(&coord->segments, count, restores_workers(coord));
     coord->run_started_ns = coord->life.members.now;
     group_retry_standby(&coord->group, at->step, coord->snapshot.cost_ns);
+    snapshot_expect_rate(&coord->snapshot, group_rank(&coord->group, 0)->measured.uplink_bps);
+    link_probe_refresh(&coord->roster, at);
     begin(coord, ACTIVITY_RUN);
 }
 
@@ -305,7 +308,7 @@ static void evaluate(struct coord *coord)
 }
 
 /* A node that holds the newest state may be about to return.  Waiting for it is worth as long as
- * repeating the steps would take. */
+ * repeating the steps would take, but only once: it may keep failing before they advance. */
 static bool awaits_holder(struct coord *coord)
 {
     const struct snapshot *snapshot = &coord->snapshot;
@@ -313,11 +316,16 @@ static bool awaits_holder(struct coord *coord)
     uint64_t lost_ns = snapshot->position.step == coord->config.step ? coord->config.logged_ns : 0;
 
     if (coord->end_code != EXIT_DONE ||
-        !journal_is_lost(&coord->journal, &coord->roster, &snapshot->position)) {
+        !journal_is_lost(&coord->journal, &coord->roster, &snapshot->position) ||
+        (coord->journal.has_run && !roster_misses_a_rank(&coord->roster))) {
         coord->rewind_ns = 0;
         return false;
     }
     if (coord->rewind_ns == 0) {
+        if (coord->journal.has_run && coord->awaited_step == coord->journal.position.step)
+            return false;
+        coord->awaited_step = coord->journal.position.step;
+        lost_ns += snapshot->is_measured ? snapshot->cost_ns : 0;
         lost_ns += clock_ns > snapshot->taken_ns ? clock_ns - snapshot->taken_ns : 0;
         coord->rewind_ns = now + (lost_ns < return_max_ns ? lost_ns : return_max_ns);
         actions_event(coord->life.members.out, EVENT_STATE_MISSING,
@@ -353,6 +361,10 @@ static void decide(struct coord *coord)
     const struct coord_config *config = &coord->config;
     const struct position *at = &coord->journal.position;
     const uint64_t steps = schedule_steps(&config->schedule);
+
+    if (coord->journal.has_run &&
+        journal_is_lost(&coord->journal, &coord->roster, &coord->snapshot.position))
+        snapshot_on_rewind(&coord->snapshot, coord->life.members.now);
     struct roster_node *ahead =
         journal_reconcile(&coord->journal, &coord->roster, &coord->snapshot.position);
     const bool wants_evaluation = config->test &&
@@ -405,8 +417,8 @@ static void on_run_done(struct coord *coord)
                     coord->run_until - 1, first->member->name, node->member->name);
         control_interrupt(coord, EXIT_NUMERIC, text);
     }
-    group_on_run_done(&coord->group, (double)(coord->life.members.now - coord->run_started_ns) /
-                                         (double)(coord->run_until - coord->run_from));
+    group_on_run_done(&coord->group, (uint32_t)(coord->run_until - coord->run_from),
+                      coord->life.members.now - coord->run_started_ns);
     segments_on_done(&coord->segments, (uint32_t)(coord->run_until - coord->run_from));
 }
 
@@ -441,7 +453,7 @@ void control_advance(void *job)
     const struct tasks *tasks = &coord->evaluation.tasks;
 
     if (coord->must_halt) {
-        coord->must_halt = false;
+        coord->must_halt = coord->group.is_working = false;
         for (struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
             if (!node->background)
                 roster_halt(&coord->roster, node, coord->journal.position.step);

@@ -39,6 +39,7 @@ struct coord {
     bool must_halt;
     bool any_leaving;
     uint64_t rewind_ns; /* when to stop waiting for a node with the newest state; 0: not waiting */
+    uint64_t awaited_step; /* the position of the last such wait */
     uint64_t run_from, run_until, run_started_ns;
     uint64_t lineage;    /* of the ring's ranks; 0: none has been formed */
     uint64_t saved_step; /* of the newest checkpoint; UINT64_MAX: step 0 needs one */

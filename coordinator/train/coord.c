@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/train/control.h>
+#include <coordinator/train/link_probe.h>
 #include <coordinator/train/service.h>
 
 #include <inttypes.h>
@@ -27,6 +28,22 @@ static void append_position(const struct coord *coord, char *details)
                 coord->life.members.view, coord->journal.position.step);
 }
 
+/* A node that joins or returns reports its state, and then its link is measured if that matters. */
+static void greet(struct coord *coord, struct roster_node *node)
+{
+    const bool is_running = coord->life.phase == LIFECYCLE_RUN;
+    const bool has_bulk = coord->group.problem.vector_bytes >= RATE_BYTES_MIN ||
+                          (is_running && !coord->roster.rows[node->row].has_samples);
+
+    node->probe.is_wanted = has_bulk && coord->life.members.ep &&
+                            !coord->group.problem.use_all_nodes &&
+                            (coord->life.config.nodes > 1 || is_running);
+    if (is_running)
+        roster_halt_in_background(&coord->roster, node, coord->journal.position.step, 0);
+    else
+        roster_halt(&coord->roster, node, coord->journal.position.step);
+}
+
 static bool on_member_up(void *job, struct member *member, const struct body_ready *ready,
                          char *details)
 {
@@ -46,14 +63,27 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
         member_refuse(&coord->life.members, member, why, true);
         return false;
     }
-    if (coord->life.phase == LIFECYCLE_RUN)
-        roster_set_aside(&coord->roster, node, coord->journal.position.step);
-    else
-        roster_halt(&coord->roster, node, coord->journal.position.step);
+    greet(coord, node);
     text_append(details, ACTION_TEXT_MAX, " train_data=%s test_data=%s",
                 ready->has_train ? "own" : "sent", ready->has_test ? "own" : "sent");
     append_position(coord, details);
     return true;
+}
+
+/* Repairs the activity in progress, which has lost a node. */
+static void go_on_without(struct coord *coord, const struct member *member, bool was_in_group)
+{
+    coord->group.is_working &= !was_in_group;
+    if (coord->activity == ACTIVITY_RUN) {
+        coord->must_halt |= was_in_group || coord->life.members.able < coord->life.config.min_nodes;
+    } else if (coord->activity == ACTIVITY_EVALUATE) {
+        tasks_requeue(&coord->evaluation.tasks, member->id);
+        evaluation_assign(&coord->evaluation);
+        coord->must_halt |= roster_holders(&coord->roster, &coord->journal.position) == 0;
+    }
+    /* The other ranks would keep trying to connect to it. */
+    for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
+        coord->must_halt |= was_in_group && node->request == MSG_VIEW;
 }
 
 static void on_member_down(void *job, struct member *member, enum member_end end, char *details)
@@ -64,15 +94,35 @@ static void on_member_down(void *job, struct member *member, enum member_end end
     append_position(coord, details);
     if (!member->was_ready)
         return;
+    roster_note_outage(&coord->roster, node);
     roster_remove(&coord->roster, node, end != MEMBER_LEFT);
-    if (coord->activity == ACTIVITY_RUN) {
-        coord->must_halt |= node->view == coord->group.view ||
-                            coord->life.members.able < coord->life.config.min_nodes;
-    } else if (coord->activity == ACTIVITY_EVALUATE) {
-        tasks_requeue(&coord->evaluation.tasks, member->id);
-        evaluation_assign(&coord->evaluation);
-        coord->must_halt |= roster_holders(&coord->roster, &coord->journal.position) == 0;
-    }
+    coord->roster.rows[node->row].is_rank &= end != MEMBER_LEFT && end != MEMBER_ENDED;
+    if (!member->absent)
+        go_on_without(coord, member, node->view == coord->group.view);
+}
+
+/* The HALT waits for it in the transport, and its new view outdates all earlier answers. */
+static void on_member_absent(void *job, struct member *member, char *details)
+{
+    struct coord *coord = job;
+    struct roster_node *node = &coord->roster.nodes[member->idx];
+    const bool was_in_group = node->view == coord->group.view;
+
+    append_position(coord, details);
+    roster_note_outage(&coord->roster, node);
+    coord->roster.rows[node->row].lost = true;
+    roster_halt_in_background(&coord->roster, node, coord->journal.position.step, 0);
+    go_on_without(coord, member, was_in_group);
+}
+
+static void on_member_returned(void *job, struct member *member, char *details)
+{
+    struct coord *coord = job;
+    struct roster_node *node = &coord->roster.nodes[member->idx];
+
+    append_position(coord, details);
+    coord->roster.rows[node->row].lost = false;
+    greet(coord, node);
 }
 
 static void on_start(void *job)
@@ -93,6 +143,7 @@ static void on_start(void *job)
     actions_event(members->out, EVENT_VIEW, "view=%" PRIu64 " nodes=%" PRIu32 " reason=%s",
                   members->view, nodes, nodes > 0 ? "all-nodes-ready" : "in-process");
     coord->journal.clock_ns = coord->snapshot.taken_ns = members->now;
+    coord->snapshot.needed_ns = coord->segments.admission.admitted_ns = members->now;
     save_clock_start(&coord->save_clock, members->now);
 }
 
@@ -183,13 +234,24 @@ static bool on_fault(struct coord *coord, struct roster_node *node, const struct
     return true;
 }
 
+static bool on_status(struct coord *coord, struct roster_node *node, const struct input *input)
+{
+    const bool was_halting = node->request == MSG_HALT, in_background = node->background;
+
+    if (!roster_on_status(&coord->roster, node, input))
+        return false;
+    if (was_halting)
+        link_probe_start(&coord->roster, node, in_background);
+    return true;
+}
+
 /* false: the node has violated the protocol. */
 static bool take_message(struct coord *coord, struct roster_node *node, const struct input *input)
 {
     const struct message *head = &input->head;
 
     if (head->kind == MSG_STATUS)
-        return roster_on_status(&coord->roster, node, input);
+        return on_status(coord, node, input);
     if (head->kind == MSG_WANT)
         return service_samples(&coord->roster, node,
                                head->first == BODY_TEST ? coord->config.test : coord->config.train,
@@ -202,6 +264,8 @@ static bool take_message(struct coord *coord, struct roster_node *node, const st
         return on_report(coord, node, input);
     if (head->kind == MSG_STATE)
         return snapshot_on_state(&coord->snapshot, node, input);
+    if (head->kind == MSG_PROBED)
+        return link_probe_on_echo(&coord->roster, node, head);
     if (head->kind == MSG_EVALUATED)
         return evaluation_on_result(&coord->evaluation, node, input);
     if (head->kind == MSG_CHUNK)
@@ -255,8 +319,8 @@ static void skip_slow_halts(struct coord *coord)
             watchdog_set_aside(&coord->roster, node, at->step);
 }
 
-/* Between runs, a silent node is not waited for if another can take its place.  One that is being
- * sent the state is, since the transport borrows the snapshot until then. */
+/* Between runs, a silent node is not waited for if another can take its place, nor is a newcomer
+ * that takes far longer than expected to load the state. */
 static void skip_silent_nodes(struct coord *coord, uint64_t timeout_ns)
 {
     bool any_idle = false;
@@ -266,10 +330,13 @@ static void skip_silent_nodes(struct coord *coord, uint64_t timeout_ns)
     if (!any_idle || journal_is_lost(&coord->journal, &coord->roster, &coord->snapshot.position))
         return;
     for (struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));) {
-        const bool is_replaceable =
-            node->request == MSG_FETCH || node->request == MSG_HISTORY || node->request == MSG_VIEW;
+        const uint64_t now = coord->life.members.now;
+        const bool is_silent = node->request != 0 && node->request != MSG_HALT &&
+                               now - node->member->moved_ns >= timeout_ns;
+        const bool is_overdue = node->request == MSG_LOADED && node->load_limit_ns > 0 &&
+                                now - node->member->asked_ns >= node->load_limit_ns;
 
-        if (is_replaceable && coord->life.members.now - node->member->moved_ns >= timeout_ns)
+        if (!node->background && (is_silent || is_overdue))
             watchdog_set_aside(&coord->roster, node, coord->journal.position.step);
     }
 }
@@ -318,6 +385,8 @@ static const struct job_type training = {
     .welcome = on_welcome,
     .member_up = on_member_up,
     .member_down = on_member_down,
+    .member_absent = on_member_absent,
+    .member_returned = on_member_returned,
     .start = on_start,
     .message = on_message,
     .released = on_released,
@@ -364,7 +433,29 @@ static void set_start(struct coord *coord)
         coord->journal.previous_step = config->logged_steps - 1;
         coord->journal.previous_hash = config->logged_previous_hash;
     }
+    if (!mode_leaves_optimizer(&config->logged_mode))
+        coord->journal.optimizer_from = UINT64_MAX;
+    else if (!mode_leaves_optimizer(&config->start_mode))
+        coord->journal.optimizer_from = coord->journal.position.step;
     coord->life.step = coord->journal.position.step;
+}
+
+static void open_segments(struct coord *coord)
+{
+    const struct coord_config *config = &coord->config;
+
+    coord->segments =
+        (struct segments){.group = &coord->group,
+                          .journal = &coord->journal,
+                          .admission = {.group = &coord->group,
+                                        .journal = &coord->journal,
+                                        .snapshot = &coord->snapshot,
+                                        .sample_bytes = nn_dataset_sample_bytes(config->train)},
+                          .context = {.settings = config->strategy,
+                                      .switching = config->switching,
+                                      .schedule = config->schedule,
+                                      .parameters = coord->parameters,
+                                      .rate_scales = config->rate_scales}};
 }
 
 int coord_open(struct coord **out, const struct coord_config *config)
@@ -412,13 +503,9 @@ int coord_open(struct coord **out, const struct coord_config *config)
         .schedule = reduce == ROUTE_RING && !adds_in_hop_order ? ROUTE_TREE : reduce,
         .correction = 1};
     coord->evaluation.samples = config->test ? nn_dataset_count(config->test) : 0;
-    coord->segments = (struct segments){.group = &coord->group,
-                                        .journal = &coord->journal,
-                                        .context = {.settings = config->strategy,
-                                                    .switching = config->switching,
-                                                    .schedule = config->schedule,
-                                                    .parameters = parameters,
-                                                    .rate_scales = config->rate_scales}};
+    coord->group.rates.vector_bytes = coord->group.problem.vector_bytes;
+    coord->group.steps = schedule_steps(&config->schedule);
+    open_segments(coord);
     set_start(coord);
     *out = coord;
     return 0;

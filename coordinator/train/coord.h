@@ -52,6 +52,7 @@ struct coord_config {
     struct scores scores;
     const float *start_weights, *start_optimizer, *start_best_weights;
     struct nn_matrix start_workers;
+    struct mode start_mode; /* of the step before it */
 
     /* A resumed run may continue from its nodes' state, if that agrees with the end of its log. */
     bool resumed;

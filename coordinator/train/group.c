@@ -6,9 +6,6 @@
 #include <inttypes.h>
 #include <math.h>
 
-/* An unmeasured link counts as the fastest measured one, or as this if there is none, so that a
- * node gets a trial before it is put on standby. */
-static const double assumed_rate_bps = 1.25e9;
 static const double worthwhile = 1.05;   /* speed-up for which a working plan is changed */
 static const double worth_a_swap = 1.5;  /* the same, for calling a node back from standby */
 static const double contention_max = 2;  /* factor by which exchanging may slow computing */
@@ -16,8 +13,7 @@ static const double rehearsal_error = 2; /* factor by which one cold synthetic l
 static const double run_ns = 5e8, timeout_ns = 1e9, retry_ns = 2e9;
 
 enum {
-    RATE_BYTES_MIN = 32768, /* the time for a smaller vector is latency, and gives no rate */
-    TRIAL_STEPS = 3,
+    RUN_GROWTH = 4, /* of the steps between looks at a new plan, so that a bad one ends early */
     RUN_RTTS = 100, /* a pause for the coordinator then costs 1 % */
     RETRY_COSTS = 50,
     RETRY_DOUBLINGS = 5,
@@ -43,20 +39,18 @@ double group_link_rtt_ns(const struct group *group, const struct roster_node *no
 
 static struct planner_node describe(const struct group *group, const struct roster_node *node)
 {
-    const double rate_bps = node->rate_bps > 0 ? (double)node->rate_bps : group->fastest_rate_bps;
-    const bool has_rate = rate_bps > 0 && group->problem.vector_bytes >= RATE_BYTES_MIN;
     struct planner_node out = {.id = node->member->id,
                                .threads = group->rounds ? 1 : node->member->threads,
-                               .leaf_ns = fmax((double)node->leaf_ns, 1),
-                               .apply_ns = (double)node->apply_ns,
-                               .rtt_ns = node->rtt_ns,
-                               .rate_bps = has_rate ? rate_bps : assumed_rate_bps};
+                               .leaf_ns = fmax((double)node->measured.leaf_ns, 1),
+                               .apply_ns = (double)node->measured.apply_ns,
+                               .rtt_ns = node->measured.rtt_ns,
+                               .rate_bps = link_rates_of(&group->rates, node)};
 
-    if (!group->may_swap && node->apply_ns == 0 &&
+    if (!group->may_swap && node->measured.apply_ns == 0 &&
         out.leaf_ns < rehearsal_error * group->fastest_leaf_ns)
         out.leaf_ns = group->fastest_leaf_ns;
     out.alone_leaf_ns =
-        fmin(out.leaf_ns, fmax((double)node->alone_leaf_ns, out.leaf_ns / contention_max));
+        fmin(out.leaf_ns, fmax((double)node->measured.alone_leaf_ns, out.leaf_ns / contention_max));
     if (!group->may_swap && node->status.step < group->step)
         out.alone_leaf_ns *= worth_a_swap;
     return out;
@@ -69,7 +63,7 @@ static bool refresh(struct group *group)
         const struct roster_node *node = group_rank(group, rank);
         const uint32_t leaves = group->plan.ranks[rank].leaves;
 
-        if (!node || node->request != 0 || node->view != group->view)
+        if (!node || !roster_is_available(node) || node->view != group->view)
             return false;
         group->plan.ranks[rank] = describe(group, node);
         group->plan.ranks[rank].leaves = leaves;
@@ -119,6 +113,8 @@ static void send_views(struct group *group)
     uint8_t body[TRAINING_BODY_MAX];
 
     group->view = ++group->roster->members->view;
+    for (size_t i = 0; i < group->roster->rows_count; i++)
+        group->roster->rows[i].is_rank = false;
     for (uint32_t rank = 0; rank < plan->size; rank++)
         view.cuts[rank + 1] = view.cuts[rank] + plan->ranks[rank].leaves;
     for (; view.group.rank < plan->size; view.group.rank++) {
@@ -138,10 +134,12 @@ static void send_views(struct group *group)
         }
         wire_view(&w, &view);
         node->view = group->view;
-        if (node->on_standby)
+        group->roster->rows[node->row].is_rank = true;
+        if (node->on_standby || node->logged_hold != HOLD_NONE)
             actions_event(group->roster->members->out, EVENT_ACTIVE,
                           "node=%s reason=\"back from standby\"", node->member->name);
         node->on_standby = false;
+        node->logged_hold = HOLD_NONE;
         node->member->plan.standby = STANDBY_NO;
         actions_copy_body(group->roster->members->out,
                           roster_ask(group->roster, node, (struct message){.kind = MSG_VIEW}), body,
@@ -172,7 +170,7 @@ static void log_standby(const struct group *group, const struct roster_node *nod
     const char *finer =
         group->rounds ? "raise train.workers" : "lower train.leaf or raise train.batch";
     const double compute_ms = group->plan.compute_ns / 1e6,
-                 leaf_ms = (double)(node->leaf_ns + node->apply_ns) / 1e6;
+                 leaf_ms = (double)(node->measured.leaf_ns + node->measured.apply_ns) / 1e6;
     char why[ACTION_TEXT_MAX];
 
     node->member->plan.standby = STANDBY_SURPLUS;
@@ -188,11 +186,13 @@ static void log_standby(const struct group *group, const struct roster_node *nod
                     leaf_ms, unit, compute_ms, finer);
     } else {
         node->member->plan.standby = STANDBY_NETWORK;
-        text_format(why, sizeof why,
-                    "exchanging %.0f kB with it costs more than it saves of %.3g ms of compute; %s",
-                    ceil(group->problem.vector_bytes / 1e3), compute_ms,
-                    group->rounds ? "raise train.sync_every or use a faster link"
-                                  : "raise train.batch, use train.strategy auto or a faster link");
+        text_format(
+            why, sizeof why,
+            "exchanging %.0f kB with it%s costs more than it saves of %.3g ms of compute; %s",
+            ceil(group->problem.vector_bytes / 1e3),
+            group->problem.medium_bps > 0 ? " on a shared medium" : "", compute_ms,
+            group->rounds ? "raise train.sync_every or use a faster link"
+                          : "raise train.batch, use train.strategy auto or a faster link");
     }
     if (!group->has_workers && group->plan.size < group->problem.leaves)
         text_append(why, sizeof why, " (cluster.use_all_nodes overrides this)");
@@ -258,43 +258,50 @@ uint32_t group_survey(struct group *group, uint64_t step)
 
     group->step = step;
     group->fastest_leaf_ns = (double)INFINITY;
-    group->fastest_rate_bps = 0;
     group->problem.rates_unknown = false;
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
-        if (node->request != 0)
+        if (!roster_is_available(node))
             continue;
         /* The nearest peer shows the node's own distance from the network. */
         for (uint32_t i = 0; node->view == group->view && i < node->status.links_count; i++) {
             const double rtt_ns = group_link_rtt_ns(group, node, &node->status.links[i]);
 
-            node->rtt_ns = i == 0 ? rtt_ns : fmin(node->rtt_ns, rtt_ns);
+            node->measured.rtt_ns = i == 0 ? rtt_ns : fmin(node->measured.rtt_ns, rtt_ns);
         }
-        group->fastest_leaf_ns = fmin(group->fastest_leaf_ns, fmax((double)node->leaf_ns, 1));
-        group->fastest_rate_bps = fmax(group->fastest_rate_bps, (double)node->rate_bps);
+        group->fastest_leaf_ns =
+            fmin(group->fastest_leaf_ns, fmax((double)node->measured.leaf_ns, 1));
         group->problem.rates_unknown |=
-            node->rate_bps == 0 && group->problem.vector_bytes >= RATE_BYTES_MIN;
+            node->measured.rate_bps == 0 && group->problem.vector_bytes >= RATE_BYTES_MIN;
     }
+    link_rates_survey(&group->rates, group->roster, group_remaining_ns(group));
+    group->problem.medium_bps = group->rates.medium_bps;
     for (const struct roster_node *node = NULL;
          count < ROUTE_RANKS_MAX && (node = roster_next(group->roster, node));)
-        if (node->request == 0)
+        if (roster_is_available(node))
             group->nodes[count++] = describe(group, node);
     return count;
 }
 
-enum group_state group_keep_plan(struct group *group)
+void group_keep_plan(struct group *group)
 {
     log_relays(group);
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
-        if (node->request == 0 && node->view != group->view && !node->on_standby) {
+        if (roster_is_available(node) && node->view != group->view && !node->on_standby) {
             log_standby(group, node);
             node->on_standby = true;
         }
     }
-    return GROUP_READY;
 }
 
-void group_adopt_candidate(struct group *group, uint64_t step)
+void group_adopt_candidate(struct group *group, uint64_t step, bool has_workers)
 {
+    if (group->candidate.size != group->plan.size || group->has_workers != has_workers) {
+        group->run_steps = 0;
+        group->overhead_ns = 0;
+    }
+    group->on_trial |= group->has_workers && !has_workers;
+    group->has_workers = has_workers;
+    group->is_working = false;
     group->on_trial |= group->candidate.size != group->plan.size || group->problem.rates_unknown;
     group->step_ns = 0;
     group->may_swap &= group->candidate.size != group->plan.size;
@@ -305,7 +312,7 @@ void group_adopt_candidate(struct group *group, uint64_t step)
         log_plan(group, step);
 }
 
-enum group_state group_update(struct group *group, uint64_t step)
+enum group_state group_propose(struct group *group, uint64_t step)
 {
     const uint32_t count = group_survey(group, step);
 
@@ -313,13 +320,19 @@ enum group_state group_update(struct group *group, uint64_t step)
         return GROUP_EMPTY;
     planner_choose(&group->problem, group->nodes, count, &group->candidate);
     if (!group->has_workers && refresh(group) && !should_change(group))
-        return group_keep_plan(group);
+        return GROUP_READY;
     if (group->candidate.schedule == ROUTE_RING)
         order_ring(group);
-    group->on_trial |= group->has_workers;
-    group->has_workers = false;
-    group_adopt_candidate(group, step);
     return GROUP_FORMING;
+}
+
+double group_remaining_ns(const struct group *group)
+{
+    double step_ns = group->step_ns > 0 ? group->step_ns : group->plan.step_ns;
+
+    if (group->plan.size == 0)
+        step_ns = group->fastest_leaf_ns * group->problem.leaves;
+    return (double)(group->steps - group->step) * step_ns;
 }
 
 /* ---------- while it runs ---------- */
@@ -350,8 +363,10 @@ double group_run_ns(const struct group *group)
 
 uint32_t group_run_steps(const struct group *group)
 {
-    const double steps = group_run_ns(group) / fmax(group->step_ns, group->plan.step_ns);
+    double steps = group_run_ns(group) / fmax(group->step_ns, group->plan.step_ns);
 
+    if (group->plan.size > 1 && !group->problem.use_all_nodes)
+        steps = fmin(steps, RUN_GROWTH * group->run_steps);
     return (uint32_t)fmin(fmax(steps, TRIAL_STEPS),
                           group->on_trial ? TRIAL_STEPS : TRAINING_RUN_MAX);
 }
@@ -381,21 +396,55 @@ bool group_has_slowed(const struct group *group, uint64_t planned_steps, uint64_
                timeout_ns + 4 * (double)planned_steps * fmax(group->step_ns, group->plan.step_ns);
 }
 
-/* The rank that waits least waits for the network alone, and not for slower ranks. */
-void group_on_run_done(struct group *group, double step_ns)
+/* The nodes report medians, which hide the steps that a lost packet or a busy machine delays.  One
+ * slow run may be an accident, so the lesser of two counts. */
+static void measure_overhead(struct group *group, uint32_t steps)
 {
+    const struct step_plan *plan = &group->plan;
+    const double typical_ns = plan->compute_ns + group->problem.correction * plan->exchange_ns;
+    const double overhead_ns =
+        fmax(group->step_ns - farthest_rtt_ns(group) / steps - typical_ns, 0);
+
+    group->problem.overhead_ns = fmin(overhead_ns, group->overhead_ns);
+    group->overhead_ns = overhead_ns;
+}
+
+/* The rank that waits least waits for the network alone, and not for slower ranks. */
+void group_on_run_done(struct group *group, uint32_t steps, uint64_t elapsed_ns)
+{
+    const double step_ns = (double)elapsed_ns / steps;
     double wait_ns = (double)INFINITY;
 
     group->step_ns = step_ns;
     group->trial_ns = fmax(group->trial_ns, step_ns);
     group->may_swap &= !group->on_trial;
     group->on_trial = false;
+    group->is_working = true;
+    group->run_steps = steps > group->run_steps ? steps : group->run_steps;
     group->changes = 0;
+    link_rates_observe(&group->rates, group->roster, &group->plan);
     if (group->plan.size == 1 || group->has_workers || !refresh(group))
         return;
     for (uint32_t rank = 0; rank < group->plan.size; rank++)
         wait_ns = fmin(wait_ns, (double)group_rank(group, rank)->status.wait_ns);
     group->problem.correction = fmax(wait_ns / group->plan.exchange_ns, 0.25);
+    measure_overhead(group, steps);
+}
+
+static void forget_link(struct roster_node *node)
+{
+    node->measured.rate_bps = 0;
+    node->measured.rtt_ns = 0;
+}
+
+void group_forget_links(struct group *group)
+{
+    group->may_swap = true;
+    group->problem.correction = 1;
+    group->problem.overhead_ns = 0;
+    group->rates = (struct link_rates){.vector_bytes = group->rates.vector_bytes};
+    for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));)
+        forget_link(node);
 }
 
 void group_retry_standby(struct group *group, uint64_t step, uint64_t load_ns)
@@ -414,12 +463,10 @@ void group_retry_standby(struct group *group, uint64_t step, uint64_t load_ns)
     group->may_swap = true;
     group->trial_ns = 0;
     if (group->plan.size == 1)
-        group->problem.correction = 1;
+        group_forget_links(group);
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
-        if (node->on_standby || group->plan.size == 1) {
-            node->rate_bps = 0;
-            node->rtt_ns = 0;
-        }
+        if (node->on_standby)
+            forget_link(node);
         if (node->on_standby && node->request == 0)
             roster_set_aside(group->roster, node, step);
     }

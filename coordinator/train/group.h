@@ -8,23 +8,28 @@
  */
 
 #include <coordinator/job/planner.h>
-#include <coordinator/train/roster.h>
+#include <coordinator/train/link_rates.h>
 
 struct group {
     struct roster *roster;
     struct planner_problem problem;
+    struct link_rates rates;
+    uint64_t steps;             /* of the whole run */
     bool rounds;                /* leaves are virtual workers */
     enum route_schedule reduce; /* for modes with workers; ROUTE_SCHEDULES: choose one */
 
     struct step_plan plan;
-    bool has_workers; /* the plan is from placement.h, and its leaves are the workers of a mode */
-    uint64_t view;    /* in which the nodes were told the plan */
-    uint32_t changes; /* since steps last ran */
-    bool on_trial;    /* it is new, and no step has been measured */
-    double step_ns;   /* measured; 0: not yet */
-    double trial_ns;  /* the slowest step measured since standby nodes were last reconsidered */
-    uint64_t step;    /* that is being planned */
-    double fastest_leaf_ns, fastest_rate_bps; /* of the available nodes; a rate of 0: unknown */
+    bool has_workers;   /* the plan is from placement.h, and its leaves are the workers of a mode */
+    uint64_t view;      /* in which the nodes were told the plan */
+    uint32_t changes;   /* since steps last ran */
+    bool on_trial;      /* it is new, and no step has been measured */
+    bool is_working;    /* it has finished steps, and no node has failed since */
+    uint32_t run_steps; /* the most that it has finished at once */
+    double overhead_ns; /* of those last steps, as in struct planner_problem */
+    double step_ns;     /* measured; 0: not yet */
+    double trial_ns;    /* the slowest step measured since standby nodes were last reconsidered */
+    uint64_t step;      /* that is being planned */
+    double fastest_leaf_ns; /* of the available nodes */
     uint64_t retried_ns;
     uint32_t retries;
     bool may_swap;    /* once for each retry, even a small gain justifies moving the state */
@@ -35,17 +40,24 @@ struct group {
 
 enum group_state {
     GROUP_READY,
-    GROUP_FORMING, /* VIEW was sent; call again when the nodes have answered */
+    GROUP_FORMING, /* the candidate is to replace the plan */
     GROUP_EMPTY    /* no node is available */
 };
 
-enum group_state group_update(struct group *group, uint64_t step);
-
-/* The parts of group_update.  The first fills group->nodes with those available, and counts them.
- */
+/* Fills group->nodes with those available, and counts them. */
 uint32_t group_survey(struct group *group, uint64_t step);
-enum group_state group_keep_plan(struct group *group);
-void group_adopt_candidate(struct group *group, uint64_t step);
+
+/* Finds the best plan for all-reduce steps. */
+enum group_state group_propose(struct group *group, uint64_t step);
+
+/* Logs the relayed links and the nodes that the plan leaves out. */
+void group_keep_plan(struct group *group);
+
+/* Sends VIEW.  Propose again when the nodes have answered. */
+void group_adopt_candidate(struct group *group, uint64_t step, bool has_workers);
+
+/* An estimate of what is left of the run. */
+double group_remaining_ns(const struct group *group);
 
 double group_uplink_rtt_ns(const struct group *group, const struct roster_node *node);
 double group_link_rtt_ns(const struct group *group, const struct roster_node *node,
@@ -67,7 +79,10 @@ uint64_t group_timeout_ns(const struct group *group);
 bool group_has_slowed(const struct group *group, uint64_t planned_steps, uint64_t elapsed_ns);
 
 /* Learns from steps that all ranks have finished. */
-void group_on_run_done(struct group *group, double step_ns);
+void group_on_run_done(struct group *group, uint32_t steps, uint64_t elapsed_ns);
+
+/* Drops what was learned about the links, so that the next plan tries them again. */
+void group_forget_links(struct group *group);
 
 /* Now and then gives nodes on standby another chance; `load_ns` is what sending the state costs. */
 void group_retry_standby(struct group *group, uint64_t step, uint64_t load_ns);

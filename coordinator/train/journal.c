@@ -26,6 +26,10 @@ static void advance(struct journal *journal, const struct step_report *report)
     journal->position.hash = report->hash;
     journal->mode = report->note.mode;
     journal->at_mode = true;
+    if (!mode_leaves_optimizer(&journal->mode))
+        journal->optimizer_from = UINT64_MAX;
+    else if (journal->optimizer_from > journal->position.step)
+        journal->optimizer_from = journal->position.step;
     journal->loss_sum += report->loss;
     if (journal->differs_at == 0 && step < journal->replay.count &&
         journal->replay.steps[step].hash != report->hash)
@@ -104,16 +108,36 @@ static struct position previous_of(const struct journal *journal)
     return (struct position){.step = journal->previous_step, .hash = journal->previous_hash};
 }
 
+bool journal_has_optimizer(const struct journal *journal)
+{
+    return journal->position.step == 0 || journal->position.step >= journal->optimizer_from;
+}
+
+/* The node that is furthest ahead with a whole state, or NULL. */
+static struct roster_node *find_ahead(struct roster *roster, const struct position *from)
+{
+    struct position checked = *from;
+    struct roster_node *ahead = NULL;
+
+    for (struct roster_node *node = NULL; (node = roster_next(roster, node));) {
+        /* Each position is checked once, since that takes a search for every worker. */
+        if (!roster_is_ahead(node, from) || roster_holds(node, &checked) ||
+            (ahead && node->status.step <= ahead->status.step))
+            continue;
+        checked = (struct position){.step = node->status.step, .hash = node->status.hash};
+        if (roster_covers(roster, &checked))
+            ahead = node;
+    }
+    return ahead;
+}
+
 bool journal_is_lost(const struct journal *journal, struct roster *roster,
                      const struct position *snapshot)
 {
     const struct position *at = &journal->position, previous = previous_of(journal);
 
-    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
-        if (roster_holds(node, at) || roster_is_ahead(node, at) ||
-            (previous.hash != 0 && roster_holds(node, &previous)))
-            return false;
-    return snapshot->step != at->step;
+    return snapshot->step != at->step && !roster_covers(roster, at) && !find_ahead(roster, at) &&
+           (previous.hash == 0 || !roster_covers(roster, &previous));
 }
 
 static void take_newer(struct position *position, const struct scores *scores)
@@ -126,18 +150,9 @@ struct roster_node *journal_reconcile(struct journal *journal, struct roster *ro
                                       const struct position *snapshot)
 {
     const struct position from = journal->position, previous = previous_of(journal);
-    struct position to = from, checked = from;
-    struct roster_node *ahead = NULL;
+    struct position to = from;
+    struct roster_node *ahead = find_ahead(roster, &from);
 
-    for (struct roster_node *node = NULL; (node = roster_next(roster, node));) {
-        /* Each position is checked once, since that takes a search for every worker. */
-        if (!roster_is_ahead(node, &from) || roster_holds(node, &checked) ||
-            (ahead && node->status.step <= ahead->status.step))
-            continue;
-        checked = (struct position){.step = node->status.step, .hash = node->status.hash};
-        if (roster_covers(roster, &checked))
-            ahead = node;
-    }
     if (ahead)
         return ahead;
     if (snapshot->step != from.step && !roster_covers(roster, &from)) {

@@ -23,8 +23,10 @@ struct journal {
     struct position position;
     uint64_t previous_step, previous_hash; /* before the last step or segment; hash 0: unknown */
     struct mode mode;                      /* of the last step that was reported */
-    bool at_mode;    /* the position is that step: it has not been rewound since */
-    double loss_sum; /* of the steps reported since it was zeroed */
+    bool at_mode; /* the position is that step: it has not been rewound since */
+    uint64_t
+        optimizer_from; /* positions since then have a shared optimizer state; UINT64_MAX: none */
+    double loss_sum;    /* of the steps reported since it was zeroed */
     struct strategy_settings settings;
     struct replay replay;
     uint64_t
@@ -38,6 +40,9 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
 
 /* Records the evaluation in position.scores.last. */
 void journal_evaluated(struct journal *journal, uint64_t samples);
+
+/* Whether the position has the optimizer state that all-reduce steps need. */
+bool journal_has_optimizer(const struct journal *journal);
 
 /* Whether journal_reconcile would have to go back to the snapshot. */
 bool journal_is_lost(const struct journal *journal, struct roster *roster,

@@ -35,7 +35,7 @@ static uint32_t survey(struct group *group, uint64_t step)
     for (struct planner_node *at = group->nodes; at < group->nodes + count; at++) {
         const struct roster_node *node = roster_by_id(group->roster, at->id);
 
-        if (node->apply_ns == 0 && at->leaf_ns < rehearsal_error * group->fastest_leaf_ns)
+        if (node->measured.apply_ns == 0 && at->leaf_ns < rehearsal_error * group->fastest_leaf_ns)
             at->leaf_ns = group->fastest_leaf_ns;
         at->leaf_ns *= ceil((double)group->problem.leaves / at->threads);
         at->threads = 1;
@@ -86,6 +86,12 @@ struct conditions placement_survey(struct group *group, uint64_t step, uint32_t 
     }
     for (uint32_t i = 0; i < out.nodes; i++)
         out.rtt_ns = group->nodes[i].rtt_ns > out.rtt_ns ? group->nodes[i].rtt_ns : out.rtt_ns;
+    if (out.nodes > 0) {
+        planner_sort_by_rate(group->nodes, out.nodes);
+        out.rate_bps = group->nodes[out.nodes / 2].rate_bps;
+        if (group->problem.medium_bps > 0)
+            out.rate_bps = fmin(out.rate_bps, group->problem.medium_bps / out.nodes);
+    }
     return out;
 }
 
@@ -133,7 +139,7 @@ static bool refresh(struct group *group, uint32_t count, const struct mode *mode
         const struct roster_node *node = group_rank(group, rank);
         const uint32_t leaves = plan->ranks[rank].leaves;
 
-        if (!node || node->request != 0 || node->view != group->view)
+        if (!node || !roster_is_available(node) || node->view != group->view)
             return false;
         for (uint32_t i = 0; i < count; i++)
             if (group->nodes[i].id == node->member->id)
@@ -177,8 +183,8 @@ static enum route_schedule route_of(enum route_schedule reduce, uint32_t size)
     return reduce == ROUTE_SCHEDULES ? ROUTE_MESH : reduce;
 }
 
-enum group_state placement_update(struct group *group, uint64_t step, const struct mode *mode,
-                                  uint32_t nodes_max)
+enum group_state placement_propose(struct group *group, uint64_t step, const struct mode *mode,
+                                   uint32_t nodes_max)
 {
     const uint32_t count = survey(group, step), used = count < nodes_max ? count : nodes_max;
     struct step_plan *plan = &group->candidate;
@@ -194,9 +200,12 @@ enum group_state placement_update(struct group *group, uint64_t step, const stru
     assert(mode->servers == 0 || plan->schedule == ROUTE_MESH);
     order_ranks(group, mode->servers);
     if (refresh(group, count, mode) && (nodes_max == 1 || !should_change(group, mode->servers)))
-        return group_keep_plan(group);
-    group->has_workers = true;
-    group_adopt_candidate(group, step);
-    log_servers(group, step, mode->servers);
+        return GROUP_READY;
     return GROUP_FORMING;
+}
+
+void placement_adopt(struct group *group, uint64_t step, const struct mode *mode)
+{
+    group_adopt_candidate(group, step, true);
+    log_servers(group, step, mode->servers);
 }

@@ -11,8 +11,11 @@
 struct conditions placement_survey(struct group *group, uint64_t step, uint32_t workers,
                                    uint32_t workers_max);
 
-/* group_update for a mode with workers.  The servers are the first ranks. */
-enum group_state placement_update(struct group *group, uint64_t step, const struct mode *mode,
-                                  uint32_t nodes_max);
+/* group_propose for a mode with workers.  The servers are the first ranks. */
+enum group_state placement_propose(struct group *group, uint64_t step, const struct mode *mode,
+                                   uint32_t nodes_max);
+
+/* group_adopt_candidate for the same. */
+void placement_adopt(struct group *group, uint64_t step, const struct mode *mode);
 
 #endif

@@ -16,6 +16,8 @@ static struct coord_node *row_for(struct roster *roster, const struct member *me
     for (size_t i = 0; i < roster->rows_count; i++)
         if (rows[i].instance == member->instance && strcmp(rows[i].name, member->name) == 0)
             return &rows[i];
+    for (size_t i = 0; i < roster->rows_count; i++) /* a new process has replaced the lost one */
+        rows[i].is_rank &= !rows[i].lost || strcmp(rows[i].name, member->name) != 0;
     rows = realloc(rows, (roster->rows_count + 1) * sizeof *rows);
     if (!rows)
         return NULL;
@@ -36,13 +38,14 @@ struct roster_node *roster_add(struct roster *roster, struct member *member,
     row->threads = member->threads;
     row->has_train = ready->has_train;
     row->has_test = ready->has_test;
+    row->has_samples = ready->has_train;
     row->lost = false;
-    roster->nodes[member->idx] =
-        (struct roster_node){.member = member, .row = (size_t)(row - roster->rows)};
+    roster->nodes[member->idx] = (struct roster_node){
+        .member = member, .row = (size_t)(row - roster->rows), .measured = row->measured};
     return &roster->nodes[member->idx];
 }
 
-static void clear_request(struct roster *roster, struct roster_node *node)
+void roster_clear_request(struct roster *roster, struct roster_node *node)
 {
     roster->awaited -= node->request != 0 && !node->background;
     node->request = 0;
@@ -51,9 +54,33 @@ static void clear_request(struct roster *roster, struct roster_node *node)
 
 void roster_remove(struct roster *roster, struct roster_node *node, bool lost)
 {
-    clear_request(roster, node);
+    roster_clear_request(roster, node);
     roster->rows[node->row].lost = lost;
+    roster->rows[node->row].measured = node->measured;
     node->member = NULL;
+    node->lent = NULL;
+}
+
+void roster_note_outage(struct roster *roster, const struct roster_node *node)
+{
+    struct coord_node *row = &roster->rows[node->row];
+
+    if (row->present_ns == 0)
+        return;
+    row->outages++;
+    row->stay_ns = roster->members->now - row->present_ns;
+    row->present_ns = 0;
+}
+
+bool roster_misses_a_rank(struct roster *roster)
+{
+    size_t ranks = 0, idle = 0;
+
+    for (size_t i = 0; i < roster->rows_count; i++)
+        ranks += roster->rows[i].is_rank;
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        idle += roster->rows[node->row].is_rank && node->request == 0;
+    return idle < ranks;
 }
 
 struct roster_node *roster_next(struct roster *roster, const struct roster_node *node)
@@ -69,6 +96,11 @@ struct roster_node *roster_by_id(struct roster *roster, uint32_t id)
     const struct member *member = members_by_id(roster->members, id);
 
     return member ? &roster->nodes[member->idx] : NULL;
+}
+
+bool roster_is_available(const struct roster_node *node)
+{
+    return node->request == 0 && node->hold == HOLD_NONE;
 }
 
 bool roster_holds(const struct roster_node *node, const struct position *position)
@@ -130,7 +162,7 @@ struct action *roster_ask(struct roster *roster, struct roster_node *node, struc
     /* Replacing a request does not excuse a node that has stalled. */
     if (node->request == 0 && node->evals == 0)
         member_moved(roster->members, node->member);
-    clear_request(roster, node);
+    roster_clear_request(roster, node);
     node->request = head.kind;
     roster->awaited++;
     return roster_send(roster, node, head);
@@ -149,25 +181,46 @@ void roster_ask_at(struct roster *roster, struct roster_node *node, struct messa
     actions_copy_body(roster->members->out, roster_ask(roster, node, head), body, w.len);
 }
 
-void roster_halt(struct roster *roster, struct roster_node *node, uint64_t step)
+void roster_stop_waiting(struct roster *roster, struct roster_node *node)
+{
+    roster->awaited -= node->request != 0 && !node->background;
+    node->background = node->request != 0;
+}
+
+static void halt(struct roster *roster, struct roster_node *node, uint64_t step, uint32_t tasks)
 {
     /* Without a network there is one node and nothing to choose. */
-    const bool measure = node->leaf_ns == 0 && roster->members->ep;
-
+    if (node->measured.leaf_ns == 0 && roster->members->ep)
+        tasks |= HALT_MEASURE;
     roster->members->view += node->view == roster->members->view;
     node->view = roster->members->view;
     node->halted_at = step;
-    roster_ask(roster, node, (struct message){.kind = MSG_HALT, .step = step, .aux = measure});
+    roster_ask(roster, node, (struct message){.kind = MSG_HALT, .step = step, .aux = tasks});
     node->fetch_at = node->fetch_end = node->evals = 0;
+}
+
+void roster_halt(struct roster *roster, struct roster_node *node, uint64_t step)
+{
+    halt(roster, node, step, 0);
+}
+
+void roster_halt_in_background(struct roster *roster, struct roster_node *node, uint64_t step,
+                               uint32_t tasks)
+{
+    roster->members->view++; /* the current one may be the group's */
+    halt(roster, node, step, tasks);
+    roster_stop_waiting(roster, node);
 }
 
 void roster_set_aside(struct roster *roster, struct roster_node *node, uint64_t step)
 {
-    roster->members->view++; /* the current one may be the group's */
-    node->leaf_ns = node->apply_ns = 0;
+    const bool is_needed = roster->waits_for_stragglers && roster->rows[node->row].is_rank;
+
+    roster->members->view++;
+    node->measured.leaf_ns = node->measured.apply_ns = 0;
     roster_halt(roster, node, step);
-    node->background = !roster->waits_for_stragglers;
-    roster->awaited -= node->background;
+    if (!is_needed)
+        roster_stop_waiting(roster, node);
 }
 
 static void smooth(uint64_t *value, uint64_t sample, bool replace)
@@ -188,19 +241,22 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
     roster->bytes_retransmitted += status.bytes_retransmitted;
     if (input->head.view != node->view)
         return true;
-    if (node->request == 0 || node->fetch_at != node->fetch_end)
+    if (node->request == 0 || node->request == MSG_PROBE || node->fetch_at != node->fetch_end)
         return false;
     /* Real steps replace the estimate from a synthetic leaf. */
-    smooth(&node->leaf_ns, status.leaf_ns, node->apply_ns == 0);
-    if (status.leaf_ns > 0 && (status.links_count == 0 || node->alone_leaf_ns == 0 ||
-                               node->leaf_ns < node->alone_leaf_ns))
-        node->alone_leaf_ns = node->leaf_ns;
+    smooth(&node->measured.leaf_ns, status.leaf_ns, node->measured.apply_ns == 0);
+    if (status.leaf_ns > 0 && (status.links_count == 0 || node->measured.alone_leaf_ns == 0 ||
+                               node->measured.leaf_ns < node->measured.alone_leaf_ns))
+        node->measured.alone_leaf_ns = node->measured.leaf_ns;
     if (node->request == MSG_RUN) {
-        smooth(&node->apply_ns, status.apply_ns, false);
-        smooth(&node->rate_bps, status.rate_bps, false);
-        node->member->plan.rate_bps = node->rate_bps;
+        smooth(&node->measured.apply_ns, status.apply_ns, false);
     }
+    if (roster->rows[node->row].present_ns == 0)
+        roster->rows[node->row].present_ns = roster->members->now;
+    if (node->request != MSG_VIEW && node->request != MSG_FETCH)
+        node->load_limit_ns = 0;
+    node->lent = NULL;
     node->status = status;
-    clear_request(roster, node);
+    roster_clear_request(roster, node);
     return true;
 }

@@ -17,7 +17,16 @@ struct position {
     struct scores scores;
 };
 
-/* A row of nodes.csv. */
+/* 0: unknown. */
+struct measurements {
+    uint64_t leaf_ns, apply_ns, rate_bps; /* smoothed */
+    uint32_t rate_ranks;                  /* in the group in which the rate was measured */
+    uint64_t alone_leaf_ns;               /* as measured without peers, or the least seen since */
+    double rtt_ns;                        /* to its nearest peer when it last had any */
+    double uplink_bps;                    /* bytes a second to and from the coordinator */
+};
+
+/* What outlives a node's connection, with its row of nodes.csv. */
 struct coord_node {
     char name[BODY_NAME_MAX];
     uint64_t instance;
@@ -27,22 +36,42 @@ struct coord_node {
     bool lost;
     uint64_t leaves;       /* computed */
     uint64_t samples_sent; /* to it */
+
+    struct measurements measured; /* when its connection ended */
+    bool has_samples;             /* of the training set, all of them */
+    bool is_rank;                 /* of the newest plan, and its process may still exist */
+    uint32_t outages;
+    uint64_t present_ns; /* when it first answered after the last one; 0: not yet */
+    uint64_t stay_ns;    /* for how long it had been present before that outage */
+};
+
+/* Why a node that the planner would use stays out of the group (admission.h). */
+enum hold { HOLD_NONE, HOLD_RECOVERY, HOLD_LINK, HOLD_SAMPLES, HOLD_STATE, HOLD_OUTAGES };
+
+/* A measurement of the link to the coordinator (link_probe.h). */
+struct link_probe {
+    bool is_wanted;
+    uint32_t len, crowd; /* of the current round: its bytes, and the nodes that are being probed */
+    uint32_t finished;
+    uint64_t started_ns; /* of that round */
 };
 
 struct roster_node {
     struct member *member; /* NULL: none */
     size_t row;
-    uint64_t view;                        /* that its answers must carry */
-    enum message_kind request;            /* unanswered; 0: none */
-    bool background;                      /* the run does not wait for the answer */
-    uint64_t halted_at;                   /* the step that the last HALT named */
-    struct status status;                 /* its last answer */
-    uint64_t leaf_ns, apply_ns, rate_bps; /* smoothed; 0: unknown */
-    uint64_t alone_leaf_ns;               /* as measured without peers, or the least seen since */
-    double rtt_ns;                        /* to its nearest peer when it last had any; 0: unknown */
-    uint64_t lineage; /* in a ring, nodes with the same number share their whole state */
-    bool leaving;     /* waits to be released */
-    bool on_standby;  /* the user has been told */
+    uint64_t view;             /* that its answers must carry */
+    enum message_kind request; /* unanswered; 0: none */
+    bool background;           /* the run does not wait for the answer */
+    uint64_t halted_at;        /* the step that the last HALT named */
+    struct status status;      /* its last answer */
+    struct measurements measured;
+    struct link_probe probe;
+    enum hold hold, logged_hold;
+    const float *lent;      /* a snapshot that it may still be receiving */
+    uint64_t load_limit_ns; /* the group waits no longer for it to load one; 0: no limit */
+    uint64_t lineage;       /* in a ring, nodes with the same number share their whole state */
+    bool leaving;           /* waits to be released */
+    bool on_standby;        /* the user has been told */
     uint64_t fetch_at, fetch_end; /* floats of a snapshot that it still owes */
     uint32_t workers_total;       /* of all ranks, in the last RUN or STATE sent to it */
     uint32_t evals;               /* unanswered */
@@ -69,11 +98,20 @@ struct roster_node *roster_add(struct roster *roster, struct member *member,
                                const struct body_ready *ready);
 void roster_remove(struct roster *roster, struct roster_node *node, bool lost);
 
+/* Counts an outage.  It lasts until the node's next STATUS. */
+void roster_note_outage(struct roster *roster, const struct roster_node *node);
+
+/* Whether a rank of the newest plan is away or busy, and may come back with its state. */
+bool roster_misses_a_rank(struct roster *roster);
+
 /* Iterates over the able members, starting from NULL. */
 struct roster_node *roster_next(struct roster *roster, const struct roster_node *node);
 
 /* NULL: it is no longer an able member. */
 struct roster_node *roster_by_id(struct roster *roster, uint32_t id);
+
+/* Whether a plan may use it. */
+bool roster_is_available(const struct roster_node *node);
 
 /* Whether it is idle and holds the state of this position. */
 bool roster_holds(const struct roster_node *node, const struct position *position);
@@ -100,10 +138,20 @@ struct action *roster_ask(struct roster *roster, struct roster_node *node, struc
 void roster_ask_at(struct roster *roster, struct roster_node *node, struct message head,
                    const struct position *position);
 
+/* Lets the run go on while the node's request is open. */
+void roster_stop_waiting(struct roster *roster, struct roster_node *node);
+
+/* For a request that is not answered with STATUS. */
+void roster_clear_request(struct roster *roster, struct roster_node *node);
+
 /* Makes it abandon its work and report its state. */
 void roster_halt(struct roster *roster, struct roster_node *node, uint64_t step);
 
-/* The same, but it measures its speed again and the run goes on without it until it answers. */
+/* The same, but the run goes on without it until it answers.  `tasks`: enum halt_task. */
+void roster_halt_in_background(struct roster *roster, struct roster_node *node, uint64_t step,
+                               uint32_t tasks);
+
+/* The same, and it measures its speed again. */
 void roster_set_aside(struct roster *roster, struct roster_node *node, uint64_t step);
 
 /* false: malformed or out of place. */

@@ -11,7 +11,7 @@
 static const double segment_ns = 3e9;
 static const double suggest_after_ns = 3e9; /* of waiting for the network */
 
-enum { ROUNDS_MIN = 4, TRIAL_ROUNDS = 12, BATCHES_PER_WORKER = 16 };
+enum { ROUNDS_MIN = 4, TRIAL_ROUNDS = 12, BATCHES_PER_WORKER = 16, HANDOVER_STEPS = 16 };
 
 #define ADDRESS(kind, name) &strategy_##name,
 static const struct strategy *const strategies[STRATEGY_KINDS] = {STRATEGIES(ADDRESS)};
@@ -20,6 +20,29 @@ static bool is_replayed(const struct segments *segments)
 {
     return segments->journal->position.step < segments->journal->replay.count &&
            strategy_is_adaptive(&segments->context.settings);
+}
+
+/* Local steps leave the shared optimizer state behind.  A single worker builds a new one. */
+static void hand_over(struct segments *segments)
+{
+    const struct mode *last = &segments->journal->mode;
+    const bool is_young =
+        last->exchange == EXCHANGE_DELTAS && segments->alone_steps < HANDOVER_STEPS;
+
+    if (segments->next.mode.exchange != EXCHANGE_ALL_REDUCE ||
+        (journal_has_optimizer(segments->journal) && !is_young))
+        return;
+    segments->next.mode =
+        (struct mode){.exchange = EXCHANGE_DELTAS,
+                      .codec = segments->context.settings.codec == STRATEGY_CODEC_AUTO
+                                   ? CODEC_F32
+                                   : (uint8_t)segments->context.settings.codec,
+                      .workers = 1,
+                      .batch_scale = 1,
+                      .period = HANDOVER_STEPS};
+    segments->next.steps_max = HANDOVER_STEPS;
+    text_append(segments->next.reason, sizeof segments->next.reason,
+                "; one node first rebuilds the optimizer state");
 }
 
 static void choose(struct segments *segments)
@@ -36,9 +59,11 @@ static void choose(struct segments *segments)
     if (context->last.mode.exchange != journal->mode.exchange) /* it was resumed or interrupted */
         context->last = (struct observation){.mode = journal->mode};
     strategies[context->settings.kind]->choose(context, &segments->next);
+    if (strategy_traits(context->settings.kind)->tunes_rounds)
+        hand_over(segments);
 }
 
-enum group_state segments_prepare(struct segments *segments)
+static enum group_state propose(struct segments *segments)
 {
     struct strategy_context *context = &segments->context;
     const uint64_t step = segments->journal->position.step;
@@ -57,10 +82,43 @@ enum group_state segments_prepare(struct segments *segments)
         context->last.mode.exchange != segments->journal->mode.exchange)
         choose(segments);
     if (segments->next.mode.exchange == EXCHANGE_ALL_REDUCE)
-        return group_update(segments->group, step);
+        return group_propose(segments->group, step);
     /* A replay keeps its workers on one node, since moving them would reset them. */
-    return placement_update(segments->group, step, &segments->next.mode,
-                            is_replayed(segments) ? 1 : ROUTE_RANKS_MAX);
+    return placement_propose(segments->group, step, &segments->next.mode,
+                             is_replayed(segments) ? 1 : ROUTE_RANKS_MAX);
+}
+
+/* In an adaptive run, overlap hides every exchange but the last of a segment. */
+static double steps_per_wait(const struct segments *segments)
+{
+    const struct strategy_settings *settings = &segments->context.settings;
+    const double epoch_steps = (double)schedule_epoch_steps(&segments->context.schedule);
+    const double period = segments->next.mode.period;
+
+    if (!settings->overlap || !strategy_is_adaptive(settings))
+        return period;
+    return fmin(epoch_steps,
+                fmax(ROUNDS_MIN * period, segment_ns / segments->group->candidate.step_ns));
+}
+
+enum group_state segments_prepare(struct segments *segments)
+{
+    const uint64_t step = segments->journal->position.step;
+    const struct mode *mode = &segments->next.mode;
+    enum group_state state;
+
+    admission_begin(&segments->admission);
+    do
+        state = propose(segments);
+    while (state == GROUP_FORMING &&
+           admission_holds_back(&segments->admission, mode, steps_per_wait(segments)));
+    if (state == GROUP_READY)
+        group_keep_plan(segments->group);
+    else if (state == GROUP_FORMING && mode->exchange == EXCHANGE_ALL_REDUCE)
+        group_adopt_candidate(segments->group, step, false);
+    else if (state == GROUP_FORMING)
+        placement_adopt(segments->group, step, mode);
+    return state;
 }
 
 static uint32_t planned_steps(const struct segments *segments, uint64_t steps_max)
@@ -242,6 +300,10 @@ void segments_on_done(struct segments *segments, uint32_t steps)
         seen.divergence += node->status.divergence_ppm / 1e6 / seen.nodes;
     }
     context->last = seen;
+    segments->alone_steps =
+        seen.mode.workers == 1 ? (uint32_t)fmin(segments->alone_steps + steps, HANDOVER_STEPS) : 0;
+    if (context->auto_state.is_returning && seen.mode.workers == 1)
+        group_forget_links(segments->group);
     if (strategies[context->settings.kind]->observe)
         strategies[context->settings.kind]->observe(context);
     if (strategy_traits(context->settings.kind)->exchange == EXCHANGE_GRADIENTS && seen.nodes > 1)

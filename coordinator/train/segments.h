@@ -6,12 +6,12 @@
  * them. */
 
 #include <coordinator/strategy/strategy.h>
-#include <coordinator/train/group.h>
-#include <coordinator/train/journal.h>
+#include <coordinator/train/admission.h>
 
 struct segments {
     struct group *group;
     struct journal *journal;
+    struct admission admission;
     struct strategy_context context;
     struct decision next;
     struct mode logged;
@@ -20,11 +20,13 @@ struct segments {
     struct position from;
     uint64_t until;
     uint32_t workers_before, workers_after;
+    uint32_t alone_steps;         /* consecutive local steps of a single worker */
     double waited_ns, elapsed_ns; /* of plain all-reduce steps */
     bool has_suggested;
 };
 
-/* Decides the next mode, and forms the group for it. */
+/* Decides the next mode, and forms the group for it.  GROUP_FORMING: call again when the nodes have
+ * answered. */
 enum group_state segments_prepare(struct segments *segments);
 
 /* Sends RUN for at most so many steps, unless a replay needs more.  Returns their number.

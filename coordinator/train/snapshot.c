@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/train/snapshot.h>
 
+#include <math.h>
 #include <stdlib.h>
 
 enum {
@@ -45,6 +46,16 @@ static void ask(struct roster *roster, struct roster_node *node, const struct po
         (struct message){.kind = MSG_FETCH, .step = position->step, .aux = first, .end = end});
 }
 
+/* A node that was set aside may still be receiving an old copy, which is about to be overwritten.
+ */
+static void reclaim(struct roster *roster, const float *buffer)
+{
+    for (struct roster_node *node = roster->nodes; node < roster->nodes + roster->members->end;
+         node++)
+        if (node->lent == buffer)
+            member_drop(roster->members, node->member, MEMBER_CLOSED);
+}
+
 bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
                     const struct position *position, size_t first, size_t count)
 {
@@ -57,6 +68,7 @@ bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
         snapshot->incoming = calloc(snapshot->floats + 1, sizeof(float));
     if (!snapshot->incoming)
         return false;
+    reclaim(roster, snapshot->incoming);
     snapshot->missing = count;
     snapshot->incoming_workers.rows = 0;
     snapshot->replica_step = 0;
@@ -121,12 +133,39 @@ void snapshot_commit(struct snapshot *snapshot, const struct position *position,
     snapshot->incoming = old;
     snapshot->position = *position;
     snapshot->cost_ns = now_ns - snapshot->started_ns;
+    snapshot->is_measured = true;
     snapshot->taken_ns = now_ns;
 }
 
+void snapshot_expect_rate(struct snapshot *snapshot, double rate_bps)
+{
+    const double floats =
+        (double)(snapshot->floats + snapshot->workers.rows * snapshot->workers.cols);
+
+    if (!snapshot->is_measured && rate_bps > 0)
+        snapshot->cost_ns =
+            (uint64_t)fmax((double)snapshot->cost_ns,
+                           fmin(1e9 * sizeof(float) * floats / rate_bps, ASSUMED_COST_MAX_NS));
+}
+
+void snapshot_on_rewind(struct snapshot *snapshot, uint64_t now_ns)
+{
+    snapshot->between_ns = now_ns - snapshot->needed_ns + 1;
+    snapshot->needed_ns = now_ns;
+}
+
+/* The interval that loses least is the root of twice the cost times the time between failures
+ * (Young, "A first order approximation to the optimum checkpoint interval", 1974). */
 bool snapshot_is_due(const struct snapshot *snapshot, uint64_t now_ns)
 {
-    return now_ns - snapshot->taken_ns >= INTERVAL_COSTS * snapshot->cost_ns;
+    const double age_ns = (double)(now_ns - snapshot->taken_ns),
+                 cost_ns = (double)snapshot->cost_ns;
+    const double between_ns =
+        fmax((double)snapshot->between_ns, (double)(now_ns - snapshot->needed_ns));
+
+    return age_ns >= INTERVAL_COSTS * cost_ns ||
+           (snapshot->between_ns > 0 &&
+            age_ns >= fmin(sqrt(2 * cost_ns * between_ns), between_ns / 2));
 }
 
 static void send_range(const struct snapshot *snapshot, struct roster *roster,
@@ -159,6 +198,7 @@ void snapshot_send(const struct snapshot *snapshot, struct roster *roster, struc
     send_range(snapshot, roster, node, workers,
                snapshot->floats + workers.first * snapshot->workers.cols,
                workers.count * snapshot->workers.cols);
+    node->lent = snapshot->state;
     node->workers_total = (uint32_t)snapshot->workers.rows;
     roster_ask_at(roster, node, (struct message){.kind = MSG_LOADED}, &snapshot->position);
 }

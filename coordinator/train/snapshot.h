@@ -17,8 +17,11 @@ struct snapshot {
     struct nn_matrix
         workers; /* a row for each virtual worker, if any; in messages they follow the state */
     struct position position;
-    uint64_t cost_ns;  /* of a complete fetch: estimated, then measured */
-    uint64_t taken_ns; /* when the last one ended */
+    uint64_t cost_ns; /* of a complete fetch: estimated, then measured */
+    bool is_measured;
+    uint64_t needed_ns;  /* when the run last went back to it, or started */
+    uint64_t between_ns; /* the last two such times; 0: it never has */
+    uint64_t taken_ns;   /* when the last one ended */
 
     float *incoming; /* of the fetch in progress, or of a finished partial one */
     struct nn_matrix incoming_workers;
@@ -48,7 +51,14 @@ bool snapshot_on_state(struct snapshot *snapshot, struct roster_node *node,
  * the same step. */
 void snapshot_commit(struct snapshot *snapshot, const struct position *position, uint64_t now_ns);
 
-/* Whether a new copy would keep the time spent on them under 2 %. */
+/* Raises the estimated cost to what this rate allows, in bytes a second; 0: unknown. */
+void snapshot_expect_rate(struct snapshot *snapshot, double rate_bps);
+
+/* The run has lost its state and goes back to this copy. */
+void snapshot_on_rewind(struct snapshot *snapshot, uint64_t now_ns);
+
+/* Whether a new copy would keep the time spent on them under 2 %, or is worth more than that
+ * because the state is lost so often. */
 bool snapshot_is_due(const struct snapshot *snapshot, uint64_t now_ns);
 
 void snapshot_send(const struct snapshot *snapshot, struct roster *roster, struct roster_node *node,

@@ -78,5 +78,6 @@ void watchdog_set_aside(struct roster *roster, struct roster_node *node, uint64_
                   "node=%s step=%" PRIu64
                   " reason=\"the other nodes compute its share until it responds\"",
                   node->member->name, step);
+    roster_note_outage(roster, node);
     roster_set_aside(roster, node, step);
 }

@@ -5,6 +5,7 @@
  * answers each with STATUS.  HALT replaces the request in progress.
  */
 
+#include <cluster/proto/probe.h>
 #include <node/node.h>
 #include <node/train/executor.h>
 #include <node/train/transfer.h>
@@ -13,6 +14,11 @@
 #include <stdlib.h>
 
 static const char bad_request[] = "the coordinator sent a request that does not fit the run";
+
+/* The first rehearsal finds cold caches and untouched memory, so a short one is repeated. */
+static const uint64_t short_rehearsal_ns = 10000000;
+
+enum { REHEARSALS_MAX = 4 };
 
 struct trainer {
     struct job job;
@@ -26,7 +32,8 @@ struct trainer {
     struct executor executor;
 
     struct message request; /* kind 0: none */
-    bool wants_measure;
+    uint32_t rehearsals;    /* still to do */
+    uint64_t next_sample;   /* to request, while HALT has it fetch all */
     uint64_t measured_ns;
     size_t loaded_floats;
     struct message evals[TRAINING_EVALS_MAX];
@@ -176,6 +183,34 @@ static uint64_t rehearsals_per_leaf(const struct engine *engine)
            ((schedule_pieces_max(schedule) + threads - 1) / threads);
 }
 
+static void on_rehearsed(struct trainer *trainer, uint64_t busy_ns)
+{
+    const uint64_t leaf_ns = (busy_ns + 1) * rehearsals_per_leaf(&trainer->engine);
+    const uint64_t repeats =
+        trainer->rehearsals < REHEARSALS_MAX ? REHEARSALS_MAX - 1 - trainer->rehearsals : 0;
+
+    /* The mean of the repeats, not the least: a CPU limit may shorten one to make up for another.
+     */
+    trainer->measured_ns =
+        repeats > 1 ? (trainer->measured_ns * (repeats - 1) + leaf_ns) / repeats : leaf_ns;
+    if (busy_ns >= short_rehearsal_ns)
+        trainer->rehearsals = 0;
+}
+
+/* Requests the next ones that are missing. */
+static bool has_all_samples(struct trainer *trainer)
+{
+    struct supply *supply = &trainer->engine.supplies[BODY_TRAIN];
+
+    if (supply_is_low(supply)) {
+        while (trainer->next_sample < nn_dataset_count(supply->data) &&
+               supply_want(supply, trainer->next_sample))
+            trainer->next_sample++;
+        supply_flush(supply, trainer->uplink);
+    }
+    return supply->missing == 0;
+}
+
 static struct node_job_error on_computed(void *state, const struct input *input)
 {
     struct trainer *trainer = state;
@@ -187,7 +222,7 @@ static struct node_job_error on_computed(void *state, const struct input *input)
     if (done != &trainer->job)
         executor_on_computed(&trainer->executor, input);
     else if (done->kind == JOB_MEASURE)
-        trainer->measured_ns = (input->busy_ns + 1) * rehearsals_per_leaf(&trainer->engine);
+        on_rehearsed(trainer, input->busy_ns);
     else if (trainer->eval.kind == MSG_EVAL)
         send_evaluated(trainer);
     return (struct node_job_error){.text = NULL};
@@ -245,6 +280,18 @@ static const char *on_request(struct trainer *trainer, const struct input *input
     return NULL;
 }
 
+static const char *on_probe(struct trainer *trainer, const struct message *head)
+{
+    if (head->count > PROBE_LEN_MAX)
+        return bad_request;
+    struct action *echo =
+        uplink_send(trainer->uplink, (struct message){.kind = MSG_PROBED, .aux = head->aux});
+
+    echo->body = probe_padding();
+    echo->body_len = head->count;
+    return NULL;
+}
+
 static const char *on_message(void *state, const struct input *input)
 {
     struct trainer *trainer = state;
@@ -258,6 +305,8 @@ static const char *on_message(void *state, const struct input *input)
                                  input->body_len);
     if (head->kind == MSG_EVAL)
         return on_eval(trainer, head);
+    if (head->kind == MSG_PROBE)
+        return on_probe(trainer, head);
     if (head->kind == MSG_POLL) {
         uplink_send(trainer->uplink,
                     (struct message){.kind = MSG_ACTIVITY,
@@ -272,7 +321,9 @@ static const char *on_message(void *state, const struct input *input)
     halt(trainer);
     trainer->uplink->view = head->view;
     trainer->request = *head;
-    trainer->wants_measure |= head->aux != 0;
+    trainer->next_sample = 0;
+    if (head->aux & HALT_MEASURE)
+        trainer->rehearsals = REHEARSALS_MAX;
     return NULL;
 }
 
@@ -317,8 +368,11 @@ static const char *advance(void *state)
         return error;
     if (trainer->evals_count > 0)
         return has_test_samples(trainer, trainer->evals) ? start_eval(trainer) : NULL;
-    if (trainer->wants_measure) {
-        trainer->wants_measure = false;
+    if (trainer->request.kind == MSG_HALT && trainer->request.aux & HALT_FETCH_SAMPLES &&
+        !has_all_samples(trainer))
+        return NULL;
+    if (trainer->rehearsals > 0) {
+        trainer->rehearsals--;
         start_job(trainer, JOB_MEASURE,
                   (double)trainer->engine.schedule.leaf * trainer->engine.config->worker.threads);
     } else if (trainer->request.kind != 0 &&

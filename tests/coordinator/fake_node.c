@@ -17,7 +17,7 @@ void fake_node_receive(struct fake_node *node, const struct action *action)
     struct wire_cursor r = wire_reader(action->body, action->body_len);
 
     if (message_channel(kind) != CHANNEL_STREAM || kind == MSG_SAMPLES || kind == MSG_STATE ||
-        kind == MSG_PROBED)
+        kind == MSG_PROBED || (kind == MSG_PROBE && action->head.aux == 0))
         return;
     assert(kind == MSG_HALT || node->request.kind == 0);
     if (kind == MSG_RUN || kind == MSG_FETCH || kind == MSG_EVAL)
@@ -72,6 +72,10 @@ static struct message work(struct fake_node *node, struct wire_cursor *w)
              request->aux++)
             write_bytes(w, &value, sizeof value);
         return (struct message){.kind = MSG_STATE, .aux = first};
+    }
+    if (request->kind == MSG_PROBE) {
+        request->kind = 0;
+        return (struct message){.kind = MSG_PROBED, .aux = 1};
     }
     status->asked_hash = request->kind == MSG_HALT && request->step <= status->step
                              ? hash_at(node, request->step)

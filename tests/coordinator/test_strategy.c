@@ -132,6 +132,40 @@ START_TEST(auto__says_why_it_keeps_sync)
 }
 END_TEST
 
+static enum exchange_kind exchange_after(struct strategy_context *context, double wait_ms,
+                                         double step_ms)
+{
+    const struct observation seen = {.wait_ns = wait_ms * ms, .step_ns = step_ms * ms};
+
+    return (enum exchange_kind)after(&strategy_auto, context, seen).mode.exchange;
+}
+
+START_TEST(auto__returns_for_a_while_if_one_node_is_faster)
+{
+    struct strategy_context context = two_nodes((struct strategy_settings){.kind = STRATEGY_AUTO});
+
+    ck_assert_uint_eq(exchange_after(&context, 40, 50), EXCHANGE_DELTAS);
+    ck_assert_uint_eq(exchange_after(&context, 40, 25), EXCHANGE_DELTAS);
+    ck_assert_uint_eq(exchange_after(&context, 40, 25), EXCHANGE_ALL_REDUCE);
+    for (int i = 0; i < 9; i++)
+        ck_assert_uint_eq(exchange_after(&context, 40, 50), EXCHANGE_ALL_REDUCE);
+    ck_assert_uint_eq(exchange_after(&context, 40, 50), EXCHANGE_DELTAS);
+}
+END_TEST
+
+START_TEST(auto__leaves_topk_only_when_exchanges_have_become_faster)
+{
+    struct strategy_context context =
+        two_nodes((struct strategy_settings){.kind = STRATEGY_AUTO, .codec = CODEC_TOPK});
+
+    context.now.rtt_ns = 0.5 * ms;
+    ck_assert_uint_eq(exchange_after(&context, 40, 50), EXCHANGE_DELTAS);
+    ck_assert_uint_eq(exchange_after(&context, 0.6, 10), EXCHANGE_DELTAS);
+    ck_assert_uint_eq(exchange_after(&context, 5, 10), EXCHANGE_DELTAS);
+    ck_assert_uint_eq(exchange_after(&context, 0.6, 10), EXCHANGE_ALL_REDUCE);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("strategy");
@@ -144,6 +178,8 @@ int main(void)
     tcase_add_test(tcase, codec__topk_is_not_chosen_against_latency);
     tcase_add_test(tcase, period__is_capped_by_divergence_and_by_the_epoch);
     tcase_add_test(tcase, auto__says_why_it_keeps_sync);
+    tcase_add_test(tcase, auto__returns_for_a_while_if_one_node_is_faster);
+    tcase_add_test(tcase, auto__leaves_topk_only_when_exchanges_have_become_faster);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);

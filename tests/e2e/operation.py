@@ -648,7 +648,7 @@ def io_uring_refused():
 
 
 def frozen_node_comes_back():
-    """Silent for ten seconds it is dead; then it is a new member with the old identity."""
+    """Silent for ten seconds it is absent; then it returns on the same connection."""
     with Place(epochs=ENDLESS) as place:
         run = place.coordinator("train", "run.json", "--out", "b", "--standalone", 2, "--set",
                                 "cluster.nodes=2", "--set", "cluster.min_nodes=2")
@@ -665,7 +665,7 @@ def frozen_node_comes_back():
         events = place.events("b")
         check("lost node=n1 reason=silent" in events, events)
         check("resumed nodes=2" in events, events)
-        check(events.count(" joined node=n1 ") == 2, events)
+        check(events.count(" joined node=n1 ") == 1 and " returned node=n1 " in events, events)
 
 
 def late_node():

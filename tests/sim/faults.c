@@ -69,6 +69,8 @@ static bool cut(struct world *world, const struct plan_fault *plan, struct fault
     fault->from = plan->victim % 2 ? other : fault->victim;
     fault->to = plan->victim % 2 ? fault->victim : other;
     fault->until_ns = world->now + plan->length_ns;
+    if (plan->kind == PLAN_CUT_ONE_WAY && fault->from == world->coordinator)
+        fault->victim->deaf_until = fault->until_ns;
     return other != NULL;
 }
 
@@ -127,7 +129,8 @@ void faults_apply(struct world *world)
             fault->at_ns = world->now + plan->delay_ns + 1;
         if (fault->done || fault->at_ns == 0 || world->now < fault->at_ns)
             continue;
-        fault->done = true;
+        fault->done = plan->period_ns == 0;
+        fault->at_ns += plan->period_ns;
         if (!fault->victim)
             fault->victim = pick(world, plan->victim, NULL);
         if (!fault->victim || !is_awake(fault->victim) || !happen(world, plan, fault))

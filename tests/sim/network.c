@@ -137,6 +137,13 @@ static bool cannot_reach(const struct machine *node, const struct machine *other
     return other->idx < 32 && node->world->plan->node[node->idx].unreachable >> other->idx & 1;
 }
 
+static struct machine *uplink_owner(struct machine *from)
+{
+    const struct world *world = from->world;
+
+    return world->plan->shared_medium && from != world->coordinator ? world->machines : from;
+}
+
 static void send(struct machine *from, struct machine *to, const struct rdt_arrival *datagram)
 {
     struct world *world = from->world;
@@ -155,7 +162,7 @@ static void send(struct machine *from, struct machine *to, const struct rdt_arri
     else if (!quiet && (cannot_reach(from, to) || cannot_reach(to, from)))
         world->tally->unreachable++;
     else if (!from->dark && !to->dark && !faults_cut(from, to))
-        rdt_link_put(from->up, datagram, world->now);
+        rdt_link_put(uplink_owner(from)->up, datagram, world->now);
 }
 
 void network_send(struct machine *from)
@@ -176,7 +183,7 @@ void network_send(struct machine *from)
             send(from, to, &datagram);
         }
     }
-    timers_set(&world->uplinks, from->idx, rdt_link_deadline(from->up));
+    timers_set(&world->uplinks, uplink_owner(from)->idx, rdt_link_deadline(uplink_owner(from)->up));
 }
 
 void network_switch(struct machine *from)
@@ -203,6 +210,18 @@ static void keep_sample(struct world *world, struct machine *to, const struct rd
     world->sample_to = to;
 }
 
+static void report_exit(const struct machine *to, const struct rdt_arrival *arrival)
+{
+    const struct world *world = to->world;
+    const struct machine *from = &world->machines[arrival->from.port - FIRST_PORT];
+
+    if (!world->plan->reports_exits || !from->member.running || from->stalled)
+        return;
+    rdt_input_unreachable(from->member.ep, &arrival->local, arrival->bytes, arrival->len,
+                          world->now);
+    machine_schedule(from);
+}
+
 void network_deliver(struct machine *to)
 {
     struct world *world = to->world;
@@ -213,8 +232,10 @@ void network_deliver(struct machine *to)
         const uint64_t seen[] = {world->now, arrival.from.port,
                                  nn_hash64(arrival.bytes, arrival.len)};
 
-        if (!to->member.running)
+        if (!to->member.running) {
+            report_exit(to, &arrival);
             continue;
+        }
         keep_sample(world, to, &arrival);
         world_fold(world, seen, sizeof seen);
         if (member_arrival(&to->member, &arrival, world->now) && quiet)

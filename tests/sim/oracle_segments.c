@@ -215,6 +215,29 @@ static void serve(struct oracle_segments *o, uint64_t first, uint64_t end)
     }
 }
 
+static double bias(double beta, uint64_t steps)
+{
+    double power = 1;
+
+    while (steps-- > 0)
+        power *= beta;
+    return 1 - power;
+}
+
+/* The moments of `auto`'s only worker become those of a run of so many steps. */
+static void hand_over(struct oracle_segments *o, uint64_t steps)
+{
+    const struct nn_optim *optim = &o->problem->local;
+
+    assert(optim->kind == NN_ADAM);
+    for (size_t i = 0; i < 2 * o->count; i++) {
+        const double beta = i < o->count ? optim->beta1 : optim->beta2;
+
+        o->state[i] =
+            o->workers->inner[i] * (float)(bias(beta, steps) / bias(beta, o->workers->steps));
+    }
+}
+
 uint32_t oracle_segment(struct oracle_segments *o, uint64_t step)
 {
     const struct problem *problem = o->problem;
@@ -241,5 +264,7 @@ uint32_t oracle_segment(struct oracle_segments *o, uint64_t step)
             one_round(o, step + count * i / rounds, step + count * (i + 1) / rounds, i == 0,
                       i + 1 == rounds);
     }
+    if (problem->coord.strategy.kind == STRATEGY_AUTO && o->mode.workers == 1)
+        hand_over(o, step + count);
     return count;
 }

@@ -186,6 +186,7 @@ void plan_make(struct plan *plan, uint64_t seed)
 
     memset(plan, 0, sizeof *plan);
     plan->seed = seed;
+    plan->reports_exits = seed % 2;
     plan->token = seed % 3 == 0;
     plan->cookies = seed % 5 == 0;
     plan->cc = seed % 8 == 5 ? (enum rdt_cc)(1 + seed / 8 % RDT_CC_MAX) : RDT_CC_AUTO;

@@ -67,6 +67,7 @@ struct plan_fault {
     enum plan_moment moment;
     uint32_t skip; /* messages of that moment that pass first */
     double factor;
+    uint64_t period_ns; /* it strikes the same node again after this time; 0: once */
 };
 
 /* What lies under the names of the data files in a node's directory. */
@@ -118,6 +119,8 @@ struct plan {
     bool use_all_nodes; /* no standby */
     bool full_size;     /* clean links, and endpoints with the programs' limits */
     struct rdt_link_config coordinator_link; /* each direction */
+    bool shared_medium;                      /* all nodes send through the uplink of the first */
+    bool reports_exits; /* a machine whose process has ended answers with ICMP errors */
     uint64_t coordinator_start_ns;
     struct plan_node node[PLAN_PROCESSES_MAX];
     uint32_t blackouts;

@@ -111,6 +111,9 @@ static const struct kind kinds[PROBLEMS_ALL] = {
      32, 1, 1, false, NN_SGD, 0, 0},
     {"{\"input\":[12],\"layers\":[{\"dense\":3}],\"loss\":\"mse\"}", 128, 16, 1, 1, false,
      NN_MOMENTUM, 0, 0},
+    [PROBLEM_BULK] =
+        {"{\"input\":[12],\"layers\":[{\"dense\":540},\"relu\",{\"dense\":3}],\"loss\":\"mse\"}",
+         1920, 16, 1, 1, false, NN_MOMENTUM, 0, 0},
     [PROBLEM_INT8] = {small_model, 38, 12, 2, 3, false, NN_MOMENTUM, 0, 0},
     [PROBLEM_TOPK] = {small_model, 37, 12, 2, 6, false, NN_ADAM, 0, 0},
     [PROBLEM_KEEP] = {small_model, 50, 12, 2, 3, false, NN_ADAM, 4, 2},

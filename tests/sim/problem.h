@@ -20,7 +20,8 @@ enum {
     PROBLEM_WIDE = PROBLEMS_SEEDED, /* 1,024 leaves */
     PROBLEM_SLICES,                 /* 32 leaves, and a vector of 4 slices */
     PROBLEM_STILL,                  /* steps change only the optimizer's state */
-    PROBLEM_INT8,                   /* this and the following have a strategy with workers */
+    PROBLEM_BULK, /* 120 steps of 16 leaves, with a vector large enough to measure rates */
+    PROBLEM_INT8, /* this and the following have a strategy with workers */
     PROBLEM_TOPK,
     PROBLEM_KEEP,
     PROBLEM_OVERLAP,

@@ -92,6 +92,8 @@ void restart_config(struct world *world, struct coord_config *config)
     config->start_workers = kept->workers;
     if (world->steps > 0)
         config->logged_mode = world->outcome->log[world->steps - 1].note.mode;
+    if (kept->step > 0)
+        config->start_mode = world->outcome->log[kept->step - 1].note.mode;
     config->resumed = true;
     config->logged_steps = world->steps;
     if (world->steps > kept->step)

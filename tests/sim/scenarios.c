@@ -1,67 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 #include "scenarios.h"
 
+#include "churn.h"
+#include "scenario.h"
+
 #include <math.h>
-
-static const uint64_t ms = 1000000;
-
-enum { NODES = 4, LAST_STEP = 119 /* of PROBLEM_LONG, which has 32 leaves */ };
-
-struct scenario {
-    const struct problem *problems;
-    const struct world_files *files;
-    bool verbose, failed;
-    struct plan plan;
-    struct tally tally;
-    struct world_outcome outcome;
-};
-
-static void prepare(struct scenario *s, uint32_t problem)
-{
-    plan_make_perfect(&s->plan, problem, NODES);
-    s->plan.use_all_nodes = false;
-    for (uint32_t i = 0; i < NODES; i++)
-        s->plan.node[i].sample_ns = 1e7;
-}
-
-static void add_fault(struct scenario *s, struct plan_fault fault)
-{
-    s->plan.fault[s->plan.faults++] = fault;
-}
-
-static void expect(struct scenario *s, const char *what, double value, double low, double high)
-{
-    if (value >= low && value <= high)
-        return;
-    s->failed = true;
-    printf("FAILED: %s: %g, expected %g to %g\n", what, value, low, high);
-    plan_print(&s->plan, stdout);
-}
-
-static void run_problem(struct scenario *s, const struct problem *problem)
-{
-    s->tally = (struct tally){0};
-    world_run(&s->plan, problem, s->files, s->verbose, &s->tally, &s->outcome);
-    expect(s, s->outcome.why, s->outcome.ok, 1, 1);
-    for (const struct plan_fault *at = s->plan.fault; at < s->plan.fault + s->plan.faults; at++)
-        expect(s, "planned faults", (double)s->tally.faults[at->kind][at->moment], 1,
-               PLAN_FAULTS_MAX);
-}
-
-static void run(struct scenario *s)
-{
-    run_problem(s, &s->problems[s->plan.problem]);
-}
-
-static double longest_pause_s(const struct scenario *s)
-{
-    const struct world_step *steps = s->outcome.steps;
-    double longest = 0;
-
-    for (size_t i = 1; i <= LAST_STEP; i++)
-        longest = fmax(longest, (double)(steps[i].meter.at_ns - steps[i - 1].meter.at_ns) / 1e9);
-    return longest;
-}
 
 static void shares_follow_speed(struct scenario *s, bool use_all_nodes)
 {
@@ -330,13 +273,21 @@ static void replay_repeats_a_run(struct scenario *s, uint32_t idx)
 static void many_workers_survive_a_death(struct scenario *s, uint32_t problem, uint32_t nodes,
                                          enum coord_reduce reduce, const char *route)
 {
+    /* These routes forward every message many times, so one segment has to do. */
+    const bool is_costly = nodes > PLAN_NODES_MAX && reduce != REDUCE_AUTO;
     char plan[ACTION_TEXT_MAX];
 
     plan_make_perfect(&s->plan, problem, nodes);
     s->plan.reduce = reduce;
     s->plan.full_size = nodes > PLAN_NODES_MAX;
-    add_fault(s, (struct plan_fault){
-                     .kind = PLAN_KILL, .moment = PLAN_COLLECTIVE, .step = 2, .skip = nodes});
+    if (is_costly) {
+        s->plan.end = PLAN_STOP;
+        s->plan.end_step = 1;
+    }
+    add_fault(s, (struct plan_fault){.kind = PLAN_KILL,
+                                     .moment = PLAN_COLLECTIVE,
+                                     .step = is_costly ? 0 : 2,
+                                     .skip = nodes});
     run(s);
     snprintf(plan, sizeof plan, " nodes=%u reduce=%s ", (unsigned)nodes - 1, route);
     expect(s, plan, strstr(s->outcome.last_plan, plan) != NULL, 1, 1);
@@ -386,5 +337,6 @@ bool scenarios_run(const struct problem *problems, const struct world_files *fil
     for (uint32_t problem = PROBLEM_PERIOD; problem <= PROBLEM_AUTO; problem++)
         replay_repeats_a_run(&s, problem);
     codecs_follow_every_route(&s);
+    churn_run(&s);
     return !s.failed;
 }

@@ -54,7 +54,9 @@ static uint32_t nodes_left(const struct world *world)
 static void on_stuck(const struct machine *node)
 {
     node->world->tally->stuck++;
-    if (node->member.hung_until_ns == 0)
+    /* Without acknowledgements a node cannot deliver, although it is heard. */
+    if (node->member.hung_until_ns == 0 &&
+        (node->deaf_until == 0 || node->world->now > node->deaf_until + noticed_within))
         world_fail(node->world, "%s was dropped as stuck, but never hung", node->name);
 }
 
@@ -79,6 +81,8 @@ void verdict_on_event(void *state, const struct event *event, uint64_t now_ns)
         world->outcome->server = machine_named(world, text + strlen("server node="))->idx;
     if (event->kind == EVENT_PLAN)
         snprintf(world->outcome->last_plan, sizeof world->outcome->last_plan, "%s", text);
+    if (event->kind == EVENT_STANDBY)
+        snprintf(world->outcome->last_standby, sizeof world->outcome->last_standby, "%s", text);
     if (event->kind == EVENT_VIEW)
         world->planned_ns = now_ns;
     if (event->kind == EVENT_END)

@@ -61,7 +61,8 @@ struct world_outcome {
     struct world_step steps[PROBLEM_STEPS_MAX];
     struct step_report log[PROBLEM_STEPS_MAX];
     double eval_loss[PROBLEM_STEPS_MAX];
-    uint32_t server;                 /* the node that was last made one */
+    uint32_t server; /* the node that was last made one */
+    char last_standby[ACTION_TEXT_MAX];
     char last_plan[ACTION_TEXT_MAX]; /* the text of that event */
 };
 

@@ -367,6 +367,19 @@ static void finish_round(struct averaging *self)
     self->phase = ++self->round == shares_rounds(segment->config) ? ROUNDS_DONE : ROUND_NEW;
 }
 
+static void hand_over(struct segment *segment)
+{
+    const struct worker_layout *layout = &segment->layout;
+    const float *worker = segment_worker_state(segment, 0);
+    float *shared = segment->state + segment->parameters;
+
+    memcpy(shared, worker + layout->residual + layout->total_residual,
+           (layout->inner - 1) * sizeof *shared);
+    optimizer_set_age(&segment->exchange.run->optim, shared, segment->parameters,
+                      (uint64_t)fminf(fmaxf(worker[layout->floats - 1], 0), 0x1p24F),
+                      segment->config->step + segment->config->count);
+}
+
 static void finish_segment(struct averaging *self)
 {
     struct segment *segment = &self->segment;
@@ -384,6 +397,8 @@ static void finish_segment(struct averaging *self)
     }
     if (has_local_steps(segment) && self->spread > 0 && self->norm > 0)
         segment->divergence = sqrt(self->spread / self->norm);
+    if (segment_hands_over(segment))
+        hand_over(segment);
     outcome_set(&segment->outcome, EXCHANGE_DONE);
 }
 

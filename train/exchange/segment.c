@@ -74,6 +74,14 @@ static void choose_encodings(struct segment *segment)
         (uint32_t)fmax(round(fmin(pull_factor * share, 1) * CODEC_PPM), 1);
 }
 
+bool segment_hands_over(const struct segment *segment)
+{
+    const struct exchange_config *config = segment->config;
+
+    return strategy_traits(config->settings.kind)->tunes_rounds && segment->layout.inner > 0 &&
+           mode_leaves_optimizer(&config->mode) && nn_optim_vectors(&config->update) == 0;
+}
+
 bool segment_prepare(struct segment *segment)
 {
     const struct exchange_config *config = segment->config;
@@ -85,7 +93,9 @@ bool segment_prepare(struct segment *segment)
     segment->layout = strategy_worker_layout(&config->settings, config->mode.workers, parameters,
                                              nn_optim_vectors(&run->optim));
     segment->epoch = schedule_step(&run->schedule, config->step).epoch;
-    segment->state_floats = parameters * (1 + nn_optim_vectors(&config->update));
+    segment->state_floats =
+        parameters *
+        (1 + nn_optim_vectors(segment_hands_over(segment) ? &run->optim : &config->update));
     segment->state = segment_zeros(segment, segment->state_floats * sizeof(float));
     segment->gradient = segment_zeros(segment, parameters * sizeof(float));
     copy_workers(segment);

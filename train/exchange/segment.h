@@ -64,6 +64,9 @@ void segment_close(struct exchange *exchange);
 /* The first task: copies the state.  false: out of memory. */
 bool segment_prepare(struct segment *segment);
 
+/* Whether its only worker's optimizer state becomes the shared one. */
+bool segment_hands_over(const struct segment *segment);
+
 bool segment_is_running(const struct segment *segment);
 
 /* Whether the task in progress should compute another gradient. */

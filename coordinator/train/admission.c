@@ -1,0 +1,227 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * DESIGN: a newcomer's link is measured and its samples are sent while the others train.  The state
+ * cannot be: it changes with every step, so a copy sent in the background is out of date when it
+ * arrives.  The group pauses for that transfer, and only if the pause is short and is repaid.
+ */
+#include <coordinator/train/admission.h>
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+#include <math.h>
+
+static const double short_pause_ns = 2e9;
+static const double pause_share = 0.05; /* a longer pause, of the time since the previous one */
+static const double gain_min = 0.05;    /* of a plan that the planner prefers */
+static const double slow_link = 4;      /* times slower than most */
+
+enum { SHORT_PAUSE_STEPS = 2, OUTAGES_FREE = 1 };
+
+static struct coord_node *row_of(const struct admission *admission, const struct roster_node *node)
+{
+    return &admission->group->roster->rows[node->row];
+}
+
+static bool is_newcomer(const struct admission *admission, const struct roster_node *node)
+{
+    const struct coord_node *row = row_of(admission, node);
+
+    return !row->is_rank &&
+           (row->outages > 0 || !roster_holds(node, &admission->journal->position));
+}
+
+void admission_begin(struct admission *admission)
+{
+    struct roster *roster = admission->group->roster;
+    bool has_others = false;
+
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        has_others |= node->request == 0 && !is_newcomer(admission, node);
+    const bool recovers =
+        has_others && admission->journal->has_run && !admission->group->is_working;
+
+    for (struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        node->hold = recovers && is_newcomer(admission, node) ? HOLD_RECOVERY : HOLD_NONE;
+}
+
+static void hold(const struct admission *admission, struct roster_node *node, enum hold why,
+                 double cost_ns)
+{
+    const double mbit = 8 * node->measured.uplink_bps / 1e6, seconds = cost_ns / 1e9;
+    char text[ACTION_TEXT_MAX];
+
+    node->hold = why;
+    if (node->logged_hold == why)
+        return;
+    node->logged_hold = why;
+    node->member->plan.standby = STANDBY_NETWORK;
+    if (why == HOLD_SAMPLES) {
+        text_format(text, sizeof text,
+                    "it first receives the training samples, which takes about %.1f s at %.3g "
+                    "Mbit/s; --data avoids that",
+                    seconds, mbit);
+    } else if (why == HOLD_LINK) {
+        text_format(text, sizeof text,
+                    "at %.3g Mbit/s, an exchange with it would delay the others by %.2g s", mbit,
+                    seconds);
+    } else if (why == HOLD_STATE) {
+        text_format(text, sizeof text,
+                    "sending it the state would pause the others for %.2g s, which the run does "
+                    "not repay so far",
+                    seconds);
+    } else {
+        text_format(text, sizeof text,
+                    "it has dropped out %" PRIu32
+                    " times, and is used again once it has stayed for %.0f s",
+                    row_of(admission, node)->outages, ceil(seconds));
+    }
+    actions_event(admission->group->roster->members->out, EVENT_STANDBY,
+                  "node=%s reason=\"%s (cluster.use_all_nodes overrides this)\"",
+                  node->member->name, text);
+}
+
+/* 0: its link was not measured, because there is little to send. */
+static double transfer_ns(const struct roster_node *node, double bytes)
+{
+    return node->measured.uplink_bps > 0 ? 1e9 * bytes / node->measured.uplink_bps : 0;
+}
+
+static struct roster_node *candidate_rank(const struct group *group, uint32_t rank)
+{
+    return roster_by_id(group->roster, group->candidate.ranks[rank].id);
+}
+
+static bool is_among_slowest(const struct group *group, const struct roster_node *node)
+{
+    uint32_t faster = 0;
+
+    for (uint32_t rank = 0; rank < group->candidate.size; rank++)
+        faster += candidate_rank(group, rank)->measured.uplink_bps >
+                  slow_link * node->measured.uplink_bps;
+    return 2 * faster >= group->candidate.size;
+}
+
+/* Workers are placed by speed alone, so a link far slower than most is weighed here. */
+static bool holds_slow_links(const struct admission *admission, const struct mode *mode,
+                             double steps_per_wait)
+{
+    const struct group *group = admission->group;
+    const struct codec codec = {(enum codec_kind)mode->codec,
+                                (uint32_t)fmax(admission->journal->settings.topk * CODEC_PPM, 1)};
+    const double size = group->candidate.size;
+    const size_t parameters = (size_t)group->problem.vector_bytes / sizeof(float);
+    const double bytes = 2 * (size - 1) / size * (double)codec_len(codec, parameters);
+    bool any = false;
+
+    for (uint32_t rank = 0; size > 1 && rank < group->candidate.size; rank++) {
+        struct roster_node *node = candidate_rank(group, rank);
+        const double saved_ns = steps_per_wait * group->candidate.step_ns / (size - 1);
+
+        if (transfer_ns(node, bytes) > saved_ns && is_among_slowest(group, node)) {
+            hold(admission, node, HOLD_LINK, transfer_ns(node, bytes));
+            any = true;
+        }
+    }
+    return any;
+}
+
+/* The part of its time that the run saves with the candidate. */
+static double gain_of(const struct group *group)
+{
+    return fmax(1 - group->candidate.step_ns / group->step_ns, gain_min);
+}
+
+/* Samples can also be fetched as the steps need them, if that takes little of what is gained. */
+static bool holds_for_samples(const struct admission *admission, struct roster_node *node)
+{
+    const struct group *group = admission->group;
+    const struct schedule *schedule = &admission->journal->schedule;
+    const double sample_ns = transfer_ns(node, (double)admission->sample_bytes);
+    const double share = (double)schedule_step(schedule, 0).slice.count / group->candidate.size;
+
+    if (row_of(admission, node)->has_samples ||
+        share * sample_ns <= gain_of(group) * group->step_ns / 4)
+        return false;
+    hold(admission, node, HOLD_SAMPLES, (double)schedule->samples * sample_ns);
+    row_of(admission, node)->has_samples = true;
+    roster_halt_in_background(group->roster, node, group->step, HALT_FETCH_SAMPLES);
+    return true;
+}
+
+static double fetch_ns(const struct admission *admission, double bytes)
+{
+    const struct snapshot *snapshot = admission->snapshot;
+    const double uplink_bps = admission->group->rates.uplink_bps[0];
+
+    if (snapshot->position.step == admission->journal->position.step)
+        return 0;
+    return snapshot->is_measured || uplink_bps <= 0 ? (double)snapshot->cost_ns
+                                                    : 1e9 * bytes / uplink_bps;
+}
+
+/* `loading`: the newcomers before it, which share the coordinator's link. */
+static double pause_ns(const struct admission *admission, const struct roster_node *node,
+                       uint32_t loading)
+{
+    const struct snapshot *snapshot = admission->snapshot;
+    const double uplink_bps = admission->group->rates.uplink_bps[0];
+    const double worker_floats = (double)(snapshot->workers.rows * snapshot->workers.cols);
+    const double bytes = sizeof(float) * ((double)snapshot->floats +
+                                          worker_floats / admission->group->candidate.size);
+
+    if (roster_holds(node, &admission->journal->position))
+        return 0;
+    return fetch_ns(admission, bytes) +
+           fmax(transfer_ns(node, bytes),
+                uplink_bps > 0 ? 1e9 * (loading + 1) * bytes / uplink_bps : 0);
+}
+
+/* An outage of a rank costs the others the time to notice it, and the steps in progress. */
+static bool holds_for_cost(const struct admission *admission, struct roster_node *node,
+                           double wait_ns)
+{
+    const struct group *group = admission->group;
+    const struct coord_node *row = row_of(admission, node);
+    const uint64_t now = group->roster->members->now;
+    const double allowed_ns = fmax(fmax(short_pause_ns, SHORT_PAUSE_STEPS * group->step_ns),
+                                   pause_share * (double)(now - admission->admitted_ns));
+    const double repaid_ns = (wait_ns + 2 * (double)group_timeout_ns(group)) / gain_of(group);
+
+    if (wait_ns > allowed_ns || wait_ns > gain_of(group) * group_remaining_ns(group))
+        hold(admission, node, HOLD_STATE, wait_ns);
+    else if (row->outages > OUTAGES_FREE &&
+             fmax((double)row->stay_ns, (double)(now - row->present_ns)) < repaid_ns)
+        hold(admission, node, HOLD_OUTAGES, repaid_ns);
+    return node->hold != HOLD_NONE;
+}
+
+bool admission_holds_back(struct admission *admission, const struct mode *mode,
+                          double steps_per_wait)
+{
+    const struct group *group = admission->group;
+    const uint64_t now = group->roster->members->now;
+    uint32_t loading = 0;
+    bool any = false;
+
+    if (group->problem.use_all_nodes)
+        return false;
+    if (mode->workers > 0 && holds_slow_links(admission, mode, steps_per_wait))
+        return true;
+    for (uint32_t rank = 0; group->is_working && rank < group->candidate.size; rank++) {
+        struct roster_node *node = candidate_rank(group, rank);
+        const double wait_ns = pause_ns(admission, node, loading);
+
+        if (!is_newcomer(admission, node))
+            continue;
+        if (holds_for_cost(admission, node, wait_ns) || holds_for_samples(admission, node)) {
+            any = true;
+            continue;
+        }
+        node->load_limit_ns = (uint64_t)(2 * wait_ns + short_pause_ns);
+        loading += wait_ns > 0;
+    }
+    if (!any && loading > 0)
+        admission->admitted_ns = now;
+    return any;
+}

@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_TRAIN_ADMISSION_H
+#define COORDINATOR_TRAIN_ADMISSION_H
+
+/*
+ * Keeps nodes that the planner would use out of the group while the others would have to wait for
+ * them, and tells the user why.  A newcomer is a node outside the plan that needs the state, or
+ * that has had an outage.  Holds last for one decision.
+ */
+
+#include <coordinator/train/group.h>
+#include <coordinator/train/journal.h>
+#include <coordinator/train/snapshot.h>
+
+struct admission {
+    struct group *group;
+    const struct journal *journal;
+    const struct snapshot *snapshot;
+    size_t sample_bytes;
+    uint64_t admitted_ns; /* when the group last paused for a newcomer, or the run started */
+};
+
+/* Starts a decision.  After a failure or a change of plan, it holds all newcomers until the others
+ * have finished some steps, so that a node that keeps failing cannot prevent progress. */
+void admission_begin(struct admission *admission);
+
+/* Judges the group's candidate.  true: nodes are now held, and it must be chosen again.
+ * `steps_per_wait`: with workers, the steps between exchanges that all ranks wait for. */
+bool admission_holds_back(struct admission *admission, const struct mode *mode,
+                          double steps_per_wait);
+
+#endif
