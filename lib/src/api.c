@@ -28,6 +28,8 @@ static int take_settings(struct group_config *config, const struct gradwire_opti
         .rank = (uint32_t)options->rank,
         .size = (uint32_t)options->world_size,
         .has_rendezvous = options->rendezvous,
+        .are_all_listening = options->flags & GRADWIRE_ALL_LISTENING,
+        .times_only_waits = options->flags & GRADWIRE_TIME_ONLY_WAITS,
         .timeout_ms = options->timeout_ms ? options->timeout_ms : TIMEOUT_MS_DEFAULT,
         .port.dead_ns = options->dead_ms ? (uint64_t)options->dead_ms * 1000000 : RDT_FOREVER};
     if (config->size < 1 || config->size > GRADWIRE_RANKS_MAX)
@@ -39,6 +41,9 @@ static int take_settings(struct group_config *config, const struct gradwire_opti
     if (options->dead_ms && (options->dead_ms < DEAD_MS_MIN || options->dead_ms > DEAD_MS_MAX))
         return error_set(GRADWIRE_EINVAL, "dead_ms is %" PRId64 "; it must be %d to %d",
                          options->dead_ms, DEAD_MS_MIN, DEAD_MS_MAX);
+    if (options->flags & ~(uint64_t)(GRADWIRE_ALL_LISTENING | GRADWIRE_TIME_ONLY_WAITS))
+        return error_set(GRADWIRE_EINVAL, "flags is %" PRIu64 "; use those of gradwire_option_flag",
+                         options->flags);
     if (options->impair &&
         snprintf(config->port.impair, PORT_IMPAIR_MAX, "%s", options->impair) >= PORT_IMPAIR_MAX)
         return error_set(GRADWIRE_EINVAL, "impair is longer than %d bytes", PORT_IMPAIR_MAX - 1);

@@ -37,8 +37,7 @@ void bootstrap_start(struct bootstrap *bootstrap)
     struct links *links = bootstrap->links;
     struct peers *peers = &links->peers;
 
-    /* With a rendezvous, the ranks may start at any time. */
-    bootstrap->has_deadline = !bootstrap->has_rendezvous;
+    bootstrap->has_deadline = bootstrap->are_all_listening;
     bootstrap->started_ns = peers->now_ns;
     for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++)
         if (bootstrap->has_table || is_required(bootstrap, peer))

@@ -15,6 +15,7 @@ enum { BOOTSTRAP_VERSION = 2 }; /* of everything that ranks send each other */
 struct bootstrap {
     struct links *links;
     bool has_rendezvous;
+    bool are_all_listening;                /* otherwise the ranks may start at any time */
     bool has_reported[GRADWIRE_RANKS_MAX]; /* rank 0 has been sent the addresses of that rank */
     uint32_t reported_count;               /* on rank 0 */
     bool has_table;

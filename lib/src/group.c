@@ -28,6 +28,7 @@ static int open_member(struct gradwire_group *group, const struct group_config *
         return error_set(GRADWIRE_ESYS, "cannot get random bytes: %s", strerror(errno));
     if (!group || !member_open(&group->member, &member))
         return error_set(GRADWIRE_ENOMEM, "not enough memory for a group");
+    group->member.bootstrap.are_all_listening = config->are_all_listening;
     if (config->has_rendezvous && config->rank != 0)
         links_peer(&group->member.links, 0)->instance = config->rendezvous.instance;
     return 0;
@@ -119,9 +120,10 @@ static int submit(struct gradwire_group *group, struct gradwire_request *request
 
     if (group->pid != getpid())
         return error_set(GRADWIRE_EINVAL, "a group cannot be used in the child of a fork");
-    request->has_own_timeout = request->timeout_ms != 0;
-    if (!request->has_own_timeout)
+    if (request->timeout_ms == 0) {
         request->timeout_ms = group->config.timeout_ms;
+        request->times_only_waits = group->config.times_only_waits;
+    }
     rdt_thread_lock(group->thread);
     err = admit(group, request->call.kind, addresses);
     if (err == 0) {

@@ -11,7 +11,7 @@
 /* The options after checking. */
 struct group_config {
     uint32_t rank, size;
-    bool has_rendezvous;
+    bool has_rendezvous, are_all_listening, times_only_waits;
     struct rank_address rendezvous;
     struct addresses own; /* the first is the advertised one; port 0: that of the socket */
     _Atomic int64_t timeout_ms;

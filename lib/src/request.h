@@ -13,7 +13,7 @@ struct gradwire_request {
     struct gradwire_request *next;
     struct call call;
     int64_t timeout_ms; /* none unless positive */
-    bool has_own_timeout, was_awaited;
+    bool times_only_waits, was_awaited;
     uint64_t timed_ns; /* when its timeout began to run */
     uint64_t ordinal;  /* among the collectives, or the messages to its peer; from 1 */
     bool matched[GRADWIRE_RANKS_MAX]; /* ranks known to have started this collective */

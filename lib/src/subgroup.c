@@ -117,6 +117,7 @@ int gradwire_subgroup(struct gradwire_group *parent, const int32_t *ranks, int32
     config.rank = (uint32_t)rank;
     config.size = own.count;
     config.has_rendezvous = false;
+    config.are_all_listening = true; /* each opens the group before it sends its invitation */
     err = open_group(&group, &config);
     rdt_wipe(config.port.key, sizeof config.port.key);
     if (err < 0)

@@ -76,7 +76,7 @@ static uint64_t check(const struct timed_calls *calls, struct gradwire_request *
     const struct links *links = calls->mailbox->links;
     const bool is_awaited = request_poll_waiters(request);
 
-    if (is_message(request) && !request->has_own_timeout && !(is_awaited && request->was_awaited))
+    if (is_message(request) && request->times_only_waits && !(is_awaited && request->was_awaited))
         request->timed_ns = links->peers.now_ns;
     request->was_awaited = is_awaited;
     if (!was_held_back(calls->mailbox, request) && has_timed_out(links, request))

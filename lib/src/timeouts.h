@@ -4,7 +4,7 @@
 
 /*
  * Finds the calls that have stalled.  A timeout limits the time without progress.  That of a send
- * or receive runs only while a caller waits for it, unless the call has a timeout of its own.
+ * or receive with `times_only_waits` runs only while a caller is blocked on it.
  */
 
 #include "mailbox.h"

@@ -8,6 +8,7 @@ import functools
 import math
 import os
 import threading
+import time
 from collections.abc import Sequence
 from ctypes import c_char_p, c_size_t, c_void_p
 from typing import NamedTuple, NoReturn
@@ -18,6 +19,7 @@ from ._waiting import slices
 from .errors import Error, InputError, Timeout
 
 _COMPLEX_PARTS = {"complex32": "float16", "complex64": "float32", "complex128": "float64"}
+_FAILED_EXIT_S = 2.0  # for which os._exit with an error status waits for confirmations
 _open: set["Communicator"] = set()
 
 
@@ -123,11 +125,11 @@ class Request:
             self._buffers = None
         return status
 
-    def _confirm(self) -> None:
+    def _confirm(self, timeout: float | None) -> None:
         """If it has its result, waits until the other ranks have theirs."""
         if self.done():
             self._wait = self._api.gradwire_wait
-            self.wait()
+            self.wait(timeout)
 
     def done(self) -> bool:
         """Whether `wait` would return or raise at once."""
@@ -154,7 +156,7 @@ class Request:
 class Communicator:
     def __init__(self, rank: int, size: int, *, rendezvous: str | None = None, route_to: str | None = None,
                  bind: str | None = None, timeout: float | None = None, impair: str | None = None,
-                 key_file: KeyFile = None, interfaces: str | None = None) -> None:
+                 key_file: KeyFile = None, interfaces: str | None = None, flags: int = 0) -> None:
         dead_ms = os.environ.get("GRADWIRE_DEAD_MS") or "0"
         if not dead_ms.isdecimal():
             raise InputError(f"GRADWIRE_DEAD_MS is {dead_ms!r}; expected a whole number of milliseconds")
@@ -162,7 +164,7 @@ class Communicator:
                           _text(bind or os.environ.get("GRADWIRE_BIND")), _text(route_to),
                           _milliseconds("timeout", timeout), _int32("GRADWIRE_DEAD_MS", int(dead_ms)),
                           _text(impair or os.environ.get("GRADWIRE_IMPAIR")), key_path(key_file),
-                          _text(interfaces), _text(os.environ.get("GRADWIRE_ADVERTISE")))
+                          _text(interfaces), _text(os.environ.get("GRADWIRE_ADVERTISE")), flags)
         warn_if_exposed(options.bind, options.key_file)
         self.rank, self.size, self.forked = rank, size, False
         self._api, self._handle = api(), c_void_p()
@@ -258,10 +260,11 @@ def _confirm_before_exit() -> None:
 
     def confirm_and_exit(status: int) -> NoReturn:
         try:
+            deadline = time.monotonic() + _FAILED_EXIT_S
             for communicator in list(_open):
                 for request in list(communicator._unconfirmed):
                     with contextlib.suppress(Error):
-                        request._confirm()
+                        request._confirm(max(0, deadline - time.monotonic()) if status else None)
         finally:
             exit_now(status)
 

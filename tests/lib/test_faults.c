@@ -76,6 +76,23 @@ START_TEST(a_longer_outage__times_out_and_names_the_silent_rank)
 }
 END_TEST
 
+/* As in release 0.2.0. */
+START_TEST(a_polled_message__times_out)
+{
+    struct gradwire_request *request;
+
+    connect_ranks(2, false);
+    network.timeout_ms = 1000;
+    network_cut(0, 1, true);
+    request = start(0, _i ? CALL_SEND : CALL_RECEIVE, 1);
+    network_run_ms(900);
+    ck_assert_int_eq(gradwire_wait(request, 0), GRADWIRE_PENDING);
+    network_run_ms(200);
+    ck_assert_int_eq(gradwire_wait(request, 0), GRADWIRE_ETIMEOUT);
+    gradwire_request_free(request);
+}
+END_TEST
+
 START_TEST(a_receive__is_timed_while_it_is_awaited)
 {
     struct gradwire_request *request;
@@ -83,12 +100,12 @@ START_TEST(a_receive__is_timed_while_it_is_awaited)
     connect_ranks(2, false);
     network.timeout_ms = 1000;
     request = start(0, CALL_RECEIVE, 1);
-    request->has_own_timeout = _i;
+    request->times_only_waits = true;
     for (int i = 0; i < 3; i++) {
         network_run_ms(1500);
         block_ms(request, 900);
     }
-    ck_assert_int_eq(gradwire_wait(request, 0), _i ? GRADWIRE_ETIMEOUT : GRADWIRE_PENDING);
+    ck_assert_int_eq(gradwire_wait(request, 0), GRADWIRE_PENDING);
     block_ms(request, 300);
     ck_assert_int_eq(gradwire_wait(request, 0), GRADWIRE_ETIMEOUT);
     gradwire_request_free(request);
@@ -108,8 +125,6 @@ START_TEST(a_transfer_that_makes_progress__does_not_time_out)
     start_ns = network.now_ns;
     requests[0] = start_bytes(0, _i ? CALL_SEND : CALL_ALL_REDUCE, 1, bytes, len);
     requests[1] = start_bytes(1, _i ? CALL_RECEIVE : CALL_ALL_REDUCE, 0, bytes + len, len);
-    for (uint32_t r = 0; r < 2; r++)
-        requests[r]->has_own_timeout = true;
     for (uint32_t r = 0; r < 2; r++)
         network_expect(requests[r], 0, "");
     ck_assert_uint_gt(network.now_ns - start_ns, 1200000000);
@@ -290,7 +305,8 @@ int main(void)
     tcase_add_checked_fixture(tcase, fill, network_close);
     tcase_add_loop_test(tcase, an_outage__fails_the_group_only_with_a_dead_time, 0, 2);
     tcase_add_test(tcase, a_longer_outage__times_out_and_names_the_silent_rank);
-    tcase_add_loop_test(tcase, a_receive__is_timed_while_it_is_awaited, 0, 2);
+    tcase_add_loop_test(tcase, a_polled_message__times_out, 0, 2);
+    tcase_add_test(tcase, a_receive__is_timed_while_it_is_awaited);
     tcase_add_loop_test(tcase, a_transfer_that_makes_progress__does_not_time_out, 0, 2);
     tcase_add_loop_test(tcase, a_completed_collective__survives_its_process, 0, 16);
     tcase_add_loop_test(tcase, a_completed_send__survives_its_process_and_the_relay, 0, 2);

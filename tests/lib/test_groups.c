@@ -98,6 +98,27 @@ START_TEST(a_timeout__names_the_missing_rank_and_fails_the_group)
 }
 END_TEST
 
+START_TEST(a_polled_receive__times_out_unless_only_waits_are_timed)
+{
+    for (int r = 0; r < 2; r++) {
+        struct gradwire_options options = ranks_options(r, 2);
+
+        options.flags = 4;
+        expect_error(gradwire_open(&groups[r], &options), GRADWIRE_EINVAL, "flags is 4");
+        options.flags = r == 0 ? GRADWIRE_TIME_ONLY_WAITS : 0;
+        join(r, options, r ? gradwire_address(groups[0]) : "127.0.0.1:0");
+    }
+    ranks_expect(0, "");
+    for (int r = 0; r < 2; r++) {
+        gradwire_set_timeout(groups[r], r ? 200 : 10);
+        ranks_start(r, gradwire_receive, GRADWIRE_ARGS(.peer = 1 - r));
+    }
+    while (gradwire_wait(requests[1], 0) == GRADWIRE_PENDING)
+        usleep(10000);
+    ranks_expect(GRADWIRE_ETIMEOUT, "receive on rank 1 timed out");
+}
+END_TEST
+
 START_TEST(a_rank_that_leaves__fails_the_calls_that_need_it)
 {
     static gradwire_operation *const operations[] = {gradwire_barrier, gradwire_receive,
@@ -392,6 +413,7 @@ int main(void)
                         sizeof mismatches / sizeof *mismatches);
     tcase_add_test(tcase, a_message_of_the_wrong_length__is_a_mismatch);
     tcase_add_test(tcase, a_timeout__names_the_missing_rank_and_fails_the_group);
+    tcase_add_test(tcase, a_polled_receive__times_out_unless_only_waits_are_timed);
     tcase_add_loop_test(tcase, a_rank_that_leaves__fails_the_calls_that_need_it, 0, 3);
     tcase_add_test(tcase, a_killed_rank__is_named_by_every_pending_call);
     tcase_add_test(tcase, a_signal__interrupts_a_wait);

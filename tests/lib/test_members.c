@@ -214,10 +214,36 @@ START_TEST(a_rank_that_never_answers__is_named_on_all_ranks)
 
     network_open(3, false);
     network_kill(2);
-    for (uint32_t r = 0; r < 2; r++)
+    for (uint32_t r = 0; r < 2; r++) {
+        ranks[r].member.bootstrap.are_all_listening = true;
         requests[r] = network_start(r, CALL_CONNECT, NULL);
+    }
     for (uint32_t r = 0; r < 2; r++)
         network_expect(requests[r], GRADWIRE_EPEER, "rank 2 (10.0.0.3:7171) does not answer");
+}
+END_TEST
+
+/* As in release 0.2.0.  Until then its port is closed, or in odd runs its host is silent. */
+START_TEST(a_listed_rank__may_start_late)
+{
+    const uint32_t late = (uint32_t)_i / 2;
+    struct gradwire_request *requests[3];
+    struct rdt_endpoint *ep;
+
+    network_open(3, false);
+    ep = ranks[late].ep;
+    ranks[late].ep = NULL;
+    for (uint32_t r = 0; r < 3; r++) {
+        network_cut(r, late, _i % 2);
+        requests[r] = network_start(r, CALL_CONNECT, NULL);
+    }
+    network_run_ms(60000);
+    ranks[late].ep = ep;
+    for (uint32_t r = 0; r < 3; r++)
+        network_cut(r, late, false);
+    for (uint32_t r = 0; r < 3; r++)
+        network_expect(requests[r], 0, "");
+    expect_exact_sum();
 }
 END_TEST
 
@@ -340,6 +366,7 @@ int main(void)
     tcase_add_loop_test(tcase, a_relayed_rank__learns_who_has_died, 0, 3);
     tcase_add_test(tcase, a_rank_that_leaves_early__does_not_fail_a_late_dial);
     tcase_add_test(tcase, a_rank_that_never_answers__is_named_on_all_ranks);
+    tcase_add_loop_test(tcase, a_listed_rank__may_start_late, 0, 6);
     tcase_add_test(tcase, a_late_rank__gets_a_bounded_amount_of_early_data);
     tcase_add_loop_test(tcase, compressed_totals__take_fewer_bytes, 0, 3);
     tcase_add_loop_test(tcase, compressed_totals__feed_their_error_back, 0, 6);

@@ -206,8 +206,10 @@ START_TEST(a_rank_that_cannot_reach_rank_0__is_not_left_waiting)
 
     network_open(3, false);
     network_cut(0, 2, true);
-    for (uint32_t r = 0; r < 3; r++)
+    for (uint32_t r = 0; r < 3; r++) {
+        ranks[r].member.bootstrap.are_all_listening = true;
         requests[r] = network_start(r, CALL_CONNECT, NULL);
+    }
     for (uint32_t r = 0; r < 3; r++)
         network_expect(requests[r], GRADWIRE_EPEER, texts[r]);
     ck_assert_uint_lt(network.now_ns, (uint64_t)8000 * MS);
@@ -221,6 +223,8 @@ START_TEST(ranks_on_a_busy_machine__neither_dial_twice_nor_relay)
 
     network_open(NETWORK_RANKS_MAX, _i);
     network.period_ms = 600;
+    for (uint32_t r = 0; r < network.size; r++)
+        ranks[r].member.bootstrap.are_all_listening = !_i;
     network_connect();
     barrier();
     for (uint32_t r = 1; r < network.size; r++) {

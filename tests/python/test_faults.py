@@ -8,9 +8,11 @@ import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from unittest import mock
 
 import gradwire.torch  # noqa: F401
 import torch
+from gradwire._binding import PENDING, api
 from torch import distributed as dist
 
 BACKENDS = ("gloo", "gradwire")
@@ -78,6 +80,16 @@ class FaultTest(unittest.TestCase):
             dist.barrier()
 
         self.assertEqual(run_ranks(body), [0, 0])
+
+    def test_a_failing_exit_gives_up_on_confirmations(self):
+        def body(_):
+            weight = torch.ones(1, requires_grad=True)
+            weight.register_post_accumulate_grad_hook(lambda _: dist.all_reduce(weight.grad))
+            weight.sum().backward()
+            with mock.patch.object(api(), "gradwire_wait", return_value=PENDING):  # no confirmation ever arrives
+                os._exit(3)
+
+        self.assertEqual(run_ranks(body, 1), [3])
 
     def test_data_outlives_its_process(self):
         def pipeline(rank):

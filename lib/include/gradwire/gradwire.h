@@ -74,6 +74,14 @@ GRADWIRE_API void gradwire_request_free(struct gradwire_request *request);
 
 struct gradwire_group;
 
+enum gradwire_option_flag {
+    /* Every rank has opened the group before any calls gradwire_connect.  That call then fails
+     * within seconds if a rank does not answer, and does not wait for the timeout. */
+    GRADWIRE_ALL_LISTENING = 1,
+    /* The group's timeout runs for a send or receive only while a thread is blocked on it. */
+    GRADWIRE_TIME_ONLY_WAITS = 2
+};
+
 struct gradwire_options {
     size_t size; /* sizeof(struct gradwire_options) */
     int32_t rank;
@@ -91,6 +99,7 @@ struct gradwire_options {
     const char *interfaces; /* the only ones whose addresses other ranks are given: "eth0,ib0" */
     const char
         *advertise; /* "host" or "host:port" for gradwire_address, such as a forwarded port */
+    uint64_t flags; /* of enum gradwire_option_flag */
 };
 
 GRADWIRE_API int gradwire_open(struct gradwire_group **out, const struct gradwire_options *options);
@@ -170,8 +179,7 @@ struct gradwire_args {
     enum gradwire_reduction reduction;
     int32_t peer;       /* the root, destination or source */
     int32_t tag;        /* send and receive; not negative */
-    int64_t timeout_ms; /* default: the group's, which for a send or receive runs only while a
-                           thread is blocked on it */
+    int64_t timeout_ms; /* default: the group's */
     /* For a side that has N blocks, one per rank.  By default they have `count` elements each and
      * follow each other in `in` or `out`. */
     const size_t *in_counts;

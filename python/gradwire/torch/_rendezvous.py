@@ -13,6 +13,7 @@ import time
 
 from torch import distributed as dist
 
+from .._binding import ALL_LISTENING, TIME_ONLY_WAITS
 from .._communicator import Communicator
 from .._waiting import slices
 from ..errors import Error, PeerError, Timeout
@@ -113,7 +114,8 @@ def connect(store: dist.Store, rank: int, size: int, timeout: float) -> Communic
     route_to = _find_route(store, rank, size, timeout)
     try:
         communicator = Communicator(rank, size, route_to=route_to, timeout=timeout,
-                                    interfaces=os.environ.get("GLOO_SOCKET_IFNAME"))
+                                    interfaces=os.environ.get("GLOO_SOCKET_IFNAME"),
+                                    flags=ALL_LISTENING | TIME_ONLY_WAITS)
     except Error as error:
         exchange(store, rank, size, f"{_FAILED}{error}", timeout)
         raise
