@@ -227,6 +227,9 @@ static const char *send_less(const struct status_model *model)
 {
     if (model->is_service)
         return "keep operands on the nodes or compute locally";
+    if (model->is_group)
+        return strcmp(model->strategy, "sync") == 0 ? "raise batch or use mode auto"
+                                                    : "raise batch";
     if (!has_peers(model))
         return "train longer in each round";
     if (strcmp(model->strategy, "local") == 0)
@@ -236,6 +239,8 @@ static const char *send_less(const struct status_model *model)
 
 static const char *divide_finer(const struct status_model *model)
 {
+    if (model->is_group)
+        return "raise batch or lower micro_batch";
     return strcmp(model->strategy, "sync") == 0 ? "raise train.batch or lower train.leaf"
                                                 : "raise train.workers";
 }
@@ -305,10 +310,12 @@ static bool explain_health(const struct status_model *model, struct bottleneck *
                     "The run is paused until the coordinator can write again: %s.",
                     model->write_error);
     } else if (model->state == RUN_GATHERING || model->state == RUN_WAITING) {
-        text_format(blame(out, "nodes", NULL), cap,
-                    "Too few nodes are ready (%u needed); start gradwire-node, or check one that "
-                    "does not join with --doctor.",
-                    model->nodes_needed);
+        text_format(blame(out, "nodes", NULL), cap, "Too few nodes are ready (%u needed); %s.",
+                    model->nodes_needed,
+                    model->is_group
+                        ? "start the script with GRADWIRE_JOIN, or check a machine with "
+                          "gradwire-node --doctor"
+                        : "start gradwire-node, or check one that does not join with --doctor");
     } else if (silent.node && silent.node->address[0] && silent.cost > silent_s) {
         text_format(blame(out, "slow_node", silent.node), cap,
                     "%s has not reported for %.0f s; check that machine and its link.",
@@ -346,8 +353,8 @@ static bool explain_standby(const struct status_model *model, struct bottleneck 
     if (node->plan.standby == STANDBY_SLOW) {
         text_format(blame(out, "slow_node", node), cap,
                     "%s on standby, too slow for even the smallest share of a step; look for other "
-                    "load there, or raise train.batch.",
-                    who);
+                    "load there, or raise %s.",
+                    who, model->is_group ? "batch" : "train.batch");
     } else if (node->plan.standby == STANDBY_NETWORK) {
         text_format(blame(out, "network", count == 1 ? node : NULL), cap,
                     "%s on standby because the exchange would cost more time than it saves; use "

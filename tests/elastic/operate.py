@@ -50,11 +50,11 @@ class Group:
                           stderr=subprocess.PIPE)
 
     def wait_for(self, members, after_step=0):
-        """Returns the status once so many are active and have gone past the step."""
+        """Returns the status once so many are active and measured, and have gone past the step."""
         deadline = time.monotonic() + 60
         while time.monotonic() < deadline:
             status = json.loads(run(COORDINATOR, "status", self.out, "--json").stdout or "{}")
-            active = [node for node in status.get("nodes", []) if node["state"] == "active"]
+            active = [node for node in status.get("nodes", []) if node["state"] == "active" and node["step_p50_s"]]
             if status.get("state") == "running" and len(active) == members and status["step"] > after_step:
                 return status
             time.sleep(0.05)

@@ -32,7 +32,7 @@ enum {
 };
 
 enum gradwire_mode {
-    GRADWIRE_MODE_AUTO = 0, /* SYNC until LOCAL is measured to be faster */
+    GRADWIRE_MODE_AUTO = 0, /* SYNC until LOCAL is measured to be faster; alone, LOCAL */
     GRADWIRE_MODE_SYNC = 1, /* every step adds all gradients in a fixed order */
     GRADWIRE_MODE_LOCAL = 2 /* members take their own steps and average the weights */
 };

@@ -360,7 +360,9 @@ int gradwire_elastic_status(struct gradwire_elastic *member, struct gradwire_ela
         return error_set(GRADWIRE_EINVAL, "status: set `size` to the size of the struct");
     const struct trainer *trainer = &member->trainer;
     const struct elastic_totals totals = progress_totals(&trainer->progress);
-    const bool is_local = totals.is_local || member->participant.model.mode == ELASTIC_LOCAL;
+    const enum elastic_mode mode = member->participant.model.mode;
+    const bool is_local =
+        totals.is_local || mode == ELASTIC_LOCAL || (trainer->is_alone && mode == ELASTIC_AUTO);
 
     *out = (struct gradwire_elastic_status){.size = out->size,
                                             .role = GRADWIRE_ROLE_ACTIVE,

@@ -25,6 +25,8 @@ struct caller {
     bool is_in_pass;  /* in the one that its history has reached */
     bool is_idle;     /* in local mode: it has no samples, and nothing to offer */
     bool is_finished;
+    uint64_t stepped_ns;         /* of its latest optimizer step */
+    uint64_t step_ns;            /* since the one before; 0 once it is in the metrics */
     char failure[BODY_TEXT_MAX]; /* why it leaves; "": it does not */
 };
 

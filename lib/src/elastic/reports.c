@@ -80,6 +80,9 @@ void reports_advance(struct participant *p)
     uint8_t body[ELASTIC_BODY_MAX];
     struct wire_cursor w = wire_writer(body, sizeof body);
 
+    if (p->caller.step_ns > 0)
+        meter_add_step(&p->uplink->meter, p->caller.step_ns);
+    p->caller.step_ns = 0;
     if (p->uplink->now < p->report_ns && !is_urgent(&now, &p->reported))
         return;
     now.times.wait_ns = p->wait_ns;

@@ -12,7 +12,8 @@
 enum {
     PROGRESS_VERSION = 1,
     HASH_EVERY = 32, /* synchronous exchanges */
-    WARM_UP_TASKS = 2
+    WARM_UP_TASKS = 2,
+    SLOW_FACTOR = 3
 };
 
 static void wire_checkpoint(struct wire_cursor *c, uint64_t *applied, uint64_t *own_used,
@@ -95,6 +96,16 @@ static void fail_not_finite(struct trainer *t, const char *what)
                 what, t->step_number + 1);
 }
 
+/* One very slow task is a pause of the process.  Only a second in a row says that it is slower. */
+static void note_time(uint64_t *mean_ns, bool *was_slow, uint64_t taken_ns)
+{
+    const bool is_slow = *mean_ns > 0 && taken_ns > SLOW_FACTOR * *mean_ns;
+
+    if (!is_slow || *was_slow)
+        *mean_ns = task_mean_ns(*mean_ns, taken_ns);
+    *was_slow = is_slow;
+}
+
 static void take_leaf(struct trainer *t, double loss, uint64_t taken_ns)
 {
     const uint32_t before = t->step.computed;
@@ -103,7 +114,7 @@ static void take_leaf(struct trainer *t, double loss, uint64_t taken_ns)
         fail_not_finite(t, "gradient has");
     if (t->measured++ <= WARM_UP_TASKS)
         t->times.sample_ns = t->times.apply_ns = 0;
-    t->times.sample_ns = task_mean_ns(t->times.sample_ns, taken_ns / (t->step.computed - before));
+    note_time(&t->times.sample_ns, &t->was_compute_slow, taken_ns / (t->step.computed - before));
 }
 
 static void take_state(struct trainer *t, const struct gradwire_task *task)
@@ -126,7 +137,7 @@ void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t 
         take_leaf(t, task->loss, taken_ns);
         break;
     case GRADWIRE_TASK_STEP:
-        t->times.apply_ns = task_mean_ns(t->times.apply_ns, taken_ns);
+        note_time(&t->times.apply_ns, &t->was_step_slow, taken_ns);
         break;
     case GRADWIRE_TASK_GET_WEIGHTS:
     case GRADWIRE_TASK_SET_WEIGHTS:
@@ -517,6 +528,10 @@ static void publish(struct trainer *t, enum trainer_result result, uint64_t now_
     caller->totals = progress_totals(&t->progress);
     caller->totals.applied = t->applied;
     caller->times = t->times;
+    if (t->task == GRADWIRE_TASK_STEP) {
+        caller->step_ns = caller->stepped_ns > 0 ? now_ns - caller->stepped_ns : 0;
+        caller->stepped_ns = now_ns;
+    }
     caller->origin = t->origin;
     caller->is_waiting = is_waiting;
     caller->busy_ns = now_ns;

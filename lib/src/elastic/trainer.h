@@ -54,6 +54,7 @@ struct trainer {
     struct history saved_history;
     struct offer sums; /* of the step, once WORK_SUMS is done */
     struct elastic_times times;
+    bool was_compute_slow, was_step_slow;
     uint64_t measured, round_cpu_ns; /* COMPUTE tasks so far; merging since the last offer */
     uint64_t deadline_ns;            /* with TRAINER_WAIT */
 };
