@@ -61,7 +61,7 @@ struct peer_link {
     bool has_carried;        /* there has been such a message */
     bool is_retiring, has_sent_retire, has_received_retire;
     /* The link that this one replaced, until it has closed.  A transport that keeps messages in
-     * order holds those from PEERS_TAG_FAILURE on back for so long. */
+     * order holds those from PEERS_TAG_FAILURE on back while that one has any in flight. */
     struct peer_link *predecessor;
     bool
         is_lost; /* only from peers_on_closed: the peer's link has ended, or messages may be lost */

@@ -43,7 +43,13 @@ static struct outgoing *enqueue(struct links *links, struct rdt_conn conn, size_
     *message = (struct outgoing){.conn = conn, .len = len};
     *(queue->head ? &queue->tail->next : &queue->head) = message;
     queue->tail = message;
+    queue->unreleased++;
     return message;
+}
+
+static bool is_retire(const struct outgoing *message)
+{
+    return message->header.tag == PEERS_TAG_RETIRE;
 }
 
 static uint8_t *new_message(void *context, const struct peers_message *of)
@@ -58,6 +64,7 @@ static uint8_t *new_message(void *context, const struct peers_message *of)
             .is_relayed = 1, .from = (uint16_t)links->rank, .to = (uint16_t)of->to->rank};
     message->header.tag = (uint16_t)of->tag;
     message->to = of->to;
+    links->queues[of->conn.slot].unreleased -= is_retire(message);
     return message->bytes;
 }
 
@@ -189,14 +196,19 @@ static uint16_t channel_of(struct link_header header)
     return header.tag == LINK_FRAGMENT ? CHANNEL_FRAGMENT : CHANNEL_CONTROL;
 }
 
-/* While a faster link replaces the old one, messages must not overtake those in flight there. */
+/* While a faster link replaces the old one, messages must not overtake those in flight there.
+ * They do not wait for it to close, which never happens if its path has died. */
 static bool must_wait(struct links *links, const struct outgoing *message)
 {
     const struct peer_link *link = peers_link(&links->peers, message->conn);
     const uint32_t tag = message->header.tag;
 
-    return link && link->predecessor && links->failure.code == 0 &&
-           (tag == 0 || tag >= PEERS_TAG_FAILURE);
+    if (!link || links->failure.code != 0 || (tag != 0 && tag < PEERS_TAG_FAILURE))
+        return false;
+    for (const struct peer_link *old = link->predecessor; old; old = old->predecessor)
+        if (tag == 0 || links->queues[old->conn.slot].unreleased > 0)
+            return true;
+    return false;
 }
 
 /* Unless it returns 0, rdt has not taken the message. */
@@ -239,6 +251,7 @@ void links_flush(struct links *links)
 
 void links_on_released(struct links *links, struct outgoing *message)
 {
+    links->queues[message->conn.slot].unreleased -= !is_retire(message);
     if (message->to && message->header.tag == LINK_CHUNK)
         links->chunk_ns = links->peers.now_ns;
     if (message->to && message->header.tag == LINK_FRAGMENT)

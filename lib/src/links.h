@@ -41,6 +41,7 @@ struct links {
         fragment_received_ns[GRADWIRE_RANKS_MAX];
     struct link_queue {
         struct outgoing *head, *tail; /* not yet accepted by rdt */
+        uint32_t unreleased;          /* queued or unacknowledged, apart from RETIRE */
     } queues[PEERS_LINKS_MAX];        /* by the connection's slot */
 };
 

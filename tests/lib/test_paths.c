@@ -144,6 +144,25 @@ START_TEST(a_reset_of_a_retired_connection__is_not_an_exit)
 }
 END_TEST
 
+/* The old path dies after it has carried messages, and before its connection has closed. */
+START_TEST(a_retired_path_that_dies__holds_nothing_back)
+{
+    network_open(2, false);
+    add_second_interfaces();
+    network.paths[0].delay_ns = (uint64_t)SLOW_MS * MS;
+    network.paths[1].is_down = true;
+    network_connect();
+    barrier();
+    network.paths[1].is_down = false;
+    for (int ms = 0; ms < 5000 && !has_sent_retire(1); ms++)
+        network_run_ms(1);
+    network.paths[0].is_down = true;
+    barrier();
+    ck_assert(has_sent_retire(1));
+    expect_path(0, 1, 1);
+}
+END_TEST
+
 /* As behind one NAT without hairpinning. */
 START_TEST(ranks__connect_over_their_own_network)
 {
@@ -250,6 +269,7 @@ int main(void)
     tcase_add_loop_test(tcase, ranks__keep_only_the_fastest_path, 0, 3);
     tcase_add_loop_test(tcase, a_change_of_path__neither_loses_nor_reorders_messages, 0, 4);
     tcase_add_test(tcase, a_reset_of_a_retired_connection__is_not_an_exit);
+    tcase_add_test(tcase, a_retired_path_that_dies__holds_nothing_back);
     tcase_add_test(tcase, ranks__connect_over_their_own_network);
     tcase_add_loop_test(tcase, an_address_that_leads_elsewhere__is_harmless, 0, 3);
     tcase_add_loop_test(tcase, a_new_address__gets_its_direct_paths_back, 0, 2);
