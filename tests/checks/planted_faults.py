@@ -218,7 +218,8 @@ def symbols(root, build, compiler):
     evil(home("cluster", "host.c.o"), "planted.c.o", "recvmsg")
     evil(home("cluster", "process.c.o"), "process.c.o", "pthread_create")
     evil(home("coordinator", "coord.c.o"), "coord.c.o", "clock_gettime", "pthread_create")
-    evil(home("node", "worker.c.o"), "worker.c.o", "fopen")
+    evil(home("cluster", "worker.c.o"), "worker.c.o", "fopen")
+    evil(home("node", "trainer.c.o"), "trainer.c.o", "fopen")
     shutil.rmtree(copy / "nn")
     expect_fault("a missing library", root, command, "symbols: nn: no object file")
     with tempfile.TemporaryDirectory() as empty:
