@@ -55,6 +55,9 @@ enum message_kind {
     MSG_PEER_PROBE = 35,  /* node to node: padding, to measure the path */
     MSG_PEER_PROBED = 36, /* node to node: the answer */
     MSG_PEER_RETIRE = 37, /* node to node: nothing more follows on this connection */
+    MSG_FEED = 38,        /* coordinator: send the state and later totals, up to `aux` pieces */
+    MSG_PIECE = 39,       /* either: floats from `aux` on of that state, or of a step's total */
+    MSG_TAKEN = 40,       /* node: it has taken `count` more pieces, or has reached `step` */
 
     MSG_FED_SETUP = 100,   /* coordinator: federated settings and the schema to match */
     MSG_FED_SCHEMA = 101,  /* coordinator: the schema with its statistics */
@@ -116,6 +119,7 @@ struct message {
         uint64_t total_len;     /* OPERAND, and any body that is sent in pieces */
         uint64_t end;           /* FETCH: the index after the last float */
         uint64_t workers;       /* STATE: virtual workers in the run */
+        uint64_t feed;          /* FEED, PIECE: the number of the feed */
         uint64_t busy_ns;       /* RESULT, CAPACITY: time spent computing */
         uint64_t jobs_done;     /* ACTIVITY: compute jobs finished */
         uint64_t drops_batches; /* PROBED: 1 if the path to the node drops GSO batches */

@@ -16,14 +16,15 @@
 
 enum {
     TRAINING_RUN_MAX = 1800,       /* steps of one RUN; a node remembers the results of this many */
-    TRAINING_STATE_FLOATS = 16320, /* of one STATE message at most */
+    TRAINING_STATE_FLOATS = 16320, /* of one STATE or PIECE at most */
+    TRAINING_PIECES_MAX = 256,     /* PIECE messages that a node has not yet taken */
     TRAINING_WANT_BYTES = 1 << 18, /* of the samples of one WANT, unless it asks for only one */
     TRAINING_EVALS_MAX = 2,        /* unanswered EVAL messages of a node */
     TRAINING_BODY_MAX = 12288      /* of VIEW, RUN, LOADED and STATUS */
 };
 
 /* Bits of `aux` in HALT: what the node does before it answers. */
-enum halt_task { HALT_MEASURE = 1, HALT_FETCH_SAMPLES = 2 };
+enum halt_task { HALT_MEASURE = 1, HALT_FETCH_SAMPLES = 2, HALT_CATCH_UP = 4 };
 
 /* `first` of FAULT. */
 enum training_fault {
@@ -47,6 +48,8 @@ struct scores {
     uint32_t stale;   /* evaluations since the best one */
     uint64_t samples; /* of the best one, if test sets vary (federated); not sent to nodes */
 };
+
+enum { SCORES_BYTES = 52 };
 
 void wire_scores(struct wire_cursor *c, struct scores *scores);
 

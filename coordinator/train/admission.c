@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * DESIGN: a newcomer's link is measured and its samples are sent while the others train.  The state
- * cannot be: it changes with every step, so a copy sent in the background is out of date when it
- * arrives.  The group pauses for that transfer, and only if the pause is short and is repaid.
+ * DESIGN: a newcomer's link is measured and its samples are sent while the others train.  With
+ * plain all-reduce, so is a state that would take longer than a step (catch_up.h).  Otherwise the
+ * group pauses for that transfer, and only if the pause is short and is repaid.
  */
 #include <coordinator/train/admission.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/train/catch_up.h>
 
 #include <inttypes.h>
 #include <math.h>
@@ -65,6 +66,16 @@ static void hold(const struct admission *admission, struct roster_node *node, en
         text_format(text, sizeof text,
                     "at %.3g Mbit/s, an exchange with it would delay the others by %.2g s", mbit,
                     seconds);
+    } else if (why == HOLD_CATCH_UP) {
+        text_format(text, sizeof text, "it first catches up with the others in the background");
+    } else if (why == HOLD_BEHIND && cost_ns < admission->group->step_ns) {
+        text_format(text, sizeof text,
+                    "it did not keep up with the others' steps, and tries again later");
+    } else if (why == HOLD_BEHIND) {
+        text_format(text, sizeof text,
+                    "it cannot catch up: the others take %.2g s for a step, and its gradient "
+                    "needs at least %.2g s through the coordinator",
+                    admission->group->step_ns / 1e9, seconds);
     } else if (why == HOLD_STATE) {
         text_format(text, sizeof text,
                     "sending it the state would pause the others for %.2g s, which the run does "
@@ -177,6 +188,17 @@ static double pause_ns(const struct admission *admission, const struct roster_no
                 uplink_bps > 0 ? 1e9 * (loading + 1) * bytes / uplink_bps : 0);
 }
 
+/* The time that a step's total takes to reach it.  `following`: as `loading` above. */
+static double total_ns(const struct group *group, const struct roster_node *node,
+                       uint32_t following)
+{
+    const struct roster_node *donor = catch_up_donor(group);
+    const double bytes = group->problem.vector_bytes, uplink_bps = group->rates.uplink_bps[0];
+
+    return fmax(fmax(transfer_ns(node, bytes), donor ? transfer_ns(donor, bytes) : 0),
+                uplink_bps > 0 ? 1e9 * (following + 1) * bytes / uplink_bps : 0);
+}
+
 /* An outage of a rank costs the others the time to notice it, and the steps in progress. */
 static bool holds_for_cost(const struct admission *admission, struct roster_node *node,
                            double wait_ns)
@@ -196,12 +218,26 @@ static bool holds_for_cost(const struct admission *admission, struct roster_node
     return node->hold != HOLD_NONE;
 }
 
+/* In the end the group waits only for the last total, which takes `wait_ns`. */
+static void hold_to_catch_up(const struct admission *admission, struct roster_node *node,
+                             double wait_ns)
+{
+    const struct group *group = admission->group;
+
+    if (wait_ns >= group->step_ns || group->roster->members->now < node->following.retry_ns)
+        hold(admission, node, HOLD_BEHIND, wait_ns);
+    else if (!holds_for_cost(admission, node, wait_ns) && !holds_for_samples(admission, node))
+        hold(admission, node, HOLD_CATCH_UP, 0);
+}
+
 bool admission_holds_back(struct admission *admission, const struct mode *mode,
                           double steps_per_wait)
 {
     const struct group *group = admission->group;
     const uint64_t now = group->roster->members->now;
-    uint32_t loading = 0;
+    const bool can_catch_up =
+        mode->exchange == EXCHANGE_ALL_REDUCE && strategy_is_plain(&admission->journal->settings);
+    uint32_t loading = 0, following = 0;
     bool any = false;
 
     if (group->problem.use_all_nodes)
@@ -214,6 +250,12 @@ bool admission_holds_back(struct admission *admission, const struct mode *mode,
 
         if (!is_newcomer(admission, node))
             continue;
+        if (can_catch_up && wait_ns > catch_up_pause_ns(group)) {
+            hold_to_catch_up(admission, node, total_ns(group, node, following));
+            following += node->hold == HOLD_CATCH_UP;
+            any = true;
+            continue;
+        }
         if (holds_for_cost(admission, node, wait_ns) || holds_for_samples(admission, node)) {
             any = true;
             continue;

@@ -280,6 +280,7 @@ static void run_steps(struct coord *coord)
     count = up_to_multiple(at->step, count,
                            config->test ? schedule_epoch_steps(&config->schedule)
                                         : schedule_steps(&config->schedule));
+    catch_up_start(&coord->catch_up, at->step);
     coord->journal.has_run = true;
     coord->run_from = at->step;
     coord->run_until = at->step + segments_start(&coord->segments, count, restores_workers(coord));
@@ -356,6 +357,16 @@ static void release_leaving(struct coord *coord)
     coord->any_leaving = false;
 }
 
+/* true: the next steps wait for newcomers that have all but caught up. */
+static bool awaits_followers(struct coord *coord)
+{
+    const bool waits = catch_up_is_finishing(&coord->catch_up, coord->journal.position.step);
+
+    if (waits && coord->roster.awaited > 0)
+        begin(coord, ACTIVITY_HALT);
+    return waits;
+}
+
 static void decide(struct coord *coord)
 {
     const struct coord_config *config = &coord->config;
@@ -391,7 +402,8 @@ static void decide(struct coord *coord)
         return;
     } else if (wants_evaluation) {
         evaluate(coord);
-    } else if ((!wants_snapshot || has_snapshot(coord)) && has_group(coord)) {
+    } else if ((!wants_snapshot || has_snapshot(coord)) && !awaits_followers(coord) &&
+               has_group(coord)) {
         run_steps(coord);
     }
 }
@@ -459,6 +471,7 @@ void control_advance(void *job)
                 roster_halt(&coord->roster, node, coord->journal.position.step);
         begin(coord, ACTIVITY_HALT);
     }
+    catch_up_advance(&coord->catch_up, coord->journal.position.step);
     if (coord->roster.awaited > 0 ||
         (coord->activity == ACTIVITY_EVALUATE && tasks->done < tasks->count))
         return;

@@ -5,6 +5,7 @@
 /* The control loop of a training run, and the state that it shares with the input handlers in
  * coord.c. */
 
+#include <coordinator/train/catch_up.h>
 #include <coordinator/train/coord.h>
 #include <coordinator/train/evaluation.h>
 #include <coordinator/train/group.h>
@@ -32,6 +33,7 @@ struct coord {
     struct snapshot snapshot;
     struct group group;
     struct segments segments;
+    struct catch_up catch_up;
     struct evaluation evaluation;
     struct watchdog watchdog;
 

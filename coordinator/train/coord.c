@@ -258,8 +258,12 @@ static bool take_message(struct coord *coord, struct roster_node *node, const st
                                input);
     if (head->kind == MSG_FAULT)
         return on_fault(coord, node, input);
+    if (head->kind == MSG_PIECE)
+        return catch_up_on_piece(&coord->catch_up, node, input, coord->journal.position.step);
     if (head->view != node->view)
         return true;
+    if (head->kind == MSG_TAKEN)
+        return catch_up_on_taken(&coord->catch_up, node, head);
     if (head->kind == MSG_REPORT)
         return on_report(coord, node, input);
     if (head->kind == MSG_STATE)
@@ -494,6 +498,7 @@ int coord_open(struct coord **out, const struct coord_config *config)
     coord->roster.waits_for_stragglers = adds_in_hop_order || saved_workers > 0;
     coord->roster.saved_workers = saved_workers;
     coord->group.roster = coord->evaluation.roster = &coord->roster;
+    coord->catch_up.group = &coord->group;
     coord->group.rounds = config->schedule.workers > 0;
     coord->group.reduce = reduce;
     coord->group.problem = (struct planner_problem){

@@ -46,7 +46,25 @@ struct coord_node {
 };
 
 /* Why a node that the planner would use stays out of the group (admission.h). */
-enum hold { HOLD_NONE, HOLD_RECOVERY, HOLD_LINK, HOLD_SAMPLES, HOLD_STATE, HOLD_OUTAGES };
+enum hold {
+    HOLD_NONE,
+    HOLD_RECOVERY,
+    HOLD_LINK,
+    HOLD_SAMPLES,
+    HOLD_STATE,
+    HOLD_CATCH_UP,
+    HOLD_BEHIND,
+    HOLD_OUTAGES
+};
+
+/* A newcomer's progress in catching up (catch_up.h). */
+struct following {
+    uint64_t view;     /* of the HALT that started it */
+    uint64_t pieces;   /* taken */
+    uint64_t step;     /* reached; 0: it does not have the state yet */
+    uint64_t retry_ns; /* after a failure, it does not start again before this time */
+    uint32_t failures;
+};
 
 /* A measurement of the link to the coordinator (link_probe.h). */
 struct link_probe {
@@ -66,6 +84,7 @@ struct roster_node {
     struct status status;      /* its last answer */
     struct measurements measured;
     struct link_probe probe;
+    struct following following;
     enum hold hold, logged_hold;
     const float *lent;      /* a snapshot that it may still be receiving */
     uint64_t load_limit_ns; /* the group waits no longer for it to load one; 0: no limit */

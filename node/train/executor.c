@@ -44,6 +44,7 @@ static void close_exchange(struct executor *executor)
 void executor_halt(struct executor *executor)
 {
     executor->has_view = false;
+    feed_end(&executor->feed);
     executor->is_halted = executor->exchange != NULL;
     if (executor->is_halted && !has_jobs(executor))
         close_exchange(executor);
@@ -53,6 +54,9 @@ void executor_close(struct executor *executor)
 {
     mail_free_all(&executor->early);
     exchange_close(executor->exchange);
+    feed_end(&executor->feed);
+    for (size_t i = 0; i < EXCHANGE_TASKS_MAX; i++)
+        free(executor->jobs[i].record);
 }
 
 /* ---------- reports ---------- */
@@ -111,7 +115,9 @@ static void run_job(struct job *job)
 {
     const struct executor_job *self = (const struct executor_job *)job;
 
+    feed_before_update(self->record, self->exchange->config.replica);
     self->exchange->type->run(self->exchange, self->task);
+    feed_after_update(self->record, self->exchange->config.replica);
 }
 
 static void start_jobs(struct executor *executor)
@@ -127,7 +133,10 @@ static void start_jobs(struct executor *executor)
         struct executor_job *job = &executor->jobs[executor->jobs_started++ % EXCHANGE_TASKS_MAX];
 
         assert(executor->jobs_started - executor->jobs_done <= EXCHANGE_TASKS_MAX);
-        *job = (struct executor_job){{run_job, kinds[task.kind], task.samples}, exchange, task};
+        *job =
+            (struct executor_job){{run_job, kinds[task.kind], task.samples}, exchange, task, NULL};
+        if (task.kind == EXCHANGE_TASK_UPDATE && exchange->type == &exchange_all_reduce)
+            job->record = feed_reserve(&executor->feed, executor->engine, executor->uplink);
         uplink_compute(executor->uplink, &job->job);
     }
     exchange->tasks_count = 0;
@@ -135,7 +144,7 @@ static void start_jobs(struct executor *executor)
 
 void executor_on_computed(struct executor *executor, const struct input *input)
 {
-    const struct executor_job *job = &executor->jobs[executor->jobs_done % EXCHANGE_TASKS_MAX];
+    struct executor_job *job = &executor->jobs[executor->jobs_done % EXCHANGE_TASKS_MAX];
     struct exchange *exchange = executor->exchange;
 
     assert(has_jobs(executor));
@@ -145,6 +154,8 @@ void executor_on_computed(struct executor *executor, const struct input *input)
     executor->job_ended_ns = exchange->now_ns = executor->uplink->now;
     exchange->type->on_done(exchange, job->task, input->busy_ns);
     record_steps(executor);
+    feed_commit(&executor->feed, job->record, executor->engine);
+    job->record = NULL;
     if (!executor->is_halted || has_jobs(executor))
         return;
     if (exchange->outcome.has_diverged)

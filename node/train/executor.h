@@ -10,12 +10,14 @@
 
 #include <cluster/member/peering.h>
 #include <node/train/engine.h>
+#include <node/train/feed.h>
 #include <train/exchange/mail.h>
 
 struct executor_job {
     struct job job;
     struct exchange *exchange;
     struct exchange_task task;
+    struct feed_record *record; /* that it fills; NULL: none */
 };
 
 struct executor {
@@ -25,6 +27,7 @@ struct executor {
     bool has_view;
     struct view view;
     struct mail_queue early; /* chunks that came before their RUN */
+    struct feed feed;
 
     struct exchange *exchange; /* NULL: idle */
     bool is_halted;            /* the exchange only waits for its jobs */
@@ -46,7 +49,7 @@ struct executor {
 /* Only while idle. */
 void executor_set_view(struct executor *executor, const struct view *view);
 
-/* Abandons the exchange and the view.  It is idle once the jobs already started have come back. */
+/* Abandons the exchange, the view and the feed.  It is idle once its jobs have come back. */
 void executor_halt(struct executor *executor);
 
 /* Only when the compute thread has stopped. */

@@ -8,6 +8,7 @@
 #include <cluster/proto/probe.h>
 #include <node/node.h>
 #include <node/train/executor.h>
+#include <node/train/follower.h>
 #include <node/train/transfer.h>
 
 #include <inttypes.h>
@@ -30,6 +31,7 @@ struct trainer {
     struct engine engine;
     struct peering *peering;
     struct executor executor;
+    struct follower follower;
 
     struct message request; /* kind 0: none */
     uint32_t rehearsals;    /* still to do */
@@ -51,7 +53,7 @@ static void init(void *state, const struct worker_config *config, struct uplink 
 
     trainer->uplink = trainer->executor.uplink = uplink;
     trainer->peering = trainer->executor.peering = peering;
-    trainer->executor.engine = &trainer->engine;
+    trainer->executor.engine = trainer->follower.engine = &trainer->engine;
     trainer->engine.config = node_config_of(config);
 }
 
@@ -60,6 +62,7 @@ static void close_job(void *state)
     struct trainer *trainer = state;
 
     executor_close(&trainer->executor);
+    follower_stop(&trainer->follower);
     engine_close(&trainer->engine);
     free(trainer->results);
 }
@@ -95,6 +98,7 @@ static void halt(void *state)
     struct trainer *trainer = state;
 
     executor_halt(&trainer->executor);
+    follower_stop(&trainer->follower);
     trainer->request.kind = 0;
     trainer->eval.kind = 0; /* the result of an evaluation in progress is not wanted */
     trainer->evals_count = 0;
@@ -219,7 +223,9 @@ static struct node_job_error on_computed(void *state, const struct input *input)
     if ((done->kind == JOB_GRADIENT || done->kind == JOB_MEASURE) && done->samples > 0)
         meter_add_work(&trainer->uplink->meter,
                        done->samples * nn_model_flops(trainer->engine.model), input->busy_ns);
-    if (done != &trainer->job)
+    if (done == &trainer->follower.job)
+        follower_on_computed(&trainer->follower, trainer->uplink);
+    else if (done != &trainer->job)
         executor_on_computed(&trainer->executor, input);
     else if (done->kind == JOB_MEASURE)
         on_rehearsed(trainer, input->busy_ns);
@@ -307,6 +313,12 @@ static const char *on_message(void *state, const struct input *input)
         return on_eval(trainer, head);
     if (head->kind == MSG_PROBE)
         return on_probe(trainer, head);
+    if (head->kind == MSG_FEED)
+        return feed_on_message(&trainer->executor.feed, head) ? NULL : bad_request;
+    if (head->kind == MSG_PIECE) {
+        follower_on_piece(&trainer->follower, input);
+        return NULL;
+    }
     if (head->kind == MSG_POLL) {
         uplink_send(trainer->uplink,
                     (struct message){.kind = MSG_ACTIVITY,
@@ -322,6 +334,7 @@ static const char *on_message(void *state, const struct input *input)
     trainer->uplink->view = head->view;
     trainer->request = *head;
     trainer->next_sample = 0;
+    trainer->follower.is_active = (head->aux & HALT_CATCH_UP) != 0;
     if (head->aux & HALT_MEASURE)
         trainer->rehearsals = REHEARSALS_MAX;
     return NULL;
@@ -364,8 +377,12 @@ static const char *advance(void *state)
     struct trainer *trainer = state;
     const char *error = executor_advance(&trainer->executor);
 
+    feed_send(&trainer->executor.feed, trainer->uplink);
     if (error || trainer->uplink->jobs > 0 || trainer->executor.exchange)
         return error;
+    follower_advance(&trainer->follower, trainer->uplink);
+    if (trainer->follower.is_active)
+        return NULL;
     if (trainer->evals_count > 0)
         return has_test_samples(trainer, trainer->evals) ? start_eval(trainer) : NULL;
     if (trainer->request.kind == MSG_HALT && trainer->request.aux & HALT_FETCH_SAMPLES &&

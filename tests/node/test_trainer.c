@@ -206,6 +206,92 @@ START_TEST(trainer__B03_the_best_weights_stay)
 }
 END_TEST
 
+enum { FED_STEPS = 5 };
+
+static struct {
+    struct message head;
+    uint8_t body[BODY_MAX];
+    size_t len;
+} pieces[FED_STEPS];
+
+static void open_keeping_best(void)
+{
+    open_bench();
+    bench.problem->welcome[bench.problem->welcome_len - 33] = 1;
+    prepare();
+}
+
+/* The state after step 1 and four totals, of a run whose best weights are those after step 3. */
+static void record_feed(void)
+{
+    open_keeping_best();
+    set_view(1);
+    hear((struct message){.kind = MSG_FEED, .count = TRAINING_STATE_FLOATS, .feed = 7}, NULL, 0,
+         NULL);
+    run(0, 3);
+    await_status();
+    scores.last.step = scores.best.step = 3;
+    run(3, 2);
+    scores.last.step = scores.best.step = 0;
+    await_status();
+    for (uint32_t i = 0; i < FED_STEPS; i++) {
+        hear((struct message){.kind = MSG_FEED, .aux = i + 1, .feed = 7}, NULL, 0, NULL);
+        const struct action *piece = must(sent(MSG_PIECE));
+
+        pieces[i].head = piece->head;
+        pieces[i].len = piece->body_len;
+        memcpy(pieces[i].body, piece->body, piece->body_len);
+    }
+    close_bench();
+}
+
+static void follow_feed(void)
+{
+    open_keeping_best();
+    hear((struct message){.kind = MSG_HALT, .view = 6, .aux = HALT_CATCH_UP}, NULL, 0, NULL);
+    for (uint32_t i = 0; i < FED_STEPS; i++) {
+        hear(pieces[i].head, pieces[i].body, pieces[i].len, NULL);
+        if (bench.jobs_count > 0)
+            compute();
+    }
+}
+
+START_TEST(trainer__a_follower_reaches_the_weights_and_the_best_weights)
+{
+    const uint64_t best = hash_after(3), last = hash_after(FED_STEPS);
+
+    record_feed();
+    follow_feed();
+    ck_assert_uint_eq(must(sent(MSG_TAKEN))->head.step, FED_STEPS);
+    hear((struct message){.kind = MSG_HALT, .view = 7}, NULL, 0, NULL);
+    ck_assert_uint_eq(await_status().scores.best.step, 3);
+    ck_assert_uint_eq(hash_of_vector(FED_STEPS, 0), last);
+    ck_assert_uint_eq(hash_of_vector(FED_STEPS, 2), best);
+    close_bench();
+}
+END_TEST
+
+START_TEST(trainer__a_follower_gives_up_on_a_bad_piece)
+{
+    const size_t last = FED_STEPS - 1;
+
+    record_feed();
+    pieces[last].head.hash += _i == 0;
+    pieces[last].head.step += _i == 1;
+    pieces[last].head.aux += _i == 2;
+    pieces[last].head.first += _i == 3;
+    pieces[last].len += _i == 4 ? sizeof(float) : 0;
+    if (_i == 5)
+        pieces[last].len = SCORES_BYTES - 1;
+    follow_feed();
+    const struct status status = await_status();
+
+    ck_assert_int_eq(status.has_state, _i != 0);
+    ck_assert_uint_eq(status.step, last);
+    close_bench();
+}
+END_TEST
+
 START_TEST(trainer__waits_for_the_samples_it_lacks_and_asks_for_each_once)
 {
     const uint64_t want = hash_after(6);
@@ -294,6 +380,8 @@ int main(void)
                         0, 3);
     tcase_add_test(tcase, trainer__an_evaluation_for_a_lost_coordinator_is_dropped);
     tcase_add_test(tcase, trainer__B03_the_best_weights_stay);
+    tcase_add_test(tcase, trainer__a_follower_reaches_the_weights_and_the_best_weights);
+    tcase_add_loop_test(tcase, trainer__a_follower_gives_up_on_a_bad_piece, 0, 6);
     tcase_add_test(tcase, trainer__waits_for_the_samples_it_lacks_and_asks_for_each_once);
     tcase_add_test(tcase, trainer__a_sum_that_is_not_finite_is_a_fault_and_leaves_the_weights);
     tcase_add_test(tcase, trainer__a_request_that_does_not_fit_ends_the_connection);

@@ -70,15 +70,60 @@ static void newcomer_is_admitted_if_the_pause_is_short(struct scenario *s)
     run(s);
     expect(s, "ranks with a fast newcomer", s->outcome.steps[20].group.size, 3, 3);
     expect(s, "longest pause for a fast newcomer", longest_pause_s(s), 0, 0.6);
+}
 
-    /* The nodes are close, but the state takes seconds through the coordinator. */
+/* The nodes are close, but a vector takes 0.8 s through the coordinator, and the state twice that.
+ */
+static void prepare_large_state(struct scenario *s, double step_ms)
+{
+    prepare_bulk(s, 3, step_ms);
+    s->plan.nodes = 2;
+    s->plan.node[2].start_step = 8;
     s->plan.coordinator_link.rate_bps = 350000;
-    s->plan.node[1].data = PLAN_DATA_RIGHT;
-    s->plan.node[0].sample_ns = s->plan.node[1].sample_ns = s->plan.node[2].sample_ns *= 2.5;
+    for (uint32_t i = 0; i < 3; i++)
+        s->plan.node[i].data = PLAN_DATA_RIGHT;
+}
+
+/* From the newcomer's start until it has taken part in a few steps.  Snapshots come later. */
+static double longest_gap_of_join_s(struct scenario *s)
+{
+    double longest = 0;
+    size_t step = 8;
+
+    for (; step < LAST_STEP && s->outcome.steps[step - 2].group.size < 3; step++)
+        longest = fmax(longest, seconds_for(s, step, step + 1));
+    expect(s, "steps until the newcomer has caught up", (double)step, 10, 50);
+    return longest;
+}
+
+/* Two nodes take 2 s for a step.  A pause to fetch and load the state would add over 3 s; the
+ * last total adds 0.8 s. */
+static void newcomer_catches_up_in_the_background(struct scenario *s)
+{
+    prepare_large_state(s, 4000);
     run(s);
-    expect(s, "ranks while the pause is too long", s->outcome.steps[30].group.size, 2, 2);
-    expect_standby(s, "sending it the state");
-    expect(s, "ranks once the pause is repaid", s->outcome.steps[LAST_STEP].group.size, 3, 3);
+    expect(s, "longest gap during a join, in steps", longest_gap_of_join_s(s) / 2, 0.9, 1.5);
+    expect_standby(s, "catches up");
+
+    prepare_large_state(s, 900);
+    s->plan.node[2].sample_ns /= 4; /* so that the planner wants it */
+    run(s);
+    expect(s, "leaves of the node that has the state", s->outcome.steps[LAST_STEP].share, 1, 16);
+    expect_standby(s, "cannot catch up");
+}
+
+/* The donor or the newcomer fails at each stage.  The oracle checks the weights. */
+static void catching_up_survives_failures(struct scenario *s)
+{
+    for (uint32_t i = 0; i < 4; i++) {
+        prepare_large_state(s, 4000);
+        add_fault(s, (struct plan_fault){.kind = i < 2 ? PLAN_RESTART : PLAN_PARTITION,
+                                         .step = 14 + i,
+                                         .victim = 1 + i % 2,
+                                         .length_ns = 4 * second});
+        run(s);
+        expect(s, "ranks after a failure in a join", s->outcome.steps[LAST_STEP].group.size, 3, 3);
+    }
 }
 
 /* It is present for 2 s at a time, which does not make up for noticing that it has gone. */
@@ -191,6 +236,8 @@ void churn_run(struct scenario *s)
 {
     weak_laptop_does_not_slow_the_others(s);
     newcomer_is_admitted_if_the_pause_is_short(s);
+    newcomer_catches_up_in_the_background(s);
+    catching_up_survives_failures(s);
     unreliable_node_is_left_out(s);
     killed_node_costs_little(s);
     for (uint32_t problem = PROBLEM_INT8; problem <= PROBLEM_AUTO; problem++) {
