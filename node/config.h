@@ -23,4 +23,11 @@ struct node_config {
     struct offers *offers;    /* borrowed; NULL: the node has no private data */
 };
 
+/* The configuration that a job's `init` has received. */
+static inline const struct node_config *node_config_of(const struct worker_config *config)
+{
+    static_assert(offsetof(struct node_config, worker) == 0, "one is the start of the other");
+    return (const struct node_config *)config;
+}
+
 #endif

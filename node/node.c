@@ -27,9 +27,3 @@ const struct node_job_type *node_job_select(const struct worker_config *config, 
         return NULL;
     return purpose == PURPOSE_PRODUCT ? &matrix_job_type : &training_job_type;
 }
-
-const struct node_config *node_config_of(const struct worker_config *config)
-{
-    static_assert(offsetof(struct node_config, worker) == 0, "one is the start of the other");
-    return (const struct node_config *)config;
-}

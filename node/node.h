@@ -18,7 +18,4 @@ int node_open(struct worker **out, const struct node_config *config);
 const struct node_job_type *node_job_select(const struct worker_config *config, uint64_t purpose,
                                             const char **objection);
 
-/* The configuration that a job's `init` has received. */
-const struct node_config *node_config_of(const struct worker_config *config);
-
 #endif

@@ -65,7 +65,7 @@ def _reduction(opts: Options) -> str:
 class _TimeoutSetter:
     """What `_set_pg_timeout` of PyTorch 2.13 takes for a Gloo backend. It ignores all other kinds."""
 
-    __class__ = property(lambda _: dist.ProcessGroupGloo)  # type: ignore[assignment]
+    __class__ = property(lambda _: dist.ProcessGroupGloo)
 
     def __init__(self, group: "ProcessGroup") -> None:
         self._set_default_timeout = group.set_timeout

@@ -29,7 +29,7 @@ class Machine:
         self.run, self.rank, self.directory = run, rank, directory
         self.task: Task = TASKS[run.task](run.samples)
         self.scheduler = self.task.warm_up(run.batch)
-        self.trained = [parameter for parameter in self.task.model.parameters() if parameter.requires_grad]
+        self.trained = [tensor for tensor in self.task.model.parameters() if tensor.requires_grad]
         self.copies: list[tuple[float, list[Tensor]]] = []
         self.start = time.perf_counter()
         self.step_times: list[tuple[float, int]] = []
@@ -38,7 +38,7 @@ class Machine:
         """A slow machine pauses in proportion to its CPU time."""
         before = time.thread_time()
         loss: Tensor = model(batch)
-        loss.backward()  # type: ignore[no-untyped-call]
+        loss.backward()
         if self.run.speeds[self.rank] < 1:
             time.sleep((time.thread_time() - before) * (1 / self.run.speeds[self.rank] - 1))
         return loss
@@ -65,7 +65,7 @@ class Machine:
         points = []
         with torch.no_grad():
             for seconds, values in self.copies:
-                torch._foreach_copy_(self.trained, values)
+                torch._foreach_copy_(tuple(self.trained), values)
                 points.append((round(seconds, 2), round(self.task.model(self.task.held_out).item(), 4)))
         return points
 
