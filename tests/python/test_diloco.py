@@ -6,9 +6,9 @@ import unittest
 import warnings
 
 import gradwire
-import standin
 import torch
 from gradwire.torch import DiLoCo
+from test_devices import load_standin
 from test_faults import run_ranks
 from torch import distributed as dist
 from torch import nn
@@ -54,6 +54,7 @@ torch.optim.SGD(network().parameters()).zero_grad()  # imports much of PyTorch, 
 class DiLoCoTest(unittest.TestCase):
     def test_all_cases_on_one_pair_of_ranks(self):
         def body(rank):
+            load_standin()  # before any backward pass
             warnings.filterwarnings("error", "DiLoCo")
             for name in dir(self):
                 if name.startswith("check_"):
@@ -114,7 +115,7 @@ class DiLoCoTest(unittest.TestCase):
 
     def check_parameters_on_a_device(self, rank):
         wanted = train(model := network(rank), wrap(model.parameters()), range(8))
-        optimizer = wrap((model := network(rank).to(standin.DEVICE)).parameters())
+        optimizer = wrap((model := network(rank).to(load_standin().DEVICE)).parameters())
         self.assertTrue(train(model, optimizer, range(8)).equal(wanted))
         self.assertTrue(all(vector.is_cpu for vector in optimizer.state_dict()["outer"].values()))
 
