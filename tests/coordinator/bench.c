@@ -22,6 +22,16 @@ int __wrap_rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn,
     return 0;
 }
 
+uint64_t __wrap_rdt_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn conn,
+                               uint64_t now_ns);
+uint64_t __wrap_rdt_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t now_ns)
+{
+    (void)ep;
+    (void)conn;
+    (void)now_ns;
+    return 0;
+}
+
 size_t __wrap_rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_addr *out, size_t cap);
 size_t __wrap_rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_addr *out, size_t cap)
 {
