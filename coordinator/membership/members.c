@@ -531,12 +531,14 @@ static void announce_move(struct members *members, struct member *moved)
 
     moved->announced = peer.contact;
     wire_view_peer(&w, &peer);
-    for (struct member *member = members->all; member < members->all + members->end; member++)
-        if (member_is_ready(member) && member->has_peers)
+    for (struct member *member = members->all; member < members->all + members->end; member++) {
+        if (member_is_ready(member) && member->has_peers) {
             actions_copy_body(
                 members->out,
                 member_send(members, member, (struct message){.kind = MSG_PEER_MOVED}), body,
                 w.len);
+        }
+    }
 }
 
 void members_tick(struct members *members)
