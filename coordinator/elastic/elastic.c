@@ -213,11 +213,11 @@ static void on_fault(struct elastic *job, struct group_member *sender, const str
 
 static void relay(struct elastic *job, const struct input *input)
 {
-    const struct group_member *to = table_by_id(&job->table, input->head.first);
+    const struct member *to = members_by_id(members_of(job), input->head.first);
     struct actions *out = members_of(job)->out;
 
     if (to)
-        actions_copy_body(out, actions_send(out, to->member->conn, input->head), input->body,
+        actions_copy_body(out, actions_send(out, to->conn, input->head), input->body,
                           input->body_len);
 }
 

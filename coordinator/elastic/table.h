@@ -22,7 +22,6 @@ struct group_member {
     struct elastic_model model;
     struct elastic_report report;
     enum role role;
-    uint32_t share;
     uint64_t transfer; /* that it receives; 0: none, or it must start again */
     uint32_t donor_id;
     bool must_halt;

@@ -32,7 +32,8 @@ Samples that did not lower the loss therefore do not count. A loss below one mac
 - Each machine is a process with one thread in its own network namespace, joined by [emulated
   links](../../tools/netem/README.md). Both, the coordinator and the emulator share the cores listed above, while one
   machine alone has them to itself. A slow machine pauses after each micro-batch.
-- The peers use Gloo over TCP with BBR. The tables list every setting that was tried.
+- The peers use Gloo over TCP with BBR. The tables list every setting that was tried. The ratios compare whole methods,
+  not transports: `Elastic` sends int8 while it computes, and the two averaging peers send float32 and wait for it.
 
 To repeat it, as root on an idle machine:
 
