@@ -204,7 +204,11 @@ class Alone(Case):
 
     @forked
     def test_a_device_gives_the_same_weights(self):
-        results = [train(loop={"epochs": 1}, model={"device": device}) for device in ("cpu", standin.DEVICE)]
+        results = [train(loop={"epochs": 1}, model={"device": device}, checkpoint="saved")
+                   for device in ("cpu", standin.DEVICE)]
+        saved = torch.load("saved/final.pt")  # on a machine without that device, too
+        tensors = [*saved["model"].values(), *saved["optimizer"]["state"][0].values()]
+        self.assertEqual({tensor.device.type for tensor in tensors}, {"cpu"})
         for result in results:  # the stand-in's batch norm does not write its statistics back
             del result["weights"]["middle.0.running_mean"], result["weights"]["middle.0.running_var"]
         self.assert_same(*results)

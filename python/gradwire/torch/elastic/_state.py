@@ -19,7 +19,9 @@ IMPLEMENTATION = ("foreach", "fused", "capturable", "differentiable")  # setting
 
 
 def _plain(value: Any) -> Any:
-    """Without functions, which each member has itself, and NumPy scalars, which the restricted loader refuses."""
+    """Loadable anywhere: on the CPU, and without functions and NumPy scalars, which the restricted loader refuses."""
+    if isinstance(value, Tensor):
+        return value.detach().cpu()
     if isinstance(value, dict) and not isinstance(value, Counter):
         return {key: _plain(item) for key, item in value.items() if not callable(item)}
     if type(value) in (list, tuple):
@@ -65,7 +67,7 @@ class State:
         replaced = weights.copies(agreed) if agreed else {}
 
         def stored(value: Any) -> Any:
-            return replaced.get(id(value), value.detach()) if isinstance(value, Tensor) else _plain(value)
+            return replaced[id(value)] if id(value) in replaced else _plain(value)
 
         model = self._model.state_dict(keep_vars=True)  # changed in place, to keep the modules' versions
         for name, value in list(model.items()):
