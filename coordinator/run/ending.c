@@ -75,6 +75,19 @@ static void advance(struct ending *ending, uint64_t now_ns)
     }
 }
 
+static void on_stop(struct ending *ending, struct actions *out)
+{
+    if (ending->state != ENDING_WAITS)
+        return;
+    if (ending->nodes_can_keep_state || ending->result.has_summary) {
+        ending->state = ENDING_MAY_GIVE_UP;
+    } else if (ending->session->is_paused) {
+        actions_event(out, EVENT_WARNING_TEXT,
+                      "the run stops as soon as it can save; a second signal exits now, and loses "
+                      "the steps since the last checkpoint");
+    }
+}
+
 void ending_step(struct ending *ending, const struct input *input, uint64_t now_ns,
                  struct actions *out)
 {
@@ -83,9 +96,8 @@ void ending_step(struct ending *ending, const struct input *input, uint64_t now_
     const struct session *session = ending->session;
     struct lifecycle *life = ending->life;
 
-    if (input->kind == IN_STOP && ending->state == ENDING_WAITS &&
-        (session->is_paused || ending->nodes_can_keep_state))
-        ending->state = ENDING_MAY_GIVE_UP;
+    if (input->kind == IN_STOP)
+        on_stop(ending, out);
     if (is_ours)
         on_written(ending, now_ns);
     if (session->is_paused && input->kind == IN_TIME && rundir_is_deleted(&session->dir))

@@ -4,9 +4,9 @@
 
 /*
  * The end of a training job.  Its nodes are dismissed only after the result is on disk, and a write
- * that fails is repeated until it succeeds.  A stop request ends that wait if the run was already
- * paused, or if the nodes can keep the state for `resume`.  Otherwise the request was to save and
- * exit, so it takes a second signal to exit without saving.
+ * that fails is repeated until it succeeds.  A stop request ends that wait only if nothing is
+ * lost, because the nodes can keep the state for `resume`.  Otherwise it takes a second signal to
+ * exit without saving.
  */
 
 #include <coordinator/run/result.h>

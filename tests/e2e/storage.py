@@ -92,12 +92,14 @@ def nodes_keep_the_only_copy():
             check("rewound" not in place.events(out), place.events(out))
 
 
-def local_run_gives_up_only_when_told():
+def local_run_stops_only_after_saving():
     with Place(epochs=ENDLESS) as place:
         paused, deleted = (start(place, out, MODEL_LIMIT, "--standalone", 0, "--set", "train.checkpoint_every=5")
                            for out in ("paused", "deleted"))
         await_pause(place, paused, "paused", "ckpt-")
         paused.terminate()
+        wait_for(paused, "stops as soon as it can save")
+        make_room(paused)
         await_pause(place, deleted, "deleted", "ckpt-")
         shutil.rmtree(place.path / "deleted")
         # A stop request asks for a checkpoint, so the run waits until it can write one.
@@ -108,7 +110,7 @@ def local_run_gives_up_only_when_told():
         await_pause(place, run, "a", "ckpt-")
         make_room(run)
         check("resume with" in finish(run, expect=4)[0], "no checkpoint")
-        check("not saved, and there is no checkpoint" in finish(paused, expect=1)[1], "the loss is not reported")
+        check("resume with" in finish(paused, expect=4)[0], "no checkpoint")
         one_line(finish(deleted, expect=1)[1], "deleted")
 
 
@@ -127,4 +129,4 @@ def checkpoints_by_time():
 
 if __name__ == "__main__":
     main({case.__name__: case for case in (pauses_and_continues, federated_run_pauses, nodes_keep_the_only_copy,
-                                           local_run_gives_up_only_when_told, checkpoints_by_time)})
+                                           local_run_stops_only_after_saving, checkpoints_by_time)})
