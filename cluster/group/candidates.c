@@ -30,6 +30,13 @@ bool addresses_equal(const struct addresses *a, const struct addresses *b)
     return a->count == b->count;
 }
 
+bool addresses_include(const struct addresses *addresses, const struct rdt_addr *seen)
+{
+    return has_address(addresses, seen) ||
+           (rdt_addr_is_loopback(seen) && addresses->count > 0 &&
+            addresses->list[0].port == seen->port);
+}
+
 static void wire_address(struct wire_cursor *c, struct rdt_addr *addr)
 {
     if (c->is_reading)
@@ -114,6 +121,8 @@ bool candidates_update(struct candidates *candidates, const struct contact *cont
         needs_own_ip = needs_own_ip && !is_own_ip;
         has_new = keep(candidates, &previous, addr) || has_new;
     }
+    for (struct candidate *at = candidates->list; at < candidates->list + candidates->count; at++)
+        at->has_no_nat = addresses_include(&contact->local, &at->addr);
     return has_new;
 }
 

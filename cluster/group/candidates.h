@@ -29,6 +29,9 @@ struct contact {
 void addresses_add(struct addresses *addresses, const struct rdt_addr *addr);
 bool addresses_equal(const struct addresses *a, const struct addresses *b);
 
+/* `seen` is one of them, or their port on loopback, so no NAT has translated it. */
+bool addresses_include(const struct addresses *addresses, const struct rdt_addr *seen);
+
 void wire_addresses(struct wire_cursor *c, struct addresses *addresses);
 void wire_contact(struct wire_cursor *c, struct contact *contact);
 
@@ -36,6 +39,7 @@ struct candidate {
     struct rdt_addr addr;
     uint64_t redial_ns; /* after the first attempt */
     uint32_t attempts;
+    bool has_no_nat;  /* it is the address of the peer's socket */
     bool is_dialling; /* the transport has not reported the result of the latest */
 };
 

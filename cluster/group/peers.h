@@ -59,6 +59,7 @@ struct peer_link {
     struct trial trial;
     uint32_t unacknowledged; /* messages to the peer or forwarded to it */
     bool has_carried;        /* there has been such a message */
+    bool is_nat_checked;     /* for the user: it has told the transport if there is no NAT */
     bool is_retiring, has_sent_retire, has_received_retire;
     /* The link that this one replaced, until it has closed.  A transport that keeps messages in
      * order holds those from PEERS_TAG_FAILURE on back while that one has any in flight. */

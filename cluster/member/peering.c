@@ -203,6 +203,18 @@ static bool on_message(struct peers *peers, struct peer_link *link, const struct
     return false;
 }
 
+/* The view that lists the peer may arrive after its HELLO. */
+static void check_for_nat(struct peering *peering, struct peer_link *link)
+{
+    if (link->is_nat_checked || !link->peer)
+        return;
+    const struct candidate *candidate = candidates_find(&link->peer->candidates, &link->addr);
+
+    link->is_nat_checked = true;
+    if (candidate && candidate->has_no_nat)
+        actions_no_nat(peering->uplink->out, link->conn, &link->addr);
+}
+
 bool peering_on_input(struct peering *peering, const struct input *input)
 {
     struct peers *peers = current(peering);
@@ -221,6 +233,7 @@ bool peering_on_input(struct peering *peering, const struct input *input)
     } else if (link && input->kind == IN_MOVED) {
         peers_on_moved(link, &input->peer);
     } else if (link) {
+        check_for_nat(peering, link);
         return on_message(peers, link, input);
     }
     return false;

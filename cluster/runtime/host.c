@@ -385,6 +385,7 @@ static void perform(struct host *host, const struct action *action, uint64_t now
     case ACT_CLOSE:
     case ACT_ABORT:
     case ACT_SET_DEAD:
+    case ACT_NO_NAT:
     case ACT_SEND:
         wire_perform(host->wire, action, now);
         break;

@@ -69,6 +69,14 @@ void actions_event(struct actions *actions, enum event_kind kind, const char *fo
     actions_add(actions, ACT_EVENT)->event = event;
 }
 
+void actions_no_nat(struct actions *actions, struct rdt_conn conn, const struct rdt_addr *peer)
+{
+    struct action *action = actions_add(actions, ACT_NO_NAT);
+
+    action->conn = conn;
+    action->peer = *peer;
+}
+
 void actions_exit(struct actions *actions, int code, const char *text)
 {
     struct action *action = actions_add(actions, ACT_EXIT);

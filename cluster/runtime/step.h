@@ -45,6 +45,7 @@ enum action_kind {
     ACT_ABORT,    /* conn */
     ACT_SEND,     /* conn, head, body (borrowed until IN_RELEASED with `user`) */
     ACT_SET_DEAD, /* conn, dead_ns: the silence that ends it on this side; 0: the host's */
+    ACT_NO_NAT,   /* conn, peer: that is the address of the peer's own socket */
     ACT_COMPUTE,  /* job: hand it to the compute thread */
     ACT_EVENT,    /* event */
     ACT_RECORD,   /* record: a finished step or evaluation, for run.jsonl and the progress line */
@@ -95,6 +96,7 @@ void actions_copy_body(struct actions *actions, struct action *send, const void 
 
 __attribute__((format(printf, 3, 4))) void
 actions_event(struct actions *actions, enum event_kind kind, const char *format, ...);
+void actions_no_nat(struct actions *actions, struct rdt_conn conn, const struct rdt_addr *peer);
 void actions_exit(struct actions *actions, int code, const char *text);
 
 bool step_same_conn(struct rdt_conn a, struct rdt_conn b);

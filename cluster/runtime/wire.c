@@ -232,6 +232,9 @@ bool wire_perform(struct wire *wire, const struct action *action, uint64_t now_n
     case ACT_SET_DEAD:
         rdt_set_dead(wire->ep, action->conn, action->dead_ns, now_ns);
         return true;
+    case ACT_NO_NAT:
+        rdt_set_no_nat(wire->ep, action->conn, &action->peer);
+        return true;
     case ACT_SEND:
         send_or_wait(wire, action, now_ns);
         return true;

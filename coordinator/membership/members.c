@@ -332,6 +332,8 @@ static enum member_news heard_addresses(struct members *members, struct member *
     member->has_peers = true;
     if (!read_done(&r))
         member_drop(members, member, MEMBER_PROTOCOL);
+    else if (addresses_include(&member->local, &member->peer))
+        actions_no_nat(members->out, member->conn, &member->peer);
     return MEMBER_NEWS_NONE;
 }
 

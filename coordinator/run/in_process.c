@@ -68,6 +68,7 @@ static void perform(struct loop *loop, struct side *side, const struct action *a
         loop->code = HOST_EXIT_FAILED;
         break;
     case ACT_SET_DEAD:
+    case ACT_NO_NAT:
         break;
     case ACT_SEND:
         deliver(side, action);

@@ -102,6 +102,12 @@ int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn c, uint64_t dead_ns, u
     return 0;
 }
 
+int rdt_set_no_nat(struct rdt_endpoint *ep, struct rdt_conn c, const struct rdt_addr *peer)
+{
+    (void)ep, (void)c, (void)peer;
+    return 0;
+}
+
 bool rdt_next_event(struct rdt_endpoint *ep, struct rdt_event *out)
 {
     (void)ep;

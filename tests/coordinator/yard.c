@@ -142,6 +142,7 @@ static void act(uint32_t proc, const struct action *action)
         close_conn(action->conn.slot, RDT_CLOSED_LOCAL);
         break;
     case ACT_SET_DEAD:
+    case ACT_NO_NAT:
         break;
     case ACT_SEND:
         act_send(proc, action);

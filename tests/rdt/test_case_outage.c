@@ -222,6 +222,31 @@ START_TEST(exit__is_noticed_within_half_a_second_busy_or_idle)
 }
 END_TEST
 
+static void set_no_nat(struct town *town)
+{
+    const struct party *p = &town->party[other];
+
+    ck_assert_int_eq(rdt_set_no_nat(p->ep, p->conn, &town->party[subject].addr), 0);
+}
+
+START_TEST(exit__without_a_nat_is_noticed_at_the_next_packet)
+{
+    for (unsigned i = 0; i < 6 * VARIANTS; i++) {
+        struct town *town = open_town(i % VARIANTS, true);
+
+        set_no_nat(town);
+        town_run(town, TOWN_MS(37 * i));
+        town_kill(town, subject);
+        town->on_letter = bounce_once;
+        town_say(town, other, 100);
+        town_run(town, TOWN_MS(60));
+        ck_assert_uint_eq(town->party[other].closed, 1);
+        ck_assert_int_eq(town->party[other].reason, RDT_CLOSED_EXITED);
+        town_free(town);
+    }
+}
+END_TEST
+
 START_TEST(exit__is_a_death_without_monitor_peers)
 {
     struct town *town = open_town(0, false);
@@ -262,9 +287,11 @@ END_TEST
 
 START_TEST(exit__a_peer_that_answers_overrules_the_error)
 {
-    for (unsigned variant = 0; variant < VARIANTS; variant++) {
-        struct town *town = open_town(variant, true);
+    for (unsigned i = 0; i < 2 * VARIANTS; i++) {
+        struct town *town = open_town(i % VARIANTS, true);
 
+        if (i >= VARIANTS)
+            set_no_nat(town);
         town->on_letter = remember;
         town_say(town, other, 100);
         town_run(town, 0);
@@ -284,14 +311,20 @@ START_TEST(move__a_nat_that_lost_its_mapping_is_no_exit)
 {
     for (unsigned i = 0; i < 6 * VARIANTS; i++) {
         struct town *town = open_town(i % VARIANTS, true);
+        const unsigned earlier_moves = i % 3 == 0;
 
+        if (earlier_moves > 0) { /* from its own address to one behind the NAT */
+            set_no_nat(town);
+            town->party[subject].addr.port++;
+            town_run(town, TOWN_MS(1000));
+        }
         town_run(town, TOWN_MS(17 * i));
         town->party[subject].addr.port++;
         town->on_letter = bounce_once;
         town_say(town, other, MESSAGE_BYTES);
         town_run(town, TOWN_MS(1000));
         assert_open(town);
-        ck_assert_uint_eq(town->party[other].moved, 1);
+        ck_assert_uint_eq(town->party[other].moved, earlier_moves + 1);
         ck_assert_uint_eq(town->party[subject].messages, 1);
         town_free(town);
     }
@@ -442,6 +475,7 @@ int main(int argc, char **argv)
         outage__an_own_pause_is_not_the_peers_silence,
         outage__a_transfer_resumes_at_once_and_regains_its_rate,
         exit__is_noticed_within_half_a_second_busy_or_idle,
+        exit__without_a_nat_is_noticed_at_the_next_packet,
         exit__is_a_death_without_monitor_peers,
         exit__stale_and_unrelated_errors_are_ignored,
         exit__a_peer_that_answers_overrules_the_error,

@@ -67,6 +67,7 @@ static void perform(struct sim_member *member, const struct action *action, uint
     case ACT_CLOSE:
     case ACT_ABORT:
     case ACT_SET_DEAD:
+    case ACT_NO_NAT:
     case ACT_SEND:
         watch_action(&member->watch, action);
         wire_perform(member->wire, action, now_ns);

@@ -34,10 +34,12 @@ static bool is_bounce_pending(const struct liveness *live, uint64_t valid_ns)
 
 bool liveness_on_bounce(struct liveness *live, uint64_t valid_ns, uint64_t now_ns)
 {
-    const uint64_t wait_ns = (now_ns - liveness_silent_from(live, valid_ns)) / 2;
+    const uint64_t silence_ns = now_ns - liveness_silent_from(live, valid_ns);
+    const uint64_t wait_ns = silence_ns / 2;
 
     if (is_bounce_pending(live, valid_ns))
         return false;
+    live->is_conclusive = live->has_no_nat && silence_ns / PAUSE_PINGS <= live->ping_ns;
     live->bounced_ns = now_ns;
     live->exit_ns = now_ns + (wait_ns < exit_wait_max_ns ? wait_ns : exit_wait_max_ns);
     return true;
@@ -49,6 +51,8 @@ uint64_t liveness_exit_deadline(const struct liveness *live, uint64_t valid_ns)
 
     if (!is_bounce_pending(live, valid_ns))
         return UINT64_MAX;
+    if (live->is_conclusive)
+        return valid_ns > live->bounced_ns ? valid_ns : live->bounced_ns;
     missed_ns = liveness_silent_from(live, valid_ns) + live->ping_ns + live->ping_ns / 2;
     return missed_ns > live->exit_ns ? missed_ns : live->exit_ns;
 }

@@ -13,7 +13,7 @@
  * error, and anyone who sees a packet can forge one.  But a live peer answers, or sends its own
  * keep-alive through a new mapping, so the error counts only if the peer then misses that
  * keep-alive.  After a longer silence the wait is longer: a router that has restarted sends errors
- * before the hosts behind it are back.
+ * before the hosts behind it are back.  Without a NAT, one unanswered PING confirms the error.
  */
 
 #include <stdbool.h>
@@ -26,6 +26,8 @@ struct liveness {
     uint64_t paused_ns;  /* of the silence that went on then */
     uint64_t bounced_ns; /* an ICMP error came */
     uint64_t exit_ns;    /* it counts an answer's time after this at the earliest; 0: none */
+    bool has_no_nat;     /* the peer's address is that of its socket */
+    bool is_conclusive;  /* the error came from the peer's own host, and not after an outage */
 };
 
 void liveness_init(struct liveness *live, uint64_t dead_ns, uint64_t ping_ns);

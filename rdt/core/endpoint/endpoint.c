@@ -215,6 +215,7 @@ static void follow(struct rdt_endpoint *ep, struct conn *c, const struct rdt_arr
     c->acker.due = true; /* what was acknowledged meanwhile went to the old place */
     ecn_on_path_changed(&c->ecn, c->sent.next_seq);
     liveness_forget_bounce(&c->live);
+    c->live.has_no_nat = false;
     c->stats.paths_changed++;
     conn_tell_moved(c);
 }

@@ -117,6 +117,16 @@ int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t dead_ns
     return 0;
 }
 
+int rdt_set_no_nat(struct rdt_endpoint *ep, struct rdt_conn conn, const struct rdt_addr *peer)
+{
+    struct conn *c = endpoint_find(ep, conn);
+
+    if (!c)
+        return RDT_ECONN;
+    c->live.has_no_nat = rdt_addr_equal(peer, &c->peer);
+    return 0;
+}
+
 int rdt_set_user(struct rdt_endpoint *ep, struct rdt_conn conn, void *user)
 {
     struct conn *c = endpoint_find(ep, conn);

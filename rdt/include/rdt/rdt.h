@@ -350,6 +350,11 @@ RDT_API uint64_t rdt_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn c
 RDT_API int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t dead_ns,
                          uint64_t now_ns);
 
+/* States that `peer` is the address of the peer's own socket.  While the connection uses it, an
+ * exit is noticed without waiting for a NAT's new mapping.  RDT_ECONN. */
+RDT_API int rdt_set_no_nat(struct rdt_endpoint *ep, struct rdt_conn conn,
+                           const struct rdt_addr *peer);
+
 /* A pointer of yours for the connection; NULL at first.  Taking RDT_EV_CLOSED ends the handle, so
  * that event carries the pointer in `user`, as do RDT_EV_CONNECTED, RDT_EV_WRITABLE and
  * RDT_EV_MOVED. */
