@@ -12,7 +12,6 @@ import argparse
 import contextlib
 import dataclasses
 import json
-import os
 import subprocess
 import sys
 import tempfile
@@ -25,10 +24,8 @@ ROOT = Path(__file__).resolve().parents[3]
 sys.path[:0] = [str(ROOT / part) for part in ("tools/bench/common", "tools/netem")]
 import elastic_page  # noqa: E402
 import launch  # noqa: E402
-import links  # noqa: E402
 import network  # noqa: E402
 import records  # noqa: E402
-import training  # noqa: E402
 from elastic_runs import SUITES, Run  # noqa: E402
 
 TIMEOUT_S = 900
@@ -41,12 +38,7 @@ class Machines:
     def __init__(self, run: Run, net: network.Network | None, directory: Path, cleanup: contextlib.ExitStack) -> None:
         self.run, self.net, self.directory, self.cleanup = run, net, directory, cleanup
         build = network.build_directory()
-        self.environment = training.TORCH_ENVIRONMENT | {
-            "GRADWIRE_BIN": str(build / "bin"),
-            "GLOO_SOCKET_IFNAME": "link0",
-            "PYTHONDONTWRITEBYTECODE": "1",
-            "PYTHONPATH": os.pathsep.join([str(ROOT / "python"), os.environ.get("PYTHONPATH", "")]),
-        }
+        self.environment = launch.torch_environment()
         if net and run.side == "elastic":
             self.environment["GRADWIRE_JOIN"] = address = f"{net.address(0)}:7171"
             self.start(
@@ -122,21 +114,7 @@ def measure(run: Run, keep: Path | None) -> dict[str, Any]:
         directory = Path(tempfile.mkdtemp(dir=keep) if keep else cleanup.enter_context(tempfile.TemporaryDirectory()))
         net = None
         if run.link:
-            net = network.up(
-                f"elastic-{os.getpid()}",
-                len(run.speeds),
-                [f"{links.profiles()[run.link][0]},seed={run.seed + 1}"],
-                "ours",
-                stay=False,
-                batching=False,
-            )
-
-            @cleanup.callback
-            def remove_network() -> None:
-                with network.locked():
-                    net.down()
-
-            launch.use_bbr(net, directory)
+            net = cleanup.enter_context(launch.torch_network(run.link, len(run.speeds), run.seed + 1, directory))
         return Machines(run, net, directory, cleanup).wait()
 
 

@@ -11,12 +11,13 @@ import shutil
 import signal
 import subprocess
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import links
 import network
+import records
 import training
 from cases import Case
 
@@ -40,8 +41,8 @@ def stop(process: subprocess.Popen[Any]) -> None:
 
 
 def run_together(commands: Sequence[Command], directory: Path, environment: Mapping[str, str] = os.environ,
-                 timeout_s: int = TIMEOUT_S) -> str:
-    """Runs all commands until the first one ends or any fails. Returns the first one's output."""
+                 timeout_s: int = TIMEOUT_S, waits_for_all: bool = False) -> str:
+    """Runs all commands until the first one ends, or all do, or any fails. Returns the first one's output."""
     with contextlib.ExitStack() as cleanup:
         processes = []
         for i, command in enumerate(commands):
@@ -49,13 +50,15 @@ def run_together(commands: Sequence[Command], directory: Path, environment: Mapp
                 processes.append(subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=log,
                                                   env=environment, start_new_session=True))
             cleanup.callback(stop, processes[-1])
+        awaited = processes if waits_for_all else processes[:1]
         for _ in range(timeout_s):
             with contextlib.suppress(subprocess.TimeoutExpired):
-                processes[0].wait(1)
+                for process in awaited:
+                    process.wait(1)
             for i, process in enumerate(processes):
                 if process.poll():
                     raise RunFailed(f"exit code {process.returncode}: {(directory / f'{i}.log').read_text()[-600:]}")
-            if processes[0].returncode == 0:
+            if all(process.returncode == 0 for process in awaited):
                 return (directory / "0.out").read_text()
     raise RunFailed(f"not finished after {timeout_s} s: {(directory / '0.log').read_text()[-600:]}")
 
@@ -83,6 +86,26 @@ def cluster_commands(coordinator: Command, limits: Sequence[int], net: network.N
 def use_bbr(net: network.Network, directory: Path) -> None:
     for i in range(len(net.state["nodes"])):
         run_together([[*net.node(i), *"ip route change 10.77.0.0/24 dev link0 congctl bbr".split()]], directory)
+
+
+@contextlib.contextmanager
+def torch_network(profile: str, nodes: int, seed: int, directory: Path) -> Iterator[network.Network]:
+    net = network.up(f"torch-{os.getpid()}", nodes, [f"{links.profiles()[profile][0]},seed={seed}"], "ours",
+                     stay=False, batching=False)
+    try:
+        use_bbr(net, directory)
+        yield net
+    finally:
+        with network.locked():
+            net.down()
+
+
+def torch_environment() -> dict[str, str]:
+    """For a rank that imports gradwire from this tree."""
+    return training.TORCH_ENVIRONMENT | {
+        "GRADWIRE_BIN": str(network.build_directory() / "bin"), "GLOO_SOCKET_IFNAME": "link0",
+        "PYTHONDONTWRITEBYTECODE": "1",
+        "PYTHONPATH": os.pathsep.join([str(records.ROOT / "python"), os.environ.get("PYTHONPATH", "")])}
 
 
 @functools.cache

@@ -1,0 +1,127 @@
+# SPDX-License-Identifier: MIT
+"""One rank of the benchmark of split models: split_rank.py RUN_AS_JSON RANK DIRECTORY
+
+Writes what it measured to DIRECTORY/RANK.json.
+"""
+
+import json
+import os
+import resource
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import peft
+import torch
+import transformers
+from elastic_tasks import read_text
+from gradwire.torch import Split
+from split_runs import GPT2, Run
+from torch import Tensor
+from torch import distributed as dist
+from torch.distributed import fsdp
+from torch.nn import functional
+
+HELD_OUT, RATE = 32, 1e-3
+
+
+def resident_bytes(field: str) -> int:
+    lines = Path("/proc/self/status").read_text().splitlines()
+    return 1024 * next(int(line.split()[1]) for line in lines if line.startswith(f"{field}:"))
+
+
+def sent_bytes() -> int:
+    lines = Path("/proc/net/dev").read_text().splitlines()
+    return sum(int(line.partition(":")[2].split()[8]) for line in lines if line.strip().startswith("link0:"))
+
+
+class Rank:
+    def __init__(self, run: Run, rank: int) -> None:
+        self.run, self.rank = run, rank
+        self.result: dict[str, Any] = {"torch": torch.__version__}
+        text = read_text(200_000)[100_000:].decode("latin-1")
+        tokens = transformers.AutoTokenizer.from_pretrained(GPT2)(text, verbose=False)["input_ids"]
+        windows = torch.tensor(tokens).unfold(0, run.context + 1, run.context)
+        windows = windows[torch.randperm(len(windows))]
+        self.held_out, self.train = windows[:HELD_OUT], windows[HELD_OUT:][: run.steps * run.batch]
+        self.lora = peft.LoraConfig(task_type="CAUSAL_LM", r=8, lora_alpha=16, target_modules="all-linear")
+        self.model_class = transformers.GPT2LMHeadModel if run.model == GPT2 else transformers.LlamaForCausalLM
+
+    def measure(self, steps: Iterator[float]) -> None:
+        next(steps)
+        start, sent, count = time.perf_counter(), sent_bytes(), self.run.steps - 1
+        for _ in range(count):
+            next(steps)
+        seconds = time.perf_counter() - start
+        self.result["tokens_per_s"] = round(count * self.run.batch * self.run.context / seconds, 1)
+        self.result["sent_per_step"] = (sent_bytes() - sent) // count
+        next(steps, None)
+
+    def load(self) -> Any:
+        """With the fused GELU that Split uses too."""
+        model = self.model_class.from_pretrained(self.run.model, activation_function="gelu_pytorch_tanh")
+        return peft.get_peft_model(model, self.lora).train()
+
+    def loop(self, model: Any) -> Iterator[float]:
+        optimizer = torch.optim.AdamW([tensor for tensor in model.parameters() if tensor.requires_grad], RATE)
+        for batch in self.train.split(self.run.batch):
+            optimizer.zero_grad()
+            parts: tuple[Tensor, ...] = batch[self.rank :: self.run.ranks].split(self.run.micro_batch)
+            for part in parts:
+                logits = model(input_ids=part[:, :-1], use_cache=False).logits
+                loss = functional.cross_entropy(logits.flatten(0, 1), part[:, 1:].flatten())
+                (loss / len(parts)).backward()
+            optimizer.step()
+            yield loss.item()
+
+    def plain(self) -> None:
+        self.measure(self.loop(self.load()))
+
+    def fsdp(self) -> None:
+        dist.init_process_group("gloo")
+        model, mesh = self.load(), dist.init_device_mesh("cpu", (self.run.ranks,))
+        for module in [*model.base_model.model.transformer.h, model]:
+            fsdp.fully_shard(module, mesh=mesh, reshard_after_forward=self.run.reshards)
+        Path("/proc/self/clear_refs").write_text("5")  # the peak leaves out loading the whole model
+        self.measure(self.loop(model))
+        dist.destroy_process_group()
+
+    def split(self) -> None:
+        run = self.run
+        with Split(run.model, lora=self.lora, codec=run.codec, checkpoint=False) as split:
+            steps = split.train(
+                self.train,
+                batch=run.batch,
+                micro_batch=run.micro_batch,
+                shuffle=False,
+                optimizer=lambda parameters: torch.optim.AdamW(parameters, RATE),
+            )
+            self.measure(iter(steps))
+            if run.evaluates:
+                self.result["loss"] = round(split.evaluate(self.held_out), 4)
+
+
+def main() -> None:
+    run, number, directory = Run(**json.loads(sys.argv[1])), int(sys.argv[2]), Path(sys.argv[3])
+    if run.ranks > 1:
+        os.environ.update(RANK=str(number), WORLD_SIZE=str(run.ranks), MASTER_ADDR="10.77.0.1", MASTER_PORT="29500")
+    torch.set_num_threads(1)
+    torch.manual_seed(0)
+    rank = Rank(run, number)
+    libraries = resident_bytes("VmRSS")
+    if run.limit_mib:
+        resource.setrlimit(resource.RLIMIT_DATA, (run.limit_mib << 20,) * 2)
+    try:
+        getattr(rank, run.side)()
+    except (MemoryError, RuntimeError, OSError) as error:
+        if not run.limit_mib or not (isinstance(error, MemoryError) or "allocate memory" in str(error)):
+            raise
+        rank.result["is_out_of_memory"] = True
+    rank.result.update(peak=resident_bytes("VmHWM"), libraries=libraries)
+    (directory / f"{number}.json").write_text(json.dumps(rank.result))
+
+
+if __name__ == "__main__":
+    main()
