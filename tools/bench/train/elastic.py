@@ -5,7 +5,7 @@
   tools/bench/train/elastic.py --from docs/benchmarks/elastic.jsonl --write docs/benchmarks/elastic.md
 
 Needs a release build (in build, or $GRADWIRE_BUILD), root, iproute2, dict-gcide, torchft, transformers, peft and an
-idle machine. All suites take about an hour. Results accumulate, and the page uses the newest of each run.
+idle machine. All suites take about 75 minutes. Results accumulate, and the page uses the newest of each run.
 """
 
 import argparse

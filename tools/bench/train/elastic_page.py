@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Writes the page of the elastic benchmark. Runs that have no result are left out."""
+"""Writes the page of the elastic benchmark. Runs that have no result are left out, except a peer's."""
 
 import dataclasses
 import itertools
@@ -34,12 +34,18 @@ Samples that did not lower the loss therefore do not count. A loss below one mac
   machine alone has them to itself. A slow machine pauses after each micro-batch.
 - The peers use Gloo over TCP with BBR. The tables list every setting that was tried. The ratios compare whole methods,
   not transports: `Elastic` sends int8 while it computes, and the two averaging peers send float32 and wait for it.
+- Runs are made one after another, once each. On shared cores the speed drifts by 20 % within minutes, so a ratio can
+  be off by about 10 %. That is how one can exceed 2x, or 100 %.
 
 To repeat it, as root on an idle machine:
 
     PYTHON_WITH_TORCH tools/bench/train/elastic.py --json docs/benchmarks/elastic.jsonl
     tools/bench/train/elastic.py --from docs/benchmarks/elastic.jsonl --write docs/benchmarks/elastic.md
 """
+PEERS_TEXT = """\
+On `wifi`, with the first seed. This model learns faster per sample in smaller batches, so one machine gains much
+from tuning its batch. The last column compares with that; `Elastic` was not tuned. Where torchft did not finish, a
+quorum request timed out, in two attempts; the cause is unknown, and may be the emulated link."""
 
 
 def time_to(baseline: Record, loss: float) -> float:
@@ -80,38 +86,42 @@ def by_link(results: Results) -> str:
     return f"## By link\n\nAgainst one machine with the same batch.\n\n{tables.table(head, rows)}" if rows else ""
 
 
+def setting(run: Run) -> str:
+    return f"every {run.setting} steps" if run.setting.isdigit() else f"batch {run.batch}"
+
+
+def rank(result: Record, baselines: list[Record], loss: float) -> float:
+    """Lower is better: one machine's time to `loss`, or two machines' speed-up, negated."""
+    return time_to(result, loss) if result in baselines else -speed_up(result, baselines)
+
+
 def against_peers(results: Results, page: Path) -> str:
     ours, alone = Run("elastic", "auto", *LINKS["`wifi`"]), Run("alone")
     if ours.key() not in results or alone.key() not in results:
         return ""
     groups = {"Elastic": [ours], **PEERS, "One machine": [alone, *OTHER_BATCHES]}
     baselines = [results[run.key()] for run in groups["One machine"] if run.key() in results]
-    rows, curves = [], {}
+    rows, curves, loss = [], {}, results[ours.key()]["curve"][-1][1]
     for name, runs in groups.items():
-        measured = [(run, results[run.key()]) for run in runs if run.key() in results]
-        for run, result in measured:
-            setting = f"every {run.setting} steps" if run.setting.isdigit() else f"batch {run.batch}"
-            rows.append(
-                [
-                    name,
-                    setting,
-                    *final(result),
-                    f"{speed_up(result, [results[alone.key()]]):.2f}x",
-                    f"{speed_up(result, baselines):.2f}x",
-                ]
-            )
+        measured = [results[run.key()] for run in runs if run.key() in results]
+        for run in runs:
+            if not (result := results.get(run.key())):
+                rows.append([name, setting(run), "did not finish", "-", "-", "-"])
+                continue
+            ratios = [f"{speed_up(result, others):.2f}x" for others in ([results[alone.key()]], baselines)]
+            rows.append([name, setting(run), *final(result), *(ratios if run.link else ["-", "-"])])
         if measured:
-            best = max((result for _, result in measured), key=lambda result: speed_up(result, [results[alone.key()]]))
+            best = min(measured, key=lambda result: rank(result, baselines, loss))
             curves[name] = [(seconds, loss) for seconds, loss in best["curve"]]
     plot = plots.line_chart(
         page.with_name("elastic-wifi.svg"),
         "Each method at its best setting (lower is better)",
         ("seconds", "validation loss"),
         curves,
-        results[ours.key()]["curve"][-1][1],
+        loss,
     )
     head = ["Method", "Setting", "Seconds", "Loss", "Speed-up", "Over one machine's best batch"]
-    return f"## Against other methods\n\nOn `wifi`, with the first seed.\n\n{plot}\n\n{tables.table(head, rows)}"
+    return f"## Against other methods\n\n{PEERS_TEXT}\n\n{plot}\n\n{tables.table(head, rows)}"
 
 
 def further(results: Results) -> str:

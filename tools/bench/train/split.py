@@ -4,13 +4,15 @@
   PYTHON_WITH_TORCH tools/bench/train/split.py --json docs/benchmarks/split.jsonl [SUITE ...]
   tools/bench/train/split.py --from docs/benchmarks/split.jsonl --write docs/benchmarks/split.md
 
-Needs a release build (in build, or $GRADWIRE_BUILD), root, iproute2, dict-gcide, transformers, peft, 8 GiB of memory and
-an idle machine. All suites take about a quarter of an hour. Results accumulate, and the page uses the newest of each run.
+Needs a release build (in build, or $GRADWIRE_BUILD), root, iproute2, dict-gcide, transformers, peft, 8 GiB of memory
+and an idle machine. All suites take about a quarter of an hour. Results accumulate, and the page uses the newest of
+each run.
 """
 
 import argparse
 import contextlib
 import dataclasses
+import importlib.metadata
 import json
 import subprocess
 import sys
@@ -75,7 +77,7 @@ def main() -> int:
             print(f"{run}: {error}", file=sys.stderr)
             failed = True
             continue
-        setup = records.setup(network.build_directory()) | {"PyTorch": rank.pop("torch") for rank in ranks}
+        setup = records.setup(network.build_directory()) | {"PyTorch": importlib.metadata.version("torch")}
         results.append({"run": dataclasses.asdict(run), "ranks": ranks, "setup": setup})
         print(f"{run}: {ranks}", flush=True)
         if options.json:

@@ -40,7 +40,7 @@ def sent_bytes() -> int:
 class Rank:
     def __init__(self, run: Run, rank: int) -> None:
         self.run, self.rank = run, rank
-        self.result: dict[str, Any] = {"torch": torch.__version__}
+        self.result: dict[str, Any] = {}
         text = read_text(200_000)[100_000:].decode("latin-1")
         tokens = transformers.AutoTokenizer.from_pretrained(GPT2)(text, verbose=False)["input_ids"]
         windows = torch.tensor(tokens).unfold(0, run.context + 1, run.context)
