@@ -32,9 +32,8 @@ bool addresses_equal(const struct addresses *a, const struct addresses *b)
 
 bool addresses_include(const struct addresses *addresses, const struct rdt_addr *seen)
 {
-    return has_address(addresses, seen) ||
-           (rdt_addr_is_loopback(seen) && addresses->count > 0 &&
-            addresses->list[0].port == seen->port);
+    return has_address(addresses, seen) || (rdt_addr_is_loopback(seen) && addresses->count > 0 &&
+                                            addresses->list[0].port == seen->port);
 }
 
 static void wire_address(struct wire_cursor *c, struct rdt_addr *addr)
