@@ -5,7 +5,7 @@
 # Builds one Check program and registers it with ctest.  The program may include any
 # header of the tree by its path from the root ("rdt/core/recovery/rtt.h").  Exit 77 means skipped.
 # In its environment: GRADWIRE_BIN, the directory of the programs; GRADWIRE_SOURCE, the
-# root of the tree.
+# root of the tree; GRADWIRE_CACHE=off, which spares the user's cache of images.
 
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
@@ -75,7 +75,7 @@ function(gradwire_test_properties name timeout)
     SKIP_RETURN_CODE 77
     PROCESSORS ${halves}
     LABELS "${ARGN}"
-    ENVIRONMENT "CK_DEFAULT_TIMEOUT=${timeout};GRADWIRE_BIN=${PROJECT_BINARY_DIR}/bin;GRADWIRE_SOURCE=${PROJECT_SOURCE_DIR}")
+    ENVIRONMENT "CK_DEFAULT_TIMEOUT=${timeout};GRADWIRE_CACHE=off;GRADWIRE_BIN=${PROJECT_BINARY_DIR}/bin;GRADWIRE_SOURCE=${PROJECT_SOURCE_DIR}")
   if("serial" IN_LIST ARGN)
     set_tests_properties(${name} PROPERTIES RUN_SERIAL ON)
   endif()

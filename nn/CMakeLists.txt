@@ -19,7 +19,7 @@ endif()
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
-pkg_check_modules(NN_FORMATS REQUIRED IMPORTED_TARGET libpng libturbojpeg libexif libzip)
+pkg_check_modules(NN_FORMATS REQUIRED IMPORTED_TARGET libpng libjpeg libtiff-4>=4.5 libwebp libwebpdemux libexif libzip)
 find_package(ZLIB REQUIRED)
 
 add_library(nn STATIC
@@ -38,6 +38,12 @@ add_library(nn STATIC
   src/text/notes.c
   src/io/encoding.c
   src/io/image.c
+  src/io/image_bmp.c
+  src/io/image_decoder.c
+  src/io/image_jpeg.c
+  src/io/image_png.c
+  src/io/image_tiff.c
+  src/io/image_webp.c
   src/io/npz.c
   src/data/classes.c
   src/data/load.c
@@ -52,6 +58,14 @@ add_library(nn STATIC
   src/table/selection.c
   src/loader/channels.c
   src/loader/folder.c
+  src/loader/image_cache.c
+  src/loader/image_list.c
+  src/loader/image_survey.c
+  src/loader/image_table.c
+  src/loader/images.c
+  src/loader/inspect_images.c
+  src/loader/layout.c
+  src/loader/split_names.c
   src/loader/pipeline.c
   src/loader/plain.c
   src/loader/scaling.c

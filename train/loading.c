@@ -19,6 +19,16 @@ struct nn_csv loading_csv(const struct config_csv *csv)
                            .missing = csv->missing};
 }
 
+struct nn_image_options loading_images(const struct config_image *image)
+{
+    const int background = config_choice(CONFIG_BACKGROUNDS, image->background);
+
+    return (struct nn_image_options){
+        .pixels = {image->black, image->white, (enum nn_background)background},
+        .all_formats = image->all_formats,
+        .skip_bad = image->skip_bad};
+}
+
 double loading_scale(double scale, enum nn_element element)
 {
     if (scale > 0)

@@ -10,6 +10,9 @@
 /* Borrows from its argument. */
 struct nn_csv loading_csv(const struct config_csv *csv);
 
+/* Without a cache or listeners. */
+struct nn_image_options loading_images(const struct config_image *image);
+
 /* data.normalize.scale, with its default for samples of this kind. */
 double loading_scale(double scale, enum nn_element element);
 

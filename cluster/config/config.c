@@ -69,6 +69,7 @@ static void set_defaults(struct config *config)
     *config = (struct config){
         .data = {.deviation = 1,
                  .impute = true,
+                 .image = {.background = "white"},
                  .csv = {.header = "auto", .separator = "auto", .decimal = "auto"}},
         .train = {.strategy = "sync",
                   .reduce = "auto",
@@ -133,6 +134,8 @@ static int check_files(const struct config_reading *r, const json_t *root, const
     } rules[] = {
         {"label", "table", true, COLUMN},
         {"target", "table", true, COLUMN},
+        {"image_column", "table", true, COLUMN},
+        {"image_root", "table", true, COLUMN},
         {"images", "table", false, "cannot be combined with table " ALLOWED},
         {"labels", "table", false, "cannot be combined with table " ALLOWED},
         {"targets", "table", false, "cannot be combined with table " ALLOWED},
@@ -169,6 +172,8 @@ static void fill_columns(struct config_files *files, const struct config_files *
 {
     const char *columns = config_columns(like);
 
+    if (files->table[0] && !files->image_column[0] && like->image_column[0])
+        memcpy(files->image_column, like->image_column, CONFIG_TEXT_MAX);
     if (files->table[0] && !config_columns(files)[0])
         snprintf(config_has_targets(like) ? files->target : files->label, CONFIG_TEXT_MAX, "%s",
                  columns[0] ? columns : "last");
@@ -280,6 +285,10 @@ static int check_preprocessing(const struct config_reading *r, const json_t *roo
                            "cannot be combined with data.test (allowed: one of the two)");
     if (!data->train.table[0] && (data->keep[0] || data->drop[0] || data->categorical[0]))
         return config_fail(r, "data.columns", "requires a table (allowed: with data.train.table)");
+    if (data->train.image_column[0] && (data->keep[0] || data->drop[0] || data->categorical[0]))
+        return config_fail(
+            r, "data.columns",
+            "cannot be combined with data.train.image_column (allowed: one of the two)");
     return 0;
 }
 

@@ -31,6 +31,8 @@ struct config_files {
     char target[CONFIG_TEXT_MAX]; /* its columns of targets: likewise, names with commas between */
     char folder[CONFIG_PATH_MAX]; /* of images, one subfolder per class */
     char arrays[CONFIG_LIST_MAX]; /* names of the samples and answers in a .npz file */
+    char image_column[CONFIG_TEXT_MAX]; /* of the table: its samples are these image files */
+    char image_root[CONFIG_PATH_MAX];   /* what they are relative to; "": it is searched for */
 };
 
 /* In the order of nn's enums. */
@@ -105,6 +107,14 @@ struct config_csv {
     char missing[CONFIG_LIST_MAX];
 };
 
+#define CONFIG_BACKGROUNDS "white gray black" /* enum nn_background */
+
+struct config_image {
+    bool all_formats, skip_bad;       /* false */
+    double black, white;              /* both 0: by the type of the samples */
+    char background[CONFIG_NAME_MAX]; /* "white" */
+};
+
 struct config_data {
     struct config_files train, test;
     uint64_t train_limit, test_limit; /* 0: all */
@@ -115,6 +125,7 @@ struct config_data {
     bool impute;                      /* missing values; true */
     char keep[CONFIG_LIST_MAX], drop[CONFIG_LIST_MAX], categorical[CONFIG_LIST_MAX];
     struct config_csv csv;
+    struct config_image image;
 };
 
 struct config_cluster {

@@ -4,10 +4,10 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/cmd/init_config.h>
+#include <coordinator/cmd/init_photos.h>
 #include <coordinator/run/datasets.h>
 #include <coordinator/train/coord.h>
 
-#include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
@@ -46,8 +46,9 @@ static int fail(struct init *init, const char *subject, const char *problem)
 
 static int check_arguments(struct init *init)
 {
-    static const char *const keys[] = {"data.csv.", "data.columns.",
-                                       "data.train.arrays=", "data.validation=", "train.seed="};
+    static const char *const keys[] = {
+        "data.csv.",          "data.columns.",    "data.image.", "data.train.image_",
+        "data.train.arrays=", "data.validation=", "train.seed="};
     const struct args *args = init->args;
     struct stat info;
 
@@ -59,6 +60,7 @@ static int check_arguments(struct init *init)
         if (!allowed)
             return fail(init, args->sets[i],
                         "not a setting of init (allowed: data.csv.*, data.columns.*, "
+                        "data.image.*, data.train.image_*, "
                         "data.train.arrays, data.validation, train.seed)");
     }
     if (stat(init->out, &info) == 0 && info.st_size > 0 && !init_config_is_unedited(init->out))
@@ -199,7 +201,7 @@ static int inspect_table(struct init *init, const char *path)
     return err;
 }
 
-/* ---------- arrays and folders ---------- */
+/* ---------- arrays ---------- */
 
 /* Answers are classes if they load as labels, and most of them recur. */
 static bool has_labels(const struct init *init)
@@ -240,44 +242,6 @@ static int inspect_arrays(struct init *init, const char *path)
     return 0;
 }
 
-/* Does PATH/NAME have subfolders, that is, classes? */
-static bool find_split(char out[CONFIG_PATH_MAX], const char *path, const char *name)
-{
-    const struct dirent *entry;
-    bool found = false;
-    struct stat info;
-
-    text_format(out, CONFIG_PATH_MAX, "%s/%s", path, name);
-    DIR *dir = opendir(out);
-    while (dir && !found && (entry = readdir(dir)))
-        found = entry->d_name[0] != '.' && fstatat(dirfd(dir), entry->d_name, &info, 0) == 0 &&
-                S_ISDIR(info.st_mode);
-    if (dir)
-        closedir(dir);
-    if (!found)
-        out[0] = '\0';
-    return found;
-}
-
-static int inspect_folder(struct init *init, const char *path)
-{
-    static const char *const held_out[] = {"val", "valid", "validation", "test"};
-    struct config_data *data = &init->config.data;
-
-    if (given.label || given.target)
-        return fail(init, init->args->first,
-                    "the subfolders are the labels; --label and --target do not apply");
-    if (!find_split(data->train.folder, path, "train")) {
-        text_format(data->train.folder, CONFIG_PATH_MAX, "%s", path);
-        return 0;
-    }
-    for (size_t i = 0; data->validation <= 0 && i < sizeof held_out / sizeof *held_out; i++) {
-        if (find_split(data->test.folder, path, held_out[i]))
-            break;
-    }
-    return 0;
-}
-
 /* ---------- the trial load ---------- */
 
 static struct nn_shape input_of(const struct nn_dataset *data, bool channels_first)
@@ -308,7 +272,7 @@ static int measure(struct init *init)
         config->validation = 0.2;
     struct nn_data_options options = datasets_options(&init->config);
     if (nn_data_fit(&data, &source, &options, &init->notes, &init->error) < 0)
-        return -1;
+        return datasets_list_bad_images(&init->config, &init->error);
     task->samples = nn_dataset_count(data.samples);
     task->input = input_of(data.samples, source.format == NN_FOLDER);
     task->outputs = source.answers == NN_TARGETS ? nn_dataset_targets(data.samples)
@@ -338,9 +302,11 @@ static int inspect(struct init *init)
         return fail(init, init->args->first, strerror(errno));
     if (strlen(path) + sizeof "/validation" > CONFIG_PATH_MAX)
         return fail(init, init->args->first, strerror(ENAMETOOLONG));
-    const int err = (format == NN_TABLE    ? inspect_table
-                     : format == NN_ARRAYS ? inspect_arrays
-                                           : inspect_folder)(init, path);
+    const struct init_photos photos = {init->args,    path,         given.label, given.target,
+                                       &init->config, &init->notes, &init->error};
+    const int err = init_photos_accepts(&photos)
+                        ? init_photos_describe(&photos)
+                        : (format == NN_TABLE ? inspect_table : inspect_arrays)(init, path);
     return err ? err : measure(init);
 }
 

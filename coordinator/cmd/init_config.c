@@ -119,9 +119,27 @@ static void print_files(FILE *out, const char *name, const struct config_files *
     add_path(&object, "images", files->images, dir);
     add_path(&object, "labels", files->labels, dir);
     add_path(&object, "targets", files->targets, dir);
+    add_string(&object, "image_column", files->image_column, "");
+    add_path(&object, "image_root", files->image_root, dir);
     add_string(&object, "label", files->label, "");
     add_string(&object, "target", files->target, "");
     add_list(&object, "arrays", files->arrays);
+    end_object(&object);
+}
+
+static void print_image(FILE *out, const struct config_image *image)
+{
+    struct object object = {.out = out, .name = "image"};
+
+    if (image->all_formats)
+        json_write_bool(writer_of(&object), "all_formats", true);
+    if (image->skip_bad)
+        json_write_bool(writer_of(&object), "skip_bad", true);
+    if (image->white > image->black) {
+        json_write_real(writer_of(&object), "black", image->black, 17);
+        json_write_real(writer_of(&object), "white", image->white, 17);
+    }
+    add_string(&object, "background", image->background, "white");
     end_object(&object);
 }
 
@@ -132,6 +150,7 @@ static void print_data(FILE *out, const struct config_data *data, const char *di
     fputs("  \"data\": {\n", out);
     print_files(out, "train", &data->train, dir);
     print_files(out, "test", &data->test, dir);
+    print_image(out, &data->image);
     add_list(&columns, "keep", data->keep);
     add_list(&columns, "drop", data->drop);
     add_list(&columns, "categorical", data->categorical);

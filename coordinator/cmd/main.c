@@ -4,6 +4,7 @@
 #include <cluster/util/text.h>
 #include <coordinator/cmd/command.h>
 #include <coordinator/job/lifecycle.h>
+#include <coordinator/run/image_loading.h>
 
 #include <errno.h>
 #include <stdio.h>
@@ -124,6 +125,8 @@ int main(int argc, char **argv)
     case COMMAND_RUN:
         break;
     }
+    if (image_loading_init(args.json, why) < 0)
+        return command_fail(EXIT_USAGE, why);
     const int code = args.command->run(&args, why);
     if (code != EXIT_DONE && why[0])
         command_fail(code, why);

@@ -2,6 +2,7 @@
 #include <coordinator/run/datasets.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/run/image_loading.h>
 #include <coordinator/run/progress.h>
 #include <coordinator/store/room.h>
 #include <train/loading.h>
@@ -12,10 +13,13 @@
 struct nn_source datasets_source(const struct config_data *data, bool is_test)
 {
     const struct config_files *files = is_test ? &data->test : &data->train;
+    const bool has_images = files->folder[0] || files->image_column[0];
 
-    return (struct nn_source){.format = files->table[0]    ? NN_TABLE
-                                        : files->folder[0] ? NN_FOLDER
-                                                           : NN_ARRAYS,
+    return (struct nn_source){.format = has_images        ? NN_FOLDER
+                                        : files->table[0] ? NN_TABLE
+                                                          : NN_ARRAYS,
+                              .image_column = files->image_column[0] ? files->image_column : NULL,
+                              .image_root = files->image_root,
                               .path = config_samples(files),
                               .answers = config_has_targets(files) ? NN_TARGETS : NN_LABELS,
                               .columns = config_columns(files),
@@ -30,6 +34,7 @@ struct nn_data_options datasets_options(const struct config *config)
     const struct config_data *data = &config->data;
 
     return (struct nn_data_options){.csv = loading_csv(&data->csv),
+                                    .images = image_loading_options(&data->image),
                                     .refuse_missing = !data->impute,
                                     .split = {data->validation, config->train.seed},
                                     .keep = data->keep,
@@ -57,6 +62,23 @@ int datasets_fail(struct nn_error *error, const char *key, const char *text)
     text_format(error->key, sizeof error->key, "%s", key);
     if (text)
         text_format(error->text, sizeof error->text, "%s", text);
+    return -1;
+}
+
+int datasets_list_bad_images(const struct config *config, const struct nn_error *error)
+{
+    const struct nn_source source = datasets_source(&config->data, true);
+    struct nn_data_options options = datasets_options(config);
+    struct nn_notes unshown = {.count = 0};
+    struct nn_data data;
+
+    if (source.format != NN_FOLDER || !strstr(error->text, "data.image.skip_bad"))
+        return -1;
+    options.input = (struct nn_shape){1, 1, 1};
+    options.images.skip_bad = true;
+    options.images.cache = NULL;
+    if (nn_data_load(&data, NULL, &source, &options, &unshown, NULL) == 0)
+        nn_data_free(&data);
     return -1;
 }
 
@@ -139,8 +161,10 @@ static int load_training(struct setup *setup, struct nn_data *out, struct nn_err
     const struct nn_data_options options = datasets_model_options(setup);
 
     setup->schema_inherited = inherit_schema(setup, out);
-    if (!setup->schema_inherited && nn_data_fit(out, &source, &options, &setup->notes, error) < 0)
+    if (!setup->schema_inherited && nn_data_fit(out, &source, &options, &setup->notes, error) < 0) {
+        datasets_list_bad_images(&setup->config, error);
         return datasets_fail(error, "data.train", NULL);
+    }
     return 0;
 }
 
@@ -206,7 +230,8 @@ static bool open_if_same(struct setup *setup, const struct checkpoint_state *sav
 
 bool datasets_reopen_tables(struct setup *setup, const struct checkpoint_state *saved)
 {
-    if (!setup->config.data.train.table[0] && !setup->config.data.test.table[0])
+    if ((!setup->config.data.train.table[0] && !setup->config.data.test.table[0]) ||
+        setup->config.data.train.image_column[0])
         return false;
     if (open_if_same(setup, saved))
         return true;
@@ -252,13 +277,34 @@ static bool is_set(const struct setup *setup, const char *key)
     return config_set_of(setup->sets, setup->sets_count, key) != NULL;
 }
 
+/* A table for a model of images may list their files.  The training table's column and folder are
+ * only guesses for it, unless they are given with --set. */
+static void find_listed_images(struct nn_source *source, const struct setup *setup,
+                               const struct nn_csv *csv)
+{
+    const struct config_files *train = &setup->config.data.train;
+    struct nn_image_table table = {.has_files = false};
+
+    if (source->format != NN_TABLE || !(train->folder[0] || train->image_column[0]))
+        return;
+    source->image_column = train->image_column;
+    source->image_root = is_set(setup, "data.train.image_root") ? train->image_root : NULL;
+    if (!is_set(setup, "data.train.image_column") &&
+        (train->image_column[0] == '#' || nn_image_table_find(&table, source, csv, NULL) < 0))
+        source->image_column = "";
+    if (nn_image_table_find(&table, source, csv, NULL) == 0 || train->image_column[0])
+        source->format = NN_FOLDER;
+    if (!table.has_files)
+        source->image_root = train->image_root;
+}
+
 static int load_samples(struct setup *setup, const char *path, struct nn_error *error)
 {
     const struct config_data *config = &setup->config.data;
     const bool test_names =
         is_set(setup, "data.test.arrays") ||
         (!is_set(setup, "data.train.arrays") && room_replaces(path, config->test.images));
-    const struct nn_source source = {
+    struct nn_source source = {
         .format = nn_data_format(path),
         .path = path,
         .arrays = test_names ? config->test.arrays : config->train.arrays,
@@ -277,6 +323,7 @@ static int load_samples(struct setup *setup, const char *path, struct nn_error *
         options.csv.separator = '\0';
     if (!is_set(setup, "data.csv.decimal"))
         options.csv.decimal = '\0';
+    find_listed_images(&source, setup, &options.csv);
     options.split.fraction = 0;
     if (nn_data_load(&data, setup->schema, &source, &options, &setup->notes, error) < 0)
         return -1;

@@ -15,6 +15,10 @@ struct nn_data_options datasets_model_options(const struct setup *setup);
 /* Returns -1.  text NULL: keeps the error's. */
 int datasets_fail(struct nn_error *error, const char *key, const char *text);
 
+/* If `error` is about training images that cannot be read, also lists such test images.  Returns
+ * -1. */
+int datasets_list_bad_images(const struct config *config, const struct nn_error *error);
+
 /* Reads the file `name`, relative to the directory of the file `neighbour`. */
 int datasets_read_schema(struct nn_schema **out, const char *neighbour, const char *name,
                          struct nn_error *error);

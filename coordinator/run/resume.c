@@ -39,6 +39,8 @@ static bool may_set(const char *set)
                                        "data.test.targets=",
                                        "data.train.folder=",
                                        "data.test.folder=",
+                                       "data.train.image_root=",
+                                       "data.test.image_root=",
                                        "train.federated.deadline_s="};
 
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)

@@ -97,6 +97,7 @@ static int read_files(struct learner *learner, struct offers *offers)
                                  .outputs = outputs,
                                  .binary = nn_model_loss(engine->model) == NN_BCE && outputs == 1,
                                  .csv = loading_csv(&offers->config.data.csv),
+                                 .images = loading_images(&offers->config.data.image),
                                  .refuse_missing = !learner->settings.impute};
     if (read_set(learner, offers, BODY_TEST) < 0)
         return NN_EFORMAT;

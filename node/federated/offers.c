@@ -48,7 +48,8 @@ static const char *add_files(struct offers *offers, enum body_which which, const
 
 static const char *add_setting(struct offers *offers, const char *value)
 {
-    static const char *const keys[] = {"data.csv.", "data.train.arrays=", "data.test.arrays="};
+    static const char *const keys[] = {"data.csv.", "data.image.",
+                                       "data.train.arrays=", "data.test.arrays="};
 
     if (offers->sets_count == OFFERS_MAX)
         return "a node takes at most 16 settings";
@@ -58,7 +59,8 @@ static const char *add_setting(struct offers *offers, const char *value)
             return NULL;
         }
     }
-    return "not a setting of a node (allowed: data.csv.*, data.train.arrays, data.test.arrays)";
+    return "not a setting of a node (allowed: data.csv.*, data.image.*, data.train.arrays, "
+           "data.test.arrays)";
 }
 
 static const char *set_secure_min(struct offers *offers, const char *value)

@@ -61,7 +61,8 @@ debian_package(gradwire COMPONENTS Unspecified gradwire gradwire_development rdt
     "emulation. With the default strategy and reduction, results are bit-identical"
     "for any node count or packet loss.")
 debian_package(libgradwire-nn-dev COMPONENTS nn SECTION libdevel
-  DEPENDS "libc6-dev, libexif-dev, libjansson-dev, libpng-dev, libturbojpeg0-dev, libxxhash-dev, \
+  DEPENDS "libc6-dev, libexif-dev, libjansson-dev, libjpeg-dev, libpng-dev, libtiff-dev, \
+libwebp-dev, libxxhash-dev, \
 libzip-dev, pkg-config, zlib1g-dev"
   RECOMMENDS "libopenblas0-pthread | libopenblas0"
   DESCRIPTION "Gradwire's neural network library (development files)"

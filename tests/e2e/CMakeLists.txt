@@ -174,6 +174,10 @@ foreach(case spellings mistakes warnings limits columns_by_name preprocessing dt
   gradwire_script_test(NAME e2e_user_files_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/user_files.py ${case})
 endforeach()
+foreach(case pixels bad_files contrast layouts vanishing_classes tables progress cache)
+  gradwire_script_test(NAME e2e_photos_${case} TIMEOUT 180 LABELS e2e
+    COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/photos.py ${case})
+endforeach()
 
 gradwire_script_test(NAME e2e_engine LABELS e2e
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py blocks slow_cpu_warns)

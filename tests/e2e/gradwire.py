@@ -33,6 +33,7 @@ ALL_NODES = ("--set", "cluster.use_all_nodes=true")  # this model is fastest on 
 PACED = {}  # the stderr pipe of each paced process; see Place.start
 SANITIZERS = {name: os.environ.get(name, "") for name in ("ASAN_OPTIONS", "TSAN_OPTIONS",
                                                           "UBSAN_OPTIONS")}
+os.environ["GRADWIRE_CACHE"] = "off"  # also without ctest, no test may write to the user's cache
 
 
 def fail(text):

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-/* A PNG or JPEG file.  An accepted image is within the pixel limit, and gray stays gray. */
+/* An image file of any format.  An accepted image is within the pixel limit, and gray stays gray.
+ */
 #include "fuzz.h"
 
 #include <nn/src/io/image.h>
@@ -9,16 +10,20 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    enum { HEIGHT = 5, WIDTH = 7, PLANE = HEIGHT * WIDTH };
+    enum { HEIGHT = 5, WIDTH = 7, PLANE = HEIGHT * WIDTH, PIXELS_MAX = 1 << 14 };
     struct nn_error error = {.key = ""};
+    const struct image_request request = {"fuzz", bytes, len, .pixels_max = PIXELS_MAX,
+                                          .error = &error};
     uint8_t resized[3 * PLANE];
     struct image image;
 
-    if (nn_image_open(&image, fuzz_file(0, bytes, len), &error) != NN_OK) {
+    if (nn_image_decode(&image, &request) != NN_OK) {
         assert(error.text[0] != '\0');
         return 0;
     }
-    assert((uint64_t)image.height * image.width <= NN_PIXELS_MAX);
+    assert(nn_data_is_image(bytes, len));
+    assert((uint64_t)image.height * image.width <= PIXELS_MAX);
+    assert(image.traits.low <= image.traits.high);
     if (nn_image_resize(&image, (struct nn_shape){3, HEIGHT, WIDTH}, resized) == NN_OK)
         assert(nn_image_has_color(&image) || memcmp(resized, resized + PLANE, PLANE) == 0);
     nn_image_close(&image);

@@ -431,7 +431,13 @@ def archives():
 
 
 def images():
+    import sys
+
+    import numpy as np
     from PIL import Image
+
+    sys.path.append(str(CORPUS.parents[1] / "e2e"))
+    from image_files import bmp, bmp_runs, png, tiff
 
     def image(kind, mode):
         out, exif = io.BytesIO(), Image.Exif()
@@ -439,8 +445,18 @@ def images():
         Image.frombytes("RGB", (3, 2), bytes(range(0, 180, 10))).convert(mode).save(out, kind, exif=exif)
         return out.getvalue()
 
+    ramp = np.arange(96, dtype="u1").reshape(3, 8, 4)
     put("image", {f"{kind}-{mode.lower()}": image(kind, mode) for kind, mode in (
-        ("png", "RGBA"), ("png", "L"), ("jpeg", "RGB"), ("jpeg", "CMYK"))})
+        ("png", "RGBA"), ("png", "L"), ("jpeg", "RGB"), ("jpeg", "CMYK"), ("webp", "RGBA"), ("bmp", "RGB"),
+        ("bmp", "1"), ("tiff", "CMYK"), ("tiff", "1"))} | {
+        "png-interlaced": png(ramp.astype("u2"), True),
+        "bmp-rle4": bmp((8, 3), 4, b"\0\2\1\1" + bmp_runs(ramp[1:, :, 0] // 8, 4), 2, bytes(range(64))),
+        "bmp-rle8": bmp((8, 3), 8, bmp_runs(ramp[..., 0] // 8, 8), 1, bytes(range(64))),
+        "bmp-masks": bmp((8, -3), 32, ramp.tobytes(), 3, masks=(1, 6, 0xff00, 0xff000000), header_len=56),
+        "tiff-tiles": tiff(ramp[..., :1].astype("i2"), 0, tile=16, order=">"),
+        "tiff-planes": tiff(ramp.astype("f4"), 2, planar=True, tags={338: [1]})})
+    put("image_table", {"labels": b"\x0a" + b"image,kind\na.png,x\n,y\nb.jpg,\n", "paths": b"\0a.png\n\nb c.webp\n",
+                        "targets": b"\x05" + b"a;file;b\n1,5;a.tif;2\n3;\"b;.bmp\";NA\nTotal;;2\n"})
 
 
 def codecs():

@@ -44,6 +44,7 @@ struct nn_csv {
     const char *missing; /* list of the markers for a missing value */
 };
 
+/* NN_FOLDER stands for any source of images: a folder, one file, or a table of their paths. */
 enum nn_format { NN_TABLE, NN_ARRAYS, NN_FOLDER };
 enum nn_answers { NN_UNLABELLED, NN_LABELS, NN_TARGETS };
 
@@ -63,6 +64,33 @@ struct nn_source {
     bool arrays_optional;     /* .npz: if it lacks those names, look for the usual ones */
     bool is_test;             /* .npz: prefer x_test to x_train */
     uint64_t limit;           /* load only this many samples; 0: all */
+
+    const char
+        *image_column; /* images: `path` is a table, and this column names them; "": detect it */
+    const char
+        *image_root; /* what those are relative to; NULL or "": search from the table's folder */
+};
+
+enum nn_background { NN_BACKGROUND_WHITE, NN_BACKGROUND_GRAY, NN_BACKGROUND_BLACK };
+
+/* How images become 8-bit pixels.  A schema keeps these, and supplies those that are 0. */
+struct nn_pixels {
+    double black, white; /* of samples of more than 8 bits; both 0: 0 and 65535, or 1 for floats */
+    enum nn_background background; /* of transparent pixels */
+};
+
+struct nn_image_options {
+    struct nn_pixels pixels;
+    bool all_formats;  /* false: a labelled folder that has PNG or JPEG files gives only those */
+    bool skip_bad;     /* leave out images that cannot be read, instead of failing */
+    const char *cache; /* a directory for decoded images, created if need be; NULL or "": none */
+    uint64_t cache_bytes_max;
+
+    /* Both may be NULL.  on_bad gets each image that cannot be read, if the load takes notes,
+     * except that the error alone names a single one.  The last on_progress has done == total. */
+    void (*on_bad)(const char *problem, void *arg);
+    void (*on_progress)(uint64_t done, uint64_t total, void *arg);
+    void *arg;
 };
 
 struct nn_split {
@@ -83,6 +111,8 @@ struct nn_data_options {
     /* Used only to fit a schema. */
     const char *keep, *drop, *categorical; /* lists of columns; "#3" is the third */
     bool standardize_features, standardize_targets;
+
+    struct nn_image_options images;
 };
 
 struct nn_schema; /* opaque, immutable */
@@ -105,7 +135,7 @@ int nn_data_load(struct nn_data *out, const struct nn_schema *schema,
                  struct nn_notes *notes, struct nn_error *error);
 void nn_data_free(struct nn_data *data);
 
-/* Unlabelled samples in memory: a table, or a .npy or IDX array, not compressed. */
+/* Unlabelled samples in memory: a table, a .npy or IDX array, or one image file; not gzipped. */
 struct nn_contents {
     enum nn_format format;
     const char *name; /* for messages */
@@ -121,6 +151,33 @@ int nn_data_parse(struct nn_data *out, const struct nn_schema *schema,
 /* The image that a sample came from, relative to its folder.  NULL for other formats and after a
  * split. */
 const char *nn_dataset_file(const struct nn_dataset *data, uint64_t id);
+
+/* ---------- inspecting images ---------- */
+
+/* Do the bytes begin like a PNG, JPEG, WebP, BMP or TIFF file? */
+bool nn_data_is_image(const void *bytes, size_t len);
+
+struct nn_layout {
+    char train[NN_PATH_MAX], test[NN_PATH_MAX]; /* folders of classes; test may be "" */
+};
+
+/* Looks through wrapping folders and splits such as Training and seg_test, and notes its choice. */
+int nn_folder_layout(struct nn_layout *out, const char *path, bool wants_test,
+                     struct nn_notes *notes, struct nn_error *error);
+
+struct nn_image_table {
+    size_t column, width; /* the images' column, from 0, and the number of columns */
+    bool has_header;
+    bool has_files; /* most files of the first rows were found */
+};
+
+/* Looks at a table's first rows.  NN_EMISSING: no column names images, or has the given name. */
+int nn_image_table_find(struct nn_image_table *out, const struct nn_source *source,
+                        const struct nn_csv *csv, struct nn_error *error);
+
+/* The conversion that keeps the contrast of these images.  All 0: the default does. */
+int nn_images_choose_pixels(struct nn_pixels *out, const struct nn_source *source,
+                            const struct nn_data_options *options, struct nn_error *error);
 
 /* ---------- schemas ---------- */
 

@@ -55,6 +55,8 @@ int nn_schema_declare(struct nn_schema **out, const struct nn_data_options *opti
         return file_no_memory(error, NN_SCHEMA_KEY);
     schema->inputs = (size_t)input.channels * (input.height ? input.height : 1) *
                      (input.width ? input.width : 1);
+    if (nn_pixels_are_valid(&options->images.pixels))
+        schema->pixels = options->images.pixels;
     int err =
         declare_classes(&schema->classes, classes, options->binary ? 2 : options->outputs, error);
     if (!declare_scaling(&schema->features, options->standardize_features ? input.channels : 0) ||
@@ -95,6 +97,7 @@ static bool has_columns_of(const struct nn_schema *a, const struct nn_schema *b)
 bool nn_schema_compatible(const struct nn_schema *a, const struct nn_schema *b)
 {
     return has_columns_of(a, b) && has_columns_of(b, a) && a->bytes == b->bytes &&
+           nn_pixels_are_equal(&a->pixels, &b->pixels) &&
            nn_schema_standardizes(&a->features) == nn_schema_standardizes(&b->features) &&
            a->targets.count == b->targets.count;
 }

@@ -37,7 +37,19 @@ struct nn_schema {
     bool bytes;    /* the samples were NN_U8 */
     struct scaling features, targets;
     struct nn_split split;
+    struct nn_pixels pixels;
 };
+
+static inline bool nn_pixels_are_valid(const struct nn_pixels *pixels)
+{
+    return (pixels->white > pixels->black || (pixels->black == 0 && pixels->white == 0)) &&
+           pixels->background <= NN_BACKGROUND_BLACK;
+}
+
+static inline bool nn_pixels_are_equal(const struct nn_pixels *a, const struct nn_pixels *b)
+{
+    return a->black == b->black && a->white == b->white && a->background == b->background;
+}
 
 /* Two categories take one input, 0 or 1; more are one-hot encoded. */
 static inline size_t schema_category_width(const struct names *categories)

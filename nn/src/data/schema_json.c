@@ -15,6 +15,8 @@ enum { VERSION = 1, ROLES = ROLE_ANSWER + 1 };
 
 static const char *const roles[ROLES] = {"number", "category", "ignored", "answer"};
 
+static const char *const backgrounds[] = {"white", "gray", "black"};
+
 static json_t *pack_names(const struct names *names)
 {
     return names->list ? json_deep_copy(names->list) : json_array();
@@ -39,6 +41,16 @@ static json_t *pack_scaling(const struct scaling *scaling)
     return list;
 }
 
+/* The default is left out, so that released schemas keep their text. */
+static bool add_pixels(json_t *root, const struct nn_pixels *pixels)
+{
+    return nn_pixels_are_equal(pixels, &(struct nn_pixels){.black = 0}) ||
+           json_object_set_new(root, "pixels",
+                               json_pack("{sf sf ss}", "black", pixels->black, "white",
+                                         pixels->white, "background",
+                                         backgrounds[pixels->background])) == 0;
+}
+
 char *nn_schema_json(const struct nn_schema *schema)
 {
     const char decimal[] = {schema->decimal, '\0'};
@@ -58,7 +70,7 @@ char *nn_schema_json(const struct nn_schema *schema)
                              "features", pack_scaling(&schema->features), "targets",
                              pack_scaling(&schema->targets), "split", "fraction",
                              schema->split.fraction, "seed", (json_int_t)schema->split.seed);
-    char *text = json_dumps(root, JSON_COMPACT);
+    char *text = add_pixels(root, &schema->pixels) ? json_dumps(root, JSON_COMPACT) : NULL;
     json_decref(root);
     return text;
 }
@@ -117,6 +129,19 @@ static bool unpack_columns(struct nn_schema *schema, const json_t *list)
     return count == 0 || (inputs == schema->inputs && schema->features.count > 0);
 }
 
+static bool unpack_pixels(struct nn_pixels *pixels, json_t *object)
+{
+    const char *background = backgrounds[0];
+
+    if (object && json_unpack(object, "{sF sF ss}", "black", &pixels->black, "white",
+                              &pixels->white, "background", &background))
+        return false;
+    while (pixels->background <= NN_BACKGROUND_BLACK &&
+           strcmp(background, backgrounds[pixels->background]) != 0)
+        pixels->background++;
+    return nn_pixels_are_valid(pixels);
+}
+
 static bool unpack(struct nn_schema *schema, json_t *root)
 {
     json_int_t version, inputs, seed;
@@ -134,6 +159,7 @@ static bool unpack(struct nn_schema *schema, json_t *root)
     schema->split.seed = (uint64_t)seed;
     return version == VERSION && inputs > 0 && strchr(".,", decimal[0]) &&
            schema->split.fraction >= 0 && schema->split.fraction < 1 &&
+           unpack_pixels(&schema->pixels, json_object_get(root, "pixels")) &&
            unpack_names(&schema->answers, json_object_get(root, "answers")) &&
            unpack_names(&schema->classes, json_object_get(root, "classes")) &&
            unpack_scaling(&schema->features, json_object_get(root, "features")) &&

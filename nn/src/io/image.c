@@ -1,160 +1,56 @@
 /* SPDX-License-Identifier: MIT */
 #include "image.h"
 
-#include "file.h"
+#include "image_decoder.h"
 
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <libexif/exif-data.h>
-#include <png.h>
-#include <turbojpeg.h>
+enum { PIXEL = IMAGE_PIXEL, COLORS = IMAGE_COLORS };
 
-enum {
-    PIXEL = 4 /* bytes: red, green, blue and one to spare */,
-    COLORS = 3,
-    EXIF_SEARCHED = 1 << 18
-};
+typedef int decode_fn(struct image *image, const struct image_request *request);
 
-static int allocate(struct image *image, uint32_t height, uint32_t width, const char *path,
-                    struct nn_error *error)
+static bool has_at(const uint8_t *bytes, size_t len, size_t at, const char *magic, size_t count)
 {
-    const uint64_t pixels = (uint64_t)height * width;
+    return len >= at + count && memcmp(bytes + at, magic, count) == 0;
+}
 
-    if (pixels == 0 || pixels > NN_PIXELS_MAX) {
-        file_fail(error, NN_EFORMAT, path, "has %u x %u pixels; the limit is %d in total", width,
-                  height, NN_PIXELS_MAX);
+static decode_fn *decoder_of(const uint8_t *bytes, size_t len)
+{
+    if (has_at(bytes, len, 0, "\x89PNG", 4))
+        return nn_png_decode;
+    if (has_at(bytes, len, 0, "\xff\xd8", 2))
+        return nn_jpeg_decode;
+    if (has_at(bytes, len, 0, "RIFF", 4) && has_at(bytes, len, 8, "WEBP", 4))
+        return nn_webp_decode;
+    /* Text may start with "BM" too, but has no zeros where the size of the second header ends. */
+    if (has_at(bytes, len, 0, "BM", 2) && has_at(bytes, len, 15, "\0\0\0", 3))
+        return nn_bmp_decode;
+    if (has_at(bytes, len, 0, "II*\0", 4) || has_at(bytes, len, 0, "MM\0*", 4) ||
+        has_at(bytes, len, 0, "II+\0", 4) || has_at(bytes, len, 0, "MM\0+", 4))
+        return nn_tiff_decode;
+    return NULL;
+}
+
+bool nn_data_is_image(const void *bytes, size_t len)
+{
+    return decoder_of(bytes, len) != NULL;
+}
+
+int nn_image_decode(struct image *out, const struct image_request *request)
+{
+    decode_fn *decode = decoder_of(request->bytes, request->len);
+    struct image image = {.pixels = NULL};
+
+    assert(request->pixels_max <= NN_PIXELS_MAX);
+    assert(request->pixels.background <= NN_BACKGROUND_BLACK);
+    if (!decode) {
+        file_fail(request->error, NN_EFORMAT, request->path,
+                  "not a PNG, JPEG, WebP, BMP or TIFF image");
         return NN_EFORMAT;
     }
-    *image = (struct image){.pixels = calloc(pixels, PIXEL),
-                            .height = height,
-                            .width = width,
-                            .down = (ptrdiff_t)width * PIXEL,
-                            .right = PIXEL};
-    return image->pixels ? NN_OK : file_no_memory(error, path);
-}
-
-/* Blends each pixel with a gray background, weighted by its fourth byte. */
-static void blend(struct image *image, unsigned background)
-{
-    for (size_t i = 0; i < (size_t)image->height * image->width; i++) {
-        uint8_t *pixel = image->pixels + i * PIXEL;
-        const unsigned weight = pixel[COLORS];
-
-        for (int c = 0; weight < 255 && c < COLORS; c++)
-            pixel[c] = (uint8_t)((pixel[c] * weight + background * (255 - weight) + 127) / 255);
-    }
-}
-
-static int decode_png(struct image *image, const struct file_bytes *file, const char *path,
-                      struct nn_error *error)
-{
-    png_image png = {.version = PNG_IMAGE_VERSION};
-
-    if (!png_image_begin_read_from_memory(&png, file->at, file->len))
-        return file_fail(error, NN_EFORMAT, path, "invalid PNG: %s", png.message);
-    png.format = PNG_FORMAT_RGBA;
-    png.flags |= PNG_IMAGE_FLAG_16BIT_sRGB; /* scale 16-bit samples without a gamma curve */
-    int err = allocate(image, png.height, png.width, path, error);
-    if (!err && !png_image_finish_read(&png, NULL, image->pixels, 0, NULL))
-        err = file_fail(error, NN_EFORMAT, path, "invalid PNG: %s", png.message);
-    png_image_free(&png);
-    if (!err)
-        blend(image, 255);
-    return err;
-}
-
-static unsigned exif_orientation(const struct file_bytes *file)
-{
-    ExifData *exif = exif_data_new_from_data(
-        file->at, file->len < EXIF_SEARCHED ? (unsigned)file->len : EXIF_SEARCHED);
-    unsigned orientation = 1;
-
-    if (!exif)
-        return orientation;
-    const ExifEntry *entry = exif_content_get_entry(exif->ifd[EXIF_IFD_0], EXIF_TAG_ORIENTATION);
-    if (entry && entry->format == EXIF_FORMAT_SHORT && entry->size >= 2)
-        orientation = exif_get_short(entry->data, exif_data_get_byte_order(exif));
-    exif_data_unref(exif);
-    return orientation;
-}
-
-/* Orientations 1 to 4 are upright, mirrored, rotated by 180 degrees and upside down; 5 to 8 are the
- * same after transposing. */
-static void orient(struct image *image, unsigned orientation)
-{
-    const unsigned flips = (orientation - 1) % 4;
-
-    if (orientation < 1 || orientation > 8)
-        return;
-    if (orientation > 4)
-        *image = (struct image){image->pixels, .height = image->width, .width = image->height,
-                                .down = image->right, .right = image->down};
-    if (flips == 1 || flips == 2) {
-        image->origin += image->right * (image->width - 1);
-        image->right = -image->right;
-    }
-    if (flips >= 2) {
-        image->origin += image->down * (image->height - 1);
-        image->down = -image->down;
-    }
-}
-
-/* Cameras often write stray bytes or markers, which lose no pixels; a truncated file does. */
-static bool is_decoded(tjhandle jpeg, int status)
-{
-    const char *text = tjGetErrorStr2(jpeg);
-
-    return status == 0 || (tjGetErrorCode(jpeg) == TJERR_WARNING &&
-                           (strstr(text, "extraneous bytes") || strstr(text, "JFIF revision") ||
-                            strstr(text, "Invalid SOS")));
-}
-
-static int decode_jpeg(struct image *image, const struct file_bytes *file, const char *path,
-                       struct nn_error *error)
-{
-    tjhandle jpeg = tjInitDecompress();
-    int width = 0, height = 0, sampling, space = TJCS_RGB, err = NN_OK;
-
-    if (!jpeg)
-        return file_no_memory(error, path);
-    /* This also fails for unusual subsampling, which decodes well; the size is what matters. */
-    tjDecompressHeader3(jpeg, file->at, file->len, &width, &height, &sampling, &space);
-    const bool cmyk = space == TJCS_CMYK || space == TJCS_YCCK;
-    bool ok = width > 0 && height > 0;
-    if (ok)
-        err = allocate(image, (uint32_t)height, (uint32_t)width, path, error);
-    if (ok && !err)
-        ok = is_decoded(jpeg, tjDecompress2(jpeg, file->at, file->len, image->pixels, width, 0,
-                                            height, cmyk ? TJPF_CMYK : TJPF_RGBX,
-                                            TJFLAG_ACCURATEDCT | TJFLAG_LIMITSCANS));
-    if (!ok)
-        err = file_fail(error, NN_EFORMAT, path, "invalid JPEG: %s", tjGetErrorStr2(jpeg));
-    tjDestroy(jpeg);
-    if (err)
-        return err;
-    if (cmyk) /* stored inverted, so the fourth byte is the absence of black */
-        blend(image, 0);
-    orient(image, exif_orientation(file));
-    return NN_OK;
-}
-
-int nn_image_open(struct image *out, const char *path, struct nn_error *error)
-{
-    struct image image = {.pixels = NULL};
-    struct file_bytes file;
-    int err = file_load_path(&file, path, error);
-
-    if (err)
-        return err;
-    if (file.at[0] == 0x89)
-        err = decode_png(&image, &file, path, error);
-    else if (file.at[0] == 0xff)
-        err = decode_jpeg(&image, &file, path, error);
-    else
-        err = file_fail(error, NN_EFORMAT, path, "not a PNG or JPEG image");
-    file_unload(&file);
+    const int err = decode(&image, request);
     if (err)
         nn_image_close(&image);
     else

@@ -2,19 +2,37 @@
 #ifndef NN_IMAGE_H
 #define NN_IMAGE_H
 
-/* Decodes and resizes PNG and JPEG files. */
+/* Decodes and resizes PNG, JPEG, WebP, BMP and TIFF images.  Thread-safe. */
 
 #include "nn/data.h"
 
-/* Upright 8-bit RGB.  The strides express a JPEG's EXIF orientation without a copy. */
+/* What a file held before it became 8-bit RGB. */
+struct image_traits {
+    float full_scale;      /* the default white of samples of more than 8 bits; 0: it has none */
+    float low, high;       /* the range of those samples */
+    uint16_t is_cut_out;   /* at least a quarter of it is transparent */
+    uint16_t visible_gray; /* then, the mean of the rest */
+};
+
+/* Upright 8-bit RGB.  The strides express an EXIF orientation without a copy. */
 struct image {
     uint8_t *pixels;
     uint32_t height, width;
     ptrdiff_t origin, down, right; /* in bytes: pixel (y, x) is at origin + y down + x right */
+    struct image_traits traits;
 };
 
-/* Transparent pixels are composited onto white. */
-int nn_image_open(struct image *out, const char *path, struct nn_error *error);
+struct image_request {
+    const char *path; /* for messages */
+    const uint8_t *bytes;
+    size_t len;
+    struct nn_pixels pixels;
+    uint32_t pixels_max; /* at most NN_PIXELS_MAX */
+    struct nn_error *error;
+};
+
+/* The format is detected from the bytes.  Takes the first frame or page of several. */
+int nn_image_decode(struct image *out, const struct image_request *request);
 void nn_image_close(struct image *image);
 
 bool nn_image_has_color(const struct image *image);

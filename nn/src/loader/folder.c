@@ -1,25 +1,25 @@
 /* SPDX-License-Identifier: MIT */
 #include "folder.h"
 
-#include "../data/classes.h"
-#include "../io/image.h"
+#include "split_names.h"
 
 #include <dirent.h>
 #include <errno.h>
-#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
-enum { DEPTH_MAX = 8, PATH_BYTES = 4096, PROBED_IMAGES = 32, CHOSEN_SIDE_MAX = 64 };
+enum { DEPTH_MAX = 8 };
 
-struct listing {
-    const struct load *load;
-    char path[PATH_BYTES]; /* the entry being visited */
-    size_t root_len;       /* of the folder's path with its slash */
-    struct names files;    /* relative to the folder */
+struct walk {
+    struct image_list *list;
+    bool is_labelled, all_formats;
+    char path[IMAGE_PATH_MAX]; /* the entry being visited */
     size_t skipped;
+    size_t withheld;      /* of those, images that all_formats would take */
+    struct names classes; /* the top-level subfolders */
+    struct names nested;  /* those with images in folders of their own */
 };
 
 static bool is_directory(const char *path)
@@ -29,15 +29,9 @@ static bool is_directory(const char *path)
     return stat(path, &info) == 0 && S_ISDIR(info.st_mode);
 }
 
-static bool is_image(const char *path)
-{
-    return file_has_suffix(path, ".png") || file_has_suffix(path, ".jpg") ||
-           file_has_suffix(path, ".jpeg");
-}
-
 bool nn_folder_accepts(const char *path)
 {
-    return is_directory(path) || is_image(path);
+    return is_directory(path) || nn_image_has_suffix(path, true);
 }
 
 static int is_visible(const struct dirent *entry)
@@ -50,193 +44,184 @@ static int compare(const struct dirent **a, const struct dirent **b)
     return strcmp((*a)->d_name, (*b)->d_name);
 }
 
-static int add_file(struct listing *listing)
+static int add_file(struct walk *walk)
 {
-    const char *name = listing->path + listing->root_len;
+    const char *name = walk->path + strlen(walk->list->root), *slash = strchr(name, '/');
+    const bool is_placed = slash || !walk->is_labelled;
+    char label[CELL_TEXT_MAX];
 
-    if (!is_image(name) || (listing->load->source->answers != NN_UNLABELLED && !strchr(name, '/')))
-        listing->skipped++;
-    else if (nn_names_add(&listing->files, name) == NAMES_NONE)
-        return file_fail(listing->load->error, NN_EFORMAT, listing->path, "the name is not UTF-8");
-    return NN_OK;
+    if (!is_placed || !nn_image_has_suffix(name, walk->all_formats)) {
+        walk->skipped++;
+        walk->withheld += is_placed && nn_image_has_suffix(name, true);
+        return NN_OK;
+    }
+    if (!walk->is_labelled)
+        return nn_image_list_add(walk->list, name, NULL, NULL);
+    nn_cell_text((struct cell){.at = name, .len = strcspn(name, "/")}, label);
+    if (slash != strrchr(name, '/'))
+        nn_names_add(&walk->nested, label);
+    return nn_image_list_add(walk->list, name, label, NULL);
 }
 
-static int visit(struct listing *listing, unsigned depth)
+static int visit(struct walk *walk, unsigned depth)
 {
-    struct nn_error *error = listing->load->error;
-    char *path = listing->path;
+    struct nn_error *error = walk->list->load->error;
+    char *path = walk->path;
     const size_t len = strlen(path);
     struct dirent **entries;
     int err = NN_OK;
 
     if (!is_directory(path))
-        return add_file(listing);
+        return add_file(walk);
     if (depth > DEPTH_MAX)
         return file_fail(error, NN_EFORMAT, path,
                          "folders are nested more than %d deep, or a link forms a loop", DEPTH_MAX);
+    if (depth == 1 && walk->is_labelled)
+        nn_names_add(&walk->classes, path + strlen(walk->list->root));
     const int count = scandir(path, &entries, is_visible, compare);
     if (count < 0)
         return file_fail(error, NN_EIO, path, "%s", strerror(errno));
     for (int i = 0; i < count; i++) {
-        if (!err && (size_t)snprintf(path + len, PATH_BYTES - len, "/%s", entries[i]->d_name) >=
-                        PATH_BYTES - len)
+        if (!err && (size_t)snprintf(path + len, IMAGE_PATH_MAX - len, "/%s", entries[i]->d_name) >=
+                        IMAGE_PATH_MAX - len)
             err = file_fail(error, NN_EIO, path, "%s", strerror(ENAMETOOLONG));
         if (!err)
-            err = visit(listing, depth + 1);
+            err = visit(walk, depth + 1);
         free(entries[i]);
     }
     free(entries);
+    path[len] = '\0';
     return err;
 }
 
-static int open_image(struct image *image, struct listing *listing, const char *name)
+/* Two names such as Training and Testing could be classes, if there are further ones and neither
+ * holds folders. */
+static int check_not_splits(const struct walk *walk)
 {
-    snprintf(listing->path + listing->root_len, PATH_BYTES - listing->root_len, "%s", name);
-    return nn_image_open(image, listing->path, listing->load->error);
-}
-
-/* The mean size of some of the images, scaled down to what trains quickly. */
-static int choose_shape(struct nn_shape *shape, struct listing *listing)
-{
-    const size_t total = listing->files.count,
-                 count = total < PROBED_IMAGES ? total : PROBED_IMAGES;
-    double height = 0, width = 0;
-
-    shape->channels = 1;
-    for (size_t i = 0; i < count; i++) {
-        struct image image;
-        const int err =
-            open_image(&image, listing, nn_names_at(&listing->files, i * total / count));
-
-        if (err)
-            return err;
-        height += image.height / (double)count;
-        width += image.width / (double)count;
-        if (nn_image_has_color(&image))
-            shape->channels = 3;
-        nn_image_close(&image);
-    }
-    const double scale = fmin(1, CHOSEN_SIDE_MAX / fmax(height, width));
-    shape->height = (uint32_t)fmax(1, round(height * scale));
-    shape->width = (uint32_t)fmax(1, round(width * scale));
-    return NN_OK;
-}
-
-static size_t add_class(struct names *classes, const char *file)
-{
-    char name[CELL_TEXT_MAX];
-
-    return nn_names_add(classes,
-                        nn_cell_text((struct cell){.at = file, .len = strcspn(file, "/")}, name));
-}
-
-static int take_labels(struct nn_dataset *data, const struct listing *listing)
-{
-    const struct load *load = listing->load;
-    struct class_map map = {.bad = NAMES_NONE};
-    struct names found = {.count = 0};
+    const struct names *labels = &walk->list->labels;
+    struct names named = {.count = 0};
     int err = NN_OK;
 
-    for (size_t i = 0; !err && i < listing->files.count; i++)
-        err = add_class(&found, nn_names_at(&listing->files, i)) == NAMES_NONE
-                  ? load_no_memory(load)
-                  : NN_OK;
-    if (!err && load->fit && found.count < 2)
-        err = nn_load_fail(
-            load, "has images in only one subfolder, '%s'; expected one subfolder per class",
-            nn_names_at(&found, 0));
-    if (!err && load->fit && nn_names_find(&found, "train") != NAMES_NONE &&
-        (nn_names_find(&found, "test") != NAMES_NONE || nn_names_find(&found, "val") != NAMES_NONE))
-        err = nn_load_fail(load, "its subfolders are splits, not classes; use the train subfolder");
-    if (!err)
-        err = nn_classes_map(&map, load, &found);
-    if (map.bad != NAMES_NONE)
-        nn_load_fail(load, "the subfolder '%.60s' %s", nn_names_at(&found, map.bad), map.problem);
-    for (size_t id = 0; !err && id < data->count; id++)
-        dataset_labels(data)[id] =
-            (uint32_t)map.classes[add_class(&found, nn_names_at(&data->files, id))];
-    free(map.classes);
-    nn_names_close(&found);
+    for (size_t i = 0; i < labels->count; i++) {
+        if (nn_split_name(nn_names_at(labels, i)).role != SPLIT_NONE)
+            nn_names_add(&named, nn_names_at(labels, i));
+    }
+    for (size_t i = 0; !err && i < named.count; i++) {
+        const char *first = nn_names_at(&named, i);
+        const struct split_name a = nn_split_name(first);
+        const bool is_suspect = named.count == labels->count ||
+                                nn_names_find_exact(&walk->nested, first) != NAMES_NONE ||
+                                nn_cell_is_in(nn_cell_of(first), "train");
+
+        for (size_t k = 0; is_suspect && !err && k < named.count; k++) {
+            const struct split_name b = nn_split_name(nn_names_at(&named, k));
+
+            if (nn_split_names_pair(&a, &b)) {
+                err = nn_load_fail(walk->list->load,
+                                   "its subfolders are splits, not classes ('%.60s' and '%.60s'); "
+                                   "use the training folder, which needs one subfolder per class, "
+                                   "or a table of image paths",
+                                   first, nn_names_at(&named, k));
+            }
+        }
+    }
+    nn_names_close(&named);
     return err;
 }
 
-/* A limit takes evenly spaced images, because the first ones are all of one class. */
-static int allocate(struct nn_dataset *data, const struct listing *listing, struct nn_shape shape)
+static int check_classes(const struct walk *walk)
 {
-    const struct load *load = listing->load;
-    const uint64_t total = listing->files.count, limit = load->source->limit;
+    const struct load *load = walk->list->load;
+    const struct names *labels = &walk->list->labels;
+    struct names empty = {.count = 0};
+    char shown[NAMES_SHOWN_MAX];
+    int err = load->fit ? check_not_splits(walk) : NN_OK;
 
-    data->count = limit > 0 && limit < total ? limit : total;
-    data->element = NN_U8;
-    data->inputs = (size_t)shape.channels * shape.height * shape.width;
-    data->rank = 3;
-    memcpy(data->shape, (size_t[]){shape.channels, shape.height, shape.width}, 3 * sizeof(size_t));
-    const int err = nn_load_check_size(load, data);
-    if (err)
-        return err;
-    for (size_t id = 0; id < data->count; id++) {
-        if (nn_names_add(&data->files, nn_names_at(&listing->files, id * total / data->count)) !=
-            id)
-            return load_no_memory(load);
+    for (size_t i = 0; i < walk->classes.count; i++) {
+        if (nn_names_find_exact(labels, nn_names_at(&walk->classes, i)) == NAMES_NONE)
+            nn_names_add(&empty, nn_names_at(&walk->classes, i));
     }
-    return dataset_take_memory(data) ? load_no_memory(load) : NN_OK;
-}
-
-static int read_images(struct nn_dataset *data, struct listing *listing)
-{
-    const struct load *load = listing->load;
-    const bool labelled = load->source->answers != NN_UNLABELLED;
-    struct nn_shape shape = load->options->input;
-    int err = NN_OK;
-
-    if (listing->files.count == 0)
-        return nn_load_fail(load, "has no PNG or JPEG files%s",
-                            labelled ? " in subfolders; expected one subfolder per class" : "");
-    if (listing->skipped > 0)
-        nn_note(load->notes, load->path, "skipped %zu file%s; only PNG and JPEG files%s are read",
-                listing->skipped, plural(listing->skipped), labelled ? " in class subfolders" : "");
-    if (shape.channels == 0)
-        err = choose_shape(&shape, listing);
-    else if (shape.channels != 1 && shape.channels != 3) {
-        return nn_load_fail(
-            load,
-            "images need a model.input of [1, height, width] or [3, height, width], "
-            "not [%u, %u, %u]",
-            shape.channels, shape.height, shape.width);
+    nn_note_names(load->notes, load->path, true, "left out subfolders without usable images",
+                  &empty);
+    if (!err && load->fit && labels->count == 1) {
+        err = nn_load_fail(load,
+                           "has images in only one subfolder, '%.60s'%s%s; expected one subfolder "
+                           "per class%s",
+                           nn_names_at(labels, 0), empty.count > 0 ? ", and none usable in " : "",
+                           nn_names_show(&empty, shown),
+                           walk->withheld > 0 ? " (see data.image.all_formats)" : "");
     }
-    if (!err)
-        err = allocate(data, listing, shape);
-    if (!err && labelled)
-        err = take_labels(data, listing);
-    for (size_t id = 0; !err && id < data->count; id++) {
-        struct image image;
-
-        err = open_image(&image, listing, nn_names_at(&data->files, id));
-        if (err)
-            break;
-        if (nn_image_resize(&image, shape, data->values + id * data->inputs))
-            err = load_no_memory(load);
-        nn_image_close(&image);
-    }
+    nn_names_close(&empty);
     return err;
 }
 
-int nn_folder_read(struct nn_dataset *data, const struct load *load)
+static int report(const struct walk *walk)
 {
-    struct listing listing = {.load = load};
+    const struct load *load = walk->list->load;
+    const size_t others = walk->skipped - walk->withheld;
+
+    if (walk->list->files.count + walk->list->rejected == 0) {
+        return nn_load_fail(load, "has no PNG, JPEG, WebP, BMP or TIFF files%s",
+                            walk->is_labelled ? " in subfolders; expected one subfolder per class, "
+                                                "or a table of image paths and labels"
+                                              : "");
+    }
+    if (others > 0) {
+        nn_note(load->notes, load->path,
+                "skipped %zu file%s; only PNG, JPEG, WebP, BMP and TIFF files%s are read", others,
+                plural(others), walk->is_labelled ? " in class subfolders" : "");
+    }
+    if (walk->withheld > 0) {
+        nn_note_warning(load->notes, load->path,
+                        "skipped %zu image%s not named .png, .jpg or .jpeg; to read all, use --set "
+                        "data.image.all_formats=true",
+                        walk->withheld, plural(walk->withheld));
+    }
+    return walk->is_labelled ? check_classes(walk) : NN_OK;
+}
+
+int nn_folder_list(struct image_list *list)
+{
+    const struct load *load = list->load;
     const char *slash = strrchr(load->path, '/');
+    struct walk walk = {.list = list, .is_labelled = load->source->answers != NN_UNLABELLED};
 
     if (load->source->answers == NN_TARGETS)
         return nn_load_fail(load, "an image folder has labels, not targets");
-    if (snprintf(listing.path, NN_PATH_MAX, "%s", load->path) >= NN_PATH_MAX)
+    if (snprintf(walk.path, NN_PATH_MAX, "%s", load->path) >= NN_PATH_MAX)
         return nn_load_fail(load, "%s", strerror(ENAMETOOLONG));
     if (is_directory(load->path))
-        listing.root_len = strlen(load->path) + 1;
+        snprintf(list->root, sizeof list->root, "%s/", load->path);
     else if (slash)
-        listing.root_len = (size_t)(slash + 1 - load->path);
-    int err = visit(&listing, 0);
+        snprintf(list->root, sizeof list->root, "%.*s", (int)(slash + 1 - load->path), load->path);
+    /* Version 0.2 trained on PNG and JPEG files alone, and its configurations keep their samples.
+     */
+    walk.all_formats = load->options->images.all_formats || !walk.is_labelled;
+    int err = visit(&walk, 0);
+    if (!err && walk.withheld > 0 && list->files.count + list->rejected == 0) {
+        walk.all_formats = true;
+        walk.skipped = walk.withheld = 0;
+        err = visit(&walk, 0);
+    }
     if (!err)
-        err = read_images(data, &listing);
-    nn_names_close(&listing.files);
+        err = report(&walk);
+    nn_names_close(&walk.classes);
+    nn_names_close(&walk.nested);
     return err;
+}
+
+void nn_folder_subfolders(struct names *out, const char *path)
+{
+    char below[IMAGE_PATH_MAX];
+    struct dirent **entries = NULL;
+    const int count = scandir(path, &entries, is_visible, compare);
+
+    for (int i = 0; i < count; i++) {
+        if ((size_t)snprintf(below, sizeof below, "%s/%s", path, entries[i]->d_name) <
+                sizeof below &&
+            is_directory(below))
+            nn_names_add(out, entries[i]->d_name);
+        free(entries[i]);
+    }
+    free(entries);
 }

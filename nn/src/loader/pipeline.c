@@ -5,6 +5,7 @@
 #include "../table/encode.h"
 #include "channels.h"
 #include "folder.h"
+#include "images.h"
 #include "scaling.h"
 #include "source.h"
 #include "split.h"
@@ -80,7 +81,7 @@ static int read_source(struct nn_dataset *data, const struct load *load)
     case NN_FOLDER:
         break;
     }
-    return nn_folder_read(data, load);
+    return nn_images_read(data, load);
 }
 
 /* A class of one sample is usually a typing error, or a header that was read as data. */
@@ -226,7 +227,7 @@ int nn_data_parse(struct nn_data *out, const struct nn_schema *schema,
     const struct nn_source source = {.format = contents->format, .path = contents->name};
     struct load load = nn_load_plain(&source, options, error);
 
-    assert(contents->format != NN_FOLDER && contents->len > 0);
+    assert(contents->len > 0);
     load.contents = contents;
     load.notes = notes;
     if (schema)

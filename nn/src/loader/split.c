@@ -2,6 +2,7 @@
 #include "split.h"
 
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -69,6 +70,34 @@ static int move(struct nn_dataset *data, struct nn_dataset *held_out, const bool
     return NN_OK;
 }
 
+/* The score says nothing about these.  Classes without names are their numbers. */
+static void note_unscored(const struct load *load, const struct nn_dataset *data,
+                          const struct nn_dataset *held_out)
+{
+    const struct names *classes = &load->schema->classes;
+    const size_t count = classes->count > 0 ? classes->count : load->options->outputs + (size_t)2;
+    bool *is_unscored = data->targets == 0 ? calloc(count, sizeof *is_unscored) : NULL;
+    struct names unscored = {.count = 0};
+    char number[24];
+
+    for (uint64_t id = 0; is_unscored && id < data->count + held_out->count; id++) {
+        const bool is_held = id >= data->count;
+        const size_t idx = is_held ? class_of(held_out, id - data->count) : class_of(data, id);
+
+        if (idx < count)
+            is_unscored[idx] = !is_held;
+    }
+    for (size_t i = 0; is_unscored && i < count; i++) {
+        snprintf(number, sizeof number, "%zu", i);
+        if (is_unscored[i])
+            nn_names_add(&unscored, classes->count > 0 ? nn_names_at(classes, i) : number);
+    }
+    nn_note_names(load->notes, load->path, false, "classes too small to have a held-out sample",
+                  &unscored);
+    nn_names_close(&unscored);
+    free(is_unscored);
+}
+
 int nn_split_samples(const struct load *load, struct nn_dataset *data, struct nn_dataset *held_out)
 {
     const struct nn_split split = load->options->split;
@@ -86,5 +115,6 @@ int nn_split_samples(const struct load *load, struct nn_dataset *data, struct nn
             data->count, split.fraction);
     nn_note(load->notes, load->path, "%" PRIu64 " samples for training, %" PRIu64 " held out",
             data->count, held_out->count);
+    note_unscored(load, data, held_out);
     return NN_OK;
 }

@@ -68,7 +68,7 @@ void nn_frame_close(struct frame *frame)
     file_unload(&frame->text);
 }
 
-static bool next_row(const struct frame *frame, struct csv *csv, struct record *record)
+bool nn_frame_next(const struct frame *frame, struct csv *csv, struct record *record)
 {
     while (nn_csv_next(csv, record)) {
         if (*record->start != '#' || record->count >= frame->width)
@@ -202,7 +202,7 @@ static bool is_totals_row(const struct frame *frame, struct pass *pass, const st
         !nn_cell_is_in(first, "total\ntotals\ntotal:\ngrand total\nsum") || pass->totals++ > 0 ||
         frame->rows == 0)
         return false;
-    const bool last = !next_row(frame, &rest, &next) && !next.fault;
+    const bool last = !nn_frame_next(frame, &rest, &next) && !next.fault;
     nn_record_close(&next);
     return last && frame->load->source->answers != NN_UNLABELLED;
 }
@@ -223,7 +223,8 @@ static int run_pass(struct frame *frame, struct pass *pass)
         *column = (struct frame_column){
             .type = column->type, .is_answer = column->is_answer, .detected = column->detected};
     }
-    while (!err && (limit == 0 || frame->rows < limit) && next_row(frame, &pass->csv, &record)) {
+    while (!err && (limit == 0 || frame->rows < limit) &&
+           nn_frame_next(frame, &pass->csv, &record)) {
         const size_t done = (size_t)(pass->csv.at - (const char *)frame->text.at);
 
         if (is_totals_row(frame, pass, &record)) {
@@ -357,7 +358,7 @@ int nn_frame_fail(const struct frame *frame, size_t row, size_t column, const ch
     bool found = true;
 
     for (size_t i = 0; found && i <= row; i++)
-        found = next_row(frame, &csv, &record);
+        found = nn_frame_next(frame, &csv, &record);
     if (found && column < record.count) {
         const struct cell cell = record.cells[column];
 

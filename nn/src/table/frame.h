@@ -46,6 +46,9 @@ struct frame {
 int nn_frame_open(struct frame *frame, const struct load *load);
 void nn_frame_close(struct frame *frame);
 
+/* Reads the next row from a copy of `body`.  false: the end, or record->fault. */
+bool nn_frame_next(const struct frame *frame, struct csv *csv, struct record *record);
+
 /* Parses the rows according to the types of the columns.  Invalid cells are only counted. */
 int nn_frame_parse(struct frame *frame);
 

@@ -68,6 +68,16 @@ size_t nn_names_add(struct names *names, const char *name)
     return names->count++;
 }
 
+bool nn_names_append(struct names *names, const char *name)
+{
+    if (!names->list)
+        names->list = json_array();
+    if (json_array_append_new(names->list, json_string(name)))
+        return false;
+    names->count++;
+    return true;
+}
+
 const char *nn_names_at(const struct names *names, size_t idx)
 {
     return json_string_value(json_array_get(names->list, idx));

@@ -21,6 +21,9 @@ void nn_names_close(struct names *names);
 /* The index of the name, which is appended if new.  NAMES_NONE: not UTF-8, or out of memory. */
 size_t nn_names_add(struct names *names, const char *name);
 
+/* For a plain list, which may repeat a name and is never searched.  false: as NAMES_NONE above. */
+bool nn_names_append(struct names *names, const char *name);
+
 /* NULL beyond the last. */
 const char *nn_names_at(const struct names *names, size_t idx);
 

@@ -57,3 +57,21 @@ void nn_note_warning(struct nn_notes *notes, const char *path, const char *forma
     add(notes, "warning: ", path, format, args);
     va_end(args);
 }
+
+void nn_note_names(struct nn_notes *notes, const char *path, bool is_warning, const char *text,
+                   const struct names *names)
+{
+    enum { LINES_MAX = 6, LINE_FULL = 200 };
+    char list[LINE_FULL + 128];
+
+    for (size_t line = 1, i = 0; line <= LINES_MAX && i < names->count; line++) {
+        int len = 0;
+
+        while (i < names->count && len < LINE_FULL)
+            len += snprintf(list + len, sizeof list - (size_t)len, "%s%.80s", len > 0 ? ", " : "",
+                            nn_names_at(names, i++));
+        if (line == LINES_MAX && i < names->count)
+            snprintf(list + len, sizeof list - (size_t)len, " and %zu more", names->count - i);
+        (is_warning ? nn_note_warning : nn_note)(notes, path, "%s: %s", text, list);
+    }
+}

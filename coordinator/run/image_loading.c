@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/run/image_loading.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/run/progress.h>
+#include <train/loading.h>
+
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+enum {
+    CACHE_MIB = 4096,
+    CACHE_MIB_DIGITS = 9,
+    TERMINAL_PAUSE_MS = 100,
+    FIRST_LINE_MS = 1000,
+    LINE_PAUSE_MS = 5000
+};
+
+static struct {
+    struct progress output;
+    char cache[PATH_MAX]; /* "": none */
+    uint64_t cache_bytes_max;
+} process;
+
+static _Thread_local uint64_t next_line_ms;
+
+static const char *variable(const char *name)
+{
+    const char *value = getenv(name);
+
+    return value && value[0] ? value : NULL;
+}
+
+int image_loading_init(bool json, char why[CONFIG_WHY_MAX])
+{
+    const char *own = variable("GRADWIRE_CACHE"), *mib = variable("GRADWIRE_CACHE_MIB");
+    const char *shared = variable("XDG_CACHE_HOME"), *home = variable("HOME");
+
+    progress_init(&process.output, json, 0, 0);
+    if (mib && (strspn(mib, "0123456789") != strlen(mib) || strlen(mib) > CACHE_MIB_DIGITS)) {
+        text_format(why, CONFIG_WHY_MAX,
+                    "GRADWIRE_CACHE_MIB is '%.40s' (allowed: an integer from 0 to 999999999)", mib);
+        return -1;
+    }
+    process.cache_bytes_max = (uint64_t)(mib ? strtoull(mib, NULL, 10) : CACHE_MIB) << 20;
+    if (process.cache_bytes_max == 0 || (own && strcmp(own, "off") == 0))
+        return 0;
+    if (own)
+        snprintf(process.cache, sizeof process.cache, "%s/images", own);
+    else if (shared && shared[0] == '/')
+        snprintf(process.cache, sizeof process.cache, "%s/gradwire/images", shared);
+    else if (home)
+        snprintf(process.cache, sizeof process.cache, "%s/.cache/gradwire/images", home);
+    return 0;
+}
+
+static void say(const char *text)
+{
+    struct progress output = process.output;
+
+    if (output.tty)
+        fputs("\r\033[K", stderr);
+    progress_say(&output, text);
+}
+
+static void on_bad(const char *problem, void *arg)
+{
+    char text[sizeof(struct nn_error)];
+
+    (void)arg;
+    text_format(text, sizeof text, "warning: %s", problem);
+    say(text);
+}
+
+/* A terminal gets one line that updates and then vanishes; a pipe gets lines if it takes long. */
+static void on_progress(uint64_t done, uint64_t total, void *arg)
+{
+    const bool tty = process.output.tty;
+    struct timespec now;
+    char text[96];
+
+    (void)arg;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    const uint64_t now_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    if (done == 0)
+        next_line_ms = tty ? now_ms : now_ms + FIRST_LINE_MS;
+    if (done == total && tty)
+        fputs("\r\033[K", stderr);
+    if (done == total || now_ms < next_line_ms)
+        return;
+    next_line_ms = now_ms + (tty ? TERMINAL_PAUSE_MS : LINE_PAUSE_MS);
+    text_format(text, sizeof text, "loading images: %" PRIu64 " of %" PRIu64, done, total);
+    if (tty)
+        fprintf(stderr, "\r%s\033[K", text);
+    else
+        say(text);
+}
+
+struct nn_image_options image_loading_options(const struct config_image *config)
+{
+    struct nn_image_options options = loading_images(config);
+
+    options.cache = process.cache;
+    options.cache_bytes_max = process.cache_bytes_max;
+    options.on_bad = on_bad;
+    options.on_progress = on_progress;
+    return options;
+}

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_IMAGE_DECODER_H
+#define NN_IMAGE_DECODER_H
+
+/* The decoders of the image formats, and the steps that they share. */
+
+#include "file.h"
+#include "image.h"
+
+enum { IMAGE_PIXEL = 4 /* bytes: red, green, blue and alpha */, IMAGE_COLORS = 3 };
+
+/* Each fills a zeroed image, which the caller closes even after a failure. */
+int nn_png_decode(struct image *image, const struct image_request *request);
+int nn_jpeg_decode(struct image *image, const struct image_request *request);
+int nn_webp_decode(struct image *image, const struct image_request *request);
+int nn_bmp_decode(struct image *image, const struct image_request *request);
+int nn_tiff_decode(struct image *image, const struct image_request *request);
+
+/* Checks the size against the request's limit, and takes zeroed pixels in rows from the top. */
+int nn_image_allocate(struct image *image, const struct image_request *request, uint32_t height,
+                      uint32_t width);
+
+/* Reduces samples of more than 8 bits, and records their range. */
+struct image_levels {
+    double black, gain;
+    double low, high;
+};
+
+struct image_levels nn_image_levels(const struct image_request *request, double full_scale);
+struct image_traits nn_image_levels_traits(const struct image_levels *levels, double full_scale);
+uint8_t nn_image_level(struct image_levels *levels, double sample);
+
+/* Composites the pixels onto the request's background. */
+void nn_image_flatten(struct image *image, const struct image_request *request);
+
+/* For pixels that hold cyan, magenta, yellow and black, each subtracted from 255. */
+void nn_image_from_cmyk(struct image *image);
+
+/* Turns it upright.  `orientation` is the EXIF and TIFF tag; `exif` a JPEG file or its APP1 data.
+ */
+void nn_image_orient(struct image *image, unsigned orientation);
+unsigned nn_image_exif_orientation(const uint8_t *exif, size_t len);
+
+#endif

@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: MIT */
+/* libjpeg reports lost pixels as warnings.  TurboJPEG's interface shows only the first warning, so
+ * a harmless one would hide that the file is cut. */
+#include "image_decoder.h"
+
+#include <setjmp.h>
+#include <stdio.h>
+
+#include <jpeglib.h>
+
+#include <jerror.h>
+
+enum { SCANS_MAX = 500 }; /* each scan of a progressive file is a pass over the whole image */
+
+struct reader {
+    const struct image_request *request;
+    struct jpeg_decompress_struct jpeg;
+    struct jpeg_error_mgr errors;
+    struct jpeg_progress_mgr progress;
+    jmp_buf failed;
+};
+
+static _Noreturn void fail(struct reader *reader, const char *text)
+{
+    file_fail(reader->request->error, NN_EFORMAT, reader->request->path, "invalid JPEG: %s", text);
+    longjmp(reader->failed, 1);
+}
+
+static void on_error(j_common_ptr jpeg)
+{
+    char text[JMSG_LENGTH_MAX];
+
+    jpeg->err->format_message(jpeg, text);
+    fail(jpeg->client_data, text);
+}
+
+/* Cameras often write stray bytes or markers, which lose no pixels. */
+static void on_message(j_common_ptr jpeg, int level)
+{
+    const int code = jpeg->err->msg_code;
+
+    if (level < 0 && code != JWRN_EXTRANEOUS_DATA && code != JWRN_JFIF_MAJOR &&
+        code != JWRN_NOT_SEQUENTIAL && code != JWRN_ADOBE_XFORM)
+        on_error(jpeg);
+}
+
+static void on_progress(j_common_ptr jpeg)
+{
+    struct reader *reader = jpeg->client_data;
+
+    if (reader->jpeg.input_scan_number > SCANS_MAX)
+        fail(reader, "more than 500 scans");
+}
+
+/* May jump out of libjpeg to read_guarded. */
+static int read_pixels(struct image *image, struct reader *reader)
+{
+    const struct image_request *request = reader->request;
+    struct jpeg_decompress_struct *jpeg = &reader->jpeg;
+
+    jpeg_create_decompress(jpeg);
+    jpeg->progress = &reader->progress;
+    jpeg_mem_src(jpeg, request->bytes, request->len);
+    jpeg_read_header(jpeg, TRUE);
+    const int err = nn_image_allocate(image, request, jpeg->image_height, jpeg->image_width);
+    if (err)
+        return err;
+    const bool cmyk = jpeg->out_color_space == JCS_CMYK; /* stored inverted */
+    if (!cmyk)
+        jpeg->out_color_space = JCS_EXT_RGBX;
+    jpeg_start_decompress(jpeg);
+    while (jpeg->output_scanline < image->height) {
+        uint8_t *row = image->pixels + (ptrdiff_t)jpeg->output_scanline * image->down;
+
+        jpeg_read_scanlines(jpeg, &row, 1);
+    }
+    jpeg_finish_decompress(jpeg);
+    if (cmyk)
+        nn_image_from_cmyk(image);
+    nn_image_orient(image, nn_image_exif_orientation(request->bytes, request->len));
+    return NN_OK;
+}
+
+static int read_guarded(struct image *image, struct reader *reader)
+{
+    if (setjmp(reader->failed))
+        return NN_EFORMAT;
+    return read_pixels(image, reader);
+}
+
+int nn_jpeg_decode(struct image *image, const struct image_request *request)
+{
+    struct reader reader = {.request = request, .progress = {.progress_monitor = on_progress}};
+
+    reader.jpeg.err = jpeg_std_error(&reader.errors);
+    reader.jpeg.client_data = &reader;
+    reader.errors.error_exit = on_error;
+    reader.errors.emit_message = on_message;
+    const int err = read_guarded(image, &reader);
+    jpeg_destroy_decompress(&reader.jpeg);
+    return err;
+}
