@@ -1,11 +1,8 @@
 # SPDX-License-Identifier: MIT
 """A directory with the newest checkpoint of one run. Members may share it."""
 import contextlib
-import itertools
 import os
 import re
-import secrets
-import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -13,36 +10,22 @@ from typing import Any
 import torch
 
 from ...errors import InputError, MismatchError
-from ._console import log
-from ._hashing import checksum
+from .._checkpointing import Timer, replacing
+from .._console import log
+from .._settings import first_difference
 from ._state import StateDict, deserialize
 
 _FORMAT = 1
 _COST_RATIO = 100  # of the time between checkpoints to the time that one takes
 _FINAL = "final.pt"
 _STEP = re.compile(r"step-(\d+)\.pt(\.\w+\.partial)?")
-_blocks = itertools.count()
-
-
-def script_name() -> str:
-    return re.sub(r"[^\w.-]", "", Path(sys.argv[0]).stem).lstrip(".-") or "python"
-
-
-def default_directory(description: str) -> Path:
-    """Only the same block of the same script, with the same arguments and settings, finds it again."""
-    source = b""
-    with contextlib.suppress(AttributeError, OSError, TypeError):
-        source = Path(sys.modules["__main__"].__file__).read_bytes()  # type: ignore[arg-type]
-    # Without a file nothing tells one interactive session from another.
-    identity = checksum([source or secrets.token_bytes(), sys.argv[1:], next(_blocks), description])
-    return Path("runs", f"{script_name()}-{identity:08x}")
 
 
 class Checkpoints:
     def __init__(self, directory: Path, description: str, every: float) -> None:
         self.directory = directory.absolute()
         self._description, self._every = description, every
-        self._due = time.monotonic() + every
+        self.timer = Timer(every, _COST_RATIO)
         self._resumed: Path | None = None
         self._passes: list[dict[str, int]] = []  # the arguments of each call of batches() so far
         self._resumed_passes = 0
@@ -73,10 +56,8 @@ class Checkpoints:
                 continue  # another member has just replaced it
             if state.get("format") != _FORMAT:
                 raise InputError(f"{self._resumed} is not an Elastic checkpoint of format {_FORMAT}")
-            for saved, own in itertools.zip_longest(state["description"].split("\n"), self._description.split("\n"),
-                                                    fillvalue=""):
-                if saved != own:
-                    raise self._mismatch(saved, own)
+            if difference := first_difference(state["description"], self._description):
+                raise self._mismatch(*difference)
             self._passes, self._resumed_passes = state["passes"], len(state["passes"])
             log(f"resuming from {self._resumed}; delete it to start again")
             return state
@@ -93,36 +74,17 @@ class Checkpoints:
             if saved != settings[key]:
                 raise self._mismatch(f"{key}: {saved}", f"{key}: {settings[key]}")
 
-    def is_due(self) -> bool:
-        return time.monotonic() >= self._due
-
     def is_needed(self, step: int) -> bool:
         return step > max((saved for saved, _ in self._complete()), default=0)
 
-    def postpone(self, seconds_taken: float) -> None:
-        self._due = time.monotonic() + max(self._every, _COST_RATIO * seconds_taken)
-
     def _write(self, name: str, state: dict[str, Any]) -> Path | None:
         path = self.directory / name
-        partial = path.with_name(f"{name}.{secrets.token_hex(4)}.partial")
         try:
-            self.directory.mkdir(parents=True, exist_ok=True)
-            with partial.open("wb") as file:
+            with replacing(path) as file:
                 torch.save({**state, "format": _FORMAT, "description": self._description, "passes": self._passes}, file)
-                file.flush()
-                os.fsync(file.fileno())
-            partial.replace(path)
-            directory = os.open(self.directory, os.O_RDONLY)
-            try:
-                os.fsync(directory)
-            finally:
-                os.close(directory)
         except (OSError, RuntimeError) as error:  # torch.save reports a full disk as the latter
             log(f"cannot write {path}: {error.__context__ if isinstance(error.__context__, OSError) else error}")
             return None
-        finally:
-            with contextlib.suppress(OSError):
-                partial.unlink()
         return path
 
     def _remove_before(self, step: float) -> None:

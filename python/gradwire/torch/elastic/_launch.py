@@ -12,8 +12,8 @@ from ..._coordinator import call
 from ..._native import program
 from ..._waiting import slices
 from ...errors import Error
-from ._checkpoints import script_name
-from ._console import log
+from .._checkpointing import script_name
+from .._console import log
 
 _WAIT_S = 300  # for the other ranks, as in `launch`
 _LEAVE_S, _POLL_S = 3, 0.1

@@ -10,7 +10,7 @@ from typing import Any
 from ..._binding import api, check
 from ..._native import library
 from ...errors import NumericError
-from ._signals import Stopped
+from .._signals import Stopped
 
 MODES = ("auto", "sync", "local")
 ROLES = ("waiting", "active", "catching up", "standby")

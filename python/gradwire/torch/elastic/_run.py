@@ -2,7 +2,6 @@
 """The user's interface, and the loop that carries out the library's tasks."""
 import contextlib
 import math
-import operator
 import os
 import socket
 import time
@@ -18,30 +17,23 @@ from torch.optim.lr_scheduler import LRScheduler
 
 from ..._keys import KeyFile, key_path
 from ...errors import Error, InputError, MismatchError, NumericError
-from ._checkpoints import Checkpoints, default_directory
-from ._console import Progress, log
+from .._checkpointing import check_interval, default_directory
+from .._console import Position, Progress, log
+from .._hashing import checksum
+from .._randomness import Generators, micro_batch_seed
+from .._samples import Collate, Samples
+from .._settings import integer
+from .._signals import Signals, Stopped
+from .._update import Update
+from ._checkpoints import Checkpoints
 from ._description import describe
 from ._gradients import Gradients
-from ._hashing import checksum
 from ._launch import Placement
 from ._member import MODES, ROLES, Kind, Member, Options, Pass, Status, Task
-from ._randomness import Generators
-from ._samples import Collate, Samples
-from ._signals import Signals, Stopped
 from ._state import State, StateDict, deserialize, serialize
-from ._update import Update
 from ._weights import Weights
 
-_SEED_SPREAD = 0x9E3779B97F4A7C15  # odd, so that different seeds stay different
 _NOT_FINITE = "NaN or infinity; lower the learning rate, or check the data and hardware"
-
-
-def _integer(name: str, value: int, least: int = 1) -> int:
-    """ctypes would truncate silently."""
-    with contextlib.suppress(TypeError):
-        if least <= operator.index(value) < 2**32:
-            return operator.index(value)
-    raise InputError(f"{name} is {value!r}; expected an integer from {least} to {2**32 - 1}")
 
 
 def _encoded(text: str | None) -> bytes | None:
@@ -66,14 +58,12 @@ class Elastic:
             raise InputError(f"mode is {mode!r}; expected one of {', '.join(MODES)}")
         if own_data and mode == "sync":
             raise InputError("own_data needs mode local or auto, not sync")
-        if not checkpoint_every >= 0:
-            raise InputError(f"checkpoint_every is {checkpoint_every}; expected seconds, at least 0")
-        self._model, self._seed, self._own_data = model, _integer("seed", seed, 0), own_data
+        self._model, self._seed, self._own_data = model, integer("seed", seed, 0), own_data
         self._update = Update(optimizer, scheduler, scaler, clip)
         self._options = Options(mode=MODES.index("local" if own_data else mode), codec=_encoded(codec),
                                 key_file=key_path(key_file), impair=_encoded(impair))
         self._join, self._name = join, name
-        self._checkpoint, self._checkpoint_every = checkpoint, checkpoint_every
+        self._checkpoint, self._checkpoint_every = checkpoint, check_interval(checkpoint_every)
         self._checkpoints: Checkpoints | None = None
         self._progress, self._signals = Progress(progress), Signals()
         self._member: Member | None = None
@@ -91,6 +81,16 @@ class Elastic:
         if self._member:
             self._last_status = self._member.status()
         return self._last_status
+
+    def _position(self) -> Position:
+        status, note = self._status(), ""
+        if ROLES[status.role] == "waiting":
+            note = "waiting for the coordinator or the other members"
+        elif ROLES[status.role] != "active":
+            note = ROLES[status.role]
+        elif status.view:
+            note = f"{status.members} active, mode {MODES[status.mode]}"
+        return Position(status.steps, status.steps_total, status.samples, status.loss, note)
 
     @property
     def steps(self) -> int:
@@ -198,7 +198,7 @@ class Elastic:
         self._end_loop()
         self._joined().finish()
         self._advance()
-        self._progress.show(self._status())
+        self._progress.show(self._position())
         if not self._weights.are_finite():
             raise NumericError(f"the weights have {_NOT_FINITE}")
         if self._checkpoints:
@@ -231,11 +231,11 @@ class Elastic:
         return None
 
     def _checkpoint_if_due(self) -> None:
-        if self._checkpoints and self._checkpoints.is_due():
+        if self._checkpoints and self._checkpoints.timer.is_due():
             start = time.monotonic()
             if state := self._capture_new():
                 self._checkpoints.save(state)
-            self._checkpoints.postpone(time.monotonic() - start)
+            self._checkpoints.timer.postpone(time.monotonic() - start)
 
     # ---------- the library's tasks ----------
 
@@ -267,7 +267,7 @@ class Elastic:
                 member.give_state(serialize(self._state.capture(parameters=not task.vector)))
             case Kind.LOAD:
                 self._state.restore(deserialize(member.take_state()))
-                self._progress.restart(self._status())
+                self._progress.restart(self._position())
                 log(f"took the group's state at step {self.steps}")
             case Kind.NONE:
                 self._placement.report_failure()
@@ -288,7 +288,7 @@ class Elastic:
                     self._carry_out(member)
                 self._is_torn = False
                 if self._progress.is_due():
-                    self._progress.show(self._status())
+                    self._progress.show(self._position())
                 if is_over:
                     break
                 self._signals.check()
@@ -304,9 +304,9 @@ class Elastic:
         `batch` counts the samples of a step over all members. `data_id` replaces the hash of the data set's contents.
         """
         member = self._joined()
-        batch = _integer("batch", batch)
-        settings = {"batch": batch, "epochs": _integer("epochs", epochs),
-                    "micro_batch": batch if micro_batch is None else _integer("micro_batch", micro_batch)}
+        batch = integer("batch", batch)
+        settings = {"batch": batch, "epochs": integer("epochs", epochs),
+                    "micro_batch": batch if micro_batch is None else integer("micro_batch", micro_batch)}
         self._end_loop()
         samples = Samples(dataset, collate_fn, [self._seed, self._passes] if shuffle else None)
         try:
@@ -324,12 +324,12 @@ class Elastic:
     def _micro_batches(self, task: Task, samples: Samples, loop: object) -> Iterator[Any]:
         self._check_current(loop)
         self._advance_in_pass()
-        self._progress.restart(self._status())
+        self._progress.restart(self._position())
         try:
             while task.kind == Kind.COMPUTE:
                 with self._signals:
                     self._gradients.start(task.vector, task.leaf)
-                self._generators.seed((task.seed + self._seed * _SEED_SPREAD) % 2**64)
+                self._generators.seed(micro_batch_seed(task.seed, self._seed))
                 self._started = time.perf_counter()
                 yield samples.fetch(task.samples[:task.samples_count])
                 self._check_current(loop)

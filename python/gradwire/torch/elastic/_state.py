@@ -11,11 +11,11 @@ import torch
 from torch import Tensor, nn
 
 from ...errors import InputError
-from ._update import Update
+from .._settings import IMPLEMENTATION
+from .._update import Update
 from ._weights import Weights
 
 StateDict = dict[str, Any]
-IMPLEMENTATION = ("foreach", "fused", "capturable", "differentiable")  # settings that may differ by member
 
 
 def _plain(value: Any) -> Any:

@@ -5,8 +5,8 @@ from torch import Tensor, nn
 from torch.optim import Optimizer
 
 from ...errors import InputError
+from .._hashing import checksum
 from ._buffers import find_buffers
-from ._hashing import checksum
 from ._layout import Layout, as_real, copy_all
 
 

@@ -47,6 +47,9 @@ class Signals:
         if self._depth == 0 or is_repeated:
             self.check()
 
+    def is_pending(self) -> bool:
+        return self._pending is not None
+
     def check(self) -> None:
         pending, self._pending = self._pending, None
         if pending:

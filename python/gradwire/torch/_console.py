@@ -5,8 +5,7 @@ import datetime
 import math
 import sys
 import time
-
-from ._member import MODES, ROLES, Status
+from typing import NamedTuple
 
 _FIRST_S, _EVERY_S = 2, 10
 
@@ -17,20 +16,28 @@ def log(line: str) -> None:
         print(f"gradwire: {line}\n", end="", file=sys.stderr, flush=True)
 
 
+class Position(NamedTuple):
+    steps: int
+    steps_total: int  # 0 if unknown
+    samples: int
+    loss: float
+    note: str = ""
+
+
 class Progress:
     def __init__(self, is_shown: bool) -> None:
         self._is_shown = is_shown
-        self._last: tuple[float, Status] | None = None
+        self._last: tuple[float, Position] | None = None
         self._due = time.monotonic() + _FIRST_S
 
     def is_due(self) -> bool:
         return self._is_shown and time.monotonic() >= self._due
 
-    def restart(self, status: Status) -> None:
+    def restart(self, status: Position) -> None:
         """Measures the speed from here."""
         self._last = time.monotonic(), status
 
-    def show(self, status: Status) -> None:
+    def show(self, status: Position) -> None:
         if not self._is_shown:
             return
         now = time.monotonic()
@@ -43,11 +50,7 @@ class Progress:
             if status.steps_total > status.steps:
                 left = (status.steps_total - status.steps) * seconds / (status.steps - before.steps)
                 parts.append(f"{datetime.timedelta(seconds=round(left))} left")
-        if ROLES[status.role] == "waiting":
-            parts.append("waiting for the coordinator or the other members")
-        elif ROLES[status.role] != "active":
-            parts.append(ROLES[status.role])
-        elif status.view:
-            parts.append(f"{status.members} active, mode {MODES[status.mode]}")
+        if status.note:
+            parts.append(status.note)
         log(", ".join(parts))
         self._last, self._due = (now, status), now + _EVERY_S

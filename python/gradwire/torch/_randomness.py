@@ -7,6 +7,24 @@ from typing import Any
 import numpy as np
 import torch
 
+_SEED_SPREAD = 0x9E3779B97F4A7C15  # odd, so that different seeds stay different
+
+
+def _mix(state: int, value: int) -> int:
+    x = (state * _SEED_SPREAD + value + 1) % 2**64
+    x = (x ^ x >> 30) * 0xBF58476D1CE4E5B9 % 2**64
+    x = (x ^ x >> 27) * 0x94D049BB133111EB % 2**64
+    return x ^ x >> 31
+
+
+def task_seed(first_sample: int) -> int:
+    """What libgradwire gives an elastic member for the micro-batch that starts there, in the first pass."""
+    return _mix(_mix(0, first_sample), 0)
+
+
+def micro_batch_seed(of_task: int, of_run: int) -> int:
+    return (of_task + of_run * _SEED_SPREAD) % 2**64
+
 
 class Generators:
     def __init__(self, devices: Iterable[torch.device]) -> None:
