@@ -5,7 +5,7 @@ include(CMakePackageConfigHelpers)
 
 # Tests link these objects to run a member in virtual time.
 add_library(gradwire_objects OBJECT src/address.c src/api.c src/bootstrap.c src/call.c src/error.c
-  src/group.c src/links.c src/mailbox.c src/member.c src/mux.c src/port.c
+  src/compression.c src/group.c src/links.c src/mailbox.c src/member.c src/mux.c src/port.c
   src/request.c src/sequencer.c src/subgroup.c
   src/receipts.c src/timeouts.c
   src/matrix/service_api.c src/matrix/service_buffers.c src/matrix/service_link.c)

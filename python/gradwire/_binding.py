@@ -48,6 +48,9 @@ def api() -> ctypes.CDLL:
         "connect": (c_int, c_void_p, POINTER(c_char_p), result),
         "abort": (None, c_void_p),
         "close": (None, c_void_p),
+        "encoded_len": (c_int, c_char_p, c_size_t, POINTER(c_size_t)),
+        "encode": (c_int, c_char_p, c_void_p, c_size_t, c_void_p),
+        "decode": (c_int, c_char_p, c_void_p, c_size_t, c_void_p, c_size_t),
     }
     signatures.update(dict.fromkeys(_OPERATIONS.split(), (c_int, c_void_p, POINTER(Args), result)))
     for name, signature in signatures.items():

@@ -215,6 +215,17 @@ GRADWIRE_API gradwire_operation gradwire_barrier;        /* args may be NULL */
 GRADWIRE_API gradwire_operation gradwire_send;    /* `in` */
 GRADWIRE_API gradwire_operation gradwire_receive; /* `out`; peer may be GRADWIRE_ANY_SOURCE */
 
+/* ---------- compression ---------- */
+
+/* For data that you send yourself.  `codec` is "f32", "bf16", "f16" or "int8".  The bytes have no
+ * header, need no alignment and are the same on every CPU.  Buffers must not overlap. */
+GRADWIRE_API int gradwire_encoded_len(const char *codec, size_t count, size_t *len);
+GRADWIRE_API int gradwire_encode(const char *codec, const float *values, size_t count, void *bytes);
+
+/* Safe on any bytes: if they are malformed, returns GRADWIRE_EINVAL and writes nothing. */
+GRADWIRE_API int gradwire_decode(const char *codec, const void *bytes, size_t len, float *values,
+                                 size_t count);
+
 #ifdef __cplusplus
 }
 #endif

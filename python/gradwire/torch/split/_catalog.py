@@ -1,0 +1,86 @@
+# SPDX-License-Identifier: MIT
+"""The tensors in the files of all ranks. A rank reads those that it has, and receives the others."""
+import hashlib
+import os
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+import torch
+from torch import Tensor
+
+from ...errors import InputError
+from .._console import log, size_text
+from ._files import Spec, Stored, assemble, copied_to
+from ._group import Group
+
+
+def cache_path(digest: str) -> Path:
+    home = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+    return Path(os.environ.get("GRADWIRE_CACHE") or Path(home, "gradwire"), bytes.fromhex(digest).hex())
+
+
+def digest_of(pieces: Iterable[Tensor]) -> str:
+    state = hashlib.sha256()
+    for piece in pieces:
+        state.update(piece.numpy().data)
+    return state.hexdigest()
+
+
+def is_cached(stored: Stored, digest: str) -> bool:
+    try:
+        return digest_of(stored.pieces()) == digest
+    except (OSError, InputError):
+        return False
+
+
+class Catalog:
+    def __init__(self, group: Group, own: dict[str, Stored], *, caches: bool) -> None:
+        """If it `caches`, a received tensor is kept on disk under the hash of its bytes."""
+        self._group, self._own, self._caches = group, own, caches
+        self.specs: dict[str, Spec] = {}
+        self._senders: dict[str, int] = {}
+        for rank, specs in enumerate(group.gather({name: stored.spec for name, stored in own.items()})):
+            for name, spec in specs.items():
+                self.specs.setdefault(name, Spec(*spec))
+                self._senders.setdefault(name, rank)
+
+    def _digests(self, lacking: list[str]) -> dict[str, str]:
+        group = self._group
+        asked = {name for names in group.gather(lacking) for name in names if self._senders[name] == group.rank}
+        own = {name: digest_of(self._own[name].pieces()) for name in asked}
+        return {name: digest for digests in group.gather(own) for name, digest in digests.items()}
+
+    def _exchange(self, lacking: list[str]) -> Iterator[tuple[str, Iterator[Tensor]]]:
+        """All ranks go through the same list of transfers, so none can wait for another in a cycle."""
+        group = self._group
+        requests = group.gather(lacking)
+        if lacking:
+            log(f"rank {group.rank} receives {size_text(sum(self.specs[name].nbytes for name in lacking))} of tensors "
+                "from other ranks")
+        for target, names in enumerate(requests):
+            for name in names:
+                if group.rank == target:
+                    yield name, group.receive(self.specs[name].nbytes, self._senders[name])
+                elif group.rank == self._senders[name]:
+                    group.send(self._own[name].pieces(), target)
+
+    def read(self, wanted: dict[str, tuple[torch.dtype | None, torch.device | None]]) -> dict[str, Tensor]:
+        """All ranks call it, each with the names that it wants, and their types and devices."""
+        local = {name: self._own[name] for name in wanted if name in self._own}
+        lacking = [name for name in wanted if name not in local]
+        digests = self._digests(lacking) if self._caches else {}
+        for name in lacking if self._caches else ():
+            if is_cached(stored := Stored(self.specs[name], cache_path(digests[name])), digests[name]):
+                local[name] = stored
+        tensors = {}
+        failures: list[str] = []
+        for name, pieces in self._exchange([name for name in lacking if name not in local]):
+            if self._caches:
+                pieces = copied_to(cache_path(digests[name]), pieces, failures)
+            tensors[name] = assemble(pieces, self.specs[name], *wanted[name])
+        if failures:
+            log(f"{failures[0]}; GRADWIRE_CACHE chooses a different directory")
+        with self._group.together():
+            tensors.update({name: assemble(stored.pieces(), stored.spec, *wanted[name])
+                            for name, stored in local.items()})
+        return tensors

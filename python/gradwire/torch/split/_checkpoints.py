@@ -1,0 +1,188 @@
+# SPDX-License-Identifier: MIT
+"""Checkpoints that survive the loss of a machine and its disk, and do not depend on the split.
+
+DESIGN: each rank writes its tensors as one part, and sends copies to ranks that do not see that file. Only then do all
+write the manifest, which makes the checkpoint count, and only then remove the previous one. A random token in the
+directory's name keeps two attempts at the same step apart.
+"""
+import contextlib
+import itertools
+import json
+import os
+import re
+import secrets
+import shutil
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import torch
+from torch import Tensor
+
+from ...errors import InputError, MismatchError
+from .._checkpointing import replacing
+from .._console import log
+from .._settings import first_difference
+from ._catalog import Catalog
+from ._files import Stored, file_pieces, header, in_file_order, read_header, spec_of, tensor_pieces, write
+from ._group import Group
+from ._optimizer import State
+
+_FORMAT = 1
+_MANIFEST = "manifest.json"
+_MANIFEST_TYPES = {"format": int, "step": int, "parts": int, "description": str, "numbers": dict}
+_NAME = re.compile(r"step-\d+-[0-9a-f]{8}")
+EVERYWHERE_BYTES = 64 << 20  # a checkpoint up to this size is copied to every disk
+
+
+class Saved(NamedTuple):
+    step: int
+    catalog: Catalog
+    numbers: State  # the optimizer's state that is not tensors
+
+    def read(self, own: dict[str, Tensor], device: torch.device) -> tuple[dict[str, Tensor], State]:
+        """All ranks call it. Returns the saved ones among their tensors, and the optimizer's state for those."""
+        keys = {key: key.partition(":") for key in self.catalog.specs}
+        read = self.catalog.read({key: (None, None if entry else device) for key, (entry, _, name) in keys.items()
+                                  if name in own})
+        tensors, state = {}, {name: dict(entries) for name, entries in self.numbers.items() if name in own}
+        for key, tensor in read.items():
+            entry, _, name = keys[key]
+            if entry:
+                state.setdefault(name, {})[entry] = tensor
+            else:
+                tensors[name] = tensor
+        return tensors, state
+
+
+def _part(directory: Path, rank: int) -> Path:
+    return directory / f"part-{rank}.safetensors"
+
+
+def _read_manifest(directory: Path) -> dict[str, Any] | None:
+    with contextlib.suppress(OSError, ValueError, RecursionError, LookupError, TypeError):
+        manifest = json.loads((directory / _MANIFEST).read_bytes())
+        if all(type(manifest[key]) is kind for key, kind in _MANIFEST_TYPES.items()) and manifest["format"] == _FORMAT:
+            return manifest
+    if os.path.exists(directory / _MANIFEST):
+        log(f"ignoring {directory / _MANIFEST}: it is damaged, or not of format {_FORMAT}")
+    return None
+
+
+def _read_parts(directory: Path) -> dict[str, dict[str, Stored]]:
+    parts = {}
+    for path in directory.glob("part-*.safetensors"):
+        try:
+            parts[path.name] = read_header(path)
+        except (OSError, InputError) as error:
+            log(f"ignoring a part of a checkpoint: {error}")
+    return parts
+
+
+def _copies(sizes: list[int], seen: list[list[bool]]) -> list[tuple[int, int]]:
+    """Pairs of a part's owner and a rank that gets a copy. seen[a][b]: rank a sees the part of rank b."""
+    copies = []
+    for owner in range(len(sizes)):
+        holders = [owner]
+        for rank in ((owner + offset) % len(sizes) for offset in range(1, len(sizes))):
+            is_wanted = len(holders) == 1 or sum(sizes) <= EVERYWHERE_BYTES
+            if is_wanted and not any(seen[rank][holder] for holder in holders):
+                holders.append(rank)
+        copies += [(owner, rank) for rank in holders[1:]]
+    return copies
+
+
+class Checkpoints:
+    """All ranks make the same calls."""
+
+    def __init__(self, group: Group, directory: Path, description: str) -> None:
+        self._group, self._description = group, description
+        self.directory = directory.absolute()
+        self.step = 0  # of the newest
+
+    def _own(self) -> list[Path]:
+        with contextlib.suppress(OSError):
+            return [path for path in self.directory.iterdir() if _NAME.fullmatch(path.name)]
+        return []
+
+    def find(self) -> Saved | None:
+        """The newest of which the ranks have every part."""
+        group, manifests = self._group, {}
+        for found in group.gather({path.name: _read_manifest(path) for path in self._own()}):
+            manifests.update({name: manifest for name, manifest in found.items() if manifest and _NAME.fullmatch(name)})
+        failure = None
+        for name, manifest in sorted(manifests.items(), key=lambda item: (item[1]["step"], item[0]), reverse=True):
+            if difference := first_difference(manifest["description"], self._description):
+                raise MismatchError(f"{self.directory / name} is from a run with '{difference[0]}', but this one has "
+                                    f"'{difference[1]}'; undo the change, delete it on every machine, or choose a "
+                                    "different checkpoint directory")
+            parts = _read_parts(self.directory / name)
+            count = len({part for names in group.gather(list(parts)) for part in names})
+            if count == manifest["parts"]:
+                self.step = manifest["step"]
+                if group.rank == 0:
+                    log(f"resuming after step {self.step}; delete {self.directory} on every machine to start again")
+                own = {key: stored for tensors in parts.values() for key, stored in tensors.items()}
+                return Saved(self.step, Catalog(group, own, caches=False), manifest["numbers"])
+            failure = failure or (f"these ranks have {count} of the {manifest['parts']} parts of "
+                                  f"{self.directory / name}; add a machine that has the rest, or delete it on every "
+                                  "machine to start again")
+        if failure:
+            raise InputError(failure)
+        return None
+
+    def _replicate(self, directory: Path, size: int) -> list[str]:
+        group, failures = self._group, []
+        sizes = group.gather(size)
+        seen = group.gather([os.path.exists(_part(directory, rank)) for rank in range(group.size)])
+        for owner, target in _copies(sizes, seen):
+            if group.rank == owner:
+                group.send(file_pieces(_part(directory, owner), size), target)
+            elif group.rank == target:
+                failures += write(_part(directory, owner), group.receive(sizes[owner], owner))
+        return failures
+
+    def _succeeded(self, failures: list[str]) -> bool:
+        if failures:
+            log(failures[0])
+        return not any(self._group.gather(bool(failures)))
+
+    def save(self, step: int, tensors: dict[str, Tensor], state: State) -> None:
+        """A failure is logged, and leaves the previous checkpoint in place."""
+        group = self._group
+        directory = self.directory / f"step-{step}-{bytes.fromhex(group.gather(secrets.token_hex(4))[0]).hex()}"
+        contents = {f":{name}": tensor for name, tensor in tensors.items()}
+        numbers: State = {}
+        for name, entries in state.items():
+            for entry, value in entries.items():
+                if isinstance(value, Tensor):
+                    contents[f"{entry}:{name}"] = value
+                else:
+                    numbers.setdefault(name, {})[entry] = value
+        specs = in_file_order({key: spec_of(tensor) for key, tensor in contents.items()})
+        start = header(specs)
+        pieces = itertools.chain([start], *(tensor_pieces(contents[key]) for key in specs))
+        if not (self._succeeded(write(_part(directory, group.rank), pieces)) and
+                self._succeeded(self._replicate(directory, len(start) + sum(spec.nbytes for spec in specs.values())))):
+            shutil.rmtree(directory, ignore_errors=True)
+            return
+        manifest = {"format": _FORMAT, "step": step, "parts": group.size, "description": self._description,
+                    "numbers": {name: entries for part in group.gather(numbers) for name, entries in part.items()}}
+        failures = []
+        try:
+            with replacing(directory / _MANIFEST) as file:
+                file.write(json.dumps(manifest).encode())
+        except OSError as error:
+            failures.append(f"cannot write {directory / _MANIFEST}: {error.strerror}")
+        if self._succeeded(failures):
+            self.step = step
+            self.remove(but=directory)
+
+    def remove(self, but: Path | None = None) -> None:
+        """Manifests go first, on all ranks, so that an interruption leaves none whose parts are gone."""
+        old = [path for path in self._own() if path != but]
+        for path in old:
+            with contextlib.suppress(OSError):
+                (path / _MANIFEST).unlink()
+        self._group.gather(None)
+        for path in old:
+            shutil.rmtree(path, ignore_errors=True)

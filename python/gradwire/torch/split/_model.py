@@ -1,0 +1,192 @@
+# SPDX-License-Identifier: MIT
+"""A model as a chain of layers. Tensors that this rank does not hold are on the meta device."""
+import contextlib
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch.utils._pytree import tree_map_only
+from torch.utils.checkpoint import checkpoint
+
+from ...errors import InputError
+from .._hashing import checksum
+from ._files import spec_of
+from ._narrow import can_narrow, widen_on_use
+from ._saving import Saver
+from ._source import WEIGHTS, Source
+
+Loss = Callable[[Any, Tensor], Tensor]
+
+
+def tensors_of(module: nn.Module) -> list[Tensor]:
+    return [*module.parameters(), *module.buffers()]
+
+
+def replace_tensors(module: nn.Module, by_id: dict[int, Tensor]) -> None:
+    """A tensor that several modules share stays shared."""
+    parameters: dict[int, nn.Parameter] = {}
+    for part in module.modules():
+        for name, old in part._parameters.items():
+            if old is not None and id(old) in by_id:
+                new = nn.Parameter(by_id[id(old)].detach(), old.requires_grad)
+                part._parameters[name] = parameters.setdefault(id(old), new)
+        for name, buffer in part._buffers.items():
+            part._buffers[name] = by_id.get(id(buffer), buffer)
+
+
+class _Recomputed(nn.Module):
+    """Keeps only its input for the backward pass."""
+
+    def __init__(self, layer: nn.Module) -> None:
+        super().__init__()
+        self.layer = layer
+
+    @contextlib.contextmanager
+    def _with_copied_buffers(self) -> Iterator[None]:
+        """The second forward pass must not update a batch norm's statistics again."""
+        saved = [(part, dict(part._buffers)) for part in self.modules()]
+        replace_tensors(self, {id(buffer): buffer.clone() for buffer in self.buffers()})
+        try:
+            yield
+        finally:
+            for part, buffers in saved:
+                part._buffers.update(buffers)
+
+    def _call_on_copy(self, x: Any) -> Any:
+        """The layer may work in place."""
+        return self.layer(tree_map_only(Tensor, Tensor.clone, x))
+
+    def forward(self, x: Any) -> Any:
+        return checkpoint(self._call_on_copy, x, use_reentrant=False,
+                          context_fn=lambda: (contextlib.nullcontext(), self._with_copied_buffers()))
+
+
+class Model:
+    """The last layer takes the targets and a weight too, and returns the micro-batch's mean loss times the weight."""
+
+    has_equal_layers = False  # whether layers that print alike also cost the same
+
+    def __init__(self, module: nn.Module, layers: dict[str, nn.Module], source: Source | None) -> None:
+        self.module, self.source = module, source
+        self.labels, self.layers = list(layers), list(layers.values())
+        first_names: dict[int, str] = {}
+        self.aliases = {name: first_names.setdefault(id(tensor), name) for name, tensor in self._state().items()}
+        self._names = [[first_names[id(tensor)] for tensor in tensors_of(layer) if id(tensor) in first_names]
+                       for layer in self.layers]
+        self._stored_names = {name: self._find_stored(name, tensor) for name, tensor in self.tensors().items()
+                              if tensor.is_meta}
+
+    def _state(self) -> dict[str, Tensor]:
+        return {name: value for name, value in self.module.state_dict(keep_vars=True).items()
+                if isinstance(value, Tensor)}
+
+    def tensors(self, layers: Iterable[int] | None = None) -> dict[str, Tensor]:
+        """Parameters and persistent buffers, each under its first name."""
+        state = self._state()
+        return {name: state[name] for index in (range(len(self.layers)) if layers is None else layers)
+                for name in self._names[index]}
+
+    def names(self, layer: int) -> list[str]:
+        return self._names[layer]
+
+    def _spellings(self, name: str) -> list[str]:
+        """The names under which a file may hold a tensor."""
+        return [name]
+
+    def _find_stored(self, name: str, tensor: Tensor) -> str:
+        if not self.source:
+            raise InputError(f"{name} is on the meta device; pass a safetensors file as `weights`")
+        specs = self.source.catalog.specs
+        spellings = (spelling for alias, first in self.aliases.items() if first == name
+                     for spelling in self._spellings(alias))
+        stored = next((spelling for spelling in spellings if spelling in specs), None)
+        if stored is None:
+            raise InputError(f"the model's files lack the tensor {name}")
+        if specs[stored].shape != list(tensor.shape):
+            raise InputError(f"{stored} has the shape {specs[stored].shape} in the model's files; "
+                             f"expected {list(tensor.shape)}")
+        return stored
+
+    def describe(self) -> list[str]:
+        tensors = self.tensors()
+        shapes = checksum([[name, spec_of(tensor), tensor.requires_grad] for name, tensor in tensors.items()])
+        frozen = [tensor for tensor in self.module.parameters() if not tensor.requires_grad]
+        return [self.source.fingerprint if self.source else f"frozen parameters: hash {checksum(frozen):08x}",
+                f"tensors: {len(tensors)} in {len(self.layers)} layers, shapes and types {shapes:08x}"]
+
+    def unpack(self, batch: Any) -> tuple[Tensor, Tensor]:
+        """The inputs and targets of a collated micro-batch."""
+        if not isinstance(batch, list | tuple) or len(batch) != 2 or not all(map(torch.is_tensor, batch)):
+            raise InputError(f"a micro-batch is a {type(batch).__name__}; expected two tensors, inputs and targets")
+        return batch[0], batch[1]
+
+    def recompute(self) -> None:
+        """A layer without parts keeps little more than its input anyway."""
+        self.layers[:-1] = [_Recomputed(layer) if any(True for _ in layer.children()) else layer
+                            for layer in self.layers[:-1]]
+
+    def _called_modules(self) -> Iterable[nn.Module]:
+        """Those whose weights nothing else reads."""
+        return self.module.children()
+
+    def narrow(self, dtype: torch.dtype) -> None:
+        eligible = set(filter(can_narrow, self._called_modules()))
+        excluded = {id(tensor) for part in self.module.modules() if part not in eligible
+                    for tensor in part.parameters(recurse=False)}
+        parts: list[Any] = [part for part in eligible if id(part.weight) not in excluded]
+        if not parts:
+            raise InputError("frozen_dtype is set, but the model has no frozen linear layer or embedding; use LoRA")
+        replace_tensors(self.module, {id(part.weight): part.weight.to(dtype) for part in parts})
+        for part in parts:
+            widen_on_use(part)
+
+    def keep_only(self, names: Iterable[str]) -> None:
+        kept = set(names)
+        replace_tensors(self.module, {id(tensor): tensor.to("meta") for name, tensor in self.tensors().items()
+                                      if name not in kept})
+
+    def load(self, layers: list[int], device: torch.device, resumed: dict[str, Tensor]) -> None:
+        """All ranks call it. `resumed` takes the place of the model's own values."""
+        own = self.tensors(layers)
+        values = dict(resumed)
+        if self.source:
+            stored = {name: self._stored_names[name] for name in own if own[name].is_meta and name not in values}
+            read = self.source.catalog.read({stored[name]: (own[name].dtype, device) for name in stored})
+            values.update({name: read[stored[name]] for name in stored})
+        replace_tensors(self.module, {id(own[name]): value for name, value in values.items()})
+        for index in layers:
+            self.layers[index].to(device)
+
+    def save(self, saver: Saver, directory: Path) -> None:
+        saver.write(directory / WEIGHTS, self.aliases)
+
+
+class _WithLoss(nn.Module):
+    def __init__(self, layer: nn.Module, loss: Loss) -> None:
+        super().__init__()
+        self.layer, self.loss = layer, loss
+
+    def forward(self, x: Any, targets: Tensor, weight: float) -> Tensor:
+        loss = self.loss(self.layer(x), targets)
+        if loss.dim():
+            raise InputError(f"the loss has the shape {list(loss.shape)}; expected one number, the mean")
+        return loss * weight
+
+
+def sequential(module: nn.Module, loss: Loss, source: Source | None) -> Model:
+    if type(module).forward is not nn.Sequential.forward or not module._modules:
+        raise InputError(f"the model is a {type(module).__name__}; expected an nn.Sequential with layers, or the name "
+                         "or directory of a Hugging Face model")
+    persistent = module.state_dict(keep_vars=True)
+    for name, tensor in module.named_buffers():
+        if tensor.is_meta and name not in persistent:
+            raise InputError(f"the buffer {name} is on the meta device but not in the state dict; create it on the CPU")
+    if source:
+        replace_tensors(module, {id(value): value.to("meta") for value in persistent.values()
+                                 if torch.is_tensor(value)})
+    layers = {name: layer for name, layer in module._modules.items() if layer is not None}
+    last = list(layers)[-1]
+    layers[last] = _WithLoss(layers[last], loss)
+    return Model(module, layers, source)

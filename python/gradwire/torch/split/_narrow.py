@@ -1,0 +1,54 @@
+# SPDX-License-Identifier: MIT
+"""Frozen weights that are stored in 16 bits and used in float32, because most CPUs multiply 16-bit floats slowly."""
+import types
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+
+_BLOCK_VALUES = 1 << 21  # of a weight that exist in float32 at a time
+
+
+def _is_transposed(module: nn.Module) -> bool:
+    """GPT-2's linear layer, whose weight is (inputs, outputs)."""
+    return type(module).__name__ == "Conv1D" and type(module).__module__.startswith("transformers.")
+
+
+def can_narrow(module: Any) -> bool:
+    is_known = type(module) in (nn.Linear, nn.Embedding) or _is_transposed(module)
+    return is_known and not module.weight.requires_grad and module.weight.dtype == torch.float32
+
+
+def _rows(weight: Tensor) -> int:
+    return max(1, _BLOCK_VALUES // weight.shape[1])
+
+
+class _Product(torch.autograd.Function):
+    """x @ weight.T, without keeping a float32 copy of the weight for the backward pass."""
+
+    @staticmethod
+    def forward(context: Any, x: Tensor, weight: Tensor) -> Tensor:
+        context.weight = weight  # (outputs, inputs)
+        return torch.cat([x @ block.to(x.dtype).T for block in weight.split(_rows(weight))], -1)
+
+    @staticmethod
+    def backward(context: Any, *gradients: Tensor) -> tuple[Tensor, None]:
+        weight = context.weight
+        gradient = gradients[0].reshape(-1, len(weight))
+        total = gradient.new_zeros(len(gradient), weight.shape[1])
+        for part, block in zip(gradient.split(_rows(weight), -1), weight.split(_rows(weight)), strict=True):
+            total.addmm_(part, block.to(part.dtype))
+        return total.view(*gradients[0].shape[:-1], -1), None
+
+
+def _linear(module: Any, x: Tensor) -> Tensor:
+    product = _Product.apply(x, module.weight.T if _is_transposed(module) else module.weight)
+    return product if module.bias is None else product + module.bias
+
+
+def _embedding(module: nn.Embedding, indices: Tensor) -> Tensor:
+    return nn.Embedding.forward(module, indices).float()
+
+
+def widen_on_use(module: Any) -> None:
+    module.forward = types.MethodType(_embedding if isinstance(module, nn.Embedding) else _linear, module)

@@ -1,0 +1,80 @@
+# SPDX-License-Identifier: MIT
+"""The optimizer of one rank's parameters, with its state by parameter name, so that a new split can take it over."""
+from collections.abc import Callable
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch.optim import Optimizer
+from torch.optim.lr_scheduler import LRScheduler
+
+from ...errors import InputError
+from .._settings import optimizer_lines, scheduler_lines, text
+from .._update import Update
+
+MakeOptimizer = Callable[[list[nn.Parameter]], Optimizer]
+MakeScheduler = Callable[[Optimizer], LRScheduler]
+State = dict[str, dict[str, Any]]  # by parameter name and key
+_PROBE_VALUES = 4096
+
+
+class Recipe:
+    """Tries the script's functions on small parameters, to learn the settings and the size of the state."""
+
+    def __init__(self, optimizer: MakeOptimizer, scheduler: MakeScheduler | None, clip: float | None,
+                 trainable: list[Tensor]) -> None:
+        if not callable(optimizer) or not (scheduler is None or callable(scheduler)):
+            raise InputError("optimizer and scheduler must be functions, because the parameters do not exist yet; "
+                             "for example, optimizer=lambda parameters: torch.optim.AdamW(parameters, 1e-4)")
+        if not trainable:
+            raise InputError("the model has no trainable parameters")
+        self._optimizer, self._scheduler, self.clip = optimizer, scheduler, clip
+        probes = [nn.Parameter(torch.ones([round(_PROBE_VALUES ** (1 / max(dimensions, 1)))] * dimensions))
+                  for dimensions in sorted({tensor.dim() for tensor in trainable})]
+        update = self.make(probes, clip)
+        self.lines = [f"clip: {text(clip)}", *optimizer_lines(update.optimizer), *scheduler_lines(update.scheduler)]
+        for probe in probes:
+            probe.grad = torch.ones_like(probe)
+        update.optimizer.step()
+        values = [value for state in update.optimizer.state.values() for value in state.values()]
+        if not all(isinstance(value, Tensor | int | float | str | None) for value in values):
+            raise InputError(f"{type(update.optimizer).__name__} keeps more than tensors and numbers for a parameter")
+        self.state_ratio = (sum(value.nbytes for value in values if isinstance(value, Tensor))
+                            / sum(probe.nbytes for probe in probes))
+
+    def make(self, parameters: list[Any], clip: float | None = None) -> Update:
+        optimizer = self._optimizer(parameters)
+        return Update(optimizer, self._scheduler(optimizer) if self._scheduler else None, None, clip)
+
+
+class Part:
+    """A rank may have nothing to train."""
+
+    def __init__(self, recipe: Recipe, parameters: dict[str, Tensor]) -> None:
+        self._clip, self._parameters = recipe.clip, list(parameters.values())
+        self._update = recipe.make(self._parameters) if parameters else None
+        names = {id(parameter): name for name, parameter in parameters.items()}
+        groups = self._update.optimizer.param_groups if self._update else []
+        self._names = [names[id(parameter)] for group in groups for parameter in group["params"]]
+
+    def state(self) -> State:
+        states = self._update.optimizer.state_dict()["state"] if self._update else {}
+        return {self._names[index]: state for index, state in states.items()}
+
+    def restore(self, state: State) -> None:
+        """The scheduler needs no state: it catches up at the next step."""
+        if self._update:
+            states = {index: state[name] for index, name in enumerate(self._names) if name in state}
+            self._update.optimizer.load_state_dict({**self._update.optimizer.state_dict(), "state": states})
+
+    def gradient_norm(self) -> float:
+        return float(nn.utils.get_total_norm([tensor.grad for tensor in self._parameters if tensor.grad is not None]))
+
+    def step(self, number: int, norm: float) -> None:
+        """`norm` is that of all ranks' gradients."""
+        if self._update:
+            if self._clip is not None:
+                nn.utils.clip_grads_with_norm_(self._parameters, self._clip, torch.tensor(norm))
+            self._update.apply(self._parameters, number)
+        for parameter in self._parameters:
+            parameter.grad = None

@@ -1,0 +1,138 @@
+# SPDX-License-Identifier: MIT
+"""What each layer costs, found on copies with made-up weights before any of the model's are loaded."""
+import contextlib
+import copy
+import functools
+import time
+import weakref
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+import torch
+from torch import Tensor, nn
+from torch._subclasses.fake_tensor import FakeTensorMode
+from torch.utils._python_dispatch import TorchDispatchMode
+from torch.utils._pytree import tree_leaves, tree_map_only
+
+from ...errors import InputError
+from .._console import muted
+from ._model import Model, tensors_of
+
+_TRIALS, _ENOUGH_S = 3, 1.0
+_CPU, _META = torch.device("cpu"), torch.device("meta")
+
+
+class Trace(NamedTuple):
+    """Of one micro-batch in one layer. Tensors are on the meta device."""
+
+    inputs: Any
+    outputs: Any
+    kept: int  # bytes from the forward pass until the backward pass
+    peak: int  # bytes during either, without the parameters and their accumulated gradients
+
+
+def _tensors_in(value: Any) -> list[Tensor]:
+    return [leaf for leaf in tree_leaves(value) if isinstance(leaf, Tensor)]
+
+
+class _Allocations(TorchDispatchMode):
+    """Counts the bytes of the storages that operations create, for as long as those exist."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.now = self.peak = 0
+
+    def _free(self, nbytes: int) -> None:
+        self.now -= nbytes
+
+    def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        result = func(*args, **kwargs or {})
+        known = [tensor.untyped_storage() for tensor in _tensors_in((args, kwargs))] if _tensors_in(result) else []
+        for storage in map(Tensor.untyped_storage, _tensors_in(result)):
+            if not any(storage is other for other in known):
+                known.append(storage)
+                self.now += storage.nbytes()
+                weakref.finalize(storage, self._free, storage.nbytes())
+        self.peak = max(self.peak, self.now)
+        return result
+
+
+def _made_up(like: Tensor, device: torch.device) -> Tensor:
+    value = 0.01 if like.is_floating_point() else 0
+    return torch.full(like.shape, value, dtype=like.dtype, device=device).requires_grad_(like.requires_grad)
+
+
+def _stand_in(layer: nn.Module, device: torch.device) -> nn.Module:
+    memo: dict[int, Any] = {id(buffer): _made_up(buffer, device) if buffer.is_meta else buffer.to(device, copy=True)
+                            for buffer in layer.buffers()}
+    for parameter in layer.parameters():
+        memo[id(parameter)] = own = nn.Parameter(_made_up(parameter, device), parameter.requires_grad)
+        if own.requires_grad:
+            own.grad = torch.zeros_like(own)
+    return copy.deepcopy(layer, memo)
+
+
+def _backward(outputs: Any) -> None:
+    if roots := [tensor for tensor in _tensors_in(outputs) if tensor.requires_grad]:
+        torch.autograd.backward(roots, [torch.ones_like(root) for root in roots])
+
+
+class Profiler:
+    def __init__(self, model: Model, inputs: Tensor, targets: Tensor) -> None:
+        self._model, self._inputs, self._targets = model, inputs, targets
+        self.traces: list[Trace] = []
+        self._equals: list[int] = []  # for each layer, the first that costs the same
+        firsts: dict[object, int] = {}
+        x = _made_up(inputs, _META)
+        for index, layer in enumerate(model.layers):
+            shapes = [(tensor.shape, tensor.dtype, tensor.requires_grad) for tensor in tensors_of(layer)]
+            self._equals.append(firsts.setdefault(repr((layer, shapes, x)) if model.has_equal_layers else index, index))
+            self.traces.append(self._trace(index, x) if self._equals[-1] == index else self.traces[self._equals[-1]])
+            x = self.traces[-1].outputs
+
+    def _forwards(self, index: int, like: Any, device: torch.device) -> Iterator[Callable[[], Any]]:
+        """Each has its own input, because the layer may work in place."""
+        layer = _stand_in(self._model.layers[index], device)
+        x = tree_map_only(Tensor, lambda tensor: _made_up(tensor, device), like) if index else self._inputs.to(device)
+        rest = (self._targets.to(device), 1.0) if index == len(self._model.layers) - 1 else ()
+        while True:
+            yield functools.partial(layer, tree_map_only(Tensor, Tensor.clone, x), *rest)
+
+    def _count(self, index: int, like: Any) -> tuple[Any, int, int]:
+        forward = next(self._forwards(index, like, _CPU))
+        with _Allocations() as allocations:
+            outputs = forward()
+            kept = allocations.now
+            _backward(outputs)
+        return outputs, kept, allocations.peak
+
+    def _trace(self, index: int, like: Any) -> Trace:
+        """Fake tensors take no memory. A layer that looks at its values needs real ones."""
+        counted = None
+        with (contextlib.suppress(Exception), muted("torch._subclasses.fake_tensor"),
+              FakeTensorMode(allow_non_fake_inputs=True)):
+            counted = self._count(index, like)
+        try:
+            outputs, kept, peak = counted or self._count(index, like)
+        except (RuntimeError, ValueError, TypeError, IndexError) as error:
+            raise InputError(f"layer {self._model.labels[index]} fails on the first micro-batch: {error}") from error
+        return Trace(like, tree_map_only(Tensor, lambda tensor: _made_up(tensor, _META), outputs), kept, peak)
+
+    def _time(self, index: int, device: torch.device) -> float:
+        forwards = self._forwards(index, self.traces[index].inputs, device)
+        times: list[float] = []
+        while len(times) < _TRIALS and sum(times[1:]) < _ENOUGH_S:  # the first run is a warm-up
+            forward, start = next(forwards), time.perf_counter()
+            _backward(forward())
+            if device.type != "cpu":
+                torch.accelerator.synchronize(device)
+            times.append(time.perf_counter() - start)
+        return min(times)
+
+    def seconds(self, device: torch.device, free: int) -> list[float]:
+        """Of a forward and a backward pass; 0 for a layer that this rank has no room for, and so will not get."""
+        times = {}
+        for index in set(self._equals):
+            own = sum(tensor.nbytes * (1 + tensor.requires_grad) for tensor in tensors_of(self._model.layers[index]))
+            times[index] = self._time(index, device) if own + self.traces[index].peak <= free else 0
+        return [times[index] for index in self._equals]

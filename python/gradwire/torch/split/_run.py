@@ -1,0 +1,316 @@
+# SPDX-License-Identifier: MIT
+"""The user's interface, and the training loop."""
+import contextlib
+import functools
+import importlib.util
+import math
+import os
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple, Self
+
+import torch
+from torch import Tensor, nn
+
+from ...errors import InputError, NumericError, PeerError
+from .._checkpointing import Timer, check_interval, default_directory
+from .._console import Position, Progress, log
+from .._randomness import Generators, micro_batch_seed, task_seed
+from .._samples import Collate, Samples
+from .._settings import integer
+from .._signals import Signals, Stopped
+from ._checkpoints import Checkpoints
+from ._group import Group
+from ._language import LanguageModel, check_config
+from ._memory import parse_limit
+from ._model import Loss, Model, sequential
+from ._optimizer import MakeOptimizer, MakeScheduler, Part, Recipe
+from ._pipeline import MicroBatch, Pipeline
+from ._plan import Plan
+from ._profile import Profiler
+from ._saving import Saver
+from ._source import find_source
+from ._survey import Workload, survey
+from ._wire import encoded_len
+
+_PASS_MIN, _PASS_PER_RANK = 32, 8  # micro-batches of one pass through the pipeline, which keeps a message for each
+_COST_RATIO = 20  # of the time between checkpoints to the time that one takes
+
+FilePath = str | os.PathLike[str]
+
+
+class _Loop(NamedTuple):
+    samples: Samples
+    batch: int
+    micro_batch: int
+    epochs: int
+
+    @property
+    def epoch_steps(self) -> int:
+        return math.ceil(self.samples.count / self.batch)
+
+    def numbers(self, step: int) -> range:
+        """Of the step's samples. The last batch of an epoch may be smaller."""
+        epoch, position = divmod(step, self.epoch_steps)
+        return range(epoch * self.samples.count, (epoch + 1) * self.samples.count)[position * self.batch:][:self.batch]
+
+
+@contextlib.contextmanager
+def _seeded(device: torch.device) -> Iterator[None]:
+    """Leaves the script's random numbers as they were."""
+    generators = Generators([device])
+    generators.seed(0)
+    try:
+        yield
+    finally:
+        generators.restore()
+
+
+class Split:
+    """Trains a model whose layers are divided among the ranks. All make the same calls. See docs/guide/split.md.
+
+        with Split("openai-community/gpt2", lora=LoraConfig()) as run:
+            for loss in run.train(windows, batch=16, optimizer=torch.optim.AdamW):
+                pass
+            run.save("adapter")
+    """
+
+    def __init__(self, model: nn.Sequential | FilePath, *, lora: Any = None, loss: Loss | None = None,
+                 weights: FilePath | None = None, codec: str = "f32", frozen_dtype: torch.dtype | None = None,
+                 recompute: bool = False, memory: int | str | None = None, device: str | torch.device = "cpu",
+                 seed: int = 0, checkpoint: FilePath | bool = True, checkpoint_every: float = 60,
+                 progress: bool = True) -> None:
+        if isinstance(model, nn.Module) and lora is not None:
+            raise InputError("lora needs the name or directory of a Hugging Face model, not a module")
+        if not isinstance(model, nn.Module):
+            if loss is not None or weights is not None:
+                raise InputError("loss and weights are for an nn.Sequential; a language model has its own")
+            if not importlib.util.find_spec("transformers"):
+                raise InputError("a Hugging Face model needs the package transformers")
+        if frozen_dtype not in (None, torch.bfloat16):
+            raise InputError(f"frozen_dtype is {frozen_dtype!r}; expected torch.bfloat16 or None")
+        encoded_len(str(codec), 0)  # refuses an unknown one
+        self._given, self._lora, self._loss, self._weights = model, lora, loss, weights
+        self._codec, self._frozen_dtype, self._recompute = codec, frozen_dtype, recompute
+        self._memory, self._device, self._seed = parse_limit(memory), torch.device(device), integer("seed", seed, 0)
+        self._checkpoint, self._checkpoint_every = checkpoint, check_interval(checkpoint_every)
+        self._shows_progress, self._signals = progress, Signals()
+        self._cleanup: contextlib.ExitStack | None = None
+        self._checkpoints: Checkpoints | None = None
+        self._is_open = self._has_started = False
+        self.plan: Plan | None = None
+        self.steps = 0  # that the run has completed
+
+    @property
+    def is_main(self) -> bool:
+        """True on the rank on which `save` writes."""
+        return self._group.rank == 0
+
+    @property
+    def files(self) -> Path:
+        """A directory on this rank with the model's config and tokenizer."""
+        self._check_open()
+        if not isinstance(self._model, LanguageModel) or not self._model.source:
+            raise InputError("only a Hugging Face model has files")
+        return self._model.source.directory
+
+    # ---------- joining and leaving ----------
+
+    def __enter__(self) -> Self:
+        if self._cleanup:
+            raise InputError("this Split has been used; create a new one")
+        self._cleanup = contextlib.ExitStack()
+        with self._cleanup as cleanup:
+            self._signals.install()
+            cleanup.callback(self._signals.uninstall)
+            self._group = Group()
+            cleanup.callback(self._group.close)
+            self._model = self._open_model()
+            self._cleanup, self._is_open = cleanup.pop_all(), True
+        return self
+
+    def _open_model(self) -> Model:
+        group, given = self._group, self._given
+        group.check_same(f"model: {'module' if isinstance(given, nn.Module) else 'files'}\n"
+                         f"weights: {self._weights is not None}\ncodec: {self._codec}\nrecompute: {self._recompute}\n"
+                         f"checkpoint: {self._checkpoint is not False}")
+        if isinstance(given, nn.Module):
+            source = None if self._weights is None else find_source(group, os.fspath(self._weights), None)
+            build = functools.partial(sequential, given, self._loss or nn.functional.cross_entropy, source)
+        else:
+            source = find_source(group, os.fspath(given), check_config)
+            build = functools.partial(LanguageModel, os.fspath(given), source, self._lora, self._seed)
+        with group.together():
+            model = build()
+            if self._frozen_dtype:
+                model.narrow(self._frozen_dtype)
+            if self._recompute:
+                model.recompute()
+        return model
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        assert self._cleanup
+        self._is_open = False
+        with self._cleanup:
+            if isinstance(error, PeerError) and self._checkpoints:
+                start = f"resume after step {self._checkpoints.step}" if self._checkpoints.step else "start again"
+                raise PeerError(f"{error}; run the same command, on any number of machines, to {start}") from None
+            if isinstance(error, Stopped):
+                log(str(error))
+            if not error and self._checkpoints:
+                self._group.gather(None)  # every rank has finished
+                self._checkpoints.remove()
+                with contextlib.suppress(OSError):
+                    self._checkpoints.directory.rmdir()
+
+    def _check_open(self) -> None:
+        if not self._is_open:
+            raise InputError("this call belongs inside `with Split(...) as run:`")
+
+    def _check_loaded(self) -> None:
+        self._check_open()
+        if not self.plan:
+            raise InputError("call train() first: it divides and loads the model")
+
+    # ---------- planning and loading ----------
+
+    def _profile(self, samples: Samples) -> tuple[Profiler, str]:
+        """Also returns a description of the data."""
+        with _seeded(self._device):
+            first = samples.fetch(list(range(self._micro_batch)))
+            return Profiler(self._model, *self._model.unpack(first)), f"{samples.count}, hash {samples.hash():08x}"
+
+    def train(self, dataset: Any, *, batch: int, optimizer: MakeOptimizer, micro_batch: int = 1, epochs: int = 1,
+              scheduler: MakeScheduler | None = None, clip: float | None = None, shuffle: bool = True,
+              collate_fn: Collate | None = None) -> Iterator[float]:
+        """Divides and loads the model, or resumes. The iterator takes one step at a time, and yields its mean loss.
+
+        `optimizer` is called with a list of parameters, and `scheduler` with its result, both more than once.
+        """
+        self._check_open()
+        if self.plan:
+            raise InputError("train() can be called once; use `epochs`, and call evaluate() inside its loop")
+        group, model = self._group, self._model
+        with group.together():
+            samples = Samples(dataset, collate_fn, [self._seed, 0] if shuffle else None)
+            loop = _Loop(samples, integer("batch", batch), integer("micro_batch", micro_batch),
+                         integer("epochs", epochs))
+            self._micro_batch, self._collate = min(loop.micro_batch, loop.batch, samples.count), collate_fn
+            recipe = Recipe(optimizer, scheduler, clip, [own for own in model.tensors().values() if own.requires_grad])
+            profiler, data = self._profile(samples)
+            description = "\n".join([*model.describe(), *recipe.lines, f"seed: {self._seed}", f"batch: {batch}",
+                                     f"micro_batch: {micro_batch}", f"epochs: {epochs}", f"shuffle: {bool(shuffle)}",
+                                     f"samples: {data}"])
+        group.check_same(description)
+        saved = None
+        if self._checkpoint is not False:
+            directory = default_directory(description) if self._checkpoint is True else Path(self._checkpoint)
+            self._checkpoints = Checkpoints(group, directory, description)
+            saved = self._checkpoints.find()
+        count = math.ceil(min(loop.batch, samples.count) / self._micro_batch)
+        self._pass_len = min(count, max(_PASS_MIN, _PASS_PER_RANK * group.size))
+        workload = Workload(self._codec, self._pass_len, count / self._pass_len, recipe.state_ratio)
+        with _seeded(self._device):
+            plan = survey(group, model, profiler, workload, self._memory, self._device)
+
+        self._layers = [index for stage in plan.stages if stage.rank == group.rank
+                        for index in range(stage.first, stage.end)]
+        model.keep_only(model.tensors(self._layers))
+        tensors, state = saved.read(model.tensors(self._layers), self._device) if saved else ({}, {})
+        model.load(self._layers, self._device, tensors)
+        self._part = Part(recipe, {name: own for name, own in model.tensors(self._layers).items() if own.requires_grad})
+        self._part.restore(state)
+        self._pipeline = Pipeline(model, plan.stages, profiler.traces, group.rank, self._device)
+        self.plan, self.steps = plan, saved.step if saved else 0
+        return self._train(loop)
+
+    # ---------- training ----------
+
+    def _run(self, samples: Samples, numbers: range, codec: str) -> float:
+        """The mean loss of these samples on the last stage's rank, and 0 on the others."""
+        parts = [numbers[start:start + self._micro_batch] for start in range(0, len(numbers), self._micro_batch)]
+        work = [MicroBatch(functools.partial(samples.fetch, list(part)),
+                           micro_batch_seed(task_seed(part[0]), self._seed), len(part) / len(numbers))
+                for part in parts]
+        return sum(self._pipeline.run(work[start:start + self._pass_len], codec)
+                   for start in range(0, len(work), self._pass_len))
+
+    def _step(self, loop: _Loop, timer: Timer) -> float:
+        with torch.enable_grad():
+            own_loss = self._run(loop.samples, loop.numbers(self.steps), self._codec)
+        own = [own_loss, self._part.gradient_norm() ** 2, timer.is_due(), self._signals.is_pending()]
+        loss, squares, due, stopping = self._group.gather_tensor(torch.tensor(own, dtype=torch.float64)).sum(0).tolist()
+        if not math.isfinite(loss + squares):
+            raise NumericError(f"the loss or gradient of step {self.steps + 1} is NaN or infinity; lower the learning "
+                               "rate, or check the data and hardware")
+        self._part.step(self.steps, math.sqrt(squares))
+        self.steps += 1
+        if due or stopping:
+            start = time.monotonic()
+            self.checkpoint()
+            timer.postpone(time.monotonic() - start)
+        if stopping:
+            if self._checkpoints and self._checkpoints.step == self.steps and self.is_main:
+                log(f"saved step {self.steps} in {self._checkpoints.directory}; run the same command to resume")
+            self._signals.check()
+            raise Stopped("another rank was stopped")
+        return float(loss)
+
+    def _train(self, loop: _Loop) -> Iterator[float]:
+        total, seen, loss = loop.epochs * loop.epoch_steps, 0, math.nan
+        timer, progress = Timer(self._checkpoint_every, _COST_RATIO), Progress(self._shows_progress and self.is_main)
+        progress.restart(Position(self.steps, total, seen, loss))
+        self._has_started = True
+        with self._signals:  # also while the script has its turn, so that all ranks stop after the same step
+            while self.steps < total:
+                self._check_open()
+                seen += len(loop.numbers(self.steps))
+                loss = self._step(loop, timer)
+                if progress.is_due() or self.steps == total:
+                    progress.show(Position(self.steps, total, seen, loss))
+                yield loss
+
+    def checkpoint(self) -> None:
+        """Writes one now, unless they are turned off."""
+        self._check_loaded()
+        if self._checkpoints and self.steps > self._checkpoints.step:
+            changing = {name: tensor for name, tensor in self._model.tensors(self._layers).items()
+                        if tensor.requires_grad or not isinstance(tensor, nn.Parameter)}
+            self._checkpoints.save(self.steps, changing, self._part.state())
+
+    # ---------- results ----------
+
+    @torch.no_grad()
+    def evaluate(self, dataset: Any) -> float:
+        """The mean loss, in evaluation mode and without compression. No sample may be larger than in training."""
+        self._check_loaded()
+        with self._group.together(), _seeded(self._device):
+            samples = Samples(dataset, self._collate, None)
+            description = f"validation samples: {samples.count}, hash {samples.hash():08x}"
+        self._group.check_same(description)
+        modes = {part: part.training for layer in self._model.layers for part in layer.modules()}
+        try:
+            for layer in self._model.layers:
+                layer.eval()
+            loss = self._run(samples, range(samples.count), "f32")
+        finally:
+            for part, mode in modes.items():
+                part.training = mode
+        return sum(self._group.gather(loss))
+
+    def state_dict(self) -> dict[str, Tensor]:
+        """This rank's parameters and buffers, not copied."""
+        self._check_loaded()
+        return self._model.tensors(self._layers)
+
+    def save(self, directory: FilePath) -> None:
+        """Writes the adapter, or else the whole model, on rank 0. If that fails, writes a checkpoint."""
+        self._check_loaded()
+        if not self._has_started:
+            raise InputError("no step has been taken: iterate over the result of train()")
+        try:
+            self._model.save(Saver(self._group, self.state_dict()), Path(directory))
+        except InputError:
+            self.checkpoint()
+            raise

@@ -1,0 +1,177 @@
+# SPDX-License-Identifier: MIT
+"""Finds a model's files on some rank, or has one rank download them. Gives the others the config and tokenizer."""
+import contextlib
+import json
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from ...errors import InputError
+from .._hashing import checksum
+from ._catalog import Catalog, cache_path, digest_of, is_cached
+from ._files import Spec, Stored, file_pieces, read_header, write
+from ._group import Group
+
+CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.index.json"
+_VOCABULARIES = ("tokenizer.json", "tokenizer.model", "vocab.json")
+COMPANIONS = (*_VOCABULARIES, "merges.txt", "tokenizer_config.json", "special_tokens_map.json", "added_tokens.json",
+              "chat_template.jinja", "generation_config.json")
+_SAMPLED_BYTES = 4096  # of each tensor, to tell models apart without reading them
+
+Finder = Callable[[str], Path | None]  # the path of one of a model's files
+Check = Callable[[dict[str, Any]], None]  # of its config
+
+
+class Source(NamedTuple):
+    directory: Path  # on this rank; it may hold no weights
+    catalog: Catalog
+    fingerprint: str
+
+
+class _Copy(NamedTuple):
+    """A model's files on this rank."""
+
+    directory: Path
+    tensors: dict[str, Stored]
+
+
+def _read_json(path: Path) -> dict[str, Any]:
+    with contextlib.suppress(ValueError, RecursionError):
+        if isinstance(value := json.loads(path.read_bytes()), dict):
+            return value
+    raise InputError(f"{path} is not a JSON object")
+
+
+def _tensors(name: str, find: Finder) -> dict[str, Stored]:
+    if single := find(WEIGHTS):
+        return read_header(single)
+    index = find(INDEX)
+    if not index:
+        raise InputError(f"{name} has no {WEIGHTS} or {INDEX}; weights in .bin files cannot be read in parts, so "
+                         "convert them with save_pretrained")
+    shards, tensors = _read_json(index).get("weight_map"), {}
+    if not isinstance(shards, dict):
+        raise InputError(f"{index} has no weight_map")
+    for shard in sorted(set(map(str, shards.values()))):
+        path = find(shard) if Path(shard).name == shard else None
+        if not path:
+            raise InputError(f"{name} lacks the shard {shard}")
+        tensors.update(read_header(path))
+    return tensors
+
+
+def _open(name: str, find: Finder, check: Check) -> _Copy:
+    config = find(CONFIG)
+    if not config:
+        raise InputError(f"{name} has no {CONFIG}, or cannot be reached")
+    check(_read_json(config))
+    tensors = _tensors(name, find)
+    for companion in COMPANIONS:
+        find(companion)
+    return _Copy(config.parent, tensors)
+
+
+def _in_directory(directory: Path) -> Finder:
+    return lambda file: directory / file if (directory / file).is_file() else None
+
+
+def _on_hub(name: str, *, downloads: bool) -> Finder:
+    from huggingface_hub import hf_hub_download
+    from huggingface_hub.errors import EntryNotFoundError
+
+    def find(file: str) -> Path | None:
+        try:
+            return Path(hf_hub_download(name, file, local_files_only=not downloads))
+        except EntryNotFoundError:
+            return None
+        except (OSError, ValueError) as error:
+            raise InputError(f"cannot download {name}: {' '.join(str(error).split())}") from None
+
+    return find
+
+
+def _open_local(name: str, is_path: bool, check: Check | None) -> _Copy:
+    path = Path(name)
+    if not check and path.is_file():
+        return _Copy(path.parent, read_header(path))
+    if path.is_dir():
+        find = _in_directory(path)
+        return _open(name, find, check) if check else _Copy(path, _tensors(name, find))
+    if is_path or not check:
+        raise InputError(f"{name} is not a directory" if check else f"{name} does not exist")
+    find = _on_hub(name, downloads=False)
+    if not any(map(find, _VOCABULARIES)):
+        raise InputError(f"{name} is not in the hub's cache with its tokenizer")
+    return _open(name, find, check)
+
+
+def _attempt(group: Group, open_copy: Callable[[], _Copy] | None) -> tuple[_Copy | None, list[str | None]]:
+    """Also returns why each rank has no copy, or None for one that has."""
+    copy, reason = None, ""
+    try:
+        copy = open_copy() if open_copy else None
+    except (OSError, ValueError) as error:
+        reason = str(error)
+    return copy, group.gather(None if copy else reason)
+
+
+def _find_copy(group: Group, name: str, check: Check | None) -> _Copy | None:
+    """Raises unless some rank has one."""
+    is_path = any(group.gather(not check or os.path.exists(name) or name.startswith(("/", "."))))
+    copy, reasons = _attempt(group, lambda: _open_local(name, is_path, check))
+    if None not in reasons and check and not is_path:
+        for rank in range(group.size):
+            copy, latest = _attempt(group, (lambda: _open(name, _on_hub(name, downloads=True), check))
+                                    if rank == group.rank else None)
+            reasons[rank] = latest[rank]
+            if None in reasons:
+                break
+    if None not in reasons:
+        distinct = {reason: f"rank {reasons.index(reason)}: {reason}" for reason in reasons}
+        raise InputError(reasons[0] if len(distinct) == 1 else "; ".join(distinct.values()))
+    return copy
+
+
+def _fingerprint(copy: _Copy, has_config: bool) -> str:
+    crc = checksum(json.dumps(_read_json(copy.directory / CONFIG), sort_keys=True) if has_config else "")
+    for name, stored in sorted(copy.tensors.items()):
+        start = file_pieces(stored.path, min(stored.spec.nbytes, _SAMPLED_BYTES), stored.offset)
+        crc = checksum([name, stored.spec, list(start)], crc)
+    return f"model files: {len(copy.tensors)} tensors, hash {crc:08x}"
+
+
+def _share_small_files(group: Group, copy: _Copy | None) -> Path:
+    """From the rank that has the most. They are cached together, because transformers reads a directory."""
+    own = {}
+    for path in map(_in_directory(copy.directory), (CONFIG, *COMPANIONS)) if copy else ():
+        if path:
+            own[path.name] = Stored(Spec("U8", [path.stat().st_size]), path)
+    offers = group.gather({name: [file.spec.nbytes, digest_of(file.pieces())] for name, file in own.items()})
+    sender = max(range(group.size), key=lambda rank: len(offers[rank]))
+    files = {name: offers[sender][name] for name in (CONFIG, *COMPANIONS) if name in offers[sender]}
+    is_complete = copy and len(own) == len(files)
+    directory = copy.directory if copy and is_complete else cache_path(f"{checksum(files):08x}")
+    lacking = [name for name, (size, digest) in files.items()
+               if not is_complete and not is_cached(Stored(Spec("U8", [size]), directory / name), digest)]
+    failures = []
+    for target, names in enumerate(group.gather(lacking)):
+        for name in names:
+            if group.rank == sender:
+                group.send(own[name].pieces(), target)
+            elif group.rank == target:
+                failures += write(directory / name, group.receive(files[name][0], sender))
+    with group.together():
+        if failures:
+            raise InputError(f"{failures[0]}; GRADWIRE_CACHE chooses a different directory")
+    return directory
+
+
+def find_source(group: Group, name: str, check: Check | None) -> Source:
+    """Without `check`, `name` is the path of bare weights, which have no config and are not on a hub."""
+    copy = _find_copy(group, name, check)
+    fingerprint = _fingerprint(copy, check is not None) if copy else None
+    group.check_same(fingerprint)
+    return Source(_share_small_files(group, copy) if check else Path(name),
+                  Catalog(group, copy.tensors if copy else {}, caches=True),
+                  next(filter(None, group.gather(fingerprint))))

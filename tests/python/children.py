@@ -1,0 +1,64 @@
+# SPDX-License-Identifier: MIT
+"""The processes of a test are forked, because importing PyTorch is slow."""
+import multiprocessing
+import os
+import signal
+import socket
+import sys
+import tempfile
+import traceback
+from pathlib import Path
+
+import torch
+
+FORK = multiprocessing.get_context("fork")
+LIMIT_S = 90
+
+
+def free_port(kind=socket.SOCK_DGRAM):
+    with socket.socket(type=kind) as probe:
+        probe.bind(("127.0.0.1", 0))
+        return probe.getsockname()[1]
+
+
+class Child:
+    """Runs a function in a process of its own. The parent runs no backward pass, which would break fork."""
+
+    def __init__(self, case, function, *arguments, environment=(), **options):
+        self._file = Path(tempfile.mkdtemp(dir="."), "result")
+        self._log = self._file.with_name("log")
+        self._log.touch()
+        self._process = FORK.Process(target=self._run, args=(function, arguments, options, environment))
+        self._process.start()
+        case.addCleanup(self._process.join)
+        case.addCleanup(self._process.kill)
+
+    def _run(self, function, arguments, options, environment):
+        os.environ.update(environment)
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # a test runner may have ignored it
+        sys.stderr = self._log.open("w", buffering=1)
+        try:
+            result = function(*arguments, **options)
+        except Exception as error:  # noqa: BLE001
+            traceback.print_exc()
+            result = error
+        torch.save(result, self._file)
+
+    def log(self):
+        return self._log.read_text()
+
+    def exit_code(self):
+        self._process.join(LIMIT_S)
+        return self._process.exitcode
+
+    def result(self):
+        assert self.exit_code() == 0, self.log()
+        result = torch.load(self._file, weights_only=False)
+        if isinstance(result, Exception):
+            result.add_note(self.log())
+            raise result
+        return result
+
+
+def forked(test):
+    return lambda case: Child(case, test, case).result()

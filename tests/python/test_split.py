@@ -1,0 +1,458 @@
+# SPDX-License-Identifier: MIT
+"""Split against Elastic in one process. Each rank has a directory of its own, as on a machine of its own."""
+import contextlib
+import functools
+import importlib.util
+import io
+import itertools
+import json
+import os
+import random
+import resource
+import runpy
+import shutil
+import signal
+import socket
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+from unittest import mock
+
+if not all(map(importlib.util.find_spec, ("transformers", "peft"))):
+    print("skipped: GRADWIRE_PYTHON lacks transformers or peft")
+    sys.exit(77)
+os.environ.update(HF_HUB_OFFLINE="1", HF_HUB_DISABLE_PROGRESS_BARS="1", GRADWIRE_BIND="127.0.0.1:0",
+                  GRADWIRE_CACHE="cache")
+
+import standin
+import tokenizers
+import torch
+import transformers
+from children import Child, forked, free_port
+from gradwire import InputError, MismatchError, NumericError, PeerError
+from gradwire.torch import Elastic, Split
+from gradwire.torch.split import _checkpoints, _files, _language, _links, _memory, _narrow, _run, _saving
+from gradwire.torch.split._links import Link
+from gradwire.torch.split._plan import RESERVE_BYTES, Layer, Problem, choose_plan
+from gradwire.torch.split._wire import Wire
+from peft import LoraConfig, PeftModel, get_peft_model
+from safetensors.torch import load_file, save_file
+from torch import distributed as dist
+from torch import nn
+from torch.nn import functional
+from torch.testing import assert_close
+from torch.utils.data import TensorDataset
+from transformers import AutoConfig, AutoModelForCausalLM
+
+EXAMPLE = Path(__file__).resolve().parents[2] / "examples/finetune.py"
+VOCABULARY, MB = 50, 1 << 20
+torch.set_num_threads(1)
+torch.manual_seed(1)
+WINDOWS = torch.randint(VOCABULARY, (15, 9))  # the last batch has 5, and its last micro-batch 1
+MASKED = TensorDataset(WINDOWS[:, :-1], WINDOWS[:, 1:].where(torch.arange(8) >= torch.arange(15)[:, None] % 4, -100))
+ROWS = TensorDataset(torch.randn(15, 2, 3), torch.randint(4, (15,)))
+LOOP = {"batch": 10, "micro_batch": 2, "epochs": 2}
+CLIP = 0.3
+SGD = functools.partial(torch.optim.SGD, lr=0.5, momentum=0.5)  # unlike Adam, it shows an error in a gradient's scale
+ADAM = functools.partial(torch.optim.AdamW, lr=0.01)
+DECAY = functools.partial(torch.optim.lr_scheduler.ExponentialLR, gamma=0.7)
+LORA = LoraConfig(task_type="CAUSAL_LM", r=2, target_modules="all-linear", lora_dropout=0.1)
+# So that tiny models need several of each.
+_files.PIECE_BYTES, _saving.SHARD_BYTES, _narrow._BLOCK_VALUES, _links._LARGE_BYTES = 2048, 16384, 200, 2048
+_language._LOGITS_MAX, _language._TOKENS_MIN, _run._PASS_MIN, _run._PASS_PER_RANK = 1, 6, 4, 1
+
+
+def setUpModule():
+    global MODELS
+    MODELS = Path(unittest.enterModuleContext(tempfile.TemporaryDirectory()))
+    shape = {"vocab_size": VOCABULARY, "hidden_size": 16, "num_attention_heads": 2, "max_position_embeddings": 8,
+             "bos_token_id": 0, "eos_token_id": 0, "initializer_range": 0.2}
+    rotary = {**shape, "intermediate_size": 24, "num_key_value_heads": 1, "head_dim": 8, "num_hidden_layers": 1}
+    families = {"gpt2": {**shape, "num_hidden_layers": 3}, "llama": {**rotary, "num_hidden_layers": 3},
+                "mistral": rotary, "qwen2": rotary, "qwen3": {**rotary, "tie_word_embeddings": True}}
+    for family, options in families.items():
+        model = AutoModelForCausalLM.from_config(AutoConfig.for_model(family, **options))
+        model.to(torch.bfloat16).save_pretrained(MODELS / family, max_shard_size="4KB" if family == "llama" else "1GB")
+    weights = MODELS / "gpt2/model.safetensors"  # the published files lack the prefix
+    save_file({name.removeprefix("transformer."): value.float() for name, value in load_file(weights).items()}, weights)
+    words = tokenizers.Tokenizer(tokenizers.models.WordLevel({str(word): word for word in range(VOCABULARY)}, "0"))
+    words.pre_tokenizer = tokenizers.pre_tokenizers.Whitespace()
+    transformers.PreTrainedTokenizerFast(tokenizer_object=words).save_pretrained(MODELS / "gpt2")
+    ADAM([torch.zeros(1)]).step()  # loads, once for all ranks, what optimizers import on first use
+
+
+class Checked(nn.Module):
+    """Looks at its values, which fake tensors lack."""
+
+    def forward(self, x):
+        return x if x.isfinite().all() else x * torch.nan
+
+
+def network():
+    torch.manual_seed(2)
+    block = nn.Sequential(nn.ReLU(inplace=True), nn.Unflatten(1, (2, 4)), nn.BatchNorm1d(2), nn.Flatten(), nn.Dropout())
+    model = nn.Sequential(nn.Flatten(), nn.Linear(6, 8), block, nn.Linear(8, 8), Checked(), nn.Linear(8, 8),
+                          nn.Linear(8, 8).requires_grad_(False), nn.Linear(8, 4))
+    model[5].weight = model[3].weight
+    return model
+
+
+def pretrained(path, lora=None):
+    model = AutoModelForCausalLM.from_pretrained(path, dtype=torch.float32)
+    torch.manual_seed(0)
+    config = lora and LoraConfig(**{**lora.to_dict(), "fan_in_fan_out": model.config.model_type == "gpt2"})
+    return get_peft_model(model, config) if lora else model
+
+
+def loss_of(model, batch):
+    if isinstance(model, nn.Sequential):
+        return functional.cross_entropy(model(batch[0]), batch[1])
+    inputs, targets = (batch[:, :-1], batch[:, 1:]) if torch.is_tensor(batch) else batch
+    return functional.cross_entropy(model(input_ids=inputs).logits.flatten(0, 1), targets.flatten())
+
+
+@torch.no_grad()
+def validation_loss(model, data):
+    parts = [slice(start, start + 2) for start in range(0, len(data), 2)]
+    return sum(loss_of(model.eval(), data[part]).item() * len(WINDOWS[part]) for part in parts) / len(data)
+
+
+def one_process(model, data, make_optimizer=SGD):
+    optimizer, losses, total = make_optimizer([tensor for tensor in model.parameters() if tensor.requires_grad]), [], []
+    with Elastic(model.train(), optimizer, scheduler=DECAY(optimizer), clip=CLIP, checkpoint=False) as run:
+        for batch in run.batches(data, **LOOP):
+            loss = loss_of(model, batch)
+            loss.backward()
+            total += [loss.item()] * len(batch if torch.is_tensor(batch) else batch[0])
+            if run.step(loss):
+                losses.append(sum(total) / len(total))
+                total.clear()
+    return {"losses": losses, "validation": validation_loss(model, data), "weights": model.state_dict()}
+
+
+def train(model, data, out="out", optimizer=SGD, after=None, **options):
+    losses = []
+    with Split(model, **{"checkpoint": False, **options}) as run:
+        for loss in run.train(data, optimizer=optimizer, scheduler=DECAY, clip=CLIP, **LOOP):
+            losses.append(loss)
+            if after:
+                after(run)
+        run.save(out)
+        held = {name: tensor.dtype for name, tensor in run.state_dict().items()}
+        return {"losses": losses, "validation": run.evaluate(data), "held": held, "stages": run.plan.stages}
+
+
+def in_directory(name, function, *arguments, **options):
+    os.makedirs(name, exist_ok=True)
+    os.chdir(name)
+    return function(*arguments, **options)
+
+
+def in_group(store, rank, size, function):
+    dist.init_process_group("gradwire", f"file://{store}", rank=rank, world_size=size)
+    result = function(rank)
+    dist.destroy_process_group()
+    return result
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
+
+    def in_one_group(self, size, function):
+        """The script makes the process group, so that `function(rank)` can use it for several runs."""
+        store = Path(tempfile.mkdtemp(dir="."), "store").absolute()
+        return [Child(self, in_directory, f"rank{rank}", in_group, store, rank, size, function) for rank in range(size)]
+
+    def launched(self, machines, function, *arguments, variables=("RANK", "WORLD_SIZE"), **options):
+        shared = {variables[1]: str(len(machines)), "MASTER_ADDR": "127.0.0.1",
+                  "MASTER_PORT": str(free_port(socket.SOCK_STREAM))}
+        return [Child(self, in_directory, machine, function, *arguments, **options,
+                      environment={**shared, variables[0]: str(rank)}) for rank, machine in enumerate(machines)]
+
+    def assert_like(self, results, expected, weights):
+        for result in results:
+            assert_close(result["losses"], expected["losses"][-len(result["losses"]):], rtol=1e-4, atol=0)
+            assert_close(result["validation"], expected["validation"], rtol=1e-4, atol=0)
+        assert_close(dict(weights), dict(expected["weights"]), rtol=1e-3, atol=2e-5)
+
+    def assert_divided(self, results):
+        names = [name for result in results for name in result["held"]]
+        self.assertEqual(len(names), len(set(names)))
+
+
+class Training(Case):
+    def test_language_models_match_one_process(self):
+        cases = {"tied": ("gpt2", WINDOWS, {}),
+                 "lora": ("gpt2", MASKED, {"lora": LORA, "frozen_dtype": torch.bfloat16}),
+                 "shards": ("llama", MASKED, {"recompute": True}), "rotary": ("llama", WINDOWS, {"lora": LORA})}
+        os.mkdir("rank1")
+        for family in ("gpt2", "llama"):
+            os.symlink(MODELS / family, f"rank1/{family}")
+        ranks = self.in_one_group(3, lambda _: {name: train(family, data, name, **options)
+                                                for name, (family, data, options) in cases.items()})
+        oracle = Child(self, lambda: {name: one_process(pretrained(MODELS / family, options.get("lora")), data)
+                                      for name, (family, data, options) in cases.items()})
+        results, expected = [rank.result() for rank in ranks], oracle.result()
+        for name, (family, _, options) in cases.items():
+            with self.subTest(name):
+                saved = (PeftModel.from_pretrained(pretrained(MODELS / family), f"rank0/{name}") if "lora" in options
+                         else pretrained(f"rank0/{name}"))
+                self.assert_like([result[name] for result in results], expected[name], saved.state_dict())
+                self.assert_divided([result[name] for result in results])
+        self.assertEqual([len(results[0][name]["stages"]) for name in cases], [4, 4, 3, 3])
+        held = {name: dtype for result in results for name, dtype in result["lora"]["held"].items()}
+        self.assertEqual({dtype for name, dtype in held.items() if "base_layer.w" in name or "wte" in name},
+                         {torch.bfloat16})
+        self.assertGreater(len(list(Path("rank0/shards").glob("model-*.safetensors"))), 1)
+        self.assertTrue(Path("rank0/tied/tokenizer.json").exists())
+        self.assertFalse(Path("rank1/cache").exists() or Path("rank1/tied").exists())
+
+    def test_a_sequential_matches_one_process_and_codecs_stay_close(self):
+        def runs(rank):
+            if rank == 1:
+                save_file({name: value.clone() for name, value in network().state_dict().items()}, "weights")
+            with torch.device("meta"):
+                empty = network()
+            return [train(empty, ROWS, weights="weights", recompute=True),
+                    *(train(network(), ROWS, codec, codec=codec) for codec in ("bf16", "int8")),
+                    train(network(), ROWS, "device", device=standin.DEVICE if rank else "cpu", memory="1TB")]
+
+        ranks = self.in_one_group(2, runs)
+        expected, alone = Child(self, lambda: (one_process(network(), ROWS), train(network(), ROWS))).result()
+        exact, *compressed, on_device = zip(*(rank.result() for rank in ranks), strict=True)
+        saved, statistics = network(), load_file("out/model.safetensors")
+        saved.load_state_dict(load_file("rank0/out/model.safetensors"))
+        # Elastic averages a batch norm's statistics over the micro-batches. A plain loop updates them with each.
+        expected["weights"].update({name: statistics[name] for name, _ in saved.named_buffers()})
+        self.assertEqual(statistics["2.2.num_batches_tracked"], 16)
+        self.assert_like([*exact, alone], {**expected, "validation": validation_loss(saved, ROWS)}, saved.state_dict())
+        self.assert_divided(exact)
+        assert_close(on_device[0]["losses"], expected["losses"], rtol=1e-4, atol=0)
+        for results in compressed:
+            assert_close(results[0]["losses"], expected["losses"], rtol=0.05, atol=0)
+
+    @forked
+    def test_other_families_compute_what_transformers_does(self):
+        for family in ("mistral", "qwen2", "qwen3"):
+            with Split(MODELS / family, checkpoint=False) as run:
+                run.train(WINDOWS, optimizer=SGD, **LOOP)
+                self.assertAlmostEqual(run.evaluate(WINDOWS), validation_loss(pretrained(MODELS / family), WINDOWS), 4)
+
+    def test_the_example_prints_the_same_line_with_split(self):
+        def example(*flags):
+            sys.argv = [str(EXAMPLE), *"gpt2 ../text --context 8 --steps 3 --lr 0.02 --device cpu".split(), *flags]
+            with contextlib.redirect_stdout(io.StringIO()) as output:
+                runpy.run_path(str(EXAMPLE), run_name="__main__")
+            return output.getvalue().splitlines()
+
+        Path("text").write_text(" ".join(map(str, WINDOWS.flatten().tolist() * 2)))
+        for machine in ("whole", "second"):
+            os.mkdir(machine)
+            os.symlink(MODELS / "gpt2", f"{machine}/gpt2")
+        ranks = self.launched(["first", "second"], example, "--split",
+                              variables=("OMPI_COMM_WORLD_RANK", "OMPI_COMM_WORLD_SIZE"))
+        whole = Child(self, in_directory, "whole", example).result()
+        self.assertEqual([rank.result() for rank in ranks], [whole, whole[1:]])
+        assert_close(*(load_file(f"{name}/adapter/adapter_model.safetensors") for name in ("first", "whole")),
+                     rtol=0, atol=1e-3)
+        self.assertRegex(ranks[0].log(), r"the plan for 2 ranks(.*\n)+.*block \d.* free")
+
+
+class Failures(Case):
+    def test_fewer_ranks_resume_after_a_kill_without_the_dead_disk(self):
+        def die(run):
+            if run.steps == 1:
+                run.checkpoint()
+            elif os.environ["RANK"] == "1":
+                os.kill(os.getpid(), signal.SIGKILL)
+
+        self.enterContext(mock.patch.object(_checkpoints, "EVERYWHERE_BYTES", 0))
+        options = {"optimizer": ADAM, "checkpoint": "saved", "checkpoint_every": 1000}
+        oracle = Child(self, lambda: one_process(pretrained(MODELS / "llama"), WINDOWS, ADAM))
+        first = self.launched(["a", "b", "c"], train, MODELS / "llama", WINDOWS, after=die, **options)
+        self.assertEqual(first[1].exit_code(), -signal.SIGKILL)
+        for rank in (first[0], first[2]):
+            self.assertRaisesRegex(PeerError, "rank 1 .*same command.*after step 1", rank.result)
+        shutil.rmtree("b")
+        self.assertRaisesRegex(InputError, "2 of the 3 parts", self.launched(["a"], train, MODELS / "llama", WINDOWS,
+                                                                             **options)[0].result)
+        results = [rank.result() for rank in self.launched(["c", "a"], train, MODELS / "llama", WINDOWS, **options)]
+        self.assertEqual(len(results[0]["losses"]), 3)
+        self.assert_like(results, oracle.result(), pretrained("c/out").state_dict())
+        self.assertFalse(Path("a/saved").exists() or Path("c/saved").exists())
+
+    def test_sigterm_stops_all_ranks_and_one_resumes(self):
+        def stop(run):
+            if run.steps == 1 and not run.is_main:
+                os.kill(os.getpid(), signal.SIGTERM)
+
+        def resume():
+            with self.assertRaisesRegex(MismatchError, "step-2-.*'seed: 0'.*'seed: 1'"):
+                train(network(), ROWS, checkpoint="saved", seed=1)
+            return train(network(), ROWS, checkpoint="saved"), train(network(), ROWS, "whole")
+
+        ranks = self.launched(["a", "b"], train, network(), ROWS, after=stop, checkpoint="saved")
+        self.assertEqual([rank.exit_code() for rank in ranks], [4, 4])
+        resumed, whole = Child(self, in_directory, "b", resume).result()
+        self.assertEqual(len(resumed["losses"]), 2)
+        self.assert_like([resumed], {**whole, "weights": load_file("b/whole/model.safetensors")},
+                         load_file("b/out/model.safetensors"))
+
+    def test_every_rank_gets_the_same_error(self):
+        def mistakes(rank):
+            untouched = mock.patch("gradwire.torch.split._catalog.Catalog.read", side_effect=AssertionError)
+            with untouched, self.assertRaisesRegex(InputError, r"\d+ MiB of memory is missing .*rank 1 needs .* has 0"):
+                train(MODELS / "gpt2", WINDOWS, memory=1 if rank else None)
+            with self.assertRaisesRegex(MismatchError, "rank 1 has 'samples: 15, hash"):
+                train(network(), TensorDataset(ROWS.tensors[0] + rank, ROWS.tensors[1]))
+            with self.assertRaisesRegex(MismatchError, "rank 1 has 'model files"):
+                train(MODELS / ("qwen2", "qwen3")[rank], WINDOWS)
+            with self.assertRaisesRegex(InputError, "2 ranks.*at most 1"):
+                train(nn.Sequential(nn.Linear(3, 4)), TensorDataset(ROWS.tensors[0][:, 0], ROWS.tensors[1]))
+            with self.assertRaisesRegex(NumericError, "step 1"):
+                train(network(), ROWS, loss=lambda outputs, _: outputs.sum() * torch.nan)
+            Path("file").touch()
+            with self.assertRaisesRegex(InputError, "rank 0: cannot write file/out"):
+                train(network(), ROWS, "file/out", checkpoint="saved" if rank else "file/saved", checkpoint_every=0)
+            self.assertEqual(list(Path().glob("saved/*")), [])
+            with self.assertRaisesRegex(InputError, "cannot write"):
+                train(network(), ROWS, "file/out", checkpoint="../shared")
+            self.assertEqual(train(network(), ROWS, checkpoint="../shared")["losses"], [])
+
+        for rank in self.in_one_group(2, mistakes):
+            rank.result()
+        self.assertTrue(Path("rank0/out/model.safetensors").exists())
+
+    def test_a_cached_tensor_is_not_sent_again_unless_it_is_damaged(self):
+        def fetch(rank):
+            counts = []
+            with Split("gpt2") as run:
+                for attempt in range(3):
+                    if attempt == 2 and rank == 0:
+                        min(path for path in Path("cache").iterdir() if path.is_file()).write_bytes(bytes(4000))
+                    with mock.patch.object(run._group, "receive", wraps=run._group.receive) as receive:
+                        read = run._model.source.catalog.read(dict.fromkeys(["wte.weight", "wpe.weight"], (None, None)))
+                    assert_close(read, {name: load_file(MODELS / "gpt2/model.safetensors")[name] for name in read})
+                    counts.append(receive.call_count)
+            return counts
+
+        os.mkdir("rank1")
+        os.symlink(MODELS / "gpt2", "rank1/gpt2")
+        self.assertEqual([rank.result() for rank in self.in_one_group(2, fetch)], [[2, 0, 1], [0, 0, 0]])
+
+    @forked
+    def test_bad_models_and_data_are_named(self):
+        def changed(name, config=(), remove=None):
+            shutil.copytree(MODELS / "llama", name)
+            path = Path(name, "config.json")
+            path.write_text(json.dumps({**json.loads(path.read_text()), **dict(config)}))
+            if remove:
+                min(Path(name).glob(remove)).unlink()
+            return name
+
+        for message, model, data, options in (
+                (r"\.bin files", changed("bin", remove="*.index.json"), WINDOWS, {}),
+                ("lacks the shard model-00001", changed("shard", remove="*.safetensors"), WINDOWS, {}),
+                ("type is bert; expected one of gpt2", changed("bert", {"model_type": "bert"}), WINDOWS, {}),
+                ("lack the tensor model.layers.3", changed("deep", {"num_hidden_layers": 4}), WINDOWS, {}),
+                (r"\[50, 16\].*expected \[60, 16\]", changed("wide", {"vocab_size": 60}), WINDOWS, {}),
+                ("is not a directory", "./absent", WINDOWS, {}), ("cannot be reached", "no/model", WINDOWS, {}),
+                ("9 tokens; the model allows up to 8", MODELS / "gpt2", torch.ones(4, 10, dtype=torch.long), {}),
+                ("token 50; expected 0 to 49", MODELS / "gpt2", torch.full((4, 9), VOCABULARY), {}),
+                ("use_dora", MODELS / "llama", WINDOWS, {"lora": LoraConfig(use_dora=True)}),
+                ("no frozen", MODELS / "llama", WINDOWS, {"frozen_dtype": torch.bfloat16}),
+                ("use f32, bf16", network(), ROWS, {"codec": "topk"}), ("3GiB", network(), ROWS, {"memory": "much"}),
+                ("is a Linear", nn.Linear(3, 4), ROWS, {}), ("`weights`", network().to("meta"), ROWS, {}),
+                ("two tensors", network(), WINDOWS, {}), ("layer 1 fails", network(), MASKED, {}),
+                ("must be functions", network(), ROWS, {"optimizer": SGD(network().parameters())})):
+            with self.subTest(message), self.assertRaisesRegex(InputError, message):
+                train(model, data, **options)
+
+
+class Planning(Case):
+    @staticmethod
+    def plan(free, speeds=None, slow=(), **changes):
+        """Twelve blocks of 100 MiB, an embedding, and an output layer that takes as long as four blocks."""
+        layers = [Layer(100 * MB, 0, 10 * MB, 10 * MB, MB, 0, True)] * 14
+        seconds = [[time / speed for time in (0, *[1] * 12, 4)] for speed in speeds or [1] * len(free)]
+        links = [[Link(0, 3 / MB if {a, b} in slow else 0) for b in range(len(free))] for a in range(len(free))]
+        return choose_plan(Problem(layers, False, 16, [size * MB + RESERVE_BYTES for size in free], seconds,
+                                   links)._replace(**changes))
+
+    def sizes(self, *arguments, **options):
+        return {stage.rank: stage.end - stage.first for stage in self.plan(*arguments, **options).stages}
+
+    def test_cuts_follow_time_then_memory(self):
+        self.assertEqual(self.plan([9000] * 2).stages, [(0, 0, 9, 2), (1, 9, 14, 1)])
+        self.assertEqual(self.plan([9000] * 2, is_tied=True).stages, [(1, 0, 1, 16), (0, 1, 9, 2), (1, 9, 14, 1)])
+        self.assertIn(self.sizes([9000] * 2, [1, 3]), ({0: 5, 1: 9}, {0: 1, 1: 13}))
+        self.assertEqual(self.plan([350, 9000]).stages, [(1, 0, 11, 2), (0, 11, 14, 1)])
+
+    def test_slow_links_are_avoided_or_hidden(self):
+        self.assertEqual(self.plan([9000] * 3, slow=[{0, 1}]).stages[1].rank, 2)
+        order = [stage.rank for stage in self.plan([9000] * 6, slow=[{0, 1}, {3, 4}]).stages]
+        self.assertFalse([pair for pair in itertools.pairwise(order) if set(pair) in ({0, 1}, {3, 4})])
+        self.assertEqual(self.plan([9000] * 2, slow=[{0, 1}]).stages[0].in_flight, 3)
+
+    def test_a_tight_fit_runs_one_micro_batch_at_a_time_or_names_the_gap(self):
+        tight = self.plan([800] * 2)
+        self.assertEqual((tight.missing, [stage.in_flight for stage in tight.stages]), (0, [1, 1]))
+        self.assertEqual(self.plan([700] * 2).missing, 182 * MB)
+
+    @forked
+    def test_free_memory_is_the_tightest_limit(self):
+        files = {"proc/sys/kernel/random/boot_id": "a", "proc/meminfo": "MemAvailable:  9 kB\n",
+                 "proc/self/status": "VmSize:\t1 kB\nVmData:\t2 kB\nVmRSS:\t3 kB\n",
+                 "proc/self/cgroup": "4:memory:/gone\n1:cpu:/\n0::/a/b\n",
+                 **{f"sys/fs/cgroup/{name}": text for name, text in {
+                     "memory/memory.limit_in_bytes": "8000", "memory/memory.usage_in_bytes": "1000",
+                     "memory/memory.stat": "total_inactive_file 500\n", "a/b/memory.max": "max", "a/b/memory.stat": "",
+                     "a/memory.max": "7000\n", "a/memory.current": "3000\n",
+                     "a/memory.stat": "active_file 600\ninactive_file 600\nfile_mapped 200\n"}.items()}}
+        for name, text in files.items():
+            Path(name).parent.mkdir(parents=True, exist_ok=True)
+            Path(name).write_text(text)
+        resource.setrlimit(resource.RLIMIT_AS, (1 << 40, 1 << 40))
+        resource.setrlimit(resource.RLIMIT_DATA, (1 << 39, 1 << 39))
+        find = functools.partial(_memory.find_limits, device=torch.device("cpu"), root=Path())
+        limits = find(None)
+        self.assertEqual([limit.free for limit in limits], [9216, 7500, 5000, (1 << 40) - 1024, (1 << 39) - 2048])
+        self.assertEqual([limit.free for limit in _memory.tightest([limits, limits, find(4096)])], [2500, 2500, 1024])
+        self.assertEqual(list(map(_memory.parse_limit, (7, "1.5GiB", "2 MB", "1k"))), [7, 3 << 29, 2_000_000, 1024])
+
+
+class Formats(Case):
+    def test_a_codec_shrinks_only_the_values(self):
+        values, cpu = torch.randn(4, 256), torch.device("cpu")
+        exact = Wire("f32", values)
+        for codec, nbytes, error in (("f32", 4096, 0), ("bf16", 2048, 2**-8), ("int8", 1040, 2**-7)):
+            wire = Wire(codec, values)
+            self.assertEqual(exact.nbytes - wire.nbytes, 4096 - nbytes)
+            assert_close(wire.unpack(wire.pack(values[:3]), cpu), values[:3], rtol=0, atol=error * values.abs().max())
+        assert_close(exact.unpack(exact.pack(WINDOWS), cpu), WINDOWS)
+        self.assertRaisesRegex(InputError, "larger", exact.pack, torch.zeros(5, 256))
+
+    def test_damaged_input_is_refused_or_read_within_bounds(self):
+        save_file({"a": torch.ones(2, 3), "b": torch.ones(0), "c": torch.tensor(True)}, "good")
+        wire, numbers, refused = Wire("int8", torch.ones(2, 3)), random.Random(1), 0
+        for _ in range(1500):
+            file, message = bytearray(Path("good").read_bytes()), wire.pack(wire.largest)
+            file[numbers.randrange(len(file))] = numbers.choice(b'0189-.,"[]{}e\0\xff')
+            Path("bad").write_bytes(file[:numbers.choice([len(file), numbers.randrange(len(file))])])
+            message.view(torch.uint8)[numbers.randrange(40)] = numbers.choice([0, 1, 3, 255])
+            with contextlib.suppress(MismatchError):
+                self.assertLessEqual(getattr(wire.unpack(message, torch.device("cpu")), "nbytes", 0), 32)
+            try:
+                tensors = _files.read_header(Path("bad"))
+            except InputError:
+                refused += 1
+                continue
+            for stored in tensors.values():
+                self.assertEqual(list(_files.assemble(stored.pieces(), stored.spec).shape), stored.spec.shape)
+        self.assertTrue(750 < refused < 1500)
+
+
+if __name__ == "__main__":
+    unittest.main()
