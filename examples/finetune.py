@@ -1,13 +1,18 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""Fine-tunes a Hugging Face causal language model with LoRA on a text file, on any number of machines.
+"""Fine-tunes a Hugging Face causal language model on a text file, on any number of machines.
 
     python examples/finetune.py distilbert/distilgpt2 book.txt                          # alone
     GRADWIRE_JOIN=host:7171 python examples/finetune.py distilbert/distilgpt2 book.txt  # in a group
 
-Needs transformers and peft. See docs/guide/elastic.md.
+With --split, each machine holds only some of the layers. Use torchrun, srun or mpirun, or on each machine:
+
+    RANK=0 WORLD_SIZE=3 MASTER_ADDR=host python examples/finetune.py openai-community/gpt2 book.txt --split
+
+Needs transformers and peft. See docs/guide/elastic.md and docs/guide/split.md.
 """
 import argparse
+import functools
 import math
 import sys
 from pathlib import Path
@@ -15,14 +20,16 @@ from typing import Any
 
 import gradwire
 import torch
-from gradwire.torch import Elastic
+from gradwire.torch import Elastic, Split
 from peft import LoraConfig, get_peft_model
 from torch import Tensor
 from torch.nn import functional
+from torch.optim.lr_scheduler import LambdaLR
 from transformers import AutoModelForCausalLM, AutoTokenizer
 from transformers.pytorch_utils import Conv1D
 
 VALIDATION_FRACTION = 0.05
+CLIP = 1.0
 
 
 def positive(text: str) -> int:
@@ -44,22 +51,35 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--lr", type=float, default=5e-4, help="peak learning rate (default %(default)s)")
     parser.add_argument("--mode", choices=("auto", "sync", "local"), default="auto")
     parser.add_argument("--device", help="default: the accelerator if there is one, otherwise cpu")
-    parser.add_argument("--out", type=Path, default=Path("adapter"), help="the adapter's directory (default adapter)")
-    return parser.parse_args()
+    parser.add_argument("--full", action="store_true", help="train all weights instead of a LoRA adapter")
+    parser.add_argument("--out", type=Path, help="the result's directory (default adapter, or with --full, model)")
+    split = parser.add_argument_group("a model that fits on no single machine")
+    split.add_argument("--split", action="store_true", help="divide the layers among the ranks")
+    split.add_argument("--codec", choices=("f32", "bf16", "int8"), help="of activations between ranks (default f32)")
+    split.add_argument("--frozen-bf16", action="store_true", help="store the frozen weights in bfloat16")
+    split.add_argument("--recompute", action="store_true", help="recompute activations in the backward pass")
+    args = parser.parse_args()
+    if not args.split and (args.codec or args.frozen_bf16 or args.recompute):
+        parser.error("--codec, --frozen-bf16 and --recompute need --split")
+    if args.split and args.mode == "local":
+        parser.error("--split takes synchronous steps; leave --mode out")
+    args.device = args.device or torch.accelerator.current_accelerator(check_available=True) or "cpu"
+    args.out = args.out or Path("model" if args.full else "adapter")
+    return args
 
 
-def load_data(args: argparse.Namespace) -> tuple[Tensor, Tensor]:
+def load_data(tokenizer: str | Path, args: argparse.Namespace) -> tuple[Tensor, Tensor]:
     """Training and validation windows, (windows, context + 1) each. A window's targets are its next tokens."""
     try:
         text = args.text.read_text(encoding="utf-8")
     except UnicodeDecodeError as error:
         raise ValueError(f"{args.text} is not UTF-8: invalid byte at offset {error.start}") from None
-    tokens = AutoTokenizer.from_pretrained(args.model)(text, verbose=False)["input_ids"]
+    tokens = AutoTokenizer.from_pretrained(tokenizer)(text, verbose=False)["input_ids"]
     if len(tokens) <= 2 * args.context:
         raise ValueError(f"{args.text} has {len(tokens)} tokens; --context {args.context} needs {2 * args.context + 1}")
     windows = torch.tensor(tokens).unfold(0, args.context + 1, args.context)
     held = min(args.validation, math.ceil(VALIDATION_FRACTION * len(windows)))
-    return windows[:-held], windows[-held:]
+    return windows[choose_order(len(windows) - held, args)], windows[-held:]
 
 
 def choose_order(windows: int, args: argparse.Namespace) -> Tensor:
@@ -69,15 +89,26 @@ def choose_order(windows: int, args: argparse.Namespace) -> Tensor:
     return torch.cat([torch.randperm(windows, generator=generator) for _ in range(math.ceil(count / windows))])[:count]
 
 
+def lora_config(args: argparse.Namespace, **options: Any) -> LoraConfig:
+    return LoraConfig(task_type="CAUSAL_LM", r=args.rank, lora_alpha=2 * args.rank, target_modules="all-linear",
+                      **options)
+
+
+def schedule(optimizer: torch.optim.Optimizer, steps: int) -> LambdaLR:
+    warm_up = math.ceil(steps / 20)
+    return LambdaLR(optimizer, lambda step: min((step + 1) / warm_up, 1 - step / steps))
+
+
 def load_model(args: argparse.Namespace) -> Any:
-    device = torch.device(args.device or torch.accelerator.current_accelerator(check_available=True) or "cpu")
+    device = torch.device(args.device)
     base = AutoModelForCausalLM.from_pretrained(args.model, dtype=torch.float32 if device.type == "cpu" else "auto")
     limit = getattr(base.config, "max_position_embeddings", None) or args.context
     if args.context > limit:
         raise ValueError(f"--context is {args.context}; {args.model} allows up to {limit}")
+    if args.full:
+        return base.to(device, torch.float32)
     torch.manual_seed(0)
-    config = LoraConfig(task_type="CAUSAL_LM", r=args.rank, lora_alpha=2 * args.rank, target_modules="all-linear",
-                        fan_in_fan_out=any(isinstance(module, Conv1D) for module in base.modules()))
+    config = lora_config(args, fan_in_fan_out=any(isinstance(module, Conv1D) for module in base.modules()))
     return get_peft_model(base, config).to(device)
 
 
@@ -89,13 +120,10 @@ def loss_of(model: Any, windows: Tensor) -> Tensor:
 
 def train(model: Any, windows: Tensor, args: argparse.Namespace) -> bool:
     """Returns whether this process should save the result."""
-    windows = windows[choose_order(len(windows), args)]
-    steps = math.ceil(len(windows) / args.batch)
-    warm_up = math.ceil(steps / 20)
     optimizer = torch.optim.AdamW([tensor for tensor in model.parameters() if tensor.requires_grad], args.lr)
-    scheduler = torch.optim.lr_scheduler.LambdaLR(optimizer, lambda step: min((step + 1) / warm_up, 1 - step / steps))
+    scheduler = schedule(optimizer, math.ceil(len(windows) / args.batch))
     model.train()
-    with Elastic(model, optimizer, scheduler=scheduler, mode=args.mode, clip=1.0) as run:
+    with Elastic(model, optimizer, scheduler=scheduler, mode=args.mode, clip=CLIP) as run:
         for batch in run.batches(windows, batch=args.batch, micro_batch=args.micro_batch, shuffle=False):
             loss = loss_of(model, batch)
             loss.backward()
@@ -109,22 +137,50 @@ def evaluate(model: Any, windows: Tensor, micro_batch: int) -> float:
     return sum(loss_of(model, part).item() * len(part) for part in windows.split(micro_batch)) / len(windows)
 
 
-def save_adapter(model: Any, directory: Path) -> None:
-    model.save_pretrained(directory, save_embedding_layers=False)
-    print(f"saved the adapter in {directory}")
+def report_saved(args: argparse.Namespace) -> None:
+    print(f"saved the {'model' if args.full else 'adapter'} in {args.out}")
+
+
+def fine_tune_whole(args: argparse.Namespace) -> float:
+    """Every process holds the whole model. Returns the validation loss."""
+    training, validation = load_data(args.model, args)
+    model = load_model(args)
+    args.out.mkdir(parents=True, exist_ok=True)  # a bad path fails before the training
+    if train(model, training, args):
+        if args.full:
+            model.save_pretrained(args.out)
+            AutoTokenizer.from_pretrained(args.model).save_pretrained(args.out)
+        else:
+            model.save_pretrained(args.out, save_embedding_layers=False)
+        report_saved(args)
+    return evaluate(model, validation, args.micro_batch)
+
+
+def fine_tune_split(args: argparse.Namespace) -> float:
+    """Every process holds some of the layers. Returns the validation loss."""
+    with Split(args.model, lora=None if args.full else lora_config(args), codec=args.codec or "f32",
+               frozen_dtype=torch.bfloat16 if args.frozen_bf16 else None, recompute=args.recompute,
+               device=args.device) as run:
+        training, validation = load_data(run.files, args)
+        if run.is_main:
+            args.out.mkdir(parents=True, exist_ok=True)
+        for _ in run.train(training, batch=args.batch, micro_batch=args.micro_batch, shuffle=False, clip=CLIP,
+                           optimizer=functools.partial(torch.optim.AdamW, lr=args.lr),
+                           scheduler=functools.partial(schedule, steps=math.ceil(len(training) / args.batch))):
+            pass
+        run.save(args.out)
+        if run.is_main:
+            report_saved(args)
+        return run.evaluate(validation)
 
 
 def main() -> None:
     args = parse_arguments()
     try:
-        training, validation = load_data(args)
-        model = load_model(args)
-        args.out.mkdir(parents=True, exist_ok=True)  # a bad path fails before the training
-        if train(model, training, args):
-            save_adapter(model, args.out)
+        loss = fine_tune_split(args) if args.split else fine_tune_whole(args)
     except (OSError, ValueError, gradwire.Error) as error:
         sys.exit(f"finetune.py: {error}")
-    print(f"validation loss {evaluate(model, validation, args.micro_batch):.4f}")
+    print(f"validation loss {loss:.4f}\n", end="")  # in one write, because ranks may share the terminal
 
 
 if __name__ == "__main__":

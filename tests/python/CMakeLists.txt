@@ -23,6 +23,8 @@ gradwire_script_test(NAME python_torch LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/backend.py)
 gradwire_script_test(NAME python_elastic LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/test_elastic.py)
+gradwire_script_test(NAME python_split LABELS python integration TIMEOUT 400
+  COMMAND ${with_torch} tests/python/test_split.py)
 gradwire_script_test(NAME python_conformance LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/conformance.py --short)
 gradwire_script_test(NAME python_install LABELS python integration TIMEOUT 600

@@ -40,6 +40,7 @@ def _module():
         is_available=lambda: True, is_initialized=lambda: True, _is_in_bad_fork=lambda: False,
         device_count=lambda: 1, current_device=lambda: 0, set_device=lambda _: None, manual_seed_all=lambda _: None,
         get_rng_state=lambda *_: torch.zeros(1, dtype=torch.uint8), set_rng_state=lambda *_: None,
+        get_amp_supported_dtype=lambda: [torch.float16],
         Stream=lambda *_, **__: torch.Stream("standin"), Event=lambda **_: torch.Event("standin"),
         stream=lambda stream: stream or contextlib.nullcontext(),
         current_stream=torch.accelerator.current_stream, synchronize=torch.accelerator.synchronize)

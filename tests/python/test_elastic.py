@@ -3,21 +3,18 @@
 import contextlib
 import io
 import json
-import multiprocessing
 import os
 import pickle
 import signal
-import socket
 import subprocess
-import sys
 import tempfile
 import time
-import traceback
 import unittest
 from pathlib import Path
 
 import standin
 import torch
+from children import LIMIT_S, Child, forked, free_port
 from gradwire import InputError, MismatchError, NumericError
 from gradwire._native import program
 from gradwire.torch import Elastic
@@ -26,8 +23,6 @@ from torch.nn import functional
 from torch.testing import assert_close
 from torch.utils.data import DataLoader, TensorDataset
 
-FORK = multiprocessing.get_context("fork")
-LIMIT_S = 90
 SAMPLES = 43  # the last batch of an epoch has 3
 torch.set_num_threads(1)
 torch.manual_seed(1)
@@ -100,55 +95,6 @@ def signal_at(step, number):
             os.kill(os.getpid(), number)
         return loss
     return before
-
-
-def free_port():
-    with socket.socket(type=socket.SOCK_DGRAM) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
-class Child:
-    """Runs a function in a process of its own. The parent runs no backward pass, which would break fork."""
-
-    def __init__(self, case, function, *arguments, environment=(), **options):
-        self._file = Path(tempfile.mkdtemp(dir="."), "result")
-        self._log = self._file.with_name("log")
-        self._log.touch()
-        self._process = FORK.Process(target=self._run, args=(function, arguments, options, environment))
-        self._process.start()
-        case.addCleanup(self._process.join)
-        case.addCleanup(self._process.kill)
-
-    def _run(self, function, arguments, options, environment):
-        os.environ.update(environment)
-        signal.signal(signal.SIGINT, signal.default_int_handler)  # a test runner may have ignored it
-        sys.stderr = self._log.open("w", buffering=1)
-        try:
-            result = function(*arguments, **options)
-        except Exception as error:  # noqa: BLE001
-            traceback.print_exc()
-            result = error
-        torch.save(result, self._file)
-
-    def log(self):
-        return self._log.read_text()
-
-    def exit_code(self):
-        self._process.join(LIMIT_S)
-        return self._process.exitcode
-
-    def result(self):
-        assert self.exit_code() == 0, self.log()
-        result = torch.load(self._file, weights_only=False)
-        if isinstance(result, Exception):
-            result.add_note(self.log())
-            raise result
-        return result
-
-
-def forked(test):
-    return lambda case: Child(case, test, case).result()
 
 
 class Case(unittest.TestCase):

@@ -2,9 +2,11 @@
 """Events and progress, on standard error."""
 import contextlib
 import datetime
+import logging
 import math
 import sys
 import time
+from collections.abc import Iterator
 from typing import NamedTuple
 
 _FIRST_S, _EVERY_S = 2, 10
@@ -14,6 +16,21 @@ def log(line: str) -> None:
     """A closed terminal must not end the run."""
     with contextlib.suppress(OSError, ValueError):
         print(f"gradwire: {line}\n", end="", file=sys.stderr, flush=True)
+
+
+@contextlib.contextmanager
+def muted(name: str) -> Iterator[None]:
+    """For those of PyTorch's loggers that print pages about an exception before they raise it."""
+    logger = logging.getLogger(name)
+    was_disabled, logger.disabled = logger.disabled, True
+    try:
+        yield
+    finally:
+        logger.disabled = was_disabled
+
+
+def size_text(count: float) -> str:
+    return f"{count / 2**30:.2f} GiB" if count >= 2**30 else f"{math.ceil(count / 2**20)} MiB"
 
 
 class Position(NamedTuple):

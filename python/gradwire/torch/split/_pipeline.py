@@ -102,8 +102,8 @@ class Pipeline:
             if stage.rank == self._rank:
                 ends = wires[index], wires[index + 1]
                 modules.append(_StageModule(self._model, stage, ends, self._device, self._generators))
-                examples = [wire.empty() if wire else torch.zeros(()) for wire in ends]
-                own.append(PipelineStage(modules[-1], index, len(self._stages), torch.device("cpu"), *examples))
+                inputs, outputs = (wire.empty() if wire else torch.zeros(()) for wire in ends)
+                own.append(PipelineStage(modules[-1], index, len(self._stages), torch.device("cpu"), inputs, outputs))
         schedule = _PipelineScheduleRuntime(own, count, loss_fn=lambda loss, _: loss, scale_grads=False)
         schedule._prepare_schedule_with_comms(_actions(self._stages, count), format="compute_comms")
         return schedule, modules

@@ -6,7 +6,7 @@ import importlib.util
 import math
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
@@ -135,6 +135,7 @@ class Split:
         group.check_same(f"model: {'module' if isinstance(given, nn.Module) else 'files'}\n"
                          f"weights: {self._weights is not None}\ncodec: {self._codec}\nrecompute: {self._recompute}\n"
                          f"checkpoint: {self._checkpoint is not False}")
+        build: Callable[[], Model]
         if isinstance(given, nn.Module):
             source = None if self._weights is None else find_source(group, os.fspath(self._weights), None)
             build = functools.partial(sequential, given, self._loss or nn.functional.cross_entropy, source)
