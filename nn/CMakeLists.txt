@@ -19,7 +19,7 @@ endif()
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
-pkg_check_modules(NN_FORMATS REQUIRED IMPORTED_TARGET libpng libjpeg libtiff-4>=4.5 libwebp libwebpdemux libexif libzip)
+pkg_check_modules(NN_FORMATS REQUIRED IMPORTED_TARGET libpng libjpeg libtiff-4>=4.5 libwebp libwebpdemux libexif libzip expat)
 find_package(ZLIB REQUIRED)
 
 add_library(nn STATIC
@@ -49,6 +49,16 @@ add_library(nn STATIC
   src/data/load.c
   src/data/schema.c
   src/data/schema_json.c
+  src/base/buffer.c
+  src/text/serial_date.c
+  src/io/foreign.c
+  src/io/package.c
+  src/table/grid.c
+  src/table/json_rows.c
+  src/table/origin.c
+  src/table/workbook.c
+  src/table/worksheet.c
+  src/loader/inspect.c
   src/table/csv.c
   src/table/dialect.c
   src/table/encode.c

@@ -136,6 +136,7 @@ static int check_files(const struct config_reading *r, const json_t *root, const
         {"target", "table", true, COLUMN},
         {"image_column", "table", true, COLUMN},
         {"image_root", "table", true, COLUMN},
+        {"sheet", "table", true, COLUMN},
         {"images", "table", false, "cannot be combined with table " ALLOWED},
         {"labels", "table", false, "cannot be combined with table " ALLOWED},
         {"targets", "table", false, "cannot be combined with table " ALLOWED},

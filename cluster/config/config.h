@@ -105,6 +105,8 @@ struct config_csv {
     char encoding[CONFIG_TEXT_MAX];
     uint32_t skip_lines;
     char missing[CONFIG_LIST_MAX];
+    bool errors_missing;
+    char sheet[CONFIG_TEXT_MAX], test_sheet[CONFIG_TEXT_MAX]; /* of a workbook */
 };
 
 #define CONFIG_BACKGROUNDS "white gray black" /* enum nn_background */

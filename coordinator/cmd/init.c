@@ -193,6 +193,7 @@ static int inspect_table(struct init *init, const char *path)
         source.answers = NN_UNLABELLED;
     if (nn_profile_open(&profile, &source, &csv, &init->error) < 0)
         return -1;
+    data->csv.errors_missing |= profile.has_error_cells;
     printf("%s: %" PRIu64 " rows, %zu columns\n", args->first, profile.rows, profile.count);
     const int err = columns ? 0 : guess_answer(init, &profile);
     if (!err)

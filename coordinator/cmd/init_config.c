@@ -160,6 +160,9 @@ static void print_data(FILE *out, const struct config_data *data, const char *di
     add_string(&csv, "decimal", data->csv.decimal, "auto");
     add_string(&csv, "encoding", data->csv.encoding, "");
     add_list(&csv, "missing", data->csv.missing);
+    add_string(&csv, "sheet", data->csv.sheet, "");
+    if (data->csv.errors_missing)
+        json_write_bool(writer_of(&csv), "errors_missing", true);
     if (data->csv.skip_lines > 0)
         json_write_uint(writer_of(&csv), "skip_lines", data->csv.skip_lines);
     end_object(&csv);

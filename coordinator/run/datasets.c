@@ -14,6 +14,7 @@ struct nn_source datasets_source(const struct config_data *data, bool is_test)
 {
     const struct config_files *files = is_test ? &data->test : &data->train;
     const bool has_images = files->folder[0] || files->image_column[0];
+    const char *sheet = is_test && data->csv.test_sheet[0] ? data->csv.test_sheet : data->csv.sheet;
 
     return (struct nn_source){.format = has_images        ? NN_FOLDER
                                         : files->table[0] ? NN_TABLE
@@ -23,6 +24,7 @@ struct nn_source datasets_source(const struct config_data *data, bool is_test)
                               .path = config_samples(files),
                               .answers = config_has_targets(files) ? NN_TARGETS : NN_LABELS,
                               .columns = config_columns(files),
+                              .sheet = sheet,
                               .answers_path = config_answers(files),
                               .arrays = files->arrays,
                               .is_test = is_test,
@@ -35,6 +37,7 @@ struct nn_data_options datasets_options(const struct config *config)
 
     return (struct nn_data_options){.csv = loading_csv(&data->csv),
                                     .images = image_loading_options(&data->image),
+                                    .errors_missing = data->csv.errors_missing,
                                     .refuse_missing = !data->impute,
                                     .split = {data->validation, config->train.seed},
                                     .keep = data->keep,
@@ -307,6 +310,8 @@ static int load_samples(struct setup *setup, const char *path, struct nn_error *
     struct nn_source source = {
         .format = nn_data_format(path),
         .path = path,
+        .sheet = config->csv.sheet,
+        .sheet_optional = !is_set(setup, "data.csv.sheet"),
         .arrays = test_names ? config->test.arrays : config->train.arrays,
         .arrays_optional = !is_set(setup, test_names ? "data.test.arrays" : "data.train.arrays"),
         .is_test = true,

@@ -66,6 +66,7 @@ static int read_set(struct learner *learner, struct offers *offers, enum body_wh
     *source =
         (struct nn_source){.format = nn_data_format(files->samples),
                            .path = files->samples,
+                           .sheet = local->csv.sheet,
                            .answers = learner->settings.has_targets ? NN_TARGETS : NN_LABELS,
                            .columns = columns[0] ? columns : "last",
                            .answers_path = files->answers,
@@ -98,6 +99,7 @@ static int read_files(struct learner *learner, struct offers *offers)
                                  .binary = nn_model_loss(engine->model) == NN_BCE && outputs == 1,
                                  .csv = loading_csv(&offers->config.data.csv),
                                  .images = loading_images(&offers->config.data.image),
+                                 .errors_missing = offers->config.data.csv.errors_missing,
                                  .refuse_missing = !learner->settings.impute};
     if (read_set(learner, offers, BODY_TEST) < 0)
         return NN_EFORMAT;

@@ -3,6 +3,8 @@
 
 #include <cluster/util/text.h>
 
+#include <nn/data.h>
+
 #include <assert.h>
 #include <string.h>
 
@@ -27,6 +29,20 @@ static bool fits(const struct nn_dataset *data, const struct body_set *want)
            nn_dataset_element(data) == want->element && nn_dataset_targets(data) == want->targets;
 }
 
+/* A workbook needs the full loader. */
+static int read_table(struct nn_dataset **out, const struct body_set *want, const char *path,
+                      uint32_t classes, struct nn_error *error)
+{
+    const struct nn_source source = {NN_TABLE, path, want->targets > 0 ? NN_TARGETS : NN_LABELS,
+                                     .columns = want->column, .limit = want->count};
+    const struct nn_data_options options = {.outputs = classes};
+    struct nn_data data = {.samples = NULL};
+    const int err = nn_data_load(&data, NULL, &source, &options, NULL, error);
+
+    *out = data.samples;
+    return err;
+}
+
 /* The set in these files, if its contents are the wanted ones. */
 static struct nn_dataset *read_set(const struct body_set *want, const char *images,
                                    const char *labels, uint32_t classes)
@@ -37,8 +53,7 @@ static struct nn_dataset *read_set(const struct body_set *want, const char *imag
     int err;
 
     if (want->column[0])
-        err = (want->targets > 0 ? nn_dataset_read_table_targets : nn_dataset_read_table)(
-            &data, images, want->column, want->count, classes, &error);
+        err = read_table(&data, want, images, classes, &error);
     else
         err = (want->targets > 0 ? nn_dataset_read_targets : nn_dataset_read)(
             &data, images, labels, want->count, classes, &error);

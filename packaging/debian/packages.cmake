@@ -63,7 +63,7 @@ debian_package(gradwire COMPONENTS Unspecified gradwire gradwire_development rdt
 debian_package(libgradwire-nn-dev COMPONENTS nn SECTION libdevel
   DEPENDS "libc6-dev, libexif-dev, libjansson-dev, libjpeg-dev, libpng-dev, libtiff-dev, \
 libwebp-dev, libxxhash-dev, \
-libzip-dev, pkg-config, zlib1g-dev"
+libexpat1-dev, libzip-dev, pkg-config, zlib1g-dev"
   RECOMMENDS "libopenblas0-pthread | libopenblas0"
   DESCRIPTION "Gradwire's neural network library (development files)"
     "Headers and static library of libnn, which loads, runs and trains models.")

@@ -178,6 +178,8 @@ foreach(case pixels bad_files contrast layouts vanishing_classes tables progress
   gradwire_script_test(NAME e2e_photos_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/photos.py ${case})
 endforeach()
+gradwire_script_test(NAME e2e_table_formats TIMEOUT 180 LABELS e2e
+  COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/table_formats.py)
 
 gradwire_script_test(NAME e2e_engine LABELS e2e
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py blocks slow_cpu_warns)

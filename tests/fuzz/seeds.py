@@ -404,7 +404,26 @@ def tables():
         "mixed": b"\3" + text.encode(), "utf-16": b"\x11" + text.encode("utf-16"),
         "german": b"\5sep=;\rTitel\r;gr\xf6\xdfe;y\r0;1,5;1.234,5\r;;\r1;2;3\r",
         "spaces": b'\x28# y a b\n1 2e3 "x y"\n2\t4 z\n', "numbered": b"\0" b"0,1,2\n.5,1,0\n2,3,1\n",
+        "json-lines": b'\3{"a": 1.5, "b": "x\\"", "y": 0}\n{"y": 1, "a": NaN, "c": [{}]}\n{"b": true, "y": 1}\n',
+        "json-list": b'\5[{"a": 1e99, "y": 2}, {"": null, "y": 99999999999999999999}]',
+        "errors": b"\1a,b,y\n#DIV/0!,Err:502,0\n-inf,p,1\n2,q,#REF!\n", "arff": b"\0% a\n@relation b\n@data\n1,0\n2,1\n",
+        "libsvm": b"\x081 qid:1 2:0.5\n0 1:1 3:2 # c\n",
         "two-headers": b"\x60a,b,y\np,q,r\ns,t,u\nb,a,y\nq,p,r\nt,v,u\n"})
+
+
+def workbooks():
+    links = "<Relationships>{}</Relationships>".format
+    link = '<Relationship Id="{0}" Type="/{1}" Target="{0}"/>'.format
+    put("xlsx", {"cells": "\0".join([
+        '<w><sheetData><row r="2"><c r="B2" t="s"><v>0</v></c><c t="inlineStr"><is><t>"_x000D_</t></is></c></row>'
+        '<row r="4"><c s="1"><f/><v>45000.25</v></c><c t="b"><v>1</v></c><c r="E4"><v>1.5</v></c></row>'
+        '<row><c t="e"><v>#N/A</v></c><c s="2"><v>0.5</v></c></row></sheetData></w>',
+        "<sst><si><r><t>a</t></r><rPh><t>b</t></rPh></si></sst>",
+        '<s><numFmts><numFmt numFmtId="164" formatCode="[Red]d\\-m&quot;x&quot; h"/></numFmts>'
+        '<cellXfs><xf/><xf numFmtId="164"/><xf numFmtId="21"/></cellXfs></s>',
+        '<workbook><workbookPr date1904="1"/><sheets><sheet name="a" r:id="sheet"/></sheets></workbook>',
+        links(link("workbook", "officeDocument")),
+        links(link("sheet", "worksheet") + link("strings", "sharedStrings") + link("styles", "styles"))])})
 
 
 def schemas():
@@ -493,7 +512,7 @@ def segments():
 def main():
     for write in (frame, handshake, encrypted,
                   endpoint, texts, command_lines, cluster_messages, collective, coordinator, configs,
-                  arrays, safetensors, idx, csv, tables, schemas, archives, images, codecs, segments, federated, secagg):
+                  arrays, safetensors, idx, csv, tables, workbooks, schemas, archives, images, codecs, segments, federated, secagg):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 

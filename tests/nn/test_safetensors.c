@@ -247,7 +247,10 @@ static const struct other {
 } others[] = {
     {"{" W0 "," B0 "," W1 "}", 32, "1.bias of the model is missing"},
     {"{" W0 "," B0 "," W1 ",\"1.bias\":{\"dtype\":\"I32\",\"shape\":[1],\"data_offsets\":[32,36]}}",
-     36, "1.bias has an integer dtype"},
+     36, "1.bias has the dtype I32 and 1 dimension ("},
+    {"{" W0 "," B0 "," W1
+     ",\"1.bias\":{\"dtype\":\"F32\",\"shape\":[1,1,1,1,1],\"data_offsets\":[32,36]}}",
+     36, "1.bias has the dtype F32 and 5 dimensions"},
     {"{" W0 "," B0 ",\"1.weight\":{\"dtype\":\"F32\",\"shape\":[2,1],\"data_offsets\":[24,32]}," B1
      "}",
      36, "1.weight is 2 x 1, but the model needs 1 x 2"},
@@ -285,8 +288,8 @@ static const struct bad {
     {"{" W0 "," W0 "}", 16, "duplicate name"},
     {"{\"a\":{\"dtype\":\"F16\",\"shape\":[2],\"data_offsets\":[0,8]}}", 8, "do not span"},
     {"{\"a\":{\"dtype\":\"I64\",\"shape\":[],\"data_offsets\":[8,0]}}", 8, "do not span"},
-    {"{\"a\":{\"dtype\":\"F64\",\"shape\":[1],\"data_offsets\":[0,8]}}", 8, "only F32, F16"},
-    {"{\"a\":{\"dtype\":\"\",\"shape\":[1],\"data_offsets\":[0,8]}}", 8, "only F32, F16"},
+    {"{\"a\":{\"dtype\":\"F64\",\"shape\":[2],\"data_offsets\":[0,8]}}", 8, "do not span"},
+    {"{\"a\":{\"dtype\":\"\",\"shape\":[1],\"data_offsets\":[0,8]}}", 8, "dtype, shape"},
     {"{\"a\":{\"dtype\":5,\"shape\":[2],\"data_offsets\":[0,8]}}", 8, "dtype, shape"},
     {"{\"a\":{" F32 "\"shape\":[2]}}", 8, "dtype, shape"},
     {"{\"a\":{" F32 F32 "\"shape\":[2],\"data_offsets\":[0,8]}}", 8, "duplicate name"},
@@ -297,7 +300,8 @@ static const struct bad {
     {"{\"a\":{" F32 "\"shape\":[2],\"data_offsets\":[8,0]}}", 8, "do not span"},
     {"{\"a\":{" F32 "\"shape\":[2],\"data_offsets\":[0]}}", 8, "two numbers"},
     {"{\"a\":{" F32 "\"shape\":[2],\"data_offsets\":[0,8,8]}}", 8, "two numbers"},
-    {"{\"a\":{" F32 "\"shape\":[1,1,1,1,1],\"data_offsets\":[0,4]}}", 4, "up to 4"},
+    {"{\"a\":{" F32 "\"shape\":[1,1,1,1,2],\"data_offsets\":[0,4]}}", 4, "do not span"},
+    {"{\"a\":{" F32 "\"shape\":1,\"data_offsets\":[0,4]}}", 4, "expected a list"},
     {"{\"a\":{" F32 "\"shape\":[-2],\"data_offsets\":[0,8]}}", 8, "non-negative"},
     {"{\"a\":{" F32 "\"shape\":[2.0],\"data_offsets\":[0,8]}}", 8, "integers"},
     {"{\"a\":{" F32 "\"shape\":[2],\"data_offsets\":[2,10]}}", 10, "leaves a gap"},

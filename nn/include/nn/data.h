@@ -64,6 +64,8 @@ struct nn_source {
     bool arrays_optional;     /* .npz: if it lacks those names, look for the usual ones */
     bool is_test;             /* .npz: prefer x_test to x_train */
     uint64_t limit;           /* load only this many samples; 0: all */
+    const char *sheet;        /* .xlsx: a name, or "#2"; NULL or "": the first visible one */
+    bool sheet_optional;      /* .xlsx: if it lacks that sheet, read the first visible one */
 
     const char
         *image_column; /* images: `path` is a table, and this column names them; "": detect it */
@@ -113,6 +115,10 @@ struct nn_data_options {
     bool standardize_features, standardize_targets;
 
     struct nn_image_options images;
+
+    /* Cells such as #DIV/0! are always missing in numeric columns.  With this they also are in text
+     * columns, and neither they nor inf can make a column text. */
+    bool errors_missing;
 };
 
 struct nn_schema; /* opaque, immutable */
@@ -135,12 +141,15 @@ int nn_data_load(struct nn_data *out, const struct nn_schema *schema,
                  struct nn_notes *notes, struct nn_error *error);
 void nn_data_free(struct nn_data *data);
 
-/* Unlabelled samples in memory: a table, a .npy or IDX array, or one image file; not gzipped. */
+/* Unlabelled samples in memory: CSV, JSON rows, a .npy or IDX array, or one image; not gzipped. */
 struct nn_contents {
     enum nn_format format;
     const char *name; /* for messages */
     const void *bytes;
-    size_t len; /* at least 1 */
+    size_t len;        /* at least 1 */
+    uint64_t limit;    /* load only this many samples; 0: all */
+    bool is_json;      /* a table is JSON rows, whatever it looks like */
+    bool may_be_empty; /* a table without rows gives NN_EMISSING rather than NN_EFORMAT */
 };
 
 /* nn_data_load without a file. */
@@ -274,6 +283,7 @@ struct nn_profile {
     uint64_t rows;
     size_t count;
     struct nn_column *columns;
+    bool has_error_cells; /* they were taken as missing; see errors_missing */
 };
 
 /* Describes every column.  If the source names no answers, the likeliest column is marked. */

@@ -508,8 +508,8 @@ int nn_safetensors_metadata(const char *path, const char *key, char *out, size_t
                             struct nn_error *error);
 
 /* Reads a vector for this model: every tensor of the table must be there with its shape, as F32, or
- * as F16 or BF16, which are widened.  NN_OK with a text in error: the file has tensors that the
- * model has not, and they were left out. */
+ * as F16, BF16 or F64, which are converted.  NN_OK with a text in error: the file has tensors that
+ * the model has not, of any type and rank, and they were left out. */
 int nn_safetensors_read(const char *path, const struct nn_model *model, float *vector,
                         struct nn_error *error);
 
@@ -521,8 +521,8 @@ int nn_optim_write(const char *path, const struct nn_model *model, const struct 
 int nn_optim_read(const char *path, const struct nn_model *model, const struct nn_optim *optim,
                   float *state, struct nn_error *error);
 
-/* A file on its own, for verify: names and shapes as stored, in file order.  A tensor of whole
- * numbers has a count of 0. */
+/* A file on its own, for verify: names and shapes as stored, in file order.  A tensor of any other
+ * type than those, or of more than NN_RANK_MAX dimensions, has a count of 0. */
 struct nn_safetensors {
     uint32_t tensors;
     struct nn_tensor *table;

@@ -10,6 +10,8 @@
 
 #include <inttypes.h>
 
+struct grid;
+
 struct load {
     const char *path; /* the file that messages name */
     const struct nn_source *source;
@@ -21,6 +23,9 @@ struct load {
     struct nn_notes *notes;
     struct nn_error *error;
     struct nn_error *mismatch; /* as in struct nn_report; NULL: matching is lenient */
+    bool is_inspection;        /* no trained model depends on how the file is read */
+    /* NULL: workbooks are refused, so that the program need not link their libraries. */
+    int (*read_workbook)(struct grid *grid, const struct file_bytes *file);
 };
 
 /* With an empty schema: plain numbers by position, labels from 0. */

@@ -91,10 +91,6 @@ int nn_encoding_decode(struct file_bytes *text, const char *encoding, const char
 {
     const char *wide = wide_encoding(text);
 
-    if (starts_with(text, "PK\3\4", 4) || starts_with(text, "\xd0\xcf\x11\xe0", 4) ||
-        starts_with(text, "PAR1\x15", 5))
-        return file_fail(error, NN_EFORMAT, path,
-                         "is a workbook, archive or Parquet file; export the table as CSV");
     if (!wide && is_utf8(text))
         return NN_OK;
     if (!wide && memchr(text->at, 0, text->len))

@@ -8,6 +8,7 @@
 
 #include "../model/model.h"
 #include "array.h"
+#include "foreign.h"
 #include "table.h"
 
 #include <assert.h>
@@ -20,6 +21,7 @@
 
 enum {
     LENGTH_BYTES = 8,
+    DOUBLES_AT_ONCE = 2048,
     SIZE_TEXT = 14,        /* " x 4294967295" */
     HEADER_MAX = 100000000 /* the format's limit */
 };
@@ -180,6 +182,17 @@ int nn_optim_write(const char *path, const struct nn_model *model, const struct 
     return write_file(path, model, &vectors, state, NULL, error);
 }
 
+/* What to do with a file that has no valid header, or NULL. */
+static const char *foreign_advice(struct file_in *file)
+{
+    uint8_t head[FOREIGN_HEAD_BYTES];
+    const size_t len = file->len < sizeof head ? (size_t)file->len : sizeof head;
+
+    file->at = 0;
+    return file_read(file, head, len, "header", NULL) ? NULL
+                                                      : nn_foreign_binary(head, len, file->path);
+}
+
 /* Reads length and header, which the caller frees: the file then stands at the data. */
 static int read_header(char **out, size_t *out_len, struct file_in *file, struct nn_error *error)
 {
@@ -189,6 +202,9 @@ static int read_header(char **out, size_t *out_len, struct file_in *file, struct
 
     if (err)
         return err;
+    const char *advice = len > HEADER_MAX || len > file->len ? foreign_advice(file) : NULL;
+    if (advice)
+        return file_fail(error, NN_EFORMAT, file->path, "%s", advice);
     if (len > HEADER_MAX)
         return file_fail(error, NN_EFORMAT, file->path,
                          "a header of %" PRIu64 " bytes: not safetensors, or above the limit of %d",
@@ -218,6 +234,22 @@ static float widen(uint16_t bits, enum stored as)
     return as == STORED_F16 ? array_half(bits) : value;
 }
 
+static int read_doubles(struct file_in *file, size_t count, float *out, struct nn_error *error)
+{
+    double wide[DOUBLES_AT_ONCE];
+
+    for (size_t done = 0; done < count; done += DOUBLES_AT_ONCE) {
+        const size_t now = count - done < DOUBLES_AT_ONCE ? count - done : DOUBLES_AT_ONCE;
+        const int err = file_read(file, wide, now * sizeof *wide, "data", error);
+
+        if (err)
+            return err;
+        for (size_t i = 0; i < now; i++)
+            out[done + i] = (float)wide[i];
+    }
+    return NN_OK;
+}
+
 /* The floats of a tensor; the file stands behind its bytes then. */
 static int read_floats(struct file_in *file, const struct entry *entry, float *out,
                        struct nn_error *error)
@@ -226,7 +258,9 @@ static int read_floats(struct file_in *file, const struct entry *entry, float *o
     uint16_t bits;
     int err;
 
-    if (entry->as == STORED_WHOLE) {
+    if (entry->as == STORED_F64)
+        return read_doubles(file, count, out, error);
+    if (entry->as == STORED_OTHER) {
         file->at += entry->len;
         return NN_OK;
     }
@@ -359,13 +393,13 @@ struct matching {
 };
 
 /* NULL when there is none of that name. */
-static const struct nn_tensor *find(const struct table *index, const char *name)
+static const struct entry *find(const struct table *index, const char *name)
 {
     const uint64_t hash = nn_hash64(name, strlen(name));
 
     for (uint32_t i = 0; i < index->count; i++) {
         if (index->entries[i].name_hash == hash)
-            return &index->entries[i].tensor;
+            return &index->entries[i];
     }
     return NULL;
 }
@@ -429,6 +463,14 @@ static void report_missing(const struct matching *m, const char *name)
               name, list, m->index.count > LISTED ? ", ..." : "");
 }
 
+static void report_unusable(const struct matching *m, const char *name, const struct entry *entry)
+{
+    file_fail(m->error, NN_EFORMAT, m->path,
+              "tensor %s has the dtype %s and %zu dimension%s (allowed: F16, BF16, F32 or F64, and "
+              "up to %d)",
+              name, entry->dtype, entry->rank, entry->rank == 1 ? "" : "s", NN_RANK_MAX);
+}
+
 /* Sets *want to the idx-th wanted tensor and returns the file's; NULL: the error is set. */
 static const struct nn_tensor *match(const struct matching *m, uint32_t idx, struct nn_tensor *want)
 {
@@ -438,14 +480,15 @@ static const struct nn_tensor *match(const struct matching *m, uint32_t idx, str
     assert(each > 0);
     *want = tensor_of(m->model, m->vectors, idx / each, idx % each);
     const char *name = m->named && m->model->aliases[idx] ? m->model->aliases[idx] : want->name;
-    const struct nn_tensor *have = find(&m->index, name);
+    const struct entry *entry = find(&m->index, name);
+    const struct nn_tensor *have = entry ? &entry->tensor : NULL;
     if (!have)
         report_missing(m, name);
+    else if (entry->as == STORED_OTHER)
+        report_unusable(m, name, entry);
     else if (!same_shape(have, want))
         file_fail(m->error, NN_EFORMAT, m->path, "tensor %s is %s, but the model needs %s", name,
                   shape_text(have, has), shape_text(want, wants));
-    else if (have->count != want->count)
-        file_fail(m->error, NN_EFORMAT, m->path, "tensor %s has an integer dtype", name);
     else
         return have;
     return NULL;

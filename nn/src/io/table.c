@@ -47,30 +47,34 @@ static bool take_name(const struct reading *r, const char *name, struct nn_tenso
 static enum stored stored_as(const char *dtype)
 {
     static const char *const names[] = {
-        [STORED_F32] = "F32", [STORED_F16] = "F16", [STORED_BF16] = "BF16"};
+        [STORED_F32] = "F32", [STORED_F16] = "F16", [STORED_BF16] = "BF16", [STORED_F64] = "F64"};
     int as = STORED_F32;
 
-    while (as < STORED_WHOLE && strcmp(names[as], dtype) != 0)
+    while (as < STORED_OTHER && strcmp(names[as], dtype) != 0)
         as++;
     return (enum stored)as;
 }
 
+/* Keeps the first NN_RANK_MAX sizes. */
 static bool take_shape(const struct reading *r, const json_t *shape, struct nn_tensor *tensor)
 {
-    if (!json_is_array(shape) || json_array_size(shape) > NN_RANK_MAX)
-        return refuse(r, tensor->name, "shape: up to 4 numbers expected");
-    tensor->rank = (uint32_t)json_array_size(shape);
+    const size_t rank = json_array_size(shape);
+
+    if (!json_is_array(shape))
+        return refuse(r, tensor->name, "shape: expected a list");
+    tensor->rank = rank < NN_RANK_MAX ? (uint32_t)rank : NN_RANK_MAX;
     tensor->count = 1;
-    for (uint32_t i = 0; i < tensor->rank; i++) {
+    for (size_t i = 0; i < rank; i++) {
         const json_t *side = json_array_get(shape, i);
         const json_int_t size = json_integer_value(side);
 
         if (!json_is_integer(side) || size < 0)
             return refuse(r, tensor->name, "shape: expected non-negative integers");
         if (size > UINT32_MAX ||
-            (size > 0 && tensor->count > SIZE_MAX / sizeof(float) / (size_t)size))
+            (size > 0 && tensor->count > SIZE_MAX / sizeof(double) / (size_t)size))
             return refuse(r, tensor->name, "shape too large");
-        tensor->shape[i] = (uint32_t)size;
+        if (i < NN_RANK_MAX)
+            tensor->shape[i] = (uint32_t)size;
         tensor->count *= (size_t)size;
     }
     return true;
@@ -80,16 +84,18 @@ static bool take_offsets(const struct reading *r, const json_t *offsets, struct 
 {
     const json_t *from = json_array_get(offsets, 0), *to = json_array_get(offsets, 1);
     const json_int_t first = json_integer_value(from), end = json_integer_value(to);
-    const size_t width = entry->as == STORED_F32 ? 4 : 2;
+    const size_t width = stored_width(entry->as);
 
     if (json_array_size(offsets) != 2 || !json_is_integer(from) || !json_is_integer(to))
         return refuse(r, entry->tensor.name, "data_offsets: two numbers expected");
     if (first < 0 || end < first ||
-        (entry->as != STORED_WHOLE && (size_t)(end - first) != entry->tensor.count * width))
+        (entry->as != STORED_OTHER && (size_t)(end - first) != entry->tensor.count * width))
         return refuse(r, entry->tensor.name, "data_offsets do not span the bytes of the shape");
     entry->from = (uint64_t)first;
     entry->len = (uint64_t)(end - first);
-    if (entry->as == STORED_WHOLE)
+    if (entry->rank > NN_RANK_MAX)
+        entry->as = STORED_OTHER;
+    if (entry->as == STORED_OTHER)
         entry->tensor.count = 0;
     return true;
 }
@@ -101,12 +107,12 @@ static bool take_tensor(const struct reading *r, const char *name, const json_t 
 
     if (!take_name(r, name, &entry->tensor))
         return false;
-    if (json_object_size(value) != 3 || !dtype)
+    if (json_object_size(value) != 3 || !dtype || !*dtype)
         return refuse(r, name, "dtype, shape and data_offsets expected, and nothing else");
     entry->name_hash = nn_hash64(name, strlen(name));
     entry->as = stored_as(dtype);
-    if (entry->as == STORED_WHOLE && strspn(dtype, "BIU") == 0) /* BOOL, I64, U8: never weights */
-        return refuse(r, name, "only F32, F16, BF16 and integer dtypes are allowed");
+    snprintf(entry->dtype, sizeof entry->dtype, "%s", dtype);
+    entry->rank = json_array_size(json_object_get(value, "shape"));
     return take_shape(r, json_object_get(value, "shape"), &entry->tensor) &&
            take_offsets(r, json_object_get(value, "data_offsets"), entry);
 }
@@ -115,11 +121,11 @@ static bool check_metadata(const struct reading *r, json_t *metadata)
 {
     const char *key;
     json_t *text;
-    bool good = json_is_object(metadata);
+    bool good = json_is_object(metadata) || json_is_null(metadata);
 
     json_object_foreach(metadata, key, text)
     {
-        good = good && json_is_string(text);
+        good = good && (json_is_string(text) || json_is_null(text));
     }
     return good || refuse(r, "__metadata__", "expected an object of strings");
 }

@@ -9,13 +9,22 @@
 
 #include "nn/nn.h"
 
-/* What the values of a tensor are stored as.  Whole numbers are none of ours: a count of 0. */
-enum stored { STORED_F32, STORED_F16, STORED_BF16, STORED_WHOLE };
+/* What the values of a tensor are stored as.  No model has a tensor of any other type, or of more
+ * than NN_RANK_MAX dimensions: such a one has a count of 0, and its data is skipped. */
+enum stored { STORED_F32, STORED_F16, STORED_BF16, STORED_F64, STORED_OTHER };
+
+/* Bytes of one value. */
+static inline size_t stored_width(enum stored as)
+{
+    return as == STORED_F64 ? 8 : as == STORED_F32 ? 4 : 2;
+}
 
 struct entry {
     struct nn_tensor tensor; /* its offset counts the floats of those before it */
     uint64_t name_hash;      /* of the whole name; tensor.name may be cut short */
     enum stored as;
+    char dtype[16]; /* as in the file, like the rank */
+    size_t rank;
     uint64_t from, len; /* bytes of the data */
 };
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* The public functions that look at images without loading them. */
+#include "../table/worksheet.h"
 #include "image_table.h"
 #include "images.h"
 
@@ -9,6 +10,7 @@ int nn_image_table_find(struct nn_image_table *out, const struct nn_source *sour
     const struct nn_data_options options = {.csv = *csv};
     struct load load = nn_load_plain(source, &options, error);
 
+    load.read_workbook = nn_worksheet_read;
     return nn_image_table_probe(out, &load);
 }
 
@@ -17,5 +19,6 @@ int nn_images_choose_pixels(struct nn_pixels *out, const struct nn_source *sourc
 {
     struct load load = nn_load_plain(source, options, error);
 
+    load.read_workbook = nn_worksheet_read;
     return nn_images_survey(out, &load);
 }

@@ -3,6 +3,7 @@
  */
 #include "../io/npz.h"
 #include "../table/encode.h"
+#include "../table/worksheet.h"
 #include "channels.h"
 #include "folder.h"
 #include "images.h"
@@ -164,6 +165,7 @@ static int run(struct nn_data *out, struct load load)
     options.input.height += options.input.height == 0;
     options.input.width += options.input.width == 0;
     load.options = &options;
+    load.read_workbook = load.contents ? NULL : nn_worksheet_read;
     const int err = data.samples && (data.held_out || !splits) ? run_stages(&data, &load)
                                                                : load_no_memory(&load);
     if (err)
@@ -224,7 +226,8 @@ int nn_data_parse(struct nn_data *out, const struct nn_schema *schema,
                   const struct nn_contents *contents, const struct nn_data_options *options,
                   struct nn_notes *notes, struct nn_error *error)
 {
-    const struct nn_source source = {.format = contents->format, .path = contents->name};
+    const struct nn_source source = {
+        .format = contents->format, .path = contents->name, .limit = contents->limit};
     struct load load = nn_load_plain(&source, options, error);
 
     assert(contents->len > 0);

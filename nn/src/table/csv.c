@@ -44,7 +44,8 @@ static const char *take_quoted(struct csv *csv, struct cell *cell)
             return "a quoted field has no closing quote";
         if (*csv->at == '"' && (++csv->at == csv->end || *csv->at != '"'))
             break;
-        csv->line += *csv->at == '\r' || (*csv->at == '\n' && csv->at[-1] != '\r');
+        csv->line +=
+            !csv->counts_records && (*csv->at == '\r' || (*csv->at == '\n' && csv->at[-1] != '\r'));
     }
     *cell = trimmed(start, csv->at - 1, true);
     skip_blanks(csv);

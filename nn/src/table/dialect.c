@@ -184,15 +184,12 @@ static struct row_pattern find_pattern(const struct load *load, struct csv csv, 
     return pattern;
 }
 
-struct csv nn_dialect_detect(const struct load *load, const struct file_bytes *text, size_t *width)
+struct csv nn_dialect_detect(const struct load *load, struct csv csv, size_t *width)
 {
     const struct nn_csv *options = &load->options->csv;
-    struct csv csv = {.at = (const char *)text->at,
-                      .end = (const char *)text->at + text->len,
-                      .line = 1,
-                      .separator = options->separator};
     struct record record = {.count = 0};
 
+    csv.separator = options->separator;
     while (csv.end - csv.at >= 3 && memcmp(csv.at, "\xef\xbb\xbf", 3) == 0)
         csv.at += 3;
     csv.end -= csv.at < csv.end && csv.end[-1] == '\x1a'; /* DOS end-of-file mark */

@@ -9,8 +9,8 @@
 
 enum { DIALECT_SAMPLE_ROWS = 100, DIALECT_SAMPLE_CELLS = 1 << 20 };
 
-/* Returns a cursor at the header or first row, past any sep= line and titles.  *width is the number
- * of cells in a typical row, without trailing separators. */
-struct csv nn_dialect_detect(const struct load *load, const struct file_bytes *text, size_t *width);
+/* Advances a cursor to the header or first row, past any sep= line and titles.  *width is the
+ * number of cells in a typical row, without trailing separators. */
+struct csv nn_dialect_detect(const struct load *load, struct csv csv, size_t *width);
 
 #endif

@@ -392,6 +392,7 @@ int nn_encode_table(struct nn_dataset *data, const struct load *load)
                         : nn_selection_match(&selection, &frame);
     if (!err)
         err = encode_frame(data, &frame, &selection);
+    err = nn_origin_explain(&frame.origin, err);
     nn_selection_close(&selection);
     nn_frame_close(&frame);
     return err;

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 #include "frame.h"
 
-#include "../io/encoding.h"
 #include "dialect.h"
 
 #include <assert.h>
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -35,17 +35,15 @@ static void keep_empty_rows(struct frame *frame)
 
 int nn_frame_open(struct frame *frame, const struct load *load)
 {
-    const struct nn_csv *options = &load->options->csv;
     size_t width;
 
-    *frame = (struct frame){.load = load, .decimal = options->decimal ? options->decimal : '.'};
-    int err = nn_load_bytes(load, load->path, &frame->text);
-    if (!err)
-        err = nn_encoding_decode(&frame->text, options->encoding, load->path, load->notes,
-                                 load->error);
+    *frame = (struct frame){.load = &frame->origin.load};
+    int err = nn_origin_read(&frame->origin, load, &frame->text);
     if (err)
         return err;
-    frame->body = nn_dialect_detect(load, &frame->text, &width);
+    load = frame->load;
+    frame->decimal = load->options->csv.decimal ? load->options->csv.decimal : '.';
+    frame->body = nn_dialect_detect(load, frame->origin.start, &width);
     err = nn_header_read(&frame->header, load, &frame->body, width);
     if (err)
         return err;
@@ -114,6 +112,12 @@ static float parse_number(struct frame *frame, struct pass *pass, size_t idx, st
         count_cell(&column->booleans, &column->first_boolean, frame->rows);
         return (float)nn_cell_boolean(cell);
     }
+    if (!frame->load->is_matrix && nn_cell_is_error(cell, true)) {
+        count_cell(&column->missing, &column->first_missing, frame->rows);
+        column->errors++;
+        frame->has_error_cells = true;
+        return NAN;
+    }
     count_cell(&column->texts, &column->first_text, frame->rows);
     if (nn_cell_is_number(cell)) {
         column->malformed++;
@@ -123,6 +127,23 @@ static float parse_number(struct frame *frame, struct pass *pass, size_t idx, st
     return NAN;
 }
 
+static bool is_missing_text(struct frame *frame, size_t idx, struct cell cell)
+{
+    const struct load *load = frame->load;
+
+    if (nn_cell_is_missing(cell, load->options->csv.missing, false))
+        return true;
+    if (!nn_cell_is_error(cell, false))
+        return false;
+    if (frame->columns[idx].errors++ == 0 && load->fit && !load->options->errors_missing) {
+        nn_note_warning(load->notes, load->path,
+                        "error cells in column '%.60s' count as text; set data.csv.errors_missing",
+                        nn_frame_name(frame, idx));
+    }
+    frame->has_error_cells = true;
+    return load->options->errors_missing;
+}
+
 static int parse_text(struct frame *frame, size_t idx, struct cell cell, float *out)
 {
     struct frame_column *column = &frame->columns[idx];
@@ -130,7 +151,7 @@ static int parse_text(struct frame *frame, size_t idx, struct cell cell, float *
     double value;
 
     *out = NAN;
-    if (nn_cell_is_missing(cell, frame->load->options->csv.missing, false)) {
+    if (is_missing_text(frame, idx, cell)) {
         count_cell(&column->missing, &column->first_missing, frame->rows);
         return NN_OK;
     }
@@ -198,7 +219,7 @@ static bool is_totals_row(const struct frame *frame, struct pass *pass, const st
     struct record next = {.count = 0};
     struct csv rest = pass->csv;
 
-    if (first.len == 0 || first.at[0] < 'A' ||
+    if (first.len == 0 || first.at[0] < 'A' || frame->origin.format == ORIGIN_JSON ||
         !nn_cell_is_in(first, "total\ntotals\ntotal:\ngrand total\nsum") || pass->totals++ > 0 ||
         frame->rows == 0)
         return false;
@@ -239,7 +260,7 @@ static int run_pass(struct frame *frame, struct pass *pass)
     if (record.fault)
         err = nn_load_fail_at(frame->load, record.line, 1, "%s", record.fault);
     else if (!err && frame->rows == 0)
-        err = nn_load_fail(frame->load, "has a header but no rows");
+        err = nn_origin_fail_empty(&frame->origin, "has a header but no rows");
     nn_record_close(&record);
     return err;
 }
@@ -286,7 +307,8 @@ static bool settle_types(struct frame *frame)
 
     for (size_t i = 0; i < frame->width; i++) {
         struct frame_column *column = &frame->columns[i];
-        const uint64_t words = column->texts - column->malformed;
+        const uint64_t words = column->texts - column->malformed +
+                               (frame->load->options->errors_missing ? 0 : column->errors);
 
         if (column->type != COLUMN_AUTO)
             continue;
@@ -354,17 +376,15 @@ int nn_frame_fail(const struct frame *frame, size_t row, size_t column, const ch
 {
     struct record record = {.count = 0};
     struct csv csv = frame->body;
-    char text[CELL_TEXT_MAX];
+    char text[CELL_TEXT_MAX], message[sizeof frame->load->error->text];
     bool found = true;
 
     for (size_t i = 0; found && i <= row; i++)
         found = nn_frame_next(frame, &csv, &record);
     if (found && column < record.count) {
-        const struct cell cell = record.cells[column];
-
-        nn_load_fail_at(frame->load, record.line, (size_t)(cell.at - record.start) + 1,
-                        "'%.40s' in column '%.40s' %s", nn_cell_text(cell, text),
-                        nn_frame_name(frame, column), problem);
+        snprintf(message, sizeof message, "'%.40s' in column '%.40s' %s",
+                 nn_cell_text(record.cells[column], text), nn_frame_name(frame, column), problem);
+        nn_origin_fail(&frame->origin, &record, column, message);
     } else {
         nn_load_fail(frame->load, "changed while it was being read");
     }

@@ -10,6 +10,7 @@
  */
 
 #include "header.h"
+#include "origin.h"
 
 enum column_type {
     COLUMN_AUTO, /* nn_frame_parse makes it NUMBER or TEXT */
@@ -25,12 +26,15 @@ struct frame_column {
     bool overflowed;                            /* TEXT: it has too many distinct values to keep */
     uint64_t numbers, booleans, texts, missing; /* counts of cells */
     uint64_t malformed; /* texts that are numbers with the other decimal mark, or out of range */
+    uint64_t errors;    /* cells such as #DIV/0!, also counted as missing or as texts */
     size_t first_text, first_boolean, first_missing; /* rows */
     struct names values;                             /* TEXT: in order of appearance */
 };
 
+/* Must not move. */
 struct frame {
-    const struct load *load;
+    const struct load *load; /* the origin's */
+    struct origin origin;
     struct file_bytes text;
     struct csv body; /* at the first row */
     struct header header;
@@ -40,6 +44,7 @@ struct frame {
         *cells; /* (rows, width): a number, an index into `values`, or NaN if missing or invalid */
     char decimal;
     bool decimal_seen; /* the file leaves no doubt about it */
+    bool has_error_cells;
 };
 
 /* Reads the header.  Close the frame even after a failure. */
@@ -60,7 +65,7 @@ bool nn_frame_has_typos(const struct frame_column *column);
 /* Is it text only because its numbers end in a unit, as in "39.1 mm"? */
 bool nn_frame_has_units(const struct frame_column *column);
 
-/* Reports "FILE:LINE:OFFSET: 'CELL' in column 'NAME' PROBLEM" and returns NN_EFORMAT. */
+/* Reports "FILE:PLACE: 'CELL' in column 'NAME' PROBLEM" and returns NN_EFORMAT. */
 int nn_frame_fail(const struct frame *frame, size_t row, size_t column, const char *problem);
 
 #endif

@@ -35,10 +35,19 @@ static size_t sequence_len(const struct record *first)
     return len == nn_record_numbers(first) ? len : 0;
 }
 
+/* Without errors_missing, training data must be read as it always was. */
+static bool is_missing(const struct load *load, struct cell cell)
+{
+    const bool errors = load->options->errors_missing ||
+                        (load->source->answers == NN_UNLABELLED && !load->is_matrix);
+
+    return nn_cell_is_missing(cell, load->options->csv.missing, true) ||
+           (errors && nn_cell_is_error(cell, true));
+}
+
 static int gather(struct evidence *out, const struct load *load, const struct record *first,
                   struct csv below)
 {
-    const char *markers = load->options->csv.missing;
     int *balance = calloc(first->count, sizeof *balance); /* values minus texts */
     struct record row = {.count = 0};
     double value;
@@ -56,7 +65,7 @@ static int gather(struct evidence *out, const struct load *load, const struct re
         for (size_t i = 0; i < first->used && i < row.used; i++) {
             const struct cell cell = row.cells[i], top = first->cells[i];
 
-            if (nn_cell_is_missing(cell, markers, true))
+            if (is_missing(load, cell))
                 continue;
             /* Above booleans, "no" is a value; above numbers, it is a name. */
             balance[i] +=
@@ -68,7 +77,7 @@ static int gather(struct evidence *out, const struct load *load, const struct re
     }
     for (size_t i = 0; i < first->used; i++)
         out->text += balance[i] > 0 && !nn_cell_is_number(first->cells[i]) &&
-                     !nn_cell_is_missing(first->cells[i], markers, true);
+                     !is_missing(load, first->cells[i]);
     nn_record_close(&row);
     free(balance);
     return NN_OK;

@@ -181,18 +181,16 @@ static int describe_all(struct nn_profile *out, const struct frame *frame)
             return load_no_memory(frame->load);
         }
     }
+    profile.has_error_cells = frame->has_error_cells;
     *out = profile;
     return NN_OK;
 }
 
-int nn_profile_open(struct nn_profile *out, const struct nn_source *source,
-                    const struct nn_csv *csv, struct nn_error *error)
+int nn_profile_table(struct nn_profile *out, const struct load *load)
 {
-    const struct nn_data_options options = {.csv = *csv};
-    const struct load load = nn_load_plain(source, &options, error);
     struct selection selection = {.features = NULL};
     struct frame frame;
-    int err = nn_frame_open(&frame, &load);
+    int err = nn_frame_open(&frame, load);
 
     if (!err)
         err = nn_selection_open(&selection, &frame);

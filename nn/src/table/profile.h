@@ -8,4 +8,7 @@
  * not answers already; or NAMES_NONE. */
 size_t nn_profile_likely_answer(const struct frame *frame);
 
+/* The work of nn_profile_open. */
+int nn_profile_table(struct nn_profile *out, const struct load *load);
+
 #endif

@@ -59,9 +59,11 @@ static int add_named_answers(struct selection *selection, struct frame *frame, s
     return err;
 }
 
+/* The order of JSON keys means nothing, so they must be "#1", "#2" ... if training had no names. */
 static bool has_names(const struct frame *frame)
 {
-    return frame->header.present && frame->load->schema->has_header &&
+    return frame->header.present &&
+           (frame->load->schema->has_header || frame->origin.format == ORIGIN_JSON) &&
            !frame->load->options->legacy_tables;
 }
 

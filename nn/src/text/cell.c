@@ -259,3 +259,23 @@ bool nn_cell_is_missing(struct cell cell, const char *markers, bool numeric)
            (nn_cell_is_in(cell, "?\nNA\nN/A\n#N/A\n<NA>\nNaN\nnull\n\\N") ||
             (numeric && nn_cell_is_in(cell, "None\n-\n--\n.\n\u2013\n\u2014")));
 }
+
+bool nn_cell_is_error(struct cell cell, bool numeric)
+{
+    enum { ERROR_MIN = 5, ERROR_MAX = 24 };
+    struct cell rest = cell;
+
+    if (take(&rest, "Err:")) /* LibreOffice */
+        return rest.len == 3 && nn_cell_is_number(rest);
+    if (!take_char(&rest, '#')) {
+        take(&rest, "+\n" MINUS);
+        return numeric && nn_cell_is_in(rest, "inf\ninfinity\n\u221e\nnan\n1.#INF\n1.#IND");
+    }
+    if (nn_cell_is_in(rest, "N/A\nNV\nN/D\nN/B\nGETTING_DATA"))
+        return true;
+    for (size_t i = 0; i < rest.len; i++) {
+        if (rest.at[i] == ' ' || (rest.at[i] >= 'a' && rest.at[i] <= 'z'))
+            return false;
+    }
+    return cell.len >= ERROR_MIN && cell.len <= ERROR_MAX && strchr("!?", cell.at[cell.len - 1]);
+}

@@ -53,4 +53,7 @@ static inline bool cell_is_value(struct cell cell)
 /* markers: a list; NULL or "" selects the defaults, of which numeric columns have more. */
 bool nn_cell_is_missing(struct cell cell, const char *markers, bool numeric);
 
+/* A spreadsheet's error value in any language, such as #DIV/0!; in a numeric column also inf. */
+bool nn_cell_is_error(struct cell cell, bool numeric);
+
 #endif

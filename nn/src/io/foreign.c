@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: MIT */
+#include "foreign.h"
+
+#include "../text/cell.h"
+#include "file.h"
+
+#include <string.h>
+
+#define PYTHON "; convert it in Python: "
+#define TO_CSV ".to_csv('table.csv', index=False)"
+
+enum { ZIP_NAME_LEN_AT = 26, ZIP_NAME_AT = 30, LIBSVM_LINES = 20 };
+
+static const char pytorch[] =
+    "is a PyTorch file" PYTHON "safetensors.torch.save_file(torch.load(FILE, map_location='cpu', "
+    "weights_only=True), 'weights.safetensors'), which takes a state dict";
+
+static bool has_at(const void *bytes, size_t len, size_t at, const char *magic)
+{
+    return len >= at + strlen(magic) && memcmp((const char *)bytes + at, magic, strlen(magic)) == 0;
+}
+
+bool nn_foreign_is_zip(const void *bytes, size_t len)
+{
+    return has_at(bytes, len, 0, "PK\3\4");
+}
+
+/* Both are known by their first member. */
+static const char *name_archive(const uint8_t *bytes, size_t len, const char *path)
+{
+    if (len < ZIP_NAME_AT)
+        return NULL;
+    const size_t name_end = ZIP_NAME_AT + (size_t)bytes[ZIP_NAME_LEN_AT];
+    if (has_at(bytes, len, name_end - strlen("/data.pkl"), "/data.pkl") ||
+        file_has_suffix(path, ".pt") || file_has_suffix(path, ".pth"))
+        return pytorch;
+    if (has_at(bytes, len, ZIP_NAME_AT, "mimetypeapplication/vnd.oasis.opendocument") ||
+        file_has_suffix(path, ".ods"))
+        return "is an OpenDocument (.ods) file; save it as .xlsx, or export the table as CSV";
+    return NULL;
+}
+
+const char *nn_foreign_binary(const void *bytes, size_t len, const char *path)
+{
+    static const struct {
+        const char *magic, *advice;
+    } formats[] = {
+        {"PAR1\x15", "is a Parquet file" PYTHON "pandas.read_parquet(FILE)" TO_CSV},
+        {"ARROW1", "is a Feather (Arrow) file" PYTHON "pandas.read_feather(FILE)" TO_CSV},
+        {"\x80\x02\x8a\x0a\x6c\xfc\x9c\x46", pytorch}, /* before version 1.6 */
+        {"\x80\x04\x95", "is a Python pickle; save a table as CSV, and weights as safetensors"},
+        {"\x80\x05\x95", "is a Python pickle; save a table as CSV, and weights as safetensors"},
+        {"\x89HDF\r\n", "is an HDF5 file; save a table as CSV, and arrays as .npz"},
+        {"\xd0\xcf\x11\xe0", "is an .xls or password-protected workbook; save it as .xlsx without "
+                             "a password, or export the table as CSV"}};
+
+    if (nn_foreign_is_zip(bytes, len))
+        return name_archive(bytes, len, path);
+    for (size_t i = 0; i < sizeof formats / sizeof *formats; i++) {
+        /* A table's first column may be called ARROW1. */
+        if (has_at(bytes, len, 0, formats[i].magic) &&
+            (formats[i].magic[0] != 'A' || memchr(bytes, 0, len)))
+            return formats[i].advice;
+    }
+    return NULL;
+}
+
+/* Takes the text up to one of the stops, after skipping any.  false: there is none. */
+static bool take(struct cell *rest, const char *stops, struct cell *out)
+{
+    const char *at = rest->at, *end = at + rest->len;
+
+    while (at < end && strchr(stops, *at))
+        at++;
+    out->at = at;
+    while (at < end && !strchr(stops, *at))
+        at++;
+    out->len = (size_t)(at - out->at);
+    *rest = (struct cell){.at = at, .len = (size_t)(end - at)};
+    return out->len > 0;
+}
+
+static bool is_arff(struct cell rest)
+{
+    struct cell line = {.len = 0}, word = line;
+
+    while (take(&rest, "\r\n", &line)) {
+        if (take(&line, " \t", &word) && word.at[0] != '%')
+            return nn_cell_is_in(word, "@relation");
+    }
+    return false;
+}
+
+/* INDEX:VALUE, but not a time such as 08:30 or 12:05. */
+static bool is_pair(struct cell word)
+{
+    struct cell index = {.len = 0}, value = index;
+
+    if (!take(&word, ":", &index) || !take(&word, ":", &value) || word.len > 0)
+        return false;
+    const bool padded = (index.at[0] == '0' && index.len > 1) ||
+                        (value.at[0] == '0' && value.len == 2 && value.at[1] != '.');
+    return !padded && nn_cell_is_number(value) &&
+           (nn_cell_is_number(index) || nn_cell_is_in(index, "qid"));
+}
+
+/* Each line is a label and pairs, and may end in a comment. */
+static bool is_libsvm(struct cell rest)
+{
+    struct cell line = {.len = 0}, word = line;
+    size_t lines = 0, most = 0;
+
+    while (lines < LIBSVM_LINES && take(&rest, "\r\n", &line)) {
+        size_t pairs = 0;
+
+        if (!take(&line, " \t", &word) || word.at[0] == '#')
+            continue;
+        if (!strchr("+-0123456789", word.at[0]))
+            return false;
+        for (lines++; take(&line, " \t", &word) && word.at[0] != '#'; pairs++) {
+            if (!is_pair(word))
+                return false;
+        }
+        most = pairs > most ? pairs : most;
+    }
+    return most > 1;
+}
+
+const char *nn_foreign_text(const char *text, size_t len)
+{
+    const struct cell all = {.at = text, .len = len};
+
+    if (is_arff(all)) {
+        return "looks like an ARFF file" PYTHON "pandas.DataFrame(scipy.io.arff.loadarff(FILE)[0])"
+               ".apply(lambda c: c.str.decode('utf-8') if c.dtype == object else c)" TO_CSV;
+    }
+    if (is_libsvm(all)) {
+        return "looks like a libsvm file" PYTHON
+               "x, y = sklearn.datasets.load_svmlight_file(FILE); "
+               "numpy.savez('data.npz', x=x.toarray(), y=y)";
+    }
+    return NULL;
+}

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_FOREIGN_H
+#define NN_FOREIGN_H
+
+/* Recognizes formats that are not read.  A result follows a file's name in a message, and says
+ * what the file is and how to convert it.  NULL: it is none of them. */
+
+#include <stdbool.h>
+#include <stddef.h>
+
+enum { FOREIGN_HEAD_BYTES = 512 }; /* enough of a file for nn_foreign_binary */
+
+bool nn_foreign_is_zip(const void *bytes, size_t len);
+
+/* Parquet, Feather, PyTorch, pickle, HDF5, .xls and .ods. */
+const char *nn_foreign_binary(const void *bytes, size_t len, const char *path);
+
+/* ARFF and libsvm.  A table can look like them, so this is only a guess. */
+const char *nn_foreign_text(const char *text, size_t len);
+
+#endif

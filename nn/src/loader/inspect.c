@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: MIT */
+/* Apart from table/profile.c, which must link without the archive libraries; see plain.c. */
+#include "../table/profile.h"
+#include "../table/worksheet.h"
+
+int nn_profile_open(struct nn_profile *out, const struct nn_source *source,
+                    const struct nn_csv *csv, struct nn_error *error)
+{
+    const struct nn_data_options options = {.csv = *csv, .errors_missing = true};
+    struct load load = nn_load_plain(source, &options, error);
+
+    load.is_inspection = true;
+    load.read_workbook = nn_worksheet_read;
+    return nn_profile_table(out, &load);
+}

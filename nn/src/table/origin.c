@@ -1,0 +1,141 @@
+/* SPDX-License-Identifier: MIT */
+#include "origin.h"
+
+#include "../io/encoding.h"
+#include "../io/foreign.h"
+#include "json_rows.h"
+
+#include <string.h>
+
+enum { LETTERS = 26, COLUMN_NAME_MAX = 16 };
+
+static struct cell without_mark(const struct file_bytes *text)
+{
+    const size_t mark = text->len >= 3 && memcmp(text->at, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+
+    return (struct cell){.at = (const char *)text->at + mark, .len = text->len - mark};
+}
+
+/* Numbers are written with this mark, so it matters only for those that are stored as text. */
+static char decimal_of(const struct load *load)
+{
+    if (load->options->csv.decimal)
+        return load->options->csv.decimal;
+    return load->schema->decimal == ',' && !load->mismatch ? ',' : '.';
+}
+
+static int convert(struct origin *origin, struct file_bytes *text)
+{
+    const struct load *load = &origin->load;
+    const bool is_json = origin->format == ORIGIN_JSON;
+    struct grid grid = {.load = load, .file_len = text->len, .decimal = decimal_of(load)};
+    struct nn_csv *csv = &origin->options.csv;
+    int err =
+        is_json ? nn_json_rows_read(&grid, without_mark(text)) : load->read_workbook(&grid, text);
+
+    file_unload(text);
+    if (err == NN_EMISSING)
+        err = nn_origin_fail_empty(origin, "has no rows");
+    if (!err)
+        err = nn_grid_write(&grid, text);
+    origin->start.line = grid.first_row - is_json; /* a JSON file's header is no row of it */
+    origin->start.counts_records = true;
+    origin->first_column = grid.first_column;
+    csv->header = is_json ? NN_HEADER_YES : csv->header;
+    csv->separator = ',';
+    csv->decimal = grid.decimal;
+    csv->skip_lines = 0;
+    nn_grid_close(&grid);
+    return err;
+}
+
+static int detect(struct origin *origin, struct file_bytes *text)
+{
+    const struct load *load = &origin->load;
+    const char *binary = nn_foreign_binary(text->at, text->len, load->path);
+
+    if (binary)
+        return nn_load_fail(load, "%s", binary);
+    if (nn_foreign_is_zip(text->at, text->len)) {
+        origin->format = ORIGIN_WORKBOOK;
+        return load->read_workbook
+                   ? NN_OK
+                   : nn_load_fail(load, "is a workbook or archive; export the table as CSV");
+    }
+    const int err =
+        nn_encoding_decode(text, load->options->csv.encoding, load->path, load->notes, load->error);
+    if (err)
+        return err;
+    const struct cell all = without_mark(text);
+    if ((load->contents && load->contents->is_json) || nn_json_rows_detect(all))
+        origin->format = ORIGIN_JSON;
+    else if (load->options->csv.skip_lines == 0)
+        origin->foreign = nn_foreign_text(all.at, all.len);
+    return NN_OK;
+}
+
+int nn_origin_read(struct origin *origin, const struct load *load, struct file_bytes *text)
+{
+    *origin = (struct origin){.load = *load, .options = *load->options, .start = {.line = 1}};
+    origin->load.options = &origin->options;
+    int err = nn_load_bytes(load, load->path, text);
+    if (!err)
+        err = detect(origin, text);
+    if (!err && origin->format != ORIGIN_TEXT)
+        err = convert(origin, text);
+    if (err)
+        return err;
+    if (origin->foreign && load->is_inspection)
+        return nn_origin_explain(origin, NN_EFORMAT);
+    origin->start.at = (const char *)text->at;
+    origin->start.end = origin->start.at + text->len;
+    return NN_OK;
+}
+
+/* A to Z, then AA. */
+static const char *column_name(size_t column, char out[COLUMN_NAME_MAX])
+{
+    char *at = out + COLUMN_NAME_MAX - 1;
+
+    *at = '\0';
+    for (column++; column > 0; column = (column - 1) / LETTERS)
+        *--at = (char)('A' + (column - 1) % LETTERS);
+    return at;
+}
+
+int nn_origin_fail(const struct origin *origin, const struct record *record, size_t column,
+                   const char *problem)
+{
+    char name[COLUMN_NAME_MAX];
+
+    switch (origin->format) {
+    case ORIGIN_WORKBOOK:
+        return nn_load_fail(&origin->load, "cell %s%" PRIu64 ": %s",
+                            column_name(origin->first_column + column, name), record->line,
+                            problem);
+    case ORIGIN_JSON:
+        return nn_load_fail(&origin->load, "row %" PRIu64 ": %s", record->line, problem);
+    case ORIGIN_TEXT:
+        break;
+    }
+    return nn_load_fail_at(&origin->load, record->line,
+                           (size_t)(record->cells[column].at - record->start) + 1, "%s", problem);
+}
+
+int nn_origin_fail_empty(const struct origin *origin, const char *problem)
+{
+    const struct nn_contents *contents = origin->load.contents;
+
+    nn_load_fail(&origin->load, "%s", problem);
+    return contents && contents->may_be_empty ? NN_EMISSING : NN_EFORMAT;
+}
+
+int nn_origin_explain(const struct origin *origin, int err)
+{
+    if (origin->foreign && err == NN_EFORMAT)
+        return nn_load_fail(&origin->load, "%s", origin->foreign);
+    if (origin->foreign && !err)
+        nn_note_warning(origin->load.notes, origin->load.path, "was read as a plain table, but %s",
+                        origin->foreign);
+    return err;
+}

@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_ORIGIN_H
+#define NN_ORIGIN_H
+
+/*
+ * Gives any table as CSV text in UTF-8.
+ *
+ * DESIGN: workbooks and JSON are converted, so that titles, headers, types and missing values are
+ * decided in one place for every format.  The converted text has one record for each row.
+ */
+
+#include "../data/load.h"
+#include "csv.h"
+
+enum origin_format { ORIGIN_TEXT, ORIGIN_WORKBOOK, ORIGIN_JSON };
+
+/* Must not move. */
+struct origin {
+    enum origin_format format;
+    struct load load; /* the caller's, with options that describe the text */
+    struct nn_data_options options;
+    struct csv start;    /* the whole text */
+    size_t first_column; /* of a sheet, from 0 */
+    const char *foreign; /* from nn_foreign_text, or NULL */
+};
+
+/* Unload the text even after a failure. */
+int nn_origin_read(struct origin *origin, const struct load *load, struct file_bytes *text);
+
+/* Reports a problem at a cell, in the terms of the file's format, and returns NN_EFORMAT. */
+int nn_origin_fail(const struct origin *origin, const struct record *record, size_t column,
+                   const char *problem);
+
+/* Reports a table without rows: NN_EMISSING if the caller allows that, else NN_EFORMAT. */
+int nn_origin_fail_empty(const struct origin *origin, const char *problem);
+
+/* Passes on the outcome of loading.  If the text seems to be in a foreign format, that becomes the
+ * error or a warning: tables of that look have always loaded, and must continue to. */
+int nn_origin_explain(const struct origin *origin, int err);
+
+#endif

@@ -1,0 +1,281 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""Workbooks, JSON rows, error cells and files in other formats. The same table as CSV is the oracle."""
+import datetime
+import gzip
+import io
+import json
+import pathlib
+import struct
+import zipfile
+from xml.sax.saxutils import escape, quoteattr
+
+import numpy as np
+from gradwire import main
+from user_files import NAMES, Run, X, Y, configure, in_new_directory, put, refused, run, table, text_of, train
+
+HEADER = ["glow", "site", "wet", "kind"]
+SITES = ['Zürich, "old"', "# a_x000D_ <&>", "two\nlines"]
+ROWS = [[None if i == 7 else float(x[0]), None if i == 9 else SITES[i % 3], bool(x[1] > 0), NAMES[y]]
+        for i, (x, y) in enumerate(zip(X, Y, strict=True))]
+RECORDS = [dict(zip(HEADER, row, strict=True)) for row in ROWS]
+RELATION = "http://schemas.openxmlformats.org/officeDocument/2006/relationships"
+
+
+class Cell(str):
+    """The rest of a cell's XML after its name."""
+
+
+def as_csv(rows):
+    return text_of([['"{}"'.format("" if c is None else str(c).replace('"', '""')) for c in row] for row in rows])
+
+
+def sheet_xml(rows, strings, writer, top, left):
+    def cell(value):
+        if isinstance(value, Cell):
+            return value
+        if isinstance(value, bool):
+            return f' t="b"><v>{int(value)}</v>'
+        if isinstance(value, str):
+            head, tail = (escape(part).replace("_x", "_x005F_x").replace("\n", "_x000A_")
+                          for part in (value[:1], value[1:]))
+            if writer == "inline":
+                return f' t="inlineStr"><is><t>{head}{tail}</t></is>'
+            if writer == "formulas":
+                return f' t="str"><f>A1&amp;""</f><v>{head}{tail}</v>'
+            strings.append(f'<si><r><rPr><b/></rPr><t>{head}</t></r><r><t>{tail}</t></r><rPh><t>x</t></rPh></si>'
+                           if writer == "rich" else f'<si><t xml:space="preserve">{head}{tail}</t></si>')
+            return f' t="s"><v>{len(strings) - 1}</v>'
+        return ">" if value is None else f'>{"<f>1+1</f>" * (writer == "formulas")}<v>{value:.17g}</v>'
+
+    if writer == "inline":  # the positions are optional
+        return "".join("<row>" + "".join(f"<c{cell(c)}</c>" for c in row) + "</row>" for row in rows)
+    return "\n".join(f'<row r="{r}">' + "".join(f'<c r="{chr(65 + i // 26 - 1) * (i > 25)}{chr(65 + i % 26)}{r}"'
+                                                f"{cell(c)}</c>" for i, c in enumerate(row, left) if c is not None)
+                     + "</row>" for r, row in enumerate(rows, top) if row)
+
+
+def workbook(sheets, writer="shared", top=1, left=0, formats=(), settings="", edit=lambda text: text):
+    """A sheet whose name starts with _ is hidden. Style i + 1 has formats[i], a code or a built-in number."""
+    sheets = sheets if isinstance(sheets, dict) else {"Sheet1": sheets}
+    strings, root = [], "/xl/" if writer == "inline" else ""
+    parts = {f"worksheets/{i}.xml": f"<worksheet><sheetData>{sheet_xml(rows, strings, writer, top, left)}"
+             '</sheetData></worksheet>' for i, rows in enumerate(sheets.values())}
+    links = [("worksheet", name) for name in parts] + [("sharedStrings", "strings.xml"), ("styles", "styles.xml")]
+    if strings:
+        parts["strings.xml"] = f"<sst>{''.join(strings)}</sst>"
+    parts["styles.xml"] = "<styleSheet><numFmts>" + "".join(
+        f'<numFmt numFmtId="{164 + i}" formatCode={quoteattr(str(code))}/>' for i, code in enumerate(formats)
+    ) + '</numFmts><cellStyleXfs><xf numFmtId="14"/></cellStyleXfs><cellXfs><xf numFmtId="0"/>' + "".join(
+        f'<xf numFmtId="{code if isinstance(code, int) else 164 + i}"/>' for i, code in enumerate(formats)
+    ) + "</cellXfs></styleSheet>"
+    parts["workbook.xml"] = f'<workbook xmlns:r="{RELATION}">{settings}<sheets>' + "".join(
+        f'<sheet name="{name}" sheetId="9" state="{"hidden" if name[0] == "_" else "visible"}" r:id="r{i}"/>'
+        for i, name in enumerate(sheets)) + "</sheets></workbook>"
+    if writer == "inline":  # as the Open XML SDK writes
+        parts = {name: text.replace("<", "<x:").replace("<x:/", "</x:") for name, text in parts.items()}
+
+    def relationships(items):
+        return "<Relationships>" + "".join(f'<Relationship Id="r{i}" Type="{RELATION}/{kind}" Target="{target}"/>'
+                                           for i, (kind, target) in reversed([*enumerate(items)])) + "</Relationships>"
+
+    out = io.BytesIO()
+    with zipfile.ZipFile(out, "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr("_rels/.rels", relationships([("officeDocument", "xl/workbook.xml")]))
+        archive.writestr("xl/_rels/workbook.xml.rels", relationships([(kind, root + name) for kind, name in links]))
+        for name, text in parts.items():
+            archive.writestr(f"xl/{name}", edit(text))
+    return out.getvalue()
+
+
+def learn(content, **csv):
+    return train({**table(content, label="kind"), "csv": csv}, shape=[5])
+
+
+def lines(records):
+    return "".join(json.dumps(record) + "\n" for record in records)
+
+
+def workbooks():
+    rows = [HEADER, *ROWS]
+    model = learn(as_csv(rows))
+    files = {writer: workbook(rows, writer) for writer in ("shared", "inline", "rich", "formulas")}
+    files["offset"] = workbook([["Survey"], [], *rows, [], [Cell(' s="1">')]], top=3, left=24)
+    files["error"] = workbook([[Cell(' t="e"><v>#REF!</v>') if c is None else c for c in row] for row in rows])
+    files["gzip"] = gzip.compress(workbook(rows))
+    for name, content in files.items():
+        found = learn(content)
+        assert (found.hash, found.schema["columns"]) == (model.hash, model.schema["columns"]), name
+    texts = [HEADER, *([str(row[0]).replace(".", ",") if i % 2 and row[0] else row[0], *row[1:]]
+                       for i, row in enumerate(ROWS))]
+    assert learn(workbook([[1, 2, 3, 4, 5], *texts], top=2), decimal="comma", skip_lines=2).hash == model.hash
+    gaps = [*rows[:3], [None] * 4, *rows[3:]]
+    assert model.predict(put("new.xlsx", workbook(gaps))) == model.predict(put("new.csv", as_csv(gaps)))
+    bad = [*rows[:9], ["1.2x", *rows[9][1:]], *rows[10:]]
+    refused(table(workbook(bad, top=2, left=27)), "cell AB11: '1.2x' in column 'glow'", shape=[5])
+    unsaved = [[Cell("><f>1/0</f><v/>") if c is None and i == 0 else c for i, c in enumerate(row)] for row in rows]
+    assert "1 formula was never calculated and read as missing" in learn(workbook(unsaved)).log
+    zeros = [HEADER, *([Cell("><f>B1</f><v>0</v>"), *row[1:]] for row in ROWS)]
+    assert "read as 0" in learn(workbook(zeros, settings='<calcPr fullCalcOnLoad="1"/>')).log
+    sheets(model)
+    dates()
+    damaged_workbooks()
+
+
+def sheets(model):
+    rows = [HEADER, *ROWS]
+    book = workbook({"_old": rows[:21], "Notes": [], "Plots": rows, "Later": rows[:11]})
+    refused(table(book), "the sheet 'Notes' is empty", "data.csv.sheet", "_old, Notes, Plots, Later")
+    refused({**table(book), "csv": {"sheet": "#5"}}, "has no sheet '#5'", "Plots")
+    assert learn(book, sheet="#3").hash == model.hash
+    chosen = train({**table(book), "test": {"table": "t.csv", "sheet": "later"}, "csv": {"sheet": "Plots"}}, shape=[5])
+    assert chosen.hash == model.hash and len(chosen.predict("t.csv")) == 40 and "sheet 'Plots'" in chosen.log
+    assert chosen.evaluate() == chosen.evaluate("--set", "data.test.sheet=Plots", "--set", "data.test_limit=10")
+    assert len(chosen.predict("t.csv", "--set", "data.csv.sheet=_old")) == 20
+    assert len(chosen.predict(put("new.xlsx", workbook(rows[:4])))) == 3
+    hashes = set()
+    for name, content, words in (("a.xlsx", book, ["--set", "data.csv.sheet=Plots"]), ("a.csv", as_csv(rows), []),
+                                 ("a.jsonl", lines(RECORDS), [])):
+        run("init", put(name, content), "-o", f"{name}.json", *words)
+        pathlib.Path(f"{name}.json").replace("run.json")
+        hashes.add(Run("--set", "train.epochs=2", nodes=int(name == "a.xlsx")).hash)
+    assert len(hashes) == 1
+
+
+def dates():
+    def texts(cells, settings=""):
+        rows = [["when", "kind"], *([Cell(f' s="{i + 1}"><v>{days}</v>'), NAMES[i % 2]]
+                                    for i, (days, _) in enumerate(cells))]
+        data = table(workbook(rows, formats=[code for _, code in cells], settings=settings), label="kind")
+        schema = train({**data, "columns": {"categorical": ["when"]}}, shape=[len(cells)]).schema
+        return set(schema["columns"][0]["categories"])
+
+    cases = {"2024-02-29": (45351, 14), "2024-03-01T00:00:00": (45352, "yyyy\\-mm\\-dd\\ hh:mm:ss"),
+             "2024-03-02T12:00:00": (45353.5, "[$-409]d-mmm-yy;@"), "2024-03-04T00:00:00": (45354.9999999999, 22),
+             "14:30:00": (0.604166666666667, "h:mm AM/PM"), "00:00:01.250": (1.25 / 86400, 47),
+             "1900-01-01": (1, "DD.MM.YYYY"), "1900-02-28": (59, 15), "1900-03-01": (61, "mmmm"),
+             "1899-12-29": (-1, 14), "9999-12-31": (2958465, 31), "2958466": (2958466, 14), "1.5": (1.5, "[h]:mm"),
+             "2": (2, '0.0" days"'), "3": (3, "[Red]0\\m"), "4": (4, "General"), "5": (5, "0.00E+00"), "6": (6, 10)}
+    assert texts([*cases.values()]) == set(cases)
+    days = range(0, 150000, 373)
+    for epoch, settings in (((1904, 1, 1), '<workbookPr date1904="true"/>'), ((1899, 12, 30), "")):
+        serials = days[not settings:]
+        assert texts([(day, 14) for day in serials], settings) == {
+            str(datetime.date(*epoch) + datetime.timedelta(day)) for day in serials}
+
+
+def damaged_workbooks():
+    rows = [HEADER, *ROWS]
+    for old, new, message in (
+            ("</sheetData>", "", "mismatched tag"), ("<v>0</v>", "<v>9999</v>", "shared string"),
+            ('<row r="5">', '<row r="3">', "row 3 is out of order"), ('r="B2"', 'r="A2"', "cells out of order"),
+            ("<sst>", '<!DOCTYPE a [<!ENTITY b "c">]><sst>', "document type"), ("<sst>", "<a>" * 99, "nested"),
+            ("<sst>", f'<sst a="{"x" * 2**21}">', "longer than 1 MiB"),
+            ("</sheetData>", '<row r="1048576"><c r="XFD1048576"><v>1</v></c></row></sheetData>', "stray cells")):
+        refused(table(workbook(rows, edit=lambda text, old=old, new=new: text.replace(old, new))), message)
+    refused(table(workbook(rows)[:-30]), "truncated or corrupt")
+    content = bytearray(workbook(rows))
+    content[content.index(b"xl/worksheets/0.xml") + 99] ^= 1
+    refused(table(content), "corrupt workbook: xl/worksheets/0.xml")
+
+
+def json_rows():
+    model = learn(as_csv([HEADER, *ROWS]))
+    sparse = [{key: value for key, value in [*record.items()][::-1 if i % 2 else 1] if value is not None}
+              for i, record in enumerate(RECORDS)]
+    named = {"lines": lines(RECORDS), "sparse": lines(sparse).replace("\n", "\r\n\n"), "list": json.dumps(RECORDS),
+             "indented": json.dumps(sparse, indent=1, ensure_ascii=False).encode("utf-8-sig"),
+             "gzip": gzip.compress(lines(RECORDS).encode()), "utf-16": lines(RECORDS).encode("utf-16"),
+             **{word: lines(RECORDS).replace("null", word) for word in ("NaN", "-Infinity")}}
+    for name, content in named.items():
+        found = learn(content)
+        assert (found.hash, found.schema["columns"]) == (model.hash, model.schema["columns"]), name
+    extra = [{"id": 10**25, "tags": ["NaN", {"}": '\\"'}], **record} for record in sparse[::-1]]
+    expected = model.predict(put("new.csv", as_csv([HEADER, *ROWS[::-1], [None] * 4])))
+    assert model.predict(put("new.jsonl", lines([*extra, {}]))) == expected and "'tags', were read as text" in model.log
+    good = lines(RECORDS[:3])
+    for content, *parts in ((good + '{"glow": 1, "si', "row 4 (line 4)"), (good + "\n[1]\n" + good, "row 4 (line 5)"),
+                            (good + '{"glow": 1, "glow": 2}', "duplicate"), ("[]", "has no rows"),
+                            ("{}\n{}", "no object"),
+                            (json.dumps(RECORDS)[:-1], "expected ',' or ']'"),
+                            (lines([*RECORDS, {**RECORDS[0], "glow": "x"}]), "row 41: 'x' in column 'glow'"),
+                            ('{"glow": {"0": 1}, "kind": {"0": "a"}}', "orient='records'"),
+                            (lines({f"k{i}": 1} for i in range(30000)), "decompression limit")):
+        refused(table(content), *parts, shape=[5])
+    plain = [[*x, y] for x, y in zip(X.tolist(), Y, strict=True)]
+    model = train(table(plain))
+    assert train(table('{"title":1}\n' + text_of(plain))).hash == model.hash
+    assert model.predict(put("new.jsonl", lines({"#3": c, "#1": a, "#2": b} for a, b, c, _ in plain))) == model.predict(
+        put("new.csv", plain))
+    assert "lacks the column '#1'" in run("predict", model.dir, put("n", '{"a": 1, "b": 2, "c": 3}'), code=2).stderr
+
+
+def error_cells():
+    def rows(column, marks):
+        return [HEADER, *([marks[i // 2] if k == column and i % 2 and i // 2 < len(marks) else cell
+                           for k, cell in enumerate(row)] for i, row in enumerate(ROWS))]
+
+    marks = ["#DIV/0!", "#VALUE!", "#NAME?", "#¡REF!", "#NV", "Err:502", "inf", "-Infinity"]
+    assert learn(as_csv(rows(0, marks))).hash == learn(as_csv(rows(0, [None] * 8))).hash
+    refused({**table(as_csv(rows(0, marks))), "impute": False}, "'#DIV/0!' in column 'glow' is a missing value")
+    refused(table(as_csv(rows(0, ["#12"]))), "is not a number")
+    for column in (1, 3):
+        expected = learn(as_csv(rows(column, [None] * 2))).hash
+        assert learn(as_csv(rows(column, marks[:2])), errors_missing=True).hash == expected
+    # Where they have always been categories, they stay so unless init has written the key.
+    mostly = [["glow", "kind"], *(["#DIV/0!" if i % 3 else i % 2, NAMES[i % 2]] for i in range(40))]
+    model = train(table(mostly), shape=[3])
+    assert model.schema["columns"][0]["categories"] == ["0", "1", "#DIV/0!"] and "errors_missing" in model.log
+    run("init", "t.csv", "-o", "new.json")
+    pathlib.Path("new.json").replace("run.json")
+    assert Run("--set", "train.epochs=1").schema["columns"][0]["role"] == "number"
+
+
+def archive_of(name, content=""):
+    out = io.BytesIO()
+    with zipfile.ZipFile(out, "w") as archive:
+        archive.writestr(name, content)
+    return out.getvalue()
+
+
+def other_formats():
+    numbers = [[*x, y] for x, y in zip(X, Y, strict=True)]
+    arff = "% Plots, two kinds\n\n@RELATION p\n@attribute a numeric\n@attribute kind {0,1}\n@data\n" + text_of(numbers)
+    dense = text_of([[y, f"1:{i % 2}", f"2:{y}.5"] for i, y in enumerate(Y)], " ")
+    torch = [archive_of("archive/data.pkl"), b"\x80\x02\x8a\x0al\xfc\x9cF\xf9 j\xa8P\x19."]
+    for content, message in (
+            (b"PAR1\x15\x04\0", "pandas.read_parquet"), (b"ARROW1\0\0", "read_feather"), (arff, "loadarff"),
+            (dense, "load_svmlight_file"), ("# a\n+1 qid:1 3:1e-3 7:2 # b\n-1\n-1 2:1\n", "load_svmlight_file"),
+            (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", ".xls"), (archive_of("t.csv"), "unpack it"),
+            (archive_of("mimetype", "application/vnd.oasis.opendocument.spreadsheet"), ".ods"),
+            *((content, "safetensors.torch.save_file") for content in torch)):
+        assert message in run("init", put("data", content), "-o", "new.json", code=2).stderr, content
+        refused(table(content, label="kind"), message)
+    run("init", put("data", text_of([[y, "08:30", f"17:{10 + y}"] for y in Y], " ")), "-o", "new.json")
+    # Configurations that have always trained on such files still do.
+    assert "libsvm" in train(table(dense, label="first"), shape=[2]).log
+    expected = train(table(numbers)).hash
+    assert train({**table(arff), "csv": {"skip_lines": 6}}).hash == expected
+    for content in torch:
+        refused(table(numbers), "is a PyTorch file", "save_file", init=put("w", content))
+    weights(numbers)
+
+
+def weights(numbers):
+    rng = np.random.default_rng(2)
+    tensors = {"video": ("F32", np.ones((1, 2, 1, 2, 3), "<f4")), "0.weight": ("F64", rng.normal(size=(700, 3))),
+               "scales": ("F8_E4M3", np.ones(3, "u1")), "0.bias": ("F64", rng.normal(size=700)),
+               "spectrum": ("C64", np.ones(2, "<c8")), "huge": ("F64", np.full((1,) * 6, 1e300))}
+    header, data = {"__metadata__": None}, b""
+    for name, (dtype, array) in tensors.items():
+        header[name] = {"dtype": dtype, "shape": array.shape, "data_offsets": [len(data), len(data) + array.nbytes]}
+        data += array.tobytes()
+    text = json.dumps(header).encode()
+    configure(table(numbers), layers=[{"dense": 700}], init=put("w", struct.pack("<Q", len(text)) + text + data),
+              optimizer={"lr": 1e-20})
+    for name, found in Run().tensors.items():
+        np.testing.assert_array_equal(found, tensors[name][1].astype("f4"))
+
+
+if __name__ == "__main__":
+    main({case.__name__: in_new_directory(case) for case in (workbooks, json_rows, error_cells, other_formats)})
