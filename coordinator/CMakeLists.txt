@@ -51,7 +51,7 @@ target_link_libraries(coordinator_run PUBLIC coordinator_status coordinator_core
 add_subdirectory(serve/dashboard)
 add_library(coordinator_serve STATIC serve/matrix_client.c serve/regions.c
   inference/batcher.c inference/inference_api.c inference/model_inputs.c inference/model_outputs.c
-  inference/models.c inference/tensors.c)
+  inference/models.c inference/request_body.c inference/tensors.c)
 target_compile_definitions(coordinator_serve PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(coordinator_serve PUBLIC coordinator_dashboard coordinator_run coordinator_listen
   PRIVATE gradwire_options PkgConfig::JANSSON)

@@ -14,53 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { BATCH = 64, NAME_BYTES = 1100 };
-
-static void write_name(struct csv_writer *csv, const char *prefix, const char *name, size_t idx)
-{
-    char text[NAME_BYTES];
-
-    if (name)
-        snprintf(text, sizeof text, "%s%s", prefix, name);
-    else
-        snprintf(text, sizeof text, "%s%zu", prefix, idx);
-    csv_writer_text(csv, text);
-}
-
-static void write_header(struct csv_writer *csv, const struct setup *setup)
-{
-    const enum prediction_task task = prediction_task(setup);
-    const size_t count = prediction_width(setup);
-    const bool classes = prediction_has_classes(setup);
-    const char *prefix = prediction_has_probabilities(setup) ? "probability_" : "score_";
-
-    if (classes || count == 1)
-        csv_writer_text(csv, "prediction");
-    for (size_t i = 0; !classes && count > 1 && i < count; i++)
-        write_name(csv, "prediction_", nn_schema_target(setup->schema, i), i);
-    for (size_t i = 0; task != PREDICT_REGRESSION && i < count; i++)
-        write_name(csv, prefix, (classes ? nn_schema_class : nn_schema_target)(setup->schema, i),
-                   i);
-    if (nn_dataset_file(setup->test, 0))
-        csv_writer_text(csv, "file");
-    csv_writer_end_row(csv);
-}
-
-static void write_row(struct csv_writer *csv, const struct setup *setup, const float *outputs,
-                      float *scores, uint64_t id)
-{
-    const size_t count = prediction_width(setup), best = prediction_scores(setup, outputs, scores);
-
-    if (prediction_has_classes(setup))
-        write_name(csv, "", nn_schema_class(setup->schema, best), best);
-    for (size_t i = 0; prediction_task(setup) == PREDICT_MULTILABEL && i < count; i++)
-        csv_writer_text(csv, outputs[i] > 0 ? "1" : "0");
-    for (size_t i = 0; i < count; i++)
-        csv_writer_number(csv, scores[i]);
-    if (nn_dataset_file(setup->test, id))
-        csv_writer_text(csv, nn_dataset_file(setup->test, id));
-    csv_writer_end_row(csv);
-}
+enum { BATCH = 64 };
 
 /* outputs: (samples, model outputs), logits or values in the units of the training file. */
 static bool infer(const struct setup *setup, const float *weights, float *outputs)
@@ -114,9 +68,10 @@ static int write_all(const struct setup *setup, const float *outputs, const char
         nn_floats_free(scores);
         return EXIT_OTHER;
     }
-    write_header(&csv, setup);
+    prediction_write_header(&csv, setup, nn_dataset_file(setup->test, 0) != NULL);
     for (uint64_t id = 0; id < total; id++)
-        write_row(&csv, setup, outputs + id * width, scores, id);
+        prediction_write_row(&csv, setup, outputs + id * width, scores,
+                             nn_dataset_file(setup->test, id));
     nn_floats_free(scores);
     if (csv_writer_close(&csv, path, error) < 0)
         return EXIT_OTHER;

@@ -4,10 +4,11 @@
 #include <coordinator/inference/model_inputs.h>
 #include <coordinator/inference/model_outputs.h>
 #include <coordinator/inference/models.h>
+#include <coordinator/inference/request_body.h>
 
 #include <stdlib.h>
 
-static const char json_len_header[] = "Inference-Header-Content-Length";
+enum { NOTE_HEADERS_MAX = 4096 }; /* bytes; servers and proxies limit the size of headers */
 
 /* One inference request on its way. */
 struct exchange {
@@ -150,7 +151,7 @@ static bool write_response(FILE *file, FILE *binary, struct exchange *exchange)
     return ok;
 }
 
-static bool respond(struct exchange *exchange)
+static bool respond_with_tensors(struct exchange *exchange)
 {
     char *body = NULL, *tensors = NULL, number[24];
     size_t len = 0, tensors_len = 0;
@@ -177,7 +178,46 @@ static bool respond(struct exchange *exchange)
                tensors_len > 0 ? "application/octet-stream" : "application/json", body, len);
     snprintf(number, sizeof number, "%zu", len - tensors_len);
     if (tensors_len > 0)
-        http_reply_header(exchange->http, json_len_header, number);
+        http_reply_header(exchange->http, REQUEST_JSON_LEN_HEADER, number);
+    return true;
+}
+
+/* A note quotes the request, so it becomes a JSON string in ASCII. */
+static void add_note_headers(struct exchange *exchange)
+{
+    size_t total = 0;
+
+    for (size_t i = 0; i < exchange->notes->count && total < NOTE_HEADERS_MAX; i++) {
+        json_t *note = http_json_text(exchange->notes->lines[i].text);
+        char *value = json_dumps(note, JSON_ENCODE_ANY | JSON_ENSURE_ASCII);
+        char name[40];
+
+        snprintf(name, sizeof name, "Gradwire-Note-%zu", i + 1);
+        if (value) {
+            http_reply_header(exchange->http, name, value);
+            total += strlen(value);
+        }
+        free(value);
+        json_decref(note);
+    }
+}
+
+static bool respond(struct exchange *exchange)
+{
+    const struct setup *setup = &exchange->version->setup;
+    const char *accept = http_header(exchange->http, "Accept");
+    size_t len = 0;
+
+    if (!model_outputs_restore(setup, &exchange->request, exchange->batch.outputs))
+        return false;
+    if (!exchange->request.is_file || !accept || !strcasestr(accept, "text/csv"))
+        return respond_with_tensors(exchange);
+    char *text = model_outputs_csv(setup, exchange->batch.outputs, exchange->batch.count, &len);
+    if (!text)
+        return infer_no_memory(&exchange->request);
+    http_reply(exchange->http, HTTP_OK, "text/csv; charset=utf-8", text, len);
+    http_reply_header(exchange->http, "Gradwire-Weights-Xxh3", exchange->version->hash);
+    add_note_headers(exchange);
     return true;
 }
 
@@ -190,9 +230,9 @@ static bool compute(struct exchange *exchange)
     if (!samples)
         return false;
     batch->samples = samples;
-    batch->outputs = malloc(batch->count * version->batcher.block.n * sizeof(float));
-    batch->error = "not enough memory for the outputs";
-    if (batch->outputs)
+    batch->outputs = malloc((batch->count * version->batcher.block.n + 1) * sizeof(float));
+    batch->error = batch->outputs ? NULL : "not enough memory for the outputs";
+    if (batch->outputs && batch->count > 0)
         batcher_run(&version->batcher, batch);
     free(samples);
     const bool ok = batch->error
@@ -205,20 +245,18 @@ static bool compute(struct exchange *exchange)
 static bool infer(struct models *models, struct exchange *exchange)
 {
     const size_t width = exchange->version->batcher.block.k + exchange->version->batcher.block.n;
-    const char *given = http_header(exchange->http, json_len_header);
+    const struct request_body body = {models, &exchange->version->setup, exchange->http,
+                                      INFER_VALUES_MAX / width, exchange->notes};
     struct infer_request *request = &exchange->request;
-    char *end = NULL;
-    size_t len;
-    const char *body = http_body(exchange->http, &len);
-    const size_t json_len = given ? strtoull(given, &end, 10) : len;
 
-    if (!infer_request_decode(request, body, len, end && *end ? SIZE_MAX : json_len))
+    if (!request_body_decode(&body, request))
         return false;
-    exchange->batch.count = request->inputs[0].shape[0];
+    exchange->batch.count = request->samples;
     const size_t values = exchange->batch.count * width;
     if (values > INFER_VALUES_MAX)
-        return infer_fail(request, HTTP_TOO_LARGE, "%zu samples; the maximum for this model is %zu",
-                          exchange->batch.count, INFER_VALUES_MAX / width);
+        return infer_fail(request, HTTP_TOO_LARGE,
+                          "%s%zu samples; the maximum for this model is %zu",
+                          request->is_file ? "at least " : "", request->samples, body.samples_max);
     models->values += values;
     const bool fits = models->values <= INFER_ALL_VALUES_MAX || values <= INFER_SMALL_VALUES;
     const bool ok = fits ? compute(exchange)

@@ -200,7 +200,7 @@ static bool is_array(const struct setup *setup, const struct infer_request *requ
     return true;
 }
 
-static bool has_columns(const struct setup *setup)
+bool model_inputs_has_columns(const struct setup *setup)
 {
     struct nn_feature feature;
     size_t at = 0;
@@ -208,58 +208,91 @@ static bool has_columns(const struct setup *setup)
     return nn_schema_next_feature(setup->schema, &at, &feature);
 }
 
-static struct nn_dataset *load(const struct setup *setup, struct infer_request *request,
-                               struct nn_notes *notes)
+struct nn_data_options model_inputs_options(const struct setup *setup)
+{
+    struct nn_data_options options = datasets_options(&setup->config);
+
+    options.input = nn_model_shape(setup->model);
+    options.split.fraction = 0;
+    options.csv = (struct nn_csv){.encoding = options.csv.encoding, .missing = options.csv.missing};
+    return options;
+}
+
+/* The loader takes no empty array, so the size of a sample is checked here. */
+static bool check_empty_array(const struct setup *setup, struct infer_request *request)
+{
+    const struct tensor *tensor = &request->inputs[0];
+    size_t values = 1;
+
+    for (size_t i = 1; i < tensor->rank; i++)
+        values *= tensor->shape[i];
+    return values == nn_model_inputs(setup->model) ||
+           infer_fail(request, HTTP_BAD_REQUEST,
+                      "inputs: a sample has %zu values, but model.input has %zu", values,
+                      nn_model_inputs(setup->model));
+}
+
+static bool load(const struct setup *setup, struct infer_request *request, struct nn_notes *notes)
 {
     struct nn_contents contents = {.format = is_array(setup, request) ? NN_ARRAYS : NN_TABLE,
                                    .name = "inputs"};
-    struct nn_data_options options = datasets_options(&setup->config);
+    struct nn_data_options options = model_inputs_options(setup);
     struct nn_data data = {.samples = NULL};
     struct nn_error error;
     char *bytes = NULL;
-    FILE *out = open_memstream(&bytes, &contents.len);
 
+    if (request->samples == 0 && contents.format == NN_ARRAYS)
+        return check_empty_array(setup, request);
+    FILE *out = open_memstream(&bytes, &contents.len);
     if (out && contents.format == NN_ARRAYS)
         write_npy(out, &request->inputs[0]);
     bool ok = out && (contents.format == NN_ARRAYS || write_csv(out, setup, request));
     if (!out || fclose(out) != 0)
         ok = infer_no_memory(request);
     contents.bytes = bytes;
-    options.input = nn_model_shape(setup->model);
-    options.split.fraction = 0;
     options.csv = (struct nn_csv){has_header(setup) ? NN_HEADER_YES : NN_HEADER_NO,
                                   ',',
                                   '.',
                                   "UTF-8",
                                   0,
                                   options.csv.missing};
-    if (ok && nn_data_parse(&data, setup->schema, &contents, &options, notes, &error) < 0) {
-        infer_fail(request, HTTP_BAD_REQUEST, "%s", error.text);
-        if (contents.format == NN_ARRAYS && has_columns(setup))
+    if (ok && request->samples > 0 &&
+        nn_data_parse(&data, setup->schema, &contents, &options, notes, &error) < 0) {
+        ok = infer_fail(request, HTTP_BAD_REQUEST, "%s", error.text);
+        if (contents.format == NN_ARRAYS && model_inputs_has_columns(setup))
             blame_unknown_name(setup, request);
     }
     free(bytes);
-    return data.samples;
+    request->data = data.samples;
+    return ok;
+}
+
+static bool gather(const struct setup *setup, struct infer_request *request, float *samples)
+{
+    const struct nn_dataset *data = request->data;
+    const struct nn_normalize normalize = setup_normalize(setup, nn_dataset_element(data));
+    const size_t width = nn_model_inputs(setup->model);
+
+    if (nn_dataset_count(data) != request->samples)
+        return infer_fail(request, HTTP_BAD_REQUEST, "a sample has no values at all");
+    for (uint64_t id = 0; id < request->samples; id++) {
+        if (nn_dataset_gather(data, &normalize, &id, 1, samples + id * width, NULL) < 0)
+            return infer_fail(request, HTTP_INTERNAL, "the model's data.normalize is not finite");
+    }
+    return true;
 }
 
 float *model_inputs_read(const struct setup *setup, struct infer_request *request,
                          struct nn_notes *notes)
 {
-    const size_t rows = request->inputs[0].shape[0], width = nn_model_inputs(setup->model);
-    struct nn_dataset *data = load(setup, request, notes);
-
-    if (!data)
+    if (!request->is_file && !load(setup, request, notes))
         return NULL;
-    const struct nn_normalize normalize = setup_normalize(setup, nn_dataset_element(data));
-    float *samples = malloc(rows * width * sizeof *samples);
-    bool ok = samples || infer_no_memory(request);
-    if (nn_dataset_count(data) != rows)
-        ok = infer_fail(request, HTTP_BAD_REQUEST, "a sample has no values at all");
-    for (uint64_t id = 0; samples && ok && id < rows; id++) {
-        if (nn_dataset_gather(data, &normalize, &id, 1, samples + id * width, NULL) < 0)
-            ok = infer_fail(request, HTTP_INTERNAL, "the model's data.normalize is not finite");
-    }
-    nn_dataset_free(data);
+    float *samples =
+        malloc((request->samples * nn_model_inputs(setup->model) + 1) * sizeof *samples);
+    const bool ok =
+        samples ? !request->data || gather(setup, request, samples) : infer_no_memory(request);
+    nn_dataset_free(request->data);
+    request->data = NULL;
     if (!ok)
         free(samples);
     return ok ? samples : NULL;

@@ -142,20 +142,26 @@ static const json_t *parameter(const json_t *object, const char *name)
     return json_object_get(json_object_get(object, "parameters"), name);
 }
 
-bool model_outputs_write(const struct setup *setup, struct infer_request *request, float *outputs,
-                         struct json_writer *json, FILE *binary)
+bool model_outputs_restore(const struct setup *setup, struct infer_request *request, float *outputs)
 {
-    const size_t samples = request->inputs[0].shape[0], width = nn_model_outputs(setup->model);
-    const json_t *wanted = json_object_get(request->options, "outputs");
-    struct output all[OUTPUTS_MAX];
-    const size_t count = list_outputs(setup, all), named = json_array_size(wanted);
+    const size_t width = nn_model_outputs(setup->model);
 
-    for (size_t i = 0; i < samples; i++) {
+    for (size_t i = 0; i < request->samples; i++) {
         nn_schema_restore(setup->schema, outputs + i * width, width);
         if (!nn_all_finite(outputs + i * width, width))
             return infer_fail(request, HTTP_BAD_REQUEST, "the output for sample %zu is not finite",
                               i);
     }
+    return true;
+}
+
+bool model_outputs_write(const struct setup *setup, struct infer_request *request,
+                         const float *outputs, struct json_writer *json, FILE *binary)
+{
+    const json_t *wanted = json_object_get(request->options, "outputs");
+    struct output all[OUTPUTS_MAX];
+    const size_t count = list_outputs(setup, all), named = json_array_size(wanted);
+
     json_write_open(json, "outputs", JSON_AS_ARRAY);
     for (size_t i = 0; i < (named > 0 ? named : count); i++) {
         const json_t *item = json_array_get(wanted, i), *flag = parameter(item, "binary_data");
@@ -171,9 +177,29 @@ bool model_outputs_write(const struct setup *setup, struct infer_request *reques
         }
         flag = flag ? flag : parameter(request->options, "binary_data_output");
         const struct writer writer = {json, json_is_true(flag) ? binary : NULL};
-        if (!write_output(&writer, setup, output, outputs, samples))
+        if (!write_output(&writer, setup, output, outputs, request->samples))
             return infer_no_memory(request);
     }
     json_write_close(json, JSON_AS_ARRAY);
     return true;
+}
+
+char *model_outputs_csv(const struct setup *setup, const float *outputs, size_t samples,
+                        size_t *len)
+{
+    float *scores = malloc(prediction_width(setup) * sizeof *scores);
+    struct csv_writer csv;
+    struct nn_error error;
+    char *text = NULL;
+
+    if (scores && csv_writer_open(&csv, &error) == 0) {
+        prediction_write_header(&csv, setup, false);
+        for (size_t i = 0; i < samples; i++)
+            prediction_write_row(&csv, setup, outputs + i * nn_model_outputs(setup->model), scores,
+                                 NULL);
+        text = csv_writer_take(&csv);
+        *len = csv.len;
+    }
+    free(scores);
+    return text;
 }

@@ -12,10 +12,17 @@
 /* The "outputs" of the model's metadata. */
 json_t *model_outputs_describe(const struct setup *setup);
 
-/* Writes the member "outputs", the requested tensors, and their binary data.  `outputs` is
- * (samples, model outputs) and is converted to the units of the training data.  false: see the
- * request. */
-bool model_outputs_write(const struct setup *setup, struct infer_request *request, float *outputs,
-                         struct json_writer *json, FILE *binary);
+/* Converts `outputs`, which is (samples, model outputs), to the units of the training data.  Here
+ * and below, false means: see the request. */
+bool model_outputs_restore(const struct setup *setup, struct infer_request *request,
+                           float *outputs);
+
+/* Writes the member "outputs", the requested tensors, and their binary data. */
+bool model_outputs_write(const struct setup *setup, struct infer_request *request,
+                         const float *outputs, struct json_writer *json, FILE *binary);
+
+/* What `predict` writes, for free().  NULL: out of memory. */
+char *model_outputs_csv(const struct setup *setup, const float *outputs, size_t samples,
+                        size_t *len);
 
 #endif

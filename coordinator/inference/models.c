@@ -120,6 +120,7 @@ int models_open(struct models *models, const char *const *specs, size_t count, b
 {
     pthread_mutex_init(&models->mutex, NULL);
     pthread_mutex_init(&models->loading, NULL);
+    sem_init(&models->decoders, 0, models->threads + 1);
     for (; models->count < count; models->count++) {
         struct served_model *model = &models->all[models->count];
         const char *given = specs[models->count];

@@ -9,6 +9,7 @@
 #include <coordinator/run/setup.h>
 
 #include <limits.h>
+#include <semaphore.h>
 
 enum { MODELS_MAX = 64 };
 
@@ -39,6 +40,7 @@ struct models {
     size_t count;
     _Atomic bool is_ready; /* the nodes have joined */
     _Atomic size_t values; /* of the requests in progress */
+    sem_t decoders;        /* a small file can take much memory, so few are read at once */
     pthread_mutex_t mutex, loading;
 };
 

@@ -3,6 +3,8 @@
 
 #include <math.h>
 
+enum { NAME_BYTES = 1100 };
+
 enum prediction_task prediction_task(const struct setup *setup)
 {
     const bool bce = nn_model_loss(setup->model) == NN_BCE;
@@ -49,4 +51,50 @@ size_t prediction_scores(const struct setup *setup, const float *outputs, float 
             scores[i] = loss == NN_BCE ? (float)(1 / (1 + exp(-(double)logits[i]))) : logits[i];
     }
     return best;
+}
+
+static void write_name(struct csv_writer *csv, const char *prefix, const char *name, size_t idx)
+{
+    char text[NAME_BYTES];
+
+    if (name)
+        snprintf(text, sizeof text, "%s%s", prefix, name);
+    else
+        snprintf(text, sizeof text, "%s%zu", prefix, idx);
+    csv_writer_text(csv, text);
+}
+
+void prediction_write_header(struct csv_writer *csv, const struct setup *setup, bool has_files)
+{
+    const enum prediction_task task = prediction_task(setup);
+    const size_t count = prediction_width(setup);
+    const bool classes = prediction_has_classes(setup);
+    const char *prefix = prediction_has_probabilities(setup) ? "probability_" : "score_";
+
+    if (classes || count == 1)
+        csv_writer_text(csv, "prediction");
+    for (size_t i = 0; !classes && count > 1 && i < count; i++)
+        write_name(csv, "prediction_", nn_schema_target(setup->schema, i), i);
+    for (size_t i = 0; task != PREDICT_REGRESSION && i < count; i++)
+        write_name(csv, prefix, (classes ? nn_schema_class : nn_schema_target)(setup->schema, i),
+                   i);
+    if (has_files)
+        csv_writer_text(csv, "file");
+    csv_writer_end_row(csv);
+}
+
+void prediction_write_row(struct csv_writer *csv, const struct setup *setup, const float *outputs,
+                          float *scores, const char *file)
+{
+    const size_t count = prediction_width(setup), best = prediction_scores(setup, outputs, scores);
+
+    if (prediction_has_classes(setup))
+        write_name(csv, "", nn_schema_class(setup->schema, best), best);
+    for (size_t i = 0; prediction_task(setup) == PREDICT_MULTILABEL && i < count; i++)
+        csv_writer_text(csv, outputs[i] > 0 ? "1" : "0");
+    for (size_t i = 0; i < count; i++)
+        csv_writer_number(csv, scores[i]);
+    if (file)
+        csv_writer_text(csv, file);
+    csv_writer_end_row(csv);
 }

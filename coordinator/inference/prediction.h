@@ -5,6 +5,7 @@
 /* What a model's outputs mean, for `predict` and `serve`. */
 
 #include <coordinator/run/setup.h>
+#include <coordinator/store/csv_writer.h>
 
 enum prediction_task {
     PREDICT_CLASSES,    /* one output per class */
@@ -20,5 +21,10 @@ size_t prediction_width(const struct setup *setup); /* scores per sample */
 
 /* Converts one sample's outputs to its scores, and returns the index of the best. */
 size_t prediction_scores(const struct setup *setup, const float *outputs, float *scores);
+
+/* Predictions as CSV.  `scores` is scratch space, and `file` may be NULL. */
+void prediction_write_header(struct csv_writer *csv, const struct setup *setup, bool has_files);
+void prediction_write_row(struct csv_writer *csv, const struct setup *setup, const float *outputs,
+                          float *scores, const char *file);
 
 #endif

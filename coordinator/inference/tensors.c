@@ -183,11 +183,15 @@ static bool has_right_len(const struct tensor *tensor)
     return read_done(&r);
 }
 
+/* Only the first size may be 0: an empty batch. */
 static bool read_shape(struct infer_request *request, struct tensor *tensor, const json_t *shape)
 {
+    const json_t *first = json_array_get(shape, 0);
+    const bool is_empty = json_is_integer(first) && json_integer_value(first) == 0;
+
     tensor->rank = json_array_size(shape);
     tensor->count = tensor->rank >= 1 && tensor->rank <= TENSORS_RANK_MAX;
-    for (size_t i = 0; i < tensor->rank && tensor->count > 0; i++) {
+    for (size_t i = is_empty; i < tensor->rank && tensor->count > 0; i++) {
         const json_int_t size = json_integer_value(json_array_get(shape, i));
 
         tensor->shape[i] = size > 0 ? (size_t)size : 0;
@@ -196,10 +200,14 @@ static bool read_shape(struct infer_request *request, struct tensor *tensor, con
                               tensor->name, TENSORS_BODY_MAX);
         tensor->count *= tensor->shape[i];
     }
-    return tensor->count > 0 ||
-           infer_fail(request, HTTP_BAD_REQUEST,
-                      "input '%.64s': expected a \"shape\" of 1 to %d positive integers",
-                      tensor->name, TENSORS_RANK_MAX);
+    if (tensor->count == 0) {
+        return infer_fail(request, HTTP_BAD_REQUEST,
+                          "input '%.64s': expected a \"shape\" of 1 to %d positive integers, of "
+                          "which the first may be 0",
+                          tensor->name, TENSORS_RANK_MAX);
+    }
+    tensor->count *= !is_empty;
+    return true;
 }
 
 static bool read_tensor(struct infer_request *request, struct tensor *tensor, const json_t *input,
@@ -253,6 +261,7 @@ static bool read_inputs(struct infer_request *request, const json_t *inputs,
         if (!read_tensor(request, &request->inputs[request->count++], json_array_get(inputs, i),
                          &binary))
             return false;
+    request->samples = request->inputs[0].shape[0];
     return binary.left == 0 ||
            infer_fail(request, HTTP_BAD_REQUEST, "%zu bytes follow the last input", binary.left);
 }
@@ -306,5 +315,6 @@ void infer_request_close(struct infer_request *request)
         free(request->inputs[i].owned);
     }
     free(request->inputs);
+    nn_dataset_free(request->data);
     json_decref(request->options);
 }

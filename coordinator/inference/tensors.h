@@ -6,6 +6,8 @@
 
 #include <coordinator/listen/http.h>
 
+#include <nn/nn.h>
+
 #include <jansson.h>
 #include <stdint.h>
 
@@ -38,6 +40,9 @@ struct infer_request {
     json_t *options; /* the request without its inputs */
     struct tensor *inputs;
     size_t count;
+    size_t samples;
+    bool is_file;            /* rows or an image came in place of tensors */
+    struct nn_dataset *data; /* the samples, once they are loaded */
     enum http_status status; /* of a failure */
     char error[TENSORS_ERROR_MAX];
 };

@@ -176,9 +176,26 @@ static void end_streams(struct http *http)
 
 /* ---------- admission ---------- */
 
-static bool is_local_request(const struct http_request *request)
+/* Returns the path.  The authority of an absolute target replaces the header Host (RFC 9112,
+ * 3.2.2); for any other, `authority` stays empty.  NULL: it is invalid. */
+static const char *split_target(const char *target, char authority[NAME_BYTES])
 {
-    const char *host = http_header(request, "Host"), *origin = http_header(request, "Origin");
+    authority[0] = '\0';
+    if (strncasecmp(target, "http://", strlen("http://")) != 0 &&
+        strncasecmp(target, "https://", strlen("https://")) != 0)
+        return target;
+    const char *start = target + strcspn(target, ":") + strlen("://");
+    const size_t len = strcspn(start, "/");
+    if (len == 0 || len >= NAME_BYTES || start[0] == ':' || memchr(start, '@', len))
+        return NULL;
+    text_format(authority, NAME_BYTES, "%.*s", (int)len, start);
+    return start[len] ? start + len : "/";
+}
+
+static bool is_local_request(const struct http_request *request, const char *authority)
+{
+    const char *host = authority[0] ? authority : http_header(request, "Host");
+    const char *origin = http_header(request, "Origin");
     char text[NAME_BYTES];
     struct rdt_addr addr;
 
@@ -252,10 +269,12 @@ static bool find_route(struct http_request *request, const char *method, const c
 }
 
 static void admit(struct http *http, struct http_request *request, const char *method,
-                  const char *path)
+                  const char *target)
 {
+    char authority[NAME_BYTES];
+    const char *path = split_target(target, authority);
     const char *encoding = http_header(request, "Content-Encoding");
-    const bool allowed = find_route(request, method, path);
+    const bool allowed = path && find_route(request, method, path);
     const struct http_route *route = request->route;
 
     http->requests++; /* before `draining` is read, so that http_drain cannot miss it */
@@ -264,7 +283,9 @@ static void admit(struct http *http, struct http_request *request, const char *m
         http_fail(request, HTTP_TOO_MANY, "too many connections; the maximum is %d",
                   HTTP_CONNECTIONS_MAX);
         http_reply_header(request, "Connection", "close");
-    } else if (!http->config.token_file && !is_local_request(request)) {
+    } else if (!path) {
+        http_fail(request, HTTP_BAD_REQUEST, "an absolute target needs a host, and no user name");
+    } else if (!http->config.token_file && !is_local_request(request, authority)) {
         http_fail(request, HTTP_FORBIDDEN, "without a token, Host and Origin must be localhost");
     } else if (http->config.token_file && !(route && route->is_public) &&
                !has_token(http, request)) {

@@ -63,15 +63,25 @@ void csv_writer_end_row(struct csv_writer *csv)
     csv->in_row = false;
 }
 
-int csv_writer_close(struct csv_writer *csv, const char *path, struct nn_error *error)
+char *csv_writer_take(struct csv_writer *csv)
 {
     const bool failed = ferror(csv->stream) != 0;
-    int err = fclose(csv->stream) != 0 || failed ? fail(error) : 0;
+
+    if (fclose(csv->stream) == 0 && !failed)
+        return csv->bytes;
+    free(csv->bytes);
+    return NULL;
+}
+
+int csv_writer_close(struct csv_writer *csv, const char *path, struct nn_error *error)
+{
+    char *bytes = csv_writer_take(csv);
+    int err = bytes ? 0 : fail(error);
 
     if (!err && path)
-        err = nn_file_write(path, csv->bytes, csv->len, error);
-    else if (!err && fwrite(csv->bytes, 1, csv->len, stdout) != csv->len)
+        err = nn_file_write(path, bytes, csv->len, error);
+    else if (!err && fwrite(bytes, 1, csv->len, stdout) != csv->len)
         err = fail(error);
-    free(csv->bytes);
+    free(bytes);
     return err;
 }

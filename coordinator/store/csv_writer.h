@@ -25,6 +25,9 @@ void csv_writer_text(struct csv_writer *csv, const char *text);
 void csv_writer_number(struct csv_writer *csv, float value);
 void csv_writer_end_row(struct csv_writer *csv);
 
+/* Frees the writer and returns its csv->len bytes for free().  NULL: out of memory. */
+char *csv_writer_take(struct csv_writer *csv);
+
 /* Writes the file (path NULL: standard output) and frees the writer. */
 int csv_writer_close(struct csv_writer *csv, const char *path, struct nn_error *error);
 

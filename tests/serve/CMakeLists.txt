@@ -11,6 +11,9 @@ target_link_libraries(serve_client PRIVATE gradwire gradwire_options Threads::Th
 set_target_properties(serve_client PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 add_dependencies(tests_with_threads serve_client)
 
+# Debian's Pillow belongs to /usr/bin/python3.
+gradwire_script_test(NAME serve_files TIMEOUT 300 LABELS serve e2e
+  COMMAND /usr/bin/python3 -B tests/serve/files.py files)
 serve_test(clients c_client threads)
 serve_test(operating status_drain_stop threads)
 serve_test(inference failures_and_reloads threads)
