@@ -34,7 +34,9 @@ add_library(nn STATIC
   src/ops/split.c
   src/base/cpu.c
   src/text/cell.c
+  src/text/date.c
   src/text/names.c
+  src/text/words.c
   src/text/notes.c
   src/io/encoding.c
   src/io/image.c
@@ -46,7 +48,9 @@ add_library(nn STATIC
   src/io/image_webp.c
   src/io/npz.c
   src/data/classes.c
+  src/data/layout.c
   src/data/load.c
+  src/data/packed.c
   src/data/schema.c
   src/data/schema_json.c
   src/base/buffer.c
@@ -61,11 +65,16 @@ add_library(nn STATIC
   src/loader/inspect.c
   src/table/csv.c
   src/table/dialect.c
+  src/table/date_column.c
   src/table/encode.c
+  src/table/fields.c
   src/table/frame.c
   src/table/header.c
   src/table/profile.c
+  src/table/hints.c
   src/table/selection.c
+  src/table/settings.c
+  src/table/vocabulary.c
   src/loader/channels.c
   src/loader/folder.c
   src/loader/image_cache.c
@@ -78,6 +87,9 @@ add_library(nn STATIC
   src/loader/split_names.c
   src/loader/pipeline.c
   src/loader/plain.c
+  src/loader/quantiles.c
+  src/loader/ranges.c
+  src/loader/robust.c
   src/loader/scaling.c
   src/loader/source.c
   src/loader/split.c

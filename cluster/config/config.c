@@ -67,10 +67,11 @@ static int take_section(const struct config_reading *r, const char *prefix, json
 static void set_defaults(struct config *config)
 {
     *config = (struct config){
-        .data = {.deviation = 1,
-                 .impute = true,
-                 .image = {.background = "white"},
-                 .csv = {.header = "auto", .separator = "auto", .decimal = "auto"}},
+        .data =
+            {.deviation = 1,
+             .impute = true,
+             .encoding = {.kind = "basic", .bins = 16, .vocabulary = 2000, .date_order = "auto"},
+             .csv = {.header = "auto", .separator = "auto", .decimal = "auto"}},
         .train = {.strategy = "sync",
                   .reduce = "auto",
                   .codec = "f32",
@@ -277,6 +278,8 @@ static int check_augment(const struct config_reading *r, const json_t *root)
 static int check_preprocessing(const struct config_reading *r, const json_t *root)
 {
     const struct config_data *data = &r->config->data;
+    const bool has_columns =
+        data->keep[0] || data->drop[0] || data->categorical[0] || config_is_robust(&data->encoding);
 
     /* To evaluate a model on another file, data.test may override the split. */
     if (data->validation > 0 && lookup(root, "data.test") &&
@@ -284,9 +287,9 @@ static int check_preprocessing(const struct config_reading *r, const json_t *roo
         !(r->needed && strcmp(r->needed, "data.test.") == 0))
         return config_fail(r, "data.validation",
                            "cannot be combined with data.test (allowed: one of the two)");
-    if (!data->train.table[0] && (data->keep[0] || data->drop[0] || data->categorical[0]))
+    if (!data->train.table[0] && has_columns)
         return config_fail(r, "data.columns", "requires a table (allowed: with data.train.table)");
-    if (data->train.image_column[0] && (data->keep[0] || data->drop[0] || data->categorical[0]))
+    if (data->train.image_column[0] && has_columns)
         return config_fail(
             r, "data.columns",
             "cannot be combined with data.train.image_column (allowed: one of the two)");

@@ -117,6 +117,19 @@ struct config_image {
     char background[CONFIG_NAME_MAX]; /* "white" */
 };
 
+#define CONFIG_DATE_ORDERS "auto day_first month_first"
+
+/* data.columns.encoding, and the keys that only the robust one reads. */
+struct config_encoding {
+    char kind[CONFIG_NAME_MAX]; /* "basic" */
+    char dates[CONFIG_LIST_MAX], text[CONFIG_LIST_MAX], log[CONFIG_LIST_MAX];
+    char binned[CONFIG_LIST_MAX], mark_missing[CONFIG_LIST_MAX], sentinels[CONFIG_LIST_MAX];
+    uint32_t bins, vocabulary;        /* 16, 2000 */
+    char date_order[CONFIG_NAME_MAX]; /* "auto" */
+};
+
+bool config_is_robust(const struct config_encoding *encoding);
+
 struct config_data {
     struct config_files train, test;
     uint64_t train_limit, test_limit; /* 0: all */
@@ -126,6 +139,7 @@ struct config_data {
     bool standardize;                 /* features and regression targets; false */
     bool impute;                      /* missing values; true */
     char keep[CONFIG_LIST_MAX], drop[CONFIG_LIST_MAX], categorical[CONFIG_LIST_MAX];
+    struct config_encoding encoding;
     struct config_csv csv;
     struct config_image image;
 };

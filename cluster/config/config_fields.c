@@ -13,6 +13,7 @@
     .key = (name), .type = (kind), .offset = offsetof(struct config, member)
 #define BY(key, choices)            .by = (key), .with = (choices)
 #define BY_STRATEGY(takes, choices) BY("train.strategy", choices), .option = STRATEGY_TAKES_##takes
+#define ROBUST                      BY("data.columns.encoding", "robust")
 #define SEED_MAX                    9223372036854775807.0 /* JSON's whole numbers are signed */
 
 const struct config_field config_fields[CONFIG_FIELDS] = {
@@ -50,6 +51,18 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("data.columns.keep", FIELD_LIST, data.keep)},
     {FIELD("data.columns.drop", FIELD_LIST, data.drop)},
     {FIELD("data.columns.categorical", FIELD_LIST, data.categorical)},
+    {FIELD("data.columns.encoding", FIELD_ONE, data.encoding.kind), .choices = "basic robust"},
+    {FIELD("data.columns.dates", FIELD_LIST, data.encoding.dates), ROBUST},
+    {FIELD("data.columns.date_order", FIELD_ONE, data.encoding.date_order),
+     .choices = CONFIG_DATE_ORDERS, ROBUST},
+    {FIELD("data.columns.text", FIELD_LIST, data.encoding.text), ROBUST},
+    {FIELD("data.columns.vocabulary", FIELD_U32, data.encoding.vocabulary), .low = 1, .high = 65536,
+     ROBUST},
+    {FIELD("data.columns.log", FIELD_LIST, data.encoding.log), ROBUST},
+    {FIELD("data.columns.binned", FIELD_LIST, data.encoding.binned), ROBUST},
+    {FIELD("data.columns.bins", FIELD_U32, data.encoding.bins), .low = 2, .high = 64, ROBUST},
+    {FIELD("data.columns.mark_missing", FIELD_LIST, data.encoding.mark_missing), ROBUST},
+    {FIELD("data.columns.sentinels", FIELD_LIST, data.encoding.sentinels), ROBUST},
     {FIELD("data.csv.header", FIELD_ONE, data.csv.header), .choices = CONFIG_HEADERS},
     {FIELD("data.csv.separator", FIELD_ONE, data.csv.separator), .choices = CONFIG_SEPARATORS},
     {FIELD("data.csv.decimal", FIELD_ONE, data.csv.decimal), .choices = CONFIG_DECIMALS},

@@ -71,3 +71,8 @@ bool config_has_targets(const struct config_files *files)
 {
     return files->targets[0] || files->target[0];
 }
+
+bool config_is_robust(const struct config_encoding *encoding)
+{
+    return strcmp(encoding->kind, "robust") == 0;
+}

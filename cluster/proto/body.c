@@ -79,11 +79,13 @@ static void wire_set(struct wire_cursor *c, struct body_set *set)
     wire_u64(c, &set->count);
     wire_u32(c, &set->sample_bytes);
     wire_u8(c, &set->element);
+    if (set->element == BODY_PACKED)
+        wire_u32(c, &set->inputs);
     wire_u32(c, &set->targets);
     wire_text(c, set->images, sizeof set->images);
     wire_text(c, set->labels, sizeof set->labels);
     wire_text(c, set->column, sizeof set->column);
-    wire_check(c, set->element <= 1 && (set->count == 0 || set->sample_bytes > 0));
+    wire_check(c, set->element <= BODY_PACKED && (set->count == 0 || set->sample_bytes > 0));
 }
 
 static void wire_optim(struct wire_cursor *c, struct body_optim *optim)

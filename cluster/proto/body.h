@@ -44,7 +44,8 @@ struct body_set {
     uint8_t digest[BODY_DIGEST];
     uint64_t count;        /* samples, after the limit */
     uint32_t sample_bytes; /* label or targets included */
-    uint8_t element;       /* of a sample's values: 0 bytes, 1 f32 */
+    uint8_t element;       /* of a sample's values: 0 bytes, 1 f32, 2 packed */
+    uint32_t inputs;       /* values of a sample; sent only if it is packed */
     uint32_t targets;      /* numbers that a sample has instead of a label; 0: it has one */
     char images[BODY_PATH_MAX];
     char labels[BODY_PATH_MAX];   /* or targets */
@@ -67,7 +68,7 @@ struct body_rounds {
     double outer_momentum;
 };
 
-enum { BODY_WORKERS_MAX = 4096, BODY_OPTIMIZER_MAX = 5, BODY_RATE_MAX = 3 };
+enum { BODY_WORKERS_MAX = 4096, BODY_OPTIMIZER_MAX = 5, BODY_RATE_MAX = 3, BODY_PACKED = 2 };
 
 /* What happens to the images of a step: struct nn_augment, without the run's seed. */
 struct body_augment {

@@ -3,6 +3,7 @@
 #include <coordinator/cmd/command.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/cmd/init_columns.h>
 #include <coordinator/cmd/init_config.h>
 #include <coordinator/cmd/init_photos.h>
 #include <coordinator/run/datasets.h>
@@ -15,12 +16,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-enum {
-    COLUMNS_SHOWN = 40,
-    MIXED_CATEGORIES_MAX = 12,
-    HELD_OUT_MAX = 200000,
-    ARRAY_CLASSES_FEW = 20
-};
+enum { HELD_OUT_MAX = 200000, ARRAY_CLASSES_FEW = 20 };
 
 static struct {
     const char *label, *target; /* NULL: guess */
@@ -72,83 +68,6 @@ static int check_arguments(struct init *init)
 
 /* ---------- tables ---------- */
 
-static bool is_listed(const char *list, const struct nn_column *column, size_t idx)
-{
-    char position[24];
-
-    text_format(position, sizeof position, "#%zu\n", idx + 1);
-    for (const char *end; (end = strchr(list, '\n')); list = end + 1) {
-        const size_t len = (size_t)(end - list);
-
-        if (strncmp(list, position, len + 1) == 0 ||
-            (strlen(column->name) == len && strncasecmp(list, column->name, len) == 0))
-            return true;
-    }
-    return false;
-}
-
-/* false: the list is full. */
-static bool add_to_list(char list[CONFIG_LIST_MAX], const char *name)
-{
-    const size_t len = strlen(list);
-
-    if (len + strlen(name) + 1 >= CONFIG_LIST_MAX)
-        return false;
-    snprintf(list + len, CONFIG_LIST_MAX - len, "%s\n", name);
-    return true;
-}
-
-static const char identifier_use[] = "left out: looks like an identifier or free text";
-
-/* Returns how the column is used, or NULL for an ordinary feature. */
-static const char *choose_use(struct config_data *data, const struct nn_column *column, size_t idx,
-                              bool drops_identifiers)
-{
-    if (column->is_answer)
-        return data->train.target[0] ? "target" : "label";
-    if (is_listed(data->drop, column, idx) ||
-        (data->keep[0] && !is_listed(data->keep, column, idx)))
-        return "left out as requested";
-    if (is_listed(data->categorical, column, idx))
-        return "categorical feature";
-    if (drops_identifiers && column->is_identifier && add_to_list(data->drop, column->name))
-        return identifier_use;
-    if (!data->keep[0] && column->kind == NN_COLUMN_EMPTY && add_to_list(data->drop, column->name))
-        return "left out: empty";
-    if (column->kind == NN_COLUMN_MIXED && column->distinct <= MIXED_CATEGORIES_MAX &&
-        add_to_list(data->categorical, column->name))
-        return "categorical feature";
-    return NULL;
-}
-
-static void choose_columns(const struct args *args, struct config_data *data,
-                           const struct nn_profile *profile)
-{
-    static const char *const kinds[] = {"empty", "integer", "number", "boolean", "text", "mixed"};
-    const bool keeps_all =
-        !data->drop[0] && config_set_of(args->sets, args->sets_count, "data.columns.drop");
-    bool dropped = false;
-    size_t hidden = 0;
-
-    printf("  %-24s %-8s %8s  %s\n", "column", "type", "missing", "use");
-    for (size_t i = 0; i < profile->count; i++) {
-        const struct nn_column *column = &profile->columns[i];
-        const char *use = choose_use(data, column, i, !keeps_all && !data->keep[0]);
-
-        dropped |= use == identifier_use;
-        if (use || i < COLUMNS_SHOWN)
-            printf("  %-24s %-8s %8" PRIu64 "  %s\n", column->name, kinds[column->kind],
-                   column->missing, use ? use : "feature");
-        else
-            hidden++;
-    }
-    if (hidden > 0)
-        printf("  ... and %zu more features\n", hidden);
-    if (dropped)
-        puts("to keep such columns, run init with --set 'data.columns.drop=[]', or list all "
-             "features with --set data.columns.keep=A,B");
-}
-
 static int guess_answer(struct init *init, const struct nn_profile *profile)
 {
     struct config_files *train = &init->config.data.train;
@@ -174,6 +93,28 @@ static int guess_answer(struct init *init, const struct nn_profile *profile)
                 "cannot tell which column to predict; use --label or --target");
 }
 
+/* Unless a column has that very name, `--label a,b` names several yes/no targets. */
+static int open_profile(struct init *init, struct nn_profile *profile, struct nn_source *source,
+                        const struct nn_csv *csv)
+{
+    struct config_files *train = &init->config.data.train;
+
+    if (nn_profile_open(profile, source, csv, &init->error) == 0)
+        return 0;
+    if (!given.label || !strchr(given.label, ','))
+        return -1;
+    memcpy(train->target, train->label, sizeof train->target);
+    train->label[0] = '\0';
+    *source = datasets_source(&init->config.data, false);
+    if (nn_profile_open(profile, source, csv, &init->error) < 0)
+        return -1;
+    if (init_columns_are_labels(profile))
+        return 0;
+    nn_profile_close(profile);
+    return fail(init, "--label",
+                "several columns must each hold 0 and 1, or yes and no; use --target for numbers");
+}
+
 static int inspect_table(struct init *init, const char *path)
 {
     const struct args *args = init->args;
@@ -191,13 +132,15 @@ static int inspect_table(struct init *init, const char *path)
     struct nn_source source = datasets_source(data, false);
     if (!columns)
         source.answers = NN_UNLABELLED;
-    if (nn_profile_open(&profile, &source, &csv, &init->error) < 0)
+    if (open_profile(init, &profile, &source, &csv) < 0)
         return -1;
     data->csv.errors_missing |= profile.has_error_cells;
     printf("%s: %" PRIu64 " rows, %zu columns\n", args->first, profile.rows, profile.count);
     const int err = columns ? 0 : guess_answer(init, &profile);
     if (!err)
-        choose_columns(args, data, &profile);
+        init_columns_choose(args, data, &profile);
+    init->task.is_table = true;
+    init->task.is_multi_label = init_columns_are_labels(&profile);
     nn_profile_close(&profile);
     return err;
 }
@@ -278,7 +221,7 @@ static int measure(struct init *init)
     task->input = input_of(data.samples, source.format == NN_FOLDER);
     task->outputs = source.answers == NN_TARGETS ? nn_dataset_targets(data.samples)
                                                  : nn_schema_classes(data.schema);
-    config->standardize = nn_dataset_element(data.samples) == NN_F32 ||
+    config->standardize = nn_dataset_element(data.samples) != NN_U8 ||
                           source.answers == NN_TARGETS || task->input.height == 1;
     options.input = task->input;
     options.outputs = task->outputs;
@@ -322,8 +265,9 @@ static void report(const struct init *init)
         if (!strstr(text, "data.standardize"))
             fprintf(strstr(text, "warning: ") == text ? stderr : stdout, "%s\n", text);
     }
-    printf("%s: input ",
-           config_has_targets(&init->config.data.train) ? "regression" : "classification");
+    printf("%s: input ", task->is_multi_label ? "multi-label classification"
+                         : config_has_targets(&init->config.data.train) ? "regression"
+                                                                        : "classification");
     init_config_print_input(stdout, task->input);
     printf(", %u output%s, %" PRIu64 " training samples\n", task->outputs,
            task->outputs == 1 ? "" : "s", task->samples);
@@ -362,7 +306,8 @@ const struct command init_command = {
     .shared = "--set -o",
     .options = init_options,
     .help = "init options:\n"
-            "  --label COLUMN       column of classes: a name, first, last or '#3'\n"
+            "  --label COLUMN       column of classes: a name, first, last or '#3'; or several\n"
+            "                       yes/no columns, separated by commas\n"
             "  --target COLUMNS     columns of numbers to predict, separated by commas\n"
             "  -o RUN.json          output file (default run.json)\n",
     .run = run,

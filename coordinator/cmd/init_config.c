@@ -12,7 +12,7 @@
 enum {
     POOLED_SIDE_MIN = 8, /* an image is halved while its sides are at least this long */
     FEW_SAMPLES = 5000,  /* below this, an epoch is so short that training needs many */
-    FILE_BYTES_MAX = 1 << 16,
+    FILE_BYTES_MAX = 1 << 18,
     FOOTER_MAX = 96
 };
 
@@ -52,6 +52,30 @@ static void print_model(FILE *out, const struct init_task *task, bool regression
     fprintf(out,
             "      {\"dense\": %u}  // one output per %s\n    ],\n    \"loss\": \"%s\"\n  },\n",
             task->outputs, regression ? "target" : "class", regression ? "mse" : "cross_entropy");
+}
+
+/* Chosen on public tables; see docs/benchmarks/tables.md. */
+static void print_table_model(FILE *out, const struct init_task *task, bool has_targets)
+{
+    const bool regression = has_targets && !task->is_multi_label;
+
+    fprintf(out,
+            "  \"model\": {\n"
+            "    \"input\": [%u],  // values per sample, after encoding\n"
+            "    \"layers\": [\n"
+            "      {\"dense\": 128, \"init\": \"xavier\"}, \"relu\",\n"
+            "      {\"dense\": 64}, \"relu\",\n"
+            "      {\"dense\": %u}  // one output per %s\n"
+            "    ],\n"
+            "    \"loss\": \"%s\"\n"
+            "  },\n",
+            task->input.channels, task->outputs,
+            regression    ? "target"
+            : has_targets ? "label"
+                          : "class",
+            regression    ? "mse"
+            : has_targets ? "bce"
+                          : "cross_entropy");
 }
 
 /* An object on one line, which is left out if it gets no members. */
@@ -143,6 +167,24 @@ static void print_image(FILE *out, const struct config_image *image)
     end_object(&object);
 }
 
+static void add_encoding(struct object *columns, const struct config_encoding *encoding)
+{
+    if (!config_is_robust(encoding))
+        return;
+    add_string(columns, "encoding", encoding->kind, "");
+    add_list(columns, "dates", encoding->dates);
+    add_string(columns, "date_order", encoding->date_order, "auto");
+    add_list(columns, "text", encoding->text);
+    if (encoding->vocabulary != NN_VOCABULARY_DEFAULT)
+        json_write_uint(writer_of(columns), "vocabulary", encoding->vocabulary);
+    add_list(columns, "log", encoding->log);
+    add_list(columns, "mark_missing", encoding->mark_missing);
+    add_list(columns, "sentinels", encoding->sentinels);
+    add_list(columns, "binned", encoding->binned);
+    if (encoding->binned[0])
+        json_write_uint(writer_of(columns), "bins", encoding->bins);
+}
+
 static void print_data(FILE *out, const struct config_data *data, const char *dir)
 {
     struct object columns = {.out = out, .name = "columns"}, csv = {.out = out, .name = "csv"};
@@ -154,6 +196,7 @@ static void print_data(FILE *out, const struct config_data *data, const char *di
     add_list(&columns, "keep", data->keep);
     add_list(&columns, "drop", data->drop);
     add_list(&columns, "categorical", data->categorical);
+    add_encoding(&columns, &data->encoding);
     end_object(&columns);
     add_string(&csv, "header", data->csv.header, "auto");
     add_string(&csv, "separator", data->csv.separator, "auto");
@@ -222,7 +265,8 @@ int init_config_write(const char *path, const struct config *config, const struc
         return NN_ENOMEM;
     text_format(parent, sizeof parent, "%.*s.", slash ? (int)(slash + 1 - path) : 0, path);
     fputs("// See docs/reference/configuration.md for all keys.\n{\n", out);
-    print_model(out, task, config_has_targets(&config->data.train));
+    (task->is_table ? print_table_model : print_model)(out, task,
+                                                       config_has_targets(&config->data.train));
     print_data(out, &config->data, realpath(parent, dir) ? dir : "");
     print_training(out, task, config->train.seed);
     fputs("}\n", out);

@@ -14,6 +14,8 @@ struct init_task {
     struct nn_shape input;
     uint32_t outputs;
     uint64_t samples; /* for training */
+    bool is_table;
+    bool is_multi_label; /* its targets are yes or no */
 };
 
 /* Uses config->data, whose paths are absolute, and the seed. */

@@ -31,6 +31,21 @@ struct nn_source datasets_source(const struct config_data *data, bool is_test)
                               .limit = is_test ? data->test_limit : data->train_limit};
 }
 
+static struct nn_robust robust_of(const struct config_encoding *encoding)
+{
+    return (struct nn_robust){
+        .enabled = config_is_robust(encoding),
+        .dates = encoding->dates,
+        .text = encoding->text,
+        .log = encoding->log,
+        .binned = encoding->binned,
+        .mark_missing = encoding->mark_missing,
+        .sentinels = encoding->sentinels,
+        .bins = encoding->bins,
+        .vocabulary = encoding->vocabulary,
+        .date_order = (enum nn_date_order)config_choice(CONFIG_DATE_ORDERS, encoding->date_order)};
+}
+
 struct nn_data_options datasets_options(const struct config *config)
 {
     const struct config_data *data = &config->data;
@@ -43,6 +58,7 @@ struct nn_data_options datasets_options(const struct config *config)
                                     .keep = data->keep,
                                     .drop = data->drop,
                                     .categorical = data->categorical,
+                                    .robust = robust_of(&data->encoding),
                                     .standardize_features = data->standardize,
                                     .standardize_targets = data->standardize};
 }
@@ -265,7 +281,7 @@ int datasets_open_schema(struct setup *setup, const char *weights, struct nn_err
         data.schema = NULL;
         nn_data_free(&data);
     } else if (config->standardize || config->validation > 0 || config->keep[0] ||
-               config->drop[0] || config->categorical[0]) {
+               config->drop[0] || config->categorical[0] || config_is_robust(&config->encoding)) {
         return -1;
     }
     setup->notes.count = 0;

@@ -334,6 +334,7 @@ static void describe_set(struct body_set *out, const struct nn_dataset *data,
     out->count = nn_dataset_count(data);
     out->sample_bytes = (uint32_t)nn_dataset_sample_bytes(data);
     out->element = (uint8_t)nn_dataset_element(data);
+    out->inputs = (uint32_t)nn_dataset_inputs(data);
     out->targets = nn_dataset_targets(data);
     text_format(out->images, sizeof out->images, "%s", config_samples(files));
     text_format(out->labels, sizeof out->labels, "%s", config_answers(files));

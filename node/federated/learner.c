@@ -122,6 +122,7 @@ static struct body_set describe(const struct nn_dataset *data)
     return (struct body_set){.count = nn_dataset_count(data),
                              .sample_bytes = (uint32_t)nn_dataset_sample_bytes(data),
                              .element = (uint8_t)nn_dataset_element(data),
+                             .inputs = (uint32_t)nn_dataset_inputs(data),
                              .targets = nn_dataset_targets(data)};
 }
 

@@ -8,6 +8,8 @@
 #include <assert.h>
 #include <string.h>
 
+static_assert((int)BODY_PACKED == (int)NN_PACKED, "an element travels as its number");
+
 static bool same(const struct nn_digest *digest, const struct body_set *want)
 {
     return memcmp(digest->bytes, want->digest, sizeof digest->bytes) == 0;
@@ -26,6 +28,7 @@ static bool fits(const struct nn_dataset *data, const struct body_set *want)
 {
     return nn_dataset_count(data) == want->count &&
            nn_dataset_sample_bytes(data) == want->sample_bytes &&
+           (want->element != NN_PACKED || nn_dataset_inputs(data) == want->inputs) &&
            nn_dataset_element(data) == want->element && nn_dataset_targets(data) == want->targets;
 }
 
@@ -52,6 +55,8 @@ static struct nn_dataset *read_set(const struct body_set *want, const char *imag
     struct nn_error error;
     int err;
 
+    if (want->element == NN_PACKED) /* no file holds such samples */
+        return NULL;
     if (want->column[0])
         err = read_table(&data, want, images, classes, &error);
     else
@@ -122,8 +127,11 @@ int data_find(struct data_store *store, const struct body_set *want, const char 
     if (!kept.data)
         kept.data = read_set(want, want->images, want->labels, classes);
     if (!kept.data) {
-        err = nn_dataset_open(&kept.data, want->count, want->sample_bytes, want->element,
-                              want->targets);
+        err = want->element == NN_PACKED
+                  ? nn_dataset_open_packed(&kept.data, want->count, want->sample_bytes,
+                                           want->inputs, want->targets)
+                  : nn_dataset_open(&kept.data, want->count, want->sample_bytes, want->element,
+                                    want->targets);
         if (err < 0)
             return err;
     }

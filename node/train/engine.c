@@ -108,6 +108,15 @@ __attribute__((format(printf, 2, 3))) static int invalid(struct nn_error *error,
     return NN_EINVAL;
 }
 
+/* Packed samples are never larger than their values as floats. */
+static bool size_fits(const struct body_set *set, size_t inputs)
+{
+    const size_t bytes = nn_sample_bytes(inputs, set->element, set->targets);
+
+    return set->element == NN_PACKED ? set->inputs == inputs && set->sample_bytes <= bytes
+                                     : set->sample_bytes == bytes;
+}
+
 static int check_samples(const struct body_welcome *welcome, const struct nn_model *model,
                          struct nn_error *error)
 {
@@ -129,10 +138,10 @@ static int check_samples(const struct body_welcome *welcome, const struct nn_mod
                        train->targets, nn_model_outputs(model));
     }
     const size_t bytes = nn_sample_bytes(inputs, train->element, train->targets);
-    if (train->sample_bytes != bytes)
+    if (!size_fits(train, inputs))
         return invalid(error, "a sample has %u bytes; the model expects %zu", train->sample_bytes,
                        bytes);
-    if (test->count > 0 && (test->sample_bytes != bytes || test->element != train->element ||
+    if (test->count > 0 && (!size_fits(test, inputs) || test->element != train->element ||
                             test->targets != train->targets)) {
         return invalid(error,
                        "test samples (%u bytes, %u targets) must have the size and element type of "

@@ -181,6 +181,13 @@ endforeach()
 gradwire_script_test(NAME e2e_table_formats TIMEOUT 180 LABELS e2e
   COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/table_formats.py)
 
+foreach(case constants_and_ranges gaps_and_sentinels dates_and_amounts codes_and_words labels on_nodes)
+  gradwire_script_test(NAME e2e_columns_${case} TIMEOUT 180 LABELS e2e
+    COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/columns.py ${case})
+endforeach()
+# test_robust and the other cases give the sanitizers the same code.
+set_property(TEST e2e_columns_dates_and_amounts e2e_columns_codes_and_words APPEND PROPERTY LABELS slow)
+
 gradwire_script_test(NAME e2e_engine LABELS e2e
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py blocks slow_cpu_warns)
 gradwire_script_test(NAME e2e_engine_threads LABELS e2e threads

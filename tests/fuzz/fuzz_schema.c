@@ -10,7 +10,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    static const uint8_t table[] = "a,b,y\n1.5,p,1\n,q,2\n3,r,1\n";
+    static const uint8_t table[] = "a,b,d,y\n1.5,p,2021-03-15 08:00,1\n,q,,2\n3,r p,1/2/03,1\n";
     struct nn_source source = {NN_TABLE, fuzz_file(1, table, sizeof table - 1), .columns = "last"};
     struct nn_schema *schema;
 
@@ -24,8 +24,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         source.answers = (enum nn_answers)answers;
         if (nn_data_load(&data, schema, &source, &options, NULL, NULL) != NN_OK)
             continue;
-        assert(nn_all_finite(dataset_floats(data.samples),
-                             data.samples->count * data.samples->inputs));
+        const size_t inputs = nn_dataset_inputs(data.samples);
+        float *x = nn_floats(inputs);
+
+        for (uint64_t id = 0; x && id < data.samples->count; id++) {
+            nn_dataset_gather(data.samples, &(struct nn_normalize){1, 0, 1}, &id, 1, x, NULL);
+            assert(nn_all_finite(x, inputs));
+        }
+        nn_floats_free(x);
         assert(answers != NN_LABELS || dataset_labels(data.samples)[0] < options.outputs);
         nn_data_free(&data);
     }

@@ -408,6 +408,8 @@ def tables():
         "json-list": b'\5[{"a": 1e99, "y": 2}, {"": null, "y": 99999999999999999999}]',
         "errors": b"\1a,b,y\n#DIV/0!,Err:502,0\n-inf,p,1\n2,q,#REF!\n", "arff": b"\0% a\n@relation b\n@data\n1,0\n2,1\n",
         "libsvm": b"\x081 qid:1 2:0.5\n0 1:1 3:2 # c\n",
+        "date": b"\1Mon, 15th Mar 2021 2:30:00.5 pm GMT+01:00", "numeric-date": b"\0" b"03/15/21T14:30Z",
+        "robust": b"\x87d,t,n,c,y\n2021-03-15 08:00,a b,1,p,1\n16.3.2021,b a c,-9,q,2\n,,5,p,3\n20210317,c,9,,4\n",
         "two-headers": b"\x60a,b,y\np,q,r\ns,t,u\nb,a,y\nq,p,r\nt,v,u\n"})
 
 
@@ -433,7 +435,15 @@ def schemas():
                     {"name": "b", "role": "category", "categories": ["p", "q"]},
                     {"name": "y", "role": "answer"}],
         "answers": ["y"], "classes": ["1", "2"], "features": [[2, 0.5], [0.5, 0]],
-        "targets": [[1, 2]], "split": {"fraction": 0.3, "seed": 1}}).encode()})
+        "targets": [[1, 2]], "split": {"fraction": 0.3, "seed": 1}}).encode(), "robust": json.dumps({
+        "version": 2, "inputs": 53, "bytes": False, "header": True, "decimal": ".",
+        "columns": [{"name": "a", "role": "number", "sentinel": 3, "log": 1, "range": [0, 2], "bins": 2,
+                     "knots": [0, 1, 2], "mark_missing": True},
+                    {"name": "b", "role": "text", "categories": ["p", "r"], "open": True},
+                    {"name": "d", "role": "date", "calendar": True, "clock": True, "day_first": True},
+                    {"name": "y", "role": "answer", "log": 1}],
+        "answers": ["y"], "classes": ["1", "2"], "features": [[1, 0.5], [0, 0], [18000, 100]],
+        "targets": [[1, 2]], "split": {"fraction": 0, "seed": 1}}).encode()})
 
 
 def archives():

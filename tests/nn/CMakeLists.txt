@@ -4,12 +4,12 @@ foreach(module philox hash kernels steps tiles conv gemm model optim init leaf d
 endforeach()
 gradwire_test(NAME test_gradient SOURCES test_gradient.c nets.c reference.c LIBS nn LABELS nn)
 
-foreach(module order dataset augment cell)
+foreach(module order dataset augment cell date)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS nn LABELS nn)
 endforeach()
 find_package(ZLIB REQUIRED)
 set_source_files_properties(disk.c test_csv.c PROPERTIES COMPILE_DEFINITIONS _POSIX_C_SOURCE=200809L)
-foreach(module idx source csv safetensors npy numpy)
+foreach(module idx source csv robust safetensors npy numpy)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c disk.c LIBS nn ZLIB::ZLIB LABELS nn)
 endforeach()
 

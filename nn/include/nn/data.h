@@ -19,7 +19,10 @@ extern "C" {
 
 enum {
     NN_COLUMNS_MAX = 1 << 20,
-    NN_CATEGORIES_MAX = 1000, /* in one feature column */
+    NN_CATEGORIES_MAX = 1000, /* in one feature column, with the basic encoding */
+    NN_VOCABULARY_DEFAULT = 2000,
+    NN_TEXT_WORDS_MAX = 256, /* different known words that count in one cell */
+    NN_BINS_MAX = 64,
     NN_CLASSES_MAX = 65536,
     NN_PIXELS_MAX = 1 << 26, /* in one image file */
     NN_NOTES_MAX = 32
@@ -100,6 +103,18 @@ struct nn_split {
     uint64_t seed;
 };
 
+enum nn_date_order { NN_DATES_AUTO, NN_DATES_DAY_FIRST, NN_DATES_MONTH_FIRST };
+
+/* The robust encoding of a table.  Unless it is enabled, the other members are ignored. */
+struct nn_robust {
+    bool enabled;
+    const char *dates, *text, *log, *binned, *mark_missing; /* lists of columns */
+    const char *sentinels;                                  /* list of COLUMN=NUMBER */
+    uint32_t bins;                                          /* at most NN_BINS_MAX */
+    uint32_t vocabulary; /* categories or words in a column; 0: NN_VOCABULARY_DEFAULT */
+    enum nn_date_order date_order;
+};
+
 struct nn_data_options {
     struct nn_shape input; /* the model's; all 0: accept what the data has */
     uint32_t outputs;      /* likewise */
@@ -119,6 +134,8 @@ struct nn_data_options {
     /* Cells such as #DIV/0! are always missing in numeric columns.  With this they also are in text
      * columns, and neither they nor inf can make a column text. */
     bool errors_missing;
+
+    struct nn_robust robust;
 };
 
 struct nn_schema; /* opaque, immutable */
@@ -212,19 +229,21 @@ uint32_t nn_schema_classes(const struct nn_schema *schema); /* 0: they have no n
 const char *nn_schema_class(const struct nn_schema *schema, size_t idx);
 const char *nn_schema_target(const struct nn_schema *schema, size_t idx);
 bool nn_schema_scales_targets(const struct nn_schema *schema);
+bool nn_schema_has_log_targets(const struct nn_schema *schema);
 
 /* Were the training samples uint8? */
 bool nn_schema_has_bytes(const struct nn_schema *schema);
 
 struct nn_feature {
     const char *name;
-    bool is_category;
+    bool is_category; /* or a date or text: its cells are strings */
 };
 
 /* Steps through the feature columns of a table; *at starts as 0.  false: there are no more. */
 bool nn_schema_next_feature(const struct nn_schema *schema, size_t *at, struct nn_feature *out);
 
-/* Converts one sample's outputs or targets back to the units of the training file. */
+/* Converts one sample's outputs or targets back to the units of the training file.  That is not
+ * linear for a target in data.columns.log. */
 void nn_schema_restore(const struct nn_schema *schema, float *targets, size_t count);
 
 /* ---------- one schema for data at several sites ---------- */
@@ -270,6 +289,19 @@ enum nn_column_kind {
     NN_COLUMN_MIXED /* mostly numbers, but too much text for typing errors */
 };
 
+/* Guesses at how to use a column with the robust encoding. */
+struct nn_hints {
+    bool is_date, is_free_text;
+    bool is_code;           /* categories, although they are numbers or very many */
+    bool is_skewed;         /* and never negative, so that its logarithm is better behaved */
+    bool is_binary;         /* 0 or 1 */
+    bool counts_time;       /* a measurement such as "day", even if it numbers the rows */
+    bool is_leak;           /* a serial number in a file that is sorted by its answers */
+    bool separates_classes; /* unique integers, of which each class has its own range */
+    bool has_sentinel;      /* a number such as -9999 that stands for a missing value */
+    float sentinel;
+};
+
 struct nn_column {
     char *name; /* "#3" if it has none */
     enum nn_column_kind kind;
@@ -277,6 +309,7 @@ struct nn_column {
     uint64_t distinct;  /* a lower bound in a large table */
     bool is_identifier; /* a row number, key, name or free text */
     bool is_answer;
+    struct nn_hints hints;
 };
 
 struct nn_profile {

@@ -400,8 +400,9 @@ struct nn_dataset; /* samples as in their file, and their labels; threads may re
 
 enum { NN_PATH_MAX = 1024 };
 
-/* What the values of a sample are. */
-enum nn_element { NN_U8, NN_F32 };
+/* What the values of a sample are.  NN_PACKED: floats in a compact form that nn_dataset_gather
+ * expands; only the robust encoding of tables (nn/data.h) gives it. */
+enum nn_element { NN_U8, NN_F32, NN_PACKED };
 
 /* Samples and labels from two files, each IDX (bytes; also gzipped) or .npy: samples of any real
  * dtype (u1 stays bytes) in C or Fortran order, labels of any numbers.  A plain file of bytes or f4
@@ -431,6 +432,10 @@ int nn_dataset_read_table_targets(struct nn_dataset **out, const char *path, con
  * sample; 0: a label. */
 int nn_dataset_open(struct nn_dataset **out, uint64_t count, size_t sample_bytes,
                     enum nn_element element, uint32_t targets);
+
+/* The same for NN_PACKED samples, which expand to `inputs` values. */
+int nn_dataset_open_packed(struct nn_dataset **out, uint64_t count, size_t sample_bytes,
+                           size_t inputs, uint32_t targets);
 void nn_dataset_free(struct nn_dataset *data);
 
 uint64_t nn_dataset_count(const struct nn_dataset *data);
@@ -443,7 +448,7 @@ enum nn_element nn_dataset_element(const struct nn_dataset *data);
 uint32_t nn_dataset_targets(const struct nn_dataset *data); /* 0: labels */
 
 /* A sample on its way: its values (bytes or f32 LE), then its label (u32 LE) or targets (f32 LE).
- */
+ * The size of packed samples does not follow from their inputs: ask the dataset. */
 size_t nn_sample_bytes(size_t inputs, enum nn_element element, uint32_t targets);
 size_t nn_dataset_sample_bytes(const struct nn_dataset *data);
 

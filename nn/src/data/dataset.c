@@ -9,6 +9,8 @@
  */
 #include "dataset.h"
 
+#include "packed.h"
+
 #include <assert.h>
 #include <math.h>
 #include <stdlib.h>
@@ -87,8 +89,8 @@ size_t nn_sample_bytes(size_t inputs, enum nn_element element, uint32_t targets)
     return inputs * dataset_item(element) + (size_t)(targets > 0 ? targets : 1) * ANSWER_BYTES;
 }
 
-int nn_dataset_open(struct nn_dataset **out, uint64_t count, size_t sample_bytes,
-                    enum nn_element element, uint32_t targets)
+static int open_empty(struct nn_dataset **out, uint64_t count, size_t sample_bytes,
+                      enum nn_element element, uint32_t targets)
 {
     struct nn_dataset *data;
     size_t item = dataset_item(element), answer = nn_sample_bytes(0, element, targets);
@@ -115,6 +117,24 @@ int nn_dataset_open(struct nn_dataset **out, uint64_t count, size_t sample_bytes
     return err;
 }
 
+int nn_dataset_open(struct nn_dataset **out, uint64_t count, size_t sample_bytes,
+                    enum nn_element element, uint32_t targets)
+{
+    return element == NN_PACKED ? NN_EINVAL
+                                : open_empty(out, count, sample_bytes, element, targets);
+}
+
+int nn_dataset_open_packed(struct nn_dataset **out, uint64_t count, size_t sample_bytes,
+                           size_t inputs, uint32_t targets)
+{
+    const int err =
+        inputs > 0 ? open_empty(out, count, sample_bytes, NN_PACKED, targets) : NN_EINVAL;
+
+    if (!err)
+        (*out)->expanded = inputs;
+    return err;
+}
+
 void nn_dataset_free(struct nn_dataset *data)
 {
     if (!data)
@@ -133,7 +153,7 @@ uint64_t nn_dataset_count(const struct nn_dataset *data)
 
 size_t nn_dataset_inputs(const struct nn_dataset *data)
 {
-    return data->inputs;
+    return data->element == NN_PACKED ? data->expanded : data->inputs;
 }
 
 uint32_t nn_dataset_shape(const struct nn_dataset *data, const size_t **sizes)
@@ -281,6 +301,26 @@ static size_t gather_bytes(const struct gather *gather, size_t inputs, size_t co
     return done;
 }
 
+/* Packed samples may come from the network, so values beyond a sample's end are dropped. */
+static void gather_packed(const struct nn_dataset *data, const struct nn_normalize *normalize,
+                          const uint64_t *ids, size_t count, float *x, uint32_t *labels)
+{
+    const float zero = normalized(normalize, 0);
+
+    for (size_t i = 0; i < data->expanded * count; i++)
+        x[i] = zero;
+    for (size_t i = 0; i < count; i++) {
+        struct unpacker unpacker = {.words = values_of(data, ids[i]), .count = data->inputs};
+        size_t idx;
+        float value;
+
+        while (nn_unpacker_next(&unpacker, &idx, &value) && idx < data->expanded)
+            x[idx * count + i] = normalized(normalize, (double)value);
+        if (data->targets == 0 && labels != NULL)
+            memcpy(&labels[i], answer_of(data, ids[i]), sizeof *labels);
+    }
+}
+
 int nn_dataset_gather(const struct nn_dataset *data, const struct nn_normalize *normalize,
                       const uint64_t *ids, size_t count, float *x, uint32_t *labels)
 {
@@ -291,6 +331,10 @@ int nn_dataset_gather(const struct nn_dataset *data, const struct nn_normalize *
     for (size_t i = 0; i < count; i++) {
         if (!nn_dataset_has(data, ids[i]))
             return NN_EMISSING;
+    }
+    if (data->element == NN_PACKED) {
+        gather_packed(data, normalize, ids, count, x, labels);
+        return NN_OK;
     }
     for (size_t first = 0; first < count; first += SIDE_BY_SIDE) {
         size_t samples = count - first < SIDE_BY_SIDE ? count - first : SIDE_BY_SIDE;

@@ -12,8 +12,9 @@
 
 struct nn_dataset {
     uint64_t count;
-    size_t inputs; /* values of a sample */
-    uint32_t rank; /* of a sample in its file; 0: a line of a table, or from a stranger */
+    size_t inputs;   /* elements of a sample */
+    size_t expanded; /* NN_PACKED: the values that they stand for */
+    uint32_t rank;   /* of a sample in its file; 0: a line of a table, or from a stranger */
     size_t shape[ARRAY_RANK_MAX];
     enum nn_element element;
     struct file_bytes contents; /* what the values lie in */

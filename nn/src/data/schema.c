@@ -3,14 +3,17 @@
 
 #include "../io/file.h"
 
+#include <math.h>
 #include <stdlib.h>
 
 void nn_schema_free(struct nn_schema *schema)
 {
     if (!schema)
         return;
-    for (size_t i = 0; i < schema->names.count; i++)
+    for (size_t i = 0; i < schema->names.count; i++) {
         nn_names_close(&schema->columns[i].categories);
+        free(schema->columns[i].knots);
+    }
     nn_names_close(&schema->names);
     nn_names_close(&schema->answers);
     nn_names_close(&schema->classes);
@@ -74,6 +77,47 @@ void nn_schema_set_bytes(struct nn_schema *schema, bool bytes)
     schema->bytes = bytes;
 }
 
+static size_t robust_width(const struct schema_column *column)
+{
+    const size_t names = column->categories.count;
+
+    if (schema_width(column) == 0)
+        return 0;
+    return (names > 0 ? names : 1) + column->bins + (column->has_calendar ? CALENDAR_INPUTS : 0) +
+           (column->has_clock ? CLOCK_INPUTS : 0) + column->mark_missing;
+}
+
+size_t nn_schema_table_inputs(const struct nn_schema *schema)
+{
+    size_t inputs = 0;
+
+    for (size_t i = 0; i < schema->names.count; i++)
+        inputs += (schema->is_robust ? robust_width : schema_width)(&schema->columns[i]);
+    return inputs;
+}
+
+struct schema_column *nn_schema_answer(const struct nn_schema *schema, size_t idx)
+{
+    const char *name = nn_names_at(&schema->answers, idx);
+    const size_t column = name ? nn_names_find_exact(&schema->names, name) : NAMES_NONE;
+
+    return column == NAMES_NONE ? NULL : &schema->columns[column];
+}
+
+bool nn_schema_set_bins(struct schema_column *column, size_t bins)
+{
+    column->bins = bins;
+    column->knots = bins > 0 ? calloc(bins + 1, sizeof *column->knots) : NULL;
+    return bins == 0 || column->knots;
+}
+
+double nn_schema_undo_log(const struct schema_column *column, double value)
+{
+    if (column->log_unit == 0)
+        return value;
+    return value < 0 ? 0 : column->log_unit * expm1(value);
+}
+
 bool nn_schema_standardizes(const struct scaling *scaling)
 {
     for (size_t i = 0; i < scaling->count; i++) {
@@ -97,7 +141,7 @@ static bool has_columns_of(const struct nn_schema *a, const struct nn_schema *b)
 bool nn_schema_compatible(const struct nn_schema *a, const struct nn_schema *b)
 {
     return has_columns_of(a, b) && has_columns_of(b, a) && a->bytes == b->bytes &&
-           nn_pixels_are_equal(&a->pixels, &b->pixels) &&
+           nn_pixels_are_equal(&a->pixels, &b->pixels) && a->is_robust == b->is_robust &&
            nn_schema_standardizes(&a->features) == nn_schema_standardizes(&b->features) &&
            a->targets.count == b->targets.count;
 }
@@ -132,12 +176,26 @@ bool nn_schema_scales_targets(const struct nn_schema *schema)
     return schema && nn_schema_standardizes(&schema->targets);
 }
 
+bool nn_schema_has_log_targets(const struct nn_schema *schema)
+{
+    for (size_t i = 0; schema && i < schema->answers.count; i++) {
+        const struct schema_column *column = nn_schema_answer(schema, i);
+
+        if (column && column->log_unit > 0)
+            return true;
+    }
+    return false;
+}
+
 void nn_schema_restore(const struct nn_schema *schema, float *targets, size_t count)
 {
-    for (size_t i = 0; schema && i < count && i < schema->targets.count; i++) {
-        const struct moments *moments = &schema->targets.moments[i];
+    for (size_t i = 0; schema && i < count; i++) {
+        const struct schema_column *column = schema->is_robust ? nn_schema_answer(schema, i) : NULL;
+        double value = (double)targets[i];
 
-        targets[i] = (float)((double)targets[i] * moments->deviation + moments->mean);
+        if (i < schema->targets.count)
+            value = value * schema->targets.moments[i].deviation + schema->targets.moments[i].mean;
+        targets[i] = (float)(column ? nn_schema_undo_log(column, value) : value);
     }
 }
 
@@ -152,7 +210,7 @@ bool nn_schema_next_feature(const struct nn_schema *schema, size_t *at, struct n
         const size_t idx = (*at)++;
 
         *out = (struct nn_feature){nn_names_at(&schema->names, idx),
-                                   schema->columns[idx].role == ROLE_CATEGORY};
+                                   schema->columns[idx].role != ROLE_NUMBER};
         if (schema_width(&schema->columns[idx]) > 0)
             return true;
     }

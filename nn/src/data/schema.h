@@ -8,14 +8,31 @@
 #include "nn/data.h"
 
 /* Ordered from the columns that every file has to those that only labelled files have. */
-enum role { ROLE_NUMBER, ROLE_CATEGORY, ROLE_IGNORED, ROLE_ANSWER };
+enum role { ROLE_NUMBER, ROLE_DATE, ROLE_TEXT, ROLE_CATEGORY, ROLE_IGNORED, ROLE_ANSWER };
+
+/* Weekday, month and day of the month; hour, and the sine and cosine of the time of day. */
+enum { CALENDAR_INPUTS = 7 + 12 + 1, CLOCK_INPUTS = 24 + 2 };
 
 struct schema_column {
     enum role role;
-    struct names categories;
+    struct names categories; /* or the words of a text */
+    bool has_range;
+    double low, high; /* in training, after any logarithm */
+
+    /* The rest is for the robust encoding. */
+    bool mark_missing, has_sentinel;
+    float sentinel;
+    double log_unit; /* x becomes ln(1 + x / log_unit); 0: it does not */
+    size_t bins, knot_count;
+    double *knots;   /* (bins + 1), ascending: the borders of the bins that are in use */
+    bool is_open;    /* training had further categories or words, which get no input */
+    bool has_common; /* most rows have the category `common`, whose input stays 0 */
+    size_t common;
+    bool has_calendar, has_clock, day_first; /* of dates */
 };
 
-/* Statistics of one input, one channel of an image, or one target. */
+/* Statistics of one input, one channel of an image, or one target.  The robust encoding has a
+ * center and a scale for each feature column instead, and a scale of 0 makes the input 0. */
 struct moments {
     double mean;      /* replaces missing values */
     double deviation; /* 0: the values are not standardized */
@@ -38,6 +55,7 @@ struct nn_schema {
     struct scaling features, targets;
     struct nn_split split;
     struct nn_pixels pixels;
+    bool is_robust;
 };
 
 static inline bool nn_pixels_are_valid(const struct nn_pixels *pixels)
@@ -57,11 +75,28 @@ static inline size_t schema_category_width(const struct names *categories)
     return categories->count > 2 ? categories->count : 1;
 }
 
-/* The inputs that a column takes; 0: it is not a feature. */
+/* The inputs that a column takes with the basic encoding; 0: it is not a feature. */
 static inline size_t schema_width(const struct schema_column *column)
 {
     return column->role <= ROLE_CATEGORY ? schema_category_width(&column->categories) : 0;
 }
+
+static inline bool schema_is_numeric(const struct schema_column *column)
+{
+    return column->role == ROLE_NUMBER || column->role == ROLE_DATE;
+}
+
+/* The inputs that the columns of a table take. */
+size_t nn_schema_table_inputs(const struct nn_schema *schema);
+
+/* The column of the label or of a target; NULL if the data is not a table. */
+struct schema_column *nn_schema_answer(const struct nn_schema *schema, size_t idx);
+
+/* Gives a column its bins.  false: out of memory. */
+bool nn_schema_set_bins(struct schema_column *column, size_t bins);
+
+/* Back to the units of the file.  Nothing that is fitted depends on it. */
+double nn_schema_undo_log(const struct schema_column *column, double value);
 
 /* Does it standardize any value? */
 bool nn_schema_standardizes(const struct scaling *scaling);

@@ -11,9 +11,13 @@
 
 #include <jansson.h>
 
-enum { VERSION = 1, ROLES = ROLE_ANSWER + 1 };
+/* Only the robust encoding needs the second version, so release 0.2 still reads the others. */
+enum { VERSION_BASIC = 1, VERSION_ROBUST = 2, ROLES = ROLE_ANSWER + 1 };
 
-static const char *const roles[ROLES] = {"number", "category", "ignored", "answer"};
+/* Whatever was fitted to floats lies within these, and then no formula overflows a double. */
+static const double size_max = 1e100, divisor_min = 1e-100;
+
+static const char *const roles[ROLES] = {"number", "date", "text", "category", "ignored", "answer"};
 
 static const char *const backgrounds[] = {"white", "gray", "black"};
 
@@ -51,25 +55,67 @@ static bool add_pixels(json_t *root, const struct nn_pixels *pixels)
                                          backgrounds[pixels->background])) == 0;
 }
 
+static json_t *pack_knots(const struct schema_column *column)
+{
+    json_t *list = json_array();
+
+    for (size_t i = 0; i < column->knot_count; i++)
+        list = append(list, json_real(column->knots[i]));
+    return list;
+}
+
+/* Returns the object, or frees it and returns NULL. */
+static json_t *set(json_t *object, const char *key, json_t *value)
+{
+    if (json_object_set_new(object, key, value) == 0)
+        return object;
+    json_decref(object);
+    return NULL;
+}
+
+static json_t *set_flag(json_t *object, const char *key, bool flag)
+{
+    return flag ? set(object, key, json_true()) : object;
+}
+
+static json_t *pack_column(const char *name, const struct schema_column *column)
+{
+    json_t *out = json_pack("{ss ss sO*}", "name", name, "role", roles[column->role], "categories",
+                            column->categories.list);
+
+    if (column->has_sentinel)
+        out = set(out, "sentinel", json_real((double)column->sentinel));
+    if (column->log_unit > 0)
+        out = set(out, "log", json_real(column->log_unit));
+    if (column->has_range)
+        out = set(out, "range", json_pack("[ff]", column->low, column->high));
+    if (column->bins > 0) {
+        out = set(out, "bins", json_integer((json_int_t)column->bins));
+        out = set(out, "knots", pack_knots(column));
+    }
+    if (column->has_common)
+        out = set(out, "common", json_integer((json_int_t)column->common));
+    out = set_flag(out, "open", column->is_open);
+    out = set_flag(out, "calendar", column->has_calendar);
+    out = set_flag(out, "clock", column->has_clock);
+    out = set_flag(out, "day_first", column->day_first);
+    return set_flag(out, "mark_missing", column->mark_missing);
+}
+
 char *nn_schema_json(const struct nn_schema *schema)
 {
     const char decimal[] = {schema->decimal, '\0'};
     json_t *columns = json_array();
 
-    for (size_t i = 0; i < schema->names.count; i++) {
-        const struct schema_column *column = &schema->columns[i];
-
-        columns =
-            append(columns, json_pack("{ss ss sO*}", "name", nn_names_at(&schema->names, i), "role",
-                                      roles[column->role], "categories", column->categories.list));
-    }
-    json_t *root = json_pack("{si sI sb sb ss so so so so so s{sf sI}}", "version", VERSION,
-                             "inputs", (json_int_t)schema->inputs, "bytes", schema->bytes, "header",
-                             schema->has_header, "decimal", decimal, "columns", columns, "answers",
-                             pack_names(&schema->answers), "classes", pack_names(&schema->classes),
-                             "features", pack_scaling(&schema->features), "targets",
-                             pack_scaling(&schema->targets), "split", "fraction",
-                             schema->split.fraction, "seed", (json_int_t)schema->split.seed);
+    for (size_t i = 0; i < schema->names.count; i++)
+        columns = append(columns, pack_column(nn_names_at(&schema->names, i), &schema->columns[i]));
+    json_t *root = json_pack(
+        "{si sI sb sb ss so so so so so s{sf sI}}", "version",
+        schema->is_robust ? VERSION_ROBUST : VERSION_BASIC, "inputs", (json_int_t)schema->inputs,
+        "bytes", schema->bytes, "header", schema->has_header, "decimal", decimal, "columns",
+        columns, "answers", pack_names(&schema->answers), "classes", pack_names(&schema->classes),
+        "features", pack_scaling(&schema->features), "targets", pack_scaling(&schema->targets),
+        "split", "fraction", schema->split.fraction, "seed", (json_int_t)schema->split.seed);
     char *text = add_pixels(root, &schema->pixels) ? json_dumps(root, JSON_COMPACT) : NULL;
     json_decref(root);
     return text;
@@ -100,33 +146,107 @@ static bool unpack_scaling(struct scaling *scaling, const json_t *list)
     return json_is_array(list) && scaling->moments;
 }
 
+static bool unpack_range(struct schema_column *column, json_t *range)
+{
+    column->has_range = true;
+    return schema_is_numeric(column) &&
+           json_unpack(range, "[FF!]", &column->low, &column->high) == 0 &&
+           -size_max <= column->low && column->low <= column->high && column->high <= size_max;
+}
+
+static bool unpack_knots(struct schema_column *column, json_int_t bins, const json_t *list)
+{
+    if (bins < 0 || bins > NN_BINS_MAX || json_array_size(list) > (size_t)bins + (bins > 0) ||
+        !nn_schema_set_bins(column, (size_t)bins))
+        return false;
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        const double knot = json_number_value(json_array_get(list, i));
+
+        if (fabs(knot) > size_max || (i > 0 && knot <= column->knots[i - 1]))
+            return false;
+        column->knots[column->knot_count++] = knot;
+    }
+    return true;
+}
+
+static bool unpack_robust(struct schema_column *column, json_t *object)
+{
+    int open = 0, calendar = 0, clock = 0, day_first = 0, mark_missing = 0;
+    json_int_t bins = 0, common = -1;
+    double sentinel = (double)NAN;
+    json_t *knots = NULL;
+
+    if (json_unpack(object, "{s?F s?F s?I s?o s?I s?b s?b s?b s?b s?b}", "sentinel", &sentinel,
+                    "log", &column->log_unit, "bins", &bins, "knots", &knots, "common", &common,
+                    "open", &open, "calendar", &calendar, "clock", &clock, "day_first", &day_first,
+                    "mark_missing", &mark_missing) ||
+        fabs(sentinel) > (double)FLT_MAX || !unpack_knots(column, bins, knots))
+        return false;
+    column->has_sentinel = !isnan(sentinel);
+    column->sentinel = (float)sentinel;
+    column->has_common = common >= 0;
+    column->common = (size_t)common;
+    column->is_open = open;
+    column->has_calendar = calendar;
+    column->has_clock = clock;
+    column->day_first = day_first;
+    column->mark_missing = mark_missing;
+    const bool is_number = column->role == ROLE_NUMBER || column->role == ROLE_ANSWER;
+    return (column->log_unit == 0 || (is_number && column->log_unit >= divisor_min)) &&
+           (is_number || !column->has_sentinel) && (bins == 0 || schema_is_numeric(column)) &&
+           (column->role == ROLE_DATE || !(calendar || clock)) &&
+           (column->role == ROLE_CATEGORY || !column->has_common);
+}
+
+static bool unpack_column(struct nn_schema *schema, size_t idx, json_t *object)
+{
+    struct schema_column *column = &schema->columns[idx];
+    json_t *categories = NULL, *range = NULL;
+    const char *name, *role;
+    int kind = 0;
+
+    if (json_unpack(object, "{ss ss s?o s?o}", "name", &name, "role", &role, "categories",
+                    &categories, "range", &range) ||
+        nn_names_add(&schema->names, name) != idx)
+        return false;
+    while (kind < ROLES && strcmp(roles[kind], role) != 0)
+        kind++;
+    if (kind == ROLES || (!schema->is_robust && (kind == ROLE_DATE || kind == ROLE_TEXT)))
+        return false;
+    column->role = (enum role)kind;
+    if (categories && ((kind != ROLE_CATEGORY && kind != ROLE_TEXT) ||
+                       !unpack_names(&column->categories, categories)))
+        return false;
+    return (!range || unpack_range(column, range)) &&
+           (!schema->is_robust || unpack_robust(column, object));
+}
+
+static bool has_robust_scaling(const struct nn_schema *schema)
+{
+    const struct scaling *features = &schema->features;
+
+    for (size_t i = 0; i < features->count; i++) {
+        if (features->moments[i].deviation > 0 && features->moments[i].deviation < divisor_min)
+            return false;
+    }
+    return features->count > 0 && features->count == schema_feature_columns(schema);
+}
+
 static bool unpack_columns(struct nn_schema *schema, const json_t *list)
 {
-    const size_t count = json_array_size(list);
-    size_t inputs = 0;
+    const size_t count = json_array_size(list), scaled = schema->features.count;
 
     schema->columns = calloc(count + 1, sizeof *schema->columns);
     if (!schema->columns || !json_is_array(list))
         return false;
     for (size_t i = 0; i < count; i++) {
-        struct schema_column *column = &schema->columns[i];
-        json_t *categories = NULL;
-        const char *name, *role;
-        int kind = 0;
-
-        if (json_unpack(json_array_get(list, i), "{ss ss s?o}", "name", &name, "role", &role,
-                        "categories", &categories) ||
-            nn_names_add(&schema->names, name) != i)
+        if (!unpack_column(schema, i, json_array_get(list, i)))
             return false;
-        while (kind < ROLES && strcmp(roles[kind], role) != 0)
-            kind++;
-        if (kind == ROLES || (categories && (kind != ROLE_CATEGORY ||
-                                             !unpack_names(&column->categories, categories))))
-            return false;
-        column->role = (enum role)kind;
-        inputs += schema_width(column);
     }
-    return count == 0 || (inputs == schema->inputs && schema->features.count > 0);
+    if (schema->is_robust ? !has_robust_scaling(schema)
+                          : scaled > 0 && schema->inputs % scaled != 0)
+        return false;
+    return count == 0 || (nn_schema_table_inputs(schema) == schema->inputs && scaled > 0);
 }
 
 static bool unpack_pixels(struct nn_pixels *pixels, json_t *object)
@@ -157,14 +277,14 @@ static bool unpack(struct nn_schema *schema, json_t *root)
     schema->has_header = header;
     schema->decimal = decimal[0];
     schema->split.seed = (uint64_t)seed;
-    return version == VERSION && inputs > 0 && strchr(".,", decimal[0]) &&
-           schema->split.fraction >= 0 && schema->split.fraction < 1 &&
+    schema->is_robust = version == VERSION_ROBUST;
+    return (version == VERSION_BASIC || schema->is_robust) && inputs > 0 &&
+           strchr(".,", decimal[0]) && schema->split.fraction >= 0 && schema->split.fraction < 1 &&
            unpack_pixels(&schema->pixels, json_object_get(root, "pixels")) &&
            unpack_names(&schema->answers, json_object_get(root, "answers")) &&
            unpack_names(&schema->classes, json_object_get(root, "classes")) &&
            unpack_scaling(&schema->features, json_object_get(root, "features")) &&
            unpack_scaling(&schema->targets, json_object_get(root, "targets")) &&
-           (schema->features.count == 0 || schema->inputs % schema->features.count == 0) &&
            unpack_columns(schema, json_object_get(root, "columns"));
 }
 
@@ -181,7 +301,8 @@ static int parse(struct nn_schema **out, const char *json, size_t len, const cha
     if (!ok) {
         nn_schema_free(schema);
         return file_fail(error, NN_EFORMAT, path,
-                         "the saved preprocessing is corrupt or is not format version %d", VERSION);
+                         "the saved preprocessing is corrupt or is not format version %d or %d",
+                         VERSION_BASIC, VERSION_ROBUST);
     }
     *out = schema;
     return NN_OK;

@@ -7,6 +7,8 @@
 #include "channels.h"
 #include "folder.h"
 #include "images.h"
+#include "ranges.h"
+#include "robust.h"
 #include "scaling.h"
 #include "source.h"
 #include "split.h"
@@ -72,8 +74,30 @@ static int read_arrays(struct nn_dataset *data, const struct load *load)
     return err ? err : nn_channels_arrange(load, data);
 }
 
+/* An array can stand in for a table of numbers: it has a value for each column, not each input. */
+static int read_as_columns(struct nn_dataset *data, const struct load *load)
+{
+    struct nn_data_options options = *load->options;
+    struct load columns = *load;
+    struct nn_feature feature;
+
+    for (size_t at = 0; nn_schema_next_feature(load->schema, &at, &feature);) {
+        if (feature.is_category)
+            return nn_load_fail(load,
+                                "is not a table, but the model's column '%.60s' is not numeric",
+                                feature.name);
+    }
+    if (load->source->format != NN_ARRAYS)
+        return nn_load_fail(load, "holds images, but the model was trained on a table");
+    options.input = (struct nn_shape){(uint32_t)schema_feature_columns(load->schema), 1, 1};
+    columns.options = &options;
+    return read_arrays(data, &columns);
+}
+
 static int read_source(struct nn_dataset *data, const struct load *load)
 {
+    if (load->schema->is_robust && load->source->format != NN_TABLE)
+        return read_as_columns(data, load);
     switch (load->source->format) {
     case NN_TABLE:
         return nn_encode_table(data, load);
@@ -83,6 +107,26 @@ static int read_source(struct nn_dataset *data, const struct load *load)
         break;
     }
     return nn_images_read(data, load);
+}
+
+/* Many numeric classes that are rare, or have gaps between them, are usually amounts. */
+static void warn_of_amounts(const struct load *load, const struct nn_dataset *data)
+{
+    enum { CLASSES_FEW = 20, SAMPLES_EACH = 10 };
+    const struct names *classes = &load->schema->classes;
+    double first, last;
+
+    /* Numbers are sorted by value, and before any text. */
+    if (classes->count <= CLASSES_FEW || load->source->format == NN_FOLDER ||
+        !nn_cell_number(nn_cell_of(nn_names_at(classes, 0)), '.', &first) ||
+        !nn_cell_number(nn_cell_of(nn_names_at(classes, classes->count - 1)), '.', &last))
+        return;
+    if (data->count < SAMPLES_EACH * classes->count || last - first >= (double)classes->count) {
+        nn_note_warning(load->notes, load->path,
+                        "the labels are %zu different numbers from %g to %g, each a class of its "
+                        "own; to predict an amount, use init --target instead of --label",
+                        classes->count, first, last);
+    }
 }
 
 /* A class of one sample is usually a typing error, or a header that was read as data. */
@@ -103,6 +147,7 @@ static int warn_of_labels(const struct load *load, const struct nn_dataset *data
     while (rare < classes->count && counts[rare] != 1)
         rare++;
     free(counts);
+    warn_of_amounts(load, data);
     if (!varies)
         nn_note_warning(load->notes, load->path, "every training sample has the same label");
     if (rare < classes->count)
@@ -131,6 +176,12 @@ static int run_stages(struct nn_data *data, const struct load *load)
     int err = read_source(data->samples, load);
     const bool bytes = data->samples->element == NN_U8;
 
+    if (!err && load->fit) {
+        load->fit->inputs =
+            load->fit->is_robust ? nn_schema_table_inputs(load->fit) : data->samples->inputs;
+    }
+    if (!err && load->schema->is_robust)
+        err = nn_robust_prepare(load, data->samples);
     if (!err && load->fit && load->source->answers == NN_LABELS)
         err = warn_of_labels(load, data->samples);
     if (!err && data->held_out)
@@ -138,10 +189,11 @@ static int run_stages(struct nn_data *data, const struct load *load)
     if (err || load->mismatch) /* nn_data_read ends here */
         return err;
     if (load->fit) {
-        load->fit->inputs = data->samples->inputs;
         load->fit->bytes = bytes;
         load->fit->split = load->options->split;
-        err = nn_scaling_fit(load, data->samples);
+        err = nn_ranges_fit(load, data->samples);
+        if (!err)
+            err = nn_scaling_fit(load, data->samples);
     } else if (load->schema->inputs > 0 && load->schema->bytes != bytes) {
         nn_note_warning(load->notes, load->path,
                         "its values are %s, but those of the training data were %s; check that the "
@@ -149,6 +201,8 @@ static int run_stages(struct nn_data *data, const struct load *load)
                         "data.normalize.scale)",
                         bytes ? "uint8" : "not uint8", bytes ? "not" : "uint8");
     }
+    if (!err && !load->fit)
+        err = nn_ranges_check(load, data->samples);
     if (!err)
         err = finish(load, data->samples);
     return err || !data->held_out ? err : finish(load, data->held_out);

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 #include "scaling.h"
 
+#include "../data/layout.h"
+#include "quantiles.h"
+#include "robust.h"
+
 #include <float.h>
 #include <math.h>
 #include <stdlib.h>
@@ -151,7 +155,7 @@ static int fit_features(const struct load *load, struct nn_dataset *data)
 
 int nn_scaling_fit(const struct load *load, struct nn_dataset *data)
 {
-    int err = fit_features(load, data);
+    int err = load->fit->is_robust ? nn_quantiles_fit(load, data) : fit_features(load, data);
 
     if (!err && load->options->standardize_targets && data->targets > 0) {
         err = measure(&load->fit->targets,
@@ -182,13 +186,38 @@ static int export_sums(struct block block, double *out)
     return NN_OK;
 }
 
+/* One set of sums for each feature column, from its first field. */
+static int export_field_sums(const struct nn_dataset *samples, const struct nn_schema *schema,
+                             double *out)
+{
+    double *all = calloc(samples->inputs, SUMS_EACH * sizeof *all);
+    struct layout layout;
+    int err = nn_layout_open(&layout, schema, samples->inputs);
+
+    if (!err) {
+        const struct block block = {samples->values, (size_t)samples->count, samples->inputs, 1};
+
+        err = all ? export_sums(block, all) : NN_ENOMEM;
+    }
+    for (size_t i = 0; !err && i < layout.count; i++) {
+        if (layout.fields[i].moments)
+            memcpy(out + SUMS_EACH * i, all + SUMS_EACH * layout.fields[i].at,
+                   SUMS_EACH * sizeof *out);
+    }
+    nn_layout_close(&layout);
+    free(all);
+    return err;
+}
+
 int nn_data_sums(struct nn_data *data, const struct nn_schema *schema, double *sums)
 {
     struct nn_dataset *samples = data->samples;
     const size_t rows = (size_t)samples->count, groups = schema->features.count;
 
     memset(sums, 0, nn_schema_sum_count(schema) * sizeof *sums);
-    if (groups > 0 &&
+    if (schema->is_robust && export_field_sums(samples, schema, sums))
+        return NN_ENOMEM;
+    if (!schema->is_robust && groups > 0 &&
         (dataset_make_writable(samples, NN_F32) ||
          export_sums((struct block){samples->values, rows, groups, samples->inputs / groups},
                      sums)))
@@ -199,7 +228,7 @@ int nn_data_sums(struct nn_data *data, const struct nn_schema *schema, double *s
                        sums + SUMS_EACH * groups);
 }
 
-static void import_sums(struct scaling *scaling, const double *sums)
+static void import_sums(struct scaling *scaling, const double *sums, bool is_robust)
 {
     for (size_t i = 0; i < scaling->count; i++, sums += SUMS_EACH) {
         const double count = fmax(sums[0], 1), mean = sums[1] / count;
@@ -208,15 +237,21 @@ static void import_sums(struct scaling *scaling, const double *sums)
         struct moments *moments = &scaling->moments[i];
 
         moments->mean = fmin(fmax(mean, -(double)FLT_MAX), (double)FLT_MAX);
-        if (moments->deviation > 0)
+        if (is_robust)
+            moments->deviation = varies ? sqrt(variance) : 0;
+        else if (moments->deviation > 0)
             moments->deviation = varies ? sqrt(variance) : 1;
     }
 }
 
 void nn_schema_fit_sums(struct nn_schema *schema, const double *sums)
 {
-    import_sums(&schema->features, sums);
-    import_sums(&schema->targets, sums + SUMS_EACH * schema->features.count);
+    import_sums(&schema->features, sums, schema->is_robust);
+    import_sums(&schema->targets, sums + SUMS_EACH * schema->features.count, false);
+    for (size_t i = 0; i < schema->names.count; i++)
+        schema->columns[i].has_range = false; /* it was the template's */
+    if (schema->is_robust)
+        nn_quantiles_from_moments(schema);
 }
 
 static float transformed(float value, const struct moments *moments)
@@ -251,14 +286,18 @@ int nn_scaling_apply(const struct load *load, struct nn_dataset *data)
     const bool scales_targets = schema->targets.count > 0 && data->targets > 0;
     int err = NN_OK;
 
-    if (schema->inputs > 0 && schema->inputs != data->inputs)
+    if (schema->inputs > 0 && schema->inputs != nn_dataset_inputs(data))
         return nn_load_fail(load, "a sample has %zu values, but the training data had %zu",
-                            data->inputs, schema->inputs);
+                            nn_dataset_inputs(data), schema->inputs);
+    if (schema->is_robust != (data->element == NN_PACKED))
+        return nn_load_fail(load, "was read with a different data.columns.encoding");
     if (scales_targets && schema->targets.count != data->targets)
         return nn_load_fail(load, "a sample has %u targets, but the training data had %zu",
                             data->targets, schema->targets.count);
-    if (load->source->format == NN_TABLE ? schema->features.count > 0
-                                         : nn_schema_standardizes(&schema->features)) {
+    if (schema->is_robust) {
+        err = nn_robust_encode(load, data);
+    } else if (load->source->format == NN_TABLE ? schema->features.count > 0
+                                                : nn_schema_standardizes(&schema->features)) {
         if (dataset_make_writable(data, NN_F32))
             return load_no_memory(load);
         err = transform(load, &schema->features, dataset_floats(data), (size_t)data->count,

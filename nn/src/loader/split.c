@@ -52,6 +52,7 @@ static int move(struct nn_dataset *data, struct nn_dataset *held_out, const bool
     const uint64_t count = data->count;
 
     held_out->inputs = data->inputs;
+    held_out->expanded = data->expanded;
     held_out->element = data->element;
     held_out->targets = data->targets;
     held_out->rank = data->rank;

@@ -3,6 +3,8 @@
 #include "encode.h"
 
 #include "../data/classes.h"
+#include "../data/layout.h"
+#include "fields.h"
 #include "profile.h"
 #include "selection.h"
 
@@ -117,6 +119,7 @@ static void check_default_label(const struct frame *frame)
 /* Replaces a text column's codes with map[code].  Returns how many cells had no entry. */
 static uint64_t recode(struct frame *frame, size_t idx, const size_t *map)
 {
+    const float none = frame->load->schema->is_robust ? FIELD_NONE : NAN;
     uint64_t unknown = 0;
 
     for (size_t row = 0; row < frame->rows; row++) {
@@ -126,7 +129,7 @@ static uint64_t recode(struct frame *frame, size_t idx, const size_t *map)
             continue;
         const size_t code = map[(size_t)*cell];
         unknown += code == NAMES_NONE;
-        *cell = code == NAMES_NONE ? NAN : (float)code;
+        *cell = code == NAMES_NONE ? none : (float)code;
     }
     return unknown;
 }
@@ -205,6 +208,8 @@ static int recode_categories(struct frame *frame, const struct feature *feature)
         warn_of_rare_category(frame, feature->column);
     const uint64_t unknown = recode(frame, feature->column, map);
     free(map);
+    if (feature->trained->is_open)
+        return NN_OK;
     if (unknown > 0 && load->mismatch)
         return refuse_category(frame, feature, example);
     if (unknown > 0 && load->options->refuse_missing)
@@ -213,8 +218,9 @@ static int recode_categories(struct frame *frame, const struct feature *feature)
     if (unknown > 0) {
         nn_note_warning(load->notes, load->path,
                         "column '%s' has %" PRIu64
-                        " value%s not seen in training, such as '%s'; treated as missing",
-                        nn_frame_name(frame, feature->column), unknown, plural(unknown), example);
+                        " value%s not seen in training, such as '%s'; %s",
+                        nn_frame_name(frame, feature->column), unknown, plural(unknown), example,
+                        load->schema->is_robust ? "ignored" : "treated as missing");
     }
     return NN_OK;
 }
@@ -248,9 +254,9 @@ static void summarize(const struct frame *frame, const struct selection *selecti
         nn_note(load->notes, load->path, "categorical columns: %s",
                 nn_names_show(&categorical, text));
     if (missing > 0)
-        nn_note(load->notes, load->path,
-                "imputed %" PRIu64 " missing value%s with the training mean: %s", missing,
-                plural(missing), nn_names_show(&gaps, text));
+        nn_note(load->notes, load->path, "imputed %" PRIu64 " missing value%s%s: %s", missing,
+                plural(missing), load->schema->is_robust ? "" : " with the training mean",
+                nn_names_show(&gaps, text));
     nn_names_close(&gaps);
     nn_names_close(&categorical);
 }
@@ -284,6 +290,58 @@ static bool encode_answers(struct nn_dataset *data, const struct selection *sele
     return true;
 }
 
+/* Text such as NA may be a class, which would otherwise vanish unnoticed. */
+static void name_missing_labels(const struct frame *frame, size_t idx)
+{
+    struct frame_walk walk = nn_frame_walk(frame);
+    struct names markers = {.count = 0};
+    char text[CELL_TEXT_MAX];
+    uint64_t rows = 0;
+
+    while (nn_frame_step(&walk)) {
+        if (isnan(*cell_at(frame, walk.row, idx)) && walk.record.cells[idx].len > 0) {
+            nn_names_add(&markers, nn_cell_text(walk.record.cells[idx], text));
+            rows++;
+        }
+    }
+    nn_record_close(&walk.record);
+    if (rows > 0) {
+        nn_note_warning(frame->load->notes, frame->load->path,
+                        "the label '%s' in %" PRIu64 " row%s counts as missing; if it is a class, "
+                        "list the real markers instead, as in --set 'data.csv.missing=[\"\"]'",
+                        nn_names_show(&markers, text), rows, plural(rows));
+    }
+    nn_names_close(&markers);
+}
+
+static int report_skipped(const struct nn_dataset *data, const struct frame *frame)
+{
+    const struct load *load = frame->load;
+    const uint64_t skipped = frame->rows - data->count;
+
+    if (skipped > 0)
+        nn_note_warning(load->notes, load->path,
+                        "skipped %" PRIu64 " row%s without a label or target", skipped,
+                        plural(skipped));
+    return data->count > 0 ? NN_OK : nn_load_fail(load, "no row has a label or target");
+}
+
+static int encode_fields(struct nn_dataset *data, const struct frame *frame,
+                         const struct selection *selection)
+{
+    const int err = nn_fields_read(data, frame, selection);
+    const size_t len = data->inputs * sizeof(float);
+
+    if (err)
+        return err;
+    data->count = 0;
+    for (size_t i = 0; i < frame->rows; i++) {
+        if (encode_answers(data, selection, cell_at(frame, i, 0)))
+            memmove(data->values + data->count++ * len, data->values + i * len, len);
+    }
+    return report_skipped(data, frame);
+}
+
 /* Overwrites the frame's cells unless one-hot encoding widens the rows. */
 static int encode_rows(struct nn_dataset *data, struct frame *frame,
                        const struct selection *selection)
@@ -312,12 +370,7 @@ static int encode_rows(struct nn_dataset *data, struct frame *frame,
             encode_row(selection, row, dataset_floats(data) + data->count++ * data->inputs);
     }
     free(row);
-    const uint64_t skipped = frame->rows - data->count;
-    if (skipped > 0)
-        nn_note_warning(load->notes, load->path,
-                        "skipped %" PRIu64 " row%s without a label or target", skipped,
-                        plural(skipped));
-    return data->count > 0 ? NN_OK : nn_load_fail(load, "no row has a label or target");
+    return report_skipped(data, frame);
 }
 
 static int check_width(const struct nn_dataset *data, const struct frame *frame,
@@ -330,6 +383,12 @@ static int check_width(const struct nn_dataset *data, const struct frame *frame,
         return nn_load_fail(load, "no feature columns are left");
     if (wanted == 0 || wanted == data->inputs)
         return NN_OK;
+    if (load->schema->is_robust) {
+        return nn_load_fail(load,
+                            "a sample has %zu values, but model.input has %zu; the number follows "
+                            "from data.columns and from the categories and words in the file",
+                            data->inputs, wanted);
+    }
     for (size_t i = 0; i < selection->feature_count; i++) {
         const struct feature *feature = &selection->features[i];
 
@@ -346,6 +405,22 @@ static int check_width(const struct nn_dataset *data, const struct frame *frame,
         load, "a sample has %zu values, but model.input has %zu%s", data->inputs, wanted,
         load->fit ? "; every column but the label or targets is a feature (see data.columns.drop)"
                   : "");
+}
+
+/* A row whose target is a sentinel has none.  Those of features go later, as they do in arrays. */
+static void remove_sentinels(struct frame *frame, const struct selection *selection)
+{
+    const struct nn_schema *schema = frame->load->schema;
+
+    for (size_t i = 0; schema->is_robust && i < selection->answer_count; i++) {
+        const struct schema_column *trained = nn_schema_answer(schema, i);
+
+        for (size_t row = 0; trained && trained->has_sentinel && row < frame->rows; row++) {
+            float *cell = cell_at(frame, row, selection->answers[i]);
+
+            *cell = *cell == trained->sentinel ? NAN : *cell;
+        }
+    }
 }
 
 static int encode_frame(struct nn_dataset *data, struct frame *frame,
@@ -369,6 +444,10 @@ static int encode_frame(struct nn_dataset *data, struct frame *frame,
         if (feature->categories)
             err = recode_categories(frame, feature);
     }
+    if (load->schema->is_robust)
+        data->inputs = nn_schema_table_inputs(load->schema);
+    if (load->source->answers == NN_TARGETS)
+        remove_sentinels(frame, selection);
     if (!err && load->source->answers == NN_LABELS)
         err = recode_labels(frame, selection->answers[0]);
     if (!err)
@@ -376,7 +455,10 @@ static int encode_frame(struct nn_dataset *data, struct frame *frame,
     if (err)
         return err;
     summarize(frame, selection);
-    return encode_rows(data, frame, selection);
+    if (load->source->answers == NN_LABELS && frame->columns[selection->answers[0]].missing > 0)
+        name_missing_labels(frame, selection->answers[0]);
+    return load->schema->is_robust ? encode_fields(data, frame, selection)
+                                   : encode_rows(data, frame, selection);
 }
 
 int nn_encode_table(struct nn_dataset *data, const struct load *load)

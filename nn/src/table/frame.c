@@ -349,6 +349,41 @@ const char *nn_frame_name(const struct frame *frame, size_t column)
     return nn_names_at(&frame->header.names, column);
 }
 
+int nn_frame_find(const struct frame *frame, const char *name, size_t *out)
+{
+    char shown[NAMES_SHOWN_MAX];
+
+    *out = nn_header_find(&frame->header, name);
+    if (*out == NAMES_NONE)
+        return nn_load_fail(frame->load, "no column is named '%.60s'; the columns are: %s", name,
+                            nn_names_show(&frame->header.names, shown));
+    return NN_OK;
+}
+
+struct frame_walk nn_frame_walk(const struct frame *frame)
+{
+    return (struct frame_walk){.frame = frame, .csv = frame->body};
+}
+
+bool nn_frame_step(struct frame_walk *walk)
+{
+    const struct frame *frame = walk->frame;
+
+    if (walk->done == frame->rows || !nn_frame_next(frame, &walk->csv, &walk->record) ||
+        walk->record.count < frame->width)
+        return false;
+    walk->row = walk->done++;
+    return true;
+}
+
+int nn_frame_end(struct frame_walk *walk)
+{
+    nn_record_close(&walk->record);
+    if (walk->done < walk->frame->rows)
+        return nn_load_fail(walk->frame->load, "changed while it was being read");
+    return NN_OK;
+}
+
 bool nn_frame_has_typos(const struct frame_column *column)
 {
     return column->texts > 0 && column->texts <= column->numbers &&

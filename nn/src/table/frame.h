@@ -59,6 +59,22 @@ int nn_frame_parse(struct frame *frame);
 
 const char *nn_frame_name(const struct frame *frame, size_t column);
 
+/* The column with this name or position; else an error that lists the columns. */
+int nn_frame_find(const struct frame *frame, const char *name, size_t *out);
+
+/* A further pass over the text of a parsed frame's rows, for cells that a float cannot hold. */
+struct frame_walk {
+    const struct frame *frame;
+    struct csv csv;
+    struct record record; /* has a cell for each column */
+    size_t row, done;     /* the index of `record`; rows so far */
+};
+
+/* Step until that returns false.  The end fails if the file has changed. */
+struct frame_walk nn_frame_walk(const struct frame *frame);
+bool nn_frame_step(struct frame_walk *walk);
+int nn_frame_end(struct frame_walk *walk);
+
 /* Is it a numeric column with a few typing errors? */
 bool nn_frame_has_typos(const struct frame_column *column);
 

@@ -3,6 +3,7 @@
  */
 #include "profile.h"
 
+#include "hints.h"
 #include "selection.h"
 
 #include <math.h>
@@ -182,8 +183,12 @@ static int describe_all(struct nn_profile *out, const struct frame *frame)
         }
     }
     profile.has_error_cells = frame->has_error_cells;
-    *out = profile;
-    return NN_OK;
+    const int err = nn_hints_add(&profile, frame);
+    if (err)
+        nn_profile_close(&profile);
+    else
+        *out = profile;
+    return err;
 }
 
 int nn_profile_table(struct nn_profile *out, const struct load *load)

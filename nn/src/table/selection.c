@@ -1,19 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 #include "selection.h"
 
+#include "date_column.h"
+#include "settings.h"
+#include "vocabulary.h"
+
 #include <stdlib.h>
 #include <string.h>
-
-static int find_column(const struct frame *frame, const char *name, size_t *out)
-{
-    char shown[NAMES_SHOWN_MAX];
-
-    *out = nn_header_find(&frame->header, name);
-    if (*out == NAMES_NONE)
-        return nn_load_fail(frame->load, "no column is named '%.60s'; the columns are: %s", name,
-                            nn_names_show(&frame->header.names, shown));
-    return NN_OK;
-}
 
 /* ---------- answers ---------- */
 
@@ -43,7 +36,7 @@ static int add_named_answers(struct selection *selection, struct frame *frame, s
         at += strspn(at, " ");
         const struct cell item = {.at = at, .len = single ? strlen(at) : strcspn(at, ",")};
 
-        err = find_column(frame, nn_cell_text(item, name), &idx);
+        err = nn_frame_find(frame, nn_cell_text(item, name), &idx);
         if (!err && nn_names_find(&frame->header.duplicates, name) != NAMES_NONE)
             err = nn_load_fail(frame->load,
                                "'%.60s' names more than one column; use a position such as '#%zu'",
@@ -161,7 +154,7 @@ static int set_types(struct frame *frame, const char *list, enum column_type typ
     size_t idx;
 
     for (struct cell item; nn_cell_next(&list, &item);) {
-        const int err = find_column(frame, nn_cell_text(item, name), &idx);
+        const int err = nn_frame_find(frame, nn_cell_text(item, name), &idx);
 
         if (err)
             return err;
@@ -178,7 +171,8 @@ static int set_types(struct frame *frame, const char *list, enum column_type typ
 static void settle_index(const struct selection *selection, struct frame *frame)
 {
     const struct load *load = frame->load;
-    bool counted = nn_load_inputs(load) == frame->width - selection->answer_count;
+    bool counted =
+        nn_load_inputs(load) == frame->width - selection->answer_count && !load->fit->is_robust;
 
     if (!frame->header.has_index || frame->columns[0].is_answer ||
         frame->columns[0].type == COLUMN_SKIPPED)
@@ -199,11 +193,46 @@ static void settle_index(const struct selection *selection, struct frame *frame)
 static void add_feature(struct selection *selection, struct frame *frame, size_t idx,
                         const struct schema_column *trained)
 {
-    const bool text = trained && trained->role == ROLE_CATEGORY;
+    const enum role role = trained ? trained->role : ROLE_NUMBER;
 
-    frame->columns[idx].type = text ? COLUMN_TEXT : COLUMN_NUMBER;
+    /* Dates and texts are read later, from the file's own text. */
+    frame->columns[idx].type = role == ROLE_CATEGORY ? COLUMN_TEXT
+                               : role == ROLE_NUMBER ? COLUMN_NUMBER
+                                                     : COLUMN_SKIPPED;
     selection->features[selection->feature_count++] =
-        (struct feature){idx, text ? &trained->categories : NULL};
+        (struct feature){idx, role == ROLE_CATEGORY ? &trained->categories : NULL, trained};
+}
+
+static int fit_categories(struct schema_column *fitted, const struct frame *frame, size_t idx)
+{
+    const struct load *load = frame->load;
+    const struct frame_column *column = &frame->columns[idx];
+    int err = NN_OK;
+
+    if (nn_frame_has_units(column))
+        return nn_frame_fail(
+            frame, column->first_text, idx,
+            "is a number with a unit; remove the units, or see data.columns.categorical");
+    if (load->fit->is_robust ? column->overflowed : column->values.count > NN_CATEGORIES_MAX) {
+        return nn_load_fail(
+            load,
+            "column '%.60s' has more than %d categories, which is the limit; add it "
+            "to data.columns.drop%s",
+            nn_frame_name(frame, idx), load->fit->is_robust ? NN_CLASSES_MAX : NN_CATEGORIES_MAX,
+            load->fit->is_robust ? "" : ", or set data.columns.encoding to robust");
+    }
+    if (load->fit->is_robust)
+        err = nn_vocabulary_of_categories(fitted, frame, idx);
+    else if (!nn_names_sort(&fitted->categories, &column->values))
+        err = load_no_memory(load);
+    const char *lookalike = nn_names_lookalike(&fitted->categories);
+    if (lookalike) {
+        nn_note_warning(
+            load->notes, load->path,
+            "column '%s' has '%s' in several spellings, which count as different categories",
+            nn_frame_name(frame, idx), lookalike);
+    }
+    return err;
 }
 
 static int fit_column(struct selection *selection, struct frame *frame, size_t idx)
@@ -214,32 +243,17 @@ static int fit_column(struct selection *selection, struct frame *frame, size_t i
 
     if (nn_names_add(&load->fit->names, nn_frame_name(frame, idx)) == NAMES_NONE)
         return load_no_memory(load);
-    fitted->role = column->is_answer ? ROLE_ANSWER : ROLE_IGNORED;
-    if (column->is_answer || column->type == COLUMN_SKIPPED)
+    if (column->is_answer)
+        fitted->role = ROLE_ANSWER;
+    else if (fitted->role == ROLE_NUMBER && column->type != COLUMN_NUMBER)
+        fitted->role = column->type == COLUMN_TEXT ? ROLE_CATEGORY : ROLE_IGNORED;
+    if (schema_width(fitted) == 0)
         return NN_OK;
-    if (nn_frame_has_units(column))
-        return nn_frame_fail(
-            frame, column->first_text, idx,
-            "is a number with a unit; remove the units, or see data.columns.categorical");
-    if (column->values.count > NN_CATEGORIES_MAX) {
-        return nn_load_fail(
-            load,
-            "column '%.60s' has more than %d categories, which is the limit; add it "
-            "to data.columns.drop",
-            nn_frame_name(frame, idx), NN_CATEGORIES_MAX);
-    }
-    fitted->role = column->type == COLUMN_TEXT ? ROLE_CATEGORY : ROLE_NUMBER;
-    if (!nn_names_sort(&fitted->categories, &column->values))
-        return load_no_memory(load);
-    const char *lookalike = nn_names_lookalike(&fitted->categories);
-    if (lookalike) {
-        nn_note_warning(
-            load->notes, load->path,
-            "column '%s' has '%s' in several spellings, which count as different categories",
-            nn_frame_name(frame, idx), lookalike);
-    }
     add_feature(selection, frame, idx, fitted);
-    return NN_OK;
+    return fitted->role == ROLE_CATEGORY ? fit_categories(fitted, frame, idx)
+           : fitted->role == ROLE_DATE   ? nn_date_column_fit(fitted, frame, idx)
+           : fitted->role == ROLE_TEXT   ? nn_vocabulary_of_words(fitted, frame, idx)
+                                         : NN_OK;
 }
 
 int nn_selection_fit(struct selection *selection, struct frame *frame)
@@ -247,6 +261,10 @@ int nn_selection_fit(struct selection *selection, struct frame *frame)
     const struct nn_data_options *options = frame->load->options;
     struct nn_schema *schema = frame->load->fit;
 
+    schema->is_robust = options->robust.enabled;
+    schema->columns = calloc(frame->width, sizeof *schema->columns);
+    if (!schema->columns)
+        return load_no_memory(frame->load);
     if (options->keep && *options->keep)
         skip_all(frame);
     int err = set_types(frame, options->keep, COLUMN_AUTO);
@@ -254,15 +272,14 @@ int nn_selection_fit(struct selection *selection, struct frame *frame)
         err = set_types(frame, options->drop, COLUMN_SKIPPED);
     if (!err)
         err = set_types(frame, options->categorical, COLUMN_TEXT);
+    if (!err && schema->is_robust)
+        err = nn_settings_mark_roles(frame);
     if (!err)
         err = nn_frame_parse(frame);
     if (err)
         return err;
     schema->has_header = frame->header.present;
     schema->decimal = frame->decimal_seen ? frame->decimal : options->csv.decimal;
-    schema->columns = calloc(frame->width, sizeof *schema->columns);
-    if (!schema->columns)
-        return load_no_memory(frame->load);
     settle_index(selection, frame);
     for (size_t i = 0; !err && i < frame->width; i++)
         err = fit_column(selection, frame, i);
@@ -271,7 +288,7 @@ int nn_selection_fit(struct selection *selection, struct frame *frame)
             NAMES_NONE)
             err = load_no_memory(frame->load);
     }
-    return err;
+    return err || !schema->is_robust ? err : nn_settings_apply(frame);
 }
 
 /* ---------- the features of test data and new samples ---------- */

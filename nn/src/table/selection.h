@@ -8,7 +8,8 @@
 
 struct feature {
     size_t column;
-    const struct names *categories; /* in the schema; NULL: a number */
+    const struct names *categories;      /* in the schema; NULL: not a category */
+    const struct schema_column *trained; /* NULL without a schema */
 };
 
 struct selection {
@@ -21,8 +22,8 @@ struct selection {
 int nn_selection_open(struct selection *selection, struct frame *frame);
 void nn_selection_close(struct selection *selection);
 
-/* For training data: applies keep, drop and categorical, parses the frame and records its columns
- * in the schema. */
+/* For training data: applies the options that name columns, parses the frame and records its
+ * columns in the schema. */
 int nn_selection_fit(struct selection *selection, struct frame *frame);
 
 /* For other data: finds the schema's features, by name where both files have a header, and parses

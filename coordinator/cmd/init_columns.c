@@ -1,0 +1,260 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/cmd/init_columns.h>
+
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+enum {
+    COLUMNS_SHOWN = 40,
+    MIXED_CATEGORIES_MAX = 12,
+    GAPS_MIN = 5,     /* a flag for missing values needs so many rows with it and without it ... */
+    GAPS_ONE_IN = 20, /* ... or this share of the rows */
+    BINNED_ROWS_MIN = 1000,
+    BINNED_COLUMNS_MAX = 100,
+    USE_MAX = 160
+};
+
+struct choice {
+    const struct args *args;
+    struct config_data *data;
+    const struct nn_profile *profile;
+    bool drops_identifiers, has_dropped;
+
+    const struct nn_column *column; /* the one in hand */
+    size_t idx;
+    char use[USE_MAX]; /* "": an ordinary feature */
+};
+
+static bool is_given(const struct choice *choice, const char *key)
+{
+    char full[CONFIG_NAME_MAX];
+
+    text_format(full, sizeof full, "data.columns.%s", key);
+    return config_set_of(choice->args->sets, choice->args->sets_count, full) != NULL;
+}
+
+static bool is_listed(const struct choice *choice, const char *list)
+{
+    const char *name = choice->column->name;
+    char position[24];
+
+    text_format(position, sizeof position, "#%zu", choice->idx + 1);
+    for (const char *end; (end = strchr(list, '\n')); list = end + 1) {
+        const size_t len = (size_t)(end - list);
+
+        if ((strlen(position) == len && strncmp(list, position, len) == 0) ||
+            (strlen(name) == len && strncasecmp(list, name, len) == 0))
+            return true;
+    }
+    return false;
+}
+
+/* false: the list is full. */
+static bool add_to_list(char list[CONFIG_LIST_MAX], const char *name)
+{
+    const size_t len = strlen(list);
+
+    if (len + strlen(name) + 1 >= CONFIG_LIST_MAX)
+        return false;
+    snprintf(list + len, CONFIG_LIST_MAX - len, "%s\n", name);
+    return true;
+}
+
+/* Adds the column to a list of the robust encoding if that is advised and the user has left the
+ * list to us.  Returns whether the column is in it. */
+static bool settle(const struct choice *choice, const char *key, char list[CONFIG_LIST_MAX],
+                   bool advised)
+{
+    if (!config_is_robust(&choice->data->encoding))
+        return false;
+    if (is_given(choice, key))
+        return is_listed(choice, list);
+    return advised && add_to_list(list, choice->column->name);
+}
+
+/* Returns true. */
+static bool say(struct choice *choice, const char *text)
+{
+    text_append(choice->use, sizeof choice->use, "%s%s", choice->use[0] ? ", " : "", text);
+    return true;
+}
+
+static bool drop(struct choice *choice, const char *reason)
+{
+    if (!choice->drops_identifiers || !add_to_list(choice->data->drop, choice->column->name))
+        return false;
+    choice->has_dropped = true;
+    return say(choice, reason);
+}
+
+static bool choose_sentinel(struct choice *choice)
+{
+    struct config_encoding *encoding = &choice->data->encoding;
+    const struct nn_hints *hints = &choice->column->hints;
+    char item[CONFIG_LIST_MAX];
+
+    if (!hints->has_sentinel || !config_is_robust(encoding) || is_given(choice, "sentinels"))
+        return false;
+    /* The fewest digits that give the same float. */
+    int digits = 6;
+    do {
+        text_format(item, sizeof item, "%.*g", digits, (double)hints->sentinel);
+    } while (strtof(item, NULL) != hints->sentinel && ++digits <= 9);
+    text_format(item, sizeof item, "%s=%.*g", choice->column->name, digits,
+                (double)hints->sentinel);
+    if (!add_to_list(encoding->sentinels, item))
+        return false;
+    text_format(item, sizeof item, "%.*g means missing", digits, (double)hints->sentinel);
+    return say(choice, item);
+}
+
+/* Of a numeric feature or a target.  Returns whether it has a sentinel. */
+static bool choose_transform(struct choice *choice)
+{
+    const struct nn_hints *hints = &choice->column->hints;
+    const bool has_sentinel = choose_sentinel(choice);
+
+    if (settle(choice, "log", choice->data->encoding.log,
+               hints->is_skewed && has_sentinel == hints->has_sentinel))
+        say(choice, "on a log scale");
+    return has_sentinel;
+}
+
+static bool wants_bins(const struct choice *choice)
+{
+    return choice->profile->rows >= BINNED_ROWS_MIN &&
+           choice->profile->count <= BINNED_COLUMNS_MAX && choice->column->distinct > 2;
+}
+
+static bool has_gaps(const struct choice *choice)
+{
+    const uint64_t rows = choice->profile->rows, missing = choice->column->missing;
+    const uint64_t fewer = missing < rows - missing ? missing : rows - missing;
+
+    return fewer >= GAPS_MIN || GAPS_ONE_IN * fewer >= rows;
+}
+
+static bool is_left_out(struct choice *choice)
+{
+    const struct nn_column *column = choice->column;
+    const struct nn_hints *hints = &column->hints;
+    const bool many_categories = hints->is_code && config_is_robust(&choice->data->encoding);
+    const bool measures_time = hints->counts_time && !hints->is_leak;
+
+    if (column->is_identifier && !many_categories && !measures_time)
+        return drop(choice, "left out: looks like an identifier or free text");
+    if (hints->is_leak)
+        return drop(choice, "left out: a serial number that gives the answer away");
+    return !choice->data->keep[0] && column->kind == NN_COLUMN_EMPTY &&
+           add_to_list(choice->data->drop, column->name) && say(choice, "left out: empty");
+}
+
+static bool is_categorical(struct choice *choice)
+{
+    const struct nn_column *column = choice->column;
+    const bool is_code = column->kind == NN_COLUMN_INTEGER && column->hints.is_code &&
+                         !is_given(choice, "categorical");
+    const bool is_mixed =
+        column->kind == NN_COLUMN_MIXED && column->distinct <= MIXED_CATEGORIES_MAX;
+
+    return (is_code || is_mixed) && add_to_list(choice->data->categorical, column->name);
+}
+
+static void choose_feature(struct choice *choice)
+{
+    struct config_encoding *encoding = &choice->data->encoding;
+    const struct nn_column *column = choice->column;
+    const bool as_requested = is_listed(choice, choice->data->categorical);
+    const bool as_text = is_listed(choice, encoding->text);
+    bool has_sentinel = false;
+
+    if (!as_requested &&
+        settle(choice, "dates", encoding->dates, column->hints.is_date && !as_text)) {
+        say(choice, "date or time");
+        settle(choice, "binned", encoding->binned, wants_bins(choice));
+    } else if (!as_requested &&
+               settle(choice, "text", encoding->text, column->hints.is_free_text)) {
+        say(choice, "free text: its words are features");
+    } else if (!as_requested && is_left_out(choice)) {
+        return;
+    } else if (as_requested || is_categorical(choice)) {
+        say(choice, "categorical feature");
+    } else if (column->kind == NN_COLUMN_INTEGER || column->kind == NN_COLUMN_REAL) {
+        has_sentinel = choose_transform(choice);
+        settle(choice, "binned", encoding->binned, wants_bins(choice));
+    }
+    if (settle(choice, "mark_missing", encoding->mark_missing, has_sentinel || has_gaps(choice)))
+        say(choice, "with a flag for missing values");
+    if (column->hints.is_leak || column->hints.separates_classes) {
+        fprintf(stderr,
+                "warning: column '%s' alone gives the answer away; if it is a serial number, add "
+                "it to data.columns.drop\n",
+                column->name);
+    }
+}
+
+static void choose_use(struct choice *choice)
+{
+    const struct config_data *data = choice->data;
+
+    if (choice->column->is_answer) {
+        const bool is_target = data->train.target[0] && !init_columns_are_labels(choice->profile);
+
+        say(choice, is_target ? "target" : "label");
+        if (is_target)
+            choose_transform(choice);
+    } else if (is_listed(choice, data->drop) || (data->keep[0] && !is_listed(choice, data->keep))) {
+        say(choice, "left out as requested");
+    } else {
+        choose_feature(choice);
+    }
+}
+
+void init_columns_choose(const struct args *args, struct config_data *data,
+                         const struct nn_profile *profile)
+{
+    static const char *const kinds[] = {"empty", "integer", "number", "boolean", "text", "mixed"};
+    struct choice choice = {.args = args, .data = data, .profile = profile};
+    size_t hidden = 0;
+
+    choice.drops_identifiers = !data->keep[0] && (data->drop[0] || !is_given(&choice, "drop"));
+    if (!is_given(&choice, "encoding"))
+        text_format(data->encoding.kind, sizeof data->encoding.kind, "robust");
+    printf("  %-24s %-8s %8s  %s\n", "column", "type", "missing", "use");
+    for (; choice.idx < profile->count; choice.idx++) {
+        const struct nn_column *column = &profile->columns[choice.idx];
+
+        choice.column = column;
+        choice.use[0] = '\0';
+        choose_use(&choice);
+        if (choice.use[0] || choice.idx < COLUMNS_SHOWN)
+            printf("  %-24s %-8s %8" PRIu64 "  %s\n", column->name, kinds[column->kind],
+                   column->missing, choice.use[0] ? choice.use : "feature");
+        else
+            hidden++;
+    }
+    if (hidden > 0)
+        printf("  ... and %zu more features\n", hidden);
+    if (choice.has_dropped)
+        puts("to keep such columns, run init with --set 'data.columns.drop=[]', or list all "
+             "features with --set data.columns.keep=A,B");
+}
+
+bool init_columns_are_labels(const struct nn_profile *profile)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < profile->count; i++) {
+        const struct nn_column *column = &profile->columns[i];
+
+        if (column->is_answer && !column->hints.is_binary)
+            return false;
+        count += column->is_answer;
+    }
+    return count > 1;
+}

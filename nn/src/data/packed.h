@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_PACKED_SAMPLE_H
+#define NN_PACKED_SAMPLE_H
+
+/*
+ * The values of an NN_PACKED sample, as 32-bit words.  A finite float is one value.  A word with
+ * all exponent bits set is a run: bits 7 to 22 count zeros, and bits 0 to 6 the ones after them.
+ * Values after the last word are 0, and empty runs pad a sample to the size of the others.
+ *
+ * DESIGN: a category, a word or a bin then costs a word or two however many inputs it has, and a
+ * node can expand samples without knowing the columns.
+ */
+
+#include "nn/nn.h"
+
+/* Zero it, then set `words`, or leave that NULL to count only. */
+struct packer {
+    uint32_t *words;
+    size_t count;       /* words so far */
+    size_t zeros, ones; /* the run that is not written yet */
+};
+
+void nn_packer_zeros(struct packer *packer, size_t count);
+void nn_packer_ones(struct packer *packer, size_t count);
+void nn_packer_value(struct packer *packer, float value); /* finite */
+
+/* `count` values: 1 at `idx` if that is below `count`, else 0. */
+void nn_packer_one_hot(struct packer *packer, size_t idx, size_t count);
+
+/* Ends the sample, and pads it to at least `count` words. */
+void nn_packer_end(struct packer *packer, size_t count);
+
+/* Reads a sample.  Set `words` (not aligned) and `count`, and zero the rest. */
+struct unpacker {
+    const uint8_t *words;
+    size_t count; /* words left */
+    size_t at, ones;
+};
+
+/* The next value that is not in a run of zeros, and its position.  Positions rise, but any bytes
+ * are accepted, so the caller must check them.  false: there are no more. */
+bool nn_unpacker_next(struct unpacker *unpacker, size_t *idx, float *value);
+
+#endif

@@ -1,0 +1,185 @@
+/* SPDX-License-Identifier: MIT */
+#include "fields.h"
+
+#include "../data/layout.h"
+#include "../text/date.h"
+#include "../text/words.h"
+
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* What became of the cells of a date or text column. */
+struct outcome {
+    uint64_t valid, invalid, missing;
+    size_t first_invalid, first_missing; /* rows */
+};
+
+/* The fields that the longest text needs. */
+static int measure_texts(const struct frame *frame, const struct selection *selection, size_t *out)
+{
+    struct frame_walk walk = nn_frame_walk(frame);
+
+    while (nn_frame_step(&walk)) {
+        for (size_t i = 0; i < selection->feature_count; i++) {
+            const struct feature *feature = &selection->features[i];
+
+            if (feature->trained->role != ROLE_TEXT)
+                continue;
+            const size_t known = feature->trained->categories.count;
+            const size_t count = nn_words_count(walk.record.cells[feature->column]);
+            const size_t needed = count < known ? count : known;
+
+            *out = needed > *out ? needed : *out;
+        }
+    }
+    *out = *out < NN_TEXT_WORDS_MAX ? *out : NN_TEXT_WORDS_MAX;
+    return nn_frame_end(&walk);
+}
+
+static void read_words(const struct names *vocabulary, struct cell text, float *to, size_t most)
+{
+    char word[WORD_BYTES_MAX];
+    size_t count = 0;
+
+    while (count < most && nn_words_next(&text, word)) {
+        const size_t idx = nn_names_find_exact(vocabulary, word);
+        size_t at = count;
+
+        if (idx == NAMES_NONE)
+            continue;
+        while (at > 0 && to[at - 1] > (float)idx)
+            at--;
+        if (at > 0 && to[at - 1] == (float)idx)
+            continue;
+        memmove(to + at + 1, to + at, (count++ - at) * sizeof *to);
+        to[at] = (float)idx;
+    }
+    while (count < most)
+        to[count++] = FIELD_NONE;
+}
+
+static bool read_date(const struct schema_column *column, struct cell cell, float *to)
+{
+    struct date date;
+
+    if (!nn_date_parse(cell, column->day_first, &date) || date.has_day != column->has_calendar)
+        return false;
+    to[0] = (float)(date.day + (double)date.second / DATE_DAY_SECONDS);
+    to[FIELD_DAY] = (float)date.day;
+    to[FIELD_SECOND] = (float)date.second;
+    return true;
+}
+
+static void read_cell(const struct frame_walk *walk, const struct feature *feature, float *to,
+                      size_t words, struct outcome *outcome)
+{
+    const struct cell cell = walk->record.cells[feature->column];
+    const char *markers = walk->frame->load->options->csv.missing;
+    const bool is_date = feature->trained->role == ROLE_DATE;
+
+    *to = NAN;
+    if (nn_cell_is_missing(cell, markers, is_date) || nn_cell_is_error(cell, false) ||
+        (is_date && nn_cell_is_in(cell, "NaT"))) {
+        if (outcome->missing++ == 0)
+            outcome->first_missing = walk->row;
+    } else if (!is_date) {
+        read_words(&feature->trained->categories, cell, to, words);
+    } else if (read_date(feature->trained, cell, to)) {
+        outcome->valid++;
+    } else if (outcome->invalid++ == 0) {
+        outcome->first_invalid = walk->row;
+    }
+}
+
+/* A few impossible dates, such as 0000-00-00, stand for missing ones.  Many mean a wrong format. */
+static int report(const struct frame *frame, const struct feature *feature,
+                  const struct outcome *outcome)
+{
+    const struct load *load = frame->load;
+    const bool strict = load->options->refuse_missing;
+    const char *problem = feature->trained->day_first
+                              ? "is not a date or time such as 2021-03-15, 15/03/2021 or 14:30"
+                              : "is not a date or time such as 2021-03-15, 03/15/2021 or 14:30";
+
+    if (strict && outcome->missing > 0)
+        return nn_frame_fail(frame, outcome->first_missing, feature->column, "is a missing value");
+    if (outcome->invalid > (strict ? 0 : outcome->valid))
+        return nn_frame_fail(frame, outcome->first_invalid, feature->column, problem);
+    if (outcome->invalid > 0) {
+        nn_note_warning(load->notes, load->path,
+                        "column '%s' has %" PRIu64 " invalid date%s, first in row %zu; treated as "
+                        "missing",
+                        nn_frame_name(frame, feature->column), outcome->invalid,
+                        plural(outcome->invalid), outcome->first_invalid + 1);
+    }
+    return NN_OK;
+}
+
+static bool is_parsed(const struct feature *feature)
+{
+    return feature->trained->role == ROLE_NUMBER || feature->trained->role == ROLE_CATEGORY;
+}
+
+/* Dates and texts, which the frame has skipped. */
+static int read_unparsed(struct nn_dataset *data, const struct frame *frame,
+                         const struct selection *selection, const struct layout *layout)
+{
+    struct outcome *outcomes = calloc(layout->count, sizeof *outcomes);
+    struct frame_walk walk = nn_frame_walk(frame);
+
+    if (!outcomes)
+        return load_no_memory(frame->load);
+    while (nn_frame_step(&walk)) {
+        float *sample = dataset_floats(data) + walk.row * data->inputs;
+
+        for (size_t i = 0; i < layout->count; i++) {
+            if (!is_parsed(&selection->features[i]))
+                read_cell(&walk, &selection->features[i], sample + layout->fields[i].at,
+                          layout->words, &outcomes[i]);
+        }
+    }
+    int err = nn_frame_end(&walk);
+    for (size_t i = 0; !err && i < layout->count; i++)
+        err = report(frame, &selection->features[i], &outcomes[i]);
+    free(outcomes);
+    return err;
+}
+
+static int fill(struct nn_dataset *data, const struct frame *frame,
+                const struct selection *selection, const struct layout *layout)
+{
+    bool has_unparsed = false;
+
+    for (size_t row = 0; row < frame->rows; row++) {
+        for (size_t i = 0; i < layout->count; i++) {
+            dataset_floats(data)[row * data->inputs + layout->fields[i].at] =
+                frame->cells[row * frame->width + selection->features[i].column];
+        }
+    }
+    for (size_t i = 0; i < layout->count; i++)
+        has_unparsed |= !is_parsed(&selection->features[i]);
+    return has_unparsed ? read_unparsed(data, frame, selection, layout) : NN_OK;
+}
+
+int nn_fields_read(struct nn_dataset *data, const struct frame *frame,
+                   const struct selection *selection)
+{
+    const struct load *load = frame->load;
+    const bool has_text = nn_layout_width(load->schema, 1) > nn_layout_width(load->schema, 0);
+    struct layout layout;
+    size_t words = 1;
+    int err = has_text ? measure_texts(frame, selection, &words) : NN_OK;
+
+    data->count = frame->rows;
+    data->inputs = nn_layout_width(load->schema, words);
+    if (!err)
+        err = nn_load_check_size(load, data);
+    if (err)
+        return err;
+    err = nn_layout_open(&layout, load->schema, data->inputs) || dataset_take_memory(data)
+              ? load_no_memory(load)
+              : fill(data, frame, selection, &layout);
+    nn_layout_close(&layout);
+    return err;
+}

@@ -1,0 +1,377 @@
+/* SPDX-License-Identifier: MIT */
+#include "hints.h"
+
+#include "../base/elementary.h"
+#include "../text/date.h"
+#include "../text/words.h"
+
+#include <math.h>
+#include <stdlib.h>
+
+enum {
+    SAMPLE_ROWS = 4096,
+    TEXTS_READ = 1024,  /* distinct values of a text column */
+    SENTENCE_WORDS = 3, /* twice as many in texts that recur, which may be categories */
+    ROWS_MIN = 20,      /* fewer show no pattern */
+    CODES_MIN = 10,
+    CODE_ROWS = 4,        /* for each code, on average */
+    MEASUREMENT_MIN = 20, /* distinct values */
+    SENTINEL_SPANS = 5,
+    YEAR_MIN = 1900,
+    YEAR_MAX = 2100
+};
+
+static const double skewness_min = 1.75;
+
+struct pair {
+    float value, answer;
+};
+
+struct survey {
+    const struct frame *frame;
+    size_t answer; /* the first column of labels or targets, or NAMES_NONE */
+    bool has_classes;
+    size_t classes;
+    size_t rows[SAMPLE_ROWS], row_count; /* in random order */
+
+    /* Of the column in hand, without missing values and its sentinel. */
+    struct pair pairs[SAMPLE_ROWS]; /* by value */
+    size_t count, distinct;
+    size_t changes; /* of the answer between neighbours, before the pairs were sorted */
+    float low, high;
+};
+
+static float cell_at(const struct frame *frame, size_t row, size_t column)
+{
+    return frame->cells[row * frame->width + column];
+}
+
+/* Is a word of the name in the list?  "storeId" and "store_id" both have the word "id". */
+static bool has_word(const char *name, const char *list)
+{
+    char spaced[2 * CELL_TEXT_MAX], word[WORD_BYTES_MAX];
+    struct cell rest = {.at = spaced};
+
+    for (size_t i = 0; name[i] && i < CELL_TEXT_MAX; i++) {
+        if (i > 0 && name[i] >= 'A' && name[i] <= 'Z' && name[i - 1] >= 'a' && name[i - 1] <= 'z')
+            spaced[rest.len++] = ' ';
+        spaced[rest.len++] = name[i];
+    }
+    while (nn_words_next(&rest, word)) {
+        if (nn_cell_is_in(nn_cell_of(word), list))
+            return true;
+    }
+    return false;
+}
+
+/* ---------- text ---------- */
+
+static void describe_text(struct nn_column *out, const struct frame *frame, size_t idx)
+{
+    const struct frame_column *column = &frame->columns[idx];
+    const size_t count = column->values.count < TEXTS_READ ? column->values.count : TEXTS_READ;
+    const bool recurs = !column->overflowed && 2 * out->distinct <= frame->rows - out->missing;
+    size_t dates = 0, days = 0, words = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        const struct cell text = nn_cell_of(nn_names_at(&column->values, i));
+        struct date date;
+
+        /* Long numbers among the text are more often keys than times. */
+        if (!nn_cell_is_number(text) &&
+            (nn_date_parse(text, false, &date) || nn_date_parse(text, true, &date))) {
+            dates++;
+            days += date.has_day;
+        }
+        words += nn_words_count(text);
+    }
+    out->hints.is_date = 10 * (days > 0 ? days : dates) >= 9 * count;
+    const bool has_sentences = out->is_identifier && words >= SENTENCE_WORDS * count * (1 + recurs);
+    out->hints.is_free_text = has_sentences && !out->hints.is_date &&
+                              !has_word(out->name, "id\nuuid\nguid\nkey\nhash\nphone\nip\nemail");
+    out->hints.is_code = !out->hints.is_date && out->is_identifier && recurs;
+}
+
+/* ---------- numbers ---------- */
+
+/* 99, -999, 999.9 and the like, or the limit of a 16-bit integer. */
+static bool looks_like_sentinel(float value)
+{
+    const double size = fabs((double)value), fraction = size - floor(size);
+    double nines = 99;
+
+    if (value == -32768 || size == 32767 || value == 65535)
+        return true;
+    while (nines < floor(size))
+        nines = 10 * nines + 9;
+    return (float)nines == (float)floor(size) && (fraction == 0 || fraction > 0.89);
+}
+
+static void measure_range(struct survey *survey, const struct nn_hints *hints, size_t idx)
+{
+    survey->low = INFINITY;
+    survey->high = -INFINITY;
+    for (size_t row = 0; row < survey->frame->rows; row++) {
+        const float value = cell_at(survey->frame, row, idx);
+
+        if (hints->has_sentinel && value == hints->sentinel)
+            continue;
+        survey->low = value < survey->low ? value : survey->low;
+        survey->high = value > survey->high ? value : survey->high;
+    }
+}
+
+/* An extreme that looks like a sentinel, and stands apart from all other values. */
+static void find_sentinel(struct survey *survey, struct nn_hints *hints, size_t idx)
+{
+    measure_range(survey, hints, idx);
+    const float extremes[] = {survey->low, survey->high};
+
+    for (size_t i = 0; i < 2 && extremes[0] < extremes[1]; i++) {
+        if (!looks_like_sentinel(extremes[i]))
+            continue;
+        hints->has_sentinel = true;
+        hints->sentinel = extremes[i];
+        measure_range(survey, hints, idx);
+        const float gap = i == 0 ? survey->low - extremes[0] : extremes[1] - survey->high;
+        const bool only_negative = extremes[i] < 0 && survey->low >= 0;
+        const bool apart = gap > SENTINEL_SPANS * (survey->high - survey->low);
+
+        if (survey->low < survey->high && (only_negative || (apart && (i == 1 || extremes[0] < 0))))
+            return;
+        hints->has_sentinel = false;
+    }
+    survey->low = extremes[0];
+    survey->high = extremes[1];
+}
+
+/* Ties keep no order, so the answer breaks them: the hints must not depend on the C library. */
+static int by_value(const void *left, const void *right)
+{
+    const struct pair *a = left, *b = right;
+
+    if (a->value != b->value)
+        return a->value < b->value ? -1 : 1;
+    return (a->answer > b->answer) - (a->answer < b->answer);
+}
+
+static size_t count_changes(const struct survey *survey)
+{
+    size_t changes = 0;
+
+    for (size_t i = 1; i < survey->count; i++)
+        changes += survey->pairs[i].answer != survey->pairs[i - 1].answer;
+    return changes;
+}
+
+static void draw_pairs(struct survey *survey, const struct nn_hints *hints, size_t idx)
+{
+    survey->count = survey->distinct = 0;
+    for (size_t i = 0; i < survey->row_count; i++) {
+        const size_t row = survey->rows[i];
+        const struct pair pair = {
+            cell_at(survey->frame, row, idx),
+            survey->answer == NAMES_NONE ? 0 : cell_at(survey->frame, row, survey->answer)};
+
+        if (!isnan(pair.value) && !isnan(pair.answer) &&
+            !(hints->has_sentinel && pair.value == hints->sentinel))
+            survey->pairs[survey->count++] = pair;
+    }
+    survey->changes = count_changes(survey);
+    qsort(survey->pairs, survey->count, sizeof *survey->pairs, by_value);
+    for (size_t i = 0; i < survey->count; i++)
+        survey->distinct += i == 0 || survey->pairs[i].value > survey->pairs[i - 1].value;
+}
+
+/* unit 0: of the values; else of their logarithms. */
+static double skewness(const struct survey *survey, double unit)
+{
+    double mean = 0, second = 0, third = 0;
+
+    for (int pass = 0; pass < 2; pass++) {
+        for (size_t i = 0; i < survey->count; i++) {
+            const double raw = (double)survey->pairs[i].value;
+            const double value = unit > 0 ? elementary_log(1 + raw / unit) : raw;
+
+            if (pass == 0) {
+                mean += value / (double)survey->count;
+            } else {
+                second += (value - mean) * (value - mean) / (double)survey->count;
+                third += (value - mean) * (value - mean) * (value - mean) / (double)survey->count;
+            }
+        }
+    }
+    return third / (second * sqrt(second));
+}
+
+/* A target that is often 0 keeps its scale: the mean of its logarithm would be far too low. */
+static bool is_skewed(const struct survey *survey, bool is_answer)
+{
+    size_t zeros = 0;
+
+    if (survey->low < 0 || survey->distinct < MEASUREMENT_MIN)
+        return false;
+    while (survey->pairs[zeros].value == 0)
+        zeros++;
+    if (is_answer && 10 * zeros > survey->count)
+        return false;
+    const double plain = skewness(survey, 0);
+    const float unit = survey->pairs[zeros + (survey->count - zeros) / 100].value;
+    return plain > skewness_min && 2 * fabs(skewness(survey, (double)unit)) < plain;
+}
+
+/* 20210315, or seconds or milliseconds since 1970.  A float holds the day only to within 1. */
+static bool is_numeric_date(const struct survey *survey, const char *name)
+{
+    if ((survey->low >= 1e9f && survey->high < 4e9f) ||
+        (survey->low >= 1e12f && survey->high < 4e12f))
+        return has_word(name, "time\ntimestamp\ndate\ndatetime\nepoch\nts\nat\ncreated\nupdated");
+    if (survey->low < YEAR_MIN * 1e4f || survey->high > YEAR_MAX * 1e4f || survey->distinct < 2)
+        return false;
+    for (size_t i = 0; i < survey->count; i++) {
+        const int value = (int)survey->pairs[i].value, month = value / 100 % 100;
+
+        if (month < 1 || month > 12 || value % 100 > 32)
+            return false;
+    }
+    return true;
+}
+
+/*
+ * Are the numbers labels without an order?  Then the mean answer differs as much between
+ * neighbouring numbers as between any two (von Neumann's ratio), and by more than chance explains.
+ * The answer is reduced to yes or no around `pivot`, so that its outliers do not count.
+ */
+static bool has_no_order(const struct survey *survey, float pivot)
+{
+    double within = 0, squares = 0, steps = 0, total = 0, last_mean = 0, last_rows = 0;
+    const double count = (double)survey->count, groups = (double)survey->distinct;
+
+    for (size_t i = 0; i < survey->count;) {
+        const float value = survey->pairs[i].value;
+        double rows = 0, yes = 0;
+
+        for (; i < survey->count && survey->pairs[i].value == value; i++) {
+            const float answer = survey->pairs[i].answer;
+
+            rows++;
+            yes += survey->has_classes ? answer == pivot : answer > pivot;
+        }
+        const double mean = yes / rows;
+
+        within += yes * (1 - mean);
+        squares += yes * mean;
+        total += yes;
+        if (last_rows > 0)
+            steps += (mean - last_mean) * (mean - last_mean) / (1 / rows + 1 / last_rows);
+        last_mean = mean;
+        last_rows = rows;
+    }
+    const double between = squares - total * total / count;
+    return steps / (groups - 1) > 3 * within / (count - groups) && 2 * steps > between;
+}
+
+static bool is_code(const struct survey *survey, const char *name, float pivot)
+{
+    if (survey->distinct <= 2 || (survey->low >= YEAR_MIN && survey->high <= YEAR_MAX))
+        return false;
+    if (has_word(name, "id\ncode\nzip\nzipcode\npostcode\npostal"))
+        return 2 * survey->distinct <= survey->count;
+    return survey->distinct >= CODES_MIN && CODE_ROWS * survey->distinct <= survey->count &&
+           has_no_order(survey, pivot);
+}
+
+static bool is_sorted(const struct frame *frame, size_t idx)
+{
+    bool rises = false, falls = false;
+
+    for (size_t row = 1; row < frame->rows && !(rises && falls); row++) {
+        rises |= cell_at(frame, row, idx) > cell_at(frame, row - 1, idx);
+        falls |= cell_at(frame, row, idx) < cell_at(frame, row - 1, idx);
+    }
+    return rises != falls;
+}
+
+/* A serial number in a file that is sorted by its answers predicts them, but only in that file. */
+static void find_leak(const struct survey *survey, struct nn_column *out, size_t idx)
+{
+    const size_t changes = count_changes(survey);
+
+    if (survey->count < ROWS_MIN || 10 * survey->distinct < 9 * survey->count ||
+        survey->frame->width <= 2 || survey->answer == NAMES_NONE)
+        return;
+    if (survey->has_classes) {
+        out->hints.is_leak = 4 * changes < survey->changes && is_sorted(survey->frame, idx);
+        out->hints.separates_classes = changes < survey->classes && 4 * changes < survey->changes;
+    } else {
+        out->hints.is_leak = !out->hints.counts_time && is_sorted(survey->frame, idx) &&
+                             is_sorted(survey->frame, survey->answer);
+    }
+}
+
+static void describe_numbers(struct survey *survey, struct nn_column *out, size_t idx, float pivot)
+{
+    struct nn_hints *hints = &out->hints;
+
+    find_sentinel(survey, hints, idx);
+    draw_pairs(survey, hints, idx);
+    hints->is_binary = out->kind != NN_COLUMN_REAL && survey->low >= 0 && survey->high <= 1;
+    if (out->kind == NN_COLUMN_INTEGER && !out->is_answer) {
+        hints->is_date = is_numeric_date(survey, out->name);
+        hints->counts_time =
+            has_word(out->name, "second\nminute\nhour\nday\nweek\nmonth\nquarter\nyear\ntime\nt\n"
+                                "period\nstep\nage\nseconds\nminutes\nhours\ndays\nweeks\nmonths\n"
+                                "years") &&
+            !has_word(out->name, "id");
+        if (hints->is_date)
+            return;
+        hints->is_code = !out->is_identifier && is_code(survey, out->name, pivot);
+        find_leak(survey, out, idx);
+    }
+    hints->is_skewed = is_skewed(survey, out->is_answer);
+}
+
+/* Returns the median answer. */
+static float find_answer(struct survey *survey, const struct nn_profile *profile)
+{
+    const enum nn_answers answers = survey->frame->load->source->answers;
+    size_t idx = 0;
+
+    while (idx < profile->count && !profile->columns[idx].is_answer)
+        idx++;
+    if (idx == profile->count)
+        return 0;
+    survey->answer = idx;
+    survey->has_classes = answers == NN_UNLABELLED
+                              ? nn_column_has_classes(&profile->columns[idx], profile->rows)
+                              : answers == NN_LABELS;
+    draw_pairs(survey, &(struct nn_hints){.has_sentinel = false}, idx);
+    survey->classes = survey->distinct;
+    return survey->count > 0 ? survey->pairs[survey->count / 2].value : 0;
+}
+
+int nn_hints_add(struct nn_profile *profile, const struct frame *frame)
+{
+    struct survey *survey = calloc(1, sizeof *survey);
+
+    if (!survey)
+        return load_no_memory(frame->load);
+    survey->frame = frame;
+    survey->answer = NAMES_NONE;
+    survey->row_count = frame->rows < SAMPLE_ROWS ? frame->rows : SAMPLE_ROWS;
+    for (size_t i = 0; i < survey->row_count; i++)
+        survey->rows[i] = (size_t)nn_order(0, 0, frame->rows, i);
+    const float pivot = find_answer(survey, profile);
+    for (size_t i = 0; i < profile->count; i++) {
+        struct nn_column *column = &profile->columns[i];
+
+        if (column->kind == NN_COLUMN_EMPTY)
+            continue;
+        if (frame->columns[i].type == COLUMN_TEXT)
+            describe_text(column, frame, i);
+        else
+            describe_numbers(survey, column, i, pivot);
+    }
+    free(survey);
+    return NN_OK;
+}

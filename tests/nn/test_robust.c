@@ -1,0 +1,235 @@
+/* SPDX-License-Identifier: MIT */
+/* The inputs of the robust encoding, against values worked out from docs/guide/data.md. */
+#include "disk.h"
+#include "nn/data.h"
+#include "nn/src/data/packed.h"
+#include "nn/src/text/words.h"
+#include "suite.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { INPUTS_MAX = 1024 };
+
+static const struct nn_normalize unchanged = {1, 0, 1};
+static struct nn_notes notes;
+static struct nn_error error;
+
+static int try_fit(struct nn_data *data, const char *text, struct nn_robust robust)
+{
+    struct nn_data_options options = {.robust = robust, .standardize_targets = true};
+
+    options.robust.enabled = true;
+    disk_open();
+    const struct nn_source source = {NN_TABLE, disk_put("t.csv", text, strlen(text)), NN_TARGETS,
+                                     .columns = "y"};
+    const int err = nn_data_fit(data, &source, &options, &notes, &error);
+    disk_close();
+    return err;
+}
+
+/* Returns the schema as it is after being saved. */
+static struct nn_schema *fit(const char *text, struct nn_robust robust)
+{
+    struct nn_schema *schema = NULL;
+    struct nn_data data;
+
+    ck_assert_msg(try_fit(&data, text, robust) == NN_OK, "%s", error.text);
+    char *json = nn_schema_json(data.schema);
+    ck_assert_int_eq(nn_schema_parse(&schema, json, strlen(json)), NN_OK);
+    free(json);
+    nn_data_free(&data);
+    return schema;
+}
+
+static void expect(const struct nn_schema *schema, const char *text, const double *want,
+                   size_t count)
+{
+    const struct nn_contents contents = {NN_TABLE, "new", text, .len = strlen(text)};
+    const struct nn_data_options options = {.input = {(uint32_t)count, 1, 1},
+                                            .csv = {.header = NN_HEADER_YES, .separator = ','}};
+    const uint64_t id = 0;
+    struct nn_data data;
+    float x[INPUTS_MAX];
+
+    notes.count = 0;
+    ck_assert_msg(nn_data_parse(&data, schema, &contents, &options, &notes, &error) == NN_OK, "%s",
+                  error.text);
+    ck_assert_int_eq(nn_dataset_gather(data.samples, &unchanged, &id, 1, x, NULL), NN_OK);
+    for (size_t i = 0; i < count; i++)
+        ck_assert_msg(fabs(x[i] - want[i]) < 1e-5, "%s: input %zu is %g", text, i, x[i]);
+    nn_data_free(&data);
+}
+
+#define EXPECT(schema, text, ...)                                                                  \
+    expect(schema, text, (double[]){__VA_ARGS__}, sizeof(double[]){__VA_ARGS__} / sizeof(double))
+
+static bool has_note(const char *part)
+{
+    for (size_t i = 0; i < notes.count; i++) {
+        if (strstr(notes.lines[i].text, part))
+            return true;
+    }
+    return false;
+}
+
+START_TEST(robust__numbers_are_scaled_binned_and_limited)
+{
+    struct nn_schema *schema = fit(
+        "a,y\n0,1\n1,2\n2,3\n3,4\n10,5\n-99,6\n",
+        (struct nn_robust){.binned = "a", .bins = 2, .mark_missing = "a", .sentinels = "a=-99"});
+    const double scale = 2 / 1.349; /* the median is 2, and the knots are 0, 2 and 10 */
+
+    EXPECT(schema, "a\n1\n", -1 / scale, 0.5, 0, 0);
+    EXPECT(schema, "a\n4\n", 2 / scale, 1, 0.25, 0);
+    EXPECT(schema, "a\n-99\n", 0, 1, 0, 1);
+    EXPECT(schema, "a\n15\n", 3 + log(13 / scale - 2), 1, 1, 0);
+    ck_assert_uint_eq(notes.count, 0);
+    EXPECT(schema, "a\n100\n", 3 + log(13 / scale - 2), 1, 1, 0);
+    ck_assert(has_note("'a' has 1 value far outside its training range (0 to 10), such as 100"));
+    EXPECT(schema, "a\n1e30\n", 0, 1, 0, 0);
+    nn_schema_free(schema);
+}
+END_TEST
+
+START_TEST(robust__constant_columns_have_no_effect)
+{
+    char text[1024] = "same,nearly,kind,y\n";
+
+    for (int i = 0; i < 50; i++)
+        snprintf(text + strlen(text), 20, "5,%s,k,%d\n", i == 7 ? "0.001" : "0", i);
+    struct nn_schema *schema = fit(text, (struct nn_robust){.bins = 0});
+    ck_assert(has_note("without effect: same, nearly"));
+    EXPECT(schema, "same,nearly,kind\n5,0.001,k\n", 0, 0, 0);
+    EXPECT(schema, "same,nearly,kind\n2000,1,other\n", 0, 0, 0);
+    ck_assert(has_note("the column has no effect"));
+    nn_schema_free(schema);
+}
+END_TEST
+
+START_TEST(robust__logarithms_are_undone_and_never_negative)
+{
+    struct nn_schema *schema = fit("a,y\n1,1\n3,3\n7,7\n", (struct nn_robust){.log = "a\ny"});
+    float outputs[] = {0, sqrtf(1.5f), -100}; /* in deviations of ln 2, ln 4 and ln 8 */
+    const float want[] = {3, 7, 0};
+
+    EXPECT(schema, "a\n7\n", 1.349);
+    ck_assert(nn_schema_has_log_targets(schema));
+    for (size_t i = 0; i < 3; i++) {
+        nn_schema_restore(schema, &outputs[i], 1);
+        ck_assert_float_eq_tol(outputs[i], want[i], 1e-4f);
+    }
+    nn_schema_free(schema);
+}
+END_TEST
+
+START_TEST(robust__frequent_categories_and_words_get_inputs)
+{
+    struct nn_schema *schema =
+        fit("c,t,y\np,Red fox,1\np,red hen,2\nq,\"fox, fox\",3\nq,,4\nr,,5\n,,6\n",
+            (struct nn_robust){.text = "t", .vocabulary = 2, .mark_missing = "c\nt"});
+
+    EXPECT(schema, "t,c\n\"RED, red hen!\",q\n", 0, 1, 0, 0, 1, 0);
+    EXPECT(schema, "t,c\nred fox,new\n", 0, 0, 0, 1, 1, 0);
+    ck_assert_uint_eq(notes.count, 0);
+    EXPECT(schema, "t,c\n,\n", 0, 0, 1, 0, 0, 1);
+    ck_assert_uint_eq(nn_words_count(nn_cell_of("Gr\u00fc\u00dfe\u2014\u4f60\u597d\u3002a1")), 4);
+    nn_schema_free(schema);
+}
+END_TEST
+
+START_TEST(robust__dates_give_trend_calendar_and_clock)
+{
+    enum { WEEKDAY = 1, MONTH = 8, DAY = 20, HOUR = 21, SINE = 45, INPUTS = 47 };
+    struct nn_schema *schema = fit("d,y\n1/3/2021 06:00,1\n2/3/2021 06:00,2\n13/3/2021 06:00,3\n",
+                                   (struct nn_robust){.dates = "d"});
+    const double want[INPUTS] = {1.349 / 11,         [WEEKDAY + 2] = 1, [MONTH + 2] = 1,
+                                 [DAY] = -13 / 15.0, [HOUR + 6] = 1,    [SINE] = 1};
+
+    expect(schema, "d\n03/03/2021 6:00\n", want, INPUTS);
+    expect(schema, "d\n2021-03-03T06:00:00Z\n", want, INPUTS);
+    expect(schema, "d\n0000-00-00\n2021-03-03\n", (double[INPUTS]){0}, INPUTS);
+    ck_assert(has_note("1 invalid date, first in row 1"));
+    nn_schema_free(schema);
+    nn_schema_free(fit("d,y\n01/01/2021,1\n01/02/2021,2\n", (struct nn_robust){.dates = "d"}));
+    ck_assert(has_note("ambiguous, and were read with the day first"));
+}
+END_TEST
+
+START_TEST(robust__wrong_settings_are_named)
+{
+    static const struct {
+        struct nn_robust robust;
+        const char *part;
+    } cases[] = {{{.log = "a"}, "'a' has 1 negative value"},
+                 {{.log = "c"}, "'c' cannot be in data.columns.log"},
+                 {{.binned = "y"}, "'y' cannot be in data.columns.binned"},
+                 {{.bins = NN_BINS_MAX + 1}, "data.columns.bins is 65"},
+                 {{.sentinels = "a"}, "allowed: COLUMN=NUMBER"},
+                 {{.sentinels = "a=1\na=2"}, "several sentinels"},
+                 {{.text = "b"}, "no column is named 'b'"},
+                 {{.dates = "c"}, "t.csv:2:4: 'p' in column 'c' is not a date"}};
+    struct nn_data data;
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        ck_assert_int_eq(try_fit(&data, "a,c,y\n-1,p,1\n2,q,2\n", cases[i].robust), NN_EFORMAT);
+        ck_assert_msg(strstr(error.text, cases[i].part), "%s", error.text);
+    }
+}
+END_TEST
+
+START_TEST(robust__a_category_takes_one_word_however_many_there_are)
+{
+    static char text[16 * INPUTS_MAX] = "c,y\n";
+    struct nn_data data;
+
+    for (int i = 0; i < 800; i++)
+        snprintf(text + strlen(text), 16, "c%d,%d\n", i, i);
+    ck_assert_int_eq(try_fit(&data, text, (struct nn_robust){.bins = 0}), NN_OK);
+    ck_assert_uint_eq(nn_dataset_inputs(data.samples), 800);
+    ck_assert_uint_eq(nn_dataset_sample_bytes(data.samples), 8);
+    nn_data_free(&data);
+}
+END_TEST
+
+START_TEST(packed__long_runs_survive_and_values_beyond_the_end_are_dropped)
+{
+    enum { ZEROS = 70000, ONES = 300, INPUTS = ZEROS + ONES + 1, WORDS = 8 };
+    static float x[INPUTS + 1];
+    uint32_t sample[WORDS + 1] = {[WORDS] = 5}, label;
+    struct packer packer = {.words = sample};
+    struct nn_dataset *data;
+    const uint64_t id = 0;
+    size_t wrong = 0;
+
+    nn_packer_zeros(&packer, ZEROS);
+    nn_packer_ones(&packer, ONES);
+    nn_packer_value(&packer, -2.5f);
+    nn_packer_value(&packer, 9);
+    nn_packer_end(&packer, WORDS);
+    ck_assert_int_eq(nn_dataset_open_packed(&data, 1, sizeof sample, INPUTS, 0), NN_OK);
+    nn_dataset_put(data, 0, (const uint8_t *)sample);
+    ck_assert_int_eq(nn_dataset_gather(data, &(struct nn_normalize){2, 1, 1}, &id, 1, x, &label),
+                     0);
+    for (size_t i = 0; i < ZEROS + ONES; i++)
+        wrong += x[i] != (i < ZEROS ? -1.0f : 1.0f);
+    ck_assert_uint_eq(wrong, 0);
+    ck_assert(x[INPUTS - 1] == -6 && x[INPUTS] == 0 && label == 5);
+    nn_dataset_free(data);
+}
+END_TEST
+
+int main(void)
+{
+    const TTest *const tests[] = {robust__numbers_are_scaled_binned_and_limited,
+                                  robust__constant_columns_have_no_effect,
+                                  robust__logarithms_are_undone_and_never_negative,
+                                  robust__frequent_categories_and_words_get_inputs,
+                                  robust__dates_give_trend_calendar_and_clock,
+                                  robust__wrong_settings_are_named,
+                                  robust__a_category_takes_one_word_however_many_there_are,
+                                  packed__long_runs_survive_and_values_beyond_the_end_are_dropped};
+
+    return RUN_SUITE("robust", tests);
+}

@@ -1,0 +1,85 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""Compare `init` and `train` with scikit-learn's HistGradientBoosting on public tables.
+
+The score is accuracy or R2, as a mean over random 80/20 splits.  Neither side sees the test rows before it predicts
+them.  Needs scikit-learn 1.4 or later, pandas, and clones of pycaret/datasets and mwaskom/seaborn-data from GitHub.
+"""
+import argparse
+import io
+import pathlib
+import statistics
+import subprocess
+import tempfile
+
+import pandas as pd
+from sklearn.ensemble import HistGradientBoostingClassifier, HistGradientBoostingRegressor
+from sklearn.metrics import accuracy_score, r2_score
+from sklearn.model_selection import train_test_split
+
+COORDINATOR = pathlib.Path(__file__).resolve().parents[3] / "build/bin/gradwire-coordinator"
+CATEGORIES_MAX = 255  # scikit-learn's limit
+# File, init's option, the column to predict, and the columns that would give it away.
+TABLES: list[tuple[str, str, str, list[str]]] = [
+    ("bike", "--target", "cnt", []),
+    ("house", "--target", "SalePrice", []),
+    ("taxis", "--target", "fare", ["total", "tip"]),
+    ("diamond", "--target", "Price", []),
+    ("insurance", "--target", "charges", []),
+    ("concrete", "--target", "strength", []),
+    ("mpg", "--target", "mpg", []),
+    ("boston", "--target", "medv", []),
+    ("titanic", "--label", "survived", ["alive"]),
+    ("juice", "--label", "Purchase", []),
+    ("employee", "--label", "left", []),
+    ("income", "--label", "income >50K", []),
+    ("credit", "--label", "default", []),
+    ("bank", "--label", "deposit", []),
+]
+
+
+def gradwire(train: pd.DataFrame, test: pd.DataFrame, option: str, column: str) -> pd.Series:
+    with tempfile.TemporaryDirectory() as directory:
+        def run(*words: str) -> str:
+            return subprocess.run([COORDINATOR, *words], cwd=directory, check=True, text=True,
+                                  capture_output=True).stdout
+
+        train.to_csv(f"{directory}/train.csv", index=False)
+        test.drop(columns=column).to_csv(f"{directory}/test.csv", index=False)
+        run("init", "train.csv", option, column)
+        run("train", "run.json", "--standalone", "0", "--threads", "1", "--out", "run")
+        return pd.read_csv(io.StringIO(run("predict", "run", "test.csv")))["prediction"]
+
+
+def boosting(train: pd.DataFrame, test: pd.DataFrame, option: str, column: str) -> pd.Series:
+    """Text is categorical, or left out if it has too many values."""
+    features = pd.concat([train, test]).drop(columns=column)
+    for name in features.select_dtypes(exclude=["number", "bool"]):
+        features[name] = features[name].astype("category")
+        if features[name].nunique() > CATEGORIES_MAX:
+            del features[name]
+    model = (HistGradientBoostingClassifier if option == "--label" else HistGradientBoostingRegressor)(random_state=0)
+    return pd.Series(model.fit(features[:len(train)], train[column]).predict(features[len(train):]))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=pathlib.Path, help="holds both clones")
+    parser.add_argument("names", nargs="*", help="default: all tables")
+    parser.add_argument("--splits", type=int, default=3)
+    args = parser.parse_args()
+    print("| Table | Rows | Score | Gradwire | HistGradientBoosting |\n|---|---|---|---|---|")
+    for name, option, column, giveaways in TABLES:
+        if args.names and name not in args.names:
+            continue
+        path = min(args.folder.rglob(f"{name}.csv"), key=lambda found: (len(found.parts), found))
+        table = pd.read_csv(path).drop(columns=giveaways).dropna(subset=column)
+        score, metric = ("accuracy", accuracy_score) if option == "--label" else ("R2", r2_score)
+        splits = [train_test_split(table, test_size=0.2, random_state=seed) for seed in range(args.splits)]
+        ours, theirs = (statistics.mean(metric(test[column], side(train, test, option, column))
+                                        for train, test in splits) for side in (gradwire, boosting))
+        print(f"| {name} | {len(table):,} | {score} | {ours:.3f} | {theirs:.3f} |", flush=True)
+
+
+if __name__ == "__main__":
+    main()
