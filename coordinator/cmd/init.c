@@ -53,11 +53,12 @@ static int check_arguments(struct init *init)
 
         for (size_t k = 0; k < sizeof keys / sizeof *keys; k++)
             allowed |= strncmp(args->sets[i], keys[k], strlen(keys[k])) == 0;
-        if (!allowed)
+        if (!allowed) {
             return fail(init, args->sets[i],
                         "not a setting of init (allowed: data.csv.*, data.columns.*, "
                         "data.image.*, data.train.image_*, "
                         "data.train.arrays, data.validation, train.seed)");
+        }
     }
     if (stat(init->out, &info) == 0 && info.st_size > 0 && !init_config_is_unedited(init->out))
         return fail(init, init->out,

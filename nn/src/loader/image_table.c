@@ -376,9 +376,7 @@ static int read_rows(struct image_list *list, const struct probe *probe)
         err = nn_selection_open(&selection, frame);
     const size_t column = probe->column;
     if (!err && (column >= frame->width || frame->columns[column].is_answer))
-        err = nn_load_fail(list->load,
-                           "column %zu holds the images; choose a different label or "
-                           "target",
+        err = nn_load_fail(list->load, "column %zu holds the images, not a label or target",
                            column + 1);
     for (size_t i = 0; !err && i < frame->width; i++) {
         if (!frame->columns[i].is_answer)
