@@ -70,6 +70,7 @@ static void set_defaults(struct config *config)
         .data =
             {.deviation = 1,
              .impute = true,
+             .image = {.background = "white"},
              .encoding = {.kind = "basic", .bins = 16, .vocabulary = 2000, .date_order = "auto"},
              .csv = {.header = "auto", .separator = "auto", .decimal = "auto"}},
         .train = {.strategy = "sync",
