@@ -44,6 +44,7 @@ add_library(coordinator_run STATIC
   run/datasets.c run/driver.c run/ending.c run/in_process.c run/join_command.c run/monitor.c run/progress.c
   run/result.c run/resume.c run/session.c run/setup.c run/template.c run/training.c
   run/image_loading.c
+  run/assessment.c run/class_weights.c run/tuning.c
   serve/dispatch_loop.c matmul/matmul.c matmul/matmul_job.c matmul/operands.c inference/prediction.c)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_run PUBLIC coordinator_status coordinator_core node_core PRIVATE gradwire_options)
@@ -59,7 +60,8 @@ target_link_libraries(coordinator_serve PUBLIC coordinator_dashboard coordinator
 pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
 add_library(coordinator_cmd STATIC cmd/command.c cmd/list.c cmd/init_columns.c cmd/init_photos.c
   cmd/eval.c cmd/eval_targets.c cmd/group.c cmd/init.c cmd/init_config.c cmd/keygen.c cmd/launch.c
-  cmd/matmul.c cmd/operate.c cmd/plan.c cmd/predict.c cmd/serve.c cmd/top.c cmd/train.c cmd/verify.c)
+  cmd/matmul.c cmd/operate.c cmd/plan.c cmd/predict.c cmd/serve.c cmd/top.c cmd/train.c cmd/verify.c
+  cmd/init_pretrained.c)
 target_compile_definitions(coordinator_cmd PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_cmd PUBLIC coordinator_serve PRIVATE gradwire_options PkgConfig::NCURSES)
 

@@ -117,6 +117,7 @@ add_library(nn STATIC
   src/io/npyhead.c
   src/model/optim.c
   src/model/running.c
+  src/model/tuning.c
   src/data/order.c
   src/base/philox.c
   src/model/packed.c

@@ -83,7 +83,7 @@ LAYERS = {
 for folder in ("membership", "job", "strategy", "train", "federated", "elastic", "dispatch"):
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
 LAYERS["coordinator/dispatch/"][0].add("blocks/")
-for stem in ("node", "matmul/matrix", "train/executor", "train/supply",
+for stem in ("node", "matmul/matrix", "train/constants", "train/executor", "train/supply",
              "train/trainer", "train/transfer",
              "doctor/inspector", "doctor/link_test", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "blocks/", "cluster/"} | PUBLIC, PURE)
@@ -125,6 +125,7 @@ DOORS = {
                     "nn/src/text/names.c", "nn/src/data/schema_json.c", "coordinator/listen/", "coordinator/serve/",
                     "coordinator/inference/",
                     "coordinator/status/", "coordinator/run/monitor.c", "coordinator/run/resume.c",
+                    "coordinator/run/class_weights.c",
                     "coordinator/cmd/operate.c", "coordinator/cmd/top.c",
                     "examples/", "tests/"),
     "curses.h":    ("coordinator/cmd/top.c",),

@@ -29,7 +29,7 @@ static size_t slow_prefix(const struct nn_model *model)
         const struct nn_layer_report layer = nn_model_layer(model, i);
 
         seen += layer.parameters;
-        flops += layer.flops;
+        flops += seen > 0 ? layer.flops : 0; /* the backward pass ends at the first trained layer */
         if (seen <= parameters / 8) {
             prefix = seen;
             prefix_flops = flops;

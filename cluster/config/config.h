@@ -78,9 +78,14 @@ struct config_train {
     uint64_t seed;                     /* 1 */
     bool drop_last;                    /* false */
     char init[CONFIG_PATH_MAX]; /* the first weights; "": new ones.  Nothing looks for it here */
-    uint32_t checkpoint_every;  /* steps; 0: not by steps */
-    double checkpoint_every_s;  /* at least; 0: not by time */
-    uint32_t checkpoint_keep;   /* the newest so many checkpoints; 2 */
+
+    bool new_head;                       /* the last layer with weights is not read from there */
+    char freeze[CONFIG_LIST_MAX];        /* names of layers */
+    char class_weights[CONFIG_LIST_MAX]; /* JSON: "balanced", a list or an object; "": none */
+
+    uint32_t checkpoint_every;         /* steps; 0: not by steps */
+    double checkpoint_every_s;         /* at least; 0: not by time */
+    uint32_t checkpoint_keep;          /* the newest so many checkpoints; 2 */
     char optimizer[CONFIG_NAME_MAX];   /* "sgd" */
     double lr;                         /* 0.1; adam, adamw, rmsprop: 0.001 */
     double momentum;                   /* 0.9 */

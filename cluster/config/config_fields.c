@@ -87,6 +87,9 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("train.leaf", FIELD_U32, train.leaf), .high = SCHEDULE_LEAF_MAX},
     {FIELD("train.seed", FIELD_U64, train.seed), .high = SEED_MAX},
     {FIELD("train.init", FIELD_PATH, train.init)},
+    {FIELD("train.new_head", FIELD_BOOL, train.new_head)},
+    {FIELD("train.freeze", FIELD_LIST, train.freeze)},
+    {FIELD("train.class_weights", FIELD_WEIGHTS, train.class_weights), .high = 1e6},
     {FIELD("train.drop_last", FIELD_BOOL, train.drop_last)},
     {FIELD("train.checkpoint_every", FIELD_U32, train.checkpoint_every), .high = 1e9},
     {FIELD("train.checkpoint_every_s", FIELD_REAL, train.checkpoint_every_s), .high = 1e9},
@@ -252,6 +255,13 @@ void config_field_allowed(const struct config_field *field, char out[CONFIG_KEY_
     case FIELD_PATH:
         snprintf(out, CONFIG_KEY_MAX, "the path of a %s, at most %d bytes",
                  field->is_directory ? "directory" : "file", CONFIG_PATH_MAX - 1);
+        return;
+    case FIELD_WEIGHTS:
+        snprintf(
+            out, CONFIG_KEY_MAX,
+            "\"balanced\", or numbers from 0 to %.0f in a list or by class name, in at most %d "
+            "bytes",
+            field->high, CONFIG_LIST_MAX - 1);
         return;
     case FIELD_ONE:
         snprintf(out, CONFIG_KEY_MAX, "%s%s", strchr(field->choices, ' ') ? "one of " : "",

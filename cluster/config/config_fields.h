@@ -9,7 +9,7 @@
 
 #include <cluster/config/config.h>
 
-enum { CONFIG_KEY_MAX = 128, CONFIG_PROBLEM_MAX = 768, CONFIG_FIELDS = 112 };
+enum { CONFIG_KEY_MAX = 128, CONFIG_PROBLEM_MAX = 768, CONFIG_FIELDS = 115 };
 
 enum field_type {
     FIELD_U32,
@@ -20,6 +20,7 @@ enum field_type {
     FIELD_TEXT,
     FIELD_LIST,
     FIELD_PATH,
+    FIELD_WEIGHTS, /* stored as JSON text, like a list in size */
     FIELD_ONE
 };
 

@@ -34,6 +34,8 @@ static json_t *value_of(const struct config_field *field, const struct config *c
         return json_real(*(const double *)at);
     case FIELD_LIST:
         return list_of(at);
+    case FIELD_WEIGHTS:
+        return json_loads(at, JSON_DECODE_ANY, NULL);
     case FIELD_NAME:
     case FIELD_TEXT:
     case FIELD_PATH:
@@ -46,7 +48,8 @@ static json_t *value_of(const struct config_field *field, const struct config *c
 /* Is this field part of what must be read back? */
 static bool is_printed(const struct config_field *field, const struct config *config)
 {
-    if ((field->type == FIELD_PATH || field->type == FIELD_TEXT || field->type == FIELD_LIST) &&
+    if ((field->type == FIELD_PATH || field->type == FIELD_TEXT || field->type == FIELD_LIST ||
+         field->type == FIELD_WEIGHTS) &&
         *((const char *)config + field->offset) == '\0')
         return false;
     return config_field_is_read(field, config);

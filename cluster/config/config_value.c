@@ -103,6 +103,40 @@ static int take_list(const struct config_reading *r, const struct config_field *
     return 0;
 }
 
+static bool is_weight(const struct config_field *field, const json_t *value)
+{
+    return json_is_number(value) && json_number_value(value) >= field->low &&
+           json_number_value(value) <= field->high;
+}
+
+static bool are_weights(const struct config_field *field, json_t *value)
+{
+    const char *name;
+    json_t *item;
+    size_t idx;
+    bool good = json_is_array(value) || json_is_object(value);
+
+    json_array_foreach(value, idx, item) good &= is_weight(field, item);
+    json_object_foreach(value, name, item) good &= is_weight(field, item);
+    return good || (json_is_string(value) && strcmp(json_string_value(value), "balanced") == 0);
+}
+
+/* An empty list or object means none, so that --set can remove them. */
+static int take_weights(const struct config_reading *r, const struct config_field *field,
+                        const json_t *value, char *out)
+{
+    json_t *copy = json_deep_copy(value); /* jansson cannot iterate over a const object */
+    const bool good = are_weights(field, copy);
+    const size_t len = json_dumpb(value, out, CONFIG_LIST_MAX - 1,
+                                  JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(9));
+
+    json_decref(copy);
+    if (!good || len >= CONFIG_LIST_MAX)
+        return fail_value(r, field, value);
+    out[len > strlen("[]") ? len : 0] = '\0';
+    return 0;
+}
+
 static int take_one(const struct config_reading *r, const struct config_field *field,
                     const json_t *value, char *out)
 {
@@ -213,6 +247,8 @@ int config_take(const struct config_reading *r, const struct config_field *field
         return take_list(r, field, value, out);
     case FIELD_PATH:
         return take_path(r, field, value, out);
+    case FIELD_WEIGHTS:
+        return take_weights(r, field, value, out);
     case FIELD_ONE:
         return take_one(r, field, value, out);
     }

@@ -33,7 +33,7 @@ struct node_job_type {
                  struct peering *peering);
     void (*close)(void *state); /* the compute thread is idle */
 
-    /* Optional.  Takes every message after WELCOME until it returns PIECES_COMPLETE. */
+    /* Optional.  Takes WELCOME and every later message until it returns PIECES_COMPLETE. */
     enum pieces_status (*setup)(void *state, const struct input *input);
     /* On the compute thread.  After an error, the node exits. */
     struct node_job_error (*prepare)(void *state, const struct message *welcome,

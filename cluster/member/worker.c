@@ -455,6 +455,24 @@ static bool open_job(struct worker *worker, const struct node_job_type *type)
     return true;
 }
 
+static void on_setup(struct worker *worker, const struct input *input)
+{
+    const enum pieces_status status = worker->job_type->setup(worker->job_state, input);
+
+    if (status == PIECES_COMPLETE)
+        prepare(worker);
+    else if (status == PIECES_PARTIAL) /* on a slow link this may outlast the node's wait */
+        worker->alone_since = worker->uplink.now;
+    else
+        worker_give_up(worker, "cannot read the coordinator's description of the run");
+}
+
+static void start_setup(struct worker *worker, const struct input *welcome)
+{
+    set_state(worker, WORKER_SETUP);
+    on_setup(worker, welcome);
+}
+
 static void on_welcome(struct worker *worker, const struct input *input)
 {
     static const char mismatch[] =
@@ -483,7 +501,7 @@ static void on_welcome(struct worker *worker, const struct input *input)
     else if (!open_job(worker, type))
         decline(worker, (struct node_job_error){.text = "not enough memory"});
     else if (type->setup)
-        set_state(worker, WORKER_SETUP);
+        start_setup(worker, input);
     else
         prepare(worker);
 }
@@ -495,16 +513,6 @@ static void report_addresses(struct worker *worker, const struct input *input)
 
     if (is_member && worker->job_type->has_peers)
         peering_report_addresses(&worker->peering, is_welcomed);
-}
-
-static void on_setup(struct worker *worker, const struct input *input)
-{
-    const enum pieces_status status = worker->job_type->setup(worker->job_state, input);
-
-    if (status == PIECES_COMPLETE)
-        prepare(worker);
-    else if (status != PIECES_PARTIAL)
-        worker_give_up(worker, "cannot read the coordinator's description of the run");
 }
 
 /* A mistake in the command that resumes a run must not cost the steps that this node holds. */

@@ -106,6 +106,15 @@ static void wire_optim(struct wire_cursor *c, struct body_optim *optim)
     wire_check(c, optim->rate != BODY_RATE_MAX || optim->rate_every > 0);
 }
 
+static void wire_tuning(struct wire_cursor *c, struct body_tuning *tuning)
+{
+    wire_u64(c, &tuning->constants_len);
+    wire_u64(c, &tuning->constants_hash);
+    wire_bytes(c, tuning->frozen, sizeof tuning->frozen);
+    wire_bool(c, &tuning->weighs_classes);
+    wire_check(c, tuning->constants_len > 0);
+}
+
 static void wire_welcome(struct wire_cursor *c, struct body_welcome *welcome)
 {
     wire_u64(c, &welcome->parameters);
@@ -136,6 +145,8 @@ static void wire_welcome(struct wire_cursor *c, struct body_welcome *welcome)
     wire_finite(c, &welcome->rounds.outer_momentum);
     wire_bool(c, &welcome->keeps_best);
     wire_strategy(c, &welcome->strategy);
+    if (c->is_reading ? c->left > 0 : welcome->tuning.constants_len > 0)
+        wire_tuning(c, &welcome->tuning);
 }
 
 static bool rounds_fit(const struct body_welcome *welcome)

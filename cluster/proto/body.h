@@ -77,6 +77,16 @@ struct body_augment {
     double flip; /* 0 to 1 */
 };
 
+enum { BODY_FROZEN_LEN = 128 };
+
+/* Frozen layers and class weights, as in struct nn_tuning.  Their values follow as CONSTANTS. */
+struct body_tuning {
+    uint64_t constants_len; /* 0: there are none, and the rest is not sent */
+    uint64_t constants_hash;
+    uint8_t frozen[BODY_FROZEN_LEN];
+    bool weighs_classes;
+};
+
 struct body_welcome {
     uint64_t parameters; /* floats in the vector: the model's own count must agree */
     uint64_t seed;
@@ -94,6 +104,7 @@ struct body_welcome {
     struct body_rounds rounds;
     bool keeps_best;
     struct strategy_settings strategy;
+    struct body_tuning tuning;
 };
 
 size_t body_welcome_encode(const struct body_welcome *welcome, uint8_t out[BODY_MAX]);

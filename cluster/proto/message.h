@@ -59,6 +59,9 @@ enum message_kind {
     MSG_PIECE = 39,       /* either: floats from `aux` on of that state, or of a step's total */
     MSG_TAKEN = 40,       /* node: it has taken `count` more pieces, or has reached `step` */
 
+    MSG_WANT_CONSTANTS = 45, /* node, before READY: it lacks those that WELCOME names */
+    MSG_CONSTANTS = 46,      /* coordinator: frozen tensors and class weights, in pieces */
+
     MSG_FED_SETUP = 100,   /* coordinator: federated settings and the schema to match */
     MSG_FED_SCHEMA = 101,  /* coordinator: the schema with its statistics */
     MSG_FED_WEIGHTS = 102, /* coordinator: the weights for the next tasks */

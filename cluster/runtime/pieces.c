@@ -5,7 +5,8 @@
 
 #include <stdlib.h>
 
-void pieces_send(struct actions *out, struct action *send, const void *bytes, size_t len)
+/* user NULL: copies the bytes. */
+static void cut(struct actions *out, struct action *send, const void *bytes, size_t len, void *user)
 {
     assert(len > 0);
     for (size_t at = 0; at < len; at += BODY_MAX) {
@@ -13,9 +14,25 @@ void pieces_send(struct actions *out, struct action *send, const void *bytes, si
             send = actions_send(out, send->conn, send->head);
         send->head.aux = at;
         send->head.total_len = len;
-        actions_copy_body(out, send, (const uint8_t *)bytes + at,
-                          len - at < BODY_MAX ? len - at : BODY_MAX);
+        send->body = (const uint8_t *)bytes + at;
+        send->body_len = len - at < BODY_MAX ? len - at : BODY_MAX;
+        if (user)
+            send->user = user;
+        else
+            actions_copy_body(out, send, send->body, send->body_len);
     }
+}
+
+void pieces_send(struct actions *out, struct action *send, const void *bytes, size_t len)
+{
+    cut(out, send, bytes, len, NULL);
+}
+
+void pieces_lend(struct actions *out, struct action *send, const void *bytes, size_t len,
+                 void *user)
+{
+    assert(user);
+    cut(out, send, bytes, len, user);
 }
 
 enum pieces_status pieces_add(struct pieces *pieces, const struct input *input, size_t len_max)
@@ -38,6 +55,11 @@ enum pieces_status pieces_add(struct pieces *pieces, const struct input *input, 
     memcpy((uint8_t *)pieces->bytes + pieces->received, input->body, input->body_len);
     pieces->received += input->body_len;
     return pieces->received == pieces->len ? PIECES_COMPLETE : PIECES_PARTIAL;
+}
+
+bool pieces_are_complete(const struct pieces *pieces)
+{
+    return pieces->bytes && pieces->received == pieces->len;
 }
 
 void pieces_close(struct pieces *pieces)

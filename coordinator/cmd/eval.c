@@ -154,20 +154,10 @@ static void print_table(const struct score *score)
 
 static int count_all(struct score *score, const struct setup *setup, const float *outputs)
 {
-    size_t len = nn_dataset_sample_bytes(setup->test);
-    uint8_t *sample = malloc(len);
-    uint32_t label;
-
-    if (!sample || score_open(score, nn_model_outputs(setup->model)) < 0) {
-        free(sample);
+    if (score_open(score, nn_model_outputs(setup->model)) < 0)
         return -1;
-    }
-    for (uint64_t id = 0; id < nn_dataset_count(setup->test); id++) {
-        nn_dataset_get(setup->test, id, sample);
-        memcpy(&label, sample + len - sizeof label, sizeof label); /* it stands last */
-        score_add(score, outputs + (size_t)id * score->classes, label);
-    }
-    free(sample);
+    for (uint64_t id = 0; id < nn_dataset_count(setup->test); id++)
+        score_add(score, outputs + (size_t)id * score->classes, nn_dataset_label(setup->test, id));
     return 0;
 }
 

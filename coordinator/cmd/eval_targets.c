@@ -3,6 +3,7 @@
 
 #include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
+#include <coordinator/run/datasets.h>
 
 #include <math.h>
 #include <stdio.h>
@@ -68,29 +69,13 @@ static void print_json(const struct errors *errors)
     json_write_end(&json);
 }
 
-/* The name of its column or array, or else its number.  Returns the length. */
-static int name_output(const struct setup *setup, size_t idx, char out[CONFIG_TEXT_MAX])
-{
-    const char *column = nn_schema_target(setup->schema, idx);
-    const char *array = strchr(setup->config.data.train.arrays, '\n');
-    const int len = array ? (int)strcspn(array + 1, "\n") : 0;
-
-    if (column)
-        text_format(out, CONFIG_TEXT_MAX, "%s", column);
-    else if (len > 0 && nn_model_outputs(setup->model) == 1)
-        text_format(out, CONFIG_TEXT_MAX, "%.*s", len, array + 1);
-    else
-        text_format(out, CONFIG_TEXT_MAX, "%zu", idx);
-    return (int)strlen(out);
-}
-
 static void print_table(const struct setup *setup, const struct errors *errors)
 {
     char number[TEXT_NUMBER_MAX], name[CONFIG_TEXT_MAX];
     int width = (int)strlen("output");
 
     for (size_t i = 0; i < errors->outputs; i++) {
-        const int len = name_output(setup, i, name);
+        const int len = datasets_target_name(setup, i, name);
 
         width = len > width ? len : width;
     }
@@ -109,7 +94,7 @@ static void print_table(const struct setup *setup, const struct errors *errors)
     for (size_t i = 0; i < errors->outputs; i++) {
         const double *figures = errors->figures[i];
 
-        name_output(setup, i, name);
+        datasets_target_name(setup, i, name);
         if (errors->has_accuracy)
             printf("%*s  %14.6f\n", width, name, figures[RIGHT]);
         else

@@ -20,16 +20,20 @@ enum { HELD_OUT_MAX = 200000, ARRAY_CLASSES_FEW = 20 };
 
 static struct {
     const char *label, *target; /* NULL: guess */
+    const char *from;           /* pretrained weights, or NULL */
 } given;
 
-static const struct option init_options[] = {
-    {"--label", .text = &given.label}, {"--target", .text = &given.target}, {.name = NULL}};
+static const struct option init_options[] = {{"--label", .text = &given.label},
+                                             {"--target", .text = &given.target},
+                                             {"--from", .text = &given.from},
+                                             {.name = NULL}};
 
 struct init {
     const struct args *args;
     const char *out;
     struct config config;
     struct init_task task;
+    struct init_pretrained pretrained;
     struct nn_notes notes;
     struct nn_error error;
 };
@@ -216,6 +220,7 @@ static int measure(struct init *init)
     if (!test.path[0] && config->validation <= 0)
         config->validation = 0.2;
     struct nn_data_options options = datasets_options(&init->config);
+    options.input = task->input;
     if (nn_data_fit(&data, &source, &options, &init->notes, &init->error) < 0)
         return datasets_list_bad_images(&init->config, &init->error);
     task->samples = nn_dataset_count(data.samples);
@@ -238,6 +243,20 @@ static int measure(struct init *init)
     return err;
 }
 
+static int take_pretrained(struct init *init)
+{
+    if (datasets_source(&init->config.data, false).format != NN_FOLDER)
+        return fail(init, init->args->first,
+                    "--from needs image files, such as a folder per class");
+    if (init_pretrained_open(&init->pretrained, given.from, &init->error) < 0)
+        return -1;
+    printf("%s: ResNet-%u; its layers are frozen, and a new last layer is trained\n", given.from,
+           init_pretrained_depth(&init->pretrained));
+    init->task.pretrained = &init->pretrained;
+    init->task.input = (struct nn_shape){3, PRETRAINED_SIDE, PRETRAINED_SIDE};
+    return 0;
+}
+
 static int inspect(struct init *init)
 {
     const enum nn_format format = nn_data_format(init->args->first);
@@ -252,7 +271,7 @@ static int inspect(struct init *init)
     const int err = init_photos_accepts(&photos)
                         ? init_photos_describe(&photos)
                         : (format == NN_TABLE ? inspect_table : inspect_arrays)(init, path);
-    return err ? err : measure(init);
+    return err || (given.from && take_pretrained(init) < 0) ? -1 : measure(init);
 }
 
 static void report(const struct init *init)
@@ -310,6 +329,8 @@ const struct command init_command = {
             "  --label COLUMN       column of classes: a name, first, last or '#3'; or several\n"
             "                       yes/no columns, separated by commas\n"
             "  --target COLUMNS     columns of numbers to predict, separated by commas\n"
+            "  --from WEIGHTS       for images: fine-tune this torchvision or timm ResNet\n"
+            "                       (.safetensors)\n"
             "  -o RUN.json          output file (default run.json)\n",
     .run = run,
 };

@@ -115,13 +115,16 @@ static void add_list(struct object *object, const char *key, const char *list)
 }
 
 /* Relative if it is below the configuration's directory, so that both can move together. */
-static void add_path(struct object *object, const char *key, const char *path, const char *dir)
+static const char *relative_to(const char *path, const char *dir)
 {
     const size_t len = strlen(dir);
 
-    add_string(object, key,
-               len > 0 && strncmp(path, dir, len) == 0 && path[len] == '/' ? path + len + 1 : path,
-               "");
+    return len > 0 && strncmp(path, dir, len) == 0 && path[len] == '/' ? path + len + 1 : path;
+}
+
+static void add_path(struct object *object, const char *key, const char *path, const char *dir)
+{
+    add_string(object, key, relative_to(path, dir), "");
 }
 
 static void end_object(struct object *object)
@@ -185,7 +188,8 @@ static void add_encoding(struct object *columns, const struct config_encoding *e
         json_write_uint(writer_of(columns), "bins", encoding->bins);
 }
 
-static void print_data(FILE *out, const struct config_data *data, const char *dir)
+static void print_data(FILE *out, const struct config_data *data, const char *dir,
+                       bool model_normalizes)
 {
     struct object columns = {.out = out, .name = "columns"}, csv = {.out = out, .name = "csv"};
 
@@ -216,6 +220,9 @@ static void print_data(FILE *out, const struct config_data *data, const char *di
         fputs(
             "    \"standardize\": true  // mean 0 and variance 1, fitted on the training samples\n",
             out);
+    } else if (model_normalizes) {
+        fputs("    \"standardize\": false  // the model's first layer normalizes the colors\n",
+              out);
     } else {
         fputs("    \"normalize\": {\"mean\": 0.5, \"deviation\": 0.25}  // after scaling pixels to "
               "0..1\n",
@@ -243,6 +250,20 @@ static void print_training(FILE *out, const struct init_task *task, uint64_t see
                     : 30);
 }
 
+static void print_fine_tuning(FILE *out, const struct config *config, const struct init_task *task,
+                              const char *dir)
+{
+    const bool regression = config_has_targets(&config->data.train);
+
+    fputs("  \"model\": ", out);
+    init_pretrained_print_model(out, task->pretrained, task->outputs,
+                                regression ? "mse" : "cross_entropy", !config->data.standardize);
+    fputs(",\n", out);
+    print_data(out, &config->data, dir, true);
+    init_pretrained_print_training(out, relative_to(task->pretrained->path, dir), task->samples,
+                                   config->train.seed);
+}
+
 /* The last line, with a hash of the text before it.  Returns its length, which is constant. */
 static size_t footer_of(const char *text, size_t len, char out[FOOTER_MAX])
 {
@@ -265,10 +286,16 @@ int init_config_write(const char *path, const struct config *config, const struc
         return NN_ENOMEM;
     text_format(parent, sizeof parent, "%.*s.", slash ? (int)(slash + 1 - path) : 0, path);
     fputs("// See docs/reference/configuration.md for all keys.\n{\n", out);
-    (task->is_table ? print_table_model : print_model)(out, task,
-                                                       config_has_targets(&config->data.train));
-    print_data(out, &config->data, realpath(parent, dir) ? dir : "");
-    print_training(out, task, config->train.seed);
+    if (!realpath(parent, dir))
+        dir[0] = '\0';
+    if (task->pretrained) {
+        print_fine_tuning(out, config, task, dir);
+    } else {
+        (task->is_table ? print_table_model : print_model)(out, task,
+                                                           config_has_targets(&config->data.train));
+        print_data(out, &config->data, dir, false);
+        print_training(out, task, config->train.seed);
+    }
     fputs("}\n", out);
     if (fflush(out) == 0)
         fwrite(footer, 1, footer_of(text, len, footer), out);

@@ -6,6 +6,7 @@
  */
 
 #include <cluster/config/config.h>
+#include <coordinator/cmd/init_pretrained.h>
 #include <nn/data.h>
 
 #include <stdio.h>
@@ -16,6 +17,8 @@ struct init_task {
     uint64_t samples; /* for training */
     bool is_table;
     bool is_multi_label; /* its targets are yes or no */
+
+    const struct init_pretrained *pretrained; /* borrowed; NULL: a new network */
 };
 
 /* Uses config->data, whose paths are absolute, and the seed. */

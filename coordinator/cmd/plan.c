@@ -53,6 +53,8 @@ static void print_cost(const struct nn_model *model, uint32_t leaf)
 
     printf("\n%zu parameters, %.0f flops per training sample\n", nn_model_parameters(model),
            nn_model_flops(model));
+    if (nn_model_frozen(model) > 0)
+        printf("%zu more parameters are frozen\n", nn_model_frozen(model));
     printf("per leaf of %" PRIu32 " samples, with / without layer fusion:\n", leaf);
     print_bytes("memory", planned.arena_bytes, plain.arena_bytes);
     printf("estimated bytes moved (activations, weights and their gradients; ignores caches):\n");
@@ -92,6 +94,7 @@ static void print_json(const struct nn_model *model, uint32_t leaf)
     }
     json_write_close(&json, JSON_AS_ARRAY);
     json_write_uint(&json, "parameters", nn_model_parameters(model));
+    json_write_uint(&json, "frozen_parameters", nn_model_frozen(model));
     json_write_fixed(&json, "flops", nn_model_flops(model), 0);
     json_write_uint(&json, "leaf", leaf);
     write_cost(&json, nn_model_cost(model, leaf, false));
@@ -106,6 +109,8 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
     struct setup setup;
     int code = setup_model(&setup, args->first, args->sets, args->sets_count, NULL);
 
+    if (code == 0)
+        code = setup_tune(&setup);
     if (code != 0) {
         text_format(why, COMMAND_WHY_MAX, "%s", setup.why);
     } else if (args->json) {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/job/lifecycle.h>
 
+#include <cluster/runtime/pieces.h>
 #include <cluster/util/text.h>
 #include <coordinator/membership/inspection.h>
 
@@ -199,10 +200,35 @@ static void on_inspection(struct lifecycle *life, struct member *peer, const str
         life->type->welcome(life->job, peer, member_send(members, peer, head));
 }
 
+static void send_constants(struct lifecycle *life, struct member *member)
+{
+    struct members *members = &life->members;
+
+    if (life->config.constants_len == 0 || member->wanted_constants || member->dropped) {
+        member_drop(members, member, MEMBER_PROTOCOL);
+        return;
+    }
+    member->wanted_constants = true;
+    pieces_lend(members->out, member_send(members, member, (struct message){.kind = MSG_CONSTANTS}),
+                life->config.constants, life->config.constants_len, member);
+}
+
+static void on_released(struct lifecycle *life, struct member *member, enum message_kind kind)
+{
+    if (kind != MSG_CONSTANTS && member_is_ready(member))
+        life->type->released(life->job, member);
+    else if (kind == MSG_CONSTANTS && member->state == MEMBER_JOINING)
+        member_allow_preparing(&life->members, member);
+}
+
 static void on_message(struct lifecycle *life, struct member *member, const struct input *input)
 {
     struct body_ready ready;
 
+    if (input->head.kind == MSG_WANT_CONSTANTS && member->state == MEMBER_JOINING) {
+        send_constants(life, member);
+        return;
+    }
     if (member->absent && member_is_ready(member))
         on_returned(life, member);
     switch (member_heard(&life->members, member, input, &ready)) {
@@ -315,8 +341,8 @@ static void dispatch(struct lifecycle *life, const struct input *input)
             on_message(life, member, input);
         break;
     case IN_RELEASED:
-        if (member && member_is_ready(member))
-            life->type->released(life->job, member);
+        if (member)
+            on_released(life, member, input->head.kind);
         break;
     case IN_COMPUTED:
         life->computing = false;

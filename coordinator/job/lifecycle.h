@@ -60,6 +60,9 @@ struct lifecycle_config {
     bool defers_goodbye;  /* a job that has started ends only with lifecycle_release */
     bool needs_no_nodes;  /* the job goes on without any, and `nodes` may be 0 */
     bool in_process;      /* the only node is this process, and is not reported as one */
+
+    const void *constants; /* borrowed; for the joining nodes that ask */
+    size_t constants_len;
 };
 
 struct lifecycle {

@@ -259,7 +259,6 @@ static enum member_news heard_join(struct members *members, struct member *membe
                                    const struct input *input)
 {
     struct body_join join;
-    uint64_t prepare;
 
     if (member->state != MEMBER_CONNECTED || !body_join_decode(&join, input->body, input->body_len))
         return MEMBER_NEWS_NONE;
@@ -281,8 +280,7 @@ static enum member_news heard_join(struct members *members, struct member *membe
     if (!is_welcome(members, member))
         return MEMBER_NEWS_NONE;
     member->state = MEMBER_JOINING;
-    prepare = patience_prepare(&members->patience);
-    member->until_ns = prepare == UINT64_MAX ? UINT64_MAX : members->now + prepare;
+    member_allow_preparing(members, member);
     return MEMBER_NEWS_JOINED;
 }
 
@@ -361,6 +359,14 @@ enum member_news member_heard(struct members *members, struct member *member,
 }
 
 /* ---------- who is stuck ---------- */
+
+void member_allow_preparing(const struct members *members, struct member *member)
+{
+    const uint64_t prepare = patience_prepare(&members->patience);
+
+    assert(member->state == MEMBER_JOINING);
+    member->until_ns = prepare == UINT64_MAX ? UINT64_MAX : members->now + prepare;
+}
 
 void member_moved(const struct members *members, struct member *member)
 {

@@ -65,6 +65,7 @@ struct member {
     uint32_t threads;
     char name[BODY_NAME_MAX]; /* "" before JOIN */
     bool was_ready;
+    bool wanted_constants;
     bool absent;
     uint64_t heard_ns; /* absent: when it was last heard */
     bool dropped;      /* its connection is being aborted, for this reason: */
@@ -165,6 +166,9 @@ void member_drop(struct members *members, struct member *member, enum member_end
 enum member_end member_closed(struct members *members, struct member *member,
                               enum rdt_closed reason);
 const char *member_end_name(enum member_end end);
+
+/* Restarts the time that a joining member has until READY. */
+void member_allow_preparing(const struct members *members, struct member *member);
 
 /* Restarts its progress timeout. */
 void member_moved(const struct members *members, struct member *member);

@@ -7,6 +7,7 @@
 #include <coordinator/store/room.h>
 #include <train/loading.h>
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -127,6 +128,11 @@ int datasets_read_schema(struct nn_schema **out, const char *neighbour, const ch
     return nn_schema_read(out, path, error);
 }
 
+bool datasets_may_inherit(const struct setup *setup)
+{
+    return setup->config.train.init[0] && !setup->config.train.new_head;
+}
+
 /* The schema of train.init, or NULL.  A run directory keeps a copy, so that it resumes without that
  * file. */
 static struct nn_schema *initial_schema(const struct setup *setup)
@@ -148,7 +154,7 @@ static bool inherit_schema(struct setup *setup, struct nn_data *out)
 {
     const struct nn_source source = datasets_source(&setup->config.data, false);
     const struct nn_data_options options = datasets_model_options(setup);
-    struct nn_schema *saved = setup->config.train.init[0] ? initial_schema(setup) : NULL;
+    struct nn_schema *saved = datasets_may_inherit(setup) ? initial_schema(setup) : NULL;
     struct nn_data_options any_size = options;
     struct nn_data fitted = {.schema = NULL};
 
@@ -402,6 +408,40 @@ const char *datasets_replaced_by(const struct setup *setup, const char *path, co
             return inputs[i];
     }
     return NULL;
+}
+
+uint32_t datasets_class(const struct nn_dataset *data, uint64_t id)
+{
+    float target;
+
+    assert(nn_dataset_targets(data) <= 1);
+    if (nn_dataset_targets(data) == 0)
+        return nn_dataset_label(data, id);
+    nn_dataset_gather_targets(data, &id, 1, &target);
+    return target > 0.5f;
+}
+
+void datasets_class_name(const struct setup *setup, size_t idx, char out[CONFIG_TEXT_MAX])
+{
+    if (nn_schema_class(setup->schema, idx))
+        text_format(out, CONFIG_TEXT_MAX, "%s", nn_schema_class(setup->schema, idx));
+    else
+        text_format(out, CONFIG_TEXT_MAX, "%zu", idx);
+}
+
+int datasets_target_name(const struct setup *setup, size_t idx, char out[CONFIG_TEXT_MAX])
+{
+    const char *column = nn_schema_target(setup->schema, idx);
+    const char *array = strchr(setup->config.data.train.arrays, '\n');
+    const int len = array ? (int)strcspn(array + 1, "\n") : 0;
+
+    if (column)
+        text_format(out, CONFIG_TEXT_MAX, "%s", column);
+    else if (len > 0 && nn_model_outputs(setup->model) == 1)
+        text_format(out, CONFIG_TEXT_MAX, "%.*s", len, array + 1);
+    else
+        text_format(out, CONFIG_TEXT_MAX, "%zu", idx);
+    return (int)strlen(out);
 }
 
 void datasets_note(struct setup *setup, const char *text)

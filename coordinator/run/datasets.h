@@ -23,6 +23,9 @@ int datasets_list_bad_images(const struct config *config, const struct nn_error 
 int datasets_read_schema(struct nn_schema **out, const char *neighbour, const char *name,
                          struct nn_error *error);
 
+/* Whether the run may keep the preprocessing of train.init.  A new head has its own classes. */
+bool datasets_may_inherit(const struct setup *setup);
+
 /* Fills setup->train, test, schema and schema_json. */
 int datasets_open_training(struct setup *setup, struct nn_error *error);
 void datasets_close(struct setup *setup);
@@ -38,6 +41,14 @@ int datasets_open_test(struct setup *setup, const char *weights, const char *sam
 /* The input that writing to `path` would destroy, or NULL.  samples may be NULL. */
 const char *datasets_replaced_by(const struct setup *setup, const char *path, const char *weights,
                                  const char *samples);
+
+/* A sample's label, or its only target as 0 or 1. */
+uint32_t datasets_class(const struct nn_dataset *data, uint64_t id);
+
+/* The name of a class, or of a target's column or array; else its number.  The second returns its
+ * length. */
+void datasets_class_name(const struct setup *setup, size_t idx, char out[CONFIG_TEXT_MAX]);
+int datasets_target_name(const struct setup *setup, size_t idx, char out[CONFIG_TEXT_MAX]);
 
 void datasets_note(struct setup *setup, const char *text);
 void datasets_print_notes(const struct nn_notes *notes, bool json);

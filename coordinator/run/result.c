@@ -52,25 +52,52 @@ void result_prepare(struct result *result, struct session *session)
     session_prepare_write(session, result->steps);
 }
 
-void result_write(struct result *result, const struct session *session)
+/* `whole`: the weights with the frozen layers. */
+static void write_files(struct result *result, const struct session *session, const float *whole)
 {
     struct summary *summary = &result->summary;
     const struct setup *setup = &session->setup;
+    const struct nn_model *model = nn_model_whole(setup->model);
     const uint64_t step = summary->stop_metric ? summary->figures.eval.step : result->steps;
     struct json_writer json;
+
+    nn_weights_hash(whole, nn_model_parameters(model), summary->hash);
+    if (!result->has_model)
+        result->has_model =
+            rundir_model(&session->dir, model, whole, setup->schema_json, step, result->why) == 0;
+    if (!result->has_model)
+        return;
+    if (result->code == EXIT_DONE && setup->test && summary->figures.has_eval &&
+        !result->assessment.is_made)
+        assessment_make(&result->assessment, setup, result->weights, summary->test_accuracy);
+    summary->baseline = result->assessment.is_made ? &result->assessment.baseline : NULL;
+    json_write_begin(&json, NULL, JSON_LAYOUT_LINES);
+    summary_write(&json, summary);
+    json_write_end(&json);
+    result->has_summary = rundir_summary(&session->dir, json.text, result->why) == 0;
+}
+
+void result_write(struct result *result, const struct session *session)
+{
+    const struct nn_model *model = session->setup.model;
 
     text_format(result->why, sizeof result->why, "%s", session->write_blocker);
     if (result->why[0])
         return;
-    nn_weights_hash(result->weights, nn_model_parameters(setup->model), summary->hash);
-    json_write_begin(&json, NULL, JSON_LAYOUT_LINES);
-    summary_write(&json, summary);
-    json_write_end(&json);
-    if (!result->has_model)
-        result->has_model = rundir_model(&session->dir, setup->model, result->weights,
-                                         setup->schema_json, step, result->why) == 0;
-    result->has_summary =
-        result->has_model && rundir_summary(&session->dir, json.text, result->why) == 0;
+    if (nn_model_frozen(model) == 0) {
+        write_files(result, session, result->weights);
+        return;
+    }
+    float *whole = nn_floats(nn_model_parameters(nn_model_whole(model)));
+
+    if (!whole) {
+        text_format(result->why, sizeof result->why, "not enough memory to save the model");
+        return;
+    }
+    nn_weights_hash(result->weights, nn_model_parameters(model), result->summary.trained_hash);
+    nn_model_join(model, result->weights, whole);
+    write_files(result, session, whole);
+    nn_floats_free(whole);
 }
 
 /* The epoch, counted from 1, after which the summary's evaluation was made. */
@@ -97,8 +124,9 @@ static void say_test(const struct session *session, const struct summary *summar
     printf("\n");
 }
 
-static void say_result(const struct session *session, const struct summary *summary)
+static void say_result(const struct session *session, const struct result *result)
 {
+    const struct summary *summary = &result->summary;
     char text[SUMMARY_MAX];
 
     if (session->args->json) {
@@ -114,6 +142,7 @@ static void say_result(const struct session *session, const struct summary *summ
            summary->seconds, summary->samples_per_s);
     if (summary->figures.has_eval)
         say_test(session, summary);
+    fputs(result->assessment.text, stdout);
     printf("weights_xxh3 %s\n%s/model.safetensors\n", summary->hash, session->dir.path);
     if (summary->checkpoint) {
         text_format(text, sizeof text, "checkpoint %s; resume with:", summary->checkpoint);
@@ -224,6 +253,6 @@ int result_report(struct result *result, struct session *session, const char *wh
         return code == EXIT_DONE || code == EXIT_STOPPED ? EXIT_OTHER : code;
     }
     summary->checkpoint = name_checkpoint(session, code, path);
-    say_result(session, summary);
+    say_result(session, result);
     return code;
 }

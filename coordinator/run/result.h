@@ -4,6 +4,7 @@
 
 /* What a session leaves behind when it ends: the model, summary.json and its last lines. */
 
+#include <coordinator/run/assessment.h>
 #include <coordinator/run/session.h>
 #include <coordinator/store/summary.h>
 
@@ -15,6 +16,7 @@ struct result {
     bool is_left_to_nodes; /* they hold what could not be saved, and wait for `resume` */
 
     struct summary summary;
+    struct assessment assessment;
     bool has_model, has_summary;
     char why[RUNDIR_WHY_MAX]; /* of the last attempt; "": it succeeded, or there was none */
 };

@@ -6,6 +6,7 @@
 #include <coordinator/federated/federation.h>
 #include <coordinator/run/datasets.h>
 #include <coordinator/run/template.h>
+#include <coordinator/run/tuning.h>
 #include <coordinator/store/replay.h>
 #include <coordinator/store/room.h>
 #include <coordinator/store/summary.h>
@@ -60,17 +61,19 @@ static int check_room(struct session *session)
     const struct setup *setup = &session->setup;
     const struct config_train *train = &setup->config.train;
     uint64_t vector = nn_model_parameters(setup->model) * sizeof(float);
+    const uint64_t frozen = nn_model_frozen(setup->model) * sizeof(float);
     const uint32_t workers =
         setup->strategy.workers > 0 ? setup->strategy.workers : 1; /* at least */
     const struct worker_layout layout = strategy_worker_layout(
         &setup->strategy, workers, nn_model_parameters(setup->model), setup->inner_vectors);
     const uint64_t checkpoint =
         vector * (1 + nn_optim_vectors(&setup->optim) + (setup->stop.metric != BEST_NONE)) +
+        (setup->stop.metric != BEST_NONE ? 2 * frozen : frozen) +
         workers * layout.floats * sizeof(float);
     /* There is one more while the next is written.  A resumed run deletes one for each it writes.
      */
     const uint64_t least =
-        vector + checkpoint + schedule_epoch_steps(&setup->schedule) * STEP_LINE_BYTES;
+        vector + frozen + checkpoint + schedule_epoch_steps(&setup->schedule) * STEP_LINE_BYTES;
     const uint64_t most = least + (session->has_saved ? 0 : train->checkpoint_keep * checkpoint);
     const bool is_asked_for =
         train->checkpoint_every > 0 ||
@@ -108,8 +111,9 @@ static double memory_of(const struct session *session)
     const double node = state + vector + leaf;
     /* Snapshots take two copies of the state; in process, the first and last weights do. */
     const double run = is_local && nodes == 0 ? node + 2 * vector : nodes * node + 2 * state;
+    const double frozen = sizeof(float) * (double)nn_model_frozen(setup->model);
 
-    return run > test ? run : test;
+    return (run > test ? run : test) + (2 + nodes) * frozen;
 }
 
 void session_no_memory(const struct session *session, char *why, size_t cap)
@@ -231,7 +235,7 @@ int session_load_init(struct session *session)
     start->weights = nn_floats(parameters);
     if (!start->weights)
         return session_give_up(session, EXIT_OTHER, "not enough memory for train.init");
-    if (nn_safetensors_read(init, setup->model, start->weights, &error) < 0)
+    if (tuning_read_init(setup, start->weights, &error) < 0)
         return refuse_init(session, error.text);
     if (error.text[0])
         fprintf(stderr, "%s\n", error.text);
@@ -263,8 +267,9 @@ static void say_what_is_there(struct session *session)
         text_format(dir->why, sizeof dir->why,
                     "%s: this run finished after %" PRIu64
                     " steps; remove it or choose a different --out. To train further, start a new "
-                    "run with --set train.init=%s/model.safetensors",
-                    dir->path, steps, dir->path);
+                    "run with --set train.init=%s/model.safetensors%s",
+                    dir->path, steps, dir->path,
+                    session->setup.config.train.new_head ? " --set train.new_head=false" : "");
     } else if (dir->resumable) {
         text_append(dir->why, sizeof dir->why, "; or resume with:");
         session_append_resume(session, dir->why, sizeof dir->why);

@@ -5,6 +5,7 @@
 #include <cluster/util/text.h>
 #include <coordinator/run/datasets.h>
 #include <coordinator/run/template.h>
+#include <coordinator/run/tuning.h>
 #include <coordinator/train/coord.h>
 #include <nn/parallel.h>
 #include <train/loading.h>
@@ -88,8 +89,8 @@ static void warn_of_layers(struct setup *setup)
         const struct nn_layer_report layer = nn_model_layer(setup->model, i);
 
         convolves |= strcmp(layer.kind, "conv") == 0;
-        normalizes_vectors |=
-            strcmp(layer.kind, "batch_norm") == 0 && layer.out.height * layer.out.width == 1;
+        normalizes_vectors |= strcmp(layer.kind, "batch_norm") == 0 && layer.parameters > 0 &&
+                              layer.out.height * layer.out.width == 1;
     }
     if (nn_isa_warning()) {
         char text[256];
@@ -290,15 +291,27 @@ int setup_test(struct setup *setup, const char *path, const char *const *sets, s
     return take_normalize(setup, nn_dataset_element(setup->test));
 }
 
+int setup_tune(struct setup *setup)
+{
+    struct nn_error error = {.key = ""};
+
+    return tuning_apply(setup, &error) < 0 ? setup_fail(setup, error.key, error.text) : 0;
+}
+
 int setup_open(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
                const struct checkpoint_state *saved)
 {
+    struct nn_error error = {.key = ""};
     int code = setup_model(setup, path, sets, sets_count, "data.");
 
+    if (code == 0)
+        code = setup_tune(setup);
     if (code == 0)
         code = setup->is_federated ? plan_federated(setup, saved) : open_data(setup, saved);
     if (code == 0 && !setup->is_federated)
         code = plan_steps(setup);
+    if (code == 0 && tuning_open_constants(setup, &error) < 0)
+        code = setup_fail(setup, error.key, error.text);
     if (code != 0)
         return code;
     warn_of_layers(setup);
@@ -321,6 +334,8 @@ void setup_close(struct setup *setup)
     nn_model_free(setup->model);
     config_free(&setup->config);
     free(setup->welcome);
+    nn_floats_free(setup->constants);
+    setup->constants = NULL;
     setup->model = NULL;
     setup->welcome = NULL;
 }
@@ -367,6 +382,8 @@ int setup_welcome(struct setup *setup, bool in_process)
     if (!in_process && setup->config.model_len > BODY_MODEL_MAX)
         return setup_fail(setup, "model",
                           "a description longer than 48 KiB cannot be sent to nodes");
+    if (!in_process)
+        welcome.tuning = tuning_describe(setup);
     if (setup->is_federated)
         text_format(welcome.train.column, sizeof welcome.train.column, "%s",
                     config_columns(&setup->config.data.train));

@@ -10,6 +10,7 @@
 #include <coordinator/store/checkpoint_state.h>
 #include <coordinator/train/best.h>
 #include <nn/data.h>
+#include <nn/tuning.h>
 
 enum { SETUP_WHY_MAX = 2048 };
 
@@ -18,7 +19,9 @@ struct setup {
     const char *const *sets; /* of --set; likewise */
     size_t sets_count;
     struct config config;
-    struct nn_model *model;
+    struct nn_model *model; /* after setup_open it is tuned, and its vector is what is trained */
+    struct nn_tuning tuning;
+    float *constants; /* of the tuned model; NULL: it has none */
     struct nn_dataset *train;
     struct nn_dataset *test;  /* NULL: none */
     struct nn_schema *schema; /* the fitted preprocessing; NULL: none is known */
@@ -50,6 +53,9 @@ int setup_fail(struct setup *setup, const char *key, const char *text);
 /* The first part of it: configuration and model, no data.  needed: as for config_read. */
 int setup_model(struct setup *setup, const char *path, const char *const *sets, size_t sets_count,
                 const char *needed);
+
+/* The next part: applies train.freeze and train.class_weights to the model's layout. */
+int setup_tune(struct setup *setup);
 
 /* What it takes to evaluate: the model, the preprocessing saved in the file `weights`, and the test
  * samples.  samples: unlabelled data to load instead; or NULL. */

@@ -77,7 +77,7 @@ static bool inherit(struct setup *setup)
     const bool has_template = config_samples(&config->data.train)[0];
     struct nn_schema *saved;
 
-    if (!config->train.init[0] || nn_schema_of_weights(&saved, config->train.init, NULL) < 0)
+    if (!datasets_may_inherit(setup) || nn_schema_of_weights(&saved, config->train.init, NULL) < 0)
         return false;
     if (!has_template)
         nn_schema_set_bytes(setup->schema, nn_schema_has_bytes(saved));

@@ -265,6 +265,8 @@ static int start(struct training *training, struct remote_config *config, struct
         return EXIT_OTHER;
     }
     training->life->config.defers_goodbye = true;
+    training->life->config.constants = setup->constants;
+    training->life->config.constants_len = nn_model_constants(setup->model) * sizeof(float);
     training->ending.session = session;
     training->ending.life = training->life;
     training->ending.nodes_can_keep_state =

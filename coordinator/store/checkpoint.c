@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/store/text_file.h>
+#include <nn/tuning.h>
 
 #include <assert.h>
 #include <dirent.h>
@@ -396,6 +397,21 @@ static int load_weights(const struct checkpoint_place *place, const char *path, 
     return strcmp(hash, have) == 0 ? 0 : differs(why, path);
 }
 
+/* state.json has no hash of these; the MANIFEST covers them. */
+static int load_frozen(const struct checkpoint_place *place, const char *path,
+                       char why[CHECKPOINT_WHY_MAX])
+{
+    const struct nn_model *model = nn_model_whole(place->model);
+    struct nn_error error = {.text = "not enough memory for the frozen layers"};
+    float *whole = nn_floats(nn_model_parameters(model));
+    const int err = whole ? nn_safetensors_read(path, model, whole, &error) : NN_ENOMEM;
+
+    if (err == 0)
+        nn_model_split(place->model, whole, NULL, place->constants);
+    nn_floats_free(whole);
+    return err < 0 ? fail_nn(why, &error) : 0;
+}
+
 int checkpoint_load(const struct checkpoint_place *place, const struct checkpoint_state *state,
                     float *weights, float *optimizer, float *best, char why[CHECKPOINT_WHY_MAX])
 {
@@ -405,6 +421,8 @@ int checkpoint_load(const struct checkpoint_place *place, const struct checkpoin
     path_of(place->dir, state->step, "", dir);
     text_format(path, sizeof path, "%s/%s", dir, weights_file);
     if (load_weights(place, path, state->weights_hash, weights, why) < 0)
+        return -1;
+    if (nn_model_frozen(place->model) > 0 && load_frozen(place, path, why) < 0)
         return -1;
     text_format(path, sizeof path, "%s/%s", dir, best_file);
     if (state->best.step > 0 && load_weights(place, path, state->best_hash, best, why) < 0)

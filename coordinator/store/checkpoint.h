@@ -23,6 +23,7 @@ struct checkpoint_place {
     const struct nn_optim *optim;
     const struct strategy_settings *strategy; /* both only for checkpoint_load_workers */
     uint32_t inner_vectors;
+    float *constants; /* of a tuned model: checkpoint_load fills in the frozen tensors */
 };
 
 /* "ckpt-000120". */

@@ -6,7 +6,27 @@
 #include <coordinator/store/text_file.h>
 
 #include <limits.h>
+#include <math.h>
 #include <string.h>
+
+static void write_baseline(struct json_writer *json, const struct summary *summary)
+{
+    const struct summary_baseline *baseline = summary->baseline;
+
+    if (summary->has_accuracy) {
+        json_write_fixed(json, "baseline_accuracy", baseline->accuracy, 6);
+        if (!isnan(baseline->test_balanced_accuracy))
+            json_write_fixed(json, "test_balanced_accuracy", baseline->test_balanced_accuracy, 6);
+        if (baseline->knows_never_predicted)
+            json_write_uint(json, "classes_never_predicted", baseline->never_predicted);
+    } else {
+        json_write_real(json, "test_r2", baseline->test_r2, 9);
+        json_write_real(json, "test_rmse", baseline->test_rmse, 9);
+        json_write_real(json, "test_mae", baseline->test_mae, 9);
+        json_write_real(json, "baseline_rmse", baseline->rmse, 9);
+    }
+    json_write_bool(json, "beats_baseline", baseline->is_beaten);
+}
 
 void summary_write(struct json_writer *json, const struct summary *summary)
 {
@@ -21,6 +41,8 @@ void summary_write(struct json_writer *json, const struct summary *summary)
         json_write_real(json, "test_loss", figures->eval.loss, 17);
         json_write_uint(json, "test_step", figures->eval.step);
     }
+    if (summary->baseline)
+        write_baseline(json, summary);
     if (summary->stop_metric) {
         json_write_bool(json, "stopped_early", summary->stopped_early);
         json_write_uint(json, "best_step", figures->eval.step);
@@ -39,6 +61,8 @@ void summary_write(struct json_writer *json, const struct summary *summary)
     json_write_text(json, "kernel", CHECKPOINT_KERNEL);
     if (summary->checkpoint)
         json_write_text(json, "checkpoint", summary->checkpoint);
+    if (summary->trained_hash[0])
+        json_write_text(json, "trained_xxh3", summary->trained_hash);
     json_write_text(json, "weights_xxh3", summary->hash);
 }
 
@@ -53,7 +77,9 @@ bool summary_read(const char *dir, struct saved_summary *out)
     out->steps = out->hash_steps = json_read_uint(&json, "steps", UINT64_MAX);
     if (json_read_has(&json, "best_step"))
         out->hash_steps = json_read_uint(&json, "best_step", UINT64_MAX);
-    out->hash = json_read_hash(&json, "weights_xxh3");
+    out->hash = out->trained_hash = json_read_hash(&json, "weights_xxh3");
+    if (json_read_has(&json, "trained_xxh3"))
+        out->trained_hash = json_read_hash(&json, "trained_xxh3");
     return !json.failed;
 }
 
@@ -73,8 +99,8 @@ bool run_is_finished(const char *dir, uint64_t *steps)
     for (enum run_log_line line; (line = run_log_next(&log)) != RUN_LOG_END;) {
         const bool is_step = line == RUN_LOG_STEP || line == RUN_LOG_OUT_OF_ORDER;
 
-        has_weights |=
-            is_step && log.last.step + 1 == summary.hash_steps && log.last.hash == summary.hash;
+        has_weights |= is_step && log.last.step + 1 == summary.hash_steps &&
+                       log.last.hash == summary.trained_hash;
         ends_there = is_step && log.last.step + 1 == summary.steps;
     }
     fclose(log.file);

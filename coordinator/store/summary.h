@@ -7,6 +7,16 @@
 #include <cluster/util/json_writer.h>
 #include <coordinator/store/checkpoint_state.h>
 
+/* The saved model beside a constant prediction, on the test samples. */
+struct summary_baseline {
+    bool is_beaten; /* by more than the sampling error */
+    double accuracy;
+    double test_balanced_accuracy; /* NAN: the classes have no weights */
+    bool knows_never_predicted;
+    uint64_t never_predicted;                  /* classes, of those in the test set */
+    double test_r2, test_rmse, test_mae, rmse; /* regression, in the targets' units */
+};
+
 struct summary {
     const char *outcome; /* "done", "stopped", ... */
     uint64_t steps;
@@ -19,7 +29,9 @@ struct summary {
     uint32_t workers, sync_every; /* of its rounds; workers 0: none */
     double samples_per_s, seconds;
     uint32_t nodes;
+    const struct summary_baseline *baseline; /* NULL: none */
     char hash[COMMIT_HASH_TEXT];
+    char trained_hash[COMMIT_HASH_TEXT]; /* without the frozen layers; "": there are none */
     const char *checkpoint; /* its path, where the run can be taken up again; NULL: none */
 };
 
@@ -31,6 +43,7 @@ struct saved_summary {
     bool is_done;
     uint64_t steps;
     uint64_t hash, hash_steps; /* of the saved weights; the steps that had been done by then */
+    uint64_t trained_hash;     /* of those that are not frozen, as in run.jsonl */
 };
 
 bool summary_read(const char *dir, struct saved_summary *out);

@@ -33,8 +33,7 @@ static int read_run(struct learner *learner, struct offers *offers, const uint8_
         !federated_settings_decode(&learner->settings, setup->bytes, setup->len) ||
         (uint64_t)welcome->epochs * settings->local_epochs > INT32_MAX ||
         welcome->batch > FEDERATED_SAMPLES_MAX || welcome->optim.rate_every > 1 << 20 ||
-        nn_model_open(&learner->engine.model, welcome->model, welcome->model_len, &learner->error) <
-            0 ||
+        engine_open_model(&learner->engine, &learner->error) < 0 ||
         nn_schema_parse(&learner->schema, (const char *)setup->bytes + FEDERATED_SETTINGS_LEN,
                         setup->len - FEDERATED_SETTINGS_LEN) < 0)
         return refuse(learner, "the coordinator's description of the run is malformed");

@@ -7,6 +7,7 @@
 #include <nn/running.h>
 #include <node/federated/learner.h>
 #include <node/node.h>
+#include <node/train/constants.h>
 
 #include <assert.h>
 #include <inttypes.h>
@@ -23,6 +24,7 @@ struct site {
     enum { SITE_IDLE, SITE_COMPUTING, SITE_COMPUTED, SITE_MASKING } state;
     struct learner learner;
     struct pieces incoming, schema;
+    struct constants constants;
     bool has_weights;
     struct message task;
     atomic_bool cancelled;
@@ -61,15 +63,20 @@ static void close_job(void *state)
     learner_close(&site->learner);
     pieces_close(&site->incoming);
     pieces_close(&site->schema);
+    constants_close(&site->constants);
 }
 
 static enum pieces_status on_setup(void *state, const struct input *input)
 {
     struct site *site = state;
+    const enum pieces_status status =
+        input->head.kind == MSG_FED_SETUP
+            ? pieces_add(&site->incoming, input, FEDERATED_SETTINGS_LEN + FEDERATED_SCHEMA_MAX)
+            : constants_on_message(&site->constants, site->uplink, input);
+    const bool has_both =
+        pieces_are_complete(&site->incoming) && constants_are_complete(&site->constants);
 
-    if (input->head.kind != MSG_FED_SETUP)
-        return PIECES_PARTIAL;
-    return pieces_add(&site->incoming, input, FEDERATED_SETTINGS_LEN + FEDERATED_SCHEMA_MAX);
+    return status == PIECES_COMPLETE && !has_both ? PIECES_PARTIAL : status;
 }
 
 /* The full error may quote private data, so the coordinator gets only the refusal. */
@@ -87,6 +94,8 @@ static struct node_job_error prepare(void *state, const struct message *welcome,
     struct site *site = state;
 
     site->err = learner_open(&site->learner, site->config, welcome, body, &site->incoming);
+    if (site->err == 0)
+        constants_lend(&site->constants, site->learner.engine.model);
     return error_of(site);
 }
 

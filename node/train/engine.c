@@ -3,6 +3,7 @@
 
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
+#include <nn/tuning.h>
 #include <train/optimizers.h>
 
 #include <assert.h>
@@ -202,7 +203,7 @@ static double bytes_of(const struct engine *engine)
 
     return (2.0 + nn_optim_vectors(&optim) + engine->welcome.keeps_best) * sizeof(float) *
                (double)engine->parameters +
-           leaf * engine->config->worker.threads;
+           (double)engine->welcome.tuning.constants_len + leaf * engine->config->worker.threads;
 }
 
 int engine_check(struct engine *engine, struct nn_error *error)
@@ -225,10 +226,32 @@ int engine_check(struct engine *engine, struct nn_error *error)
     return 0;
 }
 
+int engine_open_model(struct engine *engine, struct nn_error *error)
+{
+    const struct body_welcome *welcome = &engine->welcome;
+    struct nn_tuning tuning = {.weighs_classes = welcome->tuning.weighs_classes};
+    int err = nn_model_open(&engine->model, welcome->model, welcome->model_len, error);
+
+    static_assert(sizeof tuning.frozen == sizeof welcome->tuning.frozen, "a bit for each layer");
+    memcpy(tuning.frozen, welcome->tuning.frozen, sizeof tuning.frozen);
+    if (err == 0)
+        err = nn_model_tune(&engine->model, &tuning, error);
+    if (err < 0)
+        return err;
+    const size_t len = nn_model_constants(engine->model) * sizeof(float);
+
+    if (len != welcome->tuning.constants_len) {
+        return invalid(error,
+                       "the model's constants have %zu bytes on this node but %" PRIu64
+                       " on the coordinator",
+                       len, welcome->tuning.constants_len);
+    }
+    return 0;
+}
+
 static int load(struct engine *engine, struct nn_error *error)
 {
-    int err =
-        nn_model_open(&engine->model, engine->welcome.model, engine->welcome.model_len, error);
+    int err = engine_open_model(engine, error);
 
     if (err == 0)
         err = engine_check(engine, error);

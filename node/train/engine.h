@@ -40,8 +40,11 @@ int engine_prepare(struct engine *engine, const struct message *head, const uint
                    struct nn_error *error);
 void engine_close(struct engine *engine);
 
-/* The part of that which needs only `welcome`, `schedule` and `model`: checks that they fit each
- * other and this machine, and sets `parameters` and `fingerprint`. */
+/* Builds `model` from `welcome`.  It cannot run until it has been given its constants. */
+int engine_open_model(struct engine *engine, struct nn_error *error);
+
+/* The part of preparing that needs only `welcome`, `schedule` and `model`: checks that they fit
+ * each other and this machine, and sets `parameters` and `fingerprint`. */
 int engine_check(struct engine *engine, struct nn_error *error);
 
 struct leaves_config engine_leaves_config(const struct engine *engine);

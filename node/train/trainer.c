@@ -7,6 +7,7 @@
 
 #include <cluster/proto/probe.h>
 #include <node/node.h>
+#include <node/train/constants.h>
 #include <node/train/executor.h>
 #include <node/train/follower.h>
 #include <node/train/transfer.h>
@@ -29,6 +30,7 @@ struct trainer {
 
     struct uplink *uplink;
     struct engine engine;
+    struct constants constants;
     struct peering *peering;
     struct executor executor;
     struct follower follower;
@@ -64,7 +66,15 @@ static void close_job(void *state)
     executor_close(&trainer->executor);
     follower_stop(&trainer->follower);
     engine_close(&trainer->engine);
+    constants_close(&trainer->constants);
     free(trainer->results);
+}
+
+static enum pieces_status on_setup(void *state, const struct input *input)
+{
+    struct trainer *trainer = state;
+
+    return constants_on_message(&trainer->constants, trainer->uplink, input);
 }
 
 static struct node_job_error prepare(void *state, const struct message *welcome,
@@ -75,6 +85,8 @@ static struct node_job_error prepare(void *state, const struct message *welcome,
     trainer->error = (struct nn_error){.text = "not enough memory"};
     const int err = engine_prepare(&trainer->engine, welcome, body, &trainer->error);
 
+    if (err == 0)
+        constants_lend(&trainer->constants, trainer->engine.model);
     return (struct node_job_error){.text = err < 0 ? trainer->error.text : NULL};
 }
 
@@ -427,6 +439,7 @@ const struct node_job_type training_job_type = {
     .has_peers = true,
     .init = init,
     .close = close_job,
+    .setup = on_setup,
     .prepare = prepare,
     .start = start,
     .message = on_message,

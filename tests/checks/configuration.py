@@ -46,7 +46,7 @@ def allowed(kind, rest):
     if kind == "ONE":
         choices = re.search(r'\.choices = (?:"([^"]*)"|(\w+))', rest)
         return ", ".join(f"`{word}`" for word in (choices[1] or CHOICES[choices[2]]).split())
-    return {"BOOL": "true or false", "PATH": "path", "LIST": "list",
+    return {"BOOL": "true or false", "PATH": "path", "LIST": "list", "WEIGHTS": "`balanced`, or numbers from 0 to 1000000",
             "NAME": "a string of up to 63 letters, digits, dots and dashes",
             "TEXT": "a string of up to 255 bytes"}[kind]
 

@@ -71,7 +71,7 @@ static const struct bad_config bad_configs[] = {
     {10, "\"trian\": { /*", NULL, 10, "trian", "closest match is train "},
     {12, "\"epoch\": 1,", NULL, 12, "train.epoch",
      "closest match is train.epochs (allowed: strategy, codec, topk, reduce, epochs, batch, leaf, "
-     "seed, init, "
+     "seed, init, new_head, freeze, class_weights, "
      "drop_last, checkpoint_every, checkpoint_every_s, checkpoint_keep, optimizer, stop, "
      "sync_every, workers, "
      "inner_state, overlap, servers, staleness, switch, outer, federated)"},

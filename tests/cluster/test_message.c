@@ -184,6 +184,8 @@ START_TEST(message__names_and_types_are_those_of_the_protocol)
                                                     "FEED",
                                                     "PIECE",
                                                     "TAKEN",
+                                                    [45] = "WANT_CONSTANTS",
+                                                    "CONSTANTS",
                                                     [100] = "FED_SETUP",
                                                     "FED_SCHEMA",
                                                     "FED_WEIGHTS",

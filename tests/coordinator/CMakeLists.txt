@@ -4,7 +4,7 @@ target_link_libraries(coordinator_bench PUBLIC coordinator_core
   PRIVATE gradwire_options gradwire_test_options)
 target_link_options(coordinator_bench INTERFACE LINKER:--wrap=rdt_conn_stats,--wrap=rdt_unreached_peers
   LINKER:--wrap=rdt_silence_ns)
-foreach(module coord door failure inspection members saving)
+foreach(module constants_service coord door failure inspection members saving)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS coordinator_bench LABELS coordinator)
 endforeach()
 foreach(module best block_plan planner strategy tasks)

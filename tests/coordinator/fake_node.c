@@ -17,7 +17,7 @@ void fake_node_receive(struct fake_node *node, const struct action *action)
     struct wire_cursor r = wire_reader(action->body, action->body_len);
 
     if (message_channel(kind) != CHANNEL_STREAM || kind == MSG_SAMPLES || kind == MSG_STATE ||
-        kind == MSG_PROBED || (kind == MSG_PROBE && action->head.aux == 0))
+        kind == MSG_CONSTANTS || kind == MSG_PROBED || (kind == MSG_PROBE && action->head.aux == 0))
         return;
     assert(kind == MSG_HALT || node->request.kind == 0);
     if (kind == MSG_RUN || kind == MSG_FETCH || kind == MSG_EVAL)

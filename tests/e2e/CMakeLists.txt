@@ -192,6 +192,14 @@ gradwire_script_test(NAME e2e_engine LABELS e2e
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py blocks slow_cpu_warns)
 gradwire_script_test(NAME e2e_engine_threads LABELS e2e threads
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/engine.py threads)
+foreach(case same_weights_on_nodes servers_and_federated resumes_without_the_file refusals baselines)
+  gradwire_script_test(NAME e2e_tuning_${case} TIMEOUT 180 LABELS e2e
+    COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/tuning.py ${case})
+endforeach()
+gradwire_script_test(NAME e2e_tuning_pytorch TIMEOUT 300 LABELS e2e
+  COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/tuning_pytorch.py)
+# It adds no code paths for a sanitizer.
+set_property(TEST e2e_tuning_same_weights_on_nodes APPEND PROPERTY LABELS slow)
 gradwire_script_test(NAME e2e_resnet LABELS integration TIMEOUT 600
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/resnet.py)
 

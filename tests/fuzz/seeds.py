@@ -308,6 +308,8 @@ def configs():
         "range": CONFIG.replace('"epochs": 2', '"epochs": -1'),
         "model": CONFIG.replace('"relu"', '{"dense": 99999999}, "sigmoid", "tanh"'),
         "comment": CONFIG.replace("*/", ""),
+        "tuning": CONFIG.replace('"relu"', '{"normalize": {"mean": [0, 1], "deviation": [1, 2]}}').replace(
+            '"seed"', '"freeze": ["0"], "new_head": true, "class_weights": {"a": 0.5, "b": 2}, "seed"'),
         "table": CONFIG.replace('"images": "/proc/self/exe", "labels": "/proc/self/exe"',
                                 '"table": "/proc/self/exe", "label": "the class"'),
         "targets": CONFIG.replace('"labels"', '"targets"'),

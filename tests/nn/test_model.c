@@ -84,8 +84,8 @@ static const struct {
     {"{\"input\":[1e3],\"layers\":[{\"dense\":2}],\"loss\":\"mse\"}", "input[0]", "integer"},
     {"{\"input\":[5000,5000],\"layers\":[{\"dense\":2}],\"loss\":\"mse\"}", "input", "16777216"},
     {"{\"input\":[2],\"loss\":\"mse\"}", "layers", "is missing"},
-    {"{\"input\":[2],\"layers\":[],\"loss\":\"mse\"}", "layers", "1 to 256"},
-    {"{\"input\":[2],\"layers\":{},\"loss\":\"mse\"}", "layers", "1 to 256"},
+    {"{\"input\":[2],\"layers\":[],\"loss\":\"mse\"}", "layers", "1 to 1024"},
+    {"{\"input\":[2],\"layers\":{},\"loss\":\"mse\"}", "layers", "1 to 1024"},
     {"{\"input\":[2],\"layers\":[\"relu\"],\"loss\":\"mse\"}", "layers", "nothing to train"},
     {"{\"input\":[2],\"layers\":[\"selu\"],\"loss\":\"mse\"}", "layers[0]",
      "the types are: dense, conv"},
@@ -179,10 +179,10 @@ START_TEST(model__faults_name_place_and_remedy)
 }
 END_TEST
 
-START_TEST(model__at_most_256_layers)
+START_TEST(model__at_most_1024_layers)
 {
-    for (int count = 256; count <= 257; count++) {
-        char json[4096];
+    for (int count = 1024; count <= 1025; count++) {
+        char json[8192];
         size_t used = (size_t)snprintf(json, sizeof json,
                                        "{\"input\":[2],\"loss\":\"mse\",\"layers\":[{\"dense\":1}");
         for (int i = 1; i < count; i++)
@@ -190,7 +190,7 @@ START_TEST(model__at_most_256_layers)
         snprintf(json + used, sizeof json - used, "]}");
         struct nn_model *model = NULL;
         int err = nn_model_open(&model, json, strlen(json), NULL);
-        ck_assert_int_eq(err, count == 256 ? 0 : NN_EINVAL);
+        ck_assert_int_eq(err, count == 1024 ? 0 : NN_EINVAL);
         nn_model_free(model);
     }
 }
@@ -293,7 +293,7 @@ int main(void)
         model__table_of_tensors,
         model__activations_anywhere,
         model__faults_name_place_and_remedy,
-        model__at_most_256_layers,
+        model__at_most_1024_layers,
         model__truncated_anywhere,
         model__a_sample_is_an_image_or_so_many_values,
         model__sizes_do_not_overflow,

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-foreach(module worker job joining trainer executor)
+foreach(module worker job joining trainer executor constants)
   gradwire_test(NAME test_${module}
     SOURCES test_${module}.c bench.c ${PROJECT_SOURCE_DIR}/tests/coordinator/problem.c
     LIBS node_core LABELS node threads TIMEOUT 300)

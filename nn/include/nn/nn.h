@@ -92,6 +92,7 @@ int nn_product_fingerprint(uint64_t *out);
 /* ---------- models ---------- */
 
 enum { NN_RANK_MAX = 4, NN_NAME_MAX = 32 };
+enum { NN_LAYERS_MAX = 1024, NN_NORMALIZED_MAX = 4 /* channels of NN_NORMALIZE */ };
 
 struct nn_tensor {
     char name[NN_NAME_MAX]; /* "0.weight", "0.bias": place of the layer in the list, role */
@@ -150,6 +151,7 @@ enum nn_kind {
     NN_LAYER_NORM, /* over all values of a sample; both norms: no_bias */
     NN_ADD,        /* the last layer's output and that of `with` */
     NN_CONCAT,     /* their channels, one behind the other */
+    NN_NORMALIZE,  /* (x - mean) / deviation, constants for each of `units` channels */
     NN_KINDS
 };
 
@@ -168,6 +170,8 @@ struct nn_layer {
     const char *name; /* for `from` and `with` of later layers; borrowed while the model is built */
     const char *from;
     const char *with; /* NN_ADD, NN_CONCAT */
+
+    float mean[NN_NORMALIZED_MAX], deviation[NN_NORMALIZED_MAX];
 };
 
 /* The target of an output is a number of the batch's, or 1 for the label and 0 for the others. */
@@ -485,6 +489,9 @@ int nn_dataset_gather(const struct nn_dataset *data, const struct nn_normalize *
 /* Their targets, (targets, count), as they are in the file; the samples are held. */
 void nn_dataset_gather_targets(const struct nn_dataset *data, const uint64_t *ids, size_t count,
                                float *targets);
+
+/* The label of a sample that is held, and has one. */
+uint32_t nn_dataset_label(const struct nn_dataset *data, uint64_t id);
 
 /* Images a little different in every epoch. */
 struct nn_augment {

@@ -364,3 +364,13 @@ void nn_dataset_gather_targets(const struct nn_dataset *data, const uint64_t *id
             memcpy(&targets[j * count + i], from + j * ANSWER_BYTES, ANSWER_BYTES);
     }
 }
+
+uint32_t nn_dataset_label(const struct nn_dataset *data, uint64_t id)
+{
+    uint32_t label;
+
+    assert(data->targets == 0);
+    assert(nn_dataset_has(data, id));
+    memcpy(&label, answer_of(data, id), sizeof label);
+    return label;
+}

@@ -251,7 +251,7 @@ static int add_block(struct scope *scope, json_t *use)
     if (json_object_get(scope->blocks, name) == NULL)
         return unknown(scope, "block", name, scope->blocks);
     if (copies < 1 || copies > GRAPH_NODES_MAX)
-        return refuse(scope, "repeat", "must be an integer from 1 to 256");
+        return refuse(scope, "repeat", "must be an integer from 1 to 1024");
     if (first != NULL && !json_is_object(first))
         return refuse(scope, "first", "must be an object of parameters, such as {\"stride\": 2}");
     if (scope->depth == DEPTH_MAX)
@@ -319,7 +319,7 @@ static int check_block(struct scope *scope, const char *name, json_t *block)
             return refuse(scope, key, "unknown key; allowed: layers, params");
     }
     if (count < 1 || count > GRAPH_NODES_MAX)
-        return refuse(scope, "layers", "must be a list of 1 to 256 layers");
+        return refuse(scope, "layers", "must be a list of 1 to 1024 layers");
     if (params != NULL && !json_is_object(params))
         return refuse(scope, "params", "must be an object of defaults, such as {\"stride\": 1}");
     json_object_foreach(params, key, value)

@@ -31,6 +31,7 @@ static const char *const names[NN_KINDS] = {
     [NN_LAYER_NORM] = "layer_norm",
     [NN_ADD] = "add",
     [NN_CONCAT] = "concat",
+    [NN_NORMALIZE] = "normalize",
 };
 
 /* What is being built, for messages that name the place. */
@@ -72,6 +73,17 @@ bool node_has_weight(const struct node *node)
     enum nn_kind kind = node->layer.kind;
 
     return kind == NN_DENSE || kind == NN_CONV || kind == NN_BATCH_NORM || kind == NN_LAYER_NORM;
+}
+
+bool node_is_trained(const struct node *node)
+{
+    return node_has_weight(node) && !node->frozen;
+}
+
+struct places places_from(struct places at, size_t skipped)
+{
+    return (struct places){at.weight - skipped, at.bias - skipped, at.mean - skipped,
+                           at.variance - skipped};
 }
 
 bool node_has_stride(const struct node *node)
@@ -209,6 +221,25 @@ static int shape_join(const struct build *b, struct node *node)
     return 0;
 }
 
+static int shape_normalize(const struct build *b, struct node *node)
+{
+    const struct nn_layer *layer = &node->layer;
+    char text[128];
+
+    node->out = node->in;
+    if (layer->units != node->in.channels || layer->units > NN_NORMALIZED_MAX) {
+        snprintf(text, sizeof text,
+                 "has values for %u channels, but its input has %u (allowed: the same, at most %d)",
+                 layer->units, node->in.channels, NN_NORMALIZED_MAX);
+        return refuse(b, "normalize", text);
+    }
+    for (uint32_t c = 0; c < layer->units; c++) {
+        if (!isfinite(layer->mean[c]) || !isnormal(layer->deviation[c]) || layer->deviation[c] < 0)
+            return refuse(b, "normalize", "needs finite means, and deviations above 0");
+    }
+    return 0;
+}
+
 static int check_value(const struct build *b, struct nn_layer *layer)
 {
     if (!isfinite(layer->value))
@@ -246,6 +277,8 @@ static int shape_node(const struct build *b, struct node *node)
     case NN_ADD:
     case NN_CONCAT:
         return shape_join(b, node);
+    case NN_NORMALIZE:
+        return shape_normalize(b, node);
     case NN_RELU:
     case NN_LEAKY_RELU:
     case NN_SIGMOID:

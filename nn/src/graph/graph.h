@@ -9,11 +9,12 @@
  */
 #include "nn/nn.h"
 
-enum { GRAPH_NODES_MAX = 256, GRAPH_VALUES_MAX = 1 << 24, GRAPH_UNITS_MAX = 65536 };
+enum { GRAPH_NODES_MAX = NN_LAYERS_MAX, GRAPH_VALUES_MAX = 1 << 24, GRAPH_UNITS_MAX = 65536 };
 
 enum { NODE_SAMPLE = -1, NODE_NONE = -2 };
 
-/* Offsets of what a node trains, in floats from the start of the vector. */
+/* Offsets of a node's tensors, in floats from the start of the vector, or of the constants if the
+ * node is frozen. */
 struct places {
     size_t weight, bias;   /* dense, conv; scale and shift of a norm */
     size_t mean, variance; /* batch norm's running statistics */
@@ -26,6 +27,7 @@ struct node {
     struct nn_shape out;
     struct places at;
     uint32_t idx; /* its place in the list */
+    bool frozen;  /* it has weights, but does not train them */
 };
 
 struct graph {
@@ -46,8 +48,11 @@ int graph_build(struct graph *out, const struct nn_description *description,
 
 size_t shape_size(struct nn_shape shape);
 
-/* Does it train anything? */
 bool node_has_weight(const struct node *node);
+bool node_is_trained(const struct node *node); /* it has weights and is not frozen */
+
+/* The same places in a vector that lacks `skipped` floats before them. */
+struct places places_from(struct places at, size_t skipped);
 
 /* Does the window of a conv node skip pixels? */
 bool node_has_stride(const struct node *node);

@@ -9,6 +9,7 @@
 #include "../model/model.h"
 #include "array.h"
 #include "foreign.h"
+#include "nn/tuning.h"
 #include "table.h"
 
 #include <assert.h>
@@ -149,9 +150,25 @@ static int write_file(const char *path, const struct nn_model *model, const stru
     return err;
 }
 
+static int write_tuned(const char *path, const struct nn_model *model, const float *vector,
+                       const char *const *metadata, struct nn_error *error)
+{
+    float *whole = nn_floats(model->whole->parameters);
+
+    if (!whole)
+        return file_no_memory(error, path);
+    nn_model_join(model, vector, whole);
+    const int err = write_file(path, model->whole, &weights_alone, whole, metadata, error);
+
+    nn_floats_free(whole);
+    return err;
+}
+
 int nn_safetensors_write(const char *path, const struct nn_model *model, const float *vector,
                          const char *const *metadata, struct nn_error *error)
 {
+    if (model->whole)
+        return write_tuned(path, model, vector, metadata, error);
     return write_file(path, model, &weights_alone, vector, metadata, error);
 }
 
@@ -557,12 +574,50 @@ static int read_vectors(const char *path, const struct nn_model *model,
     return err;
 }
 
+static int read_tuned(const char *path, const struct nn_model *model, float *vector,
+                      struct nn_error *error)
+{
+    float *whole = nn_floats(model->whole->parameters);
+
+    if (!whole)
+        return file_no_memory(error, path);
+    const int err = read_vectors(path, model->whole, &weights_alone, whole, error);
+
+    if (!err)
+        nn_model_split(model, whole, vector, NULL);
+    nn_floats_free(whole);
+    return err;
+}
+
 int nn_safetensors_read(const char *path, const struct nn_model *model, float *vector,
                         struct nn_error *error)
 {
     if (error)
         *error = (struct nn_error){.key = ""};
+    if (model->whole)
+        return read_tuned(path, model, vector, error);
     return read_vectors(path, model, &weights_alone, vector, error);
+}
+
+int nn_safetensors_read_body(const char *path, const struct nn_model *model, float *vector,
+                             struct nn_error *error)
+{
+    const uint32_t head = nn_model_head(model);
+    struct nn_model *body = malloc(sizeof *body);
+
+    assert(!model->whole);
+    if (!body)
+        return file_no_memory(error, path);
+    *body = *model;
+    while (body->tensor_count > 0 && model_layer_of(model, body->tensor_count - 1) == head)
+        body->parameters = model->tensors[--body->tensor_count].offset;
+    const int err = body->tensor_count > 0
+                        ? nn_safetensors_read(path, body, vector, error)
+                        : file_fail(error, NN_EINVAL, path,
+                                    "nothing to read: only the model's last layer has weights");
+
+    free(body);
+    return err;
 }
 
 int nn_optim_read(const char *path, const struct nn_model *model, const struct nn_optim *optim,

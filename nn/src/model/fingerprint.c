@@ -10,6 +10,7 @@
 
 #include "init.h"
 #include "model.h"
+#include "nn/tuning.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -29,7 +30,10 @@ struct prints {
 };
 
 /* Append new kinds to their enum and give each an entry here.  A released entry never changes. */
-const struct probes fingerprint_probes = {.layers = {NULL}, .losses = {NULL}};
+const struct probes fingerprint_probes = {
+    .layers = {[NN_NORMALIZE] = "{\"input\":[5],\"layers\":[{\"dense\":3},{\"normalize\":{\"mean\":"
+                                "[0.1,-0.2,0.3],\"deviation\":[0.7,1.3,0.2]}}],\"loss\":\"mse\"}"},
+    .losses = {NULL}};
 
 static const uint64_t seed_test = UINT64_C(0x6772616477697265);
 
@@ -130,6 +134,30 @@ out:
     return err;
 }
 
+/* A node has its fingerprint before the run's constants, so this one makes up its own. */
+static int print_tuned_leaf(struct prints *prints, const struct nn_model *model, uint64_t seed,
+                            size_t leaf)
+{
+    struct nn_model *copy = malloc(sizeof *copy);
+    float *whole = nn_floats(model->whole->parameters);
+    float *constants = nn_floats(nn_model_constants(model));
+    int err = NN_ENOMEM;
+
+    if (copy != NULL && whole != NULL && constants != NULL) {
+        nn_model_init(model->whole, seed, whole);
+        nn_model_split(model, whole, NULL, constants);
+        for (size_t i = 0; i < model->weighted_classes; i++)
+            constants[model->frozen + i] = 0.3f * (float)(1 + i % 5);
+        *copy = *model;
+        copy->constants = constants;
+        err = print_leaf(prints, copy, seed, leaf);
+    }
+    nn_floats_free(constants);
+    nn_floats_free(whole);
+    free(copy);
+    return err;
+}
+
 /* The layers of release 0.2.0, with each of its losses. */
 static int print_layers(struct prints *prints)
 {
@@ -208,7 +236,7 @@ int fingerprint_compute(const struct probes *probes, const struct nn_model *mode
     if (err == 0)
         err = print_layers(&prints);
     if (err == 0)
-        err = print_leaf(&prints, model, seed, leaf);
+        err = (model->whole ? print_tuned_leaf : print_leaf)(&prints, model, seed, leaf);
     if (err == 0)
         err = hash_probes(&prints, probes, &model->graph);
     if (err == 0)

@@ -241,9 +241,10 @@ void nn_model_init(const struct nn_model *model, uint64_t seed, float *weights)
         const struct node *node = &model->graph.nodes[i];
 
         if (node->layer.kind == NN_DENSE || node->layer.kind == NN_CONV) {
-            init_product(model, i, &stream, weights);
+            if (!node->frozen)
+                init_product(model, i, &stream, weights);
             stream.tensor++;
-        } else if (node_has_weight(node)) {
+        } else if (node_is_trained(node)) {
             init_norm(node, weights);
         }
     }

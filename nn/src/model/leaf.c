@@ -176,7 +176,7 @@ static struct op_pass pass_of(const struct nn_scratch *scratch, const float *wei
         .tail = step->tail,
         .count = batch->count,
         .batch = batch,
-        .weights = weights,
+        .weights = step->node->frozen ? scratch->model->constants : weights,
         .x = {output_of(scratch, batch, step->input[0]), output_of(scratch, batch, step->input[1])},
         .y = scratch->arena + scratch->layout.y[idx],
         .keep = scratch->arena + scratch->layout.keep[idx],
@@ -188,10 +188,12 @@ static struct op_pass pass_of(const struct nn_scratch *scratch, const float *wei
 static const float *forward_step(struct nn_scratch *scratch, const float *weights,
                                  const struct nn_batch *batch, uint32_t idx, bool training)
 {
+    const struct plan_step *step = &scratch->model->plan.steps[idx];
     struct op_pass pass = pass_of(scratch, weights, batch, idx);
 
-    pass.training = training;
-    scratch->model->plan.steps[idx].op->forward(&pass);
+    /* A frozen step that the backward pass does not reach need not keep anything for it. */
+    pass.training = training && (step->trains || !step->node->frozen);
+    step->op->forward(&pass);
     return pass.y;
 }
 
@@ -202,6 +204,7 @@ static const float *forward(struct nn_scratch *scratch, const float *weights,
     const float *y = NULL;
 
     assert(batch->count >= 1);
+    assert(scratch->model->whole == NULL || scratch->model->constants != NULL);
     assert(batch->count <= scratch->samples_max);
     for (uint32_t i = 0; i < scratch->model->plan.count; i++)
         y = forward_step(scratch, weights, batch, i, training);
@@ -232,6 +235,14 @@ static const float *forward_slices(struct nn_scratch *scratch, const float *weig
     return slices->outputs;
 }
 
+/* Targets are classes only if they are one yes or no. */
+static const float *class_weights(const struct nn_model *model, const struct nn_batch *batch)
+{
+    const bool has_classes = batch->targets == NULL || model->weighted_classes > model->outputs;
+
+    return model->weighted_classes > 0 && has_classes ? model->constants + model->frozen : NULL;
+}
+
 /* Forward, and the loss with its gradient by the last output.  NN_EINVAL: the batch lacks what the
  * loss compares with, or the model an output for a label. */
 static int forward_to_loss(struct nn_scratch *scratch, const float *weights,
@@ -251,6 +262,7 @@ static int forward_to_loss(struct nn_scratch *scratch, const float *weights,
                          : forward(scratch, weights, batch, training),
         .labels = batch->labels,
         .targets = batch->targets,
+        .class_weights = class_weights(model, batch),
         .count = batch->count,
         .classes = model->outputs,
         .delta = sliced ? scratch->slices.delta
@@ -388,12 +400,6 @@ int nn_forward(struct nn_scratch *scratch, const float *weights, const struct nn
     return 0;
 }
 
-static struct places places_from(struct places at, size_t first)
-{
-    return (struct places){at.weight - first, at.bias - first, at.mean - first,
-                           at.variance - first};
-}
-
 /* A factored layer postpones dx, so that its gradient can be read sooner. */
 static bool pack_step(struct nn_scratch *scratch, uint32_t idx)
 {
@@ -402,7 +408,7 @@ static bool pack_step(struct nn_scratch *scratch, uint32_t idx)
     struct node node = *pass.node, norm;
     const size_t first = node.at.weight;
 
-    if (!node_has_weight(&node))
+    if (!node_is_trained(&node))
         return backward_step(scratch, pass, NULL, idx);
     const struct packed_tensor *to = packed_weight(progress->packed, &node);
 

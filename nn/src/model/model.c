@@ -114,12 +114,18 @@ int model_build(struct nn_model **out, const struct nn_description *description,
     }
     model->inputs = shape_size(model->graph.input);
     model->outputs = shape_size(model->graph.nodes[model->graph.count - 1].out);
-    plan_steps(&model->plan, &model->graph, !description->unfused);
+    model->unfused = description->unfused;
+    plan_steps(&model->plan, &model->graph, !model->unfused);
     *out = model;
     return 0;
 out:
     nn_model_free(model);
     return err;
+}
+
+uint32_t model_layer_of(const struct nn_model *model, uint32_t tensor)
+{
+    return (uint32_t)strtoul(model->tensors[tensor].name, NULL, 10);
 }
 
 void nn_model_free(struct nn_model *model)
@@ -128,6 +134,7 @@ void nn_model_free(struct nn_model *model)
         return;
     for (uint32_t i = 0; model->aliases && i < model->tensor_count; i++)
         free(model->aliases[i]);
+    nn_model_free(model->whole);
     free(model->aliases);
     free(model->tensors);
     free(model);
@@ -178,7 +185,7 @@ double nn_model_flops(const struct nn_model *model)
         const struct plan_step *step = &model->plan.steps[s];
 
         /* Output and weight gradient; the gradient of the input only where someone needs it. */
-        flops += (step->needs_dx[0] ? 3.0 : 2.0) * node_flops(step->node);
+        flops += (1.0 + !step->node->frozen + step->needs_dx[0]) * node_flops(step->node);
     }
     return flops;
 }
@@ -221,10 +228,11 @@ struct nn_cost nn_model_cost(const struct nn_model *model, size_t samples, bool 
      * It reads them again where the gradient of the input is needed. */
     for (uint32_t s = 0; s < plan.count; s++) {
         const struct plan_step *step = &plan.steps[s];
-        const size_t weights = nn_model_layer(model, step->node->idx).parameters;
+        const size_t weights =
+            nn_model_layer(model->whole ? model->whole : model, step->node->idx).parameters;
 
         traffic.forward += weights;
-        traffic.backward += step->needs_dx[0] ? 2 * weights : weights;
+        traffic.backward += (step->node->frozen ? 0 : weights) + (step->needs_dx[0] ? weights : 0);
     }
     return (struct nn_cost){.arena_bytes = layout.floats * sizeof(float),
                             .forward_bytes = traffic.forward * sizeof(float),

@@ -16,10 +16,19 @@ struct nn_model {
     uint32_t tensor_count;
     /* For each tensor: "fc1.weight" if its layer has a name that is not shared, else NULL. */
     char **aliases;
+    bool unfused;
+
+    /* Of a tuned model (nn/tuning.h); else all 0. */
+    struct nn_model *whole;          /* owned */
+    size_t frozen, weighted_classes; /* floats of the constants, in this order */
+    const float *constants;          /* borrowed */
 };
 
 /* nn_model_build with inputs that may be resolved already. */
 int model_build(struct nn_model **out, const struct nn_description *description,
                 const struct wiring *wiring, struct nn_error *error);
+
+/* The place in the list of the layer that has this tensor. */
+uint32_t model_layer_of(const struct nn_model *model, uint32_t tensor);
 
 #endif

@@ -17,7 +17,7 @@ static const struct node *factored_node(const struct nn_model *model,
     for (uint32_t i = 0; i < model->graph.count; i++) {
         const struct node *node = &model->graph.nodes[i];
 
-        if (node->layer.kind == NN_DENSE && node->at.weight == tensor->offset)
+        if (node->layer.kind == NN_DENSE && !node->frozen && node->at.weight == tensor->offset)
             return samples < tensor->count / dense_factors_size(node, 1) ? node : NULL;
     }
     return NULL;
@@ -76,7 +76,7 @@ const struct packed_tensor *packed_weight(const struct nn_packed *packed, const 
 {
     uint32_t idx = 0;
 
-    assert(node_has_weight(node));
+    assert(node_is_trained(node));
     while (packed->model->tensors[idx].offset != node->at.weight)
         idx++;
     return &packed->tensors[idx];

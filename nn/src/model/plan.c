@@ -23,7 +23,7 @@ static const struct op *const ops[NN_KINDS] = {
     [NN_SILU] = &op_curved,           [NN_SOFTMAX] = &op_softmax,
     [NN_DROPOUT] = &op_dropout,       [NN_BATCH_NORM] = &op_batch_norm,
     [NN_LAYER_NORM] = &op_layer_norm, [NN_ADD] = &op_add,
-    [NN_CONCAT] = &op_concat,
+    [NN_CONCAT] = &op_concat,         [NN_NORMALIZE] = &op_normalize,
 };
 
 /* ---------- steps ---------- */
@@ -81,7 +81,8 @@ static int32_t step_of(const struct plan *plan, int32_t node)
 }
 
 /* The place in the tail for a layer that reads the step's output; NULL if there is none.  A norm or
- * an add must be adjacent in the list, so that parameters and gradients keep their order. */
+ * an add must be adjacent in the list, so that parameters and gradients keep their order.  A step
+ * reads its weights from one vector, so it is frozen as a whole or not at all. */
 static const struct node **slot_for(struct plan_step *step, const struct node *next, bool adjacent)
 {
     struct tail *tail = &step->tail;
@@ -91,7 +92,8 @@ static const struct node **slot_for(struct plan_step *step, const struct node *n
         return tail->add == NULL ? &tail->activation : &tail->add_activation;
     if (is_conv && is_plain_pool(next))
         return &tail->pool;
-    if (adjacent && is_conv && next->layer.kind == NN_BATCH_NORM && tail->activation == NULL)
+    if (adjacent && is_conv && next->layer.kind == NN_BATCH_NORM && tail->activation == NULL &&
+        next->frozen == step->node->frozen)
         return &tail->norm;
     return adjacent && next->layer.kind == NN_ADD && has_batch_norm(step) ? &tail->add : NULL;
 }
@@ -144,7 +146,7 @@ static void find_gradients(struct plan *plan, bool fused)
     for (uint32_t s = 0; s < plan->count; s++) {
         struct plan_step *step = &plan->steps[s];
 
-        trains[s] = node_has_weight(step->node);
+        trains[s] = node_is_trained(step->node);
         for (int k = 0; k < 2; k++) {
             step->needs_dx[k] = step->input[k] >= 0 && trains[step->input[k]];
             trains[s] |= step->needs_dx[k];
@@ -344,7 +346,7 @@ static void lay_out(struct layout *out, const struct plan *plan, size_t samples,
         const size_t scratch = op->scratch ? op->scratch(step->node, &step->tail, samples) : 0;
 
         want(&items, &out->y[s], s, read_until(plan, s, training), floats);
-        want(&items, &out->keep[s], s, training ? back : s, keep);
+        want(&items, &out->keep[s], s, training && step->trains ? back : s, keep);
         want(&items, &out->forward[s], s, s, scratch);
         if (!training || !step->trains)
             continue;

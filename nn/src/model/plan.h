@@ -16,7 +16,7 @@ struct plan_step {
     struct tail tail;
     struct nn_shape out;
     int32_t input[2]; /* steps; NODE_SAMPLE, NODE_NONE */
-    bool trains;      /* it or something before it has weights */
+    bool trains;      /* it or something before it has trained weights */
     bool needs_dx[2]; /* something before that input has */
     bool adds_dx[2];  /* a later step has written that gradient already */
     bool fuses_sum;   /* the op itself adds to the gradient by input 0 */

@@ -7,6 +7,8 @@
 #include "../graph/blocks.h"
 #include "model.h"
 
+#include <float.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,13 +19,13 @@ enum { KEY_MAX = 64, PLACE_MAX = 32, VALUE_MAX = 48, LIST_MAX = 256 };
 
 /* What stands behind the name of a layer: {"conv": 6}, {"max_pool": 2}, {"dropout": 0.5}, {"add":
  * "a"}; a factor alone may be left out. */
-enum argument { ARG_NONE, ARG_UNITS, ARG_WINDOW, ARG_SHARE, ARG_LAYER, ARG_FACTOR };
+enum argument { ARG_NONE, ARG_UNITS, ARG_WINDOW, ARG_SHARE, ARG_LAYER, ARG_FACTOR, ARG_MOMENTS };
 
 static const enum argument arguments[NN_KINDS] = {
     [NN_DENSE] = ARG_UNITS,     [NN_CONV] = ARG_UNITS,        [NN_MAX_POOL] = ARG_WINDOW,
     [NN_AVG_POOL] = ARG_WINDOW, [NN_LEAKY_RELU] = ARG_FACTOR, [NN_SIGMOID] = ARG_FACTOR,
     [NN_TANH] = ARG_FACTOR,     [NN_DROPOUT] = ARG_SHARE,     [NN_ADD] = ARG_LAYER,
-    [NN_CONCAT] = ARG_LAYER,
+    [NN_CONCAT] = ARG_LAYER,    [NN_NORMALIZE] = ARG_MOMENTS,
 };
 
 static const char *const loss_names[NN_LOSSES] = {
@@ -151,6 +153,36 @@ static int parse_count(const struct place *place, const char *key, const json_t 
     return 0;
 }
 
+static bool parse_channels(const json_t *list, size_t count, float out[NN_NORMALIZED_MAX])
+{
+    if (count < 1 || count > NN_NORMALIZED_MAX || json_array_size(list) != count)
+        return false;
+    for (size_t c = 0; c < count; c++) {
+        const json_t *value = json_array_get(list, c);
+
+        if (!json_is_number(value) || fabs(json_number_value(value)) > (double)FLT_MAX)
+            return false;
+        out[c] = (float)json_number_value(value);
+    }
+    return true;
+}
+
+static int parse_moments(const struct place *place, const json_t *value, struct nn_layer *layer)
+{
+    const json_t *mean = json_object_get(value, "mean");
+    const size_t count = json_array_size(mean);
+
+    if (json_object_size(value) != 2 || !parse_channels(mean, count, layer->mean) ||
+        !parse_channels(json_object_get(value, "deviation"), count, layer->deviation)) {
+        return refuse(place, "normalize",
+                      "{\"mean\": [...], \"deviation\": [...]}, with a number for each of 1 to 4 "
+                      "channels",
+                      value);
+    }
+    layer->units = (uint32_t)count;
+    return 0;
+}
+
 /* What stands behind the layer's own name. */
 static int parse_argument(const struct place *place, const json_t *value, struct nn_layer *layer)
 {
@@ -175,6 +207,8 @@ static int parse_argument(const struct place *place, const json_t *value, struct
                       layer->kind == NN_LEAKY_RELU ? "a number above 0 (use relu for 0), or true"
                                                    : "a number above 0, or true",
                       value);
+    case ARG_MOMENTS:
+        return parse_moments(place, value, layer);
     case ARG_NONE:
         break;
     }
@@ -402,7 +436,7 @@ int nn_model_open(struct nn_model **out, const char *json, size_t len, struct nn
     if (err == 0)
         err = parse_input(root, &input, error);
     if (err == 0 && (json_array_size(list) < 1 || json_array_size(list) > GRAPH_NODES_MAX))
-        err = refuse(&(struct place){.error = error}, "layers", "a list of 1 to 256 layers", list);
+        err = refuse(&(struct place){.error = error}, "layers", "a list of 1 to 1024 layers", list);
     if (err == 0)
         err = blocks_expand(&expansion, root, error);
     if (err == 0)

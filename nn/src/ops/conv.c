@@ -153,8 +153,10 @@ static bool backward(const struct op_pass *pass)
         split(pass, node->layer.units, shape_size(node->out) * pass->count * COST_OF_VALUE,
               undo_tail, &conv);
     conv.scratch += unpooled_floats(node, &pass->tail, pass->count);
-    conv_weight_gradient(&conv, dy);
-    finite &= op_gradient_is_finite(&conv);
+    if (!node->frozen) {
+        conv_weight_gradient(&conv, dy);
+        finite &= op_gradient_is_finite(&conv);
+    }
     if (pass->dx[0] != NULL)
         conv_input_gradient(&conv, dy);
     return finite;

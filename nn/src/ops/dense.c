@@ -136,6 +136,10 @@ static bool backward(const struct op_pass *pass)
     const size_t units = node->layer.units, count = pass->count, inputs = shape_size(node->in);
 
     tail_backward(&pass->tail, pass->y, pass->dy, units * count);
+    if (node->frozen) {
+        dense_input_gradient(pass);
+        return true;
+    }
     if (count > 1)
         tiles_best()->transpose(
             &(struct copy){pass->scratch, inputs, pass->x[0], count, inputs, count});

@@ -21,6 +21,7 @@ struct group {
     float *delta;
     const uint32_t *labels;
     const float *targets; /* as output; NULL: labels */
+    const float *class_weights;
     size_t stride, count, classes;
 };
 
@@ -72,36 +73,51 @@ static float target(const struct group *g, size_t class, size_t i)
     return class == g->labels[i] ? 1.0f : 0.0f;
 }
 
-/* log sum exp(z) - sum t z with the largest taken out, so that nothing overflows; the targets t are
- * those of the label, a part `value` of them spread over all classes. */
+static float class_weight(const struct group *g, size_t class)
+{
+    return g->class_weights != NULL ? g->class_weights[class] : 1.0f;
+}
+
+/* (sum t) log sum exp(z) - sum t z with the largest taken out, so that nothing overflows; the
+ * targets t are those of the label, a part `value` of them spread over all classes, each times its
+ * class's weight. */
 static double cross_entropy(const struct group *g, const float largest[LANES])
 {
     const struct kernels *kernels = kernels_best();
     const float spread = (float)(g->value / (double)g->classes), rest = (float)(1.0 - g->value);
-    double sums[LANES] = {0.0}, outputs[LANES] = {0.0};
+    double sums[LANES] = {0.0}, outputs[LANES] = {0.0}, totals[LANES] = {0.0};
     double loss = 0.0;
 
     assert(g->labels != NULL);
     for (size_t j = 0; j < g->classes; j++) {
+        const float weight = class_weight(g, j);
         float *out = g->delta + j * g->stride;
 
         for (size_t i = 0; i < g->count; i++) {
+            const float wanted = weight * (rest * target(g, j, i) + spread);
+
             out[i] = g->output[j * g->stride + i] - largest[i];
-            outputs[i] += (double)((rest * target(g, j, i) + spread) * out[i]);
+            outputs[i] += (double)(wanted * out[i]);
+            totals[i] += (double)wanted;
         }
         kernels->exponential(out, g->count);
         for (size_t i = 0; i < g->count; i++)
             sums[i] += (double)out[i];
     }
+    for (size_t i = 0; g->class_weights == NULL && i < g->count; i++)
+        totals[i] = 1.0; /* without the rounding of the smoothed targets */
     for (size_t j = 0; j < g->classes; j++) {
+        const float weight = class_weight(g, j);
+
         for (size_t i = 0; i < g->count; i++) {
             float *delta = &g->delta[j * g->stride + i];
 
-            *delta = *delta * (float)(1.0 / sums[i]) - (rest * target(g, j, i) + spread);
+            *delta =
+                *delta * (float)(totals[i] / sums[i]) - weight * (rest * target(g, j, i) + spread);
         }
     }
     for (size_t i = 0; i < g->count; i++)
-        loss += elementary_log(sums[i]) - outputs[i];
+        loss += totals[i] * elementary_log(sums[i]) - outputs[i];
     return loss;
 }
 
@@ -137,12 +153,19 @@ static double binary(double z, double t, double value, double *slope)
     return (z < 0.0 ? 0.0 : z) - t * z + elementary_log(1.0 + small);
 }
 
+static double sample_weight(const struct group *g, size_t i)
+{
+    if (g->class_weights == NULL)
+        return 1.0;
+    return (double)g->class_weights[g->targets != NULL ? g->targets[i] > 0.5f : g->labels[i]];
+}
+
 static double mean(const struct group *g, one_fn *one)
 {
-    const double share = 1.0 / (double)g->classes;
     double loss = 0.0;
 
     for (size_t i = 0; i < g->count; i++) {
+        const double share = sample_weight(g, i) / (double)g->classes;
         double sum = 0.0;
 
         for (size_t j = 0; j < g->classes; j++) {
@@ -186,6 +209,7 @@ void loss_gradient(const struct nn_loss *loss, const struct loss_input *input,
                                 .delta = input->delta + first,
                                 .labels = input->targets ? NULL : input->labels + first,
                                 .targets = input->targets ? input->targets + first : NULL,
+                                .class_weights = input->class_weights,
                                 .stride = input->count,
                                 .count = left < LANES ? left : LANES,
                                 .classes = input->classes};

@@ -9,9 +9,10 @@
 #include "nn/nn.h"
 
 struct loss_input {
-    const float *output;    /* (classes, count) */
-    const uint32_t *labels; /* each below classes */
-    const float *targets;   /* (classes, count), instead of labels; or NULL */
+    const float *output;        /* (classes, count) */
+    const uint32_t *labels;     /* each below classes */
+    const float *targets;       /* (classes, count), instead of labels; or NULL */
+    const float *class_weights; /* (classes), with targets those of no and yes; or NULL */
     size_t count, classes;
     float
         *delta; /* (classes, count): the gradient by the output, of the sum; does not overlap it */

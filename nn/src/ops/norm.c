@@ -2,6 +2,7 @@
 /*
  * Values brought to mean 0 and variance 1, then scaled and shifted by what is learned: over the
  * leaf for each channel (Ioffe and Szegedy 2015), or over each sample (Ba, Kiros, Hinton 2016).
+ * `normalize` learns nothing: its means and deviations are given.
  */
 #include "../kernels/kernels.h"
 #include "../kernels/tiles.h"
@@ -72,7 +73,7 @@ static void forward_channels(const void *arg, struct part part)
 
         *mean = pass->weights[pass->node->at.mean + c];
         *variance = pass->weights[pass->node->at.variance + c];
-        if (pass->training) {
+        if (pass->training && !pass->node->frozen) {
             sum_rows(mean, pass->x[0] + c * n, 1, n);
             *mean /= (float)n;
             *variance = tiles_best()->centered_dot(pass->x[0] + c * n, *mean, NULL, n) / (float)n;
@@ -157,10 +158,31 @@ static void backward_channels(const void *arg, struct part part)
     }
 }
 
+/* The running statistics do not depend on the leaf, so the norm only scales dy. */
+static void backward_frozen_channels(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+    const size_t n = channel_floats(pass);
+
+    for (size_t c = part.first; c < part.end; c++) {
+        const struct affine map = map_of(pass, c);
+
+        undo_tail(pass, c, map);
+        if (pass->dx[0] != NULL) {
+            kernels_best()->normalize(pass->dx[0] + c * n, pass->dy + c * n,
+                                      (struct affine){.scale = map.scale}, n);
+        }
+    }
+}
+
 static bool batch_backward(const struct op_pass *pass)
 {
     const struct places *at = &pass->node->at;
 
+    if (pass->node->frozen) {
+        split_channels(pass, backward_frozen_channels);
+        return true;
+    }
     split_channels(pass, backward_channels);
     return nn_all_finite(pass->grad + at->weight,
                          at->variance + pass->node->in.channels - at->weight);
@@ -168,6 +190,35 @@ static bool batch_backward(const struct op_pass *pass)
 
 const struct op op_batch_norm = {
     .reads = OP_READS_X, .keep = batch_keep, .forward = batch_forward, .backward = batch_backward};
+
+/* ---------- by constants ---------- */
+
+static void scale_channels(const struct op_pass *pass, float *to, const float *from, bool centers)
+{
+    const struct nn_layer *layer = &pass->node->layer;
+    const size_t n = channel_floats(pass);
+
+    for (size_t c = 0; c < layer->units; c++) {
+        const struct affine map = {centers ? layer->mean[c] : 0.0f, 1.0f / layer->deviation[c],
+                                   0.0f};
+
+        kernels_best()->normalize(to + c * n, from + c * n, map, n);
+    }
+}
+
+static void constant_forward(const struct op_pass *pass)
+{
+    scale_channels(pass, pass->y, pass->x[0], true);
+}
+
+static bool constant_backward(const struct op_pass *pass)
+{
+    if (pass->dx[0] != NULL)
+        scale_channels(pass, pass->dx[0], pass->dy, false);
+    return true;
+}
+
+const struct op op_normalize = {.forward = constant_forward, .backward = constant_backward};
 
 /* ---------- over a sample ---------- */
 
@@ -250,12 +301,14 @@ static bool layer_backward(const struct op_pass *pass)
     const size_t trained = pass->node->layer.no_bias ? values : 2 * values;
 
     tail_backward(&pass->tail, pass->y, pass->dy, values * count);
+    if (pass->dx[0] != NULL)
+        layer_dx(pass);
+    if (pass->node->frozen)
+        return true;
     for (size_t j = 0; j < values; j++)
         pass->grad[at->weight + j] = dot(pass->dy + j * count, pass->keep + j * count, count);
     if (trained > values)
         sum_rows(pass->grad + at->bias, pass->dy, values, count);
-    if (pass->dx[0] != NULL)
-        layer_dx(pass);
     return kernels_best()->magnitude(pass->grad + at->weight, trained) < INFINITY_BITS;
 }
 

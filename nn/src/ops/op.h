@@ -29,7 +29,7 @@ struct op_pass {
     size_t count; /* samples */
     const struct nn_batch *batch;
     bool training;
-    const float *weights;          /* the model's whole vector */
+    const float *weights;          /* the model's whole vector; of a frozen node, its constants */
     const float *x[2];             /* (in, count) of each input */
     float *y;                      /* (out of the tail, count) */
     float *keep;                   /* from forward to backward, op.keep floats */
@@ -38,7 +38,7 @@ struct op_pass {
     const struct nn_pool *threads; /* or NULL */
 
     /* Backward. */
-    float *grad;     /* the whole gradient vector; the op writes the sums for its own tensors */
+    float *grad;     /* the whole gradient vector; the op writes the sums for its trained tensors */
     float *dy;       /* gradient by y; may be destroyed */
     float *dx[2];    /* written whole; NULL: nobody needs it */
     float *dx_total; /* not NULL: a convolution without stride adds dx[0] here, and clobbers that */
@@ -70,7 +70,7 @@ struct op {
 
 /* By enum nn_kind; NN_FLATTEN has none: the plan leaves it out. */
 extern const struct op op_dense, op_conv, op_max_pool, op_avg_pool, op_pointwise, op_curved,
-    op_softmax, op_dropout, op_batch_norm, op_layer_norm, op_add, op_concat;
+    op_softmax, op_dropout, op_batch_norm, op_layer_norm, op_normalize, op_add, op_concat;
 
 /* y = activation(y), dy = dy activation'(y): for an op's own output, tile by tile if it likes. */
 void tail_forward(const struct tail *tail, float *y, size_t count);

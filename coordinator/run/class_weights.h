@@ -1,0 +1,11 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_RUN_CLASS_WEIGHTS_H
+#define COORDINATOR_RUN_CLASS_WEIGHTS_H
+
+#include <coordinator/run/setup.h>
+
+/* Turns train.class_weights into a weight for each of the model's classes.  Needs the schema and,
+ * for "balanced", the training samples.  Negative: error->text says what does not fit. */
+int class_weights_resolve(const struct setup *setup, float *out, struct nn_error *error);
+
+#endif

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: MIT */
+#include <node/train/constants.h>
+
+#include <cluster/proto/body.h>
+#include <nn/tuning.h>
+
+#include <assert.h>
+
+static enum pieces_status on_welcome(struct constants *constants, struct uplink *uplink,
+                                     const struct input *input)
+{
+    struct body_welcome welcome = {0};
+
+    /* Preparing reports a malformed one. */
+    body_welcome_decode(&welcome, input->body, input->body_len);
+    if (!constants_are_complete(constants) || constants->len != welcome.tuning.constants_len ||
+        constants->hash != welcome.tuning.constants_hash)
+        pieces_close(&constants->pieces);
+    constants->len = welcome.tuning.constants_len;
+    constants->hash = welcome.tuning.constants_hash;
+    if (constants_are_complete(constants))
+        return PIECES_COMPLETE;
+    uplink_send(uplink, (struct message){.kind = MSG_WANT_CONSTANTS});
+    return PIECES_PARTIAL;
+}
+
+enum pieces_status constants_on_message(struct constants *constants, struct uplink *uplink,
+                                        const struct input *input)
+{
+    struct pieces *pieces = &constants->pieces;
+
+    if (input->head.kind == MSG_WELCOME)
+        return on_welcome(constants, uplink, input);
+    if (input->head.kind != MSG_CONSTANTS)
+        return PIECES_PARTIAL;
+    const enum pieces_status status = pieces_add(pieces, input, constants->len);
+
+    if (status != PIECES_COMPLETE ||
+        (pieces->len == constants->len && nn_hash64(pieces->bytes, pieces->len) == constants->hash))
+        return status;
+    pieces_close(pieces);
+    return PIECES_MALFORMED;
+}
+
+bool constants_are_complete(const struct constants *constants)
+{
+    return constants->len == 0 || pieces_are_complete(&constants->pieces);
+}
+
+void constants_lend(const struct constants *constants, struct nn_model *model)
+{
+    /* Inside the coordinator's process, the model has the coordinator's. */
+    if (constants->len == 0)
+        return;
+    assert(constants->pieces.received == nn_model_constants(model) * sizeof(float));
+    nn_model_use_constants(model, constants->pieces.bytes);
+}
+
+void constants_close(struct constants *constants)
+{
+    pieces_close(&constants->pieces);
+}
