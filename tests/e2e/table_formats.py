@@ -40,7 +40,7 @@ def sheet_xml(rows, strings, writer, top, left):
             head, tail = (escape(part).replace("_x", "_x005F_x").replace("\n", "_x000A_")
                           for part in (value[:1], value[1:]))
             if writer == "inline":
-                return f' t="inlineStr"><is><t>{head}{tail}</t></is>'
+                return f' t="inlineStr"><v>0</v><is><t>{head}{tail}</t></is>'
             if writer == "formulas":
                 return f' t="str"><f>A1&amp;""</f><v>{head}{tail}</v>'
             strings.append(f'<si><r><rPr><b/></rPr><t>{head}</t></r><r><t>{tail}</t></r><rPh><t>x</t></rPh></si>'
@@ -247,6 +247,7 @@ def other_formats():
             (b"PAR1\x15\x04\0", "pandas.read_parquet"), (b"ARROW1\0\0", "read_feather"), (arff, "loadarff"),
             (dense, "load_svmlight_file"), ("# a\n+1 qid:1 3:1e-3 7:2 # b\n-1\n-1 2:1\n", "load_svmlight_file"),
             (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", ".xls"), (archive_of("t.csv"), "unpack it"),
+            ('[[1, "a"], [2, "b"]]', "one object per row"),
             (archive_of("mimetype", "application/vnd.oasis.opendocument.spreadsheet"), ".ods"),
             *((content, "safetensors.torch.save_file") for content in torch)):
         assert message in run("init", put("data", content), "-o", "new.json", code=2).stderr, content

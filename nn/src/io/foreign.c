@@ -130,6 +130,10 @@ const char *nn_foreign_text(const char *text, size_t len)
 {
     const struct cell all = {.at = text, .len = len};
 
+    if (has_at(text, len, 0, "[[")) {
+        return "looks like JSON lists without column names; expected one object per row, as from "
+               "pandas' to_json(orient='records', lines=True)";
+    }
     if (is_arff(all)) {
         return "looks like an ARFF file" PYTHON "pandas.DataFrame(scipy.io.arff.loadarff(FILE)[0])"
                ".apply(lambda c: c.str.decode('utf-8') if c.dtype == object else c)" TO_CSV;

@@ -15,7 +15,7 @@ bool nn_foreign_is_zip(const void *bytes, size_t len);
 /* Parquet, Feather, PyTorch, pickle, HDF5, .xls and .ods. */
 const char *nn_foreign_binary(const void *bytes, size_t len, const char *path);
 
-/* ARFF and libsvm.  A table can look like them, so this is only a guess. */
+/* ARFF, libsvm and JSON lists of lists.  A table can look like them, so this is only a guess. */
 const char *nn_foreign_text(const char *text, size_t len);
 
 #endif

@@ -126,6 +126,8 @@ static int on_tag(void *context, const struct xml_tag *tag)
         return end_cell(sheet);
     if (nn_xml_starts(tag, "sheetData", "row"))
         return start_row(sheet, tag);
+    if (nn_xml_starts(tag, "c", "is")) /* some writers also give the text as a value */
+        sheet->value.len = 0;
     if (nn_xml_ends(tag, "c", "v") || nn_workbook_ends_text(tag))
         nn_workbook_add_text(&sheet->value, tag->text);
     sheet->has_formula |= nn_xml_starts(tag, "c", "f");
