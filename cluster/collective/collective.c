@@ -184,12 +184,15 @@ static void send_encoded(struct collective *c, const struct operation *op,
 static void deliver_encoded(struct collective *c, struct operation *op, struct chunk *chunk,
                             const uint8_t *bytes, size_t len)
 {
+    const struct collective_weighting *weighting = &op->call.weighting;
     struct route route;
 
     if (!encoding_read(&op->totals, chunk->range, bytes, len, chunk->out)) {
         c->err = COLLECTIVE_EPROTOCOL;
         return;
     }
+    if (weighting->encoded_total)
+        memcpy(weighting->encoded_total + weighting->encoded_starts[chunk->idx], bytes, len);
     route_find(&op->group, chunk->owner, &route);
     send_encoded(c, op, chunk, &route.down, (struct partial){.values = bytes}, len);
     finish(op, chunk);

@@ -69,6 +69,8 @@ struct collective_weighting {
     const struct vector_range *exact; /* as in struct encoding */
     size_t exact_count;
     double *spread; /* gains the terms' mean sampled squares, less the total's, over own slices */
+    uint8_t *encoded_total;       /* receives the total as it travels; may be NULL */
+    const size_t *encoded_starts; /* (chunks): the offset of each in that */
 };
 
 /* All ranks must agree on everything but the buffers.  Pointers are borrowed while the operation is

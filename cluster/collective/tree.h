@@ -55,4 +55,10 @@ double tree_sum_loss(uint32_t leaves, const struct partial *partials, size_t par
 /* Do the sorted partials cover the tree over `leaves` exactly, without overlap? */
 bool tree_covered(uint32_t leaves, const struct partial *partials, size_t partials_count);
 
+static inline bool span_contains(struct span outer, struct span inner)
+{
+    return inner.first >= outer.first &&
+           (uint64_t)inner.first + inner.count <= (uint64_t)outer.first + outer.count;
+}
+
 #endif

@@ -55,9 +55,9 @@ enum message_kind {
     MSG_PEER_PROBE = 35,  /* node to node: padding, to measure the path */
     MSG_PEER_PROBED = 36, /* node to node: the answer */
     MSG_PEER_RETIRE = 37, /* node to node: nothing more follows on this connection */
-    MSG_FEED = 38,        /* coordinator: send the state and later totals, up to `aux` pieces */
-    MSG_PIECE = 39,       /* either: floats from `aux` on of that state, or of a step's total */
-    MSG_TAKEN = 40,       /* node: it has taken `count` more pieces, or has reached `step` */
+    MSG_FEED = 38,        /* coordinator: send records for newcomers, up to `aux` pieces */
+    MSG_PIECE = 39,       /* either: part of such a record (first: enum piece_kind) */
+    MSG_TAKEN = 40,       /* node: it has taken `count` more pieces, and has reached `step` */
 
     MSG_WANT_CONSTANTS = 45, /* node, before READY: it lacks those that WELCOME names */
     MSG_CONSTANTS = 46,      /* coordinator: frozen tensors and class weights, in pieces */

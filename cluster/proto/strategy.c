@@ -156,6 +156,27 @@ bool mode_leaves_optimizer(const struct mode *mode)
     return !exchange_traits(mode->exchange)->has_rounds || mode->workers == 1;
 }
 
+bool mode_can_be_followed(const struct mode *mode, const struct strategy_settings *settings)
+{
+    const struct exchange_traits *exchange = exchange_traits(mode->exchange);
+    const bool hands_over =
+        strategy_traits(settings->kind)->tunes_rounds && exchange->has_rounds && mode->workers == 1;
+
+    return !exchange->has_servers && !hands_over;
+}
+
+/* A total combines the choices of several workers, so a sparse codec keeps more of it. */
+struct codec mode_codec(const struct mode *mode, const struct strategy_settings *settings,
+                        bool of_totals)
+{
+    const double factor = of_totals ? fmin(mode->workers, 3) : 1;
+    struct codec codec = {.kind = (enum codec_kind)mode->codec};
+
+    if (codec_is_sparse(codec.kind))
+        codec.keep_ppm = (uint32_t)fmax(round(fmin(factor * settings->topk, 1) * CODEC_PPM), 1);
+    return codec;
+}
+
 void wire_mode(struct wire_cursor *c, struct mode *mode)
 {
     wire_u8(c, &mode->exchange);

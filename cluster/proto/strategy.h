@@ -126,6 +126,13 @@ bool mode_fits(const struct mode *mode, const struct strategy_settings *settings
 /* With `tunes_rounds`: whether the shared optimizer state is up to date after such a segment. */
 bool mode_leaves_optimizer(const struct mode *mode);
 
+/* Whether its totals alone determine the shared state, so that a newcomer can follow it. */
+bool mode_can_be_followed(const struct mode *mode, const struct strategy_settings *settings);
+
+/* The codec of the workers' updates, or of their totals. */
+struct codec mode_codec(const struct mode *mode, const struct strategy_settings *settings,
+                        bool of_totals);
+
 void wire_mode(struct wire_cursor *c, struct mode *mode);
 
 /* How a step was taken: enough to repeat it.  All zero with EXCHANGE_ALL_REDUCE. */

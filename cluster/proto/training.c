@@ -16,6 +16,17 @@ void wire_scores(struct wire_cursor *c, struct scores *scores)
     wire_check(c, scores->best.step <= scores->last.step);
 }
 
+void wire_feed_request(struct wire_cursor *c, struct feed_request *request)
+{
+    wire_u32(c, &request->piece_len);
+    wire_u32(c, &request->workers.first);
+    wire_u32(c, &request->workers.count);
+    wire_bool(c, &request->only_slices);
+    wire_narrow(c, &request->vectors, 1);
+    wire_check(c, request->piece_len > 0 &&
+                      request->piece_len <= TRAINING_STATE_FLOATS * sizeof(float));
+}
+
 void wire_view_peer(struct wire_cursor *c, struct view_peer *peer)
 {
     wire_narrow(c, &peer->rank, 2);

@@ -16,7 +16,7 @@
 
 enum {
     TRAINING_RUN_MAX = 1800,       /* steps of one RUN; a node remembers the results of this many */
-    TRAINING_STATE_FLOATS = 16320, /* of one STATE or PIECE at most */
+    TRAINING_STATE_FLOATS = 16320, /* of one STATE at most; a PIECE is no longer */
     TRAINING_PIECES_MAX = 256,     /* PIECE messages that a node has not yet taken */
     TRAINING_WANT_BYTES = 1 << 18, /* of the samples of one WANT, unless it asks for only one */
     TRAINING_EVALS_MAX = 2,        /* unanswered EVAL messages of a node */
@@ -49,8 +49,6 @@ struct scores {
     uint64_t samples; /* of the best one, if test sets vary (federated); not sent to nodes */
 };
 
-enum { SCORES_BYTES = 52 };
-
 void wire_scores(struct wire_cursor *c, struct scores *scores);
 
 /* How to reach another member. */
@@ -73,6 +71,25 @@ struct view {
 
 void wire_view(struct wire_cursor *c, struct view *view);
 bool view_decode(struct view *out, const uint8_t *body, size_t len);
+
+/* `first` of PIECE: the record that it is part of.  `aux` counts the record's bytes after it. */
+enum piece_kind {
+    PIECE_WORKER, /* the state of virtual worker `count` */
+    PIECE_VECTOR, /* vector `count` of the replicated state */
+    PIECE_RUN,    /* the body of a RUN, with its `step`, `count` and `hash` */
+    PIECE_TOTAL,  /* the next total of that RUN, in its codec */
+    PIECE_SLICE   /* the residual of the totals that worker `count` owns */
+};
+
+/* The FEED that starts a feed: what the rank copies at once. */
+struct feed_request {
+    uint32_t piece_len;
+    struct span workers;
+    bool only_slices; /* of those workers */
+    uint32_t vectors; /* not 0: it is the donor, and also passes on each later RUN and total */
+};
+
+void wire_feed_request(struct wire_cursor *c, struct feed_request *request);
 
 /* STATUS: a node has done what it was asked to do.  Times and rates are 0 where not measured. */
 struct status {

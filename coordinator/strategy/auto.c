@@ -76,7 +76,7 @@ static void choose(const struct strategy_context *context, struct decision *out)
         text_format(out->reason, sizeof out->reason, "%s", context->auto_state.reason);
         return;
     }
-    if (!is_local && !local_pays(context)) {
+    if (!is_local && context->now.newcomer_wait_ns <= 0 && !local_pays(context)) {
         explain_sync(context, out);
         return;
     }
@@ -86,7 +86,9 @@ static void choose(const struct strategy_context *context, struct decision *out)
     while (context->rate_scales && mode->batch_scale < fmin(mode->workers, BATCH_SCALE_MAX) &&
            mode->batch_scale * context->schedule.batch < WORKER_BATCH * (uint32_t)mode->workers)
         mode->batch_scale++;
-    if (!is_local)
+    if (context->now.newcomer_wait_ns > 0)
+        text_append(out->reason, sizeof out->reason, "; a node is joining");
+    else if (!is_local)
         text_append(out->reason, sizeof out->reason,
                     "; a step with all-reduce needs at least %.1f ms",
                     all_reduce_ns(context) / 1e6);
@@ -124,7 +126,8 @@ static void observe(struct strategy_context *context)
         state->is_returning = false;
         state->stay_ns = fmax(state->stay_ns - last->steps * last->step_ns, 0);
     }
-    if (last->mode.exchange == EXCHANGE_ALL_REDUCE || state->is_returning || last->nodes < 2)
+    if (last->mode.exchange == EXCHANGE_ALL_REDUCE || state->is_returning || last->nodes < 2 ||
+        context->now.newcomer_wait_ns > 0)
         return;
     if (last->mode.codec != state->codec) {
         state->codec = last->mode.codec;

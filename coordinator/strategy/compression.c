@@ -17,6 +17,7 @@ void compression_choose(const struct strategy_context *context, double compute_n
     const struct observation *last = &context->last;
     const double transfer_ns =
         last->nodes > 1 ? last->wait_ns - last->codec_ns - context->now.rtt_ns : 0;
+    const bool has_peers = context->now.nodes > 1 || context->now.newcomer_wait_ns > 0;
     struct mode *mode = &out->mode;
 
     if (context->settings.codec != STRATEGY_CODEC_AUTO) {
@@ -25,8 +26,7 @@ void compression_choose(const struct strategy_context *context, double compute_n
     }
     mode->codec = last->mode.codec;
     if (mode->codec == CODEC_F32 && context->parameters * sizeof(float) >= TRANSFER_BYTES_MIN &&
-        (transfer_ns > int8_from * compute_ns ||
-         (mode->exchange == EXCHANGE_DELTAS && context->now.nodes > 1)))
+        (transfer_ns > int8_from * compute_ns || (mode->exchange == EXCHANGE_DELTAS && has_peers)))
         mode->codec = CODEC_INT8;
     else if (mode->codec == CODEC_INT8 && context->parameters >= TRANSFER_BYTES_MIN &&
              transfer_ns > topk_from * fmax(compute_ns, context->now.rtt_ns))

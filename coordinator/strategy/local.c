@@ -35,7 +35,8 @@ static void choose_period(const struct strategy_context *context, struct decisio
     const double parameters = (double)context->parameters;
     const double rate_bps = context->now.rate_bps;
     const double int8_ns = fmax(assumed_wait_ns, rate_bps > 0 ? 1e9 / rate_bps : 0) * parameters;
-    const double wait_ns = is_measured ? last->wait_ns : context->now.rtt_ns + int8_ns;
+    const double wait_ns = fmax(is_measured ? last->wait_ns : context->now.rtt_ns + int8_ns,
+                                context->now.newcomer_wait_ns);
     const double codec_ns = is_measured ? last->codec_ns : assumed_codec_ns * parameters;
     const double round_ns = fmax(wait_ns * (context->settings.overlap ? per_hidden_wait : per_wait),
                                  codec_ns * per_codec);
@@ -67,6 +68,9 @@ static void choose(const struct strategy_context *context, struct decision *out)
         .workers = (uint16_t)(settings->workers > 0 ? settings->workers : context->now.workers),
         .batch_scale = 1,
         .period = (uint16_t)(strategy_is_adaptive(settings) ? settings->period : 1)};
+    /* A single worker's optimizer state becomes the shared one, and no total carries that. */
+    if (context->now.newcomer_wait_ns > 0 && !mode_can_be_followed(&out->mode, settings))
+        out->mode.workers = 2;
     text_format(out->reason, sizeof out->reason, "available nodes: %u", context->now.nodes);
     if (settings->period == 0)
         choose_period(context, out);

@@ -20,6 +20,8 @@ struct conditions {
     double shared_ns; /* ... and in those parts */
     double rtt_ns;
     double rate_bps; /* bytes a second of a typical node while all send; 0: unknown */
+    /* For a total to reach a node that is catching up to join local steps; 0: there is none. */
+    double newcomer_wait_ns;
 };
 
 /* The last segment. */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * DESIGN: a newcomer's link is measured and its samples are sent while the others train.  With
- * plain all-reduce, so is a state that would take longer than a step (catch_up.h).  Otherwise the
- * group pauses for that transfer, and only if the pause is short and is repaid.
+ * DESIGN: a newcomer's link is measured and its samples are sent while the others train.  So is a
+ * state that would take longer than a step (catch_up.h), except with parameter servers.  Whatever
+ * pause remains must be short and be repaid.
  */
 #include <coordinator/train/admission.h>
 
@@ -42,8 +42,13 @@ void admission_begin(struct admission *admission)
     const bool recovers =
         has_others && admission->journal->has_run && !admission->group->is_working;
 
-    for (struct roster_node *node = NULL; (node = roster_next(roster, node));)
-        node->hold = recovers && is_newcomer(admission, node) ? HOLD_RECOVERY : HOLD_NONE;
+    for (struct roster_node *node = NULL; (node = roster_next(roster, node));) {
+        /* The plan may have changed just so that it can catch up. */
+        const enum hold held = node->hold == HOLD_CATCH_UP ? HOLD_CATCH_UP : HOLD_RECOVERY;
+
+        node->hold = recovers && is_newcomer(admission, node) ? held : HOLD_NONE;
+        node->following.is_ready = false;
+    }
 }
 
 static void hold(const struct admission *admission, struct roster_node *node, enum hold why,
@@ -68,14 +73,14 @@ static void hold(const struct admission *admission, struct roster_node *node, en
                     seconds);
     } else if (why == HOLD_CATCH_UP) {
         text_format(text, sizeof text, "it first catches up with the others in the background");
-    } else if (why == HOLD_BEHIND && cost_ns < admission->group->step_ns) {
+    } else if (why == HOLD_RETRY) {
         text_format(text, sizeof text,
                     "it did not keep up with the others' steps, and tries again later");
     } else if (why == HOLD_BEHIND) {
         text_format(text, sizeof text,
-                    "it cannot catch up: the others take %.2g s for a step, and its gradient "
-                    "needs at least %.2g s through the coordinator",
-                    admission->group->step_ns / 1e9, seconds);
+                    "it cannot catch up: an update needs at least %.2g s to reach it through the "
+                    "coordinator, and the others take less time to compute one",
+                    seconds);
     } else if (why == HOLD_STATE) {
         text_format(text, sizeof text,
                     "sending it the state would pause the others for %.2g s, which the run does "
@@ -103,6 +108,34 @@ static struct roster_node *candidate_rank(const struct group *group, uint32_t ra
     return roster_by_id(group->roster, group->candidate.ranks[rank].id);
 }
 
+/* The workers whose state that rank of the candidate needs. */
+static struct span needed_workers(const struct group *group, uint32_t rank)
+{
+    struct span share = {0, 0};
+
+    for (uint32_t i = 0; group->roster->saved_workers > 0 && i <= rank; i++)
+        share = (struct span){share.first + share.count, group->candidate.ranks[i].leaves};
+    return share;
+}
+
+static bool lacks_state(const struct admission *admission, uint32_t rank)
+{
+    const struct roster_node *node = candidate_rank(admission->group, rank);
+    const struct span workers = needed_workers(admission->group, rank);
+
+    return !roster_holds(node, &admission->journal->position) ||
+           (workers.count > 0 && !roster_has_workers(node, workers));
+}
+
+/* Of one update, or one total. */
+static double encoded_bytes(const struct admission *admission, const struct mode *mode,
+                            bool is_total)
+{
+    const size_t parameters = (size_t)admission->group->problem.vector_bytes / sizeof(float);
+
+    return (double)codec_len(mode_codec(mode, &admission->journal->settings, is_total), parameters);
+}
+
 static bool is_among_slowest(const struct group *group, const struct roster_node *node)
 {
     uint32_t faster = 0;
@@ -118,11 +151,8 @@ static bool holds_slow_links(const struct admission *admission, const struct mod
                              double steps_per_wait)
 {
     const struct group *group = admission->group;
-    const struct codec codec = {(enum codec_kind)mode->codec,
-                                (uint32_t)fmax(admission->journal->settings.topk * CODEC_PPM, 1)};
     const double size = group->candidate.size;
-    const size_t parameters = (size_t)group->problem.vector_bytes / sizeof(float);
-    const double bytes = 2 * (size - 1) / size * (double)codec_len(codec, parameters);
+    const double bytes = 2 * (size - 1) / size * encoded_bytes(admission, mode, false);
     bool any = false;
 
     for (uint32_t rank = 0; size > 1 && rank < group->candidate.size; rank++) {
@@ -171,7 +201,8 @@ static double fetch_ns(const struct admission *admission, double bytes)
                                                     : 1e9 * bytes / uplink_bps;
 }
 
-/* `loading`: the newcomers before it, which share the coordinator's link. */
+/* To fetch a snapshot and send it.  `loading`: the newcomers before it, which share the
+ * coordinator's link. */
 static double pause_ns(const struct admission *admission, const struct roster_node *node,
                        uint32_t loading)
 {
@@ -181,34 +212,63 @@ static double pause_ns(const struct admission *admission, const struct roster_no
     const double bytes = sizeof(float) * ((double)snapshot->floats +
                                           worker_floats / admission->group->candidate.size);
 
-    if (roster_holds(node, &admission->journal->position))
-        return 0;
     return fetch_ns(admission, bytes) +
            fmax(transfer_ns(node, bytes),
                 uplink_bps > 0 ? 1e9 * (loading + 1) * bytes / uplink_bps : 0);
 }
 
-/* The time that a step's total takes to reach it.  `following`: as `loading` above. */
-static double total_ns(const struct group *group, const struct roster_node *node,
-                       uint32_t following)
+/* The time that bytes of a feed take to reach it.  `following`: as `loading` above. */
+static double feed_ns(const struct group *group, const struct roster_node *node, double bytes,
+                      uint32_t following)
 {
     const struct roster_node *donor = catch_up_donor(group);
-    const double bytes = group->problem.vector_bytes, uplink_bps = group->rates.uplink_bps[0];
+    const double uplink_bps = group->rates.uplink_bps[0];
 
     return fmax(fmax(transfer_ns(node, bytes), donor ? transfer_ns(donor, bytes) : 0),
                 uplink_bps > 0 ? 1e9 * (following + 1) * bytes / uplink_bps : 0);
 }
 
-/* An outage of a rank costs the others the time to notice it, and the steps in progress. */
+/* The longest that the strategy can make the time between two totals. */
+static double total_interval_ns(const struct admission *admission, const struct mode *mode)
+{
+    const struct journal *journal = admission->journal;
+    const bool is_tuned =
+        exchange_traits(mode->exchange)->has_rounds && journal->settings.period == 0;
+    const double steps =
+        is_tuned ? fmin((double)schedule_epoch_steps(&journal->schedule), STRATEGY_PERIOD_MAX)
+                 : fmax(mode->period, 1);
+
+    return steps * admission->group->step_ns;
+}
+
+/* Each rank has consecutive workers, so making room may move some between the present ranks. */
+static double regrouping_ns(const struct admission *admission)
+{
+    const struct group *group = admission->group;
+    double longest_ns = 0;
+
+    for (uint32_t rank = 0; group->roster->saved_workers > 0 && rank < group->candidate.size;
+         rank++) {
+        const struct roster_node *node = candidate_rank(group, rank);
+
+        if (row_of(admission, node)->is_rank && lacks_state(admission, rank))
+            longest_ns = fmax(longest_ns, pause_ns(admission, node, 0));
+    }
+    return longest_ns;
+}
+
+/* An outage of a rank costs the others the time to notice it, and the steps in progress.  A
+ * newcomer repays nothing during `idle_ns`. */
 static bool holds_for_cost(const struct admission *admission, struct roster_node *node,
-                           double wait_ns)
+                           double wait_ns, double idle_ns)
 {
     const struct group *group = admission->group;
     const struct coord_node *row = row_of(admission, node);
     const uint64_t now = group->roster->members->now;
     const double allowed_ns = fmax(fmax(short_pause_ns, SHORT_PAUSE_STEPS * group->step_ns),
                                    pause_share * (double)(now - admission->admitted_ns));
-    const double repaid_ns = (wait_ns + 2 * (double)group_timeout_ns(group)) / gain_of(group);
+    const double repaid_ns =
+        idle_ns + (wait_ns + 2 * (double)group_timeout_ns(group)) / gain_of(group);
 
     if (wait_ns > allowed_ns || wait_ns > gain_of(group) * group_remaining_ns(group))
         hold(admission, node, HOLD_STATE, wait_ns);
@@ -218,15 +278,23 @@ static bool holds_for_cost(const struct admission *admission, struct roster_node
     return node->hold != HOLD_NONE;
 }
 
-/* In the end the group waits only for the last total, which takes `wait_ns`. */
+/* In the end the group waits only for the last total, and for the slices of its workers. */
 static void hold_to_catch_up(const struct admission *admission, struct roster_node *node,
-                             double wait_ns)
+                             const struct mode *mode, uint32_t following)
 {
     const struct group *group = admission->group;
+    const double total_ns = feed_ns(group, node, encoded_bytes(admission, mode, true), following);
+    const double slices_ns =
+        feed_ns(group, node, node->following.workers.count * admission->slice_bytes, following);
+    const double wait_ns = total_ns + slices_ns + regrouping_ns(admission);
 
-    if (wait_ns >= group->step_ns || group->roster->members->now < node->following.retry_ns)
-        hold(admission, node, HOLD_BEHIND, wait_ns);
-    else if (!holds_for_cost(admission, node, wait_ns) && !holds_for_samples(admission, node))
+    node->following.total_ns = exchange_traits(mode->exchange)->has_rounds ? fmax(total_ns, 1) : 0;
+    if (total_ns >= total_interval_ns(admission, mode))
+        hold(admission, node, HOLD_BEHIND, total_ns);
+    else if (group->roster->members->now < node->following.retry_ns)
+        hold(admission, node, HOLD_RETRY, 0);
+    else if (!holds_for_cost(admission, node, wait_ns, pause_ns(admission, node, following)) &&
+             !holds_for_samples(admission, node))
         hold(admission, node, HOLD_CATCH_UP, 0);
 }
 
@@ -234,9 +302,6 @@ bool admission_holds_back(struct admission *admission, const struct mode *mode,
                           double steps_per_wait)
 {
     const struct group *group = admission->group;
-    const uint64_t now = group->roster->members->now;
-    const bool can_catch_up =
-        mode->exchange == EXCHANGE_ALL_REDUCE && strategy_is_plain(&admission->journal->settings);
     uint32_t loading = 0, following = 0;
     bool any = false;
 
@@ -246,17 +311,24 @@ bool admission_holds_back(struct admission *admission, const struct mode *mode,
         return true;
     for (uint32_t rank = 0; group->is_working && rank < group->candidate.size; rank++) {
         struct roster_node *node = candidate_rank(group, rank);
-        const double wait_ns = pause_ns(admission, node, loading);
 
-        if (!is_newcomer(admission, node))
+        if (row_of(admission, node)->is_rank)
             continue;
-        if (can_catch_up && wait_ns > catch_up_pause_ns(group)) {
-            hold_to_catch_up(admission, node, total_ns(group, node, following));
+        const bool lacks = lacks_state(admission, rank);
+        const double wait_ns = lacks ? pause_ns(admission, node, loading) : 0;
+
+        node->following.workers = needed_workers(group, rank);
+        node->following.is_ready = !lacks;
+        if (!lacks && row_of(admission, node)->outages == 0)
+            continue;
+        if (wait_ns > catch_up_pause_ns(group) && !exchange_traits(mode->exchange)->has_servers) {
+            hold_to_catch_up(admission, node, mode, following);
             following += node->hold == HOLD_CATCH_UP;
             any = true;
             continue;
         }
-        if (holds_for_cost(admission, node, wait_ns) || holds_for_samples(admission, node)) {
+        if (holds_for_cost(admission, node, wait_ns, 0) || holds_for_samples(admission, node)) {
+            node->following.is_ready = false;
             any = true;
             continue;
         }
@@ -264,6 +336,29 @@ bool admission_holds_back(struct admission *admission, const struct mode *mode,
         loading += wait_ns > 0;
     }
     if (!any && loading > 0)
-        admission->admitted_ns = now;
+        admission->admitted_ns = group->roster->members->now;
     return any;
+}
+
+/* This lasts through its first steps as a rank, which measure the exchange with it. */
+double admission_newcomer_wait_ns(const struct admission *admission)
+{
+    struct roster *roster = admission->group->roster;
+    double wait_ns = 0;
+
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));) {
+        if (node->hold == HOLD_CATCH_UP || catch_up_follows(node) ||
+            (node->hold == HOLD_NONE && roster_holds(node, &admission->journal->position)))
+            wait_ns = fmax(wait_ns, node->following.total_ns);
+    }
+    return wait_ns;
+}
+
+void admission_on_run_done(struct admission *admission)
+{
+    struct roster *roster = admission->group->roster;
+
+    for (struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        if (!catch_up_follows(node))
+            node->following.total_ns = 0;
 }

@@ -17,6 +17,7 @@ struct admission {
     const struct journal *journal;
     const struct snapshot *snapshot;
     size_t sample_bytes;
+    double slice_bytes;   /* as in struct catch_up */
     uint64_t admitted_ns; /* when the group last paused for a newcomer, or the run started */
 };
 
@@ -28,5 +29,11 @@ void admission_begin(struct admission *admission);
  * `steps_per_wait`: with workers, the steps between exchanges that all ranks wait for. */
 bool admission_holds_back(struct admission *admission, const struct mode *mode,
                           double steps_per_wait);
+
+/* For struct conditions, which has the same member. */
+double admission_newcomer_wait_ns(const struct admission *admission);
+
+/* The group has finished steps. */
+void admission_on_run_done(struct admission *admission);
 
 #endif

@@ -6,9 +6,11 @@
 static const double pause_min_ns = 2.5e8; /* however short the steps are */
 static const double assumed_bps = 12.5e6;
 static const double window_steps = 1.0 / 16; /* what the window holds beyond two round trips */
+static const double setback_ns = 3e9;        /* of a follower, from an outage too short to notice */
 static const uint64_t retry_ns = 30000000000;
 
-enum { WINDOW_MIN = 4, PIECE_FLOATS_MIN = 256, RETRY_DOUBLINGS = 5 };
+/* A small record takes a whole piece of the window, so that should have many. */
+enum { WINDOW_MIN = 4, WINDOW_PIECES = 16, PIECE_LEN_MIN = 1024, RETRY_DOUBLINGS = 5 };
 
 double catch_up_pause_ns(const struct group *group)
 {
@@ -22,7 +24,7 @@ struct roster_node *catch_up_donor(const struct group *group)
 }
 
 /* Any other HALT gives the node a new view, and so ends its part. */
-static bool follows(const struct roster_node *node)
+bool catch_up_follows(const struct roster_node *node)
 {
     return node->request == MSG_HALT && node->view == node->following.view;
 }
@@ -31,64 +33,90 @@ static struct roster_node *next_follower(const struct catch_up *catch_up, struct
 {
     do
         node = roster_next(catch_up->group->roster, node);
-    while (node && !follows(node));
+    while (node && !catch_up_follows(node));
     return node;
 }
 
-static void send_feed(const struct catch_up *catch_up, uint32_t piece_floats)
+/* ---------- sources ---------- */
+
+/* The rank sends nothing until it is the source. */
+static void request_copy(const struct catch_up *catch_up, const struct roster_node *rank,
+                         uint32_t vectors)
 {
     struct roster *roster = catch_up->group->roster;
-    const struct roster_node *donor = roster_by_id(roster, catch_up->donor_id);
+    const struct catch_up_feed *feed = &catch_up->feed;
+    const struct message head = {
+        .kind = MSG_FEED, .step = catch_up->journal->position.step, .feed = feed->id};
+    struct feed_request request = {feed->piece_len, rank->fed_workers, feed->sends_slices, vectors};
+    uint8_t body[sizeof request];
+    struct wire_cursor w = wire_writer(body, sizeof body);
 
-    if (!donor)
-        return;
-    roster_send(roster, donor,
-                (struct message){.kind = MSG_FEED,
-                                 .count = piece_floats,
-                                 .aux = catch_up->allowed,
-                                 .feed = catch_up->feed});
+    wire_feed_request(&w, &request);
+    actions_copy_body(roster->members->out, roster_send(roster, rank, head), body, w.len);
 }
 
-static double rate_of(const struct roster_node *node)
+static void send_window(const struct catch_up *catch_up)
 {
-    return node->measured.uplink_bps > 0 ? node->measured.uplink_bps : assumed_bps;
+    struct roster *roster = catch_up->group->roster;
+    const struct catch_up_feed *feed = &catch_up->feed;
+    const struct roster_node *source = roster_by_id(roster, feed->source_id);
+    const struct message head = {
+        .kind = MSG_FEED, .aux = feed->allowed - feed->before_source, .feed = feed->id};
+
+    if (source)
+        roster_send(roster, source, head);
 }
 
-void catch_up_start(struct catch_up *catch_up, uint64_t step)
+static bool is_lasting_source(const struct catch_up_feed *feed, const struct roster_node *node)
 {
-    const struct group *group = catch_up->group;
-    const struct roster_node *donor = catch_up_donor(group);
-    double rate_bps = 0, rtt_ns = 0;
+    return node->member->id == feed->donor_id && !feed->sends_slices;
+}
 
-    catch_up->deadline_ns = 0;
-    if (catch_up->feed != 0)
-        return;
-    for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
-        if (node->hold != HOLD_CATCH_UP || node->request != 0)
-            continue;
-        roster_halt_in_background(group->roster, node, step, HALT_CATCH_UP);
-        node->following.view = catch_up->feed = node->view;
-        node->following.pieces = node->following.step = 0;
-        rate_bps = fmax(rate_bps, fmin(rate_of(node), rate_of(donor)));
-        rtt_ns = fmax(rtt_ns, group_uplink_rtt_ns(group, node) + group_uplink_rtt_ns(group, donor));
+/* The first rank from this one on that has something to send.  The donor is the last rank. */
+static void choose_source(struct catch_up *catch_up, uint32_t rank)
+{
+    struct catch_up_feed *feed = &catch_up->feed;
+
+    feed->source_id = 0;
+    feed->before_source = feed->forwarded;
+    for (; feed->source_id == 0 && rank < catch_up->group->plan.size; rank++) {
+        const struct roster_node *node = group_rank(catch_up->group, rank);
+
+        if (node && (node->fed_workers.count > 0 || is_lasting_source(feed, node))) {
+            feed->source_id = node->member->id;
+            feed->source_rank = rank;
+        }
     }
-    if (catch_up->feed == 0)
-        return;
-    const double window_ns = 2 * rtt_ns + window_steps * catch_up_pause_ns(group);
-    const double floats = rate_bps * window_ns / 1e9 / sizeof(float);
-    const double piece = fmin(fmax(floats / WINDOW_MIN, PIECE_FLOATS_MIN), TRAINING_STATE_FLOATS);
-
-    catch_up->donor_id = donor->member->id;
-    catch_up->window = (uint32_t)fmin(fmax(floats / piece, WINDOW_MIN), TRAINING_PIECES_MAX);
-    catch_up->forwarded = 0;
-    catch_up->allowed = catch_up->window;
-    send_feed(catch_up, (uint32_t)piece);
+    send_window(catch_up);
 }
+
+/* From the first to the last worker of the share that a follower is to take over. */
+static struct span moving_workers(const struct catch_up *catch_up, struct span share)
+{
+    const uint32_t share_end = share.first + share.count;
+    uint32_t first = share_end, end = share.first;
+
+    for (struct roster_node *node = NULL; (node = next_follower(catch_up, node));) {
+        const struct span wanted = node->following.workers;
+        const uint32_t wanted_end = wanted.first + wanted.count;
+
+        if (wanted.first < share_end && wanted_end > share.first) {
+            first = wanted.first < first ? wanted.first : first;
+            end = wanted_end > end ? wanted_end : end;
+        }
+    }
+    first = first > share.first ? first : share.first;
+    end = end < share_end ? end : share_end;
+    return first < end ? (struct span){first, end - first} : (struct span){0, 0};
+}
+
+/* ---------- starting and ending ---------- */
 
 /* The followers report the state that they have reached. */
-static void end(struct catch_up *catch_up, uint64_t step, bool in_background)
+static void end(struct catch_up *catch_up, bool in_background)
 {
     struct roster *roster = catch_up->group->roster;
+    const uint64_t step = catch_up->journal->position.step;
 
     for (struct roster_node *node = NULL; (node = next_follower(catch_up, node));) {
         node->following.view = 0;
@@ -97,8 +125,12 @@ static void end(struct catch_up *catch_up, uint64_t step, bool in_background)
         else
             roster_halt(roster, node, step);
     }
-    catch_up->feed = catch_up->deadline_ns = 0;
-    send_feed(catch_up, 0);
+    for (struct roster_node *node = NULL; (node = roster_next(roster, node));) {
+        if (node->fed_workers.count > 0 || node->member->id == catch_up->feed.donor_id)
+            roster_send(roster, node, (struct message){.kind = MSG_FEED});
+        node->fed_workers = (struct span){0, 0};
+    }
+    catch_up->feed = (struct catch_up_feed){.id = 0};
 }
 
 static void postpone(const struct catch_up *catch_up, struct following *following)
@@ -120,99 +152,235 @@ static struct roster_node *slowest(const struct catch_up *catch_up)
 }
 
 /* The others start again without the one that held them back. */
-static void give_up(struct catch_up *catch_up, uint64_t step)
+static void give_up(struct catch_up *catch_up)
 {
     struct roster_node *last = slowest(catch_up);
 
     if (last)
         postpone(catch_up, &last->following);
-    end(catch_up, step, true);
+    end(catch_up, true);
 }
 
-bool catch_up_on_piece(struct catch_up *catch_up, const struct roster_node *node,
-                       const struct input *input, uint64_t step)
+/* A newcomer that has caught up may be of use only together with one that has not.  It then
+ * follows again, or the two would take turns for ever.  Returns the feed's number, or 0. */
+static uint64_t start_followers(const struct catch_up *catch_up)
 {
     struct roster *roster = catch_up->group->roster;
+    bool any_held = false;
+    uint64_t id = 0;
 
-    if (catch_up->feed == 0 || input->head.feed != catch_up->feed)
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        any_held |= node->hold == HOLD_CATCH_UP && node->request == 0;
+    for (struct roster_node *node = NULL; any_held && (node = roster_next(roster, node));) {
+        const bool is_spare = node->following.is_ready && !roster->rows[node->row].is_rank;
+
+        if ((node->hold != HOLD_CATCH_UP && !is_spare) || node->request != 0)
+            continue;
+        struct action *halt = roster_halt_in_background(
+            roster, node, catch_up->journal->position.step, HALT_CATCH_UP);
+
+        halt->head.first = node->following.workers.first;
+        halt->head.count = node->following.workers.count;
+        node->workers_total = roster->saved_workers;
+        node->following.view = id = node->view;
+        node->following.pieces = node->following.step = 0;
+    }
+    return id;
+}
+
+static double rate_of(const struct roster_node *node)
+{
+    return node->measured.uplink_bps > 0 ? node->measured.uplink_bps : assumed_bps;
+}
+
+static void size_window(struct catch_up *catch_up, const struct roster_node *donor)
+{
+    const struct group *group = catch_up->group;
+    struct catch_up_feed *feed = &catch_up->feed;
+    double rtt_ns = 0;
+
+    feed->rate_bps = rate_of(donor);
+    for (struct roster_node *node = NULL; (node = next_follower(catch_up, node));) {
+        feed->rate_bps = fmin(feed->rate_bps, rate_of(node));
+        rtt_ns = fmax(rtt_ns, group_uplink_rtt_ns(group, node) + group_uplink_rtt_ns(group, donor));
+    }
+    const double window_ns = 2 * rtt_ns + window_steps * catch_up_pause_ns(group);
+    const double len = feed->rate_bps * window_ns / 1e9;
+
+    feed->piece_len = (uint32_t)fmin(fmax(len / WINDOW_PIECES, PIECE_LEN_MIN),
+                                     TRAINING_STATE_FLOATS * sizeof(float));
+    feed->allowed = feed->window =
+        (uint32_t)fmin(fmax(len / feed->piece_len, WINDOW_MIN), TRAINING_PIECES_MAX);
+}
+
+void catch_up_start(struct catch_up *catch_up, const struct mode *mode, uint32_t vectors)
+{
+    const struct group *group = catch_up->group;
+    const struct roster_node *donor = catch_up_donor(group);
+    struct catch_up_feed *feed = &catch_up->feed;
+    const bool can_follow = mode_can_be_followed(mode, &catch_up->journal->settings);
+
+    feed->deadline_ns = 0;
+    if (feed->id != 0 && (!can_follow || feed->sends_slices))
+        end(catch_up, true);
+    if (feed->id != 0 || !can_follow || catch_up->journal->position.step == 0)
+        return;
+    feed->id = start_followers(catch_up);
+    if (feed->id == 0)
+        return;
+    feed->view = group->view;
+    feed->donor_id = donor->member->id;
+    size_window(catch_up, donor);
+    for (uint32_t rank = 0; rank < group->plan.size; rank++) {
+        struct roster_node *node = group_rank(group, rank);
+
+        node->fed_workers = moving_workers(catch_up, group_share(group, rank));
+        if (node->fed_workers.count > 0 || node == donor)
+            request_copy(catch_up, node, node == donor ? vectors : 0);
+    }
+    choose_source(catch_up, 0);
+}
+
+/* ---------- in progress ---------- */
+
+bool catch_up_on_piece(struct catch_up *catch_up, const struct roster_node *node,
+                       const struct input *input)
+{
+    struct roster *roster = catch_up->group->roster;
+    struct catch_up_feed *feed = &catch_up->feed;
+    const struct message *head = &input->head;
+    const bool is_of_worker = head->first == PIECE_WORKER || head->first == PIECE_SLICE;
+
+    if (feed->id == 0 || head->feed != feed->id)
         return true;
-    if (node->member->id != catch_up->donor_id)
-        return false;
     if (input->body_len == 0) {
-        give_up(catch_up, step);
+        give_up(catch_up);
         return true;
     }
-    if (catch_up->forwarded == catch_up->allowed)
+    if (node->member->id != feed->source_id || feed->forwarded == feed->allowed)
         return false;
-    catch_up->forwarded++;
-    for (struct roster_node *to = NULL; (to = next_follower(catch_up, to));)
-        actions_copy_body(roster->members->out, roster_send(roster, to, input->head), input->body,
+    feed->forwarded++;
+    for (struct roster_node *to = NULL; (to = next_follower(catch_up, to));) {
+        if (is_of_worker && !span_contains(to->following.workers, (struct span){head->count, 1})) {
+            to->following.pieces++;
+            continue;
+        }
+        actions_copy_body(roster->members->out, roster_send(roster, to, *head), input->body,
                           input->body_len);
+    }
+    const bool ends_last_worker =
+        is_of_worker && head->aux == 0 &&
+        head->count + 1 == node->fed_workers.first + node->fed_workers.count;
+
+    if (ends_last_worker && !is_lasting_source(feed, node))
+        choose_source(catch_up, feed->source_rank + 1);
     return true;
 }
 
 bool catch_up_on_taken(const struct catch_up *catch_up, struct roster_node *node,
                        const struct message *head)
 {
-    if (!follows(node) || head->count > catch_up->forwarded - node->following.pieces)
+    if (!catch_up_follows(node) || head->count > catch_up->feed.forwarded - node->following.pieces)
         return false;
     node->following.pieces += head->count;
-    if (head->step > 0)
-        node->following.step = head->step;
+    node->following.step = head->step;
     member_moved(catch_up->group->roster->members, node->member);
     return true;
 }
 
-void catch_up_advance(struct catch_up *catch_up, uint64_t step)
+/* The donor's feed outlasts a change of plan, but the workers that are to move depend on that. */
+static bool has_sources(const struct catch_up *catch_up)
+{
+    const struct group *group = catch_up->group;
+    const struct roster_node *donor = roster_by_id(group->roster, catch_up->feed.donor_id);
+
+    return donor && donor->view == group->view &&
+           (group->roster->saved_workers == 0 || group->view == catch_up->feed.view);
+}
+
+void catch_up_advance(struct catch_up *catch_up)
 {
     struct roster *roster = catch_up->group->roster;
+    struct catch_up_feed *feed = &catch_up->feed;
     uint64_t taken = UINT64_MAX;
 
-    if (catch_up->feed == 0)
+    if (feed->id == 0)
         return;
-    const struct roster_node *donor = roster_by_id(roster, catch_up->donor_id);
-
     for (struct roster_node *node = NULL; (node = roster_next(roster, node));) {
         struct following *following = &node->following;
 
-        if (follows(node)) {
+        if (catch_up_follows(node)) {
             taken = following->pieces < taken ? following->pieces : taken;
-            if (following->pieces == catch_up->forwarded) /* waiting is no stall */
+            if (following->pieces == feed->forwarded) /* waiting is no stall */
                 member_moved(roster->members, node->member);
         } else if (following->view != 0 && following->view == node->view) { /* it has given up */
             following->view = 0;
             postpone(catch_up, following);
         }
     }
-    if (taken == UINT64_MAX || !donor || donor->view != catch_up->group->view) {
-        end(catch_up, step, true);
-    } else if (taken + catch_up->window > catch_up->allowed) {
-        catch_up->allowed = taken + catch_up->window;
-        send_feed(catch_up, 0);
+    if (taken == UINT64_MAX || !has_sources(catch_up)) {
+        end(catch_up, true);
+    } else if (taken + feed->window > feed->allowed) {
+        feed->allowed = taken + feed->window;
+        send_window(catch_up);
     }
 }
 
-/* Followers that keep up need less time for a total than the group did for its step. */
-bool catch_up_is_finishing(struct catch_up *catch_up, uint64_t step)
+/* ---------- finishing ---------- */
+
+/* Returns the time that they should take. */
+static double request_slices(struct catch_up *catch_up)
 {
     const struct group *group = catch_up->group;
-    const uint64_t now = group->roster->members->now;
-    uint64_t reached = step;
+    uint32_t workers = 0;
 
-    if (catch_up->feed == 0 || !group->is_working)
+    catch_up->feed.sends_slices = true;
+    for (uint32_t rank = 0; rank < group->plan.size; rank++) {
+        const struct roster_node *node = group_rank(group, rank);
+
+        if (node && node->fed_workers.count > 0 &&
+            roster_holds(node, &catch_up->journal->position) &&
+            roster_has_workers(node, node->fed_workers)) {
+            request_copy(catch_up, node, 0);
+            workers += node->fed_workers.count;
+        }
+    }
+    choose_source(catch_up, 0);
+    return 1e9 * workers * catch_up->slice_bytes / catch_up->feed.rate_bps;
+}
+
+/* Followers that keep up need less time for a total than the group did for its step or round. */
+bool catch_up_is_finishing(struct catch_up *catch_up)
+{
+    const struct group *group = catch_up->group;
+    struct catch_up_feed *feed = &catch_up->feed;
+    const uint64_t now = group->roster->members->now, step = catch_up->journal->position.step;
+    const double round_ns =
+        fmax(catch_up->journal->mode.period * group->step_ns, catch_up_pause_ns(group));
+    uint64_t reached = step;
+    bool has_taken_all = true;
+
+    if (feed->id == 0 || !group->is_working)
         return false;
-    for (struct roster_node *node = NULL; (node = next_follower(catch_up, node));)
+    for (struct roster_node *node = NULL; (node = next_follower(catch_up, node));) {
         reached = node->following.step < reached ? node->following.step : reached;
-    if (reached == step) {
-        end(catch_up, step, false);
+        has_taken_all &= node->following.pieces == feed->forwarded;
+    }
+    if (reached == 0)
+        return false;
+    const double lag_ns = (double)(step - reached) * group->step_ns;
+
+    if (reached == step && catch_up->slice_bytes > 0 && !feed->sends_slices)
+        feed->deadline_ns = now + (uint64_t)(round_ns + 2 * request_slices(catch_up));
+    if (reached == step && has_taken_all && (!feed->sends_slices || feed->source_id == 0)) {
+        end(catch_up, false);
         return true;
     }
-    if (reached == 0 || (double)(step - reached) * group->step_ns > catch_up_pause_ns(group))
-        return false;
-    if (catch_up->deadline_ns == 0)
-        catch_up->deadline_ns = now + (uint64_t)catch_up_pause_ns(group);
-    if (now < catch_up->deadline_ns)
-        return true;
-    give_up(catch_up, step);
-    return false;
+    if (feed->lag_max_ns <= 0)
+        feed->lag_max_ns = 2 * (lag_ns + round_ns) + setback_ns;
+    if (lag_ns <= round_ns && feed->deadline_ns == 0)
+        feed->deadline_ns = now + (uint64_t)round_ns;
+    if (feed->deadline_ns > 0 ? now >= feed->deadline_ns : lag_ns > feed->lag_max_ns)
+        give_up(catch_up);
+    return feed->deadline_ns > 0;
 }

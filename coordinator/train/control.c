@@ -59,13 +59,19 @@ static void fetch_workers(struct coord *coord, uint32_t workers)
 }
 
 /* While several workers of `auto` take local steps, the shared optimizer state is out of date. */
-static size_t floats_in_use(const struct coord *coord)
+static size_t floats_after(const struct coord *coord, const struct mode *mode)
 {
-    const bool only_weights =
-        strategy_traits(coord->config.strategy.kind)->tunes_rounds && coord->journal.at_mode &&
-        !mode_leaves_optimizer(&coord->journal.mode) && coord->config.stop.metric == BEST_NONE;
+    const bool only_weights = strategy_traits(coord->config.strategy.kind)->tunes_rounds &&
+                              !mode_leaves_optimizer(mode) &&
+                              coord->config.stop.metric == BEST_NONE;
 
     return only_weights ? coord->parameters : coord->snapshot.floats;
+}
+
+static size_t floats_in_use(const struct coord *coord)
+{
+    return coord->journal.at_mode ? floats_after(coord, &coord->journal.mode)
+                                  : coord->snapshot.floats;
 }
 
 /* false: it is being fetched, or will be once the checkpoint in progress is written. */
@@ -269,10 +275,23 @@ static uint64_t up_to_multiple(uint64_t step, uint64_t count, uint64_t of)
     return of > 0 && of - step % of < count ? of - step % of : count;
 }
 
+static void expect_snapshot_cost(struct coord *coord)
+{
+    const struct group *group = &coord->group;
+    const bool has_new_shares = coord->roster.saved_workers > 0 && !group->is_working;
+
+    snapshot_expect_rate(&coord->snapshot, group_rank(group, 0)->measured.uplink_bps);
+    for (uint32_t rank = 0; has_new_shares && rank < group->plan.size; rank++) {
+        snapshot_expect_workers(&coord->snapshot, group->plan.ranks[rank].leaves,
+                                group_rank(group, rank)->measured.uplink_bps);
+    }
+}
+
 static void run_steps(struct coord *coord)
 {
     const struct coord_config *config = &coord->config;
     const struct position *at = &coord->journal.position;
+    const struct mode *mode = &coord->segments.next.mode;
     uint64_t count = up_to_multiple(
         at->step, config->replay.count > 0 ? config->replay.count - at->step : UINT64_MAX,
         config->save_every);
@@ -280,13 +299,14 @@ static void run_steps(struct coord *coord)
     count = up_to_multiple(at->step, count,
                            config->test ? schedule_epoch_steps(&config->schedule)
                                         : schedule_steps(&config->schedule));
-    catch_up_start(&coord->catch_up, at->step);
+    catch_up_start(&coord->catch_up, mode,
+                   (uint32_t)(floats_after(coord, mode) / coord->parameters));
     coord->journal.has_run = true;
     coord->run_from = at->step;
     coord->run_until = at->step + segments_start(&coord->segments, count, restores_workers(coord));
     coord->run_started_ns = coord->life.members.now;
     group_retry_standby(&coord->group, at->step, coord->snapshot.cost_ns);
-    snapshot_expect_rate(&coord->snapshot, group_rank(&coord->group, 0)->measured.uplink_bps);
+    expect_snapshot_cost(coord);
     link_probe_refresh(&coord->roster, at);
     begin(coord, ACTIVITY_RUN);
 }
@@ -360,7 +380,7 @@ static void release_leaving(struct coord *coord)
 /* true: the next steps wait for newcomers that have all but caught up. */
 static bool awaits_followers(struct coord *coord)
 {
-    const bool waits = catch_up_is_finishing(&coord->catch_up, coord->journal.position.step);
+    const bool waits = catch_up_is_finishing(&coord->catch_up);
 
     if (waits && coord->roster.awaited > 0)
         begin(coord, ACTIVITY_HALT);
@@ -471,7 +491,7 @@ void control_advance(void *job)
                 roster_halt(&coord->roster, node, coord->journal.position.step);
         begin(coord, ACTIVITY_HALT);
     }
-    catch_up_advance(&coord->catch_up, coord->journal.position.step);
+    catch_up_advance(&coord->catch_up);
     if (coord->roster.awaited > 0 ||
         (coord->activity == ACTIVITY_EVALUATE && tasks->done < tasks->count))
         return;

@@ -259,7 +259,7 @@ static bool take_message(struct coord *coord, struct roster_node *node, const st
     if (head->kind == MSG_FAULT)
         return on_fault(coord, node, input);
     if (head->kind == MSG_PIECE)
-        return catch_up_on_piece(&coord->catch_up, node, input, coord->journal.position.step);
+        return catch_up_on_piece(&coord->catch_up, node, input);
     if (head->view != node->view)
         return true;
     if (head->kind == MSG_TAKEN)
@@ -447,14 +447,24 @@ static void set_start(struct coord *coord)
 static void open_segments(struct coord *coord)
 {
     const struct coord_config *config = &coord->config;
+    const uint32_t saved = coord->roster.saved_workers;
+    const size_t slice_floats =
+        saved > 0 ? strategy_worker_layout(&config->strategy, saved, coord->parameters,
+                                           config->inner_vectors)
+                        .total_residual
+                  : 0;
 
+    coord->catch_up = (struct catch_up){.group = &coord->group,
+                                        .journal = &coord->journal,
+                                        .slice_bytes = (double)(slice_floats * sizeof(float))};
     coord->segments =
         (struct segments){.group = &coord->group,
                           .journal = &coord->journal,
                           .admission = {.group = &coord->group,
                                         .journal = &coord->journal,
                                         .snapshot = &coord->snapshot,
-                                        .sample_bytes = nn_dataset_sample_bytes(config->train)},
+                                        .sample_bytes = nn_dataset_sample_bytes(config->train),
+                                        .slice_bytes = coord->catch_up.slice_bytes},
                           .context = {.settings = config->strategy,
                                       .switching = config->switching,
                                       .schedule = config->schedule,
@@ -498,7 +508,6 @@ int coord_open(struct coord **out, const struct coord_config *config)
     coord->roster.waits_for_stragglers = adds_in_hop_order || saved_workers > 0;
     coord->roster.saved_workers = saved_workers;
     coord->group.roster = coord->evaluation.roster = &coord->roster;
-    coord->catch_up.group = &coord->group;
     coord->group.rounds = config->schedule.workers > 0;
     coord->group.reduce = reduce;
     coord->group.problem = (struct planner_problem){

@@ -129,6 +129,44 @@ static void order_ranks(struct group *group, uint32_t servers)
     }
 }
 
+static bool comes_before(struct span a, struct span b)
+{
+    return a.first != b.first ? a.first < b.first : a.count < b.count;
+}
+
+/* Keeps the order of the nodes that hold workers, and puts the others where workers are left
+ * over, so that few have to move. */
+static void order_by_held_workers(struct group *group)
+{
+    struct planner_node *ranks = group->candidate.ranks;
+    const uint32_t size = group->candidate.size;
+    struct span held[ROUTE_RANKS_MAX];
+
+    for (uint32_t i = 0; i < size; i++) {
+        const struct status *status = &roster_by_id(group->roster, ranks[i].id)->status;
+
+        held[i] = status->has_state && status->step == group->step ? status->workers
+                                                                   : (struct span){0, 0};
+    }
+    for (uint32_t i = 0, worker = 0; i < size; worker += ranks[i++].leaves) {
+        uint32_t holder = size, spare = size;
+
+        for (uint32_t j = size; j-- > i;) {
+            if (held[j].count == 0)
+                spare = j;
+            else if (holder == size || comes_before(held[j], held[holder]))
+                holder = j;
+        }
+        const bool takes_spare = spare < size && (holder == size || worker < held[holder].first);
+        const uint32_t next = takes_spare ? spare : holder;
+        const struct planner_node node = ranks[next];
+
+        ranks[next] = ranks[i];
+        held[next] = held[i];
+        ranks[i] = node;
+    }
+}
+
 /* Gives the current plan today's measurements.  false: it cannot run this mode. */
 static bool refresh(struct group *group, uint32_t count, const struct mode *mode)
 {
@@ -199,6 +237,8 @@ enum group_state placement_propose(struct group *group, uint64_t step, const str
     plan->schedule = route_of(group->reduce, plan->size);
     assert(mode->servers == 0 || plan->schedule == ROUTE_MESH);
     order_ranks(group, mode->servers);
+    if (group->roster->saved_workers > 0)
+        order_by_held_workers(group);
     if (refresh(group, count, mode) && (nodes_max == 1 || !should_change(group, mode->servers)))
         return GROUP_READY;
     return GROUP_FORMING;

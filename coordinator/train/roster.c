@@ -120,8 +120,7 @@ uint32_t roster_holders(struct roster *roster, const struct position *position)
 
 bool roster_has_workers(const struct roster_node *node, struct span workers)
 {
-    return node->status.workers.first == workers.first &&
-           node->status.workers.count == workers.count;
+    return span_contains(node->status.workers, workers);
 }
 
 struct roster_node *roster_worker_holder(struct roster *roster, const struct position *position,
@@ -187,7 +186,8 @@ void roster_stop_waiting(struct roster *roster, struct roster_node *node)
     node->background = node->request != 0;
 }
 
-static void halt(struct roster *roster, struct roster_node *node, uint64_t step, uint32_t tasks)
+static struct action *halt(struct roster *roster, struct roster_node *node, uint64_t step,
+                           uint32_t tasks)
 {
     /* Without a network there is one node and nothing to choose. */
     if (node->measured.leaf_ns == 0 && roster->members->ep)
@@ -195,8 +195,11 @@ static void halt(struct roster *roster, struct roster_node *node, uint64_t step,
     roster->members->view += node->view == roster->members->view;
     node->view = roster->members->view;
     node->halted_at = step;
-    roster_ask(roster, node, (struct message){.kind = MSG_HALT, .step = step, .aux = tasks});
+    struct action *action =
+        roster_ask(roster, node, (struct message){.kind = MSG_HALT, .step = step, .aux = tasks});
+
     node->fetch_at = node->fetch_end = node->evals = 0;
+    return action;
 }
 
 void roster_halt(struct roster *roster, struct roster_node *node, uint64_t step)
@@ -204,12 +207,14 @@ void roster_halt(struct roster *roster, struct roster_node *node, uint64_t step)
     halt(roster, node, step, 0);
 }
 
-void roster_halt_in_background(struct roster *roster, struct roster_node *node, uint64_t step,
-                               uint32_t tasks)
+struct action *roster_halt_in_background(struct roster *roster, struct roster_node *node,
+                                         uint64_t step, uint32_t tasks)
 {
     roster->members->view++; /* the current one may be the group's */
-    halt(roster, node, step, tasks);
+    struct action *action = halt(roster, node, step, tasks);
+
     roster_stop_waiting(roster, node);
+    return action;
 }
 
 void roster_set_aside(struct roster *roster, struct roster_node *node, uint64_t step)

@@ -54,11 +54,17 @@ enum hold {
     HOLD_STATE,
     HOLD_CATCH_UP,
     HOLD_BEHIND,
+    HOLD_RETRY,
     HOLD_OUTAGES
 };
 
 /* A newcomer's progress in catching up (catch_up.h). */
 struct following {
+    /* From the last candidate that had it. */
+    struct span workers; /* whose state it needs */
+    double total_ns;     /* for a total to reach it, if that candidate had rounds; otherwise 0 */
+    bool is_ready;       /* it lacked nothing */
+
     uint64_t view;     /* of the HALT that started it */
     uint64_t pieces;   /* taken */
     uint64_t step;     /* reached; 0: it does not have the state yet */
@@ -85,6 +91,7 @@ struct roster_node {
     struct measurements measured;
     struct link_probe probe;
     struct following following;
+    struct span fed_workers; /* that it sends to followers */
     enum hold hold, logged_hold;
     const float *lent;      /* a snapshot that it may still be receiving */
     uint64_t load_limit_ns; /* the group waits no longer for it to load one; 0: no limit */
@@ -136,6 +143,7 @@ bool roster_is_available(const struct roster_node *node);
 bool roster_holds(const struct roster_node *node, const struct position *position);
 uint32_t roster_holders(struct roster *roster, const struct position *position);
 
+/* Whether it has at least these. */
 bool roster_has_workers(const struct roster_node *node, struct span workers);
 
 /* A holder of the position that has this worker's state, or NULL. */
@@ -167,8 +175,8 @@ void roster_clear_request(struct roster *roster, struct roster_node *node);
 void roster_halt(struct roster *roster, struct roster_node *node, uint64_t step);
 
 /* The same, but the run goes on without it until it answers.  `tasks`: enum halt_task. */
-void roster_halt_in_background(struct roster *roster, struct roster_node *node, uint64_t step,
-                               uint32_t tasks);
+struct action *roster_halt_in_background(struct roster *roster, struct roster_node *node,
+                                         uint64_t step, uint32_t tasks);
 
 /* The same, and it measures its speed again. */
 void roster_set_aside(struct roster *roster, struct roster_node *node, uint64_t step);

@@ -76,6 +76,7 @@ static enum group_state propose(struct segments *segments)
             (uint32_t)fmin(context->schedule.batch, exchange_traits(exchange)->workers_max));
         if (context->now.nodes == 0)
             return GROUP_EMPTY;
+        context->now.newcomer_wait_ns = admission_newcomer_wait_ns(&segments->admission);
     }
     /* Each view brings new round trips, which must not keep the decision open for ever. */
     if (segments->group->changes < 2 || is_replayed(segments) ||
@@ -288,6 +289,7 @@ void segments_on_done(struct segments *segments, uint32_t steps)
                                .loss = segments->journal->loss_sum / steps,
                                .step_ns = group->step_ns};
 
+    admission_on_run_done(&segments->admission);
     for (uint32_t rank = 0; rank < seen.nodes; rank++) {
         const struct roster_node *node = group_rank(group, rank);
 

@@ -6,6 +6,7 @@
 
 enum {
     SOURCES_MAX = 8, /* more would only queue at the coordinator's link */
+    SLOW_SOURCE = 4, /* times slower than the fastest; it is not asked */
     INTERVAL_COSTS = 50,
     ASSUMED_NS_PER_FLOAT = 320, /* 100 Mbit/s */
     ASSUMED_COST_MAX_NS = 2000000000
@@ -56,13 +57,35 @@ static void reclaim(struct roster *roster, const float *buffer)
             member_drop(roster->members, node->member, MEMBER_CLOSED);
 }
 
+static double fastest_uplink_bps(struct roster *roster, const struct position *position)
+{
+    double rate_bps = 0;
+
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        if (roster_holds(node, position))
+            rate_bps = fmax(rate_bps, node->measured.uplink_bps);
+    return rate_bps;
+}
+
+static bool is_source(const struct roster_node *node, const struct position *position,
+                      double fastest_bps)
+{
+    const double rate_bps = node->measured.uplink_bps;
+
+    return roster_holds(node, position) && (rate_bps <= 0 || SLOW_SOURCE * rate_bps >= fastest_bps);
+}
+
 bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
                     const struct position *position, size_t first, size_t count)
 {
-    const uint32_t holders = roster_holders(roster, position);
-    const size_t slice =
-        count / (holders < SOURCES_MAX ? holders : SOURCES_MAX) + TRAINING_STATE_FLOATS;
+    const double fastest_bps = fastest_uplink_bps(roster, position);
     const size_t end = first + count;
+    uint32_t sources = 0;
+
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        sources += sources < SOURCES_MAX && is_source(node, position, fastest_bps);
+    assert(sources > 0);
+    const size_t slice = count / sources + TRAINING_STATE_FLOATS;
 
     if (!snapshot->incoming)
         snapshot->incoming = calloc(snapshot->floats + 1, sizeof(float));
@@ -74,12 +97,26 @@ bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
     snapshot->replica_step = 0;
     snapshot->started_ns = roster->members->now;
     for (struct roster_node *node = NULL; first < end && (node = roster_next(roster, node));) {
-        if (!roster_holds(node, position))
+        if (!is_source(node, position, fastest_bps))
             continue;
         ask(roster, node, position, first, end - first < slice ? end : first + slice);
         first = node->fetch_end;
     }
     return true;
+}
+
+/* A newcomer that has caught up holds its workers together with their owners. */
+static struct roster_node *fastest_holder(struct roster *roster, const struct position *position,
+                                          uint32_t worker)
+{
+    struct roster_node *best = roster_worker_holder(roster, position, worker);
+
+    for (struct roster_node *node = best; (node = roster_next(roster, node));) {
+        if (roster_holds(node, position) && roster_has_workers(node, (struct span){worker, 1}) &&
+            node->measured.uplink_bps > best->measured.uplink_bps)
+            best = node;
+    }
+    return best;
 }
 
 bool snapshot_fetch_workers(struct snapshot *snapshot, struct roster *roster,
@@ -92,7 +129,7 @@ bool snapshot_fetch_workers(struct snapshot *snapshot, struct roster *roster,
     if (!snapshot->incoming_workers.data)
         return false;
     for (uint32_t worker = 0; worker < workers;) {
-        struct roster_node *node = roster_worker_holder(roster, position, worker);
+        struct roster_node *node = fastest_holder(roster, position, worker);
         const uint32_t end = node->status.workers.first + node->status.workers.count;
 
         ask(roster, node, position, snapshot->floats + worker * worker_floats,
@@ -146,6 +183,14 @@ void snapshot_expect_rate(struct snapshot *snapshot, double rate_bps)
         snapshot->cost_ns =
             (uint64_t)fmax((double)snapshot->cost_ns,
                            fmin(1e9 * sizeof(float) * floats / rate_bps, ASSUMED_COST_MAX_NS));
+}
+
+void snapshot_expect_workers(struct snapshot *snapshot, uint32_t workers, double rate_bps)
+{
+    const double bytes = (double)(sizeof(float) * workers * snapshot->workers.cols);
+
+    if (rate_bps > 0)
+        snapshot->cost_ns = (uint64_t)fmax((double)snapshot->cost_ns, 1e9 * bytes / rate_bps);
 }
 
 void snapshot_on_rewind(struct snapshot *snapshot, uint64_t now_ns)

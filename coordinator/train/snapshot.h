@@ -54,6 +54,9 @@ void snapshot_commit(struct snapshot *snapshot, const struct position *position,
 /* Raises the estimated cost to what this rate allows, in bytes a second; 0: unknown. */
 void snapshot_expect_rate(struct snapshot *snapshot, double rate_bps);
 
+/* The same, even if it has been measured, for a node that now has so many of the workers. */
+void snapshot_expect_workers(struct snapshot *snapshot, uint32_t workers, double rate_bps);
+
 /* The run has lost its state and goes back to this copy. */
 void snapshot_on_rewind(struct snapshot *snapshot, uint64_t now_ns);
 

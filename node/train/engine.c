@@ -325,6 +325,29 @@ void engine_set_state(struct engine *engine, uint64_t step, uint64_t hash,
     engine_report(engine, step)->hash = hash;
 }
 
+struct worker_layout engine_worker_layout(const struct engine *engine, uint32_t workers)
+{
+    const struct nn_optim *inner = &leaves_config(replica_leaves(engine->replica))->optim;
+
+    return strategy_worker_layout(&engine->welcome.strategy, workers, engine->parameters,
+                                  nn_optim_vectors(inner));
+}
+
+bool engine_open_workers(struct engine *engine, struct span span, uint64_t workers)
+{
+    engine_drop_workers(engine);
+    if (span.count == 0)
+        return true;
+    if (workers > STRATEGY_WORKERS_MAX || (uint64_t)span.first + span.count > workers)
+        return false;
+    const struct worker_layout layout = engine_worker_layout(engine, (uint32_t)workers);
+    float *floats = layout.floats > 0 ? calloc(span.count * layout.floats, sizeof *floats) : NULL;
+
+    if (floats)
+        engine->workers = (struct worker_set){span, (uint32_t)workers, layout.floats, floats};
+    return floats != NULL;
+}
+
 void engine_drop_workers(struct engine *engine)
 {
     free(engine->workers.floats);

@@ -53,6 +53,12 @@ struct leaves_config engine_leaves_config(const struct engine *engine);
 void engine_set_state(struct engine *engine, uint64_t step, uint64_t hash,
                       const struct scores *scores);
 
+/* Of each of so many workers, which must not be 0. */
+struct worker_layout engine_worker_layout(const struct engine *engine, uint32_t workers);
+
+/* Replaces its workers by these of `workers`, as zeros.  false: they do not exist, have no state,
+ * or do not fit in memory. */
+bool engine_open_workers(struct engine *engine, struct span span, uint64_t workers);
 void engine_drop_workers(struct engine *engine);
 
 /* Whether it has the state after so many steps. */

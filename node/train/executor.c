@@ -35,7 +35,8 @@ static void close_exchange(struct executor *executor)
     struct exchange *exchange = executor->exchange;
 
     assert(!has_jobs(executor));
-    exchange->type->measure(exchange, &executor->measured);
+    if (!exchange->config.follows)
+        exchange->type->measure(exchange, &executor->measured);
     exchange_close(exchange);
     executor->exchange = NULL;
     executor->is_halted = false;
@@ -55,8 +56,6 @@ void executor_close(struct executor *executor)
     mail_free_all(&executor->early);
     exchange_close(executor->exchange);
     feed_end(&executor->feed);
-    for (size_t i = 0; i < EXCHANGE_TASKS_MAX; i++)
-        free(executor->jobs[i].record);
 }
 
 /* ---------- reports ---------- */
@@ -70,6 +69,12 @@ static void record_steps(struct executor *executor)
 
     assert(engine->step <= exchange->config.step + exchange->committed);
     engine->diverged |= exchange->outcome.has_diverged;
+    engine->has_state &= !(exchange->config.follows && engine->diverged);
+    if (exchange->config.follows && engine->step < exchange->config.step + exchange->committed) {
+        /* It does not know the losses, so these steps are no part of its history. */
+        engine->step = engine->loaded = exchange->config.step + exchange->committed;
+        engine_report(engine, engine->step)->hash = exchange->reports[exchange->committed - 1].hash;
+    }
     while (engine->step < exchange->config.step + exchange->committed) {
         const struct step_report *report = &exchange->reports[engine->step - exchange->config.step];
 
@@ -115,9 +120,7 @@ static void run_job(struct job *job)
 {
     const struct executor_job *self = (const struct executor_job *)job;
 
-    feed_before_update(self->record, self->exchange->config.replica);
     self->exchange->type->run(self->exchange, self->task);
-    feed_after_update(self->record, self->exchange->config.replica);
 }
 
 static void start_jobs(struct executor *executor)
@@ -133,10 +136,7 @@ static void start_jobs(struct executor *executor)
         struct executor_job *job = &executor->jobs[executor->jobs_started++ % EXCHANGE_TASKS_MAX];
 
         assert(executor->jobs_started - executor->jobs_done <= EXCHANGE_TASKS_MAX);
-        *job =
-            (struct executor_job){{run_job, kinds[task.kind], task.samples}, exchange, task, NULL};
-        if (task.kind == EXCHANGE_TASK_UPDATE && exchange->type == &exchange_all_reduce)
-            job->record = feed_reserve(&executor->feed, executor->engine, executor->uplink);
+        *job = (struct executor_job){{run_job, kinds[task.kind], task.samples}, exchange, task};
         uplink_compute(executor->uplink, &job->job);
     }
     exchange->tasks_count = 0;
@@ -154,11 +154,10 @@ void executor_on_computed(struct executor *executor, const struct input *input)
     executor->job_ended_ns = exchange->now_ns = executor->uplink->now;
     exchange->type->on_done(exchange, job->task, input->busy_ns);
     record_steps(executor);
-    feed_commit(&executor->feed, job->record, executor->engine);
-    job->record = NULL;
+    feed_add_totals(&executor->feed, &exchange->totals);
     if (!executor->is_halted || has_jobs(executor))
         return;
-    if (exchange->outcome.has_diverged)
+    if (exchange->outcome.has_diverged && !exchange->config.follows)
         send_fault(executor);
     close_exchange(executor);
 }
@@ -188,35 +187,66 @@ static bool read_run(struct executor *executor, const struct input *input,
     return true;
 }
 
-const char *executor_on_run(struct executor *executor, const struct input *input)
+/* `config` has the node's place in the group. */
+static const char *open_exchange(struct executor *executor, const struct input *run,
+                                 struct exchange_config config)
 {
     struct engine *engine = executor->engine;
-    struct exchange_config config = {.replica = engine->replica,
-                                     .workers = &engine->workers,
-                                     .settings = engine->welcome.strategy,
-                                     .step = engine->step,
-                                     .count = input->head.count,
-                                     .group = executor->view.group,
-                                     .cuts = executor->view.cuts,
-                                     .has_all_samples = engine->supplies[BODY_TRAIN].missing == 0,
-                                     .message = peering_message,
-                                     .has_capacity = peering_has_capacity,
-                                     .context = executor->peering};
 
     assert(!executor->exchange);
-    if (!executor->has_view || !engine_holds(engine, input->head.step) ||
-        !read_run(executor, input, &config))
+    config.replica = engine->replica;
+    config.workers = &engine->workers;
+    config.settings = engine->welcome.strategy;
+    config.step = engine->step;
+    config.count = run->head.count;
+    config.has_all_samples = engine->supplies[BODY_TRAIN].missing == 0;
+    config.message = peering_message;
+    config.has_capacity = peering_has_capacity;
+    config.context = executor->peering;
+    if (!engine_holds(engine, run->head.step) || !read_run(executor, run, &config))
         return bad_run;
     engine_keep_best(engine);
     executor->exchange = exchange_open(&config, executor->uplink->now);
-    if (!executor->exchange)
-        return no_memory;
     executor->wanted = executor->held = (struct sample_cursor){0, 0};
-    executor->reported = engine->step;
+    return executor->exchange ? NULL : no_memory;
+}
+
+const char *executor_on_run(struct executor *executor, const struct input *input)
+{
+    const struct exchange_config config = {.group = executor->view.group,
+                                           .cuts = executor->view.cuts,
+                                           .keeps_totals = executor->feed.is_donor};
+    const char *error = executor->has_view ? open_exchange(executor, input, config) : bad_run;
+
+    if (error)
+        return error;
+    feed_add_run(&executor->feed, input);
+    executor->reported = executor->engine->step;
     executor->reported_ns = executor->uplink->now;
     for (struct mail *mail; is_running(executor) && (mail = mail_pop(&executor->early)); free(mail))
         executor->exchange->type->on_message(executor->exchange, mail->bytes, mail->len);
     return NULL;
+}
+
+bool executor_follow(struct executor *executor, const struct input *run, struct span workers)
+{
+    const struct exchange_config config = {
+        .group = {ROUTE_MESH, 0, 1}, .cuts = executor->followed_cuts, .follows = true};
+
+    assert(!executor->has_view);
+    executor->followed_cuts[0] = workers.first;
+    executor->followed_cuts[1] = workers.first + workers.count;
+    return !open_exchange(executor, run, config);
+}
+
+void executor_on_total(struct executor *executor, const uint8_t *bytes, size_t len)
+{
+    struct exchange *exchange = executor->exchange;
+
+    assert(exchange->awaits_total);
+    exchange->awaits_total = false;
+    if (is_running(executor))
+        exchange->type->on_message(exchange, bytes, len);
 }
 
 const char *executor_on_chunk(struct executor *executor, const struct input *input)
@@ -290,9 +320,14 @@ const char *executor_advance(struct executor *executor)
         start_jobs(executor);
         record_steps(executor);
     }
-    send_reports(executor);
     const enum exchange_status status = exchange->outcome.status;
 
+    if (exchange->config.follows) {
+        if (status != EXCHANGE_RUNNING)
+            executor_halt(executor);
+        return NULL;
+    }
+    send_reports(executor);
     if (status == EXCHANGE_NO_MEMORY || status == EXCHANGE_BAD_MESSAGE)
         return status == EXCHANGE_NO_MEMORY ? no_memory : bad_chunk;
     if (status == EXCHANGE_DONE)

@@ -17,7 +17,6 @@ struct executor_job {
     struct job job;
     struct exchange *exchange;
     struct exchange_task task;
-    struct feed_record *record; /* that it fills; NULL: none */
 };
 
 struct executor {
@@ -28,6 +27,7 @@ struct executor {
     struct view view;
     struct mail_queue early; /* chunks that came before their RUN */
     struct feed feed;
+    uint32_t followed_cuts[2];
 
     struct exchange *exchange; /* NULL: idle */
     bool is_halted;            /* the exchange only waits for its jobs */
@@ -61,6 +61,13 @@ void executor_on_computed(struct executor *executor, const struct input *input);
 const char *executor_on_run(struct executor *executor, const struct input *input);
 const char *executor_on_chunk(struct executor *executor, const struct input *input);
 const char *executor_advance(struct executor *executor);
+
+/* Takes the steps of a RUN as a follower with these workers, and reports nothing.  If that fails,
+ * it becomes idle before their end.  false: the RUN does not fit, or memory is short. */
+bool executor_follow(struct executor *executor, const struct input *run, struct span workers);
+
+/* Only while it follows, and its exchange awaits a total. */
+void executor_on_total(struct executor *executor, const uint8_t *bytes, size_t len);
 
 /* For how long it has been waiting for other nodes; 0: it is not. */
 uint64_t executor_waited_ns(const struct executor *executor);

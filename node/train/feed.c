@@ -4,17 +4,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A link that keeps up falls behind by one total for each vector of the state.  The queue has room
- * for those and a few more, or for many if they are small. */
-enum { SPARE_RECORDS = 3, SMALL_RECORDS = 64, SMALL_QUEUE_FLOATS = 1 << 24 };
+/* While the state travels, a link that keeps up falls behind by fewer bytes than the state has.
+ * The queue holds both, and a few more totals, or many if they are small. */
+enum { SPARE_VECTORS = 3, CAPACITY_MIN = 1 << 26 };
 
 struct feed_record {
     struct feed_record *next;
-    uint64_t id, step, hash;
-    struct scores scores;
-    bool is_state;
-    size_t count;
-    float floats[];
+    struct message head;
+    struct mail *body;
 };
 
 static void drop_first(struct feed *feed)
@@ -22,9 +19,93 @@ static void drop_first(struct feed *feed)
     struct feed_record *record = feed->first;
 
     feed->first = record->next;
-    feed->queued--;
-    feed->sent_floats = 0;
+    feed->queued_len -= record->body->len;
+    feed->sent_len = 0;
+    free(record->body);
     free(record);
+}
+
+/* Takes the body, which is NULL if there was no memory for it. */
+static void add(struct feed *feed, struct message head, struct mail *body)
+{
+    const bool fits = body && !feed->has_failed && feed->queued_len + body->len <= feed->capacity;
+    struct feed_record *record = fits ? malloc(sizeof *record) : NULL;
+
+    if (!record) {
+        feed->has_failed = true;
+        free(body);
+        return;
+    }
+    head.kind = MSG_PIECE;
+    head.feed = feed->id;
+    *record = (struct feed_record){.head = head, .body = body};
+    *(feed->first ? &feed->last->next : &feed->first) = record;
+    feed->last = record;
+    feed->queued_len += body->len;
+}
+
+static void add_copy(struct feed *feed, struct message head, const void *bytes, size_t len)
+{
+    struct mail_queue copy = {NULL, NULL};
+
+    mail_add_copy(&copy, 0, bytes, len);
+    add(feed, head, copy.head);
+}
+
+/* false: they have no such state. */
+static bool add_workers(struct feed *feed, const struct engine *engine,
+                        const struct feed_request *request)
+{
+    const struct worker_set *held = &engine->workers;
+    const struct span span = request->workers;
+
+    if (span.count == 0 || !span_contains(held->span, span))
+        return span.count == 0;
+    const struct worker_layout layout = engine_worker_layout(engine, held->workers);
+    const enum piece_kind kind = request->only_slices ? PIECE_SLICE : PIECE_WORKER;
+    const size_t first = request->only_slices ? layout.residual : 0;
+    const size_t floats = request->only_slices ? layout.total_residual : layout.floats;
+
+    for (uint32_t worker = span.first; floats > 0 && worker < span.first + span.count; worker++) {
+        add_copy(feed, (struct message){.first = kind, .count = worker},
+                 worker_set_state(held, worker) + first, floats * sizeof(float));
+    }
+    return floats > 0;
+}
+
+bool feed_start(struct feed *feed, const struct engine *engine, const struct input *input)
+{
+    const size_t parameters = engine->parameters;
+    const size_t state_floats =
+        engine->state_floats + engine->workers.workers * engine->workers.worker_floats;
+    const size_t capacity = (2 * state_floats + SPARE_VECTORS * parameters) * sizeof(float);
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
+    struct feed_request request = {0};
+
+    wire_feed_request(&r, &request);
+    if (!read_done(&r) || !engine_holds(engine, input->head.step) ||
+        request.vectors * parameters > engine->state_floats)
+        return false;
+    feed_end(feed);
+    *feed = (struct feed){.id = input->head.feed,
+                          .is_donor = request.vectors > 0,
+                          .piece_len = request.piece_len,
+                          .capacity = capacity > CAPACITY_MIN ? capacity : CAPACITY_MIN};
+    if (!add_workers(feed, engine, &request))
+        return false;
+    for (uint32_t i = 0; i < request.vectors; i++) {
+        add_copy(feed, (struct message){.first = PIECE_VECTOR, .count = i},
+                 replica_state(engine->replica) + i * parameters, parameters * sizeof(float));
+    }
+    return true;
+}
+
+void feed_allow(struct feed *feed, const struct message *head)
+{
+    if (head->feed == 0)
+        feed_end(feed);
+    else if (head->feed == feed->id)
+        feed->pieces_allowed = head->aux;
 }
 
 void feed_end(struct feed *feed)
@@ -34,98 +115,42 @@ void feed_end(struct feed *feed)
     *feed = (struct feed){.id = 0};
 }
 
-bool feed_on_message(struct feed *feed, const struct message *head)
+void feed_add_run(struct feed *feed, const struct input *run)
 {
-    if (head->count > TRAINING_STATE_FLOATS)
-        return false;
-    if (head->count > 0 || head->feed == 0) {
-        feed_end(feed);
-        feed->id = head->feed;
-        feed->piece_floats = head->count;
-    }
-    if (head->feed == feed->id)
-        feed->pieces_allowed = head->aux;
-    return true;
+    const struct message head = {.first = PIECE_RUN,
+                                 .step = run->head.step,
+                                 .count = run->head.count,
+                                 .hash = run->head.hash};
+
+    if (feed->is_donor)
+        add_copy(feed, head, run->body, run->body_len);
 }
 
-static bool is_full(const struct feed *feed, const struct engine *engine)
+void feed_add_totals(struct feed *feed, struct mail_queue *totals)
 {
-    return feed->queued >= engine->state_floats / engine->parameters + SPARE_RECORDS &&
-           (feed->queued >= SMALL_RECORDS ||
-            feed->queued * engine->parameters >= SMALL_QUEUE_FLOATS);
-}
-
-struct feed_record *feed_reserve(struct feed *feed, const struct engine *engine,
-                                 struct uplink *uplink)
-{
-    const size_t count = feed->has_begun ? engine->parameters : engine->state_floats;
-
-    if (feed->id == 0)
-        return NULL;
-    struct feed_record *record =
-        is_full(feed, engine) ? NULL : malloc(sizeof *record + count * sizeof(float));
-
-    if (!record) {
-        uplink_send(uplink, (struct message){.kind = MSG_PIECE, .feed = feed->id});
-        feed_end(feed);
-        return NULL;
-    }
-    *record = (struct feed_record){.id = feed->id,
-                                   .step = engine->step + 1,
-                                   .scores = engine->scores,
-                                   .is_state = !feed->has_begun,
-                                   .count = count};
-    feed->has_begun = true;
-    return record;
-}
-
-void feed_before_update(struct feed_record *record, struct replica *replica)
-{
-    if (record && !record->is_state)
-        memcpy(record->floats, replica_gradient(replica, 0), record->count * sizeof(float));
-}
-
-void feed_after_update(struct feed_record *record, struct replica *replica)
-{
-    if (record && record->is_state)
-        memcpy(record->floats, replica_state(replica), record->count * sizeof(float));
-}
-
-void feed_commit(struct feed *feed, struct feed_record *record, struct engine *engine)
-{
-    if (!record || record->id != feed->id || record->step != engine->step) {
-        free(record);
-        return;
-    }
-    record->hash = engine_report(engine, engine->step)->hash;
-    *(feed->first ? &feed->last->next : &feed->first) = record;
-    feed->last = record;
-    feed->queued++;
+    while (feed->is_donor && totals->head)
+        add(feed, (struct message){.first = PIECE_TOTAL}, mail_pop(totals));
+    mail_free_all(totals);
 }
 
 void feed_send(struct feed *feed, struct uplink *uplink)
 {
+    if (feed->has_failed) {
+        uplink_send(uplink, (struct message){.kind = MSG_PIECE, .feed = feed->id});
+        feed_end(feed);
+        return;
+    }
     for (; feed->first && feed->pieces_sent < feed->pieces_allowed; feed->pieces_sent++) {
-        struct feed_record *record = feed->first;
-        const size_t left = record->count - feed->sent_floats;
-        const size_t count = left < feed->piece_floats ? left : feed->piece_floats;
-        const size_t len = SCORES_BYTES + count * sizeof(float);
-        const struct message head = {.kind = MSG_PIECE,
-                                     .step = record->step,
-                                     .first = record->is_state,
-                                     .aux = feed->sent_floats,
-                                     .hash = record->hash,
-                                     .feed = feed->id};
-        uint8_t *body = actions_new_body(uplink->out, uplink_send(uplink, head), len);
+        const struct mail *body = feed->first->body;
+        const size_t left = body->len - feed->sent_len;
+        const size_t len = left < feed->piece_len ? left : feed->piece_len;
+        struct message head = feed->first->head;
 
-        if (!body)
-            return;
-        struct wire_cursor w = wire_writer(body, len);
-
-        wire_scores(&w, &record->scores);
-        write_bytes(&w, record->floats + feed->sent_floats, count * sizeof(float));
-        feed->sent_floats += count;
-        if (count == left)
+        head.aux = left - len;
+        actions_copy_body(uplink->out, uplink_send(uplink, head), body->bytes + feed->sent_len,
+                          len);
+        feed->sent_len += len;
+        if (len == left)
             drop_first(feed);
     }
 }

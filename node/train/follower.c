@@ -1,129 +1,296 @@
 /* SPDX-License-Identifier: MIT */
+/*
+ * DESIGN: a worker's residual and optimizer state change with every gradient, so no log brings a
+ * copy up to date.  The follower instead computes the workers that it is to take over, alongside
+ * their owners.  The plan wants it because it needs less time for them than the group does for a
+ * step, so it gains on the group.  Only the residuals of their slices of the total depend on other
+ * workers; those come last, while the group waits.
+ */
 #include <node/train/follower.h>
 
-#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
-struct follower_piece {
-    struct follower_piece *next;
+struct follower_record {
+    struct follower_record *next;
     struct message head;
-    struct scores scores;
-    size_t count;
-    float floats[];
+    uint32_t untaken; /* of its pieces */
+    size_t len, filled;
+    uint8_t bytes[];
 };
 
-static_assert(offsetof(struct follower, job) == 0, "run_job casts one to the other");
+void follower_start(struct follower *follower, struct span workers)
+{
+    const struct strategy_settings *settings = &follower->executor->engine->welcome.strategy;
+    const bool has_fixed_workers = !strategy_is_adaptive(settings) && !strategy_is_plain(settings);
+
+    assert(!follower->first);
+    *follower =
+        (struct follower){.executor = follower->executor,
+                          .is_active = span_contains(
+                              (struct span){0, has_fixed_workers ? settings->workers : 0}, workers),
+                          .workers = workers,
+                          .lacks_run = follower->lacks_run,
+                          .lacks_slices = follower->lacks_slices};
+}
 
 static void drop_first(struct follower *follower)
 {
-    struct follower_piece *piece = follower->first;
+    struct follower_record *record = follower->first;
 
-    follower->first = piece->next;
-    follower->queued--;
-    free(piece);
+    follower->first = record->next;
+    free(record);
 }
 
 void follower_stop(struct follower *follower)
 {
+    if (follower->is_active)
+        executor_halt(follower->executor);
+    follower_close(follower);
+}
+
+void follower_close(struct follower *follower)
+{
     while (follower->first)
         drop_first(follower);
     follower->is_active = false;
-    follower->taken_floats = 0;
-    follower->step = 0;
+}
+
+/* Of its workers; zeros if it has none. */
+static struct worker_layout layout_of(const struct follower *follower)
+{
+    const struct engine *engine = follower->executor->engine;
+
+    if (follower->workers.count == 0)
+        return (struct worker_layout){.floats = 0};
+    return engine_worker_layout(engine, engine->welcome.strategy.workers);
+}
+
+/* The record that the piece continues or starts.  NULL: it is too long. */
+static struct follower_record *record_for(struct follower *follower, const struct input *piece)
+{
+    /* An encoded total may carry each value twice. */
+    const size_t floats = 2 * follower->executor->engine->parameters + layout_of(follower).floats;
+
+    if (piece->head.aux > floats * sizeof(float) + TRAINING_BODY_MAX)
+        return NULL;
+    if (follower->first && follower->last->filled < follower->last->len)
+        return follower->last;
+    const size_t len = piece->body_len + (size_t)piece->head.aux;
+    struct follower_record *record = malloc(sizeof *record + len);
+
+    if (!record)
+        return NULL;
+    *record = (struct follower_record){.head = piece->head, .len = len};
+    *(follower->first ? &follower->last->next : &follower->first) = record;
+    follower->last = record;
+    return record;
 }
 
 void follower_on_piece(struct follower *follower, const struct input *input)
 {
-    struct wire_cursor r = wire_reader(input->body, input->body_len);
-    struct follower_piece *piece = NULL;
-    struct scores scores = {0};
+    const bool is_welcome =
+        follower->is_active && input->body_len > 0 && follower->untaken < TRAINING_PIECES_MAX;
+    struct follower_record *record = is_welcome ? record_for(follower, input) : NULL;
 
-    wire_scores(&r, &scores);
-    if (follower->is_active && !r.failed && r.left % sizeof(float) == 0 &&
-        follower->queued < TRAINING_PIECES_MAX)
-        piece = malloc(sizeof *piece + r.left);
-    if (!piece) {
+    if (!record || input->body_len + input->head.aux != record->len - record->filled) {
         follower_stop(follower);
         return;
     }
-    *piece = (struct follower_piece){
-        .head = input->head, .scores = scores, .count = r.left / sizeof(float)};
-    memcpy(piece->floats, input->body + SCORES_BYTES, r.left);
-    *(follower->first ? &follower->last->next : &follower->first) = piece;
-    follower->last = piece;
-    follower->queued++;
+    memcpy(record->bytes + record->filled, input->body, input->body_len);
+    record->filled += input->body_len;
+    record->untaken++;
+    follower->untaken++;
 }
 
-static void run_job(struct job *job)
+/* ---------- records: these return false for one that does not continue the feed ---------- */
+
+static bool copy_floats(const struct follower_record *record, float *to, size_t floats)
 {
-    struct follower *follower = (struct follower *)job;
-    const struct engine *engine = follower->engine;
-    const struct message *record = &follower->record;
-    char bad[NN_NAME_MAX];
-
-    follower->matches = (record->first || replica_apply(engine->replica, record->step - 1, bad)) &&
-                        nn_hash64(replica_state(engine->replica),
-                                  engine->parameters * sizeof(float)) == record->hash;
-}
-
-/* false: it does not continue what came before. */
-static bool take(struct follower *follower, const struct follower_piece *piece,
-                 struct uplink *uplink)
-{
-    struct engine *engine = follower->engine;
-    const struct message *head = &piece->head;
-    const bool is_state = head->first != 0;
-    const size_t count = is_state ? engine->state_floats : engine->parameters;
-    float *to = is_state ? replica_state(engine->replica) : replica_gradient(engine->replica, 0);
-
-    if (is_state != (follower->step == 0) || (!is_state && head->step != follower->step + 1) ||
-        head->step > schedule_steps(&engine->schedule) || piece->scores.last.step >= head->step ||
-        head->aux != follower->taken_floats || piece->count > count - follower->taken_floats)
+    if (record->len != floats * sizeof *to)
         return false;
-    engine->has_state &= !is_state;
-    memcpy(to + follower->taken_floats, piece->floats, piece->count * sizeof(float));
-    follower->taken_floats += piece->count;
-    if (follower->taken_floats < count)
-        return true;
-    if (!is_state) {
-        engine->scores = piece->scores;
-        engine_keep_best(engine);
-    }
-    follower->taken_floats = 0;
-    follower->step = head->step;
-    follower->record = *head;
-    follower->scores = piece->scores;
-    follower->job = (struct job){run_job, JOB_EXCHANGE, 0};
-    uplink_compute(uplink, &follower->job);
+    memcpy(to, record->bytes, record->len);
     return true;
 }
 
-void follower_advance(struct follower *follower, struct uplink *uplink)
+static bool is_next_worker(const struct follower *follower, const struct follower_record *record,
+                           uint32_t taken)
 {
-    uint32_t taken = 0;
-
-    for (; follower->first && uplink->jobs == 0; taken++) {
-        if (!take(follower, follower->first, uplink)) {
-            follower_stop(follower);
-            return;
-        }
-        drop_first(follower);
-    }
-    if (taken > 0)
-        uplink_send(uplink, (struct message){.kind = MSG_TAKEN, .count = taken});
+    return taken < follower->workers.count && record->head.count == follower->workers.first + taken;
 }
 
-void follower_on_computed(struct follower *follower, struct uplink *uplink)
+static bool take_worker(struct follower *follower, const struct follower_record *record)
 {
-    const struct message *record = &follower->record;
+    struct engine *engine = follower->executor->engine;
 
-    if (!follower->matches) {
-        follower->engine->has_state = false;
-        follower_stop(follower);
-        return;
+    if (!is_next_worker(follower, record, follower->worker_count))
+        return false;
+    engine->has_state = false;
+    if (follower->worker_count++ == 0 &&
+        !engine_open_workers(engine, follower->workers, engine->welcome.strategy.workers))
+        return false;
+    return copy_floats(record, worker_set_state(&engine->workers, record->head.count),
+                       engine->workers.worker_floats);
+}
+
+static bool take_vector(struct follower *follower, const struct follower_record *record)
+{
+    struct engine *engine = follower->executor->engine;
+    const size_t first = follower->vectors * engine->parameters;
+
+    if (follower->run_end > 0 || record->head.count != follower->vectors ||
+        first == engine->state_floats)
+        return false;
+    engine->has_state = false;
+    follower->vectors++;
+    return copy_floats(record, replica_state(engine->replica) + first, engine->parameters);
+}
+
+/* The donor leaves out the vectors that the first RUN makes obsolete, so the state is whole only
+ * after that. */
+static bool adopt_state(struct follower *follower, const struct message *run)
+{
+    struct engine *engine = follower->executor->engine;
+
+    if (follower->vectors == 0 || follower->worker_count < follower->workers.count ||
+        run->step > schedule_steps(&engine->schedule))
+        return false;
+    if (follower->workers.count == 0)
+        engine_drop_workers(engine);
+    engine_set_state(engine, run->step, run->hash, &(struct scores){.stale = 0});
+    follower->lacks_run = true;
+    return true;
+}
+
+static bool take_run(struct follower *follower, const struct follower_record *record)
+{
+    struct engine *engine = follower->executor->engine;
+    const struct input run = {.head = record->head, .body = record->bytes, .body_len = record->len};
+
+    if (follower->run_end == 0 && !adopt_state(follower, &run.head))
+        return false;
+    if (engine_report(engine, engine->step)->hash != run.head.hash ||
+        !executor_follow(follower->executor, &run, follower->workers))
+        return false;
+    follower->run_end = run.head.step + run.head.count;
+    follower->slices = 0;
+    follower->lacks_slices = layout_of(follower).total_residual > 0;
+    return true;
+}
+
+static bool take_slice(struct follower *follower, const struct follower_record *record)
+{
+    const struct worker_set *workers = &follower->executor->engine->workers;
+    const struct worker_layout layout = layout_of(follower);
+
+    if (follower->run_end == 0 || !is_next_worker(follower, record, follower->slices) ||
+        !copy_floats(record, worker_set_state(workers, record->head.count) + layout.residual,
+                     layout.total_residual))
+        return false;
+    follower->lacks_slices = ++follower->slices < follower->workers.count;
+    return true;
+}
+
+static bool take_total(const struct follower *follower, const struct follower_record *record)
+{
+    if (follower->run_end == 0 || !follower->executor->exchange)
+        return false;
+    executor_on_total(follower->executor, record->bytes, record->len);
+    return true;
+}
+
+static bool take(struct follower *follower, const struct follower_record *record)
+{
+    switch (record->head.first) {
+    case PIECE_WORKER:
+        return take_worker(follower, record);
+    case PIECE_VECTOR:
+        return take_vector(follower, record);
+    case PIECE_RUN:
+        return take_run(follower, record);
+    case PIECE_TOTAL:
+        return take_total(follower, record);
+    case PIECE_SLICE:
+        return take_slice(follower, record);
+    default:
+        return false;
     }
-    engine_set_state(follower->engine, record->step, record->hash, &follower->scores);
-    if (follower->step == record->step)
-        uplink_send(uplink, (struct message){.kind = MSG_TAKEN, .step = record->step});
+}
+
+/* ---------- progress ---------- */
+
+static bool is_idle(const struct follower *follower)
+{
+    return !follower->executor->exchange && follower->executor->uplink->jobs == 0;
+}
+
+static bool is_due(const struct follower *follower, const struct follower_record *record)
+{
+    const struct exchange *exchange = follower->executor->exchange;
+
+    if (!record || record->filled < record->len)
+        return false;
+    return is_idle(follower) ||
+           (record->head.first == PIECE_TOTAL && exchange && exchange->awaits_total);
+}
+
+/* The end of a RUN counts only when it is in the replica.  0: it has no state yet. */
+static uint64_t step_reached(const struct follower *follower)
+{
+    const struct exchange *exchange = follower->executor->exchange;
+
+    if (follower->run_end == 0 || !exchange)
+        return follower->run_end;
+    const uint64_t step = exchange->config.step + exchange->reached;
+
+    return step < follower->run_end ? step : follower->run_end - 1;
+}
+
+/* The pieces of the first record count as taken, so that one whole record can arrive in advance. */
+static void report(struct follower *follower)
+{
+    const struct message taken = {.kind = MSG_TAKEN,
+                                  .count = follower->first ? follower->first->untaken : 0,
+                                  .step = step_reached(follower)};
+
+    if (taken.count == 0 && taken.step == follower->reported)
+        return;
+    uplink_send(follower->executor->uplink, taken);
+    follower->reported = taken.step;
+    follower->untaken -= taken.count;
+    if (follower->first)
+        follower->first->untaken = 0;
+}
+
+static void give_up_incomplete_state(struct follower *follower)
+{
+    struct engine *engine = follower->executor->engine;
+
+    engine->has_state &= !follower->lacks_run;
+    if (follower->lacks_slices)
+        engine_drop_workers(engine);
+    follower->lacks_run = follower->lacks_slices = false;
+}
+
+bool follower_advance(struct follower *follower)
+{
+    if (follower->is_active && follower->run_end > 0 && is_idle(follower)) {
+        if (engine_holds(follower->executor->engine, follower->run_end))
+            follower->lacks_run = false;
+        else
+            follower_stop(follower);
+    }
+    if (!follower->is_active) {
+        if (is_idle(follower))
+            give_up_incomplete_state(follower);
+        return false;
+    }
+    report(follower);
+    if (!is_due(follower, follower->first))
+        return false;
+    if (take(follower, follower->first))
+        drop_first(follower);
+    else
+        follower_stop(follower);
+    return true;
 }

@@ -3,33 +3,39 @@
 #define NODE_TRAIN_FOLLOWER_H
 
 /*
- * A newcomer's side of catching up: it adopts the state that a rank feeds it (feed.h), and applies
- * the total of each later step.  The weights' hash is checked each time.
+ * A newcomer's side of catching up: it adopts the state that ranks feed it (feed.h), and has the
+ * executor repeat each later RUN with the group's totals.  The weights' hash is checked before
+ * each.
  */
 
-#include <node/train/engine.h>
+#include <node/train/executor.h>
 
-struct follower_piece;
+struct follower_record;
 
 struct follower {
-    struct job job;
-    struct engine *engine; /* set once */
+    struct executor *executor; /* set once */
     bool is_active;
-    struct follower_piece *first, *last; /* not yet taken */
-    uint32_t queued;
-    size_t taken_floats;   /* of the state or total in progress */
-    uint64_t step;         /* reached through this feed; 0: none yet */
-    struct message record; /* the last piece of what the job works on */
-    struct scores scores;
-    bool matches; /* written by the job */
+    struct span workers; /* that it is to take over */
+    struct follower_record *first, *last;
+    uint32_t untaken;                       /* pieces */
+    uint32_t vectors, worker_count, slices; /* records adopted */
+    uint64_t run_end;                       /* the step after the last RUN; 0: there was none */
+    uint64_t reported;                      /* step */
+
+    /* These outlive the feed, until the engine is idle and can give up what is incomplete. */
+    bool lacks_run, lacks_slices;
 };
 
-/* Drops what has not been taken.  A job in progress still completes its step. */
-void follower_stop(struct follower *follower);
+/* Only when it is stopped and the executor is halted. */
+void follower_start(struct follower *follower, struct span workers);
 
-/* These three stop the follower if it cannot continue. */
+/* Drops what has not been taken.  The state stays that of a whole step, or is given up. */
+void follower_stop(struct follower *follower);
+void follower_close(struct follower *follower);
+
+/* Both stop the follower if it cannot continue.  Call the second after executor_advance; true: call
+ * both again. */
 void follower_on_piece(struct follower *follower, const struct input *input);
-void follower_on_computed(struct follower *follower, struct uplink *uplink);
-void follower_advance(struct follower *follower, struct uplink *uplink); /* only without jobs */
+bool follower_advance(struct follower *follower);
 
 #endif

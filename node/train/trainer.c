@@ -55,7 +55,8 @@ static void init(void *state, const struct worker_config *config, struct uplink 
 
     trainer->uplink = trainer->executor.uplink = uplink;
     trainer->peering = trainer->executor.peering = peering;
-    trainer->executor.engine = trainer->follower.engine = &trainer->engine;
+    trainer->executor.engine = &trainer->engine;
+    trainer->follower.executor = &trainer->executor;
     trainer->engine.config = node_config_of(config);
 }
 
@@ -64,7 +65,7 @@ static void close_job(void *state)
     struct trainer *trainer = state;
 
     executor_close(&trainer->executor);
-    follower_stop(&trainer->follower);
+    follower_close(&trainer->follower);
     engine_close(&trainer->engine);
     constants_close(&trainer->constants);
     free(trainer->results);
@@ -235,9 +236,7 @@ static struct node_job_error on_computed(void *state, const struct input *input)
     if ((done->kind == JOB_GRADIENT || done->kind == JOB_MEASURE) && done->samples > 0)
         meter_add_work(&trainer->uplink->meter,
                        done->samples * nn_model_flops(trainer->engine.model), input->busy_ns);
-    if (done == &trainer->follower.job)
-        follower_on_computed(&trainer->follower, trainer->uplink);
-    else if (done != &trainer->job)
+    if (done != &trainer->job)
         executor_on_computed(&trainer->executor, input);
     else if (done->kind == JOB_MEASURE)
         on_rehearsed(trainer, input->busy_ns);
@@ -310,6 +309,18 @@ static const char *on_probe(struct trainer *trainer, const struct message *head)
     return NULL;
 }
 
+/* A feed starts from the state between two runs. */
+static const char *on_feed(struct trainer *trainer, const struct input *input)
+{
+    struct feed *feed = &trainer->executor.feed;
+
+    if (input->body_len > 0 &&
+        (trainer->request.kind != 0 || !feed_start(feed, &trainer->engine, input)))
+        return bad_request;
+    feed_allow(feed, &input->head);
+    return NULL;
+}
+
 static const char *on_message(void *state, const struct input *input)
 {
     struct trainer *trainer = state;
@@ -326,7 +337,7 @@ static const char *on_message(void *state, const struct input *input)
     if (head->kind == MSG_PROBE)
         return on_probe(trainer, head);
     if (head->kind == MSG_FEED)
-        return feed_on_message(&trainer->executor.feed, head) ? NULL : bad_request;
+        return on_feed(trainer, input);
     if (head->kind == MSG_PIECE) {
         follower_on_piece(&trainer->follower, input);
         return NULL;
@@ -346,7 +357,8 @@ static const char *on_message(void *state, const struct input *input)
     trainer->uplink->view = head->view;
     trainer->request = *head;
     trainer->next_sample = 0;
-    trainer->follower.is_active = (head->aux & HALT_CATCH_UP) != 0;
+    if (head->aux & HALT_CATCH_UP)
+        follower_start(&trainer->follower, (struct span){head->first, head->count});
     if (head->aux & HALT_MEASURE)
         trainer->rehearsals = REHEARSALS_MAX;
     return NULL;
@@ -389,12 +401,12 @@ static const char *advance(void *state)
     struct trainer *trainer = state;
     const char *error = executor_advance(&trainer->executor);
 
+    while (!error && follower_advance(&trainer->follower))
+        error = executor_advance(&trainer->executor);
     feed_send(&trainer->executor.feed, trainer->uplink);
-    if (error || trainer->uplink->jobs > 0 || trainer->executor.exchange)
+    if (error || trainer->uplink->jobs > 0 || trainer->executor.exchange ||
+        trainer->follower.is_active)
         return error;
-    follower_advance(&trainer->follower, trainer->uplink);
-    if (trainer->follower.is_active)
-        return NULL;
     if (trainer->evals_count > 0)
         return has_test_samples(trainer, trainer->evals) ? start_eval(trainer) : NULL;
     if (trainer->request.kind == MSG_HALT && trainer->request.aux & HALT_FETCH_SAMPLES &&

@@ -2,7 +2,6 @@
 #include <node/train/transfer.h>
 
 #include <assert.h>
-#include <stdlib.h>
 
 /* Floats first ... end - 1 of a snapshot; NULL: they are not held here in one piece. */
 static float *locate(const struct engine *engine, uint64_t first, uint64_t end)
@@ -44,25 +43,6 @@ bool transfer_on_fetch(const struct engine *engine, struct uplink *uplink,
     return true;
 }
 
-static bool open_workers(struct engine *engine, struct span span, uint64_t workers)
-{
-    const struct nn_optim *inner = &leaves_config(replica_leaves(engine->replica))->optim;
-    float *floats;
-
-    engine_drop_workers(engine);
-    if (span.count == 0)
-        return true;
-    if (workers > STRATEGY_WORKERS_MAX || (uint64_t)span.first + span.count > workers)
-        return false;
-    const struct worker_layout layout = strategy_worker_layout(
-        &engine->welcome.strategy, (uint32_t)workers, engine->parameters, nn_optim_vectors(inner));
-
-    floats = layout.floats > 0 ? calloc(span.count * layout.floats, sizeof *floats) : NULL;
-    if (floats)
-        engine->workers = (struct worker_set){span, (uint32_t)workers, layout.floats, floats};
-    return floats != NULL;
-}
-
 static size_t held_floats(const struct engine *engine)
 {
     return engine->state_floats + engine->workers.span.count * engine->workers.worker_floats;
@@ -78,8 +58,9 @@ bool transfer_on_state(struct engine *engine, size_t *loaded, const struct input
     float *to =
         head->aux == *loaded + skipped ? locate(engine, head->aux, head->aux + count) : NULL;
 
-    if (!to || (*loaded == 0 &&
-                !open_workers(engine, (struct span){head->first, head->count}, head->workers)))
+    if (!to ||
+        (*loaded == 0 &&
+         !engine_open_workers(engine, (struct span){head->first, head->count}, head->workers)))
         return false;
     engine->has_state = false;
     memcpy(to, input->body, count * sizeof(float));

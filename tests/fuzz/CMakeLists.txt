@@ -60,6 +60,7 @@ fuzz_target(federated SOURCES ../federated/study.c LIBS coordinator_core node_co
   LABELS coordinator)
 target_compile_definitions(fuzz_federated PRIVATE _GNU_SOURCE)
 fuzz_target(exchange SOURCES ../train/ranks.c LIBS train LABELS train)
+fuzz_target(follower LIBS node_core LABELS node)
 foreach(target library elastic)
   fuzz_target(${target} LIBS gradwire_objects LABELS lib)
 endforeach()

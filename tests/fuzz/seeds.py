@@ -521,10 +521,18 @@ def segments():
         put("exchange", {f"{name}-{codec}": bytes([kind, codec, codec + 4]) + bytes(24) for codec in (0, 3, 4)})
 
 
+def feeds():
+    scripts = {"intact": b"", "delayed": b"\x01" * 40,
+               **{f"drop-{at}": bytes(at) + b"\x02" for at in (4, 10)},
+               "resized": bytes(9) + b"\x03\x04", "not-finite": bytes(5) + b"\x03\0\0\x08" + b"\xff" * 8}
+    put("follower", {f"{name}-{what}": bytes([kind]) + script for what, script in scripts.items()
+                     for kind, name in enumerate(("plain", "int8", "topk", "overlap", "auto"))})
+
+
 def main():
     for write in (frame, handshake, encrypted,
                   endpoint, texts, command_lines, cluster_messages, collective, coordinator, configs,
-                  arrays, safetensors, idx, csv, tables, workbooks, schemas, archives, images, codecs, segments, federated, secagg):
+                  arrays, safetensors, idx, csv, tables, workbooks, schemas, archives, images, codecs, segments, feeds, federated, secagg):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 

@@ -206,13 +206,14 @@ START_TEST(trainer__B03_the_best_weights_stay)
 }
 END_TEST
 
-enum { FED_STEPS = 5 };
+/* Three vectors, and two runs of two steps. */
+enum { FED_STEPS = 5, FED_VECTORS = 3, FED_PIECES = FED_VECTORS + 6, SECOND_RUN = FED_PIECES - 3 };
 
 static struct {
     struct message head;
     uint8_t body[BODY_MAX];
     size_t len;
-} pieces[FED_STEPS];
+} pieces[FED_PIECES];
 
 static void open_keeping_best(void)
 {
@@ -224,17 +225,23 @@ static void open_keeping_best(void)
 /* The state after step 1 and four totals, of a run whose best weights are those after step 3. */
 static void record_feed(void)
 {
+    struct feed_request feed = {.piece_len = TRAINING_STATE_FLOATS, .vectors = FED_VECTORS};
+    struct wire_cursor w = wire_writer(body, sizeof body);
+
     open_keeping_best();
     set_view(1);
-    hear((struct message){.kind = MSG_FEED, .count = TRAINING_STATE_FLOATS, .feed = 7}, NULL, 0,
-         NULL);
-    run(0, 3);
-    await_status();
+    run(0, 1);
+    uint64_t hash = await_status().hash;
+
+    wire_feed_request(&w, &feed);
+    hear((struct message){.kind = MSG_FEED, .step = 1, .feed = 7}, body, w.len, NULL);
+    request((struct message){.kind = MSG_RUN, .step = 1, .count = 2, .hash = hash});
+    hash = await_status().hash;
     scores.last.step = scores.best.step = 3;
-    run(3, 2);
+    request((struct message){.kind = MSG_RUN, .step = 3, .count = 2, .hash = hash});
     scores.last.step = scores.best.step = 0;
     await_status();
-    for (uint32_t i = 0; i < FED_STEPS; i++) {
+    for (uint32_t i = 0; i < FED_PIECES; i++) {
         hear((struct message){.kind = MSG_FEED, .aux = i + 1, .feed = 7}, NULL, 0, NULL);
         const struct action *piece = must(sent(MSG_PIECE));
 
@@ -245,11 +252,11 @@ static void record_feed(void)
     close_bench();
 }
 
-static void follow_feed(void)
+static void follow_feed(uint32_t count)
 {
     open_keeping_best();
     hear((struct message){.kind = MSG_HALT, .view = 6, .aux = HALT_CATCH_UP}, NULL, 0, NULL);
-    for (uint32_t i = 0; i < FED_STEPS; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         hear(pieces[i].head, pieces[i].body, pieces[i].len, NULL);
         if (bench.jobs_count > 0)
             compute();
@@ -261,7 +268,7 @@ START_TEST(trainer__a_follower_reaches_the_weights_and_the_best_weights)
     const uint64_t best = hash_after(3), last = hash_after(FED_STEPS);
 
     record_feed();
-    follow_feed();
+    follow_feed(FED_PIECES);
     ck_assert_uint_eq(must(sent(MSG_TAKEN))->head.step, FED_STEPS);
     hear((struct message){.kind = MSG_HALT, .view = 7}, NULL, 0, NULL);
     ck_assert_uint_eq(await_status().scores.best.step, 3);
@@ -273,21 +280,31 @@ END_TEST
 
 START_TEST(trainer__a_follower_gives_up_on_a_bad_piece)
 {
-    const size_t last = FED_STEPS - 1;
+    const uint32_t bad = _i == 3 || _i == 4 ? SECOND_RUN + 1 : SECOND_RUN;
+    const uint64_t want = hash_after(3);
 
     record_feed();
-    pieces[last].head.hash += _i == 0;
-    pieces[last].head.step += _i == 1;
-    pieces[last].head.aux += _i == 2;
-    pieces[last].head.first += _i == 3;
-    pieces[last].len += _i == 4 ? sizeof(float) : 0;
-    if (_i == 5)
-        pieces[last].len = SCORES_BYTES - 1;
-    follow_feed();
+    pieces[bad].head.hash += _i == 0;
+    pieces[bad].head.step += _i == 1;
+    pieces[bad].len -= _i == 2 || _i == 3;
+    pieces[bad].head.aux += _i == 4 ? UINT64_MAX : 0;
+    pieces[bad].head.first += _i == 5 ? PIECE_SLICE : 0;
+    follow_feed(bad + 1);
     const struct status status = await_status();
 
-    ck_assert_int_eq(status.has_state, _i != 0);
-    ck_assert_uint_eq(status.step, last);
+    ck_assert(status.has_state);
+    ck_assert_uint_eq(status.step, 3);
+    ck_assert_uint_eq(hash_of_vector(3, 0), want);
+    close_bench();
+}
+END_TEST
+
+START_TEST(trainer__a_follower_has_no_state_until_its_first_run_ends)
+{
+    record_feed();
+    follow_feed(SECOND_RUN - 1);
+    hear((struct message){.kind = MSG_HALT, .view = 7}, NULL, 0, NULL);
+    ck_assert(!await_status().has_state);
     close_bench();
 }
 END_TEST
@@ -382,6 +399,7 @@ int main(void)
     tcase_add_test(tcase, trainer__B03_the_best_weights_stay);
     tcase_add_test(tcase, trainer__a_follower_reaches_the_weights_and_the_best_weights);
     tcase_add_loop_test(tcase, trainer__a_follower_gives_up_on_a_bad_piece, 0, 6);
+    tcase_add_test(tcase, trainer__a_follower_has_no_state_until_its_first_run_ends);
     tcase_add_test(tcase, trainer__waits_for_the_samples_it_lacks_and_asks_for_each_once);
     tcase_add_test(tcase, trainer__a_sum_that_is_not_finite_is_a_fault_and_leaves_the_weights);
     tcase_add_test(tcase, trainer__a_request_that_does_not_fit_ends_the_connection);

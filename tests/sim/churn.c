@@ -12,16 +12,6 @@ static double seconds_for(const struct scenario *s, size_t first, size_t last)
     return (double)(steps[last].meter.at_ns - steps[first].meter.at_ns) / 1e9;
 }
 
-static void expect_standby(struct scenario *s, const char *reason)
-{
-    expect(s, reason, strstr(s->outcome.last_standby, reason) != NULL, 1, 1);
-}
-
-static void set_rate(struct scenario *s, uint32_t node, uint64_t rate_bps)
-{
-    s->plan.node[node].up.rate_bps = s->plan.node[node].down.rate_bps = rate_bps;
-}
-
 /* One node alone takes `step_ms` for a step. */
 static void prepare_bulk(struct scenario *s, uint32_t nodes, double step_ms)
 {

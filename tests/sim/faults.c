@@ -18,7 +18,7 @@ static enum plan_moment moment_of(enum message_kind kind)
         [MSG_CHUNK] = PLAN_COLLECTIVE, [MSG_FETCH] = PLAN_SNAPSHOT,
         [MSG_STATE] = PLAN_LOAD,       [MSG_EVAL] = PLAN_EVALUATION,
         [MSG_HALT] = PLAN_REGROUPING,  [MSG_HISTORY] = PLAN_REGROUPING,
-        [MSG_VIEW] = PLAN_REGROUPING};
+        [MSG_VIEW] = PLAN_REGROUPING,  [MSG_PIECE] = PLAN_LOAD};
 
     return moments[kind];
 }
@@ -36,7 +36,7 @@ void faults_on_message(struct machine *node, enum message_kind kind)
         if (plan->moment != moment_of(kind) || world->steps < plan->step ||
             fault->seen++ != plan->skip)
             continue;
-        fault->victim = node;
+        fault->victim = plan->spares_receiver ? NULL : node;
         fault->at_ns = world->now + plan->delay_ns;
         world->planned_ns = world->now;
     }

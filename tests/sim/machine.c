@@ -77,17 +77,32 @@ static void open_coordinator(struct world *world, struct member_config *member)
 
 /* ---------- nodes ---------- */
 
+static void measure_idling(struct world *world, const struct input *input)
+{
+    if (input->kind != IN_COMPUTED || ((const struct job *)input->job)->kind != JOB_GRADIENT)
+        return;
+    const uint64_t started_ns = world->now - input->busy_ns;
+
+    if (started_ns > world->gradient_ns + world->idle_ns)
+        world->idle_ns = started_ns - world->gradient_ns;
+    world->gradient_ns = world->now;
+}
+
 static void node_step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
 {
     struct machine *node = state;
 
     if (input->kind == IN_MESSAGE) {
-        if (node->world->verbose && input->head.kind != MSG_CHUNK)
+        if (node->world->verbose && input->head.kind != MSG_CHUNK &&
+            input->head.kind != MSG_PIECE && input->head.kind != MSG_FEED)
             printf("%10.6f %s receives %s\n", (double)(now_ns - node->world->plan->epoch_ns) / 1e9,
                    node->name, message_name(input->head.kind));
         node->world->tally->histories += input->head.kind == MSG_HISTORY;
+        node->world->outcome->loads += input->head.kind == MSG_LOADED;
         faults_on_message(node, input->head.kind);
     }
+    if (node->idx == 0)
+        measure_idling(node->world, input);
     worker_step(node->worker, input, now_ns, out);
     for (size_t i = 0; i < out->count; i++)
         if (out->items[i].kind == ACT_SEND && out->items[i].head.kind == MSG_CHUNK)

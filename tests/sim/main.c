@@ -7,12 +7,14 @@
  *   sim --seed S [--verbose]                                  one seed, its plan and its events
  *   sim --sweep N        small runs over perfect links that lose the n-th datagrams, n = 1 ... N
  *   sim --scenarios      shares, recovery times and lost work on clean links
+ *   sim --joins          a node on a slow link joins, with each strategy and codec
  *   sim --scale N        one run on N nodes, of which one is killed
  *   sim --curve N        step time and traffic for 1, 2, 4 ... N nodes, as JSON lines
  *
  * The same seed gives the same trace; every 16th seed is run twice to see it.  Exit 1: a seed
  * failed (printed with its plan), or a kind of fault never happened.
  */
+#include "joins.h"
 #include "scale.h"
 #include "scenarios.h"
 #include "sweep.h"
@@ -29,7 +31,7 @@ struct options {
     uint64_t from, seeds;
     uint64_t sweep, scale, curve; /* 0: none */
     unsigned jobs;
-    bool single, verbose, scenarios;
+    bool single, verbose, scenarios, joins;
     const char *seeds_file;
 };
 
@@ -262,6 +264,10 @@ static bool parse(int argc, char **argv, struct options *options)
             options->scenarios = true;
             continue;
         }
+        if (strcmp(argv[i], "--joins") == 0) {
+            options->joins = true;
+            continue;
+        }
         if (strcmp(argv[i], "--seeds") == 0)
             options->seeds = number;
         else if (strcmp(argv[i], "--from") == 0)
@@ -322,6 +328,8 @@ static bool run_all(const struct options *options)
         return sweep_run(problems, &files, options->sweep);
     if (options->scenarios)
         return scenarios_run(problems, &files, options->verbose);
+    if (options->joins)
+        return joins_run(&files, options->verbose);
     if (options->scale)
         return scale_check(&problems[PROBLEM_WIDE], &files, (uint32_t)options->scale,
                            options->verbose);
@@ -346,16 +354,17 @@ int main(int argc, char **argv)
     bool ok;
 
     if (!parse(argc, argv, &options)) {
-        fprintf(stderr,
-                "usage: %s [--seeds N] [--from S] [--jobs J] [--seeds-file F] | --seed S "
-                "[--verbose] | --sweep N | --scenarios | --scale 2..1024 | --curve 1..1024\n",
-                argv[0]);
+        fprintf(
+            stderr,
+            "usage: %s [--seeds N] [--from S] [--jobs J] [--seeds-file F] | --seed S "
+            "[--verbose] | --sweep N | --scenarios | --joins | --scale 2..1024 | --curve 1..1024\n",
+            argv[0]);
         return 2;
     }
     setvbuf(stdout, NULL, _IOLBF, 0);
     signal(SIGABRT, on_abort);
     nn_thread_init();
-    if (!make_data(options.curve ? PROBLEMS_ALL : PROBLEM_CURVE)) {
+    if (!make_data(options.curve ? PROBLEM_CURVE + 1 : PROBLEM_CURVE)) {
         fprintf(stderr, "sim: cannot create a directory in /tmp\n");
         return 1;
     }

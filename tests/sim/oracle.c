@@ -175,6 +175,7 @@ void oracle_run(struct problem *problem)
             break;
         }
     }
+    free(segments.memory);
     nn_scratch_free(terms.scratch);
     nn_floats_free(weights);
     nn_floats_free(total);

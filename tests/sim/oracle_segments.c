@@ -4,17 +4,22 @@
 #include <math.h>
 #include <stdlib.h>
 
-/* What arrives of a vector.  Each owner's slice is encoded on its own. */
+enum { CHUNK_FLOATS = 8000 };
+
+/* What arrives of a vector.  Each chunk of an owner's slice is encoded on its own. */
 static void transmit(const struct oracle_segments *o, float *values, bool is_pull)
 {
     const struct codec codec = {o->mode.codec,
                                 (uint32_t)(o->problem->coord.strategy.topk * CODEC_PPM *
                                            (is_pull ? fmin(o->mode.workers, 3) : 1))};
     const size_t owners = o->mode.servers > 0 ? o->mode.servers : o->mode.workers;
-    float bytes[ORACLE_FLOATS_MAX];
 
-    for (size_t i = 0; i < owners; i++) {
-        const size_t first = o->count * i / owners, count = o->count * (i + 1) / owners - first;
+    assert(owners > 0);
+    const size_t chunks = owners * (o->count / owners / CHUNK_FLOATS + 1);
+    float bytes[CHUNK_FLOATS];
+
+    for (size_t i = 0; i < chunks; i++) {
+        const size_t first = o->count * i / chunks, count = o->count * (i + 1) / chunks - first;
 
         codec_encode(codec, values + first, NULL, count, bytes);
         if (!codec_decode(codec, bytes, codec_len(codec, count), values + first, count))
@@ -55,8 +60,9 @@ static void exchange(struct oracle_segments *o, uint64_t step, uint32_t samples,
     const struct nn_optim mean = {.kind = NN_SGD,
                                   .lr = fraction < 1 && o->mode.workers > 1 ? 1.5 : 1};
     const bool is_local = o->mode.exchange == EXCHANGE_DELTAS;
-    float total[ORACLE_FLOATS_MAX] = {0};
+    float *total = o->total;
 
+    memset(total, 0, o->count * sizeof *total);
     for (struct oracle_worker *w = o->workers; w < o->workers + o->mode.workers; w++) {
         const float share =
             run->strategy.overlap ? 1 / (float)o->mode.workers : (float)w->samples / (float)samples;
@@ -85,7 +91,7 @@ static double local_steps(struct oracle_segments *o, struct oracle_worker *w, ui
 
     optim.lr *= sqrt((double)scale);
     if (!keeps)
-        memset(w->inner, 0, sizeof w->inner);
+        memset(w->inner, 0, 2 * o->count * sizeof *w->inner);
     if (has_residual(o))
         add(o, w->residual, 1, w->weights);
     for (uint32_t i = 0; i < steps; i++) {
@@ -145,7 +151,7 @@ static void one_round(struct oracle_segments *o, uint64_t first, uint64_t end, b
         const uint32_t covered = is_balanced ? own.count * o->mode.workers : at.slice.count;
 
         w->samples = own.count;
-        memset(w->update, 0, sizeof w->update);
+        memset(w->update, 0, o->count * sizeof *w->update);
         if (own.count > 0 && o->mode.exchange == EXCHANGE_DELTAS) {
             mean += local_steps(o, w, batch, own, at.slice.count, covered) / at.slice.count;
         } else if (own.count > 0) {
@@ -238,6 +244,27 @@ static void hand_over(struct oracle_segments *o, uint64_t steps)
     }
 }
 
+static void reset_workers(struct oracle_segments *o)
+{
+    const size_t count = o->count;
+
+    free(o->memory);
+    o->memory = calloc((2 + 5 * (size_t)o->mode.workers) * count, sizeof(float));
+    if (!o->memory)
+        abort();
+    o->total = o->memory;
+    o->total_residual = o->memory + count;
+    memset(o->workers, 0, sizeof o->workers);
+    for (size_t i = 0; i < o->mode.workers; i++) {
+        float *own = o->memory + (2 + 5 * i) * count;
+
+        o->workers[i] = (struct oracle_worker){.weights = own,
+                                               .update = own + count,
+                                               .residual = own + 2 * count,
+                                               .inner = own + 3 * count};
+    }
+}
+
 uint32_t oracle_segment(struct oracle_segments *o, uint64_t step)
 {
     const struct problem *problem = o->problem;
@@ -245,14 +272,11 @@ uint32_t oracle_segment(struct oracle_segments *o, uint64_t step)
     uint32_t count = 1;
 
     o->mode = problem->notes[step].mode;
-    assert(o->count <= ORACLE_FLOATS_MAX);
     assert(o->mode.workers <= ORACLE_WORKERS_MAX);
     while (problem->notes[step + count].continues)
         count++;
-    if (o->mode.reset) {
-        memset(o->workers, 0, sizeof o->workers);
-        memset(o->total_residual, 0, sizeof o->total_residual);
-    }
+    if (o->mode.reset || !o->memory)
+        reset_workers(o);
     if (o->mode.servers > 0) {
         serve(o, step, step + count);
     } else if (!strategy_is_adaptive(&problem->coord.strategy)) {

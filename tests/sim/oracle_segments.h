@@ -9,7 +9,7 @@
 
 #include "problem.h"
 
-enum { ORACLE_WORKERS_MAX = 90, ORACLE_FLOATS_MAX = 128 };
+enum { ORACLE_WORKERS_MAX = 90 };
 
 struct oracle_segments {
     struct problem *problem;
@@ -20,11 +20,12 @@ struct oracle_segments {
     size_t count; /* parameters */
     struct mode mode;
     struct oracle_worker {
-        float weights[ORACLE_FLOATS_MAX], update[ORACLE_FLOATS_MAX], residual[ORACLE_FLOATS_MAX];
-        float inner[2 * ORACLE_FLOATS_MAX];
+        float *weights, *update, *residual; /* (count) */
+        float *inner;                       /* (2, count) */
         uint32_t samples, steps;
     } workers[ORACLE_WORKERS_MAX];
-    float total_residual[ORACLE_FLOATS_MAX];
+    float *total, *total_residual; /* (count) */
+    float *memory;                 /* of all these, from the first segment on; free() it */
 };
 
 /* Takes the segment that starts at `step` in problem->notes, and returns its length.  Aborts if the

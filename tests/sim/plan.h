@@ -48,7 +48,7 @@ enum plan_moment {
     PLAN_ANY_TIME,
     PLAN_COLLECTIVE, /* CHUNK */
     PLAN_SNAPSHOT,   /* FETCH */
-    PLAN_LOAD,       /* STATE */
+    PLAN_LOAD,       /* STATE or PIECE */
     PLAN_EVALUATION, /* EVAL */
     PLAN_REGROUPING, /* HALT, HISTORY or VIEW */
     PLAN_MOMENTS
@@ -65,7 +65,8 @@ struct plan_fault {
     uint64_t length_ns;
     uint32_t victim; /* the first running node from this one on */
     enum plan_moment moment;
-    uint32_t skip; /* messages of that moment that pass first */
+    uint32_t skip;        /* messages of that moment that pass first */
+    bool spares_receiver; /* of that message, and strikes `victim` */
     double factor;
     uint64_t period_ns; /* it strikes the same node again after this time; 0: once */
 };

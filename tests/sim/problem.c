@@ -27,6 +27,10 @@ struct kind {
 static const char small_model[] =
     "{\"input\":[12],\"layers\":[{\"dense\":5},\"tanh\",{\"dense\":3}],\"loss\":\"cross_entropy\"}";
 
+static const char join_model[] =
+    "{\"input\":[12],\"layers\":[{\"dense\":160},\"relu\",{\"dense\":160},\"relu\",{\"dense\":3}],"
+    "\"loss\":\"cross_entropy\"}";
+
 static const struct strategy_settings strategies[PROBLEMS_ALL] = {
     [PROBLEM_INT8] = {.codec = CODEC_INT8, .workers = 5},
     [PROBLEM_TOPK] = {.codec = CODEC_TOPK, .topk = 0.25, .workers = 3},
@@ -62,6 +66,29 @@ static const struct strategy_settings strategies[PROBLEMS_ALL] = {
                              .keeps_inner = true,
                              .overlap = true},
     [PROBLEM_MANY_CHOSEN] = {.codec = CODEC_BF16},
+    [PROBLEM_JOIN_BF16] = {.codec = CODEC_BF16, .workers = 6},
+    [PROBLEM_JOIN_INT8] = {.codec = CODEC_INT8, .workers = 3},
+    [PROBLEM_JOIN_TOPK] = {.codec = CODEC_TOPK, .topk = 0.02, .workers = 6},
+    [PROBLEM_JOIN_KEEP] = {.kind = STRATEGY_LOCAL,
+                           .codec = CODEC_INT8,
+                           .workers = 6,
+                           .period = 2,
+                           .keeps_inner = true},
+    [PROBLEM_JOIN_OVERLAP] =
+        {.kind = STRATEGY_LOCAL, .codec = CODEC_INT8, .workers = 3, .period = 2, .overlap = true},
+    [PROBLEM_JOIN_ALL] = {.kind = STRATEGY_LOCAL,
+                          .codec = CODEC_TOPK,
+                          .topk = 0.02,
+                          .workers = 3,
+                          .period = 2,
+                          .keeps_inner = true,
+                          .overlap = true},
+    [PROBLEM_JOIN_PERIOD] = {.kind = STRATEGY_LOCAL, .codec = CODEC_F16},
+    [PROBLEM_JOIN_AUTO] = {.kind = STRATEGY_AUTO,
+                           .codec = STRATEGY_CODEC_AUTO,
+                           .topk = 0.02,
+                           .keeps_inner = true,
+                           .overlap = true},
 };
 
 /* Batches that leaves divide and do not, odd and prime sample counts, trees of 1 to 11 leaves. */
@@ -130,6 +157,14 @@ static const struct kind kinds[PROBLEMS_ALL] = {
     {"{\"input\":[12],\"layers\":[{\"dense\":168},\"relu\",{\"dense\":180},\"relu\",{\"dense\":3}],"
      "\"loss\":\"cross_entropy\"}",
      10240, 1024, 1, 1, false, NN_SGD, 0, 0},
+    [PROBLEM_JOIN_BF16] = {join_model, 144, 6, 6, 1, false, NN_ADAM, 0, 0},
+    [PROBLEM_JOIN_INT8] = {join_model, 180, 6, 6, 1, false, NN_ADAM, 0, 0},
+    [PROBLEM_JOIN_TOPK] = {join_model, 240, 6, 6, 1, false, NN_ADAM, 0, 0},
+    [PROBLEM_JOIN_KEEP] = {join_model, 360, 6, 1, 1, false, NN_ADAM, 6, 2},
+    [PROBLEM_JOIN_OVERLAP] = {join_model, 360, 6, 6, 1, false, NN_MOMENTUM, 3, 2},
+    [PROBLEM_JOIN_ALL] = {join_model, 480, 6, 6, 1, false, NN_ADAM, 3, 2},
+    [PROBLEM_JOIN_PERIOD] = {join_model, 720, 6, 1, 1, false, NN_MOMENTUM, 0, 0},
+    [PROBLEM_JOIN_AUTO] = {join_model, 720, 6, 1, 1, false, NN_ADAM, 0, 0},
 };
 
 static void put_be(FILE *file, uint32_t value)
@@ -290,7 +325,8 @@ void problem_open(struct problem *problem, uint32_t idx, const char *dir)
     problem->local = optimizer_of(&welcome.optim, &coord->schedule);
     coord->optim = problem->local;
     set_strategy(problem, &strategies[idx]);
-    if (idx == PROBLEM_STOPS || idx == PROBLEM_TOPK)
+    if (idx == PROBLEM_STOPS || idx == PROBLEM_TOPK ||
+        (idx > PROBLEM_CURVE && idx != PROBLEM_JOIN_AUTO))
         coord->stop = stop;
     coord->seed = 1000 + idx;
     if (nn_fingerprint(problem->model, coord->seed, kind->leaf, &coord->fingerprint) < 0)

@@ -33,7 +33,15 @@ enum {
     PROBLEM_MANY_GRADIENTS, /* this and the next two have more than 64 workers */
     PROBLEM_MANY_DELTAS,
     PROBLEM_MANY_CHOSEN,
-    PROBLEM_CURVE, /* 1,024 leaves of a large model; last, as it is slow */
+    PROBLEM_CURVE,     /* 1,024 leaves of a large model; this and the following are slow to open */
+    PROBLEM_JOIN_BF16, /* these have a state that takes over a second at 2 Mbit/s */
+    PROBLEM_JOIN_INT8,
+    PROBLEM_JOIN_TOPK,
+    PROBLEM_JOIN_KEEP,
+    PROBLEM_JOIN_OVERLAP,
+    PROBLEM_JOIN_ALL, /* topk, overlap and kept optimizers */
+    PROBLEM_JOIN_PERIOD,
+    PROBLEM_JOIN_AUTO,
     PROBLEMS_ALL,
     PROBLEM_STEPS_MAX = 128
 };

@@ -11,6 +11,11 @@ void prepare(struct scenario *s, uint32_t problem)
         s->plan.node[i].sample_ns = 1e7;
 }
 
+void set_rate(struct scenario *s, uint32_t node, uint64_t rate_bps)
+{
+    s->plan.node[node].up.rate_bps = s->plan.node[node].down.rate_bps = rate_bps;
+}
+
 void add_fault(struct scenario *s, struct plan_fault fault)
 {
     s->plan.fault[s->plan.faults++] = fault;
@@ -23,6 +28,11 @@ void expect(struct scenario *s, const char *what, double value, double low, doub
     s->failed = true;
     printf("FAILED: %s: %g, expected %g to %g\n", what, value, low, high);
     plan_print(&s->plan, stdout);
+}
+
+void expect_standby(struct scenario *s, const char *reason)
+{
+    expect(s, reason, strstr(s->outcome.last_standby, reason) != NULL, 1, 1);
 }
 
 void run_problem(struct scenario *s, const struct problem *problem)

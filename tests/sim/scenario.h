@@ -22,8 +22,10 @@ struct scenario {
 
 /* NODES equal nodes on perfect links, with standby. */
 void prepare(struct scenario *s, uint32_t problem);
+void set_rate(struct scenario *s, uint32_t node, uint64_t rate_bps);
 void add_fault(struct scenario *s, struct plan_fault fault);
 void expect(struct scenario *s, const char *what, double value, double low, double high);
+void expect_standby(struct scenario *s, const char *reason); /* in the last such event */
 
 /* Both expect the run to agree with the oracle, and every planned fault to happen. */
 void run_problem(struct scenario *s, const struct problem *problem);

@@ -75,9 +75,11 @@ struct world {
     struct scores saving;         /* of the checkpoint being written */
     bool from_nodes; /* resumed without a checkpoint, and not rewound to the start since */
     bool unlucky;    /* a link lost many datagrams in a row, for as long as death takes */
-    uint64_t sent_up, sent_down; /* datagrams */
-    uint64_t steps, evals;       /* recorded */
-    bool end_due, end_done;      /* of plan->end */
+    uint64_t sent_up, sent_down;   /* datagrams */
+    uint64_t steps, evals;         /* recorded */
+    uint32_t ranks;                /* of the newest plan */
+    uint64_t gradient_ns, idle_ns; /* when node 0 last finished one; as in struct world_step */
+    bool end_due, end_done;        /* of plan->end */
     struct fault faults[PLAN_FAULTS_MAX];
     uint32_t left_at_end; /* nodes, before the coordinator said goodbye */
     uint64_t lost_ns;     /* when a node was last killed or told to leave; 0: never */

@@ -79,8 +79,10 @@ void verdict_on_event(void *state, const struct event *event, uint64_t now_ns)
         on_stuck(machine_named(world, text + strlen("lost node=")));
     if (event->kind == EVENT_SERVER)
         world->outcome->server = machine_named(world, text + strlen("server node="))->idx;
-    if (event->kind == EVENT_PLAN)
+    if (event->kind == EVENT_PLAN) {
         snprintf(world->outcome->last_plan, sizeof world->outcome->last_plan, "%s", text);
+        world->ranks = (uint32_t)strtoul(strstr(text, " nodes=") + strlen(" nodes="), NULL, 10);
+    }
     if (event->kind == EVENT_STANDBY)
         snprintf(world->outcome->last_standby, sizeof world->outcome->last_standby, "%s", text);
     if (event->kind == EVENT_VIEW)
@@ -125,6 +127,9 @@ static void on_step(struct world *world, const struct record *record)
         .loss = record->loss, .hash = world->logged[world->steps], .note = record->note};
     if (!strategy_is_plain(&world->problem->coord.strategy))
         world->outcome->steps[record->step].meter.at_ns = world->now;
+    world->outcome->steps[record->step].ranks = world->ranks;
+    world->outcome->steps[record->step].idle_ns = world->idle_ns;
+    world->idle_ns = 0;
     if (world->plan->end == PLAN_STOP && world->steps == world->plan->end_step)
         world->end_due = true;
 }
@@ -185,6 +190,8 @@ void verdict_on_applied(struct machine *node, const struct exchange *exchange)
     if (!is_ring(world) && !is_adaptive(world) &&
         nn_hash64(state, len) != world->problem->hashes[step])
         world_fail(world, "%s differs from the oracle after step %" PRIu64, node->name, step);
+    if (config->follows)
+        return;
     if (other->run_id == own.run_id && other->view == own.view && other->hash != own.hash)
         world_fail(world, "%s differs from its peers after step %" PRIu64, node->name, step);
     *other = own;

@@ -46,6 +46,9 @@ struct world_step {
     struct world_meter meter;
     struct route_group group;
     uint32_t share; /* leaves of node 0 */
+    /* When the step was recorded: */
+    uint32_t ranks;
+    uint64_t idle_ns; /* the longest wait of node 0 for its next gradient, since the step before */
 };
 
 struct world_outcome {
@@ -56,6 +59,7 @@ struct world_outcome {
     uint64_t sent_up, sent_down;
     uint64_t weights_hash;
     uint64_t repeated; /* steps recorded more than once */
+    uint64_t loads;    /* of a snapshot, by any node */
     uint64_t chunk_bytes,
         chunk_bytes_max; /* of floats sent to peers: by all nodes, by the busiest */
     struct world_step steps[PROBLEM_STEPS_MAX];

@@ -42,6 +42,7 @@ struct all_reduce {
     bool is_finite;
     char bad[NN_NAME_MAX];
     uint64_t hash;
+    struct mail_queue kept; /* the step's total */
 
     struct timing leaf, wait, update;
     uint64_t leaves;
@@ -71,7 +72,8 @@ static uint64_t timing_median(struct timing *timing)
 static bool fits(const struct exchange_config *config)
 {
     return !config->order &&
-           config->cuts[config->group.size] == schedule_leaves_max(exchange_schedule(config));
+           config->cuts[config->group.size] ==
+               (config->follows ? 0 : schedule_leaves_max(exchange_schedule(config)));
 }
 
 /* The last step of an epoch may have fewer leaves; the last ranks then have less to do. */
@@ -117,14 +119,46 @@ static void open_all_reduce(struct exchange *exchange)
 
 static void close_all_reduce(struct exchange *exchange)
 {
-    collective_free(((struct all_reduce *)exchange)->collective);
+    struct all_reduce *self = (struct all_reduce *)exchange;
+
+    collective_free(self->collective);
+    mail_free_all(&self->kept);
+}
+
+static size_t vector_len(const struct exchange *exchange)
+{
+    return nn_model_parameters(exchange->run->model) * sizeof(float);
+}
+
+static void start_update(struct all_reduce *self)
+{
+    self->state = STEP_UPDATING;
+    exchange_add_task(&self->exchange, (struct exchange_task){.kind = EXCHANGE_TASK_UPDATE});
+}
+
+static void follow(struct all_reduce *self, const uint8_t *total, size_t len)
+{
+    struct exchange *exchange = &self->exchange;
+
+    assert(self->state == STEP_NEW);
+    if (len != vector_len(exchange)) {
+        outcome_set(&exchange->outcome, EXCHANGE_BAD_MESSAGE);
+        return;
+    }
+    memcpy(replica_gradient(exchange->config.replica, 0), total, len);
+    self->work.step = exchange->outcome.step = exchange->config.step + exchange->committed;
+    self->at = schedule_step(&exchange->run->schedule, self->work.step);
+    start_update(self);
 }
 
 static void on_message(struct exchange *exchange, const uint8_t *bytes, size_t len)
 {
     struct all_reduce *self = (struct all_reduce *)exchange;
 
-    outcome_check(&exchange->outcome, collective_on_message(self->collective, bytes, len));
+    if (exchange->config.follows)
+        follow(self, bytes, len);
+    else
+        outcome_check(&exchange->outcome, collective_on_message(self->collective, bytes, len));
 }
 
 static void start_step(struct all_reduce *self)
@@ -183,7 +217,7 @@ static void advance(struct exchange *exchange)
     const struct exchange_config *config = &exchange->config;
 
     assert(exchange->outcome.status == EXCHANGE_RUNNING);
-    if (self->state == STEP_NEW && exchange->runs_held > exchange->committed)
+    if (self->state == STEP_NEW && !config->follows && exchange->runs_held > exchange->committed)
         start_step(self);
     exchange->awaits_samples = self->state == STEP_NEW;
     if (self->state != STEP_REDUCING)
@@ -194,8 +228,7 @@ static void advance(struct exchange *exchange)
     if (exchange->outcome.status == EXCHANGE_RUNNING && self->contributed == self->buckets_count &&
         !collective_is_pending(self->collective)) {
         timing_add(&self->wait, exchange->now_ns - self->computed_ns);
-        self->state = STEP_UPDATING;
-        exchange_add_task(exchange, (struct exchange_task){.kind = EXCHANGE_TASK_UPDATE});
+        start_update(self);
     }
 }
 
@@ -205,10 +238,13 @@ static void run(struct exchange *exchange, struct exchange_task task)
     struct replica *replica = exchange->config.replica;
 
     if (task.kind == EXCHANGE_TASK_UPDATE) {
+        if (exchange->config.keeps_totals) {
+            mail_add_copy(&self->kept, 0, (const uint8_t *)replica_gradient(replica, 0),
+                          vector_len(exchange));
+        }
         self->is_finite =
             isfinite(self->loss) && replica_apply(replica, self->work.step, self->bad);
-        self->hash = nn_hash64(replica_state(replica),
-                               nn_model_parameters(exchange->run->model) * sizeof(float));
+        self->hash = nn_hash64(replica_state(replica), vector_len(exchange));
         return;
     }
     for (uint32_t i = 0; i < self->task_buckets && self->err == 0; i++)
@@ -254,6 +290,9 @@ static void on_updated(struct all_reduce *self)
         .loss = loss, .hash = self->hash, .taken_ns = exchange->now_ns - self->started_ns};
     self->started_ns = exchange->now_ns;
     self->state = STEP_NEW;
+    mail_move_all(&exchange->totals, &self->kept);
+    exchange->awaits_total = exchange->config.follows;
+    exchange->reached = exchange->committed;
     if (exchange->committed == exchange->config.count)
         outcome_set(outcome, EXCHANGE_DONE);
 }

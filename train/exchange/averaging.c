@@ -35,6 +35,7 @@ struct averaging {
     bool overlapped;
     float weights[STRATEGY_WORKERS_MAX];
     double round_spread;
+    struct mail_queue kept; /* its encoded total */
 
     uint64_t hash;
     double spread, norm; /* sums of squares: of the updates around their mean, of the weights */
@@ -43,6 +44,8 @@ struct averaging {
     float *total;   /* (parameters) */
     float *inner;   /* optimizer state that is not kept */
     double *losses; /* (workers, rounds) */
+    uint32_t chunks;
+    size_t *starts; /* (chunks + 1): offsets in an encoded total */
 };
 
 static bool has_local_steps(const struct segment *segment)
@@ -70,6 +73,11 @@ static uint8_t *new_message(void *context, uint32_t rank, size_t len)
     return mail ? mail->bytes : NULL;
 }
 
+static struct vector_range chunk_of(const struct averaging *self, uint32_t idx)
+{
+    return encoding_chunk(self->segment.parameters, self->segment.config->mode.workers, idx);
+}
+
 static void prepare(struct averaging *self)
 {
     struct segment *segment = &self->segment;
@@ -83,8 +91,52 @@ static void prepare(struct averaging *self)
     self->inner = segment_zeros(segment, nn_optim_vectors(&segment->exchange.run->optim) * len);
     self->losses =
         segment_zeros(segment, sizeof(double) * config->mode.workers * shares_rounds(config));
+    self->chunks =
+        config->mode.workers * encoding_chunks(segment->parameters, config->mode.workers);
+    self->starts = segment_zeros(segment, (self->chunks + 1) * sizeof *self->starts);
+    for (uint32_t i = 0; self->starts && i < self->chunks; i++)
+        self->starts[i + 1] = self->starts[i] + encoding_len(&segment->pulls, chunk_of(self, i));
     self->hash = segment_weights_hash(segment);
     outcome_check(&segment->outcome, collective_open(&self->collective, &collective));
+}
+
+/* ---------- following ---------- */
+
+/* Takes from the residuals what the group's copies of these workers send. */
+static void drain_residuals(const struct averaging *self, float fraction)
+{
+    const struct segment *segment = &self->segment;
+    const struct span own = segment->workers.span;
+    uint8_t unsent[ENCODING_LEN_MAX];
+
+    for (uint32_t worker = own.first; worker < own.first + own.count; worker++) {
+        for (uint32_t i = 0; segment->layout.residual > 0 && i < self->chunks; i++) {
+            const struct vector_range chunk = chunk_of(self, i);
+
+            encoding_write_residual(&segment->pushes, chunk, fraction,
+                                    segment_worker_state(segment, worker) + chunk.first, unsent);
+        }
+    }
+}
+
+/* false: it is malformed, and the segment has ended. */
+static bool read_total(struct averaging *self)
+{
+    struct segment *segment = &self->segment;
+    struct mail *mail = mail_pop(&segment->inbox);
+    bool fits = mail->len == self->starts[self->chunks];
+
+    for (uint32_t i = 0; fits && i < self->chunks; i++) {
+        const struct vector_range chunk = chunk_of(self, i);
+
+        fits = encoding_read(&segment->pulls, chunk, mail->bytes + self->starts[i],
+                             self->starts[i + 1] - self->starts[i], self->total + chunk.first);
+    }
+    free(mail);
+    segment->awaits_total = fits;
+    if (!fits)
+        outcome_set(&segment->outcome, EXCHANGE_BAD_MESSAGE);
+    return fits;
 }
 
 /* ---------- collectives ---------- */
@@ -127,6 +179,8 @@ static void start_sum(struct averaging *self, bool overlapped)
     const struct exchange_config *config = segment->config;
     const struct worker_layout *layout = &segment->layout;
     float *residuals = segment->workers.floats;
+    struct mail *kept =
+        config->keeps_totals ? mail_add(&self->kept, 0, self->starts[self->chunks]) : NULL;
     struct collective_block block = {self->vectors, self->total, segment->parameters};
     const struct collective_call call = {
         .schedule = config->group.schedule,
@@ -142,7 +196,9 @@ static void start_sum(struct averaging *self, bool overlapped)
                       .fraction = overlapped ? 0.5F : 1,
                       .exact = segment->pushes.exact,
                       .exact_count = segment->pushes.exact_count,
-                      .spread = &self->round_spread}};
+                      .spread = &self->round_spread,
+                      .encoded_total = kept ? kept->bytes : NULL,
+                      .encoded_starts = self->starts}};
 
     assert(!segment->awaits_mail);
     assert(!overlapped || call.residual);
@@ -152,7 +208,10 @@ static void start_sum(struct averaging *self, bool overlapped)
     self->round_spread = 0;
     segment->awaits_mail = true;
     segment->exchanges++;
-    outcome_check(&segment->outcome, collective_start_now(self->collective, &call));
+    if (config->follows)
+        drain_residuals(self, call.weighting.fraction);
+    else
+        outcome_check(&segment->outcome, collective_start_now(self->collective, &call));
 }
 
 /* Both sample the same floats of this rank's chunks.  Half of a residual has a quarter of its
@@ -166,7 +225,7 @@ static void measure_divergence(struct averaging *self)
 
     self->spread += self->round_spread * (self->overlapped ? 4 : 1);
     for (uint32_t i = own.first * chunks; i < (own.first + own.count) * chunks; i++) {
-        const struct vector_range range = encoding_chunk(segment->parameters, workers, i);
+        const struct vector_range range = chunk_of(self, i);
 
         self->norm += element_sampled_squares(segment->state + range.first, range.count);
     }
@@ -185,7 +244,10 @@ static void apply_total(struct averaging *self)
         .grad_sum = self->total,
         .state = segment->state + segment->parameters};
 
+    if (config->follows && !read_total(self))
+        return;
     segment->awaits_mail = false;
+    mail_move_all(&segment->totals, &self->kept);
     measure_divergence(self);
     if (strategy_traits(config->settings.kind)->tunes_rounds && config->mode.workers > 1 &&
         self->overlapped && optimizer_is_normalized(&segment->exchange.run->optim))
@@ -352,7 +414,7 @@ static void finish_computing(struct averaging *self)
     self->phase = ROUND_EXCHANGING;
     if (is_drained(&self->segment, shares_first_step(config, self->round + 1)))
         start_sum(self, false);
-    if (self->round + 1 == rounds)
+    if (self->round + 1 == rounds && !config->follows)
         all_gather(self, self->losses, rounds * sizeof *self->losses, config->cuts);
 }
 
@@ -364,6 +426,7 @@ static void finish_round(struct averaging *self)
     for (uint32_t i = shares_first_step(segment->config, self->round); i < last; i++)
         segment->exchange.reports[i].hash = self->hash;
     segment->exchange.reports[last].hash = self->hash = segment_weights_hash(segment);
+    segment->reached = last + 1;
     self->phase = ++self->round == shares_rounds(segment->config) ? ROUNDS_DONE : ROUND_NEW;
 }
 
@@ -402,14 +465,23 @@ static void finish_segment(struct averaging *self)
     outcome_set(&segment->outcome, EXCHANGE_DONE);
 }
 
+static bool is_waiting(const struct averaging *self)
+{
+    const struct segment *segment = &self->segment;
+
+    return segment->config->follows ? segment->awaits_mail && !segment->inbox.head
+                                    : collective_is_pending(self->collective);
+}
+
 static void advance(struct averaging *self)
 {
     struct segment *segment = &self->segment;
+    const bool follows = segment->config->follows;
 
-    for (struct mail *mail; (mail = mail_pop(&segment->inbox)); free(mail))
+    for (struct mail *mail; !follows && (mail = mail_pop(&segment->inbox)); free(mail))
         outcome_check(&segment->outcome,
                       collective_on_message(self->collective, mail->bytes, mail->len));
-    while (segment_is_running(segment) && !collective_is_pending(self->collective)) {
+    while (segment_is_running(segment) && !is_waiting(self)) {
         if (segment->awaits_mail)
             apply_total(self);
         if (segment->ready > 0 || !segment_is_running(segment))
@@ -446,7 +518,10 @@ static void run(struct exchange *exchange, struct exchange_task task)
 
 static void close_averaging(struct exchange *exchange)
 {
-    collective_free(((struct averaging *)exchange)->collective);
+    struct averaging *self = (struct averaging *)exchange;
+
+    collective_free(self->collective);
+    mail_free_all(&self->kept);
     segment_close(exchange);
 }
 

@@ -17,6 +17,7 @@ bool exchange_fits(const struct exchange_config *config)
 
     return config->count > 0 && config->count <= TRAINING_RUN_MAX && config->count <= steps_left &&
            mode_fits(&config->mode, &config->settings) &&
+           (!config->follows || mode_can_be_followed(&config->mode, &config->settings)) &&
            types[config->mode.exchange]->fits(config);
 }
 
@@ -33,6 +34,7 @@ struct exchange *exchange_open(const struct exchange_config *config, uint64_t no
     exchange->run = leaves_config(replica_leaves(config->replica));
     exchange->now_ns = now_ns;
     exchange->awaits_samples = true;
+    exchange->awaits_total = config->follows;
     exchange->outcome.step = config->step;
     type->open(exchange);
     return exchange;
@@ -40,7 +42,9 @@ struct exchange *exchange_open(const struct exchange_config *config, uint64_t no
 
 void exchange_close(struct exchange *exchange)
 {
-    if (exchange)
-        exchange->type->close(exchange);
+    if (!exchange)
+        return;
+    exchange->type->close(exchange);
+    mail_free_all(&exchange->totals);
     free(exchange);
 }

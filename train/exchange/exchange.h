@@ -9,11 +9,18 @@
  *
  * The replica only ever holds the state of a whole step, so the caller may abandon an exchange at
  * any point: it stops advancing it, waits for the tasks that it has started, and closes it.
+ *
+ * A follower takes the same steps outside the group.  It sends nothing, and its messages are the
+ * totals that a rank has kept, in order.  It is rank 0 of 1, and its share is the virtual workers
+ * whose state it keeps up to date, if any; only their `total_residual` falls behind.
  */
 
 #include <cluster/collective/collective.h>
 #include <cluster/proto/training.h>
+#include <train/exchange/mail.h>
 #include <train/replica.h>
+
+#include <assert.h>
 
 /* The state of some virtual workers, as in struct worker_layout. */
 struct worker_set {
@@ -22,6 +29,12 @@ struct worker_set {
     size_t worker_floats;
     float *floats; /* free() them */
 };
+
+static inline float *worker_set_state(const struct worker_set *set, uint32_t worker)
+{
+    assert(worker - set->span.first < set->span.count);
+    return set->floats + (worker - set->span.first) * set->worker_floats;
+}
 
 /* Pointers are borrowed until exchange_close. */
 struct exchange_config {
@@ -36,6 +49,7 @@ struct exchange_config {
     const uint32_t *cuts; /* (size + 1): rank r has leaves or workers cuts[r] ... cuts[r + 1] - 1 */
     const uint16_t *order; /* (count): each step's note.worker in a replay, or NULL */
     bool has_all_samples;  /* and not only those of exchange_type.samples */
+    bool keeps_totals, follows;
 
     /* The first is as in struct collective_config.  The second says whether more should be sent. */
     uint8_t *(*message)(void *context, uint32_t rank, size_t len);
@@ -87,6 +101,9 @@ struct exchange {
     uint32_t committed; /* steps that are in the replica, and have their reports */
     struct step_report reports[TRAINING_RUN_MAX];
     struct exchange_outcome outcome;
+    struct mail_queue totals; /* kept, for the caller to take; one is left out if memory is short */
+    bool awaits_total;        /* a follower may be given the next; the caller then clears this */
+    uint32_t reached;         /* steps of finished rounds, which may not be committed yet */
 };
 
 /* One way to exchange updates.  Its state has `size` bytes, starts zeroed, and begins with a struct

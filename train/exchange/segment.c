@@ -6,20 +6,26 @@
 
 enum { CACHE_LINE = 64 };
 
+static bool cuts_fit(const struct exchange_config *config)
+{
+    if (config->follows)
+        return config->cuts[1] <= config->mode.workers;
+    for (uint32_t rank = 0; rank < config->group.size; rank++)
+        if (config->cuts[rank] >= config->cuts[rank + 1])
+            return false;
+    return config->cuts[config->group.size] == config->mode.workers;
+}
+
 bool segment_fits(const struct exchange_config *config)
 {
     const struct worker_set *held = config->workers;
     const struct span own = exchange_share(config);
     const uint64_t epoch_steps = schedule_epoch_steps(exchange_schedule(config));
 
-    for (uint32_t rank = 0; rank < config->group.size; rank++)
-        if (config->cuts[rank] >= config->cuts[rank + 1])
-            return false;
-    if (config->cuts[config->group.size] != config->mode.workers ||
-        config->step % epoch_steps + config->count > epoch_steps)
+    if (!cuts_fit(config) || config->step % epoch_steps + config->count > epoch_steps)
         return false;
-    return config->mode.reset || (held->workers == config->mode.workers &&
-                                  held->span.first == own.first && held->span.count == own.count);
+    return config->mode.reset || own.count == 0 ||
+           (held->workers == config->mode.workers && span_contains(held->span, own));
 }
 
 void segment_close(struct exchange *exchange)
@@ -33,6 +39,7 @@ void segment_close(struct exchange *exchange)
     mail_free_all(&segment->tasks.unsent);
     mail_free_all(&segment->inbox);
     mail_free_all(&segment->outbox);
+    mail_free_all(&segment->totals);
 }
 
 static void copy_workers(struct segment *segment)
@@ -47,18 +54,17 @@ static void copy_workers(struct segment *segment)
                                            .floats = calloc(floats + 1, sizeof(float))};
     if (!segment->workers.floats)
         outcome_set(&segment->outcome, EXCHANGE_NO_MEMORY);
-    else if (!config->mode.reset)
-        memcpy(segment->workers.floats, config->workers->floats, floats * sizeof(float));
+    else if (!config->mode.reset && floats > 0)
+        memcpy(segment->workers.floats, worker_set_state(config->workers, own.first),
+               floats * sizeof(float));
 }
 
-/* A pull combines the choices of several workers, so a sparse codec keeps more of it. */
 static void choose_encodings(struct segment *segment)
 {
     const struct nn_model *model = segment->exchange.run->model;
     const struct mode *mode = &segment->config->mode;
-    const double share = segment->config->settings.topk, pull_factor = fmin(mode->workers, 3);
     struct vector_range *exact = segment_zeros(segment, nn_model_tensors(model) * sizeof *exact);
-    struct encoding encoding = {.codec.kind = (enum codec_kind)mode->codec, .exact = exact};
+    struct encoding encoding = {.exact = exact};
 
     for (uint32_t i = 0; exact && mode->codec != CODEC_F32 && i < nn_model_tensors(model); i++) {
         const struct nn_tensor tensor = nn_model_tensor(model, i);
@@ -67,11 +73,8 @@ static void choose_encodings(struct segment *segment)
             exact[encoding.exact_count++] = (struct vector_range){tensor.offset, tensor.count};
     }
     segment->pushes = segment->pulls = encoding;
-    if (!codec_is_sparse(encoding.codec.kind))
-        return;
-    segment->pushes.codec.keep_ppm = (uint32_t)fmax(round(share * CODEC_PPM), 1);
-    segment->pulls.codec.keep_ppm =
-        (uint32_t)fmax(round(fmin(pull_factor * share, 1) * CODEC_PPM), 1);
+    segment->pushes.codec = mode_codec(mode, &segment->config->settings, false);
+    segment->pulls.codec = mode_codec(mode, &segment->config->settings, true);
 }
 
 bool segment_hands_over(const struct segment *segment)
@@ -144,10 +147,7 @@ struct slice segment_slice(const struct exchange_config *config, uint32_t first,
 
 float *segment_worker_state(const struct segment *segment, uint32_t worker)
 {
-    const uint32_t idx = worker - segment->workers.span.first;
-
-    assert(idx < segment->workers.span.count);
-    return segment->workers.floats + idx * segment->layout.floats;
+    return worker_set_state(&segment->workers, worker);
 }
 
 void segment_on_computed(struct segment *segment, uint32_t worker, uint64_t samples, int err,

@@ -32,6 +32,9 @@ struct segment {
     /* The rest belongs to the task in progress, if there is one. */
     struct mail_queue inbox, outbox;
     struct exchange_outcome outcome;
+    struct mail_queue totals; /* this and the next two are passed on to struct exchange */
+    bool awaits_total;
+    uint32_t reached;
     uint64_t ready; /* samples that it can compute without new mail */
     uint64_t until; /* a task computes until `samples` reaches this */
 

@@ -142,6 +142,10 @@ void segment_on_done(struct exchange *exchange, struct exchange_task task, uint6
     tasks->awaited_mail = segment->awaits_mail;
     tasks->ended_ns = exchange->now_ns;
     tasks->must_advance = task.kind != EXCHANGE_TASK_MESSAGES && segment->ready == 0;
+    mail_move_all(&exchange->totals, &segment->totals);
+    exchange->awaits_total |= segment->awaits_total;
+    segment->awaits_total = false;
+    exchange->reached = segment->reached;
     if (segment_is_running(segment) || segment->outcome.status == EXCHANGE_DONE)
         mail_move_all(&tasks->unsent, &segment->outbox);
 }

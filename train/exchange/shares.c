@@ -59,7 +59,7 @@ static struct slice equal_share(const struct exchange_config *config, uint32_t r
 
 bool shares_samples(const struct exchange_config *config, uint32_t round, struct slice *out)
 {
-    if (round >= shares_rounds(config))
+    if (round >= shares_rounds(config) || exchange_share(config).count == 0)
         return false;
     const uint64_t position = equal_share(config, round, config->cuts[config->group.rank]).position;
     const struct slice last = equal_share(config, round, config->cuts[config->group.rank + 1] - 1);
@@ -153,7 +153,7 @@ bool shares_note_progress(struct shares *shares, const struct segment *segment, 
 {
     const struct exchange_config *config = segment->config;
 
-    if (!shares_are_balanced(config) || config->order || round == 0 ||
+    if (!shares_are_balanced(config) || config->order || config->follows || round == 0 ||
         round + 1 == shares_rounds(config))
         return false;
     assert(segment->samples > shares->earlier_samples);
