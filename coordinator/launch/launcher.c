@@ -47,27 +47,6 @@ static int read_number(const char *name, uint32_t min, uint32_t max, uint32_t *o
     return 0;
 }
 
-static int place_torchrun(struct placement *place, uint32_t size, char *why)
-{
-    return read_number("LOCAL_WORLD_SIZE", 1, size, &place->local_ranks, why);
-}
-
-static int place_mpirun(struct placement *place, uint32_t size, char *why)
-{
-    /* The addresses of mpirun itself: "JOB;tcp://10.0.0.1,10.1.0.1:PORT". */
-    const char *uri = strstr(variable("OMPI_MCA_orte_hnp_uri"), "tcp://");
-
-    if (uri) {
-        uri += strlen("tcp://");
-        text_format(place->host, sizeof place->host, "%.*s", (int)strcspn(uri, ",:"), uri);
-    }
-    /* The affinity mask of a bound rank is not shared by all local ranks. */
-    if (variable("OMPI_MCA_orte_bound_at_launch")[0])
-        place->local_cpus = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN);
-    text_format(place->id, sizeof place->id, "%s", variable("PMIX_NAMESPACE"));
-    return read_number("OMPI_COMM_WORLD_LOCAL_SIZE", 1, size, &place->local_ranks, why);
-}
-
 /* The first name of a Slurm host list: "rack[2-3]-n[07,09],login" gives "rack2-n07". */
 static void first_host(const char *list, char host[LAUNCHER_HOST_MAX])
 {
@@ -81,6 +60,29 @@ static void first_host(const char *list, char host[LAUNCHER_HOST_MAX])
             text_append(host, LAUNCHER_HOST_MAX, "%c", *list++);
         }
     }
+}
+
+static int place_torchrun(struct placement *place, uint32_t size, char *why)
+{
+    return read_number("LOCAL_WORLD_SIZE", 1, size, &place->local_ranks, why);
+}
+
+static int place_mpirun(struct placement *place, uint32_t size, char *why)
+{
+    /* The addresses of mpirun itself: "JOB;tcp://10.0.0.1,10.1.0.1:PORT". */
+    const char *uri = strstr(variable("OMPI_MCA_orte_hnp_uri"), "tcp://");
+
+    if (uri) {
+        uri += strlen("tcp://");
+        text_format(place->host, sizeof place->host, "%.*s", (int)strcspn(uri, ",:"), uri);
+    } else {
+        first_host(variable("SLURM_JOB_NODELIST"), place->host);
+    }
+    /* The affinity mask of a bound rank is not shared by all local ranks. */
+    if (variable("OMPI_MCA_orte_bound_at_launch")[0])
+        place->local_cpus = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN);
+    text_format(place->id, sizeof place->id, "%s", variable("PMIX_NAMESPACE"));
+    return read_number("OMPI_COMM_WORLD_LOCAL_SIZE", 1, size, &place->local_ranks, why);
 }
 
 static int place_srun(struct placement *place, uint32_t size, char *why)
@@ -100,6 +102,17 @@ static int place_srun(struct placement *place, uint32_t size, char *why)
     return 0;
 }
 
+/* Inside Slurm, the step variables describe MPICH's proxies, of which each machine has one. */
+static int place_pmi(struct placement *place, uint32_t size, char *why)
+{
+    /* srun --mpi=pmi2 sets the same rank and size itself. */
+    if (!variable("MPI_LOCALNRANKS")[0] && variable("SLURM_STEP_NUM_TASKS")[0])
+        return place_srun(place, size, why);
+    first_host(variable("SLURM_JOB_NODELIST"), place->host);
+    text_format(place->id, sizeof place->id, "%s", variable("SLURM_JOB_ID"));
+    return read_number("MPI_LOCALNRANKS", 1, size, &place->local_ranks, why);
+}
+
 /* Innermost first: srun may start mpirun's daemons, and either may start torchrun. */
 static const struct kind {
     const char *rank;
@@ -108,6 +121,7 @@ static const struct kind {
 } kinds[] = {
     {"RANK", "WORLD_SIZE", place_torchrun},
     {"OMPI_COMM_WORLD_RANK", "OMPI_COMM_WORLD_SIZE", place_mpirun},
+    {"PMI_RANK", "PMI_SIZE", place_pmi},
     /* Not SLURM_NTASKS: a batch script has that and SLURM_PROCID even without srun. */
     {"SLURM_PROCID", "SLURM_STEP_NUM_TASKS", place_srun},
 };
@@ -146,12 +160,25 @@ static int read_address(struct launcher *launcher, const struct placement *place
     return read_number("MASTER_PORT", 1, UINT16_MAX, &launcher->port, why);
 }
 
-static void read_job(char job[LAUNCHER_JOB_MAX])
+static bool is_uuid(const char *text)
 {
-    const char *id = variable("SLURM_JOB_ID");
+    static const char pattern[] = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";
 
-    if (!id[0] && strcmp(variable("TORCHELASTIC_RUN_ID"), "none") != 0)
-        id = variable("TORCHELASTIC_RUN_ID");
+    for (size_t i = 0; i < sizeof pattern; i++) {
+        if (pattern[i] == 'x' ? !isxdigit((unsigned char)text[i]) : text[i] != pattern[i])
+            return false;
+    }
+    return true;
+}
+
+static void read_job(char job[LAUNCHER_JOB_MAX], bool is_one_machine)
+{
+    const char *id = variable("SLURM_JOB_ID"), *run_id = variable("TORCHELASTIC_RUN_ID");
+    /* On one machine, torchrun invents a UUID at each launch. */
+    const bool is_chosen = strcmp(run_id, "none") != 0 && !(is_one_machine && is_uuid(run_id));
+
+    if (!id[0] && is_chosen)
+        id = run_id;
     text_format(job, LAUNCHER_JOB_MAX, "%s", id);
     for (char *at = job; *at; at++) {
         if (!isalnum((unsigned char)*at))
@@ -180,6 +207,6 @@ int launcher_read(struct launcher *launcher, char why[LAUNCHER_WHY_MAX])
         place.local_cpus > place.local_ranks ? place.local_cpus / place.local_ranks : 1;
     if (launcher->cpus > available)
         launcher->cpus = available;
-    read_job(launcher->job);
+    read_job(launcher->job, place.local_ranks == launcher->size);
     return read_address(launcher, &place, why);
 }

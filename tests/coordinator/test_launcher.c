@@ -12,6 +12,8 @@
 
 #define SRUN     "SLURM_PROCID=2 SLURM_STEP_NUM_TASKS=4 SLURM_STEP_NUM_NODES=2 SLURM_JOB_ID=17 "
 #define MPIRUN   "OMPI_COMM_WORLD_RANK=1 OMPI_COMM_WORLD_SIZE=3 "
+#define MPICH    "PMI_RANK=5 PMI_SIZE=8 "
+#define UUID     "0f8fad5b-d9cb-469f-a165-70867728950e"
 #define TORCHRUN "RANK=0 WORLD_SIZE=2 "
 
 /* An environment, and "RANK/SIZE HOST JOB" or the error. */
@@ -26,6 +28,15 @@ static const char *const cases[][2] = {
     {SRUN MPIRUN TORCHRUN "MASTER_ADDR=::1 TORCHELASTIC_RUN_ID=x", "0/2 [::1] 17"},
     {TORCHRUN "MASTER_ADDR=a TORCHELASTIC_RUN_ID=../x", "0/2 a ---x"},
     {TORCHRUN "LOCAL_WORLD_SIZE=2 TORCHELASTIC_RUN_ID=none", "0/2 127.0.0.1 "},
+    {TORCHRUN "LOCAL_WORLD_SIZE=2 TORCHELASTIC_RUN_ID=" UUID, "0/2 127.0.0.1 "},
+    {TORCHRUN "MASTER_ADDR=a TORCHELASTIC_RUN_ID=" UUID, "0/2 a " UUID},
+    {SRUN MPIRUN "SLURM_JOB_NODELIST=n[1-2] SLURM_STEP_NODELIST=n2", "1/3 n1 17"},
+    {MPICH "MPI_LOCALNRANKS=8", "5/8 127.0.0.1 "},
+    {SRUN MPICH "MPI_LOCALNRANKS=4 SLURM_JOB_NODELIST=n[1-2] SLURM_STEP_NODELIST=n2", "5/8 n1 17"},
+    {SRUN "PMI_RANK=2 PMI_SIZE=4 SLURM_JOB_NODELIST=n[1-3] SLURM_STEP_NODELIST=n[2-3]",
+     "2/4 n2 17"},
+    {MPICH "MPI_LOCALNRANKS=4",
+     "MASTER_ADDR is not set: expected the host name or address of rank 0"},
     {MPIRUN, "MASTER_ADDR is not set: expected the host name or address of rank 0"},
     {TORCHRUN "RANK=2", "RANK=2: expected an integer from 0 to 1"},
     {TORCHRUN "RANK=-0", "RANK=-0: expected an integer from 0 to 1"},

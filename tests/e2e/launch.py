@@ -17,7 +17,8 @@ from gradwire import (
     wait_for,
 )
 
-LAUNCHER_VARIABLES = ("SLURM_", "OMPI_", "PMIX_", "TORCHELASTIC_", "MASTER_", "RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE")
+LAUNCHER_VARIABLES = ("SLURM_", "OMPI_", "PMIX_", "PMI_", "TORCHELASTIC_", "MASTER_", "RANK", "WORLD_SIZE",
+                      "LOCAL_WORLD_SIZE")
 
 
 def environment(**variables):

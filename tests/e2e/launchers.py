@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""`gradwire-coordinator launch` under real Slurm, Open MPI and torchrun.
+"""`gradwire-coordinator launch` under real Slurm, Open MPI, MPICH and torchrun.
 
 The script moves into network, mount, host name and process namespaces of its own, so the daemons
 reach nothing outside and end with it.
@@ -149,12 +149,24 @@ def mpirun():
         check("nothing to do" in run(place, *command), "the finished run was repeated")
 
 
+def mpich():
+    """Inside Slurm, the ranks of a machine inherit one SLURM_PROCID from MPICH's proxy."""
+    command = (require("mpiexec.hydra"), "-n", 3, *LAUNCH)
+    require("slurmctld")
+    with Place() as place:
+        run(place, *command)
+        check_steps(place, "runs/run", 3)
+        start_slurm(place)
+        run(place, "salloc", "--nodes", 2, "--ntasks", 3, *command)
+        check_steps(place, "runs/run-1", 3)
+
+
 def torchrun():
     python = require(os.environ.get("GRADWIRE_PYTHON") or "$GRADWIRE_PYTHON")
     with Place(epochs=ENDLESS, checkpoint_every=200) as place:
         agent = place.start(python, "-m", "torch.distributed.run", "--nproc-per-node", 3, "--max-restarts", 2,
-                            "--master-port", 7000, "--rdzv-id", "job", "--no-python", *LAUNCH)
-        out = "runs/run-job"
+                            "--no-python", *LAUNCH)
+        out = "runs/run"  # without the ID that torchrun invents, so that the next launch finds it
         wait_for_checkpoint(place, out)
         for restarts, victim in enumerate(("rank2", "launch"), 1):  # a node, then the coordinator
             more_steps(place, out)
@@ -175,4 +187,4 @@ if __name__ == "__main__":
         os.execvpe("unshare", [*UNSHARE, "sh", "-c", '"$@"; exit $?', "sh", sys.executable, *sys.argv],
                    environment(GRADWIRE_LAUNCHERS_ISOLATED=1, PATH=f"{BIN}:{os.environ['PATH']}:/usr/sbin:/sbin"))
     set_up_host()
-    main({case.__name__: case for case in (slurm, mpirun, torchrun)})
+    main({case.__name__: case for case in (slurm, mpirun, mpich, torchrun)})

@@ -327,7 +327,8 @@ class Together(Case):
         self.assert_same(second.result(), Child(self, train, scheduler=None, clip=None).result())
 
     def test_every_launcher_is_recognized(self):
-        for rank, size in (("OMPI_COMM_WORLD_RANK", "OMPI_COMM_WORLD_SIZE"), ("SLURM_PROCID", "SLURM_STEP_NUM_TASKS")):
+        for rank, size in (("OMPI_COMM_WORLD_RANK", "OMPI_COMM_WORLD_SIZE"), ("PMI_RANK", "PMI_SIZE"),
+                           ("SLURM_PROCID", "SLURM_STEP_NUM_TASKS")):
             shown = subprocess.check_output([program("coordinator"), "group", "--show-launcher"], env={
                 **os.environ, rank: "1", size: "3", "MASTER_ADDR": "::1", "MASTER_PORT": "9"})
             self.assertEqual(json.loads(shown), {"rank": 1, "size": 3, "host": "[::1]", "port": 9, "job": ""})
