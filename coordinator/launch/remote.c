@@ -5,6 +5,8 @@
 #include <cluster/util/text.h>
 
 #include <errno.h>
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
 #include <sys/resource.h>
@@ -26,6 +28,16 @@ static int read_token(struct remote_config *config, const struct args *args, cha
         return EXIT_USAGE;
     config->has_token = true;
     return 0;
+}
+
+static void warn_of_mode(const char *option, const char *path)
+{
+    char warning[PATH_MAX], line[PATH_MAX];
+
+    if (!path || !rdt_key_warning(path, warning, sizeof warning))
+        return;
+    text_format(line, sizeof line, "warning: %s %s", option, warning);
+    fprintf(stderr, "%s\n", line);
 }
 
 int remote_config_fini(struct remote_config *config, int code, char *why, size_t cap)
@@ -56,8 +68,10 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
     config->program = args->program;
     config->token_file = args->token_file;
     config->in_process = args->where == WHERE_STANDALONE && args->standalone == 0;
+    warn_of_mode("--http-token-file", args->http_token_file);
     if (config->in_process)
         return 0;
+    warn_of_mode("--token-file", args->token_file);
     if (args->impair) {
         char reason[256];
 

@@ -69,6 +69,20 @@ int rdt_key_read(uint8_t key[RDT_KEY_BYTES], const char *path, char *why, size_t
     return err ? fail(err, path, "not enough memory to derive the key", why, why_cap) : 0;
 }
 
+bool rdt_key_warning(const char *path, char *why, size_t why_cap)
+{
+    struct stat status;
+
+    if (stat(path, &status) < 0 || !S_ISREG(status.st_mode) ||
+        status.st_mode & (S_IROTH | S_IWOTH) || !(status.st_mode & (S_IRGRP | S_IWGRP)))
+        return false;
+    if (why) {
+        snprintf(why, why_cap, "%s: mode %04o gives its group access; run chmod 600 on it", path,
+                 (unsigned)status.st_mode & 07777u);
+    }
+    return true;
+}
+
 static int check_length(long long len, char problem[PROBLEM_MAX])
 {
     const char *fault = len > RDT_SECRET_MAX ? "too long" : "too short";

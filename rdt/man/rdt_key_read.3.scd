@@ -14,6 +14,7 @@ rdt_key_read - keys and encryption
 int rdt_key_create(const char *path, char *why, size_t why_cap);
 int rdt_key_read(uint8_t key[RDT_KEY_BYTES], const char *path,
         char *why, size_t why_cap);
+bool rdt_key_warning(const char *path, char *why, size_t why_cap);
 int rdt_secret_read(uint8_t secret[RDT_SECRET_MAX], const char *path,
         char *why, size_t why_cap);
 int rdt_key_derive(uint8_t key[RDT_KEY_BYTES], const void *secret,
@@ -38,6 +39,8 @@ of both with *rdt_wipe*() afterwards. The code has had no outside audit.
 hexadecimal digits, not all 0, as the key itself, and stretches anything else
 with Argon2id.
 A weak passphrase can be guessed from a recorded handshake.
+*rdt_key_warning*() returns true, with a message in _why_, for a file that is
+accepted although its group can read or write it.
 
 A connection attempt ends with *RDT_CLOSED_KEY_MISMATCH* if the keys differ,
 *RDT_CLOSED_KEY_REQUIRED* if only the listener has one, and

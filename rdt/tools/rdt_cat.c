@@ -171,6 +171,9 @@ int main(int argc, char **argv)
         fputs("rdt-cat: standard input and output must be open; use /dev/null\n", stderr);
         return EXIT_USAGE;
     }
+    if (!o.quiet && o.key_file && rdt_key_warning(o.key_file, why, sizeof why))
+        fprintf(stderr, "rdt-cat: warning: %s\n", why);
+    why[0] = '\0';
     signal(SIGPIPE, SIG_IGN);
     err = o.listen ? accept_one(&socket, &o, &config)
                    : rdt_dial(&socket, o.address, &config, o.timeout_ns);

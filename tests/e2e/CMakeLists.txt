@@ -207,5 +207,7 @@ foreach(case keygen capture_holds_no_plaintext)
   gradwire_script_test(NAME e2e_${case} LABELS e2e TIMEOUT 120
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/encryption.py ${case})
 endforeach()
+gradwire_script_test(NAME e2e_warns_of_a_shared_key LABELS e2e
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/encryption.py warns_of_a_shared_key)
 gradwire_script_test(NAME e2e_warns_beyond_loopback LABELS e2e netns TIMEOUT 120
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/encryption.py warns_beyond_loopback)

@@ -5,7 +5,7 @@ import struct
 import subprocess
 import sys
 
-from gradwire import ALL_NODES, COORDINATOR, NODE, Place, check, finish, free_port, main, one_line, wait_for
+from gradwire import ALL_NODES, COORDINATOR, NODE, Place, check, finish, free_port, listen, main, one_line, wait_for
 
 PUBLIC_TYPES = (8, 16, 17, 18, 20)
 
@@ -65,6 +65,17 @@ def capture_holds_no_plaintext():
         check(place.hash("plain") == place.hash("secret"), "different weights")
 
 
+def warns_of_a_shared_key():
+    with Place(train=64, test=1) as place:
+        finish(place.coordinator("keygen", "key"))
+        for mode in (0o600, 0o640, 0o620):
+            (place.path / "key").chmod(mode)
+            run, port = listen(place, f"run{mode}", 1, "--token-file", "key")
+            for process in (place.node(port, "--token-file", "key"), run):
+                log = finish(process)[1]
+                check((f"--token-file key: mode 0{mode:o} gives its group access" in log) == (mode != 0o600), log)
+
+
 def warns_beyond_loopback():
     """Each program runs in an empty network namespace, where no packet can leave."""
     if subprocess.run(["unshare", "--net", "true"], check=False).returncode:
@@ -79,7 +90,14 @@ def warns_beyond_loopback():
                 wait_for(process, started)
                 log = process.log.read_text()
                 check(("warning: without --token-file" in log) == (not options), log)
+        for options in ((), ("--bind", "127.0.0.1"), ("--token-file", "key"), ("--offer", "train-images.gz")):
+            process = place.start("unshare", "--net", "sh", "-c", 'ip link set lo up; exec "$@"', "sh",
+                                  NODE, "--join", "127.0.0.1:7171", *options)
+            wait_for(process, "connecting")
+            log = process.log.read_text()
+            check(("listens beyond loopback and has no key" in log) == (not options), log)
 
 
 if __name__ == "__main__":
-    main({case.__name__: case for case in (keygen, capture_holds_no_plaintext, warns_beyond_loopback)})
+    main({case.__name__: case for case in (keygen, capture_holds_no_plaintext, warns_of_a_shared_key,
+                                           warns_beyond_loopback)})

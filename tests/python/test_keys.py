@@ -41,6 +41,12 @@ class KeyTest(unittest.TestCase):
         with rdt.Listener("127.0.0.1:0", key_file=self.key("0" * 64)) as listener:
             self.assertRaisesRegex(gradwire.PeerError, "requires a key", rdt.Endpoint.connect, listener.address, 60)
 
+    def test_a_key_that_its_group_can_use_gets_a_warning(self):
+        for mode in (0o640, 0o620):
+            os.chmod(key := self.key(), mode)
+            with self.assertWarnsRegex(UserWarning, f"mode 0{mode:o} gives its group access"):
+                rdt.Listener("127.0.0.1:0", key_file=key).close()
+
     def test_an_empty_path_does_not_turn_encryption_off(self):
         with mock.patch.dict(os.environ, GRADWIRE_KEY_FILE=""):
             self.assertRaisesRegex(gradwire.InputError, "key_file", gradwire.Group, 0, 1, bind="127.0.0.1:0")

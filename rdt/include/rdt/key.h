@@ -25,6 +25,10 @@ RDT_API int rdt_key_create(const char *path, char *why, size_t why_cap);
  * the wrong length. */
 RDT_API int rdt_key_read(uint8_t key[RDT_KEY_BYTES], const char *path, char *why, size_t why_cap);
 
+/* Whether a usable file deserves a warning, because its group can read or write it.  If so, `why`
+ * holds one line. */
+RDT_API bool rdt_key_warning(const char *path, char *why, size_t why_cap);
+
 /* The two steps of rdt_key_read.  The first returns the secret's length.  The second stretches a
  * passphrase with Argon2id, which briefly takes 19 MiB. */
 RDT_API int rdt_secret_read(uint8_t secret[RDT_SECRET_MAX], const char *path, char *why,

@@ -35,6 +35,8 @@ class Placement:
 
     def start_coordinator(self, key_file: bytes | None) -> None:
         """In a session of its own and without our pipes, so that it outlives this rank and holds up no launcher."""
+        if self.address and key_file is None:  # every member accepts its peers on all interfaces
+            log("warning: without GRADWIRE_KEY_FILE any host can connect, and traffic is not encrypted")
         if self.name != "rank0" or not self._launcher:
             return
         host, port = self._launcher["host"], self._launcher["port"]
@@ -48,8 +50,6 @@ class Placement:
              "--wait", str(_WAIT_S), "--out", self._directory, *key],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=self._errors, start_new_session=True)
         log(f"starting the coordinator; watch it with: gradwire-coordinator top {self._directory}")
-        if key_file is None and host != "127.0.0.1":
-            log("warning: without GRADWIRE_KEY_FILE any host can join, and traffic is not encrypted")
 
     def report_failure(self) -> None:
         """Not fatal: after a restart of this rank, the earlier coordinator still has the port."""
