@@ -13,6 +13,7 @@ add_library(coordinator_core STATIC
   train/catch_up.c
   train/placement.c train/segments.c train/service.c train/snapshot.c train/watchdog.c
   train/save.c federated/aggregation.c federated/federation.c federated/round.c federated/sites.c
+  federated/groups.c
   dispatch/block_plan.c dispatch/dispatcher.c dispatch/local_task.c dispatch/node_queue.c
   dispatch/operand_cache.c dispatch/operation.c dispatch/product_check.c dispatch/scheduler.c dispatch/speed.c)
 target_link_libraries(coordinator_core PUBLIC train blocks cluster nn PRIVATE gradwire_options m)

@@ -6,7 +6,8 @@ find_package(Threads REQUIRED)
 
 add_library(node_core STATIC node.c matmul/matrix.c matmul/matrix_engine.c train/constants.c train/data.c
   train/engine.c train/executor.c train/feed.c train/follower.c train/supply.c train/trainer.c
-  train/transfer.c federated/learner.c federated/offers.c federated/site.c)
+  train/transfer.c federated/learner.c federated/offers.c federated/site.c
+  federated/description.c federated/state_dir.c)
 target_compile_definitions(node_core PRIVATE _GNU_SOURCE)
 target_compile_options(node_core PRIVATE -ffp-contract=off)
 target_link_libraries(node_core PUBLIC train blocks cluster nn PRIVATE gradwire_options Threads::Threads)

@@ -9,6 +9,7 @@
 #include <cluster/util/text.h>
 #include <nn/parallel.h>
 #include <node/doctor/doctor.h>
+#include <node/federated/state_dir.h>
 #include <node/node.h>
 
 #include <errno.h>
@@ -50,7 +51,10 @@ static const char help_text[] =
     "  --offer-test [NAME=]PATH[,LABELS]\n"
     "                     evaluate on these private samples\n"
     "  --require-secure N\n"
-    "                     contribute only to secure sums of at least N nodes\n"
+    "                     contribute only to secure sums, in a fixed group of at\n"
+    "                     least N sites\n"
+    "  --approve HASH     join only the federated run with this hash, which --doctor\n"
+    "                     prints with its model, columns and settings; repeatable\n"
     "  --set KEY=VALUE    how offered files are written: data.csv.*, data.train.arrays,\n"
     "                     data.test.arrays or data.image.*\n"
     "  --token-file FILE  encrypt with the coordinator's key (16 to 1024 bytes;\n"
@@ -123,6 +127,7 @@ static int read_args(struct node_args *args, char **words, char why[WHY_MAX])
         {"--offer", .take = add_offer},
         {"--offer-test", .take = add_offer},
         {"--require-secure", .take = add_offer},
+        {"--approve", .take = add_offer},
         {"--set", .take = add_offer},
         {"--token-file", .text = &args->token_file},
         {"--wait", .number = &args->wait_s, .max = 1 << 30, .given = &args->waits},
@@ -146,14 +151,25 @@ static int read_args(struct node_args *args, char **words, char why[WHY_MAX])
 
 /* 0 or an exit code. */
 static int read_key(uint8_t key[RDT_KEY_BYTES], const char *path,
-                    const struct rdt_addr *coordinator, char why[WHY_MAX])
+                    const struct rdt_addr *coordinator, const struct host_config *host,
+                    char why[WHY_MAX])
 {
+    char warning[WHY_MAX];
+
+    if (path && rdt_key_warning(path, warning, sizeof warning))
+        fprintf(stderr, "warning: --token-file %s\n", warning);
     if (path)
         return token_read_key(key, path, why, WHY_MAX) < 0 ? EXIT_BAD_USAGE : 0;
-    if (!rdt_addr_is_loopback(coordinator))
+    if (!rdt_addr_is_loopback(coordinator)) {
         fputs("warning: without --token-file, the coordinator is not authenticated, and data and "
               "weights can be read and altered in transit\n",
               stderr);
+    }
+    if (host->listen && !rdt_addr_is_loopback(&host->bind)) {
+        fputs("warning: this node listens beyond loopback and has no key, so any host can connect "
+              "to it; use --token-file, or --bind 127.0.0.1 on a single machine\n",
+              stderr);
+    }
     return 0;
 }
 
@@ -162,6 +178,33 @@ static void on_event(void *state, const struct event *event, uint64_t now_ns)
     (void)state;
     (void)now_ns;
     fprintf(stderr, "%s\n", event->text);
+}
+
+static void on_record(void *state, const void *record, uint64_t now_ns)
+{
+    struct saved_run run;
+    char why[WHY_MAX];
+
+    (void)state;
+    (void)now_ns;
+    memcpy(&run, record, sizeof run);
+    if (state_dir_write_saved(&run, why, sizeof why) < 0)
+        fprintf(stderr, "warning: %s; resuming from this checkpoint needs a new --approve\n", why);
+}
+
+static void open_state_dir(struct offers *offers)
+{
+    char why[WHY_MAX];
+
+    if (offers->secure_min == 0 && offers->approved_count == 0)
+        return;
+    offers->has_state_dir = state_dir_open(why, sizeof why) == 0;
+    if (!offers->has_state_dir) {
+        fprintf(stderr,
+                "warning: %s; the node will forget its group and approved checkpoints; set "
+                "XDG_STATE_HOME to a directory that it can write\n",
+                why);
+    }
 }
 
 static int resolve_bind(struct rdt_addr *out, const char *bind, char why[WHY_MAX])
@@ -289,6 +332,7 @@ static int run(const struct node_config *node, struct host_config *host_config, 
                                  .deadline = worker_deadline,
                                  .run = worker_run,
                                  .on_event = on_event,
+                                 .on_record = on_record,
                                  .on_turn = sampler_on_turn};
     struct worker *worker;
     struct host *host;
@@ -355,14 +399,16 @@ int main(int argc, char **argv)
     }
     process_defer_stop("stopping; press Ctrl-C again to exit immediately\n");
     node.offers = args.offers.count > 0 ? &args.offers : NULL;
-    host.listen = !node.offers; /* federated nodes talk only to the coordinator */
+    host.listen = !node.offers && !args.doctor; /* otherwise it talks only to the coordinator */
     code = configure(&args, &node, &host, why);
     if (code == 0)
         code = configure_blocks(&args, &node, why);
     if (code == 0) {
-        code = read_key(key, args.token_file, node.worker.peers, why);
+        code = read_key(key, args.token_file, node.worker.peers, &host, why);
         host.key = args.token_file ? key : NULL;
     }
+    if (code == 0)
+        open_state_dir(&args.offers);
     if (code == 0 && recorder_open(&host.recorder, args.trace, args.pcap, why, sizeof why) < 0)
         code = WORKER_NOT_STARTED;
     if (code == 0 && nn_isa_warning())

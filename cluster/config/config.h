@@ -206,4 +206,7 @@ const char *config_set_of(const char *const *sets, size_t count, const char *key
 /* Everything with defaults filled in, as JSON text for the run directory; free() it. */
 char *config_print(const struct config *config);
 
+/* The same as "key=value key=value ...", without the model, paths, and what `resume` may change. */
+char *config_describe(const struct config *config);
+
 #endif

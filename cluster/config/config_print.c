@@ -2,6 +2,7 @@
 #include <cluster/config/config_reading.h>
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 static json_t *list_of(const char *items)
@@ -89,5 +90,47 @@ char *config_print(const struct config *config)
     if (!err)
         text = json_dumps(root, JSON_INDENT(2));
     json_decref(root);
+    return text;
+}
+
+static bool is_described(const struct config_field *field, const struct config *config)
+{
+    static const char *const changeable[] = {"cluster.", "train.checkpoint_",
+                                             "train.federated.deadline_s"};
+
+    for (size_t i = 0; i < sizeof changeable / sizeof *changeable; i++) {
+        if (strncmp(field->key, changeable[i], strlen(changeable[i])) == 0)
+            return false;
+    }
+    return field->type != FIELD_PATH && is_printed(field, config);
+}
+
+/* Returns the longer text, or frees it and returns NULL. */
+static char *describe_field(char *text, const struct config_field *field,
+                            const struct config *config)
+{
+    json_t *value = value_of(field, config);
+    char *printed = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
+    const size_t len = strlen(text);
+    const size_t more = printed ? strlen(field->key) + strlen(printed) + sizeof " =" : 0;
+    char *longer = printed ? realloc(text, len + more) : NULL;
+
+    if (longer)
+        snprintf(longer + len, more, "%s%s=%s", len > 0 ? " " : "", field->key, printed);
+    else
+        free(text);
+    free(printed);
+    json_decref(value);
+    return longer;
+}
+
+char *config_describe(const struct config *config)
+{
+    char *text = calloc(1, 1);
+
+    for (size_t i = 0; text && i < CONFIG_FIELDS; i++) {
+        if (is_described(&config_fields[i], config))
+            text = describe_field(text, &config_fields[i], config);
+    }
     return text;
 }

@@ -217,6 +217,18 @@ bool body_refuse_decode(char out[BODY_TEXT_MAX], const uint8_t *body, size_t len
     return true;
 }
 
+static void wire_site(struct wire_cursor *c, struct body_ready *ready)
+{
+    wire_u8(c, &ready->secure_min);
+    wire_text(c, ready->site, sizeof ready->site);
+    wire_narrow(c, &ready->group_len, 2);
+    if (c->is_reading)
+        ready->group = (const char *)read_bytes(c, ready->group_len);
+    else
+        write_bytes(c, ready->group, ready->group_len);
+    wire_check(c, ready->secure_min >= 2 && body_name_ok(ready->site));
+}
+
 static void wire_ready(struct wire_cursor *c, struct body_ready *ready)
 {
     wire_u64(c, &ready->fingerprint);
@@ -227,6 +239,8 @@ static void wire_ready(struct wire_cursor *c, struct body_ready *ready)
         wire_bool(c, &ready->has_bytes);
         wire_check(c, ready->samples > 0);
     }
+    if (c->is_reading ? c->left > 0 : ready->secure_min > 0)
+        wire_site(c, ready);
 }
 
 size_t body_ready_encode(const struct body_ready *ready, uint8_t out[BODY_MAX])

@@ -122,6 +122,11 @@ struct body_ready {
     bool has_test;
     uint32_t samples; /* that a federated node trains on; 0: it is not one */
     bool has_bytes;   /* they are uint8 */
+
+    uint8_t secure_min;       /* its --require-secure; 0: none, and the rest is not sent */
+    char site[BODY_NAME_MAX]; /* its name in groups, which outlives a restart */
+    const char *group;        /* that its data belongs to (struct federated_group), not checked */
+    uint32_t group_len;       /* 0: none yet */
 };
 
 size_t body_ready_encode(const struct body_ready *ready, uint8_t out[BODY_MAX]);

@@ -12,7 +12,11 @@ enum {
     FEDERATED_SAMPLES_MAX = 1 << 30,
     FEDERATED_EPOCHS_MAX = 1000, /* in one round */
     FEDERATED_SCHEMA_MAX = 16 << 20,
-    FEDERATED_SETTINGS_LEN = 26 + BODY_NAME_MAX
+    FEDERATED_CONFIG_MAX = 1 << 20,
+    FEDERATED_DIGEST_LEN = 32,
+    FEDERATED_SETTINGS_LEN = 30 + BODY_NAME_MAX + 3 * FEDERATED_DIGEST_LEN,
+    FEDERATED_SETUP_MAX = FEDERATED_SETTINGS_LEN + 4 + FEDERATED_CONFIG_MAX + FEDERATED_SCHEMA_MAX,
+    FEDERATED_GROUP_MAX = SECAGG_CLIENTS_MAX * BODY_NAME_MAX /* bytes of its names, with a NUL */
 };
 
 /* `step` of WELCOME: the type of the run's samples, or 0 until the first node decides it. */
@@ -21,18 +25,68 @@ enum { FEDERATED_BYTES = 1, FEDERATED_FLOATS = 2 };
 /* `first` of FED_TASK. */
 enum federated_task { TASK_STATISTICS, TASK_TRAIN, TASK_EVALUATE };
 
-/* The start of FED_SETUP; the schema's JSON follows. */
 struct federated_settings {
     char dataset[BODY_NAME_MAX];
     uint32_t local_epochs;
     uint32_t threshold; /* that secure sums have at least; 0: sums are plain */
     double proximal, validation;
     bool has_targets, impute;
+
+    /* Where this coordinator begins: at round 0, or at a checkpoint. */
+    uint32_t start_round;
+    uint8_t weights_digest[FEDERATED_DIGEST_LEN];
+    uint8_t optimizer_digest[FEDERATED_DIGEST_LEN]; /* of the outer optimizer's state */
+    uint8_t constants_digest[FEDERATED_DIGEST_LEN]; /* of the body of CONSTANTS, or of nothing */
 };
 
-void federated_settings_encode(const struct federated_settings *settings,
-                               uint8_t out[FEDERATED_SETTINGS_LEN]);
-bool federated_settings_decode(struct federated_settings *out, const uint8_t *body, size_t len);
+/* FED_SETUP.  The texts are borrowed and not terminated. */
+struct federated_setup {
+    struct federated_settings settings;
+    const char *config; /* from config_describe, for the node's owner */
+    size_t config_len;
+    const char *schema; /* JSON */
+    size_t schema_len;
+};
+
+size_t federated_setup_len(const struct federated_setup *setup);
+void federated_setup_encode(const struct federated_setup *setup, uint8_t *out);
+bool federated_setup_decode(struct federated_setup *out, const uint8_t *body, size_t len);
+
+/* BLAKE2b-256. */
+void federated_digest(const void *bytes, size_t len, uint8_t out[FEDERATED_DIGEST_LEN]);
+
+/* What --approve names: a digest of everything in the bodies of WELCOME and FED_SETUP. */
+void federated_run_hash(const uint8_t *welcome, size_t welcome_len,
+                        const struct federated_setup *setup, uint8_t out[FEDERATED_DIGEST_LEN]);
+
+enum { FEDERATED_HEX_MAX = 2 * FEDERATED_DIGEST_LEN + 1 };
+
+void federated_hex(const uint8_t digest[FEDERATED_DIGEST_LEN], char out[FEDERATED_HEX_MAX]);
+
+/* Sites that are in a secure sum together or not at all: their names in ascending order, separated
+ * by single spaces.  Borrowed and not terminated. */
+struct federated_group {
+    const char *names;
+    size_t len;
+};
+
+/* Removes the first name, which comes out as "" if it is malformed.  false: there is none. */
+bool federated_group_next(struct federated_group *rest, char name[BODY_NAME_MAX]);
+
+/* 0: it is empty or malformed. */
+uint32_t federated_group_size(struct federated_group group);
+bool federated_group_has(struct federated_group group, const char *name);
+
+/* The body of FED_TASK for a secure sum. */
+struct federated_cohort {
+    uint32_t count;
+    const uint8_t *labels;      /* (count): as for secagg_client_set_groups */
+    struct federated_group own; /* of the receiver */
+};
+
+size_t federated_cohort_len(const struct federated_cohort *cohort);
+void federated_cohort_encode(const struct federated_cohort *cohort, uint8_t *out);
+bool federated_cohort_decode(struct federated_cohort *out, const uint8_t *body, size_t len);
 
 enum { COUNTER_SAMPLES, COUNTER_CORRECT, COUNTER_DIVERGED, COUNTER_LOSS /* and those after it */ };
 

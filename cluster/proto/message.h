@@ -70,6 +70,7 @@ enum message_kind {
     MSG_FED_SECURE = 105,  /* either: a message of secure aggregation for task `step` */
     MSG_FED_CANCEL = 106,  /* coordinator: abandon the task */
     MSG_FED_IDLE = 107,    /* node: the task has been abandoned */
+    MSG_FED_SAVED = 108,   /* coordinator: the run's hash if it resumes from a new checkpoint */
     MSG_METRICS = 120,     /* node: what it has measured, about once a second */
     MSG_DRAIN = 121,       /* coordinator: leave as after a signal */
     MSG_TIMEOUT = 122,     /* coordinator: cluster.dead_ms is `count` */

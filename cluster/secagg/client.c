@@ -33,6 +33,8 @@ struct secagg_client {
     uint32_t idx;
     uint32_t mask_count; /* 0 until the third request */
     struct secagg_set members;
+    uint32_t label_count, group_size; /* 0: there are no groups */
+    uint8_t labels[SECAGG_CLIENTS_MAX];
     uint8_t context[SECRET_LEN];
     struct secagg_keys public_keys[SECAGG_CLIENTS_MAX];
     struct own_secrets own;
@@ -80,6 +82,35 @@ void secagg_client_close(struct secagg_client *client)
     free(client);
 }
 
+void secagg_client_set_groups(struct secagg_client *client, const uint8_t *labels, uint32_t count,
+                              uint32_t own_size)
+{
+    assert(client->stage == SECAGG_KEYS);
+    assert(count <= SECAGG_CLIENTS_MAX);
+    assert(own_size > 0);
+    memcpy(client->labels, labels, count);
+    client->label_count = count;
+    client->group_size = own_size;
+}
+
+static bool groups_fit(const struct secagg_client *client, uint32_t own_idx, uint32_t count)
+{
+    uint32_t size = 0;
+
+    for (uint32_t idx = 0; idx < client->label_count; idx++)
+        size += client->labels[idx] == client->labels[own_idx];
+    return client->group_size == 0 || (count == client->label_count && size == client->group_size);
+}
+
+static bool splits_a_group(const struct secagg_client *client, const struct secagg_set *set)
+{
+    for (uint32_t idx = 0; idx < client->label_count; idx++) {
+        if (secagg_set_has(set, idx) != secagg_set_has(set, client->labels[idx]))
+            return true;
+    }
+    return false;
+}
+
 static bool is_peer(const struct secagg_client *client, uint32_t idx)
 {
     return idx != client->idx && secagg_set_has(&client->members, idx);
@@ -100,6 +131,8 @@ static int read_members(struct secagg_client *client, struct wire_cursor *r)
         return SECAGG_EMESSAGE;
     if (secagg_set_count(&set) < client->params.threshold)
         return SECAGG_ETHRESHOLD;
+    if (splits_a_group(client, &set))
+        return SECAGG_EGROUP;
     client->members = set;
     return 0;
 }
@@ -118,6 +151,8 @@ static int on_params(struct secagg_client *client, struct secagg_header header,
         return SECAGG_EPARAMS;
     if (params.threshold < client->threshold_min)
         return SECAGG_EPOLICY;
+    if (!groups_fit(client, header.idx, params.client_count))
+        return SECAGG_EGROUP;
     client->params = params;
     client->idx = header.idx;
     client->members = secagg_set_below(params.client_count);

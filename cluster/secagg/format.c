@@ -28,6 +28,8 @@ const char *secagg_strerror(int err)
         return "a key or secret share failed verification";
     case SECAGG_EWEIGHT:
         return "the sample count is 0 or above the round's limit";
+    case SECAGG_EGROUP:
+        return "the sum would hold only a part of a group";
     }
     return err == 0 ? "no error" : "unknown error";
 }

@@ -35,6 +35,7 @@ enum secagg_err {
     SECAGG_EPOLICY = -6, /* the round's threshold is below the client's minimum */
     SECAGG_ESHARE = -7,
     SECAGG_EWEIGHT = -8,
+    SECAGG_EGROUP = -9, /* the sum would hold only a part of a group */
 };
 
 enum secagg_stage {
@@ -98,6 +99,12 @@ int secagg_client_open(struct secagg_client **out, struct secagg_client_config *
 /* Wipes and frees.  Accepts NULL. */
 void secagg_client_close(struct secagg_client *client);
 
+/* Before the first request.  Clients with the same label form a group, and the label is the number
+ * of one of them.  The client then aborts unless the round has `count` clients, its own group has
+ * `own_size`, and every list of remaining clients consists of whole groups. */
+void secagg_client_set_groups(struct secagg_client *client, const uint8_t *labels, uint32_t count,
+                              uint32_t own_size);
+
 /*
  * Takes a request and writes the reply.  The reply to the third request is empty and is not sent:
  * secagg_client_mask writes the real one.  SECAGG_ESTALE changes nothing; any other error aborts
@@ -137,6 +144,10 @@ uint32_t secagg_server_reply_count(const struct secagg_server *server);
 /* Writes this stage's request to a client that the server is waiting for. */
 void secagg_server_request(const struct secagg_server *server, uint32_t idx,
                            struct secagg_message *request);
+
+/* What secagg_server_on_reply would return, for a caller that holds a reply back. */
+int secagg_server_check_reply(const struct secagg_server *server, uint32_t idx, const void *reply,
+                              size_t len);
 
 /* An error changes nothing.  A masked input is added to the sum in one pass. */
 int secagg_server_on_reply(struct secagg_server *server, uint32_t idx, const void *reply,

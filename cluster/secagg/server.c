@@ -143,69 +143,22 @@ void secagg_server_request(const struct secagg_server *server, uint32_t idx,
     request->len = w.len;
 }
 
-static bool on_keys(struct secagg_server *server, uint32_t from, struct wire_cursor *r)
+static size_t reply_len(const struct secagg_server *server)
 {
-    if (r->left != sizeof server->keys[from] + SECRET_LEN)
-        return false;
-    read_into(r, &server->keys[from], sizeof server->keys[from]);
-    read_into(r, server->commitments[from], SECRET_LEN);
-    return true;
+    const size_t key_count = secagg_set_count(&server->replied[SECAGG_KEYS]);
+    const size_t share_count = secagg_set_count(&server->replied[SECAGG_SHARES]);
+
+    if (server->stage == SECAGG_KEYS)
+        return SECAGG_HEADER_LEN + sizeof(struct secagg_keys) + SECRET_LEN;
+    if (server->stage == SECAGG_SHARES)
+        return SECAGG_HEADER_LEN + (key_count - 1) * SECAGG_BOX_LEN;
+    if (server->stage == SECAGG_INPUT)
+        return secagg_masked_len(server->params.value_count);
+    return SECAGG_HEADER_LEN + share_count * SECRET_LEN;
 }
 
-static bool on_boxes(struct secagg_server *server, uint32_t from, struct wire_cursor *r)
-{
-    if (r->left != (size_t)(secagg_set_count(&server->replied[SECAGG_KEYS]) - 1) * SECAGG_BOX_LEN)
-        return false;
-    for (uint32_t to = 0; to < server->params.client_count; to++) {
-        if (to != from && has_replied(server, SECAGG_KEYS, to))
-            read_into(r, server->cells[cell_idx(server, from, to)].box, SECAGG_BOX_LEN);
-    }
-    return true;
-}
-
-static bool on_input(struct secagg_server *server, struct wire_cursor *r)
-{
-    const uint8_t *words = read_bytes(r, server->params.value_count * sizeof *server->sum);
-    const uint8_t *totals = read_bytes(r, sizeof server->totals);
-
-    if (!read_done(r))
-        return false;
-    mask_add_words(server->sum, words, server->params.value_count);
-    mask_add_totals(&server->totals, totals);
-    return true;
-}
-
-static bool on_shares(struct secagg_server *server, uint32_t from, struct wire_cursor *r)
-{
-    if (r->left != (size_t)secagg_set_count(&server->replied[SECAGG_SHARES]) * SECRET_LEN)
-        return false;
-    for (uint32_t owner = 0; owner < server->params.client_count; owner++) {
-        if (has_replied(server, SECAGG_SHARES, owner))
-            read_into(r, server->cells[cell_idx(server, from, owner)].share, SECRET_LEN);
-    }
-    return true;
-}
-
-static bool on_body(struct secagg_server *server, uint32_t from, struct wire_cursor *r)
-{
-    switch (server->stage) {
-    case SECAGG_KEYS:
-        return on_keys(server, from, r);
-    case SECAGG_SHARES:
-        return on_boxes(server, from, r);
-    case SECAGG_INPUT:
-        return on_input(server, r);
-    case SECAGG_UNMASK:
-        return on_shares(server, from, r);
-    case SECAGG_DONE:
-    case SECAGG_ABORTED:
-        break;
-    }
-    return false;
-}
-
-int secagg_server_on_reply(struct secagg_server *server, uint32_t idx, const void *reply,
-                           size_t len)
+int secagg_server_check_reply(const struct secagg_server *server, uint32_t idx, const void *reply,
+                              size_t len)
 {
     struct wire_cursor r = wire_reader(reply, len);
     struct secagg_header header;
@@ -215,8 +168,58 @@ int secagg_server_on_reply(struct secagg_server *server, uint32_t idx, const voi
     if (header.round != server->params.round || header.stage != server->stage ||
         !secagg_server_is_waiting(server, idx))
         return SECAGG_ESTALE;
-    if (header.idx != idx || !on_body(server, idx, &r))
-        return SECAGG_EMESSAGE;
+    return header.idx == idx && len == reply_len(server) ? 0 : SECAGG_EMESSAGE;
+}
+
+static void on_keys(struct secagg_server *server, uint32_t from, struct wire_cursor *r)
+{
+    read_into(r, &server->keys[from], sizeof server->keys[from]);
+    read_into(r, server->commitments[from], SECRET_LEN);
+}
+
+static void on_boxes(struct secagg_server *server, uint32_t from, struct wire_cursor *r)
+{
+    for (uint32_t to = 0; to < server->params.client_count; to++) {
+        if (to != from && has_replied(server, SECAGG_KEYS, to))
+            read_into(r, server->cells[cell_idx(server, from, to)].box, SECAGG_BOX_LEN);
+    }
+}
+
+static void on_input(struct secagg_server *server, struct wire_cursor *r)
+{
+    const uint8_t *words = read_bytes(r, server->params.value_count * sizeof *server->sum);
+    const uint8_t *totals = read_bytes(r, sizeof server->totals);
+
+    mask_add_words(server->sum, words, server->params.value_count);
+    mask_add_totals(&server->totals, totals);
+}
+
+static void on_shares(struct secagg_server *server, uint32_t from, struct wire_cursor *r)
+{
+    for (uint32_t owner = 0; owner < server->params.client_count; owner++) {
+        if (has_replied(server, SECAGG_SHARES, owner))
+            read_into(r, server->cells[cell_idx(server, from, owner)].share, SECRET_LEN);
+    }
+}
+
+int secagg_server_on_reply(struct secagg_server *server, uint32_t idx, const void *reply,
+                           size_t len)
+{
+    const int err = secagg_server_check_reply(server, idx, reply, len);
+    struct wire_cursor r = wire_reader(reply, len);
+
+    if (err)
+        return err;
+    read_bytes(&r, SECAGG_HEADER_LEN);
+    if (server->stage == SECAGG_KEYS)
+        on_keys(server, idx, &r);
+    else if (server->stage == SECAGG_SHARES)
+        on_boxes(server, idx, &r);
+    else if (server->stage == SECAGG_INPUT)
+        on_input(server, &r);
+    else
+        on_shares(server, idx, &r);
+    assert(read_done(&r));
     secagg_set_add(&server->replied[server->stage], idx);
     return 0;
 }

@@ -13,13 +13,15 @@ static void begin_stage(struct aggregation *aggregation)
     struct members *members = config->members;
     struct secagg_message request;
 
-    aggregation->awaited = aggregation->absent = aggregation->answers = 0;
+    aggregation->awaited = aggregation->absent = aggregation->answers = aggregation->held = 0;
     aggregation->until_ns = members->now + config->deadline_ns;
     aggregation->began_unmasking = server && secagg_server_stage(server) == SECAGG_UNMASK;
     for (uint32_t i = 0; i < config->params.client_count; i++) {
         struct participant *participant = &aggregation->cohort[i];
         const struct member *member = members_ready_by_id(members, participant->id);
 
+        pieces_close(&participant->answer);
+        participant->is_late |= participant->is_awaited;
         participant->is_awaited = member && (!server || secagg_server_is_waiting(server, i));
         aggregation->awaited += participant->is_awaited;
         aggregation->absent += participant->is_awaited && member->absent;
@@ -69,31 +71,70 @@ static struct participant *find_awaited(struct aggregation *aggregation,
                : NULL;
 }
 
-/* false: it is malformed. */
-static bool take_answer(struct aggregation *aggregation, struct participant *participant)
+static bool is_well_formed(const struct aggregation *aggregation, uint32_t idx)
 {
     const size_t count = aggregation->config.params.value_count;
+    const struct pieces *answer = &aggregation->cohort[idx].answer;
+    const struct federated_result *result = answer->bytes;
+
+    if (aggregation->server)
+        return secagg_server_check_reply(aggregation->server, idx, answer->bytes, answer->len) == 0;
+    return answer->len == federated_result_len(count) && nn_all_finite(result->values, count);
+}
+
+static void count_answer(struct aggregation *aggregation, uint32_t idx)
+{
+    struct participant *participant = &aggregation->cohort[idx];
     struct pieces *answer = &participant->answer;
     struct secagg_server *server = aggregation->server;
 
     if (server) {
-        if (secagg_server_on_reply(server, (uint32_t)(participant - aggregation->cohort),
-                                   answer->bytes, answer->len) < 0)
-            return false;
-        pieces_close(answer);
-    } else {
-        const struct federated_result *result = answer->bytes;
+        const int err = secagg_server_on_reply(server, idx, answer->bytes, answer->len);
 
-        if (answer->len != federated_result_len(count) || !nn_all_finite(result->values, count))
-            return false;
+        assert(err == 0);
+        pieces_close(answer);
     }
     if (!server || secagg_server_stage(server) == SECAGG_INPUT) {
         participant->has_input = true;
         aggregation->inputs++;
     }
+    aggregation->answers++;
+}
+
+/* The server takes a node whose answer stays held for a drop-out.  It then recovers that node's
+ * pairwise masks but never its own mask, so its input remains hidden. */
+static void hold_answer(struct aggregation *aggregation, uint32_t idx)
+{
+    const uint32_t count = aggregation->config.params.client_count;
+    const uint8_t *labels = aggregation->config.labels;
+
+    aggregation->cohort[idx].is_held = true;
+    aggregation->held++;
+    for (uint32_t i = 0; i < count; i++)
+        if (labels[i] == labels[idx] && !aggregation->cohort[i].is_held)
+            return;
+    for (uint32_t i = 0; i < count; i++) {
+        if (labels[i] != labels[idx])
+            continue;
+        aggregation->cohort[i].is_held = false;
+        aggregation->held--;
+        count_answer(aggregation, i);
+    }
+}
+
+/* false: it is malformed. */
+static bool take_answer(struct aggregation *aggregation, struct participant *participant)
+{
+    const uint32_t idx = (uint32_t)(participant - aggregation->cohort);
+
+    if (!is_well_formed(aggregation, idx))
+        return false;
     participant->is_awaited = false;
     aggregation->awaited--;
-    aggregation->answers++;
+    if (aggregation->server && !aggregation->began_unmasking)
+        hold_answer(aggregation, idx);
+    else
+        count_answer(aggregation, idx);
     return true;
 }
 
@@ -143,11 +184,12 @@ static bool is_stage_over(const struct aggregation *aggregation)
     const struct members *members = aggregation->config.members;
     const uint32_t threshold = aggregation->config.params.threshold;
     /* Neither this sum nor a new attempt could succeed without them. */
-    const bool needs_absent = aggregation->answers < threshold && members->able < threshold;
+    const bool needs_absent =
+        aggregation->answers < threshold && *aggregation->config.usable < threshold;
 
     return (aggregation->awaited == aggregation->absent && !needs_absent) ||
            members->now >= aggregation->until_ns ||
-           aggregation->answers + aggregation->awaited < threshold ||
+           aggregation->answers + aggregation->held + aggregation->awaited < threshold ||
            (aggregation->began_unmasking && aggregation->answers >= threshold);
 }
 

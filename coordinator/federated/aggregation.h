@@ -4,7 +4,8 @@
 
 /* Collects a cohort's answers to one task and sums them, in the clear or by secure aggregation.
  * Every stage ends when all have answered, left or are absent, or at its deadline.  The answer of a
- * node that returns before then counts. */
+ * node that returns before then counts.  A secure sum takes the answers of a group all together or
+ * not at all, until unmasking. */
 
 #include <cluster/proto/federated.h>
 #include <cluster/runtime/pieces.h>
@@ -15,6 +16,9 @@ struct aggregation_config {
     bool is_secure;
     struct secagg_params params; /* a plain sum uses all but weight_limit and clip */
     uint64_t deadline_ns;        /* of each stage */
+    const uint32_t *usable;      /* how many nodes a new attempt could have */
+
+    uint8_t labels[SECAGG_CLIENTS_MAX]; /* of a secure sum: the same for the nodes of a group */
 };
 
 enum aggregation_state {
@@ -30,10 +34,13 @@ struct aggregation {
     struct participant {
         uint32_t id; /* of the member */
         bool is_awaited, has_input;
+        bool is_held; /* it has answered, but not all of its group has */
+        bool is_late; /* an earlier stage ended without its answer */
         struct pieces answer;
     } cohort[MEMBERS_MAX];
     uint16_t places[MEMBERS_MAX]; /* in the cohort, by member index */
     uint32_t awaited, answers;    /* in this stage */
+    uint32_t held;                /* likewise; they are not among the answers */
     uint32_t absent;              /* of the awaited */
     uint32_t inputs;
     uint64_t until_ns;

@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/federated/round.h>
+#include <nn/tuning.h>
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -37,6 +38,8 @@ static const char *mismatch_of(const struct federation_config *config,
         return "its numerics differ from the coordinator's";
     if (ready->samples == 0 || ready->samples > FEDERATED_SAMPLES_MAX)
         return "its number of samples is out of range";
+    if (ready->secure_min > config->settings.threshold)
+        return "it requires larger secure sums than the run has";
     if (ready->has_bytes != nn_schema_has_bytes(config->schema))
         return ready->has_bytes ? "its samples are uint8, but the run's are floats"
                                 : "its samples are floats, but the run's are uint8";
@@ -44,15 +47,15 @@ static const char *mismatch_of(const struct federation_config *config,
 }
 
 /* It may also be the same node, restarted before its old connection has timed out. */
-static void warn_of_namesake(struct members *members, const struct member *member)
+static void warn_of_namesake(struct members *members, const struct member *member, bool is_grouped)
 {
     for (const struct member *other = members->all; other < members->all + members->end; other++) {
         if (other == member || !member_is_able(other) || strcmp(other->name, member->name) != 0)
             continue;
         actions_event(members->out, EVENT_WARNING,
                       "node=%s reason=\"two nodes have this name; a site that runs twice "
-                      "counts twice\"",
-                      member->name);
+                      "counts %s\"",
+                      member->name, is_grouped ? "once" : "twice");
         return;
     }
 }
@@ -66,6 +69,8 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
         nn_schema_set_bytes(fed->config.schema, ready->has_bytes);
     const char *why = mismatch_of(&fed->config, ready);
 
+    if (!why)
+        why = sites_admit(&fed->sites, member, ready);
     if (!why && !roster_add(&fed->roster, member,
                             &(struct body_ready){.has_train = true, .has_test = true}))
         why = "the coordinator is out of memory";
@@ -73,9 +78,8 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
         member_refuse(&fed->life.members, member, why, true);
         return false;
     }
-    warn_of_namesake(&fed->life.members, member);
-    fed->sites.entries[member->idx] = (struct site_entry){
-        .samples = ready->samples, .has_test = ready->has_test, .weights_step = UINT64_MAX};
+    warn_of_namesake(&fed->life.members, member, fed->sites.group_min > 1);
+    round_send_saved(fed, member);
     text_append(details, ACTION_TEXT_MAX, " samples=%" PRIu32 " step=%" PRIu64, ready->samples,
                 fed->life.step);
     return true;
@@ -116,6 +120,21 @@ static void on_start(void *job)
     save_clock_start(&fed->save_clock, members->now);
 }
 
+static uint32_t count_usable(void *job)
+{
+    struct federation *fed = job;
+
+    if (!sites_update(&fed->sites))
+        round_interrupt(fed, EXIT_OTHER, "not enough memory for the groups");
+    fed->has_new_groups = fed->sites.groups.len > fed->recorded_groups_len;
+    if (fed->has_new_groups) {
+        fed->recorded_groups_len = fed->sites.groups.len;
+        lifecycle_record(&fed->life, (struct record){.kind = RECORD_GROUPS});
+        fed->life.tick_ns = fed->life.members.now; /* the next step may start a task */
+    }
+    return fed->sites.usable;
+}
+
 static void on_message(void *job, struct member *member, const struct input *input)
 {
     struct federation *fed = job;
@@ -144,6 +163,7 @@ static const struct job_type federated = {
     .member_absent = on_presence,
     .member_returned = on_presence,
     .start = on_start,
+    .usable = count_usable,
     .message = on_message,
     .run = round_run,
     .computed = round_on_computed,
@@ -158,12 +178,23 @@ static bool encode_setup(struct federation *fed)
 
     if (!schema)
         return false;
-    fed->setup_len = FEDERATED_SETTINGS_LEN + strlen(schema);
+    struct federated_setup setup = {.settings = fed->config.settings,
+                                    .config = fed->config.description,
+                                    .config_len = strlen(fed->config.description),
+                                    .schema = schema,
+                                    .schema_len = strlen(schema)};
+
+    round_describe_start(fed, fed->life.step, &setup.settings);
+    federated_digest(fed->config.constants,
+                     nn_model_constants(fed->config.run.model) * sizeof(float),
+                     setup.settings.constants_digest);
+    fed->setup_len = federated_setup_len(&setup);
     fed->setup = malloc(fed->setup_len);
     if (fed->setup) {
-        federated_settings_encode(&fed->config.settings, fed->setup);
-        memcpy(fed->setup + FEDERATED_SETTINGS_LEN, schema,
-               fed->setup_len - FEDERATED_SETTINGS_LEN);
+        federated_setup_encode(&setup, fed->setup);
+        const bool is_valid = federated_setup_decode(&fed->description, fed->setup, fed->setup_len);
+
+        assert(is_valid);
     }
     free(schema);
     return fed->setup != NULL;
@@ -187,6 +218,19 @@ static void set_start(struct federation *fed)
     fed->must_evaluate = run->scores.last.step < run->step && round_is_evaluated(fed, run->step);
 }
 
+/* Groups of one tolerate any drop-out.  They remain unless a site has --require-secure, or the
+ * draw itself would change the nodes of the sums. */
+static int open_groups(struct federation *fed)
+{
+    const struct federation_config *config = &fed->config;
+    const uint32_t threshold = config->settings.threshold;
+    const int err = config->groups ? groups_read(&fed->sites.groups, config->groups) : 0;
+
+    fed->sites.group_min = threshold > 0 && config->fraction >= 1 ? 1 : threshold;
+    fed->recorded_groups_len = fed->sites.groups.len;
+    return err;
+}
+
 int federation_open(struct federation **out, const struct federation_config *config)
 {
     struct federation *fed = calloc(1, sizeof *fed);
@@ -204,16 +248,20 @@ int federation_open(struct federation **out, const struct federation_config *con
     /* A template's own statistics are no business of the nodes. */
     if (fed->sums && !config->has_statistics)
         nn_schema_fit_sums(config->schema, fed->sums);
-    if (!fed->weights || !fed->best_weights || !fed->optimizer || !fed->sums ||
-        !encode_setup(fed)) {
+    int err = fed->weights && fed->best_weights && fed->optimizer && fed->sums ? 0 : NN_ENOMEM;
+
+    if (err == 0) {
+        set_start(fed);
+        err = encode_setup(fed) ? open_groups(fed) : NN_ENOMEM;
+    }
+    if (err < 0) {
         federation_free(fed);
-        return NN_ENOMEM;
+        return err;
     }
     lifecycle_init(&fed->life, &config->run.lifecycle, &federated, fed);
     if (fed->life.config.min_nodes < config->settings.threshold)
         fed->life.config.min_nodes = config->settings.threshold;
     fed->roster.members = fed->sites.members = &fed->life.members;
-    set_start(fed);
     *out = fed;
     return 0;
 }
@@ -224,6 +272,7 @@ void federation_free(struct federation *fed)
         return;
     aggregation_close(&fed->aggregation);
     roster_close(&fed->roster);
+    groups_close(&fed->sites.groups);
     nn_floats_free(fed->weights);
     nn_floats_free(fed->best_weights);
     nn_floats_free(fed->optimizer);
@@ -257,4 +306,9 @@ uint64_t federation_steps(const struct federation *fed)
 const char *federation_schema(const struct federation *fed)
 {
     return fed->schema;
+}
+
+const char *federation_groups(const struct federation *fed)
+{
+    return fed->sites.groups.text;
 }

@@ -18,10 +18,13 @@ enum { FEDERATION_SCORE_SAMPLES = 1000000000 };
 struct federation_config {
     /* Without data sets.  A step of its schedule is a round, and `optim` is the outer optimizer. */
     struct coord_config run;
-    struct federated_settings settings;
-    struct nn_schema *schema; /* borrowed; the job completes it */
-    bool has_statistics;      /* the schema is complete already */
-    bool has_element;         /* it says whether samples are bytes; otherwise the first node does */
+    struct federated_settings settings; /* the job adds where it starts */
+    const char *description;            /* from config_describe; copied */
+    const float *constants;             /* of the model; read only while opening */
+    const char *groups;                 /* an earlier federation_groups, or NULL; copied */
+    struct nn_schema *schema;           /* borrowed; the job completes it */
+    bool has_statistics;                /* the schema is complete already */
+    bool has_element; /* it says whether samples are bytes; otherwise the first node does */
     double fraction;
     float clip;
     uint32_t eval_every;
@@ -30,7 +33,7 @@ struct federation_config {
 
 struct federation; /* opaque */
 
-/* NN_ENOMEM. */
+/* NN_ENOMEM, or NN_EFORMAT if the groups are malformed. */
 int federation_open(struct federation **out, const struct federation_config *config);
 void federation_free(struct federation *fed);
 
@@ -42,5 +45,8 @@ uint64_t federation_steps(const struct federation *fed);
 
 /* The complete schema as JSON, from the first round on. */
 const char *federation_schema(const struct federation *fed);
+
+/* After RECORD_GROUPS: the text that a resumed run needs. */
+const char *federation_groups(const struct federation *fed);
 
 #endif

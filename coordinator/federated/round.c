@@ -17,6 +17,28 @@ bool round_is_evaluated(const struct federation *fed, uint64_t step)
     return step % fed->config.eval_every == 0 || step == fed->config.run.schedule.epochs;
 }
 
+void round_describe_start(const struct federation *fed, uint64_t round,
+                          struct federated_settings *settings)
+{
+    const size_t len = fed->parameters * sizeof(float);
+    const size_t vectors = round > 0 ? nn_optim_vectors(&fed->config.run.optim) : 0;
+
+    settings->start_round = (uint32_t)round;
+    federated_digest(fed->weights, len, settings->weights_digest);
+    federated_digest(fed->optimizer, vectors * len, settings->optimizer_digest);
+}
+
+void round_send_saved(struct federation *fed, const struct member *member)
+{
+    struct members *members = &fed->life.members;
+
+    if (!fed->has_saved_hash)
+        return;
+    actions_copy_body(members->out,
+                      member_send(members, member, (struct message){.kind = MSG_FED_SAVED}),
+                      fed->saved_hash, sizeof fed->saved_hash);
+}
+
 /* That the task belongs to, from 0. */
 static uint32_t round_of(const struct federation *fed)
 {
@@ -25,7 +47,9 @@ static uint32_t round_of(const struct federation *fed)
 
 /* ---------- starting a task ---------- */
 
-static void send_task(struct federation *fed, const struct member *member)
+/* `cohort` is NULL for a plain sum. */
+static void send_task(struct federation *fed, const struct member *member,
+                      struct federated_cohort *cohort)
 {
     struct members *members = &fed->life.members;
     struct site_entry *site = &fed->sites.entries[member->idx];
@@ -44,14 +68,23 @@ static void send_task(struct federation *fed, const struct member *member)
         site->weights_step = fed->life.step;
         fed->roster.exchange_bytes += weights_len;
     }
-    member_send(members, member,
-                (struct message){.kind = MSG_FED_TASK,
+    const struct message head = {.kind = MSG_FED_TASK,
                                  .step = fed->tasks,
                                  .first = fed->task,
                                  .count = round_of(fed),
-                                 .aux = fed->reshuffles});
+                                 .aux = fed->reshuffles};
+    struct action *send = member_send(members, member, head);
+
+    if (!cohort)
+        return;
+    cohort->own = groups_get(&fed->sites.groups, site->group);
+    uint8_t *body = actions_new_body(members->out, send, federated_cohort_len(cohort));
+
+    if (body)
+        federated_cohort_encode(cohort, body);
 }
 
+/* Also sends the task. */
 static bool open_aggregation(struct federation *fed, struct member *const *cohort, uint32_t count,
                              uint32_t min)
 {
@@ -74,10 +107,18 @@ static bool open_aggregation(struct federation *fed, struct member *const *cohor
             params.weight_limit += (uint64_t)fed->sites.entries[cohort[i]->idx].samples *
                                    config->settings.local_epochs;
     }
-    return aggregation_open(
-        &fed->aggregation,
-        &(struct aggregation_config){&fed->life.members, is_secure, params, config->deadline_ns},
-        cohort);
+    struct aggregation_config sum = {.members = &fed->life.members,
+                                     .is_secure = is_secure,
+                                     .params = params,
+                                     .deadline_ns = config->deadline_ns,
+                                     .usable = &fed->sites.usable};
+    struct federated_cohort labelled = {.count = count, .labels = sum.labels};
+
+    if (is_secure)
+        sites_label(&fed->sites, cohort, count, sum.labels);
+    for (uint32_t i = 0; i < count; i++)
+        send_task(fed, cohort[i], is_secure ? &labelled : NULL);
+    return aggregation_open(&fed->aggregation, &sum, cohort);
 }
 
 /* Scores on different test samples cannot be compared.  One such evaluation may only lack a
@@ -109,8 +150,8 @@ static void skip_evaluation(struct federation *fed, uint32_t count, uint32_t min
         actions_event(
             fed->life.members.out, EVENT_WARNING,
             "evaluation=skipped round=%" PRIu64 " nodes=%" PRIu32 " needed=%" PRIu32
-            " reason=\"too few nodes have test samples; see data.validation and --offer-test\"",
-            fed->life.step, count, min);
+            " reason=\"too few %s have test samples; see data.validation and --offer-test\"",
+            fed->life.step, count, min, fed->sites.group_min > 1 ? "whole groups" : "nodes");
     }
     fed->warned_of_tests = true;
     fed->must_evaluate = false;
@@ -120,8 +161,9 @@ static void skip_evaluation(struct federation *fed, uint32_t count, uint32_t min
 static void start_task(struct federation *fed, enum federated_task task)
 {
     const bool is_secure = fed->config.settings.threshold > 0;
-    const struct cohort_rule rule = {
+    struct cohort_rule rule = {
         .needs_test = task == TASK_EVALUATE,
+        .avoids_late = fed->aborts > 0,
         .fraction = task == TASK_TRAIN ? fed->config.fraction : 1,
         .min = task == TASK_EVALUATE && !is_secure ? 1 : fed->life.config.min_nodes,
         .max = is_secure ? SECAGG_CLIENTS_MAX : COORD_NODES_MAX,
@@ -129,10 +171,14 @@ static void start_task(struct federation *fed, enum federated_task task)
         .draw = fed->life.step * ABORTS_MAX + fed->aborts};
     struct member *cohort[MEMBERS_MAX];
 
-    if (fed->life.phase != LIFECYCLE_RUN || sites_are_settling(&fed->sites))
+    if (fed->life.phase != LIFECYCLE_RUN || fed->has_new_groups || sites_are_settling(&fed->sites))
         return;
-    const uint32_t count = sites_choose(&fed->sites, &rule, cohort);
+    uint32_t count = sites_choose(&fed->sites, &rule, cohort);
 
+    if (count < rule.min && rule.avoids_late) {
+        rule.avoids_late = false;
+        count = sites_choose(&fed->sites, &rule, cohort);
+    }
     if (count < rule.min) {
         if (task == TASK_EVALUATE)
             skip_evaluation(fed, count, rule.min);
@@ -146,13 +192,22 @@ static void start_task(struct federation *fed, enum federated_task task)
     }
     fed->task = task;
     fed->tasks++;
-    for (uint32_t i = 0; i < count; i++)
-        send_task(fed, cohort[i]);
     if (!open_aggregation(fed, cohort, count, rule.min))
         round_interrupt(fed, EXIT_OTHER, "not enough memory for the nodes' updates");
 }
 
 /* ---------- on the compute thread ---------- */
+
+static void hash_resumed_run(struct federation *fed)
+{
+    const struct coord_config *run = &fed->config.run;
+    struct federated_setup resumed = fed->description;
+
+    round_describe_start(fed, fed->life.step + 1, &resumed.settings);
+    resumed.schema = fed->schema;
+    resumed.schema_len = strlen(fed->schema);
+    federated_run_hash(run->welcome, run->welcome_len, &resumed, fed->outcome.run_hash);
+}
 
 /* false: the new weights would not be finite, and the old ones stay. */
 static bool apply_update(struct federation *fed, struct federated_result *sum)
@@ -176,6 +231,7 @@ static bool apply_update(struct federation *fed, struct federated_result *sum)
     if (is_secure)
         nn_running_clamp(fed->config.run.model, fed->weights);
     nn_weights_hash(fed->weights, fed->parameters, fed->outcome.hash);
+    hash_resumed_run(fed);
     return true;
 }
 
@@ -216,17 +272,21 @@ static void release_cohort(struct federation *fed, bool counts)
     struct members *members = &fed->life.members;
 
     for (uint32_t i = 0; i < aggregation->config.params.client_count; i++) {
-        const struct member *member = members_ready_by_id(members, aggregation->cohort[i].id);
+        const struct participant *participant = &aggregation->cohort[i];
+        const struct member *member = members_ready_by_id(members, participant->id);
 
         if (!member)
             continue;
-        if (aggregation->cohort[i].has_input) {
+        fed->sites.entries[member->idx].is_late =
+            !participant->has_input && (participant->is_late || participant->is_awaited);
+        if (participant->has_input) {
             fed->roster.rows[fed->roster.nodes[member->idx].row].leaves +=
                 counts && fed->task == TASK_TRAIN;
             continue;
         }
         sites_cancel(&fed->sites, member);
-        if (!member->absent && (counts || members->now >= aggregation->until_ns))
+        if (!member->absent && !participant->is_held &&
+            (counts || members->now >= aggregation->until_ns))
             actions_event(members->out, EVENT_STRAGGLER,
                           "node=%s round=%" PRIu32 " task=%s reason=deadline", member->name,
                           round_of(fed) + 1, task_names[fed->task]);
@@ -374,7 +434,11 @@ static void save(struct federation *fed)
                               .optimizer = fed->optimizer,
                               .best = best_state_of(&fed->scores),
                               .best_weights = fed->scores.best.step > 0 ? fed->best_weights : NULL};
-    fed->is_saving = true;
+    fed->is_saving = fed->has_saved_hash = true;
+    memcpy(fed->saved_hash, fed->outcome.run_hash, sizeof fed->saved_hash);
+    for (uint32_t i = 0; i < fed->life.members.end; i++)
+        if (member_is_ready(&fed->life.members.all[i]))
+            round_send_saved(fed, &fed->life.members.all[i]);
     save_begin(&fed->save, &fed->save_clock, &fed->life, &fed->scores);
 }
 
@@ -432,6 +496,9 @@ void round_interrupt(void *job, enum exit_code code, const char *text)
         return;
     fed->end_code = code;
     text_format(fed->end_text, sizeof fed->end_text, "%s", text);
+    if (code == EXIT_NODES && fed->sites.shortage[0])
+        text_append(fed->end_text, sizeof fed->end_text, "; secure sums hold only whole groups; %s",
+                    fed->sites.shortage);
     if (fed->life.phase == LIFECYCLE_GATHER)
         lifecycle_finish(&fed->life, code, text);
     else if (code == EXIT_STOPPED)

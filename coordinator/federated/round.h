@@ -15,7 +15,10 @@ struct federation {
     struct sites sites;
     uint8_t *setup; /* the body of FED_SETUP */
     size_t setup_len;
-    char *schema; /* JSON; NULL until the first round */
+    struct federated_setup description; /* decoded from it */
+    size_t recorded_groups_len;
+    bool has_new_groups; /* in this step, so it is not known yet whether they could be written */
+    char *schema;        /* JSON; NULL until the first round */
 
     size_t parameters;
     float *weights, *optimizer, *best_weights;
@@ -29,6 +32,7 @@ struct federation {
         int err; /* enum secagg_err */
         bool diverged;
         char hash[COMMIT_HASH_TEXT];
+        uint8_t run_hash[FEDERATED_DIGEST_LEN]; /* of a run that resumes after the last round */
     } outcome;
     uint32_t aborts;     /* in a row */
     uint32_t reshuffles; /* of this round */
@@ -38,12 +42,20 @@ struct federation {
 
     struct save save; /* the newest */
     struct save_clock save_clock;
-    bool is_saving;
-    enum exit_code end_code; /* EXIT_DONE: the run has not been interrupted */
+    bool is_saving, has_saved_hash;
+    uint8_t saved_hash[FEDERATED_DIGEST_LEN]; /* outcome.run_hash at the newest checkpoint */
+    enum exit_code end_code;                  /* EXIT_DONE: the run has not been interrupted */
     char end_text[ACTION_TEXT_MAX];
 };
 
 bool round_is_evaluated(const struct federation *fed, uint64_t step);
+
+/* Describes the current weights and optimizer state as the start of this round. */
+void round_describe_start(const struct federation *fed, uint64_t round,
+                          struct federated_settings *settings);
+
+/* Sends FED_SAVED, if this process has begun a checkpoint. */
+void round_send_saved(struct federation *fed, const struct member *member);
 
 /* For struct job_type. */
 void round_run(void *job, void *task);

@@ -4,9 +4,19 @@
 
 /* What the coordinator knows about the nodes of a federated run, and which of them get a task. */
 
+#include <coordinator/federated/groups.h>
 #include <coordinator/membership/members.h>
 
+enum { SITES_SHORTAGE_MAX = 160 };
+
 struct site_entry {
+    struct member *member;
+    char name[BODY_NAME_MAX]; /* in groups */
+    size_t group;             /* 0: none, as with plain sums */
+    uint32_t group_size;      /* 1 without a group */
+    bool is_usable;           /* it is able, and so is the rest of its group */
+    bool is_late;             /* it did not answer its last task */
+
     uint32_t samples;
     bool has_test, has_schema;
     uint64_t weights_step; /* of the weights that it holds; UINT64_MAX: none */
@@ -17,19 +27,38 @@ struct site_entry {
 struct sites {
     struct members *members;
     struct site_entry entries[MEMBERS_MAX]; /* by member index */
+    struct groups groups;
+    uint32_t group_min; /* sites in a new group; 0: sums are plain */
+
+    /* Set by sites_update. */
+    uint64_t view;
+    uint32_t able, usable;
+    char shortage[SITES_SHORTAGE_MAX]; /* why able nodes are not usable; "": all are */
 };
+
+/* NULL, or why the node cannot take part. */
+const char *sites_admit(struct sites *sites, struct member *member, const struct body_ready *ready);
+
+/* Follows changes of the members: forms groups of new sites, and finds the usable ones.  false:
+ * out of memory. */
+bool sites_update(struct sites *sites);
 
 struct cohort_rule {
     bool needs_test;
+    bool avoids_late; /* groups of several sites in which one is late */
     double fraction;
     uint32_t min, max;
     uint64_t seed, draw;
 };
 
-/* Chooses among the idle nodes by their names, and sorts by name.  Returns how many it chose, which
- * is below the minimum if there are too few. */
+/* Chooses whole groups of idle nodes by their names, and sorts by name.  Returns how many nodes it
+ * chose, which is below the minimum if there are too few. */
 uint32_t sites_choose(struct sites *sites, const struct cohort_rule *rule,
                       struct member *cohort[MEMBERS_MAX]);
+
+/* Labels each node of a secure sum with the place of the first node of its group. */
+void sites_label(const struct sites *sites, struct member *const *cohort, uint32_t count,
+                 uint8_t labels[SECAGG_CLIENTS_MAX]);
 
 void sites_cancel(struct sites *sites, const struct member *member);
 

@@ -277,41 +277,42 @@ static void end_gathering(struct lifecycle *life)
 }
 
 /* Nodes that connected in time may finish preparing, which has a time limit of its own. */
-static bool is_wait_over(const struct lifecycle *life, uint32_t needed)
+static bool is_wait_over(const struct lifecycle *life, uint32_t present, uint32_t needed)
 {
     const struct members *members = &life->members;
 
-    return members->now >= life->until_ns &&
-           members->able + members_in(members, MEMBER_JOINING) < needed;
+    return members->now >= life->until_ns && present + members_in(members, MEMBER_JOINING) < needed;
 }
 
 static void check_quorum(struct lifecycle *life)
 {
     const struct members *members = &life->members;
     const struct lifecycle_config *config = &life->config;
+    const uint32_t usable =
+        has_started(life) && life->type->usable ? life->type->usable(life->job) : members->able;
     char text[ACTION_TEXT_MAX];
 
-    if (life->phase == LIFECYCLE_GATHER && is_wait_over(life, config->nodes) &&
+    if (life->phase == LIFECYCLE_GATHER && is_wait_over(life, usable, config->nodes) &&
         !config->in_process) {
         end_gathering(life);
-    } else if (life->phase == LIFECYCLE_RUN && members->able < config->min_nodes) {
+    } else if (life->phase == LIFECYCLE_RUN && usable < config->min_nodes) {
         life->phase = LIFECYCLE_WAIT;
         life->until_ns = members->now + config->wait_ns;
         actions_event(members->out, EVENT_WAITING,
                       "nodes=%" PRIu32 " min_nodes=%" PRIu32 " seconds=%" PRIu64 " step=%" PRIu64
                       " reason=too-few-nodes",
-                      members->able, config->min_nodes, config->wait_ns / second_ns, life->step);
-    } else if (life->phase == LIFECYCLE_WAIT && members->able >= config->min_nodes) {
+                      usable, config->min_nodes, config->wait_ns / second_ns, life->step);
+    } else if (life->phase == LIFECYCLE_WAIT && usable >= config->min_nodes) {
         life->phase = LIFECYCLE_RUN;
         actions_event(members->out, EVENT_RESUMED,
-                      "nodes=%" PRIu32 " step=%" PRIu64 " reason=enough-nodes", members->able,
-                      life->step);
-    } else if (life->phase == LIFECYCLE_WAIT && is_wait_over(life, config->min_nodes)) {
+                      "nodes=%" PRIu32 " step=%" PRIu64 " reason=enough-nodes", usable, life->step);
+    } else if (life->phase == LIFECYCLE_WAIT && is_wait_over(life, usable, config->min_nodes)) {
         life->until_ns = UINT64_MAX;
         text_format(text, sizeof text,
-                    "%s; %" PRIu32 " of at least %" PRIu32 " nodes left after waiting %" PRIu64
+                    "%s%s%" PRIu32 " of at least %" PRIu32 " nodes left after waiting %" PRIu64
                     " s",
-                    life->last_lost, members->able, config->min_nodes, config->wait_ns / second_ns);
+                    life->last_lost, life->last_lost[0] ? "; " : "", usable, config->min_nodes,
+                    config->wait_ns / second_ns);
         unreached_append(&life->unreached, members->now, text);
         life->type->interrupt(life->job, EXIT_NODES, text);
     }

@@ -41,6 +41,8 @@ struct job_type {
     void (*member_absent)(void *job, struct member *member, char *details);
     void (*member_returned)(void *job, struct member *member, char *details);
     void (*start)(void *job);
+    /* Optional; before every `advance`.  How many of the able members count towards min_nodes. */
+    uint32_t (*usable)(void *job);
     void (*message)(void *job, struct member *member, const struct input *input);
     void (*released)(void *job, struct member *member);
     void (*run)(void *job, void *task); /* on the compute thread */

@@ -16,6 +16,7 @@ enum record_kind {
     RECORD_SAVED,   /* that attempt is over */
     RECORD_RESULT,  /* the result is about to be written */
     RECORD_SCORES,  /* `scores` changed without an evaluation */
+    RECORD_GROUPS,  /* a federated run has new groups; it pauses until they are written */
     RECORD_POSITION /* the run continues from `step` with `scores`; later steps will be repeated */
 };
 

@@ -139,6 +139,7 @@ void progress_record(struct progress *progress, const struct record *record, uin
     case RECORD_SAVED:
     case RECORD_RESULT:
     case RECORD_SCORES:
+    case RECORD_GROUPS:
     case RECORD_POSITION:
         return;
     case RECORD_STEP:

@@ -369,6 +369,8 @@ void session_close(struct session *session)
     session->replay.steps = NULL;
     free(session->nodes_table);
     session->nodes_table = NULL;
+    free(session->groups);
+    session->groups = NULL;
 }
 
 /* ---------- checkpoints ---------- */
@@ -446,6 +448,10 @@ static int write_pending(struct session *session)
         rundir_text(dir, "preprocessing.json", session->setup.schema_json) < 0)
         return -1;
     session->must_write_schema = false;
+    if (session->groups && rundir_text(dir, "groups.txt", session->groups) < 0)
+        return -1;
+    free(session->groups);
+    session->groups = NULL;
     if (rundir_flush(dir) < 0 ||
         (session->nodes_table && rundir_nodes(dir, session->nodes_table) < 0))
         return -1;

@@ -44,6 +44,7 @@ struct session {
 
     bool is_paused; /* a write has failed, and has not been repeated with success */
     bool must_write_schema;
+    char *groups;                         /* groups.txt, until it is written */
     char *nodes_table;                    /* nodes.csv, until it is written */
     char write_error[CHECKPOINT_WHY_MAX]; /* of the last checkpoint or result; "": none */
     /* The compute thread's, from session_prepare_write until session_on_written. */

@@ -7,6 +7,7 @@
 #include <coordinator/run/template.h>
 #include <train/optimizers.h>
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -118,6 +119,18 @@ static void keep_schema(const struct training *training)
         lifecycle_fail(training->life, EXIT_OTHER, "not enough memory for the preprocessing");
 }
 
+static void keep_groups(const struct training *training)
+{
+    struct session *session = training->session;
+
+    free(session->groups);
+    session->groups = strdup(federation_groups(training->federation));
+    if (session->groups)
+        session_flush(session);
+    else
+        lifecycle_fail(training->life, EXIT_OTHER, "not enough memory for the groups");
+}
+
 /* When the job has ended. */
 static void take_result(struct training *training, int code)
 {
@@ -140,6 +153,8 @@ static void on_record(void *context, const struct record *record, uint64_t now_n
     if (record->kind == RECORD_STEP && training->federation &&
         !training->session->setup.schema_json)
         keep_schema(training);
+    if (record->kind == RECORD_GROUPS)
+        keep_groups(training);
     if (record->kind == RECORD_SAVE)
         count_bytes(training);
     if (record->kind == RECORD_RESULT)
@@ -165,12 +180,32 @@ static void run_task(void *context, void *task)
         lifecycle_run(training->life, task);
 }
 
+/* *out stays NULL if there is no such file.  false: it cannot be read. */
+static bool read_groups(const struct rundir *dir, char **out)
+{
+    char path[RUNDIR_PATH_MAX + 16];
+    size_t cap = 0;
+
+    text_format(path, sizeof path, "%s/groups.txt", dir->stable_path);
+    FILE *file = fopen(path, "re");
+
+    if (!file)
+        return errno == ENOENT;
+    const ssize_t len = getdelim(out, &cap, '\0', file);
+
+    fclose(file);
+    return len > 0 && strlen(*out) == (size_t)len;
+}
+
 static int open_federation(struct training *training, const struct coord_config *run)
 {
     const struct setup *setup = &training->session->setup;
     const struct config_federated *keys = &setup->config.train.federated;
+    char *description = config_describe(&setup->config), *groups = NULL;
     struct federation_config config = {
         .run = *run,
+        .description = description,
+        .constants = setup->constants,
         .settings = {.local_epochs = keys->local_epochs,
                      .threshold = config_secure_threshold(&setup->config),
                      .proximal = keys->proximal,
@@ -186,7 +221,14 @@ static int open_federation(struct training *training, const struct coord_config 
         .deadline_ns = keys->deadline_s * UINT64_C(1000000000)};
 
     text_format(config.settings.dataset, sizeof config.settings.dataset, "%s", keys->dataset);
-    return federation_open(&training->federation, &config);
+    int err = read_groups(&training->session->dir, &groups) ? 0 : NN_EFORMAT;
+
+    config.groups = groups;
+    if (err == 0)
+        err = description ? federation_open(&training->federation, &config) : NN_ENOMEM;
+    free(groups);
+    free(description);
+    return err;
 }
 
 static int open_coord(struct training *training, struct remote_config *remote)
@@ -260,7 +302,16 @@ static int start(struct training *training, struct remote_config *config, struct
         text_format(why, RUNDIR_WHY_MAX, "%s", setup->why);
         return code;
     }
-    if (open_coord(training, config) < 0) {
+    const int err = open_coord(training, config);
+
+    if (err == NN_EFORMAT && setup->is_federated) {
+        text_format(why, RUNDIR_WHY_MAX,
+                    "%s/groups.txt: unreadable or damaged; expected a line of sorted site names "
+                    "for each group, and no name twice",
+                    session->dir.path);
+        return EXIT_USAGE;
+    }
+    if (err < 0) {
         session_no_memory(session, why, RUNDIR_WHY_MAX);
         return EXIT_OTHER;
     }

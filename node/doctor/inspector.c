@@ -74,8 +74,7 @@ static bool on_message(struct inspector *in, const struct input *input)
         in->has_job = in->welcome.aux != PURPOSE_FEDERATED;
     }
     if (kind == MSG_FED_SETUP && in->welcome.aux == PURPOSE_FEDERATED)
-        in->has_job = pieces_add(&in->setup, input,
-                                 FEDERATED_SETTINGS_LEN + FEDERATED_SCHEMA_MAX) == PIECES_COMPLETE;
+        in->has_job = pieces_add(&in->setup, input, FEDERATED_SETUP_MAX) == PIECES_COMPLETE;
     if (kind == MSG_PROBED)
         link_test_on_answer(&in->link, &in->uplink, &input->head);
     in->run_ended = kind == MSG_BYE;

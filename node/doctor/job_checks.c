@@ -3,7 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <nn/parallel.h>
-#include <node/federated/learner.h>
+#include <node/federated/description.h>
 #include <node/matmul/matrix_engine.h>
 #include <node/node.h>
 
@@ -129,6 +129,11 @@ static void check_offered_samples(struct finding *data, const struct learner *le
                  has_bytes ? "float32" : "uint8");
 }
 
+static void print_line(void *out, const char *line)
+{
+    fprintf(out, "%s\n", line);
+}
+
 /* The connection is closed by now, so nothing about the private files leaves this machine. */
 static void check_federated(struct finding list[CHECK_COUNT], const struct inspector *in)
 {
@@ -144,6 +149,8 @@ static void check_federated(struct finding list[CHECK_COUNT], const struct inspe
                     learner.ready.fingerprint == in->welcome.hash);
         check_offered_samples(&list[CHECK_DATA], &learner, in->welcome.step);
     }
+    if (learner.hash[0])
+        description_print(&learner, print_line, stdout);
     learner_close(&learner);
 }
 

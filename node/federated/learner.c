@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/federated/learner.h>
 
+#include <cluster/util/text.h>
+#include <nn/tuning.h>
 #include <train/loading.h>
 
 #include <inttypes.h>
@@ -22,36 +24,114 @@ __attribute__((format(printf, 2, 3))) static int refuse(struct learner *learner,
     return NN_EINVAL;
 }
 
-static int read_run(struct learner *learner, struct offers *offers, const uint8_t *body, size_t len,
-                    const struct pieces *setup)
+static bool has_start_weights(const struct learner *learner)
 {
-    const struct federated_settings *settings = &learner->settings;
+    uint8_t digest[FEDERATED_DIGEST_LEN];
+
+    federated_digest(learner->weights, nn_model_parameters(learner->engine.model) * sizeof(float),
+                     digest);
+    return memcmp(digest, learner->settings.weights_digest, sizeof digest) == 0;
+}
+
+static int read_run(struct learner *learner, const uint8_t *body, size_t len,
+                    const struct pieces *setup_body)
+{
     struct body_welcome *welcome = &learner->engine.welcome;
-    const uint32_t secure_min = offers->secure_min;
+    struct federated_setup setup;
+    uint8_t hash[FEDERATED_DIGEST_LEN];
 
     if (!body_welcome_decode(welcome, body, len) ||
-        !federated_settings_decode(&learner->settings, setup->bytes, setup->len) ||
-        (uint64_t)welcome->epochs * settings->local_epochs > INT32_MAX ||
+        !federated_setup_decode(&setup, setup_body->bytes, setup_body->len) ||
+        (uint64_t)welcome->epochs * setup.settings.local_epochs > INT32_MAX ||
         welcome->batch > FEDERATED_SAMPLES_MAX || welcome->optim.rate_every > 1 << 20 ||
         engine_open_model(&learner->engine, &learner->error) < 0 ||
-        nn_schema_parse(&learner->schema, (const char *)setup->bytes + FEDERATED_SETTINGS_LEN,
-                        setup->len - FEDERATED_SETTINGS_LEN) < 0)
+        nn_schema_parse(&learner->schema, setup.schema, setup.schema_len) < 0)
         return refuse(learner, "the coordinator's description of the run is malformed");
+    const size_t parameters = nn_model_parameters(learner->engine.model);
+
+    learner->settings = setup.settings;
+    learner->config = setup.config;
+    learner->config_len = setup.config_len;
+    learner->weights = nn_floats(parameters);
+    if (!learner->weights)
+        return refuse(learner, "not enough memory for %zu parameters", parameters);
+    nn_model_init(learner->engine.model, welcome->seed, learner->weights);
+    learner->starts_from_seed =
+        nn_model_frozen(learner->engine.model) == 0 && has_start_weights(learner);
+    federated_run_hash(body, len, &setup, hash);
+    federated_hex(hash, learner->hash);
+    return 0;
+}
+
+/* A resumed run has a different hash, which the coordinator announced with the checkpoint. */
+static const char *find_approval(const struct offers *offers, const char *hash)
+{
+    for (size_t i = 0; i < offers->approved_count; i++) {
+        const char *approved = offers->approved[i];
+
+        if (strcmp(approved, hash) == 0 ||
+            (offers->has_state_dir && state_dir_has_saved(approved, hash)))
+            return approved;
+    }
+    return NULL;
+}
+
+/* Before any file is read, because a refusal can tell something about it. */
+static int check_rules(struct learner *learner, struct offers *offers)
+{
+    const struct federated_settings *settings = &learner->settings;
+    const uint32_t secure_min = offers->secure_min;
+
+    learner->approval = find_approval(offers, learner->hash);
+    if (offers->approved_count > 0 && !learner->approval) {
+        return refuse(learner,
+                      "the node's --approve does not cover this run%s, whose hash is %s; see what "
+                      "it computes with --doctor",
+                      settings->start_round > 0 ? " from this checkpoint" : "", learner->hash);
+    }
     if (settings->threshold < secure_min) {
         return refuse(learner,
                       "the node has --require-secure %u: the run needs train.federated.aggregation "
                       "secure and a cluster.min_nodes of at least %u",
                       secure_min, secure_min);
     }
-    if (!offers_find(offers, settings->dataset))
+    learner->offer = offers_find(offers, settings->dataset);
+    if (!learner->offer)
         return refuse(learner, "the node does not offer the data set '%s' (--offer %s=PATH)",
                       settings->dataset, settings->dataset);
     return 0;
 }
 
+static int fail_state(struct learner *learner)
+{
+    learner->refusal = (struct nn_error){.text = "the node cannot keep its group; see its log"};
+    return NN_EINVAL;
+}
+
+static int read_group(struct learner *learner, const struct node_config *config)
+{
+    struct offer *offer = learner->offer;
+    char *why = learner->error.text;
+    const size_t cap = sizeof learner->error.text;
+
+    if (config->offers->secure_min == 0)
+        return 0;
+    if (config->offers->has_state_dir &&
+        (state_dir_group_path(offer, learner->group_path, why, cap) < 0 ||
+         state_dir_read_group(offer, config->worker.name, why, cap) < 0))
+        return fail_state(learner);
+    if (!offer->group[0])
+        memcpy(offer->site, config->worker.name, sizeof offer->site);
+    learner->ready.secure_min = (uint8_t)config->offers->secure_min;
+    memcpy(learner->ready.site, offer->site, sizeof learner->ready.site);
+    learner->ready.group = offer->group;
+    learner->ready.group_len = (uint32_t)strlen(offer->group);
+    return 0;
+}
+
 static int read_set(struct learner *learner, struct offers *offers, enum body_which which)
 {
-    const struct offer_files *files = &offers_find(offers, learner->settings.dataset)->files[which];
+    const struct offer_files *files = &learner->offer->files[which];
     const struct config_data *local = &offers->config.data;
     const char *columns = learner->engine.welcome.train.column;
     struct nn_data *data = which == BODY_TEST ? &learner->test : &learner->train;
@@ -166,18 +246,18 @@ int learner_open(struct learner *learner, const struct node_config *config,
     engine->config = config;
     learner->refusal =
         (struct nn_error){.text = "the node's files do not fit the run; see the node's log"};
-    if (read_run(learner, config->offers, body, welcome->body_len, setup) < 0 ||
-        read_files(learner, config->offers) < 0 || plan_rounds(learner) < 0)
+    if (read_run(learner, body, welcome->body_len, setup) < 0 ||
+        check_rules(learner, config->offers) < 0 || read_files(learner, config->offers) < 0 ||
+        plan_rounds(learner) < 0 || read_group(learner, config) < 0)
         return NN_EINVAL;
     const size_t digits = learner_value_count(learner, TASK_STATISTICS);
 
     learner->result =
         calloc(1, federated_result_len(digits > engine->parameters ? digits : engine->parameters));
-    learner->weights = nn_floats(engine->parameters);
     learner->sums = calloc(nn_schema_sum_count(learner->schema) + 1, sizeof *learner->sums);
     learner->leaf_results =
         calloc(schedule_eval_leaves(engine->welcome.test.count) + 1, sizeof *learner->leaf_results);
-    if (!learner->result || !learner->weights || !learner->sums || !learner->leaf_results)
+    if (!learner->result || !learner->sums || !learner->leaf_results)
         return refuse(learner, "not enough memory for %zu parameters", engine->parameters);
     return 0;
 }
@@ -202,6 +282,53 @@ size_t learner_value_count(const struct learner *learner, enum federated_task ta
     if (task == TASK_STATISTICS)
         return nn_schema_sum_count(learner->schema) * FEDERATED_DIGITS;
     return task == TASK_TRAIN ? learner->engine.parameters : 0;
+}
+
+int learner_check_constants(struct learner *learner, const struct pieces *constants)
+{
+    uint8_t digest[FEDERATED_DIGEST_LEN];
+
+    federated_digest(constants->bytes, constants->received, digest);
+    if (memcmp(digest, learner->settings.constants_digest, sizeof digest) == 0)
+        return 0;
+    return refuse(learner, "the coordinator sent other frozen tensors than it had announced");
+}
+
+int learner_check_weights(struct learner *learner, uint64_t rounds)
+{
+    if (rounds > learner->settings.start_round || has_start_weights(learner))
+        return 0;
+    return refuse(learner, "the coordinator sent other initial weights than it had announced");
+}
+
+int learner_check_group(struct learner *learner, const char *group)
+{
+    const struct federated_group names = {group, strlen(group)};
+    const struct offer *offer = learner->offer;
+    const uint32_t secure_min = learner->ready.secure_min;
+
+    if (secure_min == 0)
+        return 0;
+    if (federated_group_size(names) < secure_min || !federated_group_has(names, offer->site))
+        return refuse(learner, "the sum does not hold the node in a group of at least %u sites",
+                      secure_min);
+    if (offer->group[0] && strcmp(offer->group, group) != 0)
+        return refuse(learner, "the node's data has been summed in a different group; the "
+                               "difference of the two sums could reveal single sites");
+    return 0;
+}
+
+int learner_keep_group(struct learner *learner, const char *group)
+{
+    struct offer *offer = learner->offer;
+
+    if (learner->ready.secure_min == 0 || offer->group[0])
+        return 0;
+    if (learner->group_path[0] &&
+        state_dir_write_group(offer, group, learner->error.text, sizeof learner->error.text) < 0)
+        return fail_state(learner);
+    text_format(offer->group, sizeof offer->group, "%s", group);
+    return 0;
 }
 
 static void set_counters(struct learner *learner, const struct leaves_sum *sum)

@@ -10,11 +10,20 @@
 #include <cluster/proto/federated.h>
 #include <cluster/runtime/pieces.h>
 #include <nn/data.h>
+#include <node/federated/state_dir.h>
 #include <node/train/engine.h>
 #include <train/rounds.h>
 
 struct learner {
     struct federated_settings settings;
+    const char *config; /* for the node's owner; borrowed from FED_SETUP */
+    size_t config_len;
+    char hash[FEDERATED_HEX_MAX]; /* of the run; "": its description is malformed */
+    const char *approval;         /* the --approve that covers it; NULL: the node has none */
+    bool starts_from_seed;
+    struct offer *offer;
+    char group_path[STATE_PATH_MAX]; /* "": its group is not on disk */
+
     struct engine engine; /* its model, schedule and WELCOME; it has no replica */
     struct nn_schema *schema;
     struct nn_source sources[2]; /* by enum body_which */
@@ -40,6 +49,18 @@ int learner_open(struct learner *learner, const struct node_config *config,
 void learner_close(struct learner *learner);
 
 size_t learner_value_count(const struct learner *learner, enum federated_task task);
+
+/* Whether these are the frozen tensors and class weights that the run's hash covers. */
+int learner_check_constants(struct learner *learner, const struct pieces *constants);
+
+/* Whether `weights` may be those after this many rounds. */
+int learner_check_weights(struct learner *learner, uint64_t rounds);
+
+/* Whether --require-secure allows a sum in this group, which may be "" for none. */
+int learner_check_group(struct learner *learner, const char *group);
+
+/* Before a result leaves in that group: makes it the only one for this data. */
+int learner_keep_group(struct learner *learner, const char *group);
 
 /* Each of the three tasks fills `result`.  This one must come before learner_preprocess. */
 int learner_measure(struct learner *learner);

@@ -74,6 +74,18 @@ static const char *set_secure_min(struct offers *offers, const char *value)
     return NULL;
 }
 
+static const char *add_approval(struct offers *offers, const char *value)
+{
+    const size_t len = strlen(value);
+
+    if (len != FEDERATED_HEX_MAX - 1 || strspn(value, "0123456789abcdef") != len)
+        return "expected the hash of a run as --doctor prints it, 64 hexadecimal digits";
+    if (offers->approved_count == OFFERS_MAX)
+        return "a node can approve at most 16 runs";
+    offers->approved[offers->approved_count++] = value;
+    return NULL;
+}
+
 int offers_add_option(struct offers *offers, const char *option, const char *value, char *why,
                       size_t cap)
 {
@@ -83,6 +95,8 @@ int offers_add_option(struct offers *offers, const char *option, const char *val
         problem = add_setting(offers, value);
     else if (strcmp(option, "--require-secure") == 0)
         problem = set_secure_min(offers, value);
+    else if (strcmp(option, "--approve") == 0)
+        problem = add_approval(offers, value);
     else
         problem = add_files(offers, strcmp(option, "--offer") == 0 ? BODY_TRAIN : BODY_TEST, value);
     if (problem)
@@ -92,11 +106,14 @@ int offers_add_option(struct offers *offers, const char *option, const char *val
 
 int offers_finish(struct offers *offers, char *why, size_t cap)
 {
+    const char *dependent = offers->secure_min > 0       ? "--require-secure"
+                            : offers->approved_count > 0 ? "--approve"
+                            : offers->sets_count > 0     ? "--set"
+                                                         : NULL;
     char problem[CONFIG_WHY_MAX];
 
-    if (offers->count == 0 && (offers->secure_min > 0 || offers->sets_count > 0)) {
-        text_format(why, cap, "%s requires --offer",
-                    offers->secure_min > 0 ? "--require-secure" : "--set");
+    if (offers->count == 0 && dependent) {
+        text_format(why, cap, "%s requires --offer", dependent);
         return -1;
     }
     for (size_t i = 0; i < offers->count; i++) {

@@ -6,7 +6,7 @@
  * name; only the command line supplies paths. */
 
 #include <cluster/config/config.h>
-#include <cluster/secagg/secagg.h>
+#include <cluster/proto/federated.h>
 
 enum { OFFERS_MAX = 16 };
 
@@ -16,6 +16,10 @@ struct offer {
         char samples[CONFIG_PATH_MAX]; /* "": none */
         char answers[CONFIG_PATH_MAX]; /* "": in the same file */
     } files[2];                        /* by enum body_which */
+
+    /* With --require-secure: the only group in which this data enters sums, from its first one. */
+    char group[FEDERATED_GROUP_MAX]; /* "": none yet */
+    char site[BODY_NAME_MAX];        /* this node's name in it */
 };
 
 struct offers {
@@ -26,6 +30,11 @@ struct offers {
     struct config config;          /* how the files are written, from `sets` */
     uint32_t secure_min;           /* nodes in a sum; 0: plain sums are allowed */
     uint8_t seed[SECAGG_SEED_LEN]; /* secret; changes with every secure sum */
+
+    const char *approved[OFFERS_MAX]; /* hashes of runs, borrowed; none: any run is allowed */
+    size_t approved_count;
+    char logged[FEDERATED_HEX_MAX]; /* the hash of the run that was described last */
+    bool has_state_dir;             /* otherwise nothing outlives the process */
 };
 
 /* On zeroed memory: add each option, then finish.  Negative: one line in `why`. */

@@ -5,7 +5,7 @@
 
 #include <cluster/util/text.h>
 #include <nn/running.h>
-#include <node/federated/learner.h>
+#include <node/federated/description.h>
 #include <node/node.h>
 #include <node/train/constants.h>
 
@@ -27,6 +27,7 @@ struct site {
     struct constants constants;
     bool has_weights;
     struct message task;
+    char group[FEDERATED_GROUP_MAX]; /* in which the task is summed; "": none */
     atomic_bool cancelled;
     struct secagg_client *client; /* NULL: the task's sum is plain */
     void *masked;
@@ -71,7 +72,7 @@ static enum pieces_status on_setup(void *state, const struct input *input)
     struct site *site = state;
     const enum pieces_status status =
         input->head.kind == MSG_FED_SETUP
-            ? pieces_add(&site->incoming, input, FEDERATED_SETTINGS_LEN + FEDERATED_SCHEMA_MAX)
+            ? pieces_add(&site->incoming, input, FEDERATED_SETUP_MAX)
             : constants_on_message(&site->constants, site->uplink, input);
     const bool has_both =
         pieces_are_complete(&site->incoming) && constants_are_complete(&site->constants);
@@ -95,8 +96,15 @@ static struct node_job_error prepare(void *state, const struct message *welcome,
 
     site->err = learner_open(&site->learner, site->config, welcome, body, &site->incoming);
     if (site->err == 0)
+        site->err = learner_check_constants(&site->learner, &site->constants.pieces);
+    if (site->err == 0)
         constants_lend(&site->constants, site->learner.engine.model);
     return error_of(site);
+}
+
+static void log_line(void *out, const char *line)
+{
+    actions_event(out, EVENT_NOTE, "%s", line);
 }
 
 /* Logs what the node is about to share. */
@@ -105,6 +113,15 @@ static struct body_ready start(void *state)
     const struct site *site = state;
     const struct learner *learner = &site->learner;
 
+    if (strcmp(site->config->offers->logged, learner->hash) != 0)
+        description_print(learner, log_line, site->uplink->out);
+    memcpy(site->config->offers->logged, learner->hash, sizeof learner->hash);
+    if (learner->ready.group_len > 0) {
+        actions_event(site->uplink->out, EVENT_NOTE,
+                      "summed only in its earlier group%s%s, as %s of: %s",
+                      learner->group_path[0] ? ", which is kept in " : "", learner->group_path,
+                      learner->ready.site, learner->ready.group);
+    }
     for (size_t i = 0; i < learner->notes.count; i++)
         actions_event(site->uplink->out, EVENT_NOTE, "%s", learner->notes.lines[i].text);
     if (!learner->engine.test && (learner->test.samples || learner->train.held_out))
@@ -130,6 +147,13 @@ static void run_task(struct job *job)
     struct site *site = (struct site *)job;
     struct learner *learner = &site->learner;
 
+    site->err = learner_check_group(learner, site->group);
+    if (site->err == 0 && site->task.first != TASK_STATISTICS) {
+        site->err = learner_check_weights(learner, (uint64_t)site->task.count +
+                                                       (site->task.first == TASK_EVALUATE));
+    }
+    if (site->err < 0)
+        return;
     if (site->task.first == TASK_STATISTICS)
         site->err = learner_measure(learner);
     else if (!learner->leaves)
@@ -151,6 +175,9 @@ static void run_mask(struct job *job)
         .is_void = result->counters[COUNTER_DIVERGED] > 0,
         .weight = site->task.first == TASK_TRAIN ? result->counters[COUNTER_SAMPLES] : 1};
 
+    site->err = learner_keep_group(learner, site->group);
+    if (site->err < 0)
+        return;
     memcpy(input.counters, result->counters, sizeof input.counters);
     for (size_t i = 0; i < count; i++)
         result->values[i] /= (float)input.weight;
@@ -254,23 +281,38 @@ static bool can_compute(const struct site *site, const struct message *task)
            (task->first == TASK_TRAIN || (task->first == TASK_EVALUATE && engine->test));
 }
 
-static const char *on_task(struct site *site, const struct message *task)
+static const char *open_client(struct site *site, const struct input *input)
 {
+    struct secagg_client_config config = {.value_count = value_count(site),
+                                          .threshold_min = site->learner.settings.threshold};
+    struct federated_cohort cohort;
+
+    if (!federated_cohort_decode(&cohort, input->body, input->body_len))
+        return bad_request;
+    secagg_next_seed(site->config->offers->seed, config.seed);
+    const int err = secagg_client_open(&site->client, &config);
+
+    if (err < 0)
+        return secagg_strerror(err);
+    secagg_client_set_groups(site->client, cohort.labels, cohort.count,
+                             federated_group_size(cohort.own));
+    text_format(site->group, sizeof site->group, "%.*s", (int)cohort.own.len, cohort.own.names);
+    return NULL;
+}
+
+static const char *on_task(struct site *site, const struct input *input)
+{
+    const struct message *task = &input->head;
     const struct learner *learner = &site->learner;
 
     if (!can_compute(site, task))
         return bad_request;
     end_task(site);
     site->task = *task;
-    if (learner->settings.threshold > 0) {
-        struct secagg_client_config config = {.value_count = value_count(site),
-                                              .threshold_min = learner->settings.threshold};
+    const char *problem = learner->settings.threshold > 0 ? open_client(site, input) : NULL;
 
-        secagg_next_seed(site->config->offers->seed, config.seed);
-        const int err = secagg_client_open(&site->client, &config);
-        if (err < 0)
-            return secagg_strerror(err);
-    }
+    if (problem)
+        return problem;
     site->state = SITE_COMPUTING;
     site->job = (struct job){.run = run_task, .kind = JOB_MEASURE};
     if (task->first == TASK_TRAIN) {
@@ -327,6 +369,22 @@ static const char *on_piece(struct site *site, const struct input *input)
     return NULL;
 }
 
+static const char *on_saved(struct site *site, const struct input *input)
+{
+    const char *approval = site->learner.approval;
+    struct saved_run run;
+
+    static_assert(sizeof run <= ACTION_TEXT_MAX, "a record fits an action");
+    if (input->body_len != FEDERATED_DIGEST_LEN)
+        return bad_request;
+    if (!approval || !site->config->offers->has_state_dir)
+        return NULL;
+    text_format(run.approved, sizeof run.approved, "%s", approval);
+    federated_hex(input->body, run.resumed);
+    memcpy(actions_add(site->uplink->out, ACT_RECORD)->record, &run, sizeof run);
+    return NULL;
+}
+
 /* Ends local training after its current batch. */
 static void cancel(void *state)
 {
@@ -342,6 +400,8 @@ static const char *on_message(void *state, const struct input *input)
 
     if (kind == MSG_FED_SECURE)
         return on_secure(site, input);
+    if (kind == MSG_FED_SAVED)
+        return on_saved(site, input);
     if (kind == MSG_FED_CANCEL) {
         if (site->state == SITE_COMPUTING || site->state == SITE_MASKING)
             cancel(site);
@@ -352,7 +412,7 @@ static const char *on_message(void *state, const struct input *input)
     if (site->state != SITE_IDLE)
         return bad_request;
     if (kind == MSG_FED_TASK)
-        return on_task(site, &input->head);
+        return on_task(site, input);
     return kind == MSG_FED_SCHEMA || kind == MSG_FED_WEIGHTS ? on_piece(site, input) : bad_request;
 }
 

@@ -194,6 +194,7 @@ START_TEST(message__names_and_types_are_those_of_the_protocol)
                                                     "FED_SECURE",
                                                     "FED_CANCEL",
                                                     "FED_IDLE",
+                                                    "FED_SAVED",
                                                     [120] = "METRICS",
                                                     "DRAIN",
                                                     "TIMEOUT",

@@ -315,6 +315,36 @@ START_TEST(client__refuses_a_list_that_is_short_or_omits_it_or_grows)
 }
 END_TEST
 
+START_TEST(client__refuses_a_list_that_splits_a_group)
+{
+    static const uint8_t labels[] = {0, 0, 2, 2, 4};
+    const enum secagg_stage stage = (enum secagg_stage)(_i / 2);
+    const uint32_t dropped = _i % 2 ? 3 : 4;
+    struct secagg_message reply;
+
+    open_round(5, 3, VALUES);
+    secagg_client_set_groups(clients[0], labels, 5, 2);
+    silent_from[dropped] = stage;
+    ck_assert_int_eq(run_until(stage + 1), 0);
+    secagg_server_request(server, 0, &request);
+    ck_assert_int_eq(secagg_client_on_request(clients[0], request.bytes, request.len, &reply),
+                     dropped == 3 ? SECAGG_EGROUP : 0);
+}
+END_TEST
+
+START_TEST(client__refuses_labels_that_do_not_fit_its_group)
+{
+    static const uint8_t labels[] = {0, 0, 2, 2};
+    struct secagg_message reply;
+
+    open_round(_i == 0 ? 4 : 5, 3, VALUES);
+    secagg_client_set_groups(clients[0], labels, 4, _i == 0 ? 3 : 2);
+    secagg_server_request(server, 0, &request);
+    ck_assert_int_eq(secagg_client_on_request(clients[0], request.bytes, request.len, &reply),
+                     SECAGG_EGROUP);
+}
+END_TEST
+
 START_TEST(client__never_reveals_the_other_share_or_masks_twice)
 {
     uint8_t *survivors = request_in(SECAGG_UNMASK);
@@ -443,6 +473,8 @@ int main(void)
     tcase_add_test(tcase, secagg__both_sides_refuse_unsafe_parameters);
     tcase_add_loop_test(tcase, client__refuses_a_list_that_is_short_or_omits_it_or_grows,
                         SECAGG_SHARES, STAGES);
+    tcase_add_loop_test(tcase, client__refuses_a_list_that_splits_a_group, 0, 2 * SECAGG_UNMASK);
+    tcase_add_loop_test(tcase, client__refuses_labels_that_do_not_fit_its_group, 0, 2);
     tcase_add_test(tcase, client__never_reveals_the_other_share_or_masks_twice);
     tcase_add_test(tcase, client__refuses_changed_keys_and_changed_or_reflected_boxes);
     tcase_add_test(tcase, client__notices_that_its_peers_got_different_parameters);

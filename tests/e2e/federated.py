@@ -272,7 +272,9 @@ def refusals():
                                 ("--offer 0.csv --offer 1.csv", "already in use"),
                                 ("--offer a=0.csv --offer-test 1.csv", "no --offer has the name"),
                                 ("--offer 0.csv --set train.seed=1", "not a setting of a node"),
-                                ("--offer 0.csv --require-secure 1", "from 2 to 255")):
+                                ("--offer 0.csv --require-secure 1", "from 2 to 255"),
+                                ("--offer 0.csv --approve 12ab", "64 hexadecimal digits"),
+                                ("--approve " + 64 * "0", "--approve requires --offer")):
             one_line(finish(place.node(port, *words.split()), 2)[1], expected)
         for setting in ("train.codec=int8", "data.train_limit=1", "data.validation=0.9", "train.workers=2",
                         "train.federated.classes=a,b,c", "train.federated.clip=1", SECURE[1]):
@@ -332,7 +334,120 @@ def nodes_come_and_go():
         check(int(node_rows(place, "run")["late"]["leaves"]) >= 3, "nodes.csv counts no rounds")
 
 
+def sums(place, out):
+    """The nodes and samples of the run's sums."""
+    return set(re.findall(r"task=train .* nodes=(\d+) .* samples=(\d+)", place.events(out)))
+
+
+def fixed_groups():
+    """Three of four sites are never summed, whoever remembers the four: the coordinator or the sites."""
+    with Place(train=1, test=1, epochs=ENDLESS) as place:
+        configure(place, data={"validation": 0.2}, federated={"aggregation": "secure", "fraction": 0.75})
+        place.config["cluster"] = {"min_nodes": 3}
+        place.write()
+        offers = [f"{shard} --require-secure 3" for shard in shards(place, 4)]
+        run, port = listen(place, "run", 4, paced=True)
+        nodes = join(place, port, offers)
+        steps_done(place, "run", 3)
+        nodes[3].terminate()
+        wait_for(run, "left-out=3 .*missing: site3")
+        wait_for(run, "waiting nodes=0 min_nodes=3")
+        renamed = place.node(port, "--offer", *offers[3].split())
+        wait_for(renamed, "summed only in its earlier group.* as site3 of: site0 site1 site2 site3")
+        more_steps(place, "run", 2)
+        run.terminate()
+        finish(run, 4)
+        for node in (*nodes[:3], renamed):
+            finish(node)
+
+        def starve(*words):
+            nodes = join(place, port, offers[:3])
+            run = place.coordinator(*words, "--nodes", 3, "--listen", f"127.0.0.1:{port}")
+            wait_for(run, "(?s)missing: site3.*waiting nodes=0")
+            run.terminate()
+            finish(run, 4)
+            for node in nodes:
+                finish(node)
+
+        starve("train", "run.json", "--out", "again")
+        records = sorted((place.path / "state/gradwire").iterdir())
+        check(len(records) == 4, str(records))
+        for record in records:
+            record.unlink()
+        starve("resume", "run")
+        check(sums(place, "run") == {("4", "336")}, str(sums(place, "run")))
+        (place.path / "run/groups.txt").write_text("site0 site1\nsite1\n")
+        one_line(finish(place.coordinator("resume", "run", "--listen", f"127.0.0.1:{port}"), 2)[1],
+                 "groups.txt: unreadable or damaged")
+
+        run, port = listen(place, "three", 3, "--set", "train.epochs=1")
+        for process in (run, *join(place, port, offers[:3])):
+            finish(process)
+        run, port = listen(place, "four", 4, "--set", "train.epochs=1")
+        nodes = join(place, port, offers)
+        check("a new group has 1 of 3 sites" in finish(run)[1], "the fourth site is left out silently")
+        check(sums(place, "four") == sums(place, "three") == {("3", "216")}, place.events("four"))
+
+
+def approval():
+    with Place(train=1, test=1, epochs=ENDLESS, outer={"momentum": 0.5}) as place:
+        write_tables(place)
+        offer = "trial=0.csv --offer-test trial=0.csv"
+        run, port = listen(place, "run", 1, paced=True)
+        shown = finish(place.node(port, "--doctor", "--offer", *offer.split()))[0]
+        for line in (r'model: .*"dense":3', "columns: dose, visit, ward", "predicts: outcome",
+                     "classes: better, same, worse", r"settings: .*train\.optimizer\.lr=0\.1\b",
+                     r"initial weights: random, from seed 5 \(verified\)"):
+            check(re.search(f"(?m)^{line}", shown), f"no {line} in {shown}")
+        check(str(place.path) not in shown and "template" not in shown, shown)
+        approved = re.search("run hash: ([0-9a-f]{64})", shown)[1]
+        offer += f" --approve {64 * '0'} --approve {approved}"
+
+        def train_and_stop(run):
+            node, = join(place, port, [offer])
+            more_steps(place, "run", 2)
+            run.terminate()
+            finish(run, 4)
+            return finish(node)[1]
+
+        def refused(run):
+            one_line(finish(join(place, port, [offer])[0], 3)[1], "--approve does not cover this run.*[0-9a-f]{64}")
+            wait_for(run, "refused node=site0 .*--approve")
+            run.terminate()
+            finish(run, 4)
+
+        def start(*words, **keys):
+            run = place.coordinator(*words, "--listen", f"127.0.0.1:{port}", **keys)
+            wait_for(run, "0/1 nodes joined")
+            return run
+
+        check(shown.split("run hash")[0] in train_and_stop(run), "the node logs less than --doctor")
+        log = train_and_stop(start("resume", "run", "--set", "cluster.wait_s=99", paced=True))
+        check("initial weights: the coordinator's checkpoint" in log and approved not in log, log)
+        for setting in ("train.init=run/model.safetensors", "train.seed=6", "train.federated.eval_every=2",
+                        'data.columns.drop=["visit"] model.input=[4]'):
+            refused(start("train", "run.json", "--out", "other",
+                          *(word for one in setting.split() for word in ("--set", one))))
+        for record in (place.path / "state/gradwire").iterdir():  # a checkpoint that the site never heard of
+            record.unlink()
+        refused(start("resume", "run"))
+
+
+def approval_of_frozen_layers():
+    """The trained layer comes from the seed, but the one that sees the samples does not."""
+    with Place(train=64, test=1, epochs=1) as place:
+        place.train("first", "--standalone", 0)
+        configure(place, init="first/model.safetensors", freeze=["0"], new_head=True)
+        run, port = listen(place, "run", 1)
+        shown = finish(place.node(port, "--doctor", "--offer", "train-images.gz,train-labels.gz"))[0]
+        check("initial weights: from the coordinator's train.init" in shown and "train.freeze=" in shown, shown)
+        approved = re.search("run hash: (.*)", shown)[1]
+        for process in (*join(place, port, [f"train-images.gz,train-labels.gz --approve {approved}"]), run):
+            finish(process)
+
+
 if __name__ == "__main__":
     main({case.__name__: case for case in (one_node_equals_local, fedprox_equals_numpy, tables, image_folders,
                                            refusals, stop_and_resume, nodes_come_and_go, own_decimal_mark,
-                                           secure_batch_norm, early_stopping_follows_the_test_samples)})
+                                           secure_batch_norm, early_stopping_follows_the_test_samples,
+                                           fixed_groups, approval, approval_of_frozen_layers)})

@@ -85,6 +85,7 @@ class Place:
                       "optimizer": {"name": "momentum", "lr": 0.1}, **train_keys},
         }
         self.running = []
+        os.environ["XDG_STATE_HOME"] = str(self.path / "state")
         # A local node's log is read by nobody, and its exit code is not missed after the goodbye.
         for name, given in SANITIZERS.items():
             os.environ[name] = f"{given}:log_path={self.path}/sanitizer".lstrip(":")

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-add_executable(sim_federated sim.c oracle.c study.c ../sim/member.c ../sim/plan.c ../sim/watch.c)
+add_executable(sim_federated sim.c exposure.c oracle.c study.c ../sim/member.c ../sim/plan.c ../sim/watch.c)
 target_compile_definitions(sim_federated PRIVATE _GNU_SOURCE)
 target_compile_options(sim_federated PRIVATE -ffp-contract=off)
 target_link_libraries(sim_federated PRIVATE coordinator_core node_core fingerprint_once gradwire_options m)
@@ -15,7 +15,7 @@ target_compile_definitions(test_site PRIVATE _GNU_SOURCE)
 
 foreach(case one_node_equals_local fedprox_equals_numpy tables image_folders refusals stop_and_resume
              nodes_come_and_go own_decimal_mark secure_batch_norm
-             early_stopping_follows_the_test_samples)
+             fixed_groups approval approval_of_frozen_layers early_stopping_follows_the_test_samples)
   gradwire_script_test(NAME e2e_federated_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/e2e/federated.py ${case})
 endforeach()

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* sim_federated FIRST COUNT: federated runs of the simulator's processes, one for each seed.  A
  * single seed prints its events. */
+#include "exposure.h"
 #include "oracle.h"
 #include "tests/regions.h"
 #include "tests/sim/member.h"
@@ -25,6 +26,7 @@ struct machine {
     uint64_t start_ns, dark_until_ns;
     uint32_t countdown; /* messages, or the coordinator's rounds, until its mishap; 0: none */
     enum mishap mishap;
+    bool counts_unmasking; /* only those requests, because that stage is short */
     bool is_struck;
     uint32_t task_id;  /* its member id when it was last sent a task */
     bool has_returned; /* from an absence, since then */
@@ -37,10 +39,14 @@ static struct world {
     struct federation_config config;
     struct federation *fed;
     struct oracle_state expected, saved;
+    enum { FORGETS_NOTHING, SITES_FORGET, HUB_FORGETS, MEMORIES } memory; /* of the groups */
+    char groups[4 * STUDY_SITES];                                         /* groups.txt */
+    struct exposure exposure;
 } world;
 
 static struct {
     uint32_t dropouts[SECAGG_DONE], aborted, late, stuck, resumed, waited, kept;
+    uint32_t withheld, left_out, grouped_sets, isolated;
 } seen;
 
 static void require(bool holds, const char *failure)
@@ -68,12 +74,60 @@ static void count_down(struct machine *machine)
 
 /* ---------- observing ---------- */
 
+static uint32_t site_bit(const struct participant *participant)
+{
+    for (uint32_t site = 0; site < STUDY_SITES; site++)
+        if (world.machines[site].task_id == participant->id)
+            return 1u << site;
+    return 0;
+}
+
+/* A sum counts as revealed once shares are requested, because they may arrive after an abort. */
+static void note_exposure(const struct aggregation *aggregation)
+{
+    uint32_t row = 0;
+
+    if (!aggregation->began_unmasking)
+        return;
+    for (uint32_t i = 0; i < aggregation->config.params.client_count; i++) {
+        if (secagg_server_has_input(aggregation->server, i))
+            row |= site_bit(&aggregation->cohort[i]);
+        seen.withheld += aggregation->cohort[i].is_held;
+    }
+    require((uint32_t)__builtin_popcount(row) == aggregation->inputs, "an unknown site in a sum");
+    world.exposure.has_row[row] = true;
+}
+
+static void check_exposure(void)
+{
+    const uint32_t threshold = world.config.settings.threshold;
+    uint32_t rows = 0;
+    bool is_required = false;
+
+    for (uint32_t row = 0; row < 1u << STUDY_SITES; row++)
+        rows += world.exposure.has_row[row];
+    for (uint32_t site = 0; threshold > 0 && site < STUDY_SITES; site++) {
+        const uint32_t smallest = exposure_smallest(&world.exposure, site);
+        const uint32_t required = study_offers(site)->secure_min;
+
+        require(smallest >= required, "the sums isolate fewer sites than one of them requires");
+        require(smallest >= threshold || world.has_faults, "the draw isolates a site");
+        seen.isolated += smallest == 1;
+        is_required |= required > 0;
+    }
+    seen.grouped_sets += is_required && rows > 1;
+}
+
 static void step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
 {
     struct machine *machine = state;
 
     if (machine->worker) {
-        if (input->kind == IN_MESSAGE && input->head.kind >= MSG_FED_SETUP)
+        const bool is_unmasking = world.fed && world.fed->aggregation.began_unmasking &&
+                                  input->head.kind == MSG_FED_SECURE;
+
+        if (input->kind == IN_MESSAGE && input->head.kind >= MSG_FED_SETUP &&
+            (is_unmasking || !machine->counts_unmasking))
             count_down(machine);
         worker_step(machine->worker, input, now_ns, out);
         return;
@@ -86,6 +140,7 @@ static void step(void *state, const struct input *input, uint64_t now_ns, struct
         aggregation->server)
         seen.dropouts[secagg_server_stage(aggregation->server)]++;
     lifecycle_step(&world.fed->life, input, now_ns, out);
+    note_exposure(aggregation);
     for (size_t i = 0; i < out->count; i++) {
         const struct member *to = &world.fed->life.members.all[out->items[i].conn.slot];
 
@@ -124,7 +179,7 @@ static void check_round(const struct federation *fed)
     const uint32_t count = (uint32_t)__builtin_popcount(round.answered);
 
     require(count >= life->min_nodes, "a sum of too few nodes");
-    require(world.has_faults ||
+    require(world.has_faults || fed->sites.group_min > 1 ||
                 count == (uint32_t)fmax(life->min_nodes, ceil(world.config.fraction * life->nodes)),
             "the wrong share of the nodes");
     oracle_train(&world.expected, &world.config, round);
@@ -161,6 +216,7 @@ static void on_event(void *state, const struct event *event, uint64_t now_ns)
     seen.aborted += strstr(text, "aborted=") != NULL;
     seen.late += strstr(text, "straggler") != NULL;
     seen.stuck += strstr(text, "reason=stuck") != NULL;
+    seen.left_out += strstr(text, "left-out=") != NULL;
     seen.waited += strstr(text, "too-few-nodes") != NULL;
 }
 
@@ -171,6 +227,8 @@ static void on_record(void *state, const void *bytes, uint64_t now_ns)
     (void)state;
     (void)now_ns;
     memcpy(&record, bytes, sizeof record);
+    if (record.kind == RECORD_GROUPS && world.memory != HUB_FORGETS)
+        snprintf(world.groups, sizeof world.groups, "%s", federation_groups(world.fed));
     if (record.kind == RECORD_STEP || record.kind == RECORD_EVAL)
         require(record.loss > 0 && record.loss < 10 && record.samples % STUDY_BATCH == 0,
                 "an impossible result");
@@ -212,8 +270,12 @@ static void start(uint32_t idx)
     config.transport.allocator = regions_allocator();
     member_end(&machine->member);
     if (idx == HUB) {
+        struct lifecycle_config *life = &world.config.run.lifecycle;
+
+        if (world.fed && world.has_faults && draw(2)) /* resume --nodes */
+            life->nodes = life->min_nodes;
         federation_free(world.fed);
-        world.config.run.lifecycle.members.run_id++;
+        life->members.run_id++;
         world.expected = world.saved;
         for (uint32_t i = 0; i < STUDY_SITES; i++)
             world.machines[i].task_id = 0;
@@ -221,6 +283,8 @@ static void start(uint32_t idx)
         require(federation_open(&world.fed, &world.config) == 0, "out of memory");
     } else {
         worker_free(machine->worker);
+        if (world.memory == SITES_FORGET)
+            study_offers(idx)->list[0].group[0] = '\0';
         machine->worker = study_node(idx, config.seed, addr_of(HUB));
     }
     machine->start_ns = UINT64_MAX;
@@ -301,6 +365,20 @@ static void take_turn(uint32_t idx)
 
 /* ---------- a run ---------- */
 
+/* Every site has --require-secure, or none, or only the first. */
+static void draw_rules(void)
+{
+    const uint32_t threshold = world.config.settings.threshold, kind = draw(4);
+    const uint32_t required = threshold > 0 && kind > 0 ? 2 + draw(threshold - 1) : 0;
+
+    for (uint32_t i = 0; i < STUDY_SITES; i++) {
+        study_offers(i)->secure_min = kind > 1 || i == 0 ? required : 0;
+        study_offers(i)->list[0].group[0] = '\0';
+    }
+    world.memory = draw(required > 0 && kind > 1 ? MEMORIES : HUB_FORGETS);
+    world.config.groups = world.groups;
+}
+
 static void draw_plan(void)
 {
     struct federation_config *config = &world.config;
@@ -312,7 +390,7 @@ static void draw_plan(void)
     config->settings.threshold = is_secure ? config->run.lifecycle.min_nodes : 0;
     config->settings.local_epochs = 1 + draw(2);
     config->settings.proximal = 0.5 * draw(2);
-    config->fraction = draw(3) ? 1 : 0.5;
+    config->fraction = draw(2) ? 1 : is_secure && draw(2) ? 0.75 : 0.5;
     config->eval_every = 1 + draw(3);
     config->run.save = save;
     config->run.save_every = draw(3);
@@ -320,6 +398,7 @@ static void draw_plan(void)
     config->run.start_weights = world.saved.weights;
     nn_model_init(config->run.model, world.seed, world.saved.weights);
     world.has_faults = faults > 0;
+    draw_rules();
     for (uint32_t i = 0; i < MACHINES; i++) {
         struct rdt_link_config link = {
             .reorder = 0.05, .duplicate = 0.02, .corrupt = 0.01, .seed = world.seed * MACHINES + i};
@@ -329,13 +408,14 @@ static void draw_plan(void)
         require(rdt_link_open(&world.machines[i].link, &link, 0) == 0, "out of memory");
         world.machines[i].start_ns = i < nodes || i == HUB ? second + draw(100000000) : UINT64_MAX;
     }
-    if (faults > 0 && nodes < STUDY_SITES)
-        world.machines[nodes].start_ns = (2 + draw(8)) * second;
+    for (uint32_t i = nodes; faults > 0 && i < STUDY_SITES && (i == nodes || is_secure); i++)
+        world.machines[i].start_ns = 2 * second + draw(8) * second / (1 + draw(4));
     for (uint32_t i = 0; i < faults; i++) {
         const uint32_t idx = draw(6) ? draw(nodes) : HUB;
 
         world.machines[idx].mishap = (enum mishap)draw(MISHAPS);
         world.machines[idx].countdown = 1 + draw(idx == HUB ? STUDY_ROUNDS : is_secure ? 30 : 10);
+        world.machines[idx].counts_unmasking = is_secure && world.machines[idx].countdown <= 6;
     }
 }
 
@@ -362,6 +442,7 @@ static void simulate(uint64_t seed, bool verbose)
         require(hub->member.code == EXIT_DONE && federation_steps(world.fed) == STUDY_ROUNDS,
                 hub->member.text);
     require(world.has_faults || world.fed->scores.last.step == STUDY_ROUNDS, "no final evaluation");
+    check_exposure();
     for (uint32_t i = 0; i < MACHINES; i++) {
         member_end(&world.machines[i].member);
         worker_free(world.machines[i].worker);
@@ -383,6 +464,12 @@ int main(int argc, char **argv)
             "counted after an absence %u\n",
             seen.dropouts[0], seen.dropouts[1], seen.dropouts[2], seen.dropouts[3], seen.aborted,
             seen.late, seen.stuck, seen.resumed, seen.waited, seen.kept);
+    fprintf(stderr,
+            "answers withheld %u, groups left out %u, grouped runs with several sets %u, sites "
+            "isolated without --require-secure %u\n",
+            seen.withheld, seen.left_out, seen.grouped_sets, seen.isolated);
+    require(count < 150 || (seen.withheld && seen.left_out && seen.grouped_sets && seen.isolated),
+            "the groups were never put to the test");
     require(count < 150 || (seen.dropouts[0] && seen.dropouts[1] && seen.dropouts[2] &&
                             seen.dropouts[3] && seen.aborted && seen.late && seen.stuck &&
                             seen.resumed && seen.waited && seen.kept),

@@ -73,6 +73,7 @@ struct federation_config study_config(uint32_t nodes)
     nn_dataset_free(data.samples);
     return (struct federation_config){.run = run,
                                       .settings = {.dataset = "default", .local_epochs = 1},
+                                      .description = "train.epochs=4",
                                       .schema = data.schema,
                                       .fraction = 1,
                                       .clip = 8,
@@ -80,10 +81,23 @@ struct federation_config study_config(uint32_t nodes)
                                       .deadline_ns = UINT64_C(5000000000)};
 }
 
-struct worker *study_node(uint32_t idx, uint64_t instance, struct rdt_addr coordinator)
+struct offers *study_offers(uint32_t idx)
 {
     static struct offers all[STUDY_SITES];
     struct offers *offers = &all[idx];
+    char why[CONFIG_WHY_MAX];
+
+    if (offers->count == 0 &&
+        (offers_add_option(offers, "--offer", source_of(idx).path, why, sizeof why) < 0 ||
+         offers_add_option(offers, "--offer-test", source_of(idx).path, why, sizeof why) < 0 ||
+         offers_finish(offers, why, sizeof why) < 0))
+        abort();
+    return offers;
+}
+
+struct worker *study_node(uint32_t idx, uint64_t instance, struct rdt_addr coordinator)
+{
+    struct offers *offers = study_offers(idx);
     struct node_config config = {.worker = {.peers = {coordinator},
                                             .peers_count = 1,
                                             .instance = instance,
@@ -92,13 +106,7 @@ struct worker *study_node(uint32_t idx, uint64_t instance, struct rdt_addr coord
                                             .wait_ns = UINT64_MAX},
                                  .offers = offers};
     struct worker *worker;
-    char why[CONFIG_WHY_MAX];
 
-    if (offers->count == 0 &&
-        (offers_add_option(offers, "--offer", source_of(idx).path, why, sizeof why) < 0 ||
-         offers_add_option(offers, "--offer-test", source_of(idx).path, why, sizeof why) < 0 ||
-         offers_finish(offers, why, sizeof why) < 0))
-        abort();
     memset(offers->seed, 0, sizeof offers->seed);
     memcpy(offers->seed, &instance, sizeof instance);
     if (node_open(&worker, &config) < 0)

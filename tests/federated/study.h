@@ -15,6 +15,9 @@ static const double study_lr = 0.25;
 /* Plain sums with every node.  The caller frees the schema. */
 struct federation_config study_config(uint32_t nodes);
 
+/* They outlive the node, like its files.  The caller may change the rules and the group. */
+struct offers *study_offers(uint32_t idx);
+
 /* Opens the node "nIDX", which evaluates on its training samples. */
 struct worker *study_node(uint32_t idx, uint64_t instance, struct rdt_addr coordinator);
 

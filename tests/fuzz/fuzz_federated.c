@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: MIT */
-/* A federated run of two nodes in memory.  The input chooses plain or secure sums, and then which
- * messages to alter and how. */
+/* A federated run of two nodes in memory.  The input chooses plain or secure sums and the sites'
+ * groups, and then which messages to alter and how. */
 #include "fuzz.h"
 #include "tests/federated/study.h"
+
+#include <cluster/util/text.h>
 
 #include <stdlib.h>
 
@@ -44,6 +46,8 @@ static void perform(uint32_t from, const struct action *action)
                                .body_len = action->body_len});
     } else if (action->kind == ACT_COMPUTE) {
         enqueue(from, node, (struct input){.kind = IN_COMPUTED, .job = action->job});
+    } else if (action->kind == ACT_RECORD && from == HUB) { /* new groups end a step */
+        enqueue(HUB, 0, (struct input){.kind = IN_TIME});
     } else if (action->kind == ACT_CONNECT) {
         enqueue(HUB, node, (struct input){.kind = IN_CONNECTED, .incoming = true});
         enqueue(node, node, (struct input){.kind = IN_CONNECTED, .peer = action->peer});
@@ -89,7 +93,7 @@ static void alter(struct pending *pending, struct fuzz_input *script)
         *(how == 3 ? &head->first : &head->count) ^= (uint32_t)value << at % 25;
     else if (how == 5)
         head->kind =
-            (enum message_kind)(message_is_known(value) ? value : MSG_FED_SETUP + value % 8);
+            (enum message_kind)(message_is_known(value) ? value : MSG_FED_SETUP + value % 9);
     else if (how == 6)
         head->total_len = input->body_len = at % (input->body_len + 1);
     else if (how == 7)
@@ -106,11 +110,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     struct federation_config config = study_config(NODES);
 
     memset(&run, 0, sizeof run);
-    config.settings.threshold = fuzz_u8(&script) % 4 == 1 ? NODES : 0;
+    const uint8_t mode = fuzz_u8(&script);
+
+    config.settings.threshold = mode % 4 == 1 ? NODES : 0;
     config.run.schedule.epochs = 1;
     if (federation_open(&run.fed, &config) < 0)
         abort();
     for (uint32_t i = 0; i < NODES; i++) {
+        study_offers(i)->secure_min = mode & 4 ? config.settings.threshold : 0;
+        text_format(study_offers(i)->list[0].site, BODY_NAME_MAX, "n%u", i);
+        text_format(study_offers(i)->list[0].group, FEDERATED_GROUP_MAX, "%s",
+                    mode & 8 ? "n0 n1" : "");
         run.workers[i] = study_node(i, i + 1, rdt_addr_v4(10, 0, 0, 1, 1));
         run.is_secure[i] = config.settings.threshold > 0;
         enqueue(i, i, (struct input){.kind = IN_TIME});

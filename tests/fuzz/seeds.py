@@ -512,7 +512,7 @@ def command_lines():
 
 
 def federated():
-    put("federated", {"plain": b"\0", "secure": b"\1",
+    put("federated", {"plain": b"\0", "secure": b"\1", "new-group": b"\5", "kept-group": b"\15",
                       **{f"alter-{how}": bytes([how % 2, 3 + 3 * how, how, 1, 0, 0]) for how in range(10)}})
 
 
