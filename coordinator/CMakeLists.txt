@@ -62,7 +62,7 @@ pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
 add_library(coordinator_cmd STATIC cmd/command.c cmd/list.c cmd/init_columns.c cmd/init_photos.c
   cmd/eval.c cmd/eval_targets.c cmd/group.c cmd/init.c cmd/init_config.c cmd/keygen.c cmd/launch.c
   cmd/matmul.c cmd/operate.c cmd/plan.c cmd/predict.c cmd/serve.c cmd/top.c cmd/train.c cmd/verify.c
-  cmd/init_pretrained.c)
+  cmd/describe.c cmd/init_pretrained.c)
 target_compile_definitions(coordinator_cmd PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_cmd PUBLIC coordinator_serve PRIVATE gradwire_options PkgConfig::NCURSES)
 

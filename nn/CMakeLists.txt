@@ -112,6 +112,7 @@ add_library(nn STATIC
   src/ops/loss.c
   src/base/memory.c
   src/model/model.c
+  src/model/node.c
   src/ops/norm.c
   src/io/npy.c
   src/io/npyhead.c

@@ -228,6 +228,16 @@ struct nn_layer_report {
 uint32_t nn_model_layers(const struct nn_model *model);
 struct nn_layer_report nn_model_layer(const struct nn_model *model, uint32_t idx);
 
+/* A layer with its blocks expanded, its defaults filled in and its names resolved. */
+struct nn_node {
+    int32_t inputs[2]; /* earlier layers; -1: the sample */
+    uint32_t input_count;
+    bool is_part_of_loss;  /* a last softmax or sigmoid, which nn_outputs has not been through */
+    struct nn_layer layer; /* name, from and with are NULL */
+};
+
+void nn_model_node(const struct nn_model *model, uint32_t idx, struct nn_node *out);
+
 /* Memory of a leaf, and an estimate of the bytes of activations, weights and their gradients that
  * it reads and writes (caches are not modelled), with or without layer fusion. */
 struct nn_cost {
