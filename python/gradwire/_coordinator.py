@@ -30,6 +30,11 @@ def to_json(value: object) -> str:
     return json.dumps(value, default=_plain)
 
 
+def sets(settings: Json) -> list[str]:
+    """The arguments that override these keys of a configuration."""
+    return [word for key, value in settings.items() for word in ("--set", f"{key}={to_json(value)}")]
+
+
 def write_config(directory: Path, config: Json) -> Path:
     path = directory / "config.json"
     path.write_text(to_json(config))
@@ -53,12 +58,19 @@ def parse_event(line: str) -> Json | None:
         return None
 
 
-def call(*arguments: FilePath, scratch: Path) -> str:
-    """Returns the command's output. Its notes about the data become warnings."""
+def capture(*arguments: FilePath, scratch: Path) -> tuple[str, list[str]]:
+    """Returns the command's output, and its notes about the data."""
     done = subprocess.run([program("coordinator"), *arguments], stdin=subprocess.DEVNULL, capture_output=True)
     stderr = done.stderr.decode(errors="replace")
     if done.returncode != 0:
         raise failure(done.returncode, stderr, [scratch])
-    for line in stderr.splitlines():
-        warnings.warn(reword((parse_event(line) or {}).get("note", line), [scratch]), stacklevel=3)
-    return done.stdout.decode(errors="replace")
+    notes = [reword((parse_event(line) or {}).get("note", line), [scratch]) for line in stderr.splitlines()]
+    return done.stdout.decode(errors="replace"), notes
+
+
+def call(*arguments: FilePath, scratch: Path) -> str:
+    """Returns the command's output. Its notes become warnings."""
+    output, notes = capture(*arguments, scratch=scratch)
+    for note in notes:
+        warnings.warn(note, stacklevel=3)
+    return output

@@ -12,7 +12,7 @@ from ._messages import reword
 from .errors import InputError
 
 Data: TypeAlias = ArrayLike | FilePath
-_PATH_KEYS = ("images", "labels", "targets", "table", "folder")
+_PATH_KEYS = ("images", "labels", "targets", "table", "folder", "image_root")
 
 
 def as_file(data: Data, path: Path) -> str:

@@ -20,11 +20,17 @@ _PHRASES = (
 )
 
 
+def _frame(match: re.Match[str]) -> str:
+    """A place in a data frame's file, whose first row is on line 2."""
+    return ("test" if match["test"] else "x") + (f", row {int(match['line']) - 2}" if match["line"] else "")
+
+
 def reword(text: str, scratch: Iterable[object]) -> str:
     """`scratch` names the directories that hold this package's temporary files."""
     for directory in scratch:
         prefix = re.escape(f"{directory}/")
         text = re.sub(rf"{prefix}config\.json(:\d+)*: ", "", text)
+        text = re.sub(rf"({prefix})?\b(?:train-|(?P<test>test-))?x-frame\.csv(:(?P<line>\d+):\d+)?", _frame, text)
         text = re.sub(rf"{prefix}([\w-]+\.\w+)", lambda match: _FILES.get(match[1], match[0]), text)
     resume = rf"'?{re.escape(str(program('coordinator')))}'? resume ((?:'[^']*'|\\'|[^\s'])+).*"
     text = re.sub(resume, lambda match: f"model.resume({shlex.split(match[1])[0]!r})", text)

@@ -2,6 +2,7 @@
 """Reads the CSV output of `gradwire-coordinator predict` into arrays."""
 import csv
 import io
+from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
@@ -10,7 +11,7 @@ from numpy.typing import NDArray
 from . import _labels
 
 
-def parse(text: str, spellings: list[str]) -> tuple[NDArray[Any], NDArray[np.float32]]:
+def parse(text: str, spellings: Sequence[str]) -> tuple[NDArray[Any], NDArray[np.float32]]:
     """The predictions, and the (samples, classes) probabilities or scores. Regression has no classes."""
     header, *rows = csv.reader(io.StringIO(text, newline=""))
     width = sum(name.startswith("prediction") for name in header)

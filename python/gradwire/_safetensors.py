@@ -8,6 +8,8 @@ from numpy.typing import NDArray
 from ._coordinator import Json
 from .errors import InputError
 
+_DTYPES = {"F16": "<f2", "F32": "<f4", "F64": "<f8"}
+
 
 def _split(content: bytes) -> tuple[Json, memoryview]:
     end = 8 + int.from_bytes(content[:8], "little")
@@ -15,12 +17,20 @@ def _split(content: bytes) -> tuple[Json, memoryview]:
 
 
 def metadata(content: bytes) -> dict[str, str]:
-    return dict(_split(content)[0].get("__metadata__", {}))
+    return dict(_split(content)[0].get("__metadata__") or {})
+
+
+def preprocessing(content: bytes) -> Json:
+    """Empty if the weights have none. The programs report a file that is not valid."""
+    try:
+        return dict(json.loads(metadata(content)["preprocessing"]))
+    except (ValueError, LookupError, TypeError, AttributeError):
+        return {}
 
 
 def with_metadata(content: bytes, key: str, value: str) -> bytes:
     header, body = _split(content)
-    header.setdefault("__metadata__", {})[key] = value
+    header["__metadata__"] = (header.get("__metadata__") or {}) | {key: value}
     text = json.dumps(header, separators=(",", ":")).encode()
     text += b" " * (-len(text) % 8)
     return len(text).to_bytes(8, "little") + text + body
@@ -31,7 +41,8 @@ def tensors(content: bytes) -> dict[str, NDArray[np.float32]]:
     header.pop("__metadata__", None)
     arrays = {}
     for name, entry in header.items():
-        if entry["dtype"] != "F32":
-            raise InputError(f"tensor {name} has dtype {entry['dtype']}; expected F32")
-        arrays[name] = np.frombuffer(body[slice(*entry["data_offsets"])], "<f4").reshape(entry["shape"]).copy()
+        if entry["dtype"] not in _DTYPES:
+            raise InputError(f"tensor {name} has dtype {entry['dtype']}; expected {', '.join(_DTYPES)}")
+        values = np.frombuffer(body[slice(*entry["data_offsets"])], _DTYPES[entry["dtype"]])
+        arrays[name] = values.reshape(entry["shape"]).astype(np.float32)
     return arrays

@@ -3,6 +3,7 @@
 
 Keyword arguments are the layer's options. Write `from_` for the option `from`.
 """
+from collections.abc import Sequence
 from typing import Any
 
 Layer = str | dict[str, Any]
@@ -75,6 +76,10 @@ def batch_norm(**options: Any) -> Layer:
 
 def layer_norm(**options: Any) -> Layer:
     return _layer("layer_norm", True, options)
+
+
+def normalize(mean: Sequence[float], deviation: Sequence[float], **options: Any) -> Layer:
+    return _layer("normalize", {"mean": mean, "deviation": deviation}, options)
 
 
 def add(other: str, **options: Any) -> Layer:

@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import tempfile
+import warnings
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Self
@@ -13,9 +14,10 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import NDArray
 
-from . import _data, _labels, _predictions, _safetensors
-from ._coordinator import SCRATCH, FilePath, Json, call, to_json, write_config
+from . import _data, _labels, _predictions, _safetensors, _tables
+from ._coordinator import SCRATCH, FilePath, Json, call, sets, to_json, write_config
 from ._data import Data
+from ._frames import FILE, LAYOUT, Frame, is_frame, was_frame
 from .errors import InputError
 from .layers import Layer
 from .run import Nodes, Progress, Run
@@ -37,22 +39,52 @@ def _saved_config(file: Path, content: bytes) -> Json | None:
             return None
         config = json.loads(text or file.with_name("config.json").read_bytes())
         spellings = config.get("spellings", []) if text else _labels.spellings(config["data"]["train"])
-        return {"model": dict(config["model"]), "data": _data.without_files(config["data"]), "spellings": spellings}
+        columns = config.get("columns", [])
+        if was_frame(config["data"]["train"]):
+            columns = [column["name"] for column in _safetensors.preprocessing(content).get("columns", [])
+                       if column["role"] != "answer"]
+        return {"model": dict(config["model"]), "data": _data.without_files(config["data"]), "spellings": spellings,
+                "columns": columns}
     except (ValueError, LookupError, TypeError, AttributeError):
         raise InputError(f"{file}: not a valid model; expected a .safetensors file or a run directory") from None
+
+
+def _is_file(path: Path | None) -> bool:
+    return path is not None and path.is_file()
+
+
+def _sources(x: Data | Frame, y: Data | None, test: Any, classes: bool, directory: Path, known: Json) -> Json:
+    """The `data.train` and `data.test` sections. `known` is the preprocessing of the initial weights."""
+    if isinstance(x, Frame):
+        train = _tables.section(x, y, classes, f"{directory}/train-", known.get("answers", []))
+    else:
+        train = _data.section(x, y, classes, f"{directory}/train-")
+    if test is None:
+        return {"train": train}
+    if not isinstance(test, tuple | list):
+        test = test, y if "table" in train and isinstance(y, str) else None
+    frame = Frame.as_table(test[0], x.names if isinstance(x, Frame) else ()) if "table" in train else None
+    if frame is None or (frame.is_numeric() and not _tables.holds(frame, test[1])):
+        return {"train": train, "test": _data.section(test[0], test[1], classes, f"{directory}/test-")}
+    targets = train.get("target", "").split(",")
+    return {"train": train, "test": _tables.section(frame, test[1], classes, f"{directory}/test-", targets)}
 
 
 class Model:
     """A network: the shape of one sample, the layers and the loss, as in a configuration's `model` section."""
 
-    def __init__(self, input: int | Sequence[int], layers: Sequence[Layer], loss: str | Json = "cross_entropy") -> None:
+    _spellings: Sequence[str] = ()  # of text labels that look like numbers
+    _columns: Sequence[str] = ()  # of the data frame that it was trained on, without the answers
+    _weights: bytes | None = None
+    _directory: Path | None = None  # of the latest run that is still on disk
+    _temporary: Path | None = None  # a run directory to delete once its run is complete
+
+    def __init__(self, input: int | Sequence[int], layers: Sequence[Layer], loss: str | Json = "cross_entropy", *,
+                 blocks: Json | None = None, fuse: bool = True) -> None:
         self._model: Json = {"input": np.atleast_1d(input).tolist(), "layers": list(layers), "loss": loss}
+        self._model |= ({"blocks": blocks} if blocks else {}) | ({} if fuse else {"fuse": False})
         answers = "labels" if _data.has_classes(loss, None) else "targets"
         self._data = _data.without_files({"train": {"images": "", answers: ""}})
-        self._spellings: list[str] = []  # of text labels that look like numbers
-        self._weights: bytes | None = None
-        self._directory: Path | None = None  # of the latest run that is still on disk
-        self._temporary: Path | None = None  # a run directory to delete once its run is complete
         self.plan()
 
     def _trained(self) -> bytes:
@@ -83,7 +115,8 @@ class Model:
         """Starts training in the background, from the current weights if there are any.
 
         `x` and `y` are arrays or array files. Or `x` is a table and `y` a column name, or `x` is a .npz file or an
-        image folder. `classes` says whether `y` holds labels rather than numeric targets; by default the loss decides.
+        image folder. A data frame is a table, and also takes an array as `y`.
+        `classes` says whether `y` holds labels rather than numeric targets; by default the loss decides.
         `data`, `cluster` and the remaining keywords (`train`) are the sections of the configuration.
         """
         directory = Path(tempfile.mkdtemp(prefix=SCRATCH) if out is None else out).absolute()
@@ -100,19 +133,36 @@ class Model:
 
         try:
             classes = _data.has_classes(self._model["loss"], y) if classes is None else classes
-            sources = {"train": _data.section(x, y, classes, f"{inputs}/train-")}
-            if isinstance(test, tuple | list):
-                sources["test"] = _data.section(test[0], test[1], classes, f"{inputs}/test-")
-            elif test is not None:
-                sources["test"] = _data.section(test, y if "table" in sources["train"] else None, classes,
-                                                f"{inputs}/test-")
+            train = self._train_section(train, inputs)
+            known = _safetensors.preprocessing(train["init"].read_bytes()) if _is_file(train.get("init")) else {}
+            frame = self._training_frame(x, y, classes, known)
+            sources = _sources(x if frame is None else frame, y, test, classes, inputs, known)
             scaling = {key: self._data[key] for key in ("normalize", "standardize") if key in self._data}
-            config = {"model": self._model, "data": scaling | sources | (data or {}),
-                      "train": self._train_section(train, inputs), "cluster": cluster or {}}
+            data = scaling | sources | (data or {})
+            if frame is not None:
+                data = _tables.completed(data, frame, self._data if self._columns else {})
+            config = {"model": self._model, "data": data, "train": train, "cluster": cluster or {}}
             return Run(["train", write_config(inputs, config), "--out", directory], nodes, directory, on_end)
         except BaseException:
             on_end(None)
             raise
+
+    def _training_frame(self, x: Data, y: Data | None, classes: bool, known: Json) -> Frame | None:
+        """None unless `x` is to be written as a table. `known` is the preprocessing of the initial weights."""
+        frame = Frame.as_table(x, self._columns)
+        if frame is None or _tables.names_columns(frame, y) or not frame.is_numeric():
+            return frame
+        # A frame of numbers must give the weights that its array gives.
+        if len(self._model["input"]) > 1:
+            return None
+        if known and not known.get("columns"):
+            reason = "the initial weights were trained without column names"
+        elif not _tables.trains_like_arrays(y, classes):
+            reason = "y cannot be stored as a column of a table"
+        else:
+            return frame
+        warnings.warn(f"x: its columns will be matched by position, not by name, because {reason}", stacklevel=3)
+        return None
 
     def _train_section(self, train: Json, inputs: Path) -> Json:
         if isinstance(train.get("optimizer"), str):
@@ -132,26 +182,32 @@ class Model:
         path = self._directory if directory is None else Path(directory).absolute()
         if path is None:
             raise InputError("the model has no interrupted run; pass a run directory")
-        arguments: list[FilePath] = ["resume", path]
-        for key, value in (cluster or {}).items():
-            arguments += ["--set", f"cluster.{key}={to_json(value)}"]
-        return Run(arguments, nodes, path, functools.partial(self._adopt, path)).wait(progress)
+        settings = sets({f"cluster.{key}": value for key, value in (cluster or {}).items()})
+        return Run(["resume", path, *settings], nodes, path, functools.partial(self._adopt, path)).wait(progress)
 
     def _adopt(self, directory: Path, summary: Json | None) -> None:
         """Takes over the result of a run that has ended."""
         self._directory = directory
         if summary and (summary["outcome"] != "failed" or summary.get("checkpoint")):
-            trained = self.load(directory)
-            self._model, self._data, self._weights = trained._model, trained._data, trained._weights
-            self._spellings = trained._spellings
+            self._take(directory)
         is_done = summary and summary["outcome"] == "done"
         if directory == self._temporary and (is_done or not any(directory.glob("ckpt-*"))):
             shutil.rmtree(directory)
             self._directory = None
 
+    def _frame(self, x: Data) -> Frame | None:
+        """None unless `x` is to be written as a table, which needs a model that knows its columns."""
+        frame = Frame.as_table(x, self._columns)
+        return frame if frame and _safetensors.preprocessing(self._trained()).get("columns") else None
+
     def _predict(self, x: Data) -> tuple[NDArray[Any], NDArray[np.float32]]:
+        frame = self._frame(x)
         with self._on_disk(self._trained()) as directory:
-            text = call("predict", directory, _data.as_file(x, directory / "x.npy"), scratch=directory)
+            if frame is None:
+                samples = [_data.as_file(x, directory / "x.npy")]
+            else:
+                samples = [frame.write(directory / FILE), *sets({f"data.csv.{key}": LAYOUT[key] for key in LAYOUT})]
+            text = call("predict", directory, *samples, scratch=directory)
         return _predictions.parse(text, self._spellings)
 
     def predict(self, x: Data) -> NDArray[Any]:
@@ -167,11 +223,20 @@ class Model:
 
     def evaluate(self, x: Data, y: Data | None = None) -> Json:
         """The report of `gradwire-coordinator eval` on labelled data."""
-        train = self._data["train"]
+        train, frame = self._data["train"], self._frame(x)
+        classes = not {"target", "targets"} & train.keys()
+        if y is None and (frame or not self._columns):  # a file need not have the name that an array y was given
+            y = train.get("target", train.get("label"))
+        if frame is None and is_frame(x) and isinstance(y, str) and not os.path.isfile(y):
+            frame = Frame.of(x)
         with self._on_disk(self._trained()) as directory:
-            test = _data.section(x, train.get("target", train.get("label")) if y is None else y,
-                                 not {"target", "targets"} & train.keys(), f"{directory}/")
-            config = write_config(directory, {"model": self._model, "data": self._data | {"test": test}})
+            if frame is None or (frame.is_numeric() and not _tables.holds(frame, y)):
+                data = {"test": _data.section(x, y, classes, f"{directory}/")}
+            else:
+                answers = _safetensors.preprocessing(self._trained()).get("answers", [])
+                data = {"test": _tables.section(frame, y, classes, f"{directory}/", answers),
+                        "csv": self._data.get("csv", {}) | LAYOUT}
+            config = write_config(directory, {"model": self._model, "data": self._data | data})
             return dict(json.loads(call("eval", directory, config, "--json", scratch=directory)))
 
     @property
@@ -183,10 +248,42 @@ class Model:
         """A copy of the weights, with PyTorch's names and shapes."""
         return _safetensors.tensors(self._trained())
 
+    def _describe(self, directory: Path, *options: FilePath) -> Json:
+        return dict(json.loads(call("describe", directory, directory / "config.json", *options, scratch=directory)))
+
+    def _classes(self, description: Json) -> NDArray[Any] | None:
+        if description["task"] not in ("classes", "binary"):
+            return None
+        count = 2 if description["task"] == "binary" else np.prod(description["layers"][-1]["output"])
+        names = (description["preprocessing"] or {}).get("classes") or list(map(str, range(count)))
+        return _labels.restore(np.array(names), names, self._spellings)
+
+    @property
+    def classes_(self) -> NDArray[Any]:
+        """The classes of a trained classifier, in the order of `predict_proba`."""
+        if self._weights is not None:
+            with self._on_disk(self._weights) as directory:
+                if (classes := self._classes(self._describe(directory))) is not None:
+                    return classes
+        raise AttributeError("the model is not a trained classifier, so it has no classes_")
+
+    def _as_onnx(self) -> bytes:
+        from . import _onnx
+
+        with self._on_disk(self._trained()) as directory:
+            description = self._describe(directory, "-o", directory / "weights.npy")
+            return _onnx.convert(description, np.load(directory / "weights.npy"), self._classes(description))
+
     def save(self, path: FilePath) -> None:
-        """Writes the weights, layers and preprocessing as one .safetensors file, atomically."""
-        config = to_json({"model": self._model, "data": self._data, "spellings": self._spellings})
-        content = _safetensors.with_metadata(self._trained(), _CONFIG_KEY, config)
+        """Writes the weights, layers and preprocessing as one file, atomically.
+
+        The format is ONNX if the name ends in .onnx, and otherwise safetensors, which `load` reads.
+        """
+        if Path(path).suffix.lower() == ".onnx":
+            content = self._as_onnx()
+        else:
+            config = {"model": self._model, "data": self._data, "spellings": self._spellings, "columns": self._columns}
+            content = _safetensors.with_metadata(self._trained(), _CONFIG_KEY, to_json(config))
         with tempfile.TemporaryDirectory(prefix=SCRATCH, dir=Path(path).parent) as scratch:
             with open(Path(scratch, _WEIGHTS), "wb") as file:
                 file.write(content)
@@ -194,17 +291,29 @@ class Model:
                 os.fsync(file)
             os.replace(file.name, path)
 
-    @classmethod
-    def load(cls, path: FilePath) -> Self:
-        """Reads a file written by `save`, or a run directory."""
+    def _take(self, path: FilePath) -> Self:
+        """Replaces the layers, preprocessing and weights with those of a saved model."""
         file = _weights_file(path)
         content = file.read_bytes()
         config = _saved_config(file, content)
         if config is None:
             raise InputError(f"{file}: holds no layers; build the Model and call load_weights")
-        model = cls(**config["model"])
-        model._data, model._spellings, model._weights = config["data"], config["spellings"], content
-        model._directory = file.parent if Path(path).is_dir() else None
+        self._model, self._data, self._weights = config["model"], config["data"], content
+        self._spellings, self._columns = config["spellings"], config["columns"]
+        return self
+
+    @classmethod
+    def _unchecked(cls, path: FilePath) -> Self:
+        """`load` without the process that checks the layers."""
+        return cls.__new__(cls)._take(path)
+
+    @classmethod
+    def load(cls, path: FilePath) -> Self:
+        """Reads a file written by `save`, or a run directory."""
+        saved = Model._unchecked(path)
+        model = cls(**saved._model)
+        model.__dict__.update(saved.__dict__)
+        model._directory = Path(path).absolute() if Path(path).is_dir() else None
         return model
 
     def load_weights(self, path: FilePath) -> None:
@@ -214,4 +323,17 @@ class Model:
         config = _saved_config(file, content)
         self._weights = content
         if config:
-            self._data, self._spellings = config["data"], config["spellings"]
+            self._data, self._spellings, self._columns = config["data"], config["spellings"], config["columns"]
+
+    # What scikit-learn's clone, Pipeline and cross-validation ask of an estimator.
+
+    def __sklearn_clone__(self) -> Self:
+        return type(self)(**self._model)
+
+    def __sklearn_is_fitted__(self) -> bool:
+        return self._weights is not None
+
+    def __sklearn_tags__(self) -> Any:
+        from .sklearn import Classifier, Regressor
+
+        return (Regressor() if {"target", "targets"} & self._data["train"].keys() else Classifier()).__sklearn_tags__()

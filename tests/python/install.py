@@ -13,12 +13,12 @@ WITHOUT_TORCH = """
 import gradwire, importlib.metadata, importlib.resources, sys
 assert gradwire.__file__.startswith(sys.prefix)
 assert (importlib.resources.files("gradwire") / "py.typed").is_file()
-assert [name[:5] for name in importlib.metadata.requires("gradwire")] == ["numpy"]
+assert [name[:5] for name in importlib.metadata.requires("gradwire") if "extra ==" not in name] == ["numpy"]
 model, x, y = gradwire.Model(1, [gradwire.layers.dense(2)]), [[-1.0], [1.0]], ["no", "yes"]
 model.fit(x, y, epochs=20, lr=1, nodes=1)
 assert list(model.predict(x)) == y
 gradwire.rdt.Listener("127.0.0.1:0").close()
-assert "torch" not in sys.modules
+assert not {"torch", "sklearn", "pandas", "onnx"} & sys.modules.keys()
 """
 AUTOLOAD = """
 import torch, torch.distributed as dist
@@ -45,6 +45,7 @@ def main(directory):
     run(python, "-m", "pip", "install", *offline, "--ignore-installed", *directory.glob("gradwire-*-py3-none-*.whl"))
     run("env/bin/gradwire-coordinator", "--version")
     run("env/bin/gradwire-node", "--version")
+    run("env/bin/gradwire-export", "--help")
     run(python, "-c", WITHOUT_TORCH)
     run(python, "-c", AUTOLOAD)
 

@@ -4,9 +4,11 @@ import json
 import os
 import signal
 import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import gradwire
 import numpy as np
@@ -176,6 +178,14 @@ class ModelTest(unittest.TestCase):
         (out / "summary.json").unlink()
         expect(r"model.resume\('.*/my run'\)$", model.fit, X, Y, out=out)
         expect("^cluster.wait_s", model.resume, out, cluster={"wait_s": -1})
+
+    def test_a_missing_optional_package_is_named(self):
+        model = classifier()
+        model.fit(X, Y)
+        with mock.patch.dict(sys.modules, {"onnx": None, "sklearn": None}):
+            self.assertRaisesRegex(ImportError, "pip install onnx", model.save, self.dir / "m.onnx")
+            self.assertRaisesRegex(ImportError, "pip install .*scikit-learn", __import__, "gradwire.sklearn")
+        self.assertFalse((self.dir / "m.onnx").exists())
 
     def test_errors(self):
         model = classifier()

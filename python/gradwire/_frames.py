@@ -1,0 +1,155 @@
+# SPDX-License-Identifier: MIT
+"""Writes data frames as CSV, so that the programs read them as they read any table. No value is encoded here."""
+import datetime
+import itertools
+import os
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Self
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ._coordinator import SCRATCH, Json
+from .errors import InputError
+
+FILE = "x-frame.csv"  # the end of the written file's name
+LAYOUT: Json = {"header": "yes", "separator": "comma", "decimal": "point", "skip_lines": 0}  # its `data.csv`
+_GAP = '""'  # a blank line would not count as a row
+_CELLS_AT_ONCE = 1 << 18
+_ANSWER_NAME = re.compile(r"(?!(first|last)$)[^\W\d][^,\x00-\x1f]*(?<!\s)")
+
+
+def is_frame(data: object) -> bool:
+    """Whether it is a table of pandas, Polars or PyArrow, none of which is imported."""
+    return hasattr(data, "columns") and hasattr(data, "shape")
+
+
+def was_frame(train: Json) -> bool:
+    """Whether the table of a `data.train` section is one that this package wrote."""
+    return Path(train.get("table", "")).match(f"{SCRATCH}*/train-{FILE}")
+
+
+def _quoted(text: str) -> str:
+    """Each row stays on one line, so that a message's line number gives the row."""
+    return '"' + re.sub("[\0\r\n]", " ", text).replace('"', '""') + '"'
+
+
+def _number(value: float) -> str:
+    return _GAP if value != value else repr(value).removesuffix(".0")
+
+
+def _cell(value: Any) -> str:
+    if isinstance(value, str):
+        return _quoted(value)
+    if isinstance(value, np.datetime64 | np.timedelta64):
+        return _cells(np.array([value]))[0]
+    if isinstance(value, np.generic):
+        value = value.item()
+    if isinstance(value, complex) or (isinstance(value, Collection) and not isinstance(value, bytes)):
+        raise TypeError(f"each cell of the argument must be a string, a date or a number, not {type(value).__name__}")
+    if value is None or (isinstance(value, datetime.date) and value != value):
+        return _GAP
+    if isinstance(value, int):
+        return str(int(value))
+    if isinstance(value, float):
+        return _number(value)
+    if isinstance(value, datetime.datetime):
+        return value.isoformat(" ").removesuffix(" 00:00:00")
+    if isinstance(value, datetime.timedelta):
+        return _number(value.total_seconds())
+    return _quoted(value.decode(errors="replace") if isinstance(value, bytes) else str(value))
+
+
+def _cells(values: NDArray[Any]) -> list[str]:
+    kind = values.dtype.kind
+    if kind in "biu":
+        return list(map(str, (values.astype(np.uint8) if kind == "b" else values).tolist()))
+    if kind in "fm":
+        return list(map(_number, (values / np.timedelta64(1, "s") if kind == "m" else values).astype(float).tolist()))
+    return list(map(_cell, (values.astype("datetime64[us]") if kind == "M" else values).tolist()))
+
+
+def _values(series: Any) -> NDArray[Any]:
+    values = np.asarray(series)
+    if values.dtype == object and hasattr(series, "isna"):  # pandas has several kinds of gap
+        values = values.copy()
+        values[np.asarray(series.isna())] = None
+    return values
+
+
+@dataclass(frozen=True)
+class Frame:
+    """Named columns of equal length."""
+
+    names: list[str]
+    columns: list[NDArray[Any]]
+    categorical: Sequence[str] = ()  # the columns of pandas' type `category`
+
+    @classmethod
+    def of(cls, data: Any) -> Self:
+        """From a data frame, a series, or an array of one or two dimensions, whose columns get empty names."""
+        if not is_frame(data):
+            values = _values(data)
+            if values.ndim == 1:
+                return cls([str(getattr(data, "name", None) or "")], [values])
+            return cls([""] * values.shape[1], list(values.T))
+        if hasattr(data, "iloc"):  # names may repeat
+            return cls(list(map(str, data.columns)), [_values(series) for _, series in data.items()],
+                       [str(name) for name, dtype in data.dtypes.items() if dtype.name == "category"])
+        names = list(getattr(data, "column_names", data.columns))
+        return cls(names, [_values(data[name]) for name in names])
+
+    @classmethod
+    def as_table(cls, data: Any, names: Sequence[str]) -> Self | None:
+        """A data frame; or an array in memory with one column for each of the names. None for anything else."""
+        if is_frame(data):
+            return cls.of(data)
+        if not names or isinstance(data, str | os.PathLike):
+            return None
+        values = data if isinstance(data, np.ndarray) else np.array(data, object)
+        return cls(list(names), list(np.asarray(values).T)) if values.shape[1:] == (len(names),) else None
+
+    @property
+    def rows(self) -> int:
+        return len(self.columns[0]) if self.columns else 0
+
+    def is_numeric(self) -> bool:
+        """Whether it is also a valid array of samples: only numbers, and no gaps."""
+        try:
+            return all(column.dtype.kind in "biufO" and np.isfinite(column.astype(float)).all()
+                       for column in self.columns)
+        except (TypeError, ValueError):
+            return False
+
+    def dates(self) -> list[str]:
+        """The names of the columns that hold dates or times as such, not as text."""
+        firsts = (next((value for value in column if value is not None), None) for column in self.columns)
+        return [name for name, first in zip(self.names, firsts, strict=True)
+                if isinstance(first, np.datetime64 | datetime.date | datetime.time)]
+
+    def with_answers(self, answers: "Frame", preferred: Sequence[str] = ()) -> tuple["Frame", str]:
+        """Appends columns under names that `data.train.label` and `target` can hold. Also returns that key's value."""
+        count, columns = len(answers.names), answers.columns
+        if sorted(answers.names) == sorted(preferred):  # targets are matched by name too
+            columns = [columns[answers.names.index(name)] for name in preferred]
+        numbers = [""] if count == 1 else range(count)
+        candidates = itertools.chain([list(preferred), answers.names],
+                                     ([f"{'y' * size}{number}" for number in numbers] for size in itertools.count(1)))
+        names = next(names for names in candidates if len(set(names) - set(self.names)) == len(names) == count
+                     and all(map(_ANSWER_NAME.fullmatch, names)))
+        key = ",".join(names)
+        return Frame(self.names + names, self.columns + columns), key if len(key.encode()) < 256 else "last"
+
+    def write(self, path: Path) -> str:
+        if not self.rows:
+            raise InputError(f"the data frame has {len(self.names)} columns and no rows; expected at least one of each")
+        step = max(1, _CELLS_AT_ONCE // len(self.columns))
+        with open(path, "w", encoding="utf-8", errors="replace") as file:
+            file.write(",".join(map(_quoted, self.names)) + "\n")
+            for start in range(0, self.rows, step):
+                cells = [_cells(column[start:start + step]) for column in self.columns]
+                file.write("\n".join(map(",".join, zip(*cells, strict=True))) + "\n")
+        return str(path)

@@ -1,0 +1,189 @@
+# SPDX-License-Identifier: MIT
+"""scikit-learn estimators for tables. Each `fit` runs `gradwire-coordinator init` and `train` afresh."""
+import numbers
+import re
+import tempfile
+import warnings
+from pathlib import Path
+from typing import Any, Self
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+
+from . import _labels, _tables
+from ._coordinator import SCRATCH, FilePath, Json, capture, sets
+from ._frames import LAYOUT, Frame, is_frame
+from ._messages import reword
+from .errors import Error, InputError
+from .model import Model
+from .run import Nodes, Run
+
+try:
+    from sklearn.base import BaseEstimator, ClassifierMixin, RegressorMixin
+    from sklearn.utils import check_array, check_random_state, column_or_1d
+    from sklearn.utils.multiclass import check_classification_targets, type_of_target
+    from sklearn.utils.validation import check_is_fitted, validate_data
+except ImportError as error:
+    raise ImportError(f"gradwire.sklearn needs scikit-learn 1.6 or later ({error}); "
+                      "run: pip install --upgrade scikit-learn") from None
+
+__all__ = ["Classifier", "Regressor"]
+
+_KEYS_OF_INIT = ("data.csv.", "data.columns.", "data.validation", "train.seed")
+_ARRAY_RULES: Json = {"dtype": None, "ensure_all_finite": False}  # text and gaps are for the table reader
+
+
+class _Estimator(BaseEstimator):
+    def __init__(self, *, epochs: int | None = None, batch: int | None = None, lr: float | None = None,
+                 settings: Json | None = None, nodes: int | Nodes = 0,
+                 random_state: int | np.random.RandomState | None = None) -> None:
+        self.epochs = epochs
+        self.batch = batch
+        self.lr = lr
+        self.settings = settings
+        self.nodes = nodes
+        self.random_state = random_state
+
+    def __sklearn_tags__(self) -> Any:
+        tags = super().__sklearn_tags__()
+        tags.input_tags.allow_nan = True
+        return tags
+
+    def __sklearn_is_fitted__(self) -> bool:
+        return hasattr(self, "model_")
+
+    def _begin_fit(self, x: Any, y: Any) -> Frame:
+        """Forgets the previous model, so that a failed fit cannot leave it with the new classes."""
+        self.__dict__.pop("model_", None)
+        self._has_names = is_frame(x)
+        if not self._has_names:
+            x = check_array(x, ensure_min_samples=2, estimator=self, input_name="X", **_ARRAY_RULES)
+        validate_data(self, x, y, skip_check_array=True)
+        frame = Frame.of(x)
+        return frame if self._has_names else Frame([f"x{index}" for index in range(x.shape[1])], frame.columns)
+
+    def _settings(self, frame: Frame) -> Json:
+        seed = self.random_state
+        if seed is not None and not isinstance(seed, numbers.Integral):
+            seed = check_random_state(seed).randint(2 ** 31 - 1)
+        if not isinstance(self.settings, dict | None):
+            raise InputError(f"settings is {self.settings!r}; expected a dict such as {{'data.validation': 0.1}}")
+        given = {"train.epochs": self.epochs, "train.batch": self.batch, "train.optimizer.lr": self.lr,
+                 "train.seed": seed, "data.columns.categorical": frame.categorical or None}
+        return {key: value for key, value in given.items() if value is not None} | (self.settings or {})
+
+    def _train(self, frame: Frame, y: Any, classes: bool, settings: Json) -> None:
+        with tempfile.TemporaryDirectory(prefix=SCRATCH) as name:
+            directory = Path(name)
+            inputs = Path(tempfile.mkdtemp(prefix=SCRATCH, dir=directory))
+            config = inputs / "config.json"
+            train = _tables.section(frame, y, classes, f"{inputs}/train-")
+            settings = {"data.csv.decimal": LAYOUT["decimal"]} | settings
+            of_init = {key: settings.pop(key) for key in list(settings) if key.startswith(_KEYS_OF_INIT)}
+            answer = "label" if classes else "target"
+            report, notes = capture("init", train["table"], f"--{answer}", train[answer], "-o", config,
+                                    *sets(of_init), scratch=inputs)
+            with Run(["train", config, "--out", directory, *sets(settings)], self.nodes, directory,
+                     lambda summary: None) as run:
+                repeated = {reword(event["note"], [inputs]) for event in run if "note" in event}
+                summary = run.wait()
+            if summary["outcome"] != "done":
+                raise Error(f"training was stopped after {summary['steps']} steps")
+            for note in notes:
+                if note not in repeated:
+                    warnings.warn(note.removeprefix("warning: "), stacklevel=3)
+            self.report_ = reword(report.partition("\nwrote ")[0], [inputs])
+            self.summary_ = summary
+            self.model_ = Model._unchecked(directory)
+
+    def _predict(self, x: Any) -> tuple[NDArray[Any], NDArray[np.float32]]:
+        check_is_fitted(self)
+        if not (self._has_names and is_frame(x)):
+            x = validate_data(self, x, reset=False, **_ARRAY_RULES)
+        return self.model_._predict(x)
+
+    def save(self, path: FilePath) -> None:
+        """Writes the fitted model as `Model.save` does: as ONNX if the name ends in .onnx, else as safetensors."""
+        check_is_fitted(self)
+        self.model_.save(path)
+
+
+def _is_read_in_order(classes: NDArray[Any]) -> bool:
+    """Whether a table with these labels has the same classes in the same order."""
+    if classes.dtype.kind in "biuf":
+        return bool(np.abs(classes.astype(float)).max() < 1e15)
+    texts = _labels.texts(classes)
+    return (len(texts) == len(classes) and _tables.keeps_labels(texts) and not _tables.has_markers(texts)
+            and all(re.fullmatch(r"\s*([^\W\d]|[<>]).{0,59}", text) for text in texts))
+
+
+class Classifier(ClassifierMixin, _Estimator):
+    """Predicts one class for each row, or several yes/no labels. docs/guide/python.md lists the parameters."""
+
+    def __init__(self, *, epochs: int | None = None, batch: int | None = None, lr: float | None = None,
+                 class_weight: str | dict[Any, float] | None = None, settings: Json | None = None,
+                 nodes: int | Nodes = 0, random_state: int | np.random.RandomState | None = None) -> None:
+        super().__init__(epochs=epochs, batch=batch, lr=lr, settings=settings, nodes=nodes, random_state=random_state)
+        self.class_weight = class_weight
+
+    def __sklearn_tags__(self) -> Any:
+        tags = super().__sklearn_tags__()
+        tags.classifier_tags.multi_label = True
+        return tags
+
+    def _class_weights(self) -> Json:
+        if not isinstance(self.class_weight, dict):
+            return {} if self.class_weight is None else {"train.class_weights": self.class_weight}
+        classes = self.classes_.tolist()
+        for label in self.class_weight:
+            if label not in classes:
+                raise InputError(f"class_weight: {label!r} is not a class; the classes are {classes}")
+        return {"train.class_weights": [self.class_weight.get(label, 1) for label in classes]}
+
+    def fit(self, X: Any, y: ArrayLike) -> Self:
+        frame = self._begin_fit(X, y)
+        labels = check_array(y, dtype=None, ensure_2d=False, estimator=self, input_name="y")
+        check_classification_targets(labels)
+        self._label_type = labels.dtype
+        self._is_multilabel = type_of_target(labels) == "multilabel-indicator"
+        if self._is_multilabel:
+            if not np.isin(labels, (0, 1)).all():
+                raise InputError("y has several columns; expected only 0 and 1 in them")
+            self.classes_ = np.arange(labels.shape[1])
+        else:
+            self.classes_, positions = np.unique(column_or_1d(labels, warn=True), return_inverse=True)
+            if len(self.classes_) < 2:
+                raise InputError("y has only one class; expected at least two")
+            y = y if _is_read_in_order(self.classes_) else positions
+        loss = {"model.loss": "bce"} if self._is_multilabel else {}  # also if a label never occurs
+        self._train(frame, y, not self._is_multilabel, loss | self._class_weights() | self._settings(frame))
+        return self
+
+    def predict(self, X: Any) -> NDArray[Any]:
+        answers, probabilities = self._predict(X)
+        return answers.astype(self._label_type) if self._is_multilabel else self.classes_[probabilities.argmax(1)]
+
+    def predict_proba(self, X: Any) -> NDArray[np.float64]:
+        """Of shape (rows, classes), in the order of `classes_`."""
+        probabilities = self._predict(X)[1].astype(np.float64)
+        return probabilities if self._is_multilabel else probabilities / probabilities.sum(1, keepdims=True)
+
+
+class Regressor(RegressorMixin, _Estimator):
+    """Predicts one or more numbers for each row. docs/guide/python.md lists the parameters."""
+
+    def __sklearn_tags__(self) -> Any:
+        tags = super().__sklearn_tags__()
+        tags.target_tags.multi_output = True
+        return tags
+
+    def fit(self, X: Any, y: ArrayLike) -> Self:
+        frame = self._begin_fit(X, y)
+        targets = check_array(y, dtype=np.float64, ensure_2d=False, estimator=self, input_name="y")
+        self._target_shape = targets.shape[1:]
+        loss = {"model.loss": "mse"} if np.isin(targets, (0, 1)).all() else {}  # init would take them for labels
+        self._train(frame, y, False, loss | self._settings(frame))
+        return self
+
+    def predict(self, X: Any) -> NDArray[np.float64]:
+        return self._predict(X)[0].astype(np.float64).reshape(-1, *self._target_shape)

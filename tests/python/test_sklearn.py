@@ -1,0 +1,94 @@
+# SPDX-License-Identifier: MIT
+"""gradwire.sklearn against scikit-learn's own checks and the command line."""
+import json
+import pickle
+import subprocess
+import tempfile
+import unittest
+import warnings
+
+import gradwire
+import numpy as np
+import pandas as pd
+from gradwire._native import program
+from gradwire.sklearn import Classifier, Regressor
+from sklearn.model_selection import cross_val_score
+from sklearn.pipeline import make_pipeline
+from sklearn.utils.estimator_checks import check_estimator
+
+RANDOM = np.random.default_rng(0)
+ROWS = 400
+SALES = pd.DataFrame({"day": pd.date_range("2023-01-01", periods=ROWS),
+                      "shop": RANDOM.choice(["a", "b, c", None], ROWS),
+                      "heat": np.where(RANDOM.random(ROWS) < 0.1, np.nan, RANDOM.normal(size=ROWS).round(2))})
+SOLD = (50 + 20 * (SALES.day.dt.weekday >= 5) + 10 * (SALES.shop == "a") + 5 * SALES.heat.fillna(0)).rename("sold")
+# By scikit-learn itself; docs/guide/python.md gives the reasons.
+SKIPPED = ("check_array_api_input", "check_classifiers_multilabel_output_format_decision_function")
+QUICK = {"epochs": 6, "lr": 0.01}
+
+
+class EstimatorTest(unittest.TestCase):
+    def setUp(self):
+        self.enterContext(warnings.catch_warnings(action="ignore"))
+
+    def test_check_estimator(self):
+        for estimator in (Classifier(**QUICK), Regressor(**QUICK)):
+            results = check_estimator(estimator, on_fail=None)
+            self.assertGreater(len(results), 40)
+            for result in results:
+                with self.subTest(estimator=estimator, check=result["check_name"]):
+                    if result["status"] == "failed":
+                        raise result["exception"]
+                    self.assertTrue(result["status"] == "passed" or result["check_name"] in SKIPPED)
+
+    def test_defaults_give_the_weights_of_init_and_train(self):
+        with tempfile.TemporaryDirectory() as directory:
+            SALES.assign(sold=SOLD).to_csv(f"{directory}/t.csv", index=False)
+            for command in ("init t.csv --target sold", "train run.json --standalone 0 --out run --json"):
+                done = subprocess.run([program("coordinator"), *command.split()], cwd=directory, check=True,
+                                      capture_output=True)
+        model = pickle.loads(pickle.dumps(Regressor().fit(SALES, SOLD)))
+        self.assertEqual(model.model_.weights_xxh3, json.loads(done.stdout)["weights_xxh3"])
+        self.assertGreater(model.score(SALES.iloc[:, ::-1], SOLD), 0.9)
+        self.assertEqual(model.feature_names_in_.tolist(), ["day", "shop", "heat"])
+        self.assertRegex(model.report_, "day .*date")
+        self.assertNotIn(".csv", model.report_)
+
+    def test_each_fit_starts_afresh(self):
+        model = Classifier(**QUICK)
+        first = model.fit(SALES, SOLD > 60).summary_["weights_xxh3"]
+        model.fit(SALES[["heat"]].to_numpy(), SOLD > 50)
+        self.assertEqual(model.fit(SALES, SOLD > 60).summary_["weights_xxh3"], first)
+        self.assertNotEqual(model.set_params(random_state=2).fit(SALES, SOLD > 60).summary_["weights_xxh3"], first)
+
+    def test_pipeline_and_cross_validation(self):
+        scores = cross_val_score(make_pipeline(Classifier(**QUICK)), SALES, np.where(SOLD > 62, "high", "low"), cv=2,
+                                 scoring="roc_auc")
+        self.assertGreater(scores.min(), 0.85)
+
+    def test_labels_come_back_as_they_were(self):
+        x = np.repeat([[-1.0], [1.0]], 40, axis=0)
+        for pair in ([False, True], [" a", " b"], ["10", "9"], ["EU", "NA"], [-1.0, 30.0], [2 ** 60, 2 ** 60 + 1]):
+            with self.subTest(pair):
+                y = np.repeat(pair, 40)
+                predicted = Classifier(**QUICK).fit(x, y).predict(x)
+                self.assertEqual((predicted.dtype, predicted.tolist()), (y.dtype, y.tolist()))
+
+    def test_numbers_of_type_category_are_categories(self):
+        shop = pd.DataFrame({"shop": RANDOM.integers(0, 30, ROWS)})
+        y = shop.shop % 2
+        self.assertEqual(Classifier(**QUICK).fit(shop.astype("category"), y).score(shop, y), 1)
+
+    def test_regression_on_zeros_and_ones_gives_means(self):
+        y = RANDOM.integers(0, 2, (ROWS, 2))
+        np.testing.assert_allclose(Regressor(**QUICK).fit(SALES[["heat"]], y).predict(SALES), 0.5, atol=0.3)
+
+    def test_a_failed_fit_leaves_no_model(self):
+        model = Regressor(epochs=1).fit(SALES, SOLD)
+        for text, settings in (("train.epoch", {"train.epoch": 1}), ("absent", {"data.columns.drop": ["absent"]})):
+            self.assertRaisesRegex(gradwire.InputError, text, model.set_params(settings=settings).fit, SALES, SOLD)
+        self.assertRaisesRegex(ValueError, "not fitted", model.predict, SALES)
+
+
+if __name__ == "__main__":
+    unittest.main()
