@@ -195,6 +195,11 @@ def bad_files():
     assert [row["file"] for row in model.predict("photos/val/top")] == ["0.png", "1.png"]
     error = run("predict", model.dir, "photos/train/left/cut.webp", code=2).stderr
     assert error.count("\n") == 1 and "invalid WebP" in error and "skip_bad" not in error, error
+    # Small files whose decoding would take minutes.
+    tall_tiles = {256: [16 * 400], 323: [65520], 324: [8] * 400, 325: [256] * 400}
+    for name, content, problem in (("wide.bmp", bmp((2**26, 1), 8, b"\0\1", 1, bytes(4)), "1000000 a side"),
+                                   ("tall.tif", tiff(RGB[:1, :1, :1], 1, 16, tags=tall_tiles), "far larger")):
+        contains(run("predict", model.dir, put(name, content), code=2).stderr, problem)
 
 
 def contrast():

@@ -81,6 +81,7 @@ def rows(service):
                        ((service.place.path / "photos/a/0.png").read_bytes(), "takes rows")):
         error = service.request(ROWS, body, expect=400)["error"]
         assert text in error, error
+    service.request(ROWS, ("{}x" + " " * 2**21).encode("utf-16"), expect=400)  # spaces are scanned once
     service.request(ROWS, b"1,Rio,1\n" * (2**20 + 1), expect=413)
     rng = random.Random(1)
     for good in (json.dumps(NEW).encode(), as_csv(NEW)) * 40:

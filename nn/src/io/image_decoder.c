@@ -6,7 +6,10 @@
 
 #include <libexif/exif-data.h>
 
-enum { EXIF_SEARCHED = 1 << 18 };
+enum {
+    EXIF_SEARCHED = 1 << 18,
+    SIDE_MAX = 1000000 /* libpng's limit; resizing sums a whole row for each row of its output */
+};
 
 int nn_image_allocate(struct image *image, const struct image_request *request, uint32_t height,
                       uint32_t width)
@@ -17,6 +20,11 @@ int nn_image_allocate(struct image *image, const struct image_request *request, 
         file_fail(request->error, NN_EFORMAT, request->path,
                   "has %u x %u pixels; the limit is %u in total", width, height,
                   request->pixels_max);
+        return NN_EFORMAT;
+    }
+    if (height > SIDE_MAX || width > SIDE_MAX) {
+        file_fail(request->error, NN_EFORMAT, request->path,
+                  "has %u x %u pixels; the limit is %d a side", width, height, SIDE_MAX);
         return NN_EFORMAT;
     }
     *image = (struct image){.pixels = calloc(pixels, IMAGE_PIXEL),

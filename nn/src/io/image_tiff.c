@@ -274,6 +274,24 @@ static void unpremultiply(struct image *image)
     }
 }
 
+/* Tiles are decoded whole, and may all share the same few bytes of the file. */
+static int check_tiles(const struct image *image, const struct reader *reader)
+{
+    const uint64_t most = 4 * (uint64_t)reader->request->pixels_max + SPARE_BYTES / PIXEL_BYTES_MAX;
+    uint32_t height = 0, width = 0;
+
+    TIFFGetField(reader->tiff, TIFFTAG_TILELENGTH, &height);
+    TIFFGetField(reader->tiff, TIFFTAG_TILEWIDTH, &width);
+    if (height > 0 && width > 0) {
+        const uint64_t down = ((uint64_t)image->height + height - 1) / height * height;
+        const uint64_t across = ((uint64_t)image->width + width - 1) / width * width;
+
+        if (across > 0 && down <= most / across)
+            return NN_OK;
+    }
+    return fail(reader, "its tiles are empty or far larger than the image");
+}
+
 static int read_page(struct image *image, struct reader *reader)
 {
     uint32_t height = 0, width = 0;
@@ -282,6 +300,8 @@ static int read_page(struct image *image, struct reader *reader)
     TIFFGetField(reader->tiff, TIFFTAG_IMAGEWIDTH, &width);
     describe(reader);
     int err = nn_image_allocate(image, reader->request, height, width);
+    if (!err && TIFFIsTiled(reader->tiff))
+        err = check_tiles(image, reader);
     if (!err)
         err = reader->colors > 0 ? read_samples(image, reader) : read_rgba(image, reader);
     if (err)

@@ -89,7 +89,7 @@ bool nn_json_rows_detect(struct cell text)
     const char *next = skip_space(scan_object(first, end, NULL), end), *last = end;
     if (next == end)
         return true;
-    while (skip_space(last - 1, end) == end)
+    while (skip_space(last - 1, last) == last)
         last--;
     const bool closed = last[-1] == '}';
     while (last > first && last[-1] != '\n')
