@@ -178,7 +178,7 @@ static bool read_run(struct executor *executor, const struct input *input,
     config->order = r.left > 0 ? executor->order : NULL;
     for (uint32_t i = 0; config->order && i < config->count && i < TRAINING_RUN_MAX; i++)
         wire_u16(&r, &executor->order[i]);
-    if (!read_done(&r) || !exchange_fits(config))
+    if (!read_done(&r) || scores.last.step > config->step || !exchange_fits(config))
         return false;
     config->update = exchange_traits(config->mode.exchange)->has_rounds
                          ? optimizer_outer(&welcome->strategy, welcome->rounds.outer_momentum)
