@@ -32,7 +32,7 @@ import transformers
 from children import Child, forked, free_port
 from gradwire import InputError, MismatchError, NumericError, PeerError
 from gradwire.torch import Elastic, Split
-from gradwire.torch.split import _checkpoints, _files, _language, _links, _memory, _narrow, _run, _saving
+from gradwire.torch.split import _checkpoints, _files, _language, _links, _memory, _narrow, _profile, _run, _saving
 from gradwire.torch.split._links import Link
 from gradwire.torch.split._plan import RESERVE_BYTES, Layer, Problem, choose_plan
 from gradwire.torch.split._wire import Wire
@@ -144,6 +144,8 @@ def train(model, data, out="out", optimizer=SGD, after=None, **options):
 
 
 def in_directory(name, function, *arguments, **options):
+    if name not in ("rank0", "first"):  # the plan uses rank 0's traces, and fake tensors are slow
+        _profile.FakeTensorMode = lambda **_: contextlib.nullcontext()
     os.makedirs(name, exist_ok=True)
     os.chdir(name)
     return function(*arguments, **options)
@@ -397,9 +399,9 @@ class Planning(Case):
         self.assertEqual(self.plan([9000] * 2, slow=[{0, 1}]).stages[0].in_flight, 3)
 
     def test_a_tight_fit_runs_one_micro_batch_at_a_time_or_names_the_gap(self):
-        tight = self.plan([800] * 2)
+        tight = self.plan([790] * 2)
         self.assertEqual((tight.missing, [stage.in_flight for stage in tight.stages]), (0, [1, 1]))
-        self.assertEqual(self.plan([700] * 2).missing, 182 * MB)
+        self.assertEqual(self.plan([700] * 2).missing, 154 * MB)
 
     @forked
     def test_free_memory_is_the_tightest_limit(self):

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""How much more memory each rank can use."""
+"""How much more memory each rank can use, and keeping the allocator within that."""
 import contextlib
 import ctypes
 import os
@@ -18,6 +18,9 @@ from ._group import Group
 # The files of a limit and of the usage, and memory.stat's prefix and key for mapped files.
 _CGROUP_V1 = (("memory.limit_in_bytes",), "memory.usage_in_bytes", "total_", "total_mapped_file")
 _CGROUP_V2 = (("memory.max", "memory.high"), "memory.current", "", "file_mapped")
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3  # of glibc's mallopt
+_MAPPED_MIN, _MAPPED_MAX = 128 << 10, 32 << 20  # the range over which glibc moves that threshold by itself
+_ROOMY = 2  # times the planned memory
 
 
 class Limit(NamedTuple):
@@ -86,6 +89,16 @@ def tightest(limits: list[list[Limit]]) -> list[Limit]:
     sharers = Counter(limit.pool for own in limits for limit in own if limit.pool)
     return [min(Limit(max(0, limit.free) // max(1, sharers[limit.pool]), limit.name) for limit in own)
             for own in limits]
+
+
+def tune_allocator(needed: int, free: int) -> None:
+    """glibc's heap is fast, but its gaps can double the memory of activations. If there is no room for that, each
+    tensor gets a mapping of its own, which costs page faults."""
+    threshold = _MAPPED_MAX if free >= _ROOMY * needed else _MAPPED_MIN
+    with contextlib.suppress(AttributeError):
+        mallopt = ctypes.CDLL(None).mallopt
+        mallopt(_M_MMAP_THRESHOLD, threshold)
+        mallopt(_M_TRIM_THRESHOLD, 2 * threshold)
 
 
 def free_memory(group: Group, override: int | None, device: torch.device, held: int) -> list[Limit]:

@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: MIT
 """Frozen weights that are stored in 16 bits and used in float32, because most CPUs multiply 16-bit floats slowly."""
-import types
+import functools
+from collections.abc import Iterator
 from typing import Any
 
 import torch
 from torch import Tensor, nn
 
-_BLOCK_VALUES = 1 << 21  # of a weight that exist in float32 at a time
+_BLOCK_VALUES = 1 << 20  # of a weight that exist in float32 at a time
 
 
 def _is_transposed(module: nn.Module) -> bool:
@@ -23,21 +24,28 @@ def _rows(weight: Tensor) -> int:
     return max(1, _BLOCK_VALUES // weight.shape[1])
 
 
+def _widened(weight: Tensor, dtype: torch.dtype) -> Iterator[Tensor]:
+    """Blocks of rows, each in the memory of the one before."""
+    blocks = weight.split(_rows(weight))
+    scratch = torch.empty_like(blocks[0], dtype=dtype)
+    return (scratch[:len(block)].copy_(block) for block in blocks)
+
+
 class _Product(torch.autograd.Function):
     """x @ weight.T, without keeping a float32 copy of the weight for the backward pass."""
 
     @staticmethod
     def forward(context: Any, x: Tensor, weight: Tensor) -> Tensor:
         context.weight = weight  # (outputs, inputs)
-        return torch.cat([x @ block.to(x.dtype).T for block in weight.split(_rows(weight))], -1)
+        return torch.cat([x @ block.T for block in _widened(weight, x.dtype)], -1)
 
     @staticmethod
     def backward(context: Any, *gradients: Tensor) -> tuple[Tensor, None]:
         weight = context.weight
         gradient = gradients[0].reshape(-1, len(weight))
         total = gradient.new_zeros(len(gradient), weight.shape[1])
-        for part, block in zip(gradient.split(_rows(weight), -1), weight.split(_rows(weight)), strict=True):
-            total.addmm_(part, block.to(part.dtype))
+        for part, block in zip(gradient.split(_rows(weight), -1), _widened(weight, total.dtype), strict=True):
+            total.addmm_(part, block)
         return total.view(*gradients[0].shape[:-1], -1), None
 
 
@@ -50,5 +58,12 @@ def _embedding(module: nn.Embedding, indices: Tensor) -> Tensor:
     return nn.Embedding.forward(module, indices).float()
 
 
+@functools.cache
+def _widening(kind: type) -> type:
+    forward = _embedding if kind is nn.Embedding else _linear
+    return type(kind.__name__, (kind,), {"forward": forward, "__module__": kind.__module__})
+
+
 def widen_on_use(module: Any) -> None:
-    module.forward = types.MethodType(_embedding if isinstance(module, nn.Embedding) else _linear, module)
+    """By a subclass: a bound method would make a reference cycle, which keeps the weights of a copy in memory."""
+    module.__class__ = _widening(module.__class__)

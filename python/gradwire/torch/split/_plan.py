@@ -16,7 +16,7 @@ from ...errors import InputError
 from ._links import Link
 
 RESERVE_BYTES = 48 << 20  # for pieces of files, the transport and the matrix library's buffers
-_FRAGMENTATION = 1.3  # of the allocator, on activations
+_OVERHEAD = 1.1  # on activations, for small allocations and the autograd graph
 _OPTIMIZER_COPIES = 2  # of one parameter, which an optimizer's step holds for a moment
 _WORTH_MORE_IN_FLIGHT = 1.1  # the speed-up that justifies their memory
 _ALL_ORDERS_MAX = 4  # ranks; with more, pairs are swapped while that helps
@@ -97,7 +97,7 @@ class _Planner:
             fixed = fixed + self._state[0, 1] + self._buffers[1]
             kept = kept + self._problem.micro_batches * self._kept[0, 1]
             extra, largest = np.maximum(extra, extra[0, 1]), np.maximum(largest, largest[0, 1])
-        return fixed + _FRAGMENTATION * kept + np.maximum(extra, _OPTIMIZER_COPIES * largest)
+        return fixed + _OVERHEAD * kept + np.maximum(extra, _OPTIMIZER_COPIES * largest)
 
     def _compute(self, order: tuple[int, ...], position: int) -> Matrix:
         seconds = self._seconds[order[position]]

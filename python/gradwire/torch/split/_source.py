@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Finds a model's files on some rank, or has one rank download them. Gives the others the config and tokenizer."""
 import contextlib
+import functools
 import json
 import os
 from collections.abc import Callable
@@ -119,18 +120,19 @@ def _attempt(group: Group, open_copy: Callable[[], _Copy] | None) -> tuple[_Copy
 def _find_copy(group: Group, name: str, check: Check | None) -> _Copy | None:
     """Raises unless some rank has one."""
     is_path = any(group.gather(not check or os.path.exists(name) or name.startswith(("/", "."))))
-    copy, reasons = _attempt(group, lambda: _open_local(name, is_path, check))
-    if None not in reasons and check and not is_path:
+    open_local = functools.partial(_open_local, name, is_path, check)
+    copy, reasons = _attempt(group, open_local)
+    if None in reasons:
+        return copy
+    if check and not is_path:
         for rank in range(group.size):
-            copy, latest = _attempt(group, (lambda: _open(name, _on_hub(name, downloads=True), check))
-                                    if rank == group.rank else None)
+            download = functools.partial(_open, name, _on_hub(name, downloads=True), check)
+            copy, latest = _attempt(group, download if rank == group.rank else None)
             reasons[rank] = latest[rank]
             if None in reasons:
-                break
-    if None not in reasons:
-        distinct = {reason: f"rank {reasons.index(reason)}: {reason}" for reason in reasons}
-        raise InputError(reasons[0] if len(distinct) == 1 else "; ".join(distinct.values()))
-    return copy
+                return _attempt(group, open_local)[0] or copy  # other ranks may share that cache
+    distinct = {reason: f"rank {reasons.index(reason)}: {reason}" for reason in reasons}
+    raise InputError(reasons[0] if len(distinct) == 1 else "; ".join(distinct.values()))
 
 
 def _fingerprint(copy: _Copy, has_config: bool) -> str:

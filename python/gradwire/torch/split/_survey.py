@@ -8,7 +8,7 @@ from ...errors import InputError
 from .._console import log, size_text
 from ._group import Group
 from ._links import Link, measure_links
-from ._memory import Limit, free_memory
+from ._memory import Limit, free_memory, tune_allocator
 from ._model import Model, tensors_of
 from ._plan import RESERVE_BYTES, Layer, Plan, Problem, Stage, choose_plan
 from ._profile import Profiler, Trace
@@ -67,7 +67,7 @@ def _check_fit(plan: Plan, limits: list[Limit]) -> None:
 
 
 def _show(model: Model, plan: Plan, problem: Problem, limits: list[Limit]) -> None:
-    log(f"the plan for {len(limits)} rank{'s' * (len(limits) > 1)}, about {plan.seconds:.2g} s a step:")
+    log(f"the plan for {len(limits)} rank{'s' * (len(limits) > 1)}, about {plan.seconds:.2f} s a step:")
     for stage, following in zip(plan.stages, [*plan.stages[1:], None], strict=True):
         parts = [f"{1000 * sum(problem.seconds[stage.rank][stage.first:stage.end]):.0f} ms a micro-batch"]
         if following is None or stage.rank != plan.stages[-1].rank:
@@ -94,6 +94,8 @@ def survey(group: Group, model: Model, profiler: Profiler, workload: Workload, m
         stages, *rest = group.decide(lambda: choose_plan(problem))
         plan = Plan([Stage(*stage) for stage in stages], *rest)
         _check_fit(plan, limits)
+        if device.type == "cpu":
+            tune_allocator(plan.memory[group.rank], limits[group.rank].free)
         return plan, problem, limits
 
     _, _, limits = fit([[1.0] * len(layers)] * group.size, [[Link()] * group.size] * group.size)
