@@ -53,6 +53,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--device", help="default: the accelerator if there is one, otherwise cpu")
     parser.add_argument("--full", action="store_true", help="train all weights instead of a LoRA adapter")
     parser.add_argument("--out", type=Path, help="the result's directory (default adapter, or with --full, model)")
+    parser.add_argument("--checkpoint", type=Path, metavar="DIR",
+                        help="where checkpoints go and are resumed from (default: in runs, named after the arguments)")
     split = parser.add_argument_group("a model that fits on no single machine")
     split.add_argument("--split", action="store_true", help="divide the layers among the ranks")
     split.add_argument("--codec", choices=("f32", "bf16", "int8"), help="of activations between ranks (default f32)")
@@ -123,7 +125,8 @@ def train(model: Any, windows: Tensor, args: argparse.Namespace) -> bool:
     optimizer = torch.optim.AdamW([tensor for tensor in model.parameters() if tensor.requires_grad], args.lr)
     scheduler = schedule(optimizer, math.ceil(len(windows) / args.batch))
     model.train()
-    with Elastic(model, optimizer, scheduler=scheduler, mode=args.mode, clip=CLIP) as run:
+    with Elastic(model, optimizer, scheduler=scheduler, mode=args.mode, clip=CLIP,
+                 checkpoint=args.checkpoint or True) as run:
         for batch in run.batches(windows, batch=args.batch, micro_batch=args.micro_batch, shuffle=False):
             loss = loss_of(model, batch)
             loss.backward()
@@ -160,7 +163,7 @@ def fine_tune_split(args: argparse.Namespace) -> float:
     """Every process holds some of the layers. Returns the validation loss."""
     with Split(args.model, lora=None if args.full else lora_config(args), codec=args.codec or "f32",
                frozen_dtype=torch.bfloat16 if args.frozen_bf16 else None, recompute=args.recompute,
-               device=args.device) as run:
+               device=args.device, checkpoint=args.checkpoint or True) as run:
         training, validation = load_data(run.files, args)
         if run.is_main:
             args.out.mkdir(parents=True, exist_ok=True)

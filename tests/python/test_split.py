@@ -302,6 +302,29 @@ class Failures(Case):
         self.assert_like([resumed], {**whole, "weights": load_file("b/whole/model.safetensors")},
                          load_file("b/out/model.safetensors"))
 
+    def test_finished_steps_survive_a_late_signal_and_errors_that_the_script_catches(self):
+        def stop(run):
+            if run.steps == 4:
+                os.kill(os.getpid(), signal.SIGTERM)
+
+        def mistakes():
+            Path("out/adapter_model.safetensors").mkdir(parents=True)
+            with Split(MODELS / "gpt2", lora=LORA, checkpoint="lora") as run:
+                list(run.train(WINDOWS, optimizer=SGD, **LOOP))
+                self.assertRaisesRegex(InputError, "cannot write the adapter", run.save, "out")
+            with Split(network(), checkpoint="saved", seed=1) as run:
+                self.assertRaises(MismatchError, run.train, ROWS, optimizer=SGD, **LOOP)
+
+        self.assertEqual(Child(self, train, network(), ROWS, after=stop, checkpoint="saved").exit_code(), 4)
+        Child(self, mistakes).result()
+        for directory in ("saved", "lora"):
+            self.assertEqual(len(list(Path(directory).glob("step-4-*/manifest.json"))), 1, directory)
+
+    def test_a_copy_goes_to_a_different_machine(self):
+        unshared = [[a == b for b in range(3)] for a in range(3)]
+        copies = _checkpoints._copies([_checkpoints.EVERYWHERE_BYTES] * 3, unshared, ["a", "a", "b"])
+        self.assertEqual(copies, [(0, 2), (1, 2), (2, 0)])
+
     def test_every_rank_gets_the_same_error(self):
         def mistakes(rank):
             untouched = mock.patch("gradwire.torch.split._catalog.Catalog.read", side_effect=AssertionError)

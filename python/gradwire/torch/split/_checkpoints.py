@@ -25,6 +25,7 @@ from .._settings import first_difference
 from ._catalog import Catalog
 from ._files import Stored, file_pieces, header, in_file_order, read_header, spec_of, tensor_pieces, write
 from ._group import Group
+from ._memory import machine_id
 from ._optimizer import State
 
 _FORMAT = 1
@@ -78,12 +79,14 @@ def _read_parts(directory: Path) -> dict[str, dict[str, Stored]]:
     return parts
 
 
-def _copies(sizes: list[int], seen: list[list[bool]]) -> list[tuple[int, int]]:
+def _copies(sizes: list[int], seen: list[list[bool]], machines: list[str]) -> list[tuple[int, int]]:
     """Pairs of a part's owner and a rank that gets a copy. seen[a][b]: rank a sees the part of rank b."""
     copies = []
     for owner in range(len(sizes)):
         holders = [owner]
-        for rank in ((owner + offset) % len(sizes) for offset in range(1, len(sizes))):
+        others = [(owner + offset) % len(sizes) for offset in range(1, len(sizes))]
+        remote = [rank for rank in others if machines[rank] != machines[owner]]
+        for rank in remote + [rank for rank in others if rank not in remote]:
             is_wanted = len(holders) == 1 or sum(sizes) <= EVERYWHERE_BYTES
             if is_wanted and not any(seen[rank][holder] for holder in holders):
                 holders.append(rank)
@@ -134,7 +137,7 @@ class Checkpoints:
         group, failures = self._group, []
         sizes = group.gather(size)
         seen = group.gather([os.path.exists(_part(directory, rank)) for rank in range(group.size)])
-        for owner, target in _copies(sizes, seen):
+        for owner, target in _copies(sizes, seen, group.gather(machine_id())):
             if group.rank == owner:
                 group.send(file_pieces(_part(directory, owner), size), target)
             elif group.rank == target:

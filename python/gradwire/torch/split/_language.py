@@ -168,11 +168,19 @@ class LanguageModel(Model):
     def save(self, saver: Saver, directory: Path) -> None:
         if self._lora is not None:
             adapter = saver.collect([name for name, tensor in self.tensors().items() if tensor.requires_grad])
-            model: Any = self.module
-            saver.on_main(lambda: model.save_pretrained(directory, state_dict=adapter, save_embedding_layers=False))
+            saver.on_main(lambda: self._save_adapter(directory, adapter))
             return
         saver.write_shards(directory, list(self.tensors()))
         saver.on_main(lambda: self._save_config(directory))
+
+    def _save_adapter(self, directory: Path, adapter: dict[str, Tensor]) -> None:
+        from safetensors import SafetensorError
+
+        model: Any = self.module
+        try:
+            model.save_pretrained(directory, state_dict=adapter, save_embedding_layers=False)
+        except SafetensorError as error:  # also for a full disk
+            raise InputError(f"cannot write the adapter to {directory}: {error}") from None
 
     def _save_config(self, directory: Path) -> None:
         self._base.config.save_pretrained(directory)

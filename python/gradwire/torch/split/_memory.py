@@ -62,10 +62,14 @@ def _cgroup_limits(root: Path, machine: str) -> Iterator[Limit]:
                     yield Limit(free, "cgroup limit", f"{machine}/{directory.stat().st_ino}/{limit}")
 
 
+def machine_id(root: Path = Path("/")) -> str:
+    return (root / "proc/sys/kernel/random/boot_id").read_text().strip()
+
+
 def find_limits(override: int | None, device: torch.device, root: Path = Path("/")) -> list[Limit]:
     with contextlib.suppress(AttributeError):
         ctypes.CDLL(None).malloc_trim(0)  # glibc keeps freed memory, which would count as used
-    machine = (root / "proc/sys/kernel/random/boot_id").read_text().strip()
+    machine = machine_id(root)
     used = _numbers(root / "proc/self/status")
     if override is not None:
         return [Limit(override - (used["VmRSS"] if device.type == "cpu" else 0), "memory setting")]

@@ -8,7 +8,7 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple, NoReturn, Self
 
 import torch
 from torch import Tensor, nn
@@ -98,7 +98,7 @@ class Split:
         self._shows_progress, self._signals = progress, Signals()
         self._cleanup: contextlib.ExitStack | None = None
         self._checkpoints: Checkpoints | None = None
-        self._is_open = self._has_started = False
+        self._is_open = self._has_started = self._has_failed_to_save = False
         self.plan: Plan | None = None
         self.steps = 0  # that the run has completed
 
@@ -159,7 +159,7 @@ class Split:
                 raise PeerError(f"{error}; run the same command, on any number of machines, to {start}") from None
             if isinstance(error, Stopped):
                 log(str(error))
-            if not error and self._checkpoints:
+            if not error and self._checkpoints and self.plan and not self._has_failed_to_save:
                 self._group.gather(None)  # every rank has finished
                 self._checkpoints.remove()
                 with contextlib.suppress(OSError):
@@ -212,8 +212,14 @@ class Split:
         count = math.ceil(min(loop.batch, samples.count) / self._micro_batch)
         self._pass_len = min(count, max(_PASS_MIN, _PASS_PER_RANK * group.size))
         workload = Workload(self._codec, self._pass_len, count / self._pass_len, recipe.state_ratio)
-        with _seeded(self._device):
-            plan = survey(group, model, profiler, workload, self._memory, self._device)
+        try:
+            with _seeded(self._device):
+                plan = survey(group, model, profiler, workload, self._memory, self._device)
+        except InputError as error:
+            if not saved:
+                raise
+            raise InputError(f"{error}. To resume after step {saved.step}, only add machines or recomputation, and "
+                             f"give {directory} as the checkpoint directory") from None
 
         self._layers = [index for stage in plan.stages if stage.rank == group.rank
                         for index in range(stage.first, stage.end)]
@@ -247,30 +253,41 @@ class Split:
                                "rate, or check the data and hardware")
         self._part.step(self.steps, math.sqrt(squares))
         self.steps += 1
-        if due or stopping:
+        if stopping:
+            self._stop()
+        if due:
             start = time.monotonic()
             self.checkpoint()
             timer.postpone(time.monotonic() - start)
-        if stopping:
-            if self._checkpoints and self._checkpoints.step == self.steps and self.is_main:
-                log(f"saved step {self.steps} in {self._checkpoints.directory}; run the same command to resume")
-            self._signals.check()
-            raise Stopped("another rank was stopped")
         return float(loss)
+
+    def _stop(self) -> NoReturn:
+        self.checkpoint()
+        if self._checkpoints and self._checkpoints.step == self.steps and self.is_main:
+            log(f"saved step {self.steps} in {self._checkpoints.directory}; run the same command to resume")
+        self._signals.check()
+        raise Stopped("another rank was stopped")
+
+    def _stop_if_asked(self) -> None:
+        if any(self._group.gather(self._signals.is_pending())):
+            self._stop()
 
     def _train(self, loop: _Loop) -> Iterator[float]:
         total, seen, loss = loop.epochs * loop.epoch_steps, 0, math.nan
         timer, progress = Timer(self._checkpoint_every, _COST_RATIO), Progress(self._shows_progress and self.is_main)
         progress.restart(Position(self.steps, total, seen, loss))
         self._has_started = True
-        with self._signals:  # also while the script has its turn, so that all ranks stop after the same step
-            while self.steps < total:
-                self._check_open()
-                seen += len(loop.numbers(self.steps))
-                loss = self._step(loop, timer)
-                if progress.is_due() or self.steps == total:
-                    progress.show(Position(self.steps, total, seen, loss))
-                yield loss
+        self._check_open()
+        assert self._cleanup
+        self._cleanup.enter_context(self._signals)  # until the block ends, so that all ranks stop at the same call
+        while self.steps < total:
+            self._check_open()
+            seen += len(loop.numbers(self.steps))
+            loss = self._step(loop, timer)
+            if progress.is_due() or self.steps == total:
+                progress.show(Position(self.steps, total, seen, loss))
+            yield loss
+        self._stop_if_asked()
 
     def checkpoint(self) -> None:
         """Writes one now, unless they are turned off."""
@@ -298,6 +315,7 @@ class Split:
         finally:
             for part, mode in modes.items():
                 part.training = mode
+        self._stop_if_asked()
         return sum(self._group.gather(loss))
 
     def state_dict(self) -> dict[str, Tensor]:
@@ -310,8 +328,10 @@ class Split:
         self._check_loaded()
         if not self._has_started:
             raise InputError("no step has been taken: iterate over the result of train()")
+        self._has_failed_to_save = True
         try:
             self._model.save(Saver(self._group, self.state_dict()), Path(directory))
         except InputError:
             self.checkpoint()
             raise
+        self._has_failed_to_save = False
