@@ -9,7 +9,7 @@ import unittest
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[2] / "tools/bench/common"))
+sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "tools/bench/common"))
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tools/bench/train"))
 import records  # noqa: E402
 import tables  # noqa: E402

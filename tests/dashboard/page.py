@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cluster import MARKUP, RELEASED, TOKEN, Dashboard, e2e, train
 
-sys.path.append(str(e2e.ROOT / "tools/bench/common"))
+sys.path.insert(1, str(e2e.ROOT / "tools/bench/common"))
 from chromium import Browser  # noqa: E402
 
 

@@ -17,7 +17,7 @@ from typing import Any
 
 os.environ |= {"FLWR_TELEMETRY_ENABLED": "0", "FLWR_DISABLE_UPDATE_CHECK": "1", "FLWR_LOG_LEVEL": "ERROR"}
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[1] / "common"))
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
 import flwr  # noqa: E402
 import numpy  # noqa: E402
 import torch  # noqa: E402

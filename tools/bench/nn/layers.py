@@ -15,7 +15,7 @@ import tempfile
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[1] / "common"))
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
 import records  # noqa: E402
 import tables  # noqa: E402
 import training  # noqa: E402

@@ -17,7 +17,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 ROOT = Path(__file__).resolve().parents[3]
-sys.path += [str(ROOT / "tools/bench/common"), str(ROOT / "tools/netem")]
+sys.path[1:1] = [str(ROOT / "tools/bench/common"), str(ROOT / "tools/netem")]
 import launch  # noqa: E402
 import links  # noqa: E402
 import network  # noqa: E402

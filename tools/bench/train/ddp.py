@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[1] / "common"))
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
 import torch  # noqa: E402
 import torch_train  # noqa: E402
 

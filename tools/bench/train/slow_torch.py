@@ -15,7 +15,7 @@ from torch.distributed.algorithms.ddp_comm_hooks import default_hooks, powerSGD_
 from torch.distributed.algorithms.model_averaging import utils as averaging
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[1] / "common"))
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
 import torch_train  # noqa: E402
 
 TRAIN_SAMPLES, TEST_SAMPLES = 60000, 10000

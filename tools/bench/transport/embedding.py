@@ -7,7 +7,7 @@ import pathlib
 import subprocess
 import sys
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "common"))
+sys.path.insert(1, str(pathlib.Path(__file__).resolve().parents[1] / "common"))
 import records  # noqa: E402
 import tables  # noqa: E402
 
