@@ -128,7 +128,7 @@ void init_pretrained_print_training(FILE *out, const char *weights, uint64_t sam
         "    \"batch\": 32,\n"
         "    \"leaf\": 8,\n"
         "    \"seed\": %" PRIu64 ",  // for the last layer, the sample order and the split\n"
-        "    \"optimizer\": {\"name\": \"adam\", \"lr\": 0.005, \"schedule\": \"cosine\"}\n"
+        "    \"optimizer\": {\"name\": \"adam\", \"lr\": 0.01, \"schedule\": \"cosine\"}\n"
         "  }\n",
         epochs, seed);
 }

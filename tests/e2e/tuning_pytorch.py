@@ -136,7 +136,8 @@ def init_from():
             folder.mkdir(parents=True, exist_ok=True)
             Image.fromarray(image).save(folder / f"{idx}.png", compress_level=0)
         (place.path / "run.json").unlink()
-        for depth, net, head in ((34, narrow_resnet((3, 4, 6, 3)), True), (152, narrow_resnet((3, 8, 36, 3), 2), False)):
+        for depth, counts, groups, head in ((34, (3, 4, 6, 3), None, True), (152, (3, 8, 36, 3), 2, False)):
+            net = narrow_resnet(counts, groups)
             state = {name: tensor for name, tensor in state_of(net).items() if head or not name.startswith("fc.")}
             save(place.path / "net.safetensors", state)
             out, _ = finish(place.coordinator("init", "photos", "--from", "net.safetensors",

@@ -29,11 +29,13 @@ struct prints {
     size_t count;
 };
 
+static const char normalize_probe[] =
+    "{\"input\":[5],\"layers\":[{\"dense\":3},{\"normalize\":{\"mean\":[0.1,-0.2,0.3],"
+    "\"deviation\":[0.7,1.3,0.2]}}],\"loss\":\"mse\"}";
+
 /* Append new kinds to their enum and give each an entry here.  A released entry never changes. */
-const struct probes fingerprint_probes = {
-    .layers = {[NN_NORMALIZE] = "{\"input\":[5],\"layers\":[{\"dense\":3},{\"normalize\":{\"mean\":"
-                                "[0.1,-0.2,0.3],\"deviation\":[0.7,1.3,0.2]}}],\"loss\":\"mse\"}"},
-    .losses = {NULL}};
+const struct probes fingerprint_probes = {.layers = {[NN_NORMALIZE] = normalize_probe},
+                                          .losses = {NULL}};
 
 static const uint64_t seed_test = UINT64_C(0x6772616477697265);
 
