@@ -180,7 +180,7 @@ static void run_task(void *context, void *task)
         lifecycle_run(training->life, task);
 }
 
-/* *out stays NULL if there is no such file.  false: it cannot be read. */
+/* *out stays NULL if the file is missing or empty.  false: it cannot be read. */
 static bool read_groups(const struct rundir *dir, char **out)
 {
     char path[RUNDIR_PATH_MAX + 16];
@@ -192,9 +192,14 @@ static bool read_groups(const struct rundir *dir, char **out)
     if (!file)
         return errno == ENOENT;
     const ssize_t len = getdelim(out, &cap, '\0', file);
+    const bool is_empty = len < 0 && feof(file);
 
     fclose(file);
-    return len > 0 && strlen(*out) == (size_t)len;
+    if (is_empty) {
+        free(*out);
+        *out = NULL;
+    }
+    return is_empty || (len > 0 && strlen(*out) == (size_t)len);
 }
 
 static int open_federation(struct training *training, const struct coord_config *run)
