@@ -138,9 +138,13 @@ class Model:
             frame = self._training_frame(x, y, classes, known)
             sources = _sources(x if frame is None else frame, y, test, classes, inputs, known)
             scaling = {key: self._data[key] for key in ("normalize", "standardize") if key in self._data}
+            # The layers were sized for this encoding, so a further table needs it too.
+            is_robust = "table" in sources["train"] and self._data.get("columns", {}).get("encoding") == "robust"
+            if is_robust and frame is None:
+                scaling["columns"] = self._data["columns"]
             data = scaling | sources | (data or {})
             if frame is not None:
-                data = _tables.completed(data, frame, self._data if self._columns else {})
+                data = _tables.completed(data, frame, self._data if self._columns or is_robust else {})
             config = {"model": self._model, "data": data, "train": train, "cluster": cluster or {}}
             return Run(["train", write_config(inputs, config), "--out", directory], nodes, directory, on_end)
         except BaseException:
