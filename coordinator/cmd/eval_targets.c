@@ -86,8 +86,9 @@ static void print_table(const struct setup *setup, const struct errors *errors)
                (unsigned long long)errors->correct, (unsigned long long)errors->samples, width,
                "output", names[RIGHT]);
     } else {
-        printf("test loss %s%s  (%llu samples)\n\n%*s  %s   %s\n", number,
+        printf("test loss %s%s%s  (%llu samples)\n\n%*s  %s   %s\n", number,
                nn_schema_scales_targets(setup->schema) ? " in standardized units" : "",
+               nn_schema_has_log_targets(setup->schema) ? " on a log scale" : "",
                (unsigned long long)errors->samples, width, "output", names[ABSOLUTE],
                names[SQUARED]);
     }

@@ -114,9 +114,10 @@ static void say_test(const struct session *session, const struct summary *summar
     if (summary->has_accuracy)
         printf("test accuracy %.2f %%", 100 * summary->test_accuracy);
     else
-        printf("test loss %.6g%s%s", summary->figures.eval.loss,
+        printf("test loss %.6g%s%s%s", summary->figures.eval.loss,
                nn_model_loss(session->setup.model) == NN_MSE ? " (mean squared error)" : "",
-               nn_schema_scales_targets(session->setup.schema) ? " in standardized units" : "");
+               nn_schema_scales_targets(session->setup.schema) ? " in standardized units" : "",
+               nn_schema_has_log_targets(session->setup.schema) ? " on a log scale" : "");
     if (!summary->stop_metric && step != summary->steps)
         printf(" after epoch %u, %s %llu: the saved weights are newer",
                evaluated_epoch(session, summary), summary->workers > 0 ? "round" : "step",
