@@ -222,11 +222,15 @@ struct nn_data_options model_inputs_options(const struct setup *setup)
 static bool check_empty_array(const struct setup *setup, struct infer_request *request)
 {
     const struct tensor *tensor = &request->inputs[0];
-    size_t values = 1;
+    struct nn_feature feature;
+    size_t values = 1, columns = 0;
 
     for (size_t i = 1; i < tensor->rank; i++)
         values *= tensor->shape[i];
-    return values == nn_model_inputs(setup->model) ||
+    for (size_t at = 0; nn_schema_next_feature(setup->schema, &at, &feature);)
+        columns++;
+    /* With the robust encoding, an array has a value for each column, not each input. */
+    return values == nn_model_inputs(setup->model) || (columns > 0 && values == columns) ||
            infer_fail(request, HTTP_BAD_REQUEST,
                       "inputs: a sample has %zu values, but model.input has %zu", values,
                       nn_model_inputs(setup->model));
