@@ -4,6 +4,7 @@ import datetime
 import itertools
 import os
 import re
+import warnings
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -30,6 +31,11 @@ def is_frame(data: object) -> bool:
 def was_frame(train: Json) -> bool:
     """Whether the table of a `data.train` section is one that this package wrote."""
     return Path(train.get("table", "")).match(f"{SCRATCH}*/train-{FILE}")
+
+
+def _folded(name: str) -> str:
+    """As the programs compare column names."""
+    return re.sub("[ _]", "", name).lower()
 
 
 def _quoted(text: str) -> str:
@@ -106,11 +112,23 @@ class Frame:
     def as_table(cls, data: Any, names: Sequence[str]) -> Self | None:
         """A data frame; or an array in memory with one column for each of the names. None for anything else."""
         if is_frame(data):
-            return cls.of(data)
+            frame = cls.of(data)
+            if not frame._is_renaming(names):
+                return frame
+            warnings.warn("the columns have other names than in training, so they are matched by position",
+                          stacklevel=4)
+            return cls(list(names), frame.columns)
         if not names or isinstance(data, str | os.PathLike):
             return None
         values = data if isinstance(data, np.ndarray) else np.array(data, object)
         return cls(list(names), list(np.asarray(values).T)) if values.shape[1:] == (len(names),) else None
+
+    def _is_renaming(self, names: Sequence[str]) -> bool:
+        """Whether it is an array of samples whose names differ from `names`, but show no other order."""
+        if len(self.names) != len(names):
+            return False
+        changed = [own for own, name in zip(self.names, names, strict=True) if own != name]
+        return bool(changed) and not set(map(_folded, changed)) & set(map(_folded, names)) and self.is_numeric()
 
     @property
     def rows(self) -> int:

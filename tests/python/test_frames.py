@@ -111,12 +111,20 @@ class FrameTest(unittest.TestCase):
         for x in (later, later.day.dt.date.to_frame(), later.day.dt.tz_localize("UTC").to_frame()):
             np.testing.assert_array_equal(model.predict(x), is_weekend)
 
+    def test_renamed_columns_are_matched_by_position_unless_they_moved(self):
+        model = new()
+        model.fit(X, Y)
+        for renamed in (X.rename(columns={"tilt": "t"}), pd.DataFrame(X.to_numpy())):
+            with self.assertWarnsRegex(UserWarning, "by position"):
+                np.testing.assert_array_equal(model.predict_proba(renamed), model.predict_proba(X))
+        self.assertRaisesRegex(gradwire.InputError, "lacks", model.predict, X.set_axis(["tilt", "t"], axis=1))
+
     def test_errors_name_the_argument(self):
         model = new()
         model.fit(X, Y)
         typo = X.astype(object)
         typo.iloc[5, 1] = "n.a."
-        for text, call in (("^x: lacks the column 'tilt'", lambda: model.predict(X.rename(columns={"tilt": "t"}))),
+        for text, call in (("^x: lacks the column 'tilt'", lambda: model.predict(X[["glow"]])),
                            ("^x, row 5: 'n.a.' in column 'tilt'", lambda: model.predict(typo)),
                            ("no rows", lambda: model.predict(X[:0])),
                            ("x: no column is named 'kind'", lambda: model.fit(X, "kind")),
