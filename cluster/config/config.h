@@ -127,7 +127,8 @@ struct config_image {
 /* data.columns.encoding, and the keys that only the robust one reads. */
 struct config_encoding {
     char kind[CONFIG_NAME_MAX]; /* "basic" */
-    char dates[CONFIG_LIST_MAX], text[CONFIG_LIST_MAX], log[CONFIG_LIST_MAX];
+    char dates[CONFIG_LIST_MAX], elapsed[CONFIG_LIST_MAX], text[CONFIG_LIST_MAX],
+        log[CONFIG_LIST_MAX];
     char binned[CONFIG_LIST_MAX], mark_missing[CONFIG_LIST_MAX], sentinels[CONFIG_LIST_MAX];
     uint32_t bins, vocabulary;        /* 16, 2000 */
     char date_order[CONFIG_NAME_MAX]; /* "auto" */

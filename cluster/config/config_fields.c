@@ -55,6 +55,7 @@ const struct config_field config_fields[CONFIG_FIELDS] = {
     {FIELD("data.columns.dates", FIELD_LIST, data.encoding.dates), ROBUST},
     {FIELD("data.columns.date_order", FIELD_ONE, data.encoding.date_order),
      .choices = CONFIG_DATE_ORDERS, ROBUST},
+    {FIELD("data.columns.elapsed", FIELD_LIST, data.encoding.elapsed), ROBUST},
     {FIELD("data.columns.text", FIELD_LIST, data.encoding.text), ROBUST},
     {FIELD("data.columns.vocabulary", FIELD_U32, data.encoding.vocabulary), .low = 1, .high = 65536,
      ROBUST},

@@ -14,7 +14,9 @@ enum {
     MIXED_CATEGORIES_MAX = 12,
     GAPS_MIN = 5,     /* a flag for missing values needs so many rows with it and without it ... */
     GAPS_ONE_IN = 20, /* ... or this share of the rows */
-    BINNED_ROWS_MIN = 1000,
+    BINNED_ROWS_MIN = 300,
+    FINE_BINS_ROWS_MIN = 1000,
+    COARSE_BINS = 8,
     BINNED_COLUMNS_MAX = 100,
     USE_MAX = 160
 };
@@ -24,6 +26,7 @@ struct choice {
     struct config_data *data;
     const struct nn_profile *profile;
     bool drops_identifiers, has_dropped;
+    bool follows_full_date; /* the last date column so far has few gaps */
 
     const struct nn_column *column; /* the one in hand */
     size_t idx;
@@ -165,6 +168,18 @@ static bool is_categorical(struct choice *choice)
     return (is_code || is_mixed) && add_to_list(choice->data->categorical, column->name);
 }
 
+/* The time between two dates, such as a trip's duration, is too small a difference to learn. */
+static void choose_date(struct choice *choice)
+{
+    struct config_encoding *encoding = &choice->data->encoding;
+
+    say(choice, "date or time");
+    if (settle(choice, "elapsed", encoding->elapsed, choice->follows_full_date))
+        say(choice, "counted from the previous one");
+    settle(choice, "binned", encoding->binned, wants_bins(choice));
+    choice->follows_full_date = GAPS_ONE_IN * choice->column->missing < choice->profile->rows;
+}
+
 static void choose_feature(struct choice *choice)
 {
     struct config_encoding *encoding = &choice->data->encoding;
@@ -175,8 +190,7 @@ static void choose_feature(struct choice *choice)
 
     if (!as_requested &&
         settle(choice, "dates", encoding->dates, column->hints.is_date && !as_text)) {
-        say(choice, "date or time");
-        settle(choice, "binned", encoding->binned, wants_bins(choice));
+        choose_date(choice);
     } else if (!as_requested &&
                settle(choice, "text", encoding->text, column->hints.is_free_text)) {
         say(choice, "free text: its words are features");
@@ -225,6 +239,8 @@ void init_columns_choose(const struct args *args, struct config_data *data,
     choice.drops_identifiers = !data->keep[0] && (data->drop[0] || !is_given(&choice, "drop"));
     if (!is_given(&choice, "encoding"))
         text_format(data->encoding.kind, sizeof data->encoding.kind, "robust");
+    if (!is_given(&choice, "bins") && profile->rows < FINE_BINS_ROWS_MIN)
+        data->encoding.bins = COARSE_BINS;
     printf("  %-24s %-8s %8s  %s\n", "column", "type", "missing", "use");
     for (; choice.idx < profile->count; choice.idx++) {
         const struct nn_column *column = &profile->columns[choice.idx];

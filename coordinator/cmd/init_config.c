@@ -64,7 +64,7 @@ static void print_table_model(FILE *out, const struct init_task *task, bool has_
             "    \"input\": [%u],  // values per sample, after encoding\n"
             "    \"layers\": [\n"
             "      {\"dense\": 128, \"init\": \"xavier\"}, \"relu\",\n"
-            "      {\"dense\": 64}, \"relu\",\n"
+            "      {\"dense\": 128}, \"relu\",\n"
             "      {\"dense\": %u}  // one output per %s\n"
             "    ],\n"
             "    \"loss\": \"%s\"\n"
@@ -177,6 +177,7 @@ static void add_encoding(struct object *columns, const struct config_encoding *e
     add_string(columns, "encoding", encoding->kind, "");
     add_list(columns, "dates", encoding->dates);
     add_string(columns, "date_order", encoding->date_order, "auto");
+    add_list(columns, "elapsed", encoding->elapsed);
     add_list(columns, "text", encoding->text);
     if (encoding->vocabulary != NN_VOCABULARY_DEFAULT)
         json_write_uint(writer_of(columns), "vocabulary", encoding->vocabulary);
@@ -264,6 +265,33 @@ static void print_fine_tuning(FILE *out, const struct config *config, const stru
                                    config->train.seed);
 }
 
+/* The rate falls in ten steps.  Unlike a cosine, they do not move when train.epochs is changed. */
+static void print_table_training(FILE *out, const struct init_task *task, uint64_t seed)
+{
+    static const struct {
+        uint64_t samples; /* fewer than this */
+        int epochs, batch;
+    } plans[] = {{250, 200, 32},   {2000, 100, 32},   {8000, 60, 64},
+                 {20000, 40, 128}, {100000, 20, 128}, {UINT64_MAX, 10, 256}};
+    size_t idx = 0;
+
+    while (task->samples >= plans[idx].samples)
+        idx++;
+    const int epochs = plans[idx].epochs;
+    fprintf(
+        out,
+        "  \"train\": {\n"
+        "    \"epochs\": %d,\n"
+        "    \"batch\": %d,\n"
+        "    \"seed\": %" PRIu64 ",  // for the weights, the sample order and the split\n"
+        "    \"optimizer\": {\"name\": \"adamw\", \"lr\": 0.005, \"weight_decay\": 0.1,\n"
+        "                  \"schedule\": \"step\", \"step_epochs\": %d, \"step_factor\": 0.7},\n"
+        "    // Stop when the held-out loss no longer improves, and keep the best weights.\n"
+        "    \"stop\": {\"metric\": \"test_loss\", \"patience\": %d, \"min_delta\": 0.0001}\n"
+        "  }\n",
+        epochs, plans[idx].batch, seed, epochs / 10, epochs < 100 ? 3 * epochs / 10 : 30);
+}
+
 /* The last line, with a hash of the text before it.  Returns its length, which is constant. */
 static size_t footer_of(const char *text, size_t len, char out[FOOTER_MAX])
 {
@@ -294,7 +322,7 @@ int init_config_write(const char *path, const struct config *config, const struc
         (task->is_table ? print_table_model : print_model)(out, task,
                                                            config_has_targets(&config->data.train));
         print_data(out, &config->data, dir, false);
-        print_training(out, task, config->train.seed);
+        (task->is_table ? print_table_training : print_training)(out, task, config->train.seed);
     }
     fputs("}\n", out);
     if (fflush(out) == 0)

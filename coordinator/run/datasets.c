@@ -37,6 +37,7 @@ static struct nn_robust robust_of(const struct config_encoding *encoding)
     return (struct nn_robust){
         .enabled = config_is_robust(encoding),
         .dates = encoding->dates,
+        .elapsed = encoding->elapsed,
         .text = encoding->text,
         .log = encoding->log,
         .binned = encoding->binned,

@@ -94,6 +94,10 @@ def dates_and_amounts():
     times = [days[0] + datetime.timedelta(minutes=int(m)) for m in RNG.integers(0, 10**6, 800)]
     flow = Flow({"at": times, "y": [int(8 <= time.hour < 18) for time in times]}, "--label", "y")
     assert flow.accuracy() > 0.95, flow.said
+    minutes = RNG.integers(1, 60, 800)
+    ends = [time + datetime.timedelta(minutes=int(m)) for time, m in zip(times, minutes, strict=True)]
+    flow = Flow({"start": times, "end": ends, "y": minutes}, "--target", "y")
+    assert flow.columns["elapsed"] == ["end"] and flow.r2() > 0.9, (flow.r2(), flow.said)
 
     a, size = noise(480), np.exp(2 * noise(480))
     flow = Flow({"a": a, "size": size, "y": 100 * np.exp(a) * np.sqrt(size)}, "--target", "y")

@@ -43,23 +43,30 @@ static struct nn_schema *fit(const char *text, struct nn_robust robust)
     return schema;
 }
 
-static void expect(const struct nn_schema *schema, const char *text, const double *want,
-                   size_t count)
+/* The inputs of the first row. */
+static void encode(const struct nn_schema *schema, const char *text, float *x, size_t count)
 {
     const struct nn_contents contents = {NN_TABLE, "new", text, .len = strlen(text)};
     const struct nn_data_options options = {.input = {(uint32_t)count, 1, 1},
                                             .csv = {.header = NN_HEADER_YES, .separator = ','}};
     const uint64_t id = 0;
     struct nn_data data;
-    float x[INPUTS_MAX];
 
     notes.count = 0;
     ck_assert_msg(nn_data_parse(&data, schema, &contents, &options, &notes, &error) == NN_OK, "%s",
                   error.text);
     ck_assert_int_eq(nn_dataset_gather(data.samples, &unchanged, &id, 1, x, NULL), NN_OK);
+    nn_data_free(&data);
+}
+
+static void expect(const struct nn_schema *schema, const char *text, const double *want,
+                   size_t count)
+{
+    float x[INPUTS_MAX];
+
+    encode(schema, text, x, count);
     for (size_t i = 0; i < count; i++)
         ck_assert_msg(fabs(x[i] - want[i]) < 1e-5, "%s: input %zu is %g", text, i, x[i]);
-    nn_data_free(&data);
 }
 
 #define EXPECT(schema, text, ...)                                                                  \
@@ -157,12 +164,30 @@ START_TEST(robust__dates_give_trend_calendar_and_clock)
 }
 END_TEST
 
+START_TEST(robust__elapsed_time_is_exact_to_the_second)
+{
+    enum { SECOND_DATE = 47 };
+    struct nn_schema *schema = fit("a,b,y\n2021-03-01 23:59:59,2021-03-02,1\n"
+                                   "2021-03-05 08:00,2021-03-05 08:00:02,2\n"
+                                   "2021-03-09 08:00,2021-03-09 08:00:03,3\n",
+                                   (struct nn_robust){.dates = "a\nb", .elapsed = "b"});
+    float x[INPUTS_MAX];
+
+    encode(schema, "b,a\n2021-03-07 10:00:03,2021-03-07 10:00\n", x, 2 * SECOND_DATE);
+    ck_assert_float_eq_tol(x[SECOND_DATE], 1.349f, 1e-4f);
+    encode(schema, "b,a\n2021-03-07 10:00:03,\n", x, 2 * SECOND_DATE);
+    ck_assert_float_eq(x[SECOND_DATE], 0);
+    nn_schema_free(schema);
+}
+END_TEST
+
 START_TEST(robust__wrong_settings_are_named)
 {
     static const struct {
         struct nn_robust robust;
         const char *part;
     } cases[] = {{{.log = "a"}, "'a' has 1 negative value"},
+                 {{.elapsed = "a"}, "'a' cannot be in data.columns.elapsed"},
                  {{.log = "c"}, "'c' cannot be in data.columns.log"},
                  {{.binned = "y"}, "'y' cannot be in data.columns.binned"},
                  {{.bins = NN_BINS_MAX + 1}, "data.columns.bins is 65"},
@@ -227,6 +252,7 @@ int main(void)
                                   robust__logarithms_are_undone_and_never_negative,
                                   robust__frequent_categories_and_words_get_inputs,
                                   robust__dates_give_trend_calendar_and_clock,
+                                  robust__elapsed_time_is_exact_to_the_second,
                                   robust__wrong_settings_are_named,
                                   robust__a_category_takes_one_word_however_many_there_are,
                                   packed__long_runs_survive_and_values_beyond_the_end_are_dropped};

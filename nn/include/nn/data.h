@@ -108,9 +108,9 @@ enum nn_date_order { NN_DATES_AUTO, NN_DATES_DAY_FIRST, NN_DATES_MONTH_FIRST };
 /* The robust encoding of a table.  Unless it is enabled, the other members are ignored. */
 struct nn_robust {
     bool enabled;
-    const char *dates, *text, *log, *binned, *mark_missing; /* lists of columns */
-    const char *sentinels;                                  /* list of COLUMN=NUMBER */
-    uint32_t bins;                                          /* at most NN_BINS_MAX */
+    const char *dates, *elapsed, *text, *log, *binned, *mark_missing; /* lists of columns */
+    const char *sentinels;                                            /* list of COLUMN=NUMBER */
+    uint32_t bins;                                                    /* at most NN_BINS_MAX */
     uint32_t vocabulary; /* categories or words in a column; 0: NN_VOCABULARY_DEFAULT */
     enum nn_date_order date_order;
 };

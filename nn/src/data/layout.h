@@ -10,7 +10,7 @@
  *
  *     number     the value
  *     category   its index, or FIELD_NONE if it has no input
- *     date       the days since 1970 with their fraction; the day; the second of the day
+ *     date       its number, in days with a fraction; the day since 1970; the second of the day
  *     text       the indices of its words, ascending, then FIELD_NONE in the remaining fields
  */
 

@@ -98,6 +98,7 @@ static json_t *pack_column(const char *name, const struct schema_column *column)
     out = set_flag(out, "open", column->is_open);
     out = set_flag(out, "calendar", column->has_calendar);
     out = set_flag(out, "clock", column->has_clock);
+    out = set_flag(out, "elapsed", column->is_elapsed);
     out = set_flag(out, "day_first", column->day_first);
     return set_flag(out, "mark_missing", column->mark_missing);
 }
@@ -187,6 +188,7 @@ static bool unpack_robust(struct schema_column *column, json_t *object)
     column->has_common = common >= 0;
     column->common = (size_t)common;
     column->is_open = open;
+    column->is_elapsed = json_is_true(json_object_get(object, "elapsed"));
     column->has_calendar = calendar;
     column->has_clock = clock;
     column->day_first = day_first;
@@ -194,7 +196,7 @@ static bool unpack_robust(struct schema_column *column, json_t *object)
     const bool is_number = column->role == ROLE_NUMBER || column->role == ROLE_ANSWER;
     return (column->log_unit == 0 || (is_number && column->log_unit >= divisor_min)) &&
            (is_number || !column->has_sentinel) && (bins == 0 || schema_is_numeric(column)) &&
-           (column->role == ROLE_DATE || !(calendar || clock)) &&
+           (column->role == ROLE_DATE || !(calendar || clock || column->is_elapsed)) &&
            (column->role == ROLE_CATEGORY || !column->has_common);
 }
 

@@ -99,7 +99,9 @@ static const char *show(const struct schema_column *column, double value, char o
 {
     enum { DAYS_MAX = 500000 }; /* a saved range may hold anything */
 
-    if (column->has_calendar && fabs(value) < DAYS_MAX) {
+    if (column->is_elapsed) {
+        snprintf(out, VALUE_TEXT_MAX, "%.3g days", value);
+    } else if (column->has_calendar && fabs(value) < DAYS_MAX) {
         const struct calendar date = nn_date_calendar((int32_t)floor(value));
 
         snprintf(out, VALUE_TEXT_MAX, "%d-%02d-%02d", date.year, date.month, date.day);

@@ -92,6 +92,30 @@ static void read_cell(const struct frame_walk *walk, const struct feature *featu
     }
 }
 
+/* From the exact fields, since the days since 1970 resolve only minutes.  The first date column has
+ * nothing to count from. */
+static void count_elapsed(const struct layout *layout, float *sample)
+{
+    const float *previous = NULL;
+    bool is_known = false;
+
+    for (size_t i = 0; i < layout->count; i++) {
+        float *date = sample + layout->fields[i].at;
+        const bool is_present = !isnan(*date);
+
+        if (layout->fields[i].column->role != ROLE_DATE)
+            continue;
+        if (layout->fields[i].column->is_elapsed && previous && is_present) {
+            const double days = (double)(date[FIELD_DAY] - previous[FIELD_DAY]);
+            const double seconds = (double)(date[FIELD_SECOND] - previous[FIELD_SECOND]);
+
+            *date = is_known ? (float)(days + seconds / DATE_DAY_SECONDS) : NAN;
+        }
+        previous = date;
+        is_known = is_present;
+    }
+}
+
 /* A few impossible dates, such as 0000-00-00, stand for missing ones.  Many mean a wrong format. */
 static int report(const struct frame *frame, const struct feature *feature,
                   const struct outcome *outcome)
@@ -138,6 +162,7 @@ static int read_unparsed(struct nn_dataset *data, const struct frame *frame,
                 read_cell(&walk, &selection->features[i], sample + layout->fields[i].at,
                           layout->words, &outcomes[i]);
         }
+        count_elapsed(layout, sample);
     }
     int err = nn_frame_end(&walk);
     for (size_t i = 0; !err && i < layout->count; i++)

@@ -4,7 +4,13 @@
 #include <math.h>
 #include <string.h>
 
-enum setting { SETTING_LOG, SETTING_BINNED, SETTING_MARK_MISSING, SETTING_SENTINEL };
+enum setting {
+    SETTING_ELAPSED,
+    SETTING_LOG,
+    SETTING_BINNED,
+    SETTING_MARK_MISSING,
+    SETTING_SENTINEL
+};
 
 static int set_roles(struct frame *frame, const char *list, enum role role)
 {
@@ -45,12 +51,21 @@ static bool take_sentinel(char *item, float *out)
     return true;
 }
 
+static bool is_later_date(const struct nn_schema *schema, size_t idx)
+{
+    size_t first = 0;
+
+    while (first < idx && schema->columns[first].role != ROLE_DATE)
+        first++;
+    return first < idx && schema->columns[idx].role == ROLE_DATE;
+}
+
 static int apply_setting(const struct frame *frame, enum setting setting, char *item)
 {
-    static const char *const keys[] = {"log", "binned", "mark_missing", "sentinels"};
-    static const char *const allowed[] = {"numeric features and targets",
-                                          "numeric features and dates", "features",
-                                          "numeric features and targets"};
+    static const char *const keys[] = {"elapsed", "log", "binned", "mark_missing", "sentinels"};
+    static const char *const allowed[] = {
+        "dates after an earlier date column", "numeric features and targets",
+        "numeric features and dates", "features", "numeric features and targets"};
     const struct load *load = frame->load;
     float sentinel = 0;
     size_t idx;
@@ -64,7 +79,9 @@ static int apply_setting(const struct frame *frame, enum setting setting, char *
     struct schema_column *column = &load->fit->columns[idx];
     const bool is_number = frame->columns[idx].type == COLUMN_NUMBER;
 
-    if (setting == SETTING_LOG && is_number) {
+    if (setting == SETTING_ELAPSED && is_later_date(load->fit, idx)) {
+        column->is_elapsed = true;
+    } else if (setting == SETTING_LOG && is_number) {
         column->log_unit = 1; /* until it is fitted */
     } else if (setting == SETTING_SENTINEL && is_number) {
         if (column->has_sentinel)
@@ -89,14 +106,15 @@ static int apply_setting(const struct frame *frame, enum setting setting, char *
 int nn_settings_apply(const struct frame *frame)
 {
     const struct nn_robust *robust = &frame->load->options->robust;
-    const char *lists[] = {robust->log, robust->binned, robust->mark_missing, robust->sentinels};
+    const char *lists[] = {robust->elapsed, robust->log, robust->binned, robust->mark_missing,
+                           robust->sentinels};
     char text[CELL_TEXT_MAX];
     int err = NN_OK;
 
     if (robust->bins > NN_BINS_MAX)
         return nn_load_fail(frame->load, "data.columns.bins is %u (allowed: at most %d)",
                             robust->bins, NN_BINS_MAX);
-    for (int i = SETTING_LOG; i <= SETTING_SENTINEL; i++) {
+    for (int i = SETTING_ELAPSED; i <= SETTING_SENTINEL; i++) {
         for (struct cell item; !err && nn_cell_next(&lists[i], &item);)
             err = apply_setting(frame, (enum setting)i, nn_cell_text(item, text));
     }
