@@ -27,13 +27,13 @@ def write(name, columns):
 class Flow:
     """Trains on the first three quarters of the rows, and predicts the rest."""
 
-    def __init__(self, columns, *words, **changed):
+    def __init__(self, columns, *words, epochs=20, **changed):
         cut = len(next(iter(columns.values()))) * 3 // 4
         self.new = {name: values[cut:] for name, values in columns.items()}
         self.new.update({name: [change(v) for v in self.new[name]] for name, change in changed.items()})
         done = run("init", write("t.csv", {name: values[:cut] for name, values in columns.items()}), *words)
         self.said = done.stdout + done.stderr
-        self.model = Run("--set", "train.epochs=40")
+        self.model = Run("--set", f"train.epochs={epochs}")
         self.columns = json.loads((self.model.dir / "config.json").read_text())["data"]["columns"]
         self.rows = self.model.predict(write("new.csv", self.new))
 
@@ -101,7 +101,7 @@ def dates_and_amounts():
 
     a, size = noise(480), np.exp(2 * noise(480))
     flow = Flow({"a": a, "size": size, "y": 100 * np.exp(a) * np.sqrt(size)}, "--target", "y")
-    assert flow.columns["log"] == ["size", "y"] and flow.numbers().min() >= 0 and flow.r2(np.log1p) > 0.95, flow.said
+    assert flow.columns["log"] == ["size", "y"] and flow.numbers().min() > 0 and flow.r2(np.log) > 0.95, flow.said
     days = np.arange(1, 321)
     flow = Flow({"day": days, "b": noise(320), "y": days / 10 + noise(320)}, "--target", "y")
     assert "drop" not in flow.columns, flow.said
@@ -113,7 +113,7 @@ def codes_and_words():
         flow = Flow({name: shop, "age": RNG.integers(20, 60, 640), "y": good[shop]}, "--label", "y")
         assert flow.columns["categorical"] == [name] and flow.accuracy() > 0.95, flow.said
     town = RNG.integers(0, 1100, 6000)
-    flow = Flow({"town": [f"t{t}" for t in town], "y": good[town]}, "--label", "y")
+    flow = Flow({"town": [f"t{t}" for t in town], "y": good[town]}, "--label", "y", epochs=3)
     assert flow.accuracy() > 0.9, flow.said
     filler = ["box", "late", "order", "seller", "lid", "week", "colour", "size"]
     reviews = [" ".join(RNG.choice(filler, 5)) + (", Broken!", ', "great"')[y] for y in good[:400]]
@@ -134,12 +134,12 @@ def labels():
 
     y, serial = np.repeat(["p", "q"], 160), 1000 + np.cumsum(RNG.integers(1, 30, 320))
     out = run("init", write("t.csv", {"sample": serial, "b": b, "y": y}), "--label", "y").stdout
-    assert "left out: a serial number" in out and "input [1]" in out, out
+    assert "left out: a serial number" in out and "input [9]" in out, out
     order = RNG.permutation(320)
     done = run("init", write("t.csv", {"sample": serial[order], "b": b, "y": y[order]}), "--label", "y")
     assert "'sample' alone gives the answer away" in done.stderr, done.stderr
     done = run("init", write("t.csv", {"sample": serial, "b": b, "y": y[order]}), "--label", "y")
-    assert "input [2]" in done.stdout and not done.stderr, done
+    assert "input [18]" in done.stdout and not done.stderr, done
 
     write("t.csv", {"a": a, "region": ["EU", "NA", "APAC", "EU"] * 80})
     error = run("init", "t.csv", "--label", "region").stderr

@@ -117,11 +117,11 @@ END_TEST
 
 START_TEST(robust__logarithms_are_undone_and_never_negative)
 {
-    struct nn_schema *schema = fit("a,y\n1,1\n3,3\n7,7\n", (struct nn_robust){.log = "a\ny"});
-    float outputs[] = {0, sqrtf(1.5f), -100}; /* in deviations of ln 2, ln 4 and ln 8 */
-    const float want[] = {3, 7, 0};
+    struct nn_schema *schema = fit("a,y\n0,0\n1,1\n3,3\n", (struct nn_robust){.log = "a\ny"});
+    float outputs[] = {0, sqrtf(1.5f), -100}; /* in deviations of ln 1, ln 2 and ln 4 */
+    const float want[] = {1, 3, 0};
 
-    EXPECT(schema, "a\n7\n", 1.349);
+    EXPECT(schema, "a\n3\n", 1.349);
     ck_assert(nn_schema_has_log_targets(schema));
     for (size_t i = 0; i < 3; i++) {
         nn_schema_restore(schema, &outputs[i], 1);

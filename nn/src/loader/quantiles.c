@@ -8,6 +8,7 @@
 
 enum {
     SAMPLE_MAX = 8192,
+    POSITIVE_UNITS = 16,  /* without zeros, a nearly pure logarithm keeps predictions above 0 */
     DIFFERENT_MIN = 5,    /* a column needs so many values apart from its median ... */
     DIFFERENT_ONE_IN = 20 /* ... or this share of them, for a model to learn their effect */
 };
@@ -173,6 +174,9 @@ double nn_quantiles_log_unit(const float *values, size_t count, size_t stride)
         return 0;
     draw(&sample, values, count, stride, 0);
     const double unit = sample.count > 0 ? quantile(&sample, 1, 100) : 1;
+    bool has_zero = false;
     free(sample.values);
-    return unit;
+    for (size_t i = 0; i < count; i++)
+        has_zero |= values[i * stride] == 0;
+    return has_zero ? unit : unit / POSITIVE_UNITS;
 }
