@@ -84,11 +84,12 @@ static int apply_setting(const struct frame *frame, enum setting setting, char *
     } else if (setting == SETTING_LOG && is_number) {
         column->log_unit = 1; /* until it is fitted */
     } else if (setting == SETTING_SENTINEL && is_number) {
-        if (column->has_sentinel)
+        if (column->has_sentinel) {
             return nn_load_fail(load,
                                 "column '%.60s' has several sentinels (allowed: one; list "
                                 "others in data.csv.missing)",
                                 item);
+        }
         column->has_sentinel = true;
         column->sentinel = sentinel;
     } else if (setting == SETTING_BINNED && schema_is_numeric(column)) {
