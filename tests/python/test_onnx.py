@@ -124,6 +124,7 @@ class OnnxTest(unittest.TestCase):
             times = pd.to_datetime(RANDOM.integers(first_s, last_s, rows), unit="s")
             return pd.DataFrame({
                 "when": times.where(RANDOM.random(rows) > 0.1), "flat": RANDOM.random(rows) * (spread > 2),
+                "until": times + pd.to_timedelta(RANDOM.integers(0, 1000 * spread ** 2, rows), unit="s"),
                 "income": np.exp(spread * RANDOM.normal(size=rows)) - (spread > 2),
                 "level": np.where(RANDOM.random(rows) < 0.1, -9999, RANDOM.normal(size=rows) * spread ** 3),
                 "gaps": RANDOM.choice([np.nan, *range(50)], rows), "code": RANDOM.choice([7, 8, 9, np.nan], rows),
@@ -131,7 +132,8 @@ class OnnxTest(unittest.TestCase):
 
         train = table(-10 ** 9, 2 * 10 ** 9, 2)
         y = pd.DataFrame({"cost": np.exp(RANDOM.normal(size=rows)), "heat": train.gaps.fillna(0) - 20})
-        columns = {"dates": ["when"], "log": ["income", "cost"], "binned": ["level", "gaps", "when"],
+        columns = {"dates": ["when", "until"], "elapsed": ["until"], "log": ["income", "cost"],
+                   "binned": ["level", "gaps", "when"],
                    "sentinels": ["level=-9999"], "mark_missing": ["when", "level", "town", "code"], "drop": [],
                    "categorical": ["code"]}
         model = Regressor(epochs=1, settings={f"data.columns.{key}": columns[key] for key in columns}).fit(train, y)

@@ -81,7 +81,8 @@ class EstimatorTest(unittest.TestCase):
 
     def test_regression_on_zeros_and_ones_gives_means(self):
         y = RANDOM.integers(0, 2, (ROWS, 2))
-        np.testing.assert_allclose(Regressor(**QUICK).fit(SALES[["heat"]], y).predict(SALES), 0.5, atol=0.3)
+        model = Regressor(**QUICK, settings={"data.columns.binned": []})  # bins would follow the noise
+        np.testing.assert_allclose(model.fit(SALES[["heat"]], y).predict(SALES), 0.5, atol=0.3)
 
     def test_a_failed_fit_leaves_no_model(self):
         model = Regressor(epochs=1).fit(SALES, SOLD)

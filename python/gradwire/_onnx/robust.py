@@ -10,7 +10,7 @@ from .columns import Columns, features
 from .graph import Graph
 
 KEYS = {"name", "role", "categories", "range", "sentinel", "log", "bins", "knots", "mark_missing", "common", "open",
-        "calendar", "clock", "day_first"}
+        "calendar", "clock", "day_first", "elapsed"}
 _SPANS_TO_MISSING = 10  # a value so many ranges outside the training range counts as missing
 _LINEAR_MAX = 3  # deviations beyond which a value grows logarithmically
 _DAY_S = 86400
@@ -69,13 +69,13 @@ def _clock(graph: Graph, second: str) -> list[str]:
             graph.add("Sin", angle), graph.add("Cos", angle)]
 
 
-def _date(graph: Graph, column: Json, columns: Columns, moments: list[float]) -> tuple[list[str], str]:
+def _date(graph: Graph, column: Json, given: str, previous: str | None, moments: list[float]) -> tuple[list[str], str]:
+    """`given` and `previous` are the seconds of this date column and of the one before it."""
     add = functools.partial(graph.add, of=np.float64)
-    given = columns.number(column, "Seconds since 1970-01-01 00:00 on the local clock; NaN if it is missing")
-    is_missing = add("IsNaN", given)
+    counted = add("Sub", add("Floor", given), add("Floor", previous)) if previous and column.get("elapsed") else given
+    is_missing = add("IsNaN", counted)
     seconds = graph.cast(add("Add", add("Where", is_missing, 0, given), _EPOCH_DAYS * _DAY_S), np.int64)
-    days = add("Div", add("Sub", graph.cast(seconds, np.float64), _EPOCH_DAYS * _DAY_S), _DAY_S)
-    parts = _number(graph, add("Where", is_missing, np.nan, _rounded(graph, days)), column, *moments)
+    parts = _number(graph, _rounded(graph, add("Div", add("Floor", counted), _DAY_S)), column, *moments)
     cycles = _calendar(graph, graph.add("Div", seconds, _DAY_S, of=np.int64)) if column.get("calendar") else []
     cycles += _clock(graph, graph.add("Mod", seconds, _DAY_S, of=np.int64)) if column.get("clock") else []
     return parts + [graph.add("Where", is_missing, 0, graph.cast(part, np.float32)) for part in cycles], is_missing
@@ -83,8 +83,6 @@ def _date(graph: Graph, column: Json, columns: Columns, moments: list[float]) ->
 
 def _column(graph: Graph, column: Json, columns: Columns, moments: list[float]) -> tuple[list[str], str]:
     """The column's inputs to the model, in any type, and whether its value is missing."""
-    if column["role"] == "date":
-        return _date(graph, column, columns, moments)
     if column["role"] == "category":
         index, is_missing = columns.category(column)
         count = max(len(column.get("categories", [])), 1)
@@ -98,8 +96,14 @@ def _column(graph: Graph, column: Json, columns: Columns, moments: list[float]) 
 
 def encode(graph: Graph, schema: Json, columns: Columns) -> str:
     inputs = []
+    previous = None
     for column, moments in zip(features(schema), schema["features"], strict=True):
-        parts, is_missing = _column(graph, column, columns, moments)
+        if column["role"] == "date":
+            given = columns.number(column, "Seconds since 1970-01-01 00:00 on the local clock; NaN if it is missing")
+            parts, is_missing = _date(graph, column, given, previous, moments)
+            previous = given
+        else:
+            parts, is_missing = _column(graph, column, columns, moments)
         inputs += parts + [is_missing] * bool(column.get("mark_missing"))
     return graph.add("Concat", *(graph.cast(part, np.float32) for part in inputs), axis=1)
 
