@@ -222,7 +222,9 @@ class Training(Case):
                     train(network(), ROWS, "device", device=standin.DEVICE if rank else "cpu", memory="1TB")]
 
         ranks = self.in_one_group(2, runs)
-        expected, alone = Child(self, lambda: (one_process(network(), ROWS), train(network(), ROWS))).result()
+        expected, alone, all_on_device = Child(self, lambda: (
+            one_process(network(), ROWS), train(network(), ROWS),
+            train(network(), ROWS, "device", device=standin.DEVICE, memory="1TB"))).result()
         exact, *compressed, on_device = zip(*(rank.result() for rank in ranks), strict=True)
         saved, statistics = network(), load_file("out/model.safetensors")
         saved.load_state_dict(load_file("rank0/out/model.safetensors"))
@@ -231,7 +233,8 @@ class Training(Case):
         self.assertEqual(statistics["2.2.num_batches_tracked"], 16)
         self.assert_like([*exact, alone], {**expected, "validation": validation_loss(saved, ROWS)}, saved.state_dict())
         self.assert_divided(exact)
-        assert_close(on_device[0]["losses"], expected["losses"], rtol=1e-4, atol=0)
+        for result in (*on_device, all_on_device):
+            assert_close(result["losses"], expected["losses"], rtol=1e-4, atol=0)
         for results in compressed:
             assert_close(results[0]["losses"], expected["losses"], rtol=0.05, atol=0)
 

@@ -156,8 +156,8 @@ class Model:
             read = self.source.catalog.read({stored[name]: (own[name].dtype, device) for name in stored})
             values.update({name: read[stored[name]] for name in stored})
         replace_tensors(self.module, {id(own[name]): value for name, value in values.items()})
-        for index in layers:
-            self.layers[index].to(device)
+        held = nn.ModuleList(self.layers[index] for index in layers)  # Module.to would untie tensors on some devices
+        replace_tensors(held, {id(tensor): tensor.detach().to(device) for tensor in tensors_of(held)})
 
     def save(self, saver: Saver, directory: Path) -> None:
         saver.write(directory / WEIGHTS, self.aliases)
