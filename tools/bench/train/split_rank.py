@@ -4,6 +4,8 @@
 Writes what it measured to DIRECTORY/RANK.json.
 """
 
+import ctypes
+import gc
 import json
 import os
 import resource
@@ -84,6 +86,8 @@ class Rank:
         model, mesh = self.load(), dist.init_device_mesh("cpu", (self.run.ranks,))
         for module in [*model.base_model.model.transformer.h, model]:
             fsdp.fully_shard(module, mesh=mesh, reshard_after_forward=self.run.reshards)
+        gc.collect()
+        ctypes.CDLL(None).malloc_trim(0)
         Path("/proc/self/clear_refs").write_text("5")  # the peak leaves out loading the whole model
         self.measure(self.loop(model))
         dist.destroy_process_group()

@@ -34,8 +34,8 @@ SPEED = [
 ]
 QUALITY = [Run("split", 2, "lan", codec, context=32, batch=8, steps=20, evaluates=True) for codec in ("f32", "int8")]
 LIMITS = [
-    Run("plain", batch=6, steps=2, limit_mib=1000),
-    Run("split", 3, "lan", batch=6, steps=2, limit_mib=1000),
+    Run("plain", context=128, batch=6, micro_batch=2, steps=2, limit_mib=1074),
+    Run("split", 3, "lan", context=128, batch=6, micro_batch=2, steps=2, limit_mib=1074),
     Run("split", 3, "lan", model=LLAMA, context=32, batch=6, steps=2, limit_mib=3072),
 ]
 SUITES = {"speed": SPEED, "quality": QUALITY, "limits": LIMITS}
