@@ -49,7 +49,7 @@ def parse_arguments() -> argparse.Namespace:
                                    ("validation", 32, "held-out windows, at most")):
         parser.add_argument(f"--{name}", type=positive, default=default, help=f"{meaning} (default {default})")
     parser.add_argument("--lr", type=float, default=5e-4, help="peak learning rate (default %(default)s)")
-    parser.add_argument("--mode", choices=("auto", "sync", "local"), default="auto")
+    parser.add_argument("--mode", choices=("auto", "sync", "local"), default="auto", help="of Elastic (default auto)")
     parser.add_argument("--device", help="default: the accelerator if there is one, otherwise cpu")
     parser.add_argument("--full", action="store_true", help="train all weights instead of a LoRA adapter")
     parser.add_argument("--out", type=Path, help="the result's directory (default adapter, or with --full, model)")

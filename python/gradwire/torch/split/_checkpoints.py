@@ -177,6 +177,8 @@ class Checkpoints:
         except OSError as error:
             failures.append(f"cannot write {directory / _MANIFEST}: {error.strerror}")
         if self._succeeded(failures):
+            if not self.step and group.rank == 0:
+                log(f"wrote the first checkpoint, of step {step}, to {self.directory}")
             self.step = step
             self.remove(but=directory)
 

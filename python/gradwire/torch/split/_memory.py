@@ -72,7 +72,8 @@ def find_limits(override: int | None, device: torch.device, root: Path = Path("/
     machine = machine_id(root)
     used = _numbers(root / "proc/self/status")
     if override is not None:
-        return [Limit(override - (used["VmRSS"] if device.type == "cpu" else 0), "memory setting")]
+        taken = used["VmRSS"] if device.type == "cpu" else 0
+        return [Limit(override - taken, f"memory setting, less the {taken >> 20} MiB in use")]
     if device.type != "cpu":
         try:
             free = torch.accelerator.get_memory_info(device)[0]

@@ -169,7 +169,10 @@ class _WithLoss(nn.Module):
         self.layer, self.loss = layer, loss
 
     def forward(self, x: Any, targets: Tensor, weight: float) -> Tensor:
-        loss = self.loss(self.layer(x), targets)
+        outputs = self.layer(x)
+        if self.loss is nn.functional.cross_entropy and outputs.shape[1:2] == (1,):
+            raise InputError("the model has one output, so its cross-entropy is always 0; pass another loss")
+        loss = self.loss(outputs, targets)
         if loss.dim():
             raise InputError(f"the loss has the shape {list(loss.shape)}; expected one number, the mean")
         return loss * weight
@@ -186,7 +189,7 @@ def sequential(module: nn.Module, loss: Loss, source: Source | None) -> Model:
     if source:
         replace_tensors(module, {id(value): value.to("meta") for value in persistent.values()
                                  if torch.is_tensor(value)})
-    layers = {name: layer for name, layer in module._modules.items() if layer is not None}
+    layers = {f"layer {name}": layer for name, layer in module._modules.items() if layer is not None}
     last = list(layers)[-1]
     layers[last] = _WithLoss(layers[last], loss)
     return Model(module, layers, source)

@@ -115,7 +115,7 @@ class Profiler:
         try:
             outputs, kept, peak = counted or self._count(index, like)
         except (RuntimeError, ValueError, TypeError, IndexError) as error:
-            raise InputError(f"layer {self._model.labels[index]} fails on the first micro-batch: {error}") from error
+            raise InputError(f"{self._model.labels[index]} fails on the first micro-batch: {error}") from error
         return Trace(like, tree_map_only(Tensor, lambda tensor: _made_up(tensor, _META), outputs), kept, peak)
 
     def _time(self, index: int, device: torch.device) -> float:

@@ -194,6 +194,8 @@ class Split:
             raise InputError("train() can be called once; use `epochs`, and call evaluate() inside its loop")
         group, model = self._group, self._model
         with group.together():
+            if isinstance(dataset, tuple) and len(dataset) == 2 and all(map(torch.is_tensor, dataset)):
+                raise InputError("the data set is a pair of tensors; pass TensorDataset(inputs, targets)")
             samples = Samples(dataset, collate_fn, [self._seed, 0] if shuffle else None)
             loop = _Loop(samples, integer("batch", batch), integer("micro_batch", micro_batch),
                          integer("epochs", epochs))
