@@ -164,6 +164,32 @@ START_TEST(robust__dates_give_trend_calendar_and_clock)
 }
 END_TEST
 
+START_TEST(robust__the_order_of_day_and_month_is_not_guessed_after_training)
+{
+    enum { INPUTS = 21, APRIL = 11 };
+    struct nn_schema *schema =
+        fit("d,y\n2021-03-01,1\n2021-04-20,2\n2021-05-09,3\n", (struct nn_robust){.dates = "d"});
+    const char text[] = "d\n03.04.2021\n";
+    const struct nn_contents contents = {NN_TABLE, "new", text, .len = strlen(text)};
+    struct nn_data_options options = {.input = {INPUTS, 1, 1},
+                                      .csv = {.header = NN_HEADER_YES, .separator = ','}};
+    const uint64_t id = 0;
+    struct nn_data data;
+    float x[INPUTS_MAX];
+
+    encode(schema, "d\n13.04.2021\n", x, INPUTS);
+    ck_assert_float_eq(x[APRIL], 1);
+    ck_assert_int_ne(nn_data_parse(&data, schema, &contents, &options, &notes, &error), NN_OK);
+    ck_assert_ptr_nonnull(strstr(error.text, "data.columns.date_order"));
+    options.robust.date_order = NN_DATES_DAY_FIRST;
+    ck_assert_int_eq(nn_data_parse(&data, schema, &contents, &options, &notes, &error), NN_OK);
+    ck_assert_int_eq(nn_dataset_gather(data.samples, &unchanged, &id, 1, x, NULL), NN_OK);
+    ck_assert_float_eq(x[APRIL], 1);
+    nn_data_free(&data);
+    nn_schema_free(schema);
+}
+END_TEST
+
 START_TEST(robust__elapsed_time_is_exact_to_the_second)
 {
     enum { SECOND_DATE = 47 };
@@ -252,6 +278,7 @@ int main(void)
                                   robust__logarithms_are_undone_and_never_negative,
                                   robust__frequent_categories_and_words_get_inputs,
                                   robust__dates_give_trend_calendar_and_clock,
+                                  robust__the_order_of_day_and_month_is_not_guessed_after_training,
                                   robust__elapsed_time_is_exact_to_the_second,
                                   robust__wrong_settings_are_named,
                                   robust__a_category_takes_one_word_however_many_there_are,

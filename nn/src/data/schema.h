@@ -29,6 +29,7 @@ struct schema_column {
     bool has_common; /* most rows have the category `common`, whose input stays 0 */
     size_t common;
     bool has_calendar, has_clock, day_first; /* of dates */
+    bool lacks_order;                        /* no training date showed day_first */
     bool is_elapsed; /* a date's number counts from the previous date column instead of 1970 */
 };
 

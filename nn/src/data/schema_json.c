@@ -100,6 +100,7 @@ static json_t *pack_column(const char *name, const struct schema_column *column)
     out = set_flag(out, "clock", column->has_clock);
     out = set_flag(out, "elapsed", column->is_elapsed);
     out = set_flag(out, "day_first", column->day_first);
+    out = set_flag(out, "lacks_order", column->lacks_order);
     return set_flag(out, "mark_missing", column->mark_missing);
 }
 
@@ -192,6 +193,7 @@ static bool unpack_robust(struct schema_column *column, json_t *object)
     column->has_calendar = calendar;
     column->has_clock = clock;
     column->day_first = day_first;
+    column->lacks_order = json_is_true(json_object_get(object, "lacks_order"));
     column->mark_missing = mark_missing;
     const bool is_number = column->role == ROLE_NUMBER || column->role == ROLE_ANSWER;
     return (column->log_unit == 0 || (is_number && column->log_unit >= divisor_min)) &&

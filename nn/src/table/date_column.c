@@ -66,6 +66,8 @@ int nn_date_column_fit(struct schema_column *fitted, const struct frame *frame, 
     if (err)
         return err;
     fitted->day_first = choose_order(frame, idx, readings);
+    fitted->lacks_order = frame->load->options->robust.date_order == NN_DATES_AUTO &&
+                          readings[0].ordered + readings[1].ordered == 0;
     fitted->has_calendar = readings[fitted->day_first].has_day;
     fitted->has_clock = readings[fitted->day_first].has_time;
     return NN_OK;

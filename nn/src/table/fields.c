@@ -11,8 +11,8 @@
 
 /* What became of the cells of a date or text column. */
 struct outcome {
-    uint64_t valid, invalid, missing;
-    size_t first_invalid, first_missing; /* rows */
+    uint64_t valid, invalid, missing, ambiguous;
+    size_t first_invalid, first_missing, first_ambiguous; /* rows */
 };
 
 /* The fields that the longest text needs. */
@@ -59,11 +59,36 @@ static void read_words(const struct names *vocabulary, struct cell text, float *
         to[count++] = FIELD_NONE;
 }
 
-static bool read_date(const struct schema_column *column, struct cell cell, float *to)
+enum date_reading { DATE_VALID, DATE_INVALID, DATE_AMBIGUOUS };
+
+static enum date_reading parse_date(const struct schema_column *column, enum nn_date_order order,
+                                    struct cell cell, struct date *date)
+{
+    const bool is_given = order != NN_DATES_AUTO;
+    const bool day_first = is_given ? order == NN_DATES_DAY_FIRST : column->day_first;
+    const bool is_valid = nn_date_parse(cell, day_first, date);
+    struct date swapped;
+
+    if (is_given || !column->lacks_order || (is_valid && !date->needs_order) ||
+        !nn_date_parse(cell, !day_first, &swapped))
+        return is_valid ? DATE_VALID : DATE_INVALID;
+    if (is_valid && swapped.day != date->day)
+        return DATE_AMBIGUOUS;
+    *date = swapped;
+    return DATE_VALID;
+}
+
+static bool read_date(const struct frame_walk *walk, const struct feature *feature, float *to,
+                      struct outcome *outcome)
 {
     struct date date;
+    const enum date_reading reading =
+        parse_date(feature->trained, walk->frame->load->options->robust.date_order,
+                   walk->record.cells[feature->column], &date);
 
-    if (!nn_date_parse(cell, column->day_first, &date) || date.has_day != column->has_calendar)
+    if (reading == DATE_AMBIGUOUS && outcome->ambiguous++ == 0)
+        outcome->first_ambiguous = walk->row;
+    if (reading != DATE_VALID || date.has_day != feature->trained->has_calendar)
         return false;
     to[0] = (float)(date.day + (double)date.second / DATE_DAY_SECONDS);
     to[FIELD_DAY] = (float)date.day;
@@ -85,7 +110,7 @@ static void read_cell(const struct frame_walk *walk, const struct feature *featu
             outcome->first_missing = walk->row;
     } else if (!is_date) {
         read_words(&feature->trained->categories, cell, to, words);
-    } else if (read_date(feature->trained, cell, to)) {
+    } else if (read_date(walk, feature, to, outcome)) {
         outcome->valid++;
     } else if (outcome->invalid++ == 0) {
         outcome->first_invalid = walk->row;
@@ -126,6 +151,11 @@ static int report(const struct frame *frame, const struct feature *feature,
                               ? "is not a date or time such as 2021-03-15, 15/03/2021 or 14:30"
                               : "is not a date or time such as 2021-03-15, 03/15/2021 or 14:30";
 
+    if (outcome->ambiguous > 0) {
+        return nn_frame_fail(frame, outcome->first_ambiguous, feature->column,
+                             "may have its day or its month first; write dates as 2021-03-15, or "
+                             "set data.columns.date_order");
+    }
     if (strict && outcome->missing > 0)
         return nn_frame_fail(frame, outcome->first_missing, feature->column, "is a missing value");
     if (outcome->invalid > (strict ? 0 : outcome->valid))
