@@ -111,13 +111,14 @@ static void say_test(const struct session *session, const struct summary *summar
 {
     const uint64_t step = summary->figures.eval.step;
 
-    if (summary->has_accuracy)
+    if (summary->has_accuracy) {
         printf("test accuracy %.2f %%", 100 * summary->test_accuracy);
-    else
+    } else {
         printf("test loss %.6g%s%s%s", summary->figures.eval.loss,
                nn_model_loss(session->setup.model) == NN_MSE ? " (mean squared error)" : "",
                nn_schema_scales_targets(session->setup.schema) ? " in standardized units" : "",
                nn_schema_has_log_targets(session->setup.schema) ? " on a log scale" : "");
+    }
     if (!summary->stop_metric && step != summary->steps)
         printf(" after epoch %u, %s %llu: the saved weights are newer",
                evaluated_epoch(session, summary), summary->workers > 0 ? "round" : "step",

@@ -270,7 +270,7 @@ static void unpremultiply(struct image *image)
         const unsigned alpha = pixel[IMAGE_COLORS];
 
         for (int c = 0; alpha > 0 && c < IMAGE_COLORS; c++)
-            pixel[c] = pixel[c] < alpha ? (uint8_t)(pixel[c] * 255u / alpha) : 255;
+            pixel[c] = (uint8_t)(pixel[c] < alpha ? pixel[c] * 255u / alpha : 255u);
     }
 }
 
