@@ -124,11 +124,13 @@ START_TEST(a_late_connection__does_not_overtake_the_relay)
 {
     open_relayed(true);
     ranks[0].delay_ns = 1000000000;
-    network_expect(start_send(1, 2, in[0]), 0, "");
+    struct gradwire_request *relayed = start_send(1, 2, in[0]);
+
     network_cut(1, 2, false);
     for (int ms = 0; ms < REDIAL_MS && !is_direct(1, 2); ms++)
         network_run_ms(1);
     network_expect(start_send(1, 2, in[1]), 0, "");
+    network_expect(relayed, 0, "");
     expect_receive(2, 1, in[0]);
     expect_receive(2, 1, in[1]);
     ck_assert_uint_gt(ranks[1].sent_len[2], sizeof *in);
