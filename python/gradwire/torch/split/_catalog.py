@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: MIT
 """The tensors in the files of all ranks. A rank reads those that it has, and receives the others."""
+import functools
 import hashlib
 import os
+import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -14,9 +16,20 @@ from ._files import Spec, Stored, assemble, copied_to
 from ._group import Group
 
 
+def _is_cache_off() -> bool:
+    return os.environ.get("GRADWIRE_CACHE") == "off"
+
+
+@functools.cache
+def _scratch() -> tempfile.TemporaryDirectory[str]:
+    """Holds the config and tokenizer until the process ends, when the cache is off."""
+    return tempfile.TemporaryDirectory(prefix="gradwire-")
+
+
 def cache_path(digest: str) -> Path:
     home = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
-    return Path(os.environ.get("GRADWIRE_CACHE") or Path(home, "gradwire"), bytes.fromhex(digest).hex())
+    directory = _scratch().name if _is_cache_off() else os.environ.get("GRADWIRE_CACHE") or Path(home, "gradwire")
+    return Path(directory, bytes.fromhex(digest).hex())
 
 
 def digest_of(pieces: Iterable[Tensor]) -> str:
@@ -68,14 +81,15 @@ class Catalog:
         """All ranks call it, each with the names that it wants, and their types and devices."""
         local = {name: self._own[name] for name in wanted if name in self._own}
         lacking = [name for name in wanted if name not in local]
-        digests = self._digests(lacking) if self._caches else {}
-        for name in lacking if self._caches else ():
+        cached = [] if _is_cache_off() or not self._caches else lacking
+        digests = self._digests(cached) if self._caches else {}  # all ranks take part, whatever their setting
+        for name in cached:
             if is_cached(stored := Stored(self.specs[name], cache_path(digests[name])), digests[name]):
                 local[name] = stored
         tensors = {}
         failures: list[str] = []
         for name, pieces in self._exchange([name for name in lacking if name not in local]):
-            if self._caches:
+            if name in cached:
                 pieces = copied_to(cache_path(digests[name]), pieces, failures)
             tensors[name] = assemble(pieces, self.specs[name], *wanted[name])
         if failures:
