@@ -23,6 +23,7 @@ static struct fake {
     unsigned aborts, closes, releases;
     uint64_t closed_after; /* sends before the last close */
     uint64_t dead_ns;
+    struct rdt_addr without_nat;
     struct rdt_conn aborted;
     const void *released;
 } fake;
@@ -104,7 +105,8 @@ int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn c, uint64_t dead_ns, u
 
 int rdt_set_no_nat(struct rdt_endpoint *ep, struct rdt_conn c, const struct rdt_addr *peer)
 {
-    (void)ep, (void)c, (void)peer;
+    (void)ep, (void)c;
+    fake.without_nat = *peer;
     return 0;
 }
 
@@ -462,6 +464,8 @@ START_TEST(wire__dead_times_go_down_and_moves_come_up)
 
     ck_assert(wire_perform(wire, &action, now));
     ck_assert_uint_eq(fake.dead_ns, 60);
+    ck_assert(wire_perform(wire, &(struct action){.kind = ACT_NO_NAT, .peer = peer}, now));
+    ck_assert_uint_eq(fake.without_nat.port, 77);
     happens((struct rdt_event){.kind = RDT_EV_MOVED, .conn = conn, .peer = peer});
     input = next(IN_MOVED);
     ck_assert(step_same_conn(input.conn, conn));

@@ -91,6 +91,24 @@ START_TEST(members__strangers_change_nothing)
 }
 END_TEST
 
+/* The coordinator sees the node at 10.0.0.5:1. */
+START_TEST(members__the_transport_learns_which_nodes_have_no_nat)
+{
+    for (uint8_t host = 5; host <= 6; host++) {
+        struct addresses own = {.count = 1, .list = {rdt_addr_v4(10, 0, 0, host, 1)}};
+        uint8_t body[CONTACT_LEN_MAX];
+        struct wire_cursor w = wire_writer(body, sizeof body);
+
+        wire_addresses(&w, &own);
+        open_bench(2);
+        join_from(0, 1, 5);
+        hear(0, (struct message){.kind = MSG_ADDRESSES}, body, w.len);
+        ck_assert_int_eq(did(ACT_NO_NAT) != NULL, host == 5);
+        close_bench();
+    }
+}
+END_TEST
+
 START_TEST(members__failure_from_outside_ends_the_run)
 {
     open_bench(1);
@@ -213,6 +231,7 @@ int main(void)
     tcase_add_test(tcase, members__the_same_instance_is_one_node);
     tcase_add_test(tcase, members__who_joins_again_replaces_itself);
     tcase_add_loop_test(tcase, members__strangers_change_nothing, 0, 20);
+    tcase_add_test(tcase, members__the_transport_learns_which_nodes_have_no_nat);
     tcase_add_test(tcase, members__failure_from_outside_ends_the_run);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

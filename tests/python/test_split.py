@@ -357,7 +357,8 @@ class Failures(Case):
         def fetch(rank):
             counts = []
             with Split("gpt2") as run:
-                for attempt in range(3):
+                for attempt in range(4):
+                    os.environ["GRADWIRE_CACHE"] = "off" if attempt == 3 and rank == 0 else "cache"
                     if attempt == 2 and rank == 0:
                         min(path for path in Path("cache").iterdir() if path.is_file()).write_bytes(bytes(4000))
                     with mock.patch.object(run._group, "receive", wraps=run._group.receive) as receive:
@@ -368,7 +369,8 @@ class Failures(Case):
 
         os.mkdir("rank1")
         os.symlink(MODELS / "gpt2", "rank1/gpt2")
-        self.assertEqual([rank.result() for rank in self.in_one_group(2, fetch)], [[2, 0, 1], [0, 0, 0]])
+        self.assertEqual([rank.result() for rank in self.in_one_group(2, fetch)], [[2, 0, 1, 2], [0, 0, 0, 0]])
+        self.assertFalse(Path("rank0/off").exists())
 
     @forked
     def test_bad_models_and_data_are_named(self):
@@ -394,6 +396,8 @@ class Failures(Case):
                 ("use f32, bf16", network(), ROWS, {"codec": "topk"}), ("3GiB", network(), ROWS, {"memory": "much"}),
                 ("is a Linear", nn.Linear(3, 4), ROWS, {}), ("`weights`", network().to("meta"), ROWS, {}),
                 ("two tensors", network(), WINDOWS, {}), ("layer 1 fails", network(), MASKED, {}),
+                ("pass TensorDataset", network(), ROWS.tensors, {}),
+                ("always 0", nn.Sequential(nn.Flatten(), nn.Linear(6, 1)), ROWS, {}),
                 ("must be functions", network(), ROWS, {"optimizer": SGD(network().parameters())})):
             with self.subTest(message), self.assertRaisesRegex(InputError, message):
                 train(model, data, **options)
