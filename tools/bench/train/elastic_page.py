@@ -90,7 +90,7 @@ def setting(run: Run) -> str:
     return f"every {run.setting} steps" if run.setting.isdigit() else f"batch {run.batch}"
 
 
-def rank(result: Record, baselines: list[Record], loss: float) -> float:
+def cost(result: Record, baselines: list[Record], loss: float) -> float:
     """Lower is better: one machine's time to `loss`, or two machines' speed-up, negated."""
     return time_to(result, loss) if result in baselines else -speed_up(result, baselines)
 
@@ -111,7 +111,7 @@ def against_peers(results: Results, page: Path) -> str:
             ratios = [f"{speed_up(result, others):.2f}x" for others in ([results[alone.key()]], baselines)]
             rows.append([name, setting(run), *final(result), *(ratios if run.link else ["-", "-"])])
         if measured:
-            best = min(measured, key=lambda result: rank(result, baselines, loss))
+            best = min(measured, key=lambda result: cost(result, baselines, loss))
             curves[name] = [(seconds, loss) for seconds, loss in best["curve"]]
     plot = plots.line_chart(
         page.with_name("elastic-wifi.svg"),
