@@ -49,6 +49,8 @@ counts only in part. Three ranks share two cores, so the speeds understate what 
 - FSDP2 shards each block, takes a rank's half of the batch in one pass, and uses TCP with BBR. On `wifi` it keeps the
   gathered weights for the backward pass, which saves traffic and costs memory. Its peak leaves out loading the whole
   model.
+- FSDP2's memory includes the activations of 8 windows, so compare it with the one process that has that micro-batch.
+- On shared cores the speed drifts by 20 % within minutes, so a ratio can be off by as much.
 
 To repeat it, as root on an idle machine:
 
