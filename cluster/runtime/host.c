@@ -593,7 +593,7 @@ static int turn(struct host *host, uint64_t until)
     if (host->exiting && !was_exiting)
         until = 0;
     tick(host, now);
-    if (host->client.on_turn)
+    if (host->client.on_turn && !host->exiting) /* tick no longer advances it */
         until = earlier(until, host->next_turn_ns);
     if (!host->exiting)
         until = earlier(until, host->client.deadline(host->client.state));

@@ -16,6 +16,7 @@ gradwire_test(NAME test_meter SOURCES test_meter.c LIBS cluster m LABELS cluster
 target_link_options(test_meter PRIVATE LINKER:--wrap=rdt_conn_stats)
 gradwire_test(NAME test_caution SOURCES test_caution.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_host SOURCES test_host.c LIBS cluster LABELS cluster e2e threads)
+target_link_options(test_host PRIVATE LINKER:--wrap=rdt_uring_wait)
 gradwire_test(NAME test_schedule SOURCES test_schedule.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_text SOURCES test_text.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_options SOURCES test_options.c LIBS cluster LABELS cluster)

@@ -4,6 +4,8 @@
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/process.h>
 
+#include <rdt/uring.h>
+
 #include <arpa/inet.h>
 #include <check.h>
 #include <errno.h>
@@ -25,6 +27,18 @@ enum { FLOATS = (65536 - MESSAGE_HEADER) / 4, BODY = FLOATS * 4, GUEST_DONE = 7,
 
 static float body[FLOATS] __attribute__((aligned(64)));
 static uint8_t received[BODY];
+static unsigned wait_count;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's names. */
+int __real_rdt_uring_wait(struct rdt_uring *uring, uint64_t until_ns);
+int __wrap_rdt_uring_wait(struct rdt_uring *uring, uint64_t until_ns);
+
+int __wrap_rdt_uring_wait(struct rdt_uring *uring, uint64_t until_ns)
+{
+    wait_count++;
+    return __real_rdt_uring_wait(uring, until_ns);
+}
+/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
 
 struct job {
     unsigned wrong;
@@ -133,6 +147,7 @@ struct guest {
     bool begun;
     bool stubborn; /* does not stop when asked to */
     bool idle;     /* joins and sends nothing more */
+    bool freezes;  /* instead of acknowledging BYE */
     int ready;     /* a byte is written here when it has joined */
 };
 
@@ -160,6 +175,8 @@ static void guest_step(void *state, const struct input *input, uint64_t now_ns, 
         action->body_len = sizeof body;
         action->user = body;
     }
+    if (input->kind == IN_MESSAGE && input->head.kind == MSG_BYE && guest->freezes)
+        raise(SIGSTOP);
     if (input->kind == IN_MESSAGE && input->head.kind == MSG_BYE)
         leave(out, GUEST_DONE, "told bye");
     if (input->kind == IN_STOP && !guest->stubborn)
@@ -319,6 +336,24 @@ START_TEST(host__leaves_when_all_is_said)
 }
 END_TEST
 
+START_TEST(host__sleeps_while_its_last_message_is_unacknowledged)
+{
+    enum { WAITS_MAX = 2000 }; /* retransmissions need far fewer, and a busy loop far more */
+    struct pair pair;
+    char text[ACTION_TEXT_MAX];
+    int code;
+
+    wait_count = 0;
+    start(&pair, (struct guest){.freezes = true}, config_of(NULL), 0);
+    code = host_run(pair.host, text);
+    kill(pair.guest, SIGKILL);
+    ck_assert_int_eq(waitpid(pair.guest, NULL, 0), pair.guest);
+    ck_assert_int_eq(code, SERVER_DONE);
+    ck_assert_uint_lt(wait_count, WAITS_MAX);
+    host_free(pair.host);
+}
+END_TEST
+
 START_TEST(host__exchange_through_an_impaired_link)
 {
     check_exchange("loss=5%,duplicate=2%,reorder=2%,corrupt=2%,delay=200us,seed=3");
@@ -465,6 +500,7 @@ int main(void)
 
     tcase_add_test(tcase, host__exchange_compute_and_bye);
     tcase_add_test(tcase, host__leaves_when_all_is_said);
+    tcase_add_test(tcase, host__sleeps_while_its_last_message_is_unacknowledged);
     tcase_add_test(tcase, host__exchange_through_an_impaired_link);
     tcase_add_test(tcase, host__B23_a_signal_becomes_an_input);
     tcase_add_test(tcase, host__B23_a_doubled_signal_is_one_request);
