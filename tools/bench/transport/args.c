@@ -20,6 +20,7 @@ static const char usage[] =
     "  pong    ping    request and reply; pong runs until it is stopped\n"
     "  mirror  both    one message in each direction at the same time\n"
     "  hold    idle    many idle connections\n"
+    "  swap    swap    peer_udp: --bytes in each direction, --count times; --ip is the other end\n"
     "options (defaults in parentheses):\n"
     "  --ip ADDRESS    server address (127.0.0.1)\n"
     "  --port P        server port (7700)\n"
@@ -189,8 +190,8 @@ static int set_option(struct args *a, const char *option, const char *value)
 
 static bool is_role(const char *word)
 {
-    static const char *const roles[] = {"recv", "send",   "ping", "pong",
-                                        "both", "mirror", "hold", "idle"};
+    static const char *const roles[] = {"recv",   "send", "ping", "pong", "both",
+                                        "mirror", "hold", "idle", "swap"};
 
     for (size_t i = 0; i < sizeof roles / sizeof roles[0]; i++)
         if (strcmp(word, roles[i]) == 0)

@@ -62,7 +62,7 @@ def is_newer(made, sources):
     return made.exists() and all(made.stat().st_mtime >= s.stat().st_mtime for s in sources)
 
 
-def build(bench, where):
+def build(bench, where, names=SOURCES):
     """Returns {program: path}, and says in a line each what is left out."""
     where.mkdir(parents=True, exist_ok=True)
     built = {"rdt-bench": bench}
@@ -73,7 +73,8 @@ def build(bench, where):
         source = HERE / f"{made.stem}.c"
         if not is_newer(made, [source, *headers]):
             subprocess.run(["cc", *flags, "-std=c17", "-c", "-o", made, source], check=True)
-    for name, (source, compiler, libraries, package) in SOURCES.items():
+    for name in names:
+        source, compiler, libraries, package = SOURCES[name]
         built[name] = where / name
         if is_newer(where / name, [HERE / source, HERE / "tls.c", *shared, *headers]):
             continue
