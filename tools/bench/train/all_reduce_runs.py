@@ -1,0 +1,141 @@
+# SPDX-License-Identifier: MIT
+"""One measurement of all_reduce.py: a fresh network, and one contender's ranks in it."""
+import contextlib
+import functools
+import json
+import os
+import shlex
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import launch
+import network
+import programs
+from all_reduce_sides import Side
+
+HERE = Path(__file__).resolve().parent
+NOBODY = 65534
+CORES = sorted(os.sched_getaffinity(0))
+CALLS_MIN, CALLS_MAX, BYTES_PER_SIZE = 3, 200, 300 << 20  # all_reduce_rank.PATTERN limits the calls
+# Arrays get small pages, as PyTorch's tensors do. Open MPI's scratch buffers are not unmapped after every call.
+SWEEP_MEMORY = {"NUMPY_MADVISE_HUGEPAGE": "0", "MALLOC_MMAP_MAX_": "0", "MALLOC_TRIM_THRESHOLD_": str(1 << 32)}
+
+
+@functools.cache
+def buffer_limit_library() -> Path:
+    path = network.build_directory() / "peers/buffer_limit.so"
+    path.parent.mkdir(exist_ok=True)
+    subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", path, HERE / "buffer_limit.c"], check=True)
+    return path
+
+
+@functools.cache
+def udp_peer() -> Path:
+    path = network.build_directory() / "peers/peer_udp"
+    programs.build(None, path.parent, [path.name])
+    return path
+
+
+class Run:
+    def __init__(self, side: Side, net: network.Network, directory: Path) -> None:
+        self.side, self.net, self.directory = side, net, directory
+        self.ranks = len(net.state["nodes"])
+        self.environment = {name: value for name, value in launch.torch_environment().items()
+                            if name != "GRADWIRE_KEY_FILE"} | side.variables
+        if side.has_key:
+            key = self.environment["GRADWIRE_KEY_FILE"] = str(directory / "key")
+            launch.run_together([[network.program("gradwire-coordinator"), "keygen", key]], directory)
+        if side.is_ordinary_user:
+            shutil.chown(directory, NOBODY)
+            self.environment |= {"LD_PRELOAD": str(buffer_limit_library()), "HOME": str(directory)}
+
+    def ip(self, rank: int, words: str) -> None:
+        subprocess.run([*self.net.node(rank), "ip", *words.split()], check=True)
+
+    def connect_directly(self) -> None:
+        """Replaces the two nodes' links by one veth pair, whose offloads are on."""
+        for rank in (0, 1):
+            self.ip(rank, "link delete link0")
+        self.ip(0, f"link add link0 type veth peer name link0 netns {self.net.state['nodes'][1]}")
+        for rank in (0, 1):
+            self.ip(rank, f"address add {self.net.address(rank)}/24 dev link0")
+            self.ip(rank, "link set link0 mtu 1500 up")
+
+    def enter(self, rank: int) -> list[str]:
+        user = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
+        return [*self.net.node(rank), *(user if self.side.is_ordinary_user else [])]
+
+    def mpirun(self, shares_cores: bool) -> list[str]:
+        """Open MPI starts its daemons through a script that enters a namespace, in place of ssh."""
+        agent, hosts = self.directory / "agent", [self.net.address(i) for i in range(self.ranks)]
+        cases = "".join(f'{host}) exec {shlex.join(self.enter(i))} sh -c "$*";;\n' for i, host in enumerate(hosts))
+        agent.write_text(f'#!/bin/sh\nhost=$1; shift\nexport TMPDIR="$0.$host"; mkdir "$TMPDIR"\n'
+                         f"case $host in\n{cases}esac\n")
+        agent.chmod(0o700)
+        settings = {"plm_rsh_agent": str(agent), "plm_rsh_no_tree_spawn": "1", "pml": "ob1", "btl": "tcp,self",
+                    "btl_tcp_if_include": "link0", "oob_tcp_if_include": "link0",
+                    "mpi_yield_when_idle": str(int(shares_cores))}
+        return [*self.enter(0), "mpirun", "--allow-run-as-root", "--bind-to", "none", "--host", ",".join(hosts),
+                *(word for key, value in settings.items() for word in ("--mca", key, value))]
+
+    def run_ranks(self, **job: Any) -> list[Any]:
+        """Every rank's result."""
+        for i in range(self.ranks if self.side.tcp else 0):
+            self.ip(i, f"route change 10.77.0.0/24 dev link0 {self.side.tcp}")
+        job |= {"library": self.side.library, "ranks": self.ranks, "host": self.net.address(0)}
+        (self.directory / "job").write_text(json.dumps(job))
+        rank = [sys.executable, str(HERE / "all_reduce_rank.py"), str(self.directory)]
+        commands = ([self.mpirun("cores" not in job) + rank] if self.side.library == "mpi"
+                    else [[*self.enter(i), *rank, str(i)] for i in range(self.ranks)])
+        launch.run_together(commands, self.directory, self.environment)
+        return [json.loads((self.directory / f"{i}.json").read_text()) for i in range(self.ranks)]
+
+    def swap_udp(self, size: int, calls: int) -> list[dict[str, float]]:
+        commands = [[*self.enter(i), "taskset", "-c", str(core), str(udp_peer()), "swap", *programs.ETHERNET,
+                     "--ip", self.net.address(1 - i), "--bytes", str(size), "--count", str(calls)]
+                    for i, core in enumerate((CORES[0], CORES[-1]))]
+        launch.run_together(commands, self.directory, self.environment, waits_for_all=True)
+        outputs = [(self.directory / f"{i}.out").read_text() for i in (0, 1)]
+        return [{"ms": programs.fields(text, "PING")["p50"] / 1000, "cpu_s": programs.fields(text, "CPU")["secs"]}
+                for text in outputs]
+
+
+@contextlib.contextmanager
+def prepared(side: Side, ranks: int, link: str, engine: str) -> Iterator[Run]:
+    net = network.up(f"reduce-{os.getpid()}", ranks, [link], engine, stay=False, batching=False)
+    try:
+        with tempfile.TemporaryDirectory() as directory:
+            yield Run(side, net, Path(directory))
+    finally:
+        with network.locked():
+            net.down()
+
+
+def sweep(side: Side, sizes: Sequence[int]) -> list[dict[str, float]]:
+    """For each size, the mean of the two ranks' figures."""
+    plan = [(size, max(CALLS_MIN, min(CALLS_MAX, BYTES_PER_SIZE // size))) for size in sizes]
+    with prepared(side, 2, "", "kernel") as run:
+        run.connect_directly()
+        run.environment |= SWEEP_MEMORY
+        if side.library == "udp":
+            by_size = [run.swap_udp(size, calls) for size, calls in plan]
+        else:
+            by_rank = run.run_ranks(plan=plan, cores=[CORES[:1], CORES[-1:]] if side.is_pinned else [CORES, CORES])
+            by_size = [list(pair) for pair in zip(*by_rank, strict=True)]
+    return [{"ms": round(statistics.mean(rank["ms"] for rank in pair), 4),
+             "cpu_s_per_gb": round(statistics.mean(rank["cpu_s"] for rank in pair) / (size * calls / 1e9), 4)}
+            for (size, calls), pair in zip(plan, by_size, strict=True)]
+
+
+def loss(side: Side, link: str, ranks: int, length: int, calls: int) -> dict[str, float]:
+    with prepared(side, ranks, link, "ours") as run:
+        times = [ms for rank in run.run_ranks(bytes=length, calls=calls) for ms in rank]
+    figures = {"median": statistics.median(times), "mean": statistics.mean(times),
+               "p99": statistics.quantiles(times, n=100, method="inclusive")[-1], "maximum": max(times)}
+    return {name: round(ms, 2) for name, ms in figures.items()}

@@ -1,0 +1,35 @@
+# SPDX-License-Identifier: MIT
+"""The contenders of all_reduce.py and their settings."""
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True)
+class Side:
+    library: str  # gradwire (the PyTorch backend), libgradwire, gloo, mpi or udp
+    tcp: str = ""  # options of ip route
+    variables: dict[str, str] = field(default_factory=dict)
+    has_key: bool = False
+    is_pinned: bool = True  # in the sweep
+    is_ordinary_user: bool = False
+
+
+CUBIC = "congctl cubic"
+TCP = {"cubic": CUBIC, "bbr": "congctl bbr", "tuned": "congctl bbr rto_min 5ms quickack 1"}
+SEGMENTED_RING = {"OMPI_MCA_coll_tuned_use_dynamic_rules": "1", "OMPI_MCA_coll_tuned_allreduce_algorithm": "5",
+                  "OMPI_MCA_coll_tuned_allreduce_algorithm_segmentsize": str(1 << 20)}
+
+SUITES = {
+    "sweep": {
+        "gradwire": Side("gradwire"),
+        "gloo": Side("gloo", CUBIC),
+        "mpi": Side("mpi", CUBIC),
+        "mpi-ring": Side("mpi", CUBIC, SEGMENTED_RING),
+        "udp": Side("udp"),
+        "gradwire-key": Side("gradwire", has_key=True),
+        "gradwire-threads": Side("gradwire", variables={"GRADWIRE_IO_THREADS": "2"}, is_pinned=False),
+        "gradwire-user": Side("gradwire", is_ordinary_user=True),
+        "gloo-user": Side("gloo", CUBIC, is_ordinary_user=True),
+        "udp-user": Side("udp", is_ordinary_user=True)},
+    "loss": {
+        "gradwire": Side("libgradwire"),
+        **{f"{library}-{name}": Side(library, tcp) for library in ("gloo", "mpi") for name, tcp in TCP.items()}}}
