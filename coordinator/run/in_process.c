@@ -130,12 +130,36 @@ static void post(void *wake)
     sem_post(wake);
 }
 
+static struct timespec timespec_of(uint64_t ns)
+{
+    return (struct timespec){(time_t)(ns / second_ns), (long)(ns % second_ns)};
+}
+
+static void wait_for_post(sem_t *wake, uint64_t until_ns)
+{
+    struct timespec until = timespec_of(until_ns);
+
+#if defined(__GLIBC__) && __GLIBC__ == 2 && __GLIBC_MINOR__ >= 30
+    sem_clockwait(wake, CLOCK_MONOTONIC, &until);
+#else
+    /* Only the wall clock is available.  Setting it back delays this timeout, but not a post. */
+    const uint64_t now = now_ns();
+
+    if (until_ns <= now)
+        return;
+    clock_gettime(CLOCK_REALTIME, &until);
+    until = timespec_of((uint64_t)until.tv_sec * second_ns + (uint64_t)until.tv_nsec +
+                        (until_ns - now));
+    sem_timedwait(wake, &until);
+#endif
+}
+
 static void sleep_until(sem_t *wake, uint64_t until_ns)
 {
-    const struct timespec until = {(time_t)(until_ns / second_ns), (long)(until_ns % second_ns)};
+    const struct timespec until = timespec_of(until_ns);
 
     if (wake)
-        sem_clockwait(wake, CLOCK_MONOTONIC, &until);
+        wait_for_post(wake, until_ns);
     else
         clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
 }

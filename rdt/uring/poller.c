@@ -18,7 +18,17 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/syscall.h>
 #include <unistd.h>
+
+/* Headers older than Linux 5.11 lack the number, but the kernel that runs us may be newer. */
+#if defined(SYS_epoll_pwait2)
+#define NR_EPOLL_PWAIT2 SYS_epoll_pwait2
+#elif defined(__LP64__) && (defined(__x86_64__) || defined(__aarch64__))
+#define NR_EPOLL_PWAIT2 441
+#else
+#define NR_EPOLL_PWAIT2 (-1) /* fails with ENOSYS */
+#endif
 
 enum {
     LOOK_EVERY = 16,                   /* questions whether there is work */
@@ -205,7 +215,9 @@ static int wait_for_events(struct poller *p, struct epoll_event *events, uint64_
     struct pollfd whole = {.fd = p->epoll_fd, .events = POLLIN};
 
     if (timeout_ns > 0 && !p->no_pwait2) {
-        int n = epoll_pwait2(p->epoll_fd, events, EVENTS_MAX, &timeout, NULL);
+        /* glibc has no wrapper before 2.35.  The kernel's timespec has 64-bit fields everywhere. */
+        const int64_t wide[2] = {timeout.tv_sec, timeout.tv_nsec};
+        int n = (int)syscall(NR_EPOLL_PWAIT2, p->epoll_fd, events, EVENTS_MAX, wide, NULL, 0ul);
 
         if (n >= 0 || (errno != ENOSYS && errno != EPERM))
             return n;

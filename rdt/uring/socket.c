@@ -19,6 +19,14 @@
 
 #include <linux/errqueue.h> /* needs time.h */
 
+/* Missing from glibc 2.28.  udp_open finds out whether the running kernel supports them. */
+#ifndef UDP_SEGMENT
+#define UDP_SEGMENT 103
+#endif
+#ifndef UDP_GRO
+#define UDP_GRO 104
+#endif
+
 enum {
     ECN_MASK = 3,
     ECN_USUAL = 2,   /* ECT(0): what nearly all of a connection's datagrams carry */

@@ -61,21 +61,27 @@ static int greet(int fd, const struct sockaddr_un *name)
 int service_open(struct service_link *link, const char *path)
 {
     struct sockaddr_un name = {.sun_family = AF_UNIX};
+    pthread_condattr_t monotonic;
 
     if (!path || !path[0] || strlen(path) >= sizeof name.sun_path)
         return error_set(GRADWIRE_EINVAL, "expected a socket path of 1 to %zu bytes",
                          sizeof name.sun_path - 1);
     memcpy(name.sun_path, path, strlen(path) + 1);
     *link = (struct service_link){.mutex = PTHREAD_MUTEX_INITIALIZER,
-                                  .changed = PTHREAD_COND_INITIALIZER,
                                   .fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0),
                                   .pid = getpid()};
     if (link->fd < 0)
         return error_set(GRADWIRE_ESYS, "cannot open a socket: %s", strerror(errno));
     const int err = greet(link->fd, &name);
-    if (err != 0)
+    if (err != 0) {
         close(link->fd);
-    return err;
+        return err;
+    }
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    pthread_cond_init(&link->changed, &monotonic);
+    pthread_condattr_destroy(&monotonic);
+    return 0;
 }
 
 static void complete(struct service_link *link, uint32_t id, const struct service_reply *reply)
@@ -114,7 +120,7 @@ static void read_replies(struct service_link *link, int wait_ms)
         const int64_t until_ms = now_ms() + wait_ms;
         const struct timespec until = {until_ms / MS_PER_S, until_ms % MS_PER_S * NS_PER_MS};
 
-        pthread_cond_clockwait(&link->changed, &link->mutex, CLOCK_MONOTONIC, &until);
+        pthread_cond_timedwait(&link->changed, &link->mutex, &until);
         return;
     }
     link->has_reader = true;
