@@ -2,6 +2,7 @@
 #include <cluster/proto/token.h>
 #include <cluster/runtime/caution.h>
 
+#include <errno.h>
 #include <string.h>
 
 enum { REJECTIONS_BURST = 32 };
@@ -38,6 +39,12 @@ static void say_refusals(const struct caution_facts *facts, struct event *event)
 
 static void say_epoll(const struct caution_facts *facts, struct event *event)
 {
+    if (facts->io_uring_refused == ENOPKG) {
+        event_format(event, EVENT_WARNING_TEXT,
+                     "this build has no io_uring; using epoll, which is slightly slower "
+                     "(rebuild with liburing 2.3 or later)");
+        return;
+    }
     event_format(event, EVENT_WARNING_TEXT,
                  "io_uring is unavailable (%s); using epoll, which is slightly slower "
                  "(check the container's seccomp profile or sysctl kernel.io_uring_disabled)",

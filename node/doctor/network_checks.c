@@ -33,6 +33,11 @@ void check_socket(struct finding list[CHECK_COUNT], const struct caution_facts *
     finding_set(uring, "available");
     if (facts->io_uring_refused == 0)
         return;
+    if (facts->io_uring_refused == ENOPKG) {
+        finding_set(uring, "not in this build; epoll is slightly slower");
+        finding_flag(uring, VERDICT_WARN, "rebuild with liburing 2.3 or later");
+        return;
+    }
     finding_set(uring, "unavailable (%s); epoll is slightly slower",
                 strerror(facts->io_uring_refused));
     finding_flag(uring, VERDICT_WARN, "%s",

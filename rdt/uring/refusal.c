@@ -83,6 +83,10 @@ static void explain_ring(char *why, size_t cap, int error)
     case EINVAL:
         snprintf(why, cap, "this kernel's io_uring is too old (Linux 6.0 or later is needed)");
         break;
+    case ENOPKG:
+        snprintf(why, cap,
+                 "this build has no io_uring: use epoll, or rebuild with liburing 2.3 or later");
+        break;
     case ENOMEM:
         explain_memory(why, cap);
         break;

@@ -12,7 +12,7 @@
  * Where the system refuses an io_uring - an old kernel, sysctl kernel.io_uring_disabled, the
  * seccomp profile of a container, no lockable memory - the same driver runs on epoll, sendmsg and
  * recvmmsg, with UDP_SEGMENT and UDP_GRO all the same.  Nothing else changes for the program; the
- * statistics say which it is.
+ * statistics say which it is.  A build without liburing refuses io_uring with ENOPKG.
  */
 
 #include <rdt/rdt.h>
