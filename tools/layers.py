@@ -104,7 +104,6 @@ DOORS = {
     "liburing.h":  ("rdt/uring/", "tools/bench/transport/peer_uring.c", "tests/"),
     "xxhash.h":    ("rdt/core/wire/frame.c", "nn/src/io/hash.c", "tests/"),
     "sodium.h":    ("rdt/core/util/keyed.c", "rdt/core/crypto/", "cluster/proto/token.c", "cluster/secagg/secret.c", "tests/"),
-    "cblas.h":     ("nn/src/blas/gemm.c", "tests/"),
     "dlfcn.h":     ("nn/src/blas/", "tests/"),
     "cpuid.h":     ("nn/src/base/cpu.c",),
     "arm_neon.h":  ("nn/src/kernels/lanes.h",),

@@ -19,7 +19,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <cblas.h>
 #include <dlfcn.h>
 #include <sys/mman.h>
 
@@ -27,12 +26,15 @@ enum { KERNEL_NAME_MAX = 32, NOTE_MAX = 256, BLAS_ROOM = 512 << 20 };
 
 #define CORETYPE "OPENBLAS_CORETYPE"
 
-typedef void sgemm_fn(enum CBLAS_ORDER, enum CBLAS_TRANSPOSE, enum CBLAS_TRANSPOSE, blasint,
-                      blasint, blasint, float, const float *, blasint, const float *, blasint,
-                      float, float *, blasint);
-typedef void dgemm_fn(enum CBLAS_ORDER, enum CBLAS_TRANSPOSE, enum CBLAS_TRANSPOSE, blasint,
-                      blasint, blasint, double, const double *, blasint, const double *, blasint,
-                      double, double *, blasint);
+/* The CBLAS standard fixes these values, and libopenblas.so.0 takes 32-bit sizes.  cblas.h is not
+ * used because its place and its type names differ between distributions. */
+enum cblas_order { CBLAS_ROW_MAJOR = 101 };
+enum cblas_transpose { CBLAS_NO_TRANS = 111, CBLAS_TRANS = 112 };
+
+typedef void sgemm_fn(enum cblas_order, enum cblas_transpose, enum cblas_transpose, int, int, int,
+                      float, const float *, int, const float *, int, float, float *, int);
+typedef void dgemm_fn(enum cblas_order, enum cblas_transpose, enum cblas_transpose, int, int, int,
+                      double, const double *, int, const double *, int, double, double *, int);
 typedef char *get_corename_fn(void);
 typedef void set_num_threads_fn(int);
 
@@ -243,19 +245,19 @@ const char *nn_blas_note(void)
 
 void nn_gemm(const struct nn_gemm *gemm)
 {
-    const enum CBLAS_TRANSPOSE op_a = gemm->transpose_a ? CblasTrans : CblasNoTrans;
-    const enum CBLAS_TRANSPOSE op_b = gemm->transpose_b ? CblasTrans : CblasNoTrans;
-    const blasint m = (blasint)gemm->m, n = (blasint)gemm->n, k = (blasint)gemm->k;
-    const blasint lda = (blasint)gemm->lda, ldb = (blasint)gemm->ldb, ldc = (blasint)gemm->ldc;
+    const enum cblas_transpose op_a = gemm->transpose_a ? CBLAS_TRANS : CBLAS_NO_TRANS;
+    const enum cblas_transpose op_b = gemm->transpose_b ? CBLAS_TRANS : CBLAS_NO_TRANS;
+    const int m = (int)gemm->m, n = (int)gemm->n, k = (int)gemm->k;
+    const int lda = (int)gemm->lda, ldb = (int)gemm->ldb, ldc = (int)gemm->ldc;
     const bool flushed = thread_flush_denormals(false);
 
     assert(blas.handle != NULL);
     assert((gemm->m | gemm->n | gemm->k | gemm->lda | gemm->ldb | gemm->ldc) <= INT_MAX);
     if (gemm->f64)
-        blas.dgemm(CblasRowMajor, op_a, op_b, m, n, k, 1, gemm->a, lda, gemm->b, ldb, 0, gemm->c,
+        blas.dgemm(CBLAS_ROW_MAJOR, op_a, op_b, m, n, k, 1, gemm->a, lda, gemm->b, ldb, 0, gemm->c,
                    ldc);
     else
-        blas.sgemm(CblasRowMajor, op_a, op_b, m, n, k, 1, gemm->a, lda, gemm->b, ldb, 0, gemm->c,
+        blas.sgemm(CBLAS_ROW_MAJOR, op_a, op_b, m, n, k, 1, gemm->a, lda, gemm->b, ldb, 0, gemm->c,
                    ldc);
     thread_flush_denormals(flushed);
 }
