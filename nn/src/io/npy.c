@@ -9,7 +9,7 @@
 
 enum { ALIGNMENT = 64 }; /* of the first element in the file, as numpy does it */
 
-static const char magic[6] = "\x93NUMPY";
+static const char magic[] = {'\x93', 'N', 'U', 'M', 'P', 'Y'};
 
 /* The header of a matrix; one dimension is a row. */
 static int read_header(struct array *array, struct nn_matrix *shape, struct file_in *file,

@@ -163,7 +163,7 @@ static __attribute__((noinline, cold, unused)) __m128d add_to_odd(__m128d x, __m
 
 INLINE __m128d high_doubles(vec value)
 {
-    return _mm_cvtps_pd(__builtin_shufflevector(value, value, 2, 3, 2, 3));
+    return _mm_cvtps_pd(_mm_movehl_ps(value, value));
 }
 
 /* The product is exact in double.  Rounding the sum twice is wrong only if the double lies exactly

@@ -167,11 +167,18 @@ static void copy(const struct copy *job)
     }
 }
 
+/* Elements of x and y by index.  gcc has __builtin_shufflevector only from version 12. */
+#ifdef __clang__
+#define PICK(x, y, ...) __builtin_shufflevector(x, y, __VA_ARGS__)
+#else
+#define PICK(x, y, ...)                                                                            \
+    __builtin_shuffle(x, y, (int32_t __attribute__((vector_size(sizeof(x))))){__VA_ARGS__})
+#endif
+
 /* A strip holds four columns of row i and, in a wide register, of row i + 4. */
 #ifdef __AVX2__
 typedef __m256 strip;
-#define SHUFFLE(x, y, a, b)                                                                        \
-    __builtin_shufflevector(x, y, a, b, (a) + 8, (b) + 8, (a) + 4, (b) + 4, (a) + 12, (b) + 12)
+#define SHUFFLE(x, y, a, b) PICK(x, y, a, b, (a) + 8, (b) + 8, (a) + 4, (b) + 4, (a) + 12, (b) + 12)
 
 INLINE strip strip_load(const float *from, size_t row)
 {
@@ -179,7 +186,7 @@ INLINE strip strip_load(const float *from, size_t row)
 }
 #else
 typedef vec strip;
-#define SHUFFLE(x, y, a, b) __builtin_shufflevector(x, y, a, b, (a) + 4, (b) + 4)
+#define SHUFFLE(x, y, a, b) PICK(x, y, a, b, (a) + 4, (b) + 4)
 
 INLINE strip strip_load(const float *from, size_t row)
 {

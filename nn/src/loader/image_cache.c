@@ -29,7 +29,8 @@ enum {
     BLOCK_BYTES = 4096 /* the least that a file takes on disk */
 };
 
-static const char magic[8] = "gwimages", suffix[] = ".pixels";
+static const char magic[] = {'g', 'w', 'i', 'm', 'a', 'g', 'e', 's'};
+static const char suffix[] = ".pixels";
 
 struct cache_entry {
     struct nn_digest file;
