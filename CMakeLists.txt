@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.22)
 project(gradwire VERSION 0.2.0 LANGUAGES C
   DESCRIPTION "Trains neural networks over the network you have")
 

@@ -2,8 +2,13 @@
 #
 # nn: neural networks on floats.  Builds alone (cmake -S nn), too.  Bits matter here as much as speed: no contraction of
 # a * b + c anywhere, and the loops of kernels.c and steps.c are built once for each instruction set.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.22)
 project(nn VERSION 0.1.0 LANGUAGES C DESCRIPTION "Neural networks on floats")
+
+if(CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 11)
+  message(FATAL_ERROR "gcc is version ${CMAKE_C_COMPILER_VERSION}; 11 or later is needed "
+    "(on RHEL 8, install gcc-toolset-13 and use a new build directory)")
+endif()
 
 include(GNUInstallDirs)
 if(NOT TARGET gradwire_options)
@@ -19,7 +24,7 @@ endif()
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
-pkg_check_modules(NN_FORMATS REQUIRED IMPORTED_TARGET libpng libjpeg libtiff-4>=4.5 libwebp libwebpdemux libexif libzip expat)
+pkg_check_modules(NN_FORMATS REQUIRED IMPORTED_TARGET libpng libjpeg libtiff-4 libwebp libwebpdemux libexif libzip expat)
 find_package(ZLIB REQUIRED)
 
 add_library(nn STATIC
@@ -138,7 +143,7 @@ target_include_directories(nn PUBLIC
   $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 target_compile_options(nn PRIVATE -ffp-contract=off)
 target_compile_definitions(nn PRIVATE _POSIX_C_SOURCE=200809L)
-# gemm.c needs the types of cblas.h alone: the library is loaded at run time.
+# gemm.c loads OpenBLAS at run time.
 target_link_libraries(nn PRIVATE $<BUILD_INTERFACE:gradwire_options> PkgConfig::JANSSON PkgConfig::XXHASH
   PkgConfig::NN_FORMATS ZLIB::ZLIB ${CMAKE_DL_LIBS} m)
 

@@ -17,6 +17,12 @@
 #include <sys/param.h>
 #include <unistd.h>
 
+#if MHD_VERSION >= 0x00097002 /* released as 0.9.71 */
+typedef enum MHD_Result mhd_result;
+#else
+typedef int mhd_result;
+#endif
+
 enum {
     CONNECTIONS_REFUSED = 64, /* beyond the limit: accepted only to be told 429 */
     DISCARD_MAX = 1 << 20,    /* a refused body up to this size is read before the answer */
@@ -337,9 +343,9 @@ static void append(struct http *http, struct http_request *request, const char *
 }
 
 /* NOLINTNEXTLINE(readability-function-size): libmicrohttpd fixes the parameters. */
-static enum MHD_Result on_request(void *context, struct MHD_Connection *connection,
-                                  const char *path, const char *method, const char *version,
-                                  const char *bytes, size_t *len, void **state)
+static mhd_result on_request(void *context, struct MHD_Connection *connection, const char *path,
+                             const char *method, const char *version, const char *bytes,
+                             size_t *len, void **state)
 {
     struct http *http = context;
     struct http_request *request = *state;

@@ -24,7 +24,7 @@ with contextlib.ExitStack() as cleanup:
 
     flags = run("pkg-config", "--cflags", "--libs", library.parent / "pkgconfig/gradwire.pc").split()
     run("cc", "-std=c99", "-Wall", "-Werror", EXAMPLE, "-o", root / "first", *flags)
-    (root / "CMakeLists.txt").write_text(f"""cmake_minimum_required(VERSION 3.25)
+    (root / "CMakeLists.txt").write_text(f"""cmake_minimum_required(VERSION 3.22)
         project(user C)
         find_package(gradwire 0.1 REQUIRED)
         add_executable(second "{EXAMPLE}")

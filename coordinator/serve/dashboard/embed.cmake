@@ -4,7 +4,7 @@
 #
 # Joins the files in web/ into one page and writes it as a C array.  The modules become one script,
 # so their top-level names must differ and each import must be one line without renaming.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.22)
 set(web ${CMAKE_CURRENT_LIST_DIR}/web)
 
 # Appends a module to the property `script`, once and after the modules that it imports.

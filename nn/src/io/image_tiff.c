@@ -81,6 +81,22 @@ static int on_close(thandle_t handle)
     return 0;
 }
 
+static int fail(const struct reader *reader, const char *problem)
+{
+    file_fail(reader->request->error, NN_EFORMAT, reader->request->path, "invalid TIFF: %.200s",
+              problem[0] ? problem : "the file is truncated or corrupt");
+    return NN_EFORMAT;
+}
+
+static tmsize_t buffer_max(const struct reader *reader)
+{
+    return (tmsize_t)reader->request->pixels_max * PIXEL_BYTES_MAX + SPARE_BYTES;
+}
+
+/* ---------- opening ---------- */
+
+#if TIFFLIB_VERSION >= 20221213 /* 4.5.0 */
+
 /* The handlers return 1 so that libtiff prints nothing. */
 __attribute__((format(printf, 4, 0))) static int
 on_error(TIFF *tiff, void *handle, const char *module, const char *format, va_list args)
@@ -104,17 +120,72 @@ on_warning(TIFF *tiff, void *handle, const char *module, const char *format, va_
     return 1;
 }
 
-static int fail(const struct reader *reader, const char *problem)
+static int open_file(struct reader *reader)
 {
-    file_fail(reader->request->error, NN_EFORMAT, reader->request->path, "invalid TIFF: %.200s",
-              problem[0] ? problem : "the file is truncated or corrupt");
-    return NN_EFORMAT;
+    TIFFOpenOptions *options = TIFFOpenOptionsAlloc();
+
+    if (!options)
+        return file_no_memory(reader->request->error, reader->request->path);
+    TIFFOpenOptionsSetMaxSingleMemAlloc(options, buffer_max(reader));
+    TIFFOpenOptionsSetErrorHandlerExtR(options, on_error, reader);
+    TIFFOpenOptionsSetWarningHandlerExtR(options, on_warning, reader);
+    reader->tiff = TIFFClientOpenExt("the file", "rm", reader, on_read, on_write, on_seek, on_close,
+                                     on_size, NULL, NULL, options);
+    TIFFOpenOptionsFree(options);
+    return reader->tiff ? NN_OK : fail(reader, reader->problem);
 }
 
-static tmsize_t buffer_max(const struct reader *reader)
+static void close_file(struct reader *reader)
 {
-    return (tmsize_t)reader->request->pixels_max * PIXEL_BYTES_MAX + SPARE_BYTES;
+    if (reader->tiff)
+        TIFFClose(reader->tiff);
 }
+
+#else
+
+/* An older libtiff has one pair of handlers for the whole process.  Ours pass on the messages of
+ * a thread that is not decoding for us. */
+static _Thread_local struct reader *decoding;
+static TIFFErrorHandler other_error, other_warning;
+
+__attribute__((format(printf, 2, 0))) static void on_error(const char *module, const char *format,
+                                                           va_list args)
+{
+    if (decoding)
+        vsnprintf(decoding->problem, sizeof decoding->problem, format, args);
+    else if (other_error)
+        other_error(module, format, args);
+}
+
+__attribute__((format(printf, 2, 0))) static void on_warning(const char *module, const char *format,
+                                                             va_list args)
+{
+    if (!decoding && other_warning)
+        other_warning(module, format, args);
+}
+
+__attribute__((constructor)) static void set_handlers(void)
+{
+    other_error = TIFFSetErrorHandler(on_error);
+    other_warning = TIFFSetWarningHandler(on_warning);
+}
+
+static int open_file(struct reader *reader)
+{
+    decoding = reader;
+    reader->tiff = TIFFClientOpen("the file", "rm", reader, on_read, on_write, on_seek, on_close,
+                                  on_size, NULL, NULL);
+    return reader->tiff ? NN_OK : fail(reader, reader->problem);
+}
+
+static void close_file(struct reader *reader)
+{
+    if (reader->tiff)
+        TIFFClose(reader->tiff);
+    decoding = NULL;
+}
+
+#endif
 
 /* ---------- samples ---------- */
 
@@ -252,9 +323,14 @@ static int read_samples(struct image *image, struct reader *reader)
 static int read_rgba(struct image *image, struct reader *reader)
 {
     uint32_t *packed = (void *)image->pixels;
+    TIFF *tiff = reader->tiff;
+    const uint64_t block_len = TIFFIsTiled(tiff) ? TIFFTileSize64(tiff) : TIFFStripSize64(tiff);
     TIFFRGBAImage rgba;
 
-    if (!TIFFRGBAImageBegin(&rgba, reader->tiff, 1, reader->problem))
+    /* libtiff allocates a whole strip or tile, and has no limit of its own before 4.5. */
+    if (block_len > (uint64_t)buffer_max(reader))
+        return fail(reader, "a strip or tile exceeds the limit on pixels");
+    if (!TIFFRGBAImageBegin(&rgba, tiff, 1, reader->problem))
         return fail(reader, reader->problem);
     rgba.req_orientation = rgba.orientation; /* it can mirror, but not transpose */
     const bool ok = TIFFRGBAImageGet(&rgba, packed, image->width, image->height);
@@ -322,19 +398,10 @@ static int read_page(struct image *image, struct reader *reader)
 int nn_tiff_decode(struct image *image, const struct image_request *request)
 {
     struct reader reader = {.request = request};
-    TIFFOpenOptions *options = TIFFOpenOptionsAlloc();
+    int err = open_file(&reader);
 
-    if (!options)
-        return file_no_memory(request->error, request->path);
-    TIFFOpenOptionsSetMaxSingleMemAlloc(options, buffer_max(&reader));
-    TIFFOpenOptionsSetErrorHandlerExtR(options, on_error, &reader);
-    TIFFOpenOptionsSetWarningHandlerExtR(options, on_warning, &reader);
-    reader.tiff = TIFFClientOpenExt("the file", "rm", &reader, on_read, on_write, on_seek, on_close,
-                                    on_size, NULL, NULL, options);
-    TIFFOpenOptionsFree(options);
-    if (!reader.tiff)
-        return fail(&reader, reader.problem);
-    const int err = read_page(image, &reader);
-    TIFFClose(reader.tiff);
+    if (!err)
+        err = read_page(image, &reader);
+    close_file(&reader);
     return err;
 }

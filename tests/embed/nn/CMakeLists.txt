@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
 # A foreign project; `run` puts the program of nn/README.md beside it.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.22)
 project(embed_nn LANGUAGES C)
 
 find_package(nn 0.1 REQUIRED)
