@@ -16,8 +16,8 @@ Gradwire against Gloo and Open MPI over TCP, summing f32 in place. A ratio above
 SWEEP = """
 ## A fast link without loss
 
-Two ranks, where the CPU is the limit. Figures are the median of {rounds} round(s), with the range in brackets.
-Ratios are taken within a round.
+Two ranks, where the CPU is the limit. Figures are the median of the rounds, with the range in brackets.
+Ratios are taken within a round. Rounds: {rounds}.
 
 {results}
 
@@ -26,8 +26,8 @@ Ratios are taken within a round.
 {setup}
 
 - Two network namespaces are joined by a veth pair with an MTU of 1500, offloads on and no emulator. Each rank is
-  pinned to one core. With two I/O threads (`GRADWIRE_IO_THREADS=2`), the ranks share all the cores listed above;
-  that can only help if there are more than two.
+  pinned to one core. With two I/O threads (`GRADWIRE_IO_THREADS=2`) and for unpinned Gloo, the ranks share all the
+  cores listed above. A second I/O thread needs a spare core, which a machine with two does not have.
 - Gradwire and Gloo run as `torch.distributed` backends. The same Python loop calls Open MPI directly, which spares
   it PyTorch's cost per call. Every contender runs once per round, in alternating order.
 - A round's time is the median of 3 to 200 calls back to back, after a warm-up. Every element of the result is checked.
@@ -72,14 +72,14 @@ As root on an idle machine, with a source tree, build and Python that all users 
 LIBRARIES = {"libgradwire": "libgradwire", "gloo": "Gloo", "mpi": "Open MPI"}
 # Column -> its contenders, of which the fastest counts.
 COLUMNS = {"Gradwire": ["gradwire"], "Gloo": ["gloo"], "Open MPI": ["mpi", "mpi-ring"], "Raw UDP": ["udp"],
-           "With a key": ["gradwire-key"], "Two I/O threads": ["gradwire-threads"],
+           "With a key": ["gradwire-key"], "Two I/O threads": ["gradwire-threads"], "Gloo unpinned": ["gloo-unpinned"],
            "Gradwire as user": ["gradwire-user"], "Gloo as user": ["gloo-user"], "Raw UDP as user": ["udp-user"]}
 # Title, columns, and ratios as (theirs, ours).
 TIME_TABLES = [
     ("Milliseconds per call", ["Gradwire", "Gloo", "Open MPI", "Raw UDP"],
      [("Gloo", "Gradwire"), ("Open MPI", "Gradwire"), ("Raw UDP", "Gradwire")]),
-    ("Milliseconds with a key, and with two I/O threads", ["With a key", "Two I/O threads"],
-     [("Gloo", "With a key"), ("Gloo", "Two I/O threads")]),
+    ("Milliseconds with a key, and with two I/O threads", ["With a key", "Two I/O threads", "Gloo unpinned"],
+     [("Gloo", "With a key"), ("Gloo unpinned", "Two I/O threads")]),
     ("Milliseconds as an ordinary user with 212,992-byte socket buffers",
      ["Gradwire as user", "Gloo as user", "Raw UDP as user"], [("Gloo as user", "Gradwire as user")])]
 

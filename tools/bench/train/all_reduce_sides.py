@@ -27,6 +27,7 @@ SUITES = {
         "udp": Side("udp"),
         "gradwire-key": Side("gradwire", has_key=True),
         "gradwire-threads": Side("gradwire", variables={"GRADWIRE_IO_THREADS": "2"}, is_pinned=False),
+        "gloo-unpinned": Side("gloo", CUBIC, is_pinned=False),
         "gradwire-user": Side("gradwire", is_ordinary_user=True),
         "gloo-user": Side("gloo", CUBIC, is_ordinary_user=True),
         "udp-user": Side("udp", is_ordinary_user=True)},
