@@ -37,6 +37,8 @@ add_library(nn STATIC
   src/ops/conv_weight.c
   src/ops/correlate.c
   src/ops/split.c
+  src/ops/winograd.c
+  src/ops/winograd_weight.c
   src/base/cpu.c
   src/text/cell.c
   src/text/date.c
@@ -178,7 +180,7 @@ function(nn_loops file isa)
   target_sources(nn PRIVATE $<TARGET_OBJECTS:nn_${table}>)
 endfunction()
 
-foreach(file kernels steps tiles rows dots)
+foreach(file kernels steps tiles rows dots transforms)
   nn_loops(${file} base)
   if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
     nn_loops(${file} avx2 -mavx2 -mfma)

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * The bits of gradients and outputs, on shapes that reach every blocking and fusion path.  The
- * expected hashes come from earlier kernels (commits 564f708 and 6b54c4c).  Each case also runs
+ * expected hashes come from earlier kernels (commits 564f708 and 6b54c4c), or for fast math from
+ * its first version.  Each case also runs
  * with its layers split into parts, and evaluates in slices.  It needs no test library, so that it
  * can be cross-compiled.
  */
@@ -48,6 +49,18 @@ static const struct example {
     {"[300]", DENSE, 80, 0xf3a38dd70799bf14},
 };
 
+static const struct example fast_examples[] = {
+#define BLOCKED "{'conv':97,'kernel':1},{'conv':100,'kernel':3,'pad':[2,1]},'tanh'"
+    {"[2,9,8]", RESIDUAL, 1, 0xf5e69be686c9f15c},
+    {"[2,11,14]", RESIDUAL, 7, 0x48a3af81958447e4},
+    {"[2,9,8]", RESIDUAL, 32, 0xbc8dc208999ca92c},
+    {"[17,7,9]",
+     "{'conv':50,'kernel':3,'pad':1},{'max_pool':2},'relu',{'conv':16,'kernel':3,'pad':1}", 16,
+     0xa677ec01fabace34},
+    {"[1,5,7]", BLOCKED, 8, 0xd97a789ec0f40ac6},
+    {"[1,3,5]", BLOCKED, 33, 0x8e9b19936b753e4d},
+};
+
 static uint32_t available(void *context)
 {
     (void)context;
@@ -61,13 +74,14 @@ static void run_backwards(void *context, uint32_t parts, nn_part_fn *fn, void *a
         fn(arg, parts, parts);
 }
 
-static struct nn_model *open_model(const struct example *example)
+static struct nn_model *open_model(const struct example *example, const char *math)
 {
     struct nn_model *model = NULL;
     char json[1024];
 
-    snprintf(json, sizeof json, "{'input':%s,'layers':[%s,'global_pool',{'dense':3}],'loss':'mse'}",
-             example->input, example->layers);
+    snprintf(json, sizeof json,
+             "{'input':%s,'layers':[%s,'global_pool',{'dense':3}],'loss':'mse','math':'%s'}",
+             example->input, example->layers, math);
     for (char *quote = strchr(json, '\''); quote != NULL; quote = strchr(quote, '\''))
         *quote = '"';
     const int err = nn_model_open(&model, json, strlen(json), NULL);
@@ -109,27 +123,35 @@ static uint64_t hash_of(const struct nn_model *model, size_t samples, const stru
     return hash;
 }
 
+static bool is_wrong(const struct example *example, const char *math,
+                     const struct nn_pool_config *config)
+{
+    struct nn_model *model = open_model(example, math);
+    struct nn_pool *pool = NULL;
+    const int err = nn_pool_open(&pool, model, example->samples, config);
+    const uint64_t whole = hash_of(model, example->samples, NULL);
+    const uint64_t split = hash_of(model, example->samples, pool);
+    const bool wrong = err < 0 || whole != example->hash || split != example->hash;
+
+    if (wrong) {
+        printf("%s, %s x %zu: whole 0x%016" PRIx64 ", split 0x%016" PRIx64 "\n", math,
+               example->input, example->samples, whole, split);
+    }
+    nn_pool_free(pool);
+    nn_model_free(model);
+    return wrong;
+}
+
 int main(void)
 {
     size_t splits = 0, wrong = 0;
     const struct nn_pool_config config = {THREADS, available, run_backwards, &splits};
 
     nn_thread_init();
-    for (size_t i = 0; i < sizeof examples / sizeof *examples; i++) {
-        const struct example *example = &examples[i];
-        struct nn_model *model = open_model(example);
-        struct nn_pool *pool = NULL;
-        const int err = nn_pool_open(&pool, model, example->samples, &config);
-        const uint64_t whole = hash_of(model, example->samples, NULL);
-        const uint64_t split = hash_of(model, example->samples, pool);
-
-        if (err < 0 || whole != example->hash || split != example->hash) {
-            printf("case %zu: whole 0x%016" PRIx64 ", split 0x%016" PRIx64 "\n", i, whole, split);
-            wrong++;
-        }
-        nn_pool_free(pool);
-        nn_model_free(model);
-    }
+    for (size_t i = 0; i < sizeof examples / sizeof *examples; i++)
+        wrong += is_wrong(&examples[i], "standard", &config);
+    for (size_t i = 0; i < sizeof fast_examples / sizeof *fast_examples; i++)
+        wrong += is_wrong(&fast_examples[i], "fast", &config);
     printf("%s: %zu wrong, %zu loops split\n", nn_isa(), wrong, splits);
     return wrong > 0 || splits == 0;
 }

@@ -130,6 +130,35 @@ void net_draw(struct net *net, uint64_t seed)
         net->description.loss.value = 0.0;
 }
 
+void net_draw_fast(struct net *net, uint64_t seed)
+{
+    struct dice dice = {.seed = seed};
+    const uint32_t least = seed % 7 == 0 ? 97 : 16; /* channels; many are cut into blocks */
+    const struct nn_shape input = {least + throw(&dice, 40), 10 + throw(&dice, 4),
+                                   10 + throw(&dice, 4)};
+    struct nn_layer conv = {.kind = NN_CONV, .kernel = {3, 3}};
+
+    *net = (struct net){.description = {.input = input, .layers = net->layers, .fast_math = true}};
+    for (int i = 0; i < 2; i++) {
+        conv.units = least + throw(&dice, 40);
+        conv.pad[0] = throw(&dice, 3);
+        conv.pad[1] = throw(&dice, 3);
+        conv.no_bias = throw(&dice, 2) == 0;
+        add_layer(net, conv);
+        if (throw(&dice, 2) == 0)
+            add_layer(net, (struct nn_layer){.kind = throw(&dice, 2) ? NN_TANH : NN_BATCH_NORM});
+    }
+    if (throw(&dice, 2) == 0)
+        add_layer(net, (struct nn_layer){.kind = NN_MAX_POOL, .kernel = {2, 1 + throw(&dice, 2)}});
+    const char *shortcut = net->names[net->description.count - 1];
+
+    conv.pad[0] = conv.pad[1] = 1;
+    add_layer(net, conv);
+    add_layer(net, (struct nn_layer){.kind = NN_ADD, .with = shortcut});
+    add_layer(net, (struct nn_layer){.kind = NN_DENSE, .units = 3});
+    net->description.loss.kind = NN_MSE;
+}
+
 static void print_pair(const char *key, const uint32_t pair[2], FILE *out)
 {
     if (pair[0] != 0 || pair[1] != 0)
@@ -177,7 +206,7 @@ void net_print(const struct nn_description *description, FILE *out)
             fputc(',', out);
         print_layer(&description->layers[i], out);
     }
-    fprintf(out, "]}");
+    fprintf(out, "]%s}", description->fast_math ? ",\"math\":\"fast\"" : "");
 }
 
 float net_value(uint64_t seed, uint64_t idx)

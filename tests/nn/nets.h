@@ -20,6 +20,9 @@ struct net {
 /* A pure function of the seed.  The description points into the net. */
 void net_draw(struct net *net, uint64_t seed);
 
+/* Likewise, with fast math and convolutions that are wide enough to use it. */
+void net_draw_fast(struct net *net, uint64_t seed);
+
 /* As nn_model_open reads it, in one line. */
 void net_print(const struct nn_description *description, FILE *out);
 

@@ -162,7 +162,7 @@ def check(head, stream):
 def main():
     program, first, wanted = (sys.argv[1:] + ["1", "250"][len(sys.argv) - 2:])[:3]
     torch.set_num_threads(1)
-    kinds, done, real = set(), 0, 0
+    kinds, done, real, fast = set(), 0, 0, 0
     with subprocess.Popen([program, first, wanted], stdout=subprocess.PIPE) as process:
         for line in iter(process.stdout.readline, b""):
             head = json.loads(line)
@@ -170,8 +170,10 @@ def main():
             kinds |= {kind for layer in head["model"]["layers"] for kind in set(layer) - OPTIONS}
             done += 1
             real += head["real"]
+            fast += head["model"].get("math") == "fast"
     assert process.returncode == 0 and done == int(wanted), (process.returncode, done)
-    print(f"{done} networks as PyTorch computes them, of {len(kinds)} kinds of layers; {real} learn targets")
+    print(f"{done} networks as PyTorch computes them, of {len(kinds)} kinds of layers; {real} learn targets, "
+          f"{fast} use fast math")
 
 
 if __name__ == "__main__":

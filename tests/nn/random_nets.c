@@ -3,13 +3,15 @@
  * random_nets FIRST COUNT: what the library makes of so many random networks, for pytorch_nets.py
  * to compare with PyTorch.  Of each a line of JSON and then, little-endian, weights, samples,
  * gradient, outputs and targets as floats, the labels, and two doubles: the loss in training and
- * when evaluated.  Those with an odd seed learn targets, if their loss takes any.
+ * when evaluated.  Those with an odd seed learn targets, if their loss takes any.  Every
+ * eleventh uses fast math.
  */
 #include "nets.h"
 
+#include <math.h>
 #include <stdlib.h>
 
-enum { SAMPLES_MAX = 20 };
+enum { SAMPLES_MAX = 20, FAST_EVERY = 11 };
 
 static struct nn_model *build(const struct nn_description *description)
 {
@@ -31,6 +33,17 @@ static void drop_nothing(struct net *net)
     }
 }
 
+/* Keeps the values of wide layers near 1. */
+static void scale_weights(const struct nn_model *model, float *weights)
+{
+    for (uint32_t t = 0; t < nn_model_tensors(model); t++) {
+        const struct nn_tensor tensor = nn_model_tensor(model, t);
+
+        for (size_t i = 0; tensor.rank > 1 && i < tensor.count; i++)
+            weights[tensor.offset + i] *= 2.0f / sqrtf((float)nn_tensor_cols(&tensor));
+    }
+}
+
 static void compute(uint64_t seed)
 {
     struct net net;
@@ -39,7 +52,7 @@ static void compute(uint64_t seed)
     uint32_t labels[SAMPLES_MAX];
     const size_t count = 1 + seed % SAMPLES_MAX;
 
-    net_draw(&net, seed);
+    (seed % FAST_EVERY == 0 ? net_draw_fast : net_draw)(&net, seed);
     drop_nothing(&net);
     struct nn_model *model = build(&net.description);
     const size_t parameters = nn_model_parameters(model), inputs = nn_model_inputs(model);
@@ -54,6 +67,8 @@ static void compute(uint64_t seed)
     if (nn_scratch_open(&scratch, model, count) < 0)
         exit(EXIT_FAILURE);
     net_weights(model, seed, weights);
+    if (net.description.fast_math)
+        scale_weights(model, weights);
     for (size_t i = 0; i < inputs * count; i++)
         x[i] = 2.0f * net_value(seed + 1, i);
     for (size_t i = 0; i < count; i++)

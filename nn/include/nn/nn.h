@@ -195,6 +195,9 @@ struct nn_description {
     size_t count;
     struct nn_loss loss;
     bool unfused; /* every layer by itself: slower, to compare with */
+    /* Winograd's algorithm for 3 x 3 convolutions: faster, and rounds differently.  Its bits too
+     * are the same on every processor and in any number of threads. */
+    bool fast_math;
 };
 
 struct nn_model; /* opaque, immutable once built: threads may share it */

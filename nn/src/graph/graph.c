@@ -407,6 +407,7 @@ int graph_build(struct graph *out, const struct nn_description *description,
 
         if (err < 0)
             return err;
+        out->nodes[i].fast_math = description->fast_math;
         trains |= node_has_weight(&out->nodes[i]);
     }
     if (!trains)

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: MIT */
-/* Chooses among the builds of kernels.c, steps.c and tiles.c; their bits are the same, their speed
+/* Chooses among the builds of the loops in this folder; their bits are the same, their speed
  * is not. */
 #include "../base/cpu.h"
 #include "kernels.h"
 #include "nn/parallel.h"
 #include "steps.h"
 #include "tiles.h"
+#include "transforms.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -90,6 +91,11 @@ const struct steps *steps_best(void)
 const struct tiles *tiles_best(void)
 {
     BEST(tiles);
+}
+
+const struct transforms *transforms_best(void)
+{
+    BEST(transforms);
 }
 
 void nn_add(float *sum, const float *part, size_t count)

@@ -382,9 +382,15 @@ static int parse_loss(const json_t *root, struct nn_loss *out, struct nn_error *
                   loss);
 }
 
+static bool is_text(const json_t *value, const char *text)
+{
+    return json_is_string(value) && strcmp(json_string_value(value), text) == 0;
+}
+
 static int check_top(json_t *root, struct nn_error *error)
 {
-    static const char *const allowed[] = {"input", "layers", "loss", "blocks", "fuse", NULL};
+    static const char *const allowed[] = {"input", "layers", "loss", "blocks",
+                                          "fuse",  "math",   NULL};
     const char *key;
     json_t *value;
 
@@ -398,6 +404,8 @@ static int check_top(json_t *root, struct nn_error *error)
             i++;
         if (strcmp(key, "fuse") == 0 && !json_is_boolean(value))
             return refuse(&(struct place){.error = error}, key, "true or false", value);
+        if (strcmp(key, "math") == 0 && !is_text(value, "standard") && !is_text(value, "fast"))
+            return refuse(&(struct place){.error = error}, key, "\"standard\" or \"fast\"", value);
         if (allowed[i] == NULL)
             return unknown_key(&(struct place){.error = error}, key, allowed);
     }
@@ -408,8 +416,11 @@ static int build(struct nn_model **out, const json_t *root, struct nn_shape inpu
                  const struct expansion *expansion, struct nn_error *error)
 {
     struct nn_layer layers[GRAPH_NODES_MAX];
-    struct nn_description description = {
-        .input = input, .layers = layers, .unfused = json_is_false(json_object_get(root, "fuse"))};
+    struct nn_description description = {.input = input,
+                                         .layers = layers,
+                                         .unfused = json_is_false(json_object_get(root, "fuse")),
+                                         .fast_math =
+                                             is_text(json_object_get(root, "math"), "fast")};
     int err = parse_layers(expansion->layers, layers, &description.count, error);
 
     if (err == 0)

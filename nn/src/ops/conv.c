@@ -7,6 +7,7 @@
 
 #include "../kernels/tiles.h"
 #include "split.h"
+#include "winograd.h"
 
 #include <string.h>
 
@@ -35,15 +36,36 @@ static void cover(struct conv_memory *most, struct conv_memory pass, size_t offs
     most->workspace = size_max(most->workspace, pass.workspace);
 }
 
+/* Of each pass, beside the unpooled values. */
+struct passes {
+    struct conv_memory output, weight_gradient, input_gradient;
+};
+
+static struct passes passes_of(const struct node *node, const struct tail *tail, size_t count)
+{
+    if (!winograd_applies(node)) {
+        return (struct passes){conv_output_memory(node, tail, count),
+                               conv_weight_gradient_memory(node, count),
+                               conv_input_gradient_memory(node, count)};
+    }
+    struct passes passes = {winograd_memory(node), winograd_weight_gradient_memory(node, count),
+                            winograd_memory(node)};
+
+    passes.output.scratch += unpooled_floats(node, tail, count);
+    return passes;
+}
+
 /* For up to so many samples: fewer can take more, if they are packed or need margins. */
 static struct conv_memory memory(const struct node *node, const struct tail *tail, size_t count)
 {
     struct conv_memory most = {0, 0};
 
     for (size_t n = 1; n <= count; n = n < CONV_FEW_SAMPLES ? n + 1 : size_max(n + 1, count - 1)) {
-        cover(&most, conv_output_memory(node, tail, n), 0);
-        cover(&most, conv_weight_gradient_memory(node, n), unpooled_floats(node, tail, n));
-        cover(&most, conv_input_gradient_memory(node, n), unpooled_floats(node, tail, n));
+        const struct passes passes = passes_of(node, tail, n);
+
+        cover(&most, passes.output, 0);
+        cover(&most, passes.weight_gradient, unpooled_floats(node, tail, n));
+        cover(&most, passes.input_gradient, unpooled_floats(node, tail, n));
     }
     return most;
 }
@@ -62,11 +84,12 @@ static struct spill spill(const struct node *node, const struct tail *tail, size
 {
     /* The norm reads its input back, and rewrites dy for the convolution to read. */
     const size_t norm = tail->norm == NULL ? 0 : shape_size(tail->norm->in) * count;
+    const struct passes passes = passes_of(node, tail, count);
 
-    return (struct spill){.forward = conv_output_memory(node, tail, count).scratch + norm / 2,
+    return (struct spill){.forward = passes.output.scratch + norm / 2,
                           .backward = unpooled_floats(node, tail, count) +
-                                      conv_weight_gradient_memory(node, count).scratch + norm,
-                          .dx = conv_input_gradient_memory(node, count).scratch};
+                                      passes.weight_gradient.scratch + norm,
+                          .dx = passes.input_gradient.scratch};
 }
 
 /* The part of the step before the norm. */
@@ -93,11 +116,73 @@ static struct op_pass norm_pass(const struct op_pass *pass, const float *x)
     return norm;
 }
 
+/* One channel of the pool, between the scratch and `pooled`. */
+static struct pool pool_of(const struct op_pass *pass, size_t channel, float *pooled)
+{
+    const struct node *pool = pass->tail.pool;
+    const size_t in_row = pool->in.width * pass->count, row = pool->out.width * pass->count;
+    const size_t at = channel * pool->out.height * row;
+
+    return (struct pool){.height = pool->layer.kernel[0],
+                         .width = pool->layer.kernel[1],
+                         .channels = pool->out.height,
+                         .pixels = pool->out.width,
+                         .count = pass->count,
+                         .x = pass->scratch + channel * pool->in.height * in_row,
+                         .x_channel = pool->layer.kernel[0] * in_row,
+                         .x_row = in_row,
+                         .y = pooled + at,
+                         .place = pass->keep + at,
+                         .keeps = pass->training,
+                         .y_channel = row};
+}
+
+static size_t pooled_plane(const struct op_pass *pass)
+{
+    const struct nn_shape out = pass->tail.pool ? pass->tail.pool->out : pass->node->out;
+
+    return (size_t)out.height * out.width * pass->count;
+}
+
+static void split_tail(const struct op_pass *pass, split_fn *fn)
+{
+    const struct node *node = pass->node;
+
+    if (pass->tail.pool != NULL || pass->tail.activation != NULL)
+        split(pass, node->layer.units, shape_size(node->out) * pass->count * COST_OF_VALUE, fn,
+              pass);
+}
+
+/* Pools the scratch into y, and activates that. */
+static void apply_tail(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+    const size_t plane = pooled_plane(pass);
+
+    for (size_t channel = part.first; channel < part.end; channel++) {
+        if (pass->tail.pool != NULL) {
+            const struct pool rows = pool_of(pass, channel, pass->y);
+
+            tiles_best()->pool(&rows);
+        }
+        tail_forward(&pass->tail, pass->y + channel * plane, plane);
+    }
+}
+
+static void winograd_forward(const struct op_pass *pass)
+{
+    struct op_pass conv = *pass;
+
+    conv.scratch += unpooled_floats(pass->node, &pass->tail, pass->count);
+    winograd_output(&conv, pass->tail.pool ? pass->scratch : pass->y);
+    split_tail(pass, apply_tail);
+}
+
 static void forward(const struct op_pass *pass)
 {
     const struct op_pass conv = conv_pass(pass);
 
-    conv_output(&conv);
+    (winograd_applies(pass->node) ? winograd_forward : conv_output)(&conv);
     if (pass->tail.norm != NULL) {
         const struct op_pass norm = norm_pass(pass, conv.y);
 
@@ -109,30 +194,17 @@ static void forward(const struct op_pass *pass)
 static void undo_tail(const void *arg, struct part part)
 {
     const struct op_pass *pass = arg;
-    const struct node *pool = pass->tail.pool;
-    const struct nn_shape in = pass->node->out, out = pool ? pool->out : in;
-    const size_t in_row = in.width * pass->count, row = out.width * pass->count;
+    const struct nn_shape in = pass->node->out;
+    const size_t plane = pooled_plane(pass);
 
     for (size_t channel = part.first; channel < part.end; channel++) {
-        const size_t at = channel * out.height * row;
-
-        tail_backward(&pass->tail, pass->y + at, pass->dy + at, out.height * row);
-        if (pool == NULL)
+        tail_backward(&pass->tail, pass->y + channel * plane, pass->dy + channel * plane, plane);
+        if (pass->tail.pool == NULL)
             continue;
-        const struct pool rows = {.height = pool->layer.kernel[0],
-                                  .width = pool->layer.kernel[1],
-                                  .channels = out.height,
-                                  .pixels = out.width,
-                                  .count = pass->count,
-                                  .x = pass->scratch + channel * in.height * in_row,
-                                  .x_channel = pool->layer.kernel[0] * in_row,
-                                  .x_row = in_row,
-                                  .y = pass->dy + at,
-                                  .place = pass->keep + at,
-                                  .y_channel = row};
+        const struct pool rows = pool_of(pass, channel, pass->dy);
 
-        if (out.height * rows.height < in.height || out.width * rows.width < in.width)
-            memset(rows.x, 0, in.height * in_row * sizeof *rows.x);
+        if (rows.channels * rows.height < in.height || rows.pixels * rows.width < in.width)
+            memset(rows.x, 0, in.height * rows.x_row * sizeof *rows.x);
         tiles_best()->unpool(&rows);
     }
 }
@@ -149,16 +221,16 @@ static bool backward(const struct op_pass *pass)
 
         finite = op_batch_norm.backward(&norm);
     }
-    if (conv.tail.pool != NULL || conv.tail.activation != NULL)
-        split(pass, node->layer.units, shape_size(node->out) * pass->count * COST_OF_VALUE,
-              undo_tail, &conv);
+    split_tail(&conv, undo_tail);
     conv.scratch += unpooled_floats(node, &pass->tail, pass->count);
     if (!node->frozen) {
-        conv_weight_gradient(&conv, dy);
+        if (!node->layer.no_bias)
+            conv_bias_gradient(&conv, dy);
+        (winograd_applies(node) ? winograd_weight_gradient : conv_weight_gradient)(&conv, dy);
         finite &= op_gradient_is_finite(&conv);
     }
     if (pass->dx[0] != NULL)
-        conv_input_gradient(&conv, dy);
+        (winograd_applies(node) ? winograd_input_gradient : conv_input_gradient)(&conv, dy);
     return finite;
 }
 

@@ -14,7 +14,8 @@ void conv_output(const struct op_pass *pass);
 struct conv_memory conv_output_memory(const struct node *node, const struct tail *tail,
                                       size_t count);
 
-/* Writes the gradient of weight and bias.  dy is that of the output before any pool. */
+/* dy is the gradient by the output before any pool. */
+void conv_bias_gradient(const struct op_pass *pass, const float *dy);
 void conv_weight_gradient(const struct op_pass *pass, const float *dy);
 struct conv_memory conv_weight_gradient_memory(const struct node *node, size_t count);
 

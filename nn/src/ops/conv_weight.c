@@ -108,6 +108,14 @@ static void bias_channels(const void *arg, struct part part)
     tiles_best()->sums(&job);
 }
 
+void conv_bias_gradient(const struct op_pass *pass, const float *dy)
+{
+    const struct node *node = pass->node;
+
+    split(pass, node->layer.units, shape_size(node->out) * pass->count * COST_OF_VALUE,
+          bias_channels, &(struct direct){.pass = pass, .dy = dy});
+}
+
 /* ---------- transposed ---------- */
 
 /* A group's channels as (count, position mod LANES, position / LANES, width). */
@@ -395,9 +403,6 @@ void conv_weight_gradient(const struct op_pass *pass, const float *dy)
     const struct node *node = pass->node;
     struct direct d = {pass, dy, image_of_input(node, pass->count, false)};
 
-    if (!node->layer.no_bias)
-        split(pass, node->layer.units, shape_size(node->out) * pass->count * COST_OF_VALUE,
-              bias_channels, &d);
     if (pass->count <= transposed_samples_max(node)) {
         multiply_transposed(pass, dy);
         return;

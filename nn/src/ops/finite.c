@@ -2,7 +2,7 @@
 /* Are these numbers finite?  The gradient of a weight is much larger than what it was computed
  * from, so a bound on its entries, terms max|dy| max|x|, settles the matter nearly always. */
 #include "../kernels/kernels.h"
-#include "op.h"
+#include "winograd.h"
 
 #include <float.h>
 #include <string.h>
@@ -29,8 +29,11 @@ bool op_gradient_is_bounded(const struct op_pass *pass)
     const double dy = largest(pass->dy, shape_size(last->out) * pass->count);
     const double x = largest(pass->x[0], shape_size(node->in) * pass->count);
 
+    /* Winograd's transforms enlarge intermediate values by less than this. */
+    const double growth = winograd_applies(node) ? 0x1p16 : 1.0;
+
     /* Half of the range leaves room for rounding; a NaN fails the comparison. */
-    return terms * dy * (x < 1.0 ? 1.0 : x) < (double)FLT_MAX / 2.0;
+    return growth * terms * dy * (x < 1.0 ? 1.0 : x) < (double)FLT_MAX / 2.0;
 }
 
 bool op_gradient_is_finite(const struct op_pass *pass)
