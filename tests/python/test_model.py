@@ -52,6 +52,21 @@ class ModelTest(unittest.TestCase):
             self.assertEqual(len(summary["losses"]), 8)
         self.assertEqual(list(self.scratch.iterdir()), [])
 
+    def test_fast_math_reaches_nodes_and_saved_models(self):
+        network = [layers.conv(16, 3, pad=1), layers.relu(), layers.conv(17, 3, pad=1), layers.dense(3)]
+        images, labels = X.reshape(-1, 1, 4, 4), Y[:64]
+        standard, fast, on_nodes = (gradwire.Model([1, 4, 4], network, math=math)
+                                    for math in ("standard", "fast", "fast"))
+        for model, nodes in ((standard, 0), (fast, 0), (on_nodes, 2)):
+            model.fit(images, labels, epochs=1, nodes=nodes)
+        self.assertEqual(fast.weights_xxh3, on_nodes.weights_xxh3)
+        self.assertNotEqual(fast.weights_xxh3, standard.weights_xxh3)
+        fast.save(self.dir / "fast.safetensors")
+        loaded = gradwire.Model.load(self.dir / "fast.safetensors")
+        np.testing.assert_array_equal(loaded.predict_proba(images[5:8]), fast.predict_proba(images)[5:8])
+        with self.assertRaisesRegex(gradwire.InputError, 'model.math.*must be "standard" or "fast", got "quick"'):
+            gradwire.Model([1, 4, 4], network, math="quick")
+
     def test_remote_node(self):
         with classifier().start(X, Y, nodes=gradwire.Nodes(1, listen="127.0.0.1:0")) as run:
             node = self.enterContext(subprocess.Popen([program("node"), "--join", run.address, "--wait", "60"]))

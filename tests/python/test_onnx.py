@@ -147,7 +147,7 @@ class OnnxTest(unittest.TestCase):
         block = [{"dense": 4, "name": "fc"}, "tanh", {"add": "input"}]
         body = {"block": "residual", "name": "body", "repeat": 2}
         config = {"model": {"input": [4], "blocks": {"residual": {"layers": block}}, "fuse": False, "loss": "mse",
-                            "layers": [body, {"dense": 1, "name": "head"}]},
+                            "math": "fast", "layers": [body, {"dense": 1, "name": "head"}]},
                   "data": {"train": {"images": "x.npy", "targets": "y.npy"}, "standardize": True}}
         (self.dir / "run.json").write_text(json.dumps(config))
         np.save(self.dir / "x.npy", X)
