@@ -35,9 +35,12 @@ static void print_model(FILE *out, const struct init_task *task, bool regression
 
     fputs("  \"model\": {\n    \"input\": ", out);
     init_config_print_input(out, shape);
-    fprintf(out, ",  // %s\n    \"layers\": [\n",
+    fprintf(out, ",  // %s\n",
             shape.height * shape.width > 1 ? "channels, height, width"
                                            : "values per sample, after encoding");
+    if (is_image(shape))
+        fputs("    \"math\": \"fast\",  // fewer multiplications in 3 x 3 convolutions\n", out);
+    fputs("    \"layers\": [\n", out);
     for (uint32_t filters = 16; is_image(shape); shape.height /= 2, shape.width /= 2) {
         fprintf(out,
                 "      {\"conv\": %u, \"kernel\": 3, \"pad\": 1}, \"relu\", {\"max_pool\": 2},\n",

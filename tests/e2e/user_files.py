@@ -478,6 +478,7 @@ def init_and_predict():
     image_folder(20)
     put("images/fern/notes.txt", "not an image")
     assert "skipped 1 file" in run("init", "images").stdout
+    assert '"math": "fast"' in pathlib.Path("run.json").read_text()
     model = Run("--set", "train.epochs=10")
     rows = model.predict("images")
     assert len(rows) == 20 and all(row["file"].startswith(row["prediction"]) for row in rows), rows
