@@ -7,7 +7,7 @@ include(CMakePackageConfigHelpers)
 add_library(gradwire_objects OBJECT src/address.c src/api.c src/bootstrap.c src/call.c src/error.c
   src/compression.c src/group.c src/links.c src/mailbox.c src/member.c src/mux.c src/port.c
   src/request.c src/sequencer.c src/subgroup.c
-  src/receipts.c src/timeouts.c
+  src/assembly.c src/receipts.c src/sockets.c src/stripes.c src/timeouts.c
   src/matrix/service_api.c src/matrix/service_buffers.c src/matrix/service_link.c)
 set(elastic_sources api.c contribution.c entry.c exchange.c local_steps.c options.c participant.c progress.c
   reports.c rounds.c step.c task.c trainer.c transfer.c update_log.c)

@@ -87,7 +87,7 @@ for stem in ("node", "matmul/matrix", "train/constants", "train/executor", "trai
              "train/trainer", "train/transfer",
              "doctor/inspector", "doctor/link_test", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "blocks/", "cluster/"} | PUBLIC, PURE)
-for stem in ("bootstrap", "links", "mailbox", "member", "mux", "sequencer"):
+for stem in ("bootstrap", "links", "mailbox", "member", "mux", "sequencer", "sockets"):
     LAYERS[f"lib/src/{stem}.c"] = ({"lib/", "rdt/include/"}, FILES)
 
 # Subfolders, lowest layer first.  A file may include only its own folder and those before it.
@@ -131,7 +131,7 @@ DOORS = {
     "microhttpd.h": ("coordinator/listen/http.c",),
     "check.h":     ("tests/",),
     "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/inference/", "lib/src/matrix/service_link.h",
-                    "lib/src/elastic/api.c", "lib/src/port.c",
+                    "lib/src/elastic/api.c", "lib/src/port.c", "lib/src/stripes.c",
                     "coordinator/status/board.c", "cluster/runtime/lookup.c",
                     "rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),

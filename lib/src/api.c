@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* The entry points that take options, addresses or arguments from the caller. */
 #include "address.h"
-#include "group.h"
+#include "stripes.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -30,6 +30,7 @@ static int take_settings(struct group_config *config, const struct gradwire_opti
         .has_rendezvous = options->rendezvous,
         .are_all_listening = options->flags & GRADWIRE_ALL_LISTENING,
         .times_only_waits = options->flags & GRADWIRE_TIME_ONLY_WAITS,
+        .io_threads = options->io_threads ? (uint32_t)options->io_threads : 1,
         .timeout_ms = options->timeout_ms ? options->timeout_ms : TIMEOUT_MS_DEFAULT,
         .port.dead_ns = options->dead_ms ? (uint64_t)options->dead_ms * 1000000 : RDT_FOREVER};
     if (config->size < 1 || config->size > GRADWIRE_RANKS_MAX)
@@ -44,6 +45,9 @@ static int take_settings(struct group_config *config, const struct gradwire_opti
     if (options->flags & ~(uint64_t)(GRADWIRE_ALL_LISTENING | GRADWIRE_TIME_ONLY_WAITS))
         return error_set(GRADWIRE_EINVAL, "flags is %" PRIu64 "; use those of gradwire_option_flag",
                          options->flags);
+    if (options->io_threads < 0 || options->io_threads > GRADWIRE_IO_THREADS_MAX)
+        return error_set(GRADWIRE_EINVAL, "io_threads is %" PRId64 "; it must be 1 to %d",
+                         options->io_threads, GRADWIRE_IO_THREADS_MAX);
     if (options->impair &&
         snprintf(config->port.impair, PORT_IMPAIR_MAX, "%s", options->impair) >= PORT_IMPAIR_MAX)
         return error_set(GRADWIRE_EINVAL, "impair is longer than %d bytes", PORT_IMPAIR_MAX - 1);
@@ -95,7 +99,7 @@ int gradwire_open(struct gradwire_group **out, const struct gradwire_options *op
     if (err == 0 && own.key_file)
         err = take_key(&config, own.key_file);
     if (err == 0)
-        err = group_open(out, &config);
+        err = stripes_open(out, &config);
     rdt_wipe(config.port.key, sizeof config.port.key);
     return err;
 }
@@ -119,7 +123,7 @@ int gradwire_connect(struct gradwire_group *group, const char *const *addresses,
         if (address_resolve(&resolved[r], "connect", addresses[r]) < 0)
             return GRADWIRE_EINVAL;
     }
-    return group_connect(group, addresses ? resolved : NULL, request);
+    return stripes_connect(group, addresses ? resolved : NULL, request);
 }
 
 int gradwire_rank(const struct gradwire_group *group)
@@ -156,7 +160,7 @@ static int start(struct gradwire_group *group, enum call_kind kind,
     if (own.tag < 0)
         return error_set(GRADWIRE_EINVAL, "%s: tag is %d; it must not be negative", call_name(kind),
                          own.tag);
-    return group_call(group, kind, &own, request);
+    return stripes_call(group, kind, &own, request);
 }
 
 #define OPERATION(name, kind)                                                                      \

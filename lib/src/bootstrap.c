@@ -211,15 +211,22 @@ void bootstrap_advance(struct bootstrap *bootstrap)
         return;
     if (hub && hub->link && !bootstrap->has_reported[links->rank]) {
         bootstrap->has_reported[links->rank] = true;
+        sockets_send(bootstrap->sockets, links);
         send_table(bootstrap, links->rank, links->rank + 1);
     }
     if (!hub && !bootstrap->has_table && bootstrap->reported_count + 1 == links->size) {
         bootstrap->has_table = true;
+        sockets_send(bootstrap->sockets, links);
         send_table(bootstrap, 0, links->size);
     }
     if (!bootstrap->has_table)
         check_deadlines(bootstrap);
     bootstrap->is_done = bootstrap->has_table && peers_are_settled(&links->peers);
+}
+
+bool bootstrap_is_complete(const struct bootstrap *bootstrap)
+{
+    return bootstrap->is_done && (!bootstrap->sockets || bootstrap->sockets->are_connected);
 }
 
 /* ---------- refusals ---------- */

@@ -8,12 +8,13 @@
  * sees, and relays from then on.
  */
 
-#include "links.h"
+#include "sockets.h"
 
 enum { BOOTSTRAP_VERSION = 2 }; /* of everything that ranks send each other */
 
 struct bootstrap {
     struct links *links;
+    struct sockets *sockets; /* NULL on a rank with one I/O thread */
     bool has_rendezvous;
     bool are_all_listening;                /* otherwise the ranks may start at any time */
     bool has_reported[GRADWIRE_RANKS_MAX]; /* rank 0 has been sent the addresses of that rank */
@@ -39,6 +40,9 @@ void bootstrap_learn(struct bootstrap *bootstrap, struct bootstrap *other);
 
 /* Dials what is due, and sets `is_done`. */
 void bootstrap_advance(struct bootstrap *bootstrap);
+
+/* Whether gradwire_connect has nothing left to do, also on the other I/O threads. */
+bool bootstrap_is_complete(const struct bootstrap *bootstrap);
 
 void bootstrap_on_hello(struct bootstrap *bootstrap, struct peer_link *link, const uint8_t *bytes,
                         size_t len);

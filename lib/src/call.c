@@ -14,6 +14,7 @@ enum {
     RING_BROADCAST_MIN = 128 << 10, /* bytes per rank; from here the root's link is the limit */
     PIPELINE_DEPTH = 8, /* chunks of a slice, so that totals follow partial sums at once */
     CHUNK_LEN_MIN = 8 << 10,
+    RANGE_LEN_MIN = 256 << 10, /* bytes of a block that are worth waking another thread for */
     TOPK_PPM_DEFAULT = CODEC_PPM / 100,
     TOPK_TOTAL_FACTOR_MAX = 3
 };
@@ -346,11 +347,67 @@ void call_close(struct call *call)
     free(call->input_copy);
 }
 
+/* ---------- parts ---------- */
+
+/* Uses only what the signatures compare.  A codec's bits depend on the borders of its chunks, and
+ * in an exchange no rank knows all blocks, so the ranks could not agree on the number of parts. */
+static uint32_t ranges_count(const struct call *call, size_t count, uint32_t stripes_count)
+{
+    const size_t full = count * element_width(call->collective.op.type) / RANGE_LEN_MIN;
+
+    if (full == 0 || call->codec[0] || call->collective.kind == COLLECTIVE_EXCHANGE)
+        return 1;
+    return full < stripes_count ? (uint32_t)full : stripes_count;
+}
+
+uint32_t call_parts_count(const struct call *call, uint32_t stripes_count)
+{
+    const struct collective_call *c = &call->collective;
+    size_t longest = 0;
+
+    for (uint32_t i = 0; i < collective_blocks(c->kind, call->size); i++)
+        longest = c->blocks[i].count > longest ? c->blocks[i].count : longest;
+    return ranges_count(call, longest, stripes_count);
+}
+
+/* Empty if the block has no range with that index. */
+static struct collective_block range_of(const struct call *call, struct collective_block block,
+                                        uint32_t idx, uint32_t stripes_count)
+{
+    const uint64_t count = ranges_count(call, block.count, stripes_count);
+    const size_t first = (size_t)(block.count * (idx < count ? idx : count) / count);
+    const size_t end = (size_t)(block.count * (idx < count ? idx + 1 : count) / count);
+    const size_t offset = first * element_width(call->collective.op.type);
+
+    return (struct collective_block){.in = block.in ? (const uint8_t *)block.in + offset : NULL,
+                                     .out = block.out ? (uint8_t *)block.out + offset : NULL,
+                                     .count = end - first};
+}
+
+int call_open_part(struct call *part, const struct call *whole, uint32_t idx,
+                   uint32_t stripes_count)
+{
+    const uint32_t count = collective_blocks(whole->collective.kind, whole->size);
+    struct collective_block *blocks = calloc(count, sizeof *blocks);
+
+    assert(whole->kind < CALL_SEND);
+    if (!blocks)
+        return error_set(GRADWIRE_ENOMEM, "not enough memory for a call");
+    for (uint32_t i = 0; i < count; i++)
+        blocks[i] = range_of(whole, whole->collective.blocks[i], idx, stripes_count);
+    *part = *whole;
+    part->collective.blocks = blocks;
+    part->input_copy = NULL;
+    part->whole = whole;
+    part->part_idx = idx;
+    return 0;
+}
+
 /* ---------- signatures ---------- */
 
 struct signature call_signature(const struct call *call, uint64_t sequence, uint32_t peer)
 {
-    const struct collective_call *c = &call->collective;
+    const struct collective_call *c = &(call->whole ? call->whole : call)->collective;
     struct signature out = {.sequence = sequence,
                             .kind = (uint16_t)call->kind,
                             .dtype = (uint16_t)c->op.type,

@@ -41,12 +41,20 @@ struct call {
     char codec[CALL_CODEC_MAX];
     struct collective_call collective; /* send and receive use its type and its only block */
     void *input_copy;                  /* if the input overlaps the output */
+    const struct call *whole;          /* NULL unless this is a part of it */
+    uint32_t part_idx;
 };
 
 /* `call` has its kind, rank and size, and is otherwise zero.  Sets the thread's error message.
  * Needs call_close even after an error. */
 int call_open(struct call *call, const struct gradwire_args *args);
 void call_close(struct call *call);
+
+/* A collective runs as one part on each of the first so many stripes.  Parts have disjoint element
+ * ranges, borrow the whole, and have its signature.  Opening one is like call_open. */
+uint32_t call_parts_count(const struct call *call, uint32_t stripes_count);
+int call_open_part(struct call *part, const struct call *whole, uint32_t idx,
+                   uint32_t stripes_count);
 
 const char *call_name(enum call_kind kind);
 

@@ -15,6 +15,14 @@ static uint64_t after_ms(uint64_t now_ns, int64_t ms)
     return ms < 0 || ms > INT64_MAX / NS_PER_MS ? UINT64_MAX : now_ns + (uint64_t)ms * NS_PER_MS;
 }
 
+void group_config_free_port(struct group_config *config)
+{
+    config->port.is_shared = false;
+    config->port.bind.port = 0;
+    for (uint32_t i = 0; i < config->own.count; i++)
+        config->own.list[i].port = 0;
+}
+
 /* `group` is NULL if there was no memory for it. */
 static int open_member(struct gradwire_group *group, const struct group_config *config)
 {
@@ -52,7 +60,8 @@ static void set_addresses(struct gradwire_group *group)
     address_format(&group->advertised, group->address);
 }
 
-int group_open(struct gradwire_group **out, const struct group_config *config)
+int group_open(struct gradwire_group **out, const struct group_config *config,
+               struct sockets *sockets)
 {
     struct gradwire_group *group = calloc(1, sizeof *group);
     int err = open_member(group, config);
@@ -61,6 +70,7 @@ int group_open(struct gradwire_group **out, const struct group_config *config)
         free(group);
         return err;
     }
+    group->member.bootstrap.sockets = sockets;
     err = port_join(&group->port, &config->port, &group->member,
                     config->has_rendezvous && config->rank == 0);
     if (err < 0) {
@@ -101,8 +111,7 @@ static int admit(struct gradwire_group *group, enum call_kind kind,
 
     if (kind != CALL_CONNECT) {
         if (links->failure.code == 0 && !group->member.bootstrap.is_done)
-            return error_set(GRADWIRE_EINVAL, "%s: gradwire_connect has not completed",
-                             call_name(kind));
+            return group_refuse_unconnected(kind);
         return 0;
     }
     if (group->is_connecting)
@@ -113,8 +122,8 @@ static int admit(struct gradwire_group *group, enum call_kind kind,
     return 0;
 }
 
-static int submit(struct gradwire_group *group, struct gradwire_request *request,
-                  const struct rank_address *addresses)
+int group_submit(struct gradwire_group *group, struct gradwire_request *request,
+                 const struct rank_address *addresses)
 {
     int err;
 
@@ -134,28 +143,13 @@ static int submit(struct gradwire_group *group, struct gradwire_request *request
     return err;
 }
 
-static int hand_out_or_wait(struct gradwire_request *request, int err,
-                            struct gradwire_request **out)
-{
-    int status = err < 0 ? err : GRADWIRE_PENDING;
-
-    if (err == 0 && out) {
-        *out = request;
-        return 0;
-    }
-    while (status == GRADWIRE_PENDING)
-        status = gradwire_wait(request, GRADWIRE_FOREVER);
-    gradwire_request_free(request);
-    return status;
-}
-
 int group_connect(struct gradwire_group *group, const struct rank_address *addresses,
                   struct gradwire_request **out)
 {
     struct gradwire_request *request =
         request_new(CALL_CONNECT, group->config.rank, group->config.size);
 
-    return request ? hand_out_or_wait(request, submit(group, request, addresses), out)
+    return request ? request_hand_out_or_wait(request, group_submit(group, request, addresses), out)
                    : GRADWIRE_ENOMEM;
 }
 
@@ -169,34 +163,49 @@ int group_call(struct gradwire_group *group, enum call_kind kind, const struct g
         return GRADWIRE_ENOMEM;
     request->timeout_ms = args->timeout_ms;
     err = call_open(&request->call, args);
-    return hand_out_or_wait(request, err < 0 ? err : submit(group, request, NULL), out);
+    return request_hand_out_or_wait(request, err < 0 ? err : group_submit(group, request, NULL),
+                                    out);
 }
 
-void gradwire_abort(struct gradwire_group *group)
+int group_refuse_unconnected(enum call_kind kind)
 {
-    if (!group || group->pid != getpid())
-        return;
-    rdt_thread_lock(group->thread);
-    member_abort(&group->member, GRADWIRE_EABORTED, "aborted the group");
-    rdt_thread_wake(group->thread);
-    rdt_thread_unlock(group->thread);
+    return error_set(GRADWIRE_EINVAL, "%s: gradwire_connect has not completed", call_name(kind));
 }
 
-void gradwire_close(struct gradwire_group *group)
+struct rank_address group_address_beside(struct gradwire_group *group, uint32_t rank, uint16_t port,
+                                         uint64_t instance)
+{
+    struct rank_address address = {links_peer(&group->member.links, rank)->addr, instance};
+
+    if (port != 0)
+        address.addr.port = port;
+    return address;
+}
+
+uint64_t group_leave(struct gradwire_group *group)
 {
     uint64_t until_ns;
 
-    if (!group || group->pid != getpid())
-        return;
     rdt_thread_lock(group->thread);
     until_ns =
         after_ms(rdt_thread_now(group->thread),
                  group->member.links.failure.code ? FAILED_FLUSH_MS : group->config.timeout_ms);
     member_leave(&group->member);
     rdt_thread_wake(group->thread);
+    rdt_thread_unlock(group->thread);
+    return until_ns;
+}
+
+void group_await_departure(struct gradwire_group *group, uint64_t until_ns)
+{
+    rdt_thread_lock(group->thread);
     while (!member_has_left(&group->member) && rdt_thread_wait(group->thread, until_ns) == 0)
         continue;
     rdt_thread_unlock(group->thread);
+}
+
+void group_free(struct gradwire_group *group)
+{
     port_leave(group->port, &group->member);
     member_close(&group->member);
     rdt_wipe(group->config.port.key, sizeof group->config.port.key);

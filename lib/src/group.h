@@ -10,7 +10,7 @@
 
 /* The options after checking. */
 struct group_config {
-    uint32_t rank, size;
+    uint32_t rank, size, io_threads;
     bool has_rendezvous, are_all_listening, times_only_waits;
     struct rank_address rendezvous;
     struct addresses own; /* the first is the advertised one; port 0: that of the socket */
@@ -27,15 +27,35 @@ struct gradwire_group {
     int pid;
     bool is_connecting;
     struct member member;
+    struct stripes *stripes; /* NULL unless it is the first of several (stripes.h) */
 };
 
-/* All set the thread's error message. */
-int group_open(struct gradwire_group **out, const struct group_config *config);
+/* Lets the kernel choose the port. */
+void group_config_free_port(struct group_config *config);
+
+/* All that return int set the thread's error message.  `sockets` is borrowed, and may be NULL. */
+int group_open(struct gradwire_group **out, const struct group_config *config,
+               struct sockets *sockets);
+
+/* Takes a reference to the request, unless it fails.  `addresses` is for a connect, or NULL. */
+int group_submit(struct gradwire_group *group, struct gradwire_request *request,
+                 const struct rank_address *addresses);
 int group_connect(struct gradwire_group *group, const struct rank_address *addresses,
                   struct gradwire_request **out);
 
 /* `args` has this library's size.  Negative tags are for the library's own messages. */
 int group_call(struct gradwire_group *group, enum call_kind kind, const struct gradwire_args *args,
                struct gradwire_request **out);
+int group_refuse_unconnected(enum call_kind kind);
+
+/* With the lock.  The address of a different group in another rank's process.  Port 0 stands for
+ * that of this group. */
+struct rank_address group_address_beside(struct gradwire_group *group, uint32_t rank, uint16_t port,
+                                         uint64_t instance);
+
+/* The steps of closing.  The first returns until when the second should wait. */
+uint64_t group_leave(struct gradwire_group *group);
+void group_await_departure(struct gradwire_group *group, uint64_t until_ns);
+void group_free(struct gradwire_group *group);
 
 #endif

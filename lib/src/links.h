@@ -18,7 +18,8 @@ enum {
     LINK_CHUNK,
     LINK_FRAGMENT,
     LINK_RECEIPT,
-    LINK_EXITED
+    LINK_EXITED,
+    LINK_SOCKETS
 };
 
 /* The contents of an rdt tag; see docs/protocol.md. */

@@ -145,6 +145,9 @@ static void deliver(struct member *member, struct peer *peer, const struct rdt_e
         mailbox_on_fragment(&member->mailbox, peer->rank, event->bytes, event->len);
     else if (tag == LINK_TABLE)
         bootstrap_on_table(&member->bootstrap, peer->rank, event->bytes, event->len);
+    else if (tag == LINK_SOCKETS && !member->bootstrap.has_table)
+        sockets_on_message(member->bootstrap.sockets, &member->links, peer->rank, event->bytes,
+                           event->len);
     else if (tag == PEERS_TAG_FAILURE)
         member->links.failure = read_failure(event->bytes, event->len);
     else if (!relay_on_message(&member->links.relay, peer, tag))
@@ -294,7 +297,7 @@ static bool advance(struct member *member)
     mailbox_check_sources(&member->mailbox);
     check_timeouts(member);
     /* A sender must not end before this rank has connected.  Leaving confirms everything. */
-    if (member->bootstrap.is_done && !member->links.relay.is_leaving)
+    if (bootstrap_is_complete(&member->bootstrap) && !member->links.relay.is_leaving)
         receipts_send(&member->receipts);
     return has_more || member->sequencer.completed != completed;
 }
@@ -368,6 +371,12 @@ uint64_t member_end_step(struct member *member)
 void member_abort(struct member *member, int code, const char *what)
 {
     failure_set(&member->links.failure, code, "rank %u %s", member->links.rank, what);
+    fail_requests(member);
+}
+
+void member_fail(struct member *member, const struct failure *failure)
+{
+    member->links.failure = *failure;
     fail_requests(member);
 }
 

@@ -18,6 +18,9 @@ struct member {
     uint64_t timeout_check_ns;
     bool has_announced_failure, is_leaving, is_disconnecting;
     struct member *next; /* on the same endpoint */
+    /* NULL, or called by the port whenever the member may have changed. */
+    void (*after_step)(void *context, struct member *member);
+    void *context;
 };
 
 /* The endpoint that a member of a group of `size` needs, without its entropy.  With a `dead_ns` of
@@ -48,6 +51,9 @@ uint64_t member_end_step(struct member *member);
 
 /* Fails the group with "rank R `what`" and completes every request. */
 void member_abort(struct member *member, int code, const char *what);
+
+/* The same with the failure of a different member, which replaces its own. */
+void member_fail(struct member *member, const struct failure *failure);
 
 /* Aborts pending requests, and closes each connection once its messages are delivered.  Rank 0
  * stays while other ranks need it as their relay. */

@@ -40,8 +40,37 @@ void request_announce_result(struct gradwire_request *request)
         syscall(SYS_futex, &request->state, FUTEX_WAKE_PRIVATE, INT_MAX);
 }
 
+bool request_is_done(const struct gradwire_request *request)
+{
+    return atomic_load(&request->state) & STATE_DONE;
+}
+
+bool request_has_result(const struct gradwire_request *request)
+{
+    const unsigned state = atomic_load(&request->state);
+
+    return state & STATE_DONE ? request->failure.code == 0 : (state & STATE_HAS_RESULT) != 0;
+}
+
+int request_hand_out_or_wait(struct gradwire_request *request, int err,
+                             struct gradwire_request **out)
+{
+    int status = err < 0 ? err : GRADWIRE_PENDING;
+
+    if (err == 0 && out) {
+        *out = request;
+        return 0;
+    }
+    while (status == GRADWIRE_PENDING)
+        status = gradwire_wait(request, GRADWIRE_FOREVER);
+    gradwire_request_free(request);
+    return status;
+}
+
 bool request_poll_waiters(struct gradwire_request *request)
 {
+    if (request->whole)
+        request = request->whole;
     const unsigned before = atomic_fetch_and(&request->state, ~(unsigned)STATE_WAS_AWAITED);
 
     return (before & STATE_WAS_AWAITED) || atomic_load(&request->waiters) > 0;
@@ -99,9 +128,12 @@ int gradwire_source(const struct gradwire_request *request)
 
 void gradwire_request_free(struct gradwire_request *request)
 {
-    if (request && atomic_fetch_sub(&request->references, 1) == 1) {
+    while (request && atomic_fetch_sub(&request->references, 1) == 1) {
+        struct gradwire_request *next_part = request->next_part;
+
         call_close(&request->call);
         free(request);
+        request = next_part;
     }
 }
 

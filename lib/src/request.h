@@ -12,6 +12,8 @@
 struct gradwire_request {
     struct gradwire_request *next;
     struct call call;
+    /* A striped call (stripes.h) is a whole, which holds a reference to each part in its chain. */
+    struct gradwire_request *next_part, *whole;
     int64_t timeout_ms; /* none unless positive */
     bool times_only_waits, was_awaited;
     uint64_t timed_ns; /* when its timeout began to run */
@@ -29,7 +31,17 @@ struct gradwire_request *request_new(enum call_kind kind, uint32_t rank, uint32_
 /* Wakes the callers of gradwire_wait_result.  May be repeated. */
 void request_announce_result(struct gradwire_request *request);
 
-/* Whether a caller is blocked on it, or has been since the previous call. */
+/* Once it is done, `failure` may be read without a lock. */
+bool request_is_done(const struct gradwire_request *request);
+
+/* Whether gradwire_wait_result would return GRADWIRE_OK. */
+bool request_has_result(const struct gradwire_request *request);
+
+/* Ends a public function whose attempt to start the request has returned `err`. */
+int request_hand_out_or_wait(struct gradwire_request *request, int err,
+                             struct gradwire_request **out);
+
+/* Whether a caller is blocked on it or its whole, or has been since the previous call. */
 bool request_poll_waiters(struct gradwire_request *request);
 
 /* First in, first out.  Starts zeroed. */

@@ -47,6 +47,8 @@ static void compare(struct links *links, struct gradwire_request *request, uint3
         assert(request->matched_count <= links->size);
         return;
     }
+    if (request->call.part_idx > 0) /* the first stripe sees every call, and reports it */
+        return;
     signature_format(&own, own_text);
     signature_format(other, other_text);
     failure_set(&links->failure, GRADWIRE_EMISMATCH,

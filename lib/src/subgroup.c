@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* A subgroup is a new group whose ranks exchange their ports through the parent. */
-#include "group.h"
+#include "stripes.h"
 
 #include <string.h>
 
@@ -38,28 +38,13 @@ static int take_ranks(struct invitation *out, const struct group_config *parent,
                                 parent->rank);
 }
 
-/* With the parent's lock. */
-static struct rank_address address_of(struct gradwire_group *parent, uint32_t rank,
-                                      const struct invitation *invitation)
-{
-    struct rank_address address = {links_peer(&parent->member.links, rank)->addr,
-                                   invitation->instance};
-
-    if (invitation->port != 0)
-        address.addr.port = invitation->port;
-    return address;
-}
-
 /* On the parent's port if that is shared and has room, and otherwise on any. */
 static int open_group(struct gradwire_group **out, struct group_config *config)
 {
-    if (config->port.is_shared && group_open(out, config) == 0)
+    if (config->port.is_shared && stripes_open(out, config) == 0)
         return 0;
-    config->port.is_shared = false;
-    config->port.bind.port = 0;
-    for (uint32_t i = 0; i < config->own.count; i++)
-        config->own.list[i].port = 0;
-    return group_open(out, config);
+    group_config_free_port(config);
+    return stripes_open(out, config);
 }
 
 static int exchange(struct gradwire_group *parent, const struct invitation *own,
@@ -76,17 +61,17 @@ static int exchange(struct gradwire_group *parent, const struct invitation *own,
     for (uint32_t i = 0; err == 0 && i < own->count; i++) {
         args.peer = own->ranks[i];
         if (own->ranks[i] != parent->config.rank)
-            err = group_call(parent, CALL_SEND, &args, NULL);
+            err = stripes_call(parent, CALL_SEND, &args, NULL);
     }
     for (uint32_t i = 0; err == 0 && i < own->count; i++) {
         args.peer = own->ranks[i];
         if (own->ranks[i] == parent->config.rank)
             continue;
-        err = group_call(parent, CALL_RECEIVE, &args, NULL);
+        err = stripes_call(parent, CALL_RECEIVE, &args, NULL);
         if (err < 0)
             break;
         rdt_thread_lock(parent->thread);
-        addresses[i] = address_of(parent, own->ranks[i], &other);
+        addresses[i] = group_address_beside(parent, own->ranks[i], other.port, other.instance);
         other.instance = own->instance;
         other.port = own->port;
         if (memcmp(&other, own, sizeof other) != 0) {
@@ -126,7 +111,7 @@ int gradwire_subgroup(struct gradwire_group *parent, const int32_t *ranks, int32
     own.port = group->port == parent->port ? 0 : group->advertised.addr.port;
     err = exchange(parent, &own, addresses);
     if (err == 0)
-        err = group_connect(group, addresses, NULL);
+        err = stripes_connect(group, addresses, NULL);
     if (err == 0)
         *out = group;
     else

@@ -10,6 +10,7 @@ from .errors import Error, InputError, MismatchError, PeerError, Timeout
 
 PENDING, ANY_SOURCE, FOREVER = 1, -1, -1
 ALL_LISTENING, TIME_ONLY_WAITS = 1, 2  # of Options.flags
+IO_THREADS_MAX = 16
 COMPRESS_TOTALS = 1  # of Args.flags
 DTYPES = {name: code for code, name in enumerate(
     "float32 float64 float16 bfloat16 int8 uint8 int16 uint16 int32 uint32 int64 uint64 bool".split())}
@@ -22,7 +23,7 @@ class Options(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("rank", c_int32), ("world_size", c_int32), ("rendezvous", c_char_p),
                 ("bind", c_char_p), ("route_to", c_char_p), ("timeout_ms", c_int64), ("dead_ms", c_int64),
                 ("impair", c_char_p), ("key_file", c_char_p), ("interfaces", c_char_p), ("advertise", c_char_p),
-                ("flags", ctypes.c_uint64)]
+                ("flags", ctypes.c_uint64), ("io_threads", c_int64)]
 
 
 class Args(ctypes.Structure):

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from ctypes import c_char_p, c_size_t, c_void_p
 from typing import NamedTuple, NoReturn
 
-from ._binding import COMPRESS_TOTALS, DTYPES, FOREVER, PENDING, REDUCTIONS, Args, Options, api, check
+from ._binding import COMPRESS_TOTALS, DTYPES, FOREVER, IO_THREADS_MAX, PENDING, REDUCTIONS, Args, Options, api, check
 from ._keys import KeyFile, key_path, warn_if_exposed
 from ._waiting import slices
 from .errors import Error, InputError, Timeout
@@ -60,6 +60,16 @@ def _milliseconds(name: str, seconds: float | None) -> int:
     if not seconds > 0:
         raise InputError(f"{name} is {seconds}; expected a positive number of seconds")
     return FOREVER if seconds > 1e9 else math.ceil(seconds * 1000)
+
+
+def _io_threads(given: int | None) -> int:
+    name, text = "io_threads", str(given)
+    if given is None:
+        name = "GRADWIRE_IO_THREADS"
+        text = os.environ.get(name) or "1"
+    if not text.isdecimal() or not 1 <= int(text) <= IO_THREADS_MAX:
+        raise InputError(f"{name} is {text}; expected a whole number from 1 to {IO_THREADS_MAX}")
+    return int(text)
 
 
 def _text(value: str | None) -> bytes | None:
@@ -156,7 +166,8 @@ class Request:
 class Communicator:
     def __init__(self, rank: int, size: int, *, rendezvous: str | None = None, route_to: str | None = None,
                  bind: str | None = None, timeout: float | None = None, impair: str | None = None,
-                 key_file: KeyFile = None, interfaces: str | None = None, flags: int = 0) -> None:
+                 key_file: KeyFile = None, interfaces: str | None = None, flags: int = 0,
+                 io_threads: int | None = None) -> None:
         dead_ms = os.environ.get("GRADWIRE_DEAD_MS") or "0"
         if not dead_ms.isdecimal():
             raise InputError(f"GRADWIRE_DEAD_MS is {dead_ms!r}; expected a whole number of milliseconds")
@@ -164,7 +175,8 @@ class Communicator:
                           _text(bind or os.environ.get("GRADWIRE_BIND")), _text(route_to),
                           _milliseconds("timeout", timeout), _int32("GRADWIRE_DEAD_MS", int(dead_ms)),
                           _text(impair or os.environ.get("GRADWIRE_IMPAIR")), key_path(key_file),
-                          _text(interfaces), _text(os.environ.get("GRADWIRE_ADVERTISE")), flags)
+                          _text(interfaces), _text(os.environ.get("GRADWIRE_ADVERTISE")), flags,
+                          _io_threads(io_threads))
         warn_if_exposed(options.bind, options.key_file)
         self.rank, self.size, self.forked = rank, size, False
         self._api, self._handle = api(), c_void_p()

@@ -35,14 +35,16 @@ class Group:
     """
 
     def __init__(self, rank: int, world_size: int, rendezvous: str | None = None, *, bind: str | None = None,
-                 timeout: float | None = None, impair: str | None = None, key_file: KeyFile = None) -> None:
+                 timeout: float | None = None, impair: str | None = None, key_file: KeyFile = None,
+                 io_threads: int | None = None) -> None:
         """Joins at `rendezvous`, the "host:port" where rank 0 listens. Without one, call `connect`.
 
         `timeout` limits the seconds that an operation may go without progress; the default is 30 minutes.
         `key_file`, or else GRADWIRE_KEY_FILE, turns on encryption. All ranks need the same key.
+        `io_threads`, or else GRADWIRE_IO_THREADS, is the number of threads that share large collectives.
         """
         self._communicator = Communicator(rank, world_size, rendezvous=rendezvous, bind=bind, timeout=timeout,
-                                          impair=impair, key_file=key_file)
+                                          impair=impair, key_file=key_file, io_threads=io_threads)
         self.rank, self.world_size, self.address = rank, world_size, self._communicator.address
         self._equal_shares = [1] * world_size
         if rendezvous:

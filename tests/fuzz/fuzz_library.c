@@ -6,6 +6,7 @@
 #include <assert.h>
 #include <lib/src/member.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { RANKS = 3, STEPS_MAX = 24, CHOICES = 20 };
 
@@ -49,6 +50,21 @@ static void take_table(struct member *member, uint32_t rank, const uint8_t *byte
     peer->link = NULL;
 }
 
+/* As rank 0 and as another rank, with three I/O threads. */
+static void take_sockets(uint32_t rank, const uint8_t *bytes, size_t len)
+{
+    static struct sockets sockets;
+    static struct links links;
+
+    memset(sockets.counts, 0, sizeof sockets.counts);
+    sockets.counts[rank] = 2;
+    memset(&links, 0, sizeof links);
+    links_open(&links, &(struct identity){.size = RANKS, .id = rank}, 1);
+    sockets_on_message(&sockets, &links, rank == 0, bytes, len);
+    assert(sockets_common_count(&sockets, RANKS) <= 2);
+    links_close(&links);
+}
+
 static void receive(struct member *member, uint8_t choice, struct fuzz_input *input)
 {
     const struct fuzz_input message = fuzz_take(input, fuzz_u8(input));
@@ -56,6 +72,8 @@ static void receive(struct member *member, uint8_t choice, struct fuzz_input *in
     uint8_t *bytes = fuzz_copy(message.at, message.left);
     struct fuzz_input header = message;
 
+    for (uint32_t own = 0; choice == CHOICES - 2 && own < 2; own++)
+        take_sockets(own, bytes, message.left);
     if (choice == CHOICES - 1)
         receipts_on_message(&member->receipts, rank, bytes, message.left);
     else if (choice == CHOICES - 2)

@@ -5,6 +5,7 @@ import signal
 import unittest
 import weakref
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import gradwire
 import numpy as np
@@ -50,6 +51,18 @@ class GroupTest(unittest.TestCase):
             assert_array_equal(out, DATA[group.rank - 1])
             group.barrier()
         self.on_all(rank)
+
+    def test_io_threads_come_from_the_keyword_or_the_environment(self):
+        def sockets_of(**options):
+            before = len(os.listdir("/proc/self/fd"))
+            with gradwire.Group(0, 2, bind="127.0.0.1:0", **options):
+                return len(os.listdir("/proc/self/fd")) - before
+        one = sockets_of()
+        with mock.patch.dict(os.environ, GRADWIRE_IO_THREADS="3"):
+            self.assertEqual((sockets_of(), sockets_of(io_threads=2)), (3 * one, 2 * one))
+        with mock.patch.dict(os.environ, GRADWIRE_IO_THREADS="all"):
+            self.assertRaisesRegex(gradwire.InputError, "GRADWIRE_IO_THREADS is all; .* 1 to 16", sockets_of)
+        self.assertRaisesRegex(gradwire.InputError, "io_threads is 17; .* 1 to 16", sockets_of, io_threads=17)
 
     def test_residuals_hold_what_the_codec_lost(self):
         values = np.random.default_rng(1).normal(size=(3, 1000)).astype(np.float32)

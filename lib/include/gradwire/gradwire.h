@@ -5,8 +5,9 @@
 /*
  * libgradwire: collective operations between processes, over reliable UDP.
  *
- * A group is one process's membership: a UDP socket and a background thread.  All ranks start the
- * same collectives in the same order.  Results have the same bits on every rank and in every run.
+ * A group is one process's membership: a UDP socket and a background thread, or several of each.
+ * All ranks start the same collectives in the same order.  Results have the same bits on every rank
+ * and in every run.
  *
  * A dead peer, a timeout or mismatched calls fail the group on all ranks: every pending and later
  * call returns that error.  Any thread may call any function.  A group does not survive fork().
@@ -27,6 +28,7 @@ extern "C" {
 #define GRADWIRE_API __attribute__((visibility("default")))
 
 enum { GRADWIRE_RANKS_MAX = 256, GRADWIRE_ANY_SOURCE = -1, GRADWIRE_FOREVER = -1 };
+enum { GRADWIRE_IO_THREADS_MAX = 16 };
 
 /* What functions that return int return, unless stated otherwise. */
 enum gradwire_status {
@@ -100,6 +102,9 @@ struct gradwire_options {
     const char
         *advertise; /* "host" or "host:port" for gradwire_address, such as a forwarded port */
     uint64_t flags; /* of enum gradwire_option_flag */
+    /* Threads that share the work of large collectives; default 1.  The group uses the smallest
+     * number of any rank.  Each has a socket: with a fixed port in `bind`, on the next ports. */
+    int64_t io_threads;
 };
 
 GRADWIRE_API int gradwire_open(struct gradwire_group **out, const struct gradwire_options *options);

@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ASSEMBLY_H
+#define LIB_ASSEMBLY_H
+
+/*
+ * Completes calls whose parts run on different members (stripes.h), in the order of the calls.
+ * Starts zeroed.  The caller provides the lock.
+ */
+
+#include "request.h"
+
+struct assembly {
+    struct requests pending;
+    struct failure failure; /* the first of any member */
+    bool has_failed_call;   /* then all later ones fail too */
+};
+
+/* Gives the whole a part for each stripe that its call needs, out of `stripes_count`.  Sets the
+ * thread's error message. */
+int assembly_split(struct gradwire_request *whole, uint32_t stripes_count);
+
+/* Takes a reference to the whole, whose parts have been submitted. */
+void assembly_add(struct assembly *assembly, struct gradwire_request *whole);
+
+bool assembly_are_parts_done(const struct gradwire_request *whole);
+
+/* Passes the results and the completions of parts on to their wholes. */
+void assembly_collect(struct assembly *assembly);
+
+#endif
