@@ -72,9 +72,12 @@ static bool has_room(void)
 
 static int load(struct library *out, struct nn_error *error)
 {
-    /* The build with threads of its own: the OpenMP one would start a team in every caller. */
+    /* The wheel's copy, which only its programs find; then Debian's and Fedora's names for the
+     * build with threads of its own.  The OpenMP one would start a team in every caller, and the
+     * serial one is not always safe for concurrent callers. */
     static const char *const names[] = {
-        "/usr/lib/x86_64-linux-gnu/openblas-pthread/libopenblas.so.0", "libopenblas.so.0"};
+        "libopenblas-gradwire.so.0", "/usr/lib/x86_64-linux-gnu/openblas-pthread/libopenblas.so.0",
+        "libopenblasp.so.0", "libopenblas.so.0"};
     struct library lib = {.handle = NULL};
     get_corename_fn *get_corename;
     set_num_threads_fn *set_num_threads;
@@ -87,7 +90,8 @@ static int load(struct library *out, struct nn_error *error)
     for (size_t i = 0; i < sizeof names / sizeof names[0] && lib.handle == NULL; i++)
         lib.handle = dlopen(names[i], RTLD_NOW | RTLD_LOCAL);
     if (lib.handle == NULL) {
-        nn_fail(error, NN_EMISSING, NULL, "cannot load OpenBLAS: %s (install libopenblas0-pthread)",
+        nn_fail(error, NN_EMISSING, NULL,
+                "cannot load OpenBLAS: %s (install libopenblas0-pthread or openblas-threads)",
                 dlerror());
         return NN_EMISSING;
     }
