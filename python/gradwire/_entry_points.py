@@ -5,10 +5,12 @@ import sys
 import warnings
 from typing import Any
 
-from ._native import program
+from ._native import TERMINFO, program
 
 
 def coordinator() -> None:
+    if TERMINFO.is_dir():
+        os.environ["TERMINFO_DIRS"] = f"{os.environ.get('TERMINFO_DIRS', '')}:{TERMINFO}"
     os.execv(program("coordinator"), sys.argv)
 
 

@@ -9,6 +9,7 @@ from .errors import Error
 
 _PACKAGE = Path(__file__).resolve().parent
 _INSTALLED = (_PACKAGE / "bin").is_dir()
+TERMINFO = _PACKAGE / "terminfo"  # for the ncurses in the self-contained wheel; absent otherwise
 
 
 def _find(relative: str) -> Path:

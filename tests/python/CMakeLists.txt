@@ -30,5 +30,3 @@ gradwire_script_test(NAME python_conformance LABELS python integration TIMEOUT 4
 # One process, which imports pandas, scikit-learn and ONNX once.
 gradwire_script_test(NAME python_data_science LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} -m unittest tests/python/test_frames.py tests/python/test_onnx.py tests/python/test_sklearn.py)
-gradwire_script_test(NAME python_install LABELS python integration TIMEOUT 600
-  COMMAND ${with_torch} tests/python/install.py)

@@ -1,14 +1,34 @@
 # SPDX-License-Identifier: MIT
-"""Builds a wheel from a git URL, installs it and uses it outside the checkout."""
+"""usage: PYTHON tests/python/install.py WHEEL
+
+Installs and uses the wheel of tools/wheel as the user nobody, in a root that holds only glibc 2.28 and PYTHON, which
+must be a conda environment with pip and PyTorch. Needs root, and the ordinary build to compare weights with.
+"""
+import json
 import os
+import pty
+import shutil
 import subprocess
 import sys
 import tempfile
+import unittest
+import zipfile
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-ENVIRONMENT = {key: value for key, value in os.environ.items()
-               if not key.startswith(("GRADWIRE_", "GIT_", "PYTHONPATH"))} | {"GRADWIRE_BIND": "127.0.0.1:0"}
+import numpy as np
+
+SOURCE = Path(__file__).resolve().parents[2]
+ORDINARY = Path(os.environ.get("GRADWIRE_BIN", SOURCE / "build/bin"))
+NOBODY = 65534
+ENVIRONMENT = {"PATH": "/home/env/bin", "HOME": "/home", "GRADWIRE_BIND": "127.0.0.1:0"}
+PIPED = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+CONFIG = {
+    "model": {"input": [8, 8], "loss": "cross_entropy", "layers": [
+        {"conv": 16, "kernel": 3, "pad": 1}, "batch_norm", "relu", {"max_pool": 2}, {"dense": 24}, "tanh",
+        {"dropout": 0.1}, {"dense": 3}]},
+    "data": {"train": {"images": "train.npz", "labels": "train.npz"}},
+    "train": {"epochs": 3, "batch": 32, "leaf": 8, "optimizer": {"name": "adam", "lr": 0.01, "schedule": "cosine"}},
+}
 WITHOUT_TORCH = """
 import gradwire, importlib.metadata, importlib.resources, sys
 assert gradwire.__file__.startswith(sys.prefix)
@@ -21,35 +41,142 @@ gradwire.rdt.Listener("127.0.0.1:0").close()
 assert not {"torch", "sklearn", "pandas", "onnx"} & sys.modules.keys()
 """
 AUTOLOAD = """
-import torch, torch.distributed as dist
-dist.init_process_group("gradwire", store=dist.HashStore(), rank=0, world_size=1)
-assert dist.all_reduce(torch.ones(1), async_op=True).get_future().wait() == [1]
+import os, torch, torch.distributed as dist
+rank = int(os.fork() == 0)
+dist.init_process_group("gradwire", store=dist.FileStore("store", 2), rank=rank, world_size=2)
+values = torch.ones(50, 50) @ torch.full((50, 50), rank + 1.0)
+assert (dist.all_reduce(values, async_op=True).get_future().wait()[0] == 150).all()
+dist.destroy_process_group()
+assert rank == 1 or os.wait()[1] == 0
 """
 
 
-def main(directory):
-    def run(*command):
-        subprocess.run(command, cwd=directory, env=ENVIRONMENT, check=True)
+def mount(root, target, *arguments):
+    (root / target).mkdir(parents=True, exist_ok=True)
+    subprocess.run(["mount", *arguments, root / target], check=True)
 
-    # A new repository, so that uncommitted changes are tested too.
-    repository, python = directory / "source.git", directory / "env/bin/python"
-    git = ["git", "-c", "user.name=test", "-c", "user.email=", f"--git-dir={repository}", f"--work-tree={ROOT}"]
-    run("git", "init", "-q", "--bare", repository)
-    run(*git, "add", "-A")
-    run(*git, "commit", "-q", "--no-gpg-sign", "-m", "test")
-    offline = ["-q", "--no-index", "--no-deps", "--no-cache-dir"]
-    # Without optimization, which takes most of the compiler's time.
-    run(sys.executable, "-m", "pip", "wheel", *offline, "--no-build-isolation", "-Ccmake.build-type=None",
-        f"git+{repository.as_uri()}")
-    run(sys.executable, "-m", "venv", "--system-site-packages", "--without-pip", "env")
-    run(python, "-m", "pip", "install", *offline, "--ignore-installed", *directory.glob("gradwire-*-py3-none-*.whl"))
-    run("env/bin/gradwire-coordinator", "--version")
-    run("env/bin/gradwire-node", "--version")
-    run("env/bin/gradwire-export", "--help")
-    run(python, "-c", WITHOUT_TORCH)
-    run(python, "-c", AUTOLOAD)
+
+class Wheel(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.wheel, cls.root = Path(sys.argv[1]), Path(sys.argv[2])
+        cls.home = cls.root / "home"
+        toolchain = (cls.wheel.parent / "toolchain").resolve()
+        cls.toolchain = os.fsencode(toolchain)
+        subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        mount(cls.root, "", "-t", "tmpfs", "-o", "mode=755", "none")
+        mount(cls.root, "tmp", "-t", "tmpfs", "none")
+        mount(cls.root, "home", "-t", "tmpfs", "-o", f"mode=700,uid={NOBODY}", "none")
+        mount(cls.root, "proc", "-t", "proc", "none")
+        mount(cls.root, "dev", "--rbind", "/dev")
+        for glibc in ("lib64", "usr/lib64/gconv"):
+            mount(cls.root, glibc, "-o", "bind,ro", toolchain / "x86_64-conda-linux-gnu/sysroot" / glibc)
+        mount(cls.root, sys.prefix.lstrip("/"), "-o", "bind,ro", sys.prefix)
+
+        shutil.copy(cls.wheel, cls.home)
+        cls.call(sys.executable, "-m", "venv", "--system-site-packages", "--without-pip", "env")
+        cls.call("python", "-m", "pip", "install", "--no-index", "--no-deps", "--ignore-installed", cls.wheel.name)
+        random = np.random.default_rng(0)
+        np.savez(cls.home / "train.npz", x=random.normal(size=(96, 8, 8)), y=np.arange(96) % 3)
+        (cls.home / "run.json").write_text(json.dumps(CONFIG))
+
+    @classmethod
+    def start(cls, *command, environment=ENVIRONMENT, **streams):
+        def enter():
+            os.chroot(cls.root)
+            os.chdir("/home")
+            os.setgroups([])
+            os.setgid(NOBODY)
+            os.setuid(NOBODY)
+
+        return subprocess.Popen(command, env=environment, preexec_fn=enter, text=True, **(streams or PIPED))
+
+    @staticmethod
+    def finish(process):
+        output, _ = process.communicate(timeout=200)
+        assert process.returncode == 0, f"{process.args} exited with {process.returncode}:\n{output}"
+        return output
+
+    @classmethod
+    def call(cls, *command):
+        return cls.finish(cls.start(*command))
+
+    def test_the_programs_start_on_glibc_2_28(self):
+        self.assertEqual(self.call("python", "-c", "print(__import__('os').confstr('CS_GNU_LIBC_VERSION'))"),
+                         "glibc 2.28\n")
+        version = self.wheel.name.split("-")[1]
+        self.assertIn(version, self.call("gradwire-coordinator", "--version"))
+        self.assertIn(version, self.call("gradwire-node", "--version"))
+        self.call("gradwire-export", "--help")
+
+    def test_a_joined_node_trains_the_weights_of_the_ordinary_build(self):
+        node = self.start("gradwire-node", "--join", "127.0.0.1:7171")
+        self.call("gradwire-coordinator", "train", "run.json", "--listen", "127.0.0.1:7171", "--nodes", "1",
+                  "--out", "joined")
+        self.finish(node)
+        subprocess.run([ORDINARY.resolve() / "gradwire-coordinator", "train", "run.json", "--standalone", "0",
+                        "--out", "local"], cwd=self.home, check=True, capture_output=True)
+        joined, local = (json.loads((self.home / run / "summary.json").read_text()) for run in ("joined", "local"))
+        self.assertEqual(joined["weights_xxh3"], local["weights_xxh3"])
+
+    def test_it_multiplies(self):
+        a, b = np.random.default_rng(1).integers(-9, 9, (2, 300, 300)).astype("f4")
+        np.save(self.home / "a.npy", a)
+        np.save(self.home / "b.npy", b)
+        self.call("gradwire-coordinator", "matmul", "a.npy", "b.npy", "-o", "c.npy", "--standalone", "2")
+        np.testing.assert_array_equal(np.load(self.home / "c.npy"), a @ b)
+
+    def test_top_finds_the_terminal(self):
+        self.call("gradwire-coordinator", "train", "run.json", "--standalone", "0", "--out", "shown")
+        screen, terminal = pty.openpty()
+        top = self.start("gradwire-coordinator", "top", "shown", stdin=terminal, stdout=terminal,
+                         environment=ENVIRONMENT | {"TERM": "xterm-256color"})
+        os.close(terminal)
+        drawn = b""
+        while b"\x1b[?1049h" not in drawn:  # xterm's alternate screen
+            drawn += os.read(screen, 4096)
+        os.write(screen, b"q")
+        self.finish(top)
+
+    def test_the_package_works_without_pytorch(self):
+        self.call("python", "-c", WITHOUT_TORCH)
+
+    def test_pytorch_finds_the_backend(self):
+        self.call("python", "-c", AUTOLOAD)
+
+    def test_the_wheel_of_plain_pip_works_with_the_libraries_it_was_built_with(self):
+        def run(*command):
+            environment = {"GRADWIRE_BIND": "127.0.0.1:0", "LD_LIBRARY_PATH": self.toolchain + b"/lib"}
+            self.finish(subprocess.Popen(command, cwd=self.home, env=environment, text=True, **PIPED))
+
+        (plain,) = self.wheel.resolve().parent.glob("plain/*.whl")
+        run(sys.executable, "-m", "venv", "--system-site-packages", "--without-pip", "plain")
+        run("plain/bin/python", "-m", "pip", "install", "--no-index", "--no-deps", "--ignore-installed", plain)
+        run("plain/bin/gradwire-coordinator", "--version")
+        run("plain/bin/python", "-c", WITHOUT_TORCH)
+
+    def test_no_file_refers_to_the_build_machine(self):
+        with zipfile.ZipFile(self.wheel) as archive:
+            self.assertEqual([name for name in archive.namelist() if self.toolchain in archive.read(name)], [])
+
+    def test_each_bundled_library_is_listed_with_its_licence(self):
+        (site,) = self.home.glob("env/lib/python3.*/site-packages")
+        (folder,) = site.glob("gradwire-*.dist-info/licenses/bundled")
+        index = (folder / "README.txt").read_text()
+        libraries = [path.name for path in site.glob("gradwire/lib/*-gradwire.so*")]
+        self.assertIn("liburing-gradwire.so.2", libraries)  # the build would succeed without it
+        for library in libraries:
+            self.assertIn(library, index)
+        self.assertIn("LESSER GENERAL PUBLIC LICENSE", (folder / "libmicrohttpd/COPYING").read_text())
+        self.assertRegex(index, r"source: \S+/libmicrohttpd-[\d.]+tar")
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as name:
-        main(Path(name))
+    if os.getpid() == 1:
+        unittest.main(argv=sys.argv[:1])
+    if len(sys.argv) != 2 or os.geteuid() != 0:
+        sys.exit(__doc__)
+    # The namespaces take the mounts and any remaining process with them.
+    with tempfile.TemporaryDirectory() as directory:
+        sys.exit(subprocess.call(["unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc",
+                                  sys.executable, __file__, sys.argv[1], directory], timeout=600))
