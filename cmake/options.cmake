@@ -30,6 +30,8 @@ target_compile_options(gradwire_options INTERFACE
   -Wpointer-arith -Wwrite-strings -Wstrict-prototypes -Wmissing-prototypes -Wredundant-decls
   -Wundef -Wvla -Wswitch-enum -Wformat=2 -Wdouble-promotion -Wnull-dereference
   $<$<C_COMPILER_ID:GNU>:-Wlogical-op -Wduplicated-cond -Wduplicated-branches -Wjump-misses-init>
+  # Numbers are named in enums, and in C such a constant is an int.
+  $<$<C_COMPILER_ID:Clang>:-Wno-enum-float-conversion>
   -fno-omit-frame-pointer)
 if(GRADWIRE_WERROR)
   target_compile_options(gradwire_options INTERFACE -Werror)

@@ -56,8 +56,9 @@ START_TEST(model__activations_anywhere)
                 "{\"dense\":2,\"init\":\"xavier\"},\"tanh\"],\"loss\":\"mse\"}");
 
     ck_assert_uint_eq(nn_model_tensors(model), 4);
-    ck_assert_str_eq(nn_model_tensor(model, 0).name, "2.weight");
-    ck_assert_str_eq(nn_model_tensor(model, 3).name, "5.bias");
+    const struct nn_tensor first = nn_model_tensor(model, 0), last = nn_model_tensor(model, 3);
+    ck_assert_str_eq(first.name, "2.weight");
+    ck_assert_str_eq(last.name, "5.bias");
     ck_assert_uint_eq(nn_model_parameters(model), 3 * 4 + 4 + 4 * 2 + 2);
     nn_model_free(model);
 }

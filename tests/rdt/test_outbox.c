@@ -430,7 +430,7 @@ static uint32_t put_named(size_t len, void *user)
 /* The peer never hears of what had not begun; numbers have no holes. */
 START_TEST(outbox__cancelled_while_it_waits)
 {
-    struct piece piece;
+    struct piece piece = {0};
     int names[3];
 
     set_up();

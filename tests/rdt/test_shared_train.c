@@ -182,7 +182,7 @@ END_TEST
 /* Who has a message to send has a train for it. */
 START_TEST(shared_train__data_does_not_share)
 {
-    static const uint8_t body[3] = "abc";
+    static const uint8_t body[] = {'a', 'b', 'c'};
     const struct rdt_message message = {.body = body, .body_len = sizeof body};
     struct rdt_train train;
 

@@ -70,7 +70,7 @@ static void unreachable_node_is_relayed(struct scenario *s, enum coord_reduce re
     s->plan.use_all_nodes = true;
     s->plan.node[1].unreachable = UINT32_MAX;
     run(s);
-    expect(s, "relayed chunks", (double)s->tally.relayed, 1, INFINITY);
+    expect(s, "relayed chunks", (double)s->tally.relayed, 1, HUGE_VAL);
     expect(s, "steps with several buckets", (double)s->tally.bucketed, 4 * NODES, 4 * NODES);
 }
 

@@ -21,7 +21,7 @@ enum {
     TEST_FLOATS = 4096, /* at least two optimizer vectors of the model in print_optimisers */
     TEST_CLASSES = 10,
     TEST_LOSSES = NN_HUBER + 1,
-    HASHES_MAX = 64 + 3 * (NN_KINDS + NN_LOSSES) /* the self-test and the model; 3 a probe */
+    HASHES_MAX = 64 + 3 * ((int)NN_KINDS + NN_LOSSES) /* the self-test and the model; 3 a probe */
 };
 
 struct prints {
