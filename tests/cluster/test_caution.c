@@ -35,6 +35,17 @@ START_TEST(caution__refused_datagrams_are_said_once_with_the_reason)
 }
 END_TEST
 
+START_TEST(caution__a_build_without_liburing_does_not_blame_the_system)
+{
+    const struct caution_facts facts = {.io_uring_refused = ENOPKG};
+    struct caution caution = {.clamped_said = false};
+    struct event event;
+
+    ck_assert(caution_next(&caution, &facts, &event));
+    ck_assert_ptr_nonnull(strstr(event.text, "rebuild with liburing"));
+}
+END_TEST
+
 START_TEST(caution__a_refused_io_uring_is_said_once)
 {
     const struct caution_facts facts = {.io_uring_refused = EPERM};
@@ -68,6 +79,7 @@ int main(void)
 
     tcase_add_test(tc, caution__T36_clamped_buffers_are_said_once_with_what_to_raise);
     tcase_add_test(tc, caution__refused_datagrams_are_said_once_with_the_reason);
+    tcase_add_test(tc, caution__a_build_without_liburing_does_not_blame_the_system);
     tcase_add_test(tc, caution__a_refused_io_uring_is_said_once);
     tcase_add_test(tc, caution__nothing_to_say);
     suite_add_tcase(suite, tc);

@@ -5,6 +5,7 @@
 #include <node/doctor/network_checks.h>
 
 #include <check.h>
+#include <errno.h>
 #include <string.h>
 
 static const struct {
@@ -62,6 +63,17 @@ START_TEST(doctor__small_buffers_get_the_sysctl)
 }
 END_TEST
 
+START_TEST(doctor__a_build_without_liburing_is_named)
+{
+    const struct caution_facts facts = {.io_uring_refused = ENOPKG};
+    struct finding list[CHECK_COUNT];
+
+    check_socket(list, &facts);
+    ck_assert_int_eq(list[CHECK_IO_URING].verdict, VERDICT_WARN);
+    ck_assert_ptr_nonnull(strstr(list[CHECK_IO_URING].fix, "rebuild with liburing"));
+}
+END_TEST
+
 START_TEST(doctor__dropped_batches_get_the_switch)
 {
     struct link_test link = {.phase = LINK_DONE, .sent = 1};
@@ -87,6 +99,7 @@ int main(void)
     tcase_add_loop_test(tcase, doctor__an_early_end_fails_the_right_check, 0,
                         sizeof endings / sizeof *endings);
     tcase_add_test(tcase, doctor__small_buffers_get_the_sysctl);
+    tcase_add_test(tcase, doctor__a_build_without_liburing_is_named);
     tcase_add_test(tcase, doctor__dropped_batches_get_the_switch);
     srunner_run_all(runner, CK_NORMAL);
     const int failed = srunner_ntests_failed(runner);

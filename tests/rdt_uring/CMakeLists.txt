@@ -52,6 +52,11 @@ foreach(name sender receiver)
   target_compile_definitions(test_uring_${name} PRIVATE _GNU_SOURCE)
 endforeach()
 
+get_target_property(rdt_driver_sources rdt_uring_objects SOURCES)
+if("uring/ring_absent.c" IN_LIST rdt_driver_sources)
+  gradwire_test(NAME test_uring_ring_absent SOURCES test_ring_absent.c LIBS rdt::rdt LABELS e2e)
+endif()
+
 # Runs a program as a container would.
 add_executable(without_io_uring without_io_uring.c filter.c)
 target_include_directories(without_io_uring PRIVATE ${PROJECT_SOURCE_DIR})
