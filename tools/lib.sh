@@ -43,6 +43,16 @@ is_installed() {
     [ "$(dpkg-query -W -f='${db:Status-Status}' "$1" 2>/dev/null)" = installed ]
 }
 
+# has_shared NAMES: whether the linker finds one of these shared libraries.
+has_shared() {
+    local name
+    command -v "${CC:-cc}" || return 127
+    for name in $1; do
+        "${CC:-cc}" -shared -o /dev/null "-l:$name" && return 0
+    done
+    return 1
+}
+
 # look_for KIND NAME: prints found, missing, or unknown when there is no means to check.
 look_for() {
     local status=0
@@ -50,6 +60,7 @@ look_for() {
     program) command -v "$2" ;;
     library) pkg-config --exists "$2" ;;
     header) "${CC:-cc}" -E - <<<"#include <$2>" ;;
+    shared) has_shared "$2" ;;
     folder) [ -d "$2" ] ;;
     *) status=127 ;;
     esac >/dev/null 2>&1 || status=$?
@@ -62,20 +73,23 @@ look_for() {
 
 # name_missing GROUP...: lists what a system without apt lacks, and stops if the build needs it.
 name_missing() {
-    local group package kind name unknown=() can_build=true
-    while read -r group package kind name; do
+    local group package rpm kind name names unknown=() can_build=true
+    while read -r group package rpm kind name; do
         [[ " $* " == *" $group "* ]] || continue
-        case $(look_for "$kind" "$name") in
-        unknown) unknown+=("$package") ;;
-        missing)
-            printf 'missing: %s %s (Debian: %s)\n' "$kind" "$name" "$package" >&2
+        names="Debian: $package"
+        [ "$rpm" = - ] || names+=", dnf: $rpm"
+        case $(look_for "${kind%\?}" "$name"),$kind in
+        unknown,*) unknown+=("$package") ;;
+        missing,*\?) printf 'missing, but optional: %s (%s)\n' "$name" "$names" >&2 ;;
+        missing,*)
+            printf 'missing: %s %s (%s)\n' "$kind" "$name" "$names" >&2
             [ "$group" != build ] || can_build=false
             ;;
         esac
     done <tools/packages
     [ ${#unknown[@]} -eq 0 ] || say "cannot check for the equivalents of Debian's ${unknown[*]}"
     $can_build || die "apt is not available: install the above with your package manager, \
-including the libraries' development files, and run this again"
+including the libraries' development files, and run this again (see docs/guide/install.md)"
 }
 
 # need GROUP...: installs what is missing of these groups.  Asks the network for nothing

@@ -14,7 +14,7 @@ def quickstart(*hidden):
     """Returns the exit status and the packages named, with these programs and libraries hidden."""
     with tempfile.TemporaryDirectory() as name:
         path = Path(name)
-        for tool in ("bash", "dirname", "basename", "awk", "ninja", "dpkg-query"):
+        for tool in ("bash", "dirname", "basename", "awk", "ld", "ninja", "dpkg-query"):
             if shutil.which(tool):
                 (path / tool).symlink_to(shutil.which(tool))
         hide = f'case $2 in {"|".join(("none", *hidden))}) exit 1;; esac'
@@ -27,10 +27,14 @@ def quickstart(*hidden):
         done = subprocess.run([ROOT / "tools/quickstart"], env={"PATH": name}, capture_output=True,
                               text=True, check=False)
     print(done.stderr)
-    named = set(re.findall(r"^missing: .* \(Debian: (\S+)\)$", done.stderr, re.M))
-    return done.returncode, named - {"dataset-fashion-mnist"}
+    return done.returncode, set(re.findall(r"^missing\b.* \(Debian: (\S+), dnf: \S+\)$", done.stderr, re.M))
 
 
 assert quickstart() == (BUILDING, set())
+assert quickstart("liburing*") == (BUILDING, {"liburing-dev"})
 assert quickstart("liburing*", "jansson", "ninja") == (1, {"liburing-dev", "libjansson-dev", "ninja-build"})
 assert quickstart("pkg-config", "cc", "dpkg-query") == (1, {"pkg-config", "gcc"})
+
+listed = [line.split()[2] for line in (ROOT / "tools/packages").read_text().splitlines() if line.startswith("build")]
+command = re.search(r"^dnf install (gcc .*?)\n```", (ROOT / "docs/guide/install.md").read_text(), re.M | re.S)[1]
+assert command.replace("\\", "").split() == listed
