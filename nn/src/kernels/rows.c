@@ -72,8 +72,8 @@ INLINE vec load(const struct tile *tile, const float *from, struct shape shape)
 /* In an unrolled loop gcc would move the sums from register to register. */
 INLINE vec fma_in_place(vec a, vec b, vec sum)
 {
-#if defined(__AVX2__) && !defined(__AVX512F__)
-    __asm__("vfmadd231ps %2, %1, %0" : "+x"(sum) : "x"(a), "x"(b));
+#if defined(__AVX2__)
+    __asm__("vfmadd231ps %2, %1, %0" : "+v"(sum) : "v"(a), "v"(b));
     return sum;
 #else
     return vec_fma(a, b, sum);
