@@ -147,6 +147,7 @@ INLINE void prefetch(const float *base, size_t offset)
 struct run {
     size_t at; /* of pixel (0, 0) in a channel; wraps around if that is in the padding */
     size_t count;
+    size_t window; /* of a pooled tile: the pixel at which its first window starts */
     uint64_t mask; /* the pixels that exist, as in patch_mask */
 };
 
@@ -162,7 +163,7 @@ static struct run run_at(const struct tile_transform *job, size_t column, size_t
     const size_t count = job->tiling.count, across = div_ceil(job->tiling.outputs[1], TILE_SIDE);
     const size_t tile[2] = {column / count / across, column / count % across};
     struct range inside[2];
-    size_t origin[2];
+    size_t origin[2], window = 0;
 
     for (int k = 0; k < 2; k++) {
         inside[k] = tile_outputs(job->tiling.outputs[k], tile[k]);
@@ -171,10 +172,15 @@ static struct run run_at(const struct tile_transform *job, size_t column, size_t
             origin[k] -= job->pad[k];
             inside[k].first = (ptrdiff_t)origin[k] < 0 ? -origin[k] : 0;
             inside[k].end = size_min(job->size[k] - origin[k], PATCH_SIDE);
+        } else if (job->pools) {
+            window = window * TILE_SIDE + inside[k].first;
+            origin[k] = tile[k] * TILE_SIDE / 2;
+            inside[k] = (struct range){0, (inside[k].end - inside[k].first) / 2};
         }
     }
     return (struct run){(origin[0] * job->size[1] + origin[1]) * count + column % count,
-                        size_min(most, count - column % count), patch_mask(inside[0], inside[1])};
+                        size_min(most, count - column % count), window,
+                        patch_mask(inside[0], inside[1])};
 }
 
 /* Describes the group of columns that starts at `first`.  Returns its number of vectors. */
@@ -303,7 +309,7 @@ static void input_vector(const float *x, const struct runs *runs, const struct s
     if (!is_whole(runs)) {
         gather_patch(x, runs, s, staged);
         x = staged;
-        run[0] = (struct run){0, VEC, UINT64_MAX};
+        run[0] = (struct run){.count = VEC, .mask = UINT64_MAX};
         s = (struct strides){VEC, PATCH_SIDE * VEC, 0};
     }
     transform_patch(x, run, s, to, point, false);
@@ -360,15 +366,50 @@ INLINE void store_run(float *y, const struct run *run, struct strides s, const f
     }
 }
 
-static void store_tile(float *y, const struct runs *runs, const struct strides *strides,
-                       const float *tile, bool adds)
+/* As `pool` in tiles.c: the first of the largest wins, and a NaN is the largest. */
+static void store_pooled(const struct tile_transform *job, size_t channel, const struct run *run,
+                         struct strides s, const float *tile)
 {
-    const struct strides s = *strides;
+    UNROLL
+    for (size_t k = 0; k < 4; k++) {
+        if (!has_pixel(run, k / 2, k % 2))
+            continue;
+        const float *window = tile + (run->window + k / 2 * 2 * TILE_SIDE + k % 2 * 2) * VEC;
+        const size_t at = channel * s.plane + run->at + k / 2 * s.row + k % 2 * s.pixel;
+        vec best = vec_load_first(window, run->count), place = vec_all(0.0f);
+
+        UNROLL
+        for (size_t i = 1; i < 4; i++) {
+            const vec value =
+                vec_load_first(window + (i / 2 * TILE_SIDE + i % 2) * VEC, run->count);
+            /* NOLINTNEXTLINE(misc-redundant-expression): true for a NaN */
+            const vec_mask higher = (value > best) | (value != value);
+
+            best = vec_select(higher, value, best);
+            place = vec_select(higher, vec_all((float)i), place);
+        }
+        prefetch(job->to, at + CHANNELS_AHEAD * s.plane);
+        vec_store_first(job->to + at, best, run->count);
+        if (job->place != NULL) {
+            prefetch(job->place, at + CHANNELS_AHEAD * s.plane);
+            vec_store_first(job->place + at, place, run->count);
+        }
+    }
+}
+
+static void store_tile(const struct tile_transform *job, size_t channel, const struct runs *runs,
+                       const float *tile)
+{
+    const struct strides s = strides_of(job);
+    const bool adds = job->adds;
+    float *y = job->to + channel * s.plane;
 
     for (size_t r = 0; r < runs->count; tile += runs->list[r++].count) {
         const struct run run = runs->list[r];
 
-        if (run.count == VEC)
+        if (job->pools)
+            store_pooled(job, channel, &run, s, tile);
+        else if (run.count == VEC)
             store_run(y, &run, s, tile, VEC, adds);
         else if (VEC == 16 && run.count == VEC / 2)
             store_run(y, &run, s, tile, VEC / 2, adds);
@@ -400,7 +441,6 @@ static void transform_tile(const float *from, size_t point, const float *bias, v
 
 static void output(const struct tile_transform *job)
 {
-    const struct strides s = strides_of(job);
     struct runs vectors[GROUP_COLUMNS / VEC];
     vec tile[TILE_SIDE * TILE_SIDE];
 
@@ -411,7 +451,7 @@ static void output(const struct tile_transform *job)
         for (size_t c = 0; c < job->channels; c++, from += job->row) {
             for (size_t v = 0; v < count; v++) {
                 transform_tile(from + v * VEC, job->point, job->bias ? job->bias + c : NULL, tile);
-                store_tile(job->to + c * s.plane, &vectors[v], &s, (const float *)tile, job->adds);
+                store_tile(job, c, &vectors[v], (const float *)tile);
             }
         }
     }

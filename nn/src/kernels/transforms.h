@@ -67,6 +67,8 @@ struct tile_transform {
     size_t pad[2];     /* of an input */
     const float *bias; /* of an output; or NULL */
     bool adds;         /* an output is added to the image */
+    bool pools;        /* an output goes through a 2 x 2 max pool; `size` is that of the result */
+    float *place;      /* as in `struct pool`; NULL: not wanted */
 };
 
 /* Some kernels, as weights (units, channels, 3, 3) and as points (POINTS, channels, units). */

@@ -51,7 +51,8 @@ static struct passes passes_of(const struct node *node, const struct tail *tail,
     struct passes passes = {winograd_memory(node), winograd_weight_gradient_memory(node, count),
                             winograd_memory(node)};
 
-    passes.output.scratch += unpooled_floats(node, tail, count);
+    if (!winograd_pools(tail))
+        passes.output.scratch += unpooled_floats(node, tail, count);
     return passes;
 }
 
@@ -153,14 +154,14 @@ static void split_tail(const struct op_pass *pass, split_fn *fn)
               pass);
 }
 
-/* Pools the scratch into y, and activates that. */
+/* What winograd_output has left: pools the scratch into y, and activates that. */
 static void apply_tail(const void *arg, struct part part)
 {
     const struct op_pass *pass = arg;
     const size_t plane = pooled_plane(pass);
 
     for (size_t channel = part.first; channel < part.end; channel++) {
-        if (pass->tail.pool != NULL) {
+        if (pass->tail.pool != NULL && !winograd_pools(&pass->tail)) {
             const struct pool rows = pool_of(pass, channel, pass->y);
 
             tiles_best()->pool(&rows);
@@ -171,11 +172,14 @@ static void apply_tail(const void *arg, struct part part)
 
 static void winograd_forward(const struct op_pass *pass)
 {
+    const bool leaves_pool = pass->tail.pool != NULL && !winograd_pools(&pass->tail);
     struct op_pass conv = *pass;
 
-    conv.scratch += unpooled_floats(pass->node, &pass->tail, pass->count);
-    winograd_output(&conv, pass->tail.pool ? pass->scratch : pass->y);
-    split_tail(pass, apply_tail);
+    if (leaves_pool)
+        conv.scratch += unpooled_floats(pass->node, &pass->tail, pass->count);
+    winograd_output(&conv, leaves_pool ? pass->scratch : pass->y);
+    if (leaves_pool || pass->tail.activation != NULL)
+        split_tail(pass, apply_tail);
 }
 
 static void forward(const struct op_pass *pass)

@@ -23,6 +23,12 @@ bool winograd_applies(const struct node *node)
            size_min(node->out.height, node->out.width) >= SIDE_MIN;
 }
 
+bool winograd_pools(const struct tail *tail)
+{
+    return tail->pool != NULL && tail->pool->layer.kernel[0] == 2 &&
+           tail->pool->layer.kernel[1] == 2;
+}
+
 struct tiling winograd_tiling(const struct node *node, const struct node *pool, size_t count)
 {
     if (pool == NULL)
@@ -79,9 +85,13 @@ struct blocking {
     size_t x_point, kernel_point, y_point; /* strides */
 };
 
-static struct blocking blocking_of(size_t in, size_t out)
+static struct blocking blocking_of(size_t in, size_t out, size_t columns)
 {
-    struct blocking b = {.in = in, .out = out, .stores_kernels = in * out <= STORED_KERNELS_MAX};
+    /* Storing the kernels pays only if several blocks of columns use them. */
+    struct blocking b = {.in = in,
+                         .out = out,
+                         .stores_kernels =
+                             in * out <= STORED_KERNELS_MAX && columns > 2 * ROWS_PANEL};
 
     b.columns = b.stores_kernels ? ROWS_PANEL : 2 * ROWS_PANEL;
     b.in_block = winograd_block(in, b.stores_kernels ? 2 * BLOCK_CHANNELS : BLOCK_CHANNELS);
@@ -97,21 +107,23 @@ static size_t kernel_blocks(const struct blocking *b)
     return div_ceil(b->in, b->in_block) * div_ceil(b->out, b->out_block);
 }
 
-static struct conv_memory memory_of(struct blocking b)
+static void cover(struct conv_memory *most, struct blocking b)
 {
     const size_t tiles = POINTS * (b.x_point + b.y_point), kernels = POINTS * b.kernel_point;
 
-    return b.stores_kernels ? (struct conv_memory){kernel_blocks(&b) * kernels, tiles}
-                            : (struct conv_memory){0, tiles + kernels};
+    most->scratch = size_max(most->scratch, b.stores_kernels ? kernel_blocks(&b) * kernels : 0);
+    most->workspace = size_max(most->workspace, tiles + (b.stores_kernels ? 0 : kernels));
 }
 
 struct conv_memory winograd_memory(const struct node *node)
 {
-    const struct conv_memory y = memory_of(blocking_of(node->in.channels, node->layer.units));
-    const struct conv_memory dx = memory_of(blocking_of(node->layer.units, node->in.channels));
+    struct conv_memory most = {0, 0};
 
-    return (struct conv_memory){size_max(y.scratch, dx.scratch),
-                                size_max(y.workspace, dx.workspace)};
+    for (int many = 0; many < 2; many++) {
+        cover(&most, blocking_of(node->in.channels, node->layer.units, many ? SIZE_MAX : 1));
+        cover(&most, blocking_of(node->layer.units, node->in.channels, many ? SIZE_MAX : 1));
+    }
+    return most;
 }
 
 /* ---------- the correlation ---------- */
@@ -210,13 +222,15 @@ static void compute_outputs(const struct correlation *c, const struct block *blo
 {
     const struct blocking *b = &c->b;
     struct tile_transform y = c->y;
+    const size_t at = out.first * y.size[0] * y.size[1] * y.tiling.count;
 
     for (size_t i = 0; i < b->in; i += b->in_block)
         multiply(c, block, block_at(i, b->in_block, b->in), out);
     y.columns = block->columns;
     y.channels = out.end - out.first;
     y.from = block->y;
-    y.to += out.first * y.size[0] * y.size[1] * y.tiling.count;
+    y.to += at;
+    y.place = y.place == NULL ? NULL : y.place + at;
     y.point = b->y_point;
     y.row = block->row;
     y.bias = y.bias == NULL ? NULL : y.bias + out.first;
@@ -252,7 +266,7 @@ static void correlate(struct correlation *c, struct tiling tiling, size_t out)
 {
     const size_t in = c->x.channels, columns = winograd_columns(&tiling);
 
-    c->b = blocking_of(in, out);
+    c->b = blocking_of(in, out, columns);
     c->x.tiling = c->y.tiling = tiling;
     if (c->b.stores_kernels)
         split(c->pass, kernel_blocks(&c->b), in * out * POINTS * COST_OF_VALUE, store_kernels, c);
@@ -264,12 +278,16 @@ void winograd_output(const struct op_pass *pass, float *y)
 {
     const struct node *node = pass->node;
     const struct nn_layer *l = &node->layer;
+    const bool pools = winograd_pools(&pass->tail);
+    const struct nn_shape out = pools ? pass->tail.pool->out : node->out;
     struct correlation c = {.pass = pass,
                             .x = {.channels = node->in.channels,
                                   .from = pass->x[0],
                                   .size = {node->in.height, node->in.width},
                                   .pad = {l->pad[0], l->pad[1]}},
-                            .y = {.size = {node->out.height, node->out.width},
+                            .y = {.size = {out.height, out.width},
+                                  .pools = pools,
+                                  .place = pools && pass->training ? pass->keep : NULL,
                                   .bias = l->no_bias ? NULL : pass->weights + node->at.bias}};
 
     c.y.to = y;

@@ -17,7 +17,11 @@
 /* Depends on the model alone, so that a prediction does not depend on the size of its batch. */
 bool winograd_applies(const struct node *node);
 
-/* Writes the outputs that the tail's pool reads, or all, to y (out, count). */
+/* Does winograd_output do the tail's pool itself? */
+bool winograd_pools(const struct tail *tail);
+
+/* Writes y (out, count), before any activation.  If it leaves a pool to the caller, it writes only
+ * the outputs which that reads. */
 void winograd_output(const struct op_pass *pass, float *y);
 
 /* Writes pass->dx[0], or adds to pass->dx_total. */
