@@ -18,8 +18,8 @@ struct member {
     uint64_t timeout_check_ns;
     bool has_announced_failure, is_leaving, is_disconnecting;
     struct member *next; /* on the same endpoint */
-    /* NULL, or called by the port whenever the member may have changed. */
-    void (*after_step)(void *context, struct member *member);
+    /* NULL, or called by the port before and after each step, to keep stripes in agreement. */
+    void (*synchronize)(void *context, struct member *member);
     void *context;
 };
 

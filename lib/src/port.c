@@ -27,11 +27,11 @@ static void watch_forks(void)
     pthread_atfork(NULL, NULL, forget_shared_ports);
 }
 
-static void report_step(const struct port *port)
+static void synchronize_members(const struct port *port)
 {
     for (struct member *member = port->mux.members; member; member = member->next)
-        if (member->after_step)
-            member->after_step(member->context, member);
+        if (member->synchronize)
+            member->synchronize(member->context, member);
 }
 
 static uint64_t step(void *context, struct rdt_endpoint *ep, uint64_t now_ns)
@@ -42,12 +42,13 @@ static uint64_t step(void *context, struct rdt_endpoint *ep, uint64_t now_ns)
     if (!port->has_stepped)
         fesetenv(FE_DFL_ENV);
     port->has_stepped = true;
+    synchronize_members(port);
     const uint64_t next_ns = mux_step(&port->mux, ep, now_ns);
 
     for (const struct member *member = port->mux.members; member; member = member->next)
         if (member->is_disconnecting || member_has_left(member))
             rdt_thread_notify(port->thread);
-    report_step(port);
+    synchronize_members(port);
     return next_ns;
 }
 
@@ -60,7 +61,7 @@ static void on_socket_failure(void *context, int error)
     snprintf(what, sizeof what, "cannot use its socket: %s", strerror(error));
     for (struct member *member = port->mux.members; member; member = member->next)
         member_abort(member, GRADWIRE_ESYS, what);
-    report_step(port);
+    synchronize_members(port);
 }
 
 /* While two ranks dial each other, they have two. */

@@ -30,8 +30,9 @@ struct stripes {
 
 /* ---------- failures and progress ---------- */
 
-/* Runs on each stripe's thread, with its lock. */
-static void after_step(void *context, struct member *member)
+/* With the lock of the member's thread, before and after each step.  So a failure reaches all
+ * stripes before other ranks can send it back, with a different code. */
+static void synchronize(void *context, struct member *member)
 {
     struct stripes *stripes = context;
     struct links *links = &member->links;
@@ -45,6 +46,8 @@ static void after_step(void *context, struct member *member)
     pthread_mutex_lock(&stripes->lock);
     if (stripes->assembly.failure.code == 0 && links->failure.code != 0)
         stripes->assembly.failure = links->failure;
+    else if (stripes->assembly.failure.code != 0)
+        member_fail(member, &stripes->assembly.failure);
     assembly_collect(&stripes->assembly);
     if (stripes->connecting || stripes->assembly.failure.code != 0)
         pthread_cond_signal(&stripes->changed);
@@ -54,7 +57,7 @@ static void after_step(void *context, struct member *member)
 static void watch(struct stripes *stripes, struct gradwire_group *group)
 {
     rdt_thread_lock(group->thread);
-    group->member.after_step = after_step;
+    group->member.synchronize = synchronize;
     group->member.context = stripes;
     rdt_thread_unlock(group->thread);
 }
@@ -63,17 +66,16 @@ static void watch(struct stripes *stripes, struct gradwire_group *group)
 static bool spread_failure(struct stripes *stripes)
 {
     pthread_mutex_lock(&stripes->lock);
-    const struct failure failure = stripes->assembly.failure;
+    const bool has_failed = stripes->assembly.failure.code != 0;
 
     pthread_mutex_unlock(&stripes->lock);
-    if (failure.code == 0)
+    if (!has_failed)
         return false;
     for (uint32_t i = 0; i < stripes->open_count; i++) {
         struct gradwire_group *group = stripes->groups[i];
 
         rdt_thread_lock(group->thread);
-        member_fail(&group->member, &failure);
-        after_step(stripes, &group->member); /* a thread whose socket has failed takes no step */
+        synchronize(stripes, &group->member);
         rdt_thread_wake(group->thread);
         rdt_thread_unlock(group->thread);
     }
@@ -372,7 +374,7 @@ void gradwire_abort(struct gradwire_group *group)
     rdt_thread_lock(group->thread);
     member_abort(&group->member, GRADWIRE_EABORTED, "aborted the group");
     if (group->stripes)
-        after_step(group->stripes, &group->member);
+        synchronize(group->stripes, &group->member);
     rdt_thread_wake(group->thread);
     rdt_thread_unlock(group->thread);
     if (group->stripes)
