@@ -427,7 +427,6 @@ int main(void)
 {
     TCase *tcase = tcase_create("stripes");
 
-    tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, results__have_the_bits_of_one_thread);
     tcase_add_loop_test(tcase, different_settings__give_the_smallest, 0, 3);
     tcase_add_test(tcase, collectives__complete_in_order);
