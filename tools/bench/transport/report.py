@@ -78,12 +78,14 @@ def table(case, results):
     return tables.table(head[:width], [row[:width] for row in rows])
 
 
-def section(page, record):
+def section(page, record, usual_setup):
     name, results = record["suite"], record["results"]
     suite = SUITES[name]
     cases = [case for case in suite.cases if results.get(case.name)]
     count = max((len(rounds) for case in cases for rounds in results[case.name].values()), default=0)
     parts = [f"## {suite.title}", f"{suite.about} Suite `{name}`, {count} round{'s' * (count != 1)}."]
+    if record["setup"] != usual_setup:
+        parts += ["This suite was measured separately:", tables.setup_table([record])]
     if suite.plot:
         title, column = suite.plot
         groups = {case.name: {who: column_values(rounds, column) for who, rounds in results[case.name].items()}
@@ -95,5 +97,7 @@ def section(page, record):
 def write(page, records):
     newest = {record["suite"]: record for record in records if record["suite"] in SUITES}
     packages = " ".join(row[3] for row in programs.SOURCES.values() if row[3])
-    page.write_text(INTRODUCTION.format(setup=tables.setup_table(newest.values()), packages=packages)
-                    + "".join(f"\n{section(page, newest[name])}\n" for name in SUITES if name in newest))
+    setups = [record["setup"] for record in newest.values()]
+    usual = max(setups, key=setups.count, default={})
+    page.write_text(INTRODUCTION.format(setup=tables.setup_table([{"setup": usual}]), packages=packages)
+                    + "".join(f"\n{section(page, newest[name], usual)}\n" for name in SUITES if name in newest))
