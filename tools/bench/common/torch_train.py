@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: MIT
-"""Train a config from training.py with PyTorch and print {"sps": samples per second}.
+"""Trains a config from training.py with PyTorch and prints {"sps": samples per second}.
 
 It also has the code for one rank of DistributedDataParallel, which train/ddp.py starts.
 """
-import argparse
 import ctypes
 import gzip
 import json
@@ -102,16 +101,3 @@ def configure() -> None:
     torch.set_num_threads(1)
     torch.set_flush_denormal(True)
     torch.manual_seed(1)
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("config", type=Path)
-    parser.add_argument("warmup", type=int, help="steps that are not timed")
-    args = parser.parse_args()
-    configure()
-    Job(json.loads(args.config.read_text()), args.warmup).train(0, 1)
-
-
-if __name__ == "__main__":
-    main()

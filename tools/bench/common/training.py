@@ -10,7 +10,6 @@ from records import ROOT, Record
 
 EXAMPLES = {"mlp": "fashion-mlp.json", "lenet": "lenet5-fashion.json", "cnn": "fashion-cnn.json"}
 BATCH, LEAF = 256, 32
-TORCH_TRAIN = Path(__file__).with_name("torch_train.py")
 # With glibc's default thresholds, PyTorch maps and unmaps its large tensors in every step.
 TORCH_ENVIRONMENT = {**os.environ, "OMP_NUM_THREADS": "1", "MALLOC_TRIM_THRESHOLD_": str(1 << 30),
                      "MALLOC_MMAP_THRESHOLD_": str(32 << 20)}

@@ -17,7 +17,8 @@ HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 BIN = ROOT / "build/bin"
 DATA = "/usr/share/datasets/fashion-mnist"
-EXAMPLE_STEPS = {"mlp": (10, 80), "lenet": (10, 50), "cnn": (3, 6), "wide": (2, 6), "resnet50": (1, 2)}  # warm-up, timed
+EXAMPLE_STEPS = {"mlp": (10, 80), "lenet": (10, 50), "cnn": (3, 6), "wide": (2, 6),  # warm-up, timed
+                 "resnet18": (1, 2), "resnet50": (1, 1)}
 EXAMPLES = {"mlp512": "fashion-mlp.json", "udp200": "mlp-200x3.json"}
 
 
@@ -31,6 +32,7 @@ class Job:
     leaf: int = 0  # of nn; 0: the batch, shared by the threads
     threads: int = 1
     avx2: bool = False  # limit an example to it
+    variant: str = ""  # of an example: "fast" for nn, "compile" or "bfloat16" for torch
 
     def common(self, secs):
         return [self.task, "--model", self.model, "--batch", str(self.batch), "--opt", self.opt,
@@ -51,10 +53,11 @@ def torch_blas(python):
 
 
 @functools.cache
-def torch_server(python, cpu, avx2):
+def torch_server(python, cpu, avx2, compiles):
     """It ends when this process closes its input."""
     environment = training.TORCH_ENVIRONMENT | {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
-    return subprocess.Popen(["taskset", "-c", str(cpu), python, "-B", HERE / "torch_server.py"], text=True,
+    return subprocess.Popen(["taskset", "-c", str(cpu), python, "-B", HERE / "torch_server.py",
+                             *(["--compile"] if compiles else [])], text=True,
                             env=environment | (workloads.AVX2 if avx2 else {}),
                             stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
@@ -63,16 +66,17 @@ def ask_torch(server, *words):
     print(json.dumps(list(map(str, words))), file=server.stdin, flush=True)
     result, memory = server.stdout.readline(), server.stdout.readline()
     if not memory:
-        sys.exit(f"bench: PyTorch failed on {words[0]}")
+        sys.exit(f"bench: PyTorch failed on {' '.join(map(str, words))}")
     return json.loads(result) | json.loads(memory)
 
 
 def train_example(job, server, pin):
     warmup, steps = EXAMPLE_STEPS[job.model]
     with tempfile.TemporaryDirectory() as directory:
-        config = workloads.write_config(pathlib.Path(directory), job.model, job.batch, warmup + steps)
+        config = workloads.write_config(pathlib.Path(directory), job.model, job.batch, warmup + steps,
+                                        job.variant == "fast")
         if server:
-            return ask_torch(server, job.model if job.model == "resnet50" else training.TORCH_TRAIN, config, warmup)
+            return ask_torch(server, "example", job.model, config, warmup, job.variant)
         run = config.with_name("run")
         command = [BIN / "gradwire-coordinator", "train", config, "--standalone", "0", "--threads", str(job.threads),
                    "--out", run, *(["--set", f"train.leaf={job.leaf}"] if job.leaf else [])]
@@ -87,7 +91,7 @@ def train_example(job, server, pin):
 
 def measure(job, python, cpu, secs):
     pin = ["taskset", "-c", str(cpu)] if job.threads == 1 else []
-    server = torch_server(python, cpu, job.avx2) if job.who == "torch" else None
+    server = torch_server(python, cpu, job.avx2, job.variant == "compile") if job.who == "torch" else None
     if job.task == "example":
         return train_example(job, server, pin)
     if server:

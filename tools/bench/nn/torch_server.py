@@ -1,29 +1,44 @@
 # SPDX-License-Identifier: MIT
 """Runs PyTorch's measurements in forked children, because importing it takes longer than most of them.
 
-Reads a JSON list of arguments per line. The child prints its result, and this process then the child's peak memory."""
+Reads a JSON list of arguments per line. The child prints its result, and this process then the child's peak memory.
+With --compile it does not fork, so that a model is traced and loaded from PyTorch's cache only once."""
 import json
 import os
 import runpy
 import sys
 import time
 from pathlib import Path
+from typing import Any
 
 import torch
 import torch._dynamo  # the first optimizer would import it
 from torch_resnet import resnet
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
+import torch_train
 
-def train_resnet(path: Path, warmup: int) -> None:
-    torch.set_num_threads(1)
-    torch.set_flush_denormal(True)
+
+class Autocast(torch.nn.Sequential):
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        with torch.autocast("cpu", torch.bfloat16):
+            return super().forward(x).float()
+
+
+def wrap(net: torch.nn.Module, variant: str) -> Any:
+    if variant == "compile":
+        return torch.compile(net, fullgraph=True, dynamic=False)
+    return Autocast(net) if variant == "bfloat16" else net
+
+
+def train_resnet(depth: int, path: Path, warmup: int, variant: str) -> None:
     train = json.loads(path.read_text())["train"]
     images, labels = (torch.frombuffer(bytearray(path.with_name(name).read_bytes()[header:]), dtype=torch.uint8)
                       for name, header in (("images", 20), ("labels", 8)))
-    net = resnet(50).to(memory_format=torch.channels_last)  # type: ignore[call-overload]  # not in the stub
+    net = resnet(depth).to(memory_format=torch.channels_last)  # type: ignore[call-overload]  # not in the stub
     optimizer = torch.optim.SGD(net.parameters(), fused=True,
                                 **{key: train["optimizer"][key] for key in ("lr", "momentum", "weight_decay")})
-    starts, batch = [], train["batch"]
+    net, starts, batch = wrap(net, variant), [], train["batch"]
     for x, y in zip(images.view(-1, batch, 3, 224, 224), labels.view(-1, batch), strict=True):
         starts.append(time.perf_counter())
         optimizer.zero_grad()
@@ -32,20 +47,43 @@ def train_resnet(path: Path, warmup: int) -> None:
     print(json.dumps({"sps": batch * (len(starts) - warmup) / (time.perf_counter() - starts[warmup])}))
 
 
+def train_example(model: str, config: str, warmup: str, variant: str) -> None:
+    torch_train.configure()
+    if model.startswith("resnet"):
+        train_resnet(int(model.removeprefix("resnet")), Path(config), int(warmup), variant)
+    else:
+        job = torch_train.Job(json.loads(Path(config).read_text()), int(warmup))
+        job.model = wrap(job.model, variant)
+        job.train(0, 1)
+
+
+def run(words: list[str]) -> None:
+    """The word "example" and the arguments of train_example, or a script and its arguments."""
+    if words[0] == "example":
+        train_example(*words[1:])
+    else:
+        sys.argv = words
+        runpy.run_path(words[0], run_name="__main__")
+    sys.stdout.flush()
+
+
+def run_in_child(words: list[str]) -> dict[str, float]:
+    if (child := os.fork()) == 0:
+        run(words)
+        os._exit(0)
+    _, status, usage = os.wait4(child, 0)
+    if status:
+        sys.exit(1)
+    return {"peak_mib": usage.ru_maxrss / 1024}
+
+
 def main() -> None:
-    for line in sys.stdin:
-        sys.argv = json.loads(line)
-        if (child := os.fork()) == 0:
-            if sys.argv[0] == "resnet50":
-                train_resnet(Path(sys.argv[1]), int(sys.argv[2]))
-            else:
-                runpy.run_path(sys.argv[0], run_name="__main__")
-            sys.stdout.flush()
-            os._exit(0)
-        _, status, usage = os.wait4(child, 0)
-        if status:
-            sys.exit(1)
-        print(json.dumps({"peak_mib": usage.ru_maxrss / 1024}), flush=True)
+    for words in map(json.loads, sys.stdin):
+        if "--compile" in sys.argv:
+            run(words)
+            print("{}", flush=True)
+        else:
+            print(json.dumps(run_in_child(words)), flush=True)
 
 
 if __name__ == "__main__":

@@ -16,22 +16,30 @@ def has_avx512() -> bool:
     return "avx512f" in Path("/proc/cpuinfo").read_text()
 
 
+def has_bfloat16() -> bool:
+    """Whether the CPU has instructions that multiply in bfloat16."""
+    return not {"avx512_bf16", "amx_bf16", "bf16"}.isdisjoint(Path("/proc/cpuinfo").read_text().split())
+
+
 def example(name: str) -> records.Record:
     lines = (records.ROOT / f"examples/{name}.json").read_text().splitlines()
     return json.loads("\n".join(line.partition("//")[0] for line in lines))
 
 
-def write_config(directory: Path, model: str, batch: int, steps: int) -> Path:
+def write_config(directory: Path, model: str, batch: int, steps: int, fast_math: bool) -> Path:
     path = training.write_config(directory, model if model in training.EXAMPLES else "mlp", steps)
     config = json.loads(path.read_text())
     if model == "wide":
         config["model"]["layers"] = [{"dense": 2048}, "relu", {"dense": 2048}, "relu", {"dense": 10}]
-    if model == "resnet50":
+    if model.startswith("resnet"):
         count = batch * steps
         pixels = random.Random(1).randbytes(count * 3 * 224 * 224)
         (directory / "images").write_bytes(struct.pack(">5I", 0x804, count, 3, 224, 224) + pixels)
         (directory / "labels").write_bytes(struct.pack(">2I", 0x801, count) + bytes(i % 10 for i in range(count)))
         config = example(model) | {"data": {"train": {"images": "images", "labels": "labels"}}}
         config["train"] |= {"epochs": 1, "batch": batch, "leaf": batch}
+    config["model"].pop("math", None)
+    if fast_math:
+        config["model"]["math"] = "fast"
     path.write_text(json.dumps(config))
     return path
