@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -111,7 +112,7 @@ static void server_run(void *state, void *arg)
     struct job *job = arg;
 
     (void)state;
-    job->thread = gettid();
+    job->thread = (pid_t)syscall(SYS_gettid);
     for (uint32_t i = 0; i < FLOATS; i++) {
         float got;
 
@@ -301,7 +302,7 @@ static void check_exchange(const char *impair)
     ck_assert_str_eq(text, "all is well");
     ck_assert_uint_eq(pair.server.job.wrong, 0);
     ck_assert_int_ne(pair.server.job.thread, 0);
-    ck_assert_int_ne(pair.server.job.thread, gettid());
+    ck_assert_int_ne(pair.server.job.thread, (pid_t)syscall(SYS_gettid));
     ck_assert_uint_eq(pair.server.records, 1);
     ck_assert_uint_ge(pair.server.turns, 1);
     ck_assert_str_eq(pair.server.event, "joined node=guest");

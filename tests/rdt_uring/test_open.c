@@ -15,6 +15,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#ifndef __NR_epoll_pwait2 /* headers before Linux 5.11 */
+#define __NR_epoll_pwait2 441
+#endif
+
 static struct rdt_uring *open_default(void)
 {
     const struct rdt_uring_config config = {
@@ -460,6 +464,20 @@ START_TEST(open__entropy_differs)
 }
 END_TEST
 
+static bool has_liburing(void)
+{
+    const struct rdt_uring_config config = {.size = sizeof config,
+                                            .bind = rdt_addr_v4(127, 0, 0, 1, 0)};
+    struct rdt_uring_stats stats = {.size = sizeof stats};
+    struct rdt_uring *u = NULL;
+
+    if (rdt_uring_open(&u, &config) == 0) {
+        rdt_uring_stats(u, &stats);
+        rdt_uring_free(u);
+    }
+    return stats.io_uring_refused != ENOPKG;
+}
+
 int main(void)
 {
     Suite *suite = suite_create("open");
@@ -475,9 +493,11 @@ int main(void)
     tcase_add_test(tc, open__a_port_is_free_after_a_kill);
     tcase_add_test(tc, open__few_buffers_take_little_memory);
     tcase_add_test(tc, open__opens_as_an_ordinary_user);
-    tcase_add_test(tc, open__too_little_lockable_memory_names_the_limit);
     tcase_add_test(tc, open__T36_a_clamped_socket_says_so);
-    tcase_add_test(tc, open__io_uring_forbidden_says_what_to_allow);
+    if (has_liburing()) {
+        tcase_add_test(tc, open__too_little_lockable_memory_names_the_limit);
+        tcase_add_test(tc, open__io_uring_forbidden_says_what_to_allow);
+    }
     tcase_add_test(tc, open__neither_backend_is_an_error);
     tcase_add_test(tc, open__an_old_filter_lets_epoll_sleep);
     tcase_add_test(tc, open__every_descriptor_may_be_one_too_many);
