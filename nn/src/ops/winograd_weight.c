@@ -11,6 +11,8 @@
 #include "split.h"
 #include "winograd.h"
 
+#include <string.h>
+
 enum { CACHED_KERNELS_MAX = 96 * 96, BLOCK_CHANNELS = 96, BATCH_MAX = 128 /* columns */ };
 
 struct product {
@@ -23,6 +25,7 @@ struct product {
     size_t x_row, x_point, dy_point, sum_point; /* strides */
 
     struct range columns; /* of the current batch */
+    size_t terms[POINTS]; /* how many of them each point sums */
     float *x_points;      /* (POINTS, channels, columns) */
     float *dy_points;     /* (unit blocks, POINTS, columns, units) */
     float *sums;          /* (blocks, POINTS, channels, units); NULL: in the workspace */
@@ -86,80 +89,112 @@ static void transform_x(const void *arg, struct part part)
                                  .pad = {node->layer.pad[0], node->layer.pad[1]}});
 }
 
+/* An item is one vector of units. */
 static void transform_dy(const void *arg, struct part part)
 {
     const struct product *p = arg;
     const struct nn_shape out = p->pass->node->out;
     const size_t plane = (size_t)out.height * out.width * p->tiling.count;
+    const size_t end = size_min(part.end * TRANSFORM_LANES, p->units);
 
-    for (size_t i = part.first; i < part.end; i++) {
-        transforms_best()->output_gradient(&(struct tile_transform){
-            .tiling = p->tiling,
-            .columns = p->columns,
-            .channels = size_min(p->units - i * p->unit_block, p->unit_block),
-            .from = p->dy + i * p->unit_block * plane,
-            .to = p->dy_points + i * POINTS * p->dy_point,
-            .size = {out.height, out.width},
-            .point = p->dy_point,
-            .row = p->unit_block});
+    for (size_t unit = part.first * TRANSFORM_LANES, count; unit < end; unit += count) {
+        const size_t block = unit / p->unit_block, within = unit % p->unit_block;
+
+        count = size_min(end - unit, p->unit_block - within);
+        transforms_best()->output_gradient(
+            &(struct tile_transform){.tiling = p->tiling,
+                                     .columns = p->columns,
+                                     .channels = count,
+                                     .from = p->dy + unit * plane,
+                                     .to = p->dy_points + block * POINTS * p->dy_point + within,
+                                     .size = {out.height, out.width},
+                                     .point = p->dy_point,
+                                     .row = p->unit_block});
     }
 }
 
 /* For each point, the columns of the batch up to the last panel that needs it.  The rest would add
  * zeros. */
-static void count_terms(const struct product *p, size_t terms[POINTS])
+static void count_terms(struct product *p)
 {
+    memset(p->terms, 0, sizeof p->terms);
     for (size_t first = p->columns.first; first < p->columns.end; first += ROWS_PANEL) {
         const size_t end = size_min(first + ROWS_PANEL, p->columns.end);
         const uint64_t points = winograd_points(&p->tiling, (struct range){first, end});
 
         for (size_t i = 0; i < POINTS; i++) {
             if ((points >> i & 1) != 0)
-                terms[i] = end - p->columns.first;
+                p->terms[i] = end - p->columns.first;
         }
     }
 }
 
-static void multiply_blocks(const void *arg, struct part part)
+/* Some channels by some units. */
+struct block {
+    size_t channel, channels, unit, units;
+    float *sums; /* (POINTS, channels, units) */
+};
+
+static struct block block_of(const struct product *p, size_t idx, float *workspace)
+{
+    const size_t channel = idx / unit_blocks(p) * p->channel_block;
+    const size_t unit = idx % unit_blocks(p) * p->unit_block;
+
+    return (struct block){channel, size_min(p->channels - channel, p->channel_block), unit,
+                          size_min(p->units - unit, p->unit_block),
+                          p->sums ? p->sums + idx * POINTS * p->sum_point : workspace};
+}
+
+static void multiply(const struct product *p, const struct block *b, size_t point)
+{
+    const float *dy = p->dy_points + (b->unit / p->unit_block * POINTS + point) * p->dy_point;
+    const struct rows job = {.rows = b->channels,
+                             .cols = b->units,
+                             .terms = p->terms[point],
+                             .a = p->x_points + point * p->x_point + b->channel * p->x_row,
+                             .a_row = p->x_row,
+                             .a_term = 1,
+                             .x = dy,
+                             .x_row = p->unit_block,
+                             .y = b->sums + point * p->sum_point,
+                             .y_row = p->unit_block,
+                             .resumes = p->columns.first > 0,
+                             .next_x = dy + p->dy_point};
+
+    if (job.terms > 0 || !job.resumes)
+        tiles_best()->rows(&job);
+}
+
+/* Adds the batch to the stored sums.  An item is one point of a block. */
+static void add_batch(const void *arg, struct part part)
+{
+    for (size_t i = part.first; i < part.end; i++) {
+        const struct block block = block_of(arg, i / POINTS, NULL);
+
+        multiply(arg, &block, i % POINTS);
+    }
+}
+
+/* Writes the gradient from the stored sums, or else from the only batch. */
+static void finish_blocks(const void *arg, struct part part)
 {
     const struct product *p = arg;
     const struct node *node = p->pass->node;
-    size_t terms[POINTS] = {0};
+    float *grad = p->pass->grad + node->at.weight;
 
-    count_terms(p, terms);
     for (size_t i = part.first; i < part.end; i++) {
-        const size_t channel = i / unit_blocks(p) * p->channel_block;
-        const size_t unit = i % unit_blocks(p) * p->unit_block;
-        const float *dy = p->dy_points + i % unit_blocks(p) * POINTS * p->dy_point;
-        float *sums = p->sums ? p->sums + i * POINTS * p->sum_point : part.workspace;
-        struct rows job = {.rows = size_min(p->channels - channel, p->channel_block),
-                           .cols = size_min(p->units - unit, p->unit_block),
-                           .a_row = p->x_row,
-                           .a_term = 1,
-                           .x_row = p->unit_block,
-                           .y_row = p->unit_block,
-                           .resumes = p->columns.first > 0};
+        const struct block b = block_of(p, i, part.workspace);
 
-        for (size_t k = 0; k < POINTS; k++) {
-            job.terms = terms[k];
-            job.a = p->x_points + k * p->x_point + channel * p->x_row;
-            job.x = dy + k * p->dy_point;
-            job.y = sums + k * p->sum_point;
-            job.next_x = job.x + p->dy_point;
-            if (job.terms > 0 || !job.resumes)
-                tiles_best()->rows(&job);
-        }
-        if (p->columns.end < winograd_columns(&p->tiling))
-            continue;
-        transforms_best()->kernel_gradient(
-            &(struct kernel_transform){.units = job.cols,
-                                       .channels = job.rows,
-                                       .from = sums,
-                                       .to = p->pass->grad + node->at.weight +
-                                             unit * node_fan_in(node) + channel * KERNEL_TAPS,
-                                       .unit = node_fan_in(node),
-                                       .point = p->sum_point,
-                                       .row = p->unit_block});
+        for (size_t point = 0; p->sums == NULL && point < POINTS; point++)
+            multiply(p, &b, point);
+        transforms_best()->kernel_gradient(&(struct kernel_transform){
+            .units = b.units,
+            .channels = b.channels,
+            .from = b.sums,
+            .to = grad + b.unit * node_fan_in(node) + b.channel * KERNEL_TAPS,
+            .unit = node_fan_in(node),
+            .point = p->sum_point,
+            .row = p->unit_block});
     }
 }
 
@@ -177,7 +212,11 @@ void winograd_weight_gradient(const struct op_pass *pass, const float *dy)
     for (size_t first = 0; first < columns; first += p.batch) {
         p.columns = (struct range){first, size_min(first + p.batch, columns)};
         split(pass, p.channels, p.channels * values * COST_OF_VALUE, transform_x, &p);
-        split(pass, unit_blocks(&p), p.units * values * COST_OF_VALUE, transform_dy, &p);
-        split(pass, blocks_of(&p), p.channels * p.units * values, multiply_blocks, &p);
+        split(pass, div_ceil(p.units, TRANSFORM_LANES), p.units * values * COST_OF_VALUE,
+              transform_dy, &p);
+        count_terms(&p);
+        if (p.sums != NULL)
+            split(pass, blocks_of(&p) * POINTS, p.channels * p.units * values, add_batch, &p);
     }
+    split(pass, blocks_of(&p), p.channels * p.units * values, finish_blocks, &p);
 }
