@@ -122,6 +122,8 @@ static int iterate(struct rdt_thread *t, uint64_t now_ns, uint64_t until_ns)
     int err = loop_send(t->driver, t->ep, &until_ns);
     const bool spins = until_ns > now_ns && now_ns < t->spin_end_ns;
 
+    if (!err)
+        err = loop_return_bodies(t->driver);
     if (err || rdt_has_segments(t->ep))
         return err;
     if (spins || t->was_woken)

@@ -13,6 +13,9 @@ rdt_input - run an endpoint with your own I/O
 
 void rdt_input(struct rdt_endpoint *ep,
         const struct rdt_arrival *arrival, uint64_t now_ns);
+size_t rdt_input_train(struct rdt_endpoint *ep,
+        const struct rdt_arrival *arrival, size_t segment_len,
+        uint64_t now_ns);
 uint64_t rdt_deadline(const struct rdt_endpoint *ep);
 void rdt_on_timeout(struct rdt_endpoint *ep, uint64_t now_ns);
 bool rdt_next_train(struct rdt_endpoint *ep, uint64_t now_ns,
@@ -38,12 +41,14 @@ deadline or the next datagram, unless *rdt_has_output*() or *rdt_has_events*()
 is true. _now_ns_ is any monotonic clock.
 
 *rdt_input*() may change the bytes, and counts and drops invalid datagrams. Do
-not call it while *rdt_has_segments*() is true.
+not call it while *rdt_has_segments*() is true. *rdt_input_train*() takes a whole
+GRO batch at less cost, and returns the bytes taken: all, unless a datagram
+leaves segments.
 
 A train is a batch of datagrams for one destination, each _segment_len_ long
 except the last. _cap_ must be at least _datagram_max_. *rdt_next_train_lent*()
 saves a copy: it may leave a part in _body_, to be inserted at _body_at_. Send
-it before the next input, event or close.
+it before the next input, event, *rdt_move_body*(3) or close.
 
 Set the Don't Fragment bit, and report a route's size limit with
 *rdt_route_limit*().

@@ -15,6 +15,8 @@ int rdt_send(struct rdt_endpoint *ep, struct rdt_conn conn,
         const struct rdt_message *message, uint64_t now_ns);
 int rdt_cancel(struct rdt_endpoint *ep, struct rdt_conn conn,
         const void *user, uint64_t now_ns);
+int rdt_move_body(struct rdt_endpoint *ep, struct rdt_conn conn,
+        const void *user, const void *body);
 bool rdt_next_event(struct rdt_endpoint *ep, struct rdt_event *out);
 void rdt_release(struct rdt_endpoint *ep, const void *bytes,
         uint64_t now_ns);
@@ -33,6 +35,8 @@ _body_ until *RDT_EV_RELEASED*. Lower channels, from 0 to 15, are sent first.
 The _ordered_ messages of a channel are delivered in order. An *RDT_UPDATE* may
 have a _loss_budget_ and a _deadline_ns_. *rdt_cancel*() withdraws the newest
 pending message with this _user_; the peer may have it already.
+*rdt_move_body*() makes that message read a copy of its body from now on, which
+frees the original early.
 
 *rdt_post*() supplies the buffer for the next message with a given channel and
 tag, and *rdt_unpost*() takes an unused one back. Messages of up to

@@ -60,6 +60,10 @@ turn would find work. A sleep also ends on *rdt_uring_wake*(), which is safe in
 any thread or signal handler, and when one of up to 8 descriptors given to
 *rdt_uring_watch*() is readable.
 
+A turn moves as much as the buffers hold, or about _batch_bytes_ in each
+direction. 128 KiB keeps the data in the cache, and suits a loop that does
+little else.
+
 *rdt_uring_close*() closes one connection and runs the loop until its messages
 are delivered. Events stay queued.
 

@@ -29,12 +29,15 @@ struct coalesce {
 
 void coalesce_init(struct coalesce *c, uint64_t socket_bytes);
 
-static inline void coalesce_on_datagram(struct coalesce *c, size_t len)
+/* `len` bytes, not 0, in datagrams of segment_len; the last may be shorter. */
+static inline void coalesce_on_datagrams(struct coalesce *c, size_t len, size_t segment_len)
 {
+    const size_t first_len = len < segment_len ? len : segment_len;
+
     c->bytes += len;
-    c->last_len = len;
-    if (len > c->largest_len)
-        c->largest_len = len;
+    c->last_len = (len - 1) % segment_len + 1;
+    if (first_len > c->largest_len)
+        c->largest_len = first_len;
 }
 
 /* While true, empty the socket before coalesce_on_sleep, which judges the last pause by its yield.

@@ -55,11 +55,12 @@ struct rdt_uring {
     enum rdt_uring_backend backend;
     int refused; /* errno that io_uring was refused with */
     bool spin;
-    size_t taken;       /* bytes given out since the last wait */
-    uint64_t looked_ns; /* when the last turn took what had arrived */
-    uint64_t behind;    /* bytes that may wait in the socket since an absence */
-    bool is_due;        /* the last turn has left something to do, */
-    uint64_t due_ns;    /* or has until then */
+    uint64_t batch_bytes; /* sent in a turn at most */
+    size_t taken;         /* bytes given out since the last wait */
+    uint64_t looked_ns;   /* when the last turn took what had arrived */
+    uint64_t behind;      /* bytes that may wait in the socket since an absence */
+    bool is_due;          /* the last turn has left something to do, */
+    uint64_t due_ns;      /* or has until then */
 
     int wake_fd;
     bool woken;    /* by rdt_uring_wake or a watched descriptor, and no sleep has ended by it */
@@ -155,6 +156,7 @@ static int open_parts(struct rdt_uring *u, const struct rdt_uring_config *config
 
     if (!err)
         err = receiver_open(&u->receiver, &u->socket, receive_buffers);
+    u->receiver.batch_bytes = config->batch_bytes;
     *what = REFUSAL_MEMORY;
     if (err)
         return err;
@@ -190,6 +192,7 @@ int rdt_uring_open(struct rdt_uring **out, const struct rdt_uring_config *config
     u = calloc(1, sizeof *u);
     if (u) {
         u->spin = own.spin;
+        u->batch_bytes = own.batch_bytes ? own.batch_bytes : UINT64_MAX;
         u->socket.fd = -1;
         u->wake_fd = -1;
         err = own.impair ? rdt_link_open(&u->link, &link, 0) : 0;
@@ -358,15 +361,32 @@ bool rdt_uring_next_unreachable(struct rdt_uring *u, struct rdt_arrival *out)
     return false;
 }
 
-static bool next_from_socket(struct rdt_uring *u, struct rdt_arrival *out)
+/* true: receiver.train has datagrams. */
+static bool find_datagrams(struct rdt_uring *u)
 {
-    while (!receiver_next_datagram(&u->receiver, out)) {
+    while (u->receiver.train.rest.len == 0) {
         receiver_release(&u->receiver);
         if (u->taken >= TAKEN_PER_WAIT || !receiver_next_train(&u->receiver))
             return false;
     }
-    u->taken += out->len;
-    coalesce_on_datagram(&u->coalesce, out->len);
+    return true;
+}
+
+static void consume(struct rdt_uring *u, size_t len)
+{
+    receiver_consume(&u->receiver, len);
+    u->taken += len;
+    coalesce_on_datagrams(&u->coalesce, len, u->receiver.train.segment_len);
+}
+
+static bool next_from_socket(struct rdt_uring *u, struct rdt_arrival *out)
+{
+    if (!find_datagrams(u))
+        return false;
+    *out = u->receiver.train.rest;
+    if (out->len > u->receiver.train.segment_len)
+        out->len = u->receiver.train.segment_len;
+    consume(u, out->len);
     return true;
 }
 
@@ -533,10 +553,10 @@ int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns)
 
 /* ---------- all of it ---------- */
 
-/* false: there is more to send than there are buffers. */
+/* false: there is more to send than there are buffers, or than a batch holds. */
 static bool send_trains(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t now)
 {
-    for (;;) {
+    for (uint64_t len = 0;;) {
         size_t cap;
         struct rdt_train train;
         void *buffer = rdt_uring_train_buffer(u, &cap);
@@ -546,6 +566,9 @@ static bool send_trains(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t n
         if (!rdt_next_train_lent(ep, now, buffer, cap, &train))
             return true;
         rdt_uring_send_train(u, &train);
+        len += train.len;
+        if (len + train.len > u->batch_bytes) /* the next is probably as long */
+            return !rdt_has_output(ep);
     }
 }
 
@@ -556,7 +579,14 @@ static size_t take_arrivals(struct rdt_uring *u, struct rdt_endpoint *ep)
     size_t bytes = 0;
 
     u->looked_ns = rdt_uring_now(u);
-    while (!rdt_has_segments(ep) && rdt_uring_next_arrival(u, &arrival)) {
+    while (!u->link && !rdt_has_segments(ep) && find_datagrams(u)) {
+        const struct open_train *train = &u->receiver.train;
+        const size_t len = rdt_input_train(ep, &train->rest, train->segment_len, u->looked_ns);
+
+        consume(u, len);
+        bytes += len;
+    }
+    while (u->link && !rdt_has_segments(ep) && rdt_uring_next_arrival(u, &arrival)) {
         bytes += arrival.len;
         rdt_input(ep, &arrival, u->looked_ns);
     }
@@ -623,6 +653,11 @@ int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns)
     if (u->due_ns < *until_ns)
         *until_ns = u->due_ns;
     return 0;
+}
+
+int loop_return_bodies(struct rdt_uring *u)
+{
+    return u->sender.lent > 0 ? enter(u, 0, 0) : 0;
 }
 
 bool loop_receive(struct rdt_uring *u, struct rdt_endpoint *ep)

@@ -7,6 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum {
+    MEAN_TRAINS = 8,
+    OFFERED_MIN = 2 /* buffers */
+};
+
 struct received {
     uint32_t buffer;
     int result;
@@ -17,18 +22,20 @@ int receiver_open(struct receiver *r, const struct udp_socket *socket, uint32_t 
     memset(r, 0, sizeof *r);
     r->socket = socket;
     r->queue = calloc(buffers, sizeof *r->queue);
-    return r->queue ? 0 : RDT_ENOMEM;
+    r->withheld = calloc(buffers, sizeof *r->withheld);
+    return r->queue && r->withheld ? 0 : RDT_ENOMEM;
 }
 
 void receiver_close(struct receiver *r)
 {
+    free(r->withheld);
     free(r->queue);
     memset(r, 0, sizeof *r);
 }
 
 void receiver_arm(struct receiver *r)
 {
-    const uint32_t taken = r->count + (r->train.held ? 1 : 0);
+    const uint32_t taken = r->count + r->withheld_count + (r->train.held ? 1 : 0);
 
     if (!r->armed && taken < r->port->buffer_count)
         r->armed = port_receive(r->port);
@@ -64,10 +71,21 @@ void receiver_on_received(struct receiver *r, const struct port_done *done)
     }
 }
 
+/* Whether the port should get one more of the withheld buffers. */
+static bool may_offer(const struct receiver *r)
+{
+    const uint64_t offered = r->port->buffer_count - r->withheld_count;
+
+    return r->batch_bytes == 0 || offered < OFFERED_MIN ||
+           (offered + 1) * r->mean_len <= r->batch_bytes;
+}
+
 static void give_back(struct receiver *r)
 {
     if (r->train.held)
-        port_give_back(r->port, r->train.buffer);
+        r->withheld[r->withheld_count++] = r->train.buffer;
+    while (r->withheld_count > 0 && may_offer(r))
+        port_give_back(r->port, r->withheld[--r->withheld_count]);
     r->train.held = false;
     r->train.rest.len = 0;
 }
@@ -105,6 +123,7 @@ static void read_train(struct receiver *r, const struct received *got)
         .ecn = meta.ecn,
     };
     r->train.segment_len = meta.segment_len ? meta.segment_len : head.payloadlen;
+    r->mean_len = ((MEAN_TRAINS - 1) * r->mean_len + head.payloadlen) / MEAN_TRAINS;
     if (head.payloadlen == 0)
         r->stats.datagrams++; /* an empty datagram is counted here and of use to nobody */
 }
@@ -125,19 +144,15 @@ bool receiver_next_train(struct receiver *r)
     return true;
 }
 
-bool receiver_next_datagram(struct receiver *r, struct rdt_arrival *out)
+void receiver_consume(struct receiver *r, size_t len)
 {
     struct rdt_arrival *rest = &r->train.rest;
 
-    if (rest->len == 0)
-        return false;
-    *out = *rest;
-    if (out->len > r->train.segment_len)
-        out->len = r->train.segment_len;
-    rest->bytes = (uint8_t *)rest->bytes + out->len;
-    rest->len -= out->len;
-    r->stats.datagrams++;
-    return true;
+    assert(len > 0);
+    assert(len <= rest->len);
+    rest->bytes = (uint8_t *)rest->bytes + len;
+    rest->len -= len;
+    r->stats.datagrams += (len - 1) / r->train.segment_len + 1;
 }
 
 bool receiver_is_empty(const struct receiver *r)

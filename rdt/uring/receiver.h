@@ -6,6 +6,9 @@
  * Received trains: completions of the receive wait in a queue that is as long as there are receive
  * buffers, and come apart into datagrams.  A buffer goes back to the port when its last datagram
  * has been looked at.
+ *
+ * The kernel fills every buffer that it has.  To bound a batch in bytes, buffers are withheld while
+ * the trains are long, and given back when they become short.
  */
 
 #include "port.h"
@@ -39,6 +42,10 @@ struct receiver {
     uint32_t head;
     uint32_t count;
     struct open_train train;
+    uint64_t batch_bytes; /* 0: no bound; may be set after opening */
+    uint32_t mean_len;    /* of recent trains */
+    uint32_t *withheld;   /* a stack */
+    uint32_t withheld_count;
     int fault; /* errno that ended the receive for good */
     struct receiver_stats stats;
 };
@@ -53,8 +60,9 @@ void receiver_arm(struct receiver *r);
 
 void receiver_on_received(struct receiver *r, const struct port_done *done);
 
-/* The next datagram of the open train; its bytes are good until the next call. */
-bool receiver_next_datagram(struct receiver *r, struct rdt_arrival *out);
+/* Removes whole datagrams from the front of train.rest.  Their bytes are good until the buffer is
+ * given back. */
+void receiver_consume(struct receiver *r, size_t len);
 
 /* Opens the oldest train of the queue.  false: none.  Closes the train that was open. */
 bool receiver_next_train(struct receiver *r);

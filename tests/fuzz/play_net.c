@@ -140,10 +140,50 @@ static void deliver_at(struct play *play, size_t at)
     arrive(play, &flight, play->sides[!flight.to].addr);
 }
 
+/* How many of the oldest datagrams GRO could deliver as one batch. */
+static unsigned batch_count(const struct play *play, unsigned most)
+{
+    const struct play_flight *flights = play->flights;
+    unsigned count = 0;
+
+    while (count < most && count < play->flights_count && flights[count].to == flights->to &&
+           flights[count].len == flights->len && (count + 1) * flights->len <= sizeof play->buf &&
+           flights->len > 0 && (play->forges || !flights[count].is_damaged))
+        count++;
+    return count;
+}
+
+static void deliver_batch(struct play *play, unsigned count)
+{
+    const size_t len = play->flights->len;
+    const unsigned to = play->flights->to;
+    const struct rdt_arrival arrival = {.from = play->sides[!to].addr,
+                                        .bytes = malloc(count * len),
+                                        .len = count * len,
+                                        .ecn = len % 4};
+
+    assert(arrival.bytes);
+    for (unsigned i = 0; i < count; i++) {
+        const struct play_flight flight = take(play, 0);
+
+        memcpy((uint8_t *)arrival.bytes + i * len, flight.bytes, len);
+        free(flight.bytes);
+    }
+    rdt_input_train(play->sides[to].ep, &arrival, len, play->now);
+    free(arrival.bytes);
+}
+
 void play_deliver(struct play *play, unsigned count)
 {
-    for (unsigned i = 0; i < count && play->flights_count > 0; i++)
-        deliver_at(play, 0);
+    while (count > 0 && play->flights_count > 0) {
+        const unsigned batch = batch_count(play, count);
+
+        if (batch > 1)
+            deliver_batch(play, batch);
+        else
+            deliver_at(play, 0);
+        count -= batch > 1 ? batch : 1;
+    }
 }
 
 /* ---------- what may happen to a datagram ---------- */

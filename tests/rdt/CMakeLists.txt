@@ -63,7 +63,7 @@ gradwire_script_test(NAME test_rdt_embed TIMEOUT 900 LABELS rdt slow
 gradwire_script_test(NAME rdt_abi LABELS rdt checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/abi.py)
 
 # One of them seen from inside.
-foreach(module conn endpoint ecn_pair shutdown)
+foreach(module conn endpoint ecn_pair runs shutdown)
   gradwire_test(NAME test_rdt_${module} SOURCES test_${module}.c
     LIBS rdt_harness rdt_core LABELS rdt TIMEOUT 120)
 endforeach()

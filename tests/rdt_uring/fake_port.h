@@ -6,7 +6,7 @@
 
 #include "rdt/uring/port.h"
 
-enum { FAKE_BUFFERS = 2 };
+enum { FAKE_BUFFERS = 4 };
 
 struct fake_port {
     struct port port;

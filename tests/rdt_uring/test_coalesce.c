@@ -26,9 +26,9 @@ static uint64_t play(struct coalesce *c, const struct traffic *t)
         const uint64_t count = end / t->datagram_ns - now / t->datagram_ns;
 
         for (uint64_t i = 0; i < count && (t->window == 0 || i < t->window); i++)
-            coalesce_on_datagram(c, FULL);
+            coalesce_on_datagrams(c, FULL, FULL);
         if (t->tail_len)
-            coalesce_on_datagram(c, t->tail_len);
+            coalesce_on_datagrams(c, t->tail_len, FULL);
         paused_ns += pauses ? end - now : 0;
         now = end;
     }

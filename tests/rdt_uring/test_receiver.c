@@ -38,13 +38,13 @@ static void fail_with(struct bed *b, int error)
     receiver_on_received(&b->receiver, &done);
 }
 
-/* A datagram of 5 bytes as the port hands it over, with these flags of recvmsg. */
-static void arrive(struct bed *b, uint32_t flags)
+/* A datagram as the port hands it over, with these flags of recvmsg. */
+static void arrive(struct bed *b, uint32_t len, uint32_t flags)
 {
-    const struct port_head head = {.payloadlen = 5, .flags = flags};
+    const struct port_head head = {.payloadlen = len, .flags = flags};
     const struct port_done done = {.kind = PORT_RECEIVED,
                                    .index = 1,
-                                   .result = PORT_BUFFER_BYTES - PORT_PAYLOAD_MAX + 5,
+                                   .result = PORT_BUFFER_BYTES - PORT_PAYLOAD_MAX + (int)len,
                                    .has_buffer = true,
                                    .more = true};
 
@@ -55,23 +55,51 @@ static void arrive(struct bed *b, uint32_t flags)
 START_TEST(receiver__T37_what_is_cut_off_is_counted_and_dropped)
 {
     static const uint32_t cut[] = {MSG_TRUNC, MSG_CTRUNC};
-    struct rdt_arrival got;
     struct bed b;
 
     open_bed(&b);
     for (uint32_t i = 0; i < 2; i++) {
-        arrive(&b, cut[i]);
+        arrive(&b, 5, cut[i]);
         ck_assert(receiver_next_train(&b.receiver));
-        ck_assert(!receiver_next_datagram(&b.receiver, &got));
+        ck_assert_uint_eq(b.receiver.train.rest.len, 0);
         ck_assert_uint_eq(b.receiver.stats.truncated, i + 1);
     }
-    arrive(&b, 0);
+    arrive(&b, 5, 0);
     ck_assert(receiver_next_train(&b.receiver));
-    ck_assert(receiver_next_datagram(&b.receiver, &got));
-    ck_assert_uint_eq(got.len, 5);
+    ck_assert_uint_eq(b.receiver.train.rest.len, 5);
+    receiver_consume(&b.receiver, 5);
     ck_assert_uint_eq(b.port.given_back, 2);
     receiver_release(&b.receiver);
     ck_assert_uint_eq(b.port.given_back, 3);
+    close_bed(&b);
+}
+END_TEST
+
+/* Returns how many buffers the port has afterwards. */
+static uint32_t receive_many(struct bed *b, uint32_t len)
+{
+    enum { COUNT = 40 };
+    const uint32_t withheld = b->receiver.withheld_count, given_back = b->port.given_back;
+
+    for (int i = 0; i < COUNT; i++) {
+        arrive(b, len, 0);
+        ck_assert(receiver_next_train(&b->receiver));
+        receiver_consume(&b->receiver, len);
+        receiver_release(&b->receiver);
+    }
+    return FAKE_BUFFERS - withheld - COUNT + (b->port.given_back - given_back);
+}
+
+START_TEST(receiver__a_batch_is_bounded_in_bytes)
+{
+    struct bed b;
+
+    open_bed(&b);
+    ck_assert_uint_eq(receive_many(&b, 60000), FAKE_BUFFERS);
+    b.receiver.batch_bytes = 65536;
+    ck_assert_uint_eq(receive_many(&b, 60000), 2);
+    ck_assert_uint_eq(receive_many(&b, 20000), 3);
+    ck_assert_uint_eq(receive_many(&b, 1472), FAKE_BUFFERS);
     close_bed(&b);
 }
 END_TEST
@@ -124,6 +152,7 @@ int main(void)
     int failed;
 
     tcase_add_test(tc, receiver__T37_what_is_cut_off_is_counted_and_dropped);
+    tcase_add_test(tc, receiver__a_batch_is_bounded_in_bytes);
     tcase_add_test(tc, receiver__an_error_of_the_moment_is_a_pause);
     tcase_add_test(tc, receiver__want_of_buffers_is_no_error);
     tcase_add_test(tc, receiver__a_broken_descriptor_is_the_end);

@@ -9,6 +9,7 @@
  *     conn.c     states, opening and closing, the application's calls
  *     conn_rx.c  a packet came in
  *     conn_tx.c  what goes out next
+ *     conn_run.c  consecutive datagrams of one message, in both directions
  *     conn_timer.c  when it is time, and for what
  *     conn_desk.c   the part of its memory that is lent
  *     conn_trace.c  what a trace is told
@@ -342,6 +343,10 @@ void conn_fini(struct conn *c);
 
 /* A packet whose HASH was right under the connection's key. */
 void conn_on_packet(struct conn *c, const struct frame *frame, struct reader body, uint64_t now_ns);
+
+/* Remembers a packet that was taken, and decides how soon it is acknowledged. */
+void conn_note_packet(struct conn *c, const struct frame *frame, size_t bytes, bool urgent,
+                      uint64_t now_ns);
 
 /* Finds what is lost by now; lost_bytes is 0 when nothing is. */
 struct cc_loss conn_find_lost(struct conn *c, uint64_t now_ns);

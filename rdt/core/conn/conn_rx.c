@@ -66,7 +66,43 @@ static void on_news_known(struct conn *c)
         news_hurry(&c->news);
 }
 
-static void on_packet_acked(struct conn *c, struct sent_record *record)
+static void on_span_acked(struct conn *c, struct sent_span span)
+{
+    if (outbox_acked(&c->outbox, span)) {
+        c->stats.messages_sent++;
+        events_push(&c->env->events, (struct event_note){.kind = RDT_EV_RELEASED,
+                                                         .connection = c->slot,
+                                                         .subject = span.slot,
+                                                         .detail = RDT_OK});
+    }
+    conn_on_room(c);
+}
+
+/* Consecutive bytes of a message, which the outbox is told of together. */
+struct acked_run {
+    struct sent_span span;
+    bool is_open;
+};
+
+static void end_acked_run(struct conn *c, struct acked_run *run)
+{
+    if (run->is_open)
+        on_span_acked(c, run->span);
+    run->is_open = false;
+}
+
+static void extend_acked_run(struct conn *c, struct acked_run *run, struct sent_span span)
+{
+    if (run->is_open && span.slot == run->span.slot && span.generation == run->span.generation &&
+        span.offset == run->span.offset + run->span.len) {
+        run->span.len += span.len;
+        return;
+    }
+    end_acked_run(c, run);
+    *run = (struct acked_run){span, true};
+}
+
+static void on_packet_acked(struct conn *c, struct sent_record *record, struct acked_run *run)
 {
     if (conn_is_traced(c))
         conn_trace_record(c, RDT_TRACE_ACKED, record);
@@ -75,16 +111,8 @@ static void on_packet_acked(struct conn *c, struct sent_record *record)
     batching_on_acked(&c->batching, record->alone, record->bytes);
     if (record->marked)
         ecn_on_acked(&c->ecn, record->seq);
-    for (unsigned i = 0; i < record->span_count; i++) {
-        if (!outbox_acked(&c->outbox, record->spans[i]))
-            continue;
-        c->stats.messages_sent++;
-        events_push(&c->env->events, (struct event_note){.kind = RDT_EV_RELEASED,
-                                                         .connection = c->slot,
-                                                         .subject = record->spans[i].slot,
-                                                         .detail = RDT_OK});
-    }
-    conn_on_room(c);
+    for (unsigned i = 0; i < record->span_count; i++)
+        extend_acked_run(c, run, record->spans[i]);
     if (record->news) {
         news_on_acked(&c->news, record->news);
         inbox_grants_known(&c->inbox, record->news);
@@ -104,20 +132,22 @@ static uint64_t ack_delay_ns(const struct conn *c, const struct ack *ack)
 static void on_range(struct conn *c, struct range range, struct rate_sample *sample,
                      uint64_t arrived_ns, uint64_t now_ns)
 {
+    struct acked_run run = {.is_open = false};
     struct sent_record *record;
 
     mtu_on_range(&c->mtu, range.first, range.last);
     while ((record = sent_next_in_flight(&c->sent, range.first, range.last)) != NULL) {
         rate_on_acked(&c->rate, record, sample, arrived_ns);
-        on_packet_acked(c, record);
+        on_packet_acked(c, record, &run);
     }
     while ((record = sent_next_lost(&c->sent, range.first, range.last)) != NULL) {
         c->stats.spurious++;
         loss_on_spurious(&c->loss, &c->sent, &c->rtt, record, now_ns);
         cc_on_spurious(&c->cc,
                        &(struct cc_spurious){.bytes = record->bytes, .sent_ns = record->sent_ns});
-        on_packet_acked(c, record);
+        on_packet_acked(c, record, &run);
     }
+    end_acked_run(c, &run);
 }
 
 /* It waited so much longer than the peer promised that it cannot be the first to say this: that one
@@ -387,9 +417,8 @@ static uint64_t ack_wait_ns(const struct conn *c)
     return part_ns < CONN_LONG_DELAY * usual_ns ? part_ns : CONN_LONG_DELAY * usual_ns;
 }
 
-/* Remembers the packet and decides how soon it is acknowledged. */
-static void note_packet(struct conn *c, const struct frame *frame, size_t bytes, bool urgent,
-                        uint64_t now_ns)
+void conn_note_packet(struct conn *c, const struct frame *frame, size_t bytes, bool urgent,
+                      uint64_t now_ns)
 {
     const bool is_thin = frame_has_chunks((enum frame_type)frame->type) &&
                          acker_on_data(&c->acker, (uint32_t)bytes, c->rtt.min_ns, now_ns);
@@ -481,7 +510,8 @@ static void on_open_packet(struct conn *c, const struct frame *frame, struct rea
     c->valid_ns = now_ns;
     granter_moved(&c->env->granter, c->slot, body.left + conn_prefix(c), c->rtt.min_ns, now_ns);
     note_want(c, frame);
-    note_packet(c, frame, body.left + conn_prefix(c), c->inbox.messages_whole != whole, now_ns);
+    conn_note_packet(c, frame, body.left + conn_prefix(c), c->inbox.messages_whole != whole,
+                     now_ns);
     if (frame->type == FRAME_CLOSE) {
         on_close(c, now_ns);
         return;

@@ -3,6 +3,7 @@
  * What goes out next: one train of datagrams at a time, the most urgent first.
  */
 #include "conn_draft.h"
+#include "conn_run.h"
 
 #include <assert.h>
 #include <string.h>
@@ -468,6 +469,24 @@ static void mark_alone(struct conn *c)
         record->alone = true;
 }
 
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* How many full datagrams may_send_data would admit in a row and last_flags leave without flags. */
+static uint64_t run_room(const struct conn *c)
+{
+    const uint64_t records = c->sent.next_seq - c->sent.oldest;
+    const uint64_t room = least(cc_room(&c->cc, c->sent.in_flight_bytes), share_room(c));
+    const uint64_t count = room / full_datagram(c);
+
+    if (c->probes > 0 || c->is_urgent || c->is_echo || ack_fits_in(c) || count == 0 ||
+        records >= CONN_SENT_RECORDS / 2)
+        return 0;
+    return least(count - 1, CONN_SENT_RECORDS / 2 - records);
+}
+
 /* Data fills datagram after datagram; anything else ends the train. */
 static size_t open_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t cap,
                          size_t *segment_len)
@@ -496,6 +515,14 @@ static size_t open_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t c
             break;
         c->env->may_lend = false; /* only what goes alone */
         c->mtu.is_wanted = c->mtu.is_wanted || part == c->datagram;
+        if (may_data && len < budget && most - len >= c->datagram) {
+            const uint64_t fit = least(budget - len - 1, most - len - c->datagram) / part + 1;
+            const uint32_t limit = (uint32_t)least(least(count - i - 1, fit), run_room(c));
+            const uint32_t run = conn_write_run(c, buf + len, (uint32_t)part, limit, now_ns);
+
+            i += run;
+            len += run * part;
+        }
     }
     if (c->paced_bytes > 0 && len == *segment_len)
         mark_alone(c);

@@ -4,6 +4,8 @@
  */
 #include "endpoint.h"
 
+#include "../conn/conn_run.h"
+
 #include <assert.h>
 #include <string.h>
 
@@ -230,7 +232,8 @@ static void adopt_local(struct conn *c, const struct frame *frame,
     c->is_roaming = frame->type == FRAME_PATH;
 }
 
-static void take_packet(struct rdt_endpoint *ep, struct conn *c, const struct frame *frame,
+/* true: it was new, in order, and came from the usual address. */
+static bool take_packet(struct rdt_endpoint *ep, struct conn *c, const struct frame *frame,
                         const struct rdt_arrival *arrival)
 {
     const uint64_t taken = c->stats.datagrams_received;
@@ -253,6 +256,8 @@ static void take_packet(struct rdt_endpoint *ep, struct conn *c, const struct fr
     if (c->is_roaming && is_newest && c->stats.datagrams_received != taken)
         adopt_local(c, frame, arrival);
     c->path.is_answered = false;
+    return is_newest && c->stats.datagrams_received != taken && !c->is_roaming &&
+           rdt_addr_equal(&arrival->from, &c->peer);
 }
 
 static bool decode(const struct rdt_endpoint *ep, struct frame *out, const uint8_t *bytes,
@@ -270,39 +275,107 @@ static bool open_packet(struct conn *c, const struct rdt_arrival *arrival)
     return frame_open(&c->key, arrival->bytes, arrival->len);
 }
 
-void rdt_input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, uint64_t now_ns)
+/* The connection that an authentic packet belongs to.  NULL: the datagram needs nothing more. */
+static struct conn *open_datagram(struct rdt_endpoint *ep, const struct rdt_arrival *arrival,
+                                  struct frame *frame)
 {
-    struct frame frame;
     struct conn *c;
 
-    ep->now_ns = now_ns;
-    assert(!rdt_has_segments(ep)); /* they would change under the reader */
-    if (!decode(ep, &frame, arrival->bytes, arrival->len)) {
+    if (!decode(ep, frame, arrival->bytes, arrival->len)) {
         ep->stats.malformed++;
-        return;
+        return NULL;
     }
-    if (frame_is_public((enum frame_type)frame.type)) {
-        endpoint_on_public(ep, &frame, arrival);
-        return;
+    if (frame_is_public((enum frame_type)frame->type)) {
+        endpoint_on_public(ep, frame, arrival);
+        return NULL;
     }
-    c = endpoint_find_cid(ep, frame.cid);
+    c = endpoint_find_cid(ep, frame->cid);
     if (!c) {
-        endpoint_on_unknown(ep, &frame, arrival);
-        return;
+        endpoint_on_unknown(ep, frame, arrival);
+        return NULL;
     }
     if (!conn_has_key(c)) {
         ep->stats.stray++;
-        return;
+        return NULL;
     }
     if (!open_packet(c, arrival)) {
         c->stats.corrupt++;
-        return;
+        return NULL;
     }
     if (c->state == CONN_ACCEPTING) /* it has proved its address */
         endpoint_on_proved(ep, c);
-    take_packet(ep, c, &frame, arrival);
+    return c;
+}
+
+static void end_run(struct rdt_endpoint *ep, struct conn_run *run, uint8_t ecn)
+{
+    struct conn *c = run->conn;
+
+    if (!c)
+        return;
+    conn_end_run(run, ecn, ep->now_ns);
     endpoint_settle(ep, c);
     share_out(ep);
+}
+
+/* One datagram of a batch.  If it `has_more`, a run may begin with it. */
+static void input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, struct conn_run *run,
+                  bool has_more)
+{
+    struct conn *c = run->conn;
+    struct frame frame;
+
+    if (conn_run_expects(run, arrival->bytes, arrival->len)) {
+        const bool is_authentic = open_packet(c, arrival);
+
+        if (is_authentic && conn_extend_run(run))
+            return;
+        frame = run->frame;
+        frame.seq += run->count;
+        end_run(ep, run, arrival->ecn);
+        if (!is_authentic) {
+            c->stats.corrupt++;
+            return;
+        }
+    } else {
+        end_run(ep, run, arrival->ecn);
+        c = open_datagram(ep, arrival, &frame);
+        if (!c)
+            return;
+    }
+    const bool is_usual = take_packet(ep, c, &frame, arrival);
+
+    endpoint_settle(ep, c);
+    share_out(ep);
+    if (is_usual && has_more)
+        conn_begin_run(c, run, (const uint8_t *)arrival->bytes + arrival->len, arrival->len);
+}
+
+size_t rdt_input_train(struct rdt_endpoint *ep, const struct rdt_arrival *arrival,
+                       size_t segment_len, uint64_t now_ns)
+{
+    struct rdt_arrival datagram = *arrival;
+    struct conn_run run;
+    size_t left = arrival->len;
+
+    ep->now_ns = now_ns;
+    assert(!rdt_has_segments(ep)); /* they would change under the reader */
+    run.conn = NULL;
+    for (;;) {
+        datagram.len = segment_len > 0 && segment_len < left ? segment_len : left;
+        left -= datagram.len;
+        input(ep, &datagram, &run, left > 0);
+        if (left == 0 || rdt_has_segments(ep))
+            break;
+        datagram.bytes = (uint8_t *)datagram.bytes + datagram.len;
+    }
+    end_run(ep, &run, arrival->ecn);
+    return arrival->len - left;
+}
+
+void rdt_input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, uint64_t now_ns)
+{
+    rdt_input_train(ep, arrival, 0, now_ns);
 }
 
 void rdt_input_unreachable(struct rdt_endpoint *ep, const struct rdt_addr *to, const void *quoted,

@@ -230,6 +230,20 @@ int rdt_cancel(struct rdt_endpoint *ep, struct rdt_conn conn, const void *user, 
     return err;
 }
 
+int rdt_move_body(struct rdt_endpoint *ep, struct rdt_conn conn, const void *user, const void *body)
+{
+    struct conn *c = endpoint_find(ep, conn);
+
+    if (!c)
+        return RDT_ECONN;
+    const uint32_t slot = outbox_find_user(&c->outbox, user);
+
+    if (slot == UINT32_MAX || !body)
+        return RDT_EINVAL;
+    c->outbox.messages[slot].body = body;
+    return 0;
+}
+
 void rdt_release(struct rdt_endpoint *ep, const void *bytes, uint64_t now_ns)
 {
     const struct pool_owner owner = *pool_owner(&ep->env.pool, bytes);

@@ -232,6 +232,7 @@ static enum inbox_verdict take_bytes(struct inbox *inbox, uint32_t slot, const s
     const enum inbox_verdict verdict = m->segments ? tell_chunk(inbox, slot, chunk, &fresh)
                                                    : land_chunk(inbox, slot, chunk, &fresh);
 
+    inbox->latest = slot;
     m->received += fresh;
     inbox->bytes_new += fresh;
     if (m->received == m->len)

@@ -112,6 +112,7 @@ struct inbox {
     uint32_t messages_limit; /* absolute, modulo 2^32: how many the peer may have begun */
     uint32_t messages_begun; /* and how many it has */
     uint32_t grant_count;
+    uint32_t latest;       /* the slot that took the newest bytes, or 0 */
     uint32_t unsettled;    /* messages that hold pool memory and were not delivered */
     struct chain unposted; /* arriving, pooled; oldest first */
     struct chain grants;
@@ -140,6 +141,23 @@ void inbox_init(struct inbox *inbox, void *memory, const struct inbox_config *co
 /* Takes one chunk in, or a CANCEL or END. */
 enum inbox_verdict inbox_chunk(struct inbox *inbox, unsigned channel, const struct chunk *chunk,
                                uint64_t now_ns);
+
+/* Chunks of one length that follow the highest bytes of a message. */
+struct inbox_run {
+    struct chunk first; /* without payload */
+    uint32_t slot;
+    uint32_t count_max; /* so many are granted, and do not end the message */
+    uint16_t channel;
+};
+
+/* For the message that took the newest bytes, with chunks that fill `room`.  false: no such chunk
+ * can follow. */
+bool inbox_begin_run(const struct inbox *inbox, struct inbox_run *run, size_t room);
+
+/* Takes `count` payloads that are `stride` bytes apart.  The inbox has not changed since
+ * inbox_begin_run. */
+void inbox_take_run(struct inbox *inbox, const struct inbox_run *run, const uint8_t *payload,
+                    size_t stride, uint32_t count);
 
 /* The message of that number that is arriving or waits for earlier ones; CHAIN_NIL: there is none.
  * Hidden it is found no more. */

@@ -17,6 +17,9 @@ enum {
     NAMES_SHARE = 4, /* messages to a bucket when all are pending */
 
     SMALL_SHARE = 16, /* one message in so many is kept for small ones, and CREDIT_SMALL */
+
+    RUN_RIVALS_MAX = 64,           /* messages that take turns; with more, each gets one datagram */
+    RUN_RIVAL_LEN_MIN = 256 << 10, /* four GSO batches */
 };
 
 static struct extent_store_config store_config(const struct outbox_config *config)
@@ -532,6 +535,28 @@ static void take_turn(struct outbox *outbox, uint32_t slot)
     }
 }
 
+static void describe(const struct outbox *outbox, uint32_t slot, struct extent part,
+                     struct piece *out)
+{
+    const struct outmsg *m = &outbox->messages[slot];
+
+    out->slot = slot;
+    out->generation = m->generation;
+    out->channel = m->channel;
+    out->chunk =
+        (struct chunk){.tag = m->tag,
+                       .message_id = m->id,
+                       .message_len = m->len,
+                       .offset = part.first,
+                       .budget = m->budget,
+                       .len = (uint16_t)(part.end - part.first),
+                       .ordered = m->ordered,
+                       .cancel = m->state == OUTMSG_CANCELLED,
+                       .all_sent = m->budget > 0 && m->sent == m->len && !outmsg_is_bare(m),
+                       .end = m->state == OUTMSG_ENDED,
+                       .kind = m->update ? RDT_UPDATE : RDT_DATA};
+}
+
 bool outbox_next(struct outbox *outbox, const struct piece_want *want, struct piece *out)
 {
     const bool any = want->channel == RDT_CHANNELS;
@@ -559,23 +584,52 @@ bool outbox_next(struct outbox *outbox, const struct piece_want *want, struct pi
     out->repeat = take_part(m, part);
     if (part.end - part.first > outbox->longest_chunk)
         outbox->longest_chunk = part.end - part.first;
-    out->slot = slot;
-    out->generation = m->generation;
-    out->channel = (uint16_t)channel;
-    out->chunk =
-        (struct chunk){.tag = m->tag,
-                       .message_id = m->id,
-                       .message_len = m->len,
-                       .offset = part.first,
-                       .budget = m->budget,
-                       .len = (uint16_t)(part.end - part.first),
-                       .ordered = m->ordered,
-                       .cancel = m->state == OUTMSG_CANCELLED,
-                       .all_sent = m->budget > 0 && m->sent == m->len && !outmsg_is_bare(m),
-                       .end = m->state == OUTMSG_ENDED,
-                       .kind = kind};
+    describe(outbox, slot, part, out);
+    outbox->latest = slot;
     take_turn(outbox, slot);
     return true;
+}
+
+/* Long turns would delay a short message or a retransmission.  Long messages lose nothing. */
+static bool may_prolong_turn(const struct outbox *outbox, uint32_t slot)
+{
+    const unsigned channel = outbox->messages[slot].channel;
+    uint32_t at = outbox->lists->ready[channel].head;
+
+    if (channel != (unsigned)__builtin_ctz(outbox->ready_channels))
+        return false;
+    if (outbox->fifo)
+        return whose_turn(outbox, channel) == slot;
+    for (unsigned i = 0; at != NIL && i < RUN_RIVALS_MAX; i++) {
+        const struct outmsg *m = &outbox->messages[at];
+
+        if (at != slot && (m->len < RUN_RIVAL_LEN_MIN || outmsg_is_bare(m) || m->lost.count > 0))
+            return false;
+        at = m->turn.next;
+    }
+    return at == NIL;
+}
+
+uint32_t outbox_next_run(struct outbox *outbox, size_t room, uint32_t count_max,
+                         struct piece *first)
+{
+    struct outmsg *m = &outbox->messages[outbox->latest];
+    const uint32_t len = chunk_run_len(m->update ? RDT_UPDATE : RDT_DATA, room);
+    uint32_t count;
+
+    if (len == 0 || !m->is_ready || m->state != OUTMSG_BEGUN || m->budget > 0 ||
+        m->lost.count > 0 || m->sent < m->head_len || m->sent >= m->granted)
+        return 0;
+    count = (m->granted - m->sent - 1) / len;
+    count = count < count_max ? count : count_max;
+    if (count == 0 || !may_prolong_turn(outbox, outbox->latest))
+        return 0;
+    describe(outbox, outbox->latest, (struct extent){m->sent, m->sent + len}, first);
+    first->repeat = false;
+    m->sent += count * len;
+    if (len > outbox->longest_chunk)
+        outbox->longest_chunk = len;
+    return count;
 }
 
 const uint8_t *outbox_body(const struct outbox *outbox, const struct piece *piece)
@@ -750,13 +804,20 @@ void outbox_stop(struct outbox *outbox, uint32_t slot, enum outmsg_state how)
     outbox_ready_push(outbox, slot, true);
 }
 
-uint32_t outbox_cancel(struct outbox *outbox, const void *user)
+uint32_t outbox_find_user(struct outbox *outbox, const void *user)
 {
     uint32_t slot = outbox->touched > 0 ? outbox_names_of(outbox, user)->head : NIL;
-    struct outmsg *m;
 
     while (slot != NIL && outbox->messages[slot].user != user)
         slot = outbox->messages[slot].namesake.next;
+    return slot;
+}
+
+uint32_t outbox_cancel(struct outbox *outbox, const void *user)
+{
+    const uint32_t slot = outbox_find_user(outbox, user);
+    struct outmsg *m;
+
     if (slot == NIL)
         return NIL;
     m = &outbox->messages[slot];

@@ -116,6 +116,7 @@ struct outbox {
     uint32_t messages_begun;
     uint32_t peer_message_max;
     struct promises promises; /* the peer's: places for messages that may not have begun */
+    uint32_t latest;          /* the slot of the newest piece */
     uint32_t longest_chunk;   /* of all so far */
     uint64_t refused_len;     /* of the message that was */
     uint64_t bytes_given_up;  /* statistics */
@@ -170,6 +171,12 @@ bool outbox_is_urgent(const struct outbox *outbox, unsigned channel, size_t room
 /* Takes the next piece that fits; false when there is none. */
 bool outbox_next(struct outbox *outbox, const struct piece_want *want, struct piece *out);
 
+/* After outbox_next: takes up to `count_max` more pieces of its message within the same turn, each
+ * of which fills `room`.  They are new, lie in the body, and leave the last piece to outbox_next.
+ * Returns their count, and describes the first. */
+uint32_t outbox_next_run(struct outbox *outbox, size_t room, uint32_t count_max,
+                         struct piece *first);
+
 /* The payload of a piece where rdt_send was told, NULL when it is not all there. */
 const uint8_t *outbox_body(const struct outbox *outbox, const struct piece *piece);
 
@@ -218,6 +225,9 @@ void outbox_repeat(struct outbox *outbox, struct sent_span span);
 
 /* The peer refuses a message, which is then done; UINT32_MAX when there is none such. */
 uint32_t outbox_refuse(struct outbox *outbox, unsigned lane, uint32_t id);
+
+/* The newest message with this `user` that was not released; UINT32_MAX: there is none. */
+uint32_t outbox_find_user(struct outbox *outbox, const void *user);
 
 /* Cancels the newest message with this `user` that was not released; UINT32_MAX: there is none. */
 uint32_t outbox_cancel(struct outbox *outbox, const void *user);

@@ -169,7 +169,9 @@ static struct sent_record *take(struct sent *sent, uint64_t now_ns)
     if ((sent->next_seq - sent->base) % GROUP == 0)
         enter_group(sent);
     record = record_of(sent, sent->next_seq);
-    *record = (struct sent_record){.seq = sent->next_seq, .sent_ns = now_ns};
+    memset(record, 0, offsetof(struct sent_record, spans));
+    record->seq = sent->next_seq;
+    record->sent_ns = now_ns;
     group_of(sent, sent->next_seq)->lost &= ~bit_of(sent, sent->next_seq);
     if (sent->oldest == sent->next_seq)
         sent->oldest++;

@@ -101,7 +101,7 @@ bool sent_may_hear(const struct sent *sent, uint64_t now_ns);
 bool sent_has_room(const struct sent *sent);
 
 /* Takes next_seq for a packet in flight; sent_has_room must hold.  Sets seq, sent_ns, bytes and
- * state and zeroes the rest; the caller fills spans, news and the rate fields. */
+ * state and zeroes the rest but the spans; the caller fills those, news and the rate fields. */
 struct sent_record *sent_add(struct sent *sent, uint32_t bytes, uint64_t now_ns);
 
 /* Takes next_seq for a packet nobody waits for.  Needs sent_has_room, too. */

@@ -16,6 +16,15 @@ void copy_prepare(uint8_t *to, size_t len)
         __builtin_prefetch(to + at, 1);
 }
 
+void copy_fetch_ahead(const uint8_t *next, size_t len, const uint8_t *end)
+{
+    const size_t left = (size_t)(end - next);
+    const size_t stop = COPY_AHEAD + len < left ? COPY_AHEAD + len : left;
+
+    for (size_t at = COPY_AHEAD; at < stop; at += LINE)
+        __builtin_prefetch(next + at, 0, 2);
+}
+
 /* A sanitizer does not see what these stores do. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 #define COPY_IS_WATCHED

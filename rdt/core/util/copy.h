@@ -27,6 +27,10 @@ void copy_past_cache(uint8_t *to, const uint8_t *from, size_t len);
 /* The place of a piece is fetched while something else is done; `len` bytes may follow. */
 void copy_prepare(uint8_t *to, size_t len);
 
+/* For a series of copies of `len` bytes whose next one is at `next`: fetches what a later one will
+ * need, while something else is done.  Stops at `end`. */
+void copy_fetch_ahead(const uint8_t *next, size_t len, const uint8_t *end);
+
 /* What was copied is in memory before anything that is written from now on. */
 void copy_settle(void);
 

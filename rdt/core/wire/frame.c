@@ -165,6 +165,11 @@ void frame_encode(const struct frame *frame, uint8_t *bytes)
     store_le64(bytes + FRAME_HASH_AT, 0);
 }
 
+bool frame_is_like(const uint8_t *bytes, const uint8_t *model, uint64_t seq)
+{
+    return load_le64(bytes) == seq && load_le64(bytes + 8) == load_le64(model + 8);
+}
+
 static unsigned best_set(void)
 {
 #ifdef FRAME_HASH_X86
@@ -212,7 +217,9 @@ static uint64_t hash_datagram(const struct frame_key *key, const uint8_t *bytes,
 void frame_seal(const struct frame_key *key, uint8_t *bytes, size_t len)
 {
     assert(len >= FRAME_PREFIX);
-    store_le64(bytes + FRAME_HASH_AT, 0);
+    if (load_le64(bytes + FRAME_HASH_AT) !=
+        0) /* the hash would have to wait for a needless store */
+        store_le64(bytes + FRAME_HASH_AT, 0);
     store_le64(bytes + FRAME_HASH_AT, hash_datagram(key, bytes, len));
 }
 

@@ -70,6 +70,9 @@ bool frame_decode_encrypted(struct frame *out, const uint8_t *bytes, size_t len)
 /* Writes the prefix, HASH as zero. */
 void frame_encode(const struct frame *frame, uint8_t *bytes);
 
+/* Whether an encoded prefix equals `model`, except for HASH and that it has this SEQ. */
+bool frame_is_like(const uint8_t *bytes, const uint8_t *model, uint64_t seq);
+
 /* True for what is hashed under the public key: INIT, COOKIE, ACCEPT, VERSION, RESET. */
 bool frame_is_public(enum frame_type type);
 

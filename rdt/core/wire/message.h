@@ -18,6 +18,7 @@
  */
 
 #include <rdt/rdt.h>
+#include <string.h>
 
 #include "../util/bytes.h"
 
@@ -73,6 +74,29 @@ static inline unsigned message_lane(unsigned channel, bool ordered)
 static inline size_t chunk_header_bytes(enum rdt_kind kind)
 {
     return kind == RDT_UPDATE ? CHUNK_UPDATE_BYTES : CHUNK_BYTES;
+}
+
+/* The payload of a chunk that fills `room` bytes, apart from padding.  0: too short for a run. */
+static inline uint32_t chunk_run_len(enum rdt_kind kind, size_t room)
+{
+    if (room < CHUNK_UPDATE_BYTES + CHUNK_BYTES)
+        return 0;
+    return (uint32_t)(room - chunk_header_bytes(kind)) / CHUNK_ALIGN * CHUNK_ALIGN;
+}
+
+/* Changes an encoded header. */
+static inline void chunk_set_offset(uint8_t *header, uint32_t offset)
+{
+    store_le32(header + 8, offset);
+}
+
+/* Whether an encoded header equals `model`, except that it has this offset. */
+static inline bool chunk_is_like(const uint8_t *header, const uint8_t *model, enum rdt_kind kind,
+                                 uint32_t offset)
+{
+    return memcmp(header, model, 8) == 0 && load_le32(header + 8) == offset &&
+           memcmp(header + 12, model + 12, CHUNK_BYTES - 12) == 0 &&
+           (kind != RDT_UPDATE || memcmp(header + CHUNK_BYTES, model + CHUNK_BYTES, 8) == 0);
 }
 
 /* Writes the header; the payload is the caller's to put behind it. */

@@ -266,6 +266,14 @@ RDT_API void rdt_free(struct rdt_endpoint *ep);
 RDT_API void rdt_input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, uint64_t now_ns);
 
 /*
+ * The same for a GRO batch, at less cost: `arrival` holds datagrams of segment_len bytes, the last
+ * of which may be shorter.  Returns the bytes taken.  That is all of them, unless a datagram leaves
+ * segments (rdt_has_segments); pass the rest once those have been taken.
+ */
+RDT_API size_t rdt_input_train(struct rdt_endpoint *ep, const struct rdt_arrival *arrival,
+                               size_t segment_len, uint64_t now_ns);
+
+/*
  * Writes the next datagrams to send into buf (cap >= datagram_max).  false: nothing to send now.
  * The bytes are final; whether they leave the machine is not the core's concern (a failed send is
  * a lost packet).
@@ -277,8 +285,8 @@ RDT_API bool rdt_next_train(struct rdt_endpoint *ep, uint64_t now_ns, void *buf,
  * The same for a driver that sends from several places (sendmsg with an iovec) and so saves a copy:
  * of a train that is one datagram with a long piece of a message, that piece stays where
  * rdt_send was told, as out->body; buf has the rest, len - body_len bytes.  The body may be read
- * until the next call of rdt_input, rdt_next_event, rdt_close or rdt_free with this endpoint.
- * An endpoint with a key always copies.
+ * until the next call of rdt_input, rdt_next_event, rdt_move_body, rdt_close or rdt_free with this
+ * endpoint.  An endpoint with a key always copies.
  */
 RDT_API bool rdt_next_train_lent(struct rdt_endpoint *ep, uint64_t now_ns, void *buf, size_t cap,
                                  struct rdt_train *out);
@@ -443,6 +451,15 @@ RDT_API int rdt_send(struct rdt_endpoint *ep, struct rdt_conn conn,
  */
 RDT_API int rdt_cancel(struct rdt_endpoint *ep, struct rdt_conn conn, const void *user,
                        uint64_t now_ns);
+
+/*
+ * The newest message with this `user` that has not been released is read from `body` from now on,
+ * which holds the same bytes.  The old body is yours again.  So a message can be sent from where it
+ * is, and copied only if that memory is needed early.  RDT_EINVAL: there is none such, or `body` is
+ * NULL.  RDT_ECONN.
+ */
+RDT_API int rdt_move_body(struct rdt_endpoint *ep, struct rdt_conn conn, const void *user,
+                          const void *body);
 
 /* Where one message is to land.  The buffer is the core's until RDT_EV_MESSAGE, RDT_EV_CANCELLED,
  * rdt_unpost or RDT_EV_CLOSED.  The first two name it; the last gives back all that are left, and

@@ -47,6 +47,9 @@ struct rdt_uring_config {
     bool reuse_port;    /* share `bind` with other drivers, see below */
     const char *impair; /* NULL, or a simulated link for received datagrams: see rdt_link_parse */
     bool icmp_errors;   /* read the socket's error queue, for an endpoint with monitor_peers */
+    /* About so many bytes are sent, and received, in one turn.  128 KiB stay in the cache, which
+     * suits a loop that does little else.  0: as many as the buffers hold. */
+    uint64_t batch_bytes;
 };
 
 /*

@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * Consecutive chunks of one message, counted together; see conn_run.h.
+ */
+#include "../util/copy.h"
+#include "inbox.h"
+
+#include <assert.h>
+#include <string.h>
+
+bool inbox_begin_run(const struct inbox *inbox, struct inbox_run *run, size_t room)
+{
+    if (inbox->touched_messages == 0)
+        return false;
+    const struct inmsg *m = &inbox->messages[inbox->latest];
+
+    if (m->state != INMSG_ARRIVING || m->segments || m->budget > 0 || m->got.count == 0)
+        return false;
+    const enum rdt_kind kind = m->update ? RDT_UPDATE : RDT_DATA;
+    const uint32_t len = chunk_run_len(kind, room);
+    const uint32_t offset = m->got.at[m->got.count - 1].end;
+    const uint32_t limit = m->granted < m->len ? m->granted : m->len - 1;
+
+    if (len == 0 || len >= COPY_PAST_PIECE || offset >= limit)
+        return false;
+    *run = (struct inbox_run){.first = {.tag = m->tag,
+                                        .message_id = m->id,
+                                        .message_len = m->len,
+                                        .offset = offset,
+                                        .len = (uint16_t)len,
+                                        .ordered = m->ordered,
+                                        .kind = kind},
+                              .slot = inbox->latest,
+                              .count_max = (limit - offset) / len,
+                              .channel = m->channel};
+    return run->count_max > 0;
+}
+
+void inbox_take_run(struct inbox *inbox, const struct inbox_run *run, const uint8_t *payload,
+                    size_t stride, uint32_t count)
+{
+    struct inmsg *m = &inbox->messages[run->slot];
+    struct extent *last = &m->got.at[m->got.count - 1];
+    const uint32_t len = run->first.len;
+    uint8_t *to = m->bytes + run->first.offset;
+
+    assert(m->state == INMSG_ARRIVING);
+    assert(last->end == run->first.offset);
+    assert(count <= run->count_max);
+    for (uint32_t i = 0; i < count; i++, to += len, payload += stride) {
+        if (m->posted) /* the pool reuses memory that is in the cache */
+            copy_fetch_ahead(to, len, m->bytes + m->granted);
+        memcpy(to, payload, len);
+    }
+    last->end += count * len;
+    m->received += count * len;
+    inbox->bytes_new += (uint64_t)count * len;
+}
