@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <cluster/collective/half.h>
+#include <cluster/collective/vectorised.h>
 #include <string.h>
 
 /*
@@ -13,13 +14,6 @@
  */
 
 static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the formats are little-endian");
-
-/* Sanitizers cannot run the resolver that chooses a clone at load time. */
-#if defined(__x86_64__) && defined(__GLIBC__) && !defined(__clang__) && !defined(GRADWIRE_SANITIZED)
-#define VECTORISED __attribute__((flatten, target_clones("avx2", "default")))
-#else
-#define VECTORISED
-#endif
 
 enum { TILE = CODEC_INT8_BLOCK, HALF_LEN = 2, ENTRY_LEN = 4 };
 

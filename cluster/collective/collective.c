@@ -18,7 +18,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { AHEAD_MAX = 1 << 16 }; /* operations by which another rank may lead */
+enum {
+    AHEAD_MAX = 1 << 16,    /* operations by which another rank may lead */
+    LEND_LEN_MIN = 16 << 10 /* shorter chunks belong to operations that end before their ACKs */
+};
 
 /* As on the wire.  An empty span marks a total. */
 struct header {
@@ -140,7 +143,7 @@ static struct header header_of(const struct operation *op, const struct chunk *c
 }
 
 static void send_bytes(struct collective *c, const struct route_ranks *ranks, struct header header,
-                       const void *body, size_t len)
+                       const void *body, size_t len, bool is_stable)
 {
     for (uint32_t i = 0; i < ranks->count; i++) {
         uint8_t *bytes = c->config.message(c->config.context, ranks->ranks[i], sizeof header + len);
@@ -151,16 +154,25 @@ static void send_bytes(struct collective *c, const struct route_ranks *ranks, st
         }
         c->sent_len += cost_of(&header, len);
         memcpy(bytes, &header, sizeof header);
-        if (len > 0)
+        if (is_stable && c->config.lend && len >= LEND_LEN_MIN)
+            c->config.lend(c->config.context, bytes, body, header.sequence);
+        else if (len > 0)
             memcpy(bytes + sizeof header, body, len);
     }
+}
+
+/* In place, a total overwrites the term.  But its owner has had the term by then, unless every rank
+ * adds for itself. */
+static bool is_stable(const struct operation *op, const struct chunk *chunk, const void *values)
+{
+    return op->group.schedule != ROUTE_DIRECT && (values == chunk->in || values == chunk->out);
 }
 
 static void send_to(struct collective *c, const struct operation *op, const struct chunk *chunk,
                     const struct route_ranks *ranks, struct partial partial)
 {
     send_bytes(c, ranks, header_of(op, chunk, partial), partial.values,
-               chunk->range.count * op->width);
+               chunk->range.count * op->width, is_stable(op, chunk, partial.values));
 }
 
 static void finish(struct operation *op, struct chunk *chunk)
@@ -177,7 +189,7 @@ static void send_encoded(struct collective *c, const struct operation *op,
     struct header header = header_of(op, chunk, partial);
 
     header.is_encoded = true;
-    send_bytes(c, ranks, header, partial.values, len);
+    send_bytes(c, ranks, header, partial.values, len, false);
 }
 
 /* The owner decodes its own total too, so that all ranks have the same. */
@@ -337,11 +349,20 @@ static void *keep(struct collective *c, struct piece **list, const struct header
     return piece->bytes;
 }
 
+/* An owner that has all other terms need not wait for the chunk's turn.  Otherwise the slowest rank
+ * would also have to copy them. */
+static bool has_own_term(const struct operation *op, const struct chunk *chunk)
+{
+    return chunk->is_started ||
+           (chunk->owner == op->group.rank && op->group.schedule != ROUTE_DIRECT &&
+            !operation_encodes(op, false));
+}
+
 /* A term of a weighted sum stays encoded until it is added. */
 static void add_term(struct collective *c, struct operation *op, struct chunk *chunk,
                      const struct header *header, const void *bytes, size_t len)
 {
-    const bool is_last = chunk->missing == 0 && chunk->is_started;
+    const bool is_last = chunk->missing == 0 && has_own_term(op, chunk);
     const bool decodes = header->is_encoded && !operation_is_weighted(op);
     void *values;
 
@@ -395,7 +416,7 @@ static void start_reduction(struct collective *c, struct operation *op, struct c
     }
     for (size_t i = 0; op->group.schedule == ROUTE_DIRECT && i < op->call.parts_count; i++)
         send_to(c, op, chunk, &route.up, own_part(op, chunk, i));
-    if (chunk->missing == 0)
+    if (chunk->missing == 0 && chunk->state == CHUNK_COLLECTING)
         reduce(c, op, chunk, NULL);
 }
 
@@ -465,7 +486,7 @@ static void receive(struct collective *c, struct operation *op, const struct hea
         deliver(c, op, chunk, bytes, header->loss);
     } else if (forwards_terms(op, chunk)) {
         route_find(&op->group, chunk->owner, &route);
-        send_bytes(c, &route.up, *header, bytes, len);
+        send_bytes(c, &route.up, *header, bytes, len, false);
     } else {
         add_term(c, op, chunk, header, bytes, len);
     }

@@ -31,6 +31,10 @@ struct collective_config {
      * filled before the collective_* call in progress returns. */
     uint8_t *(*message)(void *context, uint32_t rank, size_t len);
     void *context;
+    /* NULL, or replaces the copy of a block's elements into `message`, after its header.  `values`
+     * stays the same for as long as the receiver needs it, but only until operation `sequence`
+     * (counted from 0) has finished here. */
+    void (*lend)(void *context, uint8_t *message, const void *values, uint64_t sequence);
 };
 
 struct collective; /* opaque */

@@ -2,6 +2,7 @@
 #include <cluster/collective/element.h>
 
 #include <cluster/collective/half.h>
+#include <cluster/collective/vectorised.h>
 #include <math.h>
 
 /* Arithmetic overflows to infinity, whereas the conversions of half.h saturate. */
@@ -36,11 +37,11 @@ static inline uint32_t round_to_bf16(float value)
     }
 
 #define FLOAT(name, ...)                                                                           \
-    COMBINE(sum_##name, (a + b), __VA_ARGS__)                                                      \
-    COMBINE(prod_##name, (a * b), __VA_ARGS__)                                                     \
-    COMBINE(min_##name, (b < a || isnan(b) ? b : a), __VA_ARGS__)                                  \
-    COMBINE(max_##name, (b > a || isnan(b) ? b : a), __VA_ARGS__)                                  \
-    DIVIDE(divide_##name, __VA_ARGS__)
+    VECTORISED COMBINE(sum_##name, (a + b), __VA_ARGS__)                                           \
+        COMBINE(prod_##name, (a * b), __VA_ARGS__)                                                 \
+            COMBINE(min_##name, (b < a || isnan(b) ? b : a), __VA_ARGS__)                          \
+                COMBINE(max_##name, (b > a || isnan(b) ? b : a), __VA_ARGS__)                      \
+                    DIVIDE(divide_##name, __VA_ARGS__)
 
 #define ORDERED(name, T, W)                                                                        \
     COMBINE(min_##name, (b < a ? b : a), T, T, SAME, SAME)                                         \

@@ -15,6 +15,8 @@ enum {
     PIPELINE_DEPTH = 8, /* chunks of a slice, so that totals follow partial sums at once */
     CHUNK_LEN_MIN = 8 << 10,
     RANGE_LEN_MIN = 256 << 10, /* bytes of a block that are worth waking another thread for */
+    PAIR_MESH_LEN_MIN = 1 << 20,
+    PAIR_MESH_LEN_PER_NS = 8, /* of round-trip time: the work saved then outweighs the extra hop */
     TOPK_PPM_DEFAULT = CODEC_PPM / 100,
     TOPK_TOTAL_FACTOR_MAX = 3
 };
@@ -339,6 +341,25 @@ int call_open(struct call *call, const struct gradwire_args *args)
     if (has_overlap(c->blocks, count, element_width(c->op.type)))
         return copy_inputs(call, count, element_width(c->op.type));
     return 0;
+}
+
+bool call_needs_rtt(const struct call *call)
+{
+    const struct collective_call *c = &call->collective;
+
+    return call->size == 2 && c->schedule == ROUTE_DIRECT && !call->codec[0] &&
+           c->blocks->count * element_width(c->op.type) >= PAIR_MESH_LEN_MIN;
+}
+
+/* Two ranks send the same bytes with either schedule.  In a mesh each adds only half of them, and
+ * need not copy what it sends. */
+void call_set_rtt(struct call *call, uint64_t rtt_ns)
+{
+    struct collective_call *c = &call->collective;
+
+    assert(call_needs_rtt(call));
+    if (c->blocks->count * element_width(c->op.type) / PAIR_MESH_LEN_PER_NS >= rtt_ns)
+        c->schedule = ROUTE_MESH;
 }
 
 void call_close(struct call *call)

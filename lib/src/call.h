@@ -56,6 +56,11 @@ uint32_t call_parts_count(const struct call *call, uint32_t stripes_count);
 int call_open_part(struct call *part, const struct call *whole, uint32_t idx,
                    uint32_t stripes_count);
 
+/* The schedule of a large sum over two ranks depends on their round trip.  Both must give the same
+ * time before the call starts. */
+bool call_needs_rtt(const struct call *call);
+void call_set_rtt(struct call *call, uint64_t rtt_ns);
+
 const char *call_name(enum call_kind kind);
 
 struct signature call_signature(const struct call *call, uint64_t sequence, uint32_t peer);

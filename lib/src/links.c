@@ -21,6 +21,11 @@ struct outgoing {
     size_t len;
     struct peer *to;          /* NULL: outside the window */
     const uint8_t *forwarded; /* in rdt's pool, in place of `bytes` */
+    /* In place of the bytes after the first head_len, which are reserved but not touched: */
+    const void *borrowed;
+    size_t head_len;
+    uint64_t sequence;
+    struct outgoing *next_borrower, **borrower_link;
     _Alignas(16) uint8_t bytes[];
 };
 
@@ -121,6 +126,13 @@ bool links_has_left(struct links *links, uint32_t rank)
     return rank != links->rank && links_peer(links, rank)->has_left;
 }
 
+uint64_t links_rtt_ns(struct links *links, uint32_t rank)
+{
+    const struct peer_link *link = links_peer(links, rank)->link;
+
+    return link ? rtt_of(links, link->conn) : 0;
+}
+
 bool links_is_silent(struct links *links, uint32_t rank)
 {
     const struct peer *peer = links_peer(links, rank);
@@ -173,6 +185,46 @@ void links_send_failure(struct links *links, const struct peer_link *link,
         memcpy(copy, failure, failure_len(failure));
 }
 
+void links_borrow(struct links *links, uint8_t *bytes, size_t head_len, const void *values,
+                  uint64_t sequence)
+{
+    struct outgoing *message = (void *)(bytes - offsetof(struct outgoing, bytes));
+
+    assert(head_len <= RDT_HEAD_MAX);
+    assert(head_len < message->len);
+    message->head_len = head_len;
+    message->borrowed = values;
+    message->sequence = sequence;
+    message->next_borrower = links->borrowers;
+    message->borrower_link = &links->borrowers;
+    if (links->borrowers)
+        links->borrowers->borrower_link = &message->next_borrower;
+    links->borrowers = message;
+}
+
+static void stop_borrowing(struct outgoing *message)
+{
+    *message->borrower_link = message->next_borrower;
+    if (message->next_borrower)
+        message->next_borrower->borrower_link = message->borrower_link;
+    message->borrowed = NULL;
+}
+
+void links_return_borrowed(struct links *links, uint64_t end)
+{
+    for (struct outgoing *message = links->borrowers; message; message = message->next_borrower) {
+        uint8_t *copy = message->bytes + message->head_len;
+
+        if (message->sequence >= end)
+            continue;
+        memcpy(copy, message->borrowed, message->len - message->head_len);
+        stop_borrowing(message);
+        /* An error means that rdt does not have the message yet, or no longer reads it. */
+        if (links->ep)
+            rdt_move_body(links->ep, message->conn, message, copy);
+    }
+}
+
 bool links_forward(struct links *links, struct peer_link *link, const struct rdt_event *event)
 {
     struct outgoing *message = enqueue(links, link->conn, 0);
@@ -220,6 +272,12 @@ static int transmit(struct links *links, struct outgoing *message)
                                .ordered = channel_of(message->header) != CHANNEL_COLLECTIVE,
                                .user = message};
 
+    if (message->borrowed) {
+        send.head = message->bytes;
+        send.head_len = message->head_len;
+        send.body = message->borrowed;
+        send.body_len -= message->head_len;
+    }
     memcpy(&send.tag, &message->header, sizeof send.tag);
     if (send.tag == 0) {
         rdt_close(links->ep, message->conn, links->must_flush ? RDT_FOREVER : farewell_ns,
@@ -258,6 +316,8 @@ void links_on_released(struct links *links, struct outgoing *message)
         links->fragment_sent_ns[message->to->rank] = links->peers.now_ns;
     if (message->to)
         peers_on_released(&links->peers, message->conn, message->to, message->len);
+    if (message->borrowed)
+        stop_borrowing(message);
     if (message->forwarded) {
         peers_on_forwarded(&links->peers, message->conn);
         rdt_release(links->ep, message->forwarded, links->peers.now_ns);

@@ -3,8 +3,9 @@
 #define LIB_LINKS_H
 
 /*
- * Runs the peer layer (cluster/group) on an rdt endpoint, with rank 0 as its hub.  Messages own
- * their bytes, so a call can complete without waiting a round trip for acknowledgements.
+ * Runs the peer layer (cluster/group) on an rdt endpoint, with rank 0 as its hub.  A call can
+ * complete without waiting a round trip for acknowledgements: messages own their bytes, or borrow
+ * them from the call and copy them if it ends first.
  */
 
 #include "error.h"
@@ -35,6 +36,7 @@ struct links {
     struct buffers buffers;
     struct peers peers;
     struct relay relay;
+    struct outgoing *borrowers;
     bool has_exited[GRADWIRE_RANKS_MAX]; /* ranks that have left without closing the group */
     bool must_flush; /* a call has completed unconfirmed, so closing waits for acknowledgements */
     /* The latest progress of collectives, and of messages to and from each rank. */
@@ -58,6 +60,9 @@ void links_close(struct links *links);
 struct peer *links_peer(struct links *links, uint32_t rank);
 bool links_has_left(struct links *links, uint32_t rank);
 
+/* The shortest round trip on the rank's direct connection.  0: unknown. */
+uint64_t links_rtt_ns(struct links *links, uint32_t rank);
+
 /* Whether the rank's connection has carried nothing for several keep-alives. */
 bool links_is_silent(struct links *links, uint32_t rank);
 
@@ -71,6 +76,13 @@ uint8_t *links_message(struct links *links, uint32_t rank, uint32_t tag, size_t 
 void links_send(struct links *links, uint32_t rank, uint32_t tag, const void *bytes, size_t len);
 void links_send_failure(struct links *links, const struct peer_link *link,
                         const struct failure *failure);
+
+/* In place of filling a message beyond `head_len`.  `sequence` numbers the collective. */
+void links_borrow(struct links *links, uint8_t *bytes, size_t head_len, const void *values,
+                  uint64_t sequence);
+
+/* Copies what messages still borrow from the collectives before `end`.  Cannot fail. */
+void links_return_borrowed(struct links *links, uint64_t end);
 
 /* Sends a received message on without copying it.  It is released once it has been acknowledged,
  * so rdt's flow control slows its sender to the receiver's rate.  false: it was not taken. */

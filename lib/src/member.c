@@ -7,8 +7,9 @@
 #include <string.h>
 
 enum {
-    CHUNKS_PER_STEP = 16, /* then the endpoint gets a turn to send them */
-    MESSAGES_MAX = 512,   /* in flight on one connection */
+    CHUNKS_PER_STEP = 16,    /* then the endpoint gets a turn to send them */
+    LEN_PER_STEP = 48 << 10, /* likewise; more would only wait, and leave the cache meanwhile */
+    MESSAGES_MAX = 512,      /* in flight on one connection */
     FREQUENT_PINGS_SIZE_MAX = 50,
     POOL_LEN = 32 << 20,
     POOL_LEN_PER_RANK = 1280 << 10
@@ -83,6 +84,7 @@ static void fail_requests(struct member *member)
 
 void member_close(struct member *member)
 {
+    member->links.ep = NULL;
     member_abort(member, GRADWIRE_EABORTED, "closed the group");
     links_close(&member->links);
 }
@@ -284,9 +286,13 @@ static void check_timeouts(struct member *member)
 static bool advance(struct member *member)
 {
     const uint64_t completed = member->sequencer.completed;
+    const struct window *window = &member->links.peers.window;
+    const size_t end_len = window->unacknowledged_len + LEN_PER_STEP;
     bool has_more = true;
 
-    for (int i = 0; has_more && i < CHUNKS_PER_STEP; i++) {
+    if (member->bootstrap.is_done)
+        sequencer_measure_pair(&member->sequencer);
+    for (int i = 0; has_more && i < CHUNKS_PER_STEP && window->unacknowledged_len < end_len; i++) {
         has_more = sequencer_advance(&member->sequencer);
         has_more = mailbox_advance(&member->mailbox) || has_more;
     }

@@ -10,7 +10,10 @@
 
 static const uint64_t linger_ns = 500000000;
 
-enum { SHARED_SIZE_MIN = 32 }; /* a shared endpoint has the buffers of a group this large */
+enum {
+    SHARED_SIZE_MIN = 32,   /* a shared endpoint has the buffers of a group this large */
+    BATCH_BYTES = 128 << 10 /* with its copies, an iteration's data then stays in the L2 cache */
+};
 
 static pthread_once_t shared_once = PTHREAD_ONCE_INIT;
 static pthread_mutex_t shared_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -83,6 +86,7 @@ static int open_port(struct port **out, const struct port_config *config, struct
         config->is_shared && size < SHARED_SIZE_MIN ? SHARED_SIZE_MIN : size, config->dead_ns);
     const struct rdt_uring_config driver = {.size = sizeof driver,
                                             .bind = config->bind,
+                                            .batch_bytes = BATCH_BYTES,
                                             .impair = config->impair[0] ? config->impair : NULL};
     struct port *port = calloc(1, sizeof *port);
     char why[ERROR_TEXT_MAX];

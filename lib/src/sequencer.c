@@ -16,11 +16,16 @@ static uint8_t *new_chunk(void *links, uint32_t rank, size_t len)
     return links_message(links, rank, LINK_CHUNK, len);
 }
 
+static void lend_chunk(void *links, uint8_t *message, const void *values, uint64_t sequence)
+{
+    links_borrow(links, message, COLLECTIVE_HEADER, values, sequence);
+}
+
 bool sequencer_open(struct sequencer *sequencer, struct receipts *receipts)
 {
     struct links *links = receipts->links;
     const struct collective_config config = {
-        {ROUTE_MESH, links->rank, links->size}, new_chunk, links};
+        {ROUTE_MESH, links->rank, links->size}, new_chunk, links, lend_chunk};
 
     *sequencer = (struct sequencer){.links = links, .receipts = receipts};
     return collective_open(&sequencer->engine, &config) == 0;
@@ -28,6 +33,7 @@ bool sequencer_open(struct sequencer *sequencer, struct receipts *receipts)
 
 void sequencer_close(struct sequencer *sequencer)
 {
+    links_return_borrowed(sequencer->links, UINT64_MAX);
     collective_free(sequencer->engine);
     sequencer->engine = NULL;
     requests_complete(&sequencer->unconfirmed, NULL);
@@ -87,6 +93,34 @@ void sequencer_on_signature(struct sequencer *sequencer, uint32_t rank, const ui
     }
 }
 
+void sequencer_measure_pair(struct sequencer *sequencer)
+{
+    struct links *links = sequencer->links;
+    struct receipt *due = &sequencer->receipts->due[1];
+
+    if (links->size != 2 || links->rank != 0 || due->pair_rtt_ns != 0)
+        return;
+    const uint64_t rtt_ns = links_rtt_ns(links, 1);
+
+    due->pair_rtt_ns = rtt_ns > 0 ? rtt_ns : UINT64_MAX;
+}
+
+/* 0: rank 0's measurement is still on its way. */
+static uint64_t pair_rtt_ns(const struct sequencer *sequencer)
+{
+    const struct receipts *receipts = sequencer->receipts;
+
+    if (sequencer->links->rank == 0)
+        return receipts->due[1].pair_rtt_ns;
+    return links_has_left(sequencer->links, 0) ? UINT64_MAX : receipts->received[0].pair_rtt_ns;
+}
+
+static bool may_start(const struct sequencer *sequencer, const struct gradwire_request *request)
+{
+    return request && sequencer->started - sequencer->completed < SEQUENCER_ACTIVE_MAX &&
+           (!call_needs_rtt(&request->call) || pair_rtt_ns(sequencer) != 0);
+}
+
 static void start(struct sequencer *sequencer, struct gradwire_request *request)
 {
     struct early_signature **list = &sequencer->early[sequencer->started % SEQUENCER_ACTIVE_MAX];
@@ -111,6 +145,8 @@ static void start(struct sequencer *sequencer, struct gradwire_request *request)
         buffers_give(&links->buffers, early);
     }
     request->ordinal = ++sequencer->started;
+    if (call_needs_rtt(&request->call))
+        call_set_rtt(&request->call, pair_rtt_ns(sequencer));
     collective_start(sequencer->engine, &request->call.collective);
 }
 
@@ -140,8 +176,7 @@ bool sequencer_advance(struct sequencer *sequencer)
 {
     assert(sequencer->engine);
     assert(!sequencer->active.head == (sequencer->started == sequencer->completed));
-    while (sequencer->waiting.head &&
-           sequencer->started - sequencer->completed < SEQUENCER_ACTIVE_MAX)
+    while (may_start(sequencer, sequencer->waiting.head))
         start(sequencer, requests_pop(&sequencer->waiting));
     if (!may_send(sequencer))
         return false;
@@ -179,7 +214,7 @@ void sequencer_collect(struct sequencer *sequencer, struct requests *done)
     while (err == 0 && sequencer->completed < collective_finished(sequencer->engine) &&
            sequencer->active.head->matched_count == links->size) {
         requests_push(&sequencer->unconfirmed, requests_pop(&sequencer->active));
-        sequencer->completed++;
+        links_return_borrowed(links, ++sequencer->completed);
         links->chunk_ns = links->peers.now_ns;
     }
     confirm(sequencer, done);

@@ -32,6 +32,9 @@ void sequencer_close(struct sequencer *sequencer);
 void sequencer_on_signature(struct sequencer *sequencer, uint32_t rank, const uint8_t *bytes,
                             size_t len);
 
+/* Once the group has connected.  May be repeated. */
+void sequencer_measure_pair(struct sequencer *sequencer);
+
 /* Starts waiting calls and sends one chunk.  false: there was no chunk, or it has to wait. */
 bool sequencer_advance(struct sequencer *sequencer);
 

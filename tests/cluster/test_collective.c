@@ -53,7 +53,7 @@ static void open_group(enum route_schedule schedule, uint32_t members, size_t fl
     size = members;
     count = floats;
     for (uint32_t r = 0; r < size; r++) {
-        const struct collective_config config = {{schedule, r, size}, new_message, &ranks[r]};
+        const struct collective_config config = {{schedule, r, size}, new_message, &ranks[r], NULL};
 
         cuts[r + 1] = cuts[r] + (unequal ? (uint32_t)random_below(&state, 4) + (r == size / 2) : 1);
         ranks[r] = (struct rank){.floats = calloc(4 * count + 1, sizeof(float))};

@@ -52,8 +52,8 @@ static void run_calls(uint32_t size)
     sent_len = 0;
     for (uint32_t r = 0; r < size; r++) {
         groups[r] = (struct route_group){calls[r].schedule, r, size};
-        err |= collective_open(&ranks[r],
-                               &(struct collective_config){groups[r], new_message, &groups[r]});
+        err |= collective_open(
+            &ranks[r], &(struct collective_config){groups[r], new_message, &groups[r], NULL});
         packets[packets_count++] = (struct packet){.to = r};
     }
     while (packets_count > 0) {
@@ -245,7 +245,7 @@ START_TEST(weighted__a_repeated_term_is_an_error)
     for (uint32_t r = 0; r < 2; r++) {
         ck_assert_int_eq(
             collective_open(&ranks[r],
-                            &(struct collective_config){groups[r], new_message, &groups[r]}),
+                            &(struct collective_config){groups[r], new_message, &groups[r], NULL}),
             0);
     }
     ck_assert_int_eq(collective_start_now(ranks[1], &calls[1]), 0);

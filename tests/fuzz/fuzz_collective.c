@@ -94,7 +94,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
                    (struct span){cuts[group.rank], cuts[group.rank + 1] - cuts[group.rank]}, spans);
     for (size_t i = 0; i < sum.parts_count; i++)
         parts[i] = (struct partial){spans[i], block.out, 0};
-    if (collective_open(&collective, &(struct collective_config){group, new_message, &group}) < 0)
+    if (collective_open(&collective,
+                        &(struct collective_config){group, new_message, &group, NULL}) < 0)
         abort();
     for (int ops = 0, previous = 0; input.left > 0 && ops < OPS_MAX; ops++) {
         const int err = one_call(collective, &sum, &group, &input);

@@ -107,7 +107,8 @@ static void open_all_reduce(struct exchange *exchange)
 {
     struct all_reduce *self = (struct all_reduce *)exchange;
     const struct exchange_config *config = &exchange->config;
-    const struct collective_config collective = {config->group, config->message, config->context};
+    const struct collective_config collective = {config->group, config->message, config->context,
+                                                 NULL};
 
     free(config->workers->floats);
     *config->workers = (struct worker_set){.floats = NULL};

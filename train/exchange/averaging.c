@@ -82,7 +82,8 @@ static void prepare(struct averaging *self)
 {
     struct segment *segment = &self->segment;
     const struct exchange_config *config = segment->config;
-    const struct collective_config collective = {config->group, new_message, &segment->outbox};
+    const struct collective_config collective = {config->group, new_message, &segment->outbox,
+                                                 NULL};
     const size_t len = segment->parameters * sizeof(float), workers = segment->workers.span.count;
 
     self->stride = (segment->parameters + 15) / 16 * 16;

@@ -15,7 +15,7 @@ bool exchange_open(struct exchange *exchange, struct peering *peering,
                    const struct elastic_view *view, size_t floats)
 {
     const struct collective_config config = {
-        {view->schedule, view->rank, view->size}, new_chunk, peering};
+        {view->schedule, view->rank, view->size}, new_chunk, peering, NULL};
 
     assert(!exchange->collective);
     assert(view->rank < view->size);
