@@ -6,8 +6,14 @@
 #include <cluster/util/text.h>
 #include <node/node.h>
 
+#include <linux/futex.h>
+#include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/syscall.h>
 #include <time.h>
+#include <unistd.h>
+
+enum { WAKER_RUNNING, WAKER_SLEEPING, WAKER_WOKEN };
 
 static const uint64_t second_ns = 1000000000;
 static const struct rdt_conn conn = {.slot = 0, .generation = 1};
@@ -22,8 +28,8 @@ struct side {
 
 struct loop {
     struct side coordinator, node;
-    sem_t *wake; /* NULL: there is a node */
-    int code;    /* negative while it runs */
+    struct in_process_waker *wake; /* NULL: there is a node */
+    int code;                      /* negative while it runs */
     char text[ACTION_TEXT_MAX];
 };
 
@@ -125,43 +131,31 @@ static void run_job(struct side *side)
     step(side, (struct input){.kind = IN_COMPUTED, .job = job, .busy_ns = now_ns() - started_ns});
 }
 
-static void post(void *wake)
+/* A futex, because a signal handler cannot use a condition variable, and a semaphore times out by
+ * the wall clock before glibc 2.30. */
+void in_process_wake(struct in_process_waker *waker)
 {
-    sem_post(wake);
+    if (atomic_exchange(&waker->state, WAKER_WOKEN) == WAKER_SLEEPING)
+        syscall(SYS_futex, &waker->state, FUTEX_WAKE_PRIVATE, 1);
 }
 
-static struct timespec timespec_of(uint64_t ns)
+static void wake_for_stop(void *waker)
 {
-    return (struct timespec){(time_t)(ns / second_ns), (long)(ns % second_ns)};
+    in_process_wake(waker);
 }
 
-static void wait_for_post(sem_t *wake, uint64_t until_ns)
+static void sleep_until(struct in_process_waker *waker, uint64_t until_ns)
 {
-    struct timespec until = timespec_of(until_ns);
+    const struct timespec until = {(time_t)(until_ns / second_ns), (long)(until_ns % second_ns)};
 
-#if defined(__GLIBC__) && __GLIBC__ == 2 && __GLIBC_MINOR__ >= 30
-    sem_clockwait(wake, CLOCK_MONOTONIC, &until);
-#else
-    /* Only the wall clock is available.  Setting it back delays this timeout, but not a post. */
-    const uint64_t now = now_ns();
-
-    if (until_ns <= now)
-        return;
-    clock_gettime(CLOCK_REALTIME, &until);
-    until = timespec_of((uint64_t)until.tv_sec * second_ns + (uint64_t)until.tv_nsec +
-                        (until_ns - now));
-    sem_timedwait(wake, &until);
-#endif
-}
-
-static void sleep_until(sem_t *wake, uint64_t until_ns)
-{
-    const struct timespec until = timespec_of(until_ns);
-
-    if (wake)
-        wait_for_post(wake, until_ns);
-    else
+    if (!waker) {
         clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
+        return;
+    }
+    if (atomic_exchange(&waker->state, WAKER_SLEEPING) != WAKER_WOKEN)
+        syscall(SYS_futex, &waker->state, FUTEX_WAIT_BITSET_PRIVATE, WAKER_SLEEPING, &until, NULL,
+                FUTEX_BITSET_MATCH_ANY);
+    atomic_store(&waker->state, WAKER_RUNNING);
 }
 
 /* Progress comes before the deadline, which is always due in a busy service. */
@@ -217,7 +211,7 @@ int in_process_run(const struct in_process_config *config, const struct host_cli
     struct worker *worker = NULL;
 
     if (config->wake) {
-        process_watch_stop(post, config->wake);
+        process_watch_stop(wake_for_stop, config->wake);
     } else if (node_open(&worker, &node) < 0) {
         text_format(text, ACTION_TEXT_MAX, "not enough memory");
         return HOST_EXIT_FAILED;

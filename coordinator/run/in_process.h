@@ -10,12 +10,15 @@
 #include <cluster/runtime/host.h>
 #include <nn/nn.h>
 
-#include <semaphore.h>
+/* Starts zeroed. */
+struct in_process_waker {
+    _Atomic uint32_t state;
+};
 
 /* Either `wake` or the rest is set.  All pointers are borrowed. */
 struct in_process_config {
-    sem_t *wake; /* no node: the job has its own threads, which post this instead of host_wake */
-    uint32_t threads; /* of the node */
+    struct in_process_waker *wake; /* no node: the job has its own threads */
+    uint32_t threads;              /* of the node */
     struct nn_model *model;
     struct nn_dataset *train, *test;
 };
@@ -23,5 +26,8 @@ struct in_process_config {
 /* Like host_run. */
 int in_process_run(const struct in_process_config *config, const struct host_client *coordinator,
                    char text[ACTION_TEXT_MAX]);
+
+/* Like host_wake.  Safe in any thread and in a signal handler. */
+void in_process_wake(struct in_process_waker *waker);
 
 #endif

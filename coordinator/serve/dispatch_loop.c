@@ -6,7 +6,6 @@
 
 #include <errno.h>
 #include <pthread.h>
-#include <semaphore.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
@@ -35,10 +34,10 @@ struct dispatch_loop {
     char logs[LOGS_MAX]; /* directory of the local nodes' logs; "": none */
     pthread_t threads[THREADS_MAX];
     uint32_t threads_count, tasks_out;
-    struct meter meter;  /* of the local tasks */
-    uint64_t busy_ns;    /* with any running, since the last one finished */
-    uint64_t operations; /* finished */
-    sem_t wake;          /* of the loop without a network */
+    struct meter meter;           /* of the local tasks */
+    uint64_t busy_ns;             /* with any running, since the last one finished */
+    uint64_t operations;          /* finished */
+    struct in_process_waker wake; /* of the loop without a network */
     _Atomic uint64_t keys;
     _Atomic uint32_t nodes;
     _Atomic bool has_mail;
@@ -66,7 +65,7 @@ static void wake(struct dispatch_loop *loop)
     if (loop->driver.host)
         host_wake(loop->driver.host);
     else
-        sem_post(&loop->wake);
+        in_process_wake(&loop->wake);
 }
 
 static void unlock_and_wake(struct dispatch_loop *loop)
@@ -373,7 +372,6 @@ int dispatch_loop_open(struct dispatch_loop **out, const struct dispatch_loop_co
     loop->submitted_end = &loop->submitted;
     pthread_mutex_init(&loop->mutex, NULL);
     pthread_cond_init(&loop->has_task, NULL);
-    sem_init(&loop->wake, 0, 0);
     const int code = remote_config(&loop->remote, config->args, why, cap);
     if (code != 0 || open_dispatcher(loop) < 0)
         return code != 0 ? code : EXIT_OTHER;
@@ -412,7 +410,6 @@ int dispatch_loop_close(struct dispatch_loop *loop, int code, char *why, size_t 
     dispatcher_free(loop->dispatcher);
     code = remote_config_fini(&loop->remote, code, why, cap);
     end_logs(loop, code);
-    sem_destroy(&loop->wake);
     pthread_cond_destroy(&loop->has_task);
     pthread_mutex_destroy(&loop->mutex);
     free(loop);
