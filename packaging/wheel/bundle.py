@@ -18,7 +18,7 @@ TOOLCHAIN = Path(sys.prefix)
 TARGET = "x86_64-conda-linux-gnu"
 PLATFORM = "manylinux_2_28_x86_64"
 GLIBC = TOOLCHAIN / TARGET / "sysroot/lib64"
-# What nn/src/blas/gemm.c looks up.
+# What nn/src/blas/gemm.c requires.
 BLAS_FUNCTIONS = ("cblas_sgemm", "cblas_dgemm", "openblas_get_corename", "openblas_set_num_threads")
 TERMINALS = re.compile(r"(alacritty|ansi|foot|ghostty|gnome|kitty|konsole|linux|putty|rxvt|rxvt-unicode|screen|"
                        r"screen\.xterm|st|tmux|vt100|vt220|vte|wezterm|xterm)(-color|-16color|-256color|-direct)?")

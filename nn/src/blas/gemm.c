@@ -26,7 +26,7 @@ enum { KERNEL_NAME_MAX = 32, NOTE_MAX = 256, BLAS_ROOM = 512 << 20 };
 
 #define CORETYPE "OPENBLAS_CORETYPE"
 
-/* The CBLAS standard fixes these values, and libopenblas.so.0 takes 32-bit sizes.  cblas.h is not
+/* The CBLAS standard fixes these values, and load() requires 32-bit sizes.  cblas.h is not
  * used because its place and its type names differ between distributions. */
 enum cblas_order { CBLAS_ROW_MAJOR = 101 };
 enum cblas_transpose { CBLAS_NO_TRANS = 111, CBLAS_TRANS = 112 };
@@ -36,6 +36,7 @@ typedef void sgemm_fn(enum cblas_order, enum cblas_transpose, enum cblas_transpo
 typedef void dgemm_fn(enum cblas_order, enum cblas_transpose, enum cblas_transpose, int, int, int,
                       double, const double *, int, const double *, int, double, double *, int);
 typedef char *get_corename_fn(void);
+typedef char *get_config_fn(void);
 typedef void set_num_threads_fn(int);
 
 struct library {
@@ -70,6 +71,15 @@ static bool has_room(void)
     return true;
 }
 
+/* Distributions give such a build another name, but one made from source can have the usual one. */
+static bool has_64_bit_sizes(void *handle)
+{
+    get_config_fn *get_config;
+
+    return gemm_resolve(handle, "openblas_get_config", &get_config, sizeof get_config) &&
+           strstr(get_config(), "USE64BITINT") != NULL;
+}
+
 static int load(struct library *out, struct nn_error *error)
 {
     /* The wheel's copy, which only its programs find; then Debian's and Fedora's names for the
@@ -102,6 +112,12 @@ static int load(struct library *out, struct nn_error *error)
                       sizeof set_num_threads)) {
         nn_fail(error, NN_EFORMAT, NULL, "libopenblas.so.0 lacks a required function: %s",
                 dlerror());
+        dlclose(lib.handle);
+        return NN_EFORMAT;
+    }
+    if (has_64_bit_sizes(lib.handle)) {
+        nn_fail(error, NN_EFORMAT, NULL,
+                "OpenBLAS was built with 64-bit integers (use a build without INTERFACE64)");
         dlclose(lib.handle);
         return NN_EFORMAT;
     }
