@@ -20,6 +20,7 @@ The folders beside this file hold the packages' licence texts, and the other fil
 They are conda-forge's builds. Each recipe holds the patches and build scripts that were applied to the source.
 Gradwire's packaging/wheel/bundle.py strips them and changes their names and built-in paths, and links OpenBLAS
 without LAPACK. All are loaded dynamically, so you can replace one with your own build of the same name.
+Gradwire's own binaries also contain code from xxHash's header and from GCC's runtime library, under the licences below.
 
 This software is based in part on the work of the Independent JPEG Group.
 """
