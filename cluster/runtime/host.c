@@ -435,6 +435,25 @@ static bool step_all(struct host *host, uint64_t now)
 
 /* ---------- datagrams ---------- */
 
+static void take_batch(struct host *host, const struct rdt_arrival *batch, size_t segment_len,
+                       uint64_t now)
+{
+    const bool is_impaired = host->impair && !host->config.impair_except;
+    struct rdt_arrival datagram = *batch;
+
+    for (size_t at = 0; (is_impaired || host->config.recorder) && at < batch->len;
+         at += segment_len) {
+        datagram.bytes = (uint8_t *)batch->bytes + at;
+        datagram.len = batch->len - at < segment_len ? batch->len - at : segment_len;
+        recorder_on_arrival(host->config.recorder, &datagram, now);
+        if (is_impaired)
+            impair_in(host->impair, &datagram, now);
+    }
+    /* No host posts a buffer with `segments`, so the whole batch is taken. */
+    if (!is_impaired)
+        rdt_input_train(host->ep, batch, segment_len, now);
+}
+
 /* How many bytes there were. */
 static size_t take_arrivals(struct host *host)
 {
@@ -442,18 +461,14 @@ static size_t take_arrivals(struct host *host)
     struct rdt_arrival arrival;
     struct rdt_addr peer;
     uint32_t datagram_bytes;
-    size_t bytes = 0;
+    size_t bytes = 0, segment_len;
 
     host->looked_ns = now;
     while (rdt_uring_next_narrow(host->uring, &peer, &datagram_bytes))
         rdt_route_limit(host->ep, &peer, datagram_bytes);
-    while (rdt_uring_next_arrival(host->uring, &arrival)) {
+    while (rdt_uring_next_train(host->uring, &arrival, &segment_len)) {
         bytes += arrival.len;
-        recorder_on_arrival(host->config.recorder, &arrival, now);
-        if (host->impair && !host->config.impair_except)
-            impair_in(host->impair, &arrival, now);
-        else
-            rdt_input(host->ep, &arrival, now);
+        take_batch(host, &arrival, segment_len, now);
     }
     while (host->impair && impair_next_in(host->impair, now, &arrival))
         rdt_input(host->ep, &arrival, now);

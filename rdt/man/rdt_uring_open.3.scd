@@ -27,6 +27,8 @@ int rdt_uring_timeout_ms(struct rdt_uring *u,
         const struct rdt_endpoint *ep);
 bool rdt_uring_next_arrival(struct rdt_uring *u,
         struct rdt_arrival *out);
+bool rdt_uring_next_train(struct rdt_uring *u,
+        struct rdt_arrival *out, size_t *segment_len);
 void *rdt_uring_train_buffer(struct rdt_uring *u, size_t *cap);
 void rdt_uring_send_train(struct rdt_uring *u,
         const struct rdt_train *train);
@@ -78,7 +80,8 @@ needs only one such turn per tick.
 
 To intercept datagrams, fill *rdt_uring_train_buffer*(), queue it with
 *rdt_uring_send_train*(), submit with *rdt_uring_wait*() and read with
-*rdt_uring_next_arrival*(). Pass the results of *rdt_uring_next_narrow*() to
+*rdt_uring_next_arrival*(), or *rdt_uring_next_train*() for whole GRO batches.
+Pass the results of *rdt_uring_next_narrow*() to
 *rdt_route_limit*(3). With _icmp_errors_, pass those of
 *rdt_uring_next_unreachable*() to *rdt_input_unreachable*(3) after each wait.
 

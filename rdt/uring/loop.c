@@ -402,6 +402,22 @@ bool rdt_uring_next_arrival(struct rdt_uring *u, struct rdt_arrival *out)
     return rdt_link_next(u->link, now, out);
 }
 
+bool rdt_uring_next_train(struct rdt_uring *u, struct rdt_arrival *out, size_t *segment_len)
+{
+    if (u->link) {
+        if (!rdt_uring_next_arrival(u, out))
+            return false;
+        *segment_len = out->len;
+        return true;
+    }
+    if (!find_datagrams(u))
+        return false;
+    *out = u->receiver.train.rest;
+    *segment_len = u->receiver.train.segment_len;
+    consume(u, out->len);
+    return true;
+}
+
 /* The earlier of until_ns and the time at which the simulated link delivers. */
 static uint64_t until_link(const struct rdt_uring *u, uint64_t until_ns)
 {

@@ -142,6 +142,11 @@ RDT_API int rdt_uring_timeout_ms(struct rdt_uring *u, const struct rdt_endpoint 
  * call of rdt_uring_next_arrival or rdt_uring_wait.  false: none; bounded per rdt_uring_wait. */
 RDT_API bool rdt_uring_next_arrival(struct rdt_uring *u, struct rdt_arrival *out);
 
+/* The same for rdt_input_train: all datagrams that are left of a GRO train, each *segment_len long
+ * except the last.  With `impair`, one at a time. */
+RDT_API bool rdt_uring_next_train(struct rdt_uring *u, struct rdt_arrival *out,
+                                  size_t *segment_len);
+
 /* A free train buffer, or NULL when all are under way (they come back in rdt_uring_wait). */
 RDT_API void *rdt_uring_train_buffer(struct rdt_uring *u, size_t *cap);
 

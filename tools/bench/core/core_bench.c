@@ -212,29 +212,25 @@ static void take_sender_events(struct bench *b)
 
 /* ---------- the wire ---------- */
 
+static uint64_t count_datagrams(const struct rdt_train *train)
+{
+    return (train->len + train->segment_len - 1) / train->segment_len;
+}
+
 /* Returns how many datagrams the train had. */
 static uint64_t hand_over(struct bench *b, struct rdt_endpoint *to, const struct train *train,
                           unsigned from)
 {
-    struct rdt_arrival one = {.from = b->addresses[from], .local = b->addresses[1 - from]};
-    uint64_t count = 0;
+    struct rdt_arrival rest = {.from = b->addresses[from], .local = b->addresses[1 - from]};
 
-    for (size_t at = 0; at < train->head.len; at += train->head.segment_len) {
-        const size_t left = train->head.len - at;
-
-        one.bytes = train->bytes + at;
-        one.len = left < train->head.segment_len ? left : train->head.segment_len;
-        rdt_input(to, &one, b->now_ns);
+    for (size_t at = 0; at < train->head.len;) {
+        rest.bytes = train->bytes + at;
+        rest.len = train->head.len - at;
+        at += rdt_input_train(to, &rest, train->head.segment_len, b->now_ns);
         if (rdt_has_segments(to))
             take_receiver_events(b);
-        count++;
     }
-    return count;
-}
-
-static uint64_t count_datagrams(const struct rdt_train *train)
-{
-    return (train->len + train->segment_len - 1) / train->segment_len;
+    return count_datagrams(&train->head);
 }
 
 static void pass_time(struct bench *b)
