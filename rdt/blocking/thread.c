@@ -123,7 +123,7 @@ static int iterate(struct rdt_thread *t, uint64_t now_ns, uint64_t until_ns)
     const bool spins = until_ns > now_ns && now_ns < t->spin_end_ns;
 
     if (!err)
-        err = loop_return_bodies(t->driver);
+        err = loop_return_bodies(t->driver, &until_ns);
     if (err || rdt_has_segments(t->ep))
         return err;
     if (spins || t->was_woken)

@@ -671,9 +671,16 @@ int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns)
     return 0;
 }
 
-int loop_return_bodies(struct rdt_uring *u)
+int loop_return_bodies(struct rdt_uring *u, uint64_t *until_ns)
 {
-    return u->sender.lent > 0 ? enter(u, 0, 0) : 0;
+    if (u->sender.lent == 0)
+        return 0;
+    const bool was_stalled = u->sender.stalled > 0;
+    const int err = enter(u, 0, 0);
+
+    if (was_stalled && u->sender.stalled == 0) /* the wait would not learn of the room */
+        *until_ns = 0;
+    return err;
 }
 
 bool loop_receive(struct rdt_uring *u, struct rdt_endpoint *ep)

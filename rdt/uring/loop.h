@@ -11,8 +11,8 @@
 int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns);
 
 /* After loop_send: submits the datagrams that point into messages' bodies, so that another thread
- * may use the endpoint during the wait.  RDT_ESYS. */
-int loop_return_bodies(struct rdt_uring *u);
+ * may use the endpoint during the wait.  May lower *until_ns too.  RDT_ESYS. */
+int loop_return_bodies(struct rdt_uring *u, uint64_t *until_ns);
 
 /* Passes received datagrams to the endpoint.  false: there were none. */
 bool loop_receive(struct rdt_uring *u, struct rdt_endpoint *ep);
