@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""Prove that the checks can fail: plant one fault at a time in a copy of the tree.
+"""Prove that the checks can fail: plant faults in a copy of the tree.
 
 usage: planted_faults.py BUILD_DIRECTORY C_COMPILER
 Each case first sees the check pass on the untouched copy, so that the report is about
@@ -9,6 +9,7 @@ the planted fault and nothing else, then asserts that the report names it.
 import contextlib
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -36,7 +37,7 @@ def expect_pass(what, root, command):
 
 
 def expect_faults(what, root, command, messages):
-    """One run that says all of these, each about a fault of its own."""
+    """One run that matches all these patterns, each about a fault of its own."""
     global cases
     cases += len(messages)
     status, output = run(root, command)
@@ -44,12 +45,12 @@ def expect_faults(what, root, command, messages):
         failures.append(f"{what}: not noticed")
         return
     for message in messages:
-        if message not in output:
+        if not re.search(message, output, re.MULTILINE):
             failures.append(f"{what}: noticed, but the report does not say '{message}':\n{output}")
 
 
 def expect_fault(what, root, command, message):
-    expect_faults(what, root, command, [message])
+    expect_faults(what, root, command, [re.escape(message)])
 
 
 @contextlib.contextmanager
@@ -65,8 +66,17 @@ def planted(path, text):
         path.write_bytes(before)
 
 
-def with_include(path, line):
-    return path.read_text().replace(SPDX, SPDX + line + "\n", 1)
+def expect_in_files(what, root, command, texts, faults):
+    """Plants all texts at once.  Each (file, message) must be reported on a line about that file."""
+    with contextlib.ExitStack() as stack:
+        for file, text in texts.items():
+            stack.enter_context(planted(root / file, text))
+        expect_faults(what, root, command,
+                      [f"^{re.escape(file)}:.*{re.escape(message)}" for file, message in faults])
+
+
+def with_include(text, line):
+    return text.replace(SPDX, SPDX + line + "\n", 1)
 
 
 def layers(root):
@@ -75,6 +85,7 @@ def layers(root):
         return
     core = "rdt/core/wire/ack.c"
     uring = "rdt/uring/" + sorted(p.name for p in (root / "rdt/uring").glob("*.c"))[0]
+    texts, faults = {}, []
     for file, include, message in (
             (core, "#include <sys/socket.h>", "rdt/core/ is not allowed <sys/socket.h>"),
             (core, "#include <time.h>", "rdt/core/ is not allowed <time.h>"),
@@ -101,9 +112,9 @@ def layers(root):
             ("cluster/member/worker.c", "#include <unistd.h>", "is not allowed <unistd.h>"),
             ("cluster/member/worker.c", "#include <stdio.h>", "is not allowed <stdio.h>"),
             ("node/main.c", '#include "rdt/core/wire/frame.h"', "must not depend on rdt/core/")):
-        path = root / file
-        with planted(path, with_include(path, include)):
-            expect_fault(f"{include} in {file}", root, command, message)
+        texts[file] = with_include(texts.get(file) or (root / file).read_text(), include)
+        faults.append((file, message))
+    expect_in_files("forbidden includes", root, command, texts, faults)
 
     with planted(root / "extra/stray.c", SPDX):
         expect_fault("a C file outside every layer", root, command, "belongs to no layer")
@@ -125,6 +136,7 @@ def style(root):
     if not expect_pass("style", root, command):
         return
     statements = "    f();\n"
+    texts, faults = {}, []
     for what, text, message in (
             ("a function of 71 lines", SPDX + "void f(void)\n{\n" + statements * 71 + "}\n",
              "function of 71 lines"),
@@ -133,8 +145,10 @@ def style(root):
             ("an unfinished word", SPDX + "/* TO" + "DO later */\n", "unfinished work"),
             ("a test that asserts nothing", SPDX + "START_TEST(a__b)\n{\n}\nEND_TEST\n",
              "a test without an assertion")):
-        with planted(root / "cluster/planted.c", text):
-            expect_fault(what, root, command, message)
+        file = f"cluster/{what.replace(' ', '_')}.c"
+        texts[file] = text
+        faults.append((file, message))
+    expect_in_files("style", root, command, texts, faults)
     with planted(root / "cluster/planted.c", SPDX + "void f(void)\n{\n" + statements * 70 + "}\n"):
         expect_pass("a function of 70 lines", root, command)
     with tempfile.TemporaryDirectory() as empty:
@@ -194,32 +208,28 @@ def symbols(root, build, compiler):
     command = ["tools/symbols.sh", str(copy)]
     expect_pass("symbols of the copied objects", root, command)
 
+    messages = []
+
     def evil(where, name, *calls):
         source = root / "evil.c"
         source.write_text("".join(f"int {call}();\n" for call in calls) + "int evil(void);\n"
                           f"int evil(void)\n{{\n    return {'() + '.join(calls)}();\n}}\n")
-        target = where / name
-        before = target.read_bytes() if target.exists() else None
-        subprocess.run([compiler, "-w", "-fno-builtin", "-c", str(source), "-o", str(target)], check=True)
-        expect_faults(f"{', '.join(calls)} in {target.relative_to(copy)}", root, command,
-                      [f"  {call}, in {name}" for call in calls])
-        if before is None:
-            target.unlink()
-        else:
-            target.write_bytes(before)
+        subprocess.run([compiler, "-w", "-fno-builtin", "-c", str(source), "-o", str(where / name)], check=True)
+        messages.extend(re.escape(f"  {call}, in {name}") for call in calls)
 
     def home(part, file):
         return next((copy / part).rglob(file)).parent
 
     core, nn_home = home("rdt", "frame.c.o"), home("nn", "gemm.c.o")
-    evil(core, "planted.c.o", "socket", "clock_gettime", "printf", "exit", "getrandom",
+    evil(core, "planted_core.c.o", "socket", "clock_gettime", "printf", "exit", "getrandom",
          "pthread_mutex_lock")
-    evil(nn_home, "planted.c.o", "socket", "sendto", "rdt_send", "pthread_create", "rand")
-    evil(home("cluster", "host.c.o"), "planted.c.o", "recvmsg")
+    evil(nn_home, "planted_nn.c.o", "socket", "sendto", "rdt_send", "pthread_create", "rand")
+    evil(home("cluster", "host.c.o"), "planted_cluster.c.o", "recvmsg")
     evil(home("cluster", "process.c.o"), "process.c.o", "pthread_create")
     evil(home("coordinator", "coord.c.o"), "coord.c.o", "clock_gettime", "pthread_create")
     evil(home("cluster", "worker.c.o"), "worker.c.o", "fopen")
     evil(home("node", "trainer.c.o"), "trainer.c.o", "fopen")
+    expect_faults("forbidden calls", root, command, messages)
     shutil.rmtree(copy / "nn")
     expect_fault("a missing library", root, command, "symbols: nn: no object file")
     with tempfile.TemporaryDirectory() as empty:
