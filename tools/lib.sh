@@ -31,6 +31,13 @@ no_arguments() {
     [ $# -eq 0 ] || die "unexpected '$1': this script takes no arguments (see --help)"
 }
 
+# take_build_only "$@" && shift: for a script that can stop before it runs its tests.
+take_build_only() {
+    build_only=false
+    [ "${1:-}" != --build-only ] || build_only=true
+    $build_only
+}
+
 # packages GROUP...: the names listed for these groups in tools/packages.
 packages() {
     local group
