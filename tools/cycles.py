@@ -36,12 +36,17 @@ def objects(build: Path, folders: list[Path]) -> set[tuple[Path, Path]]:
 def dependencies(pairs: set[tuple[Path, Path]]) -> Graph:
     users: dict[str, set[Path]] = defaultdict(set)
     owners: dict[str, set[Path]] = defaultdict(set)
-    for source, path in sorted(pairs):
-        if not path.exists():
+    sources = {str(path): source for source, path in sorted(pairs)}
+    for path in sources:
+        if not Path(path).exists():
             raise ValueError(f"{path} is missing; build it first")
-        for line in subprocess.check_output(["nm", "--extern-only", "--portability", path], text=True).splitlines():
-            symbol, kind = line.split()[:2]
-            (users if kind in "Uvw" else owners)[symbol].add(source)
+    # One call, because nm takes longer to load its plugins than to read a file.
+    listing = subprocess.check_output(["nm", "--extern-only", "--portability", "--print-file-name", *sources],
+                                      text=True)
+    for line in listing.splitlines():
+        path, _, entry = line.rpartition(": ")
+        symbol, kind = entry.split()[:2]
+        (users if kind in "Uvw" else owners)[symbol].add(sources[path])
     graph: Graph = {source: {} for source, _ in pairs}
     for symbol, callers in users.items():
         for caller in callers:
