@@ -158,12 +158,15 @@ static double conv_pixel(const struct job *job, const double *weight, size_t s, 
     const size_t first = channel / (l->units / l->groups) * channels;
     double sum = 0.0;
 
-    for (size_t i = 0; i < channels * l->kernel[0] * l->kernel[1]; i++) {
-        const size_t kx = i % l->kernel[1], ky = i / l->kernel[1] % l->kernel[0];
-        const double *in = pixel(job->in, s, first + i / l->kernel[1] / l->kernel[0],
-                                 (long)(y * l->stride[0] + ky) - (long)l->pad[0],
-                                 (long)(x * l->stride[1] + kx) - (long)l->pad[1]);
-        sum += in == NULL ? 0.0 : *in * weight[i];
+    for (size_t c = first; c < first + channels; c++) {
+        for (size_t ky = 0; ky < l->kernel[0]; ky++) {
+            for (size_t kx = 0; kx < l->kernel[1]; kx++, weight++) {
+                const double *in =
+                    pixel(job->in, s, c, (long)(y * l->stride[0] + ky) - (long)l->pad[0],
+                          (long)(x * l->stride[1] + kx) - (long)l->pad[1]);
+                sum += in == NULL ? 0.0 : *in * *weight;
+            }
+        }
     }
     return sum;
 }

@@ -308,28 +308,35 @@ void sim_connected(struct sim_pair *sim)
 
 /* ---------- content ---------- */
 
+/* Whole words are handled apart from the tail, because a constant length needs no call. */
+
 void sim_fill(uint8_t *bytes, size_t len, uint64_t key)
 {
-    uint64_t word = mix(key) | 1;
+    const uint64_t word = mix(key) | 1;
+    const uint64_t tail = word * (len / 8 + 1) ^ key;
 
-    for (size_t at = 0; at < len; at += 8) {
-        const uint64_t value = word * (at / 8 + 1) ^ key;
+    for (size_t i = 0; i < len / 8; i++) {
+        const uint64_t value = word * (i + 1) ^ key;
 
-        memcpy(bytes + at, &value, len - at < 8 ? len - at : 8);
+        memcpy(bytes + 8 * i, &value, 8);
     }
+    if (len % 8 > 0)
+        memcpy(bytes + len - len % 8, &tail, len % 8);
 }
 
 bool sim_matches(const uint8_t *bytes, size_t len, uint64_t key)
 {
-    uint64_t word = mix(key) | 1;
+    const uint64_t word = mix(key) | 1;
+    const uint64_t tail = word * (len / 8 + 1) ^ key;
 
-    for (size_t at = 0; at < len; at += 8) {
-        const uint64_t value = word * (at / 8 + 1) ^ key;
+    for (size_t i = 0; i < len / 8; i++) {
+        uint64_t value;
 
-        if (memcmp(bytes + at, &value, len - at < 8 ? len - at : 8) != 0)
+        memcpy(&value, bytes + 8 * i, 8);
+        if (value != (word * (i + 1) ^ key))
             return false;
     }
-    return true;
+    return len % 8 == 0 || memcmp(bytes + len - len % 8, &tail, len % 8) == 0;
 }
 
 struct rdt_stats sim_stats(const struct sim_pair *sim, int side)
