@@ -183,9 +183,12 @@ static bool is_stage_over(const struct aggregation *aggregation)
 {
     const struct members *members = aggregation->config.members;
     const uint32_t threshold = aggregation->config.params.threshold;
+    /* A sum that is being unmasked should not be repeated with fewer nodes. */
+    const uint32_t retry_min =
+        aggregation->began_unmasking ? threshold : aggregation->config.usable_min;
     /* Neither this sum nor a new attempt could succeed without them. */
-    const bool needs_absent =
-        aggregation->answers < threshold && *aggregation->config.usable < threshold;
+    const bool needs_absent = aggregation->absent > 0 && aggregation->answers < threshold &&
+                              *aggregation->config.usable < retry_min;
 
     return (aggregation->awaited == aggregation->absent && !needs_absent) ||
            members->now >= aggregation->until_ns ||

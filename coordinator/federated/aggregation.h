@@ -17,6 +17,7 @@ struct aggregation_config {
     struct secagg_params params; /* a plain sum uses all but weight_limit and clip */
     uint64_t deadline_ns;        /* of each stage */
     const uint32_t *usable;      /* how many nodes a new attempt could have */
+    uint32_t usable_min;         /* and how many it would need */
 
     uint8_t labels[SECAGG_CLIENTS_MAX]; /* of a secure sum: the same for the nodes of a group */
 };

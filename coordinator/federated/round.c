@@ -111,7 +111,8 @@ static bool open_aggregation(struct federation *fed, struct member *const *cohor
                                      .is_secure = is_secure,
                                      .params = params,
                                      .deadline_ns = config->deadline_ns,
-                                     .usable = &fed->sites.usable};
+                                     .usable = &fed->sites.usable,
+                                     .usable_min = min};
     struct federated_cohort labelled = {.count = count, .labels = sum.labels};
 
     if (is_secure)
@@ -285,7 +286,7 @@ static void release_cohort(struct federation *fed, bool counts)
             continue;
         }
         sites_cancel(&fed->sites, member);
-        if (!member->absent && !participant->is_held &&
+        if (!member->absent && fed->sites.entries[member->idx].is_late &&
             (counts || members->now >= aggregation->until_ns))
             actions_event(members->out, EVENT_STRAGGLER,
                           "node=%s round=%" PRIu32 " task=%s reason=deadline", member->name,

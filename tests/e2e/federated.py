@@ -389,6 +389,28 @@ def fixed_groups():
         check(sums(place, "four") == sums(place, "three") == {("3", "216")}, place.events("four"))
 
 
+def a_group_outlives_the_other():
+    """A sum of both groups cannot finish without one of them, so it is repeated at once."""
+    with Place(train=1, test=1, epochs=ENDLESS) as place:
+        configure(place, federated={"aggregation": "secure"})
+        offers = [f"{shard} --require-secure 2" for shard in shards(place, 4)]
+        for name, dead_ms in (("killed", 60000), ("silent", 500)):
+            place.config["cluster"] = {"min_nodes": 2, "dead_ms": dead_ms}
+            place.write()
+            run, port = listen(place, name, 4, paced=True)
+            nodes = join(place, port, offers)
+            steps_done(place, name, 2)
+            nodes[3].send_signal(signal.SIGKILL if name == "killed" else signal.SIGSTOP)
+            wait_until(lambda name=name: re.search("task=train .*nodes=2 of=2", place.events(name)),
+                       "the other group does not train")
+            nodes[3].kill()
+            run.terminate()
+            finish(run, 4)
+            for node in nodes[:3]:
+                finish(node)
+            check("straggler" not in place.events(name), place.events(name))
+
+
 def approval():
     with Place(train=1, test=1, epochs=ENDLESS, outer={"momentum": 0.5}) as place:
         write_tables(place)
@@ -450,4 +472,5 @@ if __name__ == "__main__":
     main({case.__name__: case for case in (one_node_equals_local, fedprox_equals_numpy, tables, image_folders,
                                            refusals, stop_and_resume, nodes_come_and_go, own_decimal_mark,
                                            secure_batch_norm, early_stopping_follows_the_test_samples,
-                                           fixed_groups, approval, approval_of_frozen_layers)})
+                                           fixed_groups, a_group_outlives_the_other, approval,
+                                           approval_of_frozen_layers)})
