@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: MIT
-"""Turns the wheel that pip built into a self-contained one. tools/wheel runs this in its toolchain.
+"""usage: bundle.py WHEEL OUT [SYSROOT]
 
-auditwheel only checks and tags the result. It would not copy OpenBLAS, which is loaded with dlopen, nor zlib, Expat and
-libstdc++, which manylinux expects of the system although a small container lacks them.
+Turns the wheel that pip built into a self-contained one. tools/wheel runs this in its toolchain, which has the
+libraries for x86-64. Those for AArch64 are in SYSROOT.
+
+auditwheel only checks and packs the result. It would not copy OpenBLAS, which is loaded with dlopen, nor zlib, Expat
+and libstdc++, which manylinux expects of the system although a small container lacks them.
 """
 import os
 import re
@@ -10,22 +13,46 @@ import subprocess
 import sys
 import tempfile
 import zipfile
+from dataclasses import dataclass
 from pathlib import Path
 
-import licences
+import conda_licences
+import debian_licences
 
 TOOLCHAIN = Path(sys.prefix)
-TARGET = "x86_64-conda-linux-gnu"
-PLATFORM = "manylinux_2_28_x86_64"
-GLIBC = TOOLCHAIN / TARGET / "sysroot/lib64"
 # What nn/src/blas/gemm.c requires.
 BLAS_FUNCTIONS = ("cblas_sgemm", "cblas_dgemm", "openblas_get_corename", "openblas_set_num_threads")
 TERMINALS = re.compile(r"(alacritty|ansi|foot|ghostty|gnome|kitty|konsole|linux|putty|rxvt|rxvt-unicode|screen|"
                        r"screen\.xterm|st|tmux|vt100|vt220|vte|wezterm|xterm)(-color|-16color|-256color|-direct)?")
 
 
+@dataclass
+class Target:
+    triplet: str  # the prefix of the compiler and of binutils
+    platform: str  # the wheel's tag
+    policy: str  # what auditwheel checks the binaries against
+    libraries: Path
+    openblas: Path
+    glibc: set[str]  # the names of its libraries
+
+
 def run(*command: str | Path) -> str:
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def conda_x86_64() -> Target:
+    triplet, lib = "x86_64-conda-linux-gnu", TOOLCHAIN / "lib"
+    glibc = set(os.listdir(TOOLCHAIN / triplet / "sysroot/lib64"))
+    platform = "manylinux_2_28_x86_64"
+    return Target(triplet, platform, platform, lib, lib / "libopenblas.a", glibc)
+
+
+def debian_aarch64(sysroot: Path) -> Target:
+    triplet = "aarch64-linux-gnu"
+    lib = sysroot / "usr/lib" / triplet
+    glibc = {Path(file).name for file in run("dpkg", "--listfiles", "libc6-arm64-cross").splitlines()}
+    # auditwheel accepts only "auto" for another CPU. It would choose 2_35, but Expat and libstdc++ need glibc 2.36.
+    return Target(triplet, "manylinux_2_36_aarch64", "auto", lib, lib / "openblas-pthread/libopenblas.a", glibc)
 
 
 def private_name(soname: str) -> str:
@@ -40,36 +67,37 @@ def without_toolchain_paths(contents: bytes) -> bytes:
                   lambda string: string[0].replace(prefix, b"/usr").ljust(len(string[0]), b"\0"), contents)
 
 
-def copy_library(source: Path, copy: Path) -> None:
+def copy_library(target: Target, source: Path, copy: Path) -> None:
     if not source.exists():
-        sys.exit(f"the wheel needs {source.name}, which is not in {source.parent}; add its package to toolchain.txt")
+        sys.exit(f"the wheel needs {source.name}, which is not in {source.parent}; "
+                 "add its package to toolchain.txt, or for AArch64 to tools/aarch64.sh")
     copy.write_bytes(without_toolchain_paths(source.read_bytes()))
-    run(f"{TARGET}-strip", copy)
+    run(f"{target.triplet}-strip", copy)
     run("patchelf", "--set-soname", copy.name, copy)
 
 
-def link_openblas(source: Path, copy: Path) -> None:
+def link_openblas(target: Target, copy: Path) -> None:
     """Leaves out LAPACK and with it the Fortran runtime, which together are half of the size."""
-    run(f"{TARGET}-gcc", "-shared", "-s", "-o", copy, f"-Wl,-soname,{copy.name},-z,defs,-z,noexecstack",
-        *(f"-Wl,-u,{function}" for function in BLAS_FUNCTIONS), source, "-lm", "-pthread")
+    run(f"{target.triplet}-gcc", "-shared", "-s", "-o", copy, f"-Wl,-soname,{copy.name},-z,defs,-z,noexecstack",
+        *(f"-Wl,-u,{function}" for function in BLAS_FUNCTIONS), target.openblas, "-lm", "-pthread")
 
 
-def add_libraries(package: Path) -> dict[str, Path]:
+def add_libraries(target: Target, package: Path) -> dict[str, Path]:
     """Copies all that the package's binaries need, except glibc, and returns the origin of each copy."""
     lib = package / "lib"
     blas = private_name("libopenblas.so.0")
-    sources = {blas: TOOLCHAIN / "lib/libopenblas.a"}
-    link_openblas(sources[blas], lib / blas)
+    sources = {blas: target.openblas}
+    link_openblas(target, lib / blas)
     pending = [*(package / "bin").iterdir(), *lib.iterdir()]
     while pending:
         binary = pending.pop()
         for soname in run("patchelf", "--print-needed", binary).split():
-            if (GLIBC / soname).exists():
+            if soname in target.glibc:
                 continue
             copy = lib / private_name(soname)
             if not copy.exists():
-                sources[copy.name] = TOOLCHAIN / "lib" / soname
-                copy_library(sources[copy.name], copy)
+                sources[copy.name] = target.libraries / soname
+                copy_library(target, sources[copy.name], copy)
                 pending.append(copy)
             run("patchelf", "--replace-needed", soname, copy.name, binary)
         run("patchelf", "--set-rpath", "$ORIGIN" if binary.parent == lib else "$ORIGIN/../lib", binary)
@@ -85,22 +113,35 @@ def add_terminals(package: Path) -> None:
             copy.write_bytes(without_toolchain_paths(source.read_bytes()))
 
 
-def main(plain: Path, out: Path) -> None:
+def set_platform(dist_info: Path, platform: str) -> str:
+    """Returns the wheel's new file name."""
+    tag, metadata = f"py3-none-{platform}", dist_info / "WHEEL"
+    metadata.write_text(re.sub(r"^Tag: .*", f"Tag: {tag}", metadata.read_text(), flags=re.M))
+    return f"{dist_info.stem}-{tag}.whl"
+
+
+def main(plain: Path, out: Path, sysroot: Path | None = None) -> None:
+    target = debian_aarch64(sysroot) if sysroot else conda_x86_64()
     with tempfile.TemporaryDirectory() as name:
-        tree, bundled = Path(name, "tree"), Path(name, plain.name)
+        tree = Path(name, "tree")
         with zipfile.ZipFile(plain) as archive:
             archive.extractall(tree)
         package, (dist_info,) = tree / "gradwire", tree.glob("*.dist-info")
         for program in (package / "bin").iterdir():
             program.chmod(0o755)  # zipfile does not restore modes
-        sources = add_libraries(package)
-        add_terminals(package)
-        licences.write(TOOLCHAIN, sources, dist_info / "licenses/bundled")
+        sources, licences = add_libraries(target, package), dist_info / "licenses/bundled"
+        if sysroot:
+            debian_licences.write(sysroot, sources, licences)
+        else:
+            conda_licences.write(TOOLCHAIN, sources, licences)
+            add_terminals(package)
+        bundled = Path(name, set_platform(dist_info, target.platform))
         with zipfile.ZipFile(bundled, "w") as archive:  # auditwheel compresses it and rewrites RECORD
             for path in sorted(tree.rglob("*")):
                 archive.write(path, path.relative_to(tree))
-        run("auditwheel", "repair", "--plat", PLATFORM, "--only-plat", "--wheel-dir", out, bundled)
+        run("auditwheel", "repair", "--plat", target.policy, "--only-plat", "--no-update-tags",
+            "--wheel-dir", out, bundled)
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), Path(sys.argv[2]))
+    main(*map(Path, sys.argv[1:]))

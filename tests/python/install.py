@@ -1,12 +1,16 @@
 # SPDX-License-Identifier: MIT
-"""usage: PYTHON tests/python/install.py WHEEL
+"""usage: PYTHON tests/python/install.py [--arch aarch64] WHEEL
 
 Installs and uses the wheel of tools/wheel as the user nobody, in a root that holds only glibc 2.28 and PYTHON, which
 must be a conda environment with pip and PyTorch. Needs root, and the ordinary build to compare weights with.
+
+With --arch aarch64, the root holds Debian 12's arm64 glibc and Python instead, which run under qemu-user. That needs
+Linux 6.7, and downloads PyTorch with its CUDA libraries into build/aarch64.
 """
 import json
 import os
 import pty
+import re
 import shutil
 import subprocess
 import sys
@@ -15,10 +19,14 @@ import unittest
 import zipfile
 from pathlib import Path
 
+import aarch64_root
 import numpy as np
 
 SOURCE = Path(__file__).resolve().parents[2]
 ORDINARY = Path(os.environ.get("GRADWIRE_BIN", SOURCE / "build/bin"))
+AARCH64 = sys.argv[1:3] == ["--arch", "aarch64"]
+ARGUMENTS = sys.argv[3 if AARCH64 else 1:]
+TIMEOUT = 1800 if AARCH64 else 600
 NOBODY = 65534
 ENVIRONMENT = {"PATH": "/home/env/bin", "HOME": "/home", "GRADWIRE_BIND": "127.0.0.1:0"}
 PIPED = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
@@ -40,6 +48,15 @@ assert list(model.predict(x)) == y
 gradwire.rdt.Listener("127.0.0.1:0").close()
 assert not {"torch", "sklearn", "pandas", "onnx"} & sys.modules.keys()
 """
+ALL_REDUCE = """
+import gradwire, numpy, os
+rank = int(os.fork() == 0)
+with gradwire.Group(rank, 2, "127.0.0.1:7200") as group:
+    values = numpy.arange(100_000, dtype="f4") * (rank + 1)
+    group.all_reduce(values)
+assert (values == numpy.arange(100_000) * 3).all()
+assert rank == 1 or os.wait()[1] == 0
+"""
 AUTOLOAD = """
 import os, torch, torch.distributed as dist
 rank = int(os.fork() == 0)
@@ -59,9 +76,9 @@ def mount(root, target, *arguments):
 class Wheel(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.wheel, cls.root = Path(sys.argv[1]), Path(sys.argv[2])
+        cls.wheel, cls.root = map(Path, ARGUMENTS)
         cls.home = cls.root / "home"
-        toolchain = (cls.wheel.parent / "toolchain").resolve()
+        toolchain = (cls.wheel.resolve().parents[1 if AARCH64 else 0] / "toolchain").resolve()
         cls.toolchain = os.fsencode(toolchain)
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
         mount(cls.root, "", "-t", "tmpfs", "-o", "mode=755", "none")
@@ -69,12 +86,16 @@ class Wheel(unittest.TestCase):
         mount(cls.root, "home", "-t", "tmpfs", "-o", f"mode=700,uid={NOBODY}", "none")
         mount(cls.root, "proc", "-t", "proc", "none")
         mount(cls.root, "dev", "--rbind", "/dev")
-        for glibc in ("lib64", "usr/lib64/gconv"):
-            mount(cls.root, glibc, "-o", "bind,ro", toolchain / "x86_64-conda-linux-gnu/sysroot" / glibc)
-        mount(cls.root, sys.prefix.lstrip("/"), "-o", "bind,ro", sys.prefix)
+        if AARCH64:
+            aarch64_root.fill(cls.root, mount)
+        else:
+            for glibc in ("lib64", "usr/lib64/gconv"):
+                mount(cls.root, glibc, "-o", "bind,ro", toolchain / "x86_64-conda-linux-gnu/sysroot" / glibc)
+            mount(cls.root, sys.prefix.lstrip("/"), "-o", "bind,ro", sys.prefix)
 
         shutil.copy(cls.wheel, cls.home)
-        cls.call(sys.executable, "-m", "venv", "--system-site-packages", "--without-pip", "env")
+        python = aarch64_root.PYTHON if AARCH64 else sys.executable
+        cls.call(python, "-m", "venv", "--system-site-packages", "--without-pip", "env")
         cls.call("python", "-m", "pip", "install", "--no-index", "--no-deps", "--ignore-installed", cls.wheel.name)
         random = np.random.default_rng(0)
         np.savez(cls.home / "train.npz", x=random.normal(size=(96, 8, 8)), y=np.arange(96) % 3)
@@ -93,7 +114,7 @@ class Wheel(unittest.TestCase):
 
     @staticmethod
     def finish(process):
-        output, _ = process.communicate(timeout=200)
+        output, _ = process.communicate(timeout=TIMEOUT / 3)
         assert process.returncode == 0, f"{process.args} exited with {process.returncode}:\n{output}"
         return output
 
@@ -101,13 +122,24 @@ class Wheel(unittest.TestCase):
     def call(cls, *command):
         return cls.finish(cls.start(*command))
 
-    def test_the_programs_start_on_glibc_2_28(self):
-        self.assertEqual(self.call("python", "-c", "print(__import__('os').confstr('CS_GNU_LIBC_VERSION'))"),
-                         "glibc 2.28\n")
+    def test_the_programs_start_on_the_glibc_of_the_tag(self):
+        system = self.call("python", "-c", "import os; print(os.confstr('CS_GNU_LIBC_VERSION'), os.uname().machine)")
+        self.assertEqual(system, "glibc 2.36 aarch64\n" if AARCH64 else "glibc 2.28 x86_64\n")
+        self.assertIn("manylinux_2_36_aarch64" if AARCH64 else "manylinux_2_28_x86_64", self.wheel.name)
         version = self.wheel.name.split("-")[1]
         self.assertIn(version, self.call("gradwire-coordinator", "--version"))
         self.assertIn(version, self.call("gradwire-node", "--version"))
         self.call("gradwire-export", "--help")
+
+    @unittest.skipUnless(AARCH64, "only Debian's Python brings libraries that the wheel could use by mistake")
+    def test_only_glibc_is_loaded_from_the_system(self):
+        glibc = (aarch64_root.DEBIAN / "packages/libc6.list").read_text().split()
+        (package,) = self.home.glob("env/lib/python3.*/site-packages/gradwire")
+        for binary in (*package.glob("bin/*"), *package.glob("lib/*.so"), *package.glob("lib/*blas*")):
+            loaded = self.call("/lib/ld-linux-aarch64.so.1", "--list", binary.relative_to(self.home))
+            system = re.findall(r"=> (/(?:usr/)?lib/aarch64\S+)", loaded)
+            self.assertTrue(system, loaded)
+            self.assertEqual([library for library in system if f".{library}" not in glibc], [])
 
     def test_a_joined_node_trains_the_weights_of_the_ordinary_build(self):
         node = self.start("gradwire-node", "--join", "127.0.0.1:7171")
@@ -141,9 +173,13 @@ class Wheel(unittest.TestCase):
     def test_the_package_works_without_pytorch(self):
         self.call("python", "-c", WITHOUT_TORCH)
 
+    def test_the_package_all_reduces(self):
+        self.call("python", "-c", ALL_REDUCE)
+
     def test_pytorch_finds_the_backend(self):
         self.call("python", "-c", AUTOLOAD)
 
+    @unittest.skipIf(AARCH64, "runs outside the root")
     def test_the_wheel_of_plain_pip_works_with_the_libraries_it_was_built_with(self):
         def run(*command):
             environment = {"GRADWIRE_BIND": "127.0.0.1:0", "LD_LIBRARY_PATH": self.toolchain + b"/lib"}
@@ -165,18 +201,24 @@ class Wheel(unittest.TestCase):
         index = (folder / "README.txt").read_text()
         libraries = [path.name for path in site.glob("gradwire/lib/*-gradwire.so*")]
         self.assertIn("liburing-gradwire.so.2", libraries)  # the build would succeed without it
+        self.assertIn("libexpat-gradwire.so.1", libraries)  # linked statically, it would lack its licence
         for library in libraries:
             self.assertIn(library, index)
-        self.assertIn("LESSER GENERAL PUBLIC LICENSE", (folder / "libmicrohttpd/COPYING").read_text())
-        self.assertRegex(index, r"source: \S+/libmicrohttpd-[\d.]+tar")
+        lgpl = folder / ("LGPL-2.1" if AARCH64 else "libmicrohttpd/COPYING")
+        self.assertIn("LESSER GENERAL PUBLIC LICENSE", lgpl.read_text())
+        self.assertRegex(index, r"source: \S+/libmicrohttpd(-[\d.]+tar|/[\d.]+-)")
 
 
 if __name__ == "__main__":
     if os.getpid() == 1:
         unittest.main(argv=sys.argv[:1])
-    if len(sys.argv) != 2 or os.geteuid() != 0:
+    if len(ARGUMENTS) != 1 or os.geteuid() != 0:
         sys.exit(__doc__)
     # The namespaces take the mounts and any remaining process with them.
     with tempfile.TemporaryDirectory() as directory:
-        sys.exit(subprocess.call(["unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc",
-                                  sys.executable, __file__, sys.argv[1], directory], timeout=600))
+        command = ["unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc", sys.executable, *sys.argv,
+                   directory]
+        if AARCH64:
+            aarch64_root.download()
+            sys.exit(aarch64_root.call_in_user_namespace(command, TIMEOUT))
+        sys.exit(subprocess.call(command, timeout=TIMEOUT))

@@ -7,23 +7,17 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import notice
+
 # Some packages lack a text that applies to them or that theirs refers to, so these are taken from the others.
 COMMON_TEXTS = {
     "GPL-3.0.txt": rb"\s*GNU GENERAL PUBLIC LICENSE\s+Version 3,",
     "LGPL-2.1.txt": rb"\s*GNU LESSER GENERAL PUBLIC LICENSE\s+Version 2\.1,",
     "LGPL-3.0.txt": rb"\s*GNU LESSER GENERAL PUBLIC LICENSE\s+Version 3,",
 }
-INTRODUCTION = """\
-This wheel bundles the libraries below, in gradwire/lib. Each is listed with the licence that its package declares.
-The folders beside this file hold the packages' licence texts, and the other files hold the GPL and the LGPL.
-
-They are conda-forge's builds. Each recipe holds the patches and build scripts that were applied to the source.
-Gradwire's packaging/wheel/bundle.py strips them and changes their names and built-in paths, and links OpenBLAS
-without LAPACK. All are loaded dynamically, so you can replace one with your own build of the same name.
-Gradwire's own binaries also contain code from xxHash's header and from GCC's runtime library, under the licences below.
-
-This software is based in part on the work of the Independent JPEG Group.
-"""
+ORIGIN = """\
+They are conda-forge's builds, each listed with the licence that its package declares.
+Each recipe holds the patches and build scripts that were applied to the source."""
 
 
 def owners(prefix: Path, sources: dict[str, Path]) -> list[dict[str, Any]]:
@@ -52,28 +46,28 @@ def source_url(record: dict[str, Any], unpacked: Path) -> str:
     sys.exit(f"{record['name']} is under {record['license']}, but its recipe in {unpacked} names no source")
 
 
-def describe(record: dict[str, Any], unpacked: Path) -> str:
+def describe(record: dict[str, Any], unpacked: Path) -> list[str]:
     lines = [f"{record['name']} {record['version']} (build {record['build']})",
              f"files: {' '.join(record['libraries'])}", f"licence: {record['license']}"]
     if "GPL" in record["license"]:
         lines.append(f"source: {source_url(record, unpacked)}")
         lines.append(f"recipe: info/recipe in https://conda.anaconda.org/conda-forge/{record['subdir']}/{record['fn']}")
-    return "\n    ".join(lines) + "\n"
+    return lines
 
 
 def write(prefix: Path, sources: dict[str, Path], out: Path) -> None:
     """Fills `out` with a folder for each package that `sources` belong to, and an index. Exits if a text is missing."""
-    index = [INTRODUCTION]
+    entries = []
     for record in owners(prefix, sources):
         unpacked = Path(record["extracted_package_dir"])
         if not unpacked.is_dir():
             sys.exit(f"{unpacked} has left micromamba's cache, and its licence with it; delete {prefix} and run again")
         copy_texts(record, unpacked, out / record["name"])
-        index.append(describe(record, unpacked))
+        entries.append(describe(record, unpacked))
     texts = [path.read_bytes() for path in sorted(out.rglob("*")) if path.is_file()]
     for name, start in COMMON_TEXTS.items():
         text = next((text for text in texts if re.match(start, text)), None)
         if text is None:
             sys.exit(f"no bundled package holds the text for {name}")
         (out / name).write_bytes(text)
-    (out / "README.txt").write_text("\n".join(index))
+    notice.write(out, ORIGIN, entries)
