@@ -29,11 +29,12 @@ bool op_gradient_is_bounded(const struct op_pass *pass)
     const double dy = largest(pass->dy, shape_size(last->out) * pass->count);
     const double x = largest(pass->x[0], shape_size(node->in) * pass->count);
 
-    /* Winograd's transforms enlarge intermediate values by less than this. */
-    const double growth = winograd_applies(node) ? 0x1p16 : 1.0;
+    /* Winograd's transforms enlarge values by less than 2^16.  They can overflow on x alone,
+     * however small dy is. */
+    const double factor = winograd_applies(node) ? 0x1p16 * (dy < 1.0 ? 1.0 : dy) : dy;
 
     /* Half of the range leaves room for rounding; a NaN fails the comparison. */
-    return growth * terms * dy * (x < 1.0 ? 1.0 : x) < (double)FLT_MAX / 2.0;
+    return terms * factor * (x < 1.0 ? 1.0 : x) < (double)FLT_MAX / 2.0;
 }
 
 bool op_gradient_is_finite(const struct op_pass *pass)
