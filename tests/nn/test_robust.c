@@ -236,7 +236,7 @@ START_TEST(robust__a_category_takes_one_word_however_many_there_are)
     struct nn_data data;
 
     for (int i = 0; i < 800; i++)
-        snprintf(text + strlen(text), 16, "c%d,%d\n", i, i);
+        snprintf(text + strlen(text), sizeof text - strlen(text), "c%d,%d\n", i, i);
     ck_assert_int_eq(try_fit(&data, text, (struct nn_robust){.bins = 0}), NN_OK);
     ck_assert_uint_eq(nn_dataset_inputs(data.samples), 800);
     ck_assert_uint_eq(nn_dataset_sample_bytes(data.samples), 8);
