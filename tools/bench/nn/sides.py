@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -56,6 +57,10 @@ def torch_blas(python):
 def torch_server(python, cpu, avx2, compiles):
     """It ends when this process closes its input."""
     environment = training.TORCH_ENVIRONMENT | {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
+    # conda-forge's PyTorch does not link its generated code with SLEEF, and then silently generates scalar loops.
+    sleef = os.path.join(os.path.dirname(shutil.which(python)), "../lib/libsleef.so.3")
+    if compiles and os.path.exists(sleef):
+        environment["LD_PRELOAD"] = sleef
     return subprocess.Popen(["taskset", "-c", str(cpu), python, "-B", HERE / "torch_server.py",
                              *(["--compile"] if compiles else [])], text=True,
                             env=environment | (workloads.AVX2 if avx2 else {}),

@@ -13,6 +13,7 @@ from typing import Any
 
 import torch
 import torch._dynamo  # the first optimizer would import it
+from torch._inductor.cpu_vec_isa import pick_vec_isa
 from torch_resnet import resnet
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
@@ -27,6 +28,8 @@ class Autocast(torch.nn.Sequential):
 
 def wrap(net: torch.nn.Module, variant: str) -> Any:
     if variant == "compile":
+        if not pick_vec_isa():
+            sys.exit("bench: torch.compile cannot build vector code here; its figures would be misleading")
         return torch.compile(net, fullgraph=True, dynamic=False)
     return Autocast(net) if variant == "bfloat16" else net
 
