@@ -44,6 +44,21 @@ static void discard(uint32_t rank)
     values[rank] = NULL;
 }
 
+static size_t count_wrong(const float *result, uint32_t terms)
+{
+    size_t wrong = 0;
+
+    for (size_t i = 0; i < COUNT; i++) {
+        float sum = 0;
+
+        for (uint32_t k = 0; k < terms; k++) {
+            sum += term(k, i);
+        }
+        wrong += result[i] != sum;
+    }
+    return wrong;
+}
+
 /* Each rank destroys its buffer at the first moment it may.  The result is the sum of `terms`. */
 static void expect_results(uint32_t terms)
 {
@@ -52,20 +67,10 @@ static void expect_results(uint32_t terms)
     for (int ms = 0; left > 0 && ms < WAIT_MS; ms++) {
         network_run_ms(1);
         for (uint32_t r = 0; r < network.size; r++) {
-            size_t wrong = 0;
-
             if (!values[r] || gradwire_wait_result(requests[r], 0) == GRADWIRE_PENDING) {
                 continue;
             }
-            for (size_t i = 0; i < COUNT; i++) {
-                float sum = 0;
-
-                for (uint32_t k = 0; k < terms; k++) {
-                    sum += term(k, i);
-                }
-                wrong += values[r][i] != sum;
-            }
-            ck_assert_uint_eq(wrong, 0);
+            ck_assert_uint_eq(count_wrong(values[r], terms), 0);
             discard(r);
             left--;
         }

@@ -118,7 +118,7 @@ void conn_begin_run(struct conn *c, struct conn_run *run, const uint8_t *bytes, 
 
 bool conn_run_expects(const struct conn_run *run, const uint8_t *bytes, size_t len)
 {
-    return run->conn && len == run->len && run->count < run->message.count_max &&
+    return len == run->len && run->count < run->message.count_max &&
            frame_is_like(bytes, run->prefix, run->frame.seq + run->count);
 }
 

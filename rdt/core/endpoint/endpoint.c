@@ -325,7 +325,7 @@ static void input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, st
     struct conn *c = run->conn;
     struct frame frame;
 
-    if (conn_run_expects(run, arrival->bytes, arrival->len)) {
+    if (c && conn_run_expects(run, arrival->bytes, arrival->len)) {
         const bool is_authentic = open_packet(c, arrival);
 
         if (is_authentic && conn_extend_run(run))
