@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Compare Gradwire's all-reduce with Gloo and Open MPI over TCP.
 
-  PYTHON_WITH_TORCH all_reduce.py sweep --json FILE    time and CPU cost by size on a fast link: about 5 minutes
+  PYTHON_WITH_TORCH all_reduce.py sweep --json FILE    time and CPU cost by size on a fast link: about 6 minutes
   PYTHON_WITH_TORCH all_reduce.py sweep --contenders gradwire,gloo --sizes 4M,25M --rounds 1
   PYTHON_WITH_TORCH all_reduce.py loss --json FILE     latency on an emulated link that loses packets
   all_reduce.py --from FILE --write PAGE               generate the page without measuring

@@ -18,6 +18,7 @@ SWEEP = """
 
 Two ranks, where the CPU is the limit. Figures are the median of the rounds, with the range in brackets.
 Ratios are taken within a round. Rounds: {rounds}.
+[Transport costs](../design/transport-costs.md#all-reduce) explains where the time goes.
 
 {results}
 
@@ -35,6 +36,8 @@ Ratios are taken within a round. Rounds: {rounds}.
   packet processing that the kernel does in the sender's context. Open MPI polls, so it always uses its whole core.
 - TCP uses CUBIC. Open MPI runs with its default algorithm and with a segmented ring, and the faster counts at each
   size. `malloc` keeps freed memory for all contenders. Only Gradwire with a key encrypts.
+- On one core, Gloo's threads preempt each other and spin, which `SCHED_BATCH` (`chrt --batch`) reduces. The columns
+  Gradwire, Gloo and "Gloo as user" run with and without that policy, and the faster counts at each size.
 - Raw UDP is the bound for a transport that copies through UDP sockets. Both ends send the array's bytes to each other
   at once, from memory to memory, with GSO and GRO and without acknowledgements, checks or sums.
 - The ordinary user is `nobody`, who cannot use `SO_RCVBUFFORCE`. A preloaded library cuts its requests for socket
@@ -71,9 +74,11 @@ As root on an idle machine, with a source tree, build and Python that all users 
 
 LIBRARIES = {"libgradwire": "libgradwire", "gloo": "Gloo", "mpi": "Open MPI"}
 # Column -> its contenders, of which the fastest counts.
-COLUMNS = {"Gradwire": ["gradwire"], "Gloo": ["gloo"], "Open MPI": ["mpi", "mpi-ring"], "Raw UDP": ["udp"],
+COLUMNS = {"Gradwire": ["gradwire", "gradwire-batch"], "Gloo": ["gloo", "gloo-batch"],
+           "Open MPI": ["mpi", "mpi-ring"], "Raw UDP": ["udp"],
            "With a key": ["gradwire-key"], "Two I/O threads": ["gradwire-threads"], "Gloo unpinned": ["gloo-unpinned"],
-           "Gradwire as user": ["gradwire-user"], "Gloo as user": ["gloo-user"], "Raw UDP as user": ["udp-user"]}
+           "Gradwire as user": ["gradwire-user"], "Gloo as user": ["gloo-user", "gloo-user-batch"],
+           "Raw UDP as user": ["udp-user"]}
 # Title, columns, and ratios as (theirs, ours).
 TIME_TABLES = [
     ("Milliseconds per call", ["Gradwire", "Gloo", "Open MPI", "Raw UDP"],

@@ -69,7 +69,8 @@ class Run:
 
     def enter(self, rank: int) -> list[str]:
         user = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
-        return [*self.net.node(rank), *(user if self.side.is_ordinary_user else [])]
+        policy = ["chrt", "--batch", "0"] if self.side.is_batch else []
+        return [*self.net.node(rank), *(user if self.side.is_ordinary_user else []), *policy]
 
     def mpirun(self, shares_cores: bool) -> list[str]:
         """Open MPI starts its daemons through a script that enters a namespace, in place of ssh."""

@@ -11,6 +11,7 @@ class Side:
     has_key: bool = False
     is_pinned: bool = True  # in the sweep
     is_ordinary_user: bool = False
+    is_batch: bool = False  # SCHED_BATCH
 
 
 CUBIC = "congctl cubic"
@@ -22,6 +23,8 @@ SUITES = {
     "sweep": {
         "gradwire": Side("gradwire"),
         "gloo": Side("gloo", CUBIC),
+        "gradwire-batch": Side("gradwire", is_batch=True),
+        "gloo-batch": Side("gloo", CUBIC, is_batch=True),
         "mpi": Side("mpi", CUBIC),
         "mpi-ring": Side("mpi", CUBIC, SEGMENTED_RING),
         "udp": Side("udp"),
@@ -30,6 +33,7 @@ SUITES = {
         "gloo-unpinned": Side("gloo", CUBIC, is_pinned=False),
         "gradwire-user": Side("gradwire", is_ordinary_user=True),
         "gloo-user": Side("gloo", CUBIC, is_ordinary_user=True),
+        "gloo-user-batch": Side("gloo", CUBIC, is_ordinary_user=True, is_batch=True),
         "udp-user": Side("udp", is_ordinary_user=True)},
     "loss": {
         "gradwire": Side("libgradwire"),
