@@ -264,6 +264,35 @@ START_TEST(driver__a_train_of_too_many_segments_goes_in_pieces)
 }
 END_TEST
 
+/* With a simulated link, the datagrams come one at a time. */
+START_TEST(driver__a_train_can_be_taken_whole)
+{
+    enum { SEGMENT_LEN = 1000, LEN = 10 * SEGMENT_LEN + 1 };
+    const bool is_impaired = _i == 1;
+    struct rdt_uring *a = open_at(true);
+    struct rdt_uring *b = open_with((struct rdt_uring_config){
+        .bind = loopback(true), .impair = is_impaired ? "delay=1ms" : NULL});
+    const uint64_t end_ns = rdt_uring_now(b) + 2 * second;
+    size_t taken = 0, trains = 0, segment_len;
+    struct rdt_arrival got;
+
+    send_bytes(a, rdt_uring_local(b), LEN, SEGMENT_LEN);
+    while (taken < LEN && rdt_uring_now(b) < end_ns) {
+        ck_assert_int_eq(rdt_uring_wait(b, end_ns), 0);
+        for (; rdt_uring_next_train(b, &got, &segment_len); trains++) {
+            ck_assert_uint_eq(segment_len, got.len == 1 ? 1 : SEGMENT_LEN);
+            expect_bytes(&got, taken);
+            taken += got.len;
+        }
+    }
+    ck_assert_uint_eq(taken, LEN);
+    ck_assert_uint_eq(trains, !is_impaired && stats_of(a).gso && stats_of(b).gro ? 1 : 11);
+    ck_assert_uint_eq(stats_of(b).datagrams_received, 11);
+    rdt_uring_free(a);
+    rdt_uring_free(b);
+}
+END_TEST
+
 START_TEST(driver__few_buffers_lose_nothing)
 {
     struct rdt_uring *b =
@@ -474,6 +503,7 @@ int main(void)
     tcase_add_test(tc, driver__a_train_arrives_as_its_datagrams);
     tcase_add_test(tc, driver__a_train_arrives_without_offloads);
     tcase_add_test(tc, driver__a_train_of_too_many_segments_goes_in_pieces);
+    tcase_add_loop_test(tc, driver__a_train_can_be_taken_whole, 0, 2);
     tcase_add_test(tc, driver__few_buffers_lose_nothing);
     tcase_add_test(tc, driver__one_send_buffer_is_enough);
     tcase_add_test(tc, driver__what_is_queued_leaves_before_the_socket_closes);

@@ -35,7 +35,8 @@ struct conn_run {
  */
 void conn_begin_run(struct conn *c, struct conn_run *run, const uint8_t *bytes, size_t len);
 
-/* Whether the next datagram's length and prefix, which is never encrypted, fit. */
+/* Only while there is a run: whether the next datagram has the expected length and prefix.  The
+ * prefix is never encrypted. */
 bool conn_run_expects(const struct conn_run *run, const uint8_t *bytes, size_t len);
 
 /* Adds the expected datagram, once it has been opened.  false: it needs conn_on_packet. */

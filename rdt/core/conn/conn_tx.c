@@ -516,6 +516,7 @@ static size_t open_train(struct conn *c, uint64_t now_ns, uint8_t *buf, size_t c
         c->env->may_lend = false; /* only what goes alone */
         c->mtu.is_wanted = c->mtu.is_wanted || part == c->datagram;
         if (may_data && len < budget && most - len >= c->datagram) {
+            /* The checks at the top of the loop, for the last datagram of the run. */
             const uint64_t fit = least(budget - len - 1, most - len - c->datagram) / part + 1;
             const uint32_t limit = (uint32_t)least(least(count - i - 1, fit), run_room(c));
             const uint32_t run = conn_write_run(c, buf + len, (uint32_t)part, limit, now_ns);

@@ -60,6 +60,7 @@ Milliseconds to sum {bytes:,} bytes over {ranks} ranks with [libgradwire](../gui
   are pooled. The p99 rests on the few slowest calls and varies between runs.
 - TCP settings are options of `ip route`. By default, Linux waits at least 200 ms for a retransmission timeout.
   Lowering that with `rto_min` needs root on every machine.
+- All libraries have the default scheduling policy here. `SCHED_BATCH`, which helps Gloo on a fast link, was not tried.
 """
 REPEAT = """
 ## Repeating it
@@ -84,7 +85,7 @@ TIME_TABLES = [
     ("Milliseconds per call", ["Gradwire", "Gloo", "Open MPI", "Raw UDP"],
      [("Gloo", "Gradwire"), ("Open MPI", "Gradwire"), ("Raw UDP", "Gradwire")]),
     ("Milliseconds with a key, and with two I/O threads", ["With a key", "Two I/O threads", "Gloo unpinned"],
-     [("Gloo", "With a key"), ("Gloo unpinned", "Two I/O threads")]),
+     [("Gloo", "With a key"), ("Gloo", "Two I/O threads")]),
     ("Milliseconds as an ordinary user with 212,992-byte socket buffers",
      ["Gradwire as user", "Gloo as user", "Raw UDP as user"], [("Gloo as user", "Gradwire as user")])]
 
