@@ -1,0 +1,191 @@
+# SPDX-License-Identifier: MIT
+"""The supported versions of PyTorch, transformers and peft, and every use of their private names.
+
+A private name may vanish in any release. So none is looked up on import: each function here either has a public
+fallback, or refuses the one feature that needs the name.
+"""
+import contextlib
+import importlib
+import importlib.metadata
+import pkgutil
+import re
+import sys
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch.optim.lr_scheduler import ChainedScheduler, SequentialLR
+
+from ..errors import InputError
+
+# Before PyTorch 2.10, `torch.load` can execute code in spite of `weights_only` (CVE-2026-24747).
+_OLDEST = {"torch": "2.10", "transformers": "5.4", "peft": "0.18"}
+_NEWEST_TESTED_TORCH = "2.16"
+
+COMPILED_CHILD = "_orig_mod"  # what a torch.compile wrapper adds to the keys of a state dict
+MILESTONES = ("milestones", "_milestones")  # the attribute of MultiStepLR, and that of SequentialLR
+
+
+# Versions
+
+def _installed(package: str) -> str | None:
+    """Prefers not to import the package, because one that is too old may fail there."""
+    if package not in sys.modules:
+        with contextlib.suppress(importlib.metadata.PackageNotFoundError):
+            return importlib.metadata.version(package)
+    try:
+        return str(importlib.import_module(package).__version__)
+    except ModuleNotFoundError as error:
+        if error.name != package:
+            raise
+        return None
+
+
+def _is_older(version: str, oldest: str) -> bool:
+    """A pre-release such as 2.10.0a0 is older than 2.10, and may lack its fixes."""
+    parts = re.match(r"(\d+)\.(\d+)(?:\.(\d+))?(a|b|rc|\.dev)?", version)
+    if not parts:
+        return True
+    major, minor, patch, early = parts.groups()
+    return (int(major), int(minor), int(patch or 0), not early) < (*map(int, oldest.split(".")), 0, True)
+
+
+def _require(feature: str, package: str, oldest: str) -> None:
+    version = _installed(package)
+    if version is None or _is_older(version, oldest):
+        raise InputError(f"{feature} needs {package} {oldest} or later, but {version or 'none'} is installed; "
+                         f"run: pip install '{package}>={oldest}'")
+
+
+def require_torch(feature: str) -> None:
+    """Call it when Elastic or Split is first used, and before anything is given to `torch.load`."""
+    _require(feature, "torch", _OLDEST["torch"])
+
+
+def require_transformers(feature: str, *, peft: bool = False) -> None:
+    """Call it before importing transformers, or peft as well."""
+    for package in ("transformers", "peft") if peft else ("transformers",):
+        _require(feature, package, _OLDEST[package])
+
+
+# Looking names up
+
+def _missing(feature: str, name: str) -> InputError:
+    return InputError(f"{feature} needs {name}, which torch {torch.__version__} lacks; the supported versions are "
+                      f"{_OLDEST['torch']} to {_NEWEST_TESTED_TORCH}")
+
+
+def _find(path: str) -> Any:
+    """The object at "module:attribute", or None."""
+    try:
+        return pkgutil.resolve_name(path)
+    except (ImportError, AttributeError):
+        return None
+
+
+def _need(feature: str, path: str) -> Any:
+    if (found := _find(path)) is None:
+        raise _missing(feature, path.replace(":", "."))
+    return found
+
+
+def _attribute(feature: str, owner: object, name: str) -> Any:
+    try:
+        return getattr(owner, name)
+    except AttributeError:
+        raise _missing(feature, f"{type(owner).__name__}.{name}") from None
+
+
+# Tensors
+
+def copy_all(targets: Sequence[Tensor], sources: Sequence[Tensor]) -> None:
+    """`target.copy_(source)` for each pair, with few kernels."""
+    if not (copy := getattr(torch, "_foreach_copy_", None)):
+        for target, source in zip(targets, sources, strict=True):
+            target.copy_(source)
+        return
+    # Some CUDA builds give wrong values if the targets of one call differ in type (pytorch#173531).
+    by_type: dict[torch.dtype, list[tuple[Tensor, Tensor]]] = defaultdict(list)
+    for target, source in zip(targets, sources, strict=True):
+        by_type[target.dtype].append((target, source))
+    for pairs in by_type.values():
+        copy(*zip(*pairs, strict=True))
+
+
+def multiply_all(tensors: Sequence[Tensor], factor: float) -> None:
+    """`tensor.mul_(factor)` for each, with few kernels."""
+    if tensors and (multiply := getattr(torch, "_foreach_mul_", None)):
+        multiply(tensors, factor)
+    else:
+        for tensor in tensors:
+            tensor.mul_(factor)
+
+
+def add_all(sums: Sequence[Tensor], terms: Sequence[Tensor], alpha: float) -> None:
+    """`total.add_(term, alpha=alpha)` for each pair, with few kernels."""
+    if sums and (add := getattr(torch, "_foreach_add_", None)):
+        add(sums, terms, alpha=alpha)
+    else:
+        for total, term in zip(sums, terms, strict=True):
+            total.add_(term, alpha=alpha)
+
+
+def version_of(tensor: Tensor) -> int:
+    """Grows with each in-place operation on the tensor or its views. Those through `.data` are not counted."""
+    return int(_attribute("noticing changed weights", tensor, "_version"))
+
+
+def tensors_in(value: Any) -> list[Tensor]:
+    """Those inside nested tuples, lists, dicts and the outputs of transformers."""
+    return [leaf for leaf in _need("Split", "torch.utils._pytree:tree_leaves")(value) if isinstance(leaf, Tensor)]
+
+
+def map_tensors(function: Callable[[Tensor], Any], value: Any) -> Any:
+    """The same nesting, with `function` applied to each tensor."""
+    return _need("Split", "torch.utils._pytree:tree_map_only")(Tensor, function, value)
+
+
+FAKE_TENSOR_LOGGER = "torch._subclasses.fake_tensor"
+
+
+def fake_tensors() -> contextlib.AbstractContextManager[Any]:
+    """Within it, new tensors have shapes but take no memory. Real ones may be mixed in."""
+    return _need("Split", "torch._subclasses.fake_tensor:FakeTensorMode")(allow_non_fake_inputs=True)
+
+
+def observe_operations(observer: Callable[[Any, Any], None]) -> contextlib.AbstractContextManager[Any]:
+    """Within it, `observer(arguments, result)` follows every operation, also those of a backward pass."""
+
+    def dispatch(_mode: Any, operation: Any, _types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        result = operation(*args, **kwargs or {})
+        observer((args, kwargs), result)
+        return result
+
+    base = _need("Split", "torch.utils._python_dispatch:TorchDispatchMode")
+    return type("Observer", (base,), {"__torch_dispatch__": dispatch})()
+
+
+# Modules and schedulers
+
+def uncompiled(module: nn.Module) -> nn.Module:
+    """The module inside a torch.compile wrapper, or the module itself."""
+    # Not getattr: wrappers such as peft's pass it on to a model inside them.
+    while (inner := dict(module.named_children()).get(COMPILED_CHILD)) is not None:
+        module = inner
+    if type(module).__module__.startswith("torch._dynamo."):
+        raise _missing("a model from torch.compile", f"{type(module).__name__}.{COMPILED_CHILD}")
+    return module
+
+
+def is_persistent(module: nn.Module, buffer_name: str) -> bool:
+    """Whether one of the module's own buffers belongs to its state dict."""
+    return buffer_name not in _attribute("a model with buffers", module, "_non_persistent_buffers_set")
+
+
+def scheduler_parts(scheduler: object) -> list[Any]:
+    """The inner schedulers of a SequentialLR or ChainedScheduler; empty for others."""
+    if isinstance(scheduler, SequentialLR | ChainedScheduler):
+        return list(_attribute("a combined scheduler", scheduler, "_schedulers"))
+    return list(getattr(scheduler, "_schedulers", []))
