@@ -19,7 +19,7 @@ def node() -> None:
 
 
 def _create_process_group(options: Any, _backend_options: Any) -> Any:
-    from .torch.process_group import ProcessGroup
+    from .torch import ProcessGroup, _internals
 
     # PyTorch does not tell a backend whether it shares the group, but a returned ProcessGroup replaces all the others.
     config = sys._getframe(1).f_locals.get("backend_config")
@@ -29,27 +29,23 @@ def _create_process_group(options: Any, _backend_options: Any) -> Any:
         warnings.warn(f'"{config}" needs PyTorch 2.14; gradwire will carry the tensors of every device', stacklevel=2)
     group = ProcessGroup(options.store, options.group_rank, options.group_size, options.timeout,
                          connect=shared or not getattr(options, "enable_reconfigure", False))
-    if shared and can_share:
-        from .torch._device_backend import DeviceBackend
+    if can_share:
+        from .torch._device_backend import DeviceBackend, NamedBackend
 
-        return DeviceBackend(group)
+        if shared:
+            return DeviceBackend(group)
+        _internals.set_backend(group, NamedBackend(group.rank(), group.size()), group.device_types())
     return group
-
-
-class _Plugins(dict[str, Any]):
-    """PyTorch 2.13 leaves a "cpu:gloo" group without a default backend if `keys()` lists any plugin."""
-
-    def keys(self) -> Any:
-        return {name: plugin for name, plugin in self.items() if name != "GRADWIRE"}.keys()
 
 
 def register_backend() -> None:
     """Runs during every `import torch`, so the backend itself is not loaded until it is used."""
     from torch import distributed
 
+    from .torch._internals import hide_plugin  # may call this function again
+
     if distributed.is_available() and not hasattr(distributed.Backend, "GRADWIRE"):
-        if "GLOO" not in distributed.Backend._plugins:  # from 2.14, Gloo is a plugin too
-            distributed.Backend._plugins = _Plugins(distributed.Backend._plugins)
+        hide_plugin("GRADWIRE")
         # Naming a device that has no default backend would make this one its default. Others work all the same.
         distributed.Backend.register_backend("gradwire", _create_process_group, extended_api=True,
                                              devices=["cpu", "cuda", "xpu"])

@@ -1,24 +1,42 @@
 # SPDX-License-Identifier: MIT
-"""Importing this registers the torch.distributed backend "gradwire"."""
+"""Importing this registers the torch.distributed backend "gradwire".
+
+Every `import torch` imports it too. So each class is loaded on first use, and refused then if PyTorch is too old.
+"""
+import importlib
 from typing import TYPE_CHECKING, Any
 
+import torch  # noqa: F401  # first, because its entry point needs a complete _internals
+
 from .._entry_points import register_backend
-from .diloco import DiLoCo
-from .elastic import Elastic, Stopped
-from .process_group import ProcessGroup
+from . import _internals
 
 if TYPE_CHECKING:
+    from .diloco import DiLoCo
+    from .elastic import Elastic, Stopped
+    from .process_group import ProcessGroup
     from .split import Split
 
 __all__ = ["DiLoCo", "Elastic", "ProcessGroup", "Split", "Stopped"]
 
+_MODULES = {"DiLoCo": "diloco", "Elastic": "elastic", "ProcessGroup": "process_group", "Split": "split",
+            "Stopped": "elastic"}
+
 register_backend()
 
 
-def __getattr__(name: str) -> Any:
-    """PyTorch's pipelining is slow to import, and older releases lack it."""
-    if name != "Split":
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from .split import Split
+def __dir__() -> list[str]:
+    return sorted({*globals(), *__all__})
 
-    return Split
+
+def __getattr__(name: str) -> Any:
+    if name not in _MODULES and name not in _MODULES.values():
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    part = _MODULES.get(name, name)
+    if part in ("elastic", "split"):
+        _internals.require_torch(part.capitalize())
+    else:
+        _internals.check_backend()
+    module = importlib.import_module(f".{part}", __name__)
+    globals()[name] = getattr(module, name) if name in _MODULES else module
+    return globals()[name]

@@ -1,28 +1,35 @@
 # SPDX-License-Identifier: MIT
 """The supported versions of PyTorch, transformers and peft, and every use of their private names.
 
-A private name may vanish in any release. So none is looked up on import: each function here either has a public
-fallback, or refuses the one feature that needs the name.
+A private name may vanish in any release, and every `import torch` imports this module. So nothing here may fail on
+import: each function either does without a missing name, or refuses the one feature that needs it.
 """
 import contextlib
+import functools
 import importlib
 import importlib.metadata
 import pkgutil
 import re
 import sys
+import types
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, Literal, TypeVar
 
 import torch
 from torch import Tensor, nn
+from torch import distributed as dist
 from torch.optim.lr_scheduler import ChainedScheduler, SequentialLR
 
 from ..errors import InputError
 
 # Before PyTorch 2.10, `torch.load` can execute code in spite of `weights_only` (CVE-2026-24747).
 _OLDEST = {"torch": "2.10", "transformers": "5.4", "peft": "0.18"}
+_OLDEST_TORCH_OF_BACKEND = "2.7"  # it loads nothing
 _NEWEST_TESTED_TORCH = "2.16"
+_BACKEND = "the gradwire backend"
+
+_Class = TypeVar("_Class", bound=type)
 
 COMPILED_CHILD = "_orig_mod"  # what a torch.compile wrapper adds to the keys of a state dict
 MILESTONES = ("milestones", "_milestones")  # the attribute of MultiStepLR, and that of SequentialLR
@@ -73,10 +80,12 @@ def require_transformers(feature: str, *, peft: bool = False) -> None:
 # Looking names up
 
 def _missing(feature: str, name: str) -> InputError:
+    oldest = _OLDEST_TORCH_OF_BACKEND if feature in (_BACKEND, "DiLoCo") else _OLDEST["torch"]
     return InputError(f"{feature} needs {name}, which torch {torch.__version__} lacks; the supported versions are "
-                      f"{_OLDEST['torch']} to {_NEWEST_TESTED_TORCH}")
+                      f"{oldest} to {_NEWEST_TESTED_TORCH}")
 
 
+@functools.cache
 def _find(path: str) -> Any:
     """The object at "module:attribute", or None."""
     try:
@@ -167,7 +176,7 @@ def observe_operations(observer: Callable[[Any, Any], None]) -> contextlib.Abstr
     return type("Observer", (base,), {"__torch_dispatch__": dispatch})()
 
 
-# Modules and schedulers
+# Modules, optimizers and schedulers
 
 def uncompiled(module: nn.Module) -> nn.Module:
     """The module inside a torch.compile wrapper, or the module itself."""
@@ -184,8 +193,119 @@ def is_persistent(module: nn.Module, buffer_name: str) -> bool:
     return buffer_name not in _attribute("a model with buffers", module, "_non_persistent_buffers_set")
 
 
+def optimizer_hooks(optimizer: torch.optim.Optimizer,
+                    kind: Literal["state_dict_pre", "state_dict_post", "load_state_dict_pre", "load_state_dict_post"],
+                    ) -> list[Callable[..., Any]]:
+    """Those given to `optimizer.register_KIND_hook`."""
+    return list(_attribute("DiLoCo", optimizer, f"_optimizer_{kind}_hooks").values())
+
+
 def scheduler_parts(scheduler: object) -> list[Any]:
     """The inner schedulers of a SequentialLR or ChainedScheduler; empty for others."""
     if isinstance(scheduler, SequentialLR | ChainedScheduler):
         return list(_attribute("a combined scheduler", scheduler, "_schedulers"))
     return list(getattr(scheduler, "_schedulers", []))
+
+
+# The backend
+
+def never_compiled(cls: _Class) -> _Class:
+    """Keeps torch.compile out of a class that C++ code such as DDP's calls from within compiled functions."""
+    frames = _find("torch._C._dynamo:eval_frame")
+    for name, method in list(vars(cls).items()):
+        if not isinstance(method, types.FunctionType):
+            continue
+        try:
+            skip = frames._FrameAction.SKIP
+            frames.set_code_exec_strategy(method.__code__, frames._FrameExecStrategy(skip, skip))  # with its callees
+            vars(method)["_torchdynamo_disable"] = True  # nor is it inlined into a caller
+        except AttributeError:
+            # The public way imports the compiler, and slows every call down.
+            setattr(cls, name, torch.compiler.disable(method))
+    return cls
+
+
+class _TimeoutSetter:
+    """What `_set_pg_timeout` of PyTorch 2.13 takes for a Gloo backend. It ignores all other kinds."""
+
+    __class__ = property(lambda _: dist.ProcessGroupGloo)
+
+    def __init__(self, group: Any) -> None:
+        self._set_default_timeout = group.set_timeout
+
+
+def with_private_group_methods(cls: _Class) -> _Class:
+    """Gives a ProcessGroup the private names by which PyTorch calls its public methods."""
+
+    def get_backend(group: Any, device: torch.device) -> Any:
+        backend, caller = group.get_backend(device), sys._getframe().f_back
+        return _TimeoutSetter(group) if caller and caller.f_code.co_name == "_set_pg_timeout" else backend
+
+    own = vars(cls)
+    for name, method in (("_device_types", property(own["device_types"])), ("_get_backend", get_backend),
+                         ("_allgather_base", own["all_gather_single"]),
+                         ("_reduce_scatter_base", own["reduce_scatter_single"])):
+        setattr(cls, name, method)
+    return cls
+
+
+def with_private_work_methods(cls: _Class) -> _Class:
+    """Likewise for a Work."""
+    cls._source_rank = vars(cls)["source_rank"]  # type: ignore[attr-defined]
+    return cls
+
+
+class _Plugins(dict[str, Any]):
+    hidden = ""
+
+    def keys(self) -> Any:
+        return {name: plugin for name, plugin in self.items() if name != self.hidden}.keys()
+
+
+def hide_plugin(name: str) -> None:
+    """Up to 2.13, PyTorch leaves a "cpu:gloo" group without a default backend if it sees any plugin."""
+    plugins = getattr(dist.Backend, "_plugins", None)
+    if plugins is not None and "GLOO" not in plugins:  # from 2.14, Gloo is a plugin too
+        dist.Backend._plugins = replacement = _Plugins(plugins)
+        replacement.hidden = name
+
+
+def backend_base() -> type:
+    """The base class of a backend that is not a group. Its public name came after 2.14."""
+    return getattr(dist, "BackendBase", None) or _need(_BACKEND, "torch._C._distributed_c10d:Backend")
+
+
+def set_backend(group: Any, backend: object, devices: Sequence[torch.device]) -> None:
+    """Does for a group written in Python what PyTorch does only for its own."""
+    kind = dist.ProcessGroup.BackendType.CUSTOM
+    for device in devices:
+        _attribute(_BACKEND, group, "_register_backend")(device, kind, backend)
+    _attribute(_BACKEND, group, "_set_default_backend")(kind)
+    group.registered_backend = backend  # C++ alone may not keep the Python half of the object alive
+
+
+def no_error() -> Any:
+    """What a healthy backend's `get_error` returns."""
+    return _need(_BACKEND, "torch._C._distributed_c10d:ErrorType.SUCCESS")
+
+
+def check_backend() -> None:
+    """Refuses before a group connects, rather than in its first collective."""
+    _require(_BACKEND, "torch", _OLDEST_TORCH_OF_BACKEND)
+    in_backward()
+
+
+def in_backward() -> bool:
+    return bool(_need(_BACKEND, "torch._C:_current_graph_task_id")() != -1)
+
+
+def is_profiling() -> bool:
+    """False if PyTorch cannot tell: the collectives then work, but the profiler does not show them."""
+    enabled = _find("torch.autograd:_profiler_enabled")
+    return bool(enabled and enabled())
+
+
+def profile_until(name: str, future: "torch.futures.Future[None]") -> None:
+    """Opens an event of PyTorch's profiler, which ends with the future."""
+    with torch.profiler.record_function(name) as event:
+        _attribute("profiling the gradwire backend", event, "_call_end_callbacks_on_future")(future)

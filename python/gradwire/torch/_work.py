@@ -16,8 +16,7 @@ from torch import distributed as dist
 
 from .._communicator import Block, Request
 from ..errors import Error, InputError
-from . import _staging
-from ._compiler import never_compiled
+from . import _internals, _staging
 
 
 class Completer:
@@ -82,7 +81,7 @@ class Completer:
 
 def _is_hook(caller: FrameType | None) -> bool:
     """Whether Python code runs within a backward pass. DDP's built-in hook is C++, and has no frame of its own."""
-    in_backward = torch._C._current_graph_task_id() != -1
+    in_backward = _internals.in_backward()
     return in_backward and caller is not None and caller.f_globals.get("__name__") != "torch.autograd.graph"
 
 
@@ -98,7 +97,8 @@ def _block(tensor: Tensor) -> Block:
                  tensor.untyped_storage())
 
 
-@never_compiled
+@_internals.never_compiled
+@_internals.with_private_work_methods
 class Work(dist.Work):
     def __init__(self, completer: Completer | None, result: list[Tensor]) -> None:
         """Without a completer, the work may finish in any order."""
@@ -131,8 +131,7 @@ class Work(dist.Work):
     def profile(self, name: str) -> None:
         """Opens an event of PyTorch's profiler, which any thread's `wait` ends."""
         self._profiled.append(torch.futures.Future())
-        with torch.profiler.record_function(name) as event:
-            event._call_end_callbacks_on_future(self._profiled[-1])
+        _internals.profile_until(name, self._profiled[-1])
 
     def _finish(self, timeout: float | None) -> None:
         for request in self.requests:
@@ -192,8 +191,6 @@ class Work(dist.Work):
 
     def source_rank(self) -> int:
         return self.requests[0].source
-
-    _source_rank = source_rank
 
     def get_future(self) -> torch.futures.Future[list[Tensor]]:
         if self._future is None:

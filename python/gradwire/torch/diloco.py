@@ -12,6 +12,7 @@ from torch import distributed as dist
 from torch.nn.parallel import DistributedDataParallel
 
 from ..errors import InputError, MismatchError
+from ._internals import optimizer_hooks, version_of
 from ._outer_state import OuterState, checksum, zeros
 from .process_group import ProcessGroup
 
@@ -115,12 +116,12 @@ class DiLoCo(torch.optim.Optimizer):
         return None if own is None else (own, checksum(self._outer.parameters))
 
     def _note_versions(self) -> None:
-        self._versions = [parameter._version for parameter in self._outer.parameters]
+        self._versions = list(map(version_of, self._outer.parameters))
 
     def _check_parameters(self) -> None:
         """Looks for changes that the inner optimizer did not make."""
         if self._versions is not None:
-            if self._versions != [parameter._version for parameter in self._outer.parameters]:
+            if self._versions != list(map(version_of, self._outer.parameters)):
                 _warn("parameters were changed between steps, which counts as training; call rebase() after loading")
         elif self._rounds == self._local_steps == 0:
             self._outer.read_parameters(self._outer.vectors["weights"])
@@ -198,12 +199,12 @@ class DiLoCo(torch.optim.Optimizer):
 
     def state_dict(self) -> dict[str, Any]:
         """This rank's state. It differs between ranks, so an exact resume needs one for each."""
-        for hook in self._optimizer_state_dict_pre_hooks.values():
+        for hook in optimizer_hooks(self, "state_dict_pre"):
             hook(self)
         state = {"inner": self.optimizer.state_dict(), "outer": dict(self._outer.vectors),
                  "local_steps": self._local_steps, "rounds": self._rounds, "tracked": self._tracked_indices(),
                  "checksum": checksum(self._outer.parameters)}
-        for post_hook in self._optimizer_state_dict_post_hooks.values():
+        for post_hook in optimizer_hooks(self, "state_dict_post"):
             state = post_hook(self, state) or state
         return state
 
@@ -225,7 +226,7 @@ class DiLoCo(torch.optim.Optimizer):
 
     def load_state_dict(self, state: dict[str, Any]) -> None:
         """The model's weights may be loaded before wrapping, or at any time before the next step."""
-        for hook in self._optimizer_load_state_dict_pre_hooks.values():
+        for hook in optimizer_hooks(self, "load_state_dict_pre"):
             state = hook(self, dict(state)) or state
         parameters = self._parameters_of(state)
         self.optimizer.load_state_dict(state["inner"])
@@ -242,5 +243,5 @@ class DiLoCo(torch.optim.Optimizer):
             if saved is not self._outer.vectors[name]:
                 self._outer.vectors[name] = zeros(len(saved))
                 self._outer.vectors[name].copy_(saved)
-        for post_hook in self._optimizer_load_state_dict_post_hooks.values():
+        for post_hook in optimizer_hooks(self, "load_state_dict_post"):
             post_hook(self)

@@ -3,7 +3,6 @@
 import atexit
 import functools
 import secrets
-import sys
 from datetime import timedelta
 from typing import Any, NamedTuple, TypeAlias
 
@@ -14,8 +13,7 @@ from torch import distributed as dist
 from .._binding import ANY_SOURCE
 from .._communicator import Block, Side
 from ..errors import Error, InputError
-from . import _rendezvous, _staging
-from ._compiler import never_compiled
+from . import _internals, _rendezvous, _staging
 from ._work import Completer, Work
 
 Tensors: TypeAlias = Tensor | list[Tensor]
@@ -62,20 +60,12 @@ def _reduction(opts: Options) -> str:
     return "sum" if op is None else str(getattr(op, "op", op).name).lower().replace("product", "prod")
 
 
-class _TimeoutSetter:
-    """What `_set_pg_timeout` of PyTorch 2.13 takes for a Gloo backend. It ignores all other kinds."""
-
-    __class__ = property(lambda _: dist.ProcessGroupGloo)
-
-    def __init__(self, group: "ProcessGroup") -> None:
-        self._set_default_timeout = group.set_timeout
-
-
-@never_compiled
+@_internals.never_compiled
+@_internals.with_private_group_methods
 class ProcessGroup(dist.ProcessGroup):
     """What init_process_group("gradwire") and new_group return."""
 
-    # The group is its own backend; see `_get_backend`.
+    # The group is its own backend; see `get_backend`.
     supports_splitting = supports_coalescing = supports_time_estimate = supports_shrinking = False
     supports_reconfigure = True
 
@@ -139,7 +129,7 @@ class ProcessGroup(dist.ProcessGroup):
         self.set_timeout(self._timeout)  # that of `opts` is only for connecting
         return Work(None, [])
 
-    # The base class keeps these in a C++ backend, which this group does not have.
+    # The base class keeps these in a C++ backend, which does none of this group's work.
 
     def getBackendName(self) -> str:
         return "gradwire"
@@ -150,21 +140,17 @@ class ProcessGroup(dist.ProcessGroup):
     def getSize(self) -> int:
         return self._size
 
-    @property
-    def _device_types(self) -> list[torch.device]:
+    def device_types(self) -> list[torch.device]:
         return list(map(torch.device, _staging.device_types()))
 
-    def _get_backend(self, device: torch.device) -> Any:
+    def get_backend(self, device: torch.device) -> Any:
         if device.type not in _staging.device_types():
             raise Error(f"the group has no backend for {device.type} (allowed: {', '.join(_staging.device_types())})")
-        caller = sys._getframe().f_back
-        return _TimeoutSetter(self) if caller and caller.f_code.co_name == "_set_pg_timeout" else self
-
-    get_backend = _get_backend
+        return self
 
     def get_error(self) -> Any:
         """As in Gloo, errors are reported only by the work that failed."""
-        return torch._C._distributed_c10d.ErrorType.SUCCESS
+        return _internals.no_error()
 
     def getGroupName(self) -> str:
         return self._name
@@ -192,9 +178,9 @@ class ProcessGroup(dist.ProcessGroup):
         timeout = getattr(opts, "timeout", None)  # negative if not set
         if timeout and timeout.days >= 0:
             options["timeout"] = timeout.total_seconds()
-        if torch._C._current_graph_task_id() != -1 and operation not in ("send", "receive"):
+        if _internals.in_backward() and operation not in ("send", "receive"):
             options["confirm"] = False  # in a backward pass, the extra trip would slow every training step
-        if torch.autograd._profiler_enabled():
+        if _internals.is_profiling():
             work.profile(f"gradwire:{operation}")
         if work.devices or self._starter.busy:
             self._communicator.check_process()
@@ -349,8 +335,6 @@ class ProcessGroup(dist.ProcessGroup):
 
     # PyTorch's earlier names. Its stub names their parameters differently.
     gather_into_tensor = gather_single
-    _allgather_base = all_gather_single
-    _reduce_scatter_base = reduce_scatter_single  # type: ignore[assignment]
     allgather_into_tensor_coalesced = all_gather_single_coalesced  # type: ignore[assignment]
     reduce_scatter_tensor_coalesced = reduce_scatter_single_coalesced  # type: ignore[assignment]
     alltoall_base = all_to_all_single  # type: ignore[assignment]
