@@ -145,10 +145,10 @@ def train(model, data, out="out", optimizer=SGD, after=None, **options):
 
 def in_directory(name, function, *arguments, **options):
     if name not in ("rank0", "first"):  # the plan uses rank 0's traces, and fake tensors are slow
-        _profile.FakeTensorMode = lambda **_: contextlib.nullcontext()
+        _profile.fake_tensors = contextlib.nullcontext
     os.makedirs(name, exist_ok=True)
-    os.chdir(name)
-    return function(*arguments, **options)
+    with contextlib.chdir(name):
+        return function(*arguments, **options)
 
 
 def in_group(store, rank, size, function):
@@ -199,8 +199,8 @@ class Training(Case):
         results, expected = [rank.result() for rank in ranks], oracle.result()
         for name, (family, _, options) in cases.items():
             with self.subTest(name):
-                saved = (PeftModel.from_pretrained(pretrained(MODELS / family), f"rank0/{name}") if "lora" in options
-                         else pretrained(f"rank0/{name}"))
+                saved = (PeftModel.from_pretrained(pretrained(MODELS / family), f"rank0/{name}", torch_device="cpu")
+                         if "lora" in options else pretrained(f"rank0/{name}"))
                 self.assert_like([result[name] for result in results], expected[name], saved.state_dict())
                 self.assert_divided([result[name] for result in results])
         self.assertEqual([len(results[0][name]["stages"]) for name in cases], [4, 4, 3, 3])

@@ -7,11 +7,11 @@ from typing import Any
 
 import torch
 from torch import Tensor, nn
-from torch.utils._pytree import tree_map_only
 from torch.utils.checkpoint import checkpoint
 
 from ...errors import InputError
 from .._hashing import checksum
+from .._internals import map_tensors
 from ._files import spec_of
 from ._narrow import can_narrow, widen_on_use
 from ._saving import Saver
@@ -24,16 +24,21 @@ def tensors_of(module: nn.Module) -> list[Tensor]:
     return [*module.parameters(), *module.buffers()]
 
 
+def _own_buffers(module: nn.Module) -> list[tuple[str, Tensor]]:
+    return list(module.named_buffers(recurse=False, remove_duplicate=False))
+
+
 def replace_tensors(module: nn.Module, by_id: dict[int, Tensor]) -> None:
     """A tensor that several modules share stays shared."""
     parameters: dict[int, nn.Parameter] = {}
     for part in module.modules():
-        for name, old in part._parameters.items():
-            if old is not None and id(old) in by_id:
+        for name, old in list(part.named_parameters(recurse=False, remove_duplicate=False)):
+            if id(old) in by_id:
                 new = nn.Parameter(by_id[id(old)].detach(), old.requires_grad)
-                part._parameters[name] = parameters.setdefault(id(old), new)
-        for name, buffer in part._buffers.items():
-            part._buffers[name] = by_id.get(id(buffer), buffer)
+                setattr(part, name, parameters.setdefault(id(old), new))
+        for name, buffer in _own_buffers(part):
+            if id(buffer) in by_id:
+                setattr(part, name, by_id[id(buffer)])
 
 
 class _Recomputed(nn.Module):
@@ -46,17 +51,17 @@ class _Recomputed(nn.Module):
     @contextlib.contextmanager
     def _with_copied_buffers(self) -> Iterator[None]:
         """The second forward pass must not update a batch norm's statistics again."""
-        saved = [(part, dict(part._buffers)) for part in self.modules()]
+        saved = [(part, name, buffer) for part in self.modules() for name, buffer in _own_buffers(part)]
         replace_tensors(self, {id(buffer): buffer.clone() for buffer in self.buffers()})
         try:
             yield
         finally:
-            for part, buffers in saved:
-                part._buffers.update(buffers)
+            for part, name, buffer in saved:
+                setattr(part, name, buffer)
 
     def _call_on_copy(self, x: Any) -> Any:
         """The layer may work in place."""
-        return self.layer(tree_map_only(Tensor, Tensor.clone, x))
+        return self.layer(map_tensors(Tensor.clone, x))
 
     def forward(self, x: Any) -> Any:
         return checkpoint(self._call_on_copy, x, use_reentrant=False,
@@ -179,7 +184,10 @@ class _WithLoss(nn.Module):
 
 
 def sequential(module: nn.Module, loss: Loss, source: Source | None) -> Model:
-    if type(module).forward is not nn.Sequential.forward or not module._modules:
+    # named_children would list a module that is used twice only once.
+    layers = {f"layer {name}": layer for name, layer in module.named_modules(remove_duplicate=False)
+              if name and "." not in name}
+    if type(module).forward is not nn.Sequential.forward or not layers:
         raise InputError(f"the model is a {type(module).__name__}; expected an nn.Sequential with layers, or the name "
                          "or directory of a Hugging Face model")
     persistent = module.state_dict(keep_vars=True)
@@ -189,7 +197,6 @@ def sequential(module: nn.Module, loss: Loss, source: Source | None) -> Model:
     if source:
         replace_tensors(module, {id(value): value.to("meta") for value in persistent.values()
                                  if torch.is_tensor(value)})
-    layers = {f"layer {name}": layer for name, layer in module._modules.items() if layer is not None}
     last = list(layers)[-1]
     layers[last] = _WithLoss(layers[last], loss)
     return Model(module, layers, source)

@@ -1,26 +1,24 @@
 # SPDX-License-Identifier: MIT
-"""Gives a plan to torch.distributed.pipelining, as stages and an order of actions.
+"""Takes micro-batches through this rank's stages.
 
-The order is one forward, one backward (1F1B). Unlike Schedule1F1B, it posts all receives first and never waits for a
-send, allows any order of ranks and any number of micro-batches, and can keep more of them in flight.
+DESIGN: the order is one forward, one backward (1F1B), for any order of ranks and any number of micro-batches in flight.
+A rank posts all receives first and waits for its sends last, so messages travel while it computes, and no two ranks can
+wait for each other's send. The plan's memory allows for every message of a pass.
 """
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
 import torch
-from torch import Tensor, nn
-from torch.distributed.pipelining import PipelineStage
-from torch.distributed.pipelining.schedules import _Action, _ComputationType, _PipelineScheduleRuntime
+from torch import Tensor
+from torch import distributed as dist
 
-from .._console import muted
 from .._randomness import Generators
 from ._model import Model
 from ._plan import Stage
 from ._profile import Trace
 from ._wire import Receive, Send, Wire
 
-_Kind = _ComputationType
-_RECEIVES = {_Kind.SEND_F: (1, _Kind.RECV_F), _Kind.SEND_B: (-1, _Kind.RECV_B)}  # by which stage, and how
+_FORWARD, _BACKWARD = 1, -1
 
 
 class MicroBatch(NamedTuple):
@@ -29,101 +27,106 @@ class MicroBatch(NamedTuple):
     weight: float  # of its mean loss in the step's
 
 
-def _actions(stages: list[Stage], count: int) -> dict[int, list[Any]]:
-    """By rank."""
-    def forward(stage: int, number: int) -> list[_Action]:
-        sends = [_Action(stage, _Kind.SEND_F, number)] if stage < len(stages) - 1 else []
-        return [_Action(stage, _Kind.FORWARD, number), *sends] if number < count else []
+class _Action(NamedTuple):
+    stage: int
+    direction: int
+    number: int  # of the micro-batch
 
-    def backward(stage: int, number: int) -> list[_Action]:
-        sends = [_Action(stage, _Kind.SEND_B, number)] if stage else []
-        return [_Action(stage, _Kind.FULL_BACKWARD, number), *sends] if 0 <= number < count else []
+    @property
+    def following(self) -> "_Action":
+        """The one that needs its result."""
+        return self._replace(stage=self.stage + self.direction)
 
+
+def _actions(stages: list[Stage], count: int) -> list[_Action]:
+    """Each rank carries out those of its stages in this order."""
     is_tied = len(stages) > 1 and stages[0].rank == stages[-1].rank
-    work: dict[int, list[_Action]] = {stage.rank: [] for stage in stages}
+    actions = []
     for index, stage in enumerate(stages):
-        for number in range(stage.in_flight):
-            work[stage.rank] += forward(index, number)
+        actions += [_Action(index, _FORWARD, number) for number in range(stage.in_flight)]
         if is_tied and index == 0:
             continue
         for number in range(count + stages[1].in_flight if is_tied else count):
-            work[stage.rank] += backward(index, number)
+            actions.append(_Action(index, _BACKWARD, number))
             if is_tied and index == len(stages) - 1:  # stage 1 sent this gradient before that micro-batch
-                work[stage.rank] += backward(0, number - stages[1].in_flight)
-            work[stage.rank] += forward(index, number + stage.in_flight)
-    # Messages from one rank match the receives in the order in which they were sent.
-    receives: dict[int, list[_Action]] = {rank: [] for rank in work}
-    for action in (action for actions in work.values() for action in actions):
-        if action.computation_type in _RECEIVES:
-            offset, kind = _RECEIVES[action.computation_type]
-            receiver = action.stage_index + offset
-            receives[stages[receiver].rank].append(_Action(receiver, kind, action.microbatch_index))
-    return {rank: receives[rank] + work[rank] for rank in work}
-
-
-class _StageModule(nn.Module):
-    """Its `number` selects one of `micro_batches`, which the first and last stages fetch themselves."""
-
-    def __init__(self, model: Model, stage: Stage, wires: tuple[Wire | None, Wire | None], device: torch.device,
-                 generators: Generators) -> None:
-        super().__init__()
-        self._model, self._stage, self._device, self._generators = model, stage, device, generators
-        self.incoming, self.outgoing = wires
-        self.micro_batches: list[MicroBatch] = []
-
-    def forward(self, message: Tensor, *, number: Tensor) -> Tensor:
-        micro_batch = self.micro_batches[int(number)]
-        if not self.incoming or not self.outgoing:
-            self._generators.seed(micro_batch.seed)  # fetching may augment the samples
-            inputs, targets = self._model.unpack(micro_batch.fetch())
-        if self.incoming:
-            self._generators.seed((micro_batch.seed + self._stage.first) % 2**64)  # for those whose state stays here
-            x = Receive.apply(message, self.incoming, self._device)
-        else:
-            x = inputs.to(self._device)
-        *layers, last = self._model.layers[self._stage.first:self._stage.end]
-        for layer in layers:
-            x = layer(x)
-        if self.outgoing:
-            return Send.apply(last(x), self.outgoing)
-        return last(x, targets.to(self._device), micro_batch.weight)
+                actions.append(_Action(0, _BACKWARD, number - stages[1].in_flight))
+            actions.append(_Action(index, _FORWARD, number + stage.in_flight))
+    return [action for action in actions if 0 <= action.number < count]
 
 
 class Pipeline:
     def __init__(self, model: Model, stages: list[Stage], traces: list[Trace], rank: int, device: torch.device) -> None:
-        self._model, self._stages, self._traces, self._rank, self._device = model, stages, traces, rank, device
+        self._model, self._stages, self._rank, self._device = model, stages, rank, device
+        self._cuts = [traces[stage.end - 1].outputs for stage in stages[:-1]]
         self._generators = Generators([device])
-        self._built: tuple[object, Any, list[_StageModule]] | None = None
 
-    def _build(self, codec: str, count: int) -> tuple[Any, list[_StageModule]]:
-        wires = [None, *(Wire(codec, self._traces[stage.end - 1].outputs) for stage in self._stages[:-1]), None]
-        modules, own = [], []
-        for index, stage in enumerate(self._stages):
-            if stage.rank == self._rank:
-                ends = wires[index], wires[index + 1]
-                modules.append(_StageModule(self._model, stage, ends, self._device, self._generators))
-                inputs, outputs = (wire.empty() if wire else torch.zeros(()) for wire in ends)
-                own.append(PipelineStage(modules[-1], index, len(self._stages), torch.device("cpu"), inputs, outputs))
-        schedule = _PipelineScheduleRuntime(own, count, loss_fn=lambda loss, _: loss, scale_grads=False)
-        schedule._prepare_schedule_with_comms(_actions(self._stages, count), format="compute_comms")
-        return schedule, modules
+    def _wire(self, action: _Action, codec: str) -> Wire | None:
+        """The one that carries its result. No gradient goes to layers that have nothing to train."""
+        cut = min(action.stage, action.following.stage)
+        if not 0 <= cut < len(self._cuts) or (action.direction == _BACKWARD and not self._cuts[cut].requires_grad):
+            return None
+        return Wire(codec, self._cuts[cut])
+
+    def _post_receives(self, actions: list[_Action], codec: str) -> dict[_Action, tuple[Tensor, Any]]:
+        """By the action that needs the message. Those from one rank arrive in the order in which it sends them."""
+        receives = {}
+        for action in actions:
+            wire = self._wire(action, codec)
+            if wire and self._stages[action.following.stage].rank == self._rank:
+                message = wire.empty()
+                receives[action.following] = message, dist.irecv(message, self._stages[action.stage].rank)
+        return receives
+
+    def _forward(self, action: _Action, micro_batch: MicroBatch, message: Tensor | None, codec: str) -> Tensor:
+        """Returns the message for the next stage, or the loss. The first and last stages fetch the samples."""
+        stage, outgoing = self._stages[action.stage], self._wire(action, codec)
+        if message is None or not outgoing:
+            self._generators.seed(micro_batch.seed)  # fetching may augment the samples
+            inputs, targets = self._model.unpack(micro_batch.fetch())
+        if message is None:
+            x = inputs.to(self._device)
+        else:
+            self._generators.seed((micro_batch.seed + stage.first) % 2**64)  # for those whose state stays here
+            incoming = Wire(codec, self._cuts[action.stage - 1])
+            x = Receive.apply(message.requires_grad_(incoming.largest.requires_grad), incoming, self._device)
+        *layers, last = self._model.layers[stage.first:stage.end]
+        for layer in layers:
+            x = layer(x)
+        if outgoing:
+            return Send.apply(last(x), outgoing)
+        return last(x, targets.to(self._device), micro_batch.weight)
+
+    def _backward(self, received: Tensor | None, output: Tensor, gradient: Tensor | None) -> Tensor | None:
+        """Of what `_forward` took and returned. Returns the message for the stage before, if that expects one."""
+        is_loss = output.dim() == 0
+        if output.requires_grad and (is_loss or gradient is not None):
+            output.backward(gradient)
+        if received is None or not received.requires_grad:
+            return None
+        return torch.zeros_like(received) if received.grad is None else received.grad
 
     def run(self, micro_batches: list[MicroBatch], codec: str) -> float:
         """One pass, which adds to the gradients if they are enabled. Only the last stage's rank gets the loss."""
-        key = len(micro_batches), codec, torch.is_grad_enabled()
-        if not self._built or self._built[0] != key:
-            self._built = None  # frees its buffers first
-            self._built = key, *self._build(codec, len(micro_batches))
-        _, schedule, modules = self._built
-        for module in modules:
-            module.micro_batches = micro_batches
-        numbers, losses = torch.arange(len(micro_batches)), list[Tensor]()
+        actions = [action for action in _actions(self._stages, len(micro_batches))
+                   if action.direction == _FORWARD or torch.is_grad_enabled()]
+        receives, sends, loss = self._post_receives(actions, codec), [], 0.0
+        in_flight: dict[tuple[int, int], tuple[Tensor | None, Tensor]] = {}
         try:
-            with muted("torch.distributed.pipelining.schedules"):
-                (schedule.step if torch.is_grad_enabled() else schedule.eval)(
-                    numbers, number=numbers, target=numbers, losses=losses, return_outputs=False)
-        except RuntimeError as error:
-            raise (error.__cause__ or error) from None  # PyTorch wraps a layer's exception in a list of its arguments
+            for action in (action for action in actions if self._stages[action.stage].rank == self._rank):
+                message, receive = receives.pop(action, (None, None))
+                if receive:
+                    receive.wait()
+                result: Tensor | None
+                if action.direction == _FORWARD:
+                    result = self._forward(action, micro_batches[action.number], message, codec)
+                    in_flight[action.stage, action.number] = message, result
+                    loss += result.item() if action.stage == len(self._stages) - 1 else 0
+                else:
+                    result = self._backward(*in_flight.pop((action.stage, action.number)), message)
+                if result is not None and self._wire(action, codec):
+                    sends.append(dist.isend(result.detach(), self._stages[action.following.stage].rank))
         finally:
             self._generators.restore()
-        return sum(loss.item() for loss in losses)
+        for send in filter(None, sends):
+            send.wait()
+        return loss

@@ -10,12 +10,10 @@ from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor, nn
-from torch._subclasses.fake_tensor import FakeTensorMode
-from torch.utils._python_dispatch import TorchDispatchMode
-from torch.utils._pytree import tree_leaves, tree_map_only
 
 from ...errors import InputError
 from .._console import muted
+from .._internals import FAKE_TENSOR_LOGGER, fake_tensors, map_tensors, observe_operations, tensors_in
 from ._model import Model, tensors_of
 
 _TRIALS, _ENOUGH_S = 3, 1.0
@@ -31,30 +29,23 @@ class Trace(NamedTuple):
     peak: int  # bytes during either, without the parameters and their accumulated gradients
 
 
-def _tensors_in(value: Any) -> list[Tensor]:
-    return [leaf for leaf in tree_leaves(value) if isinstance(leaf, Tensor)]
-
-
-class _Allocations(TorchDispatchMode):
+class _Allocations:
     """Counts the bytes of the storages that operations create, for as long as those exist."""
 
     def __init__(self) -> None:
-        super().__init__()
         self.now = self.peak = 0
 
     def _free(self, nbytes: int) -> None:
         self.now -= nbytes
 
-    def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
-        result = func(*args, **kwargs or {})
-        known = [tensor.untyped_storage() for tensor in _tensors_in((args, kwargs))] if _tensors_in(result) else []
-        for storage in map(Tensor.untyped_storage, _tensors_in(result)):
+    def observe(self, arguments: Any, result: Any) -> None:
+        known = [tensor.untyped_storage() for tensor in tensors_in(arguments)] if tensors_in(result) else []
+        for storage in map(Tensor.untyped_storage, tensors_in(result)):
             if not any(storage is other for other in known):
                 known.append(storage)
                 self.now += storage.nbytes()
                 weakref.finalize(storage, self._free, storage.nbytes())
         self.peak = max(self.peak, self.now)
-        return result
 
 
 def _made_up(like: Tensor, device: torch.device) -> Tensor:
@@ -73,7 +64,7 @@ def _stand_in(layer: nn.Module, device: torch.device) -> nn.Module:
 
 
 def _backward(outputs: Any) -> None:
-    if roots := [tensor for tensor in _tensors_in(outputs) if tensor.requires_grad]:
+    if roots := [tensor for tensor in tensors_in(outputs) if tensor.requires_grad]:
         torch.autograd.backward(roots, [torch.ones_like(root) for root in roots])
 
 
@@ -93,14 +84,14 @@ class Profiler:
     def _forwards(self, index: int, like: Any, device: torch.device) -> Iterator[Callable[[], Any]]:
         """Each has its own input, because the layer may work in place."""
         layer = _stand_in(self._model.layers[index], device)
-        x = tree_map_only(Tensor, lambda tensor: _made_up(tensor, device), like) if index else self._inputs.to(device)
+        x = map_tensors(lambda tensor: _made_up(tensor, device), like) if index else self._inputs.to(device)
         rest = (self._targets.to(device), 1.0) if index == len(self._model.layers) - 1 else ()
         while True:
-            yield functools.partial(layer, tree_map_only(Tensor, Tensor.clone, x), *rest)
+            yield functools.partial(layer, map_tensors(Tensor.clone, x), *rest)
 
     def _count(self, index: int, like: Any) -> tuple[Any, int, int]:
-        forward = next(self._forwards(index, like, _CPU))
-        with _Allocations() as allocations:
+        forward, allocations = next(self._forwards(index, like, _CPU)), _Allocations()
+        with observe_operations(allocations.observe):
             outputs = forward()
             kept = allocations.now
             _backward(outputs)
@@ -109,14 +100,13 @@ class Profiler:
     def _trace(self, index: int, like: Any) -> Trace:
         """Fake tensors take no memory. A layer that looks at its values needs real ones."""
         counted = None
-        with (contextlib.suppress(Exception), muted("torch._subclasses.fake_tensor"),
-              FakeTensorMode(allow_non_fake_inputs=True)):
+        with contextlib.suppress(Exception), muted(FAKE_TENSOR_LOGGER), fake_tensors():
             counted = self._count(index, like)
         try:
             outputs, kept, peak = counted or self._count(index, like)
         except (RuntimeError, ValueError, TypeError, IndexError) as error:
             raise InputError(f"{self._model.labels[index]} fails on the first micro-batch: {error}") from error
-        return Trace(like, tree_map_only(Tensor, lambda tensor: _made_up(tensor, _META), outputs), kept, peak)
+        return Trace(like, map_tensors(lambda tensor: _made_up(tensor, _META), outputs), kept, peak)
 
     def _time(self, index: int, device: torch.device) -> float:
         forwards = self._forwards(index, self.traces[index].inputs, device)

@@ -2,7 +2,6 @@
 """The user's interface, and the training loop."""
 import contextlib
 import functools
-import importlib.util
 import math
 import os
 import time
@@ -16,6 +15,7 @@ from torch import Tensor, nn
 from ...errors import InputError, NumericError, PeerError
 from .._checkpointing import Timer, check_interval, default_directory
 from .._console import Position, Progress, log
+from .._internals import require_torch, require_transformers
 from .._randomness import Generators, micro_batch_seed, task_seed
 from .._samples import Collate, Samples
 from .._settings import integer
@@ -81,13 +81,13 @@ class Split:
                  recompute: bool = False, memory: int | str | None = None, device: str | torch.device = "cpu",
                  seed: int = 0, checkpoint: FilePath | bool = True, checkpoint_every: float = 60,
                  progress: bool = True) -> None:
+        require_torch("Split")
         if isinstance(model, nn.Module) and lora is not None:
             raise InputError("lora needs the name or directory of a Hugging Face model, not a module")
         if not isinstance(model, nn.Module):
             if loss is not None or weights is not None:
                 raise InputError("loss and weights are for an nn.Sequential; a language model has its own")
-            if not importlib.util.find_spec("transformers"):
-                raise InputError("a Hugging Face model needs the package transformers")
+            require_transformers("Split with a Hugging Face model", peft=lora is not None)
         if frozen_dtype not in (None, torch.bfloat16):
             raise InputError(f"frozen_dtype is {frozen_dtype!r}; expected torch.bfloat16 or None")
         encoded_len(str(codec), 0)  # refuses an unknown one
@@ -178,7 +178,7 @@ class Split:
 
     def _profile(self, samples: Samples) -> tuple[Profiler, str]:
         """Also returns a description of the data."""
-        with _seeded(self._device):
+        with _seeded(self._device), torch.enable_grad():
             first = samples.fetch(list(range(self._micro_batch)))
             return Profiler(self._model, *self._model.unpack(first)), f"{samples.count}, hash {samples.hash():08x}"
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """What travels between two stages.
 
-DESIGN: PyTorch's pipeline sends tensors of one fixed shape, and gradients of the same shape back. So a stage packs its
+DESIGN: a rank posts its receives before it knows what will arrive, so their size must be known. A stage packs its
 output into a message of fixed length, which is declared as float32 so that autograd carries it, although nothing
 computes with it. The message holds the real shape, so the last micro-batch may be smaller; the encoded values; and the
 state of the CPU's random number generator, so dropout draws what it would in one process.
@@ -18,7 +18,7 @@ from ...errors import InputError, MismatchError
 from ._files import DTYPES
 
 DIMENSIONS_MAX = 8
-_TYPES = [None, *DTYPES.values()]  # PyTorch sends zeros in place of a missing gradient
+_TYPES = [None, *DTYPES.values()]  # a message of zeros stands for a missing gradient
 _SHAPE_END = 8 * (2 + DIMENSIONS_MAX)  # the type, the number of dimensions and their sizes, as int64
 _VALUES_START = _SHAPE_END + -(-len(torch.get_rng_state()) // 8) * 8
 
@@ -45,7 +45,7 @@ class Wire(NamedTuple):
         return _VALUES_START + -(-encoded_len(self.codec, self.largest.numel(), self.largest.dtype) // 4) * 4
 
     def empty(self) -> Tensor:
-        return torch.empty(self.nbytes // 4, dtype=torch.float32, requires_grad=self.largest.requires_grad)
+        return torch.empty(self.nbytes // 4, dtype=torch.float32)
 
     def pack(self, tensor: Tensor) -> Tensor:
         values = tensor.detach().cpu().contiguous()
