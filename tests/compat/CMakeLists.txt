@@ -1,28 +1,30 @@
 # SPDX-License-Identifier: MIT
 #
-# Compatibility with releases 0.1.0 and 0.2.0; see README.md.
+# Compatibility with releases 0.1.0, 0.2.0 and ed2dce32; see README.md.
 function(compat_test case)
   gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat ${ARGN}
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
 endfunction()
 
 foreach(case configs resume edges finished_run matmul cluster exit_codes strategies strategies_on_nodes
-    resume_workers replay federated preprocessing status)
+    resume_workers replay federated preprocessing status fast_math robust_preprocessing
+    image_preprocessing)
   compat_test(${case} e2e)
 endforeach()
 foreach(case configs_on_nodes examples)
   compat_test(${case} e2e slow)
 endforeach()
-foreach(case libraries wire)
+foreach(case libraries wire headers headers_ed2dce32)
   compat_test(${case} checks)
 endforeach()
-compat_test(headers checks)
 # Programs built without a sanitizer cannot load libraries built with one.
 if(NOT GRADWIRE_SANITIZE)
-  foreach(case libgradwire blocking_rdt python)
+  foreach(case libgradwire blocking_rdt python elastic_c group_directory)
     compat_test(${case} e2e)
   endforeach()
-  gradwire_script_test(NAME compat_pytorch TIMEOUT 180 LABELS compat integration
-    COMMAND tests/python/with-torch ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} pytorch)
+  foreach(case pytorch elastic split estimators)
+    gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat integration
+      COMMAND tests/python/with-torch ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
+  endforeach()
 endif()
 gradwire_test(NAME compat_fingerprint SOURCES test_fingerprint.c LIBS nn LABELS compat nn)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Cases of release 0.2.0 that run the programs in programs/ against the libraries of a build."""
+"""Cases that run the programs in programs/ against the libraries of a build."""
 import json
 import os
 import sys
@@ -8,28 +8,33 @@ import api
 from workspace import FIXTURES, finish
 
 PROGRAMS = FIXTURES.parent / "programs"
-# The released copies are in 0.2.0/include.
+# The released copies are in 0.2.0/include and ed2dce32/include.
 HEADERS = ("rdt/rdt.h", "rdt/link.h", "rdt/trace.h", "rdt/uring.h", "rdt/key.h", "rdt/socket.h", "rdt/thread.h",
            "nn/nn.h", "nn/blas.h", "nn/data.h", "nn/parallel.h", "nn/running.h",
            "gradwire/gradwire.h", "gradwire/cluster.h")
+HEADERS_ED2DCE32 = (*HEADERS, "nn/tuning.h", "gradwire/elastic.h")
 KEYS = ("0.2.0/keys/random", "0.2.0/keys/passphrase")
 CC = ("cc", "-std=c17", "-O1", "-D_POSIX_C_SOURCE=200809L", "-pthread", "-Wall", "-Werror")
 
 
-def headers(work):
+def headers(work, release="0.2.0", names=HEADERS):
     """Today's headers keep every released declaration, and still compile the programs."""
-    lines = api.program("".join(api.declarations(work.text(f"0.2.0/include/{name}")) for name in HEADERS), HEADERS)
+    lines = api.program("".join(api.declarations(work.text(f"{release}/include/{name}")) for name in names), names)
     (work.path / "api.c").write_text("\n".join(lines) + "\n")
     includes = (f"-I{work.source / library}/include" for library in ("rdt", "nn", "lib"))
     finish(work.start(*CC, "-fsyntax-only", *includes, "api.c", *PROGRAMS.glob("*.c")))
     return {"api_checks": len(lines)}
 
 
-def old_binary(work, name, library):
+def headers_ed2dce32(work):
+    return headers(work, "ed2dce32", HEADERS_ED2DCE32)
+
+
+def old_binary(work, name, library, release="0.2.0"):
     """Builds a program with the released headers, and returns a function that runs it with the build's library."""
     folder = (work.build / library).parent
-    finish(work.start(*CC, "-I0.2.0/include", PROGRAMS / f"{name}.c", work.build / library, f"-Wl,-rpath,{folder}",
-                      "-o", name))
+    finish(work.start(*CC, f"-I{release}/include", PROGRAMS / f"{name}.c", work.build / library,
+                      f"-Wl,-rpath,{folder}", "-o", name))
 
     def run(*arguments):
         return dict(line.split(": ") for line in finish(work.start(f"./{name}", *arguments))[0].splitlines())

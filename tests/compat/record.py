@@ -10,13 +10,18 @@ import re
 import shutil
 import signal
 import struct
+import subprocess
 import sys
+import zlib
+from concurrent.futures import ThreadPoolExecutor
 
 import api
+import groups
+import models
 import numpy as np
 import programs
 import strategies
-from releases import CASES, RELEASES
+from releases import CASES, COMMITS, RELEASES
 from workspace import FIXTURES, Workspace, finish
 
 
@@ -114,6 +119,54 @@ CONFIGS_0_2_0 |= {
     "federated": {**table_config("template", {"label": "outcome"}, 5, REGULARIZED, strategy="federated",
                                  federated={"dataset": "trial"}), "cluster": {"nodes": 3, "min_nodes": 3}},
 }
+
+# Winograd's algorithm applies to the second and third convolution: one with whole tiles, and one with partial ones.
+WINOGRAD = [{"normalize": {"mean": [0.3], "deviation": [0.4]}}, {"conv": 16, "kernel": 3, "pad": 1}, "relu",
+            {"conv": 20, "kernel": 3}, "batch_norm", "relu", {"conv": 16, "kernel": 3, "pad": 2, "bias": False},
+            "relu", "global_pool", {"dense": 3}]
+ROBUST = {"encoding": "robust", "drop": ["id"], "dates": ["admitted", "left"], "elapsed": ["left"], "text": ["note"],
+          "date_order": "day_first", "vocabulary": 5, "log": ["cost"], "binned": ["level", "admitted"], "bins": 3,
+          "mark_missing": ["level"], "sentinels": ["level=-9999"]}
+
+
+def fast_config(**train):
+    value = config(IDX_0_2_0, WINOGRAD, ADAM, epochs=2, **train)
+    value["model"]["math"] = "fast"
+    return value
+
+
+def robust_config(answer, inputs, outputs, loss, **train):
+    value = table_config("train", answer, inputs, [{"dense": 4}, "tanh", {"dense": outputs}], loss, **train)
+    value["data"]["columns"] = ROBUST
+    return value
+
+
+CONFIGS_ED2DCE32 = {
+    "fast": fast_config(),
+    "fast_local": fast_config(strategy="local", sync_every=2, workers=2, codec="int8"),
+    "robust_classes": robust_config({"label": "outcome"}, 85, 3, "cross_entropy", class_weights="balanced"),
+    "robust_targets": robust_config({"target": "cost"}, 87, 1, "mse"),
+    "pixels": config({"train": {"folder": "../images"}, "validation": 0.25,
+                      "image": {"black": 1000, "white": 30000, "background": "gray"}}, MLP, {}, batch=4),
+}
+CONFIGS_ED2DCE32["pixels"]["model"]["input"] = [1, 4, 4]
+# Its text is part of the name of its checkpoint directory.  The caller defines STOP.
+DEFAULT_DIRECTORY_SCRIPT = """\
+# SPDX-License-Identifier: MIT
+import signal
+
+import torch
+from gradwire.torch import Elastic
+
+model, RESULT = torch.nn.Linear(1, 1), []
+with Elastic(model, torch.optim.SGD(model.parameters(), lr=0.01), progress=False) as run:
+    for x in run.batches(torch.arange(6.0)[:, None], batch=1):
+        model(x).sum().backward()
+        run.step()
+        RESULT.append(int(x))
+        if run.steps == globals()["STOP"]:
+            signal.raise_signal(signal.SIGTERM)
+"""
 
 
 def write(name, content):
@@ -247,6 +300,11 @@ def write_runs_0_2_0(work):
     stop(work, strategies.start_federation(work, command)[0], run, 3)
 
 
+def copy_headers(release, folder, headers):
+    for header in headers:
+        write(f"{folder}/include/{header}", next(release.glob(f"*/include/{header}")).read_text())
+
+
 def write_0_2_0(release, names):
     if names:
         return
@@ -254,9 +312,7 @@ def write_0_2_0(release, names):
     for name, value in CONFIGS_0_2_0.items():
         write_json(f"0.2.0/configs/{name}.json", value)
     write_tables()
-    for header in programs.HEADERS:
-        text = next(release.glob(f"*/include/{header}")).read_text()
-        write(f"0.2.0/include/{header}", text)
+    copy_headers(release, "0.2.0", programs.HEADERS)
     write("0.2.0/keys/passphrase", "a passphrase for the compatibility tests\n")
     with Workspace(release, release / "build") as work:
         work.run("keygen 0.2.0/keys/random")
@@ -269,16 +325,92 @@ def write_0_2_0(release, names):
         copy_run(work, "0.2.0/saved")
 
 
+def write_robust_tables():
+    """Dates, times, free text, a skewed number, a sentinel and gaps."""
+    header, words = "id,admitted,left,note,cost,level,ward,outcome\n", ("mild", "Fever", "cough", "pain", "rest", "ok")
+    for name, count in (("train", 60), ("other", 41)):
+        rng = np.random.RandomState(count)
+        rows = (f"{row},{rng.randint(1, 29)}/{rng.randint(1, 13)}/2021,2022-01-{rng.randint(10, 29)}T{row % 24:02}:30,"
+                f"{' '.join(rng.choice(words, 3))},{rng.lognormal(row % 3):.2f},"
+                f"{rng.randint(count) if row % 6 else ('', -9999)[row % 12 // 6]},{'abc'[rng.randint(3)]},"
+                f"{('better', 'same', 'worse')[row % 4 % 3]}\n" for row in range(count))
+        write(f"ed2dce32/tables/{name}.csv", header + "".join(rows))
+    write("ed2dce32/tables/new.csv", header + "1,03/04/2021,2022-01-12T08:15,fever and COUGH,2.5,17,b,same\n"
+          "2,,2022-02-01T23:00,,900,-9999,unknown,worse\n3,31/12/2023,,rest,0,5000,,better\n")
+
+
+def png(pixels):
+    """(height, width, 2): gray and alpha, of 16 bits each."""
+    rows = b"".join(b"\0" + row.astype(">u2").tobytes() for row in pixels)
+    header = struct.pack(">2I5B", pixels.shape[1], pixels.shape[0], 16, 4, 0, 0, 0)
+    chunks = (b"IHDR" + header, b"IDAT" + zlib.compress(rows), b"IEND")
+    return b"\x89PNG\r\n\x1a\n" + b"".join(struct.pack(">I", len(chunk) - 4) + chunk
+                                           + struct.pack(">I", zlib.crc32(chunk)) for chunk in chunks)
+
+
+def write_images():
+    rng = np.random.RandomState(1)
+    for index in range(12):
+        pixels = rng.randint((15000 * (1 + index % 3), 65536), size=(4, 4, 2))
+        write(f"ed2dce32/images/{('dark', 'dim', 'light')[index % 3]}/{index}.png", png(pixels))
+
+
+def together(member, *commands):
+    with ThreadPoolExecutor(len(commands)) as pool:
+        list(pool.map(lambda command: member(*command), commands))
+
+
+def write_groups(work):
+    member = groups.member_program(work)
+    (work.path / groups.PROGRESS).mkdir()
+    for mode in groups.MODES:
+        member(mode, "-", "stop", f"{groups.PROGRESS}/{mode}")
+        coordinator, address = groups.start_group(work, f"{groups.GROUPS}/killed" if mode == "sync" else mode)
+        together(member, (mode, address, "stop", f"{groups.PROGRESS}/{mode}-of-group"),
+                 (mode, address, "stop", "unused"))
+        coordinator.kill()
+        finish(coordinator, -signal.SIGKILL)
+    coordinator, address = groups.start_group(work, f"{groups.GROUPS}/finished")
+    together(member, *[("sync", address)] * 2)
+    finish(coordinator)
+
+
+def write_ed2dce32(release, names):
+    if names:
+        return
+    shutil.rmtree(FIXTURES / "ed2dce32", ignore_errors=True)
+    for name, value in CONFIGS_ED2DCE32.items():
+        write_json(f"ed2dce32/configs/{name}.json", value)
+    write_robust_tables()
+    write_images()
+    write("ed2dce32/elastic/default/train.py", DEFAULT_DIRECTORY_SCRIPT)
+    copy_headers(release, "ed2dce32", programs.HEADERS_ED2DCE32)
+    with Workspace(release, release / "build") as work:
+        for name in (*models.TABLES, "pixels"):
+            work.run(f"train ed2dce32/configs/{name}.json --standalone 0 --out ed2dce32/finished/{name}")
+        write_groups(work)
+        for case in (groups.elastic, groups.split, models.estimators):
+            case(work, "save")
+        copy_run(work, "ed2dce32")
+
+
+def name_of(release):
+    commit = subprocess.check_output(["git", "-C", release, "rev-parse", "HEAD"], text=True).strip()
+    for name, start in COMMITS.items():
+        if commit.startswith(start):
+            return name
+    sys.exit(f"{release} is at commit {commit}; expected one of {', '.join(COMMITS.values())}")
+
+
 def main():
     if len(sys.argv) < 2 or not pathlib.Path(sys.argv[1], "build/bin").is_dir():
         sys.exit(__doc__)
     release, names = pathlib.Path(sys.argv[1]).resolve(), sys.argv[2:]
-    with Workspace(release, release / "build") as work:
-        version = re.search(r"\d+\.\d+\.\d+", work.run("--version"))[0]
+    version = name_of(release)
     own = [case.__name__ for case in RELEASES[version]]
     if not set(names) <= set(own):
         sys.exit(f"The cases of release {version} are: {' '.join(own)}")
-    {"0.1.0": write_0_1_0, "0.2.0": write_0_2_0}[version](release, names)
+    {"0.1.0": write_0_1_0, "0.2.0": write_0_2_0, "ed2dce32": write_ed2dce32}[version](release, names)
     for name in names or own:
         with Workspace(release, release / "build") as work:
             write_json(f"expected/{name}.json", CASES[name](work))

@@ -1,14 +1,20 @@
 # SPDX-License-Identifier: MIT
 """The release from which each case was recorded."""
 import cases
+import groups
+import models
 import programs
 import strategies
 
+# A build's --version does not identify it: ed2dce32 also calls itself 0.2.0.
+COMMITS = {"0.1.0": "f82644b", "0.2.0": "53bdc87", "ed2dce32": "ed2dce32"}
 RELEASES = {
     "0.1.0": (cases.configs, cases.configs_on_nodes, cases.examples, cases.resume, cases.finished_run, cases.matmul,
               cases.cluster, cases.edges, cases.exit_codes, cases.libraries, cases.wire),
     "0.2.0": (strategies.strategies, strategies.strategies_on_nodes, strategies.resume_workers, strategies.replay,
               strategies.federated, strategies.preprocessing, strategies.status, programs.headers,
               programs.libgradwire, programs.blocking_rdt, programs.python, programs.pytorch),
+    "ed2dce32": (groups.elastic, groups.split, groups.elastic_c, groups.group_directory, programs.headers_ed2dce32,
+                 models.fast_math, models.robust_preprocessing, models.image_preprocessing, models.estimators),
 }
 CASES = {case.__name__: case for release in RELEASES.values() for case in release}

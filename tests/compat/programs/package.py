@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import gradwire
 import numpy as np
 from gradwire import layers, rdt
+from interface import members, signature
 
 SAVED, KEY = "0.2.0/saved/model.safetensors", "0.2.0/keys/random"
 RANKS = 3
@@ -22,26 +23,14 @@ def values(seed, count):
     return ((np.arange(count) * 7919 + seed * 104729) % 2003 / 997 - 1).astype("f4")
 
 
-def signature(function):
-    """A keyword-only parameter may move; the others keep their positions."""
-    parameters = inspect.signature(function).parameters.values()
-    return {each.name: f"{'' if each.kind in (each.KEYWORD_ONLY, each.VAR_KEYWORD) else index}"
-                       f"{'' if each.default is each.empty else f'={each.default!r}'}"
-            for index, each in enumerate(parameters)}
-
-
 def interface():
     seen = {f"layers.{name}": signature(function) for name, function in inspect.getmembers(layers, inspect.isfunction)
             if not name.startswith("_")}
     for kind in (*(getattr(gradwire, name) for name in gradwire.__all__), rdt.Endpoint, rdt.Listener):
-        if inspect.isclass(kind) and issubclass(kind, Exception):
-            seen[kind.__name__] = {base.__name__: True for base in kind.__mro__}
-        elif inspect.isclass(kind):
+        if inspect.isclass(kind):
             # Users get these from other calls and never construct them.
             returned = kind in (gradwire.Cached, gradwire.Request, gradwire.Run, rdt.Endpoint)
-            seen |= {f"{kind.__name__}.{name}": signature(member) if inspect.isroutine(member) else True
-                     for name, member in inspect.getmembers(kind) if not inspect.ismethoddescriptor(member)
-                     and (not name.startswith("_") or name == "__init__" and not returned)}
+            seen |= members(kind, constructed=not returned)
     return seen
 
 

@@ -1,0 +1,141 @@
+# SPDX-License-Identifier: MIT
+"""usage: elastic_runs.py COORDINATOR [save]
+
+Uses Elastic as release ed2dce32 documents it, and prints the results.  `save` writes that release's checkpoints:
+stopped/NAME of a run that got SIGTERM, and finished/NAME once it has resumed that run.
+"""
+import contextlib
+import json
+import os
+import pathlib
+import runpy
+import shutil
+import signal
+import sys
+from typing import NamedTuple
+
+import torch
+from gradwire.torch import Elastic, Stopped
+from interface import members
+from torch import nn
+from torch.utils.data import TensorDataset
+from torch_runs import ADAM, RELEASE, assert_close, forked, initialized, scratch, values
+
+SAVED = RELEASE / "elastic"
+
+
+class Variant(NamedTuple):
+    options: dict
+    passes: tuple  # the epochs of each call of batches()
+    stop: int  # the step after which the release was stopped
+    is_bare: bool = False  # without batch norm, a frozen layer, a scheduler and a scaler
+
+
+# An epoch has batches of 16, 16 and 12 samples.
+SAMPLES, BATCH, MICRO_BATCH = 44, 16, 6
+VARIANTS = {
+    "bare": Variant({}, (3,), 4, is_bare=True),
+    "sync": Variant({"mode": "sync", "clip": 0.5, "seed": 7}, (1, 2, 1), 5),
+    "sync_between_passes": Variant({"mode": "sync"}, (1, 1, 1), 6),
+    "local": Variant({"mode": "local", "clip": 0.5}, (1, 2, 1), 5),
+    "own_data": Variant({"own_data": True, "name": "east"}, (1, 2, 1), 5),
+}
+
+
+def parts(variant):
+    """The model, and the optimizer with what else Elastic takes."""
+    if variant.is_bare:
+        model = initialized(nn.Sequential(nn.Linear(4, 6), nn.Tanh(), nn.Linear(6, 3)))
+        return model, torch.optim.SGD(model.parameters(), lr=0.1, momentum=0.9), {}
+    model = initialized(nn.Sequential(nn.Linear(4, 4).requires_grad_(False), nn.Linear(4, 6, bias=False),
+                                      nn.BatchNorm1d(6), nn.Tanh(), nn.Linear(6, 3)))
+    optimizer = torch.optim.AdamW([{"params": model[1:3].parameters()}, {"params": model[4].parameters(), "lr": 0.01}],
+                                  **ADAM)
+    return model, optimizer, {"scheduler": torch.optim.lr_scheduler.StepLR(optimizer, 4, 0.5),
+                              "scaler": torch.amp.GradScaler("cpu", init_scale=256, growth_interval=4)}
+
+
+def train(variant, directory, stop=None, join=None):
+    """Returns the samples of each pass in their order, and what the run says about itself."""
+    model, optimizer, extras = parts(variant)
+    data = TensorDataset(values(20, SAMPLES, 4), torch.arange(SAMPLES) % 3, torch.arange(SAMPLES))
+    samples = []
+    with contextlib.suppress(Stopped), Elastic(model, optimizer, **extras, **variant.options, checkpoint=directory,
+                                               progress=False, join=join) as run:
+        for epochs in variant.passes:
+            samples.append([])
+            for x, y, numbers in run.batches(data, batch=BATCH, micro_batch=MICRO_BATCH, epochs=epochs):
+                # The noise pins each micro-batch's seed.  Dropout would not do: its masks depend on PyTorch's build.
+                loss = nn.functional.cross_entropy(model(x + torch.rand(x.shape) / 8), y)
+                (extras["scaler"].scale(loss) if extras else loss).backward()
+                run.step(loss)
+                samples[-1].append(",".join(map(str, numbers.tolist())))
+                if run.steps == stop:
+                    signal.raise_signal(signal.SIGTERM)
+    return {"micro_batches": [" ".join(each) for each in samples], "steps": run.steps, "mode": run.mode,
+            "is_main": run.is_main}
+
+
+def final_state(variant, directory):
+    """Reads final.pt as the guide shows."""
+    (path,) = directory.rglob("*.pt")
+    assert path.name == "final.pt", f"{path} is left after the run"
+    saved = torch.load(path, weights_only=True)
+    model, optimizer, extras = parts(variant)
+    model.load_state_dict(saved["model"], strict=False)
+    optimizer.load_state_dict(saved["optimizer"])
+    for name, extra in extras.items():
+        extra.load_state_dict(saved[name])
+    return {"model": model.state_dict(), "optimizer": optimizer.state_dict()["state"], "step": saved["step"],
+            "lr": [group["lr"] for group in optimizer.param_groups],
+            **({"scheduler": extras["scheduler"].last_epoch, "scaler": extras["scaler"].state_dict()}
+               if extras else {})}
+
+
+def finished(name, source, count=1, join=None):
+    """Trains to the end in a copy of `source`, and compares the state with the release's."""
+    variant, directory = VARIANTS[name], scratch(source)
+    seen = forked(*[(train, variant, directory, None, join)] * count)
+    assert_close(f"{name} from {source}", final_state(variant, directory),
+                 final_state(variant, SAVED / "finished" / name))
+    return seen
+
+
+def resumed_by_two(coordinator):
+    seen = finished("sync", SAVED / "stopped/sync", 2, coordinator)
+    by_pass = zip(*(member["micro_batches"] for member in seen), strict=True)
+    return {"micro_batches": [" ".join(sorted(set(" ".join(each).split()))) for each in by_pass],
+            "steps": [member["steps"] for member in seen], "main_members": sum(member["is_main"] for member in seen)}
+
+
+def run_script(directory, stop):
+    """The default checkpoint directory is named after the script's text and arguments, and the run's settings."""
+    os.chdir(directory)
+    sys.argv = ["train.py", "--an-argument"]
+    with contextlib.suppress(Stopped):
+        return runpy.run_path("train.py", {"STOP": stop}, "__main__")["RESULT"]
+    return None
+
+
+def save():
+    for name, variant in VARIANTS.items():
+        forked((train, variant, SAVED / "stopped" / name, variant.stop))
+        shutil.copytree(SAVED / "stopped" / name, SAVED / "finished" / name)
+        forked((train, variant, SAVED / "finished" / name))
+    forked((run_script, SAVED / "default", 3))
+
+
+def observe(coordinator):
+    seen = {"interface": members(Elastic) | members(Stopped), "resumed_by_two": resumed_by_two(coordinator),
+            "default_directory": forked((run_script, scratch(SAVED / "default"), None))[0]}
+    for name in VARIANTS:
+        assert list(pathlib.Path(SAVED, "stopped", name).rglob("step-*.pt")), f"{name} has no checkpoint"
+        seen[f"{name} resumed"] = finished(name, SAVED / "stopped" / name)[0]
+        # A directory with only final.pt starts a new run.
+        seen[f"{name} started again"] = finished(name, SAVED / "finished" / name)[0]
+    return seen
+
+
+if sys.argv[2:] == ["save"]:
+    save()
+print(json.dumps(observe(sys.argv[1])))
