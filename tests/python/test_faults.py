@@ -72,7 +72,8 @@ class FaultTest(unittest.TestCase):
                 self.assertRaisesRegex((RuntimeError, TimeoutError), "(?i)timed out", dist.barrier, group)
 
         def body(rank):
-            groups = [dist.new_group(backend=backend) for backend in BACKENDS]
+            # In older versions, Gloo's barrier ignores a changed timeout.
+            groups = [dist.new_group(backend=backend) for backend in BACKENDS[torch.__version__ < "2.10":]]
             for group in groups:  # only now, because it would also limit connecting
                 dist.distributed_c10d._set_pg_timeout(short, group)
             with ThreadPoolExecutor() as pool:

@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: MIT
 """The parts of PyTorch that need more of a backend than collectives. Gloo is the control."""
+import gc
 import os
 import signal
 import unittest
+import weakref
 from datetime import timedelta
 
 import gradwire
@@ -44,6 +46,7 @@ def short_forms(group, rank):
 
 
 class InterfaceTest(unittest.TestCase):
+    @unittest.skipIf(torch.__version__ < "2.10", "Gloo's short forms take no timeout")
     @on_two_ranks
     def test_short_forms_take_a_timeout(self, rank):
         assert_close(short_forms(dist.group.WORLD, rank), short_forms(dist.new_group(backend="gloo"), rank))
@@ -57,6 +60,16 @@ class InterfaceTest(unittest.TestCase):
     def test_a_gloo_group_keeps_its_name(self, rank):
         dist.Backend._plugins.pop("FAKE", None)  # PyTorch's own plugin, which FSDP imports, has the same effect
         self.assertEqual(dist.new_group(backend="cpu:gloo").name(), "gloo")
+
+    @on_two_ranks
+    def test_a_destroyed_group_is_freed(self, rank):
+        """A cycle through PyTorch's C++ objects would keep it, and with it the store and its port."""
+        dist.barrier(group := dist.new_group())
+        freed = weakref.ref(group)
+        dist.destroy_process_group(group)
+        del group
+        gc.collect()
+        self.assertIsNone(freed())
 
     @on_two_ranks
     def test_checkpoints(self, rank):
@@ -110,7 +123,7 @@ class InterfaceTest(unittest.TestCase):
         self.assertRaises(gradwire.PeerError, dist.barrier)
         self.assertRaisesRegex(ValueError, "include our own", reconfigure, 1, handles[1:2])
         reconfigure(1, [handles[2], handles[0]])
-        dist.all_gather_single(ranks := torch.empty(2), torch.tensor([float(rank)]))
+        dist.all_gather(list((ranks := torch.empty(2)).split(1)), torch.tensor([float(rank)]))
         self.assertEqual((dist.get_rank(), dist.get_world_size(), ranks.tolist()), (1 - rank // 2, 2, [2, 0]))
         self.assertRaisesRegex(ValueError, "already used", reconfigure, 1, handles)
 

@@ -9,8 +9,8 @@ Backend: Any = backend_base()
 
 _FORWARDED = """allreduce allreduce_coalesced reduce broadcast allgather allgather_coalesced all_gather_single
     all_gather_single_coalesced reduce_scatter reduce_scatter_single reduce_scatter_single_coalesced gather
-    gather_single scatter alltoall all_to_all_single barrier send recv recv_anysource set_timeout abort shutdown
-    """.split()
+    gather_single scatter alltoall all_to_all_single barrier send recv recv_anysource set_timeout abort
+    shutdown""".split()
 
 
 class NamedBackend(Backend):
@@ -38,5 +38,6 @@ class DeviceBackend(NamedBackend):
     def __init__(self, group: ProcessGroup) -> None:
         super().__init__(group.rank(), group.size())
         # The group's own bound methods, so that no frame here is compiled.
-        methods: dict[str, Any] = {name: getattr(group, name) for name in _FORWARDED}
-        vars(self).update(methods, allreduce_sparse=group.allreduce)
+        for name in _FORWARDED:
+            setattr(self, name, getattr(group, name))
+        self.allreduce_sparse = group.allreduce

@@ -25,7 +25,8 @@ from ..errors import InputError
 
 # Before PyTorch 2.10, `torch.load` can execute code in spite of `weights_only` (CVE-2026-24747).
 _OLDEST = {"torch": "2.10", "transformers": "5.4", "peft": "0.18"}
-_OLDEST_TORCH_OF_BACKEND = "2.7"  # it loads nothing
+_OLDEST_TORCH_OF_BACKEND = "2.7"  # it never calls torch.load
+_OLDEST_TORCH_OF_DEVICES = "2.8"
 _NEWEST_TESTED_TORCH = "2.16"
 _BACKEND = "the gradwire backend"
 
@@ -293,6 +294,11 @@ def check_backend() -> None:
     """Refuses before a group connects, rather than in its first collective."""
     _require(_BACKEND, "torch", _OLDEST_TORCH_OF_BACKEND)
     in_backward()
+
+
+@functools.cache
+def check_devices() -> None:
+    _require(f"{_BACKEND} with an accelerator's tensors", "torch", _OLDEST_TORCH_OF_DEVICES)
 
 
 def in_backward() -> bool:

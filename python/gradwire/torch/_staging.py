@@ -18,6 +18,7 @@ from torch import Tensor
 
 from .._communicator import Request
 from ..errors import InputError, Timeout
+from ._internals import check_devices
 
 _CLOSE_S = 5  # a device that hangs must not keep a group from closing
 
@@ -30,6 +31,7 @@ def device_types() -> list[str]:
 def host_buffer(tensor: Tensor) -> Tensor:
     if tensor.device.type not in device_types():
         raise InputError(f"got a tensor on {tensor.device} (allowed: {', '.join(device_types())})")
+    check_devices()
     return torch.empty(tensor.shape, dtype=tensor.dtype, device="cpu", pin_memory=True)
 
 
