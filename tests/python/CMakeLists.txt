@@ -21,10 +21,13 @@ endif()
 set(with_torch ${with_package} tests/python/with-torch)
 gradwire_script_test(NAME python_torch LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/backend.py)
-gradwire_script_test(NAME python_elastic LABELS python integration TIMEOUT 400
-  COMMAND ${with_torch} tests/python/test_elastic.py)
-gradwire_script_test(NAME python_split LABELS python integration TIMEOUT 400
-  COMMAND ${with_torch} tests/python/test_split.py)
+# test_elastic_NAME.py becomes python_elastic_NAME.
+file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} test_elastic*.py test_split*.py)
+foreach(file IN LISTS files)
+  string(REGEX REPLACE "^test_(.*)\\.py$" "python_\\1" name ${file})
+  gradwire_script_test(NAME ${name} LABELS python integration TIMEOUT 400
+    COMMAND ${with_torch} tests/python/${file})
+endforeach()
 gradwire_script_test(NAME python_conformance LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/conformance.py --short)
 # One process, which imports pandas, scikit-learn and ONNX once.
