@@ -18,8 +18,9 @@ sends most.
 
 ## GPT-2 on two ranks
 
-Ratios are to one process: for speed at its faster micro-batch, and for memory at its smaller one. Memory leaves out
-what a process holds before it loads the model, {libraries}.
+Ratios are to one process: for speed at its faster micro-batch, and for memory at its smaller one. Memory includes
+the baseline of {libraries} that a process holds before it loads the model. Each speed is from one run of at most three
+timed steps. A ratio can be off by 20 %, so `wifi` ahead of `lan` is no evidence that the slower link helps.
 
 {speed}
 
@@ -31,8 +32,8 @@ The validation loss after {quality.steps} steps of {quality.batch} windows of {q
 
 ## Under a memory limit
 
-The limit is each process's `RLIMIT_DATA`. Here memory includes the interpreter and its libraries, which that limit
-counts only in part. Three ranks share two cores, so the speeds understate what three machines do.
+The limit is each process's `RLIMIT_DATA`. Memory includes the interpreter and its libraries, which that limit counts
+only in part. Three ranks share two cores, so the speeds understate what three machines do.
 
 {limits}
 
@@ -71,6 +72,10 @@ def mebibytes(size: float) -> str:
     return f"{size / 2**20:,.0f} MiB"
 
 
+def peak(ranks: list[Record]) -> float:
+    return float(max(rank["peak"] for rank in ranks))
+
+
 def model_memory(ranks: list[Record]) -> float:
     return float(max(rank["peak"] - rank["libraries"] for rank in ranks))
 
@@ -81,21 +86,23 @@ def traffic(ranks: list[Record]) -> str:
 
 def speed(results: Results) -> str:
     plain = [results[run] for run in PLAIN]
-    fastest, smallest = max(ranks[0]["tokens_per_s"] for ranks in plain), min(map(model_memory, plain))
+    fastest, smallest = max(ranks[0]["tokens_per_s"] for ranks in plain), min(map(peak, plain))
     rows = [
         [
             title(run),
             f"`{run.link}`" if run.link else "-",
             f"{ranks[0]['tokens_per_s']:.0f}",
             f"{ranks[0]['tokens_per_s'] / fastest:.2f}x",
+            mebibytes(peak(ranks)),
+            f"{100 * peak(ranks) / smallest:.0f} %",
             mebibytes(model_memory(ranks)),
-            f"{100 * model_memory(ranks) / smallest:.0f} %",
             traffic(ranks),
         ]
         for run in SPEED
         if (ranks := results.get(run))
     ]
-    return tables.table(["Method", "Link", "Tokens/s", "Ratio", "Memory", "Ratio", "Sent per step"], rows)
+    columns = ["Method", "Link", "Tokens/s", "Ratio", "Memory", "Ratio", "Above the baseline", "Sent per step"]
+    return tables.table(columns, rows)
 
 
 def quality(results: Results) -> str:
@@ -110,8 +117,7 @@ def limits(results: Results) -> str:
         ranks = results[run]
         figures = ["out of memory", "-", "-"]
         if not any(rank.get("is_out_of_memory") for rank in ranks):
-            peak = max(rank["peak"] for rank in ranks)
-            figures = [mebibytes(peak), f"{ranks[0]['tokens_per_s']:.0f}", traffic(ranks)]
+            figures = [mebibytes(peak(ranks)), f"{ranks[0]['tokens_per_s']:.0f}", traffic(ranks)]
         method = "One process" if run.ranks == 1 else f"`Split`, {run.ranks} ranks"
         rows.append(["GPT-2" if run.model == GPT2 else "Llama", method, f"{run.limit_mib:,} MiB", *figures])
     return tables.table(["Model", "Method", "Limit", "Memory", "Tokens/s", "Sent per step"], rows)
