@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: MIT
-"""usage: bundle.py WHEEL OUT [SYSROOT]
+"""usage: bundle.py WHEEL OUT [SYSROOT PREFIX]
 
 Turns the wheel that pip built into a self-contained one. tools/wheel runs this in its toolchain, which has the
-libraries for x86-64. Those for AArch64 are in SYSROOT.
+libraries for x86-64. Those for AArch64 are conda-forge's if PREFIX has them, and otherwise Debian's in SYSROOT.
 
 auditwheel only checks and packs the result. It would not copy OpenBLAS, which is loaded with dlopen, nor zlib, Expat
 and libstdc++, which manylinux expects of the system although a small container lacks them.
@@ -18,6 +18,8 @@ from pathlib import Path
 
 import conda_licences
 import debian_licences
+import licences
+import notice
 
 TOOLCHAIN = Path(sys.prefix)
 # What nn/src/blas/gemm.c requires.
@@ -31,9 +33,18 @@ class Target:
     triplet: str  # the prefix of the compiler and of binutils
     platform: str  # the wheel's tag
     policy: str  # what auditwheel checks the binaries against
-    libraries: Path
+    prefix: Path  # of conda-forge's libraries
+    sysroot: Path | None  # of Debian's, which supply the rest
     openblas: Path
     glibc: set[str]  # the names of its libraries
+
+    def find(self, soname: str) -> Path:
+        folders = [self.prefix / "lib", *([self.sysroot / "usr/lib" / self.triplet] if self.sysroot else [])]
+        for folder in folders:
+            if (folder / soname).exists():
+                return folder / soname
+        sys.exit(f"the wheel needs {soname}, which is not in {' or '.join(map(str, folders))}; "
+                 "add its package to toolchain.txt, or for AArch64 to tools/aarch64.sh")
 
 
 def run(*command: str | Path) -> str:
@@ -44,15 +55,16 @@ def conda_x86_64() -> Target:
     triplet, lib = "x86_64-conda-linux-gnu", TOOLCHAIN / "lib"
     glibc = set(os.listdir(TOOLCHAIN / triplet / "sysroot/lib64"))
     platform = "manylinux_2_28_x86_64"
-    return Target(triplet, platform, platform, lib, lib / "libopenblas.a", glibc)
+    return Target(triplet, platform, platform, TOOLCHAIN, None, lib / "libopenblas.a", glibc)
 
 
-def debian_aarch64(sysroot: Path) -> Target:
+def debian_aarch64(sysroot: Path, prefix: Path) -> Target:
     triplet = "aarch64-linux-gnu"
     lib = sysroot / "usr/lib" / triplet
     glibc = {Path(file).name for file in run("dpkg", "--listfiles", "libc6-arm64-cross").splitlines()}
-    # auditwheel accepts only "auto" for another CPU. It would choose 2_35, but Expat and libstdc++ need glibc 2.36.
-    return Target(triplet, "manylinux_2_36_aarch64", "auto", lib, lib / "openblas-pthread/libopenblas.a", glibc)
+    # auditwheel accepts only "auto" for another CPU. It would choose 2_35, but Expat needs glibc 2.36.
+    return Target(triplet, "manylinux_2_36_aarch64", "auto", prefix, sysroot,
+                  lib / "openblas-pthread/libopenblas.a", glibc)
 
 
 def private_name(soname: str) -> str:
@@ -68,9 +80,6 @@ def without_toolchain_paths(contents: bytes) -> bytes:
 
 
 def copy_library(target: Target, source: Path, copy: Path) -> None:
-    if not source.exists():
-        sys.exit(f"the wheel needs {source.name}, which is not in {source.parent}; "
-                 "add its package to toolchain.txt, or for AArch64 to tools/aarch64.sh")
     copy.write_bytes(without_toolchain_paths(source.read_bytes()))
     run(f"{target.triplet}-strip", copy)
     run("patchelf", "--set-soname", copy.name, copy)
@@ -96,12 +105,26 @@ def add_libraries(target: Target, package: Path) -> dict[str, Path]:
                 continue
             copy = lib / private_name(soname)
             if not copy.exists():
-                sources[copy.name] = target.libraries / soname
+                sources[copy.name] = target.find(soname)
                 copy_library(target, sources[copy.name], copy)
                 pending.append(copy)
             run("patchelf", "--replace-needed", soname, copy.name, binary)
         run("patchelf", "--set-rpath", "$ORIGIN" if binary.parent == lib else "$ORIGIN/../lib", binary)
     return sources
+
+
+def add_licences(target: Target, sources: dict[str, Path], dist_info: Path) -> None:
+    """Exits if a library's licence is unknown or not allowed, or if its text is missing."""
+    bundled, out = licences.chosen(sources), dist_info / "licenses/bundled"
+    of_conda = {name: source for name, source in sources.items() if source.is_relative_to(target.prefix)}
+    sections = [conda_licences.collect(target.prefix, of_conda, out)]
+    if target.sysroot:  # its packages bring the common texts
+        of_debian = {name: source for name, source in sources.items() if name not in of_conda}
+        sections.append(debian_licences.collect(target.sysroot, of_debian, out))
+    else:
+        conda_licences.add_common_texts(out)
+    notice.write(out, sections)
+    licences.declare(dist_info, bundled)
 
 
 def add_terminals(package: Path) -> None:
@@ -120,8 +143,8 @@ def set_platform(dist_info: Path, platform: str) -> str:
     return f"{dist_info.stem}-{tag}.whl"
 
 
-def main(plain: Path, out: Path, sysroot: Path | None = None) -> None:
-    target = debian_aarch64(sysroot) if sysroot else conda_x86_64()
+def main(plain: Path, out: Path, *aarch64: Path) -> None:
+    target = debian_aarch64(*aarch64) if aarch64 else conda_x86_64()
     with tempfile.TemporaryDirectory() as name:
         tree = Path(name, "tree")
         with zipfile.ZipFile(plain) as archive:
@@ -129,11 +152,8 @@ def main(plain: Path, out: Path, sysroot: Path | None = None) -> None:
         package, (dist_info,) = tree / "gradwire", tree.glob("*.dist-info")
         for program in (package / "bin").iterdir():
             program.chmod(0o755)  # zipfile does not restore modes
-        sources, licences = add_libraries(target, package), dist_info / "licenses/bundled"
-        if sysroot:
-            debian_licences.write(sysroot, sources, licences)
-        else:
-            conda_licences.write(TOOLCHAIN, sources, licences)
+        add_licences(target, add_libraries(target, package), dist_info)
+        if not aarch64:
             add_terminals(package)
         bundled = Path(name, set_platform(dist_info, target.platform))
         with zipfile.ZipFile(bundled, "w") as archive:  # auditwheel compresses it and rewrites RECORD

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import licences
 import notice
 
 # Some packages lack a text that applies to them or that theirs refers to, so these are taken from the others.
@@ -16,8 +17,8 @@ COMMON_TEXTS = {
     "LGPL-3.0.txt": rb"\s*GNU LESSER GENERAL PUBLIC LICENSE\s+Version 3,",
 }
 ORIGIN = """\
-They are conda-forge's builds, each listed with the licence that its package declares.
-Each recipe holds the patches and build scripts that were applied to the source."""
+The following are conda-forge's builds. Each recipe holds the patches and build scripts that were applied to the
+source."""
 
 
 def owners(prefix: Path, sources: dict[str, Path]) -> list[dict[str, Any]]:
@@ -48,15 +49,15 @@ def source_url(record: dict[str, Any], unpacked: Path) -> str:
 
 def describe(record: dict[str, Any], unpacked: Path) -> list[str]:
     lines = [f"{record['name']} {record['version']} (build {record['build']})",
-             f"files: {' '.join(record['libraries'])}", f"licence: {record['license']}"]
-    if "GPL" in record["license"]:
+             *notice.library_lines(record["libraries"])]
+    if any("GPL" in licence for licence in licences.chosen(record["libraries"])):
         lines.append(f"source: {source_url(record, unpacked)}")
         lines.append(f"recipe: info/recipe in https://conda.anaconda.org/conda-forge/{record['subdir']}/{record['fn']}")
     return lines
 
 
-def write(prefix: Path, sources: dict[str, Path], out: Path) -> None:
-    """Fills `out` with a folder for each package that `sources` belong to, and an index. Exits if a text is missing."""
+def collect(prefix: Path, sources: dict[str, Path], out: Path) -> notice.Section:
+    """Fills `out` with a folder for each package that `sources` belong to. Exits if a text is missing."""
     entries = []
     for record in owners(prefix, sources):
         unpacked = Path(record["extracted_package_dir"])
@@ -64,10 +65,13 @@ def write(prefix: Path, sources: dict[str, Path], out: Path) -> None:
             sys.exit(f"{unpacked} has left micromamba's cache, and its licence with it; delete {prefix} and run again")
         copy_texts(record, unpacked, out / record["name"])
         entries.append(describe(record, unpacked))
+    return notice.Section(ORIGIN, entries)
+
+
+def add_common_texts(out: Path) -> None:
     texts = [path.read_bytes() for path in sorted(out.rglob("*")) if path.is_file()]
     for name, start in COMMON_TEXTS.items():
         text = next((text for text in texts if re.match(start, text)), None)
         if text is None:
             sys.exit(f"no bundled package holds the text for {name}")
         (out / name).write_bytes(text)
-    notice.write(out, ORIGIN, entries)

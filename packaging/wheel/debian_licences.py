@@ -11,8 +11,8 @@ import notice
 
 COMMON_TEXTS = Path("/usr/share/common-licenses")
 ORIGIN = """\
-They are Debian 12's builds. Each source package holds the original source, and the patches and build scripts that
-were applied to it."""
+The following are Debian 12's builds. Each source package holds the original source, and the patches and build
+scripts that were applied to it."""
 
 
 def owners(sysroot: Path, sources: dict[str, Path]) -> dict[str, list[str]]:
@@ -45,14 +45,14 @@ def describe(sysroot: Path, package: str, libraries: list[str]) -> list[str]:
     control = email.message_from_string((sysroot / f"packages/{package}.control").read_text())
     # The field is "NAME (VERSION)", and omits what equals the binary package's.
     name, _, version = control.get("Source", package).rstrip(")").partition(" (")
-    return [f"{package} {control['Version']}", f"files: {' '.join(libraries)}", f"licence: see {package}/copyright",
+    return [f"{package} {control['Version']}", *notice.library_lines(libraries),
             f"source: https://snapshot.debian.org/package/{name}/{quote(version or control['Version'])}/"]
 
 
-def write(sysroot: Path, sources: dict[str, Path], out: Path) -> None:
-    """Fills `out` with a folder for each package that `sources` belong to, and an index. Exits if a text is missing."""
+def collect(sysroot: Path, sources: dict[str, Path], out: Path) -> notice.Section:
+    """Fills `out` with a folder for each package that `sources` belong to. Exits if a text is missing."""
     entries = []
     for package, libraries in owners(sysroot, sources).items():
         copy_texts(sysroot, package, out)
         entries.append(describe(sysroot, package, libraries))
-    notice.write(out, ORIGIN, entries)
+    return notice.Section(ORIGIN, entries)

@@ -5,5 +5,7 @@ gradwire_script_test(NAME packaging_manual LABELS checks
   COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/checks/links.py ${PROJECT_BINARY_DIR}/packaging/doc)
 gradwire_script_test(NAME packaging_without_apt LABELS checks
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/without_apt.py)
+gradwire_script_test(NAME packaging_wheel_licences LABELS checks
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/wheel_licences.py)
 gradwire_script_test(NAME packaging_debian LABELS integration TIMEOUT 600
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/debian_root.py)
