@@ -14,12 +14,12 @@ from torch.nn import functional
 from ...errors import InputError
 from .._hashing import checksum
 from .._randomness import Generators
+from ._losses import IGNORED, Tally
 from ._model import Model, replace_tensors
 from ._saving import Saver
 from ._source import COMPANIONS, Source
 
 _FAMILIES = ("gpt2", "llama", "mistral", "qwen2", "qwen3")
-_IGNORED = -100  # a target that does not count
 _LOGITS_MAX, _TOKENS_MIN = 1 << 23, 128  # of one piece of the logits; fewer tokens would slow the product
 # These read or copy the base weights when the adapter is made, or add to the model's inputs or layers.
 _REFUSED_LORA = ("use_dora", "modules_to_save", "trainable_token_indices", "layer_replication", "target_parameters",
@@ -64,14 +64,16 @@ class _Output(nn.Module):
         super().__init__()
         self.norm, self.head, self.tokens = norm, head, max(_TOKENS_MIN, _LOGITS_MAX // vocabulary)
 
-    def forward(self, hidden: Tensor, targets: Tensor, weight: float) -> Tensor:
+    def forward(self, hidden: Tensor, targets: Tensor, tally: Tally | None) -> Tensor:
         hidden = self.norm(hidden).flatten(0, 1)  # (tokens, width)
-        scale = weight / (targets != _IGNORED).sum().clamp(min=1)
+        counted = (targets != IGNORED).sum()
+        weight = int(counted) / tally.add(targets.numel(), int(counted)) if tally else 1.0
+        scale = weight / counted.clamp(min=1)
         count = math.ceil(len(hidden) / self.tokens)
         leaf = hidden.detach().requires_grad_(hidden.requires_grad)
         total = hidden.new_zeros(())
         for part, labels in zip(leaf.tensor_split(count), targets.flatten().tensor_split(count), strict=True):
-            loss = functional.cross_entropy(self.head(part), labels, ignore_index=_IGNORED, reduction="sum") * scale
+            loss = functional.cross_entropy(self.head(part), labels, ignore_index=IGNORED, reduction="sum") * scale
             if loss.requires_grad:
                 loss.backward()
             total += loss.detach()
@@ -160,7 +162,7 @@ class LanguageModel(Model):
         if inputs.shape[1] > limit:
             raise InputError(f"a sample has {inputs.shape[1]} tokens; the model allows up to {limit}")
         inputs, targets = inputs.long(), targets.long()
-        tokens = torch.cat([inputs.flatten(), targets[targets != _IGNORED]])
+        tokens = torch.cat([inputs.flatten(), targets[targets != IGNORED]])
         if len(bad := tokens[(tokens < 0) | (tokens >= config.vocab_size)]):
             raise InputError(f"a sample has the token {int(bad[0])}; expected 0 to {config.vocab_size - 1}")
         return inputs, targets

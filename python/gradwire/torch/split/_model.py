@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """A model as a chain of layers. Tensors that this rank does not hold are on the meta device."""
 import contextlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,11 +13,12 @@ from ...errors import InputError
 from .._hashing import checksum
 from .._internals import map_tensors
 from ._files import spec_of
+from ._losses import Loss, Tally, weighted_loss
 from ._narrow import can_narrow, widen_on_use
 from ._saving import Saver
 from ._source import WEIGHTS, Source
 
-Loss = Callable[[Any, Tensor], Tensor]
+_BATCH_NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d, nn.SyncBatchNorm)
 
 
 def tensors_of(module: nn.Module) -> list[Tensor]:
@@ -69,7 +70,7 @@ class _Recomputed(nn.Module):
 
 
 class Model:
-    """The last layer takes the targets and a weight too, and returns the micro-batch's mean loss times the weight."""
+    """The last layer takes the targets and a tally too, and returns the micro-batch's part of the loss."""
 
     has_equal_layers = False  # whether layers that print alike also cost the same
 
@@ -95,6 +96,11 @@ class Model:
 
     def names(self, layer: int) -> list[str]:
         return self._names[layer]
+
+    def has_batch_norm(self) -> bool:
+        """One that uses the statistics of its micro-batch."""
+        return any(isinstance(part, _BATCH_NORMS) and (part.training or not part.track_running_stats)
+                   for part in self.module.modules())
 
     def _spellings(self, name: str) -> list[str]:
         """The names under which a file may hold a tensor."""
@@ -173,14 +179,11 @@ class _WithLoss(nn.Module):
         super().__init__()
         self.layer, self.loss = layer, loss
 
-    def forward(self, x: Any, targets: Tensor, weight: float) -> Tensor:
+    def forward(self, x: Any, targets: Tensor, tally: Tally | None) -> Tensor:
         outputs = self.layer(x)
         if self.loss is nn.functional.cross_entropy and outputs.shape[1:2] == (1,):
             raise InputError("the model has one output, so its cross-entropy is always 0; pass another loss")
-        loss = self.loss(outputs, targets)
-        if loss.dim():
-            raise InputError(f"the loss has the shape {list(loss.shape)}; expected one number, the mean")
-        return loss * weight
+        return weighted_loss(self.loss, outputs, targets, tally)
 
 
 def sequential(module: nn.Module, loss: Loss, source: Source | None) -> Model:

@@ -9,6 +9,7 @@ from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
 
 from ...errors import InputError
+from .._internals import multiply_all
 from .._settings import optimizer_lines, scheduler_lines, text
 from .._update import Update
 
@@ -70,11 +71,13 @@ class Part:
     def gradient_norm(self) -> float:
         return float(nn.utils.get_total_norm([tensor.grad for tensor in self._parameters if tensor.grad is not None]))
 
-    def step(self, number: int, norm: float) -> None:
-        """`norm` is that of all ranks' gradients."""
+    def step(self, number: int, norm: float, divisor: float) -> None:
+        """First divides the gradients by `divisor`. `norm` is that of all ranks' gradients before that."""
         if self._update:
+            if divisor != 1:
+                multiply_all([tensor.grad for tensor in self._parameters if tensor.grad is not None], 1 / divisor)
             if self._clip is not None:
-                nn.utils.clip_grads_with_norm_(self._parameters, self._clip, torch.tensor(norm))
+                nn.utils.clip_grads_with_norm_(self._parameters, self._clip, torch.tensor(norm / divisor))
             self._update.apply(self._parameters, number)
         for parameter in self._parameters:
             parameter.grad = None

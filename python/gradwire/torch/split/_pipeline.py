@@ -13,6 +13,7 @@ from torch import Tensor
 from torch import distributed as dist
 
 from .._randomness import Generators
+from ._losses import Tally
 from ._model import Model
 from ._plan import Stage
 from ._profile import Trace
@@ -23,8 +24,9 @@ _FORWARD, _BACKWARD = 1, -1
 
 class MicroBatch(NamedTuple):
     fetch: Callable[[], Any]
+    samples: int
     seed: int
-    weight: float  # of its mean loss in the step's
+    tally: Tally  # of its step
 
 
 class _Action(NamedTuple):
@@ -94,7 +96,8 @@ class Pipeline:
             x = layer(x)
         if outgoing:
             return Send.apply(last(x), outgoing)
-        return last(x, targets.to(self._device), micro_batch.weight)
+        micro_batch.tally.begin(micro_batch.samples, inputs, targets)
+        return last(x, targets.to(self._device), micro_batch.tally)
 
     def _backward(self, received: Tensor | None, output: Tensor, gradient: Tensor | None) -> Tensor | None:
         """Of what `_forward` took and returned. Returns the message for the stage before, if that expects one."""

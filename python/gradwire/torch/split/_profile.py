@@ -85,7 +85,7 @@ class Profiler:
         """Each has its own input, because the layer may work in place."""
         layer = _stand_in(self._model.layers[index], device)
         x = map_tensors(lambda tensor: _made_up(tensor, device), like) if index else self._inputs.to(device)
-        rest = (self._targets.to(device), 1.0) if index == len(self._model.layers) - 1 else ()
+        rest = (self._targets.to(device), None) if index == len(self._model.layers) - 1 else ()
         while True:
             yield functools.partial(layer, map_tensors(Tensor.clone, x), *rest)
 

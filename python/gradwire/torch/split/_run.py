@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, NamedTuple, NoReturn, Self
+from typing import Any, NoReturn, Self
 
 import torch
 from torch import Tensor, nn
@@ -20,11 +20,13 @@ from .._randomness import Generators, micro_batch_seed, task_seed
 from .._samples import Collate, Samples
 from .._settings import integer
 from .._signals import Signals, Stopped
+from ._batches import Cut, Loop
 from ._checkpoints import Checkpoints
 from ._group import Group
 from ._language import LanguageModel, check_config
+from ._losses import Loss, Tally
 from ._memory import parse_limit
-from ._model import Loss, Model, sequential
+from ._model import Model, sequential
 from ._optimizer import MakeOptimizer, MakeScheduler, Part, Recipe
 from ._pipeline import MicroBatch, Pipeline
 from ._plan import Plan
@@ -38,22 +40,6 @@ _PASS_MIN, _PASS_PER_RANK = 32, 8  # micro-batches of one pass through the pipel
 _COST_RATIO = 20  # of the time between checkpoints to the time that one takes
 
 FilePath = str | os.PathLike[str]
-
-
-class _Loop(NamedTuple):
-    samples: Samples
-    batch: int
-    micro_batch: int
-    epochs: int
-
-    @property
-    def epoch_steps(self) -> int:
-        return math.ceil(self.samples.count / self.batch)
-
-    def numbers(self, step: int) -> range:
-        """Of the step's samples. The last batch of an epoch may be smaller."""
-        epoch, position = divmod(step, self.epoch_steps)
-        return range(epoch * self.samples.count, (epoch + 1) * self.samples.count)[position * self.batch:][:self.batch]
 
 
 @contextlib.contextmanager
@@ -99,6 +85,7 @@ class Split:
         self._cleanup: contextlib.ExitStack | None = None
         self._checkpoints: Checkpoints | None = None
         self._is_open = self._has_started = self._has_failed_to_save = False
+        self._warned: set[str] = set()
         self.plan: Plan | None = None
         self.steps = 0  # that the run has completed
 
@@ -176,11 +163,23 @@ class Split:
 
     # ---------- planning and loading ----------
 
-    def _profile(self, samples: Samples) -> tuple[Profiler, str]:
-        """Also returns a description of the data."""
+    def _profile(self, samples: Samples, count: int) -> Profiler:
+        """On a micro-batch of `count` samples."""
         with _seeded(self._device), torch.enable_grad():
-            first = samples.fetch(list(range(self._micro_batch)))
-            return Profiler(self._model, *self._model.unpack(first)), f"{samples.count}, hash {samples.hash():08x}"
+            return Profiler(self._model, *self._model.unpack(samples.fetch(list(range(count)))))
+
+    def _divide(self, samples: Samples, batch: int, micro_batch: int, epochs: int) -> Loop:
+        """The steps are those of a plain loop, unless a batch norm would fail on an epoch's last one."""
+        has_norm = self._model.has_batch_norm()
+        loop = Loop(samples.count, Cut(batch), Cut(min(micro_batch, batch), has_norm), epochs)
+        if has_norm and 1 in loop.micro_batch_sizes():
+            try:
+                self._profile(samples, 1)
+            except InputError as error:
+                loop = loop._replace(batch=Cut(batch, avoids_one=True))
+                if 1 in loop.micro_batch_sizes():
+                    raise InputError(f"{error}; with batch norm, batch and micro_batch should be at least 2") from error
+        return loop
 
     def train(self, dataset: Any, *, batch: int, optimizer: MakeOptimizer, micro_batch: int = 1, epochs: int = 1,
               scheduler: MakeScheduler | None = None, clip: float | None = None, shuffle: bool = True,
@@ -197,21 +196,26 @@ class Split:
             if isinstance(dataset, tuple) and len(dataset) == 2 and all(map(torch.is_tensor, dataset)):
                 raise InputError("the data set is a pair of tensors; pass TensorDataset(inputs, targets)")
             samples = Samples(dataset, collate_fn, [self._seed, 0] if shuffle else None)
-            loop = _Loop(samples, integer("batch", batch), integer("micro_batch", micro_batch),
-                         integer("epochs", epochs))
-            self._micro_batch, self._collate = min(loop.micro_batch, loop.batch, samples.count), collate_fn
+            loop = self._divide(samples, integer("batch", batch), integer("micro_batch", micro_batch),
+                                integer("epochs", epochs))
+            self._largest, self._collate = max(loop.micro_batch_sizes()), collate_fn
+            self._micro_batch = min(loop.micro_batch.size, self._largest)
             recipe = Recipe(optimizer, scheduler, clip, [own for own in model.tensors().values() if own.requires_grad])
-            profiler, data = self._profile(samples)
+            profiler = self._profile(samples, self._largest)
+            with _seeded(self._device):
+                data = f"{samples.count}, hash {samples.hash():08x}"
             description = "\n".join([*model.describe(), *recipe.lines, f"seed: {self._seed}", f"batch: {batch}",
                                      f"micro_batch: {micro_batch}", f"epochs: {epochs}", f"shuffle: {bool(shuffle)}",
                                      f"samples: {data}"])
         group.check_same(description)
+        if model.has_batch_norm() and loop.micro_batch.size == 1:
+            self._warn(["with micro-batches of 1, batch norm uses the statistics of one sample; raise micro_batch"])
         saved = None
         if self._checkpoint is not False:
             directory = default_directory(description) if self._checkpoint is True else Path(self._checkpoint)
             self._checkpoints = Checkpoints(group, directory, description)
             saved = self._checkpoints.find()
-        count = math.ceil(min(loop.batch, samples.count) / self._micro_batch)
+        count = loop.micro_batch.count(len(loop.numbers(0)))
         self._pass_len = min(count, max(_PASS_MIN, _PASS_PER_RANK * group.size))
         workload = Workload(self._codec, self._pass_len, count / self._pass_len, recipe.state_ratio)
         try:
@@ -232,28 +236,38 @@ class Split:
         self._part.restore(state)
         self._pipeline = Pipeline(model, plan.stages, profiler.traces, group.rank, self._device)
         self.plan, self.steps = plan, saved.step if saved else 0
-        return self._train(loop)
+        return self._train(samples, loop)
 
     # ---------- training ----------
 
-    def _run(self, samples: Samples, numbers: range, codec: str) -> float:
-        """The mean loss of these samples on the last stage's rank, and 0 on the others."""
-        parts = [numbers[start:start + self._micro_batch] for start in range(0, len(numbers), self._micro_batch)]
-        work = [MicroBatch(functools.partial(samples.fetch, list(part)),
-                           micro_batch_seed(task_seed(part[0]), self._seed), len(part) / len(numbers))
-                for part in parts]
+    def _run(self, samples: Samples, parts: list[range], codec: str) -> tuple[float, Tally]:
+        """The summed losses of these micro-batches on the last stage's rank, and 0 on the others."""
+        tally = Tally(sum(map(len, parts)))
+        work = [MicroBatch(functools.partial(samples.fetch, list(part)), len(part),
+                           micro_batch_seed(task_seed(part[0]), self._seed), tally) for part in parts]
         return sum(self._pipeline.run(work[start:start + self._pass_len], codec)
-                   for start in range(0, len(work), self._pass_len))
+                   for start in range(0, len(work), self._pass_len)), tally
 
-    def _step(self, loop: _Loop, timer: Timer) -> float:
+    def _warn(self, warnings: list[str]) -> None:
+        """All ranks call it. Rank 0 logs those of any rank, once each."""
+        for warning in (warning for own in self._group.gather(warnings) for warning in own):
+            if warning not in self._warned and self.is_main:
+                log(f"warning: {warning}")
+            self._warned.add(warning)
+
+    def _step(self, samples: Samples, loop: Loop, timer: Timer) -> float:
         with torch.enable_grad():
-            own_loss = self._run(loop.samples, loop.numbers(self.steps), self._codec)
-        own = [own_loss, self._part.gradient_norm() ** 2, timer.is_due(), self._signals.is_pending()]
-        loss, squares, due, stopping = self._group.gather_tensor(torch.tensor(own, dtype=torch.float64)).sum(0).tolist()
+            own_loss, tally = self._run(samples, loop.micro_batch.parts(loop.numbers(self.steps)), self._codec)
+        own = [own_loss, tally.share, self._part.gradient_norm() ** 2, not self._warned.issuperset(tally.warnings()),
+               timer.is_due(), self._signals.is_pending()]
+        sums = self._group.gather_tensor(torch.tensor(own, dtype=torch.float64)).sum(0).tolist()
+        loss, share, squares, warns, due, stopping = sums
+        if warns or not share:
+            self._warn(tally.warnings() + ["no target counts in a step, so its loss and gradient are 0"] * (not share))
         if not math.isfinite(loss + squares):
             raise NumericError(f"the loss or gradient of step {self.steps + 1} is NaN or infinity; lower the learning "
                                "rate, or check the data and hardware")
-        self._part.step(self.steps, math.sqrt(squares))
+        self._part.step(self.steps, math.sqrt(squares), share or 1)
         self.steps += 1
         if stopping:
             self._stop()
@@ -261,7 +275,7 @@ class Split:
             start = time.monotonic()
             self.checkpoint()
             timer.postpone(time.monotonic() - start)
-        return float(loss)
+        return float(loss / (share or 1))
 
     def _stop(self) -> NoReturn:
         self.checkpoint()
@@ -274,7 +288,7 @@ class Split:
         if any(self._group.gather(self._signals.is_pending())):
             self._stop()
 
-    def _train(self, loop: _Loop) -> Iterator[float]:
+    def _train(self, samples: Samples, loop: Loop) -> Iterator[float]:
         total, seen, loss = loop.epochs * loop.epoch_steps, 0, math.nan
         timer, progress = Timer(self._checkpoint_every, _COST_RATIO), Progress(self._shows_progress and self.is_main)
         progress.restart(Position(self.steps, total, seen, loss))
@@ -285,7 +299,7 @@ class Split:
         while self.steps < total:
             self._check_open()
             seen += len(loop.numbers(self.steps))
-            loss = self._step(loop, timer)
+            loss = self._step(samples, loop, timer)
             if progress.is_due() or self.steps == total:
                 progress.show(Position(self.steps, total, seen, loss))
             yield loss
@@ -303,7 +317,10 @@ class Split:
 
     @torch.no_grad()
     def evaluate(self, dataset: Any) -> float:
-        """The mean loss, in evaluation mode and without compression. No sample may be larger than in training."""
+        """The loss of the whole data set, in evaluation mode and without compression. NaN if no target counts.
+
+        No sample may be larger than in training.
+        """
         self._check_loaded()
         with self._group.together(), _seeded(self._device):
             samples = Samples(dataset, self._collate, None)
@@ -313,12 +330,15 @@ class Split:
         try:
             for layer in self._model.layers:
                 layer.eval()
-            loss = self._run(samples, range(samples.count), "f32")
+            cut = Cut(self._micro_batch, self._model.has_batch_norm() and self._largest > 2)
+            own_loss, tally = self._run(samples, cut.parts(range(samples.count)), "f32")
         finally:
             for part, mode in modes.items():
                 part.training = mode
         self._stop_if_asked()
-        return sum(self._group.gather(loss))
+        loss, share = map(sum, zip(*self._group.gather([own_loss, tally.share]), strict=True))
+        self._warn(tally.warnings() + ["no target counts in the validation set, so its loss is NaN"] * (not share))
+        return loss / share if share else math.nan
 
     def state_dict(self) -> dict[str, Tensor]:
         """This rank's parameters and buffers, not copied."""
