@@ -31,6 +31,7 @@ from ._optimizer import MakeOptimizer, MakeScheduler, Part, Recipe
 from ._pipeline import MicroBatch, Pipeline
 from ._plan import Plan
 from ._profile import Profiler
+from ._rows import Rows
 from ._saving import Saver
 from ._source import find_source
 from ._survey import Workload, survey
@@ -208,6 +209,7 @@ class Split:
                                      f"micro_batch: {micro_batch}", f"epochs: {epochs}", f"shuffle: {bool(shuffle)}",
                                      f"samples: {data}"])
         group.check_same(description)
+        self._rows = Rows(group, dataset, collate_fn, self._device)
         if model.has_batch_norm() and loop.micro_batch.size == 1:
             self._warn(["with micro-batches of 1, batch norm uses the statistics of one sample; raise micro_batch"])
         saved = None
@@ -256,8 +258,10 @@ class Split:
             self._warned.add(warning)
 
     def _step(self, samples: Samples, loop: Loop, timer: Timer) -> float:
+        numbers = loop.numbers(self.steps)
+        self._rows.compare(samples, numbers, f"a sample of step {self.steps + 1}")
         with torch.enable_grad():
-            own_loss, tally = self._run(samples, loop.micro_batch.parts(loop.numbers(self.steps)), self._codec)
+            own_loss, tally = self._run(samples, loop.micro_batch.parts(numbers), self._codec)
         own = [own_loss, tally.share, self._part.gradient_norm() ** 2, not self._warned.issuperset(tally.warnings()),
                timer.is_due(), self._signals.is_pending()]
         sums = self._group.gather_tensor(torch.tensor(own, dtype=torch.float64)).sum(0).tolist()
@@ -326,6 +330,8 @@ class Split:
             samples = Samples(dataset, self._collate, None)
             description = f"validation samples: {samples.count}, hash {samples.hash():08x}"
         self._group.check_same(description)
+        rows = Rows(self._group, dataset, self._collate, self._device)
+        rows.compare(samples, range(samples.count), "a validation sample")
         modes = {part: part.training for layer in self._model.layers for part in layer.modules()}
         try:
             for layer in self._model.layers:
