@@ -12,7 +12,7 @@ from torch import Tensor
 
 from ...errors import InputError
 from .._console import log, size_text
-from ._files import Spec, Stored, assemble, copied_to
+from ._files import DTYPES, Spec, Stored, assemble, copied_to
 from ._group import Group
 
 
@@ -39,6 +39,11 @@ def digest_of(pieces: Iterable[Tensor]) -> str:
     return state.hexdigest()
 
 
+def _widened(stored: Stored) -> Iterator[Tensor]:
+    dtype = DTYPES[stored.spec.dtype]
+    return (piece.view(dtype).to(torch.promote_types(dtype, torch.float32)) for piece in stored.pieces())
+
+
 def is_cached(stored: Stored, digest: str) -> bool:
     try:
         return digest_of(stored.pieces()) == digest
@@ -62,6 +67,14 @@ class Catalog:
         asked = {name for names in group.gather(lacking) for name in names if self._senders[name] == group.rank}
         own = {name: digest_of(self._own[name].pieces()) for name in asked}
         return {name: digest for digests in group.gather(own) for name, digest in digests.items()}
+
+    def are_equal(self, names: list[str]) -> bool:
+        """All ranks call it. Compares the values, whatever their stored type."""
+        if len(names) < 2:
+            return True
+        with self._group.together():
+            own = [digest_of(_widened(self._own[name])) for name in names if self._senders[name] == self._group.rank]
+        return len({digest for digests in self._group.gather(own) for digest in digests}) == 1
 
     def _exchange(self, lacking: list[str]) -> Iterator[tuple[str, Iterator[Tensor]]]:
         """All ranks go through the same list of transfers, so none can wait for another in a cycle."""

@@ -17,9 +17,10 @@ from .._randomness import Generators
 from ._losses import IGNORED, Tally
 from ._model import Model, replace_tensors
 from ._saving import Saver
-from ._source import COMPANIONS, Source
+from ._source import COMPANIONS, INDEX, WEIGHTS, Source
 
 _FAMILIES = ("gpt2", "llama", "mistral", "qwen2", "qwen3")
+_OLD_BUFFERS = (".attn.bias", ".attn.masked_bias", ".rotary_emb.inv_freq")  # which transformers once saved
 _LOGITS_MAX, _TOKENS_MIN = 1 << 23, 128  # of one piece of the logits; fewer tokens would slow the product
 # These read or copy the base weights when the adapter is made, or add to the model's inputs or layers.
 _REFUSED_LORA = ("use_dora", "modules_to_save", "trainable_token_indices", "layer_replication", "target_parameters",
@@ -31,6 +32,9 @@ def check_config(config: dict[str, Any]) -> None:
         raise InputError(f"the model's type is {config.get('model_type')}; expected one of {', '.join(_FAMILIES)}")
     if config.get("quantization_config"):
         raise InputError("the model is quantized; expected weights in float32, float16 or bfloat16")
+    if config.get("transformers_weights") not in (None, WEIGHTS, INDEX):
+        raise InputError(f"the model's transformers_weights is {config['transformers_weights']}; expected {WEIGHTS} "
+                         f"or {INDEX}")
 
 
 def _positions(x: Tensor) -> Tensor:
@@ -125,10 +129,13 @@ def _layers(base: Any) -> dict[str, nn.Module]:
 class LanguageModel(Model):
     has_equal_layers = True
 
-    def __init__(self, name: str, source: Source, lora: Any, seed: int) -> None:
+    def __init__(self, name: str, source: Source, lora: Any, seed: int, *, unties: bool = False) -> None:
         from transformers import AutoConfig, AutoModelForCausalLM
 
         config = AutoConfig.from_pretrained(source.directory)
+        config.dtype = torch.float32  # which a full fine-tune is saved and reloaded in
+        if unties:
+            config.tie_word_embeddings = False
         with torch.device("meta"):
             self._base = AutoModelForCausalLM.from_config(config, dtype=torch.float32, attn_implementation="sdpa")
         self._base.name_or_path = name  # which the adapter's config records
@@ -139,6 +146,9 @@ class LanguageModel(Model):
     def _spellings(self, name: str) -> list[str]:
         name = name.removeprefix("base_model.model.").replace(".base_layer.", ".")
         return [name, name.removeprefix(f"{self._base.base_model_prefix}.")]
+
+    def unused(self) -> list[str]:
+        return [name for name in super().unused() if not name.endswith(_OLD_BUFFERS)]
 
     def _called_modules(self) -> Iterable[nn.Module]:
         return self.module.modules()

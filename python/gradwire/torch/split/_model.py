@@ -106,19 +106,35 @@ class Model:
         """The names under which a file may hold a tensor."""
         return [name]
 
+    def _stored_as(self, name: str) -> list[str]:
+        """The files' names of a tensor: at most one for each module that shares it."""
+        specs = self.source.catalog.specs if self.source else {}
+        found = (next((spelling for spelling in self._spellings(alias) if spelling in specs), None)
+                 for alias, first in self.aliases.items() if first == name)
+        return list(filter(None, found))
+
     def _find_stored(self, name: str, tensor: Tensor) -> str:
         if not self.source:
             raise InputError(f"{name} is on the meta device; pass a safetensors file as `weights`")
-        specs = self.source.catalog.specs
-        spellings = (spelling for alias, first in self.aliases.items() if first == name
-                     for spelling in self._spellings(alias))
-        stored = next((spelling for spelling in spellings if spelling in specs), None)
+        specs, stored = self.source.catalog.specs, next(iter(self._stored_as(name)), None)
         if stored is None:
             raise InputError(f"the model's files lack the tensor {name}")
         if specs[stored].shape != list(tensor.shape):
             raise InputError(f"{stored} has the shape {specs[stored].shape} in the model's files; "
                              f"expected {list(tensor.shape)}")
         return stored
+
+    def conflict(self) -> list[str]:
+        """All ranks call it. The names of a tensor that the model shares, but the files hold with different values."""
+        for names in map(self._stored_as, self._stored_names):
+            if self.source and not self.source.catalog.are_equal(names):
+                return names
+        return []
+
+    def unused(self) -> list[str]:
+        """The files' tensors that the model has no place for."""
+        used = {stored for name in self._stored_names for stored in self._stored_as(name)}
+        return sorted(set(self.source.catalog.specs) - used) if self.source else []
 
     def describe(self) -> list[str]:
         tensors = self.tensors()

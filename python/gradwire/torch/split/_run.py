@@ -39,6 +39,7 @@ from ._wire import encoded_len
 
 _PASS_MIN, _PASS_PER_RANK = 32, 8  # micro-batches of one pass through the pipeline, which keeps a message for each
 _COST_RATIO = 20  # of the time between checkpoints to the time that one takes
+_NAMED_MAX = 4  # tensors in a warning
 
 FilePath = str | os.PathLike[str]
 
@@ -123,7 +124,7 @@ class Split:
         group.check_same(f"model: {'module' if isinstance(given, nn.Module) else 'files'}\n"
                          f"weights: {self._weights is not None}\ncodec: {self._codec}\nrecompute: {self._recompute}\n"
                          f"checkpoint: {self._checkpoint is not False}")
-        build: Callable[[], Model]
+        build: Callable[..., Model]
         if isinstance(given, nn.Module):
             source = None if self._weights is None else find_source(group, os.fspath(self._weights), None)
             build = functools.partial(sequential, given, self._loss or nn.functional.cross_entropy, source)
@@ -132,6 +133,17 @@ class Split:
             build = functools.partial(LanguageModel, os.fspath(given), source, self._lora, self._seed)
         with group.together():
             model = build()
+        if conflict := model.conflict():
+            if not isinstance(model, LanguageModel):
+                raise InputError(f"the model shares one tensor as {' and '.join(conflict)}, but they differ in its files")
+            self._warn([f"the config ties {' and '.join(conflict)}, but they differ in the model's files; they are "
+                        "not tied, as in transformers"])
+            with group.together():
+                model = build(unties=True)
+        if unused := model.unused():
+            self._warn([f"the model has no place for {len(unused)} of the tensors in its files, and ignores them: "
+                        f"{', '.join(unused[:_NAMED_MAX])}{', ...' * (len(unused) > _NAMED_MAX)}"])
+        with group.together():
             if self._frozen_dtype:
                 model.narrow(self._frozen_dtype)
             if self._recompute:

@@ -18,6 +18,7 @@ CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.
 _VOCABULARIES = ("tokenizer.json", "tokenizer.model", "vocab.json")
 COMPANIONS = (*_VOCABULARIES, "merges.txt", "tokenizer_config.json", "special_tokens_map.json", "added_tokens.json",
               "chat_template.jinja", "generation_config.json")
+_ADAPTER = "adapter_config.json"
 _SAMPLED_BYTES = 4096  # of each tensor, to tell models apart without reading them
 
 Finder = Callable[[str], Path | None]  # the path of one of a model's files
@@ -67,6 +68,9 @@ def _open(name: str, find: Finder, check: Check) -> _Copy:
     if not config:
         raise InputError(f"{name} has no {CONFIG}, or cannot be reached")
     check(_read_json(config))
+    if (config.parent / _ADAPTER).is_file():
+        raise InputError(f"{name} also has an {_ADAPTER}, which transformers would apply; merge the adapter, or move "
+                         "it to a different directory")
     tensors = _tensors(name, find)
     for companion in COMPANIONS:
         find(companion)
