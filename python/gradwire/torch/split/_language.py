@@ -17,7 +17,7 @@ from .._randomness import Generators
 from ._losses import IGNORED, Tally
 from ._model import Model, replace_tensors
 from ._saving import Saver
-from ._source import COMPANIONS, INDEX, WEIGHTS, Source
+from ._source import COMPANIONS, CONFIG, INDEX, WEIGHTS, Source
 
 _FAMILIES = ("gpt2", "llama", "mistral", "qwen2", "qwen3")
 _OLD_BUFFERS = (".attn.bias", ".attn.masked_bias", ".rotary_emb.inv_freq")  # which transformers once saved
@@ -176,6 +176,13 @@ class LanguageModel(Model):
         if len(bad := tokens[(tokens < 0) | (tokens >= config.vocab_size)]):
             raise InputError(f"a sample has the token {int(bad[0])}; expected 0 to {config.vocab_size - 1}")
         return inputs, targets
+
+    def _affected(self, directory: Path) -> list[Path]:
+        """transformers applies an adapter that it finds beside a model."""
+        if self._lora is not None:
+            return super()._affected(directory)
+        return [*super()._affected(directory), *directory.resolve().glob("model-*.safetensors"),
+                *(directory / name for name in (CONFIG, *COMPANIONS))]
 
     def save(self, saver: Saver, directory: Path) -> None:
         if self._lora is not None:

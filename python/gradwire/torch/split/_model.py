@@ -16,7 +16,7 @@ from ._files import spec_of
 from ._losses import Loss, Tally, weighted_loss
 from ._narrow import can_narrow, widen_on_use
 from ._saving import Saver
-from ._source import WEIGHTS, Source
+from ._source import INDEX, WEIGHTS, Source
 
 _BATCH_NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d, nn.SyncBatchNorm)
 
@@ -185,6 +185,16 @@ class Model:
         replace_tensors(self.module, {id(own[name]): value for name, value in values.items()})
         held = nn.ModuleList(self.layers[index] for index in layers)  # Module.to would untie tensors on some devices
         replace_tensors(held, {id(tensor): tensor.detach().to(device) for tensor in tensors_of(held)})
+
+    def _affected(self, directory: Path) -> list[Path]:
+        """The files that `save` would replace, or that would no longer be loaded as they are."""
+        return [directory / WEIGHTS, directory / INDEX]
+
+    def check_save(self, directory: Path) -> None:
+        for path in self._affected(directory):
+            if self.source and self.source.holds(path):
+                raise InputError(f"saving in {directory} would change the base model, to which {path} belongs; choose "
+                                 "a different directory")
 
     def save(self, saver: Saver, directory: Path) -> None:
         saver.write(directory / WEIGHTS, self.aliases)

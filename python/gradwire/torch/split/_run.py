@@ -363,6 +363,11 @@ class Split:
         self._check_loaded()
         return self._model.tensors(self._layers)
 
+    def check_save(self, directory: FilePath) -> None:
+        """Raises InputError if `save` would refuse the directory, because it holds the base model."""
+        self._check_open()
+        self._group.decide(lambda: self._model.check_save(Path(directory)))
+
     def save(self, directory: FilePath) -> None:
         """Writes the adapter, or else the whole model, on rank 0. If that fails, writes a checkpoint."""
         self._check_loaded()
@@ -370,7 +375,8 @@ class Split:
             raise InputError("no step has been taken: iterate over the result of train()")
         self._has_failed_to_save = True
         try:
-            self._model.save(Saver(self._group, self.state_dict()), Path(directory))
+            self.check_save(directory)
+            self._model.save(Saver(self._group, self._model.tensors(self._layers)), Path(directory))
         except InputError:
             self.checkpoint()
             raise

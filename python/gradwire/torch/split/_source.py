@@ -29,6 +29,11 @@ class Source(NamedTuple):
     directory: Path  # on this rank; it may hold no weights
     catalog: Catalog
     fingerprint: str
+    file_ids: list[list[int]]  # of its files on all ranks
+
+    def holds(self, path: Path) -> bool:
+        """Whether this is one of the model's files, under any name."""
+        return _file_id(path) in self.file_ids
 
 
 class _Copy(NamedTuple):
@@ -36,6 +41,15 @@ class _Copy(NamedTuple):
 
     directory: Path
     tensors: dict[str, Stored]
+
+
+def _file_id(path: Path) -> list[int] | None:
+    """Without the device, whose number differs among the machines that mount a file system."""
+    try:
+        status = Path(os.path.realpath(path)).stat()  # stat alone fails on "a/new/..", which mkdir would create
+    except OSError:
+        return None
+    return [status.st_ino, status.st_size, status.st_mtime_ns]
 
 
 def _read_json(path: Path) -> dict[str, Any]:
@@ -178,6 +192,10 @@ def find_source(group: Group, name: str, check: Check | None) -> Source:
     copy = _find_copy(group, name, check)
     fingerprint = _fingerprint(copy, check is not None) if copy else None
     group.check_same(fingerprint)
+    paths = {stored.path for stored in copy.tensors.values()} if copy else set()
+    if copy and not os.path.isfile(name):
+        paths.update(copy.directory / file for file in (INDEX, *((CONFIG, *COMPANIONS) if check else ())))
+    file_ids = [own for ids in group.gather(list(map(_file_id, paths))) for own in ids if own]
     return Source(_share_small_files(group, copy) if check else Path(name),
                   Catalog(group, copy.tensors if copy else {}, caches=True),
-                  next(filter(None, group.gather(fingerprint))))
+                  next(filter(None, group.gather(fingerprint))), file_ids)
