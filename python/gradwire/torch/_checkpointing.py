@@ -12,23 +12,57 @@ from pathlib import Path
 from typing import BinaryIO
 
 from ..errors import InputError
+from ._console import log
 from ._hashing import checksum
 
+MANIFEST = "manifest.json"  # makes a directory a checkpoint of Split
+FINISHED = "finished"  # beside a manifest: the script has taken the run's result
+_NAMED_MAX = 5  # ignored directories in a message
+
 _blocks = itertools.count()
+_known: set[Path] = set()  # the directories that this process has used or named
 
 
 def script_name() -> str:
     return re.sub(r"[^\w.-]", "", Path(sys.argv[0]).stem).lstrip(".-") or "python"
 
 
+def _unfinished_time(directory: Path) -> float:
+    """When the newest checkpoint that a run would resume from was written, or 0."""
+    times = [0.0]
+    for pattern in ("step-*.pt", "*/step-*.pt", f"step-*/{MANIFEST}"):  # Elastic, with own_data, and Split
+        with contextlib.suppress(OSError):  # a different process may be replacing it
+            times += [path.stat().st_mtime for path in directory.glob(pattern) if not path.with_name(FINISHED).exists()]
+    return max(times)
+
+
+def _name_ignored(own: Path) -> None:
+    """A changed argument leads to a different directory, and the user may believe that the run resumes."""
+    _known.add(own.absolute())
+    if _unfinished_time(own):
+        return
+    times = {path: _unfinished_time(path) for path in own.parent.glob(f"{script_name()}-{'[0-9a-f]' * 8}")
+             if path.absolute() not in _known}
+    if ignored := sorted(filter(times.__getitem__, times), key=times.__getitem__, reverse=True):
+        _known.update(path.absolute() for path in ignored)
+        more = f" and {len(ignored) - _NAMED_MAX} older" if len(ignored) > _NAMED_MAX else ""
+        log(f"ignoring the checkpoints in {', '.join(map(str, ignored[:_NAMED_MAX]))}{more}: the script, its "
+            "arguments or the settings differ. To resume from one, give it as the checkpoint directory")
+
+
 def default_directory(description: str) -> Path:
-    """Only the same block of the same script, with the same arguments and settings, finds it again."""
+    """Only the same block of the same script, with the same arguments and settings, finds it again.
+
+    Logs the script's other unfinished runs, unless this one resumes.
+    """
     source = b""
     with contextlib.suppress(AttributeError, OSError, TypeError):
         source = Path(sys.modules["__main__"].__file__).read_bytes()  # type: ignore[arg-type]
     # Without a file nothing tells one interactive session from another.
     identity = checksum([source or secrets.token_bytes(), sys.argv[1:], next(_blocks), description])
-    return Path("runs", f"{script_name()}-{identity:08x}")
+    directory = Path("runs", f"{script_name()}-{identity:08x}")
+    _name_ignored(directory)
+    return directory
 
 
 def check_interval(every: float) -> float:

@@ -19,7 +19,7 @@ import torch
 from torch import Tensor
 
 from ...errors import InputError, MismatchError
-from .._checkpointing import replacing
+from .._checkpointing import FINISHED, MANIFEST, replacing
 from .._console import log
 from .._settings import first_difference
 from ._catalog import Catalog
@@ -29,7 +29,7 @@ from ._memory import machine_id
 from ._optimizer import State
 
 _FORMAT = 1
-_MANIFEST = "manifest.json"
+_UNSAVED = "unsaved"  # beside a manifest: the block ended without an error, but also without a result
 _MANIFEST_TYPES = {"format": int, "step": int, "parts": int, "description": str, "numbers": dict}
 _NAME = re.compile(r"step-\d+-[0-9a-f]{8}")
 EVERYWHERE_BYTES = 64 << 20  # a checkpoint up to this size is copied to every disk
@@ -61,11 +61,11 @@ def _part(directory: Path, rank: int) -> Path:
 
 def _read_manifest(directory: Path) -> dict[str, Any] | None:
     with contextlib.suppress(OSError, ValueError, RecursionError, LookupError, TypeError):
-        manifest = json.loads((directory / _MANIFEST).read_bytes())
+        manifest = json.loads((directory / MANIFEST).read_bytes())
         if all(type(manifest[key]) is kind for key, kind in _MANIFEST_TYPES.items()) and manifest["format"] == _FORMAT:
             return manifest
-    if os.path.exists(directory / _MANIFEST):
-        log(f"ignoring {directory / _MANIFEST}: it is damaged, or not of format {_FORMAT}")
+    if os.path.exists(directory / MANIFEST):
+        log(f"ignoring {directory / MANIFEST}: it is damaged, or not of format {_FORMAT}")
     return None
 
 
@@ -101,11 +101,26 @@ class Checkpoints:
         self._group, self._description = group, description
         self.directory = directory.absolute()
         self.step = 0  # of the newest
+        self._newest: Path | None = None
 
     def _own(self) -> list[Path]:
         with contextlib.suppress(OSError):
             return [path for path in self.directory.iterdir() if _NAME.fullmatch(path.name)]
         return []
+
+    def _is_ignored(self, directory: Path, difference: tuple[str, str] | None) -> bool:
+        """A script that ends without `save` must still be able to start a new run in the same directory."""
+        marks = self._group.gather([os.path.exists(directory / mark) for mark in (FINISHED, _UNSAVED)])
+        is_finished, is_unsaved = map(any, zip(*marks, strict=True))
+        if difference and (is_finished or is_unsaved):
+            reason = f"its run has ended, and had '{difference[0]}' instead of '{difference[1]}'"
+        elif is_finished:
+            reason = f"its run has finished; to resume from it, delete its file '{FINISHED}' on every machine"
+        else:
+            return False
+        if self._group.rank == 0:
+            log(f"starting a new run, which will replace {directory}: {reason}")
+        return True
 
     def find(self) -> Saved | None:
         """The newest of which the ranks have every part."""
@@ -114,14 +129,17 @@ class Checkpoints:
             manifests.update({name: manifest for name, manifest in found.items() if manifest and _NAME.fullmatch(name)})
         failure = None
         for name, manifest in sorted(manifests.items(), key=lambda item: (item[1]["step"], item[0]), reverse=True):
-            if difference := first_difference(manifest["description"], self._description):
+            difference = first_difference(manifest["description"], self._description)
+            if self._is_ignored(self.directory / name, difference):
+                return None
+            if difference:
                 raise MismatchError(f"{self.directory / name} is from a run with '{difference[0]}', but this one has "
                                     f"'{difference[1]}'; undo the change, delete it on every machine, or choose a "
                                     "different checkpoint directory")
             parts = _read_parts(self.directory / name)
             count = len({part for names in group.gather(list(parts)) for part in names})
             if count == manifest["parts"]:
-                self.step = manifest["step"]
+                self.step, self._newest = manifest["step"], self.directory / name
                 if group.rank == 0:
                     log(f"resuming after step {self.step}; delete {self.directory} on every machine to start again")
                 own = {key: stored for tensors in parts.values() for key, stored in tensors.items()}
@@ -172,22 +190,32 @@ class Checkpoints:
                     "numbers": {name: entries for part in group.gather(numbers) for name, entries in part.items()}}
         failures = []
         try:
-            with replacing(directory / _MANIFEST) as file:
+            with replacing(directory / MANIFEST) as file:
                 file.write(json.dumps(manifest).encode())
         except OSError as error:
-            failures.append(f"cannot write {directory / _MANIFEST}: {error.strerror}")
+            failures.append(f"cannot write {directory / MANIFEST}: {error.strerror}")
         if self._succeeded(failures):
             if not self.step and group.rank == 0:
                 log(f"wrote the first checkpoint, of step {step}, to {self.directory}")
-            self.step = step
+            self.step, self._newest = step, directory
             self.remove(but=directory)
+
+    def keep(self, *, is_finished: bool) -> None:
+        """When the block ends without `save`. The next run resumes from the newest, unless this one `is_finished`."""
+        if not self._newest:
+            return
+        with contextlib.suppress(OSError):  # a new machine has no copy of a checkpoint that it resumed from
+            (self._newest / (FINISHED if is_finished else _UNSAVED)).touch()
+        if self._group.rank == 0:
+            advice = "delete it once the result is safe" if is_finished else "the same command resumes from it"
+            log(f"keeping {self._newest}, because save() was not called after the last step; {advice}")
 
     def remove(self, but: Path | None = None) -> None:
         """Manifests go first, on all ranks, so that an interruption leaves none whose parts are gone."""
         old = [path for path in self._own() if path != but]
         for path in old:
             with contextlib.suppress(OSError):
-                (path / _MANIFEST).unlink()
+                (path / MANIFEST).unlink()
         self._group.gather(None)
         for path in old:
             shutil.rmtree(path, ignore_errors=True)

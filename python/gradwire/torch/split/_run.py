@@ -87,6 +87,7 @@ class Split:
         self._cleanup: contextlib.ExitStack | None = None
         self._checkpoints: Checkpoints | None = None
         self._is_open = self._has_started = self._has_failed_to_save = False
+        self._saved_step = self._taken_step = -1  # of the latest `save` and `state_dict`
         self._warned: set[str] = set()
         self.plan: Plan | None = None
         self.steps = 0  # that the run has completed
@@ -160,10 +161,17 @@ class Split:
             if isinstance(error, Stopped):
                 log(str(error))
             if not error and self._checkpoints and self.plan and not self._has_failed_to_save:
-                self._group.gather(None)  # every rank has finished
-                self._checkpoints.remove()
-                with contextlib.suppress(OSError):
-                    self._checkpoints.directory.rmdir()
+                self._finish(self._checkpoints)
+
+    def _finish(self, checkpoints: Checkpoints) -> None:
+        """Only `save` is known to have put the result on disk."""
+        is_taken = any(self._group.gather(self._taken_step == self.steps))  # also waits until every rank has finished
+        if self._saved_step != self.steps:
+            checkpoints.keep(is_finished=is_taken)
+            return
+        checkpoints.remove()
+        with contextlib.suppress(OSError):
+            checkpoints.directory.rmdir()
 
     def _check_open(self) -> None:
         if not self._is_open:
@@ -361,6 +369,7 @@ class Split:
     def state_dict(self) -> dict[str, Tensor]:
         """This rank's parameters and buffers, not copied."""
         self._check_loaded()
+        self._taken_step = self.steps
         return self._model.tensors(self._layers)
 
     def check_save(self, directory: FilePath) -> None:
@@ -380,4 +389,4 @@ class Split:
         except InputError:
             self.checkpoint()
             raise
-        self._has_failed_to_save = False
+        self._has_failed_to_save, self._saved_step = False, self.steps
