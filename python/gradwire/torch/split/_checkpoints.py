@@ -119,7 +119,7 @@ class Checkpoints:
         else:
             return False
         if self._group.rank == 0:
-            log(f"starting a new run, which will replace {directory}: {reason}")
+            log(f"ignoring {directory}, which this run will replace: {reason}")
         return True
 
     def find(self) -> Saved | None:
@@ -131,7 +131,7 @@ class Checkpoints:
         for name, manifest in sorted(manifests.items(), key=lambda item: (item[1]["step"], item[0]), reverse=True):
             difference = first_difference(manifest["description"], self._description)
             if self._is_ignored(self.directory / name, difference):
-                return None
+                continue
             if difference:
                 raise MismatchError(f"{self.directory / name} is from a run with '{difference[0]}', but this one has "
                                     f"'{difference[1]}'; undo the change, delete it on every machine, or choose a "

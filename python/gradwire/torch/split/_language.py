@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """A Hugging Face causal language model as layers: the embedding, each block, and the output layer with the loss."""
 import copy
+import functools
 import json
 import math
 from collections.abc import Iterable
@@ -140,6 +141,7 @@ class LanguageModel(Model):
             self._base = AutoModelForCausalLM.from_config(config, dtype=torch.float32, attn_implementation="sdpa")
         self._base.name_or_path = name  # which the adapter's config records
         self._lora, self._directory = lora, source.directory
+        self.untied = functools.partial(LanguageModel, name, source, lora, seed, unties=True)
         module = self._base if lora is None else _add_adapter(self._base, lora, seed)
         super().__init__(module.train(), _layers(self._base), source)
 

@@ -9,6 +9,7 @@ which covers modules, partial functions and lambdas alike.
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+import torch
 from torch import Tensor
 from torch.nn import functional
 from torch.overrides import TorchFunctionMode
@@ -53,11 +54,14 @@ class Tally:
     def begin(self, samples: int, inputs: Tensor, targets: Tensor) -> None:
         """Of a micro-batch. Looks for tokens that were not shifted; one that the text repeats proves nothing."""
         self.current = samples
-        if inputs.dim() != 2 or inputs.shape != targets.shape or inputs.is_floating_point():
+        are_tokens = inputs.dim() == 2 and not inputs.is_floating_point() and not targets.is_floating_point()
+        if not are_tokens or inputs.shape != targets.shape:
             return
+        inputs, targets = inputs.cpu().long(), targets.cpu().long()
         is_copy = targets == inputs
         self._differences += int((~is_copy & (targets != IGNORED)).sum())
-        self._copies += int(is_copy.sum() - (is_copy[:, :-1] & (targets[:, :-1] == inputs[:, 1:])).sum())
+        neighbours = torch.cat([inputs[:, 1:], inputs[:, -2:][:, :1]], 1)  # the next token; for the last, the previous
+        self._copies += int((is_copy & (inputs != neighbours)).sum())
 
     def warnings(self) -> list[str]:
         is_unshifted = self._copies >= _COPIES_MIN and not self._differences
@@ -117,10 +121,12 @@ class _Calls(TorchFunctionMode):
 def _by_samples(loss: Tensor, outputs: Any, targets: Tensor, tally: Tally, means: list[_Call]) -> Tensor:
     samples = tally.current
     is_ignored = (targets.cpu().long() == IGNORED) & (not targets.is_floating_point())
-    if is_ignored.all() and not abs(loss.item()) > 0:  # the mean of nothing is NaN, unless the script returns 0
+    counts = [call.counts() for call in means]
+    is_empty = is_ignored.all() or (counts and not any(count for _, count in counts))
+    if is_empty and not abs(loss.item()) > 0:  # the mean of nothing is NaN, unless the script returns 0
         tally.add(samples, 0)
         return sum((tensor.flatten()[:0].sum() for tensor in tensors_in(outputs)), loss.new_zeros(()))
-    tally.is_uncertain |= bool(is_ignored.any()) or any(size != count for size, count in map(_Call.counts, means))
+    tally.is_uncertain |= bool(is_ignored.any()) or any(size != count for size, count in counts)
     return loss * (samples / tally.add(samples, samples))
 
 

@@ -118,7 +118,7 @@ class Model:
             raise InputError(f"{name} is on the meta device; pass a safetensors file as `weights`")
         specs, stored = self.source.catalog.specs, next(iter(self._stored_as(name)), None)
         if stored is None:
-            raise InputError(f"the model's files lack the tensor {name}")
+            raise InputError(f"the model's files lack the tensor {self._spellings(name)[0]}")
         if specs[stored].shape != list(tensor.shape):
             raise InputError(f"{stored} has the shape {specs[stored].shape} in the model's files; "
                              f"expected {list(tensor.shape)}")

@@ -11,26 +11,27 @@ from ...errors import MismatchError
 from .._hashing import checksum
 from .._internals import tensors_in
 from .._randomness import Generators
-from .._samples import Collate, Samples
+from .._samples import Samples
 from ._group import Group
 
 AT_ONCE_S = 10.0  # after which a data set that is slow to read is compared as it is used
-_BLOCK_ITEMS, _BLOCK_BYTES = 256, 1 << 22  # read between two exchanges
+_BLOCK_ITEMS, _BLOCK_BYTES = 64, 1 << 22  # read between two exchanges
 
 
 class Rows:
     """All ranks make the same calls."""
 
-    def __init__(self, group: Group, dataset: Any, collate: Collate | None, device: torch.device) -> None:
+    def __init__(self, group: Group, dataset: Any, shuffle_seed: list[int] | None, device: torch.device) -> None:
         """Compares the data set in order, for as long as that is quick."""
         self._group, self._generators = group, Generators([device])
-        self._is_table = not collate and (isinstance(dataset, Tensor) or type(dataset) is TensorDataset)
-        self._is_complete = group.size == 1
+        self._is_table = isinstance(dataset, Tensor) or type(dataset) is TensorDataset
+        collate = None if self._is_table else list  # the script's own may be random, or need several items
+        self._samples, self._is_complete = Samples(dataset, collate, shuffle_seed), group.size == 1
         if not self._is_complete:
             self._compare_in_order(Samples(dataset, collate, None))
 
     def _hash(self, samples: Samples, numbers: range) -> int:
-        """Items are collated one by one, because they may differ in length. Reading one may augment it."""
+        """Seeded, because reading an item may augment it."""
         crc = 0
         self._generators.seed(0)
         try:
@@ -65,9 +66,9 @@ class Rows:
             rows = rows[:half] if self._differing_rank(samples, rows[:half]) else rows[half:]
         return rows[0]
 
-    def compare(self, samples: Samples, numbers: range, where: str) -> None:
+    def compare(self, numbers: range, where: str) -> None:
         """Before these are used. Does nothing if the whole data set has been compared."""
-        if not self._is_complete and (rank := self._differing_rank(samples, numbers)):
+        if not self._is_complete and (rank := self._differing_rank(self._samples, numbers)):
             raise _mismatch(rank, where)
 
 

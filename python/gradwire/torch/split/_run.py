@@ -125,7 +125,7 @@ class Split:
         group.check_same(f"model: {'module' if isinstance(given, nn.Module) else 'files'}\n"
                          f"weights: {self._weights is not None}\ncodec: {self._codec}\nrecompute: {self._recompute}\n"
                          f"checkpoint: {self._checkpoint is not False}")
-        build: Callable[..., Model]
+        build: Callable[[], Model]
         if isinstance(given, nn.Module):
             source = None if self._weights is None else find_source(group, os.fspath(self._weights), None)
             build = functools.partial(sequential, given, self._loss or nn.functional.cross_entropy, source)
@@ -134,21 +134,26 @@ class Split:
             build = functools.partial(LanguageModel, os.fspath(given), source, self._lora, self._seed)
         with group.together():
             model = build()
-        if conflict := model.conflict():
-            if not isinstance(model, LanguageModel):
-                raise InputError(f"the model shares one tensor as {' and '.join(conflict)}, but they differ in its files")
-            self._warn([f"the config ties {' and '.join(conflict)}, but they differ in the model's files; they are "
-                        "not tied, as in transformers"])
-            with group.together():
-                model = build(unties=True)
-        if unused := model.unused():
-            self._warn([f"the model has no place for {len(unused)} of the tensors in its files, and ignores them: "
-                        f"{', '.join(unused[:_NAMED_MAX])}{', ...' * (len(unused) > _NAMED_MAX)}"])
+        model = self._reconcile(model)
         with group.together():
             if self._frozen_dtype:
                 model.narrow(self._frozen_dtype)
             if self._recompute:
                 model.recompute()
+        return model
+
+    def _reconcile(self, model: Model) -> Model:
+        """With what its files hold."""
+        if conflict := model.conflict():
+            if not isinstance(model, LanguageModel):
+                raise InputError(f"{' and '.join(conflict)} are one tensor in the model, but differ in its files")
+            self._warn([f"the config ties {' and '.join(conflict)}, but they differ in the model's files; they are "
+                        "not tied, as in transformers"])
+            with self._group.together():
+                model = model.untied()
+        if unused := model.unused():
+            self._warn([f"the model has no place for {len(unused)} of the tensors in its files, and ignores them: "
+                        f"{', '.join(unused[:_NAMED_MAX])}{', ...' * (len(unused) > _NAMED_MAX)}"])
         return model
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
@@ -212,11 +217,11 @@ class Split:
         self._check_open()
         if self.plan:
             raise InputError("train() can be called once; use `epochs`, and call evaluate() inside its loop")
-        group, model = self._group, self._model
+        group, model, shuffle_seed = self._group, self._model, [self._seed, 0] if shuffle else None
         with group.together():
             if isinstance(dataset, tuple) and len(dataset) == 2 and all(map(torch.is_tensor, dataset)):
                 raise InputError("the data set is a pair of tensors; pass TensorDataset(inputs, targets)")
-            samples = Samples(dataset, collate_fn, [self._seed, 0] if shuffle else None)
+            samples = Samples(dataset, collate_fn, shuffle_seed)
             loop = self._divide(samples, integer("batch", batch), integer("micro_batch", micro_batch),
                                 integer("epochs", epochs))
             self._largest, self._collate = max(loop.micro_batch_sizes()), collate_fn
@@ -229,7 +234,7 @@ class Split:
                                      f"micro_batch: {micro_batch}", f"epochs: {epochs}", f"shuffle: {bool(shuffle)}",
                                      f"samples: {data}"])
         group.check_same(description)
-        self._rows = Rows(group, dataset, collate_fn, self._device)
+        self._rows = Rows(group, dataset, shuffle_seed, self._device)
         if model.has_batch_norm() and loop.micro_batch.size == 1:
             self._warn(["with micro-batches of 1, batch norm uses the statistics of one sample; raise micro_batch"])
         saved = None
@@ -279,7 +284,7 @@ class Split:
 
     def _step(self, samples: Samples, loop: Loop, timer: Timer) -> float:
         numbers = loop.numbers(self.steps)
-        self._rows.compare(samples, numbers, f"a sample of step {self.steps + 1}")
+        self._rows.compare(numbers, f"a sample of step {self.steps + 1}")
         with torch.enable_grad():
             own_loss, tally = self._run(samples, loop.micro_batch.parts(numbers), self._codec)
         own = [own_loss, tally.share, self._part.gradient_norm() ** 2, not self._warned.issuperset(tally.warnings()),
@@ -350,8 +355,7 @@ class Split:
             samples = Samples(dataset, self._collate, None)
             description = f"validation samples: {samples.count}, hash {samples.hash():08x}"
         self._group.check_same(description)
-        rows = Rows(self._group, dataset, self._collate, self._device)
-        rows.compare(samples, range(samples.count), "a validation sample")
+        Rows(self._group, dataset, None, self._device).compare(range(samples.count), "a validation sample")
         modes = {part: part.training for layer in self._model.layers for part in layer.modules()}
         try:
             for layer in self._model.layers:
