@@ -14,19 +14,30 @@ Needs transformers and peft. See docs/guide/elastic.md and docs/guide/split.md.
 import argparse
 import functools
 import math
+import os
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import gradwire
 import torch
 from gradwire.torch import Elastic, Split
-from peft import LoraConfig, get_peft_model
+from gradwire.torch._internals import require_transformers
 from torch import Tensor
 from torch.nn import functional
 from torch.optim.lr_scheduler import LambdaLR
+
+try:
+    require_transformers("finetune.py", peft=True)
+except gradwire.Error as refusal:
+    sys.exit(str(refusal))
+
+from peft import LoraConfig, get_peft_model
+from safetensors import SafetensorError
 from transformers import AutoModelForCausalLM, AutoTokenizer
 from transformers.pytorch_utils import Conv1D
+from transformers.utils import cached_file
 
 VALIDATION_FRACTION = 0.05
 CLIP = 1.0
@@ -54,7 +65,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--full", action="store_true", help="train all weights instead of a LoRA adapter")
     parser.add_argument("--out", type=Path, help="the result's directory (default adapter, or with --full, model)")
     parser.add_argument("--checkpoint", type=Path, metavar="DIR",
-                        help="where checkpoints go and are resumed from (default: in runs, named after the arguments)")
+                        help="where checkpoints go and are resumed from (default: in runs, named after the arguments "
+                             "except --out)")
     split = parser.add_argument_group("a model that fits on no single machine")
     split.add_argument("--split", action="store_true", help="divide the layers among the ranks")
     split.add_argument("--codec", choices=("f32", "bf16", "int8"), help="of activations between ranks (default f32)")
@@ -66,8 +78,37 @@ def parse_arguments() -> argparse.Namespace:
     if args.split and args.mode == "local":
         parser.error("--split takes synchronous steps; leave --mode out")
     args.device = args.device or torch.accelerator.current_accelerator(check_available=True) or "cpu"
-    args.out = args.out or Path("model" if args.full else "adapter")
+    # The default checkpoint directory is named after sys.argv. Without --out there, a different --out resumes.
+    only_out = argparse.ArgumentParser(add_help=False)
+    only_out.add_argument("--out")
+    sys.argv[1:] = only_out.parse_known_args()[1]
     return args
+
+
+def choose_out(args: argparse.Namespace, check: Callable[[Path], None]) -> Path:
+    """`check` refuses the base model's directory."""
+    out = args.out or Path("model" if args.full else "adapter")
+    try:
+        check(out)
+    except gradwire.InputError:
+        if args.out:
+            raise
+        print(f"finetune.py: {out} holds the base model, so the result goes to {out}-finetuned\n", end="",
+              file=sys.stderr)
+        out = Path(f"{out}-finetuned")
+        check(out)
+    return out
+
+
+def check_save(models: set[str], out: Path) -> None:
+    """Compares files, not names, because links and the hub's cache give a model several."""
+    directories = [Path(name) if os.path.isdir(name) else Path(cached_file(name, "config.json")).parent
+                   for name in models]
+    files = [path for directory in directories for path in directory.iterdir() if path.is_file()]
+    for path in out.resolve().glob("*"):
+        if path.is_file() and any(map(path.samefile, files)):
+            raise gradwire.InputError(f"saving in {out} would change the base model, to which {out / path.name} "
+                                      "belongs; choose a different directory")
 
 
 def load_data(tokenizer: str | Path, args: argparse.Namespace) -> tuple[Tensor, Tensor]:
@@ -103,7 +144,12 @@ def schedule(optimizer: torch.optim.Optimizer, steps: int) -> LambdaLR:
 
 def load_model(args: argparse.Namespace) -> Any:
     device = torch.device(args.device)
-    base = AutoModelForCausalLM.from_pretrained(args.model, dtype=torch.float32 if device.type == "cpu" else "auto")
+    torch.manual_seed(0)  # every process must make up the same values for tensors that the files lack
+    base, report = AutoModelForCausalLM.from_pretrained(args.model, output_loading_info=True,
+                                                        dtype=torch.float32 if device.type == "cpu" else "auto")
+    if report["missing_keys"] and not args.full:
+        raise ValueError(f"{args.model} lacks the tensor {min(report['missing_keys'])}, which an adapter would leave "
+                         "random; use --full, or a complete language model")
     limit = getattr(base.config, "max_position_embeddings", None) or args.context
     if args.context > limit:
         raise ValueError(f"--context is {args.context}; {args.model} allows up to {limit}")
@@ -120,8 +166,18 @@ def loss_of(model: Any, windows: Tensor) -> Tensor:
     return functional.cross_entropy(logits.flatten(0, 1).float(), windows[:, 1:].flatten())
 
 
-def train(model: Any, windows: Tensor, args: argparse.Namespace) -> bool:
-    """Returns whether this process should save the result."""
+def save(model: Any, args: argparse.Namespace) -> None:
+    try:
+        if args.full:
+            model.save_pretrained(args.out)
+            AutoTokenizer.from_pretrained(args.model).save_pretrained(args.out)
+        else:
+            model.save_pretrained(args.out, save_embedding_layers=False)
+    except SafetensorError as error:  # also for a full disk
+        raise OSError(f"cannot write to {args.out}: {error}") from None
+
+
+def train_and_save(model: Any, windows: Tensor, args: argparse.Namespace) -> None:
     optimizer = torch.optim.AdamW([tensor for tensor in model.parameters() if tensor.requires_grad], args.lr)
     scheduler = schedule(optimizer, math.ceil(len(windows) / args.batch))
     model.train()
@@ -131,7 +187,13 @@ def train(model: Any, windows: Tensor, args: argparse.Namespace) -> bool:
             loss = loss_of(model, batch)
             loss.backward()
             run.step(loss)
-    return run.is_main
+        saved_step = run.steps if run.is_main else None
+        if saved_step is not None:
+            save(model, args)  # inside the block, where a failure writes a checkpoint
+    if run.is_main and saved_step != run.steps:  # the main member has left meanwhile
+        save(model, args)
+    if run.is_main or saved_step is not None:
+        report_saved(args)
 
 
 @torch.no_grad()
@@ -148,14 +210,9 @@ def fine_tune_whole(args: argparse.Namespace) -> float:
     """Every process holds the whole model. Returns the validation loss."""
     training, validation = load_data(args.model, args)
     model = load_model(args)
+    args.out = choose_out(args, functools.partial(check_save, {args.model, model.config.name_or_path}))
     args.out.mkdir(parents=True, exist_ok=True)  # a bad path fails before the training
-    if train(model, training, args):
-        if args.full:
-            model.save_pretrained(args.out)
-            AutoTokenizer.from_pretrained(args.model).save_pretrained(args.out)
-        else:
-            model.save_pretrained(args.out, save_embedding_layers=False)
-        report_saved(args)
+    train_and_save(model, training, args)
     return evaluate(model, validation, args.micro_batch)
 
 
@@ -165,6 +222,7 @@ def fine_tune_split(args: argparse.Namespace) -> float:
                frozen_dtype=torch.bfloat16 if args.frozen_bf16 else None, recompute=args.recompute,
                device=args.device, checkpoint=args.checkpoint or True) as run:
         training, validation = load_data(run.files, args)
+        args.out = choose_out(args, run.check_save)
         if run.is_main:
             args.out.mkdir(parents=True, exist_ok=True)
         for _ in run.train(training, batch=args.batch, micro_batch=args.micro_batch, shuffle=False, clip=CLIP,
