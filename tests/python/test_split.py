@@ -1,5 +1,9 @@
 # SPDX-License-Identifier: MIT
-"""Split against Elastic in one process. Each rank has a directory of its own, as on a machine of its own."""
+"""Split against a plain PyTorch loop. Each rank has a directory of its own, as on a machine of its own.
+
+The other test_split files take their models and helpers from here.
+"""
+import atexit
 import contextlib
 import functools
 import importlib.util
@@ -9,7 +13,6 @@ import json
 import os
 import random
 import resource
-import runpy
 import shutil
 import signal
 import socket
@@ -25,14 +28,26 @@ if not all(map(importlib.util.find_spec, ("transformers", "peft"))):
 os.environ.update(HF_HUB_OFFLINE="1", HF_HUB_DISABLE_PROGRESS_BARS="1", GRADWIRE_BIND="127.0.0.1:0",
                   GRADWIRE_CACHE="cache")
 
+import numpy as np
 import standin
 import tokenizers
 import torch
 import transformers
 from children import Child, forked, free_port
 from gradwire import InputError, MismatchError, NumericError, PeerError
-from gradwire.torch import Elastic, Split
-from gradwire.torch.split import _checkpoints, _files, _language, _links, _memory, _narrow, _profile, _run, _saving
+from gradwire.torch import Split
+from gradwire.torch.split import (
+    _checkpoints,
+    _files,
+    _language,
+    _links,
+    _memory,
+    _narrow,
+    _profile,
+    _rows,
+    _run,
+    _saving,
+)
 from gradwire.torch.split._links import Link
 from gradwire.torch.split._plan import RESERVE_BYTES, Layer, Problem, choose_plan
 from gradwire.torch.split._wire import Wire
@@ -45,7 +60,9 @@ from torch.testing import assert_close
 from torch.utils.data import TensorDataset
 from transformers import AutoConfig, AutoModelForCausalLM
 
-EXAMPLE = Path(__file__).resolve().parents[2] / "examples/finetune.py"
+_SCRATCH = tempfile.TemporaryDirectory()
+MODELS = Path(_SCRATCH.name)
+atexit.register(_SCRATCH.cleanup)
 VOCABULARY, MB = 50, 1 << 20
 torch.set_num_threads(1)
 torch.manual_seed(1)
@@ -57,19 +74,19 @@ CLIP = 0.3
 SGD = functools.partial(torch.optim.SGD, lr=0.5, momentum=0.5)  # unlike Adam, it shows an error in a gradient's scale
 ADAM = functools.partial(torch.optim.AdamW, lr=0.01)
 DECAY = functools.partial(torch.optim.lr_scheduler.ExponentialLR, gamma=0.7)
-LORA = LoraConfig(task_type="CAUSAL_LM", r=2, target_modules="all-linear", lora_dropout=0.1)
+LORA = LoraConfig(task_type="CAUSAL_LM", r=2, target_modules="all-linear")
 # So that tiny models need several of each.
 _files.PIECE_BYTES, _saving.SHARD_BYTES, _narrow._BLOCK_VALUES, _links._LARGE_BYTES = 2048, 16384, 200, 2048
 _language._LOGITS_MAX, _language._TOKENS_MIN, _run._PASS_MIN, _run._PASS_PER_RANK = 1, 6, 4, 1
 
 
-def setUpModule():
-    global MODELS
-    MODELS = Path(unittest.enterModuleContext(tempfile.TemporaryDirectory()))
+@functools.cache
+def make_models():
     shape = {"vocab_size": VOCABULARY, "hidden_size": 16, "num_attention_heads": 2, "max_position_embeddings": 8,
              "bos_token_id": 0, "eos_token_id": 0, "initializer_range": 0.2}
     rotary = {**shape, "intermediate_size": 24, "num_key_value_heads": 1, "head_dim": 8, "num_hidden_layers": 1}
-    families = {"gpt2": {**shape, "num_hidden_layers": 3}, "llama": {**rotary, "num_hidden_layers": 3},
+    families = {"gpt2": {**shape, "num_hidden_layers": 3, "attn_pdrop": 0.0, "embd_pdrop": 0.0, "resid_pdrop": 0.0},
+                "llama": {**rotary, "num_hidden_layers": 3},
                 "mistral": rotary, "qwen2": rotary, "qwen3": {**rotary, "tie_word_embeddings": True}}
     for family, options in families.items():
         model = AutoModelForCausalLM.from_config(AutoConfig.for_model(family, **options))
@@ -89,9 +106,10 @@ class Checked(nn.Module):
         return x if x.isfinite().all() else x * torch.nan
 
 
-def network():
+def network(dropout=0.0):
     torch.manual_seed(2)
-    block = nn.Sequential(nn.ReLU(inplace=True), nn.Unflatten(1, (2, 4)), nn.BatchNorm1d(2), nn.Flatten(), nn.Dropout())
+    block = nn.Sequential(nn.ReLU(inplace=True), nn.Unflatten(1, (2, 4)), nn.BatchNorm1d(2), nn.Flatten(),
+                          nn.Dropout(dropout))
     model = nn.Sequential(nn.Flatten(), nn.Linear(6, 8), block, nn.Linear(8, 8), Checked(), nn.Linear(8, 8),
                           nn.Linear(8, 8).requires_grad_(False), nn.Linear(8, 4))
     model[5].weight = model[3].weight
@@ -105,42 +123,61 @@ def pretrained(path, lora=None):
     return get_peft_model(model, config) if lora else model
 
 
-def loss_of(model, batch):
-    if isinstance(model, nn.Sequential):
-        return functional.cross_entropy(model(batch[0]), batch[1])
+def changed(name, config=(), remove=None, family="llama"):
+    """A copy of a model."""
+    shutil.copytree(MODELS / family, name)
+    path = Path(name, "config.json")
+    path.write_text(json.dumps({**json.loads(path.read_text()), **dict(config)}))
+    if remove:
+        min(Path(name).glob(remove)).unlink()
+    return name
+
+
+def loss_of(model, batch, loss=functional.cross_entropy):
+    """Of the whole batch. Only a batch norm sees micro-batches: of 2 samples, and a last one of up to 3."""
     inputs, targets = (batch[:, :-1], batch[:, 1:]) if torch.is_tensor(batch) else batch
-    return functional.cross_entropy(model(input_ids=inputs).logits.flatten(0, 1), targets.flatten())
+    if not isinstance(model, nn.Sequential):
+        return loss(model(input_ids=inputs).logits.flatten(0, 1), targets.flatten())
+    has_norm = any(isinstance(part, nn.BatchNorm1d) for part in model.modules())
+    parts = inputs.tensor_split(list(range(2, len(inputs) - 1, 2))) if has_norm else [inputs]
+    return loss(torch.cat([model(part) for part in parts]), targets)
 
 
 @torch.no_grad()
-def validation_loss(model, data):
-    parts = [slice(start, start + 2) for start in range(0, len(data), 2)]
-    return sum(loss_of(model.eval(), data[part]).item() * len(WINDOWS[part]) for part in parts) / len(data)
+def validation_loss(model, data, loss=functional.cross_entropy):
+    return loss_of(model.eval(), data[:], loss).item()
 
 
-def one_process(model, data, make_optimizer=SGD):
-    optimizer, losses, total = make_optimizer([tensor for tensor in model.parameters() if tensor.requires_grad]), [], []
-    with Elastic(model.train(), optimizer, scheduler=DECAY(optimizer), clip=CLIP, checkpoint=False) as run:
-        for batch in run.batches(data, **LOOP):
-            loss = loss_of(model, batch)
-            loss.backward()
-            total += [loss.item()] * len(batch if torch.is_tensor(batch) else batch[0])
-            if run.step(loss):
-                losses.append(sum(total) / len(total))
-                total.clear()
-    return {"losses": losses, "validation": validation_loss(model, data), "weights": model.state_dict()}
+def plain_loop(model, data, make_optimizer=SGD, loss=functional.cross_entropy, clip=CLIP):
+    parameters, losses = [tensor for tensor in model.train().parameters() if tensor.requires_grad], []
+    optimizer = make_optimizer(parameters)
+    scheduler = DECAY(optimizer)
+    for epoch in range(LOOP["epochs"]):
+        for rows in torch.from_numpy(np.random.RandomState([0, 0, epoch]).permutation(len(data))).split(LOOP["batch"]):
+            optimizer.zero_grad()
+            value = loss_of(model, data[rows], loss)
+            value.backward()
+            nn.utils.clip_grad_norm_(parameters, clip)
+            optimizer.step()
+            scheduler.step()
+            losses.append(value.item())
+    return {"losses": losses, "validation": validation_loss(model, data, loss), "weights": model.state_dict()}
 
 
-def train(model, data, out="out", optimizer=SGD, after=None, **options):
+def train(model, data, out="out", optimizer=SGD, after=None, clip=CLIP, **options):
     losses = []
     with Split(model, **{"checkpoint": False, **options}) as run:
-        for loss in run.train(data, optimizer=optimizer, scheduler=DECAY, clip=CLIP, **LOOP):
+        for loss in run.train(data, optimizer=optimizer, scheduler=DECAY, clip=clip, **LOOP):
             losses.append(loss)
             if after:
                 after(run)
         run.save(out)
         held = {name: tensor.dtype for name, tensor in run.state_dict().items()}
         return {"losses": losses, "validation": run.evaluate(data), "held": held, "stages": run.plan.stages}
+
+
+def logged():
+    return contextlib.redirect_stderr(io.StringIO())
 
 
 def in_directory(name, function, *arguments, **options):
@@ -160,6 +197,7 @@ def in_group(store, rank, size, function):
 
 class Case(unittest.TestCase):
     def setUp(self):
+        make_models()
         self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
 
     def in_one_group(self, size, function):
@@ -185,7 +223,7 @@ class Case(unittest.TestCase):
 
 
 class Training(Case):
-    def test_language_models_match_one_process(self):
+    def test_language_models_match_a_plain_loop(self):
         cases = {"tied": ("gpt2", WINDOWS, {}),
                  "lora": ("gpt2", MASKED, {"lora": LORA, "frozen_dtype": torch.bfloat16}),
                  "shards": ("llama", MASKED, {"recompute": True}), "rotary": ("llama", WINDOWS, {"lora": LORA})}
@@ -194,7 +232,7 @@ class Training(Case):
             os.symlink(MODELS / family, f"rank1/{family}")
         ranks = self.in_one_group(3, lambda _: {name: train(family, data, name, **options)
                                                 for name, (family, data, options) in cases.items()})
-        oracle = Child(self, lambda: {name: one_process(pretrained(MODELS / family, options.get("lora")), data)
+        oracle = Child(self, lambda: {name: plain_loop(pretrained(MODELS / family, options.get("lora")), data)
                                       for name, (family, data, options) in cases.items()})
         results, expected = [rank.result() for rank in ranks], oracle.result()
         for name, (family, _, options) in cases.items():
@@ -211,7 +249,7 @@ class Training(Case):
         self.assertTrue(Path("rank0/tied/tokenizer.json").exists())
         self.assertFalse(Path("rank1/cache").exists() or Path("rank1/tied").exists())
 
-    def test_a_sequential_matches_one_process_and_codecs_stay_close(self):
+    def test_a_sequential_matches_a_plain_loop_and_codecs_stay_close(self):
         def runs(rank):
             if rank == 1:
                 save_file({name: value.clone() for name, value in network().state_dict().items()}, "weights")
@@ -223,15 +261,10 @@ class Training(Case):
 
         ranks = self.in_one_group(2, runs)
         expected, alone, all_on_device = Child(self, lambda: (
-            one_process(network(), ROWS), train(network(), ROWS),
+            plain_loop(network(), ROWS), train(network(), ROWS),
             train(network(), ROWS, "device", device=standin.DEVICE, memory="1TB"))).result()
         exact, *compressed, on_device = zip(*(rank.result() for rank in ranks), strict=True)
-        saved, statistics = network(), load_file("out/model.safetensors")
-        saved.load_state_dict(load_file("rank0/out/model.safetensors"))
-        # Elastic averages a batch norm's statistics over the micro-batches. A plain loop updates them with each.
-        expected["weights"].update({name: statistics[name] for name, _ in saved.named_buffers()})
-        self.assertEqual(statistics["2.2.num_batches_tracked"], 16)
-        self.assert_like([*exact, alone], {**expected, "validation": validation_loss(saved, ROWS)}, saved.state_dict())
+        self.assert_like([*exact, alone], expected, load_file("rank0/out/model.safetensors"))
         self.assert_divided(exact)
         for result in (*on_device, all_on_device):
             assert_close(result["losses"], expected["losses"], rtol=1e-4, atol=0)
@@ -245,24 +278,26 @@ class Training(Case):
                 run.train(WINDOWS, optimizer=SGD, **LOOP)
                 self.assertAlmostEqual(run.evaluate(WINDOWS), validation_loss(pretrained(MODELS / family), WINDOWS), 4)
 
-    def test_the_example_prints_the_same_line_with_split(self):
-        def example(*flags):
-            sys.argv = [str(EXAMPLE), *"gpt2 ../text --context 8 --steps 3 --lr 0.02 --device cpu".split(), *flags]
-            with contextlib.redirect_stdout(io.StringIO()) as output:
-                runpy.run_path(str(EXAMPLE), run_name="__main__")
-            return output.getvalue().splitlines()
+    def test_dropout_does_not_depend_on_the_split(self):
+        lora = LoraConfig(r=2, target_modules="all-linear", lora_dropout=0.3)
 
-        Path("text").write_text(" ".join(map(str, WINDOWS.flatten().tolist() * 2)))
-        for machine in ("whole", "second"):
-            os.mkdir(machine)
-            os.symlink(MODELS / "gpt2", f"{machine}/gpt2")
-        ranks = self.launched(["first", "second"], example, "--split",
-                              variables=("OMPI_COMM_WORLD_RANK", "OMPI_COMM_WORLD_SIZE"))
-        whole = Child(self, in_directory, "whole", example).result()
-        self.assertEqual([rank.result() for rank in ranks], [whole, whole[1:]])
-        assert_close(*(load_file(f"{name}/adapter/adapter_model.safetensors") for name in ("first", "whole")),
-                     rtol=0, atol=1e-3)
-        self.assertRegex(ranks[0].log(), r"the plan for 2 ranks(.*\n)+.*block \d.* free")
+        def runs(_):
+            return [train(network(0.5), ROWS, recompute=True), train(MODELS / "llama", MASKED, lora=lora)]
+
+        ranks, alone = self.in_one_group(2, runs), Child(self, runs, 0).result()
+        for divided, whole in zip(ranks[0].result(), alone, strict=True):
+            assert_close(divided["losses"], whole["losses"], rtol=1e-4, atol=0)
+        self.assertNotEqual(alone[0]["losses"], Child(self, train, network(), ROWS).result()["losses"])
+
+    def test_frozen_first_layers_and_a_module_that_is_used_twice(self):
+        def model():
+            torch.manual_seed(3)
+            twice = nn.Tanh()
+            return nn.Sequential(nn.Flatten(), nn.Linear(6, 6).requires_grad_(False), twice, nn.Linear(6, 4), twice)
+
+        ranks = self.in_one_group(4, lambda _: train(model(), ROWS))
+        self.assert_like([rank.result() for rank in ranks], Child(self, plain_loop, model(), ROWS).result(),
+                         load_file("rank0/out/model.safetensors"))
 
 
 class Failures(Case):
@@ -275,7 +310,7 @@ class Failures(Case):
 
         self.enterContext(mock.patch.object(_checkpoints, "EVERYWHERE_BYTES", 0))
         options = {"optimizer": ADAM, "checkpoint": "saved", "checkpoint_every": 1000}
-        oracle = Child(self, lambda: one_process(pretrained(MODELS / "llama"), WINDOWS, ADAM))
+        oracle = Child(self, lambda: plain_loop(pretrained(MODELS / "llama"), WINDOWS, ADAM))
         first = self.launched(["a", "b", "c"], train, MODELS / "llama", WINDOWS, after=die, **options)
         self.assertEqual(first[1].exit_code(), -signal.SIGKILL)
         for rank in (first[0], first[2]):
@@ -353,6 +388,28 @@ class Failures(Case):
             rank.result()
         self.assertTrue(Path("rank0/out/model.safetensors").exists())
 
+    def test_ranks_that_differ_in_one_sample_are_refused(self):
+        def mistakes(rank):
+            same = torch.zeros(300, 2, 3), torch.zeros(300, dtype=torch.long)
+            other = same[0], same[1].index_fill(0, torch.tensor(149), rank)
+            self.enterContext(mock.patch.object(_rows, "_BLOCK_BYTES", 4096))
+            with Split(network(), checkpoint=False) as run:
+                with self.assertRaisesRegex(MismatchError, "rank 1 differs .* sample 149 "):
+                    run.train(list(zip(*other, strict=True)), optimizer=SGD, **LOOP)
+                with (mock.patch.object(_run.Samples, "hash", return_value=0),  # as if the table were large
+                      self.assertRaisesRegex(MismatchError, "sample 149 ")):
+                    run.train(TensorDataset(*other), optimizer=SGD, **LOOP)
+                run.train(TensorDataset(*same), optimizer=SGD, **LOOP)
+                self.assertRaisesRegex(MismatchError, "sample 149 ", run.evaluate, list(zip(*other, strict=True)))
+            with mock.patch.object(_rows, "AT_ONCE_S", 0), Split(network(), checkpoint=False) as run:
+                steps = run.train(list(zip(*other, strict=True)), optimizer=SGD, batch=100, micro_batch=50,
+                                  shuffle=False)
+                self.assertRaisesRegex(MismatchError, "a sample of step 2", list, steps)
+                self.assertEqual(run.steps, 1)
+
+        for rank in self.in_one_group(2, mistakes):
+            rank.result()
+
     def test_a_cached_tensor_is_not_sent_again_unless_it_is_damaged(self):
         def fetch(rank):
             counts = []
@@ -374,20 +431,14 @@ class Failures(Case):
 
     @forked
     def test_bad_models_and_data_are_named(self):
-        def changed(name, config=(), remove=None):
-            shutil.copytree(MODELS / "llama", name)
-            path = Path(name, "config.json")
-            path.write_text(json.dumps({**json.loads(path.read_text()), **dict(config)}))
-            if remove:
-                min(Path(name).glob(remove)).unlink()
-            return name
-
         for message, model, data, options in (
                 (r"\.bin files", changed("bin", remove="*.index.json"), WINDOWS, {}),
                 ("lacks the shard model-00001", changed("shard", remove="*.safetensors"), WINDOWS, {}),
                 ("type is bert; expected one of gpt2", changed("bert", {"model_type": "bert"}), WINDOWS, {}),
                 ("lack the tensor model.layers.3", changed("deep", {"num_hidden_layers": 4}), WINDOWS, {}),
                 (r"\[50, 16\].*expected \[60, 16\]", changed("wide", {"vocab_size": 60}), WINDOWS, {}),
+                ("lack the tensor lm_head", changed("cut", {"tie_word_embeddings": False}, None, "qwen3"), WINDOWS, {}),
+                ("transformers_weights", changed("other", {"transformers_weights": "a.safetensors"}), WINDOWS, {}),
                 ("is not a directory", "./absent", WINDOWS, {}), ("cannot be reached", "no/model", WINDOWS, {}),
                 ("9 tokens; the model allows up to 8", MODELS / "gpt2", torch.ones(4, 10, dtype=torch.long), {}),
                 ("token 50; expected 0 to 49", MODELS / "gpt2", torch.full((4, 9), VOCABULARY), {}),

@@ -1,0 +1,224 @@
+# SPDX-License-Identifier: MIT
+"""What Split and examples/finetune.py load, and that they lose neither the base model nor finished steps."""
+import contextlib
+import io
+import os
+import runpy
+import shutil
+import sys
+import unittest
+from pathlib import Path
+from unittest import mock
+
+from test_split import (
+    LOOP,
+    LORA,
+    MODELS,
+    ROWS,
+    SGD,
+    WINDOWS,
+    Case,
+    changed,
+    in_directory,
+    logged,
+    network,
+    plain_loop,
+    pretrained,
+    train,
+)
+
+# isort: split
+import torch
+from children import Child, forked
+from gradwire import InputError
+from gradwire.torch import Split, _checkpointing
+from safetensors.torch import load_file, save_file
+from torch.testing import assert_close
+from transformers import AutoModelForCausalLM
+
+EXAMPLE = Path(__file__).resolve().parents[2] / "examples/finetune.py"
+
+
+def contents(directory):
+    return {path.name: path.read_bytes() for path in Path(directory).iterdir()}
+
+
+def in_hub_cache(family):
+    """As "owner/name" in the cache "hub". Returns the snapshot, whose files are links."""
+    root = Path("hub/models--owner--name").absolute()
+    shutil.copytree(MODELS / family, root / "blobs")
+    snapshot = root / "snapshots" / ("a" * 40)
+    snapshot.mkdir(parents=True)
+    for blob in (root / "blobs").iterdir():
+        (snapshot / blob.name).symlink_to(blob)
+    (root / "refs").mkdir()
+    (root / "refs/main").write_text(snapshot.name)
+    return snapshot
+
+
+def hub_cache():
+    return mock.patch("huggingface_hub.constants.HF_HUB_CACHE", os.path.abspath("hub"))
+
+
+class Loading(Case):
+    def test_a_tied_config_with_a_head_in_the_files(self):
+        weights = load_file(MODELS / "qwen3/model.safetensors")
+        embedding = weights.pop("model.embed_tokens.weight")
+        files = {"own": {"model.embed_tokens.weight": embedding, "lm_head.weight": embedding.flip(0)},
+                 "equal": {"model.embed_tokens.weight": embedding, "lm_head.weight": embedding.float()},
+                 "only": {"lm_head.weight": embedding}}
+        for name, tensors in files.items():
+            save_file({**weights, **tensors}, f"{changed(f'rank1/{name}', family='qwen3')}/model.safetensors")
+        ranks = self.in_one_group(2, lambda _: {name: train(name, WINDOWS, f"{name}-out") for name in files})
+        expected = Child(self, lambda: {"own": plain_loop(pretrained("rank1/own"), WINDOWS),
+                                        "tied": plain_loop(pretrained(MODELS / "qwen3"), WINDOWS)}).result()
+        results = [rank.result() for rank in ranks]
+        for name in files:
+            with self.subTest(name):
+                saved = AutoModelForCausalLM.from_pretrained(f"rank0/{name}-out")
+                self.assertEqual(saved.dtype, torch.float32)  # the base's is bfloat16
+                self.assert_like([result[name] for result in results], expected.get(name, expected["tied"]),
+                                 saved.state_dict())
+        self.assertEqual(ranks[0].log().count("lm_head.weight, but they differ"), 1)
+
+    @forked
+    def test_other_disagreements_are_named(self):
+        with logged() as log, Split(changed("shallow", {"num_hidden_layers": 2})):
+            self.assertRegex(log.getvalue(), "no place for 9 .* model.layers.2.input_layernorm")
+        Path(changed("adapted"), "adapter_config.json").write_text("{}")
+        self.assertRaisesRegex(InputError, "adapter_config.json", train, "adapted", WINDOWS)
+        save_file({name: torch.rand(value.shape) for name, value in network().state_dict().items()}, "weights")
+        self.assertRaisesRegex(InputError, "3.weight and 5.weight", train, network(), ROWS, weights="weights")
+
+
+class Saving(Case):
+    @forked
+    def test_no_path_leads_over_the_base_model(self):
+        snapshot, before = in_hub_cache("gpt2"), contents(MODELS / "gpt2")
+        os.symlink(snapshot, "link")
+        shutil.copytree(snapshot, "linked", symlinks=True)
+        for lora in (None, LORA):
+            with hub_cache(), Split("owner/name", lora=lora, checkpoint="saved") as run:
+                list(run.train(WINDOWS, optimizer=SGD, **LOOP))
+                for path in (snapshot, "link", "./link/new/..", "linked"):
+                    self.assertRaisesRegex(InputError, "would change the base model", run.save, path)
+                self.assertTrue(list(Path("saved").glob("step-4-*")))
+                run.save(f"out-{bool(lora)}")
+        self.assertEqual(contents(snapshot), before)
+
+    def test_weights_that_only_a_different_rank_was_given_are_safe_too(self):
+        def runs(_):
+            with self.assertRaisesRegex(InputError, "would change the base model"):
+                train(network(), ROWS, "../rank1", weights="model.safetensors")
+            train(network(), ROWS, "../rank1/beside", weights="beside/initial.safetensors")
+
+        os.makedirs("rank1/beside")
+        for name in ("model", "beside/initial"):
+            save_file({key: value.clone() for key, value in network().state_dict().items()},
+                      f"rank1/{name}.safetensors")
+        for rank in self.in_one_group(2, runs):
+            rank.result()
+        assert_close(load_file("rank1/model.safetensors"), dict(network().state_dict()))
+        self.assertTrue(Path("rank1/beside/model.safetensors").exists())
+
+    def test_a_checkpoint_stays_until_the_result_is_saved(self):
+        def steps(end=None, **options):
+            count = 0
+            with Split(network(), checkpoint="saved", checkpoint_every=1000, **options) as run:
+                for count, _ in enumerate(run.train(ROWS, optimizer=SGD, **LOOP), 1):  # noqa: B007
+                    if run.steps == 3:
+                        run.checkpoint()
+                        run.save("early")
+                if end:
+                    end(run)
+            return count, len(list(Path().glob("saved/*/manifest.json")))
+
+        def runs(rank):
+            return [steps(), steps(lambda run: run.save("out")),  # resumes
+                    steps(lambda run: rank and run.state_dict()), steps(),  # starts again
+                    steps(seed=1)]
+
+        ranks = self.in_one_group(2, runs)
+        for rank in ranks:
+            self.assertEqual(rank.result(), [(4, 1), (1, 0), (4, 1), (4, 1), (4, 1)])
+        self.assertRegex(ranks[0].log(), r"(?s)keeping \S+step-3.*ignoring \S+step-3.*has finished.*'seed: 0'")
+
+    @forked
+    def test_the_default_directory_names_the_unfinished_runs_that_it_ignores(self):
+        sys.argv = ["train.py"]
+        for name in ("train-00000001/step-5.pt", "train-00000002/member/step-5.pt", "train-00000004/final.pt",
+                     "train-00000003/step-5-0a/manifest.json", "train-00000005/step-5-0a/manifest.json",
+                     "train-00000005/step-5-0a/finished", "other-00000006/step-5.pt"):
+            Path("runs", name).parent.mkdir(parents=True, exist_ok=True)
+            Path("runs", name).touch()
+        with logged() as log:
+            _checkpointing.default_directory("first")
+            _checkpointing.default_directory("second")
+        self.assertEqual([log.getvalue().count(f"-0000000{number}") for number in range(1, 7)], [1, 1, 1, 0, 0, 0])
+
+
+def example(model, *flags):
+    """Returns the lines of its output, or its error message."""
+    text = "text" if os.path.exists("text") else "../text"
+    sys.argv = [str(EXAMPLE), model, text, *"--context 8 --steps 3 --lr 0.02 --device cpu".split(), *flags]
+    try:
+        with contextlib.redirect_stdout(io.StringIO()) as output:
+            runpy.run_path(str(EXAMPLE), run_name="__main__")
+    except SystemExit as error:
+        return error.code
+    return output.getvalue().splitlines()
+
+
+class Example(Case):
+    def setUp(self):
+        super().setUp()
+        Path("text").write_text(" ".join(map(str, WINDOWS.flatten().tolist() * 2)))
+
+    def test_it_prints_the_same_line_with_split(self):
+        for machine in ("whole", "second"):
+            os.mkdir(machine)
+            os.symlink(MODELS / "gpt2", f"{machine}/gpt2")
+        ranks = self.launched(["first", "second"], example, "gpt2", "--split",
+                              variables=("OMPI_COMM_WORLD_RANK", "OMPI_COMM_WORLD_SIZE"))
+        whole = Child(self, in_directory, "whole", example, "gpt2").result()
+        self.assertEqual([rank.result() for rank in ranks], [whole, whole[1:]])
+        assert_close(*(load_file(f"{name}/adapter/adapter_model.safetensors") for name in ("first", "whole")),
+                     rtol=0, atol=1e-3)
+        self.assertRegex(ranks[0].log(), r"the plan for 2 ranks(.*\n)+.*block \d.* free")
+
+    @forked
+    def test_it_keeps_the_base_model(self):
+        snapshot, before = in_hub_cache("gpt2"), contents(changed("model", family="gpt2"))
+        os.symlink("model", "link")
+        for flags in ([], ["--split"]):
+            with logged() as log, hub_cache():
+                self.assertIn("would change the base model", example("model", "--out", "link", *flags))
+                self.assertIn("would change the base", example("owner/name", "--full", f"--out={snapshot}", *flags))
+            self.assertNotIn("step", log.getvalue())
+            self.assertEqual(example("model", "--full", *flags)[0], "saved the model in model-finetuned")
+            self.assertEqual(AutoModelForCausalLM.from_pretrained("model-finetuned").dtype, torch.float32)
+            shutil.rmtree("model-finetuned")
+        self.assertEqual([contents("model"), contents(snapshot)], [before, contents(MODELS / "gpt2")])
+
+    @forked
+    def test_it_makes_no_adapter_for_a_random_head(self):
+        model = changed("headless", {"tie_word_embeddings": False}, family="gpt2")
+        for flags in ([], ["--split"]):
+            self.assertIn("the tensor lm_head.weight", example(model, *flags))
+
+    def test_a_different_out_resumes_after_a_failed_save(self):
+        Path("blocked/adapter_model.safetensors").mkdir(parents=True)
+        model = str(MODELS / "gpt2")
+        expected = Child(self, example, model).result()
+        for flags in ([], ["--split"]):
+            self.assertIn("cannot write", Child(self, example, model, "--out", "blocked", *flags).result())
+            second = Child(self, example, model, *flags, "--out=free")
+            self.assertEqual(second.result(), ["saved the adapter in free", expected[1]])
+            self.assertIn("resuming", second.log())
+            assert_close(*(load_file(f"{name}/adapter_model.safetensors") for name in ("free", "adapter")),
+                         rtol=0, atol=1e-3)
+            shutil.rmtree("free")
+
+
+if __name__ == "__main__":
+    unittest.main()

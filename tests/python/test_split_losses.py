@@ -1,0 +1,141 @@
+# SPDX-License-Identifier: MIT
+"""Split's loss is that of the whole batch, whatever it counts."""
+import functools
+import itertools
+import math
+import unittest
+
+from test_split import MASKED, MODELS, ROWS, SGD, WINDOWS, Case, logged, plain_loop, pretrained, train
+
+# isort: split
+import torch
+from children import Child, forked
+from gradwire import InputError
+from gradwire.torch import Split
+from gradwire.torch.split._batches import Cut
+from safetensors.torch import load_file
+from torch import nn
+from torch.nn import functional
+from torch.testing import assert_close
+from torch.utils.data import TensorDataset
+
+INPUTS, CLASSES = ROWS.tensors
+NO_CLIP = 1e9  # clipping would hide a wrong scale
+
+
+def small(*more):
+    torch.manual_seed(4)
+    return nn.Sequential(nn.Flatten(), nn.Linear(6, 5), *more, nn.Tanh(), nn.Linear(5, 4), nn.LogSoftmax(1))
+
+
+def ignoring(index):
+    """Most targets, so that whole micro-batches have none that counts."""
+    return TensorDataset(INPUTS, CLASSES.where(torch.arange(15) % 5 < 2, index))
+
+
+def guarded(outputs, targets):
+    return functional.cross_entropy(outputs, targets) if (targets >= 0).any() else outputs.sum() * 0
+
+
+class Weighting(Case):
+    def test_every_known_loss_matches_the_whole_batch(self):
+        weight, values = torch.tensor([0.0, 0.5, 3.0, 1.0]), TensorDataset(INPUTS, INPUTS.flatten(1)[:, :4])
+        cases = {"default": (functional.cross_entropy, ignoring(-100)),
+                 "index": (nn.NLLLoss(ignore_index=7), ignoring(7)),
+                 "classes": (nn.CrossEntropyLoss(weight, label_smoothing=0.1), ROWS),
+                 "sum": (nn.CrossEntropyLoss(reduction="sum"), ignoring(-100)),
+                 "partial": (functools.partial(functional.nll_loss, weight=weight + 1, ignore_index=-1), ignoring(-1)),
+                 "guarded": (guarded, ignoring(-100)),
+                 "probabilities": (nn.CrossEntropyLoss(weight), TensorDataset(INPUTS, values.tensors[1].softmax(1))),
+                 "selected": (lambda x, y: functional.mse_loss(x[y > 0.5], y[y > 0.5]), values),
+                 "custom": (lambda x, y: (x - y).abs().mean(), values)}
+        options = {name: {"data": data, "loss": loss, "clip": 0.2 if name == "index" else NO_CLIP}
+                   for name, (loss, data) in cases.items()}
+        ranks = self.in_one_group(2, lambda _: {name: train(small(), out=name, **options[name]) for name in cases})
+        expected = Child(self, lambda: {name: plain_loop(small(), **options[name]) for name in cases}).result()
+        results = [rank.result() for rank in ranks]
+        for name in cases:
+            with self.subTest(name):
+                self.assert_like([result[name] for result in results], expected[name],
+                                 load_file(f"rank0/{name}/model.safetensors"))
+        self.assertNotIn("warning", ranks[0].log())
+
+    @forked
+    def test_a_language_model_with_fully_masked_samples(self):
+        data = TensorDataset(MASKED.tensors[0], MASKED.tensors[1].where(torch.arange(15)[:, None] % 3 == 0, -100))
+        result = train(MODELS / "llama", data, clip=NO_CLIP)
+        expected = plain_loop(pretrained(MODELS / "llama"), data, clip=NO_CLIP)
+        self.assertTrue(math.isnan(expected["losses"][1]))  # no target of that step counts
+        expected["losses"][1] = 0.0
+        self.assert_like([result], expected, pretrained("out").state_dict())
+
+    @forked
+    def test_a_step_or_validation_set_without_targets_is_harmless(self):
+        rows = TensorDataset(INPUTS, torch.full((15,), -100))
+        for model, data, loss in ((MODELS / "llama", TensorDataset(WINDOWS[:, 1:], torch.full((15, 8), -100)), None),
+                                  (small(), rows, None),
+                                  (small(), rows, lambda x, y: 2 * functional.nll_loss(x, y))):
+            with logged() as log, Split(model, loss=loss, checkpoint=False) as run:
+                steps = run.train(data, batch=10, micro_batch=2, optimizer=SGD, clip=1.0)
+                before = {name: tensor.clone() for name, tensor in run.state_dict().items()}
+                self.assertEqual(list(steps), [0, 0])
+                self.assertTrue(math.isnan(run.evaluate(data)))
+                assert_close(run.state_dict(), before, rtol=0, atol=0)
+            self.assertEqual(log.getvalue().count("no target counts"), 2)
+
+    def test_rank_0_warns_once_of_unshifted_labels_and_of_a_loss_that_it_cannot_count(self):
+        def in_place(outputs, targets):
+            loss = functional.cross_entropy(outputs, targets, ignore_index=0, reduction="mean")
+            loss += outputs.square().mean()
+            return loss
+
+        def warnings(model, data, **options):
+            with logged() as log:
+                train(model, data, **options)
+            return [log.getvalue().count(text) for text in ("labels[:, 1:]", "cannot count")]
+
+        tokens, constant = WINDOWS[:, 1:], torch.ones(15, 9, dtype=torch.long)
+        rare = TensorDataset(INPUTS, (torch.arange(15) != 3).long())
+        ranks = self.in_one_group(2, lambda _: [
+            warnings(MODELS / "qwen2", TensorDataset(tokens, tokens)),
+            warnings(MODELS / "qwen2", TensorDataset(tokens, tokens.where(torch.arange(8) > 5, -100))),
+            warnings(MODELS / "qwen2", MASKED),
+            warnings(small(), ignoring(-100), loss=lambda x, y: functional.nll_loss(x, y, reduction="none").mean()),
+            warnings(small(), rare, loss=in_place),
+            warnings(MODELS / "qwen2", torch.cat([constant[:14], WINDOWS[:1]]))])
+        self.assertEqual(ranks[0].result(), [[1, 0], [1, 0], [0, 0], [0, 1], [0, 1], [0, 0]])
+        self.assertEqual(ranks[1].result(), [[0, 0]] * 6)
+
+
+class BatchNorm(Case):
+    def test_parts_cover_the_samples_and_none_has_one(self):
+        for count, size in itertools.product(range(2, 14), range(2, 6)):
+            parts = Cut(size, avoids_one=True).parts(range(5, 5 + count))
+            self.assertEqual([number for part in parts for number in part], list(range(5, 5 + count)))
+            self.assertTrue(all(2 <= len(part) <= max(size, 3) for part in parts), parts)
+
+    @forked
+    def test_only_a_model_with_batch_norm_gets_other_micro_batches(self):
+        def sizes(model, count, batch, micro_batch):
+            seen = []
+            with Split(model, checkpoint=False) as run:
+                steps = run.train(TensorDataset(*ROWS[:count]), batch=batch, micro_batch=micro_batch, optimizer=SGD)
+                model[1].register_forward_pre_hook(lambda _, inputs: seen.append(len(inputs[0])))
+                list(steps)
+            return seen
+
+        self.assertEqual(sizes(small(), 9, 9, 4), [4, 4, 1])
+        self.assertEqual(sizes(small(nn.BatchNorm1d(5).eval()), 9, 9, 4), [4, 4, 1])
+        self.assertEqual(sizes(small(nn.BatchNorm1d(5)), 9, 9, 4), [4, 3, 2])
+        self.assertEqual(sizes(small(nn.BatchNorm1d(5)), 9, 5, 2), [2, 3, 2, 2])
+        self.assertEqual(sizes(small(nn.BatchNorm1d(5)), 9, 4, 4), [4, 3, 2])
+        spatial = nn.Unflatten(1, (1, 5)), nn.BatchNorm1d(1), nn.Flatten()  # works on one sample, as in a plain loop
+        self.assertEqual(sizes(small(*spatial), 9, 4, 4), [4, 4, 1])
+        with logged() as log:
+            sizes(small(*spatial), 4, 4, 1)
+        self.assertIn("raise micro_batch", log.getvalue())
+        self.assertRaisesRegex(InputError, "at least 2", sizes, small(nn.BatchNorm1d(5)), 9, 4, 1)
+
+
+if __name__ == "__main__":
+    unittest.main()
