@@ -65,6 +65,8 @@ MODELS = Path(_SCRATCH.name)
 atexit.register(_SCRATCH.cleanup)
 VOCABULARY, MB = 50, 1 << 20
 torch.set_num_threads(1)
+# PyTorch 2.10 may abort if two threads rebuild its thread pool after a fork, and the stand-in's backward has one.
+os.register_at_fork(after_in_child=lambda: torch.set_num_threads(1))
 torch.manual_seed(1)
 WINDOWS = torch.randint(VOCABULARY, (15, 9))  # the last batch has 5, and its last micro-batch 1
 MASKED = TensorDataset(WINDOWS[:, :-1], WINDOWS[:, 1:].where(torch.arange(8) >= torch.arange(15)[:, None] % 4, -100))
