@@ -133,10 +133,28 @@ void resize_storage(const c10::Storage &storage, size_t len)
     storage.set_nbytes(len);
 }
 
-struct Guard final : c10::impl::NoOpDeviceGuardImpl<TYPE> {
+struct Guard final : c10::impl::DeviceGuardImplInterface {
     static c10::Stream stream(size_t id)
     {
         return c10::Stream(c10::Stream::UNSAFE, DEVICE, id);
+    }
+
+    c10::DeviceType type() const override
+    {
+        return TYPE;
+    }
+
+    c10::DeviceIndex deviceCount() const noexcept override
+    {
+        return 1;
+    }
+
+    void setDevice(c10::Device) const override
+    {
+    }
+
+    void uncheckedSetDevice(c10::Device) const noexcept override
+    {
     }
 
     c10::Device exchangeDevice(c10::Device) const override

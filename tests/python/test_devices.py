@@ -19,6 +19,8 @@ from torch.testing import assert_close
 
 TWO = (0, 0)
 HAS_PYTHON_BACKENDS = torch.__version__ >= "2.14"
+all_gather_single = getattr(dist, "all_gather_single", None) or dist.all_gather_into_tensor
+reduce_scatter_single = getattr(dist, "reduce_scatter_single", None) or dist.reduce_scatter_tensor
 
 
 def load_standin():
@@ -60,9 +62,9 @@ def operations(rank, device):
             after(dist.reduce, values(), 1),
             after(dist.broadcast, values(), 1),
             after(dist.all_gather, outputs(), values()),
-            after(dist.all_gather_single, overwritten(16), values()),
+            after(all_gather_single, overwritten(16), values()),
             after(dist.reduce_scatter, overwritten(), [values(), values(1)]),
-            after(dist.reduce_scatter_single, overwritten(4), values()),
+            after(reduce_scatter_single, overwritten(4), values()),
             after(dist.scatter, overwritten(), [values(), values(1)] if rank else None, 1),
             after(dist.all_to_all, outputs(), [values(), values(1)]),
             after(dist.all_to_all_single, overwritten(6 + 4 * rank), values(), [3 + 2 * rank] * 2, [3, 5])]
@@ -124,7 +126,7 @@ class DeviceTest(unittest.TestCase):
         self.assertEqual(standin.pageable_copies(), pageable)
         self.assertEqual([tensor.tolist() for tensor in (first, on_cpu, last)], [[2] * 3, [2] * 4, [2] * 5])
 
-        self.assertRaisesRegex(ValueError, "expected one dtype", dist.all_gather_single, last[:2], first[:1].int())
+        self.assertRaisesRegex(ValueError, "expected one dtype", all_gather_single, last[:2], first[:1].int())
         self.assertRaisesRegex(ValueError, r"on meta \(allowed: cpu, standin", dist.all_reduce, first.to("meta"))
         dist.barrier()
         dist.destroy_process_group()
