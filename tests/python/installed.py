@@ -1,0 +1,101 @@
+# SPDX-License-Identifier: MIT
+"""examples/finetune.py under torchrun, with the package that pip installed from a git URL. Run by fresh-venv."""
+import importlib.metadata
+import json
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+os.environ.update(HF_HUB_OFFLINE="1", GRADWIRE_BIND="127.0.0.1:0", OMP_NUM_THREADS="1")
+
+import gradwire
+import tokenizers
+import torch
+import transformers
+from children import free_port
+from peft import PeftModel
+from safetensors.torch import load_file
+from torch.testing import assert_close
+
+EXAMPLE = Path(__file__).resolve().parents[2] / "examples/finetune.py"
+WORDS, CONTEXT, LIMIT_S = 8, 8, 250
+# Every window of the text is this one, so the validation loss is known without knowing which are held out.
+WINDOW = torch.arange(CONTEXT + 1)[None] % WORDS
+AUTOLOAD = """
+import torch, torch.distributed as dist
+dist.init_process_group("gradwire")
+dist.all_reduce(total := torch.tensor(dist.get_rank() + 1))
+print(f"total {total}\\n", end="")
+dist.destroy_process_group()
+"""
+
+
+def loss_of(model):
+    with torch.no_grad():
+        return torch.nn.functional.cross_entropy(model(input_ids=WINDOW[:, :-1]).logits[0], WINDOW[0, 1:]).item()
+
+
+class Installed(unittest.TestCase):
+    def setUp(self):
+        self.dir = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def torchrun(self, *arguments):
+        """Returns what the two ranks printed."""
+        command = [Path(sys.executable).with_name("torchrun"), "--nproc-per-node=2", "--master-addr=127.0.0.1",
+                   f"--master-port={free_port(socket.SOCK_STREAM)}", *arguments]
+        with subprocess.Popen(command, cwd=self.dir, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                              text=True) as process:
+            try:
+                output = process.communicate(timeout=LIMIT_S)[0]
+            finally:
+                process.send_signal(signal.SIGTERM)  # on which torchrun ends its ranks
+        self.assertEqual(process.returncode, 0, output)
+        return output
+
+    def make_model_and_text(self):
+        torch.manual_seed(0)
+        config = transformers.GPT2Config(vocab_size=WORDS, n_positions=CONTEXT, n_embd=16, n_layer=2, n_head=2,
+                                         bos_token_id=0, eos_token_id=0, initializer_range=0.2)
+        transformers.GPT2LMHeadModel(config).save_pretrained(self.dir / "base")
+        words = tokenizers.Tokenizer(tokenizers.models.WordLevel({str(word): word for word in range(WORDS)}, "0"))
+        words.pre_tokenizer = tokenizers.pre_tokenizers.Whitespace()
+        transformers.PreTrainedTokenizerFast(tokenizer_object=words).save_pretrained(self.dir / "base")
+        (self.dir / "text").write_text(" ".join(str(index % WORDS) for index in range(400)))
+
+    def base(self):
+        return transformers.AutoModelForCausalLM.from_pretrained(self.dir / "base")
+
+    def test_the_package_came_from_git(self):
+        self.assertTrue(Path(gradwire.__file__).is_relative_to(sys.prefix), gradwire.__file__)
+        origin = json.loads(importlib.metadata.distribution("gradwire").read_text("direct_url.json"))
+        self.assertEqual(origin["vcs_info"]["vcs"], "git")
+
+    def test_pytorch_finds_the_backend(self):
+        (self.dir / "script.py").write_text(AUTOLOAD)
+        self.assertEqual(self.torchrun("script.py").count("total 3\n"), 2)
+
+    def test_the_example_trains_the_same_adapter_with_and_without_split(self):
+        self.make_model_and_text()
+        common = [EXAMPLE, *f"base text --context {CONTEXT} --steps 12 --lr 0.02 --device cpu".split()]
+        outputs = {"whole": self.torchrun(*common, "--mode", "sync", "--out", "whole"),
+                   "split": self.torchrun(*common, "--split", "--out", "split")}
+        (events,) = self.dir.glob("runs/*-group-*/events.log")
+        self.assertRegex(events.read_text(), r"plan .* nodes=2 ")
+        self.assertIn("the plan for 2 ranks", outputs["split"])
+        for out, output in outputs.items():
+            loss = loss_of(PeftModel.from_pretrained(self.base(), self.dir / out))
+            self.assertLess(loss, 0.7 * loss_of(self.base()), output)
+            assert_close(list(map(float, re.findall(r"validation loss ([\d.]+)", output))), [loss] * 2,
+                         rtol=0, atol=1e-3)
+        assert_close(*(load_file(self.dir / out / "adapter_model.safetensors") for out in ("whole", "split")),
+                     rtol=0, atol=1e-3)
+
+
+if __name__ == "__main__":
+    unittest.main()
