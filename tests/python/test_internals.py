@@ -92,13 +92,13 @@ class VersionTest(unittest.TestCase):
 
     def test_peft_is_checked_only_if_it_is_used(self):
         require = functools.partial(_internals.require_transformers, "Split")
-        with installed(transformers="5.4.0", peft="0.17.1"):
+        with installed(transformers="5.3.0", peft="0.17.1"):
             require()
             self.assertRaisesRegex(InputError, "Split needs peft 0.18 or later, but 0.17.1 is", require, peft=True)
-        with installed(transformers="5.3.0"):
-            self.assertRaisesRegex(InputError, "5.3.0 is installed; run: pip install 'transformers>=5.4'", require)
+        with installed(transformers="5.2.0"):
+            self.assertRaisesRegex(InputError, "5.2.0 is installed; run: pip install 'transformers>=5.3'", require)
         with mock.patch.dict(sys.modules, transformers=None):
-            self.assertRaisesRegex(InputError, "needs transformers 5.4 or later, but none is installed", require)
+            self.assertRaisesRegex(InputError, "needs transformers 5.3 or later, but none is installed", require)
 
 
 class PrivateNameTest(unittest.TestCase):

@@ -24,7 +24,8 @@ from torch.optim.lr_scheduler import ChainedScheduler, SequentialLR
 from ..errors import InputError
 
 # Before PyTorch 2.10, `torch.load` can execute code in spite of `weights_only` (CVE-2026-24747).
-_OLDEST = {"torch": "2.10", "transformers": "5.4", "peft": "0.18"}
+# Split cannot run the GPT-2 of an older transformers, and an older peft cannot be imported with transformers 5.
+_OLDEST = {"torch": "2.10", "transformers": "5.3", "peft": "0.18"}
 _OLDEST_TORCH_OF_BACKEND = "2.7"  # it never calls torch.load
 _OLDEST_TORCH_OF_DEVICES = "2.8"
 _NEWEST_TESTED_TORCH = "2.16"
