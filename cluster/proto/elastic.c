@@ -92,6 +92,8 @@ static void wire_batch(struct wire_cursor *c, uint32_t *batch, uint32_t *micro_b
 
 static void wire_totals(struct wire_cursor *c, struct elastic_totals *totals)
 {
+    bool *const flags[] = {&totals->is_local, &totals->has_own_data};
+
     wire_u64(c, &totals->applied);
     wire_batch(c, &totals->batch, &totals->micro_batch);
     wire_u64(c, &totals->steps);
@@ -100,7 +102,7 @@ static void wire_totals(struct wire_cursor *c, struct elastic_totals *totals)
     wire_u32(c, &totals->epoch);
     wire_u32(c, &totals->epochs);
     wire_loss(c, &totals->loss);
-    wire_bool(c, &totals->is_local);
+    wire_flags(c, flags, sizeof flags / sizeof *flags);
 }
 
 static void wire_time(struct wire_cursor *c, uint64_t *value)

@@ -58,7 +58,7 @@ struct elastic_totals {
     uint64_t steps, steps_total, samples;
     uint32_t epoch, epochs;
     struct loss loss;
-    bool is_local;
+    bool is_local, has_own_data;
 };
 
 /* 0: not measured. */

@@ -46,6 +46,7 @@ static struct shares_problem new_problem(const struct roles_config *config)
                                      .use_all = config->use_all,
                                      .running = *config->running};
 
+    problem.use_all |= problem.totals.has_own_data; /* no other member has a slow one's data */
     for (uint32_t rank = 0; rank < config->running->size; rank++) {
         const struct group_member *who = config->running->ranks[rank].who;
 

@@ -39,7 +39,7 @@ static size_t first_mark(const struct script *script, uint32_t pass)
 {
     const struct pass_settings *first = &script->plan->passes[0];
 
-    return pass == 0 ? 0 : first->samples * first->epochs;
+    return pass == 0 ? 0 : pass_settings_len(first);
 }
 
 static void compute(struct script *script, struct gradwire_task *task)
@@ -63,6 +63,7 @@ static void compute(struct script *script, struct gradwire_task *task)
         gradient[SCRIPT_MARKS_MAX] = NAN;
     task->loss = 1 + 1 / (double)(task->step + 1);
     script->computed += task->samples_count;
+    script->single_samples += task->samples_count == 1 && task->weight < 1;
 }
 
 static void step(struct script *script, const struct gradwire_task *task)
@@ -81,6 +82,10 @@ static void step(struct script *script, const struct gradwire_task *task)
 
 static void next_phase(struct script *script)
 {
+    const struct progress *progress = &script->trainer.progress;
+
+    if (script->phase == 1 && progress->passes == 1 && !progress->is_open && !progress->is_stopped)
+        script->state.weights[SCRIPT_EDITED] = SCRIPT_EDITED;
     if (++script->phase <= SCRIPT_PASSES)
         trainer_begin(&script->trainer, &script->plan->passes[script->phase - 1]);
     else
@@ -139,7 +144,11 @@ void script_run(struct script *script, uint64_t now_ns)
             trainer_take(&script->trainer, task, now_ns);
         }
         result = trainer_poll(&script->trainer, task, now_ns);
-        if (task->kind == GRADWIRE_TASK_COMPUTE) {
+        if (task->kind == GRADWIRE_TASK_COMPUTE && script->may_stop &&
+            task->step >= script->plan->stop_step) {
+            trainer_stop(&script->trainer);
+            task->kind = GRADWIRE_TASK_NONE;
+        } else if (task->kind == GRADWIRE_TASK_COMPUTE) {
             script->is_waiting = false;
             script->ready_ns = now_ns + script->sample_ns * task->samples_count;
             return;
@@ -158,7 +167,7 @@ bool script_has_finished(const struct script *script)
 bool script_has_used_every_sample(const struct script *script)
 {
     const struct pass_settings *last = &script->plan->passes[1];
-    const size_t marks = first_mark(script, 1) + last->samples * last->epochs;
+    const size_t marks = first_mark(script, 1) + pass_settings_len(last);
 
     for (size_t i = 0; i < marks; i++)
         if (!(script->state.weights[i] < 0))

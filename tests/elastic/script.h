@@ -6,16 +6,19 @@
  * A user's training script in virtual time: it drives a trainer as gradwire_elastic_next does.
  *
  * The model has one weight for each sample of the run, which only that sample moves, so a sample
- * that was never used shows.  The other weights depend on everything, with momentum.
+ * that was never used shows.  The other weights depend on everything, with momentum.  Between
+ * passes the script changes one of them.
  */
 
 #include <lib/src/elastic/trainer.h>
 
 enum { SCRIPT_PASSES = 2, SCRIPT_MARKS_MAX = 2048, SCRIPT_FLOATS_MAX = 20000 };
+enum { SCRIPT_EDITED = SCRIPT_MARKS_MAX - 1 /* the weight that it sets, and the value */ };
 
 struct script_plan {
     struct elastic_model model;
     struct pass_settings passes[SCRIPT_PASSES];
+    uint64_t stop_step; /* at which scripts that may stop the run do so; 0: never */
 };
 
 struct script {
@@ -26,8 +29,10 @@ struct script {
     uint32_t phase; /* 0: joining; then the passes; then finishing */
     uint64_t sample_ns, ready_ns;
     bool is_waiting, has_failed, makes_nan;
+    bool may_stop;
     bool rounds_differently; /* in synchronous steps, as other hardware may */
     uint64_t computed;       /* samples */
+    uint64_t single_samples; /* micro-batches of one, in steps that have more */
     struct script_state {
         float weights[SCRIPT_FLOATS_MAX], momentum[SCRIPT_FLOATS_MAX];
     } state;

@@ -30,7 +30,7 @@ struct machine {
 
 static struct world {
     uint64_t seed, random, now;
-    bool verbose, use_all, has_faults, has_drifted, has_unequal_hardware, is_over;
+    bool verbose, use_all, has_faults, has_drifted, has_unequal_hardware, has_skipped, is_over;
     uint32_t nodes, faults;
     uint64_t fault_ns, run_id, computed;
     struct script_plan plan;
@@ -40,6 +40,7 @@ static struct world {
 
 static struct {
     uint32_t standby, admitted, realigned, switched, refused, poisoned, restarted, exact;
+    uint32_t stopped, paced;
 } seen;
 
 static void require(bool holds, const char *failure)
@@ -151,7 +152,11 @@ static void open_member(uint32_t idx, uint64_t instance)
     machine->plan = world.plan;
     if (machine->is_stranger)
         text_format(machine->plan.model.description, ELASTIC_DESCRIPTION_MAX, "model: another");
+    for (uint32_t i = 0; i < SCRIPT_PASSES && idx == 1; i++)
+        if (machine->plan.passes[i].has_own_data && !world.has_faults)
+            machine->plan.passes[i].samples = (machine->plan.passes[i].samples + 3) / 4;
     script_open(&machine->script, &machine->plan, instance, draw(2));
+    machine->script.may_stop = world.plan.stop_step > 0 && (idx % 2 == 0 || world.seed % 8 == 1);
     machine->script.sample_ns = machine->sample_ns;
     machine->script.rounds_differently = world.has_unequal_hardware && idx == 1;
     require(participant_open_worker(&machine->worker, &machine->script.participant, &config) == 0,
@@ -308,6 +313,28 @@ static void check_drift(const struct machine *machine)
     }
 }
 
+static double own_fraction_left(const struct trainer *t)
+{
+    return (double)own_data_left(&t->own, &t->progress, 0) / (double)t->own.size;
+}
+
+/* No member's own data ends while another has much left. */
+static void check_pace(const struct machine *machine)
+{
+    const struct trainer *own = &machine->script.trainer;
+
+    if (own->own.size < 100 || own_fraction_left(own) > 0)
+        return;
+    for (const struct machine *at = world.machines; at < world.machines + HUB; at++) {
+        const struct trainer *other = &at->script.trainer;
+
+        if (at == machine || !at->worker || other->own.size < 100 || other->applied != own->applied)
+            continue;
+        require(own_fraction_left(other) < 0.2, "a member's own data ended early");
+        seen.paced++;
+    }
+}
+
 static void take_turn(uint32_t idx)
 {
     struct machine *machine = &world.machines[idx];
@@ -324,6 +351,8 @@ static void take_turn(uint32_t idx)
     if (world.now >= script_ns(machine)) {
         script_run(&machine->script, world.now);
         check_drift(machine);
+        check_pace(machine);
+        world.has_skipped |= machine->script.trainer.note[0] != '\0';
         if (machine->script.has_failed)
             member_stop(member, world.now);
     }
@@ -354,7 +383,12 @@ static void draw_script(struct script_plan *plan)
         pass->batch = 4 + draw(12);
         pass->micro_batch = 1 + draw(draw(4) ? 3 : pass->batch);
         pass->has_own_data = has_own_data;
+        pass->avoids_single_samples = world.seed % 2 == 1;
     }
+    if (world.seed % 3 == 0)
+        plan->passes[0].steps = (uint32_t)(world.seed % 7 + 600 / plan->passes[0].batch);
+    if (world.seed % 4 == 1)
+        plan->stop_step = 20 + world.seed % 150;
 }
 
 static void draw_world(void)
@@ -389,10 +423,13 @@ static void draw_world(void)
 static void check_against_one_process(const struct script *result)
 {
     static struct script alone;
+    struct script_plan plan = world.plan;
 
+    plan.stop_step = progress_steps(&result->trainer.progress, 0);
     /* The group starts from the weights of one of its members. */
     for (uint32_t variant = 0; variant < 2; variant++) {
-        script_open(&alone, &world.plan, 0, variant);
+        script_open(&alone, &plan, 0, variant);
+        alone.may_stop = result->trainer.progress.is_stopped;
         while (!script_has_finished(&alone))
             script_run(&alone, 0);
         trainer_fini(&alone.trainer);
@@ -413,6 +450,19 @@ static bool must_agree(const struct script *script)
             (script->trainer.has_agreed && script->trainer.times.merge_ns > 0));
 }
 
+static void check_stopped(const struct script *result)
+{
+    const uint64_t steps = progress_steps(&result->trainer.progress, 0);
+
+    seen.stopped++;
+    if (world.plan.model.mode != ELASTIC_SYNC)
+        return;
+    require(steps >= world.plan.stop_step, "the run stopped early");
+    require(world.seed % 8 != 1 || steps == world.plan.stop_step, "the run stopped late");
+    if (!world.has_drifted)
+        check_against_one_process(result);
+}
+
 static void check_results(void)
 {
     const struct script *first = NULL, *agreeing = NULL;
@@ -425,6 +475,11 @@ static void check_results(void)
         script_run(&at->script, world.now); /* the tasks that are left */
         first = first ? first : &at->script;
         require(script_has_finished(&at->script), "the run ended before a member had finished");
+        require(first->trainer.progress.is_stopped == at->script.trainer.progress.is_stopped,
+                "the run stopped on only some members");
+        require(at->script.single_samples == 0 || !world.plan.passes[0].avoids_single_samples ||
+                    world.plan.passes[0].micro_batch == 1 || world.plan.passes[1].micro_batch == 1,
+                "a micro-batch had a single sample");
         if (!must_agree(&at->script))
             continue;
         agreeing = agreeing ? agreeing : &at->script;
@@ -433,7 +488,17 @@ static void check_results(void)
                 "the members' weights differ");
     }
     require(first, "no member has the result");
-    require(script_has_used_every_sample(first), "a sample was not used exactly once");
+    if (first->trainer.progress.is_stopped) {
+        check_stopped(first);
+        return;
+    }
+    require(first->state.weights[SCRIPT_EDITED] == SCRIPT_EDITED,
+            "a change between passes was lost or repeated");
+    const struct pass_settings *pass = &world.plan.passes[0];
+    const bool leaves_out = pass->has_own_data && (pass->steps > 0 || world.has_skipped);
+
+    require(leaves_out || script_has_used_every_sample(first),
+            "a sample was not used exactly once");
     require(world.has_faults || world.has_unequal_hardware ||
                 computed == first->trainer.progress.samples,
             "work was repeated without a failure");
@@ -519,11 +584,12 @@ int main(int argc, char **argv)
         simulate(seed, count == 1);
     fprintf(stderr,
             "standby %u, admitted %u, realigned %u, switched %u, refused %u, poisoned %u, "
-            "restarted %u, equal to one process %u\n",
+            "restarted %u, equal to one process %u, stopped %u, paced %u\n",
             seen.standby, seen.admitted, seen.realigned, seen.switched, seen.refused, seen.poisoned,
-            seen.restarted, seen.exact);
-    require(count < 100 || (seen.standby && seen.admitted && seen.realigned && seen.switched &&
-                            seen.refused && seen.poisoned && seen.restarted && seen.exact),
+            seen.restarted, seen.exact, seen.stopped, seen.paced);
+    require(count < 100 ||
+                (seen.standby && seen.admitted && seen.realigned && seen.switched && seen.refused &&
+                 seen.poisoned && seen.restarted && seen.exact && seen.stopped && seen.paced),
             "some kind of event never occurred");
     return 0;
 }

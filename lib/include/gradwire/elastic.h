@@ -9,6 +9,7 @@
  *
  *     gradwire_elastic_join                        then tasks until GRADWIRE_TASK_DONE
  *     gradwire_elastic_begin    for each pass      likewise
+ *     gradwire_elastic_stop     optional           likewise
  *     gradwire_elastic_finish                      likewise
  *     gradwire_elastic_close
  *
@@ -77,13 +78,27 @@ struct gradwire_pass {
     uint32_t micro_batch; /* samples of a COMPUTE task, at most */
     uint32_t own_data;    /* 1: each member has its own `samples`.  Needs GRADWIRE_MODE_LOCAL */
     uint64_t data_hash;   /* must agree too, except with `own_data` */
+
+    /* Optional. */
+    uint32_t steps;  /* the pass ends after these, in whichever epoch; replaces `epochs` */
+    uint32_t number; /* of this pass, from 1, to skip those that the group has completed */
+    /* 1: for batch norm, a last micro-batch of one sample takes a second from the one before it.
+     * If `micro_batch` is 2, the two are joined into one of 3. */
+    uint32_t avoids_single_samples;
+    uint32_t reserved; /* 0 */
 };
 
-/* Starts the next pass.  If the group is already past it, the next task is DONE.  Within a pass it
- * continues that pass instead.  This and gradwire_elastic_finish cancel a COMPUTE task, and with it
- * the unfinished step; any other task must have been carried out. */
+/* Starts the next pass.  If the group is already past it, or has been stopped, the next task is
+ * DONE.  Within a pass it continues that pass instead.  This and the next two cancel a COMPUTE
+ * task, and with it the unfinished step; any other task must have been carried out.
+ *
+ * The caller may change its weights between passes, if all members do so alike. */
 GRADWIRE_API int gradwire_elastic_begin(struct gradwire_elastic *member,
                                         const struct gradwire_pass *pass);
+
+/* Ends the open pass and all later ones on every member.  No further synchronous step is taken; in
+ * local mode the others may add one more round.  DONE follows once the group has agreed. */
+GRADWIRE_API int gradwire_elastic_stop(struct gradwire_elastic *member);
 
 /* Does no more work.  DONE follows once all members have finished and hold the same weights. */
 GRADWIRE_API int gradwire_elastic_finish(struct gradwire_elastic *member);
@@ -124,6 +139,11 @@ struct gradwire_task {
     uint64_t hash;
     const void *state; /* SAVE: copied in the next call */
     size_t state_len;
+
+    /* COMPUTE: starts as `samples_count`.  If the loss is a mean over something else, such as
+     * tokens, the caller sets their number, which may be 0.  It weights the losses, and the
+     * members' weight deltas.  To weight gradients by it, send it as one of the floats. */
+    double count;
 };
 
 /*
@@ -156,6 +176,8 @@ struct gradwire_elastic_status {
     uint64_t steps, steps_total; /* of the run: done, and at the end of this pass (0: unknown) */
     uint64_t samples;            /* that the group has used */
     double loss;                 /* mean over the group in the latest update; NaN: none yet */
+    uint32_t is_stopped;         /* by gradwire_elastic_stop, on any member */
+    uint32_t realignments;       /* times that its weights were found to differ from the group's */
 };
 
 /* Once the run is complete, exactly one member is active with rank 0, and can save the result. */

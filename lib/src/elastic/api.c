@@ -18,9 +18,16 @@
 
 enum { NS_PER_MS = 1000000, NS_PER_S = 1000000000, LINES_MAX = 16 };
 
+/* The sizes of the first release. */
+static const size_t task_len_min = offsetof(struct gradwire_task, count);
+static const size_t status_len_min = offsetof(struct gradwire_elastic_status, is_stopped);
+
+static const double count_max = 1e12;
+
 struct gradwire_elastic {
     struct gradwire_elastic *self; /* for the one callback that gets a const pointer */
     struct trainer trainer;
+    struct gradwire_task task; /* the caller's may be of another release, and have another size */
     void (*log)(void *context, const char *line);
     void *context;
     pid_t pid;
@@ -212,14 +219,29 @@ static int check(const struct gradwire_elastic *member)
 int gradwire_elastic_begin(struct gradwire_elastic *member, const struct gradwire_pass *pass)
 {
     struct pass_settings settings;
+    uint32_t number = 0;
     int err = check(member);
 
     if (err == 0 && member->trainer.goal == GOAL_FINISH)
         err = error_set(GRADWIRE_EINVAL, "begin: this member has finished");
     if (err == 0)
-        err = options_read_pass(&settings, pass, member->participant.model.mode);
+        err = options_read_pass(&settings, &number, pass, member->participant.model.mode);
+    if (err < 0)
+        return err;
+    if (number > 0)
+        member->trainer.pass = number - 1;
+    trainer_begin(&member->trainer, &settings);
+    return 0;
+}
+
+int gradwire_elastic_stop(struct gradwire_elastic *member)
+{
+    int err = check(member);
+
+    if (err == 0 && member->trainer.goal == GOAL_FINISH)
+        err = error_set(GRADWIRE_EINVAL, "stop: this member has finished");
     if (err == 0)
-        trainer_begin(&member->trainer, &settings);
+        trainer_stop(&member->trainer);
     return err;
 }
 
@@ -269,6 +291,9 @@ static enum trainer_result poll_or_wait(struct gradwire_elastic *member, struct 
 {
     struct trainer *trainer = &member->trainer;
 
+    if (trainer->note[0] && member->log)
+        member->log(member->context, trainer->note);
+    trainer->note[0] = '\0';
     pthread_mutex_lock(&member->mutex);
     deliver_lines(member);
     note_end(member);
@@ -302,19 +327,24 @@ static void work(struct trainer *trainer, const struct gradwire_task *task)
     fesetenv(&callers);
 }
 
-int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task *task,
-                          int64_t wait_ms)
+/* Copies what two structs have in common, apart from the size that each begins with. */
+static void copy_fields(void *to, size_t to_len, const void *from, size_t from_len)
+{
+    const size_t len = to_len < from_len ? to_len : from_len;
+
+    memcpy((uint8_t *)to + sizeof len, (const uint8_t *)from + sizeof len, len - sizeof len);
+}
+
+static int next_task(struct gradwire_elastic *member, int64_t wait_ms)
 {
     const bool is_limited = wait_ms >= 0 && wait_ms < INT64_MAX / NS_PER_MS / 2;
     const uint64_t until_ns = is_limited ? now_ns() + (uint64_t)wait_ms * NS_PER_MS : INT64_MAX;
-    const int err = check(member);
-
-    if (err < 0)
-        return err;
     struct trainer *trainer = &member->trainer;
+    struct gradwire_task *task = &member->task;
 
-    if (!task || task->size < sizeof *task)
-        return error_set(GRADWIRE_EINVAL, "next: set task.size to sizeof(struct gradwire_task)");
+    if (trainer->task == GRADWIRE_TASK_COMPUTE && !(task->count >= 0 && task->count <= count_max))
+        return error_set(GRADWIRE_EINVAL, "next: task.count is %g (allowed: 0 to %g)", task->count,
+                         count_max);
     if (trainer->task == GRADWIRE_TASK_SAVE && !task->state && task->state_len > 0)
         return error_set(GRADWIRE_EINVAL, "next: task.state is NULL, but has a length");
     work(trainer, task);
@@ -332,6 +362,21 @@ int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task 
     }
 }
 
+int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task *task,
+                          int64_t wait_ms)
+{
+    int err = check(member);
+
+    if (err < 0)
+        return err;
+    if (!task || task->size < task_len_min)
+        return error_set(GRADWIRE_EINVAL, "next: set task.size to sizeof(struct gradwire_task)");
+    copy_fields(&member->task, sizeof member->task, task, task->size);
+    err = next_task(member, wait_ms);
+    copy_fields(task, task->size, &member->task, sizeof member->task);
+    return err;
+}
+
 static void describe_view(const struct participant *p, struct gradwire_elastic_status *status)
 {
     /* A member that has finished keeps its last role when the coordinator leaves. */
@@ -341,6 +386,7 @@ static void describe_view(const struct participant *p, struct gradwire_elastic_s
     const uint64_t samples = view->is_local ? share : share * view->micro_batch;
 
     status->view = p->view_number;
+    status->realignments = p->realignments;
     status->role = !has_view                  ? GRADWIRE_ROLE_WAITING
                    : view->rank < view->size  ? GRADWIRE_ROLE_ACTIVE
                    : view->rank < view->count ? GRADWIRE_ROLE_CATCHING_UP
@@ -356,30 +402,31 @@ int gradwire_elastic_status(struct gradwire_elastic *member, struct gradwire_ela
 
     if (err < 0)
         return err;
-    if (!out || out->size < sizeof *out)
+    if (!out || out->size < status_len_min)
         return error_set(GRADWIRE_EINVAL, "status: set `size` to the size of the struct");
     const struct trainer *trainer = &member->trainer;
     const struct elastic_totals totals = progress_totals(&trainer->progress);
     const enum elastic_mode mode = member->participant.model.mode;
     const bool is_local =
         totals.is_local || mode == ELASTIC_LOCAL || (trainer->is_alone && mode == ELASTIC_AUTO);
+    struct gradwire_elastic_status status = {.role = GRADWIRE_ROLE_ACTIVE,
+                                             .mode = is_local ? GRADWIRE_MODE_LOCAL
+                                                              : GRADWIRE_MODE_SYNC,
+                                             .members = 1,
+                                             .share = totals.batch,
+                                             .passes = trainer->progress.passes,
+                                             .exchanges = trainer->applied,
+                                             .steps = totals.steps,
+                                             .steps_total = totals.steps_total,
+                                             .samples = totals.samples,
+                                             .loss = trainer->loss,
+                                             .is_stopped = trainer->progress.is_stopped};
 
-    *out = (struct gradwire_elastic_status){.size = out->size,
-                                            .role = GRADWIRE_ROLE_ACTIVE,
-                                            .mode =
-                                                is_local ? GRADWIRE_MODE_LOCAL : GRADWIRE_MODE_SYNC,
-                                            .members = 1,
-                                            .share = totals.batch,
-                                            .passes = trainer->progress.passes,
-                                            .exchanges = trainer->applied,
-                                            .steps = totals.steps,
-                                            .steps_total = totals.steps_total,
-                                            .samples = totals.samples,
-                                            .loss = trainer->loss};
     pthread_mutex_lock(&member->mutex);
     if (!trainer->is_alone)
-        describe_view(&member->participant, out);
+        describe_view(&member->participant, &status);
     pthread_mutex_unlock(&member->mutex);
+    copy_fields(out, out->size, &status, sizeof status);
     return 0;
 }
 

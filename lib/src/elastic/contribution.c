@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "contribution.h"
 
+#include <math.h>
+
 static const uint64_t samples_max = UINT64_C(1) << 52; /* of a pass */
 
 bool pass_settings_are_valid(const struct pass_settings *settings)
@@ -8,40 +10,62 @@ bool pass_settings_are_valid(const struct pass_settings *settings)
     return (settings->samples > 0 || settings->has_own_data) && settings->epochs > 0 &&
            settings->samples <= samples_max / settings->epochs && settings->micro_batch > 0 &&
            settings->micro_batch <= settings->batch &&
+           (uint64_t)settings->steps * settings->batch <= samples_max &&
            elastic_leaves(settings->batch, settings->micro_batch) <= TREE_LEAVES_MAX;
+}
+
+uint64_t pass_settings_len(const struct pass_settings *settings)
+{
+    const uint64_t all = settings->samples * settings->epochs;
+
+    if (settings->steps == 0 || all == 0 || settings->batch == 0)
+        return all;
+    const uint64_t epoch_steps = (settings->samples - 1) / settings->batch + 1;
+    const uint64_t limit = settings->steps / epoch_steps * settings->samples +
+                           settings->steps % epoch_steps * settings->batch;
+
+    return limit < all ? limit : all;
 }
 
 bool pass_settings_equal(const struct pass_settings *a, const struct pass_settings *b)
 {
     return a->samples == b->samples && a->data_hash == b->data_hash && a->epochs == b->epochs &&
-           a->batch == b->batch && a->micro_batch == b->micro_batch &&
+           a->batch == b->batch && a->micro_batch == b->micro_batch && a->steps == b->steps &&
            a->has_own_data == b->has_own_data;
 }
 
 void wire_pass_settings(struct wire_cursor *c, struct pass_settings *settings)
 {
+    bool *const flags[] = {&settings->has_own_data, &settings->avoids_single_samples};
+
     wire_u64(c, &settings->samples);
     wire_u64(c, &settings->data_hash);
     wire_u32(c, &settings->epochs);
     wire_u32(c, &settings->batch);
     wire_u32(c, &settings->micro_batch);
-    wire_bool(c, &settings->has_own_data);
+    wire_flags(c, flags, sizeof flags / sizeof *flags);
 }
 
 void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
 {
-    bool *const flags[] = {&contribution->is_local, &contribution->ends_view};
+    bool *const flags[] = {&contribution->is_local, &contribution->ends_view, &contribution->stops};
 
     wire_narrow(c, &contribution->content, 1);
     wire_u64(c, &contribution->instance);
     wire_flags(c, flags, sizeof flags / sizeof *flags);
     wire_u64(c, &contribution->serial);
     wire_u64(c, &contribution->samples);
+    wire_f64(c, &contribution->weight);
     wire_loss(c, &contribution->loss);
     wire_u64(c, &contribution->weights_hash);
     wire_u64(c, &contribution->wanted);
     wire_u32(c, &contribution->unit);
+    wire_u64(c, &contribution->own_left);
+    wire_u64(c, &contribution->own_size);
     wire_pass_settings(c, &contribution->settings);
+    wire_u32(c, &contribution->settings.steps);
+    wire_check(c, isfinite(contribution->weight) && contribution->weight >= 0);
+    wire_check(c, contribution->own_left <= samples_max);
     wire_check(c, contribution->content < CONTENTS);
     wire_check(c, contribution->samples <= samples_max && contribution->wanted <= samples_max);
     wire_check(c, contribution->content == CONTENT_SETTINGS

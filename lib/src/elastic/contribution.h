@@ -10,17 +10,25 @@ struct pass_settings {
     uint64_t samples; /* of an epoch; 0 where members compare settings for data of their own */
     uint64_t data_hash;
     uint32_t epochs, batch, micro_batch;
+    uint32_t steps; /* after which the pass ends, within its last epoch; 0: no limit */
     bool has_own_data;
+    bool avoids_single_samples; /* not compared: the value that opened the pass holds */
 };
 
 bool pass_settings_are_valid(const struct pass_settings *settings);
+
+/* The samples of the whole pass; 0 with data of the members' own. */
+uint64_t pass_settings_len(const struct pass_settings *settings);
+
 bool pass_settings_equal(const struct pass_settings *a, const struct pass_settings *b);
+
+/* All but `steps`. */
 void wire_pass_settings(struct wire_cursor *c, struct pass_settings *settings);
 
 enum exchange_content {
     CONTENT_SETTINGS, /* no vector: opens a pass */
     CONTENT_GRADIENT,
-    CONTENT_DELTA, /* of the weights, times the member's samples over the batch */
+    CONTENT_DELTA, /* of the weights, times the contribution's weight */
     CONTENTS
 };
 
@@ -28,16 +36,19 @@ struct contribution {
     enum exchange_content content;
     uint64_t instance; /* the member's process */
     bool is_local, ends_view;
+    bool stops;       /* the run; a gradient of this exchange is not applied */
     uint64_t serial;  /* of the offer that it carries; 0: none */
     uint64_t samples; /* that it was computed from */
+    double weight;    /* of a delta: what its losses counted, over the batch */
     struct loss loss;
-    uint64_t weights_hash; /* 0: not compared in this exchange */
-    uint64_t wanted;       /* samples that it asks to hold; 0: it returns all that it holds */
-    uint32_t unit;         /* samples of its local step */
+    uint64_t weights_hash;       /* 0: not compared in this exchange */
+    uint64_t wanted;             /* samples that it asks to hold; 0: it returns all that it holds */
+    uint32_t unit;               /* samples of its local step */
+    uint64_t own_left, own_size; /* as in own_data.h; an opening has its epoch's samples left */
     struct pass_settings settings;
 };
 
-enum { CONTRIBUTION_LEN = 91 };
+enum { CONTRIBUTION_LEN = 119 };
 
 void wire_contribution(struct wire_cursor *c, struct contribution *contribution);
 

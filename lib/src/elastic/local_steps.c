@@ -8,7 +8,10 @@
 /* A member holds enough samples to keep working while the group notices that another is gone. */
 static const double lease_ns = 3e9;
 
-enum { LEASE_STEPS_MIN = 8, LEASE_STEPS_MAX = 1 << 16 };
+/* Of the samples, for steps whose losses counted nothing.  They still make an offer. */
+static const double weight_min = 1e-9;
+
+enum { LEASE_STEPS_MIN = 8, LEASE_STEPS_MAX = 1 << 16, UNIT_MIN = 2 /* for batch norm */ };
 
 static bool is_listed_as_active(const struct participant *p)
 {
@@ -23,14 +26,14 @@ void local_follow_plan(struct trainer *t)
     if (!is_listed_as_active(t->participant) || !view->is_local || batch == 0)
         return;
     t->unit = view->batch == batch ? view->members[view->rank].share : (batch - 1) / view->size + 1;
+    if (t->own.size > 0)
+        t->unit = (uint32_t)fmin(fmax(round(t->own.share * batch), UNIT_MIN), batch);
     t->period_ns = view->period_ns;
 }
 
 static uint64_t unused_own_samples(const struct trainer *t)
 {
-    const uint64_t used = t->own_used + t->rounds.offered;
-
-    return t->own_samples > used ? t->own_samples - used : 0;
+    return own_data_left(&t->own, &t->progress, t->rounds.offered);
 }
 
 uint64_t local_wanted(const struct trainer *t, uint64_t pending)
@@ -61,8 +64,10 @@ uint64_t local_available(const struct trainer *t)
         return leased > in_progress ? leased - in_progress : 0;
     if (t->applied < p->view.start.position) /* earlier rounds would discard its steps */
         return 0;
-    return in_progress < local_wanted(t, 0) + t->unit ? unused_own_samples(t) - t->rounds.unsent
-                                                      : 0;
+    if (in_progress >= local_wanted(t, 0) + t->unit ||
+        own_data_is_ahead(&t->own, &t->progress, in_progress, t->unit))
+        return 0;
+    return own_data_left(&t->own, &t->progress, in_progress);
 }
 
 enum trainer_result local_open_step(struct trainer *t, uint64_t available)
@@ -72,15 +77,20 @@ enum trainer_result local_open_step(struct trainer *t, uint64_t available)
     const uint64_t len_max = (uint64_t)TREE_LEAVES_MAX * t->settings.micro_batch;
     const uint32_t len = wanted < len_max ? wanted : (uint32_t)len_max;
     const uint32_t leaves = elastic_leaves(len, t->settings.micro_batch);
+    const struct step_shape shape = {.len = len,
+                                     .leaf_len = (len - 1) / leaves + 1,
+                                     .leaves = leaves,
+                                     .share = {0, leaves},
+                                     .avoids_single_samples =
+                                         t->progress.settings.avoids_single_samples};
 
-    if (!step_open(&t->step,
-                   (struct step_shape){len, (len - 1) / leaves + 1, leaves, {0, leaves}, false}))
+    if (!step_open(&t->step, shape))
         return task_fail_memory(t);
     if (!t->settings.has_own_data)
         progress_list_leased(&t->progress, t->participant->instance, in_progress, len,
                              t->step.samples);
     for (uint32_t i = 0; t->settings.has_own_data && i < len; i++)
-        t->step.samples[i] = t->own_used + in_progress + i;
+        t->step.samples[i] = t->own.used + in_progress + i;
     /* The others have taken about as many steps as this member since the last round. */
     t->step_number = progress_steps(&t->progress, in_progress * t->settings.batch / t->unit);
     return TRAINER_WORK;
@@ -93,9 +103,16 @@ enum trainer_result local_continue_step(struct trainer *t, struct gradwire_task 
     t->step.is_open = false;
     t->is_checked = false;
     t->rounds.unsent += t->step.computed;
+    t->rounds.unsent_count += t->step.counted;
     loss_add(&t->rounds.unsent_loss, t->step.loss);
     task->step = t->step_number;
     return task_give(task, GRADWIRE_TASK_STEP, NULL);
+}
+
+bool local_waits_for_others(const struct trainer *t)
+{
+    return t->goal == GOAL_PASS && t->own.size > 0 && !t->own.is_last &&
+           own_data_left(&t->own, &t->progress, t->rounds.offered + t->rounds.unsent) > 0;
 }
 
 bool local_is_round_over(const struct trainer *t, uint64_t available, uint64_t now_ns)
@@ -103,7 +120,8 @@ bool local_is_round_over(const struct trainer *t, uint64_t available, uint64_t n
     uint64_t since_ns;
 
     return participant_is_due(t->participant) &&
-           (available == 0 || now_ns >= t->offered_ns + t->period_ns ||
+           ((available == 0 && !local_waits_for_others(t)) ||
+            now_ns >= t->offered_ns + t->period_ns ||
             exchange_waiting(&t->participant->exchange, &since_ns));
 }
 
@@ -111,6 +129,7 @@ void local_offer(struct trainer *t, uint64_t now_ns)
 {
     struct offer delta = {.contribution = {.content = CONTENT_DELTA,
                                            .samples = t->rounds.offered,
+                                           .weight = t->offered_weight,
                                            .wanted = local_wanted(t, t->rounds.unsent),
                                            .loss = t->rounds.offered_loss},
                           .delta = t->rounds.delta};
@@ -123,7 +142,9 @@ void local_offer(struct trainer *t, uint64_t now_ns)
 
 enum trainer_result local_ask_for_samples(struct trainer *t, uint64_t now_ns)
 {
-    const uint64_t due_ns = t->progress.free.count > 0 ? 0 : t->offered_ns + t->period_ns;
+    const bool is_urgent =
+        t->progress.free.count > 0 || (t->settings.has_own_data && t->own.size == 0);
+    const uint64_t due_ns = is_urgent ? 0 : t->offered_ns + t->period_ns;
 
     if (t->goal != GOAL_PASS || !participant_is_due(t->participant))
         return TRAINER_WAIT;
@@ -134,10 +155,23 @@ enum trainer_result local_ask_for_samples(struct trainer *t, uint64_t now_ns)
     return TRAINER_WAIT;
 }
 
+/* The range of f16 is too small for counts, which may be of any size. */
+static float unsent_weight(const struct trainer *t)
+{
+    const double samples = (double)t->rounds.unsent;
+    const double count = t->participant->model.codec == CODEC_F16
+                             ? samples
+                             : fmax(t->rounds.unsent_count, weight_min * samples);
+
+    return (float)(count / t->progress.settings.batch);
+}
+
 enum trainer_result local_merge(struct trainer *t, struct gradwire_task *task, bool offers)
 {
     t->work = WORK_UPDATE;
-    t->scale = offers ? (float)((double)t->rounds.unsent / t->progress.settings.batch) : 0;
+    t->scale = offers ? unsent_weight(t) : 0;
+    if (offers)
+        t->offered_weight = t->scale;
     if (t->rounds.unsent == 0)
         return TRAINER_WORK;
     return task_give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);

@@ -20,6 +20,9 @@ uint64_t local_available(const struct trainer *t);
 enum trainer_result local_open_step(struct trainer *t, uint64_t available);
 enum trainer_result local_continue_step(struct trainer *t, struct gradwire_task *task);
 
+/* Whether it would gain no samples by ending the round early, since only the others' hold it up. */
+bool local_waits_for_others(const struct trainer *t);
+
 /* Whether it is time to offer the unsent steps. */
 bool local_is_round_over(const struct trainer *t, uint64_t available, uint64_t now_ns);
 

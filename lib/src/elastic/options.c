@@ -86,8 +86,8 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
     return read_identity(worker, options);
 }
 
-int options_read_pass(struct pass_settings *out, const struct gradwire_pass *given,
-                      enum elastic_mode mode)
+int options_read_pass(struct pass_settings *out, uint32_t *number,
+                      const struct gradwire_pass *given, enum elastic_mode mode)
 {
     struct gradwire_pass pass;
     const int err = error_check_struct(&pass, sizeof pass, given, "gradwire_pass");
@@ -101,7 +101,15 @@ int options_read_pass(struct pass_settings *out, const struct gradwire_pass *giv
         .batch = pass.batch,
         .micro_batch =
             pass.micro_batch > 0 && pass.micro_batch < pass.batch ? pass.micro_batch : pass.batch,
-        .has_own_data = pass.own_data != 0};
+        .steps = pass.steps,
+        .has_own_data = pass.own_data != 0,
+        .avoids_single_samples = pass.avoids_single_samples != 0};
+    *number = pass.number;
+    if (pass.steps > 0 && pass.samples > 0 && pass.batch > 0) {
+        const uint64_t epoch_steps = (pass.samples - 1) / pass.batch + 1;
+
+        out->epochs = pass.own_data ? 1 : (uint32_t)((pass.steps - 1) / epoch_steps + 1);
+    }
     if (pass.samples == 0 || !pass_settings_are_valid(out)) {
         return error_set(GRADWIRE_EINVAL,
                          "cannot make steps of %" PRIu32 " samples in micro-batches of %" PRIu32

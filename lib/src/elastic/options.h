@@ -18,7 +18,7 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
                          uint8_t key[RDT_KEY_BYTES],
                          const struct gradwire_elastic_options *options);
 
-int options_read_pass(struct pass_settings *out, const struct gradwire_pass *given,
-                      enum elastic_mode mode);
+int options_read_pass(struct pass_settings *out, uint32_t *number,
+                      const struct gradwire_pass *given, enum elastic_mode mode);
 
 #endif

@@ -52,6 +52,8 @@ static void append(struct participant *p, struct block *block, const struct entr
     const struct contribution *own = contribution_of(entry->list, entry->count, p->instance);
 
     update_log_append(&p->log, block, entry);
+    if (entry->list[0].content == CONTENT_SETTINGS)
+        p->opened = p->log.end.position;
     if (!own || own->serial == p->offer.contribution.serial || p->is_offer_bound)
         p->has_offer = false;
 }
@@ -77,9 +79,10 @@ static void on_finished(struct participant *p, struct block *block, struct entry
     entry->hash = hash_mix(hash_mix(entry->before.hash, p->uplink->run_id), p->view_number);
     if (has_other_weights(own, usual)) {
         entry->hash = hash_mix(entry->hash, own->weights_hash);
+        p->realignments++;
         actions_event(p->uplink->out, EVENT_NOTE,
                       "the weights differ from the group's after step %" PRIu64
-                      ", as they may on unequal hardware; fetching the group's",
+                      "; fetching the group's",
                       p->caller.totals.steps);
     }
     for (uint32_t rank = 0; rank < entry->count; rank++)
@@ -101,6 +104,7 @@ static bool on_snapshot(struct participant *p, struct block *block)
     update_log_reset(&p->log, history);
     block_release(p->snapshot);
     p->snapshot = block_hold(block);
+    p->opened = 0;
     p->has_offer = false;
     return true;
 }
@@ -281,7 +285,10 @@ static void start_exchange(struct participant *p)
 {
     struct offer offer = {.contribution = {.content = CONTENT_DELTA,
                                            .wanted = p->caller.wanted,
-                                           .unit = p->caller.unit}};
+                                           .unit = p->caller.unit,
+                                           .own_left = p->caller.own_left,
+                                           .own_size = p->caller.own_size}};
+    const bool has_origin = !p->snapshot && p->caller.totals.applied >= p->opened;
 
     if (p->has_offer) {
         offer = p->offer;
@@ -291,9 +298,9 @@ static void start_exchange(struct participant *p)
     }
     offer.contribution.instance = p->instance;
     offer.contribution.is_local = p->view.is_local;
-    /* Rounds keep equal weights equal, but synchronous steps before them may not have. */
+    /* Rounds keep equal weights equal, but whatever came before the pass may not have. */
     if (p->view.is_local)
-        offer.contribution.weights_hash = p->snapshot ? 0 : p->caller.origin;
+        offer.contribution.weights_hash = has_origin ? p->caller.origin : 0;
     offer.contribution.ends_view = p->halt > p->halted;
     exchange_start(&p->exchange, &p->log, &offer);
 }
@@ -481,10 +488,17 @@ uint64_t participant_deadline(const struct participant *participant, const struc
 bool participant_take_change(struct participant *participant)
 {
     const struct participant *p = participant;
-    const uint64_t facts[] = {p->log.end.hash,       p->views,
-                              p->view_number,        p->has_state,
-                              p->has_offer,          p->snapshot != NULL,
-                              participant_is_due(p), donor_needs_snapshot(&p->donor)};
+    uint64_t since_ns = 0;
+    const uint64_t facts[] = {p->log.end.hash,
+                              p->views,
+                              p->view_number,
+                              p->has_state,
+                              p->has_offer,
+                              p->snapshot != NULL,
+                              participant_is_due(p),
+                              donor_needs_snapshot(&p->donor),
+                              exchange_waiting(&p->exchange, &since_ns) && p->caller.is_waiting &&
+                                  !p->caller.is_idle};
     const uint64_t before = p->seen;
 
     participant->seen = 0;

@@ -19,6 +19,7 @@ struct caller {
     struct elastic_times times;
     uint64_t wanted; /* as in a contribution, for rounds to which it offers nothing */
     uint32_t unit;
+    uint64_t own_left, own_size;
     uint64_t origin;  /* as in struct trainer */
     bool is_waiting;  /* for a task; otherwise it has been busy ... */
     uint64_t busy_ns; /* ... since this time */
@@ -61,6 +62,8 @@ struct participant {
     struct donor donor;
     struct follower follower;
     uint32_t exchanges;
+    uint32_t realignments;
+    uint64_t opened; /* exchanges up to and including the latest that opened a pass */
     uint64_t wait_ns, rate_bps;
     uint64_t gave_way_ns; /* when it last found that its caller holds up the group; 0: never */
     struct elastic_report reported;

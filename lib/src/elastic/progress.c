@@ -142,12 +142,18 @@ static bool have_same_settings(const struct contribution *a, const struct contri
     return pass_settings_equal(&a->settings, &b->settings);
 }
 
-static void open_pass(struct progress *progress, const struct pass_settings *settings)
+static void open_pass(struct progress *progress, const struct contribution *list, uint32_t count)
 {
+    const struct pass_settings *settings =
+        &contribution_majority(list, count, have_same_settings)->settings;
+
+    progress->own_epochs_len = 0;
+    for (uint32_t i = 0; settings->steps > 0 && i < count; i++)
+        progress->own_epochs_len += list[i].own_left;
     progress->is_open = true;
     progress->settings = *settings;
     progress->free.count = !settings->has_own_data;
-    progress->free.list[0] = (struct sample_range){0, settings->samples * settings->epochs, 0};
+    progress->free.list[0] = (struct sample_range){0, pass_settings_len(settings), 0};
 }
 
 static void close_pass(struct progress *progress)
@@ -191,16 +197,40 @@ static bool is_complete(const struct progress *progress, const struct contributi
     return progress->free.count + progress->leases.count == 0;
 }
 
+bool progress_is_stop(const struct contribution *list, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (list[i].stops)
+            return true;
+    return false;
+}
+
+/* Deltas have been computed already, and count.  A gradient lacks the part of whoever stops. */
+static bool stop(struct progress *progress, const struct contribution *list, uint32_t count)
+{
+    if (list->content == CONTENT_DELTA && !use_samples(progress, list, count))
+        return false;
+    if (progress->is_open)
+        close_pass(progress);
+    progress->free.count = progress->leases.count = 0;
+    progress->is_stopped = true;
+    return true;
+}
+
 bool progress_apply(struct progress *progress, const struct contribution *list, uint32_t count)
 {
     assert(count > 0);
+    if (progress->is_stopped) /* a delta may have been on its way */
+        return list->content == CONTENT_DELTA;
     if (progress->is_open == (list->content == CONTENT_SETTINGS))
         return false;
+    progress->is_local |= list->is_local;
+    if (progress_is_stop(list, count))
+        return stop(progress, list, count);
     if (!progress->is_open)
-        open_pass(progress, &contribution_majority(list, count, have_same_settings)->settings);
+        open_pass(progress, list, count);
     else if (!use_samples(progress, list, count))
         return false;
-    progress->is_local |= list->is_local;
     if (list->is_local)
         update_leases(progress, list, count);
     if (is_complete(progress, list, count))
@@ -227,7 +257,7 @@ uint64_t progress_steps(const struct progress *progress, uint64_t more)
     if (settings->has_own_data)
         return progress->earlier_steps + used / settings->batch;
     const uint64_t epoch_steps = (settings->samples - 1) / settings->batch + 1;
-    const uint64_t within = smaller(used, settings->samples * settings->epochs);
+    const uint64_t within = smaller(used, pass_settings_len(settings));
 
     return progress->earlier_steps + within / settings->samples * epoch_steps +
            within % settings->samples / settings->batch;
@@ -267,7 +297,7 @@ uint64_t progress_leased(const struct progress *progress, uint64_t owner)
 struct elastic_totals progress_totals(const struct progress *progress)
 {
     const struct pass_settings *settings = &progress->settings;
-    const uint64_t all = settings->samples * settings->epochs;
+    const uint64_t all = pass_settings_len(settings);
     const uint64_t last = progress->is_open ? smaller(progress->used, all - 1) : all - 1;
 
     return (struct elastic_totals){.batch = settings->batch,
@@ -278,7 +308,8 @@ struct elastic_totals progress_totals(const struct progress *progress)
                                    .epoch = all > 0 ? (uint32_t)(last / settings->samples) : 0,
                                    .epochs = settings->epochs,
                                    .loss = progress->loss,
-                                   .is_local = progress->is_local};
+                                   .is_local = progress->is_local,
+                                   .has_own_data = settings->has_own_data};
 }
 
 /* ---------- layout ---------- */
@@ -303,12 +334,21 @@ static void wire_ranges(struct wire_cursor *c, struct sample_ranges *ranges, uin
 
 void wire_progress(struct wire_cursor *c, struct progress *progress)
 {
-    bool *const flags[] = {&progress->is_open, &progress->is_local};
     struct pass_settings *settings = &progress->settings;
+    bool has_steps = !c->is_reading && settings->steps > 0;
+    bool *const flags[] = {&progress->is_open, &progress->is_local, &progress->is_stopped,
+                           &has_steps};
 
     wire_u32(c, &progress->passes);
     wire_flags(c, flags, sizeof flags / sizeof *flags);
     wire_pass_settings(c, settings);
+    if (has_steps) {
+        wire_u32(c, &settings->steps);
+        wire_u64(c, &progress->own_epochs_len);
+    } else {
+        settings->steps = 0;
+        progress->own_epochs_len = 0;
+    }
     wire_u64(c, &progress->earlier_steps);
     wire_u64(c, &progress->used);
     wire_u64(c, &progress->samples);
@@ -319,6 +359,7 @@ void wire_progress(struct wire_cursor *c, struct progress *progress)
     const bool has_begun = progress->is_open || progress->passes > 0;
 
     wire_check(c, ranges <= PROGRESS_RANGES_MAX);
+    wire_check(c, !progress->is_stopped || !progress->is_open);
     wire_check(c, has_begun ? pass_settings_are_valid(settings)
                             : pass_settings_equal(settings, &(struct pass_settings){0}));
     wire_check(c, (ranges > 0) == (progress->is_open && !settings->has_own_data));

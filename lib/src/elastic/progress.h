@@ -28,10 +28,12 @@ struct sample_ranges {
 struct progress {
     uint32_t passes; /* completed */
     bool is_open, is_local;
+    bool is_stopped;               /* no pass is open, and exchanges change nothing any more */
     struct pass_settings settings; /* of the open pass, or the last one */
     uint64_t earlier_steps;        /* of completed passes */
     uint64_t used;                 /* samples of the open pass */
     uint64_t samples;              /* of all passes, as is the next */
+    uint64_t own_epochs_len;       /* with own data and `steps`: an epoch of all that opened it */
     struct loss loss;
     struct sample_ranges free; /* sorted */
     struct sample_ranges leases;
@@ -41,6 +43,9 @@ void wire_progress(struct wire_cursor *c, struct progress *progress);
 
 /* Takes the contributions to one exchange.  false: it cannot follow the earlier ones. */
 bool progress_apply(struct progress *progress, const struct contribution *list, uint32_t count);
+
+/* Whether these contributions end the run. */
+bool progress_is_stop(const struct contribution *list, uint32_t count);
 
 /* For a checkpoint, from which other members may resume in any mode. */
 void progress_free_leases(struct progress *progress);

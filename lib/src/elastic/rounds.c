@@ -45,6 +45,7 @@ void rounds_discard(struct rounds *rounds)
 {
     rounds->is_stale |= rounds->offered + rounds->unsent > 0;
     rounds->offered = rounds->unsent = 0;
+    rounds->unsent_count = 0;
     rounds->offered_loss = rounds->unsent_loss = (struct loss){0, 0};
 }
 
@@ -85,6 +86,7 @@ bool rounds_update(struct rounds *rounds, float scale)
         rounds->offered = rounds->unsent;
         rounds->offered_loss = rounds->unsent_loss;
         rounds->unsent = 0;
+        rounds->unsent_count = 0;
         rounds->unsent_loss = (struct loss){0, 0};
     }
     return is_finite;

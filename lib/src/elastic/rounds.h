@@ -22,6 +22,7 @@ struct rounds {
     bool is_stale;                /* `agreed` has changed since the last merge */
     uint64_t offered, unsent;     /* samples behind the second and the third term */
     struct loss offered_loss, unsent_loss;
+    double unsent_count; /* what the losses of the third term counted */
 };
 
 /* false: no memory. */

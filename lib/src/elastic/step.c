@@ -2,6 +2,7 @@
 #include "step.h"
 
 #include <assert.h>
+#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -16,6 +17,7 @@ bool step_open(struct step *step, struct step_shape shape)
     step->shape = shape;
     step->leaf = shape.share.first;
     step->computed = 0;
+    step->counted = 0;
     step->loss = (struct loss){0, 0};
     step->finished = step->depth = 0;
     step->subtrees_count = tree_parts(shape.leaves, shape.share, step->subtrees);
@@ -30,12 +32,21 @@ void step_fini(struct step *step)
         free(step->vectors[i]);
 }
 
+/* A last leaf of one sample starts one earlier, unless that leaves one sample to the leaf before.
+ * Then it is empty, and the leaf before has three. */
+static uint32_t leaf_start(const struct step_shape *shape, uint32_t leaf)
+{
+    const uint64_t first = (uint64_t)leaf * shape->leaf_len;
+    const bool is_single = leaf > 0 && shape->leaf_len > 1 && first + 1 == shape->len;
+
+    if (is_single && shape->avoids_single_samples)
+        return shape->leaf_len > 2 ? shape->len - 2 : shape->len;
+    return first < shape->len ? (uint32_t)first : shape->len;
+}
+
 static uint32_t leaf_len(const struct step *step)
 {
-    const uint64_t first = (uint64_t)step->leaf * step->shape.leaf_len;
-    const uint64_t left = first < step->shape.len ? step->shape.len - first : 0;
-
-    return left < step->shape.leaf_len ? (uint32_t)left : step->shape.leaf_len;
+    return leaf_start(&step->shape, step->leaf + 1) - leaf_start(&step->shape, step->leaf);
 }
 
 bool step_has_leaf(const struct step *step)
@@ -57,8 +68,9 @@ bool step_describe_leaf(struct step *step, struct gradwire_task *task)
     assert(step_has_leaf(step));
     task->kind = GRADWIRE_TASK_COMPUTE;
     task->leaf = step->leaf;
-    task->samples = step->samples + (size_t)step->leaf * step->shape.leaf_len;
+    task->samples = step->samples + leaf_start(&step->shape, step->leaf);
     task->samples_count = leaf_len(step);
+    task->count = (double)task->samples_count;
     task->weight = (double)task->samples_count / step->shape.len;
     task->vector = step->shape.adds ? next_vector(step) : NULL;
     return task->vector || !step->shape.adds;
@@ -82,9 +94,12 @@ static void finish_subtree(struct step *step)
 }
 
 /* A subtree splits at the largest power of two, so its sums merge as a binary counter's digits. */
-bool step_add_leaf(struct step *step, double loss)
+bool step_add_leaf(struct step *step, double loss, double count)
 {
-    loss_add(&step->loss, (struct loss){loss * leaf_len(step), leaf_len(step)});
+    const double whole = ceil(count);
+
+    loss_add(&step->loss, (struct loss){loss * whole, (uint64_t)whole});
+    step->counted += count;
     step->computed += leaf_len(step);
     step->leaf++;
     if (!step->shape.adds)

@@ -18,6 +18,7 @@ struct step_shape {
     uint32_t leaves;
     struct span share;
     bool adds; /* otherwise the caller of the library does */
+    bool avoids_single_samples;
 };
 
 /* Starts zeroed, apart from `floats`. */
@@ -29,6 +30,7 @@ struct step {
     size_t samples_cap;
     uint32_t leaf;     /* the next one */
     uint32_t computed; /* samples */
+    double counted;    /* by their losses */
     struct loss loss;
 
     struct span subtrees[TREE_PARTS_MAX];
@@ -48,7 +50,7 @@ bool step_has_leaf(const struct step *step);
 bool step_describe_leaf(struct step *step, struct gradwire_task *task);
 
 /* Takes the result of that task.  false: it is not finite. */
-bool step_add_leaf(struct step *step, double loss);
+bool step_add_leaf(struct step *step, double loss, double count);
 
 /* After the last leaf: lists the sum of each subtree of the share. */
 bool step_list_sums(struct step *step, struct partial parts[TREE_PARTS_MAX]);

@@ -39,6 +39,10 @@ void task_offer(struct trainer *t, struct offer *offer, uint64_t now_ns)
     offer->contribution.serial = ++t->serial;
     if (!offer->delta)
         offer->contribution.wanted = t->participant->caller.wanted;
+    if (t->settings.has_own_data) {
+        offer->contribution.own_left = own_data_left(&t->own, &t->progress, t->rounds.offered);
+        offer->contribution.own_size = t->own.size;
+    }
     offer->contribution.unit = t->unit;
     t->offered_ns = now_ns;
     participant_offer(t->participant, offer);

@@ -36,7 +36,7 @@ bool trainer_init(struct trainer *t, struct participant *participant,
     t->step.floats = t->rounds.floats = model->count;
     t->loss = (double)NAN;
     if (resumed)
-        wire_checkpoint(resumed, &t->applied, &t->own_used, &t->progress);
+        wire_checkpoint(resumed, &t->applied, &t->own.used, &t->progress);
     participant_init(participant, model, instance,
                      (struct history){t->applied, hash_mix(state_hash, t->progress.samples),
                                       t->progress.samples});
@@ -55,7 +55,7 @@ void trainer_fini(struct trainer *t)
 void trainer_write_progress(const struct trainer *t, struct wire_cursor *w)
 {
     struct progress progress = t->progress;
-    uint64_t applied = t->applied, own_used = t->own_used;
+    uint64_t applied = t->applied, own_used = t->own.used;
 
     progress_free_leases(&progress);
     wire_checkpoint(w, &applied, &own_used, &progress);
@@ -75,9 +75,16 @@ void trainer_begin(struct trainer *t, const struct pass_settings *settings)
     t->goal = GOAL_PASS;
     t->settings = *settings;
     t->settings.has_own_data &= !t->is_alone;
-    t->own_samples = settings->samples * settings->epochs;
+    t->own.epoch_len = settings->samples;
+    t->may_be_edited = true;
     if (t->settings.has_own_data)
         t->settings.samples = t->settings.data_hash = 0;
+}
+
+void trainer_stop(struct trainer *t)
+{
+    cancel_compute(t);
+    t->goal = GOAL_STOP;
 }
 
 void trainer_finish(struct trainer *t)
@@ -106,11 +113,11 @@ static void note_time(uint64_t *mean_ns, bool *was_slow, uint64_t taken_ns)
     *was_slow = is_slow;
 }
 
-static void take_leaf(struct trainer *t, double loss, uint64_t taken_ns)
+static void take_leaf(struct trainer *t, const struct gradwire_task *task, uint64_t taken_ns)
 {
     const uint32_t before = t->step.computed;
 
-    if (!step_add_leaf(&t->step, loss))
+    if (!step_add_leaf(&t->step, task->loss, task->count))
         fail_not_finite(t, "gradient has");
     if (t->measured++ <= WARM_UP_TASKS)
         t->times.sample_ns = t->times.apply_ns = 0;
@@ -134,7 +141,7 @@ void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t 
 
     switch (t->task) {
     case GRADWIRE_TASK_COMPUTE:
-        take_leaf(t, task->loss, taken_ns);
+        take_leaf(t, task, taken_ns);
         break;
     case GRADWIRE_TASK_STEP:
         note_time(&t->times.apply_ns, &t->was_step_slow, taken_ns);
@@ -238,7 +245,8 @@ static enum trainer_result load(struct trainer *t, struct gradwire_task *task)
     discard_work(t);
     t->progress = progress;
     t->applied = snapshot.history.position;
-    t->own_used = progress.passes == passes ? t->own_used : 0;
+    t->own.used = progress.passes == passes ? t->own.used : 0;
+    t->own.size = 0;
     t->step.is_open = t->has_agreed = false;
     t->hashed = 0;
     t->origin = snapshot.weights ? snapshot.origin : 0;
@@ -261,35 +269,68 @@ static enum trainer_result save(struct trainer *t, struct gradwire_task *task)
     return task_give(task, GRADWIRE_TASK_SAVE, t->rounds.agreed);
 }
 
-/* Returns the samples of all contributions, or -1 if they do not fit. */
-static double record(struct trainer *t, const struct contribution *list, uint32_t count)
+/* false: the contributions do not fit. */
+static bool record(struct trainer *t, const struct contribution *list, uint32_t count)
 {
     const struct elastic_totals before = progress_totals(&t->progress);
     const uint32_t passes = t->progress.passes;
 
     if (!progress_apply(&t->progress, list, count))
-        return -1;
-    const double samples = (double)(t->progress.samples - before.samples);
-
+        return false;
     t->applied++;
     if (t->progress.loss.samples > before.loss.samples)
         t->loss = loss_mean_since(t->progress.loss, before.loss);
     if (t->progress.passes != passes)
-        t->own_used = 0;
-    return samples;
+        t->own.used = 0;
+    return true;
 }
 
-static void settle_offer(struct trainer *t, const struct entry *entry)
+static void settle_offer(struct trainer *t, const struct contribution *own)
 {
-    const struct contribution *own =
-        contribution_of(entry->list, entry->count, t->participant->instance);
-
     if (!own) {
         discard_work(t);
     } else if (own->serial == t->serial && own->samples > 0 && own->is_local) {
-        t->own_used += own->samples;
+        t->own.used += own->samples;
         t->rounds.offered = 0;
     }
+}
+
+static void follow_own_data(struct trainer *t, const struct entry *entry,
+                            const struct contribution *own)
+{
+    const uint64_t skipped =
+        own_data_on_exchange(&t->own, &t->progress, entry->list, entry->count, own);
+
+    if (skipped > 0)
+        text_format(t->note, sizeof t->note,
+                    "skipping %" PRIu64
+                    " of this member's samples, to end together with the others",
+                    skipped);
+}
+
+/* The caller's weights become the agreed ones. */
+static enum trainer_result start_rounds(struct trainer *t, struct gradwire_task *task)
+{
+    if (!rounds_open(&t->rounds))
+        return task_fail_memory(t);
+    t->work = WORK_START;
+    t->source = t->rounds.weights;
+    t->origin = 0;
+    t->may_be_edited = false;
+    return task_give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
+}
+
+static void add_deltas(struct trainer *t, const struct entry *entry)
+{
+    double weight = 0;
+
+    for (uint32_t i = 0; i < entry->count; i++)
+        weight += entry->list[i].weight;
+    if (weight == 0)
+        return;
+    t->work = WORK_ADD;
+    t->source = entry->total;
+    t->scale = (float)(1 / weight);
 }
 
 static enum trainer_result apply(struct trainer *t, struct gradwire_task *task)
@@ -300,27 +341,24 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task)
     if (!block || !entry_read(&entry, block, t->step.floats))
         return fail_history(t);
     t->step.is_open = false; /* a synchronous one, of an earlier view */
-    if (entry.list->is_local && !t->has_agreed) {
-        if (!rounds_open(&t->rounds))
-            return task_fail_memory(t);
-        t->work = WORK_START;
-        t->source = t->rounds.weights;
-        return task_give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
-    }
-    task->step = progress_steps(&t->progress, 0);
-    settle_offer(t, &entry);
-    const double samples = record(t, entry.list, entry.count);
+    if (entry.list->is_local && !t->has_agreed)
+        return start_rounds(t, task);
+    const struct contribution *own =
+        contribution_of(entry.list, entry.count, t->participant->instance);
+    const bool was_stopped = t->progress.is_stopped;
 
-    if (samples < 0)
+    task->step = progress_steps(&t->progress, 0);
+    settle_offer(t, own);
+    if (!record(t, entry.list, entry.count))
         return fail_history(t);
+    follow_own_data(t, &entry, own);
     t->held = block_hold(block);
-    if (entry.list->content == CONTENT_GRADIENT)
+    if (t->progress.is_stopped)
+        discard_work(t);
+    else if (entry.list->content == CONTENT_GRADIENT)
         return task_give(task, GRADWIRE_TASK_STEP, entry.total);
-    if (entry.list->content == CONTENT_DELTA && samples > 0) {
-        t->work = WORK_ADD;
-        t->source = entry.total;
-        t->scale = (float)(t->progress.settings.batch / samples);
-    }
+    if (entry.list->content == CONTENT_DELTA && !was_stopped)
+        add_deltas(t, &entry);
     return TRAINER_WORK;
 }
 
@@ -338,13 +376,15 @@ static struct span own_share(const struct elastic_view *view)
 static enum trainer_result open_shared_step(struct trainer *t)
 {
     const struct participant *p = t->participant;
-    const uint32_t leaves = elastic_leaves(t->settings.batch, t->settings.micro_batch);
+    const struct pass_settings *settings = &t->progress.settings;
+    const uint32_t leaves = elastic_leaves(settings->batch, settings->micro_batch);
     const struct step_shape shape = {.len = progress_step_len(&t->progress),
-                                     .leaf_len = t->settings.micro_batch,
+                                     .leaf_len = settings->micro_batch,
                                      .leaves = leaves,
                                      .share = t->is_alone ? (struct span){0, leaves}
                                                           : own_share(&p->view),
-                                     .adds = !t->is_alone || p->model.mode == ELASTIC_SYNC};
+                                     .adds = !t->is_alone || p->model.mode == ELASTIC_SYNC,
+                                     .avoids_single_samples = settings->avoids_single_samples};
 
     if (!step_open(&t->step, shape))
         return task_fail_memory(t);
@@ -363,18 +403,31 @@ static struct contribution step_contribution(const struct trainer *t)
                                  .weights_hash = t->hashed == t->applied + 1 ? t->hash : 0};
 }
 
+/* It has the content that the other members offer. */
+static struct contribution stop_contribution(const struct trainer *t, bool is_local)
+{
+    const enum exchange_content in_pass = is_local ? CONTENT_DELTA : CONTENT_GRADIENT;
+
+    return (struct contribution){
+        .content = t->progress.is_open ? in_pass : CONTENT_SETTINGS,
+        .stops = true,
+        .settings = {.samples = 1, .epochs = 1, .batch = 1, .micro_batch = 1}};
+}
+
 static enum trainer_result next_alone(struct trainer *t, struct gradwire_task *task)
 {
     struct contribution own = {.content = CONTENT_SETTINGS, .settings = t->settings};
 
-    if (!t->progress.is_open)
-        return record(t, &own, 1) < 0 ? fail_history(t) : TRAINER_WORK;
+    if (t->goal == GOAL_STOP)
+        own = stop_contribution(t, false);
+    if (!t->progress.is_open || own.stops)
+        return record(t, &own, 1) ? TRAINER_WORK : fail_history(t);
     if (!t->step.is_open)
         return open_shared_step(t);
     if (step_has_leaf(&t->step))
         return task_compute(t, task);
     own = step_contribution(t);
-    if (record(t, &own, 1) < 0)
+    if (!record(t, &own, 1))
         return fail_history(t);
     t->step.is_open = false;
     task->step = t->step_number;
@@ -385,21 +438,25 @@ static enum trainer_result next_synchronous(struct trainer *t, struct gradwire_t
                                             uint64_t now_ns)
 {
     const struct participant *p = t->participant;
+    const struct pass_settings *settings = &t->progress.settings;
+    const bool stops = t->goal == GOAL_STOP;
 
-    if (!participant_is_due(p) || t->progress.is_local || p->view.batch != t->settings.batch ||
-        p->view.micro_batch != t->settings.micro_batch)
+    if (!participant_is_due(p) || t->progress.is_local || p->view.batch != settings->batch ||
+        p->view.micro_batch != settings->micro_batch)
         return TRAINER_WAIT;
     if (p->view.size > 1 && t->applied % HASH_EVERY == 0 && t->hashed != t->applied + 1)
         return task_give(task, GRADWIRE_TASK_HASH, NULL);
     if (!t->step.is_open || t->step_view != p->views)
         return open_shared_step(t);
+    if (stops)
+        t->step.shape.len = 0; /* so all its leaves are empty */
     if (step_has_leaf(&t->step))
         return task_compute(t, task);
     if (t->sums.parts_count == 0) {
         t->work = WORK_SUMS;
         return TRAINER_WORK;
     }
-    t->sums.contribution = step_contribution(t);
+    t->sums.contribution = stops ? stop_contribution(t, false) : step_contribution(t);
     task_offer(t, &t->sums, now_ns);
     return TRAINER_WAIT;
 }
@@ -416,6 +473,7 @@ static enum trainer_result fail_settings(struct trainer *t)
                   {"number of samples", own->samples, run->samples},
                   {"batch", own->batch, run->batch},
                   {"micro_batch", own->micro_batch, run->micro_batch},
+                  {"number of steps", own->steps, run->steps},
                   {"number of epochs", own->epochs, run->epochs}};
 
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
@@ -425,7 +483,8 @@ static enum trainer_result fail_settings(struct trainer *t)
                         fields[i].name, fields[i].own, fields[i].run);
     }
     failure_set(&t->failure, GRADWIRE_EMISMATCH,
-                "this member's data set has other contents than the run's");
+                "this member's data set has other contents than the run's; if the samples differ "
+                "only in form, give all members the same data_id (in C, data_hash)");
     return TRAINER_FAILED;
 }
 
@@ -446,17 +505,20 @@ static enum trainer_result next_in_group(struct trainer *t, struct gradwire_task
         return local_merge(t, task, true);
     if (available > 0)
         return local_open_step(t, available);
-    if (t->goal != GOAL_PASS || t->rounds.unsent + t->rounds.offered > 0)
+    if (t->rounds.unsent > 0 && t->rounds.offered == 0 && participant_is_due(p))
+        t->deadline_ns = t->offered_ns + t->period_ns;
+    if (t->goal == GOAL_FINISH || t->rounds.unsent + t->rounds.offered > 0)
         return TRAINER_WAIT;
-    if (t->progress.is_open)
-        return p->view.is_local ? local_ask_for_samples(t, now_ns)
-                                : next_synchronous(t, task, now_ns);
-    if (participant_is_due(p)) {
-        task_offer(
-            t,
-            &(struct offer){.contribution = {.content = CONTENT_SETTINGS, .settings = t->settings}},
-            now_ns);
-    }
+    if (t->progress.is_open && !p->view.is_local)
+        return next_synchronous(t, task, now_ns);
+    if (t->progress.is_open && t->goal == GOAL_PASS)
+        return local_ask_for_samples(t, now_ns);
+    struct offer offer = {.contribution = {.content = CONTENT_SETTINGS, .settings = t->settings}};
+
+    if (t->goal == GOAL_STOP)
+        offer.contribution = stop_contribution(t, true);
+    if (participant_is_due(p))
+        task_offer(t, &offer, now_ns);
     return TRAINER_WAIT;
 }
 
@@ -465,19 +527,29 @@ static bool is_on_standby(const struct participant *p)
     return p->view_number != 0 && p->view.rank == p->view.count;
 }
 
+/* Then the caller gets its turn before any later exchange, so that what it does between passes
+ * meets the same state on every member. */
+static bool has_reached_goal(const struct trainer *t)
+{
+    const bool has_state = t->is_alone || t->participant->has_state;
+    const bool is_past = t->goal == GOAL_PASS && t->progress.passes > t->pass;
+    const bool is_stopped =
+        t->progress.is_stopped && (t->goal == GOAL_PASS || t->goal == GOAL_STOP);
+
+    return has_state && (t->goal == GOAL_JOIN || is_past || is_stopped);
+}
+
 static enum trainer_result next_for_goal(struct trainer *t, struct gradwire_task *task,
                                          uint64_t now_ns)
 {
     const struct participant *p = t->participant;
     const bool has_state = t->is_alone || p->has_state;
 
-    if (t->goal == GOAL_NONE || (t->goal == GOAL_JOIN && (has_state || is_on_standby(p))) ||
+    if (t->goal == GOAL_NONE || has_reached_goal(t) || (t->goal == GOAL_JOIN && is_on_standby(p)) ||
         (t->goal == GOAL_FINISH && t->is_alone))
         return done(t, task);
     if (!has_state)
         return TRAINER_WAIT;
-    if (t->goal == GOAL_PASS && t->progress.passes > t->pass)
-        return done(t, task);
     if (t->goal == GOAL_PASS && t->progress.passes < t->pass) {
         failure_set(&t->failure, GRADWIRE_EMISMATCH,
                     "this member is in pass %" PRIu32
@@ -489,6 +561,12 @@ static enum trainer_result next_for_goal(struct trainer *t, struct gradwire_task
         !pass_settings_equal(&t->settings, &t->progress.settings))
         return fail_settings(t);
     return t->is_alone ? next_alone(t, task) : next_in_group(t, task, now_ns);
+}
+
+static bool is_before_opening(const struct trainer *t)
+{
+    return t->goal == GOAL_PASS && t->pass == t->progress.passes && !t->progress.is_open &&
+           !t->progress.is_stopped;
 }
 
 static enum trainer_result choose(struct trainer *t, struct gradwire_task *task, uint64_t now_ns)
@@ -506,13 +584,18 @@ static enum trainer_result choose(struct trainer *t, struct gradwire_task *task,
         return load(t, task);
     if (t->step.is_open && t->has_agreed)
         return local_continue_step(t, task);
+    if (is_before_opening(t) && t->has_agreed && t->may_be_edited && !t->rounds.is_stale)
+        return start_rounds(t, task);
+    if (is_behind && has_reached_goal(t))
+        return rounds_can_merge(&t->rounds) ? local_merge(t, task, false) : done(t, task);
     if (is_behind)
         return apply(t, task);
     if (t->must_offer)
         local_offer(t, now_ns);
     if (rounds_can_merge(&t->rounds))
         return local_merge(t, task, t->rounds.unsent > 0 && local_is_round_over(t, 1, now_ns));
-    if (donor_needs_snapshot(&p->donor))
+    /* A snapshot between passes includes what the caller does there. */
+    if (donor_needs_snapshot(&p->donor) && (t->goal == GOAL_JOIN || !has_reached_goal(t)))
         return save(t, task);
     return next_for_goal(t, task, now_ns);
 }
@@ -535,7 +618,9 @@ static void publish(struct trainer *t, enum trainer_result result, uint64_t now_
     caller->origin = t->origin;
     caller->is_waiting = is_waiting;
     caller->busy_ns = now_ns;
-    caller->is_in_pass = t->goal == GOAL_PASS && t->pass == t->progress.passes;
+    caller->is_in_pass =
+        !t->progress.is_stopped &&
+        (t->goal == GOAL_STOP || (t->goal == GOAL_PASS && t->pass == t->progress.passes));
     caller->is_idle = (is_waiting || t->goal != GOAL_PASS) && t->rounds.unsent == 0;
     caller->is_finished = t->goal == GOAL_FINISH && !has_work && (is_waiting || before.is_finished);
     text_format(caller->failure, sizeof caller->failure, "%s", t->failure.text);
@@ -563,6 +648,8 @@ enum trainer_result trainer_poll(struct trainer *t, struct gradwire_task *task, 
     local_follow_plan(t);
     p->caller.wanted = local_wanted(t, t->rounds.offered + t->rounds.unsent);
     p->caller.unit = t->unit;
+    p->caller.own_left = t->settings.has_own_data ? own_data_left(&t->own, &t->progress, 0) : 0;
+    p->caller.own_size = t->own.size;
     if (t->failure.code == 0)
         result = choose(t, task, now_ns);
     t->task = result == TRAINER_TASK ? task->kind : GRADWIRE_TASK_NONE;

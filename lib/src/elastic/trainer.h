@@ -14,6 +14,7 @@
  */
 
 #include "../error.h"
+#include "own_data.h"
 #include "participant.h"
 #include "rounds.h"
 #include "step.h"
@@ -24,10 +25,11 @@ struct trainer {
     struct participant *participant; /* without a coordinator it stays unconnected */
     bool is_alone;
     struct failure failure;
-    enum { GOAL_JOIN, GOAL_NONE, GOAL_PASS, GOAL_FINISH } goal;
-    uint32_t pass;                  /* the caller's */
-    struct pass_settings settings;  /* as the members compare them */
-    uint64_t own_samples, own_used; /* of the pass, with data of its own */
+    enum { GOAL_JOIN, GOAL_NONE, GOAL_PASS, GOAL_STOP, GOAL_FINISH } goal;
+    uint32_t pass;                 /* the caller's */
+    struct pass_settings settings; /* as the members compare them */
+    struct own_data own;
+    char note[BODY_TEXT_MAX]; /* for the user, until whoever shows it clears it */
 
     uint64_t applied;
     struct progress progress;
@@ -40,9 +42,11 @@ struct trainer {
     uint64_t serial, offered_ns; /* of the latest offer */
     bool must_offer, must_set;   /* rounds_update has left a delta, or new weights */
     bool has_agreed;             /* weights, in `rounds` */
-    bool is_checked;             /* the caller's weights are finite, after its latest local step */
-    uint64_t hash, hashed;       /* of the weights, and `applied` + 1 at that time */
-    uint64_t origin; /* a hash of the weights that local mode began with; 0: it has not begun */
+    bool may_be_edited;          /* the caller has had its weights to itself since the last pass */
+    double offered_weight;
+    bool is_checked;       /* the caller's weights are finite, after its latest local step */
+    uint64_t hash, hashed; /* of the weights, and `applied` + 1 at that time */
+    uint64_t origin; /* a hash of the weights that this pass or local mode began with; 0: in sync */
 
     enum gradwire_task_kind task; /* that the caller is carrying out */
     uint64_t task_ns;
@@ -67,6 +71,7 @@ bool trainer_init(struct trainer *trainer, struct participant *participant,
 void trainer_fini(struct trainer *trainer);
 
 void trainer_begin(struct trainer *trainer, const struct pass_settings *settings);
+void trainer_stop(struct trainer *trainer);
 void trainer_finish(struct trainer *trainer);
 
 void trainer_take(struct trainer *trainer, const struct gradwire_task *task, uint64_t now_ns);
