@@ -245,6 +245,21 @@ void progress_free_leases(struct progress *progress)
     progress->is_local = false;
 }
 
+void progress_adopt_data(struct progress *progress, const struct pass_settings *own, uint64_t used)
+{
+    const uint64_t steps = progress_steps(progress, 0), len = pass_settings_len(own);
+
+    assert(progress->is_open && progress->settings.has_own_data);
+    progress->settings = *own;
+    progress->used = smaller(used, len);
+    progress->earlier_steps = 0;
+    progress->earlier_steps = steps - smaller(steps, progress_steps(progress, 0));
+    progress->free.count = used < len;
+    progress->free.list[0] = (struct sample_range){progress->used, len, 0};
+    if (used >= len)
+        close_pass(progress);
+}
+
 /* ---------- queries ---------- */
 
 uint64_t progress_steps(const struct progress *progress, uint64_t more)

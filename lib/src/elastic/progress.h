@@ -50,6 +50,10 @@ bool progress_is_stop(const struct contribution *list, uint32_t count);
 /* For a checkpoint, from which other members may resume in any mode. */
 void progress_free_leases(struct progress *progress);
 
+/* For a member that resumes alone: its own data, of which it has used `used` samples, becomes the
+ * run's.  The count of steps continues. */
+void progress_adopt_data(struct progress *progress, const struct pass_settings *own, uint64_t used);
+
 /* Steps of the run, once `more` further samples have been used. */
 uint64_t progress_steps(const struct progress *progress, uint64_t more);
 

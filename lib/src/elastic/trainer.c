@@ -79,6 +79,11 @@ void trainer_begin(struct trainer *t, const struct pass_settings *settings)
     t->may_be_edited = true;
     if (t->settings.has_own_data)
         t->settings.samples = t->settings.data_hash = 0;
+    if (t->is_alone && settings->has_own_data && t->progress.settings.has_own_data &&
+        t->progress.is_open && t->progress.passes == t->pass) {
+        progress_adopt_data(&t->progress, &t->settings, t->own.used);
+        t->own.used = 0;
+    }
 }
 
 void trainer_stop(struct trainer *t)

@@ -18,6 +18,21 @@ def log(line: str) -> None:
         print(f"gradwire: {line}\n", end="", file=sys.stderr, flush=True)
 
 
+class Warnings:
+    """Logs the first warning on each topic."""
+
+    def __init__(self) -> None:
+        self._topics: set[str] = set()
+
+    def __contains__(self, topic: str) -> bool:
+        return topic in self._topics
+
+    def once(self, topic: str, line: str) -> None:
+        if topic not in self._topics:
+            self._topics.add(topic)
+            log(f"warning: {line}")
+
+
 @contextlib.contextmanager
 def muted(name: str) -> Iterator[None]:
     """For those of PyTorch's loggers that print pages about an exception before they raise it."""

@@ -8,6 +8,7 @@ import numpy as np
 import torch
 
 _SEED_SPREAD = 0x9E3779B97F4A7C15  # odd, so that different seeds stay different
+_STEPS, _EPOCHS = 2**32, 2**32 + 1  # beyond the numbers of passes, from which the seeds of micro-batches start
 
 
 def _mix(state: int, value: int) -> int:
@@ -20,6 +21,16 @@ def _mix(state: int, value: int) -> int:
 def task_seed(first_sample: int) -> int:
     """What libgradwire gives an elastic member for the micro-batch that starts there, in the first pass."""
     return _mix(_mix(0, first_sample), 0)
+
+
+def step_seed(step: int, of_run: int) -> int:
+    """For an optimizer that draws random numbers."""
+    return _mix(_mix(_STEPS, step), of_run)
+
+
+def epoch_seed(first_pass: int, epoch: int, of_run: int) -> int:
+    """For the script's code around its loops."""
+    return _mix(_mix(_mix(_EPOCHS, first_pass), epoch), of_run)
 
 
 def micro_batch_seed(of_task: int, of_run: int) -> int:

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Turns the library's sample numbers into collated micro-batches."""
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import numpy as np
@@ -23,7 +23,9 @@ def _spread(length: int, count: int) -> list[int]:
 
 
 class Samples:
-    def __init__(self, dataset: Any, collate: Collate | None, shuffle_seed: list[int] | None) -> None:
+    def __init__(self, dataset: Any, collate: Collate | None, shuffle_seed: list[int] | None,
+                 multiple_of: int = 1) -> None:
+        """An epoch leaves out the samples beyond the last `multiple_of`."""
         is_indexed = hasattr(dataset, "__len__") and hasattr(dataset, "__getitem__")
         if isinstance(dataset, IterableDataset) or not is_indexed:
             raise InputError(f"the data set is a {type(dataset).__name__}; expected a tensor, or an object with "
@@ -31,6 +33,9 @@ class Samples:
         self.count = len(dataset)
         if self.count == 0:
             raise InputError("the data set is empty")
+        self.epoch_len = self.count // multiple_of * multiple_of
+        if self.epoch_len == 0:
+            raise InputError(f"drop_last leaves none of the {self.count} samples, since batch is {multiple_of}")
         self._dataset, self._collate, self._shuffle_seed = dataset, collate, shuffle_seed
         self._tensors: tuple[Tensor, ...] = (
             (dataset,) if isinstance(dataset, Tensor) else dataset.tensors if type(dataset) is TensorDataset else ())
@@ -52,11 +57,22 @@ class Samples:
         rows = _HASHED_BYTES // max(1, sum(tensor[0].nbytes for tensor in self._tensors))
         return checksum([[tensor[::-(-self.count // max(rows, 2))], tensor[-1]] for tensor in self._tensors])
 
+    def whole_hash(self) -> int:
+        """Of every sample, if they are in arrays. Otherwise 0, since reading them all may take hours."""
+        is_array = isinstance(self._dataset, np.ndarray) and self._dataset.dtype.kind != "O"
+        columns: Sequence[Any] = (self._dataset,) if is_array else self._tensors
+        total = 0
+        for column in columns:
+            rows = max(1, _HASHED_BYTES // max(1, column[0].nbytes))
+            for first in range(0, self.count, rows):
+                total = checksum(column[first:first + rows], total)
+        return total
+
     def fetch(self, numbers: list[int]) -> Any:
         if self._shuffle_seed is None:
-            indices = [number % self.count for number in numbers]
+            indices = [number % self.epoch_len for number in numbers]
         else:
-            indices = [self._order(number // self.count).item(number % self.count) for number in numbers]
+            indices = [self._order(number // self.epoch_len).item(number % self.epoch_len) for number in numbers]
         if self._collate or not self._tensors:
             return (self._collate or default_collate)(self._items(indices))
         index = torch.from_numpy(np.array(indices))

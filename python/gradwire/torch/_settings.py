@@ -10,6 +10,7 @@ from torch import Tensor
 from torch.optim import Optimizer
 
 from ..errors import InputError
+from ._internals import MILESTONES, scheduler_parts
 
 IMPLEMENTATION = ("foreach", "fused", "capturable", "differentiable")  # settings that may differ by member
 _CHANGING = ("last_epoch", "verbose", "T_cur", "T_i", "base_lrs", "lr_lambdas")  # of a scheduler's attributes
@@ -48,7 +49,7 @@ def optimizer_lines(optimizer: Optimizer) -> Iterator[str]:
 def scheduler_lines(scheduler: Any) -> Iterator[str]:
     yield f"scheduler: {type(scheduler).__name__ if scheduler else None}"
     for key, value in sorted(getattr(scheduler, "__dict__", {}).items()):
-        if key in ("milestones", "_milestones"):
+        if key in MILESTONES:
             yield f"scheduler milestones: {text(sorted(value))}"
         elif key not in _CHANGING and not key.startswith("_") and isinstance(value, int | float | str):
             yield f"scheduler {key}: {text(value)}"
@@ -58,7 +59,7 @@ def scheduler_lines(scheduler: Any) -> Iterator[str]:
             for step in _PROBED_STEPS:
                 factors.append(f"{function(step):.4g}")
         yield f"scheduler factors: {', '.join(factors)}"
-    for part in getattr(scheduler, "_schedulers", []):
+    for part in scheduler_parts(scheduler):
         yield from scheduler_lines(part)
 
 

@@ -1,6 +1,10 @@
 # SPDX-License-Identifier: MIT
-"""One optimizer step, with loss scaling, clipping and the schedule."""
+"""One step of the optimizers, with loss scaling, clipping and the schedule."""
+import inspect
+import sys
 import warnings
+from collections.abc import Sequence
+from typing import Any
 
 import torch
 from torch import Tensor
@@ -9,34 +13,89 @@ from torch.optim import LBFGS, Optimizer
 from torch.optim.lr_scheduler import LRScheduler, ReduceLROnPlateau
 
 from ..errors import InputError
+from ._internals import scheduler_parts
+
+
+def _listed(given: Any) -> list[Any]:
+    return [] if given is None else list(given) if isinstance(given, list | tuple) else [given]
+
+
+def _is_of_accelerate(value: Any, module: str, name: str) -> bool:
+    return isinstance(value, getattr(sys.modules.get(f"accelerate.{module}"), name, ()))
+
+
+def _plain_optimizer(optimizer: Any, scaler: GradScaler | None) -> Optimizer:
+    if _is_of_accelerate(optimizer, "optimizer", "AcceleratedOptimizer"):
+        if optimizer.scaler is not None and optimizer.scaler is not scaler:
+            raise InputError("Accelerate scales this optimizer's loss; pass scaler=accelerator.scaler too")
+        if optimizer.gradient_state.num_steps > 1:
+            raise InputError(f"Accelerate has gradient_accumulation_steps={optimizer.gradient_state.num_steps}; "
+                             "expected 1, since micro_batch takes its place")
+        optimizer = optimizer.optimizer
+    if not all(hasattr(optimizer, name) for name in ("param_groups", "step", "state_dict", "load_state_dict")):
+        raise InputError(f"the optimizer is a {type(optimizer).__name__}; expected an Optimizer, or a list of them")
+    if isinstance(optimizer, LBFGS):
+        raise InputError("LBFGS evaluates the loss itself; expected an optimizer whose step() needs no closure")
+    return optimizer
+
+
+def _plain_scheduler(scheduler: Any) -> LRScheduler:
+    if _is_of_accelerate(scheduler, "scheduler", "AcceleratedScheduler"):
+        scheduler = scheduler.scheduler
+    name = type(scheduler).__name__
+    if isinstance(scheduler, ReduceLROnPlateau):
+        raise InputError(f"{name} needs a metric; give it to Elastic in state= instead, and step it between calls "
+                         "of batches()")
+    if not all(hasattr(scheduler, method) for method in ("step", "state_dict", "load_state_dict")):
+        raise InputError(f"the scheduler is a {name}; expected an LRScheduler, or a list of them")
+    try:
+        inspect.signature(scheduler.step).bind()
+    except TypeError:
+        raise InputError(f"{name}.step() needs an argument; give it to Elastic in state= instead, and step it "
+                         "yourself, with the epoch or run.steps") from None
+    return scheduler
+
+
+def with_parts(schedulers: Sequence[Any]) -> list[Any]:
+    """Those, and the schedulers inside them."""
+    return [part for scheduler in schedulers for part in (scheduler, *with_parts(scheduler_parts(scheduler)))]
 
 
 class Update:
-    def __init__(self, optimizer: Optimizer, scheduler: LRScheduler | None, scaler: GradScaler | None,
+    def __init__(self, optimizer: Optimizer | Sequence[Optimizer],
+                 scheduler: LRScheduler | Sequence[LRScheduler] | None, scaler: GradScaler | None,
                  clip: float | None) -> None:
-        if isinstance(optimizer, LBFGS):
-            raise InputError("LBFGS evaluates the loss itself; expected an optimizer whose step() needs no closure")
-        if isinstance(scheduler, ReduceLROnPlateau):
-            raise InputError("ReduceLROnPlateau needs a metric; leave it out, and step it between calls of batches()")
+        self.optimizers = [_plain_optimizer(each, scaler) for each in _listed(optimizer)]
+        self.schedulers = [_plain_scheduler(each) for each in _listed(scheduler)]
+        if not self.optimizers:
+            raise InputError(f"the optimizer is {optimizer!r}; expected an Optimizer, or a list of them")
+        if len(set(map(id, self.optimizers + self.schedulers))) < len(self.optimizers + self.schedulers):
+            raise InputError("an optimizer or a scheduler is listed twice")
         if clip is not None and not clip > 0:
             raise InputError(f"clip is {clip}; expected a positive norm, or None")
-        self.optimizer, self.scheduler, self.clip = optimizer, scheduler, clip
+        self.clip = clip
         self.scaler = scaler if scaler and scaler.is_enabled() else None
-        self.scheduled = 0  # steps of the run that the scheduler has taken
-        self._is_stepping = False
+        self.scheduled = 0  # steps of the run that the schedulers have taken
+        self.is_stepping = False
 
-    def refuse_other_steps(self, *_: object) -> None:
-        """A hook for the optimizer."""
-        if not self._is_stepping:
-            raise InputError("optimizer.step() was called inside the Elastic block; run.step() does that")
+    @property
+    def optimizer(self) -> Optimizer:
+        (only,) = self.optimizers
+        return only
+
+    @property
+    def scheduler(self) -> LRScheduler | None:
+        (only,) = self.schedulers or [None]
+        return only
 
     def may_overflow(self) -> bool:
         """Whether a gradient that is not finite can be blamed on the loss scale."""
         return self.scaler is not None and self.scaler.get_scale() > 1
 
     def _schedule(self, step: int) -> None:
-        while self.scheduler and self.scheduled < step:
-            self.scheduler.step()
+        while self.schedulers and self.scheduled < step:
+            for scheduler in self.schedulers:
+                scheduler.step()
             self.scheduled += 1
 
     def _schedule_without_step(self, step: int) -> None:
@@ -44,23 +103,31 @@ class Update:
             warnings.filterwarnings("ignore", "Detected call of `lr_scheduler.step")
             self._schedule(step)
 
+    def _with_gradients(self) -> list[Optimizer]:
+        """A GradScaler refuses the others."""
+        return [optimizer for optimizer in self.optimizers
+                if any(tensor.grad is not None for group in optimizer.param_groups for tensor in group["params"])]
+
     def apply(self, parameters: list[Tensor], step: int) -> None:
         """`step` counts the group's steps, of which this member may have missed some in local mode."""
-        if self.scheduler and self.scheduled < step:
+        if self.schedulers and self.scheduled < step:
             self._schedule_without_step(step)
-        scaler = self.scaler if self.scaler and any(tensor.grad is not None for tensor in parameters) else None
-        if scaler:
+        scaler, scaled = self.scaler, self._with_gradients() if self.scaler else []
+        if scaler and scaled:
             scaler.scale(torch.zeros((), device=parameters[0].device))  # creates the scale on a new member
-            scaler.unscale_(self.optimizer)
+            for optimizer in scaled:
+                scaler.unscale_(optimizer)
         if self.clip is not None:
             torch.nn.utils.clip_grad_norm_(parameters, self.clip)
-        self._is_stepping = True
+        self.is_stepping = True
         try:
-            if scaler:
-                scaler.step(self.optimizer)
+            for optimizer in self.optimizers:
+                if scaler and optimizer in scaled:
+                    scaler.step(optimizer)
+                else:
+                    optimizer.step()
+            if scaler and scaled:
                 scaler.update()
-            else:
-                self.optimizer.step()
         finally:
-            self._is_stepping = False
-        (self._schedule_without_step if scaler else self._schedule)(step + 1)
+            self.is_stepping = False
+        (self._schedule_without_step if scaled else self._schedule)(step + 1)

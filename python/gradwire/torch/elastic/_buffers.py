@@ -7,7 +7,8 @@ import torch
 from torch import Tensor, nn
 
 from ...errors import InputError
-from ._layout import Packing, as_real, copy_all
+from .._internals import copy_all, is_persistent
+from ._layout import Packing, as_real
 
 _LARGEST = torch.finfo(torch.float32).max
 _ONE_BITS, _LARGEST_BITS, _OCTAVE = 0x3F800000, 0x7F7FFFFF, 2.0**23  # of a float32
@@ -115,7 +116,7 @@ def find_buffers(model: nn.Module) -> list[BufferGroup]:
     for name, buffer in model.named_buffers():
         path, _, attribute = name.rpartition(".")
         module = model.get_submodule(path)
-        if attribute not in module._non_persistent_buffers_set:
+        if is_persistent(module, attribute):
             is_variance = buffer.is_floating_point() and attribute.endswith(("_var", "variance"))
             kinds[buffer.dtype, is_variance].append(_Slot(module, attribute, name))
     return [BufferGroup(slots, is_variance) for (_, is_variance), slots in kinds.items()]

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """A directory with the newest checkpoint of one run. Members may share it."""
 import contextlib
+import math
 import os
 import re
 import time
@@ -9,16 +10,17 @@ from typing import Any
 
 import torch
 
-from ...errors import InputError, MismatchError
+from ...errors import InputError
 from .._checkpointing import Timer, replacing
 from .._console import log
 from .._settings import first_difference
-from ._state import StateDict, deserialize
+from ._serialization import StateDict, deserialize, mismatch
 
 _FORMAT = 1
 _COST_RATIO = 100  # of the time between checkpoints to the time that one takes
 _FINAL = "final.pt"
 _STEP = re.compile(r"step-(\d+)\.pt(\.\w+\.partial)?")
+_RETIRED = "finished-"  # before the name of a checkpoint whose run another member was to save
 
 
 class Checkpoints:
@@ -26,9 +28,7 @@ class Checkpoints:
         self.directory = directory.absolute()
         self._description, self._every = description, every
         self.timer = Timer(every, _COST_RATIO)
-        self._resumed: Path | None = None
-        self._passes: list[dict[str, int]] = []  # the arguments of each call of batches() so far
-        self._resumed_passes = 0
+        self.resumed: Path | None = None
 
     def _files(self) -> list[tuple[int, Path]]:
         """By step, including those that are still being written."""
@@ -41,38 +41,31 @@ class Checkpoints:
     def _complete(self) -> list[tuple[int, Path]]:
         return [(step, path) for step, path in self._files() if path.suffix == ".pt"]
 
-    def _mismatch(self, saved: str, own: str) -> MismatchError:
-        return MismatchError(f"{self._resumed} is from a run with '{saved}', but this one has '{own}'; "
-                             "undo the change, delete the file, or choose a different checkpoint directory")
+    def _retired(self) -> list[Path]:
+        with contextlib.suppress(OSError):
+            return sorted(self.directory.glob(f"{_RETIRED}step-*.pt"))
+        return []
 
     def load(self) -> StateDict | None:
         while files := self._complete():
-            self._resumed = files[-1][1]
+            self.resumed = files[-1][1]
             try:
-                state = deserialize(self._resumed)
+                state = deserialize(self.resumed)
             except InputError:
                 if self._complete() == files:
                     raise
                 continue  # another member has just replaced it
             if state.get("format") != _FORMAT:
-                raise InputError(f"{self._resumed} is not an Elastic checkpoint of format {_FORMAT}")
+                raise InputError(f"{self.resumed} is not an Elastic checkpoint of format {_FORMAT}")
             if difference := first_difference(state["description"], self._description):
-                raise self._mismatch(*difference)
-            self._passes, self._resumed_passes = state["passes"], len(state["passes"])
-            log(f"resuming from {self._resumed}; delete it to start again")
+                raise mismatch(self.resumed, *difference)
             return state
-        if os.path.exists(self.directory / _FINAL):
-            log(f"the run in {self.directory} has finished; starting a new one")
+        if ignored := [path for path in (self.directory / _FINAL, *self._retired()) if os.path.exists(path)]:
+            log(f"the run in {self.directory} has finished, and left {ignored[-1].name}; starting a new one")
         return None
 
-    def note_pass(self, index: int, settings: dict[str, int]) -> None:
-        """A resumed run skips the passes that it has completed, so they must be the same ones."""
-        if index >= self._resumed_passes:
-            self._passes[index:] = [settings]
-            return
-        for key, saved in self._passes[index].items():
-            if saved != settings[key]:
-                raise self._mismatch(f"{key}: {saved}", f"{key}: {settings[key]}")
+    def exists(self) -> bool:
+        return os.path.exists(self.directory)
 
     def is_needed(self, step: int) -> bool:
         return step > max((saved for saved, _ in self._complete()), default=0)
@@ -81,7 +74,7 @@ class Checkpoints:
         path = self.directory / name
         try:
             with replacing(path) as file:
-                torch.save({**state, "format": _FORMAT, "description": self._description, "passes": self._passes}, file)
+                torch.save({**state, "format": _FORMAT, "description": self._description}, file)
         except (OSError, RuntimeError) as error:  # torch.save reports a full disk as the latter
             log(f"cannot write {path}: {error.__context__ if isinstance(error.__context__, OSError) else error}")
             return None
@@ -101,7 +94,27 @@ class Checkpoints:
             self._remove_before(state["step"])
         return path
 
-    def finish(self, state: StateDict | None) -> None:
+    def _remove_retired(self) -> None:
+        for path in self._retired():
+            with contextlib.suppress(OSError):
+                path.unlink()
+
+    def finish(self, state: StateDict) -> None:
         """Leaves nothing to resume from, unless the final state cannot be written."""
-        if not state or self._write(_FINAL, state):
-            self._remove_before(float("inf"))
+        if self._write(_FINAL, state):
+            self._remove_before(math.inf)
+            self._remove_retired()
+            return
+        for path in self._retired():  # by a member that shares the directory
+            with contextlib.suppress(OSError):
+                path.rename(path.with_name(path.name.removeprefix(_RETIRED)))
+
+    def retire(self) -> None:
+        """For a member that cannot see whether the result has been saved. The next run starts anew."""
+        for step, path in self._complete()[-1:]:
+            earlier = self._retired()
+            with contextlib.suppress(OSError):
+                retired = path.rename(path.with_name(_RETIRED + path.name))
+                self._remove_before(step)
+                for other in set(earlier) - {retired}:
+                    other.unlink()

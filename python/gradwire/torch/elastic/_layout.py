@@ -18,22 +18,17 @@ def as_real(tensors: Sequence[Tensor]) -> list[Tensor]:
     return [torch.view_as_real(tensor) if tensor.is_complex() else tensor for tensor in tensors]
 
 
-def copy_all(targets: list[Tensor], sources: list[Tensor]) -> None:
-    if targets:
-        torch._foreach_copy_(targets, sources)
-
-
 class Packing:
     """Tensors in a row. Each starts a new block, so that large values never set the scale of another's small ones."""
 
     def __init__(self, shapes: Sequence[Sequence[int]]) -> None:
         self.shapes = [torch.Size(shape) for shape in shapes]
         padded = (-(-shape.numel() // _BLOCK) * _BLOCK for shape in self.shapes)
-        *self._starts, self.count = itertools.accumulate(padded, initial=0)
+        *self.starts, self.count = itertools.accumulate(padded, initial=0)
 
     def views(self, flat: Tensor) -> list[Tensor]:
         return [flat[start:start + shape.numel()].view(shape)
-                for start, shape in zip(self._starts, self.shapes, strict=True)]
+                for start, shape in zip(self.starts, self.shapes, strict=True)]
 
 
 class Vector(NamedTuple):
@@ -42,23 +37,26 @@ class Vector(NamedTuple):
     flat: Tensor
     parameters: list[Tensor]
     buffers: list[Tensor]  # flat, one for each group of buffers
-    used: Tensor  # of a gradient: positive for each parameter that has one
-    overflow: Tensor  # of a gradient: positive if the loss scale was too high
+    all_parameters: Tensor  # flat, as is the next
+    all_buffers: Tensor
+    extras: list[Tensor]  # flat: what a gradient brings with it
 
 
 class Layout:
-    def __init__(self, parameters: Sequence[Tensor], buffer_counts: Sequence[int]) -> None:
+    def __init__(self, parameters: Sequence[Tensor], buffer_counts: Sequence[int], extra_counts: Sequence[int]) -> None:
         shapes = [tensor.shape for tensor in as_real(parameters)]
-        self._packing = Packing([*shapes, *([count] for count in buffer_counts), [len(parameters)], []])
-        self._parameters = len(parameters)
+        self._packing = Packing([*shapes, *([count] for count in (*buffer_counts, *extra_counts))])
+        self._first_buffer, self._first_extra = len(parameters), len(parameters) + len(buffer_counts)
         self._device = parameters[0].device
         self.count = self._packing.count
         # The library uses a few addresses again and again. A view is touched only while its address is lent.
         self.at = functools.lru_cache(_CACHED_VECTORS)(self._at)
 
     def _split(self, flat: Tensor) -> Vector:
-        *views, used, overflow = self._packing.views(flat)
-        return Vector(flat, views[:self._parameters], views[self._parameters:], used, overflow)
+        views, buffer, extra = self._packing.views(flat), self._first_buffer, self._first_extra
+        starts = self._packing.starts
+        return Vector(flat, views[:buffer], views[buffer:extra], flat[:starts[buffer]],
+                      flat[starts[buffer]:starts[extra]], views[extra:])
 
     def _at(self, address: int) -> Vector:
         return self._split(torch.frombuffer((ctypes.c_float * self.count).from_address(address), dtype=torch.float32))

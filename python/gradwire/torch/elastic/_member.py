@@ -42,20 +42,22 @@ class Options(ctypes.Structure):
 
 class Pass(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("samples", c_uint64), ("epochs", c_uint32), ("batch", c_uint32),
-                ("micro_batch", c_uint32), ("own_data", c_uint32), ("data_hash", c_uint64)]
+                ("micro_batch", c_uint32), ("own_data", c_uint32), ("data_hash", c_uint64), ("steps", c_uint32),
+                ("number", c_uint32), ("avoids_single_samples", c_uint32), ("reserved", c_uint32)]
 
 
 class Task(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("kind", c_int), ("leaf", c_uint32), ("step", c_uint64), ("vector", c_void_p),
                 ("samples", POINTER(c_uint64)), ("samples_count", c_size_t), ("seed", c_uint64), ("weight", c_double),
                 ("loss", c_double), ("seconds", c_double), ("hash", c_uint64), ("state", c_void_p),
-                ("state_len", c_size_t)]
+                ("state_len", c_size_t), ("count", c_double)]
 
 
 class Status(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("role", c_int), ("mode", c_int), ("view", c_uint64), ("rank", c_uint32),
                 ("members", c_uint32), ("share", c_uint32), ("passes", c_uint32), ("exchanges", c_uint64),
-                ("steps", c_uint64), ("steps_total", c_uint64), ("samples", c_uint64), ("loss", c_double)]
+                ("steps", c_uint64), ("steps_total", c_uint64), ("samples", c_uint64), ("loss", c_double),
+                ("is_stopped", c_uint32), ("realignments", c_uint32)]
 
 
 @functools.cache
@@ -63,6 +65,7 @@ def _api() -> ctypes.CDLL:
     signatures: dict[str, tuple[Any, ...]] = {
         "join": (c_int, POINTER(c_void_p), POINTER(Options)),
         "begin": (c_int, c_void_p, POINTER(Pass)),
+        "stop": (c_int, c_void_p),
         "finish": (c_int, c_void_p),
         "next": (c_int, c_void_p, POINTER(Task), c_int64),
         "status": (c_int, c_void_p, POINTER(Status)),
@@ -89,6 +92,9 @@ class Member:
     def begin(self, settings: Pass) -> None:
         settings.size = ctypes.sizeof(Pass)
         check(_api().gradwire_elastic_begin(self._handle, settings))
+
+    def stop(self) -> None:
+        check(_api().gradwire_elastic_stop(self._handle))
 
     def finish(self) -> None:
         check(_api().gradwire_elastic_finish(self._handle))

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: MIT
-"""The user's interface, and the loop that carries out the library's tasks."""
+"""The user's interface, and its loops."""
 import contextlib
 import math
+import numbers
 import os
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -16,85 +17,91 @@ from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
 
 from ..._keys import KeyFile, key_path
-from ...errors import Error, InputError, MismatchError, NumericError
+from ...errors import InputError
 from .._checkpointing import check_interval, default_directory
-from .._console import Position, Progress, log
+from .._console import Progress, log
 from .._hashing import checksum
-from .._randomness import Generators, micro_batch_seed
+from .._internals import require_torch
+from .._randomness import Generators, epoch_seed
 from .._samples import Collate, Samples
 from .._settings import integer
 from .._signals import Signals, Stopped
 from .._update import Update
 from ._checkpoints import Checkpoints
-from ._description import describe
-from ._gradients import Gradients
+from ._description import describe, describe_member
 from ._launch import Placement
-from ._member import MODES, ROLES, Kind, Member, Options, Pass, Status, Task
-from ._state import State, StateDict, deserialize, serialize
-from ._weights import Weights
+from ._member import MODES, ROLES, Kind, Options, Pass, Status
+from ._replica import Replica
+from ._session import Session
 
-_NOT_FINITE = "NaN or infinity; lower the learning rate, or check the data and hardware"
+_BATCH_NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d, nn.SyncBatchNorm)
+_COUNT_MAX = 1e12
 
 
 def _encoded(text: str | None) -> bytes | None:
     return None if text is None else text.encode()
 
 
+def _number(name: str, value: Any) -> float:
+    if isinstance(value, Tensor) and value.numel() != 1:
+        raise InputError(f"{name} has the shape {list(value.shape)}; expected one number")
+    number = value.item() if hasattr(value, "item") else value
+    if not isinstance(number, numbers.Real):
+        raise InputError(f"{name} is {value!r}; expected a number")
+    return float(number)
+
+
 class Elastic:
     """Trains a model with other processes, which may join and leave at any time. See docs/guide/elastic.md.
 
-        with Elastic(model, optimizer) as run:
-            for batch in run.batches(dataset, batch=64, micro_batch=8):
-                loss(model, batch).backward()
-                run.step()
+        with Elastic(model, optimizer, state={"ema": ema}) as run:
+            for epoch in run.epochs(10):
+                for batch in run.batches(dataset, batch=64, micro_batch=8):
+                    loss(model, batch).backward()
+                    if run.step():
+                        ema.update_parameters(model)
+
+    `optimizer` and `scheduler` may be lists. `state` names the script's other objects that change in training, which
+    are then checkpointed and sent to new members.
     """
 
-    def __init__(self, model: nn.Module, optimizer: Optimizer, *, scheduler: LRScheduler | None = None,
+    def __init__(self, model: nn.Module, optimizer: Optimizer | Sequence[Optimizer], *,
+                 scheduler: LRScheduler | Sequence[LRScheduler] | None = None,
                  mode: str = "auto", clip: float | None = None, scaler: GradScaler | None = None, seed: int = 0,
                  codec: str | None = None, own_data: bool = False, checkpoint: str | os.PathLike[str] | bool = True,
                  checkpoint_every: float = 60, progress: bool = True, join: str | None = None,
-                 name: str | None = None, key_file: KeyFile = None, impair: str | None = None) -> None:
+                 name: str | None = None, key_file: KeyFile = None, impair: str | None = None,
+                 state: Mapping[str, Any] | None = None) -> None:
+        require_torch("Elastic")
         if mode not in MODES:
             raise InputError(f"mode is {mode!r}; expected one of {', '.join(MODES)}")
         if own_data and mode == "sync":
             raise InputError("own_data needs mode local or auto, not sync")
-        self._model, self._seed, self._own_data = model, integer("seed", seed, 0), own_data
+        self._model, self._seed, self._own_data, self._state = model, integer("seed", seed, 0), own_data, state
         self._update = Update(optimizer, scheduler, scaler, clip)
         self._options = Options(mode=MODES.index("local" if own_data else mode), codec=_encoded(codec),
                                 key_file=key_path(key_file), impair=_encoded(impair))
         self._join, self._name = join, name
         self._checkpoint, self._checkpoint_every = checkpoint, check_interval(checkpoint_every)
-        self._checkpoints: Checkpoints | None = None
         self._progress, self._signals = Progress(progress), Signals()
-        self._member: Member | None = None
-        self._last_status = Status(loss=math.nan)
+        self._session: Session | None = None
         self._cleanup: contextlib.ExitStack | None = None
-        self._passes = 0  # that this script has completed
-        self._loop: object = None  # identifies the latest call of batches()
+        self._loop: object = None  # identifies the running call of batches()
+        self._has_begun = False  # any loop
+        self._is_after_step = False  # the library has not been asked for a task since the latest step
         self._started: float | None = None  # when the script got the micro-batch that it has not handed in yet
-        self._updates = 0
-        self._is_torn = False  # the model's state does not match the library's position
+        self._batch: Any = None  # that micro-batch
+        self._must_stop = False  # once that has been handed in
+        self._deferral = contextlib.ExitStack()  # of signals, while the script's state lags behind a step
 
     # ---------- what a script can ask ----------
 
     def _status(self) -> Status:
-        if self._member:
-            self._last_status = self._member.status()
-        return self._last_status
-
-    def _position(self) -> Position:
-        status, note = self._status(), ""
-        if ROLES[status.role] == "waiting":
-            note = "waiting for the coordinator or the other members"
-        elif ROLES[status.role] != "active":
-            note = ROLES[status.role]
-        elif status.view:
-            note = f"{status.members} active, mode {MODES[status.mode]}"
-        return Position(status.steps, status.steps_total, status.samples, status.loss, note)
+        return self._session.status() if self._session else Status(loss=math.nan)
 
     @property
     def steps(self) -> int:
-        """Steps that the group has completed."""
+        """Steps that the group has completed. In local mode it advances by whole rounds; see `every`."""
         return int(self._status().steps)
 
     @property
@@ -120,8 +127,15 @@ class Elastic:
     @property
     def is_main(self) -> bool:
         """True on one active member. After the block, that one should save the result."""
-        status = self._status()
-        return ROLES[status.role] == "active" and status.rank == 0
+        return self._session is not None and self._session.is_main()
+
+    def every(self, steps: int) -> bool:
+        """True once whenever `run.steps` has reached or passed a further multiple of `steps`.
+
+        Further calls give the same answer until the next `step` or `batches`.
+        """
+        loops = self._joined().loops
+        return not loops.behind and loops.has_crossed(integer("steps", steps), self.steps)
 
     # ---------- joining and leaving ----------
 
@@ -130,57 +144,49 @@ class Elastic:
             raise InputError("this Elastic has been used; create a new one")
         self._cleanup = contextlib.ExitStack()
         with self._cleanup as cleanup:
-            self._prepare()
+            placement = Placement(self._join)
+            session = self._prepare(placement)
             self._signals.install()
             cleanup.callback(self._signals.uninstall)
-            cleanup.enter_context(self._update.optimizer.register_step_pre_hook(self._update.refuse_other_steps))
-            cleanup.callback(self._placement.close)
-            self._placement.start_coordinator(self._options.key_file)
-            self._member = Member(self._options, log)
-            cleanup.callback(self._close)
+            session.replica.leftovers.install(cleanup)
+            cleanup.callback(self._epoch_generators.restore)
+            cleanup.callback(session.replica.generators.restore)
+            cleanup.callback(placement.close)
+            placement.start_coordinator(self._options.key_file)
+            session.join(self._options)
+            cleanup.callback(session.close)
+            self._session = session
             try:
-                self._advance()
+                session.advance()
             except Stopped as stop:
                 log(str(stop))
                 raise
             self._cleanup = cleanup.pop_all()
         return self
 
-    def _prepare(self) -> None:
-        self._weights = Weights(self._model, self._update.optimizer)
-        self._gradients = Gradients(self._model, self._weights)
-        self._state = State(self._model, self._weights, self._update)
-        self._state.check_loadable()
-        self._generators = Generators({tensor.device for tensor in self._weights.parameters + self._weights.frozen})
-        self._placement = Placement(self._join)
-        name = self._name or self._placement.name
-        description = describe(self._model, self._weights, self._update, self._seed)
-        options = self._options
+    def _prepare(self, placement: Placement) -> Session:
+        replica = Replica(self._model, self._update, self._state, self._seed, placement.address is not None)
+        self._epoch_generators = Generators(replica.devices)
+        name = self._name or placement.name
+        description = describe(self._model, replica.weights, self._update, self._seed)
+        checkpoints, options = None, self._options
         if self._checkpoint is not False:
             directory = default_directory(description) if self._checkpoint is True else Path(self._checkpoint)
             if self._own_data:  # the position in a member's data is its own
                 directory /= name or socket.gethostname()
-            self._checkpoints = Checkpoints(directory, description, self._checkpoint_every)
-            if saved := self._checkpoints.load():
-                self._state.restore(saved)
-                options.progress = bytes(saved["progress"].tolist())
-                options.progress_len = len(saved["progress"])
-        options.coordinator, options.name = _encoded(self._placement.address), _encoded(name)
-        options.wait_ms, options.threads = 1000 * self._placement.wait_s, torch.get_num_threads()
-        options.count, options.description = self._weights.layout.count, description.encode()
-        if self._placement.address:
-            options.state_hash = checksum(self._state.capture())
+            checkpoints = Checkpoints(directory, description, self._checkpoint_every)
+        session = Session(replica, placement, checkpoints, self._progress, self._signals)
+        session.resume(options)
+        options.coordinator, options.name = _encoded(placement.address), _encoded(name)
+        options.wait_ms, options.threads = 1000 * placement.wait_s, torch.get_num_threads()
+        options.count = replica.weights.layout.count
+        options.description = describe_member(description, replica.weights, replica.script.objects).encode()
+        return session
 
-    def _joined(self) -> Member:
-        if not self._member:
+    def _joined(self) -> Session:
+        if not self._session or not self._session.is_open:
             raise InputError("this call belongs inside `with Elastic(...) as run:`")
-        return self._member
-
-    def _close(self) -> None:
-        self._status()
-        member, self._member = self._member, None
-        if member:
-            member.close()
+        return self._session
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         assert self._cleanup
@@ -189,153 +195,139 @@ class Elastic:
                 self._leave(error)
                 return
             try:
-                self._finish()
+                self._settle()
+                self._joined().finish(keeps_result=self._checkpoint is not True)
             except BaseException as failure:
                 self._leave(failure)
                 raise
 
-    def _finish(self) -> None:
-        self._end_loop()
-        self._joined().finish()
-        self._advance()
-        self._progress.show(self._position())
-        if not self._weights.are_finite():
-            raise NumericError(f"the weights have {_NOT_FINITE}")
-        if self._checkpoints:
-            is_kept = self._checkpoint is not True or os.path.exists(self._checkpoints.directory)
-            with self._signals:
-                self._checkpoints.finish(self._capture() if is_kept and self.is_main else None)
-
     def _leave(self, error: BaseException) -> None:
-        """Leaves the group before the checkpoint is written, so that the others need not wait for that."""
         with self._signals:
             if isinstance(error, Stopped):
                 log(str(error))
             self._end_loop()
-            state = None if self._is_torn or isinstance(error, NumericError | MismatchError) else self._capture_new()
-            self._close()
-            if self._checkpoints and state and (path := self._checkpoints.save(state)):
-                log(f"saved {path}; run the same command to resume")
+            self._deferral.close()
+            self._joined().leave(error)
 
-    # ---------- checkpoints ----------
+    def stop(self) -> None:
+        """Ends the run on every member, whichever calls it: the running loops end, and later ones are empty.
 
-    def _capture(self) -> StateDict:
-        progress, agreed = self._joined().progress()
-        return {**self._state.capture(agreed=agreed), "step": self.steps,
-                "progress": torch.frombuffer(bytearray(progress), dtype=torch.uint8)}
+        Called before `step`, it drops the unfinished step.
+        """
+        self._must_stop = not self._joined().loops.behind  # otherwise the run has long gone on from here
+        if self._started is None:
+            self._stop_if_asked()
 
-    def _capture_new(self) -> StateDict | None:
-        """None unless the state is sound, and newer than the checkpoint."""
-        if self._checkpoints and self._checkpoints.is_needed(self.steps) and self._weights.are_finite():
-            return self._capture()
-        return None
+    def _stop_if_asked(self) -> None:
+        session = self._joined()
+        if not self._must_stop:
+            return
+        self._must_stop, self._started = False, None
+        session.replica.undo_micro_batch()
+        if session.has_dry_run:
+            session.end_dry_run()
+        session.member.stop()
+        session.advance()
+        self._is_after_step = False
 
-    def _checkpoint_if_due(self) -> None:
-        if self._checkpoints and self._checkpoints.timer.is_due():
-            start = time.monotonic()
-            if state := self._capture_new():
-                self._checkpoints.save(state)
-            self._checkpoints.timer.postpone(time.monotonic() - start)
+    # ---------- epochs ----------
 
-    # ---------- the library's tasks ----------
+    def epochs(self, count: int) -> Iterator[int]:
+        """Like range(count), but without the epochs that the run has completed, and ending when it is stopped."""
+        self._settle()
+        return self._epochs(integer("count", count, 0), self._joined().loops.open_epochs())
 
-    def _apply(self, task: Task) -> None:
-        self._weights.check_unchanged()
-        if task.vector:
-            self._gradients.read(task.vector)
-        else:
-            self._gradients.use_sums()
-        step = task.step
-        if not task.vector and self._update.scheduler and self._placement.address:
-            step = min(step, (self._status().steps_total or step + 1) - 1)  # a local step's number is an estimate
-        self._update.apply(self._weights.parameters, step)
-        self._gradients.clear()
-        self._updates += 1
-
-    def _carry_out(self, member: Member) -> None:
-        task = member.task
-        match task.kind:
-            case Kind.STEP:
-                self._apply(task)
-            case Kind.GET_WEIGHTS:
-                self._weights.write(task.vector)
-            case Kind.SET_WEIGHTS:
-                self._weights.read(task.vector)
-            case Kind.HASH:
-                task.hash = self._weights.hash()
-            case Kind.SAVE:
-                member.give_state(serialize(self._state.capture(parameters=not task.vector)))
-            case Kind.LOAD:
-                self._state.restore(deserialize(member.take_state()))
-                self._progress.restart(self._position())
-                log(f"took the group's state at step {self.steps}")
-            case Kind.NONE:
-                self._placement.report_failure()
-
-    def _advance(self) -> None:
-        """Carries out tasks until the next one is a micro-batch, or there is none left."""
-        member, updates = self._joined(), self._updates
-        with self._signals:
-            while True:
-                self._is_torn = True
-                try:
-                    member.next()
-                except (Error, Stopped):
-                    self._is_torn = member.task.kind != Kind.NONE  # a second signal can lose a task
-                    raise
-                is_over = member.task.kind in (Kind.COMPUTE, Kind.DONE)
-                if not is_over:
-                    self._carry_out(member)
-                self._is_torn = False
-                if self._progress.is_due():
-                    self._progress.show(self._position())
-                if is_over:
+    def _epochs(self, count: int, call: tuple[int, int]) -> Iterator[int]:
+        session, following = self._joined(), 0
+        loops = session.loops
+        try:
+            while not self._status().is_stopped:
+                epoch = loops.enter_epoch(call, following)
+                if epoch is None or epoch >= count:
                     break
-                self._signals.check()
-            if self._updates > updates:
-                self._checkpoint_if_due()
+                self._epoch_generators.seed(epoch_seed(call[0], epoch, self._seed))
+                yield epoch
+                self._settle()
+                following = epoch + 1
+            if self._status().is_stopped or loops.has_arrived():
+                session.rewind()
+        finally:
+            loops.close_epochs(call)
+            self._epoch_generators.restore()
 
     # ---------- the training loop ----------
 
-    def batches(self, dataset: Any, *, batch: int, micro_batch: int | None = None, epochs: int = 1,
-                shuffle: bool = True, collate_fn: Collate | None = None, data_id: str | None = None) -> Iterator[Any]:
+    def _data_hashes(self, samples: Samples, shuffle: bool, data_id: str | None) -> tuple[int, int]:
+        """That of all samples where it is cheap, and that of only a few, which older checkpoints have."""
+        if data_id is not None:
+            return (checksum([data_id, shuffle]),) * 2
+        replica = self._joined().replica
+        try:
+            hashes = []
+            for _ in range(2):
+                replica.generators.seed(0)
+                hashes.append(samples.hash())
+        finally:
+            replica.generators.restore()
+        old = checksum([hashes[0], shuffle])
+        if hashes[0] == hashes[1]:
+            return (0 if self._own_data else samples.whole_hash() << 32) | old, old
+        replica.warnings.once("data", "the data set gives different samples each time, from a generator of its own. "
+                              "So only its length is compared, unless you give a data_id, and no two runs have the "
+                              "same result. The global generators of PyTorch, NumPy and Python are seeded")
+        return checksum(["random", shuffle]), old
+
+    def batches(self, dataset: Any, *, batch: int, micro_batch: int | None = None, epochs: int | None = None,
+                shuffle: bool = True, collate_fn: Collate | None = None, data_id: str | None = None,
+                steps: int | None = None, drop_last: bool = False) -> Iterator[Any]:
         """Yields this member's micro-batches. Call `step` after the backward pass of each.
 
-        `batch` counts the samples of a step over all members. `data_id` replaces the hash of the data set's contents.
+        `batch` counts the samples of a step over all members. The loop makes one epoch, or `epochs`, or `steps` steps
+        over as many epochs as those take. `drop_last` leaves out each epoch's short batch. `data_id` replaces the
+        hash of the data set's contents.
         """
-        member = self._joined()
+        session = self._joined()
+        if epochs is not None and steps is not None:
+            raise InputError("batches() was given both epochs and steps; expected one of them")
         batch = integer("batch", batch)
-        settings = {"batch": batch, "epochs": integer("epochs", epochs),
-                    "micro_batch": batch if micro_batch is None else integer("micro_batch", micro_batch)}
-        self._end_loop()
-        samples = Samples(dataset, collate_fn, [self._seed, self._passes] if shuffle else None)
-        try:
-            self._generators.seed(0)
-            contents = samples.hash() if data_id is None else data_id
-        finally:
-            self._generators.restore()
-        settings.update(samples=samples.count, data_hash=checksum([contents, bool(shuffle)]))
-        if self._checkpoints:
-            self._checkpoints.note_pass(self._passes, settings)
-        member.begin(Pass(own_data=self._own_data, **settings))
+        settings = {"batch": batch, "epochs": integer("epochs", 1 if epochs is None else epochs),
+                    "micro_batch": batch if micro_batch is None else integer("micro_batch", micro_batch),
+                    "steps": 0 if steps is None else integer("steps", steps)}
+        self._settle()
+        loops = session.loops
+        samples = Samples(dataset, collate_fn, [self._seed, loops.next_pass] if shuffle else None,
+                          batch if drop_last and not self._own_data else 1)
+        data_hash, old_hash = self._data_hashes(samples, bool(shuffle), data_id)
+        settings.update(samples=samples.epoch_len, data_hash=data_hash)
+        loops.check_pass(settings, old_hash)
+        loops.forget_reports()
+        if not self._has_begun:
+            session.replica.script.find_schedulers(self._update)
+            self._has_begun = True
+        session.begin_loop()
+        has_batch_norm = any(isinstance(module, _BATCH_NORMS) for module in self._model.modules())
+        session.member.begin(Pass(own_data=self._own_data, number=loops.next_pass + 1,
+                                  avoids_single_samples=has_batch_norm, **settings))
         self._loop = loop = object()
-        return self._micro_batches(member.task, samples, loop)
+        return self._micro_batches(session, samples, min(settings["micro_batch"], batch, samples.epoch_len), loop)
 
-    def _micro_batches(self, task: Task, samples: Samples, loop: object) -> Iterator[Any]:
+    def _micro_batches(self, session: Session, samples: Samples, micro_batch: int, loop: object) -> Iterator[Any]:
+        task = session.member.task
         self._check_current(loop)
-        self._advance_in_pass()
-        self._progress.restart(self._position())
+        self._advance()
+        self._progress.restart(session.position())
         try:
-            while task.kind == Kind.COMPUTE:
+            while task.kind != Kind.DONE:
                 with self._signals:
-                    self._gradients.start(task.vector, task.leaf)
-                self._generators.seed(micro_batch_seed(task.seed, self._seed))
+                    (session.replica.start_dry_run if session.has_dry_run else session.replica.start_micro_batch)(task)
                 self._started = time.perf_counter()
-                yield samples.fetch(task.samples[:task.samples_count])
+                self._batch = samples.fetch(list(range(micro_batch)) if session.has_dry_run
+                                            else task.samples[:task.samples_count])
+                yield self._batch
                 self._check_current(loop)
-                if self._started is not None:
-                    raise InputError("run.step() was not called for the last micro-batch; to skip one, call it "
-                                     "without a backward pass")
+                self._end_body(session)
+            self._end_loop()
+            self._complete_loop(session)
         finally:
             if self._loop is loop:
                 self._end_loop()
@@ -344,32 +336,74 @@ class Elastic:
         if self._loop is not loop:
             raise InputError("this loop has ended: batches() was called again, or the Elastic block was left")
 
-    def _advance_in_pass(self) -> None:
-        self._advance()
-        self._passes += self._joined().task.kind == Kind.DONE
+    def _advance(self) -> None:
+        """To the next micro-batch, or the end of a step of the group, or of the pass."""
+        session = self._joined()
+        session.advance(is_in_loop=True)
+        self._is_after_step = session.member.task.kind == Kind.STEP and not session.has_dry_run
+
+    def _end_body(self, session: Session) -> None:
+        self._stop_if_asked()
+        if self._started is not None:
+            raise InputError("run.step() was not called for the last micro-batch; to skip one, call it "
+                             "without a backward pass")
+        session.replica.drift.end_body()
+        self._deferral.close()
+        session.checkpoint_if_due()
+        if self._is_after_step:
+            self._advance()
+
+    def _complete_loop(self, session: Session) -> None:
+        session.complete_loop()
+        if session.loops.behind and not session.loops.is_in_epochs() and not self._status().is_stopped:
+            session.replica.warnings.once(
+                "skipped", "the run has completed this loop, so it is empty. The code after it runs again, and what "
+                "that does to the model, optimizer and state= is undone. To skip it, loop over run.epochs(n)")
 
     def _end_loop(self) -> None:
-        self._loop = self._started = None
-        self._gradients.restore_buffers()
-        self._gradients.clear()
-        self._generators.restore()
+        self._loop = self._started = self._batch = None
+        assert self._session
+        self._session.replica.end_loop()
 
-    def step(self, loss: Tensor | float | None = None) -> bool:
+    def _settle(self) -> None:
+        """After a `break`, catches up with what the end of the loop's body would have done."""
+        session = self._joined()
+        self._end_loop()
+        self._deferral.close()
+        self._stop_if_asked()
+        if session.has_dry_run:
+            session.end_dry_run()
+            session.replica.generators.restore()
+        status, self._is_after_step = session.status(), False
+        if not session.loops.behind and session.loops.is_open() and status.passes > session.loops.next_pass:
+            session.loops.next_pass += 1
+
+    def step(self, loss: Tensor | float | None = None, *, count: Tensor | float | None = None) -> bool:
         """Hands in the gradient of the micro-batch. Returns whether the optimizer has run since.
 
-        `loss` is only shown: in the progress lines, `status` and the dashboard.
+        `count` is the number of things that the loss is a mean over, such as the tokens that are not masked. By default
+        those are the samples. `loss` is only shown: in the progress lines, `status` and the dashboard.
         """
-        task, updates = self._joined().task, self._updates
+        session = self._joined()
+        task, updates = session.member.task, session.updates
         if self._started is None:
             raise InputError("run.step() must be called once for each micro-batch of run.batches()")
-        task.loss = math.nan if loss is None else loss.item() if isinstance(loss, Tensor) else loss
-        if loss is not None and not math.isfinite(task.loss) and not self._update.may_overflow():
-            raise NumericError(f"this member's loss at step {task.step + 1} is {_NOT_FINITE}")
+        value = None if loss is None else _number("loss", loss)
+        counted = None if count is None else _number("count", count)
+        if counted is not None and not 0 <= counted <= _COUNT_MAX:
+            raise InputError(f"count is {count}; expected a number from 0 to {_COUNT_MAX:g}")
+        session.loops.forget_reports()
         with self._signals:
-            if task.vector:
-                self._gradients.write(task.vector, task.weight, self._update.may_overflow())
+            if self._must_stop:
+                self._stop_if_asked()
+            elif session.has_dry_run:
+                self._started, self._is_after_step = None, True
+                session.replica.end_dry_run()
+                session.end_dry_run()
             else:
-                self._gradients.add(task.weight)
-            task.seconds, self._started = time.perf_counter() - self._started, None
-            self._advance_in_pass()
-        return self._updates > updates
+                session.replica.hand_in(task, self._batch, value, counted)
+                task.seconds, self._started, self._batch = time.perf_counter() - self._started, None, None
+                self._advance()
+            if session.updates > updates and session.replica.drift.follows_steps:
+                self._deferral.enter_context(self._signals)
+        return session.updates > updates

@@ -1,73 +1,53 @@
 # SPDX-License-Identifier: MIT
-"""What a member needs to continue, as ordinary state dicts. Frozen parameters are left out."""
-import io
-import pickle
-from collections import Counter
-from pathlib import Path
+"""What a member needs to continue, as ordinary state dicts. Frozen parameters are left out unless they have moved."""
+import itertools
 from typing import Any
 
-import numpy as np
 import torch
-from torch import Tensor, nn
+from torch import nn
 
-from ...errors import InputError
+from .._console import log
 from .._settings import IMPLEMENTATION
 from .._update import Update
-from ._weights import Weights
-
-StateDict = dict[str, Any]
-
-
-def _plain(value: Any) -> Any:
-    """Loadable anywhere: on the CPU, and without functions and NumPy scalars, which the restricted loader refuses."""
-    if isinstance(value, Tensor):
-        return value.detach().cpu()
-    if isinstance(value, dict) and not isinstance(value, Counter):
-        return {key: _plain(item) for key, item in value.items() if not callable(item)}
-    if type(value) in (list, tuple):
-        return type(value)(map(_plain, value))
-    return value.item() if isinstance(value, np.generic) else value
+from ._script_state import ScriptState
+from ._serialization import Origin, StateDict, check_loadable, mismatch, plain
+from ._weights import Weights, plain_name
 
 
-def serialize(state: StateDict) -> bytes:
-    file = io.BytesIO()
-    torch.save(state, file)
-    return file.getvalue()
+def _packed(states: list[Any]) -> Any:
+    return states if len(states) > 1 else states[0] if states else None
 
 
-def deserialize(source: bytes | Path) -> StateDict:
-    """Executes no code from `source`."""
-    try:
-        state = torch.load(io.BytesIO(source) if isinstance(source, bytes) else source, "cpu", weights_only=True)
-    except (pickle.UnpicklingError, RuntimeError, EOFError, OSError, LookupError, ValueError) as error:
-        origin = "the training state" if isinstance(source, bytes) else source
-        raise InputError(f"cannot load {origin}: it is damaged, or holds more than tensors, plain values and the "
-                         "classes given to torch.serialization.add_safe_globals") from error
-    return state if isinstance(state, dict) else {}
+def _unpacked(states: Any, count: int) -> list[Any]:
+    return states if count > 1 else [states][:count]
 
 
 class State:
-    def __init__(self, model: nn.Module, weights: Weights, update: Update) -> None:
-        self._model, self._weights, self._update = model, weights, update
+    def __init__(self, model: nn.Module, weights: Weights, update: Update, script: ScriptState) -> None:
+        self._model, self._weights, self._update, self._script = model, weights, update, script
 
     def _settings(self) -> StateDict:
         update = self._update
-        return {"scheduler": _plain(update.scheduler.state_dict()) if update.scheduler else None,
+        return {"scheduler": _packed([plain(scheduler.state_dict()) for scheduler in update.schedulers]),
                 "scaler": update.scaler.state_dict() if update.scaler else None, "scheduled": update.scheduled}
 
     def check_loadable(self) -> None:
         """Fails at the start instead of when a member joins."""
-        groups = _plain(self._update.optimizer.state_dict()["param_groups"])
-        deserialize(serialize({**self._settings(), "groups": groups}))
+        for name, value in self._settings().items():
+            check_loadable(value, name)
+        for optimizer in self._update.optimizers:
+            check_loadable(plain(optimizer.state_dict()["param_groups"]), "the optimizer's param_groups")
+        self._script.capture()
 
     def capture(self, *, parameters: bool = True, agreed: int | None = None) -> StateDict:
         """`agreed` is the address of weights that replace this member's own."""
         weights = self._weights
         omitted = set(map(id, weights.frozen if parameters else weights.frozen + weights.parameters))
+        omitted -= set(map(id, weights.moved()))
         replaced = weights.copies(agreed) if agreed else {}
 
         def stored(value: Any) -> Any:
-            return replaced[id(value)] if id(value) in replaced else _plain(value)
+            return replaced[id(value)] if id(value) in replaced else plain(value)
 
         model = self._model.state_dict(keep_vars=True)  # changed in place, to keep the modules' versions
         for name, value in list(model.items()):
@@ -76,21 +56,48 @@ class State:
             else:
                 model[name] = stored(value)
         return {"model": model, "other_parameters": [stored(tensor) for tensor in weights.outside],
-                "optimizer": _plain(self._update.optimizer.state_dict()), **self._settings()}
+                "parameter_names": weights.names(), "has_parameters": parameters,
+                "optimizer": _packed([plain(optimizer.state_dict()) for optimizer in self._update.optimizers]),
+                **self._settings(), **self._script.capture()}
+
+    def _own_keys(self, state: StateDict, origin: Origin) -> StateDict:
+        """The saved model's tensors, under this model's names."""
+        weights, names = self._weights, self._weights.names()
+        for theirs, ours in itertools.zip_longest(state.get("parameter_names", names), names):
+            if theirs != ours:
+                raise mismatch(origin, f"parameter {theirs}", f"parameter {ours}")
+        saved = {plain_name(name): value for name, value in state["model"].items()}
+        optional = set(map(id, weights.frozen + ([] if state.get("has_parameters", True) else weights.parameters)))
+        model = self._model.state_dict(keep_vars=True)
+        for name, value in list(model.items()):
+            if plain_name(name) in saved:
+                model[name] = saved.pop(plain_name(name))
+            elif id(value) in optional:
+                del model[name]
+            else:
+                raise mismatch(origin, f"no {plain_name(name)}", plain_name(name))
+        if saved:
+            log(f"warning: the model lacks {next(iter(saved))}, which {origin or 'the group'} has; it is not loaded")
+        return model
 
     @torch.no_grad()
-    def restore(self, state: StateDict) -> None:
-        update = self._update
-        self._model.load_state_dict(state["model"], strict=False)
+    def restore(self, state: StateDict, origin: Origin) -> None:
+        """Can be repeated with the same `state`, until the optimizer runs."""
+        update, model = self._update, self._own_keys(state, origin)
+        self._script.restore(state, origin)  # first, since its objects may contain the model or the optimizer
+        self._model.load_state_dict(model, strict=False)
         for parameter, value in zip(self._weights.outside, state["other_parameters"], strict=True):
             parameter.copy_(value)
         for buffers in self._weights.buffers:
             buffers.note_origin()
-        for group, own in zip(state["optimizer"]["param_groups"], update.optimizer.param_groups, strict=True):
-            group.update({key: value for key, value in own.items() if key in IMPLEMENTATION or key not in group})
-        update.optimizer.load_state_dict(state["optimizer"])
-        if update.scheduler:
-            update.scheduler.load_state_dict(state["scheduler"])
+        for optimizer, saved in zip(update.optimizers, _unpacked(state["optimizer"], len(update.optimizers)),
+                                    strict=True):
+            for group, own in zip(saved["param_groups"], optimizer.param_groups, strict=True):
+                group.update({key: value for key, value in own.items() if key in IMPLEMENTATION or key not in group})
+            optimizer.load_state_dict(saved)
+        for scheduler, saved in zip(update.schedulers, _unpacked(state["scheduler"], len(update.schedulers)),
+                                    strict=True):
+            scheduler.load_state_dict(plain(saved, copy=True))
         if update.scaler:
             update.scaler.load_state_dict(state["scaler"])
         update.scheduled = state["scheduled"]

@@ -1,27 +1,38 @@
 # SPDX-License-Identifier: MIT
 """The tensors that training changes: trainable parameters and buffers."""
+from collections.abc import Sequence
+
 import torch
 from torch import Tensor, nn
 from torch.optim import Optimizer
 
 from ...errors import InputError
 from .._hashing import checksum
+from .._internals import COMPILED_CHILD, copy_all
 from ._buffers import find_buffers
-from ._layout import Layout, as_real, copy_all
+from ._fingerprints import fingerprints
+from ._layout import Layout, as_real
 
 
-def _optimized(optimizer: Optimizer) -> list[Tensor]:
-    return [parameter for group in optimizer.param_groups for parameter in group["params"]]
+def plain_name(name: str) -> str:
+    """The name of a tensor or module, whether or not parts of the model are compiled."""
+    return ".".join(part for part in name.split(".") if part != COMPILED_CHILD)
+
+
+def optimized_by(optimizers: Sequence[Optimizer]) -> list[Tensor]:
+    return [parameter for optimizer in optimizers for group in optimizer.param_groups for parameter in group["params"]]
 
 
 class Weights:
-    def __init__(self, model: nn.Module, optimizer: Optimizer) -> None:
+    layout: Layout  # set by `lay_out`
+
+    def __init__(self, model: nn.Module, optimizers: Sequence[Optimizer]) -> None:
         if any(isinstance(module, nn.parallel.DistributedDataParallel) for module in model.modules()):
             raise InputError("the model is wrapped in DistributedDataParallel; give Elastic the plain model")
         if any(map(nn.parameter.is_lazy, [*model.parameters(), *model.buffers()])):
             raise InputError("the model has uninitialized lazy modules; run one forward pass before Elastic")
-        self._optimizer = optimizer
-        optimized = _optimized(optimizer)
+        self._optimizers = optimizers
+        optimized = optimized_by(optimizers)
         self._optimized_count = len(optimized)
         self._idle = [parameter for parameter in optimized if not parameter.requires_grad]
         trainable = {id(parameter): parameter for parameter in optimized if parameter.requires_grad}
@@ -32,13 +43,30 @@ class Weights:
         self.frozen = [parameter for key, parameter in own.items() if key not in trainable]
         self.outside = [parameter for key, parameter in trainable.items() if key not in own]  # of the model
         self.buffers = find_buffers(model)
-        self.layout = Layout(self.parameters, [group.count for group in self.buffers])
+        self._names = {id(parameter): plain_name(name) for name, parameter in model.named_parameters()}
+        self._names.update({id(tensor): f"{index} outside the model" for index, tensor in enumerate(self.outside)})
+        self._frozen_at_start = fingerprints(self.frozen)
+
+    def lay_out(self, extra_counts: Sequence[int]) -> None:
+        self.layout = Layout(self.parameters, [group.count for group in self.buffers], extra_counts)
+
+    def name_of(self, parameter: Tensor) -> str | None:
+        """None if it belongs to neither the model nor the optimizers."""
+        return self._names.get(id(parameter))
+
+    def names(self) -> list[str]:
+        return [self._names[id(parameter)] for parameter in self.parameters]
+
+    def moved(self) -> list[Tensor]:
+        """The frozen parameters that no longer have their first values."""
+        return [parameter for parameter, now, first
+                in zip(self.frozen, fingerprints(self.frozen), self._frozen_at_start, strict=True) if now != first]
 
     def tensors(self) -> list[Tensor]:
         return [*self.parameters, *(tensor for group in self.buffers for tensor in group.tensors())]
 
     def check_unchanged(self) -> None:
-        count = sum(len(group["params"]) for group in self._optimizer.param_groups)
+        count = sum(len(group["params"]) for optimizer in self._optimizers for group in optimizer.param_groups)
         if count != self._optimized_count or any(parameter.requires_grad for parameter in self._idle):
             raise InputError("parameters were added or unfrozen inside the Elastic block; start a new block for that")
 

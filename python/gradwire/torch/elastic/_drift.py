@@ -1,0 +1,131 @@
+# SPDX-License-Identifier: MIT
+"""Finds what a script changes besides the optimizer's step, and so what could come to differ between members."""
+import platform
+from collections.abc import Callable, Sequence
+
+import torch
+
+from .._console import Warnings
+from .._internals import version_of
+from ._fingerprints import fingerprints, is_checked
+from ._hyperparameters import Hyperparameters
+from ._script_state import ScriptState
+from ._weights import Weights
+
+_UNCHECKED = -1.0  # in place of a fingerprint
+
+
+def platform_of(weights: Weights) -> str:
+    """What decides how a member rounds."""
+    device = weights.parameters[0].device
+    if device.type == "cpu":
+        kind = f"{platform.machine()} {torch.backends.cpu.get_cpu_capability()}, {torch.get_num_threads()} threads"
+    else:
+        get_name = getattr(getattr(torch, device.type, None), "get_device_name", None)
+        kind = get_name(device) if get_name else device.type
+    return f"PyTorch {torch.__version__} on {kind}"
+
+
+class Drift:
+    """A synchronous step carries notes from its first micro-batch: the hyperparameters, which every member then
+    uses, and at some steps the fingerprints of the script's state, which every member compares with its own."""
+
+    def __init__(self, weights: Weights, hyperparameters: Hyperparameters, script: ScriptState, warnings: Warnings,
+                 unshared: Callable[[str, str], None]) -> None:
+        self._weights, self._hyperparameters, self._script = weights, hyperparameters, script
+        self._warnings, self._unshared = warnings, unshared
+        self.notes_count = len(hyperparameters.names) + len(script.objects)
+        self.follows_steps = bool(script.objects)  # the loop's body changes something once for each step
+        self._stepped: tuple[list[float], list[int]] | None = None  # hyperparameters and versions, after the step
+        self._values: list[int] | None = None  # fingerprints of the parameters, when the script got control
+        self._assigned: list[float] | None = None  # hyperparameters that the script has not touched
+        self._edited: str | None = None  # a parameter that micro-batches change
+        self._is_suspicious = False  # the weights have differed, so the next step is checked too
+
+    def _versions(self) -> list[int]:
+        return [version_of(parameter) for parameter in self._weights.parameters]
+
+    def _changed(self) -> str | None:
+        before, self._values = self._values, None
+        if not before:
+            return None
+        pairs = zip(self._weights.names(), before, fingerprints(self._weights.parameters), strict=True)
+        return next((name for name, old, new in pairs if old != new), None)
+
+    def check_frozen(self) -> None:
+        if "frozen" in self._warnings:
+            return
+        shared = set(map(id, self._script.tensors()))
+        for parameter in self._weights.moved():
+            if id(parameter) not in shared:
+                self._unshared("frozen", f"parameter {self._weights.name_of(parameter)} has changed, but none of "
+                               "Elastic's optimizers trains it, so members would not share it; add its optimizer to "
+                               "the list, or give its module in state=")
+
+    # ---------- in the order of a synchronous step in a group ----------
+
+    def start_micro_batch(self, step: int, is_first: bool) -> None:
+        """`is_first` for this member in this step."""
+        if is_first and (is_checked(step) or self._is_suspicious):
+            self._values, self._is_suspicious = fingerprints(self._weights.parameters), False
+
+    def end_micro_batch(self) -> None:
+        if name := self._changed():
+            self._edited = name
+            self._warnings.once("edited", f"parameter {name} is changed by the forward pass or the script, in each "
+                                "micro-batch. So the result depends on how members divide a step, and they may have "
+                                "to fetch each other's weights. Make the change under `if run.step():` instead")
+
+    def notes(self, step: int) -> list[float]:
+        state = self._script.fingerprints().values() if is_checked(step) else [_UNCHECKED] * len(self._script.objects)
+        return [*self._hyperparameters.read(), *state]
+
+    def check_state(self, step: int, notes: Sequence[float]) -> None:
+        theirs = notes[len(self._hyperparameters.names):]
+        if not theirs or theirs[0] == _UNCHECKED or "state" in self._warnings:
+            return
+        for (name, own), first in zip(self._script.fingerprints().items(), theirs, strict=True):
+            if own != first:
+                self._warnings.once("state", f"state[{name!r}] differs between the micro-batches of step {step + 1}, "
+                                    "and only one member's is saved. Change it on every member alike, and only under "
+                                    "`if run.step():` or between loops")
+
+    def use_hyperparameters(self, step: int, notes: Sequence[float], has_computed: bool) -> None:
+        own, theirs = self._hyperparameters.read(), notes[:len(self._hyperparameters.names)]
+        if own == theirs:
+            return
+        for name, mine, first, before in zip(self._hyperparameters.names, own, theirs, self._assigned or own,
+                                             strict=True):
+            if has_computed and abs(mine - first) > 0 and mine != before:
+                self._warnings.once("assigned", f"the script set {name} to {mine:g} for step {step + 1}, but to "
+                                    f"{first:g} in the step's first micro-batch, which holds. Compute it from "
+                                    "run.steps, and not from a count of this member's micro-batches")
+        self._hyperparameters.write(theirs)
+
+    def end_step(self, step: int) -> None:
+        self._assigned = self._hyperparameters.read()
+        if not self.follows_steps:
+            self._stepped = self._assigned, self._versions()
+            self._values = fingerprints(self._weights.parameters) if is_checked(step) else None
+
+    def end_body(self) -> None:
+        """The script has run the rest of its loop's body after a step."""
+        stepped, self._stepped = self._stepped, None
+        if stepped:
+            self.follows_steps = self._changed() is not None or stepped != (self._hyperparameters.read(),
+                                                                            self._versions())
+
+    def forget(self) -> None:
+        """Something other than the script is about to change the model."""
+        self._stepped = self._values = None
+
+    # ---------- after the weights have differed ----------
+
+    def explain(self, other_platform: str) -> str:
+        self._is_suspicious, own = True, platform_of(self._weights)
+        if self._edited:
+            return f"the cause is that micro-batches change parameter {self._edited}"
+        if own != other_platform:
+            return f"the likely cause is rounding: this member has {own}, and another has {other_platform}"
+        return (f"both members have {own}, so the likely cause is in the script: it changes the weights on only some "
+                "members, or its optimizer has a generator or other state that is not in its state_dict")

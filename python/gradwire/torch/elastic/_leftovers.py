@@ -1,0 +1,182 @@
+# SPDX-License-Identifier: MIT
+"""Finds the lines of a plain loop that go wrong once a step is divided into micro-batches."""
+import contextlib
+import threading
+import weakref
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+import torch
+from torch import Tensor
+from torch.optim import Optimizer
+from torch.optim.lr_scheduler import ReduceLROnPlateau
+from torch.optim.optimizer import register_optimizer_step_pre_hook
+
+from ...errors import InputError
+from .._console import Warnings
+from .._internals import version_of
+from .._update import Update, with_parts
+from ._script_state import ScriptState
+from ._weights import Weights, optimized_by
+
+_IGNORED_LABEL = -100
+_WATCHED_MICRO_BATCHES = 8  # later ones are not worth a hook on every parameter, or waiting for a device
+_SAME_FACTOR = 0.02  # the rounding of bfloat16
+
+
+def _has_ignored_labels(batch: Any, on_devices: bool) -> bool:
+    if isinstance(batch, Tensor):
+        is_read = batch.dtype in (torch.int64, torch.int32) and not batch.is_nested and not batch.is_sparse
+        return is_read and (on_devices or batch.is_cpu) and bool((batch == _IGNORED_LABEL).any())
+    if isinstance(batch, Mapping):
+        batch = list(batch.values())
+    return isinstance(batch, list | tuple) and any(_has_ignored_labels(part, on_devices) for part in batch)
+
+
+class _Measure(NamedTuple):
+    identity: tuple[int, int]
+    norm: float
+    largest: float
+    at_largest: int  # elements
+
+    @classmethod
+    def of(cls, gradient: Tensor) -> "_Measure":
+        sizes = gradient.detach().to_dense().abs()
+        largest = sizes.max() if sizes.numel() else sizes.sum()
+        return cls((id(gradient), version_of(gradient)), float(torch.linalg.vector_norm(sizes.float())), float(largest),
+                   int(torch.count_nonzero(sizes == largest)))
+
+
+def _is_clipping(pairs: list[tuple[_Measure, _Measure]]) -> bool:
+    """Clipping by norm shrinks gradients by one factor, often 1. Clipping by value leaves several at the limit."""
+    factors = [after.norm / before.norm for before, after in pairs if before.norm > 0]
+    is_by_norm = bool(factors) and max(factors) <= min(1, min(factors) * (1 + _SAME_FACTOR))
+    return is_by_norm or any(0 < after.largest < before.largest and after.at_largest > max(1, before.at_largest)
+                             for before, after in pairs)
+
+
+class Leftovers:
+    def __init__(self, weights: Weights, update: Update, script: ScriptState, warnings: Warnings,
+                 unshared: Callable[[str, str], None]) -> None:
+        self._weights, self._update, self._script = weights, update, script
+        self._warnings, self._unshared = warnings, unshared
+        self._schedulers = with_parts(update.schedulers)
+        self._thread = threading.get_ident()
+        self._micro_batches = self._watched = 0
+        self._after_backward: dict[int, _Measure] = {}  # by the id of the parameter
+        self._gradient_hooks = contextlib.ExitStack()
+        self._others: weakref.WeakKeyDictionary[Optimizer, int] = weakref.WeakKeyDictionary()  # when each first ran
+        self._own_positions: dict[str, Any] | None = None  # of the script's schedulers, within a step
+        self.is_in_loop = False
+        self.note_schedule()
+
+    def install(self, cleanup: contextlib.ExitStack) -> None:
+        cleanup.enter_context(register_optimizer_step_pre_hook(self._on_optimizer_step))
+        cleanup.enter_context(self._gradient_hooks)
+
+    # ---------- optimizers ----------
+
+    def _on_optimizer_step(self, optimizer: Optimizer, *_: object) -> None:
+        if self._update.is_stepping:
+            return
+        optimized = optimized_by([optimizer])
+        own = set(map(id, optimized_by(self._update.optimizers)))
+        if optimizer in self._update.optimizers or (self.is_in_loop and own.issuperset(map(id, optimized))):
+            raise InputError("optimizer.step() was called inside the Elastic block; run.step() does that")
+        if not self.is_in_loop or threading.get_ident() != self._thread:
+            return
+        kind, cure = type(optimizer).__name__, "give Elastic a list of all optimizers, and leave their steps to it"
+        if name := next(filter(None, map(self._weights.name_of, optimized)), None):
+            raise InputError(f"a second optimizer, {kind}, was stepped on parameter {name}; {cure}")
+        if self._others.setdefault(optimizer, self._micro_batches) != self._micro_batches:  # not one made for a test
+            self._unshared("optimizer", f"a second optimizer, {kind}, trains parameters that are neither shared nor "
+                                        f"saved; {cure}")
+
+    # ---------- schedulers ----------
+
+    def _positions(self) -> list[Any]:
+        return [getattr(scheduler, "last_epoch", None) for scheduler in self._schedulers]
+
+    def note_schedule(self) -> None:
+        """After anything but the script has changed it."""
+        self._schedule, self._own_positions = self._positions(), None
+
+    def is_schedule_intact(self) -> bool:
+        return self._positions() == self._schedule
+
+    def _script_positions(self) -> dict[str, Any]:
+        schedulers = with_parts([*self._script.schedulers.values(), *self._script.objects.values()])
+        return {f"{index} {type(each).__name__}": getattr(each, "last_epoch", None)
+                for index, each in enumerate(schedulers) if not isinstance(each, ReduceLROnPlateau)}
+
+    def check_schedule(self) -> None:
+        if not self.is_schedule_intact():
+            raise InputError("scheduler.step() was called inside the Elastic block; run.step() does that. To step it "
+                             "once per epoch instead, give it in state= and not as scheduler=")
+
+    def _check_script_schedulers(self) -> None:
+        """Between two micro-batches of one step."""
+        positions, before = self._script_positions(), self._own_positions
+        for name, position in (before or {}).items():
+            if type(position) is int and positions.get(name) == position + 1:
+                raise InputError(f"{name.partition(' ')[2]}.step() is called for every micro-batch, not once for each "
+                                 "step; give it to Elastic as scheduler=, and remove the call")
+        self._own_positions = positions
+
+    def end_loop(self) -> None:
+        self.is_in_loop, self._own_positions = False, None
+        self._gradient_hooks.close()
+
+    # ---------- micro-batches ----------
+
+    def _on_gradient(self, parameter: Tensor) -> None:
+        if parameter.grad is not None:
+            self._after_backward[id(parameter)] = _Measure.of(parameter.grad)
+
+    def start_micro_batch(self, share: float) -> None:
+        """What a script does to the gradient of a whole step is right as it is."""
+        self.is_in_loop = True
+        self._micro_batches += 1
+        if share < 1 and self._watched < _WATCHED_MICRO_BATCHES:
+            self._watched += 1
+            self._after_backward = {}
+            for parameter in self._weights.parameters:
+                if parameter.requires_grad and parameter.is_leaf:
+                    self._gradient_hooks.enter_context(parameter.register_post_accumulate_grad_hook(self._on_gradient))
+
+    def _check_gradients(self) -> None:
+        self._gradient_hooks.close()
+        measured, self._after_backward, changed = self._after_backward, {}, {}
+        for parameter in self._weights.parameters:
+            before = measured.get(id(parameter))
+            if before and parameter.grad is not None and before.norm < torch.inf:
+                if (after := _Measure.of(parameter.grad)) != before:
+                    changed[self._weights.name_of(parameter)] = before, after
+        if not changed:
+            return
+        name, pairs = next(iter(changed)), list(changed.values())
+        if _is_clipping(pairs) and (len(pairs) > 1 or len(measured) == 1 or pairs[0][0].norm == pairs[0][1].norm):
+            raise InputError(f"the gradient of {name} was clipped or rescaled before run.step(), so for each "
+                             "micro-batch by itself. Remove that line: clip= limits the norm of the step's gradient, "
+                             "scaler= unscales it, and optimizer.register_step_pre_hook can do anything else to it")
+        self._warnings.once("gradient", f"the gradient of {name} was changed before run.step(), so for each "
+                            "micro-batch by itself. Unless the change is linear, as a mask is, make it in "
+                            "optimizer.register_step_pre_hook, which sees the step's gradient")
+
+    def check_micro_batch(self, batch: Any, has_count: bool) -> None:
+        self.check_schedule()
+        if self._script.schedulers or self._script.objects:
+            self._check_script_schedulers()
+        if self._after_backward:
+            self._check_gradients()
+        self._gradient_hooks.close()
+        is_early = self._micro_batches <= _WATCHED_MICRO_BATCHES
+        if not has_count and "labels" not in self._warnings and _has_ignored_labels(batch, is_early):
+            self._warnings.once("labels", f"the data has labels of {_IGNORED_LABEL}, but run.step() has no count, so "
+                                "micro-batches are weighted by their samples. If the loss is a mean over the other "
+                                "labels, call run.step(loss, count=N) with their number")
+        for parameter in self._weights.frozen if self._micro_batches == 1 else ():
+            if parameter.grad is not None:
+                self._warnings.once("unused", f"parameter {self._weights.name_of(parameter)} has a gradient, but is in "
+                                    "none of Elastic's optimizers, so it is not trained; add its optimizer to the "
+                                    "list, or set requires_grad to False")

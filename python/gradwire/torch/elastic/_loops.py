@@ -1,0 +1,108 @@
+# SPDX-License-Identifier: MIT
+"""Where a script is among its loops, and where the state that it has loaded belongs.
+
+A script that resumes or joins starts from its first line, with a state from a later loop. `run.epochs` jumps to the
+epoch of that loop. Any other code before it runs again, so the state is restored a second time when the loop begins.
+"""
+from typing import Any
+
+from ._serialization import Origin, StateDict, mismatch
+
+Settings = dict[str, int]
+
+
+class Loops:
+    def __init__(self) -> None:
+        self.next_pass = 0  # the number of the running loop, or between loops, of the next one
+        self.behind: tuple[StateDict, Origin] | None = None  # a loaded state that the script has not reached yet
+        self.has_skipped = False  # an empty loop, whose surrounding code may have decided to end the run
+        self._passes: list[Settings] = []  # the arguments of each loop so far
+        self._begun = -1  # the latest loop that the script has begun
+        self._known = 0  # of those, how many came with a state
+        self._origin: Origin = None  # of that state
+        # For each call of run.epochs, by its first pass and its number among such: the epoch, or None after the
+        # last, and the pass at which that began.
+        self._epochs: dict[tuple[int, int], tuple[int | None, int]] = {}
+        self._position: dict[str, Any] = {"pass": 0, "epochs": {}, "is_ending": False}
+        self._multiples: dict[int, int] = {}  # by the argument of run.every: those that it has reported
+        self._reported: set[int] = set()  # since the last micro-batch
+        self._first_step = 0  # for a state that has no multiples
+
+    # ---------- the state ----------
+
+    def capture(self) -> StateDict:
+        return {"passes": self._passes, "loop": self._position}
+
+    def capture_multiples(self) -> StateDict:
+        return {"multiples": dict(self._multiples)}
+
+    def restore(self, state: StateDict, origin: Origin, steps: int) -> None:
+        self._passes, self._known, self._origin = list(state["passes"]), len(state["passes"]), origin
+        self._position = state.get("loop") or {"pass": max(self._known - 1, 0), "epochs": {}, "is_ending": False}
+        self._multiples, self._first_step = dict(state.get("multiples", {})), 0 if "multiples" in state else steps
+
+    def is_open(self) -> bool:
+        """Whether the script has begun the loop `next_pass`."""
+        return self._begun == self.next_pass
+
+    def has_arrived(self) -> bool:
+        return self.next_pass >= self._position["pass"]
+
+    def is_ending(self) -> bool:
+        """Whether the state is from a script that had come to the end of its block."""
+        return bool(self._position["is_ending"])
+
+    def note_position(self, *, is_ending: bool = False) -> None:
+        """The state now includes all that the script has done."""
+        self._position = {"pass": self.next_pass, "epochs": dict(self._epochs), "is_ending": is_ending}
+
+    # ---------- run.batches ----------
+
+    def check_pass(self, settings: Settings, old_hash: int) -> None:
+        """A resumed run skips the passes that it has completed, so they must be the same ones.
+
+        A pass that began with only the old hash keeps it."""
+        self._begun = self.next_pass
+        if self.next_pass >= self._known:
+            self._passes[self.next_pass:] = [dict(settings)]
+            return
+        saved = self._passes[self.next_pass]
+        if saved["data_hash"] == old_hash:
+            settings["data_hash"] = old_hash
+        for key, own in settings.items() if self._origin else ():  # the library compares those of a group
+            if saved.get(key, 0) != own:
+                raise mismatch(self._origin, f"{key}: {saved.get(key, 0)}", f"{key}: {own}")
+
+    # ---------- run.epochs ----------
+
+    def open_epochs(self) -> tuple[int, int]:
+        call = self.next_pass, sum(first == self.next_pass for first, _ in self._epochs)
+        self._epochs[call] = 0, self.next_pass
+        return call
+
+    def enter_epoch(self, call: tuple[int, int], epoch: int) -> int | None:
+        """Returns that epoch, a later one, or None if the loaded state is from after the last."""
+        saved, first_pass = self._position["epochs"].get(call, (0, 0)) if self.behind else (0, 0)
+        if saved is not None and saved <= epoch:
+            self._epochs[call] = epoch, self.next_pass
+            return epoch
+        self._epochs[call] = saved, first_pass
+        self.next_pass, self.has_skipped = first_pass, False
+        return saved
+
+    def is_in_epochs(self) -> bool:
+        return any(epoch is not None for epoch, _ in self._epochs.values())
+
+    def close_epochs(self, call: tuple[int, int]) -> None:
+        self._epochs[call] = None, self.next_pass
+
+    # ---------- run.every ----------
+
+    def has_crossed(self, period: int, steps: int) -> bool:
+        if steps // period > self._multiples.get(period, self._first_step // period):
+            self._multiples[period] = steps // period
+            self._reported.add(period)
+        return period in self._reported
+
+    def forget_reports(self) -> None:
+        self._reported.clear()

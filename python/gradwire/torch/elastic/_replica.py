@@ -1,0 +1,147 @@
+# SPDX-License-Identifier: MIT
+"""This member's copy of the training state, and what the library's tasks do to it."""
+import contextlib
+import math
+from collections.abc import Mapping
+from typing import Any
+
+from torch import nn
+
+from ...errors import InputError, NumericError
+from .._console import Warnings
+from .._randomness import Generators, micro_batch_seed, step_seed
+from .._update import Update
+from ._drift import Drift, platform_of
+from ._fingerprints import is_checked
+from ._gradients import Gradients
+from ._hyperparameters import Hyperparameters
+from ._leftovers import Leftovers
+from ._member import Task
+from ._script_state import ScriptState
+from ._serialization import Origin, StateDict
+from ._state import State
+from ._weights import Weights
+
+NOT_FINITE = "NaN or infinity; lower the learning rate, or check the data and hardware"
+
+
+class Replica:
+    def __init__(self, model: nn.Module, update: Update, state: Mapping[str, Any] | None, seed: int,
+                 is_in_group: bool) -> None:
+        self.update, self._seed, self._is_in_group = update, seed, is_in_group
+        self.warnings = Warnings()
+        self.weights = weights = Weights(model, update.optimizers)
+        self.script = ScriptState(state)
+        self._hyperparameters = Hyperparameters(update.optimizers)
+        self.drift = Drift(weights, self._hyperparameters, self.script, self.warnings, self._unshared)
+        self.leftovers = Leftovers(weights, update, self.script, self.warnings, self._unshared)
+        self._gradients = Gradients(model, weights, self.drift.notes_count)
+        self._state = State(model, weights, update, self.script)
+        self._state.check_loadable()
+        self.devices = {tensor.device for tensor in weights.parameters + weights.frozen}
+        self.generators = Generators(self.devices)
+        self.has_computed = False  # a micro-batch of the next step
+        self._notes: list[float] = []  # of that step's first micro-batch, if this member computed it
+
+    def _unshared(self, topic: str, problem: str) -> None:
+        """Alone, the result is still right."""
+        if self._is_in_group:
+            raise InputError(problem)
+        self.warnings.once(topic, f"{problem}. In a group this is an error")
+
+    def _is_shared(self, task: Task) -> bool:
+        return self._is_in_group and bool(task.vector)
+
+    # ---------- micro-batches ----------
+
+    def start_micro_batch(self, task: Task) -> None:
+        self._gradients.start(task.vector, task.leaf)
+        self.leftovers.start_micro_batch(task.weight)
+        if self._is_shared(task):
+            self.drift.start_micro_batch(task.step, not self.has_computed)
+        self.generators.seed(micro_batch_seed(task.seed, self._seed))
+
+    def hand_in(self, task: Task, batch: Any, loss: float | None, count: float | None) -> None:
+        self.leftovers.check_micro_batch(batch, count is not None)
+        is_finite, may_overflow = loss is None or math.isfinite(loss), self.update.may_overflow()
+        is_masked = count == 0 or (not is_finite and self._gradients.are_zero())  # a mean over nothing is NaN
+        if not (is_finite or is_masked or may_overflow):
+            raise NumericError(f"this member's loss at step {task.step + 1} is {NOT_FINITE}")
+        task.loss = math.nan if loss is None else loss
+        task.count = 0 if is_masked else task.count if count is None else count
+        tally = self._gradients.tally(task.weight, count, is_masked)
+        if task.leaf == 0:
+            self._notes = self.drift.notes(task.step) if self._is_shared(task) or self.script.objects else []
+        if task.vector:
+            self._gradients.write(task.vector, task.weight, tally, may_overflow, self._notes if task.leaf == 0 else [])
+            self.drift.end_micro_batch()
+        else:
+            self._gradients.add(task.weight, tally)
+        self.has_computed = True
+
+    def start_dry_run(self, task: Task) -> None:
+        """Of the loop's body, for a step that only other members have computed."""
+        self._gradients.start(task.vector, 0)
+        self.leftovers.start_micro_batch(1)
+        self.generators.seed(micro_batch_seed(task.step, self._seed))
+
+    def end_dry_run(self) -> None:
+        self.undo_micro_batch()
+        self.has_computed = True
+
+    def undo_micro_batch(self) -> None:
+        self._gradients.undo_forward()
+        self._gradients.clear()
+
+    def end_loop(self) -> None:
+        self.leftovers.end_loop()
+        self.undo_micro_batch()
+        self.has_computed = False
+        self.generators.restore()
+        self.drift.forget()
+
+    # ---------- steps ----------
+
+    def apply(self, task: Task, step: int) -> None:
+        """`step` is the one for the schedule."""
+        self.weights.check_unchanged()
+        self.leftovers.check_schedule()
+        if is_checked(task.step):
+            self.drift.check_frozen()
+        notes = self._gradients.notes(task.vector) if self._is_shared(task) else self._notes
+        if self.has_computed:
+            self.drift.check_state(task.step, notes)
+        if self._is_shared(task):
+            self.drift.use_hyperparameters(task.step, notes, self.has_computed)
+        if task.vector:
+            self._gradients.read(task.vector)
+            self.generators.seed(step_seed(task.step, self._seed))
+        else:
+            self._gradients.use_sums()
+        self.update.apply(self.weights.parameters, step)
+        self._gradients.clear()
+        self.leftovers.note_schedule()
+        if self._is_shared(task):
+            self.drift.end_step(task.step)
+        self.has_computed = False
+
+    # ---------- the state ----------
+
+    def capture(self, *, parameters: bool = True, agreed: int | None = None) -> StateDict:
+        return self._state.capture(parameters=parameters, agreed=agreed)
+
+    def capture_for_peer(self) -> StateDict:
+        return {"follows_steps": self.drift.follows_steps, "platform": platform_of(self.weights)}
+
+    def copy_script_state(self) -> StateDict:
+        """What code between loops usually changes. It replaces the same keys of a later `capture`."""
+        return {**self.script.capture(copy=True), "hyperparameters": self._hyperparameters.read()}
+
+    def restore(self, state: StateDict, origin: Origin) -> None:
+        self._state.restore(state, origin)
+        with contextlib.suppress(KeyError):
+            self._hyperparameters.write(state["hyperparameters"])
+        self.leftovers.note_schedule()
+        self.drift.forget()
+        self.drift.follows_steps |= state.get("follows_steps", False)
+        self.has_computed = False

@@ -1,0 +1,132 @@
+# SPDX-License-Identifier: MIT
+"""The script's own objects: those of `state=`, and the schedulers that it steps by itself."""
+import gc
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch.optim.lr_scheduler import LRScheduler
+
+from ...errors import InputError
+from .._console import log
+from .._hashing import checksum
+from .._settings import scheduler_lines
+from .._update import Update, with_parts
+from ._fingerprints import fingerprint_of
+from ._serialization import Origin, StateDict, check_loadable, mismatch, plain
+from ._weights import plain_name
+
+
+def _has_state_dict(value: Any) -> bool:
+    return hasattr(value, "state_dict") and hasattr(value, "load_state_dict")
+
+
+def _contents(value: Any) -> Any:
+    """Not copied. A dict may hold objects with a state of their own."""
+    if isinstance(value, nn.Module):
+        return {plain_name(name): item for name, item in value.state_dict().items()}
+    if isinstance(value, torch.Generator):
+        return value.get_state()
+    if _has_state_dict(value):
+        return value.state_dict()
+    return {key: _contents(item) for key, item in value.items()} if isinstance(value, dict) else value
+
+
+def _load_module(module: nn.Module, saved: StateDict, name: str, origin: Origin) -> None:
+    own = module.state_dict()  # filled in place, to keep the modules' versions
+    keys = {plain_name(key): key for key in own}
+    for key in sorted(keys.keys() ^ saved.keys())[:1]:
+        has = [f"{name} {'with' if key in side else 'without'} {key}" for side in (saved, keys)]
+        raise mismatch(origin, *has)
+    own.update({key: saved[short] for short, key in keys.items()})
+    module.load_state_dict(own)
+
+
+def _loaded(own: Any, saved: Any, name: str, origin: Origin) -> Any:
+    """Changes `own` in place where it can, since the script may hold further references to it."""
+    if isinstance(own, nn.Module):
+        _load_module(own, saved, name, origin)
+    elif isinstance(own, torch.Generator):
+        own.set_state(saved)
+    elif _has_state_dict(own):
+        own.load_state_dict(plain(saved, copy=True))
+    elif isinstance(own, dict) and isinstance(saved, dict):
+        for key in [key for key, item in own.items() if key not in saved and not callable(item)]:
+            del own[key]
+        for key, item in saved.items():
+            own[key] = _loaded(own.get(key), item, f"{name}[{key!r}]", origin)
+    elif isinstance(own, list) and isinstance(saved, list):
+        own[:] = [_loaded(own[index] if index < len(own) else None, item, f"{name}[{index}]", origin)
+                  for index, item in enumerate(saved)]
+    elif isinstance(own, Tensor) and isinstance(saved, Tensor):
+        if (own.shape, own.dtype) != (saved.shape, saved.dtype):
+            return saved.to(own.device, copy=True)
+        own.copy_(saved)
+    else:
+        return plain(saved, copy=True)
+    return own
+
+
+def _referring_schedulers(optimizers: Iterable[Any]) -> list[LRScheduler]:
+    """An optimizer does not know its schedulers. They refer to it directly, or through their `__dict__`."""
+    referrers = gc.get_referrers(*optimizers)
+    dicts = [each for each in referrers if type(each) is dict and "optimizer" in each]
+    if dicts:
+        referrers += gc.get_referrers(*dicts)
+    return list({id(each): each for each in referrers if issubclass(type(each), LRScheduler)}.values())
+
+
+class ScriptState:
+    def __init__(self, given: Mapping[str, Any] | None) -> None:
+        if not isinstance(given, Mapping | None):
+            raise InputError(f"state is a {type(given).__name__}; expected a dict of names and objects")
+        self.objects = dict(given or {})
+        for name, value in self.objects.items():
+            if not isinstance(name, str):
+                raise InputError(f"state has the key {name!r}; expected a string")
+            if not (_has_state_dict(value) or isinstance(value, dict | list | Tensor | torch.Generator)):
+                raise InputError(f"state[{name!r}] is a {type(value).__name__}, which cannot be restored in place; "
+                                 "expected an object with state_dict and load_state_dict, a dict, a list or a tensor")
+        self.schedulers: dict[str, LRScheduler] = {}  # that were found, by their class and settings
+
+    def find_schedulers(self, update: Update) -> None:
+        """One that the script steps between epochs would otherwise start again on a new member."""
+        known = set(map(id, with_parts([*update.schedulers, *self.objects.values()])))
+        found = [each for each in _referring_schedulers(update.optimizers) if id(each) not in known]
+        inner = {id(part) for each in found for part in with_parts([each])[1:]}
+        for scheduler in (each for each in found if id(each) not in inner):
+            index = next((at for at, own in enumerate(update.optimizers) if own is scheduler.optimizer), None)
+            name = f"{type(scheduler).__name__} {checksum([index, *scheduler_lines(scheduler)]):08x}"
+            try:
+                check_loadable(plain(scheduler.state_dict()), type(scheduler).__name__)
+            except InputError as error:
+                log(f"warning: this scheduler starts again on a new member, and after resuming: {error}")
+            else:
+                self.schedulers[name] = scheduler
+
+    def tensors(self) -> list[Tensor]:
+        """The parameters of its modules."""
+        return [tensor for value in self.objects.values() if isinstance(value, nn.Module)
+                for tensor in value.parameters()]
+
+    def fingerprints(self) -> dict[str, int]:
+        return {name: fingerprint_of(_contents(self.objects[name])) for name in sorted(self.objects)}
+
+    def capture(self, *, copy: bool = False) -> StateDict:
+        objects = {name: plain(_contents(self.objects[name]), copy=copy) for name in sorted(self.objects)}
+        check_loadable(objects, "state")
+        return {"state": objects, "other_schedulers": {name: plain(self.schedulers[name].state_dict(), copy=copy)
+                                                       for name in sorted(self.schedulers)}}
+
+    @torch.no_grad()
+    def restore(self, state: StateDict, origin: Origin) -> None:
+        saved = state.get("state", {})
+        if saved.keys() != self.objects.keys():
+            raise mismatch(origin, *(f"state: {', '.join(sorted(side)) or None}" for side in (saved, self.objects)))
+        for name, own in self.objects.items():
+            if _loaded(own, saved[name], f"state[{name!r}]", origin) is not own:
+                raise mismatch(origin, f"state[{name!r}] of a different type or shape", f"a {type(own).__name__}")
+        for name, contents in state.get("other_schedulers", {}).items():
+            if name in self.schedulers:
+                self.schedulers[name].load_state_dict(plain(contents, copy=True))

@@ -1,0 +1,250 @@
+# SPDX-License-Identifier: MIT
+"""One process's part in a run: carries out the library's tasks, and keeps the checkpoints."""
+import math
+import time
+
+import torch
+
+from ...errors import Error, InputError, MismatchError, NumericError
+from .._console import Position, Progress, log
+from .._hashing import checksum
+from .._signals import Signals, Stopped
+from ._checkpoints import Checkpoints
+from ._launch import Placement
+from ._loops import Loops
+from ._member import MODES, ROLES, Kind, Member, Options, Status
+from ._replica import NOT_FINITE, Replica
+from ._serialization import Origin, StateDict, deserialize, serialize
+
+
+class Session:
+    member: Member  # set by `join`
+
+    def __init__(self, replica: Replica, placement: Placement, checkpoints: Checkpoints | None, progress: Progress,
+                 signals: Signals) -> None:
+        self.replica, self.loops, self.progress = replica, Loops(), progress
+        self._placement, self._checkpoints, self._signals = placement, checkpoints, signals
+        self.is_open = False
+        self.updates = 0  # optimizer steps of this process
+        self.has_dry_run = False  # the task is a step, before which the loop's body is to run
+        self._checked_updates = 0  # when a checkpoint was last considered
+        self._realignments = 0  # that have been explained
+        self._status = Status(loss=math.nan)
+        self._is_torn = False  # the model's state does not match the library's position
+        # The script's state when the latest loop ended. What follows a loop is repeated whole after resuming.
+        self._at_loop_end: StateDict = {}
+
+    def status(self) -> Status:
+        if self.is_open:
+            self._status = self.member.status()
+            if self.has_dry_run:
+                self._status.steps = self.member.task.step
+        return self._status
+
+    def position(self) -> Position:
+        status, note = self.status(), ""
+        if ROLES[status.role] == "waiting":
+            note = "waiting for the coordinator or the other members"
+        elif ROLES[status.role] != "active":
+            note = ROLES[status.role]
+        elif status.view:
+            note = f"{status.members} active, mode {MODES[status.mode]}"
+        return Position(status.steps, status.steps_total, status.samples, status.loss, note)
+
+    def is_main(self) -> bool:
+        status = self.status()
+        return ROLES[status.role] == "active" and status.rank == 0
+
+    # ---------- joining and leaving ----------
+
+    def resume(self, options: Options) -> None:
+        """Loads the newest checkpoint, if there is one, and completes the options."""
+        if self._checkpoints and (saved := self._checkpoints.load()):
+            self._restore(saved, self._checkpoints.resumed, saved["step"])
+            options.progress, options.progress_len = bytes(saved["progress"].tolist()), len(saved["progress"])
+            log(f"resuming from {self._checkpoints.resumed}; delete it to start again")
+        if self._placement.address:
+            options.state_hash = checksum(self._capture())
+
+    def join(self, options: Options) -> None:
+        self.member, self.is_open = Member(options, log), True
+
+    def close(self) -> None:
+        if self.is_open:
+            self.status()
+            self.is_open = False
+            self.member.close()
+
+    def finish(self, keeps_result: bool) -> None:
+        loops = self.loops
+        if loops.behind and loops.has_skipped and not (loops.is_ending() or self.status().is_stopped):
+            raise InputError(f"the script left the Elastic block after {loops.next_pass} loops, which the run had "
+                             f"completed earlier; it is at step {self.status().steps}, and not finished. Code between "
+                             "completed loops runs again on the newest weights, which misleads early stopping: loop "
+                             "over run.epochs(n), and keep the counters in state=")
+        self.rewind()
+        self._at_loop_end = {}
+        loops.note_position(is_ending=True)
+        self.member.finish()
+        self.advance()
+        self.progress.show(self.position())
+        if not self.replica.weights.are_finite():
+            raise NumericError(f"the weights have {NOT_FINITE}")
+        with self._signals:
+            if self._checkpoints and not self.is_main():
+                self._checkpoints.retire()
+            elif self._checkpoints and (keeps_result or self._checkpoints.exists()):
+                self._checkpoints.finish(self._capture_checkpoint(is_final=True))
+
+    def leave(self, error: BaseException) -> None:
+        """Leaves the group before the checkpoint is written, so that the others need not wait for that."""
+        is_unsound = self._is_torn or self.has_dry_run or isinstance(error, NumericError | MismatchError)
+        state = None
+        if not is_unsound:
+            self.rewind()
+            state = self._capture_if_new()
+        self.close()
+        if self._checkpoints and state and (path := self._checkpoints.save(state)):
+            log(f"saved {path}; run the same command to resume")
+
+    # ---------- the state ----------
+
+    def _capture(self, *, parameters: bool = True, agreed: int | None = None) -> StateDict:
+        return {**self.replica.capture(parameters=parameters, agreed=agreed), **self.loops.capture(),
+                **self.loops.capture_multiples(), **self._at_loop_end}
+
+    def _restore(self, state: StateDict, origin: Origin, steps: int) -> None:
+        self.replica.restore(state, origin)
+        self.loops.restore(state, origin, steps)
+        self.loops.behind, self._at_loop_end = (state, origin), {}
+
+    def rewind(self) -> None:
+        """Undoes what the script has done since it loaded a state from further on."""
+        if not self.loops.behind:
+            return
+        with self._signals:
+            self._is_torn = True
+            self._restore(*self.loops.behind, self.status().steps)
+            self.loops.behind = None
+            if agreed := self.member.progress()[1]:
+                self.replica.weights.read(agreed)
+            self._is_torn = False
+
+    def begin_loop(self) -> None:
+        if self.loops.has_arrived() or self.status().is_stopped:
+            self.rewind()
+            self._at_loop_end = {}
+            self.loops.note_position()
+
+    def complete_loop(self) -> None:
+        """The library has reported the end of the pass."""
+        self.loops.next_pass += 1
+        if self.loops.behind:
+            self.loops.has_skipped = True
+            return
+        self.replica.drift.check_frozen()
+        if self._checkpoints or self._placement.address:
+            self._at_loop_end = {**self.replica.copy_script_state(), **self.loops.capture_multiples()}
+
+    # ---------- checkpoints ----------
+
+    def _capture_checkpoint(self, *, is_final: bool = False) -> StateDict:
+        progress, agreed = self.member.progress()
+        return {**self._capture(agreed=None if is_final else agreed), "step": int(self.status().steps),
+                "progress": torch.frombuffer(bytearray(progress), dtype=torch.uint8)}
+
+    def _capture_if_new(self) -> StateDict | None:
+        """None unless the state is sound, and newer than the checkpoint."""
+        is_needed = self._checkpoints and self._checkpoints.is_needed(self.status().steps)
+        is_sound = is_needed and self.replica.leftovers.is_schedule_intact() and self.replica.weights.are_finite()
+        return self._capture_checkpoint() if is_sound else None
+
+    def checkpoint_if_due(self) -> None:
+        """For the end of the loop's body, when the script's own state has caught up with the step."""
+        if self.updates == self._checked_updates or self.has_dry_run or self.loops.behind:
+            return
+        self._checked_updates = self.updates
+        if self._checkpoints and self._checkpoints.timer.is_due():
+            start = time.monotonic()
+            with self._signals:
+                if state := self._capture_if_new():
+                    self._checkpoints.save(state)
+            self._checkpoints.timer.postpone(time.monotonic() - start)
+
+    # ---------- the library's tasks ----------
+
+    def _apply(self) -> None:
+        task, start = self.member.task, time.perf_counter()
+        step = task.step
+        if not task.vector and self.replica.update.schedulers and self._placement.address:
+            step = min(step, (self.status().steps_total or step + 1) - 1)  # a local step's number is an estimate
+        self.replica.apply(task, step)
+        task.seconds = time.perf_counter() - start
+        self.loops.behind, self._at_loop_end = None, {}
+        self.updates += 1
+
+    def _load(self, is_in_loop: bool) -> None:
+        state, status = deserialize(self.member.take_state()), self.status()
+        self._restore(state, None, status.steps)
+        if is_in_loop and self.loops.has_arrived():
+            self.loops.behind = None
+        self.progress.restart(self.position())
+        log(f"took the group's state at step {status.steps}")
+        if status.realignments > self._realignments:
+            self._realignments = status.realignments
+            log(f"the weights had differed; {self.replica.drift.explain(str(state.get('platform')))}")
+
+    def _carry_out(self, is_in_loop: bool) -> None:
+        task, weights = self.member.task, self.replica.weights
+        match task.kind:
+            case Kind.STEP:
+                self._apply()
+            case Kind.GET_WEIGHTS:
+                weights.write(task.vector)
+            case Kind.SET_WEIGHTS:
+                weights.read(task.vector)
+            case Kind.HASH:
+                task.hash = weights.hash()
+            case Kind.SAVE:
+                state = {**self._capture(parameters=not task.vector), **self.replica.capture_for_peer()}
+                self.member.give_state(serialize(state))
+            case Kind.LOAD:
+                self._load(is_in_loop)
+            case Kind.NONE:
+                self._placement.report_failure()
+
+    def _next(self) -> None:
+        self._is_torn = True
+        try:
+            self.member.next()
+        except (Error, Stopped):
+            self._is_torn = self.member.task.kind != Kind.NONE  # a second signal can lose a task
+            raise
+
+    def end_dry_run(self) -> None:
+        """Takes the step that waited for it."""
+        with self._signals:
+            self._is_torn, self.has_dry_run = True, False
+            self._apply()
+            self._is_torn = False
+
+    def advance(self, *, is_in_loop: bool = False) -> None:
+        """Carries out tasks until the script has to run: for a micro-batch or a dry run, after a step of the group
+        that it has taken part in, or because no task is left."""
+        task, replica = self.member.task, self.replica
+        replica.drift.forget()
+        with self._signals:
+            while True:
+                self._next()
+                is_over = task.kind in (Kind.COMPUTE, Kind.DONE)
+                if is_in_loop and task.kind == Kind.STEP and (task.vector or not self._placement.address):
+                    self.has_dry_run = replica.drift.follows_steps and not replica.has_computed
+                    is_over = self.has_dry_run or replica.has_computed
+                if task.kind not in (Kind.COMPUTE, Kind.DONE) and not self.has_dry_run:
+                    self._carry_out(is_in_loop)
+                self._is_torn = False
+                if self.progress.is_due():
+                    self.progress.show(self.position())
+                if is_over:
+                    return
+                self._signals.check()
