@@ -69,7 +69,7 @@ class Update:
         self.schedulers = [_plain_scheduler(each) for each in _listed(scheduler)]
         if not self.optimizers:
             raise InputError(f"the optimizer is {optimizer!r}; expected an Optimizer, or a list of them")
-        if len(set(map(id, self.optimizers + self.schedulers))) < len(self.optimizers + self.schedulers):
+        if any(len(set(map(id, listed))) < len(listed) for listed in (self.optimizers, self.schedulers)):
             raise InputError("an optimizer or a scheduler is listed twice")
         if clip is not None and not clip > 0:
             raise InputError(f"clip is {clip}; expected a positive norm, or None")
@@ -80,13 +80,16 @@ class Update:
 
     @property
     def optimizer(self) -> Optimizer:
-        (only,) = self.optimizers
-        return only
+        """For a caller that supports only one, as is the next."""
+        if len(self.optimizers) > 1:
+            raise InputError(f"there are {len(self.optimizers)} optimizers; expected one")
+        return self.optimizers[0]
 
     @property
     def scheduler(self) -> LRScheduler | None:
-        (only,) = self.schedulers or [None]
-        return only
+        if len(self.schedulers) > 1:
+            raise InputError(f"there are {len(self.schedulers)} schedulers; expected one")
+        return self.schedulers[0] if self.schedulers else None
 
     def may_overflow(self) -> bool:
         """Whether a gradient that is not finite can be blamed on the loss scale."""

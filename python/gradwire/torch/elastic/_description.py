@@ -29,6 +29,7 @@ def _shapes(tensors: Sequence[Tensor]) -> str:
 
 
 def describe(model: nn.Module, weights: Weights, update: Update, seed: int) -> str:
+    schedulers: Sequence[object] = update.schedulers or (None,)
     lines = [f"model: {type(uncompiled(model)).__name__}",
              f"trainable parameters: {_shapes(weights.parameters)}",
              f"buffers: {_shapes(weights.tensors()[len(weights.parameters):])}",
@@ -36,7 +37,7 @@ def describe(model: nn.Module, weights: Weights, update: Update, seed: int) -> s
              f"hash {checksum(weights.frozen):08x}",
              f"seed: {seed}", f"clip: {text(update.clip)}", f"loss scaling: {update.scaler is not None}",
              *(line for optimizer in update.optimizers for line in optimizer_lines(optimizer)),
-             *(line for scheduler in update.schedulers or [None] for line in scheduler_lines(scheduler))]
+             *(line for scheduler in schedulers for line in scheduler_lines(scheduler))]
     return _joined(lines)
 
 

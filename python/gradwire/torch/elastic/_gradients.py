@@ -27,12 +27,12 @@ class Tally(NamedTuple):
     counted: float = 0  # micro-batches with a count
     uncounted: float = 0  # without one, but with a gradient
     masked: float = 0  # without one, in which the loss counted nothing
-    count: float = 0  # the part of `weight` that counts gave
+    counts: float = 0  # the part of `weight` that counts gave
 
     def divisor(self) -> float:
         if self.counted and self.uncounted:
             raise InputError("run.step() was given a count for only some micro-batches of a step; give it for all")
-        return (self.count if self.counted else self.weight if self.masked else 1) or 1
+        return (self.counts if self.counted else self.weight if self.masked else 1) or 1
 
 
 class _Extras(NamedTuple):
@@ -78,7 +78,7 @@ class Gradients:
     def tally(self, share: float, count: float | None, is_masked: bool) -> Tally:
         """Of the micro-batch that has just been computed, which has that share of the step's samples."""
         if count is not None:
-            return Tally(counted=1) if is_masked else Tally(weight=count, counted=1, count=count)
+            return Tally(counted=1) if is_masked else Tally(weight=count, counted=1, counts=count)
         if is_masked:
             return Tally(masked=1)
         return Tally(weight=share, uncounted=any(parameter.grad is not None for parameter in self._parameters))

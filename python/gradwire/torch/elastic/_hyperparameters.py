@@ -31,7 +31,7 @@ def _items(value: Any) -> list[int | None]:
 
 
 def _value(slot: _Slot) -> Any:
-    value = slot.optimizer.param_groups[slot.group].get(slot.key)
+    value: Any = slot.optimizer.param_groups[slot.group].get(slot.key)
     return value if slot.item is None else value[slot.item]
 
 

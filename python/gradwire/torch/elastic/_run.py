@@ -277,7 +277,7 @@ class Elastic:
                               "same result. The global generators of PyTorch, NumPy and Python are seeded")
         return checksum(["random", shuffle]), old
 
-    def batches(self, dataset: Any, *, batch: int, micro_batch: int | None = None, epochs: int | None = None,
+    def batches(self, dataset: Any, *, batch: int, micro_batch: int | None = None, epochs: int = 1,
                 shuffle: bool = True, collate_fn: Collate | None = None, data_id: str | None = None,
                 steps: int | None = None, drop_last: bool = False) -> Iterator[Any]:
         """Yields this member's micro-batches. Call `step` after the backward pass of each.
@@ -287,10 +287,10 @@ class Elastic:
         hash of the data set's contents.
         """
         session = self._joined()
-        if epochs is not None and steps is not None:
+        if epochs != 1 and steps is not None:
             raise InputError("batches() was given both epochs and steps; expected one of them")
         batch = integer("batch", batch)
-        settings = {"batch": batch, "epochs": integer("epochs", 1 if epochs is None else epochs),
+        settings = {"batch": batch, "epochs": integer("epochs", epochs),
                     "micro_batch": batch if micro_batch is None else integer("micro_batch", micro_batch),
                     "steps": 0 if steps is None else integer("steps", steps)}
         self._settle()
