@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 import torch
 from numpy.typing import NDArray
-from torch import Tensor
+from torch import Tensor, nn
 from torch.utils.data import IterableDataset, TensorDataset, default_collate
 
 from ..errors import InputError
@@ -15,7 +15,13 @@ from ._hashing import checksum
 
 Collate = Callable[[list[Any]], Any]
 _HASHED_ITEMS, _HASHED_BYTES = 16, 1 << 22
+_BATCH_NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d, nn.SyncBatchNorm)
 _CACHED_EPOCHS = 3  # in local mode, samples of earlier epochs come back from members that left
+
+
+def has_batch_norm(model: nn.Module) -> bool:
+    """Then a micro-batch should not be a single sample."""
+    return any(isinstance(module, _BATCH_NORMS) for module in model.modules())
 
 
 def _spread(length: int, count: int) -> list[int]:

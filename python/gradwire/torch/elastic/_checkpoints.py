@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: MIT
 """A directory with the newest checkpoint of one run. Members may share it."""
+import atexit
 import contextlib
 import math
 import os
 import re
+import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -29,6 +31,7 @@ class Checkpoints:
         self._description, self._every = description, every
         self.timer = Timer(every, _COST_RATIO)
         self.resumed: Path | None = None
+        self._final_step: int | None = None  # of the final.pt that this process has written
 
     def _files(self) -> list[tuple[int, Path]]:
         """By step, including those that are still being written."""
@@ -104,10 +107,30 @@ class Checkpoints:
         if self._write(_FINAL, state):
             self._remove_before(math.inf)
             self._remove_retired()
+            self._final_step = state["step"]
+            atexit.register(self._reopen_after_crash, getattr(sys, "last_value", None), os.getpid())
             return
         for path in self._retired():  # by a member that shares the directory
             with contextlib.suppress(OSError):
                 path.rename(path.with_name(path.name.removeprefix(_RETIRED)))
+
+    def reopen(self) -> None:
+        """Makes the final state a checkpoint again."""
+        step, self._final_step = self._final_step, None
+        if step is None:
+            return
+        final, path = self.directory / _FINAL, self.directory / f"step-{step}.pt"
+        with contextlib.suppress(OSError):
+            try:
+                os.link(final, path)
+            except OSError:  # some file systems have no links
+                final.rename(path)
+            log(f"kept {path}; run the same command to resume")
+
+    def _reopen_after_crash(self, earlier_error: object, pid: int) -> None:
+        is_interactive = hasattr(sys, "ps1")
+        if getattr(sys, "last_value", None) is not earlier_error and os.getpid() == pid and not is_interactive:
+            self.reopen()
 
     def retire(self) -> None:
         """For a member that cannot see whether the result has been saved. The next run starts anew."""

@@ -23,7 +23,7 @@ from .._console import Progress, log
 from .._hashing import checksum
 from .._internals import require_torch
 from .._randomness import Generators, epoch_seed
-from .._samples import Collate, Samples
+from .._samples import Collate, Samples, has_batch_norm
 from .._settings import integer
 from .._signals import Signals, Stopped
 from .._update import Update
@@ -34,7 +34,6 @@ from ._member import MODES, ROLES, Kind, Options, Pass, Status
 from ._replica import Replica
 from ._session import Session
 
-_BATCH_NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d, nn.SyncBatchNorm)
 _COUNT_MAX = 1e12
 
 
@@ -209,6 +208,16 @@ class Elastic:
             self._deferral.close()
             self._joined().leave(error)
 
+    def keep_checkpoint(self) -> None:
+        """After the block, if saving the result has failed: the same command then resumes instead of starting anew.
+
+        An exception that ends the process does this too.
+        """
+        if not self._session or self._session.is_open:
+            raise InputError("keep_checkpoint() belongs after the Elastic block; inside it, an exception writes one")
+        if self._session.checkpoints:
+            self._session.checkpoints.reopen()
+
     def stop(self) -> None:
         """Ends the run on every member, whichever calls it: the running loops end, and later ones are empty.
 
@@ -305,9 +314,8 @@ class Elastic:
             session.replica.script.find_schedulers(self._update)
             self._has_begun = True
         session.begin_loop()
-        has_batch_norm = any(isinstance(module, _BATCH_NORMS) for module in self._model.modules())
         session.member.begin(Pass(own_data=self._own_data, number=loops.next_pass + 1,
-                                  avoids_single_samples=has_batch_norm, **settings))
+                                  avoids_single_samples=has_batch_norm(self._model), **settings))
         self._loop = loop = object()
         return self._micro_batches(session, samples, min(settings["micro_batch"], batch, samples.epoch_len), loop)
 

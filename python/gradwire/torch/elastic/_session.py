@@ -23,7 +23,7 @@ class Session:
     def __init__(self, replica: Replica, placement: Placement, checkpoints: Checkpoints | None, progress: Progress,
                  signals: Signals) -> None:
         self.replica, self.loops, self.progress = replica, Loops(), progress
-        self._placement, self._checkpoints, self._signals = placement, checkpoints, signals
+        self._placement, self.checkpoints, self._signals = placement, checkpoints, signals
         self.is_open = False
         self.updates = 0  # optimizer steps of this process
         self.has_dry_run = False  # the task is a step, before which the loop's body is to run
@@ -59,10 +59,10 @@ class Session:
 
     def resume(self, options: Options) -> None:
         """Loads the newest checkpoint, if there is one, and completes the options."""
-        if self._checkpoints and (saved := self._checkpoints.load()):
-            self._restore(saved, self._checkpoints.resumed, saved["step"])
+        if self.checkpoints and (saved := self.checkpoints.load()):
+            self._restore(saved, self.checkpoints.resumed, saved["step"])
             options.progress, options.progress_len = bytes(saved["progress"].tolist()), len(saved["progress"])
-            log(f"resuming from {self._checkpoints.resumed}; delete it to start again")
+            log(f"resuming from {self.checkpoints.resumed}; delete it to start again")
         if self._placement.address:
             options.state_hash = checksum(self._capture())
 
@@ -91,10 +91,10 @@ class Session:
         if not self.replica.weights.are_finite():
             raise NumericError(f"the weights have {NOT_FINITE}")
         with self._signals:
-            if self._checkpoints and not self.is_main():
-                self._checkpoints.retire()
-            elif self._checkpoints and (keeps_result or self._checkpoints.exists()):
-                self._checkpoints.finish(self._capture_checkpoint(is_final=True))
+            if self.checkpoints and not self.is_main():
+                self.checkpoints.retire()
+            elif self.checkpoints and (keeps_result or self.checkpoints.exists()):
+                self.checkpoints.finish(self._capture_checkpoint(is_final=True))
 
     def leave(self, error: BaseException) -> None:
         """Leaves the group before the checkpoint is written, so that the others need not wait for that."""
@@ -104,7 +104,7 @@ class Session:
             self.rewind()
             state = self._capture_if_new()
         self.close()
-        if self._checkpoints and state and (path := self._checkpoints.save(state)):
+        if self.checkpoints and state and (path := self.checkpoints.save(state)):
             log(f"saved {path}; run the same command to resume")
 
     # ---------- the state ----------
@@ -143,7 +143,7 @@ class Session:
             self.loops.has_skipped = True
             return
         self.replica.drift.check_frozen()
-        if self._checkpoints or self._placement.address:
+        if self.checkpoints or self._placement.address:
             self._at_loop_end = {**self.replica.copy_script_state(), **self.loops.capture_multiples()}
 
     # ---------- checkpoints ----------
@@ -155,7 +155,7 @@ class Session:
 
     def _capture_if_new(self) -> StateDict | None:
         """None unless the state is sound, and newer than the checkpoint."""
-        is_needed = self._checkpoints and self._checkpoints.is_needed(self.status().steps)
+        is_needed = self.checkpoints and self.checkpoints.is_needed(self.status().steps)
         is_sound = is_needed and self.replica.leftovers.is_schedule_intact() and self.replica.weights.are_finite()
         return self._capture_checkpoint() if is_sound else None
 
@@ -164,12 +164,12 @@ class Session:
         if self.updates == self._checked_updates or self.has_dry_run or self.loops.behind:
             return
         self._checked_updates = self.updates
-        if self._checkpoints and self._checkpoints.timer.is_due():
+        if self.checkpoints and self.checkpoints.timer.is_due():
             start = time.monotonic()
             with self._signals:
                 if state := self._capture_if_new():
-                    self._checkpoints.save(state)
-            self._checkpoints.timer.postpone(time.monotonic() - start)
+                    self.checkpoints.save(state)
+            self.checkpoints.timer.postpone(time.monotonic() - start)
 
     # ---------- the library's tasks ----------
 
