@@ -40,11 +40,16 @@ def refusal(use):
 def backend():
     torch.distributed.init_process_group("gradwire", store=torch.distributed.HashStore(), rank=0, world_size=1)
 
-torch.__version__ = type(torch.__version__)("2.6.0")
+real, torch.__version__ = torch.__version__, type(torch.__version__)("2.6.0")
 print(refusal(backend))
+sys.modules["gradwire.torch.elastic"] = None  # as if it could not be imported
+print(refusal(lambda: gradwire.torch.Elastic))
+del sys.modules["gradwire.torch.elastic"]
+torch.__version__ = real
+from gradwire.torch import Elastic, Split
 torch.__version__ = type(torch.__version__)("2.9.1+cu128")
-print(refusal(lambda: gradwire.torch.Elastic(None, None)))
-print(refusal(lambda: gradwire.torch.Split(None)))
+print(refusal(lambda: Elastic(None, None)))
+print(refusal(lambda: Split(None)))
 print(refusal(lambda: gradwire.torch.DiLoCo))
 """
 
@@ -78,6 +83,7 @@ class VersionTest(unittest.TestCase):
                                     capture_output=True, text=True, timeout=200)
             self.assertEqual(result.stdout.splitlines(), [
                 "the gradwire backend needs torch 2.7 or later, but 2.6.0 is installed",
+                "Elastic needs torch 2.10 or later, but 2.6.0 is installed",
                 "Elastic needs torch 2.10 or later, but 2.9.1+cu128 is installed",
                 "Split needs torch 2.10 or later, but 2.9.1+cu128 is installed",
                 "None"], result.stderr)

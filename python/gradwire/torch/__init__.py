@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Importing this registers the torch.distributed backend "gradwire".
 
-Every `import torch` imports it too. So each class is loaded on first use, and refused then if PyTorch is too old.
+Every `import torch` imports it too. So each class is loaded on first use.
 """
 import importlib
 from typing import TYPE_CHECKING, Any
@@ -33,10 +33,13 @@ def __getattr__(name: str) -> Any:
     if name not in _MODULES and name not in _MODULES.values():
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     part = _MODULES.get(name, name)
-    if part in ("elastic", "split"):
-        _internals.require_torch(part.capitalize())
-    else:
+    if part in ("diloco", "process_group"):
         _internals.check_backend()
-    module = importlib.import_module(f".{part}", __name__)
+    try:
+        module = importlib.import_module(f".{part}", __name__)
+    except (ImportError, AttributeError):
+        if part in ("elastic", "split"):  # their constructors refuse an old PyTorch, if it gets that far
+            _internals.require_torch(part.capitalize())
+        raise
     globals()[name] = getattr(module, name) if name in _MODULES else module
     return globals()[name]
