@@ -10,6 +10,7 @@ foreach(part group keys model rdt)
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
+gradwire_script_test(NAME python_private_names LABELS python checks COMMAND python3 tests/python/private_names.py)
 
 if(EXISTS "$ENV{GRADWIRE_PYTHON}" AND NOT CMAKE_CROSSCOMPILING)
   add_custom_command(OUTPUT standin.stamp DEPENDS standin.cpp standin.py
