@@ -47,6 +47,8 @@ def _module():
     return module
 
 
+# PyTorch rebuilds its thread pool after a fork, in 2.10 without a lock. Do it before the device's thread can race.
+torch.set_num_threads(torch.get_num_threads())
 _library = ctypes.CDLL(str(_compiled()))
 torch.utils.rename_privateuse1_backend("standin")
 torch._register_device_module("standin", _module())
