@@ -7,14 +7,14 @@ import os
 import pickle
 import signal
 import subprocess
-import tempfile
 import time
 import unittest
 from pathlib import Path
 
 import standin
 import torch
-from children import LIMIT_S, Child, forked, free_port
+from children import Child, forked, free_port
+from elastic_case import GroupCase, wait_for
 from gradwire import InputError, MismatchError, NumericError
 from gradwire._native import program
 from gradwire.torch import Elastic
@@ -97,19 +97,7 @@ def signal_at(step, number):
     return before
 
 
-class Case(unittest.TestCase):
-    def setUp(self):
-        self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
-
-    def coordinator(self, nodes):
-        address = f"127.0.0.1:{free_port()}"
-        process = subprocess.Popen([program("coordinator"), "group", "--listen", address, "--nodes", str(nodes),
-                                    "--out", tempfile.mkdtemp(dir=".") + "/run", "--use-all-nodes"],
-                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        self.addCleanup(process.wait)
-        self.addCleanup(process.kill)
-        return address
-
+class Case(GroupCase):
     def assert_same(self, *results):
         for result in results[1:]:
             assert_close(result["weights"], results[0]["weights"], rtol=0, atol=0)
@@ -287,9 +275,7 @@ class Together(Case):
 
         options = {"join": self.coordinator(1), "checkpoint": False, "loop": {"epochs": 20}}
         good = Child(self, train, wait_for_others, **options)
-        deadline = time.monotonic() + LIMIT_S
-        while not Path("started").exists() and time.monotonic() < deadline:
-            time.sleep(0.01)
+        wait_for("started")
         bad = [(MismatchError, "'lr: 0.02'.*'lr: 0.01'", Child(self, train, model={"lr": 0.02}, **options)),
                (MismatchError, "data set", Child(self, train, data=[DATA[0]] * SAMPLES, **options)),
                (NumericError, "NaN", Child(self, train, lambda _, loss: loss * torch.nan, **options))]

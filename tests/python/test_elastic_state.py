@@ -1,0 +1,337 @@
+# SPDX-License-Identifier: MIT
+"""A script with epochs and state of its own gives a plain loop's result through stops, resumes, kills and joins."""
+import contextlib
+import io
+import os
+import signal
+import subprocess
+import sys
+import time
+import unittest
+from pathlib import Path
+from unittest import mock
+
+import numpy as np
+import torch
+from children import Child, forked
+from elastic_case import GroupCase, wait_for
+from gradwire import InputError, MismatchError
+from gradwire.torch import Elastic, Stopped
+from torch import nn
+from torch.nn import functional
+from torch.optim.lr_scheduler import ExponentialLR, StepLR
+from torch.optim.swa_utils import AveragedModel, get_ema_multi_avg_fn
+from torch.testing import assert_close
+from torch.utils.data import DataLoader, TensorDataset
+
+torch.set_num_threads(1)
+torch.manual_seed(1)
+torch.optim.SGD([torch.zeros(1)]).step()  # loads, once for all members, what optimizers import on first use
+torch.compile(nn.Identity(), backend="eager")  # and the compiler
+DATA = TensorDataset(torch.randn(18, 4), torch.randint(3, (18,)))  # the last batch is one micro-batch
+EPOCHS, EPOCH_STEPS = 8, 3
+every_step = mock.patch("gradwire.torch.elastic._checkpoints._COST_RATIO", 0)  # with checkpoint_every=0
+
+
+class Script:
+    """Has two optimizers, a scheduler for steps and one for epochs, a moving average, and effects between epochs."""
+
+    def __init__(self):
+        torch.manual_seed(2)
+        self.model = nn.Sequential(nn.Linear(4, 6), nn.Tanh(), nn.Linear(6, 3))
+        self.optimizers = [torch.optim.SGD(self.model[0].parameters(), 0.2, momentum=0.9),
+                           torch.optim.AdamW(self.model[2].parameters(), 0.05)]
+        self.per_step, self.per_epoch = ExponentialLR(self.optimizers[0], 0.95), StepLR(self.optimizers[1], 3, 0.5)
+        self.ema = AveragedModel(self.model, multi_avg_fn=get_ema_multi_avg_fn(0.8))
+        self.record = {"epochs": 0, "losses": []}
+
+    def before_epoch(self):
+        self.optimizers[1].param_groups[0]["weight_decay"] *= 1.5
+
+    def after_epoch(self, interrupt=lambda: None):
+        self.record["epochs"] += 1
+        self.per_epoch.step()
+        interrupt()
+        self.record["losses"].append(functional.cross_entropy(self.model(DATA.tensors[0]), DATA.tensors[1]).item())
+        self.model[0].weight.data.mul_(0.9)
+
+    def result(self):
+        return {"weights": self.model.state_dict(), "ema": self.ema.state_dict(), "record": self.record}
+
+
+def plain(steps=EPOCHS * EPOCH_STEPS):
+    script = Script()
+    for first in range(0, steps, EPOCH_STEPS):
+        script.before_epoch()
+        for x, y in list(DataLoader(DATA, 8))[:steps - first]:
+            script.model.zero_grad()
+            functional.cross_entropy(script.model(x), y).backward()
+            for each in (*script.optimizers, script.per_step):
+                each.step()
+            script.ema.update_parameters(script.model)
+        script.after_epoch()
+    return script.result()
+
+
+def elastic(at=lambda *_: None, uses_epochs=True, compiled=False, **options):
+    """Calls `at(run, place)` at several places."""
+    script, epochs, reported = Script(), [], []
+    model = torch.compile(script.model, backend="eager") if compiled else script.model
+    with Elastic(model, script.optimizers, scheduler=script.per_step,
+                 state={"ema": script.ema, "record": script.record},
+                 **{"mode": "sync", "checkpoint": False, **options}) as run:
+        for epoch in run.epochs(EPOCHS) if uses_epochs else range(EPOCHS):
+            epochs.append(epoch)
+            at(run, "epoch")
+            script.before_epoch()
+            for x, y in run.batches(DATA, batch=8, micro_batch=2, shuffle=False):
+                functional.cross_entropy(script.model(x), y).backward()
+                at(run, "before")
+                if run.step():
+                    at(run, "after")
+                    script.ema.update_parameters(script.model)
+                if run.every(5):
+                    reported.append(run.steps)
+            script.after_epoch(lambda: at(run, "between"))
+    return script.result(), {"epochs": epochs, "reported": reported, "steps": run.steps}
+
+
+def when(step, where, action):
+    return lambda run, place: action(run) if (run.steps, place) == (step, where) else None
+
+
+def send(number):
+    return lambda _: os.kill(os.getpid(), number)
+
+
+class Alone(GroupCase):
+    @forked
+    def test_matches_a_plain_loop(self):
+        for mode in ("auto", "sync"):
+            result, seen = elastic(mode=mode)
+            assert_close(result, plain(), rtol=1e-4, atol=1e-5)
+            self.assertEqual(seen, {"epochs": list(range(EPOCHS)), "reported": [5, 10, 15, 20], "steps": 24})
+
+    @forked
+    def test_resumes_from_anywhere(self):
+        expected = elastic()[0]
+        for step, place in ((10, "before"), (10, "after"), (12, "before"), (12, "after"), (12, "between")):
+            for uses_epochs in (True, False):
+                with self.subTest(step=step, place=place, uses_epochs=uses_epochs):
+                    options = {"uses_epochs": uses_epochs, "checkpoint": "saved"}
+                    self.assertRaises(Stopped, elastic, when(step, place, send(signal.SIGTERM)), **options)
+                    with contextlib.redirect_stderr(io.StringIO()) as log:
+                        result, seen = elastic(**options)
+                    assert_close(result, expected, rtol=0, atol=0)
+                    first = 4 if (step, place) == (12, "before") else 3
+                    self.assertEqual(seen["epochs"], list(range(first if uses_epochs else 0, EPOCHS)))
+                    self.assertEqual(seen["reported"], [15, 20])
+                    self.assertEqual(log.getvalue().count("run.epochs"), 0 if uses_epochs else 1)
+
+    @every_step
+    def test_resumes_a_periodic_checkpoint(self):
+        options = {"checkpoint": "saved", "checkpoint_every": 0}
+        for step, place in ((11, "after"), (12, "between")):
+            killed = Child(self, elastic, when(step, place, send(signal.SIGKILL)), **options)
+            self.assertEqual(killed.exit_code(), -signal.SIGKILL)
+            self.assertEqual(os.listdir("saved"), [f"step-{10 if place == 'after' else 12}.pt"])
+            assert_close(Child(self, elastic, **options).result()[0], Child(self, elastic).result()[0], rtol=0, atol=0)
+            os.remove("saved/final.pt")
+
+    @forked
+    def test_compiling_one_side_loads_the_weights(self):
+        for compiled in (False, True):
+            self.assertRaises(Stopped, elastic, when(20, "before", send(signal.SIGTERM)), compiled=compiled,
+                              checkpoint="saved")
+            assert_close(elastic(compiled=not compiled, checkpoint="saved")[0], elastic()[0], rtol=0, atol=0)
+
+    @forked
+    def test_a_checkpoint_that_does_not_fit_is_refused_and_kept(self):
+        def start(name="first", state=None):
+            torch.manual_seed(0)
+            model = nn.ModuleDict({name: nn.Linear(1, 1)})
+            with Elastic(model, torch.optim.SGD(model.parameters()), state=state, checkpoint="saved") as run:
+                for _ in run.batches(torch.ones(4), batch=1):
+                    run.step()
+                    raise KeyError
+
+        self.assertRaises(KeyError, start, state={"ema": nn.Linear(1, 1)})
+        for message, options in {"parameter first.weight.*parameter second.weight": {"name": "second"},
+                                 "'state: ema'.*'state: None'": {},
+                                 "with bias.*without bias": {"state": {"ema": nn.Linear(1, 1, bias=False)}}}.items():
+            self.assertRaisesRegex(MismatchError, message, start, **options)
+        for message, state in {r"\['best'\] is a float": {"best": 1.0}, "state is a list": [{}],
+                               r"\['log'\]\['a'\] is a ndarray": {"log": {"a": np.ones(2)}}}.items():
+            self.assertRaisesRegex(InputError, message, start, state=state)
+        self.assertEqual(os.listdir("saved"), ["step-1.pt"])
+
+    @forked
+    def test_a_misled_break_does_not_end_the_run(self):
+        def train(epochs, fails):
+            model = nn.Linear(1, 1)
+            with Elastic(model, torch.optim.SGD(model.parameters()), checkpoint="saved") as run:
+                for _ in range(epochs):
+                    for _ in run.batches(torch.ones(2), batch=1):
+                        if run.step() and fails and run.steps == 7:
+                            raise KeyError
+            return run.steps
+
+        self.assertRaises(KeyError, train, 5, True)
+        self.assertRaisesRegex(InputError, "step 7, and not finished.*run.epochs", train, 2, False)
+        self.assertEqual(train(5, False), 10)
+
+    @forked
+    def test_phases_nest_and_draw_the_same_numbers(self):
+        def train(fails_at=None):
+            model, drawn = nn.Linear(1, 1), {}
+            with Elastic(model, torch.optim.SGD(model.parameters()), checkpoint="saved") as run:
+                for phase in run.epochs(2):
+                    for part in "ab":
+                        for epoch in run.epochs(2):
+                            drawn[phase, part, epoch] = torch.rand(1).item()
+                            for _ in run.batches(torch.ones(2), batch=1):
+                                if run.step() and run.steps == fails_at:
+                                    raise KeyError
+            return list(drawn.items()), run.steps
+
+        whole, steps = train()
+        self.assertRaises(KeyError, train, 15)
+        self.assertEqual(train(), (whole[7:], steps))
+        self.assertEqual(len({value for _, value in whole}), 8)
+
+    @forked
+    def test_a_break_at_the_last_step_completes_the_loop(self):
+        model, seen = nn.Linear(1, 1), []
+        with Elastic(model, torch.optim.SGD(model.parameters()), checkpoint=False) as run:
+            for _ in range(3):
+                for batch in run.batches(torch.arange(4), batch=1, shuffle=False):
+                    seen.append(batch.item())
+                    if run.step() and run.steps % 2 == 0:
+                        break
+        self.assertEqual(seen, [0, 1, 2, 3, 0, 1])
+
+    def test_the_checkpoint_stays_if_the_script_fails_after_the_block(self):
+        Path("train.py").write_text("""
+import os, torch
+from gradwire.torch import Elastic
+model = torch.nn.Linear(1, 1)
+with Elastic(model, torch.optim.SGD(model.parameters()), checkpoint="saved") as run:
+    for x in run.batches(torch.ones(4, 1), batch=1):
+        model(x).sum().backward()
+        run.step()
+torch.save(model.state_dict(), "missing/model.pt")
+""")
+        paths = os.pathsep.join(map(os.path.abspath, sys.path))
+        ended = subprocess.run([sys.executable, "train.py"], capture_output=True, text=True, check=False,
+                               env={**os.environ, "PYTHONPATH": paths})
+        self.assertRegex(ended.stderr, "kept .*step-4.pt")
+        model = nn.Linear(1, 1)
+        with Elastic(model, torch.optim.SGD(model.parameters()), checkpoint="saved") as run:
+            self.assertEqual(list(run.batches(torch.ones(4, 1), batch=1)), [])
+        assert_close(model.state_dict(), torch.load("saved/final.pt")["model"])
+        self.assertEqual(os.listdir("saved"), ["final.pt"])
+        run.keep_checkpoint()
+        self.assertEqual(sorted(os.listdir("saved")), ["final.pt", "step-4.pt"])
+
+
+class Together(GroupCase):
+    def test_a_kill_and_a_join(self):
+        def wait_for_newcomer(run, _):
+            if run.steps >= 7 and not Path("joined").exists():
+                Path("waiting").touch()
+                time.sleep(0.05)
+
+        def fall_behind_and_join(_, place):
+            if place == "epoch" and not Path("late").exists():
+                Path("late").touch()
+                time.sleep(1)  # so that it replays steps, and the end of an epoch
+            if place == "before":
+                Path("joined").touch()
+
+        expected = Child(self, elastic).result()[0]
+        for uses_epochs in (True, False):
+            options = {"join": self.coordinator(2, use_all=False), "uses_epochs": uses_epochs}
+            survivor = Child(self, elastic, wait_for_newcomer, **options)
+            killed = Child(self, elastic, when(4, "before", send(signal.SIGKILL)), **options)
+            self.assertEqual(killed.exit_code(), -signal.SIGKILL)
+            wait_for("waiting")
+            newcomer = Child(self, elastic, fall_behind_and_join, compiled=True, **options)
+            for member in (survivor, newcomer):
+                assert_close(member.result()[0], expected, rtol=0, atol=0)
+                self.assertNotIn("differ", member.log())
+            self.assertEqual(newcomer.result()[1]["epochs"][0] > 0, uses_epochs)
+            for name in ("joined", "waiting", "late"):
+                Path(name).unlink(missing_ok=True)
+
+    def test_one_member_stops_all(self):
+        for step, place in ((7, "before"), (7, "after"), (6, "between")):
+            with self.subTest(place=place):
+                address = self.coordinator(2)
+                members = [Child(self, elastic, at, join=address)
+                           for at in (when(step, place, Elastic.stop), lambda *_: None)]
+                (first, seen), (_, other_seen) = (member.result() for member in members)
+                assert_close(first, Child(self, plain, step).result(), rtol=1e-4, atol=1e-5)
+                self.assertEqual((seen["steps"], other_seen["steps"]), (step, step))
+
+    def test_local_stops_and_applies_a_change_between_epochs_once(self):
+        def member(stops, join):
+            model = nn.ParameterList([torch.zeros(1), torch.ones(1)])
+            with Elastic(model, torch.optim.SGD(model.parameters(), 0.01), mode="local", codec="f32", join=join,
+                         checkpoint="saved") as run:
+                for epoch in run.epochs(1000):
+                    for _ in run.batches(torch.ones(64), batch=4):
+                        model[0].sum().backward()
+                        time.sleep(0.002 * stops)
+                        if run.step() and stops and epoch == 3:
+                            run.stop()
+                    if epoch < 3:
+                        model[1].data *= 2
+                model[0].data.fill_(5)
+            return [parameter.item() for parameter in model], run.steps
+
+        address = self.coordinator(2)
+        first, second = (child.result() for child in [Child(self, member, stops, address) for stops in (True, False)])
+        self.assertEqual(first, second)
+        self.assertEqual(first[0], [5, 8])
+        self.assertTrue(48 <= first[1] <= 64)
+        self.assertEqual(torch.load("saved/final.pt")["model"]["0"].item(), 5)
+
+    def test_state_that_differs_is_named(self):
+        def member(join):
+            model, counters = nn.Linear(1, 1), {"seen": 0}
+            with Elastic(model, torch.optim.SGD(model.parameters()), state={"counters": counters}, join=join,
+                         mode="sync", checkpoint=False) as run:
+                for _ in run.batches(torch.ones(8), batch=4, micro_batch=1):
+                    counters["seen"] += 1
+                    run.step()
+
+        child = Child(self, member, self.coordinator(1))
+        child.result()
+        self.assertIn("warning: state['counters'] differs", child.log())
+
+    @every_step
+    def test_only_the_main_member_removes_checkpoints(self):
+        address = self.coordinator(2)
+        for member in [Child(self, elastic, join=address, checkpoint=name, checkpoint_every=0) for name in "ab"]:
+            member.result()
+        self.assertEqual(sorted(os.listdir("a") + os.listdir("b")), ["final.pt", "finished-step-24.pt"])
+
+    def test_own_data_of_a_group_resumes_alone(self):
+        def member(fails_at=None, **options):
+            model, seen = nn.Linear(1, 1), []
+            with Elastic(model, torch.optim.SGD(model.parameters()), own_data=True, checkpoint="saved", name="site",
+                         **options) as run:
+                for batch in run.batches(torch.arange(400), batch=4, shuffle=False):
+                    if fails_at and run.steps >= fails_at:
+                        raise KeyError(run.steps)
+                    seen += batch.tolist()
+                    run.step()
+            return seen, run.steps
+
+        with self.assertRaises(KeyError) as failure:
+            Child(self, member, 10, join=self.coordinator(1)).result()
+        self.assertEqual(Child(self, member).result(), (list(range(4 * failure.exception.args[0], 400)), 100))
+
+
+if __name__ == "__main__":
+    unittest.main()

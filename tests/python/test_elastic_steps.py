@@ -1,0 +1,372 @@
+# SPDX-License-Identifier: MIT
+"""What goes into a step of Elastic, against a plain PyTorch loop over the whole batch."""
+import contextlib
+import io
+import time
+import unittest
+from pathlib import Path
+
+import torch
+from children import Child, forked
+from elastic_case import GroupCase
+from gradwire import InputError, MismatchError, NumericError
+from gradwire.torch import Elastic
+from torch import nn
+from torch.nn import functional
+from torch.optim.lr_scheduler import StepLR
+from torch.testing import assert_close
+from torch.utils.data import DataLoader, TensorDataset
+
+torch.set_num_threads(1)
+torch.manual_seed(1)
+torch.optim.SGD([torch.zeros(1)]).step()  # loads, once for all members, what optimizers import on first use
+TOKENS, LABELS = torch.randint(12, (18, 6)), torch.randint(12, (18, 6))
+for row, kept in enumerate([1, 6, 0, 0, 5, 2, 3, 0] + [0] * 8 + [4, 1]):  # the second step counts nothing
+    LABELS[row, kept:] = -100
+MASKED, WHOLE = TensorDataset(TOKENS, LABELS), TensorDataset(TOKENS, TOKENS.roll(1, 1))
+PASS = {"batch": 8, "micro_batch": 2, "epochs": 3, "shuffle": False}  # the last batch is one micro-batch
+
+
+def network(**embedding):
+    torch.manual_seed(2)
+    return nn.Sequential(nn.Embedding(12, 5, **embedding), nn.Linear(5, 5), nn.Tanh(), nn.Linear(5, 12))
+
+
+def sgd(model):
+    return [torch.optim.SGD(model.parameters(), 0.3, momentum=0.5)]
+
+
+def loss_of(model, tokens, labels):
+    return functional.cross_entropy(model(tokens).transpose(1, 2).float(), labels)
+
+
+def nothing(*_):
+    pass
+
+
+def plain(data=WHOLE, optimizers=sgd, before=nothing, after=nothing, clip=None, **embedding):
+    model, losses = network(**embedding), []
+    own = optimizers(model)
+    for step, batch in enumerate(list(DataLoader(data, PASS["batch"])) * PASS["epochs"]):
+        before(own, step)
+        model.zero_grad()
+        (loss := loss_of(model, *batch)).backward()
+        if clip:
+            nn.utils.clip_grad_norm_(model.parameters(), clip)
+        for optimizer in own:
+            optimizer.step()
+        after(model, own)
+        losses.append(loss.item())
+    return {"weights": model.state_dict(), "loss": losses[-1]}
+
+
+def elastic(data=WHOLE, optimizers=sgd, before=nothing, after=nothing, counts=False, embedding=(), loop=(),
+            backward=nothing, **options):
+    model = network(**dict(embedding))
+    own = optimizers(model)
+    with Elastic(model, own, **{"mode": "sync", "checkpoint": False, **options}) as run:
+        for tokens, labels in run.batches(data, **{**PASS, **dict(loop)}):
+            before(own, run.steps)
+            (loss := loss_of(model, tokens, labels)).backward()
+            backward(model, own)
+            if run.step(loss, count=(labels != -100).sum() if counts else None):
+                after(model, own)
+    return {"weights": model.state_dict(), "loss": run.loss}
+
+
+def log_of(*arguments, **options):
+    with contextlib.redirect_stderr(io.StringIO()) as log:
+        elastic(*arguments, **options)
+    return log.getvalue()
+
+
+class Case(GroupCase):
+    def pair(self, function=elastic, **options):
+        address = self.coordinator(2)
+        return [Child(self, function, join=address, **options) for _ in range(2)]
+
+    def assert_exact(self, expected, **options):
+        """Two members have the bits of one, without fetching weights, and that has the plain loop's result."""
+        members, alone = self.pair(**options), Child(self, elastic, **options).result()
+        for member in members:
+            assert_close(member.result()["weights"], alone["weights"], rtol=0, atol=0)
+            self.assertNotRegex(member.log(), "differ|warning: (?!without GRADWIRE_KEY_FILE)")
+        if expected:
+            assert_close(alone, expected.result(), rtol=1e-4, atol=1e-5)
+
+
+class Counts(Case):
+    @forked
+    def test_alone(self):
+        expected = plain(MASKED, clip=0.4)
+        for mode in ("auto", "sync"):
+            for micro_batch in (1, 3, 8):
+                assert_close(elastic(MASKED, counts=True, clip=0.4, mode=mode, loop={"micro_batch": micro_batch}),
+                             expected, rtol=1e-4, atol=1e-5)
+
+    def test_in_sync(self):
+        self.assert_exact(Child(self, plain, MASKED, clip=0.4), data=MASKED, counts=True, clip=0.4)
+
+    def test_local_weights_the_deltas(self):
+        """Each member takes one step from the same weights, so their weighted mean is the step on all samples."""
+        def member(rows, join):
+            model = network()
+            with Elastic(model, sgd(model), own_data=True, codec="f32", join=join, checkpoint=False) as run:
+                for tokens, labels in run.batches(TensorDataset(*MASKED[rows]), batch=4):
+                    loss_of(model, tokens, labels).backward()
+                    run.step(count=int((labels != -100).sum()))
+            return model.state_dict()
+
+        def expected():
+            model = network()
+            loss_of(model, *MASKED[[0, 2, 1, 4]]).backward()
+            sgd(model)[0].step()
+            return model.state_dict()
+
+        address = self.coordinator(2)
+        members = [Child(self, member, rows, address) for rows in ([0, 2], [1, 4])]
+        assert_close(members[0].result(), Child(self, expected).result())
+
+    @forked
+    def test_an_empty_mean_is_harmless_without_a_count(self):
+        labels = WHOLE.tensors[1].clone()
+        labels[[3, 9, 10]] = -100
+        data = TensorDataset(TOKENS, labels)
+        for mode in ("auto", "sync"):
+            with contextlib.redirect_stderr(io.StringIO()) as log:
+                result = elastic(data, mode=mode, loop={"micro_batch": 1})
+            assert_close(result, plain(data), rtol=1e-4, atol=1e-5)
+            self.assertEqual(log.getvalue().count("labels of -100"), 1)
+        self.assertNotIn("warning", log_of(MASKED, counts=True) + log_of())
+
+    @forked
+    def test_a_count_of_0_hides_only_its_own_nan(self):
+        for mode, count, error in (("auto", 0, None), ("sync", 0, None), ("sync", 1, NumericError)):
+            model = nn.Linear(1, 1)
+            before = model.weight.clone()
+            with self.assertRaises(error) if error else contextlib.nullcontext():
+                with Elastic(model, sgd(model), mode=mode, checkpoint=False) as run:
+                    for x in run.batches(torch.ones(4, 1), batch=2, micro_batch=1):
+                        (loss := model(x).sum() * torch.nan).backward()
+                        run.step(loss, count=count)
+            assert_close(model.weight, before)
+
+    @forked
+    def test_bad_counts_are_named(self):
+        for message, counts in {"count is -1": [-1], "count is nan": [torch.nan], "shape": [torch.ones(2)],
+                                "count is 'a'": ["a"], "only some": [1, None] * 2}.items():
+            for mode in ("auto", "sync"):
+                model = network()
+                with self.assertRaisesRegex(InputError, message), Elastic(model, sgd(model), mode=mode,
+                                                                          checkpoint=False) as run:
+                    for batch, count in zip(run.batches(WHOLE, **PASS), counts, strict=False):
+                        loss_of(model, *batch).backward()
+                        run.step(count=count)
+
+
+class Bits(Case):
+    def test_several_optimizers(self):
+        def optimizers(model):
+            return [torch.optim.SparseAdam(model[0].parameters(), 0.01), torch.optim.SGD(model[1].parameters(), 0.1),
+                    torch.optim.AdamW(model[3].parameters(), 0.01)]
+
+        self.assert_exact(Child(self, plain, optimizers=optimizers, sparse=True), optimizers=optimizers,
+                          embedding={"sparse": True})
+
+    def test_assigned_hyperparameters(self):
+        def assign(optimizers, step):
+            optimizers[0].param_groups[0].update(lr=0.3 / (1 + step), weight_decay=0.01 * step)
+
+        self.assert_exact(Child(self, plain, before=assign), before=assign)
+
+    def test_changes_after_each_step(self):
+        def decay(_, optimizers):
+            optimizers[0].param_groups[0]["lr"] *= 0.8
+
+        def shrink(model, _):
+            model[1].weight.data.mul_(0.9)
+
+        for after in (decay, shrink):
+            self.assert_exact(Child(self, plain, after=after), after=after)
+
+    def test_a_random_optimizer(self):
+        def noisy(model):
+            (optimizer,) = sgd(model)
+            optimizer.register_step_post_hook(lambda *_: model[1].bias.data.add_(torch.randn(5), alpha=0.01))
+            return [optimizer]
+
+        self.assert_exact(None, optimizers=noisy)
+
+    def test_an_embedding_with_max_norm(self):
+        self.assert_exact(Child(self, plain, max_norm=1), embedding={"max_norm": 1})
+
+    def test_other_causes_are_named(self):
+        def own_generator(model):
+            (optimizer,), generator = sgd(model), torch.Generator()
+            generator.seed()
+            optimizer.register_step_post_hook(lambda *_: model[1].bias.data.normal_(generator=generator))
+            return [optimizer]
+
+        def constrain(model, _):
+            model[1].weight.data.mul_(0.99)
+
+        def count_micro_batches(optimizers, _):
+            optimizers[0].param_groups[0]["lr"] *= 0.99
+
+        cases = {"likely cause is in the script": {"optimizers": own_generator},
+                 "parameter 1.weight is changed by the forward pass": {"backward": constrain},
+                 "set lr to .* Compute it from run.steps": {"before": count_micro_batches}}
+        for message, options in cases.items():
+            members = self.pair(loop={"epochs": 12}, **options)
+            self.assertEqual([member.exit_code() for member in members], [0, 0])
+            logs = "".join(member.log() for member in members)
+            self.assertRegex(logs, message)
+            self.assertNotIn("hardware", logs)
+
+
+class Leftovers(Case):
+    @forked
+    def test_clipping_is_refused_unless_it_sees_the_whole_step(self):
+        clips = [lambda model, _: nn.utils.clip_grad_norm_(model.parameters(), 0.1),
+                 lambda model, _: nn.utils.clip_grad_norm_(model.parameters(), 1e9),
+                 lambda model, _: nn.utils.clip_grad_norm_(model[1].parameters(), 0.01),
+                 lambda model, _: nn.utils.clip_grad_value_(model.parameters(), 0.01),
+                 lambda model, _: [parameter.grad.data.clamp_(-0.01, 0.01) for parameter in model.parameters()]]
+        for clip in clips:
+            self.assertRaisesRegex(InputError, "clip=", elastic, backward=clip)
+        assert_close(elastic(backward=clips[0], loop={"micro_batch": 8}), plain(clip=0.1))
+
+    @forked
+    def test_a_gradient_mask_works(self):
+        def mask(model, _):
+            model[1].weight.grad[0] = model[3].weight.grad[:6] = 0
+
+        self.assertRegex(log_of(backward=mask), "warning: the gradient of 1.weight was changed")
+        assert_close(elastic(backward=mask)["weights"]["1.weight"][0], network()[1].weight[0])
+
+    @forked
+    def test_stepping_a_scheduler_or_optimizer_is_refused(self):
+        def run_with(message, after_step, is_given):
+            model = network()
+            first, second = (torch.optim.SGD(model[part].parameters(), 0.1) for part in (slice(2), 3))
+            scheduler = StepLR(first, 2)
+            with self.assertRaisesRegex(InputError, message):
+                with Elastic(model, first, scheduler=scheduler if is_given else None, checkpoint="saved") as run:
+                    for batch in run.batches(WHOLE, **PASS):
+                        loss_of(model, *batch).backward()
+                        after_step(run.step(), scheduler, second)
+
+        run_with("scheduler.step", lambda stepped, scheduler, _: stepped and scheduler.step(), True)
+        self.assertFalse(Path("saved").exists())
+        run_with("StepLR.step.. is called for every micro-batch", lambda _, scheduler, __: scheduler.step(), False)
+        run_with("second optimizer, SGD, .* 3.weight", lambda stepped, _, second: stepped and second.step(), False)
+
+    @forked
+    def test_what_cannot_be_stepped_is_refused(self):
+        class NeedsEpoch(StepLR):
+            def step(self, epoch):
+                pass
+
+        model = network()
+        (optimizer,) = sgd(model)
+        for message, options in {"is a generator": {"optimizer": model.parameters()}, r"is \[\]": {"optimizer": []},
+                                 "twice": {"optimizer": [optimizer] * 2}, "is a str": {"scheduler": "cosine"},
+                                 "needs an argument": {"scheduler": NeedsEpoch.__new__(NeedsEpoch)}}.items():
+            with self.assertRaisesRegex(InputError, message):
+                Elastic(model, **{"optimizer": optimizer, **options})
+
+    def test_unshared_parameters_are_refused_in_a_group(self):
+        def head_only(model):
+            return [torch.optim.SGD(model[3].parameters(), 0.1)]
+
+        def move(model, _):
+            model[1].weight.data.mul_(0.9)
+
+        outside = nn.Parameter(torch.ones(1))
+        other = torch.optim.SGD([outside], 0.1)
+        for message, after in {"parameter 1.weight has changed": move,
+                               "second optimizer, SGD, trains": lambda *_: other.step()}.items():
+            member = Child(self, elastic, optimizers=head_only, after=after, join=self.coordinator(1))
+            self.assertRaisesRegex(InputError, message, member.result)
+        log = Child(self, log_of, optimizers=head_only, after=move, checkpoint="saved").result()
+        self.assertRegex(log, "(?s)0.weight has a gradient.*1.weight has changed")
+        self.assertEqual(set(torch.load("saved/final.pt")["model"]), {"1.weight", "3.weight", "3.bias"})
+
+
+class Samples(Case):
+    @staticmethod
+    def sizes(model, samples, mode="sync", **loop):
+        with Elastic(model, sgd(model), mode=mode, checkpoint=False) as run:
+            batches = [batch.tolist() for batch in run.batches(torch.arange(samples), **loop) if run.step() or True]
+        return [len(batch) for batch in batches], sum(batches, []), run.steps
+
+    @forked
+    def test_batch_norm_gets_no_single_sample(self):
+        for model, micro_batch, expected in ((nn.BatchNorm1d(1), 4, [4, 4, 3, 2]), (nn.Linear(1, 1), 4, [4, 4, 4, 1]),
+                                             (nn.BatchNorm1d(1), 2, [2] * 5 + [3])):
+            for mode in ("auto", "sync"):
+                self.assertEqual(self.sizes(model, 13, mode, batch=8, micro_batch=micro_batch, shuffle=False),
+                                 (expected, list(range(13)), 2))
+
+    @forked
+    def test_drop_last_and_steps(self):
+        model = nn.Linear(1, 1)
+        sizes, seen, steps = self.sizes(model, 10, batch=4, epochs=5, drop_last=True)
+        self.assertEqual((sizes, steps, len(set(seen[:8])), len(set(seen))), ([4] * 10, 10, 8, 10))
+        self.assertEqual(self.sizes(model, 10, batch=4, steps=4, shuffle=False),
+                         ([4, 4, 2, 4], [*range(10), *range(4)], 4))
+        self.assertEqual(self.sizes(model, 10, batch=4, steps=3, drop_last=True, shuffle=False),
+                         ([4] * 3, [*range(8), *range(4)], 3))
+        self.assertRaisesRegex(InputError, "none of the 3", self.sizes, model, 3, batch=4, drop_last=True)
+        self.assertRaisesRegex(InputError, "both", self.sizes, model, 3, batch=4, steps=1, epochs=2)
+
+    def test_one_different_row_is_refused(self):
+        def member(value, join):
+            model, data = nn.Linear(1, 1), torch.zeros(3000, 1000)
+            data[1501, 7] = value
+            with Elastic(model, sgd(model), join=join, checkpoint=False) as run:
+                for _ in run.batches(data, batch=1000, micro_batch=100):
+                    run.step()
+
+        address, errors = self.coordinator(2), []
+        for child in [Child(self, member, value, address) for value in (0, 1)]:
+            try:
+                child.result()
+            except MismatchError as error:
+                errors.append("data_id" in str(error))
+        self.assertEqual(errors, [True])
+
+    def test_a_data_set_may_have_its_own_generator(self):
+        class Augmented(list):
+            generator = None
+
+            def __getitem__(self, index):
+                if not self.generator:
+                    self.generator = torch.Generator()
+                    self.generator.seed()
+                return torch.randint(12, (6,), generator=self.generator), TOKENS[index]
+
+        for member in self.pair(data=Augmented(range(18))):
+            member.result()
+            self.assertIn("generator of its own", member.log())
+
+    def test_own_data_ends_together(self):
+        def member(samples, pause, join, **loop):
+            model, used = nn.Linear(1, 1), []
+            with Elastic(model, sgd(model), own_data=True, join=join, checkpoint=False) as run:
+                for batch in run.batches(torch.arange(samples), batch=10, **loop):
+                    time.sleep(pause)
+                    used.append((run.steps, len(batch)))
+                    run.step()
+            return used, run.steps
+
+        for loop in ({"epochs": 4}, {"steps": 100}):
+            address = self.coordinator(2, use_all=False)
+            members = [Child(self, member, *own, address, **loop) for own in ((50, 0), (200, 0.003))]
+            (small, steps), (large, _) = (member.result() for member in members)
+            self.assertEqual([steps, *(sum(size for _, size in used) for used in (small, large))], [100, 200, 800])
+            self.assertGreater(min(small[-1][0], large[-1][0]), 90)
+
+
+if __name__ == "__main__":
+    unittest.main()
