@@ -48,6 +48,8 @@ class Weighting(Case):
                  "guarded": (guarded, ignoring(-100)),
                  "probabilities": (nn.CrossEntropyLoss(weight), TensorDataset(INPUTS, values.tensors[1].softmax(1))),
                  "selected": (lambda x, y: functional.mse_loss(x[y > 0.5], y[y > 0.5]), values),
+                 "l1": (lambda x, y: functional.l1_loss(x, y, weight=y.relu()), values),
+                 "mse": (lambda x, y: functional.mse_loss(x, y, weight=y.relu()), values),
                  "custom": (lambda x, y: (x - y).abs().mean(), values)}
         options = {name: {"data": data, "loss": loss, "clip": 0.2 if name == "index" else NO_CLIP}
                    for name, (loss, data) in cases.items()}

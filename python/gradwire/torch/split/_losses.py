@@ -6,6 +6,8 @@ number that the batch would have if all counted, and the sums are corrected at t
 needs no correction. What a script's loss counts is learnt from the function of torch.nn.functional that returns it,
 which covers modules, partial functions and lambdas alike.
 """
+import inspect
+import traceback
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
@@ -94,6 +96,13 @@ class _Call(NamedTuple):
         return self.function(*self.arguments, **{**self.options, "reduction": "sum"})
 
 
+def _l1_weight() -> Tensor | None:
+    """l1_loss does not pass its weight on to a TorchFunctionMode, which would then compute the unweighted loss."""
+    stack = traceback.walk_stack(inspect.currentframe())
+    frames = (frame for frame, _ in stack if frame.f_code is functional.l1_loss.__code__)
+    return next((frame.f_locals.get("weight") for frame in frames), None)
+
+
 class _Calls(TorchFunctionMode):
     """Notes the calls of loss functions whose reduction is understood."""
 
@@ -104,6 +113,8 @@ class _Calls(TorchFunctionMode):
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         options = kwargs or {}
+        if func is functional.l1_loss:
+            options = {"weight": _l1_weight(), **options}
         result = func(*args, **options)
         is_legacy = options.get("size_average") is not None or options.get("reduce") is not None
         reduction = None if is_legacy else options.get("reduction")
