@@ -37,6 +37,16 @@ def guarded(outputs, targets):
     return functional.cross_entropy(outputs, targets) if (targets >= 0).any() else outputs.sum() * 0
 
 
+def guarded_mask(outputs, targets):
+    mask = targets > 1
+    return functional.mse_loss(outputs[mask], targets[mask]) if mask.any() else outputs.sum() * 0
+
+
+def zero_if_ignored(outputs, targets):
+    """A mean over all samples."""
+    return -(outputs.gather(1, targets.relu()[:, None])[:, 0] * (targets >= 0)).mean()
+
+
 class Weighting(Case):
     def test_every_known_loss_matches_the_whole_batch(self):
         weight, values = torch.tensor([0.0, 0.5, 3.0, 1.0]), TensorDataset(INPUTS, INPUTS.flatten(1)[:, :4])
@@ -48,6 +58,7 @@ class Weighting(Case):
                  "guarded": (guarded, ignoring(-100)),
                  "probabilities": (nn.CrossEntropyLoss(weight), TensorDataset(INPUTS, values.tensors[1].softmax(1))),
                  "selected": (lambda x, y: functional.mse_loss(x[y > 0.5], y[y > 0.5]), values),
+                 "mask": (guarded_mask, values),
                  "l1": (lambda x, y: functional.l1_loss(x, y, weight=y.relu()), values),
                  "mse": (lambda x, y: functional.mse_loss(x, y, weight=y.relu()), values),
                  "custom": (lambda x, y: (x - y).abs().mean(), values)}
@@ -61,6 +72,24 @@ class Weighting(Case):
                 self.assert_like([result[name] for result in results], expected[name],
                                  load_file(f"rank0/{name}/model.safetensors"))
         self.assertNotIn("warning", ranks[0].log())
+
+    @forked
+    def test_a_mean_over_samples_counts_those_whose_loss_is_0(self):
+        for loss in (zero_if_ignored, lambda x, y: functional.nll_loss(x, y, reduction="none").mean()):
+            options = {"data": ignoring(-100), "loss": loss, "clip": NO_CLIP}
+            self.assert_like([train(small(), **options)], plain_loop(small(), **options),
+                             load_file("out/model.safetensors"))
+
+    @forked
+    def test_a_changed_loss_warns_however_it_ignores_targets(self):
+        values = TensorDataset(INPUTS, INPUTS.flatten(1)[:, :4])
+        for data, loss in (
+                (ROWS, lambda x, y: functional.nll_loss(x, y, ignore_index=0, reduction="sum") / (1 + y.bool().sum())),
+                (values, lambda x, y: 2 * guarded_mask(x, y)),
+                (values, lambda x, y: functional.mse_loss(x, y) if y[0, 0] > 0 else (x - y).square().mean())):
+            with logged() as log:
+                train(small(), data, loss=loss)
+            self.assertIn("cannot count", log.getvalue())
 
     @forked
     def test_a_language_model_with_fully_masked_samples(self):

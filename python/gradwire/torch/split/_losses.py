@@ -7,6 +7,7 @@ needs no correction. What a script's loss counts is learnt from the function of 
 which covers modules, partial functions and lambdas alike.
 """
 import inspect
+import math
 import traceback
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -28,9 +29,9 @@ _BY_ELEMENT = (functional.mse_loss, functional.l1_loss, functional.smooth_l1_los
 _COPIES_MIN = 4  # targets that equal their inputs; fewer may do so by chance
 _UNSHIFTED = ("the targets equal the inputs, so the model learns to repeat its input. Shift Hugging Face's labels to "
               "the next token: pass input_ids[:, :-1] and labels[:, 1:]")
-_UNKNOWN = ("the loss ignores or weights targets (-100, ignore_index or class weights) in a way that Split cannot "
-            "count, so micro-batches are weighted by their samples and the result depends on micro_batch. Return the "
-            "result of cross_entropy or nll_loss unchanged, or set micro_batch to batch")
+_UNKNOWN = ("the loss ignores or weights targets (-100, ignore_index, weights or a mask) in a way that Split cannot "
+            "count, so micro-batches are weighted by their samples and the result may depend on micro_batch. Return "
+            "the result of PyTorch's loss function unchanged, or set micro_batch to batch")
 
 
 class Tally:
@@ -40,18 +41,38 @@ class Tally:
         self._samples, self._nominal, self._count = samples, 0.0, 0.0
         self.current = 0  # samples of the micro-batch
         self._copies = self._differences = 0
-        self.is_sum = self.is_uncertain = False
+        self._zeros = 0  # samples whose loss was 0 without a mean having been taken
+        self._densities: set[tuple[float, ...]] = set()  # targets per sample, of the means within unknown losses
+        self.is_sum = self.has_mean = self.is_uncertain = self._is_counted = False
 
     def add(self, targets: int, count: float) -> float:
         """Of the micro-batch's `targets`, `count` count. Returns what to divide the sum of their losses by."""
-        self._nominal = self._nominal or self._samples * max(targets / self.current, 1)
         self._count += count
+        self._is_counted = True
+        return self._divisor(targets)
+
+    def add_samples(self, mean_sizes: list[int], *, is_guard: bool) -> float:
+        """Likewise for an unknown loss, which is taken for a mean over the samples.
+
+        A loss of 0 for which no mean was taken may be a guard against the mean of nothing. It counts only if no other
+        micro-batch takes a mean either.
+        """
+        if is_guard:
+            self._zeros += self.current
+        else:
+            self._count += self.current
+            self._densities.add(tuple(size / self.current for size in mean_sizes))
+        return self._divisor(self.current)
+
+    def _divisor(self, targets: int) -> float:
+        self._nominal = self._nominal or self._samples * max(targets / self.current, 1)
         return self._nominal
 
     @property
     def share(self) -> float:
         """What to divide the summed losses and gradients by. 0 if no target counts."""
-        return 1 if self.is_sum else self._count / (self._nominal or 1)
+        count = self._count + (0 if self.has_mean else self._zeros)
+        return 1 if self.is_sum else count / (self._nominal or 1)
 
     def begin(self, samples: int, inputs: Tensor, targets: Tensor) -> None:
         """Of a micro-batch. Looks for tokens that were not shifted; one that the text repeats proves nothing."""
@@ -67,7 +88,8 @@ class Tally:
 
     def warnings(self) -> list[str]:
         is_unshifted = self._copies >= _COPIES_MIN and not self._differences
-        return [_UNSHIFTED] * is_unshifted + [_UNKNOWN] * self.is_uncertain
+        is_uneven = len(self._densities) + self._is_counted > 1
+        return [_UNSHIFTED] * is_unshifted + [_UNKNOWN] * (self.is_uncertain or is_uneven)
 
 
 class _Call(NamedTuple):
@@ -109,6 +131,7 @@ class _Calls(TorchFunctionMode):
     def __init__(self) -> None:
         super().__init__()
         self.means: list[_Call] = []
+        self.has_uneven_classes = False  # whether any call ignored or weighted some, whatever its reduction
         self._results: list[tuple[Tensor, _Call]] = []
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
@@ -118,6 +141,9 @@ class _Calls(TorchFunctionMode):
         result = func(*args, **options)
         is_legacy = options.get("size_average") is not None or options.get("reduce") is not None
         reduction = None if is_legacy else options.get("reduction")
+        if func in _BY_CLASS and reduction != "mean":
+            size, count = _Call(func, args, options).counts()
+            self.has_uneven_classes |= size != count
         if reduction == "sum" or (reduction == "mean" and func in (*_BY_CLASS, *_BY_ELEMENT)):
             self._results.append((result, _Call(func, args, options)))
             self.means += [self._results[-1][1]] * (reduction == "mean")
@@ -129,16 +155,16 @@ class _Calls(TorchFunctionMode):
         return next((call for result, call in self._results if result is loss), None)
 
 
-def _by_samples(loss: Tensor, outputs: Any, targets: Tensor, tally: Tally, means: list[_Call]) -> Tensor:
-    samples = tally.current
+def _by_samples(loss: Tensor, outputs: Any, targets: Tensor, tally: Tally, calls: _Calls) -> Tensor:
     is_ignored = (targets.cpu().long() == IGNORED) & (not targets.is_floating_point())
-    counts = [call.counts() for call in means]
-    is_empty = is_ignored.all() or (counts and not any(count for _, count in counts))
-    if is_empty and not abs(loss.item()) > 0:  # the mean of nothing is NaN, unless the script returns 0
-        tally.add(samples, 0)
+    counts, value = [call.counts() for call in calls.means], loss.item()
+    is_empty = not any(count for _, count in counts) if counts else is_ignored.all() and math.isnan(value)
+    if is_empty and not abs(value) > 0:  # the mean of nothing is NaN, unless the script replaces that by 0
         return sum((tensor.flatten()[:0].sum() for tensor in tensors_in(outputs)), loss.new_zeros(()))
-    tally.is_uncertain |= bool(is_ignored.any()) or any(size != count for size, count in counts)
-    return loss * (samples / tally.add(samples, samples))
+    is_guard = not value and not counts
+    tally.is_uncertain |= (calls.has_uneven_classes or any(size != count for size, count in counts)
+                           or (bool(is_ignored.any()) and not is_guard))
+    return loss * (tally.current / tally.add_samples([size for size, _ in counts], is_guard=is_guard))
 
 
 def weighted_loss(function: Loss, outputs: Any, targets: Tensor, tally: Tally | None) -> Tensor:
@@ -150,8 +176,9 @@ def weighted_loss(function: Loss, outputs: Any, targets: Tensor, tally: Tally | 
     if not tally:
         return loss
     call = calls.source_of(loss)
+    tally.has_mean |= bool(calls.means)
     if not call:
-        return _by_samples(loss, outputs, targets, tally, calls.means)
+        return _by_samples(loss, outputs, targets, tally, calls)
     if call.options["reduction"] == "sum":
         tally.is_sum = True
         return loss
