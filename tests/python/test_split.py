@@ -390,6 +390,33 @@ class Failures(Case):
             rank.result()
         self.assertTrue(Path("rank0/out/model.safetensors").exists())
 
+    def test_an_error_inside_the_pipeline_reaches_every_rank_and_leaves_no_message_behind(self):
+        def bad_validation(run):
+            with self.assertRaisesRegex(InputError, "token 50"):
+                run.evaluate(WINDOWS.index_fill(0, torch.tensor(5), VOCABULARY))
+
+        def fail(*_):
+            raise ZeroDivisionError("in a layer")
+
+        def mistakes(_):
+            kinds = []
+            for hook in (lambda layer: layer.register_forward_hook(fail),
+                         lambda layer: layer.weight.register_hook(fail)):
+                with Split(model := network(), checkpoint="saved") as run:
+                    steps = run.train(ROWS, optimizer=SGD, **LOOP)
+                    hook(model[3])
+                    with self.assertRaisesRegex((ZeroDivisionError, PeerError), "in a layer") as caught:
+                        list(steps)
+                    kinds.append(type(caught.exception).__name__)
+            return kinds, train(MODELS / "gpt2", WINDOWS, after=bad_validation)
+
+        ranks = self.in_one_group(3, mistakes)
+        kinds, results = zip(*(rank.result() for rank in ranks), strict=True)
+        for of_one_run in zip(*kinds, strict=True):
+            self.assertEqual(sorted(of_one_run), ["PeerError", "PeerError", "ZeroDivisionError"])
+        self.assert_like(results, Child(self, plain_loop, pretrained(MODELS / "gpt2"), WINDOWS).result(),
+                         pretrained("rank0/out").state_dict())
+
     def test_ranks_that_differ_in_one_sample_are_refused(self):
         def mistakes(rank):
             same = torch.zeros(300, 2, 3), torch.zeros(300, dtype=torch.long)

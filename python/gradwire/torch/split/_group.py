@@ -106,6 +106,18 @@ class Group:
                 where = "" if failures.count(failure) == self.size else f"rank {rank}: "
                 raise getattr(errors, failure[0], errors.Error)(where + failure[1]) from cause
 
+    def raise_any(self, own: Exception | None) -> None:
+        """A rank raises its own error. The others raise the first, as a PeerError unless it is one of Gradwire's."""
+        failures = self.gather(None if own is None else [type(own).__name__, str(own), isinstance(own, errors.Error)])
+        if own is not None:
+            raise own
+        for rank, failure in enumerate(failures):
+            if failure:
+                name, text, is_ours = failure
+                if is_ours:
+                    raise getattr(errors, name, errors.Error)(f"rank {rank}: {text}")
+                raise errors.PeerError(f"rank {rank} failed with {name}: {text}")
+
     def decide(self, function: Callable[[], Any]) -> Any:
         """The result of rank 0, so that rounding cannot make the ranks disagree."""
         with self.together():

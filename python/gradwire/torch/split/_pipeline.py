@@ -4,7 +4,11 @@
 DESIGN: the order is one forward, one backward (1F1B), for any order of ranks and any number of micro-batches in flight.
 A rank posts all receives first and waits for its sends last, so messages travel while it computes, and no two ranks can
 wait for each other's send. The plan's memory allows for every message of a pass.
+
+A rank whose layers, loss or data fail still exchanges every message of the step, with zeros for its own. Otherwise a
+script that catches the error would leave the others waiting, and its posted receives would take later messages.
 """
+import dataclasses
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
@@ -17,7 +21,7 @@ from ._losses import Tally
 from ._model import Model
 from ._plan import Stage
 from ._profile import Trace
-from ._wire import Receive, Send, Wire
+from ._wire import Receive, Send, Wire, is_blank
 
 _FORWARD, _BACKWARD = 1, -1
 
@@ -27,6 +31,15 @@ class MicroBatch(NamedTuple):
     samples: int
     seed: int
     tally: Tally  # of its step
+
+
+@dataclasses.dataclass
+class Outcome:
+    """On this rank."""
+
+    loss: float = 0.0  # summed; 0 except on the last stage's rank
+    error: Exception | None = None
+    is_cancelled: bool = False  # by that error, or by one in an earlier stage
 
 
 class _Action(NamedTuple):
@@ -100,36 +113,47 @@ class Pipeline:
         return last(x, targets.to(self._device), micro_batch.tally)
 
     def _backward(self, received: Tensor | None, output: Tensor, gradient: Tensor | None) -> Tensor | None:
-        """Of what `_forward` took and returned. Returns the message for the stage before, if that expects one."""
+        """Of what `_forward` took and returned. Returns the message for the stage before, if there is a gradient."""
         is_loss = output.dim() == 0
         if output.requires_grad and (is_loss or gradient is not None):
             output.backward(gradient)
-        if received is None or not received.requires_grad:
-            return None
-        return torch.zeros_like(received) if received.grad is None else received.grad
+        return None if received is None else received.grad
 
-    def run(self, micro_batches: list[MicroBatch], codec: str) -> float:
-        """One pass, which adds to the gradients if they are enabled. Only the last stage's rank gets the loss."""
+    def _pass(self, micro_batches: list[MicroBatch], codec: str, outcome: Outcome) -> None:
         actions = [action for action in _actions(self._stages, len(micro_batches))
                    if action.direction == _FORWARD or torch.is_grad_enabled()]
-        receives, sends, loss = self._post_receives(actions, codec), [], 0.0
+        receives, sends = self._post_receives(actions, codec), []
         in_flight: dict[tuple[int, int], tuple[Tensor | None, Tensor]] = {}
-        try:
-            for action in (action for action in actions if self._stages[action.stage].rank == self._rank):
-                message, receive = receives.pop(action, (None, None))
-                if receive:
-                    receive.wait()
-                result: Tensor | None
-                if action.direction == _FORWARD:
-                    result = self._forward(action, micro_batches[action.number], message, codec)
-                    in_flight[action.stage, action.number] = message, result
-                    loss += result.item() if action.stage == len(self._stages) - 1 else 0
-                else:
-                    result = self._backward(*in_flight.pop((action.stage, action.number)), message)
-                if result is not None and self._wire(action, codec):
-                    sends.append(dist.isend(result.detach(), self._stages[action.following.stage].rank))
-        finally:
-            self._generators.restore()
+
+        def compute(action: _Action, message: Tensor | None) -> Tensor | None:
+            if action.direction == _BACKWARD:
+                return self._backward(*in_flight.pop((action.stage, action.number)), message)
+            output = self._forward(action, micro_batches[action.number], message, codec)
+            in_flight[action.stage, action.number] = message, output
+            outcome.loss += output.item() if action.stage == len(self._stages) - 1 else 0
+            return output
+
+        for action in (action for action in actions if self._stages[action.stage].rank == self._rank):
+            message, receive = receives.pop(action, (None, None))
+            if receive:
+                receive.wait()
+            outcome.is_cancelled |= action.direction == _FORWARD and message is not None and is_blank(message)
+            try:
+                result = None if outcome.is_cancelled else compute(action, message)
+            except Exception as error:  # noqa: BLE001
+                result, outcome.error, outcome.is_cancelled = None, error, True
+            if wire := self._wire(action, codec):
+                sends.append(dist.isend(wire.empty().zero_() if result is None else result.detach(),
+                                        self._stages[action.following.stage].rank))
         for send in filter(None, sends):
             send.wait()
-        return loss
+
+    def run(self, micro_batches: list[MicroBatch], codec: str, pass_len: int) -> Outcome:
+        """Adds to the gradients if they are enabled. The caller must raise the outcome's error on all ranks."""
+        outcome = Outcome()
+        try:
+            for start in range(0, len(micro_batches), pass_len):
+                self._pass(micro_batches[start:start + pass_len], codec, outcome)
+        finally:
+            self._generators.restore()
+        return outcome

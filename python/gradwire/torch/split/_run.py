@@ -28,7 +28,7 @@ from ._losses import Loss, Tally
 from ._memory import parse_limit
 from ._model import Model, sequential
 from ._optimizer import MakeOptimizer, MakeScheduler, Part, Recipe
-from ._pipeline import MicroBatch, Pipeline
+from ._pipeline import MicroBatch, Outcome, Pipeline
 from ._plan import Plan
 from ._profile import Profiler
 from ._rows import Rows
@@ -267,13 +267,11 @@ class Split:
 
     # ---------- training ----------
 
-    def _run(self, samples: Samples, parts: list[range], codec: str) -> tuple[float, Tally]:
-        """The summed losses of these micro-batches on the last stage's rank, and 0 on the others."""
+    def _run(self, samples: Samples, parts: list[range], codec: str) -> tuple[Outcome, Tally]:
         tally = Tally(sum(map(len, parts)))
         work = [MicroBatch(functools.partial(samples.fetch, list(part)), len(part),
                            micro_batch_seed(task_seed(part[0]), self._seed), tally) for part in parts]
-        return sum(self._pipeline.run(work[start:start + self._pass_len], codec)
-                   for start in range(0, len(work), self._pass_len)), tally
+        return self._pipeline.run(work, codec, self._pass_len), tally
 
     def _warn(self, warnings: list[str]) -> None:
         """All ranks call it. Rank 0 logs those of any rank, once each."""
@@ -286,11 +284,13 @@ class Split:
         numbers = loop.numbers(self.steps)
         self._rows.compare(numbers, f"a sample of step {self.steps + 1}")
         with torch.enable_grad():
-            own_loss, tally = self._run(samples, loop.micro_batch.parts(numbers), self._codec)
-        own = [own_loss, tally.share, self._part.gradient_norm() ** 2, not self._warned.issuperset(tally.warnings()),
-               timer.is_due(), self._signals.is_pending()]
+            outcome, tally = self._run(samples, loop.micro_batch.parts(numbers), self._codec)
+        own = [outcome.loss, tally.share, self._part.gradient_norm() ** 2, outcome.error is not None,
+               not self._warned.issuperset(tally.warnings()), timer.is_due(), self._signals.is_pending()]
         sums = self._group.gather_tensor(torch.tensor(own, dtype=torch.float64)).sum(0).tolist()
-        loss, share, squares, warns, due, stopping = sums
+        loss, share, squares, failed, warns, due, stopping = sums
+        if failed:
+            self._group.raise_any(outcome.error)
         if warns or not share:
             self._warn(tally.warnings() + ["no target counts in a step, so its loss and gradient are 0"] * (not share))
         if not math.isfinite(loss + squares):
@@ -361,12 +361,13 @@ class Split:
             for layer in self._model.layers:
                 layer.eval()
             cut = Cut(self._micro_batch, self._model.has_batch_norm() and self._largest > 2)
-            own_loss, tally = self._run(samples, cut.parts(range(samples.count)), "f32")
+            outcome, tally = self._run(samples, cut.parts(range(samples.count)), "f32")
         finally:
             for part, mode in modes.items():
                 part.training = mode
+        self._group.raise_any(outcome.error)
         self._stop_if_asked()
-        loss, share = map(sum, zip(*self._group.gather([own_loss, tally.share]), strict=True))
+        loss, share = map(sum, zip(*self._group.gather([outcome.loss, tally.share]), strict=True))
         self._warn(tally.warnings() + ["no target counts in the validation set, so its loss is NaN"] * (not share))
         return loss / share if share else math.nan
 

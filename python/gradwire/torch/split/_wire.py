@@ -18,13 +18,17 @@ from ...errors import InputError, MismatchError
 from ._files import DTYPES
 
 DIMENSIONS_MAX = 8
-_TYPES = [None, *DTYPES.values()]  # a message of zeros stands for a missing gradient
+_TYPES = [None, *DTYPES.values()]  # a message of zeros stands for a missing gradient, or follows a failure
 _SHAPE_END = 8 * (2 + DIMENSIONS_MAX)  # the type, the number of dimensions and their sizes, as int64
 _VALUES_START = _SHAPE_END + -(-len(torch.get_rng_state()) // 8) * 8
 
 
 def can_send(value: Any) -> bool:
     return isinstance(value, Tensor) and value.dtype in _TYPES and value.dim() <= DIMENSIONS_MAX
+
+
+def is_blank(message: Tensor) -> bool:
+    return not message.detach().view(torch.int32)[0]
 
 
 def encoded_len(codec: str, count: int, dtype: torch.dtype = torch.float32) -> int:
