@@ -34,6 +34,7 @@ from gradwire import InputError
 from gradwire.torch import Split, _checkpointing
 from safetensors.torch import load_file, save_file
 from torch.testing import assert_close
+from torch.utils.data import TensorDataset
 from transformers import AutoModelForCausalLM
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples/finetune.py"
@@ -142,6 +143,17 @@ class Saving(Case):
         for rank in ranks:
             self.assertEqual(rank.result(), [(4, 1), (1, 0), (4, 1), (4, 1), (4, 1)])
         self.assertRegex(ranks[0].log(), r"(?s)keeping \S+step-3.*ignoring \S+step-3.*has finished.*'seed: 0'")
+
+    @forked
+    def test_augmented_samples_keep_the_hash_that_released_checkpoints_hold(self):
+        class Augmented(TensorDataset):
+            def __getitem__(self, index):
+                return torch.randint(9, (2, 3)).float(), torch.tensor(index % 4)
+
+        with Split(torch.nn.Sequential(torch.nn.Flatten(), torch.nn.Linear(6, 4)), checkpoint="saved") as run:
+            next(run.train(Augmented(torch.zeros(15)), optimizer=SGD, **LOOP))
+            run.checkpoint()
+            self.assertIn("samples: 15, hash efff8134", next(Path().glob("saved/*/manifest.json")).read_text())
 
     @forked
     def test_the_default_directory_names_the_unfinished_runs_that_it_ignores(self):

@@ -229,6 +229,8 @@ class Split:
             recipe = Recipe(optimizer, scheduler, clip, [own for own in model.tensors().values() if own.requires_grad])
             profiler = self._profile(samples, self._largest)
             with _seeded(self._device):
+                # Random augmentation enters the hash. Checkpoints hold it as it is after one micro-batch.
+                samples.fetch(list(range(min(micro_batch, batch, samples.count))))
                 data = f"{samples.count}, hash {samples.hash():08x}"
             description = "\n".join([*model.describe(), *recipe.lines, f"seed: {self._seed}", f"batch: {batch}",
                                      f"micro_batch: {micro_batch}", f"epochs: {epochs}", f"shuffle: {bool(shuffle)}",
