@@ -117,7 +117,8 @@ def load_data(tokenizer: str | Path, args: argparse.Namespace) -> tuple[Tensor, 
         text = args.text.read_text(encoding="utf-8")
     except UnicodeDecodeError as error:
         raise ValueError(f"{args.text} is not UTF-8: invalid byte at offset {error.start}") from None
-    tokens = AutoTokenizer.from_pretrained(tokenizer)(text, verbose=False)["input_ids"]
+    options = {"trust_remote_code": False} if args.split else {}  # the files may have come from a peer
+    tokens = AutoTokenizer.from_pretrained(tokenizer, **options)(text, verbose=False)["input_ids"]
     if len(tokens) <= 2 * args.context:
         raise ValueError(f"{args.text} has {len(tokens)} tokens; --context {args.context} needs {2 * args.context + 1}")
     windows = torch.tensor(tokens).unfold(0, args.context + 1, args.context)

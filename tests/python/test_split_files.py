@@ -35,7 +35,7 @@ from gradwire.torch import Split, _checkpointing
 from safetensors.torch import load_file, save_file
 from torch.testing import assert_close
 from torch.utils.data import TensorDataset
-from transformers import AutoModelForCausalLM
+from transformers import AutoConfig, AutoModelForCausalLM, AutoTokenizer
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples/finetune.py"
 
@@ -81,6 +81,16 @@ class Loading(Case):
                 self.assert_like([result[name] for result in results], expected.get(name, expected["tied"]),
                                  saved.state_dict())
         self.assertEqual(ranks[0].log().count("lm_head.weight, but they differ"), 1)
+
+    def test_a_received_config_is_checked_too(self):
+        def runs(rank):
+            if rank == 1:
+                changed("custom", {"model_type": "custom", "auto_map": {"AutoConfig": "absent.Config"}})
+                self.enterContext(mock.patch("gradwire.torch.split._run.check_config"))
+            self.assertRaisesRegex(InputError, "rank 0: the model's type is custom", train, "custom", WINDOWS)
+
+        for rank in self.in_one_group(2, runs):
+            rank.result()
 
     @forked
     def test_other_disagreements_are_named(self):
@@ -211,6 +221,14 @@ class Example(Case):
             self.assertEqual(AutoModelForCausalLM.from_pretrained("model-finetuned").dtype, torch.float32)
             shutil.rmtree("model-finetuned")
         self.assertEqual([contents("model"), contents(snapshot)], [before, contents(MODELS / "gpt2")])
+
+    @forked
+    def test_with_split_it_trusts_no_code_that_the_files_name(self):
+        with (mock.patch.object(AutoConfig, "from_pretrained", wraps=AutoConfig.from_pretrained) as config,
+              mock.patch.object(AutoTokenizer, "from_pretrained", wraps=AutoTokenizer.from_pretrained) as tokenizer):
+            self.assertEqual(example(str(MODELS / "gpt2"), "--split")[0], "saved the adapter in adapter")
+        for load in (config, tokenizer):
+            self.assertEqual({call.kwargs.get("trust_remote_code") for call in load.call_args_list}, {False})
 
     @forked
     def test_it_makes_no_adapter_for_a_random_head(self):

@@ -133,12 +133,13 @@ class LanguageModel(Model):
     def __init__(self, name: str, source: Source, lora: Any, seed: int, *, unties: bool = False) -> None:
         from transformers import AutoConfig, AutoModelForCausalLM
 
-        config = AutoConfig.from_pretrained(source.directory)
+        config = AutoConfig.from_pretrained(source.directory, trust_remote_code=False)
         config.dtype = torch.float32  # which a full fine-tune is saved and reloaded in
         if unties:
             config.tie_word_embeddings = False
         with torch.device("meta"):
-            self._base = AutoModelForCausalLM.from_config(config, dtype=torch.float32, attn_implementation="sdpa")
+            self._base = AutoModelForCausalLM.from_config(config, dtype=torch.float32, attn_implementation="sdpa",
+                                                          trust_remote_code=False)
         self._base.name_or_path = name  # which the adapter's config records
         self._lora, self._directory = lora, source.directory
         self.untied = functools.partial(LanguageModel, name, source, lora, seed, unties=True)

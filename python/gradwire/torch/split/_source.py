@@ -196,6 +196,9 @@ def find_source(group: Group, name: str, check: Check | None) -> Source:
     if copy and not os.path.isfile(name):
         paths.update(copy.directory / file for file in (INDEX, *((CONFIG, *COMPANIONS) if check else ())))
     file_ids = [own for ids in group.gather(list(map(_file_id, paths))) for own in ids if own]
-    return Source(_share_small_files(group, copy) if check else Path(name),
-                  Catalog(group, copy.tensors if copy else {}, caches=True),
+    directory = _share_small_files(group, copy) if check else Path(name)
+    with group.together():
+        if check:  # the config may have come from a peer
+            check(_read_json(directory / CONFIG))
+    return Source(directory, Catalog(group, copy.tensors if copy else {}, caches=True),
                   next(filter(None, group.gather(fingerprint))), file_ids)
