@@ -132,6 +132,19 @@ class Saving(Case):
         assert_close(load_file("rank1/model.safetensors"), dict(network().state_dict()))
         self.assertTrue(Path("rank1/beside/model.safetensors").exists())
 
+    def test_a_copy_that_rank_0_cannot_use_is_safe_too(self):
+        def runs(_):
+            for name, lora in (("adapted", None), ("incomplete", None), ("incomplete", LORA)):
+                with Split(name, lora=lora) as run:
+                    self.assertRaisesRegex(InputError, "would change the base model", run.check_save, name)
+
+        for name in ("rank1/adapted", "rank1/incomplete", "rank0/adapted"):
+            changed(name, family="gpt2")
+        Path("rank0/adapted/adapter_config.json").write_text("{}")
+        changed("rank0/incomplete", remove="*.safetensors", family="gpt2")
+        for rank in self.in_one_group(2, runs):
+            rank.result()
+
     def test_a_checkpoint_stays_until_the_result_is_saved(self):
         def steps(end=None, **options):
             count = 0

@@ -183,7 +183,7 @@ class LanguageModel(Model):
     def _affected(self, directory: Path) -> list[Path]:
         """transformers applies an adapter that it finds beside a model."""
         if self._lora is not None:
-            return super()._affected(directory)
+            return [*super()._affected(directory), directory / CONFIG]
         return [*super()._affected(directory), *directory.resolve().glob("model-*.safetensors"),
                 *(directory / name for name in (CONFIG, *COMPANIONS))]
 

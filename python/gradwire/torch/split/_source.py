@@ -193,8 +193,9 @@ def find_source(group: Group, name: str, check: Check | None) -> Source:
     fingerprint = _fingerprint(copy, check is not None) if copy else None
     group.check_same(fingerprint)
     paths = {stored.path for stored in copy.tensors.values()} if copy else set()
-    if copy and not os.path.isfile(name):
-        paths.update(copy.directory / file for file in (INDEX, *((CONFIG, *COMPANIONS) if check else ())))
+    if not os.path.isfile(name):  # without a copy too: the directory may hold the model in a form that was refused
+        own_directory = copy.directory if copy else Path(name)
+        paths.update(own_directory / file for file in (WEIGHTS, INDEX, *((CONFIG, *COMPANIONS) if check else ())))
     file_ids = [own for ids in group.gather(list(map(_file_id, paths))) for own in ids if own]
     directory = _share_small_files(group, copy) if check else Path(name)
     with group.together():
