@@ -11,6 +11,8 @@ from pathlib import Path
 from unittest import mock
 
 from test_split import (
+    CLIP,
+    DECAY,
     LOOP,
     LORA,
     MODELS,
@@ -148,8 +150,8 @@ class Saving(Case):
     def test_a_checkpoint_stays_until_the_result_is_saved(self):
         def steps(end=None, **options):
             count = 0
-            with Split(network(), checkpoint="saved", checkpoint_every=1000, **options) as run:
-                for count, _ in enumerate(run.train(ROWS, optimizer=SGD, **LOOP), 1):  # noqa: B007
+            with Split(MODELS / "qwen2", checkpoint="saved", checkpoint_every=1000, **options) as run:
+                for count, _ in enumerate(run.train(WINDOWS, optimizer=SGD, **LOOP), 1):  # noqa: B007
                     if run.steps == 3:
                         run.checkpoint()
                         run.save("early")
@@ -166,6 +168,15 @@ class Saving(Case):
         for rank in ranks:
             self.assertEqual(rank.result(), [(4, 1), (1, 0), (4, 1), (4, 1), (4, 1)])
         self.assertRegex(ranks[0].log(), r"(?s)keeping \S+step-3.*ignoring \S+step-3.*has finished.*'seed: 0'")
+
+    @forked
+    def test_a_sweep_over_modules_does_not_resume_from_the_previous_one(self):
+        for loss in (torch.nn.CrossEntropyLoss(), torch.nn.CrossEntropyLoss(label_smoothing=0.5)):
+            with logged() as log, Split(model := network(), loss=loss, checkpoint="saved") as run:
+                list(run.train(ROWS, optimizer=SGD, scheduler=DECAY, clip=CLIP, **LOOP))
+                run.checkpoint()
+            assert_close(model.state_dict(), plain_loop(network(), ROWS, loss=loss)["weights"], rtol=1e-3, atol=2e-5)
+        self.assertRegex(log.getvalue(), r"ignoring \S+step-4")
 
     @forked
     def test_augmented_samples_keep_the_hash_that_released_checkpoints_hold(self):

@@ -169,10 +169,14 @@ class Split:
                 self._finish(self._checkpoints)
 
     def _finish(self, checkpoints: Checkpoints) -> None:
-        """Only `save` is known to have put the result on disk."""
+        """Only `save` is known to have put the result on disk.
+
+        A script has the result of its own module. Its next run must start anew, because that may have different
+        initial values or a different loss, which a checkpoint does not describe.
+        """
         is_taken = any(self._group.gather(self._taken_step == self.steps))  # also waits until every rank has finished
         if self._saved_step != self.steps:
-            checkpoints.keep(is_finished=is_taken)
+            checkpoints.keep(is_finished=is_taken or isinstance(self._given, nn.Module))
             return
         checkpoints.remove()
         with contextlib.suppress(OSError):
