@@ -12,13 +12,12 @@ from torch.utils.checkpoint import checkpoint
 from ...errors import InputError
 from .._hashing import checksum
 from .._internals import map_tensors
+from .._samples import has_batch_norm
 from ._files import spec_of
 from ._losses import Loss, Tally, weighted_loss
 from ._narrow import can_narrow, widen_on_use
 from ._saving import Saver
 from ._source import INDEX, WEIGHTS, Source
-
-_BATCH_NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d, nn.SyncBatchNorm)
 
 
 def tensors_of(module: nn.Module) -> list[Tensor]:
@@ -99,8 +98,8 @@ class Model:
 
     def has_batch_norm(self) -> bool:
         """One that uses the statistics of its micro-batch."""
-        return any(isinstance(part, _BATCH_NORMS) and (part.training or not part.track_running_stats)
-                   for part in self.module.modules())
+        return any(has_batch_norm(part) and (part.training or not part.track_running_stats)
+                   for part in self.module.modules() if hasattr(part, "track_running_stats"))
 
     def _spellings(self, name: str) -> list[str]:
         """The names under which a file may hold a tensor."""
