@@ -60,6 +60,7 @@ class InterfaceTest(unittest.TestCase):
     def test_a_gloo_group_keeps_its_name(self, rank):
         dist.Backend._plugins.pop("FAKE", None)  # PyTorch's own plugin, which FSDP imports, has the same effect
         self.assertEqual(dist.new_group(backend="cpu:gloo").name(), "gloo")
+        dist.barrier()  # Gloo fails on a rank that is still connecting when the other one ends
 
     @on_two_ranks
     def test_a_destroyed_group_is_freed(self, rank):
