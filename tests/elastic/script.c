@@ -84,9 +84,13 @@ static void next_phase(struct script *script)
 {
     const struct progress *progress = &script->trainer.progress;
 
-    if (script->phase == 1 && progress->passes == 1 && !progress->is_open && !progress->is_stopped)
+    if (script->phase == 1 && progress->passes == 1 && !script->is_at_barrier &&
+        !progress->is_open && !progress->is_stopped)
         script->state.weights[SCRIPT_EDITED] = SCRIPT_EDITED;
-    if (++script->phase <= SCRIPT_PASSES)
+    script->is_at_barrier = script->uses_barrier && script->phase == 1 && !script->is_at_barrier;
+    if (script->is_at_barrier)
+        trainer_barrier(&script->trainer);
+    else if (++script->phase <= SCRIPT_PASSES)
         trainer_begin(&script->trainer, &script->plan->passes[script->phase - 1]);
     else
         trainer_finish(&script->trainer);

@@ -30,9 +30,10 @@ struct script {
     uint64_t sample_ns, ready_ns;
     bool is_waiting, has_failed, makes_nan;
     bool may_stop;
-    bool rounds_differently; /* in synchronous steps, as other hardware may */
-    uint64_t computed;       /* samples */
-    uint64_t single_samples; /* micro-batches of one, in steps that have more */
+    bool uses_barrier, is_at_barrier; /* between its passes */
+    bool rounds_differently;          /* in synchronous steps, as other hardware may */
+    uint64_t computed;                /* samples */
+    uint64_t single_samples;          /* micro-batches of one, in steps that have more */
     struct script_state {
         float weights[SCRIPT_FLOATS_MAX], momentum[SCRIPT_FLOATS_MAX];
     } state;

@@ -157,6 +157,7 @@ static void open_member(uint32_t idx, uint64_t instance)
             machine->plan.passes[i].samples = (machine->plan.passes[i].samples + 3) / 4;
     script_open(&machine->script, &machine->plan, instance, draw(2));
     machine->script.may_stop = world.plan.stop_step > 0 && (idx % 2 == 0 || world.seed % 8 == 1);
+    machine->script.uses_barrier = world.seed % 5 < 2 || (world.seed % 5 == 2 && idx % 2 == 0);
     machine->script.sample_ns = machine->sample_ns;
     machine->script.rounds_differently = world.has_unequal_hardware && idx == 1;
     require(participant_open_worker(&machine->worker, &machine->script.participant, &config) == 0,

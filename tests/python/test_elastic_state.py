@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: MIT
 """A script with epochs and state of its own gives a plain loop's result through stops, resumes, kills and joins."""
 import contextlib
+import copy
+import functools
 import io
 import os
 import signal
@@ -13,7 +15,7 @@ from unittest import mock
 
 import numpy as np
 import torch
-from children import Child, forked
+from children import LIMIT_S, Child, forked
 from elastic_case import GroupCase, wait_for
 from gradwire import InputError, MismatchError
 from gradwire.torch import Elastic, Stopped
@@ -43,7 +45,7 @@ class Script:
                            torch.optim.AdamW(self.model[2].parameters(), 0.05)]
         self.per_step, self.per_epoch = ExponentialLR(self.optimizers[0], 0.95), StepLR(self.optimizers[1], 3, 0.5)
         self.ema = AveragedModel(self.model, multi_avg_fn=get_ema_multi_avg_fn(0.8))
-        self.record = {"epochs": 0, "losses": []}
+        self.record = {"epochs": 0, "losses": [], "best": self.model.state_dict()}
 
     def before_epoch(self):
         self.optimizers[1].param_groups[0]["weight_decay"] *= 1.5
@@ -51,9 +53,14 @@ class Script:
     def after_epoch(self, interrupt=lambda: None):
         self.record["epochs"] += 1
         self.per_epoch.step()
+        self.model[0].weight.data.mul_(0.9)
         interrupt()
         self.record["losses"].append(functional.cross_entropy(self.model(DATA.tensors[0]), DATA.tensors[1]).item())
-        self.model[0].weight.data.mul_(0.9)
+        if self.record["epochs"] == 2:
+            self.record["best"] = copy.deepcopy(self.model.state_dict())
+
+    def after_training(self):
+        self.model[2].bias.data += self.record["best"]["2.bias"]
 
     def result(self):
         return {"weights": self.model.state_dict(), "ema": self.ema.state_dict(), "record": self.record}
@@ -70,6 +77,7 @@ def plain(steps=EPOCHS * EPOCH_STEPS):
                 each.step()
             script.ema.update_parameters(script.model)
         script.after_epoch()
+    script.after_training()
     return script.result()
 
 
@@ -93,6 +101,8 @@ def elastic(at=lambda *_: None, uses_epochs=True, compiled=False, **options):
                 if run.every(5):
                     reported.append(run.steps)
             script.after_epoch(lambda: at(run, "between"))
+        script.after_training()
+        at(run, "end")
     return script.result(), {"epochs": epochs, "reported": reported, "steps": run.steps}
 
 
@@ -127,6 +137,27 @@ class Alone(GroupCase):
                     self.assertEqual(seen["epochs"], list(range(first if uses_epochs else 0, EPOCHS)))
                     self.assertEqual(seen["reported"], [15, 20])
                     self.assertEqual(log.getvalue().count("run.epochs"), 0 if uses_epochs else 1)
+
+    @forked
+    def test_resumes_after_a_failure_at_the_end(self):
+        for step, place in ((24, "nowhere"), (7, "after"), (6, "between")):
+            def at(run, here, fails=False, stop=when(step, place, Elastic.stop)):  # noqa: B008
+                stop(run, here)
+                if fails and here == "end":
+                    raise OSError
+
+            self.assertRaises(OSError, elastic, functools.partial(at, fails=True), checkpoint="saved")
+            result, seen = elastic(at, checkpoint="saved")
+            assert_close(result, plain(step), rtol=1e-4, atol=1e-5)
+            self.assertEqual(len(seen["epochs"]), 1)
+
+    @forked
+    def test_a_signal_does_not_wait_for_a_long_evaluation(self):
+        def evaluate(_):
+            os.kill(os.getpid(), signal.SIGTERM)
+            time.sleep(LIMIT_S)
+
+        self.assertRaises(Stopped, elastic, when(2, "after", evaluate))
 
     @every_step
     def test_resumes_a_periodic_checkpoint(self):
@@ -168,30 +199,37 @@ class Alone(GroupCase):
     @forked
     def test_a_misled_break_does_not_end_the_run(self):
         def train(epochs, fails):
+            """Ends at step 10 if it has enough epochs."""
             model = nn.Linear(1, 1)
             with Elastic(model, torch.optim.SGD(model.parameters()), checkpoint="saved") as run:
                 for _ in range(epochs):
                     for _ in run.batches(torch.ones(2), batch=1):
                         if run.step() and fails and run.steps == 7:
                             raise KeyError
+                    ends.append(run.steps)
+                    if run.steps >= 10:
+                        break
             return run.steps
 
+        ends = []
         self.assertRaises(KeyError, train, 5, True)
         self.assertRaisesRegex(InputError, "step 7, and not finished.*run.epochs", train, 2, False)
-        self.assertEqual(train(5, False), 10)
+        self.assertEqual((train(9, False), ends[-5:]), (10, [2, 4, 6, 8, 10]))
 
     @forked
     def test_phases_nest_and_draw_the_same_numbers(self):
         def train(fails_at=None):
             model, drawn = nn.Linear(1, 1), {}
-            with Elastic(model, torch.optim.SGD(model.parameters()), checkpoint="saved") as run:
+            with Elastic(model, optimizer := torch.optim.SGD(model.parameters(), 16), checkpoint="saved") as run:
                 for phase in run.epochs(2):
                     for part in "ab":
+                        optimizer.param_groups[0]["lr"] /= 2
                         for epoch in run.epochs(2):
                             drawn[phase, part, epoch] = torch.rand(1).item()
                             for _ in run.batches(torch.ones(2), batch=1):
                                 if run.step() and run.steps == fails_at:
                                     raise KeyError
+            self.assertEqual(optimizer.param_groups[0]["lr"], 1)
             return list(drawn.items()), run.steps
 
         whole, steps = train()
@@ -259,6 +297,7 @@ class Together(GroupCase):
             for member in (survivor, newcomer):
                 assert_close(member.result()[0], expected, rtol=0, atol=0)
                 self.assertNotIn("differ", member.log())
+            self.assertIn("took the group's state", newcomer.log())
             self.assertEqual(newcomer.result()[1]["epochs"][0] > 0, uses_epochs)
             for name in ("joined", "waiting", "late"):
                 Path(name).unlink(missing_ok=True)
@@ -269,9 +308,10 @@ class Together(GroupCase):
                 address = self.coordinator(2)
                 members = [Child(self, elastic, at, join=address)
                            for at in (when(step, place, Elastic.stop), lambda *_: None)]
-                (first, seen), (_, other_seen) = (member.result() for member in members)
-                assert_close(first, Child(self, plain, step).result(), rtol=1e-4, atol=1e-5)
-                self.assertEqual((seen["steps"], other_seen["steps"]), (step, step))
+                expected = Child(self, plain, step).result()
+                for result, seen in (member.result() for member in members):
+                    assert_close(result, expected, rtol=1e-4, atol=1e-5)
+                    self.assertEqual(seen["steps"], step)
 
     def test_local_stops_and_applies_a_change_between_epochs_once(self):
         def member(stops, join):

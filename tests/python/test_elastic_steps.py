@@ -295,8 +295,8 @@ class Leftovers(Case):
 
 class Samples(Case):
     @staticmethod
-    def sizes(model, samples, mode="sync", **loop):
-        with Elastic(model, sgd(model), mode=mode, checkpoint=False) as run:
+    def sizes(model, samples, mode="sync", own_data=False, **loop):
+        with Elastic(model, sgd(model), mode=mode, own_data=own_data, checkpoint=False) as run:
             batches = [batch.tolist() for batch in run.batches(torch.arange(samples), **loop) if run.step() or True]
         return [len(batch) for batch in batches], sum(batches, []), run.steps
 
@@ -315,6 +315,7 @@ class Samples(Case):
         self.assertEqual((sizes, steps, len(set(seen[:8])), len(set(seen))), ([4] * 10, 10, 8, 10))
         self.assertEqual(self.sizes(model, 10, batch=4, steps=4, shuffle=False),
                          ([4, 4, 2, 4], [*range(10), *range(4)], 4))
+        self.assertEqual(self.sizes(model, 10, "local", True, batch=4, steps=7)[2], 7)
         self.assertEqual(self.sizes(model, 10, batch=4, steps=3, drop_last=True, shuffle=False),
                          ([4] * 3, [*range(8), *range(4)], 3))
         self.assertRaisesRegex(InputError, "none of the 3", self.sizes, model, 3, batch=4, drop_last=True)

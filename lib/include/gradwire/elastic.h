@@ -9,6 +9,7 @@
  *
  *     gradwire_elastic_join                        then tasks until GRADWIRE_TASK_DONE
  *     gradwire_elastic_begin    for each pass      likewise
+ *     gradwire_elastic_barrier  optional           likewise
  *     gradwire_elastic_stop     optional           likewise
  *     gradwire_elastic_finish                      likewise
  *     gradwire_elastic_close
@@ -89,12 +90,17 @@ struct gradwire_pass {
 };
 
 /* Starts the next pass.  If the group is already past it, or has been stopped, the next task is
- * DONE.  Within a pass it continues that pass instead.  This and the next two cancel a COMPUTE
+ * DONE.  Within a pass it continues that pass instead.  This and the next three cancel a COMPUTE
  * task, and with it the unfinished step; any other task must have been carried out.
  *
  * The caller may change its weights between passes, if all members do so alike. */
 GRADWIRE_API int gradwire_elastic_begin(struct gradwire_elastic *member,
                                         const struct gradwire_pass *pass);
+
+/* Between passes: DONE follows once the other active members have come as far, so that the status
+ * shows whether one has stopped the run.  It follows sooner if a pass is open, or if a new member
+ * needs this one's state. */
+GRADWIRE_API int gradwire_elastic_barrier(struct gradwire_elastic *member);
 
 /* Ends the open pass and all later ones on every member.  No further synchronous step is taken; in
  * local mode the others may add one more round.  DONE follows once the group has agreed. */

@@ -216,14 +216,21 @@ static int check(const struct gradwire_elastic *member)
     return 0;
 }
 
+static int check_unfinished(const struct gradwire_elastic *member, const char *call)
+{
+    const int err = check(member);
+
+    if (err == 0 && member->trainer.goal == GOAL_FINISH)
+        return error_set(GRADWIRE_EINVAL, "%s: this member has finished", call);
+    return err;
+}
+
 int gradwire_elastic_begin(struct gradwire_elastic *member, const struct gradwire_pass *pass)
 {
     struct pass_settings settings;
     uint32_t number = 0;
-    int err = check(member);
+    int err = check_unfinished(member, "begin");
 
-    if (err == 0 && member->trainer.goal == GOAL_FINISH)
-        err = error_set(GRADWIRE_EINVAL, "begin: this member has finished");
     if (err == 0)
         err = options_read_pass(&settings, &number, pass, member->participant.model.mode);
     if (err < 0)
@@ -234,12 +241,19 @@ int gradwire_elastic_begin(struct gradwire_elastic *member, const struct gradwir
     return 0;
 }
 
+int gradwire_elastic_barrier(struct gradwire_elastic *member)
+{
+    const int err = check_unfinished(member, "barrier");
+
+    if (err == 0)
+        trainer_barrier(&member->trainer);
+    return err;
+}
+
 int gradwire_elastic_stop(struct gradwire_elastic *member)
 {
-    int err = check(member);
+    const int err = check_unfinished(member, "stop");
 
-    if (err == 0 && member->trainer.goal == GOAL_FINISH)
-        err = error_set(GRADWIRE_EINVAL, "stop: this member has finished");
     if (err == 0)
         trainer_stop(&member->trainer);
     return err;

@@ -48,7 +48,8 @@ void wire_pass_settings(struct wire_cursor *c, struct pass_settings *settings)
 
 void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
 {
-    bool *const flags[] = {&contribution->is_local, &contribution->ends_view, &contribution->stops};
+    bool *const flags[] = {&contribution->is_local, &contribution->ends_view, &contribution->stops,
+                           &contribution->waits};
 
     wire_narrow(c, &contribution->content, 1);
     wire_u64(c, &contribution->instance);
@@ -65,6 +66,7 @@ void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
     wire_pass_settings(c, &contribution->settings);
     wire_u32(c, &contribution->settings.steps);
     wire_check(c, isfinite(contribution->weight) && contribution->weight >= 0);
+    wire_check(c, !contribution->waits || contribution->content == CONTENT_SETTINGS);
     wire_check(c, contribution->own_left <= samples_max);
     wire_check(c, contribution->content < CONTENTS);
     wire_check(c, contribution->samples <= samples_max && contribution->wanted <= samples_max);
@@ -80,6 +82,22 @@ const struct contribution *contribution_of(const struct contribution *list, uint
         if (list[i].instance == instance)
             return &list[i];
     return NULL;
+}
+
+bool contribution_any_stops(const struct contribution *list, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (list[i].stops)
+            return true;
+    return false;
+}
+
+bool contribution_any_waits(const struct contribution *list, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (list[i].waits)
+            return true;
+    return false;
 }
 
 const struct contribution *contribution_majority(const struct contribution *list, uint32_t count,

@@ -26,7 +26,7 @@ bool pass_settings_equal(const struct pass_settings *a, const struct pass_settin
 void wire_pass_settings(struct wire_cursor *c, struct pass_settings *settings);
 
 enum exchange_content {
-    CONTENT_SETTINGS, /* no vector: opens a pass */
+    CONTENT_SETTINGS, /* no vector: opens a pass, unless a member waits or stops */
     CONTENT_GRADIENT,
     CONTENT_DELTA, /* of the weights, times the contribution's weight */
     CONTENTS
@@ -37,6 +37,7 @@ struct contribution {
     uint64_t instance; /* the member's process */
     bool is_local, ends_view;
     bool stops;       /* the run; a gradient of this exchange is not applied */
+    bool waits;       /* at a barrier */
     uint64_t serial;  /* of the offer that it carries; 0: none */
     uint64_t samples; /* that it was computed from */
     double weight;    /* of a delta: what its losses counted, over the batch */
@@ -55,6 +56,9 @@ void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
 /* NULL: there is none from this process. */
 const struct contribution *contribution_of(const struct contribution *list, uint32_t count,
                                            uint64_t instance);
+
+bool contribution_any_stops(const struct contribution *list, uint32_t count);
+bool contribution_any_waits(const struct contribution *list, uint32_t count);
 
 /* The first of those that have the most equals. */
 const struct contribution *contribution_majority(const struct contribution *list, uint32_t count,

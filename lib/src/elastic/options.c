@@ -105,11 +105,8 @@ int options_read_pass(struct pass_settings *out, uint32_t *number,
         .has_own_data = pass.own_data != 0,
         .avoids_single_samples = pass.avoids_single_samples != 0};
     *number = pass.number;
-    if (pass.steps > 0 && pass.samples > 0 && pass.batch > 0) {
-        const uint64_t epoch_steps = (pass.samples - 1) / pass.batch + 1;
-
-        out->epochs = pass.own_data ? 1 : (uint32_t)((pass.steps - 1) / epoch_steps + 1);
-    }
+    if (pass.steps > 0 && pass.samples > 0 && pass.batch > 0)
+        out->epochs = (uint32_t)((pass.steps - 1) / ((pass.samples - 1) / pass.batch + 1) + 1);
     if (pass.samples == 0 || !pass_settings_are_valid(out)) {
         return error_set(GRADWIRE_EINVAL,
                          "cannot make steps of %" PRIu32 " samples in micro-batches of %" PRIu32

@@ -130,7 +130,10 @@ static bool follow(struct participant *p)
     struct follower *follower = &p->follower;
     bool ok = true;
 
-    follower_advance(follower, p->log.end, p->peering);
+    /* A new member takes a snapshot even if it could replay, since that would not bring it the
+     * caller's own state.  So it names a history that no log continues. */
+    follower_advance(follower, p->has_state ? p->log.end : (struct history){.samples = UINT64_MAX},
+                     p->peering);
     for (struct block *block; ok && !is_log_full(p) && (block = follower_next(follower));) {
         ok = follower->number > 1 ? on_entry(p, block) : block->len == 0 || on_snapshot(p, block);
         block_release(block);
@@ -299,7 +302,7 @@ static void start_exchange(struct participant *p)
     offer.contribution.instance = p->instance;
     offer.contribution.is_local = p->view.is_local;
     /* Rounds keep equal weights equal, but whatever came before the pass may not have. */
-    if (p->view.is_local)
+    if (p->view.is_local && !offer.contribution.stops && !offer.contribution.waits)
         offer.contribution.weights_hash = has_origin ? p->caller.origin : 0;
     offer.contribution.ends_view = p->halt > p->halted;
     exchange_start(&p->exchange, &p->log, &offer);

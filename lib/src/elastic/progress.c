@@ -197,14 +197,6 @@ static bool is_complete(const struct progress *progress, const struct contributi
     return progress->free.count + progress->leases.count == 0;
 }
 
-bool progress_is_stop(const struct contribution *list, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++)
-        if (list[i].stops)
-            return true;
-    return false;
-}
-
 /* Deltas have been computed already, and count.  A gradient lacks the part of whoever stops. */
 static bool stop(struct progress *progress, const struct contribution *list, uint32_t count)
 {
@@ -225,8 +217,10 @@ bool progress_apply(struct progress *progress, const struct contribution *list, 
     if (progress->is_open == (list->content == CONTENT_SETTINGS))
         return false;
     progress->is_local |= list->is_local;
-    if (progress_is_stop(list, count))
+    if (contribution_any_stops(list, count))
         return stop(progress, list, count);
+    if (contribution_any_waits(list, count))
+        return true;
     if (!progress->is_open)
         open_pass(progress, list, count);
     else if (!use_samples(progress, list, count))
@@ -250,6 +244,14 @@ void progress_adopt_data(struct progress *progress, const struct pass_settings *
     const uint64_t steps = progress_steps(progress, 0), len = pass_settings_len(own);
 
     assert(progress->is_open && progress->settings.has_own_data);
+    if (own->steps > 0) {
+        const uint32_t done =
+            (uint32_t)smaller(progress->used / progress->settings.batch, own->steps);
+        struct pass_settings so_far = *own;
+
+        so_far.steps = done;
+        used = done > 0 ? pass_settings_len(&so_far) : 0;
+    }
     progress->settings = *own;
     progress->used = smaller(used, len);
     progress->earlier_steps = 0;

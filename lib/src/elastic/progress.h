@@ -44,14 +44,11 @@ void wire_progress(struct wire_cursor *c, struct progress *progress);
 /* Takes the contributions to one exchange.  false: it cannot follow the earlier ones. */
 bool progress_apply(struct progress *progress, const struct contribution *list, uint32_t count);
 
-/* Whether these contributions end the run. */
-bool progress_is_stop(const struct contribution *list, uint32_t count);
-
 /* For a checkpoint, from which other members may resume in any mode. */
 void progress_free_leases(struct progress *progress);
 
 /* For a member that resumes alone: its own data, of which it has used `used` samples, becomes the
- * run's.  The count of steps continues. */
+ * run's.  The count of steps continues, and a pass of some steps keeps its end. */
 void progress_adopt_data(struct progress *progress, const struct pass_settings *own, uint64_t used);
 
 /* Steps of the run, once `more` further samples have been used. */

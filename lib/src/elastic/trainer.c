@@ -16,6 +16,10 @@ enum {
     SLOW_FACTOR = 3
 };
 
+/* Valid ones, for a contribution that opens no pass. */
+static const struct pass_settings no_settings = {
+    .samples = 1, .epochs = 1, .batch = 1, .micro_batch = 1};
+
 static void wire_checkpoint(struct wire_cursor *c, uint64_t *applied, uint64_t *own_used,
                             struct progress *progress)
 {
@@ -79,11 +83,20 @@ void trainer_begin(struct trainer *t, const struct pass_settings *settings)
     t->may_be_edited = true;
     if (t->settings.has_own_data)
         t->settings.samples = t->settings.data_hash = 0;
+    if (t->settings.has_own_data && settings->steps > 0)
+        t->settings.epochs = 1; /* each member's number differs */
     if (t->is_alone && settings->has_own_data && t->progress.settings.has_own_data &&
         t->progress.is_open && t->progress.passes == t->pass) {
         progress_adopt_data(&t->progress, &t->settings, t->own.used);
         t->own.used = 0;
     }
+}
+
+void trainer_barrier(struct trainer *t)
+{
+    cancel_compute(t);
+    t->goal = GOAL_BARRIER;
+    t->has_passed_barrier = t->is_alone;
 }
 
 void trainer_stop(struct trainer *t)
@@ -348,6 +361,12 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task)
     t->step.is_open = false; /* a synchronous one, of an earlier view */
     if (entry.list->is_local && !t->has_agreed)
         return start_rounds(t, task);
+    if (t->goal == GOAL_BARRIER) {
+        t->has_passed_barrier = true;
+        if (!contribution_any_waits(entry.list, entry.count) &&
+            !contribution_any_stops(entry.list, entry.count))
+            return TRAINER_WORK; /* the others have opened the next pass without it */
+    }
     const struct contribution *own =
         contribution_of(entry.list, entry.count, t->participant->instance);
     const bool was_stopped = t->progress.is_stopped;
@@ -413,10 +432,9 @@ static struct contribution stop_contribution(const struct trainer *t, bool is_lo
 {
     const enum exchange_content in_pass = is_local ? CONTENT_DELTA : CONTENT_GRADIENT;
 
-    return (struct contribution){
-        .content = t->progress.is_open ? in_pass : CONTENT_SETTINGS,
-        .stops = true,
-        .settings = {.samples = 1, .epochs = 1, .batch = 1, .micro_batch = 1}};
+    return (struct contribution){.content = t->progress.is_open ? in_pass : CONTENT_SETTINGS,
+                                 .stops = true,
+                                 .settings = no_settings};
 }
 
 static enum trainer_result next_alone(struct trainer *t, struct gradwire_task *task)
@@ -522,6 +540,9 @@ static enum trainer_result next_in_group(struct trainer *t, struct gradwire_task
 
     if (t->goal == GOAL_STOP)
         offer.contribution = stop_contribution(t, true);
+    if (t->goal == GOAL_BARRIER)
+        offer.contribution = (struct contribution){
+            .content = CONTENT_SETTINGS, .waits = true, .settings = no_settings};
     if (participant_is_due(p))
         task_offer(t, &offer, now_ns);
     return TRAINER_WAIT;
@@ -536,12 +557,25 @@ static bool is_on_standby(const struct participant *p)
  * meets the same state on every member. */
 static bool has_reached_goal(const struct trainer *t)
 {
-    const bool has_state = t->is_alone || t->participant->has_state;
-    const bool is_past = t->goal == GOAL_PASS && t->progress.passes > t->pass;
-    const bool is_stopped =
-        t->progress.is_stopped && (t->goal == GOAL_PASS || t->goal == GOAL_STOP);
+    const struct progress *progress = &t->progress;
 
-    return has_state && (t->goal == GOAL_JOIN || is_past || is_stopped);
+    if (!t->is_alone && !t->participant->has_state)
+        return false;
+    switch (t->goal) {
+    case GOAL_JOIN:
+        return true;
+    case GOAL_PASS:
+        return progress->is_stopped || progress->passes > t->pass;
+    case GOAL_BARRIER:
+        return t->has_passed_barrier || progress->is_stopped || progress->is_open ||
+               progress->passes != t->pass || donor_needs_snapshot(&t->participant->donor);
+    case GOAL_STOP:
+        return progress->is_stopped;
+    case GOAL_NONE:
+    case GOAL_FINISH:
+        break;
+    }
+    return false;
 }
 
 static enum trainer_result next_for_goal(struct trainer *t, struct gradwire_task *task,
@@ -624,8 +658,8 @@ static void publish(struct trainer *t, enum trainer_result result, uint64_t now_
     caller->is_waiting = is_waiting;
     caller->busy_ns = now_ns;
     caller->is_in_pass =
-        !t->progress.is_stopped &&
-        (t->goal == GOAL_STOP || (t->goal == GOAL_PASS && t->pass == t->progress.passes));
+        !t->progress.is_stopped && (t->goal == GOAL_STOP || t->goal == GOAL_BARRIER ||
+                                    (t->goal == GOAL_PASS && t->pass == t->progress.passes));
     caller->is_idle = (is_waiting || t->goal != GOAL_PASS) && t->rounds.unsent == 0;
     caller->is_finished = t->goal == GOAL_FINISH && !has_work && (is_waiting || before.is_finished);
     text_format(caller->failure, sizeof caller->failure, "%s", t->failure.text);

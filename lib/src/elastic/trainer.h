@@ -25,9 +25,10 @@ struct trainer {
     struct participant *participant; /* without a coordinator it stays unconnected */
     bool is_alone;
     struct failure failure;
-    enum { GOAL_JOIN, GOAL_NONE, GOAL_PASS, GOAL_STOP, GOAL_FINISH } goal;
+    enum { GOAL_JOIN, GOAL_NONE, GOAL_PASS, GOAL_BARRIER, GOAL_STOP, GOAL_FINISH } goal;
     uint32_t pass;                 /* the caller's */
     struct pass_settings settings; /* as the members compare them */
+    bool has_passed_barrier;
     struct own_data own;
     char note[BODY_TEXT_MAX]; /* for the user, until whoever shows it clears it */
 
@@ -71,6 +72,7 @@ bool trainer_init(struct trainer *trainer, struct participant *participant,
 void trainer_fini(struct trainer *trainer);
 
 void trainer_begin(struct trainer *trainer, const struct pass_settings *settings);
+void trainer_barrier(struct trainer *trainer);
 void trainer_stop(struct trainer *trainer);
 void trainer_finish(struct trainer *trainer);
 

@@ -14,7 +14,7 @@ from ..errors import InputError
 from ._hashing import checksum
 
 Collate = Callable[[list[Any]], Any]
-_HASHED_ITEMS, _HASHED_BYTES = 16, 1 << 22
+_HASHED_ITEMS, _HASHED_BYTES, _WHOLE_BYTES = 16, 1 << 22, 1 << 27
 _BATCH_NORMS = (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d, nn.SyncBatchNorm)
 _CACHED_EPOCHS = 3  # in local mode, samples of earlier epochs come back from members that left
 
@@ -64,11 +64,11 @@ class Samples:
         return checksum([[tensor[::-(-self.count // max(rows, 2))], tensor[-1]] for tensor in self._tensors])
 
     def whole_hash(self) -> int:
-        """Of every sample, if they are in arrays. Otherwise 0, since reading them all may take hours."""
+        """Of every sample, if they are in small arrays. Otherwise 0, since reading them all may take hours."""
         is_array = isinstance(self._dataset, np.ndarray) and self._dataset.dtype.kind != "O"
         columns: Sequence[Any] = (self._dataset,) if is_array else self._tensors
         total = 0
-        for column in columns:
+        for column in columns if sum(column.nbytes for column in columns) <= _WHOLE_BYTES else ():
             rows = max(1, _HASHED_BYTES // max(1, column[0].nbytes))
             for first in range(0, self.count, rows):
                 total = checksum(column[first:first + rows], total)

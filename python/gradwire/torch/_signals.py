@@ -2,9 +2,11 @@
 """Turns Ctrl-C and SIGTERM into an exception, but never while the model is half updated."""
 import signal
 import threading
+import time
 from typing import Any
 
 _EXIT_STOPPED = 4  # as for the programs
+_GRACE_S = 1.0
 _DEFAULTS = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: signal.SIG_DFL}
 
 
@@ -27,6 +29,8 @@ class Signals:
         self._replaced: list[signal.Signals] = []
         self._depth = 0
         self._pending: Stopped | None = None
+        self._number = 0  # of the pending signal
+        self._grace_until = 0.0
 
     def install(self) -> None:
         """Leaves the script's own handlers in place."""
@@ -44,7 +48,31 @@ class Signals:
     def _on_signal(self, number: int, _: Any) -> None:
         is_repeated = self._pending is not None
         self._pending = _Interrupted("interrupted") if number == signal.SIGINT else Stopped("stopped by SIGTERM")
-        if self._depth == 0 or is_repeated:
+        self._number = number
+        if is_repeated:
+            self.check()
+        elif self._depth == 0:
+            self._check_after_grace()
+
+    def _repeat(self, pending: Stopped) -> None:
+        if self._pending is pending and self._depth == 0 and self._replaced:
+            signal.pthread_kill(threading.main_thread().ident or 0, self._number)
+
+    def _check_after_grace(self) -> None:
+        if self._pending and (left := self._grace_until - time.monotonic()) > 0:
+            timer = threading.Timer(left, self._repeat, [self._pending])
+            timer.daemon = True
+            timer.start()
+        elif self._pending:
+            self.check()
+
+    def start_grace(self) -> None:
+        """Defers a signal until `end_grace`, but only briefly: the script may go on to a long evaluation."""
+        self._grace_until = time.monotonic() + _GRACE_S
+
+    def end_grace(self) -> None:
+        self._grace_until = 0
+        if self._depth == 0:
             self.check()
 
     def is_pending(self) -> bool:
@@ -61,4 +89,4 @@ class Signals:
     def __exit__(self, kind: object, *_: object) -> None:
         self._depth -= 1
         if self._depth == 0 and kind is None:
-            self.check()
+            self._check_after_grace()

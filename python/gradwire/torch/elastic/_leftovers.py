@@ -37,18 +37,21 @@ class _Measure(NamedTuple):
     identity: tuple[int, int]
     norm: float
     largest: float
-    at_largest: int  # elements
+    at_largest: int  # elements, as is the next
+    nonzero: int
 
     @classmethod
     def of(cls, gradient: Tensor) -> "_Measure":
         sizes = gradient.detach().to_dense().abs()
         largest = sizes.max() if sizes.numel() else sizes.sum()
         return cls((id(gradient), version_of(gradient)), float(torch.linalg.vector_norm(sizes.float())), float(largest),
-                   int(torch.count_nonzero(sizes == largest)))
+                   int(torch.count_nonzero(sizes == largest)), int(torch.count_nonzero(sizes)))
 
 
 def _is_clipping(pairs: list[tuple[_Measure, _Measure]]) -> bool:
     """Clipping by norm shrinks gradients by one factor, often 1. Clipping by value leaves several at the limit."""
+    if any(after.nonzero < before.nonzero for before, after in pairs):  # a mask
+        return False
     factors = [after.norm / before.norm for before, after in pairs if before.norm > 0]
     is_by_norm = bool(factors) and max(factors) <= min(1, min(factors) * (1 + _SAME_FACTOR))
     return is_by_norm or any(0 < after.largest < before.largest and after.at_largest > max(1, before.at_largest)

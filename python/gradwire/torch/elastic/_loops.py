@@ -73,6 +73,13 @@ class Loops:
             if saved.get(key, 0) != own:
                 raise mismatch(self._origin, f"{key}: {saved.get(key, 0)}", f"{key}: {own}")
 
+    def steps_here(self, steps: int) -> int:
+        """Of the run's `steps`, those that it had taken when it came to the script's position."""
+        if not (self.behind and self.has_skipped):
+            return steps
+        return min(steps, sum(each.get("steps") or each["epochs"] * -(-each["samples"] // each["batch"])
+                              for each in self._passes[:self.next_pass]))
+
     # ---------- run.epochs ----------
 
     def open_epochs(self) -> tuple[int, int]:

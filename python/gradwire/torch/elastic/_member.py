@@ -65,6 +65,7 @@ def _api() -> ctypes.CDLL:
     signatures: dict[str, tuple[Any, ...]] = {
         "join": (c_int, POINTER(c_void_p), POINTER(Options)),
         "begin": (c_int, c_void_p, POINTER(Pass)),
+        "barrier": (c_int, c_void_p),
         "stop": (c_int, c_void_p),
         "finish": (c_int, c_void_p),
         "next": (c_int, c_void_p, POINTER(Task), c_int64),
@@ -92,6 +93,9 @@ class Member:
     def begin(self, settings: Pass) -> None:
         settings.size = ctypes.sizeof(Pass)
         check(_api().gradwire_elastic_begin(self._handle, settings))
+
+    def barrier(self) -> None:
+        check(_api().gradwire_elastic_barrier(self._handle))
 
     def stop(self) -> None:
         check(_api().gradwire_elastic_stop(self._handle))

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: MIT
 """This member's copy of the training state, and what the library's tasks do to it."""
-import contextlib
 import math
 from collections.abc import Mapping
 from typing import Any
@@ -133,13 +132,14 @@ class Replica:
     def capture_for_peer(self) -> StateDict:
         return {"follows_steps": self.drift.follows_steps, "platform": platform_of(self.weights)}
 
-    def copy_script_state(self) -> StateDict:
-        """What code between loops usually changes. It replaces the same keys of a later `capture`."""
-        return {**self.script.capture(copy=True), "hyperparameters": self._hyperparameters.read()}
+    def copy_changeable(self) -> StateDict:
+        """All but the optimizers' tensors. It replaces the same keys of a later `capture`."""
+        return {**self._state.capture_model(copy=True), **self.script.capture(copy=True),
+                "hyperparameters": self._hyperparameters.read()}
 
     def restore(self, state: StateDict, origin: Origin) -> None:
         self._state.restore(state, origin)
-        with contextlib.suppress(KeyError):
+        if "hyperparameters" in state:
             self._hyperparameters.write(state["hyperparameters"])
         self.leftovers.note_schedule()
         self.drift.forget()

@@ -91,7 +91,6 @@ class Elastic:
         self._started: float | None = None  # when the script got the micro-batch that it has not handed in yet
         self._batch: Any = None  # that micro-batch
         self._must_stop = False  # once that has been handed in
-        self._deferral = contextlib.ExitStack()  # of signals, while the script's state lags behind a step
 
     # ---------- what a script can ask ----------
 
@@ -101,7 +100,8 @@ class Elastic:
     @property
     def steps(self) -> int:
         """Steps that the group has completed. In local mode it advances by whole rounds; see `every`."""
-        return int(self._status().steps)
+        steps = int(self._status().steps)
+        return self._session.loops.steps_here(steps) if self._session else steps
 
     @property
     def loss(self) -> float:
@@ -205,7 +205,7 @@ class Elastic:
             if isinstance(error, Stopped):
                 log(str(error))
             self._end_loop()
-            self._deferral.close()
+            self._signals.end_grace()
             self._joined().leave(error)
 
     def keep_checkpoint(self) -> None:
@@ -250,16 +250,18 @@ class Elastic:
         session, following = self._joined(), 0
         loops = session.loops
         try:
-            while not self._status().is_stopped:
-                epoch = loops.enter_epoch(call, following)
-                if epoch is None or epoch >= count:
+            while following < count:
+                if not loops.behind and session.is_stopped_by_any():
+                    break
+                if (epoch := loops.enter_epoch(call, following)) is None:
+                    break
+                if epoch >= count:  # the script now has fewer epochs, so this is where its state belongs
+                    session.rewind()
                     break
                 self._epoch_generators.seed(epoch_seed(call[0], epoch, self._seed))
                 yield epoch
                 self._settle()
                 following = epoch + 1
-            if self._status().is_stopped or loops.has_arrived():
-                session.rewind()
         finally:
             loops.close_epochs(call)
             self._epoch_generators.restore()
@@ -282,8 +284,8 @@ class Elastic:
         if hashes[0] == hashes[1]:
             return (0 if self._own_data else samples.whole_hash() << 32) | old, old
         replica.warnings.once("data", "the data set gives different samples each time, from a generator of its own. "
-                              "So only its length is compared, unless you give a data_id, and no two runs have the "
-                              "same result. The global generators of PyTorch, NumPy and Python are seeded")
+                              "So only its length is compared, unless you give a data_id, and the result depends on "
+                              "the members. The global generators of PyTorch, NumPy and Python are seeded")
         return checksum(["random", shuffle]), old
 
     def batches(self, dataset: Any, *, batch: int, micro_batch: int | None = None, epochs: int = 1,
@@ -356,14 +358,14 @@ class Elastic:
             raise InputError("run.step() was not called for the last micro-batch; to skip one, call it "
                              "without a backward pass")
         session.replica.drift.end_body()
-        self._deferral.close()
+        self._signals.end_grace()
         session.checkpoint_if_due()
         if self._is_after_step:
             self._advance()
 
     def _complete_loop(self, session: Session) -> None:
         session.complete_loop()
-        if session.loops.behind and not session.loops.is_in_epochs() and not self._status().is_stopped:
+        if session.loops.behind and not session.loops.is_in_epochs():
             session.replica.warnings.once(
                 "skipped", "the run has completed this loop, so it is empty. The code after it runs again, and what "
                 "that does to the model, optimizer and state= is undone. To skip it, loop over run.epochs(n)")
@@ -377,7 +379,7 @@ class Elastic:
         """After a `break`, catches up with what the end of the loop's body would have done."""
         session = self._joined()
         self._end_loop()
-        self._deferral.close()
+        self._signals.end_grace()
         self._stop_if_asked()
         if session.has_dry_run:
             session.end_dry_run()
@@ -412,6 +414,6 @@ class Elastic:
                 session.replica.hand_in(task, self._batch, value, counted)
                 task.seconds, self._started, self._batch = time.perf_counter() - self._started, None, None
                 self._advance()
-            if session.updates > updates and session.replica.drift.follows_steps:
-                self._deferral.enter_context(self._signals)
+            if session.updates > updates:
+                self._signals.start_grace()  # for the script to bring its own state up to this step
         return session.updates > updates

@@ -30,7 +30,9 @@ def _contents(value: Any) -> Any:
         return value.get_state()
     if _has_state_dict(value):
         return value.state_dict()
-    return {key: _contents(item) for key, item in value.items()} if isinstance(value, dict) else value
+    if isinstance(value, dict):
+        return {key: _contents(item) for key, item in value.items()}
+    return [_contents(item) for item in value] if type(value) is list else value
 
 
 def _load_module(module: nn.Module, saved: StateDict, name: str, origin: Origin) -> None:
@@ -43,29 +45,42 @@ def _load_module(module: nn.Module, saved: StateDict, name: str, origin: Origin)
     module.load_state_dict(own)
 
 
-def _loaded(own: Any, saved: Any, name: str, origin: Origin) -> Any:
-    """Changes `own` in place where it can, since the script may hold further references to it."""
-    if isinstance(own, nn.Module):
-        _load_module(own, saved, name, origin)
-    elif isinstance(own, torch.Generator):
-        own.set_state(saved)
-    elif _has_state_dict(own):
-        own.load_state_dict(plain(saved, copy=True))
-    elif isinstance(own, dict) and isinstance(saved, dict):
-        for key in [key for key, item in own.items() if key not in saved and not callable(item)]:
-            del own[key]
-        for key, item in saved.items():
-            own[key] = _loaded(own.get(key), item, f"{name}[{key!r}]", origin)
-    elif isinstance(own, list) and isinstance(saved, list):
-        own[:] = [_loaded(own[index] if index < len(own) else None, item, f"{name}[{index}]", origin)
-                  for index, item in enumerate(saved)]
-    elif isinstance(own, Tensor) and isinstance(saved, Tensor):
+class _Loader:
+    """Changes objects in place where it can, since the script may hold further references to them."""
+
+    def __init__(self, origin: Origin, restored: Iterable[Tensor]) -> None:
+        self._origin, self._restored = origin, {tensor.data_ptr() for tensor in restored}
+
+    def _tensor(self, own: Tensor, saved: Tensor) -> Tensor:
+        """One that still is a view of the model, or of another entry, may have been replaced in the saved run."""
         if (own.shape, own.dtype) != (saved.shape, saved.dtype):
             return saved.to(own.device, copy=True)
-        own.copy_(saved)
-    else:
-        return plain(saved, copy=True)
-    return own
+        if own.data_ptr() in self._restored:
+            return own if torch.equal(own.cpu(), saved) else saved.to(own.device, copy=True)
+        self._restored.add(own.data_ptr())
+        return own.copy_(saved)
+
+    def load(self, own: Any, saved: Any, name: str) -> Any:
+        """Returns `own`, or what replaces it."""
+        if isinstance(own, nn.Module):
+            _load_module(own, saved, name, self._origin)
+        elif isinstance(own, torch.Generator):
+            own.set_state(saved)
+        elif _has_state_dict(own):
+            own.load_state_dict(plain(saved, copy=True))
+        elif isinstance(own, dict) and isinstance(saved, dict):
+            for key in [key for key, item in own.items() if key not in saved and not callable(item)]:
+                del own[key]
+            for key, item in saved.items():
+                own[key] = self.load(own.get(key), item, f"{name}[{key!r}]")
+        elif isinstance(own, list) and isinstance(saved, list):
+            own[:] = [self.load(own[index] if index < len(own) else None, item, f"{name}[{index}]")
+                      for index, item in enumerate(saved)]
+        elif isinstance(own, Tensor) and isinstance(saved, Tensor):
+            return self._tensor(own, saved)
+        else:
+            return plain(saved, copy=True)
+        return own
 
 
 def _referring_schedulers(optimizers: Iterable[Any]) -> list[LRScheduler]:
@@ -120,12 +135,13 @@ class ScriptState:
                                                        for name in sorted(self.schedulers)}}
 
     @torch.no_grad()
-    def restore(self, state: StateDict, origin: Origin) -> None:
-        saved = state.get("state", {})
+    def restore(self, state: StateDict, origin: Origin, of_model: Iterable[Tensor]) -> None:
+        """After the model."""
+        saved, loader = state.get("state", {}), _Loader(origin, of_model)
         if saved.keys() != self.objects.keys():
             raise mismatch(origin, *(f"state: {', '.join(sorted(side)) or None}" for side in (saved, self.objects)))
         for name, own in self.objects.items():
-            if _loaded(own, saved[name], f"state[{name!r}]", origin) is not own:
+            if loader.load(own, saved[name], f"state[{name!r}]") is not own:
                 raise mismatch(origin, f"state[{name!r}] of a different type or shape", f"a {type(own).__name__}")
         for name, contents in state.get("other_schedulers", {}).items():
             if name in self.schedulers:

@@ -28,10 +28,11 @@ class Session:
         self.updates = 0  # optimizer steps of this process
         self.has_dry_run = False  # the task is a step, before which the loop's body is to run
         self._checked_updates = 0  # when a checkpoint was last considered
+        self._needs_barrier = False
         self._realignments = 0  # that have been explained
         self._status = Status(loss=math.nan)
         self._is_torn = False  # the model's state does not match the library's position
-        # The script's state when the latest loop ended. What follows a loop is repeated whole after resuming.
+        # What the script can change, as of the end of the latest loop. What follows is repeated whole after resuming.
         self._at_loop_end: StateDict = {}
 
     def status(self) -> Status:
@@ -130,8 +131,16 @@ class Session:
                 self.replica.weights.read(agreed)
             self._is_torn = False
 
+    def is_stopped_by_any(self) -> bool:
+        """Waits until the other members have come as far, unless no loop has ended since the last call."""
+        if self._needs_barrier:
+            self._needs_barrier = False
+            self.member.barrier()
+            self.advance()
+        return bool(self.status().is_stopped) and not self.loops.behind
+
     def begin_loop(self) -> None:
-        if self.loops.has_arrived() or self.status().is_stopped:
+        if self.loops.has_arrived():
             self.rewind()
             self._at_loop_end = {}
             self.loops.note_position()
@@ -143,8 +152,9 @@ class Session:
             self.loops.has_skipped = True
             return
         self.replica.drift.check_frozen()
+        self._needs_barrier = True
         if self.checkpoints or self._placement.address:
-            self._at_loop_end = {**self.replica.copy_script_state(), **self.loops.capture_multiples()}
+            self._at_loop_end = {**self.replica.copy_changeable(), **self.loops.capture_multiples()}
 
     # ---------- checkpoints ----------
 

@@ -39,7 +39,7 @@ class State:
             check_loadable(plain(optimizer.state_dict()["param_groups"]), "the optimizer's param_groups")
         self._script.capture()
 
-    def capture(self, *, parameters: bool = True, agreed: int | None = None) -> StateDict:
+    def capture_model(self, *, parameters: bool = True, agreed: int | None = None, copy: bool = False) -> StateDict:
         """`agreed` is the address of weights that replace this member's own."""
         weights = self._weights
         omitted = set(map(id, weights.frozen if parameters else weights.frozen + weights.parameters))
@@ -47,7 +47,7 @@ class State:
         replaced = weights.copies(agreed) if agreed else {}
 
         def stored(value: Any) -> Any:
-            return replaced[id(value)] if id(value) in replaced else plain(value)
+            return replaced[id(value)] if id(value) in replaced else plain(value, copy=copy)
 
         model = self._model.state_dict(keep_vars=True)  # changed in place, to keep the modules' versions
         for name, value in list(model.items()):
@@ -56,7 +56,10 @@ class State:
             else:
                 model[name] = stored(value)
         return {"model": model, "other_parameters": [stored(tensor) for tensor in weights.outside],
-                "parameter_names": weights.names(), "has_parameters": parameters,
+                "parameter_names": weights.names(), "has_parameters": parameters}
+
+    def capture(self, *, parameters: bool = True, agreed: int | None = None) -> StateDict:
+        return {**self.capture_model(parameters=parameters, agreed=agreed),
                 "optimizer": _packed([plain(optimizer.state_dict()) for optimizer in self._update.optimizers]),
                 **self._settings(), **self._script.capture()}
 
@@ -84,7 +87,6 @@ class State:
     def restore(self, state: StateDict, origin: Origin) -> None:
         """Can be repeated with the same `state`, until the optimizer runs."""
         update, model = self._update, self._own_keys(state, origin)
-        self._script.restore(state, origin)  # first, since its objects may contain the model or the optimizer
         self._model.load_state_dict(model, strict=False)
         for parameter, value in zip(self._weights.outside, state["other_parameters"], strict=True):
             parameter.copy_(value)
@@ -101,3 +103,4 @@ class State:
         if update.scaler:
             update.scaler.load_state_dict(state["scaler"])
         update.scheduled = state["scheduled"]
+        self._script.restore(state, origin, self._weights.tensors() + self._weights.frozen)
