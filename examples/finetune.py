@@ -97,6 +97,8 @@ def choose_out(args: argparse.Namespace, check: Callable[[Path], None]) -> Path:
               file=sys.stderr)
         out = Path(f"{out}-finetuned")
         check(out)
+    if args.full and (out / "adapter_config.json").exists():
+        raise ValueError(f"{out} holds an adapter, which transformers would load with the model; choose another --out")
     return out
 
 
@@ -192,7 +194,11 @@ def train_and_save(model: Any, windows: Tensor, args: argparse.Namespace) -> Non
         if saved_step is not None:
             save(model, args)  # inside the block, where a failure writes a checkpoint
     if run.is_main and saved_step != run.steps:  # the main member has left meanwhile
-        save(model, args)
+        try:
+            save(model, args)
+        except OSError:
+            run.keep_checkpoint()
+            raise
     if run.is_main or saved_step is not None:
         report_saved(args)
 

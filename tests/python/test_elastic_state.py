@@ -159,6 +159,61 @@ class Alone(GroupCase):
 
         self.assertRaises(Stopped, elastic, when(2, "after", evaluate))
 
+    @forked
+    def test_weights_that_an_evaluation_swaps_in_are_not_saved(self):
+        def evaluate(uses_every, swaps):
+            model = nn.Linear(1, 1)
+            optimizer = torch.optim.SGD(model.parameters())
+            with self.assertRaises(KeyError), Elastic(model, optimizer, checkpoint="saved") as run:
+                for _ in run.batches(torch.ones(4), batch=1):
+                    if run.step() and (run.every(2) if uses_every else run.steps == 2):
+                        model.eval()
+                        model.weight.data += swaps
+                        raise KeyError
+            return Path("saved").exists()
+
+        self.assertEqual([evaluate(True, 1), evaluate(False, 1), evaluate(True, 0)], [False, False, True])
+
+    @forked
+    def test_a_second_phase_keeps_its_scheduler_and_frozen_layers(self):
+        def train(fails_at=None):
+            model = nn.Linear(1, 1)
+            with Elastic(model, optimizer := torch.optim.SGD(model.parameters(), 1), checkpoint="saved") as run:
+                for gamma in (0.5, 0.25):
+                    scheduler = StepLR(optimizer, 2, gamma)
+                    for epoch in run.epochs(4):
+                        if (gamma, epoch) == (0.25, 0):
+                            model.bias.requires_grad_(False)
+                        for _ in run.batches(torch.ones(2), batch=1):
+                            if run.step() and run.steps == fails_at:
+                                raise KeyError
+                        scheduler.step()
+            return optimizer.param_groups[0]["lr"], model.bias.requires_grad
+
+        self.assertRaises(KeyError, train, 11)
+        self.assertEqual(train(), (0.5**2 * 0.25**2, False))
+
+    @forked
+    def test_what_is_not_in_the_state_is_named(self):
+        def log_of(make, change, is_given=False):
+            model = nn.Linear(1, 1)
+            other = make(model)
+            with contextlib.redirect_stderr(io.StringIO()) as log:
+                with Elastic(model, torch.optim.SGD(model.parameters()), state={"other": other} if is_given else None,
+                             checkpoint=False) as run:
+                    for _ in run.batches(torch.ones(2), batch=1):
+                        run.step()
+                    kept = change(model, other)  # noqa: F841
+            return log.getvalue()
+
+        def shrink(_, other):
+            next(other.parameters()).data.mul_(0.5)
+
+        self.assertNotIn("warning", log_of(AveragedModel, shrink, True) + log_of(copy.deepcopy, lambda *_: None))
+        self.assertIn("a copy of the model changes", log_of(copy.deepcopy, shrink))
+        self.assertIn("a new ASGD", log_of(copy.deepcopy, lambda model, _: torch.optim.ASGD(model.parameters())))
+        self.assertIn("AveragedModel is neither shared", log_of(AveragedModel, shrink))
+
     @every_step
     def test_resumes_a_periodic_checkpoint(self):
         options = {"checkpoint": "saved", "checkpoint_every": 0}

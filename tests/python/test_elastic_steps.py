@@ -188,6 +188,22 @@ class Bits(Case):
 
         for after in (decay, shrink):
             self.assert_exact(Child(self, plain, after=after), after=after)
+        whole = {"micro_batch": 8}  # so one member is on standby, and never runs the loop's body
+        self.assert_exact(Child(self, plain, after=shrink), after=shrink, loop=whole)
+
+    def test_auto_stays_in_sync_with_a_schedule_free_optimizer(self):
+        def member(mode, join):
+            model = network()
+            (optimizer,) = sgd(model)
+            optimizer.train = optimizer.eval = nothing
+            with Elastic(model, optimizer, mode=mode, join=join, checkpoint=False) as run:
+                for _ in run.batches(WHOLE, **PASS):
+                    run.step()
+            return run.steps
+
+        address = self.coordinator(2)  # members of different modes would be refused
+        members = [Child(self, member, mode, address) for mode in ("auto", "sync")]
+        self.assertEqual([child.result() for child in members], [9, 9])
 
     def test_a_random_optimizer(self):
         def noisy(model):

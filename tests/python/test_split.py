@@ -342,6 +342,33 @@ class Failures(Case):
         self.assert_like([resumed], {**whole, "weights": load_file("b/whole/model.safetensors")},
                          load_file("b/out/model.safetensors"))
 
+    def test_the_numbers_of_parameter_groups_resume(self):
+        class Counting(torch.optim.SGD):
+            """Like schedule-free optimizers and Prodigy, it keeps a counter and a sum of gradients in its groups."""
+
+            def __init__(self, parameters):
+                super().__init__(parameters, 0.1)
+                self.param_groups[0].update(k=0, total=0.0)
+
+            def step(self):
+                group = self.param_groups[0]
+                group.update(k=group["k"] + 1, weight_decay=0.1 * group["k"],
+                             total=group["total"] + group["params"][0].grad.sum().item())
+                super().step()
+
+        def stop(run):
+            if run.steps == 1:
+                os.kill(os.getpid(), signal.SIGTERM)
+
+        ranks = self.launched(["a", "b"], train, network(), ROWS, optimizer=Counting, after=stop, checkpoint="saved")
+        self.assertEqual([rank.exit_code() for rank in ranks], [4, 4])
+        self.assertIn("adapts its settings to all parameters", ranks[0].log())
+        resumed = Child(self, in_directory, "b", train, network(), ROWS, "out", Counting, checkpoint="saved").result()
+        whole = Child(self, train, network(), ROWS, optimizer=Counting).result()
+        self.assertEqual(len(resumed["losses"]), 2)
+        self.assert_like([resumed], {**whole, "weights": load_file("out/model.safetensors")},
+                         load_file("b/out/model.safetensors"))
+
     def test_finished_steps_survive_a_late_signal_and_errors_that_the_script_catches(self):
         def stop(run):
             if run.steps == 4:

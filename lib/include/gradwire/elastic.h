@@ -183,7 +183,7 @@ struct gradwire_elastic_status {
     uint64_t samples;            /* that the group has used */
     double loss;                 /* mean over the group in the latest update; NaN: none yet */
     uint32_t is_stopped;         /* by gradwire_elastic_stop, on any member */
-    uint32_t realignments;       /* times that its weights were found to differ from the group's */
+    uint32_t realignments;       /* times that it saw the members' weights differ */
 };
 
 /* Once the run is complete, exactly one member is active with rank 0, and can save the result. */

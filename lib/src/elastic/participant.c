@@ -74,20 +74,23 @@ static void on_finished(struct participant *p, struct block *block, struct entry
     const struct contribution *usual =
         contribution_majority(entry->list, entry->count, have_same_weights);
     const struct contribution *own = &entry->list[p->view.rank];
+    bool have_differed = false;
 
     entry->before = p->log.end;
     entry->hash = hash_mix(hash_mix(entry->before.hash, p->uplink->run_id), p->view_number);
     if (has_other_weights(own, usual)) {
         entry->hash = hash_mix(entry->hash, own->weights_hash);
-        p->realignments++;
         actions_event(p->uplink->out, EVENT_NOTE,
                       "the weights differ from the group's after step %" PRIu64
                       "; fetching the group's",
                       p->caller.totals.steps);
     }
-    for (uint32_t rank = 0; rank < entry->count; rank++)
-        if (entry->list[rank].ends_view || has_other_weights(&entry->list[rank], usual))
+    for (uint32_t rank = 0; rank < entry->count; rank++) {
+        have_differed |= has_other_weights(&entry->list[rank], usual);
+        if (entry->list[rank].ends_view || have_differed)
             p->phase = VIEW_OVER;
+    }
+    p->realignments += have_differed;
     entry_write(block, entry);
     append(p, block, entry);
     p->exchanges++;
@@ -124,16 +127,22 @@ static bool is_log_full(const struct participant *p)
     return p->log.count == UPDATE_LOG_ENTRIES_MAX;
 }
 
+/* Only a snapshot brings the caller's own state.  So a member that has missed more than a change of
+ * view names a history that no log continues. */
+static struct history history_to_continue(const struct participant *p)
+{
+    const bool is_close = p->has_state && p->view.start.position <= p->log.end.position + 1;
+
+    return is_close ? p->log.end : (struct history){.samples = UINT64_MAX};
+}
+
 /* false: the donor has sent something that does not fit. */
 static bool follow(struct participant *p)
 {
     struct follower *follower = &p->follower;
     bool ok = true;
 
-    /* A new member takes a snapshot even if it could replay, since that would not bring it the
-     * caller's own state.  So it names a history that no log continues. */
-    follower_advance(follower, p->has_state ? p->log.end : (struct history){.samples = UINT64_MAX},
-                     p->peering);
+    follower_advance(follower, history_to_continue(p), p->peering);
     for (struct block *block; ok && !is_log_full(p) && (block = follower_next(follower));) {
         ok = follower->number > 1 ? on_entry(p, block) : block->len == 0 || on_snapshot(p, block);
         block_release(block);

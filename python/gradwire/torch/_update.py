@@ -106,6 +106,11 @@ class Update:
             warnings.filterwarnings("ignore", "Detected call of `lr_scheduler.step")
             self._schedule(step)
 
+    def catch_up(self, step: int) -> None:
+        """Brings the schedulers to that step."""
+        if self.schedulers and self.scheduled < step:
+            self._schedule_without_step(step)
+
     def _with_gradients(self) -> list[Optimizer]:
         """A GradScaler refuses the others."""
         return [optimizer for optimizer in self.optimizers
@@ -113,8 +118,7 @@ class Update:
 
     def apply(self, parameters: list[Tensor], step: int) -> None:
         """`step` counts the group's steps, of which this member may have missed some in local mode."""
-        if self.schedulers and self.scheduled < step:
-            self._schedule_without_step(step)
+        self.catch_up(step)
         scaler, scaled = self.scaler, self._with_gradients() if self.scaler else []
         if scaler and scaled:
             scaler.scale(torch.zeros((), device=parameters[0].device))  # creates the scale on a new member

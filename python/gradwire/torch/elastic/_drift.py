@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 import torch
 
 from .._console import Warnings
+from .._hyperparameters import Hyperparameters
 from .._internals import version_of
 from ._fingerprints import fingerprints, is_checked
-from ._hyperparameters import Hyperparameters
 from ._script_state import ScriptState
 from ._weights import Weights
 

@@ -97,6 +97,10 @@ class Loops:
         self.next_pass, self.has_skipped = first_pass, False
         return saved
 
+    def is_first_of_phase(self) -> bool:
+        """Whether the next loop is the first of the block, or of a call of run.epochs."""
+        return self.next_pass == 0 or any(first == self.next_pass for first, _ in self._epochs)
+
     def is_in_epochs(self) -> bool:
         return any(epoch is not None for epoch, _ in self._epochs.values())
 

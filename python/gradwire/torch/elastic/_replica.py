@@ -8,12 +8,13 @@ from torch import nn
 
 from ...errors import InputError, NumericError
 from .._console import Warnings
+from .._hyperparameters import Hyperparameters
 from .._randomness import Generators, micro_batch_seed, step_seed
 from .._update import Update
+from ._discovery import Discovery
 from ._drift import Drift, platform_of
-from ._fingerprints import is_checked
+from ._fingerprints import fingerprints, is_checked
 from ._gradients import Gradients
-from ._hyperparameters import Hyperparameters
 from ._leftovers import Leftovers
 from ._member import Task
 from ._script_state import ScriptState
@@ -27,13 +28,14 @@ NOT_FINITE = "NaN or infinity; lower the learning rate, or check the data and ha
 class Replica:
     def __init__(self, model: nn.Module, update: Update, state: Mapping[str, Any] | None, seed: int,
                  is_in_group: bool) -> None:
-        self.update, self._seed, self._is_in_group = update, seed, is_in_group
+        self._model, self.update, self._seed, self._is_in_group = model, update, seed, is_in_group
         self.warnings = Warnings()
         self.weights = weights = Weights(model, update.optimizers)
         self.script = ScriptState(state)
         self._hyperparameters = Hyperparameters(update.optimizers)
         self.drift = Drift(weights, self._hyperparameters, self.script, self.warnings, self._unshared)
         self.leftovers = Leftovers(weights, update, self.script, self.warnings, self._unshared)
+        self.discovery = Discovery(model, weights, update, self.script, self.warnings)
         self._gradients = Gradients(model, weights, self.drift.notes_count)
         self._state = State(model, weights, update, self.script)
         self._state.check_loadable()
@@ -41,6 +43,9 @@ class Replica:
         self.generators = Generators(self.devices)
         self.has_computed = False  # a micro-batch of the next step
         self._notes: list[float] = []  # of that step's first micro-batch, if this member computed it
+        self._was_training = model.training  # when the script got its micro-batch
+        self._before_evaluation: list[int] | None = None  # fingerprints of the parameters
+        self.may_be_swapped = False  # the loop was left while the script had other weights in the model
 
     def _unshared(self, topic: str, problem: str) -> None:
         """Alone, the result is still right."""
@@ -56,12 +61,14 @@ class Replica:
     def start_micro_batch(self, task: Task) -> None:
         self._gradients.start(task.vector, task.leaf)
         self.leftovers.start_micro_batch(task.weight)
+        self._was_training = self._model.training
         if self._is_shared(task):
             self.drift.start_micro_batch(task.step, not self.has_computed)
         self.generators.seed(micro_batch_seed(task.seed, self._seed))
 
     def hand_in(self, task: Task, batch: Any, loss: float | None, count: float | None) -> None:
         self.leftovers.check_micro_batch(batch, count is not None)
+        self._before_evaluation, self._was_training = None, self._model.training
         is_finite, may_overflow = loss is None or math.isfinite(loss), self.update.may_overflow()
         is_masked = count == 0 or (not is_finite and self._gradients.are_zero())  # a mean over nothing is NaN
         if not (is_finite or is_masked or may_overflow):
@@ -92,7 +99,20 @@ class Replica:
         self._gradients.undo_forward()
         self._gradients.clear()
 
+    def note_evaluation(self) -> None:
+        """The script may now put other weights into the model for a while, such as a moving average's."""
+        if self.leftovers.is_in_loop and self._before_evaluation is None:
+            self._before_evaluation = fingerprints(self.weights.parameters)
+
+    def end_evaluation(self) -> None:
+        self._before_evaluation, self._was_training = None, False
+
     def end_loop(self) -> None:
+        if self._before_evaluation is not None:
+            self.may_be_swapped = fingerprints(self.weights.parameters) != self._before_evaluation
+        elif self.leftovers.is_in_loop:
+            self.may_be_swapped = self._was_training and not self._model.training
+        self.end_evaluation()
         self.leftovers.end_loop()
         self.undo_micro_batch()
         self.has_computed = False

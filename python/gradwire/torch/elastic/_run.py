@@ -41,6 +41,11 @@ def _encoded(text: str | None) -> bytes | None:
     return None if text is None else text.encode()
 
 
+def _keeps_own_weights(optimizer: Optimizer) -> bool:
+    """As schedule-free optimizers do, which put them into the model for evaluation."""
+    return callable(getattr(optimizer, "eval", None)) and callable(getattr(optimizer, "train", None))
+
+
 def _number(name: str, value: Any) -> float:
     if isinstance(value, Tensor) and value.numel() != 1:
         raise InputError(f"{name} has the shape {list(value.shape)}; expected one number")
@@ -86,7 +91,6 @@ class Elastic:
         self._session: Session | None = None
         self._cleanup: contextlib.ExitStack | None = None
         self._loop: object = None  # identifies the running call of batches()
-        self._has_begun = False  # any loop
         self._is_after_step = False  # the library has not been asked for a task since the latest step
         self._started: float | None = None  # when the script got the micro-batch that it has not handed in yet
         self._batch: Any = None  # that micro-batch
@@ -133,8 +137,11 @@ class Elastic:
 
         Further calls give the same answer until the next `step` or `batches`.
         """
-        loops = self._joined().loops
-        return not loops.behind and loops.has_crossed(integer("steps", steps), self.steps)
+        session = self._joined()
+        is_due = not session.loops.behind and session.loops.has_crossed(integer("steps", steps), self.steps)
+        if is_due:
+            session.replica.note_evaluation()
+        return is_due
 
     # ---------- joining and leaving ----------
 
@@ -175,6 +182,12 @@ class Elastic:
                 directory /= name or socket.gethostname()
             checkpoints = Checkpoints(directory, description, self._checkpoint_every)
         session = Session(replica, placement, checkpoints, self._progress, self._signals)
+        if placement.address and any(map(_keeps_own_weights, self._update.optimizers)):
+            if MODES[options.mode] == "auto" and not options.codec:
+                options.mode = MODES.index("sync")
+            elif MODES[options.mode] != "sync":
+                log("warning: this optimizer keeps weights of its own, which local steps do not average, so the "
+                    "members' models will differ after its eval(); use mode sync")
         session.resume(options)
         options.coordinator, options.name = _encoded(placement.address), _encoded(name)
         options.wait_ms, options.threads = 1000 * placement.wait_s, torch.get_num_threads()
@@ -312,9 +325,6 @@ class Elastic:
         settings.update(samples=samples.epoch_len, data_hash=data_hash)
         loops.check_pass(settings, old_hash)
         loops.forget_reports()
-        if not self._has_begun:
-            session.replica.script.find_schedulers(self._update)
-            self._has_begun = True
         session.begin_loop()
         session.member.begin(Pass(own_data=self._own_data, number=loops.next_pass + 1,
                                   avoids_single_samples=has_batch_norm(self._model), **settings))
@@ -358,6 +368,7 @@ class Elastic:
             raise InputError("run.step() was not called for the last micro-batch; to skip one, call it "
                              "without a backward pass")
         session.replica.drift.end_body()
+        session.replica.end_evaluation()
         self._signals.end_grace()
         session.checkpoint_if_due()
         if self._is_after_step:
@@ -365,7 +376,7 @@ class Elastic:
 
     def _complete_loop(self, session: Session) -> None:
         session.complete_loop()
-        if session.loops.behind and not session.loops.is_in_epochs():
+        if session.loops.behind and not (session.loops.is_in_epochs() or session.loops.is_ending()):
             session.replica.warnings.once(
                 "skipped", "the run has completed this loop, so it is empty. The code after it runs again, and what "
                 "that does to the model, optimizer and state= is undone. To skip it, loop over run.epochs(n)")
@@ -379,6 +390,7 @@ class Elastic:
         """After a `break`, catches up with what the end of the loop's body would have done."""
         session = self._joined()
         self._end_loop()
+        session.replica.may_be_swapped = False
         self._signals.end_grace()
         self._stop_if_asked()
         if session.has_dry_run:

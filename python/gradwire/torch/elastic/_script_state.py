@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """The script's own objects: those of `state=`, and the schedulers that it steps by itself."""
-import gc
-from collections.abc import Iterable, Mapping
+import weakref
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 import torch
@@ -83,13 +83,15 @@ class _Loader:
         return own
 
 
-def _referring_schedulers(optimizers: Iterable[Any]) -> list[LRScheduler]:
-    """An optimizer does not know its schedulers. They refer to it directly, or through their `__dict__`."""
-    referrers = gc.get_referrers(*optimizers)
-    dicts = [each for each in referrers if type(each) is dict and "optimizer" in each]
-    if dicts:
-        referrers += gc.get_referrers(*dicts)
-    return list({id(each): each for each in referrers if issubclass(type(each), LRScheduler)}.values())
+def _parts(value: Any, depth: int) -> Iterator[Any]:
+    """It, and what it holds."""
+    yield value
+    if isinstance(value, nn.Module):
+        yield from value.modules()
+    inner = value if isinstance(value, dict | list) else getattr(value, "__dict__", {})
+    if depth > 0 and not isinstance(value, Tensor):
+        for item in inner.values() if isinstance(inner, Mapping) else inner:
+            yield from _parts(item, depth - 1)
 
 
 class ScriptState:
@@ -103,15 +105,20 @@ class ScriptState:
             if not (_has_state_dict(value) or isinstance(value, dict | list | Tensor | torch.Generator)):
                 raise InputError(f"state[{name!r}] is a {type(value).__name__}, which cannot be restored in place; "
                                  "expected an object with state_dict and load_state_dict, a dict, a list or a tensor")
-        self.schedulers: dict[str, LRScheduler] = {}  # that were found, by their class and settings
+        # Those that were found, by their class and settings, for as long as the script has them.
+        self.schedulers: weakref.WeakValueDictionary[str, LRScheduler] = weakref.WeakValueDictionary()
+        self._seen: weakref.WeakSet[LRScheduler] = weakref.WeakSet()
 
-    def find_schedulers(self, update: Update) -> None:
+    def adopt_schedulers(self, candidates: list[LRScheduler], update: Update) -> None:
         """One that the script steps between epochs would otherwise start again on a new member."""
-        known = set(map(id, with_parts([*update.schedulers, *self.objects.values()])))
-        found = [each for each in _referring_schedulers(update.optimizers) if id(each) not in known]
+        known = set(map(id, with_parts([*update.schedulers, *self._seen])))
+        known |= set(map(id, with_parts([part for value in self.objects.values() for part in _parts(value, 2)])))
+        found = [each for each in candidates
+                 if id(each) not in known and getattr(each, "optimizer", None) in update.optimizers]
         inner = {id(part) for each in found for part in with_parts([each])[1:]}
         for scheduler in (each for each in found if id(each) not in inner):
-            index = next((at for at, own in enumerate(update.optimizers) if own is scheduler.optimizer), None)
+            self._seen.add(scheduler)
+            index = update.optimizers.index(scheduler.optimizer)
             name = f"{type(scheduler).__name__} {checksum([index, *scheduler_lines(scheduler)]):08x}"
             try:
                 check_loadable(plain(scheduler.state_dict()), type(scheduler).__name__)
@@ -119,6 +126,10 @@ class ScriptState:
                 log(f"warning: this scheduler starts again on a new member, and after resuming: {error}")
             else:
                 self.schedulers[name] = scheduler
+
+    def parts(self) -> set[int]:
+        """The ids of its objects, and of what those hold."""
+        return {id(part) for value in self.objects.values() for part in _parts(value, 2)}
 
     def tensors(self) -> list[Tensor]:
         """The parameters of its modules."""
@@ -131,8 +142,8 @@ class ScriptState:
     def capture(self, *, copy: bool = False) -> StateDict:
         objects = {name: plain(_contents(self.objects[name]), copy=copy) for name in sorted(self.objects)}
         check_loadable(objects, "state")
-        return {"state": objects, "other_schedulers": {name: plain(self.schedulers[name].state_dict(), copy=copy)
-                                                       for name in sorted(self.schedulers)}}
+        return {"state": objects, "other_schedulers": {name: plain(scheduler.state_dict(), copy=copy)
+                                                       for name, scheduler in sorted(self.schedulers.items())}}
 
     @torch.no_grad()
     def restore(self, state: StateDict, origin: Origin, of_model: Iterable[Tensor]) -> None:

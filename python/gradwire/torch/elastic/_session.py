@@ -84,6 +84,7 @@ class Session:
                              "completed loops runs again on the newest weights, which misleads early stopping: loop "
                              "over run.epochs(n), and keep the counters in state=")
         self.rewind()
+        self.replica.discovery.search(is_needed=True)
         self._at_loop_end = {}
         loops.note_position(is_ending=True)
         self.member.finish()
@@ -101,7 +102,9 @@ class Session:
         """Leaves the group before the checkpoint is written, so that the others need not wait for that."""
         is_unsound = self._is_torn or self.has_dry_run or isinstance(error, NumericError | MismatchError)
         state = None
-        if not is_unsound:
+        if self.replica.may_be_swapped and self.checkpoints and not self.member.progress()[1]:
+            log("no checkpoint is written during an evaluation, since the model may hold other weights")
+        elif not is_unsound:
             self.rewind()
             state = self._capture_if_new()
         self.close()
@@ -141,6 +144,7 @@ class Session:
 
     def begin_loop(self) -> None:
         if self.loops.has_arrived():
+            self.replica.discovery.search(is_needed=bool(self.loops.behind) or self.loops.is_first_of_phase())
             self.rewind()
             self._at_loop_end = {}
             self.loops.note_position()

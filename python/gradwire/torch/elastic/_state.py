@@ -56,7 +56,8 @@ class State:
             else:
                 model[name] = stored(value)
         return {"model": model, "other_parameters": [stored(tensor) for tensor in weights.outside],
-                "parameter_names": weights.names(), "has_parameters": parameters}
+                "parameter_names": weights.names(), "has_parameters": parameters,
+                "requires_grad": [parameter.requires_grad for parameter in weights.parameters]}
 
     def capture(self, *, parameters: bool = True, agreed: int | None = None) -> StateDict:
         return {**self.capture_model(parameters=parameters, agreed=agreed),
@@ -90,6 +91,8 @@ class State:
         self._model.load_state_dict(model, strict=False)
         for parameter, value in zip(self._weights.outside, state["other_parameters"], strict=True):
             parameter.copy_(value)
+        for parameter, requires_grad in zip(self._weights.parameters, state.get("requires_grad", ()), strict=False):
+            parameter.requires_grad_(requires_grad)
         for buffers in self._weights.buffers:
             buffers.note_origin()
         for optimizer, saved in zip(update.optimizers, _unpacked(state["optimizer"], len(update.optimizers)),

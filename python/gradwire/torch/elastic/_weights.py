@@ -44,7 +44,8 @@ class Weights:
         self.outside = [parameter for key, parameter in trainable.items() if key not in own]  # of the model
         self.buffers = find_buffers(model)
         self._names = {id(parameter): plain_name(name) for name, parameter in model.named_parameters()}
-        self._names.update({id(tensor): f"{index} outside the model" for index, tensor in enumerate(self.outside)})
+        for index, tensor in enumerate(self.outside):
+            self._names[id(tensor)] = f"number {index + 1} outside the model"
         self._frozen_at_start = fingerprints(self.frozen)
 
     def lay_out(self, extra_counts: Sequence[int]) -> None:
@@ -68,7 +69,8 @@ class Weights:
     def check_unchanged(self) -> None:
         count = sum(len(group["params"]) for optimizer in self._optimizers for group in optimizer.param_groups)
         if count != self._optimized_count or any(parameter.requires_grad for parameter in self._idle):
-            raise InputError("parameters were added or unfrozen inside the Elastic block; start a new block for that")
+            raise InputError("parameters were added or unfrozen inside the Elastic block; enter it with all of them "
+                             "in the optimizer and trainable, and set requires_grad inside, or start a new block")
 
     def are_finite(self) -> bool:
         return all(bool(parameter.isfinite().all()) for parameter in self.parameters)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """The optimizer of one rank's parameters, with its state by parameter name, so that a new split can take it over."""
+import math
 from collections.abc import Callable
 from typing import Any
 
@@ -9,6 +10,7 @@ from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
 
 from ...errors import InputError
+from .._hyperparameters import Hyperparameters
 from .._internals import multiply_all
 from .._settings import optimizer_lines, scheduler_lines, text
 from .._update import Update
@@ -17,6 +19,7 @@ MakeOptimizer = Callable[[list[nn.Parameter]], Optimizer]
 MakeScheduler = Callable[[Optimizer], LRScheduler]
 State = dict[str, dict[str, Any]]  # by parameter name and key
 _PROBE_VALUES = 4096
+_OF_GROUP = "group "  # before a key: it is of the parameter's group, which a new split may divide
 
 
 class Recipe:
@@ -42,6 +45,20 @@ class Recipe:
             raise InputError(f"{type(update.optimizer).__name__} keeps more than tensors and numbers for a parameter")
         self.state_ratio = (sum(value.nbytes for value in values if isinstance(value, Tensor))
                             / sum(probe.nbytes for probe in probes))
+        self._shapes = [probe.shape for probe in probes]
+
+    def _adapted(self, gradient: float) -> list[float]:
+        probes = [nn.Parameter(torch.ones(shape)) for shape in self._shapes]
+        optimizer = self.make(probes).optimizer
+        for _ in range(2):
+            for probe in probes:
+                probe.grad = torch.full_like(probe, gradient)
+            optimizer.step()
+        return Hyperparameters([optimizer]).read()
+
+    def adapts_to_all(self) -> bool:
+        """Whether the optimizer derives a setting from the gradients of all its parameters, as Prodigy does."""
+        return self._adapted(1) != self._adapted(3)
 
     def make(self, parameters: list[Any], clip: float | None = None) -> Update:
         optimizer = self._optimizer(parameters)
@@ -57,16 +74,29 @@ class Part:
         names = {id(parameter): name for name, parameter in parameters.items()}
         groups = self._update.optimizer.param_groups if self._update else []
         self._names = [names[id(parameter)] for group in groups for parameter in group["params"]]
+        self._groups = [[names[id(parameter)] for parameter in group["params"]] for group in groups]
+        self._numbers = Hyperparameters([self._update.optimizer] if self._update else [])
 
     def state(self) -> State:
         states = self._update.optimizer.state_dict()["state"] if self._update else {}
-        return {self._names[index]: state for index, state in states.items()}
+        state = {name: dict(states.get(index, {})) for index, name in enumerate(self._names)}
+        for group, key, value in zip(self._numbers.groups, self._numbers.names, self._numbers.read(), strict=True):
+            for name in self._groups[group] if math.isfinite(value) else ():
+                state[name][_OF_GROUP + key] = value
+        return state
 
-    def restore(self, state: State) -> None:
-        """The scheduler needs no state: it catches up at the next step."""
-        if self._update:
-            states = {index: state[name] for index, name in enumerate(self._names) if name in state}
-            self._update.optimizer.load_state_dict({**self._update.optimizer.state_dict(), "state": states})
+    def restore(self, state: State, step: int) -> None:
+        """The scheduler needs no state: it is replayed."""
+        if not self._update or not state:
+            return
+        states = {index: {key: value for key, value in state.get(name, {}).items() if not key.startswith(_OF_GROUP)}
+                  for index, name in enumerate(self._names)}
+        self._update.optimizer.load_state_dict({**self._update.optimizer.state_dict(),
+                                                "state": {index: own for index, own in states.items() if own}})
+        self._update.catch_up(step)
+        firsts = [state.get(names[0], {}) if names else {} for names in self._groups]
+        self._numbers.write([firsts[group].get(_OF_GROUP + key, math.nan)
+                             for group, key in zip(self._numbers.groups, self._numbers.names, strict=True)])
 
     def gradient_norm(self) -> float:
         return float(nn.utils.get_total_norm([tensor.grad for tensor in self._parameters if tensor.grad is not None]))

@@ -231,6 +231,9 @@ class Split:
             self._largest, self._collate = max(loop.micro_batch_sizes()), collate_fn
             self._micro_batch = min(loop.micro_batch.size, self._largest)
             recipe = Recipe(optimizer, scheduler, clip, [own for own in model.tensors().values() if own.requires_grad])
+            if self.is_main and group.size > 1 and recipe.adapts_to_all():
+                log("warning: this optimizer adapts its settings to all parameters together, but each rank sees only "
+                    "its own, so the result differs from that of one process")
             profiler = self._profile(samples, self._largest)
             with _seeded(self._device):
                 # Random augmentation enters the hash. Checkpoints hold it as it is after one micro-batch.
@@ -266,7 +269,7 @@ class Split:
         tensors, state = saved.read(model.tensors(self._layers), self._device) if saved else ({}, {})
         model.load(self._layers, self._device, tensors)
         self._part = Part(recipe, {name: own for name, own in model.tensors(self._layers).items() if own.requires_grad})
-        self._part.restore(state)
+        self._part.restore(state, saved.step if saved else 0)
         self._pipeline = Pipeline(model, plan.stages, profiler.traces, group.rank, self._device)
         self.plan, self.steps = plan, saved.step if saved else 0
         return self._train(samples, loop)

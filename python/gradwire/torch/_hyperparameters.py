@@ -42,7 +42,8 @@ class Hyperparameters:
         self._slots = [_Slot(optimizer, index, key, item) for optimizer in optimizers
                        for index, group in enumerate(optimizer.param_groups)
                        for key in sorted(group.keys() - {"params"}) for item in _items(group[key])]
-        self.names = [slot.key for slot in self._slots]
+        self.names = [slot.key if slot.item is None else f"{slot.key}[{slot.item}]" for slot in self._slots]
+        self.groups = [slot.group for slot in self._slots]  # of each, within its optimizer
 
     def read(self) -> list[float]:
         """math.nan stands for what is no longer a number. Being one object, it leaves such lists equal."""
