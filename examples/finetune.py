@@ -86,23 +86,21 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def choose_out(args: argparse.Namespace, check: Callable[[Path], None]) -> Path:
-    """`check` refuses the base model's directory."""
+    """`check` refuses a directory that holds the base model or a stray adapter."""
     out = args.out or Path("model" if args.full else "adapter")
     try:
         check(out)
     except gradwire.InputError:
         if args.out:
             raise
-        print(f"finetune.py: {out} holds the base model, so the result goes to {out}-finetuned\n", end="",
+        print(f"finetune.py: {out} holds another model, so the result goes to {out}-finetuned\n", end="",
               file=sys.stderr)
         out = Path(f"{out}-finetuned")
         check(out)
-    if args.full and (out / "adapter_config.json").exists():
-        raise ValueError(f"{out} holds an adapter, which transformers would load with the model; choose another --out")
     return out
 
 
-def check_save(models: set[str], out: Path) -> None:
+def check_save(models: set[str], is_full: bool, out: Path) -> None:
     """Compares files, not names, because links and the hub's cache give a model several."""
     directories = [Path(name) if os.path.isdir(name) else Path(cached_file(name, "config.json")).parent
                    for name in models]
@@ -111,6 +109,9 @@ def check_save(models: set[str], out: Path) -> None:
         if path.is_file() and any(map(path.samefile, files)):
             raise gradwire.InputError(f"saving in {out} would change the base model, to which {out / path.name} "
                                       "belongs; choose a different directory")
+    if is_full and (out / "adapter_config.json").exists():
+        raise gradwire.InputError(f"{out} holds an adapter, which transformers would load with the model; choose a "
+                                  "different directory")
 
 
 def load_data(tokenizer: str | Path, args: argparse.Namespace) -> tuple[Tensor, Tensor]:
@@ -217,7 +218,7 @@ def fine_tune_whole(args: argparse.Namespace) -> float:
     """Every process holds the whole model. Returns the validation loss."""
     training, validation = load_data(args.model, args)
     model = load_model(args)
-    args.out = choose_out(args, functools.partial(check_save, {args.model, model.config.name_or_path}))
+    args.out = choose_out(args, functools.partial(check_save, {args.model, model.config.name_or_path}, args.full))
     args.out.mkdir(parents=True, exist_ok=True)  # a bad path fails before the training
     train_and_save(model, training, args)
     return evaluate(model, validation, args.micro_batch)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """What the tests of Elastic share."""
 import contextlib
+import gc
 import subprocess
 import tempfile
 import time
@@ -20,6 +21,7 @@ def wait_for(name):
 
 class GroupCase(unittest.TestCase):
     def setUp(self):
+        gc.freeze()  # members then need not search the libraries' objects for the script's
         self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
 
     def coordinator(self, nodes, use_all=True):

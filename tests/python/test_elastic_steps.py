@@ -9,8 +9,9 @@ from pathlib import Path
 import torch
 from children import Child, forked
 from elastic_case import GroupCase
-from gradwire import InputError, MismatchError, NumericError
+from gradwire import Error, InputError, MismatchError, NumericError
 from gradwire.torch import Elastic
+from gradwire.torch.elastic._member import Member, Options, Pass
 from torch import nn
 from torch.nn import functional
 from torch.optim.lr_scheduler import StepLR
@@ -162,6 +163,18 @@ class Counts(Case):
                     for batch, count in zip(run.batches(WHOLE, **PASS), counts, strict=False):
                         loss_of(model, *batch).backward()
                         run.step(count=count)
+
+    def test_the_library_refuses_a_bad_count_and_calls_after_the_end(self):
+        member = Member(Options(count=1), print)
+        self.addCleanup(member.close)
+        member.begin(Pass(samples=2, batch=2))
+        member.next()
+        self.assertEqual(member.task.count, 2)
+        member.task.count = -1
+        self.assertRaisesRegex(Error, "task.count is -1", member.next)
+        member.finish()
+        for call in (member.barrier, member.stop):
+            self.assertRaisesRegex(Error, "has finished", call)
 
 
 class Bits(Case):

@@ -243,6 +243,8 @@ class Example(Case):
             self.assertNotIn("step", log.getvalue())
             self.assertEqual(example("model", "--full", *flags)[0], "saved the model in model-finetuned")
             self.assertEqual(AutoModelForCausalLM.from_pretrained("model-finetuned").dtype, torch.float32)
+            Path("model-finetuned/adapter_config.json").touch()
+            self.assertIn("holds an adapter", example("model", "--full", "--out", "model-finetuned", *flags))
             shutil.rmtree("model-finetuned")
         self.assertEqual([contents("model"), contents(snapshot)], [before, contents(MODELS / "gpt2")])
 

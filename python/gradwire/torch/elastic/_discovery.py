@@ -45,9 +45,14 @@ class Discovery:
         return bool(is_average) or kind is type(self._model) or issubclass(kind, LRScheduler | Optimizer)
 
     def _objects(self) -> list[Any]:
-        objects = gc.get_objects()
-        kinds = {id(kind) for kind in {id(kind): kind for kind in map(type, objects)}.values() if self._is_sought(kind)}
-        return [each for each in objects if id(type(each)) in kinds]
+        """One pass, which takes a few tenths of a second with a large library imported."""
+        found, is_sought = [], {}
+        for each in gc.get_objects():
+            if (kind := id(type(each))) not in is_sought:
+                is_sought[kind] = self._is_sought(type(each))
+            if is_sought[kind]:
+                found.append(each)
+        return found
 
     def _new_optimizers(self, found: list[Optimizer]) -> Iterator[_Finding]:
         """One that wraps ours, or that ours wraps, was there from the start."""
@@ -74,6 +79,11 @@ class Discovery:
         found = self._objects()
         self._script.adopt_schedulers([each for each in found if isinstance(each, LRScheduler)], self._update)
         return [*self._new_optimizers([each for each in found if isinstance(each, Optimizer)]), *self._unshared(found)]
+
+    def search_at_end(self, loops: int) -> None:
+        """With one loop and no copy of the model, the first search has seen everything."""
+        if loops > 1 or self._copies:
+            self.search(is_needed=True)
 
     def search(self, *, is_needed: bool) -> None:
         """Unless `is_needed`, only now and then."""

@@ -84,7 +84,7 @@ class Session:
                              "completed loops runs again on the newest weights, which misleads early stopping: loop "
                              "over run.epochs(n), and keep the counters in state=")
         self.rewind()
-        self.replica.discovery.search(is_needed=True)
+        self.replica.discovery.search_at_end(loops.next_pass)
         self._at_loop_end = {}
         loops.note_position(is_ending=True)
         self.member.finish()

@@ -187,6 +187,12 @@ class LanguageModel(Model):
         return [*super()._affected(directory), *directory.resolve().glob("model-*.safetensors"),
                 *(directory / name for name in (CONFIG, *COMPANIONS))]
 
+    def check_save(self, directory: Path) -> None:
+        super().check_save(directory)
+        if self._lora is None and (directory / "adapter_config.json").exists():
+            raise InputError(f"{directory} holds an adapter, which transformers would load with the model; choose a "
+                             "different directory")
+
     def save(self, saver: Saver, directory: Path) -> None:
         if self._lora is not None:
             adapter = saver.collect([name for name, tensor in self.tensors().items() if tensor.requires_grad])
