@@ -171,7 +171,7 @@ enum trainer_result local_merge(struct trainer *t, struct gradwire_task *task, b
     t->work = WORK_UPDATE;
     t->scale = offers ? unsent_weight(t) : 0;
     if (offers)
-        t->offered_weight = t->scale;
+        t->offered_weight = (double)t->scale;
     if (t->rounds.unsent == 0)
         return TRAINER_WORK;
     return task_give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);

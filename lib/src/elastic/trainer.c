@@ -319,11 +319,11 @@ static void follow_own_data(struct trainer *t, const struct entry *entry,
     const uint64_t skipped =
         own_data_on_exchange(&t->own, &t->progress, entry->list, entry->count, own);
 
-    if (skipped > 0)
-        text_format(t->note, sizeof t->note,
-                    "skipping %" PRIu64
-                    " of this member's samples, to end together with the others",
-                    skipped);
+    if (skipped == 0)
+        return;
+    text_format(t->note, sizeof t->note,
+                "skipping %" PRIu64 " of this member's samples, to end together with the others",
+                skipped);
 }
 
 /* The caller's weights become the agreed ones. */

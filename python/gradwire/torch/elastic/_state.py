@@ -106,4 +106,4 @@ class State:
         if update.scaler:
             update.scaler.load_state_dict(state["scaler"])
         update.scheduled = state["scheduled"]
-        self._script.restore(state, origin, self._weights.tensors() + self._weights.frozen)
+        self._script.restore(state, origin, [*self._weights.tensors(), *self._weights.frozen])
