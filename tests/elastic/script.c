@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 #include "script.h"
 
+#include <lib/src/elastic/forecast.h>
+
 #include <math.h>
 
-enum { MOVED_PER_SAMPLE = 16 };
+enum { MOVED_PER_SAMPLE = 16, MICRO_BATCH_MAX = 32 };
 
 static size_t floats_of(const struct script *script)
 {
@@ -42,12 +44,34 @@ static size_t first_mark(const struct script *script, uint32_t pass)
     return pass == 0 ? 0 : pass_settings_len(first);
 }
 
+static uint64_t samples_hash(const uint64_t *samples, size_t count)
+{
+    uint64_t hash = 0;
+
+    for (size_t i = 0; i < count; i++)
+        hash = hash_mix(hash, samples[i]);
+    return hash;
+}
+
+static void look_ahead(struct script *script, const struct gradwire_task *task)
+{
+    const uint64_t own = samples_hash(task->samples, task->samples_count);
+    uint64_t samples[MICRO_BATCH_MAX];
+
+    assert(script->trainer.settings.micro_batch < MICRO_BATCH_MAX);
+    assert(samples_hash(samples, forecast_leaf(&script->trainer, 0, samples)) == own);
+    script->foreseen += script->forecast == own;
+    script->unforeseen += script->forecast != own && script->forecast != 0;
+    script->forecast = samples_hash(samples, forecast_leaf(&script->trainer, 1, samples));
+}
+
 static void compute(struct script *script, struct gradwire_task *task)
 {
     const size_t others = floats_of(script) - SCRIPT_MARKS_MAX;
     const float share = (float)task->weight / (float)task->samples_count;
     float *gradient = task->vector ? task->vector : script->sum;
 
+    look_ahead(script, task);
     if (task->vector || task->leaf == 0)
         memset(gradient, 0, floats_of(script) * sizeof *gradient);
     for (size_t i = 0; i < task->samples_count; i++) {

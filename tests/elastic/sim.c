@@ -41,6 +41,7 @@ static struct world {
 static struct {
     uint32_t standby, admitted, realigned, switched, refused, poisoned, restarted, exact;
     uint32_t stopped, paced;
+    uint64_t foreseen, unforeseen;
 } seen;
 
 static void require(bool holds, const char *failure)
@@ -120,6 +121,8 @@ static void close_member(struct machine *machine)
     if (!machine->worker)
         return;
     world.computed += machine->script.computed;
+    seen.foreseen += machine->script.foreseen;
+    seen.unforeseen += machine->script.unforeseen;
     worker_free(machine->worker);
     trainer_fini(&machine->script.trainer);
     machine->worker = NULL;
@@ -433,6 +436,7 @@ static void check_against_one_process(const struct script *result)
         alone.may_stop = result->trainer.progress.is_stopped;
         while (!script_has_finished(&alone))
             script_run(&alone, 0);
+        require(alone.unforeseen == 0, "a forecast of one process was wrong");
         trainer_fini(&alone.trainer);
         if (memcmp((const void *)&alone.state, (const void *)&result->state, sizeof alone.state) ==
             0) {
@@ -592,5 +596,6 @@ int main(int argc, char **argv)
                 (seen.standby && seen.admitted && seen.realigned && seen.switched && seen.refused &&
                  seen.poisoned && seen.restarted && seen.exact && seen.stopped && seen.paced),
             "some kind of event never occurred");
+    require(count < 100 || seen.foreseen > 20 * seen.unforeseen, "many forecasts were wrong");
     return 0;
 }

@@ -2,10 +2,15 @@
 """What goes into a step of Elastic, against a plain PyTorch loop over the whole batch."""
 import contextlib
 import io
+import multiprocessing
+import os
+import random
+import signal
 import time
 import unittest
 from pathlib import Path
 
+import numpy as np
 import torch
 from children import Child, forked
 from elastic_case import GroupCase
@@ -173,6 +178,7 @@ class Counts(Case):
         member.task.count = -1
         self.assertRaisesRegex(Error, "task.count is -1", member.next)
         member.finish()
+        self.assertRaisesRegex(Error, "not COMPUTE", member.forecast, 0, 2)
         for call in (member.barrier, member.stop):
             self.assertRaisesRegex(Error, "has finished", call)
 
@@ -251,6 +257,41 @@ class Bits(Case):
             logs = "".join(member.log() for member in members)
             self.assertRegex(logs, message)
             self.assertNotIn("hardware", logs)
+
+
+class Larger(Case):
+    def test_three_and_five_members_have_the_bits_of_one(self):
+        options = {"data": MASKED, "counts": True, "loop": {"micro_batch": 1}}
+        expected = Child(self, elastic, **options).result()["weights"]
+        for size in (3, 5):
+            address = self.coordinator(size)
+            for member in [Child(self, elastic, join=address, **options) for _ in range(size)]:
+                assert_close(member.result()["weights"], expected, rtol=0, atol=0)
+
+    def test_local_reaches_the_loss_of_a_plain_loop(self):
+        torch.manual_seed(3)
+        y = torch.randint(4, (960,))
+        x = torch.randn(4, 8)[y] + torch.randn(960, 8)
+
+        def train(join=None):
+            torch.manual_seed(4)
+            model = nn.Sequential(nn.Linear(8, 16), nn.ReLU(), nn.Linear(16, 4))
+            optimizer, first = torch.optim.SGD(model.parameters(), 0.05), functional.cross_entropy(model(x), y).item()
+            if join:
+                with Elastic(model, optimizer, mode="local", join=join, checkpoint=False) as run:
+                    for inputs, labels in run.batches(TensorDataset(x, y), batch=48, epochs=20):
+                        functional.cross_entropy(model(inputs), labels).backward()
+                        run.step()
+            for inputs, labels in [] if join else list(DataLoader(TensorDataset(x, y), 48)) * 20:
+                optimizer.zero_grad()
+                functional.cross_entropy(model(inputs), labels).backward()
+                optimizer.step()
+            return first, functional.cross_entropy(model(x), y).item()
+
+        address, (first, expected) = self.coordinator(3), Child(self, train).result()
+        for member in [Child(self, train, address) for _ in range(3)]:
+            self.assertLess(member.result()[1], expected + 0.05 * (first - expected))
+        self.assertLess(expected, first / 2)
 
 
 class Leftovers(Case):
@@ -349,6 +390,63 @@ class Samples(Case):
                          ([4] * 3, [*range(8), *range(4)], 3))
         self.assertRaisesRegex(InputError, "none of the 3", self.sizes, model, 3, batch=4, drop_last=True)
         self.assertRaisesRegex(InputError, "both", self.sizes, model, 3, batch=4, steps=1, epochs=2)
+
+    def test_workers_load_the_same_samples_and_random_numbers(self):
+        class Noisy(list):
+            def __getitem__(self, index):
+                noise = torch.rand(1) + np.random.rand() + random.random()
+                return noise + index, os.getpid()
+
+        def member(num_workers, mode="sync", join=None):
+            torch.manual_seed(0)
+            model, loaders, seen = nn.Sequential(nn.Dropout(), nn.Linear(1, 1)), set(), []
+            with Elastic(model, torch.optim.SGD(model.parameters(), 1e-4), mode=mode, join=join,
+                         checkpoint=False) as run:
+                for _ in run.epochs(2):
+                    for x, pids in run.batches(Noisy(range(21)), batch=8, micro_batch=2, epochs=3, data_id="noisy",
+                                               num_workers=num_workers):
+                        model(x).square().mean().backward()
+                        loaders.update(pids.tolist())
+                        seen += x.flatten().tolist()
+                        run.step()
+                self.assertEqual(multiprocessing.active_children(), [])
+            self.assertEqual(os.getpid() in loaders, num_workers == 0)
+            return model.state_dict(), seen
+
+        expected, seen = Child(self, member, 0).result()
+        assert_close(Child(self, member, 2).result(), (expected, seen), rtol=0, atol=0)
+        address = self.coordinator(2)
+        for child in [Child(self, member, workers, join=address) for workers in (1, 2)]:
+            assert_close(child.result()[0], expected, rtol=0, atol=0)
+        address = self.coordinator(2)
+        self.assertEqual(sum(len(child.result()[1]) for child in [Child(self, member, 1, "local", address)
+                                                                   for _ in range(2)]), len(seen))
+
+    def test_a_signal_to_the_workers_too_leaves_a_checkpoint(self):
+        def member():
+            os.setpgid(0, 0)
+            model = nn.Linear(1, 1)
+            with Elastic(model, sgd(model), checkpoint="saved") as run:
+                for _ in run.batches(list(range(20)), batch=2, num_workers=2):
+                    if run.steps == 5:
+                        os.killpg(os.getpid(), signal.SIGTERM)
+                    run.step()
+
+        child = Child(self, member)
+        self.assertEqual((child.exit_code(), os.listdir("saved")), (4, ["step-5.pt"]), child.log())
+
+    def test_an_error_in_a_worker_ends_the_member(self):
+        class Broken(list):
+            def __getitem__(self, index):
+                return 1 // (index - 9)
+
+        def member():
+            model = nn.Linear(1, 1)
+            with Elastic(model, sgd(model), checkpoint=False) as run:
+                for _ in run.batches(Broken(range(20)), batch=2, num_workers=1, data_id="broken"):
+                    run.step()
+
+        self.assertRaises(ZeroDivisionError, Child(self, member).result)
 
     def test_one_different_row_is_refused(self):
         def member(value, join):

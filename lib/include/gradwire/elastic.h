@@ -163,6 +163,14 @@ struct gradwire_task {
 GRADWIRE_API int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task *task,
                                        int64_t wait_ms);
 
+/*
+ * During a COMPUTE task: the samples and the seed of the one that will probably come `ahead` later,
+ * so that the caller can load them early.  `samples` has space for `micro_batch` + 1.  `count` is 0
+ * if none is known yet.  The forecast is wrong when the members or their shares change.
+ */
+GRADWIRE_API int gradwire_elastic_forecast(struct gradwire_elastic *member, uint32_t ahead,
+                                           uint64_t *samples, size_t *count, uint64_t *seed);
+
 enum gradwire_role {
     GRADWIRE_ROLE_WAITING = 0, /* for the coordinator, or for the first members */
     GRADWIRE_ROLE_ACTIVE = 1,

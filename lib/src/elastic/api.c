@@ -2,8 +2,9 @@
 /* gradwire/elastic.h: runs the participant on a node's event loop in a background thread, and the
  * trainer on the caller's. */
 #define _GNU_SOURCE
+#include "forecast.h"
 #include "options.h"
-#include "trainer.h"
+#include "task.h"
 
 #include <cluster/member/sampler.h>
 #include <rdt/key.h>
@@ -389,6 +390,20 @@ int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task 
     err = next_task(member, wait_ms);
     copy_fields(task, task->size, &member->task, sizeof member->task);
     return err;
+}
+
+int gradwire_elastic_forecast(struct gradwire_elastic *member, uint32_t ahead, uint64_t *samples,
+                              size_t *count, uint64_t *seed)
+{
+    const int err = check(member);
+
+    if (err < 0 || !samples || !count || !seed)
+        return err < 0 ? err : error_set(GRADWIRE_EINVAL, "forecast: an argument is NULL");
+    if (member->trainer.task != GRADWIRE_TASK_COMPUTE)
+        return error_set(GRADWIRE_EINVAL, "forecast: the current task is not COMPUTE");
+    *count = forecast_leaf(&member->trainer, ahead, samples);
+    *seed = *count > 0 ? task_seed(&member->trainer, samples[0]) : 0;
+    return 0;
 }
 
 static void describe_view(const struct participant *p, struct gradwire_elastic_status *status)

@@ -58,39 +58,62 @@ uint64_t local_available(const struct trainer *t)
     if (t->goal != GOAL_PASS || t->pass != t->progress.passes || !t->has_agreed || t->unit == 0 ||
         !t->progress.is_open || (p->view_number != 0 && !is_listed_as_active(p)))
         return 0;
-    const uint64_t leased = progress_leased(&t->progress, p->instance);
-
     if (!t->settings.has_own_data)
-        return leased > in_progress ? leased - in_progress : 0;
+        return local_unused(t, 0);
     if (t->applied < p->view.start.position) /* earlier rounds would discard its steps */
         return 0;
     if (in_progress >= local_wanted(t, 0) + t->unit ||
         own_data_is_ahead(&t->own, &t->progress, in_progress, t->unit))
         return 0;
-    return own_data_left(&t->own, &t->progress, in_progress);
+    return local_unused(t, 0);
+}
+
+uint64_t local_unused(const struct trainer *t, uint64_t skipped)
+{
+    const uint64_t taken = t->rounds.offered + t->rounds.unsent + skipped;
+
+    if (t->settings.has_own_data)
+        return own_data_left(&t->own, &t->progress, taken);
+    const uint64_t leased = progress_leased(&t->progress, t->participant->instance);
+
+    return leased > taken ? leased - taken : 0;
+}
+
+void local_list_samples(const struct trainer *t, uint64_t skipped, uint32_t count, uint64_t *out)
+{
+    const uint64_t taken = t->rounds.offered + t->rounds.unsent + skipped;
+
+    if (!t->settings.has_own_data)
+        progress_list_leased(&t->progress, t->participant->instance, taken, count, out);
+    for (uint32_t i = 0; t->settings.has_own_data && i < count; i++)
+        out[i] = t->own.used + taken + i;
+}
+
+struct step_shape local_step_shape(const struct trainer *t, uint64_t available)
+{
+    const uint32_t wanted = available <= (uint64_t)t->unit + 1 ? (uint32_t)available : t->unit;
+    const uint64_t len_max = (uint64_t)TREE_LEAVES_MAX * t->settings.micro_batch;
+    const uint32_t len = wanted < len_max ? wanted : (uint32_t)len_max;
+
+    if (len == 0)
+        return (struct step_shape){.len = 0};
+    const uint32_t leaves = elastic_leaves(len, t->settings.micro_batch);
+
+    return (struct step_shape){.len = len,
+                               .leaf_len = (len - 1) / leaves + 1,
+                               .leaves = leaves,
+                               .share = {0, leaves},
+                               .avoids_single_samples = t->progress.settings.avoids_single_samples};
 }
 
 enum trainer_result local_open_step(struct trainer *t, uint64_t available)
 {
     const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
-    const uint32_t wanted = available <= (uint64_t)t->unit + 1 ? (uint32_t)available : t->unit;
-    const uint64_t len_max = (uint64_t)TREE_LEAVES_MAX * t->settings.micro_batch;
-    const uint32_t len = wanted < len_max ? wanted : (uint32_t)len_max;
-    const uint32_t leaves = elastic_leaves(len, t->settings.micro_batch);
-    const struct step_shape shape = {.len = len,
-                                     .leaf_len = (len - 1) / leaves + 1,
-                                     .leaves = leaves,
-                                     .share = {0, leaves},
-                                     .avoids_single_samples =
-                                         t->progress.settings.avoids_single_samples};
+    const struct step_shape shape = local_step_shape(t, available);
 
     if (!step_open(&t->step, shape))
         return task_fail_memory(t);
-    if (!t->settings.has_own_data)
-        progress_list_leased(&t->progress, t->participant->instance, in_progress, len,
-                             t->step.samples);
-    for (uint32_t i = 0; t->settings.has_own_data && i < len; i++)
-        t->step.samples[i] = t->own.used + in_progress + i;
+    local_list_samples(t, 0, shape.len, t->step.samples);
     /* The others have taken about as many steps as this member since the last round. */
     t->step_number = progress_steps(&t->progress, in_progress * t->settings.batch / t->unit);
     return TRAINER_WORK;

@@ -17,6 +17,13 @@ uint64_t local_wanted(const struct trainer *t, uint64_t pending);
 /* The samples that it can use now. */
 uint64_t local_available(const struct trainer *t);
 
+/* Here and below, `skipped` counts from the first sample that no finished local step has used. */
+uint64_t local_unused(const struct trainer *t, uint64_t skipped);
+void local_list_samples(const struct trainer *t, uint64_t skipped, uint32_t count, uint64_t *out);
+
+/* Its `len` is 0 if none are available. */
+struct step_shape local_step_shape(const struct trainer *t, uint64_t available);
+
 enum trainer_result local_open_step(struct trainer *t, uint64_t available);
 enum trainer_result local_continue_step(struct trainer *t, struct gradwire_task *task);
 

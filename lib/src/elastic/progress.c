@@ -179,7 +179,7 @@ static bool use_samples(struct progress *progress, const struct contribution *li
         loss_add(&progress->loss, list[i].loss);
     }
     if (!list->is_local) {
-        if (progress->is_local || !is_shared || samples != progress_step_len(progress))
+        if (progress->is_local || !is_shared || samples != progress_step_len(progress, 0))
             return false;
         ranges_drop_first(&progress->free, 0, samples);
     }
@@ -280,18 +280,21 @@ uint64_t progress_steps(const struct progress *progress, uint64_t more)
            within % settings->samples / settings->batch;
 }
 
-uint32_t progress_step_len(const struct progress *progress)
+uint32_t progress_step_len(const struct progress *progress, uint64_t skipped)
 {
     const struct sample_ranges *free = &progress->free;
     const uint64_t epoch_len = progress->settings.samples;
-    uint64_t len = 0;
+    uint64_t first = 0, len = 0;
 
     assert(epoch_len > 0);
-    const uint64_t epoch_end = (free->list[0].first / epoch_len + 1) * epoch_len;
+    if (skipped >= ranges_total(free, 0))
+        return 0;
+    ranges_list(free, 0, skipped, 1, &first);
+    const uint64_t epoch_end = (first / epoch_len + 1) * epoch_len;
 
     for (uint32_t i = 0; i < free->count && free->list[i].first < epoch_end; i++)
         len += smaller(free->list[i].end, epoch_end) - free->list[i].first;
-    return (uint32_t)smaller(len, progress->settings.batch);
+    return (uint32_t)smaller(len - skipped, progress->settings.batch);
 }
 
 void progress_list_free(const struct progress *progress, uint64_t skipped, uint32_t count,

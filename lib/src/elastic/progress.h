@@ -54,8 +54,9 @@ void progress_adopt_data(struct progress *progress, const struct pass_settings *
 /* Steps of the run, once `more` further samples have been used. */
 uint64_t progress_steps(const struct progress *progress, uint64_t more);
 
-/* The number of samples of the next synchronous step, which are the first free ones. */
-uint32_t progress_step_len(const struct progress *progress);
+/* The number of samples of the synchronous step that takes the free ones after the first `skipped`.
+ * 0: there are none. */
+uint32_t progress_step_len(const struct progress *progress, uint64_t skipped);
 
 /* Each lists `count` samples after the first `skipped`.  They must exist. */
 void progress_list_free(const struct progress *progress, uint64_t skipped, uint32_t count,

@@ -44,14 +44,22 @@ static uint32_t leaf_start(const struct step_shape *shape, uint32_t leaf)
     return first < shape->len ? (uint32_t)first : shape->len;
 }
 
+struct span step_leaf_samples(const struct step_shape *shape, uint32_t leaf)
+{
+    const uint32_t first = leaf_start(shape, leaf);
+    const bool is_own = leaf < shape->share.first + shape->share.count;
+
+    return (struct span){first, is_own ? leaf_start(shape, leaf + 1) - first : 0};
+}
+
 static uint32_t leaf_len(const struct step *step)
 {
-    return leaf_start(&step->shape, step->leaf + 1) - leaf_start(&step->shape, step->leaf);
+    return step_leaf_samples(&step->shape, step->leaf).count;
 }
 
 bool step_has_leaf(const struct step *step)
 {
-    return step->leaf < step->shape.share.first + step->shape.share.count && leaf_len(step) > 0;
+    return leaf_len(step) > 0;
 }
 
 static float *next_vector(struct step *step)

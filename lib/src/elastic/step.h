@@ -44,6 +44,10 @@ struct step {
 bool step_open(struct step *step, struct step_shape shape);
 void step_fini(struct step *step);
 
+/* Where a leaf lies among the step's samples.  The count is 0 if it is empty, or beyond the share.
+ */
+struct span step_leaf_samples(const struct step_shape *shape, uint32_t leaf);
+
 bool step_has_leaf(const struct step *step);
 
 /* Fills in a COMPUTE task, apart from `step` and `seed`. */

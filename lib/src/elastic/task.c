@@ -23,14 +23,19 @@ enum trainer_result task_fail_memory(struct trainer *t)
     return TRAINER_FAILED;
 }
 
+uint64_t task_seed(const struct trainer *t, uint64_t first_sample)
+{
+    return hash_mix(hash_mix(t->pass, first_sample),
+                    t->settings.has_own_data ? t->participant->instance : 0);
+}
+
 enum trainer_result task_compute(struct trainer *t, struct gradwire_task *task)
 {
     if (!step_describe_leaf(&t->step, task))
         return task_fail_memory(t);
     task->step = t->step_number;
     task->loss = (double)NAN;
-    task->seed = hash_mix(hash_mix(t->pass, task->samples[0]),
-                          t->settings.has_own_data ? t->participant->instance : 0);
+    task->seed = task_seed(t, task->samples[0]);
     return TRAINER_TASK;
 }
 

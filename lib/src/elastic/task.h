@@ -13,6 +13,8 @@ enum trainer_result task_give(struct gradwire_task *task, enum gradwire_task_kin
                               float *vector);
 enum trainer_result task_fail_memory(struct trainer *t);
 
+uint64_t task_seed(const struct trainer *t, uint64_t first_sample);
+
 /* The next leaf of the open step. */
 enum trainer_result task_compute(struct trainer *t, struct gradwire_task *task);
 

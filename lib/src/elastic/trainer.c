@@ -402,7 +402,7 @@ static enum trainer_result open_shared_step(struct trainer *t)
     const struct participant *p = t->participant;
     const struct pass_settings *settings = &t->progress.settings;
     const uint32_t leaves = elastic_leaves(settings->batch, settings->micro_batch);
-    const struct step_shape shape = {.len = progress_step_len(&t->progress),
+    const struct step_shape shape = {.len = progress_step_len(&t->progress, 0),
                                      .leaf_len = settings->micro_batch,
                                      .leaves = leaves,
                                      .share = t->is_alone ? (struct span){0, leaves}

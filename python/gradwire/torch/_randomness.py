@@ -37,18 +37,31 @@ def micro_batch_seed(of_task: int, of_run: int) -> int:
     return (of_task + of_run * _SEED_SPREAD) % 2**64
 
 
+HostStates = tuple[Any, Any, Any]
+
+
+def host_states() -> HostStates:
+    """Of all but the devices' generators."""
+    return torch.get_rng_state().numpy(), np.random.get_state(), random.getstate()  # noqa: NPY002
+
+
+def set_host_states(states: HostStates) -> None:
+    torch.set_rng_state(torch.from_numpy(states[0]))
+    np.random.set_state(states[1])  # noqa: NPY002
+    random.setstate(states[2])
+
+
 class Generators:
     def __init__(self, devices: Iterable[torch.device]) -> None:
         modules = {device: getattr(torch, device.type, None) for device in devices if device.type != "cpu"}
         self._devices: dict[torch.device, Any] = {device: module for device, module in modules.items()
                                                   if hasattr(module, "get_rng_state")}
-        self._saved: tuple[Any, ...] | None = None
+        self._saved: tuple[HostStates, list[Any]] | None = None
 
     def seed(self, seed: int) -> None:
         """The script's own states are kept until `restore`."""
         if self._saved is None:
-            self._saved = (torch.get_rng_state(), np.random.get_state(), random.getstate(),  # noqa: NPY002
-                           [module.get_rng_state(device) for device, module in self._devices.items()])
+            self._saved = host_states(), [module.get_rng_state(device) for device, module in self._devices.items()]
         torch.default_generator.manual_seed(seed)  # torch.manual_seed visits every kind of device, which is slow
         np.random.seed(seed >> 32)  # noqa: NPY002
         random.seed(seed)
@@ -58,9 +71,7 @@ class Generators:
     def restore(self) -> None:
         if self._saved is None:
             return
-        (of_torch, of_numpy, of_python, of_devices), self._saved = self._saved, None
-        torch.set_rng_state(of_torch)
-        np.random.set_state(of_numpy)  # noqa: NPY002
-        random.setstate(of_python)
+        (of_host, of_devices), self._saved = self._saved, None
+        set_host_states(of_host)
         for (device, module), state in zip(self._devices.items(), of_devices, strict=True):
             module.set_rng_state(state, device)

@@ -74,11 +74,19 @@ class Samples:
                 total = checksum(column[first:first + rows], total)
         return total
 
-    def fetch(self, numbers: list[int]) -> Any:
+    def __getstate__(self) -> dict[str, Any]:
+        """For a worker process, which only calls `load`."""
+        return {**vars(self), "_order": None}
+
+    def indices(self, numbers: list[int]) -> list[int]:
         if self._shuffle_seed is None:
-            indices = [number % self.epoch_len for number in numbers]
-        else:
-            indices = [self._order(number // self.epoch_len).item(number % self.epoch_len) for number in numbers]
+            return [number % self.epoch_len for number in numbers]
+        return [self._order(number // self.epoch_len).item(number % self.epoch_len) for number in numbers]
+
+    def fetch(self, numbers: list[int]) -> Any:
+        return self.load(self.indices(numbers))
+
+    def load(self, indices: list[int]) -> Any:
         if self._collate or not self._tensors:
             return (self._collate or default_collate)(self._items(indices))
         index = torch.from_numpy(np.array(indices))

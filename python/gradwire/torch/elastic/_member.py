@@ -69,6 +69,7 @@ def _api() -> ctypes.CDLL:
         "stop": (c_int, c_void_p),
         "finish": (c_int, c_void_p),
         "next": (c_int, c_void_p, POINTER(Task), c_int64),
+        "forecast": (c_int, c_void_p, c_uint32, POINTER(c_uint64), POINTER(c_size_t), POINTER(c_uint64)),
         "status": (c_int, c_void_p, POINTER(Status)),
         "progress": (c_int, c_void_p, c_char_p, POINTER(c_size_t), POINTER(c_void_p)),
         "close": (None, c_void_p),
@@ -111,6 +112,12 @@ class Member:
             message = api().gradwire_last_error().decode(errors="replace")
             raise Stopped(message) if code == _ESTOPPED else NumericError(message)
         check(code)
+
+    def forecast(self, ahead: int, micro_batch: int) -> tuple[list[int], int]:
+        """The samples and the seed of a later micro-batch. No samples if it is not known."""
+        samples, count, seed = (c_uint64 * (micro_batch + 1))(), c_size_t(), c_uint64()
+        check(_api().gradwire_elastic_forecast(self._handle, ahead, samples, byref(count), byref(seed)))
+        return samples[:count.value], seed.value
 
     def give_state(self, state: bytes) -> None:
         self._state = state

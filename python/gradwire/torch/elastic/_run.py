@@ -31,6 +31,7 @@ from ._checkpoints import Checkpoints
 from ._description import describe, describe_member
 from ._launch import Placement
 from ._member import MODES, ROLES, Kind, Options, Pass, Status
+from ._prefetch import Prefetcher
 from ._replica import Replica
 from ._session import Session
 
@@ -94,6 +95,7 @@ class Elastic:
         self._is_after_step = False  # the library has not been asked for a task since the latest step
         self._started: float | None = None  # when the script got the micro-batch that it has not handed in yet
         self._batch: Any = None  # that micro-batch
+        self._prefetcher: Prefetcher | None = None
         self._must_stop = False  # once that has been handed in
 
     # ---------- what a script can ask ----------
@@ -303,12 +305,12 @@ class Elastic:
 
     def batches(self, dataset: Any, *, batch: int, micro_batch: int | None = None, epochs: int = 1,
                 shuffle: bool = True, collate_fn: Collate | None = None, data_id: str | None = None,
-                steps: int | None = None, drop_last: bool = False) -> Iterator[Any]:
+                steps: int | None = None, drop_last: bool = False, num_workers: int = 0) -> Iterator[Any]:
         """Yields this member's micro-batches. Call `step` after the backward pass of each.
 
         `batch` counts the samples of a step over all members. The loop makes one epoch, or `epochs`, or `steps` steps
         over as many epochs as those take. `drop_last` leaves out each epoch's short batch. `data_id` replaces the
-        hash of the data set's contents.
+        hash of the data set's contents. `num_workers` processes load the samples ahead, with the same result.
         """
         session = self._joined()
         if epochs != 1 and steps is not None:
@@ -317,6 +319,7 @@ class Elastic:
         settings = {"batch": batch, "epochs": integer("epochs", epochs),
                     "micro_batch": batch if micro_batch is None else integer("micro_batch", micro_batch),
                     "steps": 0 if steps is None else integer("steps", steps)}
+        workers, micro_batch = integer("num_workers", num_workers, 0), min(settings["micro_batch"], batch)
         self._settle()
         loops = session.loops
         samples = Samples(dataset, collate_fn, [self._seed, loops.next_pass] if shuffle else None,
@@ -329,7 +332,14 @@ class Elastic:
         session.member.begin(Pass(own_data=self._own_data, number=loops.next_pass + 1,
                                   avoids_single_samples=has_batch_norm(self._model), **settings))
         self._loop = loop = object()
-        return self._micro_batches(session, samples, min(settings["micro_batch"], batch, samples.epoch_len), loop)
+        self._prefetcher = Prefetcher(session.member, samples, micro_batch, self._seed, workers) if workers else None
+        return self._micro_batches(session, samples, micro_batch, loop)
+
+    def _fetch(self, session: Session, samples: Samples, micro_batch: int) -> Any:
+        task = session.member.task
+        if session.has_dry_run:
+            return samples.fetch(list(range(min(micro_batch, samples.epoch_len))))
+        return self._prefetcher.fetch() if self._prefetcher else samples.fetch(task.samples[:task.samples_count])
 
     def _micro_batches(self, session: Session, samples: Samples, micro_batch: int, loop: object) -> Iterator[Any]:
         task = session.member.task
@@ -341,8 +351,7 @@ class Elastic:
                 with self._signals:
                     (session.replica.start_dry_run if session.has_dry_run else session.replica.start_micro_batch)(task)
                 self._started = time.perf_counter()
-                self._batch = samples.fetch(list(range(micro_batch)) if session.has_dry_run
-                                            else task.samples[:task.samples_count])
+                self._batch = self._fetch(session, samples, micro_batch)
                 yield self._batch
                 self._check_current(loop)
                 self._end_body(session)
@@ -385,6 +394,8 @@ class Elastic:
         self._loop = self._started = self._batch = None
         assert self._session
         self._session.replica.end_loop()
+        if self._prefetcher:
+            self._prefetcher.close()
 
     def _settle(self) -> None:
         """After a `break`, catches up with what the end of the loop's body would have done."""

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: MIT */
+#include "forecast.h"
+
+#include "local_steps.h"
+
+/* A member may have no leaf in a short step, and every step of a small data set is short. */
+enum { EMPTY_STEPS_MAX = 4 };
+
+/* The step that follows the first `skipped` samples, counted from the start of the open one. */
+static struct step_shape later_shape(const struct trainer *t, uint64_t skipped)
+{
+    struct step_shape shape = t->step.shape;
+
+    if (t->has_agreed)
+        return local_step_shape(t, local_unused(t, skipped));
+    shape.len = progress_step_len(&t->progress, skipped);
+    return shape;
+}
+
+static void list_samples(const struct trainer *t, uint64_t skipped, uint32_t count, uint64_t *out)
+{
+    if (t->has_agreed)
+        local_list_samples(t, skipped, count, out);
+    else
+        progress_list_free(&t->progress, skipped, count, out);
+}
+
+uint32_t forecast_leaf(const struct trainer *t, uint32_t ahead, uint64_t *out)
+{
+    struct step_shape shape = t->step.shape;
+    uint32_t leaf = t->step.leaf, empty_steps = 0;
+    uint64_t skipped = 0;
+
+    assert(t->task == GRADWIRE_TASK_COMPUTE);
+    while (shape.len > 0 && empty_steps <= EMPTY_STEPS_MAX) {
+        const struct span samples = step_leaf_samples(&shape, leaf);
+
+        if (samples.count == 0) {
+            skipped += shape.len;
+            shape = later_shape(t, skipped);
+            leaf = shape.share.first;
+            empty_steps++;
+        } else if (ahead == 0) {
+            list_samples(t, skipped + samples.first, samples.count, out);
+            return samples.count;
+        } else {
+            ahead--;
+            leaf++;
+            empty_steps = 0;
+        }
+    }
+    return 0;
+}
