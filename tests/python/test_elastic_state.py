@@ -4,6 +4,7 @@ import contextlib
 import copy
 import functools
 import io
+import itertools
 import os
 import signal
 import subprocess
@@ -14,6 +15,7 @@ from pathlib import Path
 from unittest import mock
 
 import numpy as np
+import standin
 import torch
 from children import LIMIT_S, Child, forked
 from elastic_case import GroupCase, wait_for
@@ -161,18 +163,71 @@ class Alone(GroupCase):
 
     @forked
     def test_weights_that_an_evaluation_swaps_in_are_not_saved(self):
-        def evaluate(uses_every, swaps):
+        def evaluate(change):
             model = nn.Linear(1, 1)
             optimizer = torch.optim.SGD(model.parameters())
             with self.assertRaises(KeyError), Elastic(model, optimizer, checkpoint="saved") as run:
                 for _ in run.batches(torch.ones(4), batch=1):
-                    if run.step() and (run.every(2) if uses_every else run.steps == 2):
-                        model.eval()
-                        model.weight.data += swaps
+                    if run.step() and run.steps == 2:
+                        model.weight.data += change
                         raise KeyError
             return Path("saved").exists()
 
-        self.assertEqual([evaluate(True, 1), evaluate(False, 1), evaluate(True, 0)], [False, False, True])
+        self.assertEqual([evaluate(1), evaluate(0)], [False, True])
+
+    @forked
+    def test_changes_to_the_optimizer_between_loops_count_once(self):
+        def train(change, fails=False, breaks=False):
+            model = nn.ParameterList([torch.zeros(1)])
+            optimizer = torch.optim.SGD(model.parameters(), 0.1, momentum=0.9)
+            scheduler = torch.optim.lr_scheduler.LambdaLR(optimizer, lambda _: 1)
+            with Elastic(model, optimizer, scheduler=scheduler, checkpoint="saved") as run:
+                for epoch in run.epochs(3):
+                    for _ in run.batches(torch.ones(2), batch=1):
+                        model[0].sum().backward()
+                        if run.step() and breaks and run.steps % 2 == 0:
+                            break
+                    change(optimizer, scheduler)
+                    if fails and epoch == 1:
+                        raise KeyError
+            return model[0].item()
+
+        def flip(optimizer, _):
+            optimizer.param_groups[0]["nesterov"] ^= True
+
+        def halve(_, scheduler):
+            scheduler.base_lrs[0] /= 2
+
+        def damp(optimizer, _):
+            next(iter(optimizer.state.values()))["momentum_buffer"].mul_(0.5)
+
+        for change, breaks in itertools.product((flip, halve, damp), (False, True)):
+            self.assertRaises(KeyError, train, change, True, breaks)
+            self.assertEqual(Path("saved/step-4.pt").exists(), change is not damp)
+            self.assertEqual(train(change, breaks=breaks), train(change))
+
+    @forked
+    def test_entries_that_appear_later_and_unusual_frozen_tensors_resume(self):
+        def train(fails_at=None, value=lambda model: {"a": [model.weight.detach() + 1]}):
+            torch.manual_seed(0)
+            model, later = nn.Linear(1, 1).to(standin.DEVICE), {}
+            frozen = {"mask": torch.tensor([True, True, False, False]), "sparse": torch.eye(2).to_sparse(),
+                      "odd": torch.ones(9, dtype=torch.float16)[1:], "large": torch.arange(5000.0)}
+            for name, tensor in frozen.items():
+                setattr(model, name, nn.Parameter(tensor, requires_grad=False))
+            with Elastic(model, torch.optim.SGD([model.weight]), state={"later": later}, checkpoint="saved") as run:
+                for _ in run.batches(torch.ones(4), batch=1):
+                    if run.step() and run.steps == 1:
+                        later["new"] = value(model)
+                        for tensor in (model.mask, model.large[:2]):
+                            tensor.data.copy_(tensor.flip(0))
+                    if run.steps == fails_at:
+                        raise KeyError
+            return later["new"]["a"][0].device.type, model.mask.tolist(), model.large[0].item()
+
+        self.assertRaises(KeyError, train, 2)
+        self.assertEqual(train(), (torch.device(standin.DEVICE).type, [False, False, True, True], 1))
+        self.assertRaisesRegex(InputError, r"\['new'\] is a Linear that was added", train, value=lambda model: model)
 
     @forked
     def test_a_second_phase_keeps_its_scheduler_and_frozen_layers(self):
@@ -367,6 +422,24 @@ class Together(GroupCase):
                 for result, seen in (member.result() for member in members):
                     assert_close(result, expected, rtol=1e-4, atol=1e-5)
                     self.assertEqual(seen["steps"], step)
+
+    def test_a_member_that_joins_at_the_barrier_sees_the_stop(self):
+        def stop_after_the_join(run):
+            Path("validating").touch()
+            wait_for("joining")
+            time.sleep(1)
+            run.stop()
+
+        def late(**options):
+            wait_for("validating")
+            Path("joining").touch()
+            return elastic(**options)
+
+        address, expected = self.coordinator(2), Child(self, plain, 6).result()
+        members = [Child(self, elastic, join=address), Child(self, late, join=address),
+                   Child(self, elastic, when(6, "between", stop_after_the_join), join=address)]
+        for member in members:
+            assert_close(member.result()[0], expected, rtol=1e-4, atol=1e-5)
 
     def test_local_stops_and_applies_a_change_between_epochs_once(self):
         def member(stops, join):

@@ -98,8 +98,7 @@ GRADWIRE_API int gradwire_elastic_begin(struct gradwire_elastic *member,
                                         const struct gradwire_pass *pass);
 
 /* Between passes: DONE follows once the other active members have come as far, so that the status
- * shows whether one has stopped the run.  It follows sooner if a pass is open, or if a new member
- * needs this one's state. */
+ * shows whether one has stopped the run.  Within a pass it follows at once. */
 GRADWIRE_API int gradwire_elastic_barrier(struct gradwire_elastic *member);
 
 /* Ends the open pass and all later ones on every member.  No further synchronous step is taken; in

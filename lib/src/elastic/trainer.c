@@ -96,7 +96,9 @@ void trainer_barrier(struct trainer *t)
 {
     cancel_compute(t);
     t->goal = GOAL_BARRIER;
+    t->barrier = t->progress.passes;
     t->has_passed_barrier = t->is_alone;
+    t->may_be_edited = true;
 }
 
 void trainer_stop(struct trainer *t)
@@ -568,7 +570,7 @@ static bool has_reached_goal(const struct trainer *t)
         return progress->is_stopped || progress->passes > t->pass;
     case GOAL_BARRIER:
         return t->has_passed_barrier || progress->is_stopped || progress->is_open ||
-               progress->passes != t->pass || donor_needs_snapshot(&t->participant->donor);
+               progress->passes != t->barrier;
     case GOAL_STOP:
         return progress->is_stopped;
     case GOAL_NONE:
@@ -604,8 +606,10 @@ static enum trainer_result next_for_goal(struct trainer *t, struct gradwire_task
 
 static bool is_before_opening(const struct trainer *t)
 {
-    return t->goal == GOAL_PASS && t->pass == t->progress.passes && !t->progress.is_open &&
-           !t->progress.is_stopped;
+    const bool is_next = t->goal == GOAL_PASS && t->pass == t->progress.passes;
+    const bool is_at_barrier = t->goal == GOAL_BARRIER && !has_reached_goal(t);
+
+    return (is_next || is_at_barrier) && !t->progress.is_open && !t->progress.is_stopped;
 }
 
 static enum trainer_result choose(struct trainer *t, struct gradwire_task *task, uint64_t now_ns)

@@ -28,6 +28,7 @@ struct trainer {
     enum { GOAL_JOIN, GOAL_NONE, GOAL_PASS, GOAL_BARRIER, GOAL_STOP, GOAL_FINISH } goal;
     uint32_t pass;                 /* the caller's */
     struct pass_settings settings; /* as the members compare them */
+    uint32_t barrier;              /* the number of passes before it */
     bool has_passed_barrier;
     struct own_data own;
     char note[BODY_TEXT_MAX]; /* for the user, until whoever shows it clears it */

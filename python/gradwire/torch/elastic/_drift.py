@@ -56,7 +56,7 @@ class Drift:
         if "frozen" in self._warnings:
             return
         shared = set(map(id, self._script.tensors()))
-        for parameter in self._weights.moved():
+        for parameter in self._weights.find_moved():
             if id(parameter) not in shared:
                 self._unshared("frozen", f"parameter {self._weights.name_of(parameter)} has changed, but none of "
                                "Elastic's optimizers trains it, so members would not share it; add its optimizer to "

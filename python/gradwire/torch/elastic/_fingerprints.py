@@ -9,7 +9,8 @@ from torch import Tensor, nn
 from .._hashing import checksum
 from .._internals import version_of
 
-_INTEGERS = {1: torch.int8, 2: torch.int16, 4: torch.int32, 8: torch.int64}
+_WORD, _SUMS = 4, 1021  # a prime, so that moving rows or columns moves values to other sums
+_SAMPLE_LEN = 64
 _FIRST_STEPS, _EVERY_STEPS = (1, 2, 4, 8, 16), 32
 
 
@@ -18,22 +19,35 @@ def is_checked(step: int) -> bool:
     return step % _EVERY_STEPS == 0 or step in _FIRST_STEPS
 
 
+def is_plain(tensor: Tensor) -> bool:
+    """Whether its values lie in its own memory."""
+    is_dense = type(tensor) in (Tensor, nn.Parameter) and tensor.layout == torch.strided
+    return is_dense and not (tensor.is_quantized or tensor.is_meta)
+
+
 def _fingerprint(tensor: Tensor) -> int:
-    """The sum of the bit patterns, which wraps around and so does not depend on the order of additions."""
-    is_plain = type(tensor) in (Tensor, nn.Parameter) and tensor.layout == torch.strided
-    if not is_plain or tensor.is_quantized or tensor.is_meta:
+    """Of the sums of every so many words. They wrap around, and so do not depend on the order of additions."""
+    if not is_plain(tensor):
         return version_of(tensor)
-    values = tensor.detach()
-    if values.is_complex():
-        values = torch.view_as_real(values.resolve_conj())
-    if values.element_size() < 4 and values.is_contiguous() and (values.nbytes | values.data_ptr()) % 4 == 0:
-        return int(values.reshape(-1).view(torch.int32).sum(dtype=torch.int32))
-    bits = values.view(_INTEGERS[values.element_size()])
-    return int(bits.sum(dtype=torch.promote_types(bits.dtype, torch.int32)))
+    if tensor.numel() == 0:
+        return 0
+    values = tensor.detach().resolve_conj().contiguous().as_strided([tensor.numel()], [1])
+    if (values.data_ptr() | values.storage_offset() * values.element_size()) % _WORD:
+        values = values.clone()
+    raw = values.view(torch.uint8)
+    whole = len(raw) // (_WORD * _SUMS) * _WORD * _SUMS
+    sums = raw[:whole].view(torch.int32).view(-1, _SUMS).sum(0, dtype=torch.int32) if whole else None
+    return checksum([sums, raw[whole:]])
 
 
 def fingerprints(tensors: Sequence[Tensor]) -> list[int]:
     return [_fingerprint(tensor) for tensor in tensors]
+
+
+def sample_of(tensors: Sequence[Tensor]) -> list[Tensor]:
+    """A few values, without waiting for a device. Enough to notice that all tensors have been replaced."""
+    return [tensor.detach().as_strided([min(tensor.numel(), _SAMPLE_LEN)], [1]).clone()
+            for tensor in (tensors[0], tensors[-1]) if is_plain(tensor)]
 
 
 def _reduced(value: Any) -> Any:

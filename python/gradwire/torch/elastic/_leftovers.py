@@ -91,9 +91,10 @@ class Leftovers:
         kind, cure = type(optimizer).__name__, "give Elastic a list of all optimizers, and leave their steps to it"
         if name := next(filter(None, map(self._weights.name_of, optimized)), None):
             raise InputError(f"a second optimizer, {kind}, was stepped on parameter {name}; {cure}")
-        if self._others.setdefault(optimizer, self._micro_batches) != self._micro_batches:  # not one made for a test
+        is_lasting = self._others.setdefault(optimizer, self._micro_batches) != self._micro_batches
+        if is_lasting and id(optimizer) not in self._script.parts():
             self._unshared("optimizer", f"a second optimizer, {kind}, trains parameters that are neither shared nor "
-                                        f"saved; {cure}")
+                                        f"saved; {cure}, or if it has its own data, give it and its model in state=")
 
     # ---------- schedulers ----------
 

@@ -48,6 +48,9 @@ class Loops:
     def has_arrived(self) -> bool:
         return self.next_pass >= self._position["pass"]
 
+    def has_passed(self) -> bool:
+        return bool(self.next_pass > self._position["pass"])
+
     def is_ending(self) -> bool:
         """Whether the state is from a script that had come to the end of its block."""
         return bool(self._position["is_ending"])
@@ -55,6 +58,14 @@ class Loops:
     def note_position(self, *, is_ending: bool = False) -> None:
         """The state now includes all that the script has done."""
         self._position = {"pass": self.next_pass, "epochs": dict(self._epochs), "is_ending": is_ending}
+
+    def capture_before_epoch(self, call: tuple[int, int]) -> StateDict:
+        """For a state from the moment before that call of run.epochs yields."""
+        return {"loop": {"pass": self.next_pass, "epochs": dict(self._epochs), "is_ending": False, "before": call}}
+
+    def is_before_epoch(self, call: tuple[int, int]) -> bool:
+        """Whether the loaded state is such a one, and from here."""
+        return bool(self._position.get("before") == call and self._position["epochs"][call] == self._epochs[call])
 
     # ---------- run.batches ----------
 

@@ -4,7 +4,8 @@ import math
 from collections.abc import Mapping
 from typing import Any
 
-from torch import nn
+import torch
+from torch import Tensor, nn
 
 from ...errors import InputError, NumericError
 from .._console import Warnings
@@ -13,7 +14,7 @@ from .._randomness import Generators, micro_batch_seed, step_seed
 from .._update import Update
 from ._discovery import Discovery
 from ._drift import Drift, platform_of
-from ._fingerprints import fingerprints, is_checked
+from ._fingerprints import is_checked, sample_of
 from ._gradients import Gradients
 from ._leftovers import Leftovers
 from ._member import Task
@@ -28,23 +29,21 @@ NOT_FINITE = "NaN or infinity; lower the learning rate, or check the data and ha
 class Replica:
     def __init__(self, model: nn.Module, update: Update, state: Mapping[str, Any] | None, seed: int,
                  is_in_group: bool) -> None:
-        self._model, self.update, self._seed, self._is_in_group = model, update, seed, is_in_group
+        self.update, self._seed, self._is_in_group = update, seed, is_in_group
         self.warnings = Warnings()
         self.weights = weights = Weights(model, update.optimizers)
         self.script = ScriptState(state)
-        self._hyperparameters = Hyperparameters(update.optimizers)
-        self.drift = Drift(weights, self._hyperparameters, self.script, self.warnings, self._unshared)
+        self.drift = Drift(weights, Hyperparameters(update.optimizers), self.script, self.warnings, self._unshared)
         self.leftovers = Leftovers(weights, update, self.script, self.warnings, self._unshared)
         self.discovery = Discovery(model, weights, update, self.script, self.warnings)
         self._gradients = Gradients(model, weights, self.drift.notes_count)
-        self._state = State(model, weights, update, self.script)
-        self._state.check_loadable()
+        self.state = State(model, weights, update, self.script)
+        self.state.check_loadable()
         self.devices = {tensor.device for tensor in weights.parameters + weights.frozen}
         self.generators = Generators(self.devices)
         self.has_computed = False  # a micro-batch of the next step
         self._notes: list[float] = []  # of that step's first micro-batch, if this member computed it
-        self._was_training = model.training  # when the script got its micro-batch
-        self._before_evaluation: list[int] | None = None  # fingerprints of the parameters
+        self._sample: list[Tensor] = []  # of the parameters, when the script got control within the loop
         self.may_be_swapped = False  # the loop was left while the script had other weights in the model
 
     def _unshared(self, topic: str, problem: str) -> None:
@@ -56,19 +55,28 @@ class Replica:
     def _is_shared(self, task: Task) -> bool:
         return self._is_in_group and bool(task.vector)
 
+    def _note_weights(self) -> None:
+        """The script may put others into the model for an evaluation, such as a moving average's."""
+        self._sample = sample_of(self.weights.parameters)
+
+    def end_body(self) -> None:
+        self.drift.end_body()
+        if not self.has_computed:
+            self._sample = []
+
     # ---------- micro-batches ----------
 
     def start_micro_batch(self, task: Task) -> None:
         self._gradients.start(task.vector, task.leaf)
         self.leftovers.start_micro_batch(task.weight)
-        self._was_training = self._model.training
+        if not self.has_computed:
+            self._note_weights()
         if self._is_shared(task):
             self.drift.start_micro_batch(task.step, not self.has_computed)
         self.generators.seed(micro_batch_seed(task.seed, self._seed))
 
     def hand_in(self, task: Task, batch: Any, loss: float | None, count: float | None) -> None:
         self.leftovers.check_micro_batch(batch, count is not None)
-        self._before_evaluation, self._was_training = None, self._model.training
         is_finite, may_overflow = loss is None or math.isfinite(loss), self.update.may_overflow()
         is_masked = count == 0 or (not is_finite and self._gradients.are_zero())  # a mean over nothing is NaN
         if not (is_finite or is_masked or may_overflow):
@@ -99,22 +107,14 @@ class Replica:
         self._gradients.undo_forward()
         self._gradients.clear()
 
-    def note_evaluation(self) -> None:
-        """The script may now put other weights into the model for a while, such as a moving average's."""
-        if self.leftovers.is_in_loop and self._before_evaluation is None:
-            self._before_evaluation = fingerprints(self.weights.parameters)
-
-    def end_evaluation(self) -> None:
-        self._before_evaluation, self._was_training = None, False
-
     def end_loop(self) -> None:
-        if self._before_evaluation is not None:
-            self.may_be_swapped = fingerprints(self.weights.parameters) != self._before_evaluation
-        elif self.leftovers.is_in_loop:
-            self.may_be_swapped = self._was_training and not self._model.training
-        self.end_evaluation()
-        self.leftovers.end_loop()
         self.undo_micro_batch()
+        if self.leftovers.is_in_loop and self._sample:
+            now = sample_of(self.weights.parameters)
+            self.may_be_swapped = not all(torch.equal(*(each.cpu() for each in pair))
+                                          for pair in zip(self._sample, now, strict=False))
+        self._sample = []
+        self.leftovers.end_loop()
         self.has_computed = False
         self.generators.restore()
         self.drift.forget()
@@ -142,25 +142,17 @@ class Replica:
         self.leftovers.note_schedule()
         if self._is_shared(task):
             self.drift.end_step(task.step)
+        self._note_weights()
         self.has_computed = False
 
     # ---------- the state ----------
 
-    def capture(self, *, parameters: bool = True, agreed: int | None = None) -> StateDict:
-        return self._state.capture(parameters=parameters, agreed=agreed)
-
     def capture_for_peer(self) -> StateDict:
         return {"follows_steps": self.drift.follows_steps, "platform": platform_of(self.weights)}
 
-    def copy_changeable(self) -> StateDict:
-        """All but the optimizers' tensors. It replaces the same keys of a later `capture`."""
-        return {**self._state.capture_model(copy=True), **self.script.capture(copy=True),
-                "hyperparameters": self._hyperparameters.read()}
-
     def restore(self, state: StateDict, origin: Origin) -> None:
-        self._state.restore(state, origin)
-        if "hyperparameters" in state:
-            self._hyperparameters.write(state["hyperparameters"])
+        self.state.restore(state, origin)
+        self._sample = []
         self.leftovers.note_schedule()
         self.drift.forget()
         self.drift.follows_steps |= state.get("follows_steps", False)

@@ -139,11 +139,8 @@ class Elastic:
 
         Further calls give the same answer until the next `step` or `batches`.
         """
-        session = self._joined()
-        is_due = not session.loops.behind and session.loops.has_crossed(integer("steps", steps), self.steps)
-        if is_due:
-            session.replica.note_evaluation()
-        return is_due
+        loops = self._joined().loops
+        return not loops.behind and loops.has_crossed(integer("steps", steps), self.steps)
 
     # ---------- joining and leaving ----------
 
@@ -266,12 +263,15 @@ class Elastic:
         loops = session.loops
         try:
             while following < count:
-                if not loops.behind and session.is_stopped_by_any():
-                    break
                 if (epoch := loops.enter_epoch(call, following)) is None:
                     break
                 if epoch >= count:  # the script now has fewer epochs, so this is where its state belongs
                     session.rewind()
+                    break
+                if not session.wait_before_epoch(call):
+                    following = epoch
+                    continue
+                if not loops.behind and self._status().is_stopped:
                     break
                 self._epoch_generators.seed(epoch_seed(call[0], epoch, self._seed))
                 yield epoch
@@ -357,6 +357,12 @@ class Elastic:
                 self._end_body(session)
             self._end_loop()
             self._complete_loop(session)
+        except GeneratorExit:  # as by `break`
+            if self._loop is loop:
+                self._end_loop()
+                if self._is_after_step:
+                    session.hold()
+            raise
         finally:
             if self._loop is loop:
                 self._end_loop()
@@ -376,8 +382,7 @@ class Elastic:
         if self._started is not None:
             raise InputError("run.step() was not called for the last micro-batch; to skip one, call it "
                              "without a backward pass")
-        session.replica.drift.end_body()
-        session.replica.end_evaluation()
+        session.replica.end_body()
         self._signals.end_grace()
         session.checkpoint_if_due()
         if self._is_after_step:
@@ -385,6 +390,7 @@ class Elastic:
 
     def _complete_loop(self, session: Session) -> None:
         session.complete_loop()
+        session.hold()
         if session.loops.behind and not (session.loops.is_in_epochs() or session.loops.is_ending()):
             session.replica.warnings.once(
                 "skipped", "the run has completed this loop, so it is empty. The code after it runs again, and what "
@@ -409,7 +415,7 @@ class Elastic:
             session.replica.generators.restore()
         status, self._is_after_step = session.status(), False
         if not session.loops.behind and session.loops.is_open() and status.passes > session.loops.next_pass:
-            session.loops.next_pass += 1
+            session.complete_loop()
 
     def step(self, loss: Tensor | float | None = None, *, count: Tensor | float | None = None) -> bool:
         """Hands in the gradient of the micro-batch. Returns whether the optimizer has run since.

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """The script's own objects: those of `state=`, and the schedulers that it steps by itself."""
 import weakref
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -13,7 +14,7 @@ from .._console import log
 from .._hashing import checksum
 from .._settings import scheduler_lines
 from .._update import Update, with_parts
-from ._fingerprints import fingerprint_of
+from ._fingerprints import fingerprint_of, is_plain
 from ._serialization import Origin, StateDict, check_loadable, mismatch, plain
 from ._weights import plain_name
 
@@ -45,19 +46,38 @@ def _load_module(module: nn.Module, saved: StateDict, name: str, origin: Origin)
     module.load_state_dict(own)
 
 
+def _entries(value: Any, name: str) -> Iterator[tuple[str, Any]]:
+    """It and what its dicts and lists hold, with their names."""
+    yield name, value
+    if isinstance(value, dict | list) and not _has_state_dict(value):
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            if not isinstance(item, int | float | str):
+                yield from _entries(item, f"{name}[{key!r}]")
+
+
+def _is_rebuilt(value: Any) -> bool:
+    """Whether a member that lacks it can make it from the saved contents."""
+    return not (_has_state_dict(value) or isinstance(value, torch.Generator | defaultdict))
+
+
+def _address(tensor: Tensor) -> int:
+    return tensor.data_ptr() if is_plain(tensor) else id(tensor)
+
+
 class _Loader:
     """Changes objects in place where it can, since the script may hold further references to them."""
 
-    def __init__(self, origin: Origin, restored: Iterable[Tensor]) -> None:
-        self._origin, self._restored = origin, {tensor.data_ptr() for tensor in restored}
+    def __init__(self, origin: Origin, of_model: list[Tensor], on_device: Iterable[str]) -> None:
+        self._origin, self._restored = origin, set(map(_address, of_model))
+        self._device, self._on_device = of_model[0].device, set(on_device)
 
     def _tensor(self, own: Tensor, saved: Tensor) -> Tensor:
         """One that still is a view of the model, or of another entry, may have been replaced in the saved run."""
         if (own.shape, own.dtype) != (saved.shape, saved.dtype):
             return saved.to(own.device, copy=True)
-        if own.data_ptr() in self._restored:
-            return own if torch.equal(own.cpu(), saved) else saved.to(own.device, copy=True)
-        self._restored.add(own.data_ptr())
+        if _address(own) in self._restored:
+            return own if torch.equal(own.cpu().to_dense(), saved.to_dense()) else saved.to(own.device, copy=True)
+        self._restored.add(_address(own))
         return own.copy_(saved)
 
     def load(self, own: Any, saved: Any, name: str) -> Any:
@@ -78,8 +98,10 @@ class _Loader:
                       for index, item in enumerate(saved)]
         elif isinstance(own, Tensor) and isinstance(saved, Tensor):
             return self._tensor(own, saved)
+        elif isinstance(saved, Tensor):
+            return saved.to(self._device if name in self._on_device else "cpu", copy=True)
         else:
-            return plain(saved, copy=True)
+            return self.load(type(saved)(), saved, name) if type(saved) in (dict, list) else plain(saved, copy=True)
         return own
 
 
@@ -105,9 +127,13 @@ class ScriptState:
             if not (_has_state_dict(value) or isinstance(value, dict | list | Tensor | torch.Generator)):
                 raise InputError(f"state[{name!r}] is a {type(value).__name__}, which cannot be restored in place; "
                                  "expected an object with state_dict and load_state_dict, a dict, a list or a tensor")
+        self._first_entries = {name for name, value in self._entries() if not _is_rebuilt(value)}
         # Those that were found, by their class and settings, for as long as the script has them.
         self.schedulers: weakref.WeakValueDictionary[str, LRScheduler] = weakref.WeakValueDictionary()
         self._seen: weakref.WeakSet[LRScheduler] = weakref.WeakSet()
+
+    def _entries(self) -> Iterator[tuple[str, Any]]:
+        return (entry for name, value in self.objects.items() for entry in _entries(value, f"state[{name!r}]"))
 
     def adopt_schedulers(self, candidates: list[LRScheduler], update: Update) -> None:
         """One that the script steps between epochs would otherwise start again on a new member."""
@@ -142,13 +168,20 @@ class ScriptState:
     def capture(self, *, copy: bool = False) -> StateDict:
         objects = {name: plain(_contents(self.objects[name]), copy=copy) for name in sorted(self.objects)}
         check_loadable(objects, "state")
-        return {"state": objects, "other_schedulers": {name: plain(scheduler.state_dict(), copy=copy)
-                                                       for name, scheduler in sorted(self.schedulers.items())}}
+        on_device = []
+        for name, value in self._entries():
+            if not _is_rebuilt(value) and name not in self._first_entries:
+                raise InputError(f"{name} is a {type(value).__name__} that was added inside the Elastic block, so a "
+                                 "resumed script would lack it; make it before the block, or store its state_dict()")
+            if isinstance(value, Tensor) and not value.is_cpu:
+                on_device.append(name)
+        schedulers = {name: plain(each.state_dict(), copy=copy) for name, each in sorted(self.schedulers.items())}
+        return {"state": objects, "state_on_device": on_device, "other_schedulers": schedulers}
 
     @torch.no_grad()
-    def restore(self, state: StateDict, origin: Origin, of_model: Iterable[Tensor]) -> None:
+    def restore(self, state: StateDict, origin: Origin, of_model: list[Tensor]) -> None:
         """After the model."""
-        saved, loader = state.get("state", {}), _Loader(origin, of_model)
+        saved, loader = state.get("state", {}), _Loader(origin, of_model, state.get("state_on_device", ()))
         if saved.keys() != self.objects.keys():
             raise mismatch(origin, *(f"state: {', '.join(sorted(side)) or None}" for side in (saved, self.objects)))
         for name, own in self.objects.items():

@@ -15,6 +15,7 @@ from ._loops import Loops
 from ._member import MODES, ROLES, Kind, Member, Options, Status
 from ._replica import NOT_FINITE, Replica
 from ._serialization import Origin, StateDict, deserialize, serialize
+from ._state import Held
 
 
 class Session:
@@ -33,7 +34,8 @@ class Session:
         self._status = Status(loss=math.nan)
         self._is_torn = False  # the model's state does not match the library's position
         # What the script can change, as of the end of the latest loop. What follows is repeated whole after resuming.
-        self._at_loop_end: StateDict = {}
+        self._held: tuple[Held, StateDict] | None = None
+        self._at_barrier: StateDict = {}  # the position, while it waits there
 
     def status(self) -> Status:
         if self.is_open:
@@ -65,7 +67,7 @@ class Session:
             options.progress, options.progress_len = bytes(saved["progress"].tolist()), len(saved["progress"])
             log(f"resuming from {self.checkpoints.resumed}; delete it to start again")
         if self._placement.address:
-            options.state_hash = checksum(self._capture())
+            options.state_hash = checksum({**self._capture(), "state_on_device": None})
 
     def join(self, options: Options) -> None:
         self.member, self.is_open = Member(options, log), True
@@ -85,7 +87,7 @@ class Session:
                              "over run.epochs(n), and keep the counters in state=")
         self.rewind()
         self.replica.discovery.search_at_end(loops.next_pass)
-        self._at_loop_end = {}
+        self._held = None
         loops.note_position(is_ending=True)
         self.member.finish()
         self.advance()
@@ -103,7 +105,9 @@ class Session:
         is_unsound = self._is_torn or self.has_dry_run or isinstance(error, NumericError | MismatchError)
         state = None
         if self.replica.may_be_swapped and self.checkpoints and not self.member.progress()[1]:
-            log("no checkpoint is written during an evaluation, since the model may hold other weights")
+            log("no checkpoint is written, since the script has changed the weights, perhaps for an evaluation")
+        elif self._held and self.checkpoints and not self._held[0].is_intact():
+            log("no checkpoint is written, since the script has changed the optimizer's state after its loop")
         elif not is_unsound:
             self.rewind()
             state = self._capture_if_new()
@@ -114,13 +118,25 @@ class Session:
     # ---------- the state ----------
 
     def _capture(self, *, parameters: bool = True, agreed: int | None = None) -> StateDict:
-        return {**self.replica.capture(parameters=parameters, agreed=agreed), **self.loops.capture(),
-                **self.loops.capture_multiples(), **self._at_loop_end}
+        held, multiples = self._held or (None, self.loops.capture_multiples())
+        return {**self.replica.state.capture(parameters=parameters, agreed=agreed, held=held), **self.loops.capture(),
+                **multiples}
+
+    def _capture_for_peer(self, parameters: bool) -> StateDict:
+        """At a barrier the peer may have run the code after the loop already, so the state must include that."""
+        if not self._at_barrier:
+            return {**self._capture(parameters=parameters), **self.replica.capture_for_peer()}
+        return {**self.replica.state.capture(parameters=parameters), **self.loops.capture(),
+                **self.loops.capture_multiples(), **self._at_barrier, **self.replica.capture_for_peer()}
+
+    def hold(self) -> None:
+        if not self.loops.behind and (self.checkpoints or self._placement.address):
+            self._held = self.replica.state.hold(), self.loops.capture_multiples()
 
     def _restore(self, state: StateDict, origin: Origin, steps: int) -> None:
         self.replica.restore(state, origin)
         self.loops.restore(state, origin, steps)
-        self.loops.behind, self._at_loop_end = (state, origin), {}
+        self.loops.behind, self._held, self._at_barrier = (state, origin), None, {}
 
     def rewind(self) -> None:
         """Undoes what the script has done since it loaded a state from further on."""
@@ -134,31 +150,40 @@ class Session:
                 self.replica.weights.read(agreed)
             self._is_torn = False
 
-    def is_stopped_by_any(self) -> bool:
-        """Waits until the other members have come as far, unless no loop has ended since the last call."""
-        if self._needs_barrier:
-            self._needs_barrier = False
+    def wait_before_epoch(self, call: tuple[int, int]) -> bool:
+        """Until the other members have come as far, if a loop has ended since the last time. Returns False if it has
+        loaded a state meanwhile, which may belong to a later epoch."""
+        loops = self.loops
+        if loops.behind and loops.is_before_epoch(call):
+            self.rewind()
+            self.hold()
+            self._needs_barrier = True
+        if loops.behind or not self._needs_barrier:
+            return True
+        self._needs_barrier, self._at_barrier = False, loops.capture_before_epoch(call)
+        try:
             self.member.barrier()
             self.advance()
-        return bool(self.status().is_stopped) and not self.loops.behind
+        finally:
+            self._at_barrier = {}
+        if loops.behind and loops.has_passed():  # from a member that is stopping the run
+            loops.behind = None
+        return not loops.behind
 
     def begin_loop(self) -> None:
         if self.loops.has_arrived():
             self.replica.discovery.search(is_needed=bool(self.loops.behind) or self.loops.is_first_of_phase())
             self.rewind()
-            self._at_loop_end = {}
+            self._held = None
             self.loops.note_position()
 
     def complete_loop(self) -> None:
-        """The library has reported the end of the pass."""
+        """The library has come to the end of the pass."""
         self.loops.next_pass += 1
         if self.loops.behind:
             self.loops.has_skipped = True
-            return
-        self.replica.drift.check_frozen()
-        self._needs_barrier = True
-        if self.checkpoints or self._placement.address:
-            self._at_loop_end = {**self.replica.copy_changeable(), **self.loops.capture_multiples()}
+        else:
+            self._needs_barrier = True
 
     # ---------- checkpoints ----------
 
@@ -194,7 +219,7 @@ class Session:
             step = min(step, (self.status().steps_total or step + 1) - 1)  # a local step's number is an estimate
         self.replica.apply(task, step)
         task.seconds = time.perf_counter() - start
-        self.loops.behind, self._at_loop_end = None, {}
+        self.loops.behind = self._held = None
         self.updates += 1
 
     def _load(self, is_in_loop: bool) -> None:
@@ -220,8 +245,7 @@ class Session:
             case Kind.HASH:
                 task.hash = weights.hash()
             case Kind.SAVE:
-                state = {**self._capture(parameters=not task.vector), **self.replica.capture_for_peer()}
-                self.member.give_state(serialize(state))
+                self.member.give_state(serialize(self._capture_for_peer(not task.vector)))
             case Kind.LOAD:
                 self._load(is_in_loop)
             case Kind.NONE:

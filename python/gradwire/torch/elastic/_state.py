@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: MIT
 """What a member needs to continue, as ordinary state dicts. Frozen parameters are left out unless they have moved."""
 import itertools
-from typing import Any
+from typing import Any, NamedTuple
 
 import torch
-from torch import nn
+from torch import Tensor, nn
 
 from .._console import log
+from .._internals import version_of
 from .._settings import IMPLEMENTATION
 from .._update import Update
 from ._script_state import ScriptState
@@ -22,13 +23,34 @@ def _unpacked(states: Any, count: int) -> list[Any]:
     return states if count > 1 else [states][:count]
 
 
+def _containers_copied(value: Any, tensors: list[Tensor]) -> Any:
+    """Adds the tensors that the result shares with `value` to the list. Parameter groups are copied whole."""
+    if isinstance(value, Tensor):
+        tensors.append(value)
+    if isinstance(value, dict):
+        return {key: plain(item, copy=True) if key == "param_groups" else _containers_copied(item, tensors)
+                for key, item in value.items()}
+    return [_containers_copied(item, tensors) for item in value] if type(value) is list else value
+
+
+class Held(NamedTuple):
+    """A state that the script's later changes do not affect. The optimizers' tensors are too large to copy."""
+
+    copies: StateDict
+    optimizers: list[StateDict]
+    versions: list[tuple[Tensor, int]]  # of their tensors
+
+    def is_intact(self) -> bool:
+        return all(version_of(tensor) == version for tensor, version in self.versions)
+
+
 class State:
     def __init__(self, model: nn.Module, weights: Weights, update: Update, script: ScriptState) -> None:
         self._model, self._weights, self._update, self._script = model, weights, update, script
 
     def _settings(self) -> StateDict:
         update = self._update
-        return {"scheduler": _packed([plain(scheduler.state_dict()) for scheduler in update.schedulers]),
+        return {"scheduler": _packed([plain(scheduler.state_dict(), copy=True) for scheduler in update.schedulers]),
                 "scaler": update.scaler.state_dict() if update.scaler else None, "scheduled": update.scheduled}
 
     def check_loadable(self) -> None:
@@ -39,11 +61,11 @@ class State:
             check_loadable(plain(optimizer.state_dict()["param_groups"]), "the optimizer's param_groups")
         self._script.capture()
 
-    def capture_model(self, *, parameters: bool = True, agreed: int | None = None, copy: bool = False) -> StateDict:
+    def _capture_model(self, *, parameters: bool = True, agreed: int | None = None, copy: bool = False) -> StateDict:
         """`agreed` is the address of weights that replace this member's own."""
         weights = self._weights
         omitted = set(map(id, weights.frozen if parameters else weights.frozen + weights.parameters))
-        omitted -= set(map(id, weights.moved()))
+        omitted -= set(map(id, weights.moved if copy else weights.find_moved()))
         replaced = weights.copies(agreed) if agreed else {}
 
         def stored(value: Any) -> Any:
@@ -59,10 +81,21 @@ class State:
                 "parameter_names": weights.names(), "has_parameters": parameters,
                 "requires_grad": [parameter.requires_grad for parameter in weights.parameters]}
 
-    def capture(self, *, parameters: bool = True, agreed: int | None = None) -> StateDict:
-        return {**self.capture_model(parameters=parameters, agreed=agreed),
-                "optimizer": _packed([plain(optimizer.state_dict()) for optimizer in self._update.optimizers]),
-                **self._settings(), **self._script.capture()}
+    def hold(self) -> Held:
+        tensors: list[Tensor] = []
+        optimizers = [_containers_copied(optimizer.state_dict(), tensors) for optimizer in self._update.optimizers]
+        versions = [(tensor, version_of(tensor)) for tensor in tensors]
+        return Held({**self._capture_model(copy=True), **self._settings(), **self._script.capture(copy=True)},
+                    optimizers, versions)
+
+    def capture(self, *, parameters: bool = True, agreed: int | None = None, held: Held | None = None) -> StateDict:
+        """What is `held` takes the place of the present values."""
+        optimizers = held.optimizers if held else [optimizer.state_dict() for optimizer in self._update.optimizers]
+        state = {**self._capture_model(parameters=parameters, agreed=agreed), "optimizer": _packed(plain(optimizers))}
+        if not held:
+            return {**state, **self._settings(), **self._script.capture()}
+        state["model"].update(held.copies["model"])
+        return {**state, **held.copies, "model": state["model"]}
 
     def _own_keys(self, state: StateDict, origin: Origin) -> StateDict:
         """The saved model's tensors, under this model's names."""

@@ -47,6 +47,7 @@ class Weights:
         for index, tensor in enumerate(self.outside):
             self._names[id(tensor)] = f"number {index + 1} outside the model"
         self._frozen_at_start = fingerprints(self.frozen)
+        self.moved: list[Tensor] = []  # as `find_moved` last found them
 
     def lay_out(self, extra_counts: Sequence[int]) -> None:
         self.layout = Layout(self.parameters, [group.count for group in self.buffers], extra_counts)
@@ -58,10 +59,11 @@ class Weights:
     def names(self) -> list[str]:
         return [self._names[id(parameter)] for parameter in self.parameters]
 
-    def moved(self) -> list[Tensor]:
+    def find_moved(self) -> list[Tensor]:
         """The frozen parameters that no longer have their first values."""
-        return [parameter for parameter, now, first
-                in zip(self.frozen, fingerprints(self.frozen), self._frozen_at_start, strict=True) if now != first]
+        triples = zip(self.frozen, fingerprints(self.frozen), self._frozen_at_start, strict=True)
+        self.moved = [parameter for parameter, now, first in triples if now != first]
+        return self.moved
 
     def tensors(self) -> list[Tensor]:
         return [*self.parameters, *(tensor for group in self.buffers for tensor in group.tensors())]
