@@ -400,7 +400,8 @@ class Together(GroupCase):
         for uses_epochs in (True, False):
             options = {"join": self.coordinator(2, use_all=False), "uses_epochs": uses_epochs}
             survivor = Child(self, elastic, wait_for_newcomer, **options)
-            killed = Child(self, elastic, when(4, "before", send(signal.SIGKILL)), **options)
+            # It dies before the coordinator has measured enough to put it on standby.
+            killed = Child(self, elastic, when(1, "before", send(signal.SIGKILL)), **options)
             self.assertEqual(killed.exit_code(), -signal.SIGKILL)
             wait_for("waiting")
             newcomer = Child(self, elastic, fall_behind_and_join, compiled=True, **options)
