@@ -20,16 +20,16 @@ if(EXISTS "$ENV{GRADWIRE_PYTHON}" AND NOT CMAKE_CROSSCOMPILING)
 endif()
 
 set(with_torch ${with_package} tests/python/with-torch)
-gradwire_script_test(NAME python_torch LABELS python integration TIMEOUT 400
+gradwire_script_test(NAME python_torch LABELS python pytorch integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/backend.py)
 # test_elastic_NAME.py becomes python_elastic_NAME.
 file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} test_elastic*.py test_split*.py)
 foreach(file IN LISTS files)
   string(REGEX REPLACE "^test_(.*)\\.py$" "python_\\1" name ${file})
-  gradwire_script_test(NAME ${name} LABELS python integration TIMEOUT 400
+  gradwire_script_test(NAME ${name} LABELS python pytorch integration TIMEOUT 400
     COMMAND ${with_torch} tests/python/${file})
 endforeach()
-gradwire_script_test(NAME python_conformance LABELS python integration TIMEOUT 400
+gradwire_script_test(NAME python_conformance LABELS python pytorch integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/conformance.py --short)
 # One process, which imports pandas, scikit-learn and ONNX once.
 gradwire_script_test(NAME python_data_science LABELS python integration TIMEOUT 400
