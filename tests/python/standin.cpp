@@ -16,6 +16,7 @@
 #include <c10/core/impl/DeviceGuardImplInterface.h>
 #include <torch/library.h>
 
+#include <atomic>
 #include <cstring>
 #include <deque>
 #include <map>
@@ -51,7 +52,7 @@ struct Event {
 auto &mutex = *new std::recursive_mutex;
 auto &streams = *new std::deque<Stream>(1);
 auto &pinned = *new std::map<const char *, size_t>;
-size_t pageable_copies;
+std::atomic<size_t> pageable_copies;
 thread_local size_t current;
 thread_local int kernel_depth;
 
@@ -301,7 +302,7 @@ Tensor copy(const Tensor &source, const Tensor &target, bool non_blocking)
     bool crosses = target.is_cpu() || (source.is_cpu() && kernel_depth == 0);
     if (is_pageable(target) || (crosses && !non_blocking))
         run_until(end_of(current));
-    Lock lock(mutex);
+    /* Without the lock: copying a tensor can take the GIL, whose holder may be waiting for it. */
     pageable_copies += kernel_depth == 0 && (is_pageable(source) || is_pageable(target));
     return target;
 }
