@@ -44,6 +44,7 @@ static void continue_snapshot(const struct block *block)
     for (;;) {
         struct contribution list[2] = {{.serial = 0}, {.serial = 0}};
         const uint64_t samples = progress.samples;
+        const bool was_stopped = progress.is_stopped;
 
         progress_totals(&progress);
         wire_contribution(&r, &list[0]);
@@ -52,8 +53,11 @@ static void continue_snapshot(const struct block *block)
             list[0].is_local != list[1].is_local || !progress_apply(&progress, list, 2))
             break;
         assert(progress.free.count + progress.leases.count <= PROGRESS_RANGES_MAX);
-        assert(list->content == CONTENT_SETTINGS ||
-               progress.samples == samples + list[0].samples + list[1].samples);
+        const bool counts = list->content == CONTENT_DELTA
+                                ? !was_stopped
+                                : list->content == CONTENT_GRADIENT && !progress.is_stopped;
+
+        assert(progress.samples == samples + (counts ? list[0].samples + list[1].samples : 0));
     }
     progress_free_leases(&progress);
 }
