@@ -32,7 +32,7 @@ def _fingerprint(tensor: Tensor) -> int:
     if tensor.numel() == 0:
         return 0
     values = tensor.detach().resolve_conj().contiguous().as_strided([tensor.numel()], [1])
-    if (values.data_ptr() | values.storage_offset() * values.element_size()) % _WORD:
+    if values.data_ptr() % _WORD or values.storage_offset() * values.element_size() % _WORD:
         values = values.clone()
     raw = values.view(torch.uint8)
     whole = len(raw) // (_WORD * _SUMS) * _WORD * _SUMS
