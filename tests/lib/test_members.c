@@ -142,6 +142,26 @@ START_TEST(a_late_connection__does_not_overtake_the_relay)
 }
 END_TEST
 
+/* A send that it has waited for is confirmed already.  Only some losses hit this one. */
+START_TEST(a_hub_that_leaves__first_delivers_what_it_has_sent)
+{
+    open_relayed(true);
+    network.random = (uint64_t)_i + 1;
+    network.loss_percent = 30;
+    out[2][0] = 0;
+    struct gradwire_request *receive =
+        network_start(2, CALL_RECEIVE, GRADWIRE_ARGS(.out = out[2], .count = 1, .peer = 0));
+    struct gradwire_request *send =
+        network_start(0, CALL_SEND, GRADWIRE_ARGS(.in = &in[0][1], .count = 1, .peer = 2));
+
+    network_run_ms(1);
+    network_leave(0);
+    network_expect(receive, 0, "");
+    ck_assert_float_eq(out[2][0], in[0][1]);
+    gradwire_request_free(send);
+}
+END_TEST
+
 START_TEST(a_hub_that_leaves__relays_until_it_is_not_needed)
 {
     open_relayed(true);
@@ -363,6 +383,7 @@ int main(void)
     tcase_add_test(tcase, wrong_advertised_addresses__are_replaced_by_the_observed_ones);
     tcase_add_loop_test(tcase, unreachable_ranks__are_relayed, 0, 2);
     tcase_add_test(tcase, a_late_connection__does_not_overtake_the_relay);
+    tcase_add_loop_test(tcase, a_hub_that_leaves__first_delivers_what_it_has_sent, 0, 24);
     tcase_add_test(tcase, a_hub_that_leaves__relays_until_it_is_not_needed);
     tcase_add_loop_test(tcase, a_relayed_rank__learns_who_has_left, 0, 2);
     tcase_add_loop_test(tcase, a_relayed_rank__learns_who_has_died, 0, 3);
