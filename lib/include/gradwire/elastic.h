@@ -17,6 +17,10 @@
  * The members agree on a numbered sequence of exchanges.  One that finished on any surviving member
  * counts for all; any other is repeated in the next view, that is, the next set of members.
  *
+ * Gradients and weights are vectors of `count` floats.  They are exchanged and merged in buckets of
+ * a few MiB.  A caller that lists its `tensors` also gets its tasks bucket by bucket, and adds its
+ * own gradients, wherever they are.  That saves several copies of the model.
+ *
  * One thread at a time may call the functions of a member.  A member does not survive fork().
  */
 
@@ -34,12 +38,22 @@ enum {
 };
 
 enum gradwire_mode {
-    GRADWIRE_MODE_AUTO = 0, /* SYNC until LOCAL is measured to be faster; alone, LOCAL */
+    GRADWIRE_MODE_AUTO = 0, /* LOCAL while that is measured to be faster, and alone; else SYNC */
     GRADWIRE_MODE_SYNC = 1, /* every step adds all gradients in a fixed order */
     GRADWIRE_MODE_LOCAL = 2 /* members take their own steps and average the weights */
 };
 
 struct gradwire_elastic;
+
+/* A part of the vector.  A bucket has whole tensors, or whole rows of a large one. */
+struct gradwire_tensor {
+    size_t first; /* its first float; no earlier than the end of the tensor before it */
+    size_t rows, columns;
+    /* GRADWIRE_BF16 or GRADWIRE_F16 if the caller rounds these weights to that; otherwise F32.  The
+     * group's weights are floats, so updates that are smaller than that rounding add up. */
+    enum gradwire_dtype dtype;
+    uint32_t reserved; /* 0 */
+};
 
 struct gradwire_elastic_options {
     size_t size;             /* sizeof(struct gradwire_elastic_options) */
@@ -64,6 +78,12 @@ struct gradwire_elastic_options {
     /* Optional.  Receives one line for the user, inside gradwire_elastic_next. */
     void (*log)(void *context, const char *line);
     void *context;
+
+    /* Optional; all members must agree.  Copied.  Floats that belong to no tensor count as 0. */
+    const struct gradwire_tensor *tensors;
+    size_t tensors_count;
+    uint32_t uses_files; /* 1: SAVE and LOAD have a `file` in place of `state` */
+    uint32_t reserved;   /* 0 */
 };
 
 /* Returns at once; the member connects in the background, and again whenever it has to. */
@@ -114,17 +134,27 @@ enum gradwire_task_kind {
     GRADWIRE_TASK_DONE = 1,
     /* Compute the mean gradient of `samples`, times `weight`, and set `loss`.  Write it to
      * `vector`; if that is NULL, add it to a sum of your own, which starts from zero when `leaf` is
-     * 0.  A step is started again after a failure. */
+     * 0.  A step is started again after a failure.
+     *
+     * With `tensors`, the caller always adds, on a stack of sums: keep the first `depth` of them,
+     * push the gradient, and then `adds` times replace the top two by their sum.  `vector` is where
+     * GET_GRADIENT will want the sum that the gradient ends up in, which is number `part` on the
+     * stack, or NULL if the sum is not sent.  The caller may write there at any time until then. */
     GRADWIRE_TASK_COMPUTE = 2,
     /* Run the optimizer on the gradient in `vector`, or if that is NULL, on your own sum. */
     GRADWIRE_TASK_STEP = 3,
-    GRADWIRE_TASK_GET_WEIGHTS = 4, /* write them to `vector` */
-    GRADWIRE_TASK_SET_WEIGHTS = 5, /* take them from `vector` */
+    GRADWIRE_TASK_GET_WEIGHTS = 4, /* write those of the bucket to `vector` */
+    GRADWIRE_TASK_SET_WEIGHTS = 5, /* take those of the bucket from `vector` */
     GRADWIRE_TASK_HASH = 6,        /* set `hash` to a hash of the weights */
     /* Set `state` to everything that another member needs to continue: weights, optimizer and
-     * schedule.  If `vector` is set, that member gets the weights through SET_WEIGHTS instead. */
+     * schedule.  If `vector` is set, that member gets the weights through SET_WEIGHTS instead.
+     * With `uses_files`, write it to the start of `file` and set `state_len`; 0 if that failed. */
     GRADWIRE_TASK_SAVE = 7,
-    GRADWIRE_TASK_LOAD = 8 /* replace your state by `state` */
+    /* Replace your state by `state`, or by the first `state_len` bytes of `file`. */
+    GRADWIRE_TASK_LOAD = 8,
+    /* Only with `tensors`: write the bucket of your sum number `part` to `vector`.  Buckets come in
+     * order, each for all parts, and the earlier ones travel meanwhile. */
+    GRADWIRE_TASK_GET_GRADIENT = 9
 };
 
 /* Starts zeroed, apart from `size`.  What the library stores in it is valid until the next call. */
@@ -133,7 +163,7 @@ struct gradwire_task {
     enum gradwire_task_kind kind;
     uint32_t leaf;           /* COMPUTE: the number of the micro-batch within its step */
     uint64_t step;           /* COMPUTE, STEP: steps of the run before this one, for a schedule */
-    float *vector;           /* (count) */
+    float *vector;           /* (floats) */
     const uint64_t *samples; /* (samples_count): epoch * samples of an epoch + position in it */
     size_t samples_count;
     uint64_t seed; /* COMPUTE: depends only on the pass and the samples */
@@ -149,6 +179,18 @@ struct gradwire_task {
      * tokens, the caller sets their number, which may be 0.  It weights the losses, and the
      * members' weight deltas.  To weight gradients by it, send it as one of the floats. */
     double count;
+
+    /* `vector` holds this range.  It is a bucket in the GET and SET tasks of a caller that has
+     * listed its tensors, and otherwise the whole vector. */
+    size_t first, floats;
+    uint32_t is_synchronous; /* COMPUTE, STEP: every member applies the same sum */
+    uint32_t depth, adds;    /* COMPUTE */
+    uint32_t part;           /* COMPUTE, GET_GRADIENT */
+    /* COMPUTE: it does not complete the sum `part`.  GET_WEIGHTS, SET_WEIGHTS: a merge is under
+     * way, and the next call returns another of these two; make no other call in between. */
+    uint32_t more_follow;
+    int32_t file; /* SAVE, LOAD: a descriptor, open until the next call.  It may be duplicated */
+    double overhead_seconds; /* optional: the part of `seconds` that a plain loop would not need */
 };
 
 /*
@@ -191,6 +233,9 @@ struct gradwire_elastic_status {
     double loss;                 /* mean over the group in the latest update; NaN: none yet */
     uint32_t is_stopped;         /* by gradwire_elastic_stop, on any member */
     uint32_t realignments;       /* times that it saw the members' weights differ */
+    /* Since joining: in COMPUTE and STEP tasks, without their overhead; in that overhead, the other
+     * tasks and merging; and waiting for other members, the coordinator or the network. */
+    double compute_seconds, overhead_seconds, wait_seconds;
 };
 
 /* Once the run is complete, exactly one member is active with rank 0, and can save the result. */

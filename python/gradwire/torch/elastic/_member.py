@@ -31,13 +31,21 @@ class Kind(enum.IntEnum):
     HASH = 6
     SAVE = 7
     LOAD = 8
+    GET_GRADIENT = 9
+
+
+class TensorSpec(ctypes.Structure):
+    _fields_ = [("first", c_size_t), ("rows", c_size_t), ("columns", c_size_t), ("dtype", c_int),
+                ("reserved", c_uint32)]
 
 
 class Options(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("coordinator", c_char_p), ("name", c_char_p), ("key_file", c_char_p),
                 ("impair", c_char_p), ("wait_ms", c_int64), ("threads", c_uint32), ("mode", c_int),
                 ("codec", c_char_p), ("count", c_size_t), ("description", c_char_p), ("state_hash", c_uint64),
-                ("progress", c_char_p), ("progress_len", c_size_t), ("log", _Log), ("context", c_void_p)]
+                ("progress", c_char_p), ("progress_len", c_size_t), ("log", _Log), ("context", c_void_p),
+                ("tensors", POINTER(TensorSpec)), ("tensors_count", c_size_t), ("uses_files", c_uint32),
+                ("reserved", c_uint32)]
 
 
 class Pass(ctypes.Structure):
@@ -50,14 +58,17 @@ class Task(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("kind", c_int), ("leaf", c_uint32), ("step", c_uint64), ("vector", c_void_p),
                 ("samples", POINTER(c_uint64)), ("samples_count", c_size_t), ("seed", c_uint64), ("weight", c_double),
                 ("loss", c_double), ("seconds", c_double), ("hash", c_uint64), ("state", c_void_p),
-                ("state_len", c_size_t), ("count", c_double)]
+                ("state_len", c_size_t), ("count", c_double), ("first", c_size_t), ("floats", c_size_t),
+                ("is_synchronous", c_uint32), ("depth", c_uint32), ("adds", c_uint32), ("part", c_uint32),
+                ("more_follow", c_uint32), ("file", c_int), ("overhead_seconds", c_double)]
 
 
 class Status(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("role", c_int), ("mode", c_int), ("view", c_uint64), ("rank", c_uint32),
                 ("members", c_uint32), ("share", c_uint32), ("passes", c_uint32), ("exchanges", c_uint64),
                 ("steps", c_uint64), ("steps_total", c_uint64), ("samples", c_uint64), ("loss", c_double),
-                ("is_stopped", c_uint32), ("realignments", c_uint32)]
+                ("is_stopped", c_uint32), ("realignments", c_uint32), ("compute_seconds", c_double),
+                ("overhead_seconds", c_double), ("wait_seconds", c_double)]
 
 
 @functools.cache

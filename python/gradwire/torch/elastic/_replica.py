@@ -17,7 +17,7 @@ from ._drift import Drift, platform_of
 from ._fingerprints import is_checked, sample_of
 from ._gradients import Gradients
 from ._leftovers import Leftovers
-from ._member import Task
+from ._member import Kind, Options, Task
 from ._script_state import ScriptState
 from ._serialization import Origin, StateDict
 from ._state import State
@@ -51,6 +51,16 @@ class Replica:
         if self._is_in_group:
             raise InputError(problem)
         self.warnings.once(topic, f"{problem}. In a group this is an error")
+
+    def describe_vector(self, options: Options) -> None:
+        options.count = self.weights.layout.count
+
+    def move(self, task: Task) -> None:
+        """Carries out a task that copies weights or gradients."""
+        (self.weights.write if task.kind == Kind.GET_WEIGHTS else self.weights.read)(task.vector)
+
+    def is_synchronous(self, task: Task) -> bool:
+        return bool(task.vector)
 
     def _is_shared(self, task: Task) -> bool:
         return self._is_in_group and bool(task.vector)

@@ -190,7 +190,7 @@ class Elastic:
         session.resume(options)
         options.coordinator, options.name = _encoded(placement.address), _encoded(name)
         options.wait_ms, options.threads = 1000 * placement.wait_s, torch.get_num_threads()
-        options.count = replica.weights.layout.count
+        replica.describe_vector(options)
         options.description = describe_member(description, replica.weights, replica.script.objects).encode()
         return session
 

@@ -215,7 +215,7 @@ class Session:
     def _apply(self) -> None:
         task, start = self.member.task, time.perf_counter()
         step = task.step
-        if not task.vector and self.replica.update.schedulers and self._placement.address:
+        if not self.replica.is_synchronous(task) and self.replica.update.schedulers and self._placement.address:
             step = min(step, (self.status().steps_total or step + 1) - 1)  # a local step's number is an estimate
         self.replica.apply(task, step)
         task.seconds = time.perf_counter() - start
@@ -238,10 +238,8 @@ class Session:
         match task.kind:
             case Kind.STEP:
                 self._apply()
-            case Kind.GET_WEIGHTS:
-                weights.write(task.vector)
-            case Kind.SET_WEIGHTS:
-                weights.read(task.vector)
+            case Kind.GET_WEIGHTS | Kind.SET_WEIGHTS | Kind.GET_GRADIENT:
+                self.replica.move(task)
             case Kind.HASH:
                 task.hash = weights.hash()
             case Kind.SAVE:
@@ -275,11 +273,13 @@ class Session:
             while True:
                 self._next()
                 is_over = task.kind in (Kind.COMPUTE, Kind.DONE)
-                if is_in_loop and task.kind == Kind.STEP and (task.vector or not self._placement.address):
+                if is_in_loop and task.kind == Kind.STEP and (replica.is_synchronous(task) or not self._placement.address):
                     self.has_dry_run = replica.drift.follows_steps and not replica.has_computed
                     is_over = self.has_dry_run or replica.has_computed
                 if task.kind not in (Kind.COMPUTE, Kind.DONE) and not self.has_dry_run:
                     self._carry_out(is_in_loop)
+                if task.more_follow and task.kind != Kind.COMPUTE:
+                    continue
                 self._is_torn = False
                 if self.progress.is_due():
                     self.progress.show(self.position())
