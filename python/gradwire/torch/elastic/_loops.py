@@ -17,6 +17,7 @@ class Loops:
         self.behind: tuple[StateDict, Origin] | None = None  # a loaded state that the script has not reached yet
         self.has_skipped = False  # an empty loop, whose surrounding code may have decided to end the run
         self._passes: list[Settings] = []  # the arguments of each loop so far
+        self._own: dict[int, Settings] = {}  # those of this script, which differ from a peer's with own_data
         self._begun = -1  # the latest loop that the script has begun
         self._known = 0  # of those, how many came with a state
         self._origin: Origin = None  # of that state
@@ -30,8 +31,11 @@ class Loops:
 
     # ---------- the state ----------
 
+    def _own_passes(self) -> list[Settings]:
+        return [self._own.get(number, each) for number, each in enumerate(self._passes)]
+
     def capture(self) -> StateDict:
-        return {"passes": self._passes, "loop": self._position}
+        return {"passes": self._own_passes(), "loop": self._position}
 
     def capture_multiples(self) -> StateDict:
         return {"multiples": dict(self._multiples)}
@@ -73,7 +77,7 @@ class Loops:
         """A resumed run skips the passes that it has completed, so they must be the same ones.
 
         A pass that began with only the old hash keeps it."""
-        self._begun = self.next_pass
+        self._begun, self._own[self.next_pass] = self.next_pass, settings
         if self.next_pass >= self._known:
             self._passes[self.next_pass:] = [dict(settings)]
             return
@@ -83,6 +87,10 @@ class Loops:
         for key, own in settings.items() if self._origin else ():  # the library compares those of a group
             if saved.get(key, 0) != own:
                 raise mismatch(self._origin, f"{key}: {saved.get(key, 0)}", f"{key}: {own}")
+
+    def earlier_passes(self) -> list[Settings]:
+        """The arguments of the loops before `next_pass`, including those that the script has skipped."""
+        return self._own_passes()[:self.next_pass]
 
     def steps_here(self, steps: int) -> int:
         """Of the run's `steps`, those that it had taken when it came to the script's position."""
