@@ -8,7 +8,7 @@ import numpy as np
 import torch
 
 _SEED_SPREAD = 0x9E3779B97F4A7C15  # odd, so that different seeds stay different
-_STEPS, _EPOCHS = 2**32, 2**32 + 1  # beyond the numbers of passes, from which the seeds of micro-batches start
+_STEPS, _EPOCHS, _ORDERS = range(2**32, 2**32 + 3)  # beyond the passes, from which the seeds of micro-batches start
 
 
 def _mix(state: int, value: int) -> int:
@@ -31,6 +31,11 @@ def step_seed(step: int, of_run: int) -> int:
 def epoch_seed(first_pass: int, epoch: int, of_run: int) -> int:
     """For the script's code around its loops."""
     return _mix(_mix(_mix(_EPOCHS, first_pass), epoch), of_run)
+
+
+def order_seed(epoch: int, of_run: int) -> int:
+    """For one iteration of a batch sampler or an iterable data set."""
+    return _mix(_mix(_ORDERS, epoch), of_run)
 
 
 def micro_batch_seed(of_task: int, of_run: int) -> int:

@@ -4,11 +4,12 @@
 Which those are is only a forecast. A wrong one costs time, but changes nothing: a worker starts from the seed that the
 training thread would have used, and hands the generators back as loading has left them.
 """
+import itertools
 import os
 import signal
 import threading
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 import torch
@@ -22,7 +23,7 @@ _PER_WORKER = 2  # micro-batches in flight
 
 
 class _Request(NamedTuple):
-    indices: list[int]
+    indices: list[Any]
     seed: int
 
 
@@ -52,7 +53,7 @@ def _exit_when_the_parent_asks() -> None:
     os._exit(0)
 
 
-def _ignore_signals(_worker: int) -> None:
+def ignore_signals(_worker: int) -> None:
     """One that goes to the whole job must not kill a worker, since the DataLoader would then raise in the middle of
     the checkpoint. Only the parent's SIGTERM counts, which it sends if a traceback keeps the iterator alive."""
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT, signal.SIGTERM])
@@ -62,8 +63,9 @@ def _ignore_signals(_worker: int) -> None:
 class Prefetcher:
     """For one loop. The workers start with its first micro-batch, so an empty one has none."""
 
-    def __init__(self, member: Member, samples: Samples, micro_batch: int, seed: int, workers: int) -> None:
-        self._member, self._samples, self._micro_batch = member, samples, micro_batch
+    def __init__(self, member: Member, samples: Samples, indices: Callable[[list[int]], list[Any]], micro_batch: int,
+                 seed: int, workers: int) -> None:
+        self._member, self._samples, self._indices, self._micro_batch = member, samples, indices, micro_batch
         self._seed, self._workers = seed, workers
         self._forecast: list[_Request] = []
         self._in_flight: deque[_Request | None] = deque()
@@ -78,11 +80,12 @@ class Prefetcher:
 
     def _look_ahead(self) -> None:
         self._forecast = []
-        for ahead in range(_PER_WORKER * self._workers + 1):
+        for ahead in itertools.count():
             numbers, seed = self._member.forecast(ahead, self._micro_batch)
-            if not numbers:
+            if not numbers or len(self._forecast) > _PER_WORKER * self._workers:
                 break
-            self._forecast.append(_Request(self._samples.indices(numbers), micro_batch_seed(seed, self._seed)))
+            if indices := self._indices(numbers):
+                self._forecast.append(_Request(indices, micro_batch_seed(seed, self._seed)))
 
     def fetch(self) -> Any:
         """The micro-batch of the member's task."""
@@ -90,7 +93,7 @@ class Prefetcher:
         if self._results is None:
             self._results = iter(DataLoader(
                 _Requested(self._samples), batch_size=None, sampler=self._requests(), num_workers=self._workers,
-                collate_fn=_unchanged, worker_init_fn=_ignore_signals, generator=torch.Generator(),
+                collate_fn=_unchanged, worker_init_fn=ignore_signals, generator=torch.Generator(),
                 prefetch_factor=_PER_WORKER))
         while True:
             loaded = next(self._results)

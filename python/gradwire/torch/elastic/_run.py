@@ -6,9 +6,9 @@ import numbers
 import os
 import socket
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 import torch
 from torch import Tensor, nn
@@ -20,19 +20,18 @@ from ..._keys import KeyFile, key_path
 from ...errors import InputError
 from .._checkpointing import check_interval, default_directory
 from .._console import Progress, log
-from .._hashing import checksum
 from .._internals import require_torch
 from .._randomness import Generators, epoch_seed
-from .._samples import Collate, Samples, has_batch_norm
+from .._samples import Collate, has_batch_norm
 from .._settings import integer
 from .._signals import Signals, Stopped
 from .._update import Update
 from ._checkpoints import Checkpoints
 from ._description import describe, describe_member
 from ._launch import Placement
-from ._member import MODES, ROLES, Kind, Options, Pass, Status
-from ._prefetch import Prefetcher
+from ._member import MODES, ROLES, Kind, Options, Status
 from ._replica import Replica
+from ._sampler import Arguments, MicroBatch, Sampler
 from ._session import Session
 
 _COUNT_MAX = 1e12
@@ -54,6 +53,14 @@ def _number(name: str, value: Any) -> float:
     if not isinstance(number, numbers.Real):
         raise InputError(f"{name} is {value!r}; expected a number")
     return float(number)
+
+
+class Times(NamedTuple):
+    """Seconds since a member joined."""
+
+    compute: float  # in micro-batches and optimizer steps, as a plain loop would spend them
+    overhead: float  # on this member's further work, such as copying and merging
+    wait: float  # for other members, the coordinator or the network
 
 
 class Elastic:
@@ -94,8 +101,7 @@ class Elastic:
         self._loop: object = None  # identifies the running call of batches()
         self._is_after_step = False  # the library has not been asked for a task since the latest step
         self._started: float | None = None  # when the script got the micro-batch that it has not handed in yet
-        self._batch: Any = None  # that micro-batch
-        self._prefetcher: Prefetcher | None = None
+        self._batch = MicroBatch(None)  # that micro-batch
         self._must_stop = False  # once that has been handed in
 
     # ---------- what a script can ask ----------
@@ -133,6 +139,12 @@ class Elastic:
     def is_main(self) -> bool:
         """True on one active member. After the block, that one should save the result."""
         return self._session is not None and self._session.is_main()
+
+    @property
+    def times(self) -> Times:
+        """Where this member's time has gone: (compute, overhead, wait), in seconds."""
+        status = self._status()
+        return Times(status.compute_seconds, status.overhead_seconds, status.wait_seconds)
 
     def every(self, steps: int) -> bool:
         """True once whenever `run.steps` has reached or passed a further multiple of `steps`.
@@ -175,12 +187,14 @@ class Elastic:
         name = self._name or placement.name
         description = describe(self._model, replica.weights, self._update, self._seed)
         checkpoints, options = None, self._options
+        owner = name or socket.gethostname() if self._own_data else None
         if self._checkpoint is not False:
             directory = default_directory(description) if self._checkpoint is True else Path(self._checkpoint)
-            if self._own_data:  # the position in a member's data is its own
-                directory /= name or socket.gethostname()
+            if owner is not None:  # the position in a member's data is its own
+                directory /= owner
             checkpoints = Checkpoints(directory, description, self._checkpoint_every)
         session = Session(replica, placement, checkpoints, self._progress, self._signals)
+        self._sampler = Sampler(session, self._seed, owner=owner, is_in_group=placement.address is not None)
         if placement.address and any(map(_keeps_own_weights, self._update.optimizers)):
             if MODES[options.mode] == "auto" and not options.codec:
                 options.mode = MODES.index("sync")
@@ -283,77 +297,49 @@ class Elastic:
 
     # ---------- the training loop ----------
 
-    def _data_hashes(self, samples: Samples, shuffle: bool, data_id: str | None) -> tuple[int, int]:
-        """That of all samples where it is cheap, and that of only a few, which older checkpoints have."""
-        if data_id is not None:
-            return (checksum([data_id, shuffle]),) * 2
-        replica = self._joined().replica
-        try:
-            hashes = []
-            for _ in range(2):
-                replica.generators.seed(0)
-                hashes.append(samples.hash())
-        finally:
-            replica.generators.restore()
-        old = checksum([hashes[0], shuffle])
-        if hashes[0] == hashes[1]:
-            return (0 if self._own_data else samples.whole_hash() << 32) | old, old
-        replica.warnings.once("data", "the data set gives different samples each time, from a generator of its own. "
-                              "So only its length is compared, unless you give a data_id, and the result depends on "
-                              "the members. The global generators of PyTorch, NumPy and Python are seeded")
-        return checksum(["random", shuffle]), old
-
-    def batches(self, dataset: Any, *, batch: int, micro_batch: int | None = None, epochs: int = 1,
+    def batches(self, dataset: Any, *, batch: int | None = None, micro_batch: int | None = None, epochs: int = 1,
                 shuffle: bool = True, collate_fn: Collate | None = None, data_id: str | None = None,
-                steps: int | None = None, drop_last: bool = False, num_workers: int = 0) -> Iterator[Any]:
+                steps: int | None = None, drop_last: bool = False, num_workers: int = 0,
+                batch_sampler: Iterable[Any] | None = None) -> Iterator[Any]:
         """Yields this member's micro-batches. Call `step` after the backward pass of each.
 
         `batch` counts the samples of a step over all members. The loop makes one epoch, or `epochs`, or `steps` steps
         over as many epochs as those take. `drop_last` leaves out each epoch's short batch. `data_id` replaces the
-        hash of the data set's contents. `num_workers` processes load the samples ahead, with the same result.
+        hash of the data set's contents. `num_workers` processes load the samples ahead.
+
+        Each list of indices from `batch_sampler` is the batch of one step, in place of `batch` and `shuffle`. An
+        iterable data set is read in its own order, and in a group it needs `own_data`.
         """
         session = self._joined()
-        if epochs != 1 and steps is not None:
-            raise InputError("batches() was given both epochs and steps; expected one of them")
-        batch = integer("batch", batch)
-        settings = {"batch": batch, "epochs": integer("epochs", epochs),
-                    "micro_batch": batch if micro_batch is None else integer("micro_batch", micro_batch),
-                    "steps": 0 if steps is None else integer("steps", steps)}
-        workers, micro_batch = integer("num_workers", num_workers, 0), min(settings["micro_batch"], batch)
+        arguments = Arguments(dataset, batch, micro_batch, epochs, steps, shuffle, drop_last, collate_fn, data_id,
+                              num_workers, batch_sampler).checked()
         self._settle()
-        loops = session.loops
-        samples = Samples(dataset, collate_fn, [self._seed, loops.next_pass] if shuffle else None,
-                          batch if drop_last and not self._own_data else 1)
-        data_hash, old_hash = self._data_hashes(samples, bool(shuffle), data_id)
-        settings.update(samples=samples.epoch_len, data_hash=data_hash)
-        loops.check_pass(settings, old_hash)
-        loops.forget_reports()
+        with self._sampler.explaining():
+            settings = self._sampler.open(arguments, has_batch_norm(self._model))
+        session.loops.forget_reports()
         session.begin_loop()
-        session.member.begin(Pass(own_data=self._own_data, number=loops.next_pass + 1,
-                                  avoids_single_samples=has_batch_norm(self._model), **settings))
+        session.member.begin(settings)
         self._loop = loop = object()
-        self._prefetcher = Prefetcher(session.member, samples, micro_batch, self._seed, workers) if workers else None
-        return self._micro_batches(session, samples, micro_batch, loop)
+        return self._micro_batches(session, loop)
 
-    def _fetch(self, session: Session, samples: Samples, micro_batch: int) -> Any:
-        task = session.member.task
-        if session.has_dry_run:
-            return samples.fetch(list(range(min(micro_batch, samples.epoch_len))))
-        return self._prefetcher.fetch() if self._prefetcher else samples.fetch(task.samples[:task.samples_count])
-
-    def _micro_batches(self, session: Session, samples: Samples, micro_batch: int, loop: object) -> Iterator[Any]:
+    def _micro_batches(self, session: Session, loop: object) -> Iterator[Any]:
         task = session.member.task
         self._check_current(loop)
-        self._advance()
+        with self._sampler.explaining():
+            self._advance()
         self._progress.restart(session.position())
         try:
             while task.kind != Kind.DONE:
                 with self._signals:
                     (session.replica.start_dry_run if session.has_dry_run else session.replica.start_micro_batch)(task)
                 self._started = time.perf_counter()
-                self._batch = self._fetch(session, samples, micro_batch)
-                yield self._batch
-                self._check_current(loop)
+                self._batch = self._sampler.fetch()
+                if self._batch.samples == 0:
+                    self._hand_in_nothing(session)
+                    self._advance()
+                else:
+                    yield self._batch.data
+                    self._check_current(loop)
                 self._end_body(session)
             self._end_loop()
             self._complete_loop(session)
@@ -374,8 +360,30 @@ class Elastic:
     def _advance(self) -> None:
         """To the next micro-batch, or the end of a step of the group, or of the pass."""
         session = self._joined()
+        task = session.member.task
         session.advance(is_in_loop=True)
-        self._is_after_step = session.member.task.kind == Kind.STEP and not session.has_dry_run
+        while task.kind == Kind.COMPUTE and self._sampler.is_empty():
+            with self._signals:
+                session.replica.start_micro_batch(task)
+                self._hand_in_nothing(session)
+            session.advance(is_in_loop=True)
+        self._is_after_step = task.kind == Kind.STEP and not session.has_dry_run
+
+    def _hand_in_nothing(self, session: Session) -> None:
+        """For a micro-batch without samples. The loop's body has not run, so the step may still need a dry run."""
+        replica, has_computed = session.replica, session.replica.has_computed
+        with self._signals:
+            replica.hand_in(session.member.task, None, None, 0)
+            replica.has_computed, self._started = has_computed, None
+
+    def _hand_in(self, session: Session, loss: float | None, count: float | None) -> None:
+        assert self._started is not None
+        task, (data, samples) = session.member.task, self._batch
+        if count is None and samples is not None:
+            session.replica.leftovers.check_micro_batch(data, has_count=False)
+            count = samples
+        session.replica.hand_in(task, data, loss, count)
+        task.seconds, self._started, self._batch = time.perf_counter() - self._started, None, MicroBatch(None)
 
     def _end_body(self, session: Session) -> None:
         self._stop_if_asked()
@@ -397,11 +405,10 @@ class Elastic:
                 "that does to the model, optimizer and state= is undone. To skip it, loop over run.epochs(n)")
 
     def _end_loop(self) -> None:
-        self._loop = self._started = self._batch = None
+        self._loop, self._started, self._batch = None, None, MicroBatch(None)
         assert self._session
         self._session.replica.end_loop()
-        if self._prefetcher:
-            self._prefetcher.close()
+        self._sampler.close()
 
     def _settle(self) -> None:
         """After a `break`, catches up with what the end of the loop's body would have done."""
@@ -424,7 +431,7 @@ class Elastic:
         those are the samples. `loss` is only shown: in the progress lines, `status` and the dashboard.
         """
         session = self._joined()
-        task, updates = session.member.task, session.updates
+        updates = session.updates
         if self._started is None:
             raise InputError("run.step() must be called once for each micro-batch of run.batches()")
         value = None if loss is None else _number("loss", loss)
@@ -440,8 +447,7 @@ class Elastic:
                 session.replica.end_dry_run()
                 session.end_dry_run()
             else:
-                session.replica.hand_in(task, self._batch, value, counted)
-                task.seconds, self._started, self._batch = time.perf_counter() - self._started, None, None
+                self._hand_in(session, value, counted)
                 self._advance()
             if session.updates > updates:
                 self._signals.start_grace()  # for the script to bring its own state up to this step

@@ -1,0 +1,288 @@
+# SPDX-License-Identifier: MIT
+"""The data of a run's loops: describes each to the library as a pass, and loads the micro-batches of its tasks."""
+import contextlib
+import functools
+import weakref
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+from torch.utils.data import default_collate
+
+from ...errors import InputError, MismatchError
+from .._hashing import checksum
+from .._samples import Collate, Samples
+from .._settings import integer
+from . import _stream
+from ._batch_sampler import Drawn, check_batch_sampler, needs_replay
+from ._loops import Settings
+from ._member import Pass
+from ._prefetch import Prefetcher
+from ._session import Session
+
+_OF_PASS = ("samples", "epochs", "batch", "micro_batch", "steps", "data_hash")
+_ITERATIONS, _BATCHES = "iterations of the data", "batches of batch_sampler"  # further settings
+
+
+class Arguments(NamedTuple):
+    """Of `Elastic.batches`."""
+
+    dataset: Any
+    batch: int | None
+    micro_batch: int | None
+    epochs: int
+    steps: int | None
+    shuffle: bool
+    drop_last: bool
+    collate_fn: Collate | None
+    data_id: str | None
+    num_workers: int
+    batch_sampler: Any
+
+    def checked(self) -> "Arguments":
+        if self.epochs != 1 and self.steps is not None:
+            raise InputError("batches() was given both epochs and steps; expected one of them")
+        if self.batch_sampler is None and self.batch is None:
+            raise InputError("batches() needs batch, the samples of a step, or a batch_sampler")
+        if self.batch_sampler is not None:
+            check_batch_sampler(self.batch_sampler)
+            if self.drop_last:
+                raise InputError("batches() was given both drop_last and batch_sampler; give drop_last to the sampler")
+            if _stream.is_stream(self.dataset):
+                raise InputError(f"batch_sampler needs a data set with indices, but {type(self.dataset).__name__} is "
+                                 "only iterable")
+        batch, micro_batch, steps = (None if (value := getattr(self, name)) is None else integer(name, value)
+                                     for name in ("batch", "micro_batch", "steps"))
+        return self._replace(batch=batch, micro_batch=micro_batch, steps=steps, epochs=integer("epochs", self.epochs),
+                             num_workers=integer("num_workers", self.num_workers, 0))
+
+    def settings(self) -> Settings:
+        assert self.batch
+        return {"batch": self.batch, "epochs": self.epochs, "micro_batch": self.micro_batch or self.batch,
+                "steps": self.steps or 0}
+
+
+class MicroBatch(NamedTuple):
+    data: Any
+    samples: int | None = None  # where the library cannot know their number; 0: there is nothing to compute
+
+
+class _Indexed:
+    """Loads from a data set with indices. `indices` gives those of a micro-batch's positions."""
+
+    def __init__(self, samples: Samples, indices: Callable[[list[int]], list[Any]], prefetcher: Prefetcher | None,
+                 is_uneven: bool) -> None:
+        self._samples, self._indices, self._prefetcher, self._is_uneven = samples, indices, prefetcher, is_uneven
+
+    def is_empty(self, positions: list[int]) -> bool:
+        return self._is_uneven and not self._indices(positions)
+
+    def fetch(self, positions: list[int]) -> MicroBatch:
+        indices = self._indices(positions)
+        data = self._prefetcher.fetch() if self._prefetcher else self._samples.load(indices)
+        return MicroBatch(data, len(indices) if self._is_uneven else None)
+
+    def fetch_any(self, positions: list[int]) -> MicroBatch:
+        return MicroBatch(self._samples.load(self._indices(positions)))
+
+    def close(self) -> None:
+        if self._prefetcher:
+            self._prefetcher.close()
+
+
+class _Streamed:
+    def __init__(self, stream: _stream.Stream, collate: Collate | None) -> None:
+        self._stream, self._collate = stream, collate or default_collate
+        self._latest: list[Any] = []
+
+    def is_empty(self, positions: list[int]) -> bool:
+        return self._stream.has_ended(positions)
+
+    def fetch(self, positions: list[int]) -> MicroBatch:
+        samples = self._stream.take(positions)
+        self._latest = samples or self._latest
+        return MicroBatch(self._collate(samples) if samples else None, len(samples))
+
+    def fetch_any(self, positions: list[int]) -> MicroBatch:
+        return MicroBatch(self._collate(self._latest or self._stream.take(positions)))
+
+    def close(self) -> None:
+        self._stream.close()
+
+
+class _ByIdentity:
+    """A number for each of the script's objects, which need not be hashable. It keeps few of them alive."""
+
+    def __init__(self) -> None:
+        self._entries: dict[int, tuple[Callable[[], Any], int]] = {}
+
+    def get(self, key: Any) -> int:
+        reference, value = self._entries.get(id(key), (lambda: None, 0))
+        return value if reference() is key else 0
+
+    def set(self, key: Any, value: int) -> None:
+        try:
+            self._entries[id(key)] = weakref.ref(key), value
+        except TypeError:
+            self._entries[id(key)] = lambda: key, value
+
+
+class Sampler:
+    def __init__(self, session: Session, seed: int, *, owner: str | None, is_in_group: bool) -> None:
+        """With `own_data`, `owner` is a name of this member that lasts when the run is resumed."""
+        self._session, self._seed, self._owner, self._is_in_group = session, seed, owner, is_in_group
+        self._own_data = owner is not None
+        self._source: _Indexed | _Streamed | None = None
+        self._first_positions: list[int] = []
+        self._lengths = _ByIdentity()  # of streams that have been counted
+        self._drawn_loops = _ByIdentity()  # for each batch sampler, the loops whose iterations it has made
+        self._drawn: tuple[int, Any, Drawn] | None = None  # the latest loop's number, batch sampler and batches
+
+    # ---------- describing a loop ----------
+
+    def open(self, arguments: Arguments, avoids_single_samples: bool) -> Pass:
+        loops = self._session.loops
+        if self._drawn and self._drawn[0] != loops.next_pass:
+            self._drawn = None
+        if arguments.batch_sampler is not None:
+            settings, old_hash = self._open_drawn(arguments, 2 if avoids_single_samples else 1)
+        elif _stream.is_stream(arguments.dataset):
+            settings, old_hash = self._open_stream(arguments)
+        else:
+            settings, old_hash = self._open_indexed(arguments)
+        loops.check_pass(settings, old_hash)
+        self._first_positions = list(range(min(settings["micro_batch"], settings["batch"], settings["samples"])))
+        return Pass(own_data=self._own_data, number=loops.next_pass + 1, avoids_single_samples=avoids_single_samples,
+                    **{key: settings[key] for key in _OF_PASS})
+
+    @contextlib.contextmanager
+    def explaining(self) -> Iterator[None]:
+        """Around the comparison of a loop with the run's."""
+        try:
+            yield
+        except MismatchError as error:
+            if self._drawn:
+                cure = ("With own_data, give all members the same batch" if self._own_data else "Make it alike on "
+                        "every member, seed its own generator, and leave both out of state=")
+                error.args = (f"{error}. With a batch_sampler, batch and samples count micro-batches, and the data "
+                              f"includes the sampler's order, whatever the data_id. {cure}",)
+            raise
+
+    def _data_hashes(self, samples: Samples, shuffle: bool, data_id: str | None) -> tuple[int, int]:
+        """That of all samples where it is cheap, and that of only a few, which older checkpoints have."""
+        if data_id is not None:
+            return (checksum([data_id, shuffle]),) * 2
+        replica = self._session.replica
+        try:
+            hashes = []
+            for _ in range(2):
+                replica.generators.seed(0)
+                hashes.append(samples.hash())
+        finally:
+            replica.generators.restore()
+        old = checksum([hashes[0], shuffle])
+        if hashes[0] == hashes[1]:
+            return (0 if self._own_data else samples.whole_hash() << 32) | old, old
+        replica.warnings.once("data", "the data set gives different samples each time, from a generator of its own. "
+                              "So only its length is compared, unless you give a data_id, and the result depends on "
+                              "the members. The global generators of PyTorch, NumPy and Python are seeded")
+        return checksum(["random", shuffle]), old
+
+    def _multiple(self, arguments: Arguments) -> int:
+        """Of which an epoch's samples are one."""
+        return (arguments.batch or 1) if arguments.drop_last and not self._own_data else 1
+
+    def _load_with(self, samples: Samples, indices: Callable[[list[int]], list[Any]], settings: Settings,
+                   workers: int) -> None:
+        size = min(settings["micro_batch"], settings["batch"])
+        prefetcher = Prefetcher(self._session.member, samples, indices, size, self._seed, workers) if workers else None
+        self._source = _Indexed(samples, indices, prefetcher, _BATCHES in settings)
+
+    def _open_indexed(self, arguments: Arguments) -> tuple[Settings, int]:
+        shuffle_seed = [self._seed, self._session.loops.next_pass] if arguments.shuffle else None
+        samples = Samples(arguments.dataset, arguments.collate_fn, shuffle_seed, self._multiple(arguments))
+        data_hash, old_hash = self._data_hashes(samples, bool(arguments.shuffle), arguments.data_id)
+        settings = {**arguments.settings(), "samples": samples.epoch_len, "data_hash": data_hash}
+        self._load_with(samples, samples.indices, settings, arguments.num_workers)
+        return settings, old_hash
+
+    def _draw(self, arguments: Arguments, dataset_len: int) -> Drawn:
+        loops, sampler = self._session.loops, arguments.batch_sampler
+        if self._drawn and self._drawn[1] is sampler:  # the loop continues after a `break`
+            return self._drawn[2]
+        draw, epoch = functools.partial(Drawn, sampler, self._seed, dataset_len=dataset_len), 0
+        for number, earlier in enumerate(loops.earlier_passes()):
+            if _BATCHES in earlier and number >= self._drawn_loops.get(sampler) and needs_replay(sampler):
+                draw(epoch, epochs=earlier[_ITERATIONS], steps=earlier[_BATCHES])
+            epoch += earlier.get(_ITERATIONS, 0)
+        drawn = draw(epoch, epochs=None if arguments.steps else arguments.epochs, steps=arguments.steps)
+        if needs_replay(sampler):
+            self._drawn_loops.set(sampler, loops.next_pass + 1)
+        self._drawn = loops.next_pass, sampler, drawn
+        return drawn
+
+    def _open_drawn(self, arguments: Arguments, least: int) -> tuple[Settings, int]:
+        samples = Samples(arguments.dataset, arguments.collate_fn, None)
+        drawn = self._draw(arguments, samples.count)
+        largest = arguments.batch or drawn.largest
+        per_step = drawn.micro_batches(largest, arguments.micro_batch or largest)
+        data_hash = self._data_hashes(samples, False, arguments.data_id)[0] ^ drawn.hash()
+        settings = {_BATCHES: len(drawn), _ITERATIONS: drawn.epochs, "batch": per_step, "epochs": 1, "micro_batch": 1,
+                    "steps": arguments.steps or 0, "samples": len(drawn) * per_step, "data_hash": data_hash}
+        self._load_with(samples, functools.partial(drawn.indices, per_step=per_step, least=least), settings,
+                        arguments.num_workers)
+        return settings, data_hash
+
+    def _stream_length(self, arguments: Arguments, reader: _stream.Reader) -> int | None:
+        dataset = arguments.dataset
+        try:
+            length = len(dataset)
+        except (TypeError, NotImplementedError):  # also from a __len__ that asks an inner data set
+            if arguments.steps:
+                return None
+            length = self._lengths.get(dataset) or reader.count()
+            self._lengths.set(dataset, length)
+        if length == 0:
+            raise InputError("the data set is empty")
+        if length < self._multiple(arguments):
+            raise InputError(f"drop_last leaves none of the {length} samples, since batch is {arguments.batch}")
+        return length
+
+    def _open_stream(self, arguments: Arguments) -> tuple[Settings, int]:
+        if self._is_in_group and not self._own_data:
+            raise InputError(f"the data set, a {type(arguments.dataset).__name__}, is only iterable, so the members "
+                             "cannot share it; give each its own part and pass own_data=True to Elastic, or use a "
+                             "data set with __len__ and __getitem__")
+        settings, multiple = arguments.settings(), self._multiple(arguments)
+        seed = self._seed if self._owner is None else checksum([self._owner, self._seed])
+        reader = _stream.Reader(arguments.dataset, seed, arguments.num_workers, settings["batch"])
+        length = self._stream_length(arguments, reader)
+        epoch_len = length and length // multiple * multiple
+        settings |= {"samples": epoch_len or settings["steps"] * settings["batch"], _ITERATIONS: arguments.epochs,
+                     "num_workers": arguments.num_workers, "data_hash": checksum(["stream", arguments.data_id])}
+        first_epoch = sum(each.get(_ITERATIONS, 0) for each in self._session.loops.earlier_passes())
+        stream = _stream.Stream(reader, first_epoch, self._session.replica.warnings, length=length,
+                                epoch_len=epoch_len, kept_bytes=_stream.KEPT_BYTES if self._is_in_group else 0)
+        self._source = _Streamed(stream, arguments.collate_fn)
+        return settings, settings["data_hash"]
+
+    # ---------- the member's task ----------
+
+    def _positions(self) -> list[int]:
+        task = self._session.member.task
+        return list(task.samples[:task.samples_count])
+
+    def is_empty(self) -> bool:
+        """Whether its micro-batch is known to have no samples."""
+        assert self._source
+        return self._source.is_empty(self._positions())
+
+    def fetch(self) -> MicroBatch:
+        assert self._source
+        if self._session.has_dry_run:
+            return self._source.fetch_any(self._first_positions)
+        return self._source.fetch(self._positions())
+
+    def close(self) -> None:
+        if self._source:
+            self._source.close()
+        self._source = None
