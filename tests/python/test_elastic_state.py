@@ -203,7 +203,7 @@ class Alone(GroupCase):
 
         for change, breaks in itertools.product((flip, halve, damp), (False, True)):
             self.assertRaises(KeyError, train, change, True, breaks)
-            self.assertEqual(Path("saved/step-4.pt").exists(), change is not damp)
+            self.assertEqual(Path("saved/step-4.safetensors").exists(), change is not damp)
             self.assertEqual(train(change, breaks=breaks), train(change))
 
     @forked
@@ -275,7 +275,7 @@ class Alone(GroupCase):
         for step, place in ((11, "after"), (12, "between")):
             killed = Child(self, elastic, when(step, place, send(signal.SIGKILL)), **options)
             self.assertEqual(killed.exit_code(), -signal.SIGKILL)
-            self.assertEqual(os.listdir("saved"), [f"step-{10 if place == 'after' else 12}.pt"])
+            self.assertEqual(os.listdir("saved"), [f"step-{10 if place == 'after' else 12}.safetensors"])
             assert_close(Child(self, elastic, **options).result()[0], Child(self, elastic).result()[0], rtol=0, atol=0)
             os.remove("saved/final.pt")
 
@@ -304,7 +304,7 @@ class Alone(GroupCase):
         for message, state in {r"\['best'\] is a float": {"best": 1.0}, "state is a list": [{}],
                                r"\['log'\]\['a'\] is a ndarray": {"log": {"a": np.ones(2)}}}.items():
             self.assertRaisesRegex(InputError, message, start, state=state)
-        self.assertEqual(os.listdir("saved"), ["step-1.pt"])
+        self.assertEqual(os.listdir("saved"), ["step-1.safetensors"])
 
     @forked
     def test_a_misled_break_does_not_end_the_run(self):
@@ -483,7 +483,7 @@ class Together(GroupCase):
         address = self.coordinator(2)
         for member in [Child(self, elastic, join=address, checkpoint=name, checkpoint_every=0) for name in "ab"]:
             member.result()
-        self.assertEqual(sorted(os.listdir("a") + os.listdir("b")), ["final.pt", "finished-step-24.pt"])
+        self.assertEqual(sorted(os.listdir("a") + os.listdir("b")), ["final.pt", "finished-step-24.safetensors"])
 
     def test_own_data_of_a_group_resumes_alone(self):
         def member(fails_at=None, **options):

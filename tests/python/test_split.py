@@ -35,10 +35,9 @@ import torch
 import transformers
 from children import Child, forked, free_port
 from gradwire import InputError, MismatchError, NumericError, PeerError
-from gradwire.torch import Split
+from gradwire.torch import Split, _pieces, _safetensors
 from gradwire.torch.split import (
     _checkpoints,
-    _files,
     _language,
     _links,
     _memory,
@@ -78,7 +77,7 @@ ADAM = functools.partial(torch.optim.AdamW, lr=0.01)
 DECAY = functools.partial(torch.optim.lr_scheduler.ExponentialLR, gamma=0.7)
 LORA = LoraConfig(task_type="CAUSAL_LM", r=2, target_modules="all-linear")
 # So that tiny models need several of each.
-_files.PIECE_BYTES, _saving.SHARD_BYTES, _narrow._BLOCK_VALUES, _links._LARGE_BYTES = 2048, 16384, 200, 2048
+_pieces.PIECE_BYTES, _saving.SHARD_BYTES, _narrow._BLOCK_VALUES, _links._LARGE_BYTES = 2048, 16384, 200, 2048
 _language._LOGITS_MAX, _language._TOKENS_MIN, _run._PASS_MIN, _run._PASS_PER_RANK = 1, 6, 4, 1
 
 
@@ -584,12 +583,12 @@ class Formats(Case):
             with contextlib.suppress(MismatchError):
                 self.assertLessEqual(getattr(wire.unpack(message, torch.device("cpu")), "nbytes", 0), 32)
             try:
-                tensors = _files.read_header(Path("bad"))
+                tensors = _safetensors.read_header(Path("bad"))
             except InputError:
                 refused += 1
                 continue
             for stored in tensors.values():
-                self.assertEqual(list(_files.assemble(stored.pieces(), stored.spec).shape), stored.spec.shape)
+                self.assertEqual(list(_safetensors.assemble(stored.pieces(), stored.spec).shape), stored.spec.shape)
         self.assertTrue(750 < refused < 1500)
 
 

@@ -15,6 +15,7 @@ from ..errors import InputError
 from ._console import log
 from ._hashing import checksum
 
+STORED, PICKLED = SUFFIXES = ".safetensors", ".pt"  # of a checkpoint of Elastic
 MANIFEST = "manifest.json"  # makes a directory a checkpoint of Split
 FINISHED = "finished"  # beside a manifest: the script has taken the run's result
 _NAMED_MAX = 5  # ignored directories in a message
@@ -30,7 +31,8 @@ def script_name() -> str:
 def _unfinished_time(directory: Path) -> float:
     """When the newest checkpoint that a run would resume from was written, or 0."""
     times = [0.0]
-    for pattern in ("step-*.pt", "*/step-*.pt", f"step-*/{MANIFEST}"):  # Elastic, with own_data, and Split
+    of_elastic = [f"{folder}step-*{suffix}" for folder in ("", "*/") for suffix in SUFFIXES]  # a folder with own_data
+    for pattern in (*of_elastic, f"step-*/{MANIFEST}"):
         with contextlib.suppress(OSError):  # a different process may be replacing it
             times += [path.stat().st_mtime for path in directory.glob(pattern) if not path.with_name(FINISHED).exists()]
     return max(times)

@@ -7,6 +7,8 @@ from typing import Any
 import numpy as np
 import torch
 
+from ._pieces import is_dense, memory_of, tensor_pieces
+
 
 def checksum(value: Any, crc: int = 0) -> int:
     """Does not depend on devices or strides. Of an unknown type only the name counts."""
@@ -14,8 +16,12 @@ def checksum(value: Any, crc: int = 0) -> int:
         crc = checksum(f"{value.dtype}{tuple(value.shape)}", crc)
         if value.is_meta or value.numel() == 0:
             return crc
-        dense = (value.dequantize() if value.is_quantized else value.detach()).cpu().to_dense()
-        return zlib.crc32(dense.contiguous().as_strided([dense.numel()], [1]).view(torch.uint8).numpy().data, crc)
+        if not is_dense(value):
+            value = (value.dequantize() if value.is_quantized else value.detach()).cpu().to_dense().contiguous()
+            return zlib.crc32(value.as_strided([value.numel()], [1]).view(torch.uint8).numpy().data, crc)
+        for piece in tensor_pieces(value):
+            crc = zlib.crc32(memory_of(piece), crc)
+        return crc
     if isinstance(value, Mapping):
         value = list(value.items())
     elif isinstance(value, np.ndarray) and value.dtype.hasobject:

@@ -4,25 +4,44 @@ import atexit
 import contextlib
 import math
 import os
+import pickle
 import re
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 import torch
 
 from ...errors import InputError
-from .._checkpointing import Timer, replacing
+from .._checkpointing import PICKLED, STORED, SUFFIXES, Timer, replacing
 from .._console import log
+from .._safetensors import OpenFile
 from .._settings import first_difference
-from ._serialization import StateDict, deserialize, mismatch
+from .._stored import read_state, write_state
+from .._structure import Namer
+from ._held import on_cpu
+from ._serialization import StateDict, mismatch
 
 _FORMAT = 1
 _COST_RATIO = 100  # of the time between checkpoints to the time that one takes
 _FINAL = "final.pt"
-_STEP = re.compile(r"step-(\d+)\.pt(\.\w+\.partial)?")
+_STEP = re.compile(r"step-(\d+)\.(pt|safetensors)(\.\w+\.partial)?")
 _RETIRED = "finished-"  # before the name of a checkpoint whose run another member was to save
+
+
+def _read(path: Path) -> Any:
+    """A pickled one is from an earlier release, or was final.pt. Given a supported PyTorch, it executes no code."""
+    try:
+        return read_state(OpenFile.at(path)) if path.suffix == STORED else torch.load(path, "cpu", weights_only=True)
+    except InputError:
+        raise
+    except (pickle.UnpicklingError, RuntimeError, EOFError, OSError, LookupError, ValueError) as error:
+        if isinstance(error, OSError) and error.filename:
+            raise InputError(f"cannot read {path}: {error.strerror}") from None
+        raise InputError(f"cannot load {path}: it is damaged, or holds more than tensors, plain values and the "
+                         "classes given to torch.serialization.add_safe_globals") from error
 
 
 class Checkpoints:
@@ -42,23 +61,23 @@ class Checkpoints:
         return sorted((int(match[1]), self.directory / match[0]) for match in map(_STEP.fullmatch, names) if match)
 
     def _complete(self) -> list[tuple[int, Path]]:
-        return [(step, path) for step, path in self._files() if path.suffix == ".pt"]
+        return [(step, path) for step, path in self._files() if path.suffix in SUFFIXES]
 
     def _retired(self) -> list[Path]:
         with contextlib.suppress(OSError):
-            return sorted(self.directory.glob(f"{_RETIRED}step-*.pt"))
+            return sorted(path for path in self.directory.glob(f"{_RETIRED}step-*") if path.suffix in SUFFIXES)
         return []
 
     def load(self) -> StateDict | None:
         while files := self._complete():
             self.resumed = files[-1][1]
             try:
-                state = deserialize(self.resumed)
+                state = _read(self.resumed)
             except InputError:
                 if self._complete() == files:
                     raise
                 continue  # another member has just replaced it
-            if state.get("format") != _FORMAT:
+            if not isinstance(state, dict) or state.get("format") != _FORMAT:
                 raise InputError(f"{self.resumed} is not an Elastic checkpoint of format {_FORMAT}")
             if difference := first_difference(state["description"], self._description):
                 raise mismatch(self.resumed, *difference)
@@ -73,12 +92,12 @@ class Checkpoints:
     def is_needed(self, step: int) -> bool:
         return step > max((saved for saved, _ in self._complete()), default=0)
 
-    def _write(self, name: str, state: dict[str, Any]) -> Path | None:
+    def _write(self, name: str, state: StateDict, write: Callable[[StateDict, BinaryIO], object]) -> Path | None:
         path = self.directory / name
         try:
             with replacing(path) as file:
-                torch.save({**state, "format": _FORMAT, "description": self._description}, file)
-        except (OSError, RuntimeError) as error:  # torch.save reports a full disk as the latter
+                write({**state, "format": _FORMAT, "description": self._description}, file)
+        except (OSError, InputError, RuntimeError) as error:  # torch.save reports a full disk as the last
             log(f"cannot write {path}: {error.__context__ if isinstance(error.__context__, OSError) else error}")
             return None
         return path
@@ -87,12 +106,13 @@ class Checkpoints:
         """A recent partial file is still being written by another member."""
         for saved, path in self._files():
             with contextlib.suppress(OSError):
-                if saved < step and (path.suffix == ".pt" or time.time() - path.stat().st_mtime > self._every):
+                if saved < step and (path.suffix in SUFFIXES or time.time() - path.stat().st_mtime > self._every):
                     path.unlink()
 
-    def save(self, state: StateDict) -> Path | None:
+    def save(self, state: StateDict, namer: Namer) -> Path | None:
         """A failure is logged, and leaves the previous checkpoint in place."""
-        path = self._write(f"step-{state['step']}.pt", state)
+        path = self._write(f"step-{state['step']}{STORED}", state,
+                           lambda whole, file: write_state(file.fileno(), whole, namer))
         if path:
             self._remove_before(state["step"])
         return path
@@ -104,7 +124,7 @@ class Checkpoints:
 
     def finish(self, state: StateDict) -> None:
         """Leaves nothing to resume from, unless the final state cannot be written."""
-        if self._write(_FINAL, state):
+        if self._write(_FINAL, state, lambda whole, file: torch.save(on_cpu(whole), file)):
             self._remove_before(math.inf)
             self._remove_retired()
             self._final_step = state["step"]
@@ -115,11 +135,11 @@ class Checkpoints:
                 path.rename(path.with_name(path.name.removeprefix(_RETIRED)))
 
     def reopen(self) -> None:
-        """Makes the final state a checkpoint again."""
+        """Makes the final state a checkpoint again. That needs no space, which a failed save may have lacked."""
         step, self._final_step = self._final_step, None
         if step is None:
             return
-        final, path = self.directory / _FINAL, self.directory / f"step-{step}.pt"
+        final, path = self.directory / _FINAL, self.directory / f"step-{step}{PICKLED}"
         with contextlib.suppress(OSError):
             try:
                 os.link(final, path)
@@ -139,5 +159,7 @@ class Checkpoints:
             with contextlib.suppress(OSError):
                 retired = path.rename(path.with_name(_RETIRED + path.name))
                 self._remove_before(step)
+                for suffix in SUFFIXES:  # the same step may be there in both forms
+                    path.with_suffix(suffix).unlink(missing_ok=True)
                 for other in set(earlier) - {retired}:
                     other.unlink()

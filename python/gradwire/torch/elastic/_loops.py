@@ -25,6 +25,7 @@ class Loops:
         # last, and the pass at which that began.
         self._epochs: dict[tuple[int, int], tuple[int | None, int]] = {}
         self._position: dict[str, Any] = {"pass": 0, "epochs": {}, "is_ending": False}
+        self.waits_before: tuple[int, int] | None = None  # the call of run.epochs that is at a barrier
         self._multiples: dict[int, int] = {}  # by the argument of run.every: those that it has reported
         self._reported: set[int] = set()  # since the last micro-batch
         self._first_step = 0  # for a state that has no multiples
@@ -35,12 +36,17 @@ class Loops:
         return [self._own.get(number, each) for number, each in enumerate(self._passes)]
 
     def capture(self) -> StateDict:
-        return {"passes": self._own_passes(), "loop": self._position}
+        position = self._position
+        if self.waits_before:  # the moment before that call yields
+            position = {"pass": self.next_pass, "epochs": self._epochs, "is_ending": False, "before": self.waits_before}
+        return {"passes": self._own_passes(), "loop": position, **self.capture_multiples()}
 
     def capture_multiples(self) -> StateDict:
         return {"multiples": dict(self._multiples)}
 
     def restore(self, state: StateDict, origin: Origin, steps: int) -> None:
+        """Keeps the state, whose tensors are in its open file, until the script has come as far."""
+        self.behind, self.waits_before = (state, origin), None
         self._passes, self._known, self._origin = list(state["passes"]), len(state["passes"]), origin
         self._position = state.get("loop") or {"pass": max(self._known - 1, 0), "epochs": {}, "is_ending": False}
         self._multiples, self._first_step = dict(state.get("multiples", {})), 0 if "multiples" in state else steps
@@ -63,12 +69,8 @@ class Loops:
         """The state now includes all that the script has done."""
         self._position = {"pass": self.next_pass, "epochs": dict(self._epochs), "is_ending": is_ending}
 
-    def capture_before_epoch(self, call: tuple[int, int]) -> StateDict:
-        """For a state from the moment before that call of run.epochs yields."""
-        return {"loop": {"pass": self.next_pass, "epochs": dict(self._epochs), "is_ending": False, "before": call}}
-
     def is_before_epoch(self, call: tuple[int, int]) -> bool:
-        """Whether the loaded state is such a one, and from here."""
+        """Whether the loaded state is from the barrier of that call of run.epochs, and of this epoch."""
         return bool(self._position.get("before") == call and self._position["epochs"][call] == self._epochs[call])
 
     # ---------- run.batches ----------

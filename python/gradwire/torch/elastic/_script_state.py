@@ -12,10 +12,13 @@ from torch.optim.lr_scheduler import LRScheduler
 from ...errors import InputError
 from .._console import log
 from .._hashing import checksum
+from .._pieces import Deferred
 from .._settings import scheduler_lines
+from .._stored import check_storable
 from .._update import Update, with_parts
 from ._fingerprints import fingerprint_of, is_plain
-from ._serialization import Origin, StateDict, check_loadable, mismatch, plain
+from ._loading import Filler, copy_into, deferred, load_module, loaded
+from ._serialization import Origin, StateDict, mismatch, plain
 from ._weights import plain_name
 
 
@@ -37,13 +40,11 @@ def _contents(value: Any) -> Any:
 
 
 def _load_module(module: nn.Module, saved: StateDict, name: str, origin: Origin) -> None:
-    own = module.state_dict()  # filled in place, to keep the modules' versions
-    keys = {plain_name(key): key for key in own}
+    keys = {plain_name(key): key for key in module.state_dict()}
     for key in sorted(keys.keys() ^ saved.keys())[:1]:
         has = [f"{name} {'with' if key in side else 'without'} {key}" for side in (saved, keys)]
         raise mismatch(origin, *has)
-    own.update({key: saved[short] for short, key in keys.items()})
-    module.load_state_dict(own)
+    load_module(module, {key: saved[short] for short, key in keys.items()})
 
 
 def _entries(value: Any, name: str) -> Iterator[tuple[str, Any]]:
@@ -64,30 +65,36 @@ def _address(tensor: Tensor) -> int:
     return tensor.data_ptr() if is_plain(tensor) else id(tensor)
 
 
+def _are_equal(own: Tensor, saved: Tensor | Deferred) -> bool:
+    if is_plain(own) and (source := deferred(saved)):
+        return source.equals(own)
+    return torch.equal(own.cpu().to_dense(), loaded(saved).to_dense())
+
+
 class _Loader:
     """Changes objects in place where it can, since the script may hold further references to them."""
 
-    def __init__(self, origin: Origin, of_model: list[Tensor], on_device: Iterable[str]) -> None:
-        self._origin, self._restored = origin, set(map(_address, of_model))
+    def __init__(self, origin: Origin, of_model: list[Tensor], on_device: Iterable[str], filler: Filler) -> None:
+        self._origin, self._filler, self._restored = origin, filler, set(map(_address, of_model))
         self._device, self._on_device = of_model[0].device, set(on_device)
 
-    def _tensor(self, own: Tensor, saved: Tensor) -> Tensor:
+    def _tensor(self, own: Tensor, saved: Tensor | Deferred) -> Tensor:
         """One that still is a view of the model, or of another entry, may have been replaced in the saved run."""
         if (own.shape, own.dtype) != (saved.shape, saved.dtype):
-            return saved.to(own.device, copy=True)
+            return loaded(saved, own.device)
         if _address(own) in self._restored:
-            return own if torch.equal(own.cpu().to_dense(), saved.to_dense()) else saved.to(own.device, copy=True)
+            return own if _are_equal(own, saved) else loaded(saved, own.device)
         self._restored.add(_address(own))
-        return own.copy_(saved)
+        return copy_into(own, saved)
 
     def load(self, own: Any, saved: Any, name: str) -> Any:
         """Returns `own`, or what replaces it."""
         if isinstance(own, nn.Module):
             _load_module(own, saved, name, self._origin)
         elif isinstance(own, torch.Generator):
-            own.set_state(saved)
+            own.set_state(loaded(saved))
         elif _has_state_dict(own):
-            own.load_state_dict(plain(saved, copy=True))
+            self._filler.load_object(own, saved)
         elif isinstance(own, dict) and isinstance(saved, dict):
             for key in [key for key, item in own.items() if key not in saved and not callable(item)]:
                 del own[key]
@@ -96,12 +103,12 @@ class _Loader:
         elif isinstance(own, list) and isinstance(saved, list):
             own[:] = [self.load(own[index] if index < len(own) else None, item, f"{name}[{index}]")
                       for index, item in enumerate(saved)]
-        elif isinstance(own, Tensor) and isinstance(saved, Tensor):
+        elif isinstance(own, Tensor) and isinstance(saved, Tensor | Deferred):
             return self._tensor(own, saved)
-        elif isinstance(saved, Tensor):
-            return saved.to(self._device if name in self._on_device else "cpu", copy=True)
+        elif isinstance(saved, Tensor | Deferred):
+            return loaded(saved, self._device if name in self._on_device else "cpu")
         else:
-            return self.load(type(saved)(), saved, name) if type(saved) in (dict, list) else plain(saved, copy=True)
+            return self.load(type(saved)(), saved, name) if type(saved) in (dict, list) else loaded(saved)
         return own
 
 
@@ -147,7 +154,7 @@ class ScriptState:
             index = update.optimizers.index(scheduler.optimizer)
             name = f"{type(scheduler).__name__} {checksum([index, *scheduler_lines(scheduler)]):08x}"
             try:
-                check_loadable(plain(scheduler.state_dict()), type(scheduler).__name__)
+                check_storable(plain(scheduler.state_dict()), type(scheduler).__name__)
             except InputError as error:
                 log(f"warning: this scheduler starts again on a new member, and after resuming: {error}")
             else:
@@ -165,9 +172,9 @@ class ScriptState:
     def fingerprints(self) -> dict[str, int]:
         return {name: fingerprint_of(_contents(self.objects[name])) for name in sorted(self.objects)}
 
-    def capture(self, *, copy: bool = False) -> StateDict:
-        objects = {name: plain(_contents(self.objects[name]), copy=copy) for name in sorted(self.objects)}
-        check_loadable(objects, "state")
+    def capture(self) -> StateDict:
+        objects = {name: plain(_contents(self.objects[name])) for name in sorted(self.objects)}
+        check_storable(objects, "state")
         on_device = []
         for name, value in self._entries():
             if not _is_rebuilt(value) and name not in self._first_entries:
@@ -175,13 +182,13 @@ class ScriptState:
                                  "resumed script would lack it; make it before the block, or store its state_dict()")
             if isinstance(value, Tensor) and not value.is_cpu:
                 on_device.append(name)
-        schedulers = {name: plain(each.state_dict(), copy=copy) for name, each in sorted(self.schedulers.items())}
+        schedulers = {name: plain(each.state_dict()) for name, each in sorted(self.schedulers.items())}
         return {"state": objects, "state_on_device": on_device, "other_schedulers": schedulers}
 
     @torch.no_grad()
-    def restore(self, state: StateDict, origin: Origin, of_model: list[Tensor]) -> None:
+    def restore(self, state: StateDict, origin: Origin, of_model: list[Tensor], filler: Filler) -> None:
         """After the model."""
-        saved, loader = state.get("state", {}), _Loader(origin, of_model, state.get("state_on_device", ()))
+        saved, loader = state.get("state", {}), _Loader(origin, of_model, state.get("state_on_device", ()), filler)
         if saved.keys() != self.objects.keys():
             raise mismatch(origin, *(f"state: {', '.join(sorted(side)) or None}" for side in (saved, self.objects)))
         for name, own in self.objects.items():
@@ -189,4 +196,4 @@ class ScriptState:
                 raise mismatch(origin, f"state[{name!r}] of a different type or shape", f"a {type(own).__name__}")
         for name, contents in state.get("other_schedulers", {}).items():
             if name in self.schedulers:
-                self.schedulers[name].load_state_dict(plain(contents, copy=True))
+                self.schedulers[name].load_state_dict(loaded(contents))

@@ -1,67 +1,47 @@
 # SPDX-License-Identifier: MIT
-"""A state as bytes, for a checkpoint or another member."""
-import io
-import pickle
-from collections import Counter
+"""A state is nested dicts and lists. Its tensors are those of the live objects, or deferred ones in a file."""
+from collections import Counter, OrderedDict
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import numpy as np
-import torch
 from torch import Tensor
 
-from ...errors import InputError, MismatchError
+from ...errors import MismatchError
+from .._pieces import Deferred
 
 StateDict = dict[str, Any]
 Origin = Path | None  # of a state: a checkpoint, or else the group
 
 
-def plain(value: Any, *, copy: bool = False) -> Any:
-    """Loadable anywhere: on the CPU, and without functions and NumPy scalars, which the restricted loader refuses."""
-    if isinstance(value, Tensor):
-        return value.detach().to("cpu", copy=copy)
+def mapped(value: Any, function: Callable[[Any], Any]) -> Any:
+    """New containers, with `function` applied to each tensor. Leaves out the functions in dicts, which are code."""
+    if isinstance(value, Tensor | Deferred):
+        return function(value)
     if isinstance(value, Counter | set):
         return value.copy()
     if isinstance(value, dict):
-        return {key: plain(item, copy=copy) for key, item in value.items() if not callable(item)}
+        items = {key: mapped(item, function) for key, item in value.items() if not callable(item)}
+        if type(value) is not OrderedDict or not vars(value):
+            return items
+        versioned = OrderedDict(items)  # a module's state dict
+        vars(versioned).update(vars(value))
+        return versioned
     if type(value) in (list, tuple):
-        return type(value)(plain(item, copy=copy) for item in value)
+        return type(value)(mapped(item, function) for item in value)
     return value.item() if isinstance(value, np.generic) else value
 
 
-def serialize(state: StateDict) -> bytes:
-    file = io.BytesIO()
-    torch.save(state, file)
-    return file.getvalue()
+def plain(value: Any) -> Any:
+    """As it is stored. It shares the tensors' memory."""
+    return mapped(value, lambda tensor: tensor.detach() if isinstance(tensor, Tensor) else tensor)
 
 
-def deserialize(source: bytes | Path) -> StateDict:
-    """Executes no code from `source`, given a supported PyTorch."""
-    try:
-        state = torch.load(io.BytesIO(source) if isinstance(source, bytes) else source, "cpu", weights_only=True)
-    except (pickle.UnpicklingError, RuntimeError, EOFError, OSError, LookupError, ValueError) as error:
-        origin = "the training state" if isinstance(source, bytes) else source
-        raise InputError(f"cannot load {origin}: it is damaged, or holds more than tensors, plain values and the "
-                         "classes given to torch.serialization.add_safe_globals") from error
-    return state if isinstance(state, dict) else {}
-
-
-def check_loadable(value: Any, name: str) -> None:
-    """Of a result of `plain`. Fails now instead of when the state is needed, and names the part."""
-    if isinstance(value, dict):
-        for key, item in value.items():
-            check_loadable(key, f"a key of {name}")
-            check_loadable(item, f"{name}[{key!r}]")
-    elif type(value) in (list, tuple):
-        for index, item in enumerate(value):
-            check_loadable(item, f"{name}[{index}]")
-    elif type(value) not in (Tensor, str, int, float, bool, type(None)):
-        try:
-            deserialize(serialize({"value": value}))
-        except (InputError, pickle.PicklingError, TypeError, AttributeError):
-            raise InputError(f"{name} is a {type(value).__name__}, which cannot be loaded safely; expected tensors, "
-                             "numbers, strings, lists, dicts, or a class given to "
-                             "torch.serialization.add_safe_globals") from None
+def tensors_of(value: Any) -> list[Any]:
+    tensors: list[Any] = []
+    mapped(value, tensors.append)
+    return tensors
 
 
 def mismatch(origin: Origin, saved: str, own: str) -> MismatchError:

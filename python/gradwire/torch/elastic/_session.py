@@ -1,21 +1,26 @@
 # SPDX-License-Identifier: MIT
 """One process's part in a run: carries out the library's tasks, and keeps the checkpoints."""
 import math
+import tempfile
 import time
+from typing import Any
 
 import torch
 
 from ...errors import Error, InputError, MismatchError, NumericError
 from .._console import Position, Progress, log
 from .._hashing import checksum
+from .._safetensors import OpenFile
 from .._signals import Signals, Stopped
+from .._stored import read_state, write_state
 from ._checkpoints import Checkpoints
+from ._held import Held, Holder
 from ._launch import Placement
+from ._loading import loaded
 from ._loops import Loops
 from ._member import MODES, ROLES, Kind, Member, Options, Status
 from ._replica import NOT_FINITE, Replica
-from ._serialization import Origin, StateDict, deserialize, serialize
-from ._state import Held
+from ._serialization import Origin, StateDict
 
 
 class Session:
@@ -34,8 +39,8 @@ class Session:
         self._status = Status(loss=math.nan)
         self._is_torn = False  # the model's state does not match the library's position
         # What the script can change, as of the end of the latest loop. What follows is repeated whole after resuming.
-        self._held: tuple[Held, StateDict] | None = None
-        self._at_barrier: StateDict = {}  # the position, while it waits there
+        self._held: Held | None = None
+        self._holder = Holder(placement.address is not None)
 
     def status(self) -> Status:
         if self.is_open:
@@ -64,7 +69,8 @@ class Session:
         """Loads the newest checkpoint, if there is one, and completes the options."""
         if self.checkpoints and (saved := self.checkpoints.load()):
             self._restore(saved, self.checkpoints.resumed, saved["step"])
-            options.progress, options.progress_len = bytes(saved["progress"].tolist()), len(saved["progress"])
+            progress = bytes(loaded(saved["progress"]).tolist())
+            options.progress, options.progress_len = progress, len(progress)
             log(f"resuming from {self.checkpoints.resumed}; delete it to start again")
         if self._placement.address:
             options.state_hash = checksum({**self._capture(), "state_on_device": None})
@@ -98,7 +104,7 @@ class Session:
             if self.checkpoints and not self.is_main():
                 self.checkpoints.retire()
             elif self.checkpoints and (keeps_result or self.checkpoints.exists()):
-                self.checkpoints.finish(self._capture_checkpoint(is_final=True))
+                self.checkpoints.finish(self._capture_checkpoint())
 
     def leave(self, error: BaseException) -> None:
         """Leaves the group before the checkpoint is written, so that the others need not wait for that."""
@@ -106,37 +112,30 @@ class Session:
         state = None
         if self.replica.may_be_swapped and self.checkpoints and not self.member.progress()[1]:
             log("no checkpoint is written, since the script has changed the weights, perhaps for an evaluation")
-        elif self._held and self.checkpoints and not self._held[0].is_intact():
-            log("no checkpoint is written, since the script has changed the optimizer's state after its loop")
+        elif self._held and self.checkpoints and (part := self._held.changed_part()):
+            log(f"no checkpoint is written, since the script has changed {part} after its loop")
         elif not is_unsound:
             self.rewind()
-            state = self._capture_if_new()
+            state = self._capture_if_new(is_leaving=True)
         self.close()
-        if self.checkpoints and state and (path := self.checkpoints.save(state)):
+        if self.checkpoints and state and (path := self.checkpoints.save(state, self.replica.state.namer())):
             log(f"saved {path}; run the same command to resume")
 
     # ---------- the state ----------
 
-    def _capture(self, *, parameters: bool = True, agreed: int | None = None) -> StateDict:
-        held, multiples = self._held or (None, self.loops.capture_multiples())
-        return {**self.replica.state.capture(parameters=parameters, agreed=agreed, held=held), **self.loops.capture(),
-                **multiples}
-
-    def _capture_for_peer(self, parameters: bool) -> StateDict:
-        """At a barrier the peer may have run the code after the loop already, so the state must include that."""
-        if not self._at_barrier:
-            return {**self._capture(parameters=parameters), **self.replica.capture_for_peer()}
-        return {**self.replica.state.capture(parameters=parameters), **self.loops.capture(),
-                **self.loops.capture_multiples(), **self._at_barrier, **self.replica.capture_for_peer()}
+    def _capture(self, *, parameters: bool = True, agreed: dict[int, Any] | None = None) -> StateDict:
+        """At a barrier a peer may have run the code after the loop already, so the state must include that."""
+        held = None if self.loops.waits_before else self._held
+        return {**self.loops.capture(), **self.replica.state.capture(parameters=parameters, agreed=agreed, held=held)}
 
     def hold(self) -> None:
         if not self.loops.behind and (self.checkpoints or self._placement.address):
-            self._held = self.replica.state.hold(), self.loops.capture_multiples()
+            self._held = self.replica.state.hold(self._holder, self.loops.capture_multiples())
 
     def _restore(self, state: StateDict, origin: Origin, steps: int) -> None:
         self.replica.restore(state, origin)
         self.loops.restore(state, origin, steps)
-        self.loops.behind, self._held, self._at_barrier = (state, origin), None, {}
+        self._held = None
 
     def rewind(self) -> None:
         """Undoes what the script has done since it loaded a state from further on."""
@@ -160,12 +159,12 @@ class Session:
             self._needs_barrier = True
         if loops.behind or not self._needs_barrier:
             return True
-        self._needs_barrier, self._at_barrier = False, loops.capture_before_epoch(call)
+        self._needs_barrier, loops.waits_before = False, call
         try:
             self.member.barrier()
             self.advance()
         finally:
-            self._at_barrier = {}
+            loops.waits_before = None
         if loops.behind and loops.has_passed():  # from a member that is stopping the run
             loops.behind = None
         return not loops.behind
@@ -187,16 +186,17 @@ class Session:
 
     # ---------- checkpoints ----------
 
-    def _capture_checkpoint(self, *, is_final: bool = False) -> StateDict:
-        progress, agreed = self.member.progress()
-        return {**self._capture(agreed=None if is_final else agreed), "step": int(self.status().steps),
-                "progress": torch.frombuffer(bytearray(progress), dtype=torch.uint8)}
+    def _capture_checkpoint(self, agreed: dict[int, Any] | None = None) -> StateDict:
+        return {**self._capture(agreed=agreed), "step": int(self.status().steps),
+                "progress": torch.frombuffer(bytearray(self.member.progress()[0]), dtype=torch.uint8)}
 
-    def _capture_if_new(self) -> StateDict | None:
-        """None unless the state is sound, and newer than the checkpoint."""
+    def _capture_if_new(self, *, is_leaving: bool = False) -> StateDict | None:
+        """None unless the state is sound, and newer than the checkpoint. Leaving frees the agreed weights."""
         is_needed = self.checkpoints and self.checkpoints.is_needed(self.status().steps)
-        is_sound = is_needed and self.replica.leftovers.is_schedule_intact() and self.replica.weights.are_finite()
-        return self._capture_checkpoint() if is_sound else None
+        if not (is_needed and self.replica.leftovers.is_schedule_intact() and self.replica.weights.are_finite()):
+            return None
+        address = None if self._held else self.member.progress()[1]
+        return self._capture_checkpoint(self.replica.state.agreed(address, is_lasting=is_leaving) if address else None)
 
     def checkpoint_if_due(self) -> None:
         """For the end of the loop's body, when the script's own state has caught up with the step."""
@@ -207,7 +207,7 @@ class Session:
             start = time.monotonic()
             with self._signals:
                 if state := self._capture_if_new():
-                    self.checkpoints.save(state)
+                    self.checkpoints.save(state, self.replica.state.namer())
             self.checkpoints.timer.postpone(time.monotonic() - start)
 
     # ---------- the library's tasks ----------
@@ -222,8 +222,25 @@ class Session:
         self.loops.behind = self._held = None
         self.updates += 1
 
+    def _save(self) -> None:
+        """A state that cannot be stored ends the member that asked for it, and not the run."""
+        task = self.member.task
+        state = {**self._capture(parameters=not task.vector), **self.replica.capture_for_peer()}
+        with tempfile.TemporaryFile() as file:
+            try:
+                write_state(file.fileno(), state, self.replica.state.namer())
+            except InputError as error:
+                write_state(file.fileno(), {"error": str(error)})
+            self.member.give_state(file.read())
+
     def _load(self, is_in_loop: bool) -> None:
-        state, status = deserialize(self.member.take_state()), self.status()
+        with tempfile.TemporaryFile() as file:
+            file.write(self.member.take_state())
+            file.flush()
+            state, status = read_state(OpenFile(file.fileno(), "the group's state")), self.status()
+        if not isinstance(state, dict) or "model" not in state:
+            reason = state.get("error") if isinstance(state, dict) else None
+            raise InputError(f"cannot take the group's state: {reason or 'it has no model'}")
         self._restore(state, None, status.steps)
         if is_in_loop and self.loops.has_arrived():
             self.loops.behind = None
@@ -243,7 +260,7 @@ class Session:
             case Kind.HASH:
                 task.hash = weights.hash()
             case Kind.SAVE:
-                self.member.give_state(serialize(self._capture_for_peer(not task.vector)))
+                self._save()
             case Kind.LOAD:
                 self._load(is_in_loop)
             case Kind.NONE:
@@ -273,7 +290,8 @@ class Session:
             while True:
                 self._next()
                 is_over = task.kind in (Kind.COMPUTE, Kind.DONE)
-                if is_in_loop and task.kind == Kind.STEP and (replica.is_synchronous(task) or not self._placement.address):
+                is_step = is_in_loop and task.kind == Kind.STEP
+                if is_step and (replica.is_synchronous(task) or not self._placement.address):
                     self.has_dry_run = replica.drift.follows_steps and not replica.has_computed
                     is_over = self.has_dry_run or replica.has_computed
                 if task.kind not in (Kind.COMPUTE, Kind.DONE) and not self.has_dry_run:

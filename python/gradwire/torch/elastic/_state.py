@@ -1,18 +1,21 @@
 # SPDX-License-Identifier: MIT
 """What a member needs to continue, as ordinary state dicts. Frozen parameters are left out unless they have moved."""
 import itertools
-from typing import Any, NamedTuple
+from typing import Any
 
 import torch
 from torch import Tensor, nn
 
 from .._console import log
-from .._internals import version_of
-from .._settings import IMPLEMENTATION
+from .._pieces import Deferred
+from .._stored import check_storable
+from .._structure import Keys, Namer, optimizer_name
 from .._update import Update
+from ._held import Held, Holder, set_aside
+from ._loading import Filler, copy_into, load_module, loaded
 from ._script_state import ScriptState
-from ._serialization import Origin, StateDict, check_loadable, mismatch, plain
-from ._weights import Weights, plain_name
+from ._serialization import Origin, StateDict, mismatch, plain
+from ._weights import Weights, optimized_by, plain_name
 
 
 def _packed(states: list[Any]) -> Any:
@@ -23,79 +26,81 @@ def _unpacked(states: Any, count: int) -> list[Any]:
     return states if count > 1 else [states][:count]
 
 
-def _containers_copied(value: Any, tensors: list[Tensor]) -> Any:
-    """Adds the tensors that the result shares with `value` to the list. Parameter groups are copied whole."""
-    if isinstance(value, Tensor):
-        tensors.append(value)
-    if isinstance(value, dict):
-        return {key: plain(item, copy=True) if key == "param_groups" else _containers_copied(item, tensors)
-                for key, item in value.items()}
-    return [_containers_copied(item, tensors) for item in value] if type(value) is list else value
-
-
-class Held(NamedTuple):
-    """A state that the script's later changes do not affect. The optimizers' tensors are too large to copy."""
-
-    copies: StateDict
-    optimizers: list[StateDict]
-    versions: list[tuple[Tensor, int]]  # of their tensors
-
-    def is_intact(self) -> bool:
-        return all(version_of(tensor) == version for tensor, version in self.versions)
-
-
 class State:
     def __init__(self, model: nn.Module, weights: Weights, update: Update, script: ScriptState) -> None:
         self._model, self._weights, self._update, self._script = model, weights, update, script
 
     def _settings(self) -> StateDict:
         update = self._update
-        return {"scheduler": _packed([plain(scheduler.state_dict(), copy=True) for scheduler in update.schedulers]),
+        return {"scheduler": _packed([plain(scheduler.state_dict()) for scheduler in update.schedulers]),
                 "scaler": update.scaler.state_dict() if update.scaler else None, "scheduled": update.scheduled}
+
+    def _optimizers(self) -> list[StateDict]:
+        return [plain(optimizer.state_dict()) for optimizer in self._update.optimizers]
 
     def check_loadable(self) -> None:
         """Fails at the start instead of when a member joins."""
         for name, value in self._settings().items():
-            check_loadable(value, name)
-        for optimizer in self._update.optimizers:
-            check_loadable(plain(optimizer.state_dict()["param_groups"]), "the optimizer's param_groups")
+            check_storable(value, name)
+        for optimizer in self._optimizers():
+            check_storable(optimizer["param_groups"], "the optimizer's param_groups")
         self._script.capture()
 
-    def _capture_model(self, *, parameters: bool = True, agreed: int | None = None, copy: bool = False) -> StateDict:
-        """`agreed` is the address of weights that replace this member's own."""
+    def namer(self) -> Namer:
+        """Stores the model's tensors under their names, and an optimizer's under those of their parameters."""
+        names = [dict(enumerate(map(self._weights.name_of, optimized_by([each])))) for each in self._update.optimizers]
+
+        def name_of(keys: Keys) -> str | None:
+            if keys[0] == "optimizer" and len(names) == 1:
+                keys = ("optimizer", 0, *keys[1:])
+            match keys:
+                case ("model", str(name)):
+                    return plain_name(name)
+                case ("optimizer", number, "state", index, *entry) if parameter := names[number].get(index):
+                    return optimizer_name("/".join(map(str, entry)), parameter)
+            return None
+
+        return name_of
+
+    @torch.no_grad()
+    def agreed(self, address: int, *, is_lasting: bool) -> dict[int, Any]:
+        """The weights at that address, by the id of each tensor. Unless lasting, they are read from there later."""
+        weights = self._weights
+        vector = weights.layout.at(address)
+        views = list(vector.parameters)
+        for group, encoded in zip(weights.buffers, vector.buffers, strict=True):
+            views += group.decoded(encoded)
+        values = {id(own): Deferred.of(torch.view_as_complex(view) if own.is_complex() else view, own)
+                  for own, view in zip(weights.tensors(), views, strict=True)}
+        return set_aside(values) if is_lasting else values
+
+    def _capture_model(self, moved: list[Tensor], parameters: bool, replaced: dict[int, Any]) -> StateDict:
         weights = self._weights
         omitted = set(map(id, weights.frozen if parameters else weights.frozen + weights.parameters))
-        omitted -= set(map(id, weights.moved if copy else weights.find_moved()))
-        replaced = weights.copies(agreed) if agreed else {}
-
-        def stored(value: Any) -> Any:
-            return replaced[id(value)] if id(value) in replaced else plain(value, copy=copy)
-
+        omitted -= set(map(id, moved))
         model = self._model.state_dict(keep_vars=True)  # changed in place, to keep the modules' versions
         for name, value in list(model.items()):
             if id(value) in omitted:
                 del model[name]
             else:
-                model[name] = stored(value)
-        return {"model": model, "other_parameters": [stored(tensor) for tensor in weights.outside],
+                model[name] = plain(replaced.get(id(value), value))
+        return {"model": model, "other_parameters": [plain(replaced.get(id(each), each)) for each in weights.outside],
                 "parameter_names": weights.names(), "has_parameters": parameters,
                 "requires_grad": [parameter.requires_grad for parameter in weights.parameters]}
 
-    def hold(self) -> Held:
-        tensors: list[Tensor] = []
-        optimizers = [_containers_copied(optimizer.state_dict(), tensors) for optimizer in self._update.optimizers]
-        versions = [(tensor, version_of(tensor)) for tensor in tensors]
-        return Held({**self._capture_model(copy=True), **self._settings(), **self._script.capture(copy=True)},
-                    optimizers, versions)
+    def hold(self, holder: Holder, more: StateDict) -> Held:
+        optimizers = [{**each, "param_groups": loaded(each["param_groups"])} for each in self._optimizers()]
+        state = {**self._capture_model(self._weights.moved, True, {}), **self._settings(), **self._script.capture()}
+        return holder.hold({**state, **more}, _packed(optimizers))
 
-    def capture(self, *, parameters: bool = True, agreed: int | None = None, held: Held | None = None) -> StateDict:
-        """What is `held` takes the place of the present values."""
-        optimizers = held.optimizers if held else [optimizer.state_dict() for optimizer in self._update.optimizers]
-        state = {**self._capture_model(parameters=parameters, agreed=agreed), "optimizer": _packed(plain(optimizers))}
+    def capture(self, *, parameters: bool = True, agreed: dict[int, Any] | None = None,
+                held: Held | None = None) -> StateDict:
+        """Copies no tensor. What is `agreed` or `held` takes the place of the present values."""
+        state = self._capture_model(self._weights.find_moved(), parameters, agreed or {})
         if not held:
-            return {**state, **self._settings(), **self._script.capture()}
-        state["model"].update(held.copies["model"])
-        return {**state, **held.copies, "model": state["model"]}
+            return {**state, "optimizer": _packed(self._optimizers()), **self._settings(), **self._script.capture()}
+        state["model"].update(held.state["model"])
+        return {**held.state, "model": state["model"]}
 
     def _own_keys(self, state: StateDict, origin: Origin) -> StateDict:
         """The saved model's tensors, under this model's names."""
@@ -105,13 +110,11 @@ class State:
                 raise mismatch(origin, f"parameter {theirs}", f"parameter {ours}")
         saved = {plain_name(name): value for name, value in state["model"].items()}
         optional = set(map(id, weights.frozen + ([] if state.get("has_parameters", True) else weights.parameters)))
-        model = self._model.state_dict(keep_vars=True)
-        for name, value in list(model.items()):
+        model = {}
+        for name, value in self._model.state_dict(keep_vars=True).items():
             if plain_name(name) in saved:
                 model[name] = saved.pop(plain_name(name))
-            elif id(value) in optional:
-                del model[name]
-            else:
+            elif id(value) not in optional:
                 raise mismatch(origin, f"no {plain_name(name)}", plain_name(name))
         if saved:
             log(f"warning: the model lacks {next(iter(saved))}, which {origin or 'the group'} has; it is not loaded")
@@ -119,24 +122,24 @@ class State:
 
     @torch.no_grad()
     def restore(self, state: StateDict, origin: Origin) -> None:
-        """Can be repeated with the same `state`, until the optimizer runs."""
-        update, model = self._update, self._own_keys(state, origin)
-        self._model.load_state_dict(model, strict=False)
+        """Can be repeated with the same `state`."""
+        update = self._update
+        load_module(self._model, self._own_keys(state, origin))
         for parameter, value in zip(self._weights.outside, state["other_parameters"], strict=True):
-            parameter.copy_(value)
+            copy_into(parameter, value)
         for parameter, requires_grad in zip(self._weights.parameters, state.get("requires_grad", ()), strict=False):
             parameter.requires_grad_(requires_grad)
         for buffers in self._weights.buffers:
             buffers.note_origin()
+        of_model = [*self._weights.tensors(), *self._weights.frozen]
+        filler = Filler(of_model)
         for optimizer, saved in zip(update.optimizers, _unpacked(state["optimizer"], len(update.optimizers)),
                                     strict=True):
-            for group, own in zip(saved["param_groups"], optimizer.param_groups, strict=True):
-                group.update({key: value for key, value in own.items() if key in IMPLEMENTATION or key not in group})
-            optimizer.load_state_dict(saved)
+            filler.load_optimizer(optimizer, saved)
         for scheduler, saved in zip(update.schedulers, _unpacked(state["scheduler"], len(update.schedulers)),
                                     strict=True):
-            scheduler.load_state_dict(plain(saved, copy=True))
+            scheduler.load_state_dict(loaded(saved))
         if update.scaler:
-            update.scaler.load_state_dict(state["scaler"])
+            update.scaler.load_state_dict(loaded(state["scaler"]))
         update.scheduled = state["scheduled"]
-        self._script.restore(state, origin, [*self._weights.tensors(), *self._weights.frozen])
+        self._script.restore(state, origin, of_model, filler)

@@ -12,7 +12,7 @@ from torch import Tensor
 
 from ...errors import InputError
 from .._console import log, size_text
-from ._files import DTYPES, Spec, Stored, assemble, copied_to
+from .._safetensors import DTYPES, Spec, Stored, assemble, copied_to
 from ._group import Group
 
 

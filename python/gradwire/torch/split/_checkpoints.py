@@ -6,7 +6,6 @@ write the manifest, which makes the checkpoint count, and only then remove the p
 directory's name keeps two attempts at the same step apart.
 """
 import contextlib
-import itertools
 import json
 import os
 import re
@@ -23,12 +22,14 @@ from .._checkpointing import FINISHED, MANIFEST, replacing
 from .._console import log
 from .._settings import first_difference
 from ._catalog import Catalog
-from ._files import Stored, file_pieces, header, in_file_order, read_header, spec_of, tensor_pieces, write
+from .._safetensors import Stored, contents, file_pieces, read_header, write
+from .._structure import optimizer_name
 from ._group import Group
 from ._memory import machine_id
 from ._optimizer import State
 
-_FORMAT = 1
+_FORMAT = 2
+_FORMATS = (1, _FORMAT)  # in the first, the names of the model's tensors begin with a colon
 _UNSAVED = "unsaved"  # beside a manifest: the block ended without an error, but also without a result
 _MANIFEST_TYPES = {"format": int, "step": int, "parts": int, "description": str, "numbers": dict}
 _NAME = re.compile(r"step-\d+-[0-9a-f]{8}")
@@ -42,7 +43,7 @@ class Saved(NamedTuple):
 
     def read(self, own: dict[str, Tensor], device: torch.device) -> tuple[dict[str, Tensor], State]:
         """All ranks call it. Returns the saved ones among their tensors, and the optimizer's state for those."""
-        keys = {key: key.partition(":") for key in self.catalog.specs}
+        keys = {key: ("", "", key) if key in own else key.partition(":") for key in self.catalog.specs}
         read = self.catalog.read({key: (None, None if entry else device) for key, (entry, _, name) in keys.items()
                                   if name in own})
         tensors, state = {}, {name: dict(entries) for name, entries in self.numbers.items() if name in own}
@@ -62,7 +63,7 @@ def _part(directory: Path, rank: int) -> Path:
 def _read_manifest(directory: Path) -> dict[str, Any] | None:
     with contextlib.suppress(OSError, ValueError, RecursionError, LookupError, TypeError):
         manifest = json.loads((directory / MANIFEST).read_bytes())
-        if all(type(manifest[key]) is kind for key, kind in _MANIFEST_TYPES.items()) and manifest["format"] == _FORMAT:
+        if all(type(manifest[key]) is kind for key, kind in _MANIFEST_TYPES.items()) and manifest["format"] in _FORMATS:
             return manifest
     if os.path.exists(directory / MANIFEST):
         log(f"ignoring {directory / MANIFEST}: it is damaged, or not of format {_FORMAT}")
@@ -171,19 +172,17 @@ class Checkpoints:
         """A failure is logged, and leaves the previous checkpoint in place."""
         group = self._group
         directory = self.directory / f"step-{step}-{bytes.fromhex(group.gather(secrets.token_hex(4))[0]).hex()}"
-        contents = {f":{name}": tensor for name, tensor in tensors.items()}
+        named = dict(tensors)
         numbers: State = {}
         for name, entries in state.items():
             for entry, value in entries.items():
                 if isinstance(value, Tensor):
-                    contents[f"{entry}:{name}"] = value
+                    named[optimizer_name(entry, name)] = value
                 else:
                     numbers.setdefault(name, {})[entry] = value
-        specs = in_file_order({key: spec_of(tensor) for key, tensor in contents.items()})
-        start = header(specs)
-        pieces = itertools.chain([start], *(tensor_pieces(contents[key]) for key in specs))
+        size, pieces = contents(named)
         if not (self._succeeded(write(_part(directory, group.rank), pieces)) and
-                self._succeeded(self._replicate(directory, len(start) + sum(spec.nbytes for spec in specs.values())))):
+                self._succeeded(self._replicate(directory, size))):
             shutil.rmtree(directory, ignore_errors=True)
             return
         manifest = {"format": _FORMAT, "step": step, "parts": group.size, "description": self._description,

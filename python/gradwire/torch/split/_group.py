@@ -16,7 +16,7 @@ from ... import errors
 from ..._coordinator import call
 from .._console import log
 from .._settings import first_difference
-from ._files import piece_sizes
+from .._pieces import piece_sizes
 
 _JOIN = timedelta(seconds=300)  # as in `launch`
 _WAIT = timedelta(days=1)  # a rank may wait while another downloads the model

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import torch
 
-from ._files import tensor_pieces
+from .._pieces import tensor_pieces
 from ._group import Group
 
 _LARGE_BYTES, _TRIALS = 1 << 19, 3

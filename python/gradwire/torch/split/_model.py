@@ -13,7 +13,7 @@ from ...errors import InputError
 from .._hashing import checksum
 from .._internals import map_tensors
 from .._samples import has_batch_norm
-from ._files import spec_of
+from .._safetensors import spec_of
 from ._losses import Loss, Tally, weighted_loss
 from ._narrow import can_narrow, widen_on_use
 from ._saving import Saver

@@ -8,7 +8,8 @@ from torch import Tensor
 
 from ...errors import InputError
 from .._checkpointing import replacing
-from ._files import Spec, assemble, header, in_file_order, spec_of, tensor_pieces, write
+from .._pieces import tensor_pieces
+from .._safetensors import Spec, assemble, header, in_file_order, spec_of, write
 from ._group import Group
 from ._source import INDEX, WEIGHTS
 

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from ...errors import InputError
 from .._hashing import checksum
 from ._catalog import Catalog, cache_path, digest_of, is_cached
-from ._files import Spec, Stored, file_pieces, read_header, write
+from .._safetensors import Spec, Stored, file_pieces, read_header, write
 from ._group import Group
 
 CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.index.json"

@@ -15,10 +15,10 @@ from torch import Tensor
 
 from ..._binding import api, check
 from ...errors import InputError, MismatchError
-from ._files import DTYPES
+from .._safetensors import COMMON_DTYPES
 
 DIMENSIONS_MAX = 8
-_TYPES = [None, *DTYPES.values()]  # a message of zeros stands for a missing gradient, or follows a failure
+_TYPES = [None, *COMMON_DTYPES.values()]  # a message of zeros stands for a missing gradient, or follows a failure
 _SHAPE_END = 8 * (2 + DIMENSIONS_MAX)  # the type, the number of dimensions and their sizes, as int64
 _VALUES_START = _SHAPE_END + -(-len(torch.get_rng_state()) // 8) * 8
 

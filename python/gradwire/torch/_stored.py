@@ -1,0 +1,59 @@
+# SPDX-License-Identifier: MIT
+"""The stored form of a state: a safetensors file, with the structure around its tensors in the metadata."""
+import functools
+import json
+import zlib
+from typing import Any
+
+import torch
+
+from ..errors import InputError
+from ._pieces import Deferred, memory_of
+from ._safetensors import DTYPES, OpenFile, contents, parse_header, write_from_start
+from ._structure import Decoder, Encoder, Namer
+
+_VERSION = "1"
+_VERSION_KEY, _STRUCTURE, _CHECKSUM = "gradwire.version", "gradwire.structure", "gradwire.crc32"
+_INLINE_MAX = 1 << 24  # a longer structure is a tensor of bytes, since the size of a header is limited
+
+
+def check_storable(value: Any, name: str) -> None:
+    """Fails now instead of when the state is needed, and names the part."""
+    Encoder(name).encode(value)
+
+
+def write_state(descriptor: int, state: Any, namer: Namer | None = None) -> int:
+    """Writes to the start of the file, and returns the length. An InputError names what cannot be stored."""
+    encoder = Encoder("the training state", namer)
+    text = json.dumps(encoder.encode(state), separators=(",", ":"))
+    metadata = {_VERSION_KEY: _VERSION, _CHECKSUM: str(zlib.crc32(text.encode()))}
+    if len(text) <= _INLINE_MAX or _STRUCTURE in encoder.tensors:
+        metadata[_STRUCTURE] = text
+    else:
+        encoder.tensors[_STRUCTURE] = Deferred.of(torch.frombuffer(bytearray(text.encode()), dtype=torch.uint8))
+    size, pieces = contents(encoder.tensors, metadata, DTYPES)
+    write_from_start(descriptor, pieces)
+    return size
+
+
+def read_state(file: OpenFile) -> Any:
+    """Reads the structure. Its tensors are deferred, and keep the file open."""
+    entries, metadata = parse_header(file, DTYPES)
+    if not isinstance(metadata, dict) or _VERSION_KEY not in metadata:
+        raise InputError(f"{file.name} is a safetensors file, but not a training state of Gradwire")
+    if metadata[_VERSION_KEY] != _VERSION:
+        raise InputError(f"{file.name} has the format {metadata[_VERSION_KEY]!r}; expected {_VERSION!r}")
+    tensors = {name: Deferred(DTYPES[spec.dtype], torch.Size(spec.shape), tuple(range(len(spec.shape))),
+                              functools.partial(file.pieces, spec.nbytes, offset))
+               for name, (spec, offset) in entries.items()}
+    if _STRUCTURE in metadata or _STRUCTURE not in tensors:
+        text = str(metadata.get(_STRUCTURE)).encode(errors="replace")
+    else:
+        text = b"".join(bytes(memory_of(piece)) for piece in tensors[_STRUCTURE].pieces())
+    if metadata.get(_CHECKSUM) != str(zlib.crc32(text)):
+        raise InputError(f"{file.name} is damaged: its structure has the wrong checksum")
+    try:
+        node = json.loads(text)
+    except (ValueError, RecursionError):
+        raise InputError(f"{file.name} is damaged: its structure is not JSON") from None
+    return Decoder(file.name, tensors).decode(node)

@@ -1,0 +1,89 @@
+# SPDX-License-Identifier: MIT
+"""Loads saved values into the tensors that exist, so that a state is never in memory twice.
+
+An object's `load_state_dict` still runs, with its hooks. It is given the object's own tensors, already filled.
+"""
+from collections.abc import Iterable
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch.optim import Optimizer
+
+from .._pieces import Deferred, is_dense
+from .._settings import IMPLEMENTATION
+from ._serialization import StateDict, mapped
+
+_REUSED_MIN_BYTES = 4096  # smaller tensors, such as counters, are often shared, and cost nothing to replace
+
+
+def deferred(saved: Any) -> Deferred | None:
+    """None unless it is a dense tensor. Those of a checkpoint that torch.save wrote are in memory."""
+    return Deferred.of(saved) if isinstance(saved, Deferred) or is_dense(saved) else None
+
+
+def loaded(saved: Any, device: torch.device | str = "cpu") -> Any:
+    """A copy in memory."""
+    return mapped(saved, lambda tensor: tensor.load(device) if isinstance(tensor, Deferred)
+                  else tensor.detach().to(device, copy=True))
+
+
+def copy_into(own: Tensor, saved: Tensor | Deferred) -> Tensor:
+    source = deferred(saved)
+    return source.copy_to(own) if source and source.fits(own) else own.copy_(loaded(saved))
+
+
+def load_module(module: nn.Module, saved: StateDict) -> None:
+    """`saved` has the module's own keys, perhaps not all of them."""
+    state = module.state_dict(keep_vars=True)  # changed in place, to keep the modules' versions
+    registered, filled = set(map(id, (*module.parameters(), *module.buffers()))), set()
+    for name, own in list(state.items()):
+        if name not in saved:
+            del state[name]
+        elif id(own) in registered and (source := deferred(saved[name])) and source.fits(own):
+            if (id(own), id(saved[name])) not in filled:
+                source.copy_to(own)
+            filled.add((id(own), id(saved[name])))
+        else:
+            state[name] = loaded(saved[name])
+    module.load_state_dict(state, strict=False)
+
+
+class Filler:
+    """Loads objects other than modules. It fills no tensor twice, and none of those that are `taken`."""
+
+    def __init__(self, taken: Iterable[Tensor]) -> None:
+        self._taken = {tensor.data_ptr() for tensor in taken if is_dense(tensor)}
+
+    def _value(self, own: Any, saved: Any, device: torch.device | str = "cpu") -> Any:
+        """`device` is for the tensors that `own` lacks."""
+        if source := deferred(saved):
+            if source.nbytes >= _REUSED_MIN_BYTES and source.fits(own) and own.data_ptr() not in self._taken:
+                self._taken.add(own.data_ptr())
+                return source.copy_to(own)
+            return source.load(device if source.shape.numel() > 1 else "cpu")
+        if type(saved) in (list, tuple):
+            owns = dict(enumerate(own)) if isinstance(own, list | tuple) else {}
+            return type(saved)(self._value(owns.get(index), item, device) for index, item in enumerate(saved))
+        if not isinstance(saved, dict):
+            return loaded(saved)
+        result, owns = mapped(saved, lambda tensor: tensor), own if isinstance(own, dict) else {}
+        for key, item in result.items():
+            result[key] = self._value(owns.get(key), item, device)
+        return result
+
+    def load_object(self, own: Any, saved: Any) -> None:
+        own.load_state_dict(self._value(own.state_dict(), saved))
+
+    def load_optimizer(self, optimizer: Optimizer, saved: StateDict) -> None:
+        """Keeps this member's choice of kernels, and the settings that cannot be saved."""
+        own = optimizer.state_dict()
+        state = self._value(own, {key: value for key, value in saved.items() if key != "state"})
+        devices: dict[Any, torch.device] = {}
+        for group, own_group in zip(state["param_groups"], optimizer.param_groups, strict=True):
+            devices.update(zip(group["params"], (tensor.device for tensor in own_group["params"]), strict=False))
+            group.update({key: value for key, value in own_group.items() if key in IMPLEMENTATION or key not in group})
+        if "state" in saved:
+            state["state"] = {index: self._value(own["state"].get(index), entries, devices.get(index, "cpu"))
+                              for index, entries in saved["state"].items()}
+        optimizer.load_state_dict(state)
