@@ -18,6 +18,7 @@ from elastic_case import GroupCase, wait_for
 from gradwire import InputError, MismatchError, NumericError
 from gradwire._native import program
 from gradwire.torch import Elastic
+from safetensors.torch import load_file
 from torch import nn
 from torch.nn import functional
 from torch.testing import assert_close
@@ -170,11 +171,11 @@ class Alone(Case):
     def test_checkpoints_resume_only_their_own_unfinished_run(self):
         with self.assertRaises(KeyboardInterrupt):
             train(signal_at(7, signal.SIGINT), checkpoint="saved")
-        self.assertEqual(setup()[0].load_state_dict(torch.load("saved/step-7.pt")["model"], strict=False),
-                         (["frozen.weight", "frozen.bias"], []))
+        self.assertEqual(setup()[0].load_state_dict(load_file("saved/step-7.safetensors"), strict=False)[0],
+                         ["frozen.weight", "frozen.bias", "last.weight"])  # a tied tensor has its first name
         for message, options in {"'lr: 0.01'.*'lr: 0.02'": {"model": {"lr": 0.02}},
                                  "data_hash": {"data": TensorDataset(-DATA.tensors[0], *DATA.tensors[1:])}}.items():
-            with self.assertRaisesRegex(MismatchError, f"step-7.pt.*{message}"):
+            with self.assertRaisesRegex(MismatchError, f"step-7.safetensors.*{message}"):
                 train(checkpoint="saved", **options)
         resumed, again = train(checkpoint="saved"), train(checkpoint="saved")
         self.assert_same(resumed, again)
@@ -189,7 +190,7 @@ class Alone(Case):
         self.assertIn("cannot write", log.getvalue())
         os.makedirs("saved/final.pt")
         train(checkpoint="saved", checkpoint_every=0)
-        self.assertEqual(len(list(Path("saved").glob("step-*.pt"))), 1)
+        self.assertEqual(len(list(Path("saved").glob("step-*.safetensors"))), 1)
 
     @forked
     def test_a_state_cannot_run_code(self):
@@ -256,7 +257,7 @@ class Together(Case):
         member = Child(self, train, stop, join=self.coordinator(1), checkpoint="saved")
         self.assertEqual(member.exit_code(), 4, member.log())
         self.assert_same(Child(self, train, checkpoint="saved").result(), Child(self, train).result())
-        self.assertRegex(member.log(), r"saved .*step-\d+\.pt")
+        self.assertRegex(member.log(), r"saved .*step-\d+\.safetensors")
 
     def test_members_may_have_their_own_data(self):
         options = {"join": self.coordinator(2), "mode": "auto", "own_data": True}

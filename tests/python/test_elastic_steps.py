@@ -433,7 +433,7 @@ class Samples(Case):
                     run.step()
 
         child = Child(self, member)
-        self.assertEqual((child.exit_code(), os.listdir("saved")), (4, ["step-5.pt"]), child.log())
+        self.assertEqual((child.exit_code(), os.listdir("saved")), (4, ["step-5.safetensors"]), child.log())
 
     def test_an_error_in_a_worker_ends_the_member(self):
         class Broken(list):
