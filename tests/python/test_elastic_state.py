@@ -230,6 +230,22 @@ class Alone(GroupCase):
         self.assertRaisesRegex(InputError, r"\['new'\] is a Linear that was added", train, value=lambda model: model)
 
     @forked
+    def test_a_copy_that_equals_the_model_does_not_resume_as_a_view(self):
+        def train(fails):
+            model = nn.ParameterList([torch.zeros(1)])
+            kept = {"best": model.state_dict(), "view": model.state_dict()}
+            with Elastic(model, torch.optim.SGD(model.parameters(), 1), state=kept, checkpoint="saved") as run:
+                for _ in run.batches(torch.ones(3), batch=1):
+                    model[0].sum().backward()
+                    if run.step() and fails:
+                        kept["best"]["0"] = model[0].detach().clone()
+                        raise KeyError
+            return kept["best"]["0"].item(), kept["view"]["0"].item()
+
+        self.assertRaises(KeyError, train, True)
+        self.assertEqual(train(False), (-1, -3))
+
+    @forked
     def test_a_second_phase_keeps_its_scheduler_and_frozen_layers(self):
         def train(fails_at=None):
             model = nn.Linear(1, 1)

@@ -2,7 +2,7 @@
 """The script's own objects: those of `state=`, and the schedulers that it steps by itself."""
 import weakref
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import torch
@@ -74,16 +74,17 @@ def _are_equal(own: Tensor, saved: Tensor | Deferred) -> bool:
 class _Loader:
     """Changes objects in place where it can, since the script may hold further references to them."""
 
-    def __init__(self, origin: Origin, of_model: list[Tensor], on_device: Iterable[str], filler: Filler) -> None:
+    def __init__(self, state: StateDict, origin: Origin, of_model: list[Tensor], filler: Filler) -> None:
         self._origin, self._filler, self._restored = origin, filler, set(map(_address, of_model))
-        self._device, self._on_device = of_model[0].device, set(on_device)
+        self._device, self._on_device = of_model[0].device, set(state.get("state_on_device", ()))
+        self._separate = set(state.get("state_separate", ()))
 
-    def _tensor(self, own: Tensor, saved: Tensor | Deferred) -> Tensor:
+    def _tensor(self, own: Tensor, saved: Tensor | Deferred, name: str) -> Tensor:
         """One that still is a view of the model, or of another entry, may have been replaced in the saved run."""
         if (own.shape, own.dtype) != (saved.shape, saved.dtype):
             return loaded(saved, own.device)
         if _address(own) in self._restored:
-            return own if _are_equal(own, saved) else loaded(saved, own.device)
+            return own if name not in self._separate and _are_equal(own, saved) else loaded(saved, own.device)
         self._restored.add(_address(own))
         return copy_into(own, saved)
 
@@ -104,7 +105,7 @@ class _Loader:
             own[:] = [self.load(own[index] if index < len(own) else None, item, f"{name}[{index}]")
                       for index, item in enumerate(saved)]
         elif isinstance(own, Tensor) and isinstance(saved, Tensor | Deferred):
-            return self._tensor(own, saved)
+            return self._tensor(own, saved, name)
         elif isinstance(saved, Tensor | Deferred):
             return loaded(saved, self._device if name in self._on_device else "cpu")
         else:
@@ -172,23 +173,27 @@ class ScriptState:
     def fingerprints(self) -> dict[str, int]:
         return {name: fingerprint_of(_contents(self.objects[name])) for name in sorted(self.objects)}
 
-    def capture(self) -> StateDict:
+    def capture(self, of_model: list[Tensor]) -> StateDict:
         objects = {name: plain(_contents(self.objects[name])) for name in sorted(self.objects)}
         check_storable(objects, "state")
-        on_device = []
+        on_device, separate, seen = [], [], set(map(_address, of_model))
         for name, value in self._entries():
             if not _is_rebuilt(value) and name not in self._first_entries:
                 raise InputError(f"{name} is a {type(value).__name__} that was added inside the Elastic block, so a "
                                  "resumed script would lack it; make it before the block, or store its state_dict()")
             if isinstance(value, Tensor) and not value.is_cpu:
                 on_device.append(name)
+            if isinstance(value, Tensor) and _address(value) not in seen:  # no view of the model or an earlier entry
+                seen.add(_address(value))
+                separate.append(name)
         schedulers = {name: plain(each.state_dict()) for name, each in sorted(self.schedulers.items())}
-        return {"state": objects, "state_on_device": on_device, "other_schedulers": schedulers}
+        return {"state": objects, "state_on_device": on_device, "state_separate": separate,
+                "other_schedulers": schedulers}
 
     @torch.no_grad()
     def restore(self, state: StateDict, origin: Origin, of_model: list[Tensor], filler: Filler) -> None:
         """After the model."""
-        saved, loader = state.get("state", {}), _Loader(origin, of_model, state.get("state_on_device", ()), filler)
+        saved, loader = state.get("state", {}), _Loader(state, origin, of_model, filler)
         if saved.keys() != self.objects.keys():
             raise mismatch(origin, *(f"state: {', '.join(sorted(side)) or None}" for side in (saved, self.objects)))
         for name, own in self.objects.items():

@@ -30,21 +30,25 @@ class State:
     def __init__(self, model: nn.Module, weights: Weights, update: Update, script: ScriptState) -> None:
         self._model, self._weights, self._update, self._script = model, weights, update, script
 
-    def _settings(self) -> StateDict:
+    def _of_model(self) -> list[Tensor]:
+        return [*self._weights.tensors(), *self._weights.frozen]
+
+    def _besides_model(self) -> StateDict:
+        """And besides the optimizers."""
         update = self._update
         return {"scheduler": _packed([plain(scheduler.state_dict()) for scheduler in update.schedulers]),
-                "scaler": update.scaler.state_dict() if update.scaler else None, "scheduled": update.scheduled}
+                "scaler": update.scaler.state_dict() if update.scaler else None, "scheduled": update.scheduled,
+                **self._script.capture(self._of_model())}
 
     def _optimizers(self) -> list[StateDict]:
         return [plain(optimizer.state_dict()) for optimizer in self._update.optimizers]
 
     def check_loadable(self) -> None:
         """Fails at the start instead of when a member joins."""
-        for name, value in self._settings().items():
+        for name, value in self._besides_model().items():
             check_storable(value, name)
         for optimizer in self._optimizers():
             check_storable(optimizer["param_groups"], "the optimizer's param_groups")
-        self._script.capture()
 
     def namer(self) -> Namer:
         """Stores the model's tensors under their names, and an optimizer's under those of their parameters."""
@@ -90,7 +94,7 @@ class State:
 
     def hold(self, holder: Holder, more: StateDict) -> Held:
         optimizers = [{**each, "param_groups": loaded(each["param_groups"])} for each in self._optimizers()]
-        state = {**self._capture_model(self._weights.moved, True, {}), **self._settings(), **self._script.capture()}
+        state = {**self._capture_model(self._weights.moved, True, {}), **self._besides_model()}
         return holder.hold({**state, **more}, _packed(optimizers))
 
     def capture(self, *, parameters: bool = True, agreed: dict[int, Any] | None = None,
@@ -98,7 +102,7 @@ class State:
         """Copies no tensor. What is `agreed` or `held` takes the place of the present values."""
         state = self._capture_model(self._weights.find_moved(), parameters, agreed or {})
         if not held:
-            return {**state, "optimizer": _packed(self._optimizers()), **self._settings(), **self._script.capture()}
+            return {**state, "optimizer": _packed(self._optimizers()), **self._besides_model()}
         state["model"].update(held.state["model"])
         return {**held.state, "model": state["model"]}
 
@@ -131,7 +135,7 @@ class State:
             parameter.requires_grad_(requires_grad)
         for buffers in self._weights.buffers:
             buffers.note_origin()
-        of_model = [*self._weights.tensors(), *self._weights.frozen]
+        of_model = self._of_model()
         filler = Filler(of_model)
         for optimizer, saved in zip(update.optimizers, _unpacked(state["optimizer"], len(update.optimizers)),
                                     strict=True):
