@@ -339,12 +339,13 @@ class Streams(Case):
         members = self.group([{}, {}], {"own_data": True}, dataset=Endless(), batch=8, steps=10)
         self.assertEqual([member.result().seen for member in members], [list(range(40))] * 2)
 
-    def test_a_member_that_joined_resumes_in_its_own_stream(self):
+    def test_a_member_that_joined_resumes_alone_in_its_own_stream(self):
         def slowly(run):
             Path("started").touch()
-            time.sleep(0.02)
+            time.sleep(0 if Path("joined").exists() else 0.2)
 
         def stop_soon(run, calls=itertools.count()):  # noqa: B008
+            Path("joined").touch()
             if next(calls) == 40:
                 os.kill(os.getpid(), signal.SIGTERM)
 
@@ -353,9 +354,11 @@ class Streams(Case):
         wait_for("started")
         second = {"dataset": Stream(range(500, 900)), "batch": 8, "options": {"name": "b", **options}}
         self.assertEqual(Child(self, elastic, each=stop_soon, **second).exit_code(), 4)
+        self.assertEqual(set(first.result().seen), set(range(500)))
+        second["options"]["join"] = None
         seen = Child(self, elastic, **second).result().seen
         self.assertGreater(seen[0], 500)
-        self.assertEqual((seen[-1], set(first.result().seen)), (899, set(range(500))))
+        self.assertEqual(seen, list(range(seen[0], 900)))
 
     def test_lost_work_is_yielded_again(self):
         for kept_bytes, readings in ((1 << 20, 1), (0, 2)):
