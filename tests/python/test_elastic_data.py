@@ -390,8 +390,9 @@ class Times(Case):
         start = time.perf_counter()
         with run:
             for _ in run.batches(NUMBERS, batch=8):
+                time.sleep(0.02)
                 run.step()
-        self.assertTrue(0 <= sum(run.times) <= time.perf_counter() - start)
+        self.assertTrue(0.06 <= run.times.compute <= sum(run.times) <= time.perf_counter() - start, run.times)
 
 
 if __name__ == "__main__":
