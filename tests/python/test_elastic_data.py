@@ -196,6 +196,16 @@ class BatchSamplers(Case):
             assert_close(first.weights, plain(first.steps))
 
     @forked
+    def test_counts_of_the_script_replace_the_samples(self):
+        model, optimizer = network()
+        with Elastic(model, optimizer, checkpoint=False) as run:
+            for numbers in run.batches(NUMBERS, batch_sampler=UNEVEN, micro_batch=2):
+                if len(odd := numbers[numbers % 2 == 1]):
+                    backward(model, odd)
+                run.step(count=len(odd) or None)
+        assert_close(model.state_dict(), plain([number for number in batch if number % 2] for batch in UNEVEN))
+
+    @forked
     def test_steps_and_endless_samplers(self):
         self.assertEqual(elastic(batch_sampler=UNEVEN, steps=7).steps, UNEVEN + UNEVEN[:2])
         self.assertEqual(elastic(batch_sampler=itertools.cycle(UNEVEN), steps=7).steps, UNEVEN + UNEVEN[:2])

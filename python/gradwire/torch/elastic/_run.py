@@ -103,6 +103,7 @@ class Elastic:
         self._started: float | None = None  # when the script got the micro-batch that it has not handed in yet
         self._batch = MicroBatch(None)  # that micro-batch
         self._must_stop = False  # once that has been handed in
+        self._gives_counts = False  # in this loop, so numbers of samples must not be added to them
 
     # ---------- what a script can ask ----------
 
@@ -320,6 +321,7 @@ class Elastic:
         session.begin_loop()
         session.member.begin(settings)
         self._loop = loop = object()
+        self._gives_counts = False
         return self._micro_batches(session, loop)
 
     def _micro_batches(self, session: Session, loop: object) -> Iterator[Any]:
@@ -379,7 +381,8 @@ class Elastic:
     def _hand_in(self, session: Session, loss: float | None, count: float | None) -> None:
         assert self._started is not None
         task, (data, samples) = session.member.task, self._batch
-        if count is None and samples is not None:
+        self._gives_counts |= bool(count)
+        if count is None and samples is not None and not self._gives_counts:
             session.replica.leftovers.check_micro_batch(data, has_count=False)
             count = samples
         session.replica.hand_in(task, data, loss, count)
