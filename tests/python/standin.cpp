@@ -52,7 +52,7 @@ struct Event {
 auto &mutex = *new std::recursive_mutex;
 auto &streams = *new std::deque<Stream>(1);
 auto &pinned = *new std::map<const char *, size_t>;
-std::atomic<size_t> pageable_copies;
+std::atomic<size_t> pageable_copies, downloaded_len, uploaded_len;
 thread_local size_t current;
 thread_local int kernel_depth;
 
@@ -304,6 +304,8 @@ Tensor copy(const Tensor &source, const Tensor &target, bool non_blocking)
         run_until(end_of(current));
     /* Without the lock: copying a tensor can take the GIL, whose holder may be waiting for it. */
     pageable_copies += kernel_depth == 0 && (is_pageable(source) || is_pageable(target));
+    if (kernel_depth == 0 && crosses)
+        (target.is_cpu() ? downloaded_len : uploaded_len) += target.nbytes();
     return target;
 }
 
@@ -403,4 +405,14 @@ extern "C" size_t standin_pageable_copies()
 {
     Lock lock(mutex);
     return pageable_copies;
+}
+
+extern "C" size_t standin_downloaded_len()
+{
+    return downloaded_len;
+}
+
+extern "C" size_t standin_uploaded_len()
+{
+    return uploaded_len;
 }

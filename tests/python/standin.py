@@ -57,3 +57,5 @@ torch.utils.generate_methods_for_privateuse1_backend()
 DEVICE = torch.device("standin", 0)
 pinned_buffers = _library.standin_pinned_buffers  # how many are allocated now
 pageable_copies = _library.standin_pageable_copies  # how many copies between host and device were not pinned
+downloaded_len = _library.standin_downloaded_len  # bytes that have been copied to the host
+uploaded_len = _library.standin_uploaded_len  # and to the device
