@@ -116,18 +116,26 @@ class PrivateNameTest(unittest.TestCase):
             _internals.copy_all(copies, values)
             assert_close(copies, [value.to(kind) for value, kind in zip(values, kinds, strict=True)], rtol=0, atol=0)
             _internals.multiply_all(values[:2], 0.3)
-            _internals.add_all(values[:2], values[2:], 0.7)
+            _internals.lerp_all(values[:2], values[2:], 0.7)
             _internals.copy_all([], [])
             _internals.multiply_all([], 2)
-            _internals.add_all([], [], 2)
+            _internals.lerp_all([], [], 2)
             return values
 
-        with without(torch, "_foreach_copy_", "_foreach_mul_", "_foreach_add_"):
+        with without(torch, "_foreach_copy_", "_foreach_mul_", "_foreach_lerp_"):
             looped = results()
-        assert_close(looped[0], 0.3 * (first := torch.arange(6.0).view(2, 3) / 7) + 0.7 * (first + 2))
+        assert_close(looped[0], 0.3 * 0.3 * (first := torch.arange(6.0).view(2, 3) / 7) + 0.7 * (first + 2))
         with mock.patch.object(torch, "_foreach_copy_", wraps=torch._foreach_copy_) as copy:
             assert_close(results(), looped, rtol=0, atol=0)
         self.assertEqual([len({target.dtype for target in call.args[0]}) for call in copy.call_args_list], [1, 1, 1])
+
+    def test_shared_memory_is_recognized(self):
+        tensor = torch.ones(4)
+        self.assertTrue(_internals.is_unshared(tensor))
+        for other in (tensor.detach(), tensor[1:], torch.from_numpy(torch.ones(4).numpy()), tensor.to_sparse()):
+            self.assertFalse(_internals.is_unshared(other))
+        with mock.patch.object(_internals, "_find", return_value=None):
+            self.assertFalse(_internals.is_unshared(torch.ones(4)))
 
     def test_only_a_compiled_module_is_unwrapped(self):
         class Forwarding(nn.Module):

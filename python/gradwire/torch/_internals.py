@@ -118,6 +118,9 @@ def copy_all(targets: Sequence[Tensor], sources: Sequence[Tensor]) -> None:
             target.copy_(source)
         return
     # Some CUDA builds give wrong values if the targets of one call differ in type (pytorch#173531).
+    if len({target.dtype for target in targets}) == 1:
+        copy(targets, sources)
+        return
     by_type: dict[torch.dtype, list[tuple[Tensor, Tensor]]] = defaultdict(list)
     for target, source in zip(targets, sources, strict=True):
         by_type[target.dtype].append((target, source))
@@ -134,13 +137,27 @@ def multiply_all(tensors: Sequence[Tensor], factor: float) -> None:
             tensor.mul_(factor)
 
 
-def add_all(sums: Sequence[Tensor], terms: Sequence[Tensor], alpha: float) -> None:
-    """`total.add_(term, alpha=alpha)` for each pair, with few kernels."""
-    if sums and (add := getattr(torch, "_foreach_add_", None)):
-        add(sums, terms, alpha=alpha)
+def lerp_all(tensors: Sequence[Tensor], ends: Sequence[Tensor], weight: float) -> None:
+    """`tensor.lerp_(end, weight)` for each pair, with few kernels."""
+    if tensors and (lerp := getattr(torch, "_foreach_lerp_", None)):
+        lerp(tensors, ends, weight)
     else:
-        for total, term in zip(sums, terms, strict=True):
-            total.add_(term, alpha=alpha)
+        for tensor, end in zip(tensors, ends, strict=True):
+            tensor.lerp_(end, weight)
+
+
+def is_unshared(tensor: Tensor) -> bool:
+    """Whether no other tensor or array has its memory. False if PyTorch cannot tell.
+
+    To rule out other references to the same tensor too, pass its `detach()`, and drop your own first.
+    """
+    count_users = _find("torch._C:_storage_Use_Count")
+    if not count_users or type(tensor) is not Tensor or tensor.layout != torch.strided:
+        return False
+    storage = tensor.untyped_storage()
+    handle = getattr(storage, "_cdata", None)
+    # The two users are `tensor` and `storage`. Memory that is borrowed, as from NumPy, cannot be resized.
+    return handle is not None and count_users(handle) == 2 and storage.resizable()
 
 
 def version_of(tensor: Tensor) -> int:

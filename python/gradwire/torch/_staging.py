@@ -7,11 +7,12 @@ also covers earlier kernels that still use an output. Results return on a side s
 It is short next to the network's time, and afterwards no stream needs to wait and no allocator needs `record_stream`.
 """
 import collections
+import contextlib
 import functools
 import queue
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 import torch
 from torch import Tensor
@@ -20,6 +21,8 @@ from .._communicator import Request
 from ..errors import InputError, Timeout
 from ._internals import check_devices
 
+PIECE_FLOATS = 1 << 20  # of one copy of a long vector
+PIECES_IN_FLIGHT = 4  # in each direction. The host allocator reuses their pinned buffers, which thus form a ring
 _CLOSE_S = 5  # a device that hangs must not keep a group from closing
 
 
@@ -46,23 +49,85 @@ def mark(devices: Iterable[torch.device]) -> list[torch.Event]:
 
 
 @functools.cache
-def _upload_stream(device: torch.device) -> torch.Stream:
+def _side_stream(device: torch.device) -> torch.Stream:
     # PyTorch hands streams out from a pool. That of high priority is less likely to be in use for computation.
     return torch.Stream(device, priority=-1)
 
 
-def upload(tensor: Tensor, buffer: Tensor) -> None:
-    """Returns when the tensor holds the values, without waiting for the kernels of other streams."""
-    stream = _upload_stream(tensor.device)
+@contextlib.contextmanager
+def _on_side_stream(device: torch.device) -> Iterator[torch.Stream]:
+    stream = _side_stream(device)
     # Not `with stream`: leaving that selects the thread's previous device, which creates a CUDA context on it.
-    with torch.accelerator.device_index(tensor.device.index):
+    with torch.accelerator.device_index(device.index):
         previous = torch.accelerator.current_stream()
         torch.accelerator.set_stream(stream)
         try:
-            tensor.copy_(buffer, non_blocking=True)
+            yield stream
         finally:
             torch.accelerator.set_stream(previous)
+
+
+def upload(tensor: Tensor, buffer: Tensor) -> None:
+    """Returns when the tensor holds the values, without waiting for the kernels of other streams."""
+    with _on_side_stream(tensor.device) as stream:
+        tensor.copy_(buffer, non_blocking=True)
         stream.record_event().synchronize()
+
+
+@functools.cache
+def has_streams(device: torch.device) -> bool:
+    """Whether copies can overlap with its kernels. Apple's GPUs have one queue, and share the host's memory."""
+    return device.type not in ("cpu", "mps") and device.type in device_types()
+
+
+def wait_for(devices: Iterable[torch.device]) -> None:
+    """Until the kernels that this thread has queued are complete."""
+    for device in filter(has_streams, devices):
+        torch.accelerator.current_stream(device).synchronize()
+
+
+class Download:
+    """A copy to the host that follows the kernels queued so far, and overlaps with later ones.
+
+    Those must not change the tensor.
+    """
+
+    def __init__(self, tensor: Tensor) -> None:
+        self._source = tensor  # its memory must not be reused during the copy
+        self._done: torch.Event | None = None
+        if not has_streams(tensor.device):
+            self._buffer = tensor.cpu()
+            return
+        (computed,) = mark([tensor.device])
+        with _on_side_stream(tensor.device) as stream:
+            stream.wait_event(computed)
+            self._buffer, self._done = download(tensor), stream.record_event()
+
+    def result(self) -> Tensor:
+        if self._done is not None:
+            self._done.synchronize()
+        return self._buffer
+
+
+class Uploads:
+    """Copies flat tensors out of ordinary host memory, on the caller's stream, without waiting for the last pieces."""
+
+    def __init__(self) -> None:
+        self._in_flight: collections.deque[tuple[torch.Event, Tensor]] = collections.deque()
+
+    def copy(self, source: Tensor, device: torch.device) -> Tensor:
+        """Returns a new tensor, also for the CPU. `source` may be overwritten at once."""
+        if not has_streams(device):
+            return source.to(device, copy=True)
+        result = torch.empty_like(source, device=device)
+        for target, piece in zip(result.split(PIECE_FLOATS), source.split(PIECE_FLOATS), strict=True):
+            if len(self._in_flight) == PIECES_IN_FLIGHT:
+                self._in_flight[0][0].synchronize()
+                self._in_flight.popleft()
+            buffer = host_buffer(target).copy_(piece)
+            target.copy_(buffer, non_blocking=True)
+            self._in_flight.append((mark([device])[0], buffer))
+        return result
 
 
 class Deferred:

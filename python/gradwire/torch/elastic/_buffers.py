@@ -31,6 +31,7 @@ class BufferGroup:
         self._packing = Packing([tensor.shape for tensor in tensors])
         self.count = self._packing.count
         self._now, self._before = (tensors[0].new_zeros(self.count) for _ in range(2))
+        self.device = self._now.device
         self._now_views, self._before_views = self._packing.views(self._now), self._packing.views(self._before)
         self._is_integer = not self._now.is_floating_point()
         self._wide = torch.int64 if self._is_integer else torch.promote_types(self._now.dtype, torch.float32)
@@ -64,10 +65,10 @@ class BufferGroup:
         wide = values.to(self._wide)
         return wide if self._is_integer else wide.nan_to_num(0, 0, 0)
 
-    def write_change(self, out: Tensor) -> None:
+    def change(self) -> Tensor:
         now, before = self._read(), self._before
         is_same = (now == before) | (now.isnan() & before.isnan())
-        out.copy_((now.to(self._wide) - self._base(before)).masked_fill_(is_same, 0))
+        return (now.to(self._wide) - self._base(before)).masked_fill_(is_same, 0).float()
 
     def add_change(self, change: Tensor) -> None:
         now = self._read()
@@ -98,8 +99,8 @@ class BufferGroup:
             values = encoded.round()
         return torch.where(encoded == self._encoded_origin, self._origin, values.to(self._now.dtype))
 
-    def write_values(self, out: Tensor) -> None:
-        out.copy_(self._encode(self._read()))
+    def encoded(self) -> Tensor:
+        return self._encode(self._read())
 
     def decoded(self, encoded: Tensor) -> list[Tensor]:
         return self._packing.views(self._decode(encoded))

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: MIT
 """Takes each micro-batch's gradient out of the model, and puts the step's mean back."""
-import itertools
 import math
 import operator
 from collections.abc import Sequence
@@ -8,15 +7,23 @@ from typing import NamedTuple
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional
 
 from ...errors import InputError
-from .._internals import add_all, copy_all, multiply_all
-from ._layout import as_real
+from .._internals import copy_all
+from .._staging import Uploads
+from ._downloads import Downloads
+from ._fingerprints import are_finite
+from ._heap import HeapAnchor
+from ._layout import Block, Packing, as_real
+from ._mean import RunningMean
+from ._member import Task
+from ._speculation import Speculation
+from ._sums import SumStack
 from ._weights import Weights
 
-_NARROW = (torch.float16, torch.bfloat16)
 _LIMBS = 4  # a float64 travels as so many 16-bit integers, which adding zeros does not change
 
 
@@ -38,16 +45,25 @@ class Tally(NamedTuple):
 class _Extras(NamedTuple):
     """The parts of a vector behind the parameters and buffers."""
 
-    used: Tensor  # positive for each parameter that has a gradient
-    dense: Tensor  # likewise, if that is not sparse
-    tally: Tensor
-    overflow: Tensor  # positive if the loss scale was too high
-    notes: Tensor  # from the step's first micro-batch
-    renormed: Tensor  # positive for each row that an embedding with max_norm has rescaled
+    used: NDArray[np.float32]  # positive for each parameter that has a gradient
+    dense: NDArray[np.float32]  # likewise, if that is not sparse
+    tally: NDArray[np.float32]
+    overflow: NDArray[np.float32]  # positive if the loss scale was too high
+    notes: NDArray[np.float32]  # from the step's first micro-batch
+    renormed: NDArray[np.float32]  # positive for each row that an embedding with max_norm has rescaled
+
+
+def _as_gradient(values: Tensor, parameter: Tensor) -> Tensor:
+    """With the type and strides of the parameter."""
+    if parameter.dtype == values.dtype and parameter.is_contiguous() and parameter.device == values.device:
+        return values
+    gradient = torch.empty_like(parameter)
+    as_real([gradient])[0].copy_(values)
+    return gradient
 
 
 class Gradients:
-    """With an address, the library adds the micro-batches in a fixed order. Otherwise they are added here.
+    """A synchronous step adds its micro-batches in a fixed order, in float32. Others keep a running mean.
 
     Neither sum is kept in `.grad`, so a script's `zero_grad` does no harm.
 
@@ -62,14 +78,26 @@ class Gradients:
                             and module.max_norm is not None and id(module.weight) in trainable]
         self._rows = [len(module.weight) for module in self._embeddings]
         self._tables: list[Tensor] = []  # of those, before the micro-batch
-        self._sums: dict[int, Tensor] = {}  # by the index of the parameter
-        self._tally = Tally()
         self._must_restore = False
-        weights.lay_out([len(trainable), len(trainable), len(Tally()), 1, _LIMBS * notes, sum(self._rows)])
+        self._extras = Packing([[count] for count in (len(trainable), len(trainable), len(Tally()), 1, _LIMBS * notes,
+                                                      sum(self._rows))])
+        weights.lay_out(self._extras.count)
+        self._layout = weights.layout
+        self._sums, self._downloads, self._uploads = SumStack(self._layout), Downloads(), Uploads()
+        self._speculation = Speculation(self._parameters, self._layout, self._sums, self._downloads)
+        self._mean, self._tally = RunningMean(self._parameters), Tally()
+        self._anchor = HeapAnchor(self._parameters)
 
     def clear(self) -> None:
         for parameter in self._parameters:
             parameter.grad = None
+
+    def _take(self, task: Task) -> list[Tensor | None]:
+        gradients = [parameter.grad for parameter in self._parameters]
+        if task.adds:  # otherwise they may become a sum, which must be their only user
+            self._anchor.hold(gradients)
+        self.clear()
+        return gradients
 
     def are_zero(self) -> bool:
         gradients = (parameter.grad for parameter in self._parameters if parameter.grad is not None)
@@ -83,11 +111,25 @@ class Gradients:
             return Tally(masked=1)
         return Tally(weight=share, uncounted=any(parameter.grad is not None for parameter in self._parameters))
 
-    def start(self, address: int | None, leaf: int) -> None:
+    def _forget(self) -> None:
+        self._sums.keep(0)
+        self._downloads.cancel()
+        self._mean.clear()
+        self._tally = Tally()
+
+    def start(self, task: Task) -> None:
+        if task.depth == 0:
+            self._forget()
+        self.start_forward(is_synchronous=bool(task.is_synchronous))
+        if task.is_synchronous:
+            self._sums.keep(task.depth)
+            self._downloads.complete(self._layout.count)  # of an earlier part, which frees its memory on the device
+            if task.vector and not task.more_follow:
+                self._speculation.start(self._layout.flat(task.vector), task.weight, task.adds)
+
+    def start_forward(self, *, is_synchronous: bool) -> None:
         self.clear()
-        if leaf == 0:
-            self._sums, self._tally = {}, Tally()
-        if address and (self._weights.buffers or self._embeddings):
+        if is_synchronous and (self._weights.buffers or self._embeddings):
             with torch.no_grad():
                 for group in self._weights.buffers:
                     group.remember()
@@ -96,6 +138,7 @@ class Gradients:
 
     def undo_forward(self) -> None:
         """Of a micro-batch of a synchronous step."""
+        self._speculation.cancel()
         if self._must_restore:
             self._must_restore = False
             with torch.no_grad():
@@ -104,101 +147,103 @@ class Gradients:
                 copy_all([module.weight for module in self._embeddings], self._tables)
             self._tables = []
 
-    # ---------- added by the library ----------
+    def end_loop(self) -> None:
+        self._anchor.release()
+
+    # ---------- synchronous steps ----------
+
+    def _split_extras(self, flat: Tensor) -> _Extras:
+        array, packing = flat.numpy(), self._extras
+        return _Extras(*(array[start:start + count]
+                         for start, (count,) in zip(packing.starts, packing.shapes, strict=True)))
+
+    def _extras_of_leaf(self, gradients: list[Tensor | None], tally: Tally, notes: Sequence[float]) -> Tensor:
+        flat = torch.zeros(self._extras.count, dtype=torch.float32, device="cpu")
+        extras = self._split_extras(flat)
+        extras.used[:] = [gradient is not None for gradient in gradients]
+        extras.dense[:] = [gradient is not None and not gradient.is_sparse for gradient in gradients]
+        extras.tally[:] = tally
+        if notes:
+            extras.notes[:] = np.array(notes, "<f8").view("<u2")
+        if self._embeddings:
+            extras.renormed[:] = torch.cat([(module.weight != table).any(1).cpu() for module, table
+                                            in zip(self._embeddings, self._tables, strict=True)]).numpy()
+        return flat
 
     @torch.no_grad()
-    def write(self, address: int, share: float, tally: Tally, may_overflow: bool, notes: Sequence[float]) -> None:
-        gradients = [parameter.grad for parameter in self._parameters]
-        used = [gradient is not None for gradient in gradients]
-        is_dense = [gradient is not None and not gradient.is_sparse for gradient in gradients]
-        with self._weights.layout.write(address) as vector:
-            if not all(used) or not tally.weight:  # the gradient of a mean over nothing may be NaN
-                vector.all_parameters.zero_()
-            if tally.weight:
-                dense = [gradient.to_dense() for gradient in gradients if gradient is not None]
-                copy_all(list(itertools.compress(vector.parameters, used)), as_real(dense))
-            for group, out in zip(self._weights.buffers, vector.buffers, strict=True):
-                group.write_change(out)
-            overflows = may_overflow and not vector.flat.isfinite().all()
-            if overflows:
-                vector.flat.zero_()
-            if tally.weight != 1:
-                vector.all_parameters.mul_(tally.weight)
-            if share != 1 and vector.buffers:
-                vector.all_buffers.mul_(share)
-            extras = _Extras(*vector.extras)
-            limbs = np.array(notes, "<f8").view("<u2") if notes else np.zeros(len(extras.notes))
-            values = (used, is_dense, tally, [overflows], limbs)
-            copy_all(extras[:len(values)], [torch.from_numpy(np.array(each, np.float32)) for each in values])
-            if self._embeddings:
-                extras.renormed.copy_(torch.cat([(module.weight != table).any(1) for module, table
-                                                 in zip(self._embeddings, self._tables, strict=True)]))
+    def add_exactly(self, task: Task, tally: Tally, may_overflow: bool, notes: Sequence[float]) -> None:
+        terms = self._take(task)
+        extras = self._extras_of_leaf(terms, tally, notes)
+        if not tally.weight:  # the gradient of a mean over nothing may be NaN
+            terms = [None] * len(terms)
+        terms = [term if term is None or term.layout == torch.strided else term.to_dense() for term in terms]
+        terms += [group.change() for group in self._weights.buffers]
+        overflows = may_overflow and not are_finite((term for term in terms if term is not None), torch.float32)
+        if overflows:
+            terms = [None] * len(terms)
+            self._split_extras(extras).overflow[:] = 1
+        terms.append(extras)
+        vector = self._layout.flat(task.vector) if task.vector else None
+        self._sums.add(terms, tally.weight, task.weight, task.adds, vector if task.depth == task.part else None)
+        self._speculation.is_weight_known = not tally.counted
+        if vector is not None and not task.more_follow:
+            pieces = self._sums.pieces_to_send()
+            self._downloads.queue(self._speculation.missing(pieces, is_exception=overflows or not tally.weight), vector)
         self.undo_forward()
 
-    def notes(self, address: int) -> list[float]:
-        limbs = _Extras(*self._weights.layout.at(address).extras).notes.numpy()
-        return list(limbs.astype("<u2").view("<f8").tolist())
+    def is_sum_finite(self) -> bool:
+        return are_finite(self._sums.bottom())
+
+    def deliver(self, end: int) -> None:
+        """Afterwards the library's vectors hold this member's sums, up to that float."""
+        self._downloads.complete(end)
+
+    def _total_extras(self, address: int | None) -> _Extras:
+        return self._split_extras(self._layout.blocks[-1].within(self._layout.flat(address)) if address
+                                  else self._sums.bottom()[-1])
+
+    def notes(self, address: int | None) -> list[float]:
+        return list(self._total_extras(address).notes.astype("<u2").view("<f8").tolist())
 
     def _renorm(self, flags: Tensor) -> None:
         for module, rows in zip(self._embeddings, flags.split(self._rows), strict=True):
             functional.embedding(rows.nonzero()[:, 0].to(module.weight.device), module.weight,
                                  max_norm=module.max_norm, norm_type=module.norm_type)
 
+    def _set_gradients(self, block: Block, mean: Tensor, used: list[float], dense: list[float]) -> None:
+        for index, values in zip(block.indices, block.views(mean), strict=True):
+            if used[index] > 0:
+                parameter = self._parameters[index]
+                gradient = _as_gradient(values, parameter)
+                parameter.grad = gradient if dense[index] else gradient.to_sparse(1)
+
     @torch.no_grad()
-    def read(self, address: int) -> None:
-        layout = self._weights.layout
-        vector, extras = layout.read(address), _Extras(*layout.at(address).extras)
-        used, divisor = [value > 0 for value in extras.used.tolist()], Tally(*extras.tally.tolist()).divisor()
-        parameters = list(itertools.compress(self._parameters, used))
+    def use_total(self, address: int | None) -> None:
+        """The group's total, or without an address this member's own. The library's vector is only read."""
+        layout, extras = self._layout, self._total_extras(address)
+        used, dense, divisor = extras.used.tolist(), extras.dense.tolist(), Tally(*extras.tally.tolist()).divisor()
+        own = [] if address else self._sums.bottom()
         self.clear()
-        gradients = [torch.empty_like(parameter) for parameter in parameters]
-        totals = list(itertools.compress(vector.parameters, used))
-        if extras.overflow.item() > 0:
-            for gradient in gradients:
-                gradient.fill_(math.inf)  # so that every member's GradScaler skips the step
-        elif divisor == 1:
-            copy_all(as_real(gradients), totals)
-        else:
-            for gradient, total in zip(as_real(gradients), totals, strict=True):
-                torch.div(total, divisor, out=gradient)
-        for parameter, gradient, dense in zip(parameters, gradients, itertools.compress(extras.dense.tolist(), used),
-                                              strict=True):
-            parameter.grad = gradient if dense else gradient.to_sparse(1)
-        for group, change in zip(self._weights.buffers, vector.buffers, strict=True):
+        self._forget()
+        # One block at a time, so that each is freed if its gradients are not views of it.
+        totals = (self._uploads.copy(block.within(layout.flat(address)), block.device) if address else own.pop(0)
+                  for block in layout.blocks)
+        for block, total in zip(layout.parameter_blocks, totals, strict=False):
+            if extras.overflow[0] > 0:
+                total.fill_(math.inf)  # so that every member's GradScaler skips the step
+            elif divisor != 1:
+                total.div_(divisor)
+            self._set_gradients(block, total, used, dense)
+        for group, change in zip(self._weights.buffers, totals, strict=False):
             group.add_change(change)
         if self._embeddings:
-            self._renorm(extras.renormed)
+            self._renorm(torch.from_numpy(extras.renormed))
 
-    # ---------- added here ----------
+    # ---------- other steps ----------
 
-    @torch.no_grad()
-    def add(self, share: float, tally: Tally) -> None:
-        if share == 1 and tally.weight:
-            self._sums = {index: parameter.grad for index, parameter in enumerate(self._parameters)
-                          if parameter.grad is not None}
-            self.clear()
-            return
+    def add(self, task: Task, tally: Tally) -> None:
         self._tally = Tally(*map(operator.add, self._tally, tally))
-        first, sums, terms = [], [], []
-        for index, parameter in enumerate(self._parameters):
-            gradient, parameter.grad = parameter.grad, None
-            if gradient is None:
-                continue
-            if not tally.weight:
-                gradient.zero_()
-            if index in self._sums:
-                sums.append(self._sums[index])
-                terms.append(gradient)
-            else:
-                self._sums[index] = gradient.float() if gradient.dtype in _NARROW else gradient
-                first.append(self._sums[index])
-        multiply_all(first, tally.weight)
-        add_all(sums, terms, tally.weight)
+        self._mean.add(self._take(task), tally.weight, is_whole=task.weight == 1)
 
-    def use_sums(self) -> None:
-        sums, self._sums = self._sums, {}
-        if (divisor := self._tally.divisor()) != 1:
-            multiply_all(list(sums.values()), 1 / divisor)
-        for index, total in sums.items():
-            parameter = self._parameters[index]
-            parameter.grad = total if total.dtype == parameter.dtype else total.to(parameter.dtype)
+    def use_mean(self) -> None:
+        self._mean.move_to_parameters(self._tally.divisor())

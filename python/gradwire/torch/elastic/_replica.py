@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """This member's copy of the training state, and what the library's tasks do to it."""
 import math
+import time
 from collections.abc import Mapping
 from typing import Any
 
@@ -11,11 +12,13 @@ from ...errors import InputError, NumericError
 from .._console import Warnings
 from .._hyperparameters import Hyperparameters
 from .._randomness import Generators, micro_batch_seed, step_seed
+from .._staging import wait_for
 from .._update import Update
 from ._discovery import Discovery
 from ._drift import Drift, platform_of
-from ._fingerprints import is_checked, sample_of
+from ._fingerprints import Sampler, is_checked
 from ._gradients import Gradients
+from ._layout import floats_at
 from ._leftovers import Leftovers
 from ._member import Kind, Options, Task
 from ._script_state import ScriptState
@@ -43,6 +46,7 @@ class Replica:
         self.generators = Generators(self.devices)
         self.has_computed = False  # a micro-batch of the next step
         self._notes: list[float] = []  # of that step's first micro-batch, if this member computed it
+        self._sampler = Sampler(weights.parameters)
         self._sample: list[Tensor] = []  # of the parameters, when the script got control within the loop
         self.may_be_swapped = False  # the loop was left while the script had other weights in the model
 
@@ -53,21 +57,27 @@ class Replica:
         self.warnings.once(topic, f"{problem}. In a group this is an error")
 
     def describe_vector(self, options: Options) -> None:
-        options.count = self.weights.layout.count
+        layout = self.weights.layout
+        options.count, options.tensors, options.tensors_count = layout.count, layout.specs, len(layout.specs)
 
     def move(self, task: Task) -> None:
         """Carries out a task that copies weights or gradients."""
-        (self.weights.write if task.kind == Kind.GET_WEIGHTS else self.weights.read)(task.vector)
+        if task.kind == Kind.GET_GRADIENT:
+            self._gradients.deliver(task.first + task.floats)
+        elif task.kind == Kind.GET_WEIGHTS:
+            self.weights.buckets.get(task.first, floats_at(task.vector, task.floats), bool(task.more_follow))
+        else:
+            self.weights.buckets.set(task.first, floats_at(task.vector, task.floats), bool(task.more_follow))
 
     def is_synchronous(self, task: Task) -> bool:
-        return bool(task.vector)
+        return bool(task.is_synchronous)
 
     def _is_shared(self, task: Task) -> bool:
-        return self._is_in_group and bool(task.vector)
+        return self._is_in_group and bool(task.is_synchronous)
 
     def _note_weights(self) -> None:
         """The script may put others into the model for an evaluation, such as a moving average's."""
-        self._sample = sample_of(self.weights.parameters)
+        self._sample = self._sampler.take()
 
     def end_body(self) -> None:
         self.drift.end_body()
@@ -77,7 +87,7 @@ class Replica:
     # ---------- micro-batches ----------
 
     def start_micro_batch(self, task: Task) -> None:
-        self._gradients.start(task.vector, task.leaf)
+        self._gradients.start(task)
         self.leftovers.start_micro_batch(task.weight)
         if not self.has_computed:
             self._note_weights()
@@ -86,6 +96,9 @@ class Replica:
         self.generators.seed(micro_batch_seed(task.seed, self._seed))
 
     def hand_in(self, task: Task, batch: Any, loss: float | None, count: float | None) -> None:
+        if task.is_synchronous and (self.update.scaler or not task.more_follow):
+            wait_for(self.devices)  # what follows waits for them anyway, and that time belongs to the backward pass
+        start = time.perf_counter()
         self.leftovers.check_micro_batch(batch, count is not None)
         is_finite, may_overflow = loss is None or math.isfinite(loss), self.update.may_overflow()
         is_masked = count == 0 or (not is_finite and self._gradients.are_zero())  # a mean over nothing is NaN
@@ -96,16 +109,19 @@ class Replica:
         tally = self._gradients.tally(task.weight, count, is_masked)
         if task.leaf == 0:
             self._notes = self.drift.notes(task.step) if self._is_shared(task) or self.script.objects else []
-        if task.vector:
-            self._gradients.write(task.vector, task.weight, tally, may_overflow, self._notes if task.leaf == 0 else [])
+        if task.is_synchronous:
+            self._gradients.add_exactly(task, tally, may_overflow, self._notes if task.leaf == 0 else [])
+            if not (task.vector or task.more_follow or self._gradients.is_sum_finite()):  # the library checks the rest
+                raise NumericError(f"this member's gradient at step {task.step + 1} has {NOT_FINITE}")
             self.drift.end_micro_batch()
         else:
-            self._gradients.add(task.weight, tally)
+            self._gradients.add(task, tally)
         self.has_computed = True
+        task.overhead_seconds = time.perf_counter() - start
 
     def start_dry_run(self, task: Task) -> None:
         """Of the loop's body, for a step that only other members have computed."""
-        self._gradients.start(task.vector, 0)
+        self._gradients.start_forward(is_synchronous=self.is_synchronous(task))
         self.leftovers.start_micro_batch(1)
         self.generators.seed(micro_batch_seed(task.step, self._seed))
 
@@ -120,10 +136,12 @@ class Replica:
     def end_loop(self) -> None:
         self.undo_micro_batch()
         if self.leftovers.is_in_loop and self._sample:
-            now = sample_of(self.weights.parameters)
+            now = self._sampler.take()
             self.may_be_swapped = not all(torch.equal(*(each.cpu() for each in pair))
                                           for pair in zip(self._sample, now, strict=False))
         self._sample = []
+        self._sampler.release()
+        self._gradients.end_loop()
         self.leftovers.end_loop()
         self.has_computed = False
         self.generators.restore()
@@ -133,6 +151,7 @@ class Replica:
 
     def apply(self, task: Task, step: int) -> None:
         """`step` is the one for the schedule."""
+        start = time.perf_counter()
         self.weights.check_unchanged()
         self.leftovers.check_schedule()
         if is_checked(task.step):
@@ -142,18 +161,21 @@ class Replica:
             self.drift.check_state(task.step, notes)
         if self._is_shared(task):
             self.drift.use_hyperparameters(task.step, notes, self.has_computed)
-        if task.vector:
-            self._gradients.read(task.vector)
+        if task.is_synchronous:
+            self._gradients.use_total(task.vector)
             self.generators.seed(step_seed(task.step, self._seed))
         else:
-            self._gradients.use_sums()
+            self._gradients.use_mean()
+        before_update = time.perf_counter()
         self.update.apply(self.weights.parameters, step)
         self._gradients.clear()
+        after_update = time.perf_counter()
         self.leftovers.note_schedule()
         if self._is_shared(task):
             self.drift.end_step(task.step)
         self._note_weights()
         self.has_computed = False
+        task.overhead_seconds = (before_update - start) + (time.perf_counter() - after_update)
 
     # ---------- the state ----------
 

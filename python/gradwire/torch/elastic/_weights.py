@@ -2,16 +2,16 @@
 """The tensors that training changes: trainable parameters and buffers."""
 from collections.abc import Sequence
 
-import torch
 from torch import Tensor, nn
 from torch.optim import Optimizer
 
 from ...errors import InputError
 from .._hashing import checksum
-from .._internals import COMPILED_CHILD, copy_all
+from .._internals import COMPILED_CHILD
+from ._buckets import WeightBuckets
 from ._buffers import find_buffers
-from ._fingerprints import fingerprints
-from ._layout import Layout, as_real
+from ._fingerprints import are_finite, fingerprints, is_plain
+from ._layout import Layout
 
 
 def plain_name(name: str) -> str:
@@ -24,7 +24,8 @@ def optimized_by(optimizers: Sequence[Optimizer]) -> list[Tensor]:
 
 
 class Weights:
-    layout: Layout  # set by `lay_out`
+    layout: Layout  # set by `lay_out`, as is the next
+    buckets: WeightBuckets
 
     def __init__(self, model: nn.Module, optimizers: Sequence[Optimizer]) -> None:
         if any(isinstance(module, nn.parallel.DistributedDataParallel) for module in model.modules()):
@@ -49,8 +50,9 @@ class Weights:
         self._frozen_at_start = fingerprints(self.frozen)
         self.moved: list[Tensor] = []  # as `find_moved` last found them
 
-    def lay_out(self, extra_counts: Sequence[int]) -> None:
-        self.layout = Layout(self.parameters, [group.count for group in self.buffers], extra_counts)
+    def lay_out(self, extras_count: int) -> None:
+        self.layout = Layout(self.parameters, [(group.count, group.device) for group in self.buffers], extras_count)
+        self.buckets = WeightBuckets(self.layout, self.parameters, self.buffers)
 
     def name_of(self, parameter: Tensor) -> str | None:
         """None if it belongs to neither the model nor the optimizers."""
@@ -75,32 +77,15 @@ class Weights:
                              "in the optimizer and trainable, and set requires_grad inside, or start a new block")
 
     def are_finite(self) -> bool:
-        return all(bool(parameter.isfinite().all()) for parameter in self.parameters)
+        return are_finite(self.parameters)
 
     def hash(self) -> int:
-        return checksum(self.tensors()) << 1  # the library ignores the lowest bit
+        tensors = self.tensors()
+        others = [tensor for tensor in tensors if not is_plain(tensor)]
+        return checksum([fingerprints(list(filter(is_plain, tensors))), others]) << 1  # the library ignores bit 0
 
-    @torch.no_grad()
-    def write(self, address: int) -> None:
-        with self.layout.write(address) as vector:
-            copy_all(vector.parameters, as_real(self.parameters))
-            for group, out in zip(self.buffers, vector.buffers, strict=True):
-                group.write_values(out)
-
-    @torch.no_grad()
     def read(self, address: int) -> None:
-        vector = self.layout.read(address)
-        copy_all(as_real(self.parameters), vector.parameters)
-        for group, encoded in zip(self.buffers, vector.buffers, strict=True):
-            group.set_values(encoded)
-
-    @torch.no_grad()
-    def copies(self, address: int) -> dict[int, Tensor]:
-        """What `read` would store, by the id of each tensor."""
-        vector, tensors = self.layout.at(address), self.tensors()
-        values = list(vector.parameters)
-        for group, encoded in zip(self.buffers, vector.buffers, strict=True):
-            values += group.decoded(encoded)
-        copies = [torch.empty_like(tensor, device="cpu") for tensor in tensors]
-        copy_all(as_real(copies), values)
-        return dict(zip(map(id, tensors), copies, strict=True))
+        """Takes all weights from a whole vector."""
+        vector = self.layout.flat(address)
+        for block in self.layout.blocks:
+            self.buckets.set(block.first, block.within(vector))
