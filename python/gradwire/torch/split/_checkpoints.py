@@ -44,8 +44,9 @@ class Saved(NamedTuple):
     def read(self, own: dict[str, Tensor], device: torch.device) -> tuple[dict[str, Tensor], State]:
         """All ranks call it. Returns the saved ones among their tensors, and the optimizer's state for those."""
         keys = {key: ("", "", key) if key in own else key.partition(":") for key in self.catalog.specs}
-        read = self.catalog.read({key: (None, None if entry else device) for key, (entry, _, name) in keys.items()
-                                  if name in own})
+        counters = {key for key, (entry, _, _) in keys.items() if entry and not self.catalog.specs[key].shape}
+        read = self.catalog.read({key: (None, None if key in counters else device)
+                                  for key, (_, _, name) in keys.items() if name in own})
         tensors, state = {}, {name: dict(entries) for name, entries in self.numbers.items() if name in own}
         for key, tensor in read.items():
             entry, _, name = keys[key]
