@@ -66,6 +66,8 @@ def _views(tensor: Tensor, start: int, end: int) -> Iterator[Tensor]:
 
 def _pairs(tensor: Tensor, start: int, values: Tensor) -> Iterator[tuple[Tensor, Tensor]]:
     """Views of the tensor from `start` on, each with the matching part of the flat `values`."""
+    if tensor.dtype == values.dtype and values.itemsize == 1:  # types such as uint4 have no kernel for copying
+        tensor, values = tensor.view(torch.uint8), values.view(torch.uint8)
     done = 0
     for view in _views(tensor, start, start + len(values)):
         yield view, values[done:done + view.numel()].view(view.shape)

@@ -74,7 +74,7 @@ def on_cpu(state: StateDict) -> StateDict:
             for (key, tensor), size in zip(remote.items(), sizes, strict=True):
                 flat = torch.frombuffer(memory, dtype=tensor.dtype, count=tensor.shape.numel(), offset=offset)
                 copies[key], offset = tensor.copy_to(flat.as_strided(tensor.shape, tensor.strides())), offset + size
-    return mapped(_replaced(state, copies), lambda tensor: tensor.cpu())
+    return mapped(_replaced(state, copies), lambda tensor: tensor if tensor.is_meta else tensor.cpu())
 
 
 class Held:

@@ -24,8 +24,13 @@ def deferred(saved: Any) -> Deferred | None:
 
 def loaded(saved: Any, device: torch.device | str = "cpu") -> Any:
     """A copy in memory."""
-    return mapped(saved, lambda tensor: tensor.load(device) if isinstance(tensor, Deferred)
-                  else tensor.detach().to(device, copy=True))
+
+    def load(tensor: Tensor | Deferred) -> Tensor:
+        if isinstance(tensor, Deferred):
+            return tensor.load(device)
+        return tensor if tensor.is_meta else tensor.detach().to(device, copy=True)
+
+    return mapped(saved, load)
 
 
 def copy_into(own: Tensor, saved: Tensor | Deferred) -> Tensor:

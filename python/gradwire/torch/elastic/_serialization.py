@@ -13,10 +13,13 @@ from .._pieces import Deferred
 
 StateDict = dict[str, Any]
 Origin = Path | None  # of a state: a checkpoint, or else the group
+_SCALARS = frozenset([int, float, bool, str, type(None)])
 
 
 def mapped(value: Any, function: Callable[[Any], Any]) -> Any:
     """New containers, with `function` applied to each tensor. Leaves out the functions in dicts, which are code."""
+    if type(value) in _SCALARS:
+        return value
     if isinstance(value, Tensor | Deferred):
         return function(value)
     if isinstance(value, Counter | set):
