@@ -26,7 +26,7 @@ from gradwire import InputError
 from gradwire.torch import Elastic, _pieces, _stored
 from gradwire.torch._hashing import checksum
 from gradwire.torch._safetensors import OpenFile
-from gradwire.torch.elastic import _held
+from gradwire.torch.elastic import _held, _session
 from gradwire.torch.elastic._loading import Filler, load_module, loaded
 from gradwire.torch.elastic._serialization import plain
 from safetensors import safe_open
@@ -197,9 +197,9 @@ class Form(GroupCase):
         self.assertTrue(600 < refused < 1200, refused)
 
 
-def train(at=lambda *_: None, width=4, device="cpu", **options):
+def train(at=lambda *_: None, width=4, device="cpu", seed_of_model=0, **options):
     """Calls `at(run, model, place)` after each step and each loop."""
-    torch.manual_seed(0)
+    torch.manual_seed(seed_of_model)
     model = nn.ParameterDict({"weight": torch.randn(width, width), "complex": torch.ones(2, dtype=torch.complex64)})
     model.to(device)
     optimizer = optim.SGD(model.parameters(), 0.1, momentum=0.9)
@@ -297,6 +297,21 @@ class Checkpoints(GroupCase):
             self.assertEqual(saved["0"].dtype, torch.float64)
             self.assertTrue((saved["0"] < 0).all())
             assert_close(saved["1"], torch.ones(2, dtype=torch.complex64))
+
+    def test_a_member_with_a_full_disk_still_sends_its_state(self):
+        def member(join, seed):
+            def write_state(*arguments):
+                if not Path("failed").exists():
+                    Path("failed").touch()
+                    raise OSError
+                return _stored.write_state(*arguments)
+
+            _session.write_state = write_state
+            return train(seed_of_model=seed, mode="sync", join=join, checkpoint=False)
+
+        address = self.coordinator(2)
+        assert_close(*(child.result() for child in [Child(self, member, address, seed) for seed in (1, 2)]))
+        self.assertTrue(Path("failed").exists())
 
     def test_a_state_that_cannot_be_stored_ends_only_the_newcomer(self):
         def member(join):

@@ -97,7 +97,6 @@ class Member:
     def __init__(self, options: Options, log: Callable[[str], None]) -> None:
         self.task = Task(size=ctypes.sizeof(Task))
         self._handle = c_void_p()
-        self._state: bytes | None = None
         self._log = options.log = _Log(lambda _, line: log(line.decode(errors="replace")))
         options.size = ctypes.sizeof(Options)
         check(_api().gradwire_elastic_join(byref(self._handle), options))
@@ -118,7 +117,6 @@ class Member:
     def next(self) -> None:
         """Hands in the result of `task` and replaces it. Its kind is NONE if a short wait brought no other."""
         code = _api().gradwire_elastic_next(self._handle, self.task, _WAIT_MS)
-        self._state = None
         if code in (_ESTOPPED, _ENUMERIC):
             message = api().gradwire_last_error().decode(errors="replace")
             raise Stopped(message) if code == _ESTOPPED else NumericError(message)
@@ -129,13 +127,6 @@ class Member:
         samples, count, seed = (c_uint64 * (micro_batch + 1))(), c_size_t(), c_uint64()
         check(_api().gradwire_elastic_forecast(self._handle, ahead, samples, byref(count), byref(seed)))
         return samples[:count.value], seed.value
-
-    def give_state(self, state: bytes) -> None:
-        self._state = state
-        self.task.state, self.task.state_len = ctypes.cast(c_char_p(state), c_void_p), len(state)
-
-    def take_state(self) -> bytes:
-        return bytes((ctypes.c_char * self.task.state_len).from_address(self.task.state))
 
     def status(self) -> Status:
         status = Status(size=ctypes.sizeof(Status))

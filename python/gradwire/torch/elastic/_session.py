@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: MIT
 """One process's part in a run: carries out the library's tasks, and keeps the checkpoints."""
 import math
-import tempfile
 import time
 from typing import Any
 
@@ -76,6 +75,7 @@ class Session:
             options.state_hash = checksum({**self._capture(), "state_on_device": None})
 
     def join(self, options: Options) -> None:
+        options.uses_files = 1
         self.member, self.is_open = Member(options, log), True
 
     def close(self) -> None:
@@ -226,18 +226,17 @@ class Session:
         """A state that cannot be stored ends the member that asked for it, and not the run."""
         task = self.member.task
         state = {**self._capture(parameters=not task.vector), **self.replica.capture_for_peer()}
-        with tempfile.TemporaryFile() as file:
+        try:
             try:
-                write_state(file.fileno(), state, self.replica.state.namer())
+                task.state_len = write_state(task.file, state, self.replica.state.namer())
             except InputError as error:
-                write_state(file.fileno(), {"error": str(error)})
-            self.member.give_state(file.read())
+                task.state_len = write_state(task.file, {"error": str(error)})
+        except OSError:
+            task.state_len = 0  # the library asks again, with a file in memory
 
     def _load(self, is_in_loop: bool) -> None:
-        with tempfile.TemporaryFile() as file:
-            file.write(self.member.take_state())
-            file.flush()
-            state, status = read_state(OpenFile(file.fileno(), "the group's state")), self.status()
+        task = self.member.task
+        state, status = read_state(OpenFile(task.file, "the group's state", task.state_len)), self.status()
         if not isinstance(state, dict) or "model" not in state:
             reason = state.get("error") if isinstance(state, dict) else None
             raise InputError(f"cannot take the group's state: {reason or 'it has no model'}")
