@@ -11,15 +11,19 @@ from releases import CASES
 from workspace import FIXTURES, Workspace
 
 
+def gained_default(where, old, new):
+    return ".interface." in where and isinstance(old, str) and "=" not in old and str(new).startswith(f"{old}=")
+
+
 def differences(where, old, new):
-    """Objects may gain keys; everything else must be equal."""
+    """Objects may gain keys, and parameters a default; everything else must be equal."""
     if isinstance(old, dict) and isinstance(new, dict):
         for key in old:
             yield from differences(f"{where}.{key}", old[key], new.get(key, "<missing>"))
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         for index, item in enumerate(old):
             yield from differences(f"{where}[{index}]", item, new[index])
-    elif old != new:
+    elif old != new and not gained_default(where, old, new):
         yield f"{where}: got {new!r}, the release gave {old!r}"
 
 
