@@ -9,13 +9,13 @@ add_library(gradwire_objects OBJECT src/address.c src/api.c src/bootstrap.c src/
   src/request.c src/sequencer.c src/subgroup.c
   src/assembly.c src/receipts.c src/sockets.c src/stripes.c src/timeouts.c
   src/matrix/service_api.c src/matrix/service_buffers.c src/matrix/service_link.c)
-set(elastic_sources api.c contribution.c entry.c exchange.c forecast.c local_steps.c options.c own_data.c participant.c progress.c
-  reports.c rounds.c step.c task.c trainer.c transfer.c update_log.c)
+set(elastic_sources api.c block.c buckets.c contribution.c entry.c exchange.c forecast.c handover.c local_steps.c options.c
+  own_data.c participant.c probe.c progress.c reports.c rounds.c step.c sweep.c sync_steps.c task.c trainer.c transfer.c update_log.c)
 list(TRANSFORM elastic_sources PREPEND src/elastic/)
 target_sources(gradwire_objects PRIVATE ${elastic_sources})
 # Members must compute the same weights and grant the same samples on every CPU.
 set_source_files_properties(${elastic_sources} PROPERTIES COMPILE_OPTIONS -ffp-contract=off)
-set_source_files_properties(src/elastic/rounds.c src/elastic/step.c PROPERTIES
+set_source_files_properties(src/elastic/buckets.c src/elastic/rounds.c src/elastic/step.c PROPERTIES
   COMPILE_OPTIONS "-O3;-ffp-contract=off")
 target_include_directories(gradwire_objects PUBLIC include)
 target_compile_definitions(gradwire_objects PRIVATE GRADWIRE_VERSION="${PROJECT_VERSION}")

@@ -62,6 +62,7 @@ LAYERS = {
                               "cluster/runtime/interfaces.h", "rdt/include/"}, ANY),
     "lib/src/elastic/":     ({"lib/", "cluster/", "rdt/include/"}, PURE),
     "lib/src/elastic/api.c": ({"lib/", "cluster/", "rdt/include/"}, ANY),
+    "lib/src/elastic/block.c": ({"lib/"}, ANY),
     "lib/src/elastic/options.c": ({"lib/", "cluster/", "rdt/include/"}, PURE | {"sys/random.h"}),
     "cluster/proto/service.h": (set(),                       PURE),
     "lib/examples/":        ({"lib/include/"},               FILES),

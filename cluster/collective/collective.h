@@ -86,6 +86,8 @@ struct collective_call {
     uint32_t root;
     struct collective_block *blocks; /* collective_blocks() of them */
     size_t chunk_len;                /* 0: the maximum */
+    size_t
+        granule; /* chunks of a plain all-reduce start at multiples of so many elements; 0: any */
 
     /* The rest is for an all-reduce of floats.  Without `cuts`, rank r has leaf r. */
     const uint32_t *cuts;        /* (size + 1): it has leaves cuts[r] ... cuts[r + 1] - 1 */

@@ -19,6 +19,14 @@ static size_t part_start(size_t count, uint32_t parts, uint32_t idx)
     return count / parts * idx + (size_t)((uint64_t)(count % parts) * idx / parts);
 }
 
+static size_t aligned_start(const struct operation *op, size_t count, uint32_t parts, uint32_t idx)
+{
+    const size_t granule = op->call.granule;
+    const size_t start = granule * part_start((count + granule - 1) / granule, parts, idx);
+
+    return start < count ? start : count;
+}
+
 uint32_t collective_blocks(enum collective_kind kind, uint32_t size)
 {
     if (kind == COLLECTIVE_EXCHANGE)
@@ -59,8 +67,8 @@ static struct slice slice_of(const struct operation *op, uint32_t idx)
 
     slice.count = slice.block.count;
     if (is_whole) {
-        slice.first = part_start(slice.count, op->slices_count, idx);
-        slice.count = part_start(slice.count, op->slices_count, idx + 1) - slice.first;
+        slice.first = aligned_start(op, slice.count, op->slices_count, idx);
+        slice.count = aligned_start(op, slice.count, op->slices_count, idx + 1) - slice.first;
     }
     slice.chunks_count = (uint32_t)(slice.count / (call->chunk_len / op->width) + 1);
     if (operation_is_weighted(op)) {
@@ -97,12 +105,12 @@ static uint32_t count_missing(const struct operation *op, uint32_t owner)
 /* A weighted sum cuts the whole vector equally, and the others cut each slice. */
 static struct vector_range next_range(const struct operation *op, struct slice slice, uint32_t idx)
 {
-    const size_t first = part_start(slice.count, slice.chunks_count, idx);
+    const size_t first = aligned_start(op, slice.count, slice.chunks_count, idx);
 
     if (operation_is_weighted(op))
         return encoding_chunk(slice.block.count, op->slices_count, op->chunks_count);
-    return (struct vector_range){slice.first + first,
-                                 part_start(slice.count, slice.chunks_count, idx + 1) - first};
+    return (struct vector_range){
+        slice.first + first, aligned_start(op, slice.count, slice.chunks_count, idx + 1) - first};
 }
 
 static void add_chunks(struct operation *op, struct slice slice)
@@ -155,6 +163,11 @@ struct operation *operation_new(struct route_group group, const struct collectiv
     head.group.schedule = schedule_of(&head);
     if (call->chunk_len < head.width || call->chunk_len > COLLECTIVE_CHUNK_LEN)
         head.call.chunk_len = COLLECTIVE_CHUNK_LEN;
+    if (call->granule == 0)
+        head.call.granule = 1;
+    else
+        head.call.chunk_len -= head.call.chunk_len % (call->granule * head.width);
+    assert(head.call.chunk_len > 0);
     head.slices_count = count_slices(&head);
     for (uint32_t i = 0; i < head.slices_count; i++)
         head.unfinished += slice_of(&head, i).chunks_count;

@@ -34,11 +34,19 @@ static bool is_dense_codec(uint32_t codec)
 void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model)
 {
     wire_u64(c, &model->count);
+    wire_u64(c, &model->buckets_hash);
     wire_narrow(c, &model->mode, 1);
     wire_narrow(c, &model->codec, 1);
     wire_lines(c, model->description, sizeof model->description);
     wire_check(c, model->count > 0 && model->count < count_max && model->mode < ELASTIC_MODES);
     wire_check(c, model->codec == STRATEGY_CODEC_AUTO || is_dense_codec(model->codec));
+}
+
+bool elastic_is_probed(const struct elastic_model *model)
+{
+    enum { PROBED_COUNT_MIN = 1 << 14 };
+
+    return model->mode == ELASTIC_AUTO && model->count >= PROBED_COUNT_MIN;
 }
 
 void wire_history(struct wire_cursor *c, struct history *history)
@@ -114,7 +122,7 @@ static void wire_time(struct wire_cursor *c, uint64_t *value)
 void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
 {
     bool *const flags[] = {&report->is_view_over, &report->is_caught_up, &report->is_stalled,
-                           &report->is_finished};
+                           &report->is_finished, &report->has_tried};
 
     wire_history(c, &report->history);
     wire_u64(c, &report->installed);
@@ -124,6 +132,7 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_totals(c, &report->totals);
     wire_time(c, &report->times.sample_ns);
     wire_time(c, &report->times.apply_ns);
+    wire_time(c, &report->times.overhead_ns);
     wire_time(c, &report->times.merge_ns);
     wire_time(c, &report->times.wait_ns);
     wire_time(c, &report->times.rate_bps);
@@ -154,16 +163,20 @@ static void wire_members(struct wire_cursor *c, struct elastic_view *view)
 
 void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
 {
+    bool *const flags[] = {&view->is_local, &view->is_trial, &view->ends_rounds};
+
     wire_history(c, &view->start);
     wire_narrow(c, &view->rank, 1);
     wire_narrow(c, &view->size, 1);
     wire_narrow(c, &view->count, 1);
     wire_batch(c, &view->batch, &view->micro_batch);
-    wire_bool(c, &view->is_local);
+    wire_flags(c, flags, sizeof flags / sizeof *flags);
     wire_narrow(c, &view->codec, 1);
     wire_narrow(c, &view->schedule, 1);
     wire_time(c, &view->period_ns);
     wire_check(c, view->size >= 1 && view->size <= view->count && view->rank <= view->count);
+    wire_check(c, view->is_local ? !view->is_trial : !view->ends_rounds);
+    wire_check(c, !view->is_trial || view->size > 1);
     wire_check(c, view->schedule < ROUTE_SCHEDULES && view->schedule != ROUTE_RING);
     if (wire_check(c, view->count <= ELASTIC_MEMBERS_MAX && is_dense_codec(view->codec)))
         wire_members(c, view);

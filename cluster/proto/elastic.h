@@ -20,13 +20,17 @@ const char *elastic_mode_name(enum elastic_mode mode);
 
 /* GROUP_DESCRIBE: what all members must agree on. */
 struct elastic_model {
-    uint64_t count; /* floats of an update */
+    uint64_t count;        /* floats of an update */
+    uint64_t buckets_hash; /* of how they are cut */
     enum elastic_mode mode;
     uint32_t codec; /* enum codec_kind, or STRATEGY_CODEC_AUTO */
     char description[ELASTIC_DESCRIPTION_MAX];
 };
 
 void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model);
+
+/* Whether a member measures its link before the first exchange.  A small one is over as soon. */
+bool elastic_is_probed(const struct elastic_model *model);
 
 /* Members with the same history hold the same state. */
 struct history {
@@ -58,16 +62,18 @@ struct elastic_totals {
     uint64_t steps, steps_total, samples;
     uint32_t epoch, epochs;
     struct loss loss;
-    bool is_local, has_own_data;
+    bool is_local; /* in a report: at the end of its history, however much has been applied */
+    bool has_own_data;
 };
 
 /* 0: not measured. */
 struct elastic_times {
-    uint64_t sample_ns; /* to compute one sample */
-    uint64_t apply_ns;  /* of an optimizer step */
-    uint64_t merge_ns;  /* CPU time that a round adds to its local steps */
-    uint64_t wait_ns;   /* of an exchange, once all members have started it */
-    uint64_t rate_bps;  /* bytes a second */
+    uint64_t sample_ns;   /* to compute one sample */
+    uint64_t apply_ns;    /* of an optimizer step */
+    uint64_t overhead_ns; /* of a step, for adding and moving gradients; not in those two */
+    uint64_t merge_ns;    /* CPU time that a round adds to its local steps */
+    uint64_t wait_ns;     /* of an exchange, once all members have started it */
+    uint64_t rate_bps;    /* bytes a second */
     uint64_t rtt_ns;
 };
 
@@ -81,6 +87,7 @@ struct elastic_report {
     bool is_caught_up;  /* with its donor, and ready to work */
     bool is_stalled;    /* its caller holds up the group */
     bool is_finished;   /* it will do no more work, and has applied its whole history */
+    bool has_tried;     /* its link and a micro-batch, in a trial */
     struct elastic_totals totals;
     struct elastic_times times;
 };
@@ -94,6 +101,9 @@ enum elastic_halt {
     HALT_ALL /* and end a follower's transfer too */
 };
 
+/* `aux` of GROUP_START. */
+enum elastic_start { START_VIEW, START_AFTER_TRIAL };
+
 /* `first` of FAULT, besides FAULT_LINK.  `aux` is the id of the follower. */
 enum { ELASTIC_FAULT_BEHIND = 16 /* its donor no longer has the exchanges that it needs */ };
 
@@ -103,7 +113,9 @@ struct elastic_view {
     uint32_t rank, size, count;  /* rank == count: the receiver is on standby */
     uint32_t batch, micro_batch; /* that the shares are for; 0: there are none */
     bool is_local;
-    uint32_t codec; /* enum codec_kind */
+    bool is_trial;    /* no gradient is sent until the coordinator has chosen the mode */
+    bool ends_rounds; /* no local step is begun, so that synchronous ones can follow */
+    uint32_t codec;   /* enum codec_kind */
     enum route_schedule schedule;
     uint64_t period_ns; /* of a round */
     struct view_member {

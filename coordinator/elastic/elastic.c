@@ -9,7 +9,15 @@ static const uint64_t review_every_ns = 2000000000, retry_after_ns = 60000000000
 
 static const uint64_t reconnect_ns = 10000000000; /* for all members to find a new coordinator */
 
-enum { TRIAL_EXCHANGES = 4, RETRY_DOUBLINGS = 4, RECORDS_MAX = 1024, LOGGED_RANKS = 8 };
+static const uint64_t trial_patience_ns = 30000000000, first_stay_ns = 3000000000;
+
+enum {
+    TRIAL_EXCHANGES = 4,
+    STAY_DOUBLINGS = 10,
+    RETRY_DOUBLINGS = 4,
+    RECORDS_MAX = 1024,
+    LOGGED_RANKS = 8
+};
 
 static struct members *members_of(struct elastic *job)
 {
@@ -23,8 +31,14 @@ static void want(struct elastic *job, enum change change)
 
 static struct roles_config roles_config(struct elastic *job)
 {
-    return (struct roles_config){&job->table, table_leader(&job->table), &job->running,
-                                 job->use_all, members_of(job)->now};
+    const uint64_t now = members_of(job)->now;
+
+    return (struct roles_config){.table = &job->table,
+                                 .leader = table_leader(&job->table),
+                                 .running = &job->running,
+                                 .use_all = job->use_all,
+                                 .may_end_rounds = now >= job->stay_ns && !job->running.ends_rounds,
+                                 .now_ns = now};
 }
 
 /* ---------- members ---------- */
@@ -152,8 +166,7 @@ static void record_steps(struct elastic *job, const struct elastic_totals *total
 
 static bool fits_view(const struct elastic *job, const struct elastic_totals *totals)
 {
-    return totals->batch == job->running.batch && totals->micro_batch == job->running.micro_batch &&
-           totals->is_local <= job->running.is_local;
+    return totals->batch == job->running.batch && totals->micro_batch == job->running.micro_batch;
 }
 
 static void on_report(struct elastic *job, struct group_member *who,
@@ -162,9 +175,11 @@ static void on_report(struct elastic *job, struct group_member *who,
     const struct elastic_report before = who->report;
     const bool is_active = who->role == ROLE_ACTIVE && report->installed == job->view;
 
-    job->has_news |= !who->has_report || report->is_caught_up > before.is_caught_up ||
-                     report->is_stalled != before.is_stalled ||
-                     report->is_finished != before.is_finished;
+    job->has_news |=
+        !who->has_report || report->is_caught_up > before.is_caught_up ||
+        report->is_stalled != before.is_stalled ||
+        (who->role == ROLE_FOLLOWER && report->times.rate_bps > 0 && before.times.rate_bps == 0) ||
+        report->is_finished != before.is_finished;
     who->report = *report;
     who->has_report = true;
     who->member->plan.rate_bps = report->times.rate_bps;
@@ -180,7 +195,7 @@ static void on_report(struct elastic *job, struct group_member *who,
     if (report->is_stalled &&
         (job->phase == ELASTIC_HALTING || (!before.is_stalled && job->running.size > 1)))
         want(job, CHANGE_NOW);
-    if (!fits_view(job, &totals))
+    if (!fits_view(job, &totals) || report->totals.is_local > job->running.is_local)
         want(job, CHANGE_NOW);
 }
 
@@ -258,6 +273,7 @@ static void halt(struct elastic *job)
     job->halting = table_count(&job->table, ROLE_ACTIVE) == 0 ? CHANGE_ALL : job->wanted;
     job->halt = ++members->view;
     job->phase = ELASTIC_HALTING;
+    job->is_trial &= job->halting == CHANGE_PLANNED;
     const enum elastic_halt how = job->halting == CHANGE_ALL   ? HALT_ALL
                                   : job->halting == CHANGE_NOW ? HALT_NOW
                                                                : HALT_AFTER_EXCHANGE;
@@ -351,6 +367,9 @@ static void log_view(struct elastic *job, const struct shares *shares)
     if (shares->is_local > job->running.is_local && shares->reason[0])
         actions_event(members_of(job)->out, EVENT_DECISION, "mode=local reason=\"%s\"",
                       shares->reason);
+    if (shares->is_local < job->running.is_local)
+        actions_event(members_of(job)->out, EVENT_DECISION,
+                      "mode=sync reason=\"an exchange now takes little of a step\"");
 }
 
 static void change_role(struct elastic *job, struct group_member *who, enum role role,
@@ -376,6 +395,18 @@ static void change_role(struct elastic *job, struct group_member *who, enum role
     who->must_halt = false;
 }
 
+static bool needs_trial(const struct elastic_model *model, const struct shares *shares)
+{
+    bool has_speed = false, has_rate = false;
+
+    for (uint32_t rank = 0; rank < shares->size; rank++) {
+        has_speed |= shares->ranks[rank].who->report.times.sample_ns > 0;
+        has_rate |= shares->ranks[rank].who->report.times.rate_bps > 0;
+    }
+    return elastic_is_probed(model) && !shares->is_local && shares->batch > 0 && shares->size > 1 &&
+           !(has_speed && has_rate);
+}
+
 static struct elastic_view new_view(const struct roles_config *config, const struct shares *shares)
 {
     return (struct elastic_view){.start = config->leader->report.history,
@@ -383,9 +414,25 @@ static struct elastic_view new_view(const struct roles_config *config, const str
                                  .batch = shares->batch,
                                  .micro_batch = shares->micro_batch,
                                  .is_local = shares->is_local,
+                                 .is_trial = needs_trial(&config->leader->model, shares),
+                                 .ends_rounds = shares->ends_rounds,
                                  .codec = shares->mode.codec,
                                  .schedule = shares->schedule,
                                  .period_ns = (uint64_t)shares->period_ns};
+}
+
+static void begin_installing(struct elastic *job, const struct shares *shares, bool is_trial)
+{
+    assert(job->phase == ELASTIC_HALTING);
+    if (shares->is_local > job->running.is_local || shares->ends_rounds) {
+        job->stay_ns = members_of(job)->now + (first_stay_ns << job->stays);
+        job->stays += job->stays < STAY_DOUBLINGS;
+    }
+    job->running = *shares;
+    job->is_trial = is_trial;
+    job->trial_end_ns = 0;
+    job->phase = ELASTIC_INSTALLING;
+    job->wanted = job->halting = CHANGE_NONE;
 }
 
 static void install(struct elastic *job)
@@ -422,9 +469,14 @@ static void install(struct elastic *job)
         if (at->role == ROLE_STANDBY)
             send_view(job, at, &view);
     }
-    job->running = roles.shares;
-    job->phase = ELASTIC_INSTALLING;
-    job->wanted = job->halting = CHANGE_NONE;
+    begin_installing(job, &roles.shares, view.is_trial);
+}
+
+static void send_start(struct elastic *job, enum elastic_start what)
+{
+    for (uint32_t rank = 0; rank < job->running.size; rank++)
+        member_send(members_of(job), job->running.ranks[rank].who->member,
+                    (struct message){.kind = MSG_GROUP_START, .aux = what});
 }
 
 static void start_when_installed(struct elastic *job)
@@ -432,13 +484,35 @@ static void start_when_installed(struct elastic *job)
     for (uint32_t rank = 0; rank < job->running.size; rank++)
         if (job->running.ranks[rank].who->report.installed != job->view)
             return;
-    for (uint32_t rank = 0; rank < job->running.size; rank++)
-        member_send(members_of(job), job->running.ranks[rank].who->member,
-                    (struct message){.kind = MSG_GROUP_START});
+    send_start(job, START_VIEW);
     job->phase = ELASTIC_RUNNING;
 }
 
 /* ---------- while a view runs ---------- */
+
+static void judge_trial(struct elastic *job)
+{
+    const uint64_t now = members_of(job)->now;
+    uint32_t tried = 0;
+    struct roles roles;
+
+    for (uint32_t rank = 0; rank < job->running.size; rank++)
+        tried += job->running.ranks[rank].who->report.has_tried ||
+                 job->running.ranks[rank].who->report.is_finished;
+    if (tried > 0 && job->trial_end_ns == 0)
+        job->trial_end_ns = now + trial_patience_ns;
+    if (tried == 0 || (tried < job->running.size && now < job->trial_end_ns))
+        return;
+    const struct roles_config config = roles_config(job);
+
+    job->is_trial = false;
+    roles_choose(&config, &roles);
+    if (roles.shares.is_exchange_long &&
+        (roles.shares.is_local || roles.shares.size < job->running.size))
+        want(job, CHANGE_NOW);
+    else
+        send_start(job, START_AFTER_TRIAL);
+}
 
 static bool is_measured(struct elastic *job)
 {
@@ -487,10 +561,20 @@ static void review(struct elastic *job)
         want(job, CHANGE_PLANNED);
 }
 
+static void check_invariants(struct elastic *job)
+{
+    assert(job->phase == ELASTIC_HALTING || job->halting == CHANGE_NONE);
+    assert(job->phase == ELASTIC_HALTING || job->view > job->halt);
+    assert(table_count(&job->table, ROLE_ACTIVE) <= job->running.size);
+    assert(!job->is_trial || !job->running.is_local);
+    assert(!job->running.ends_rounds || job->running.is_local);
+}
+
 static void advance(void *state)
 {
     struct elastic *job = state;
 
+    check_invariants(job);
     if (job->has_news)
         refuse_other_models(job);
     if (job->earliest_end_ns == 0)
@@ -504,8 +588,11 @@ static void advance(void *state)
     }
     if (job->phase == ELASTIC_INSTALLING && job->wanted < CHANGE_NOW)
         start_when_installed(job);
-    if (job->phase == ELASTIC_RUNNING && job->wanted == CHANGE_NONE &&
-        table_count(&job->table, ROLE_ACTIVE) == job->running.size)
+    const bool is_whole = table_count(&job->table, ROLE_ACTIVE) == job->running.size;
+
+    if (job->is_trial && job->phase != ELASTIC_INSTALLING && job->wanted < CHANGE_NOW && is_whole)
+        judge_trial(job);
+    if (job->phase == ELASTIC_RUNNING && job->wanted == CHANGE_NONE && is_whole)
         review(job);
     if (job->phase == ELASTIC_HALTING && table_count(&job->table, ROLE_ACTIVE) == 0)
         want(job, CHANGE_ALL);

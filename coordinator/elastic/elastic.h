@@ -11,6 +11,10 @@
  * Halting collects each active member's history; the longest is where the new view starts, and
  * the others get what they lack from a peer.  A planned change halts after the next exchange and
  * loses no work.  A failure abandons the exchange in progress.
+ *
+ * In mode auto, the first view with work is a trial: the members probe their links and compute, but
+ * send no gradient.  If one would take long and local steps pay, that work is dropped.  Otherwise
+ * the view goes on.
  */
 
 #include <coordinator/elastic/roles.h>
@@ -19,17 +23,28 @@
 struct elastic {
     struct lifecycle life;
     bool use_all;
-    bool
-        is_restart; /* set by the user: members that have not reconnected yet may need the result */
+    /* Set by the user: members that have not reconnected yet may need the result. */
+    bool is_restart;
     uint64_t earliest_end_ns;
     struct group_table table;
+
+    /* Of the latest view.  Its ranks are the members with ROLE_ACTIVE, unless one has left since;
+     * then a change is wanted or under way. */
     struct shares running;
     enum { ELASTIC_HALTING, ELASTIC_INSTALLING, ELASTIC_RUNNING } phase;
+    /* Both only grow until the next view.  `halting` is what the members have been told: at most
+     * `wanted` or CHANGE_ALL, and CHANGE_NONE outside ELASTIC_HALTING. */
     enum change { CHANGE_NONE, CHANGE_PLANNED, CHANGE_NOW, CHANGE_ALL } wanted, halting;
-    uint64_t halt, view, transfers; /* numbers of the latest */
-    uint64_t review_ns;             /* no planned change for speed before then */
-    bool has_news;                  /* for the next review */
-    struct elastic_totals totals;   /* as recorded */
+    uint64_t halt, view, transfers; /* numbers of the latest; halts and views share a sequence */
+
+    bool is_trial;         /* the active members wait for the choice of a mode; it is not local */
+    uint64_t trial_end_ns; /* whoever has not reported by then is not asked; 0: none has */
+    uint64_t stay_ns;      /* local mode does not end before then */
+    uint32_t stays;        /* so far; each is twice as long as the one before */
+
+    uint64_t review_ns;           /* no planned change for speed before then */
+    bool has_news;                /* for the next review */
+    struct elastic_totals totals; /* as recorded */
     uint64_t recorded_ns;
 };
 

@@ -44,8 +44,12 @@ static struct shares_problem new_problem(const struct roles_config *config)
     struct shares_problem problem = {.model = &config->leader->model,
                                      .totals = roles_totals(config->table),
                                      .use_all = config->use_all,
+                                     .may_end_rounds = config->may_end_rounds,
                                      .running = *config->running};
 
+    /* Only a last round ends local mode, since members may have steps that nobody else knows of. */
+    problem.must_be_local = config->leader->report.totals.is_local ||
+                            (config->running->is_local && !config->running->ends_rounds);
     problem.use_all |= problem.totals.has_own_data; /* no other member has a slow one's data */
     for (uint32_t rank = 0; rank < config->running->size; rank++) {
         const struct group_member *who = config->running->ranks[rank].who;
@@ -92,15 +96,20 @@ static bool must_follow(const struct roles *roles, const struct shares *wished,
            (who->role == ROLE_FOLLOWER ? 1 : worthwhile) * wished->step_ns < roles->shares.step_ns;
 }
 
-/* A follower receives each total as f32. */
+/* A follower receives each total.  So even those of a single member are compressed. */
 static void leave_time_to_follow(const struct roles_config *config, struct roles *roles)
 {
-    const double bytes = (double)config->leader->model.count * sizeof(float);
+    const struct elastic_model *model = &config->leader->model;
+    const double bytes =
+        (double)codec_len((struct codec){(enum codec_kind)shares_codec(model), 0}, model->count);
 
     for (const struct group_member *at = NULL; (at = table_next(config->table, at));) {
         const double rate_bps = (double)at->report.times.rate_bps;
 
-        if (roles->of[at - config->table->all] == ROLE_FOLLOWER && rate_bps > 0)
+        if (roles->of[at - config->table->all] != ROLE_FOLLOWER)
+            continue;
+        roles->shares.mode.codec = (uint8_t)shares_codec(model);
+        if (rate_bps > 0)
             roles->shares.period_ns =
                 fmax(roles->shares.period_ns,
                      fmin(follower_periods * 1e9 * bytes / rate_bps, 8 * roles->shares.period_ns));
@@ -123,7 +132,8 @@ static bool is_faster(const struct shares_problem *problem, const struct shares 
     const struct shares *running = &problem->running;
 
     if (running->size == 0 || shares->batch != running->batch ||
-        shares->micro_batch != running->micro_batch || shares->is_local != running->is_local)
+        shares->micro_batch != running->micro_batch || shares->is_local != running->is_local ||
+        shares->ends_rounds != running->ends_rounds)
         return true;
     if (shares->batch == 0 || problem->use_all || shares->is_local) {
         if (shares->size != running->size)
@@ -141,11 +151,15 @@ static bool is_faster(const struct shares_problem *problem, const struct shares 
 
 void roles_choose(const struct roles_config *config, struct roles *out)
 {
-    const struct shares_problem all = candidates(config, false), ready = candidates(config, true);
+    const struct shares_problem all = candidates(config, false);
+    struct shares_problem ready = candidates(config, true);
     struct shares wished;
     bool has_state = false;
 
     shares_choose(&all, &wished);
+    /* A member whose link is too slow for synchronous steps could not follow them either. */
+    ready.must_be_local |= wished.is_local && wished.is_exchange_long;
+    ready.may_end_rounds &= ready.count == all.count;
     *out = (struct roles){.is_better = false};
     shares_choose(&ready, &out->shares);
     for (uint32_t rank = 0; rank < out->shares.size; rank++)

@@ -19,7 +19,7 @@ struct roles_config {
     struct group_table *table;
     const struct group_member *leader;
     const struct shares *running;
-    bool use_all;
+    bool use_all, may_end_rounds;
     uint64_t now_ns;
 };
 

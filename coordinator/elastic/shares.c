@@ -8,10 +8,15 @@
 static const double assumed_sample_ns = 1e6, assumed_rate_bps = 125e6; /* before any measurement */
 static const double period_min_ns = 1e8, alone_period_ns = 2e9;
 static const double codec_ns_per_float = 2;
+static const double long_exchange_ns = 1e8;
+
+/* What synchronous steps may cost for a return to them.  Leaving them needs a gain of a quarter. */
+static const double affordable = 0.1;
 
 enum {
     MEASURED_EXCHANGES = 3,
-    ROUND_STEPS_MAX = 64 /* a member whose link needs longer rounds costs more than it adds */
+    RETURN_STEPS_MIN = 32, /* left in the pass, since a return costs a snapshot for each member */
+    ROUND_STEPS_MAX = 64   /* a member whose link needs longer rounds costs more than it adds */
 };
 
 static bool is_measured(const struct group_member *who)
@@ -74,7 +79,7 @@ static struct planner_node planner_node(const struct shares_problem *problem,
     return (struct planner_node){.id = id,
                                  .threads = 1,
                                  .leaf_ns = (double)times.sample_ns * problem->totals.micro_batch,
-                                 .apply_ns = (double)times.apply_ns,
+                                 .apply_ns = (double)(times.apply_ns + times.overhead_ns),
                                  .rtt_ns = (double)times.rtt_ns,
                                  .rate_bps = (double)times.rate_bps};
 }
@@ -160,7 +165,7 @@ static double round_bytes(const struct shares_problem *problem, uint32_t codec, 
     return 2.0 * (size - 1) / size * (double)len;
 }
 
-static uint32_t local_codec(const struct elastic_model *model)
+uint32_t shares_codec(const struct elastic_model *model)
 {
     return model->codec == STRATEGY_CODEC_AUTO ? CODEC_INT8 : model->codec;
 }
@@ -184,7 +189,7 @@ static double total_speed(const struct shares_problem *problem)
 
 static bool is_too_far(const struct shares_problem *problem, const struct group_member *who)
 {
-    const double bytes = round_bytes(problem, local_codec(problem->model), problem->count);
+    const double bytes = round_bytes(problem, shares_codec(problem->model), problem->count);
 
     return is_measured(who) && who->report.times.rate_bps > 0 &&
            transfer_ns(problem, who, bytes) >
@@ -232,9 +237,9 @@ static struct observation observe_rounds(const struct shares_problem *problem,
 {
     const struct shares *running = &problem->running;
     const bool is_same = running->is_local && running->size == rounds->size;
-    const double bytes = round_bytes(problem, local_codec(problem->model), rounds->size);
+    const double bytes = round_bytes(problem, shares_codec(problem->model), rounds->size);
     struct observation seen = {.mode = {.exchange = EXCHANGE_DELTAS,
-                                        .codec = (uint8_t)local_codec(problem->model),
+                                        .codec = (uint8_t)shares_codec(problem->model),
                                         .period = is_same ? running->mode.period : 0},
                                .steps = 1,
                                .nodes = rounds->size,
@@ -259,7 +264,7 @@ static struct strategy_context strategy_context(const struct shares_problem *pro
     const struct elastic_totals *totals = &problem->totals;
     struct strategy_context context = {
         .settings = {.kind = STRATEGY_AUTO,
-                     .codec = local_codec(problem->model),
+                     .codec = shares_codec(problem->model),
                      .keeps_inner = true,
                      .overlap = true},
         /* Rounds go on across epochs. */
@@ -308,7 +313,8 @@ static bool rounds_pay(const struct shares_problem *problem, const struct shares
 {
     struct strategy_context context = strategy_context(problem, rounds);
     struct decision decision = {.steps_max = 0};
-    bool is_known = problem->running.size == 1 || running_wait_ns(problem) > 0;
+    bool is_known =
+        problem->running.size == 1 || running_wait_ns(problem) > 0 || steps->is_exchange_long;
 
     context.last = (struct observation){.steps = 1,
                                         .nodes = rounds->size,
@@ -319,15 +325,40 @@ static bool rounds_pay(const struct shares_problem *problem, const struct shares
     return is_known && rounds->size > 1 && decision.mode.exchange == EXCHANGE_DELTAS;
 }
 
+/* A gradient's floats take at most four times as long as the deltas that have been measured. */
+static bool has_recovered(const struct shares_problem *problem, const struct shares *steps,
+                          const struct shares *rounds)
+{
+    const struct elastic_totals *totals = &problem->totals;
+    const double wait_ns = running_wait_ns(problem);
+
+    return problem->running.is_local && problem->running.size == rounds->size && wait_ns > 0 &&
+           totals->steps + RETURN_STEPS_MIN <= totals->steps_total &&
+           sizeof(float) * wait_ns < affordable * rounds->step_ns &&
+           steps->step_ns < (1 + affordable) * rounds->step_ns;
+}
+
+static bool is_exchange_long(const struct shares_problem *problem)
+{
+    const double bytes = round_bytes(problem, CODEC_F32, problem->count);
+
+    for (uint32_t i = 0; i < problem->count; i++)
+        if (problem->candidates[i]->report.times.rate_bps > 0 &&
+            transfer_ns(problem, problem->candidates[i], bytes) > long_exchange_ns)
+            return true;
+    return false;
+}
+
 void shares_choose(const struct shares_problem *problem, struct shares *out)
 {
     const enum elastic_mode mode = problem->model->mode;
+    const bool is_local = mode == ELASTIC_LOCAL || problem->must_be_local;
 
     assert(problem->count > 0);
     *out = (struct shares){.batch = problem->totals.batch,
                            .micro_batch = problem->totals.micro_batch,
-                           .is_local = mode == ELASTIC_LOCAL || problem->totals.is_local ||
-                                       problem->running.is_local,
+                           .is_local = is_local,
+                           .is_exchange_long = is_exchange_long(problem),
                            .period_ns = period_min_ns};
     if (out->batch == 0) {
         for (; out->size < problem->count; out->size++)
@@ -338,10 +369,13 @@ void shares_choose(const struct shares_problem *problem, struct shares *out)
 
     share_samples(problem, &rounds);
     choose_period(problem, &rounds);
-    if (!out->is_local)
+    if (mode != ELASTIC_LOCAL)
         share_leaves(problem, out);
-    if (out->is_local || (mode == ELASTIC_AUTO && rounds_pay(problem, out, &rounds)))
+    rounds.ends_rounds = mode == ELASTIC_AUTO && is_local && problem->may_end_rounds &&
+                         has_recovered(problem, out, &rounds);
+    if (is_local || (mode == ELASTIC_AUTO && rounds_pay(problem, out, &rounds)))
         *out = rounds;
+    assert(out->size >= 1 && out->size <= problem->count);
 }
 
 double shares_running_ns(const struct shares_problem *problem)

@@ -13,7 +13,9 @@ struct shares {
     uint32_t batch,
         micro_batch; /* 0: no pass has begun, so all candidates are listed without one */
     bool is_local;
-    struct mode mode; /* of local rounds */
+    bool ends_rounds;      /* the link has recovered, so synchronous steps are to follow */
+    bool is_exchange_long; /* that of a gradient, by a probe: too long to find out by trying */
+    struct mode mode;      /* of local rounds */
     enum route_schedule schedule;
     double step_ns, period_ns;
     uint32_t size;
@@ -27,13 +29,16 @@ struct shares {
 struct shares_problem {
     const struct elastic_model *model;
     struct elastic_totals totals;
-    bool use_all;
+    bool use_all, must_be_local, may_end_rounds;
     struct shares running; /* size 0: none */
     uint32_t count;
     struct group_member *candidates[ELASTIC_MEMBERS_MAX]; /* at least one */
 };
 
 void shares_choose(const struct shares_problem *problem, struct shares *out);
+
+/* Of the deltas that travel. */
+uint32_t shares_codec(const struct elastic_model *model);
 
 /* The time that a step of the running shares should take by the latest measurements. */
 double shares_running_ns(const struct shares_problem *problem);

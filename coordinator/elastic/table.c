@@ -103,6 +103,8 @@ bool model_differs(const struct elastic_model *own, const struct elastic_model *
         text_format(why, BODY_TEXT_MAX,
                     "its model has %" PRIu64 " values, but the run's has %" PRIu64, own->count,
                     run->count);
+    } else if (own->buckets_hash != run->buckets_hash) {
+        text_format(why, BODY_TEXT_MAX, "its tensors have other shapes or types than the run's");
     } else if (own->mode != run->mode) {
         text_format(why, BODY_TEXT_MAX, "its mode is %s, but the run's is %s",
                     elastic_mode_name(own->mode), elastic_mode_name(run->mode));

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: MIT */
+#define _XOPEN_SOURCE 700
 #include "script.h"
 
 #include <lib/src/elastic/forecast.h>
 
 #include <math.h>
+#include <unistd.h>
 
 enum { MOVED_PER_SAMPLE = 16, MICRO_BATCH_MAX = 32 };
 
@@ -28,13 +30,31 @@ static uint64_t weights_hash(const struct script *script)
 void script_open(struct script *script, const struct script_plan *plan, uint64_t instance,
                  uint32_t variant)
 {
+    const size_t others = plan->lists_tensors ? plan->model.count - SCRIPT_MARKS_MAX : 0;
+    const struct gradwire_tensor tensors[] = {
+        {.first = 0, .rows = SCRIPT_MARKS_MAX - SCRIPT_COLUMNS, .columns = 1},
+        {.first = SCRIPT_MARKS_MAX - SCRIPT_COLUMNS, .rows = 1, .columns = SCRIPT_COLUMNS},
+        {.first = SCRIPT_MARKS_MAX, .rows = others / SCRIPT_COLUMNS, .columns = SCRIPT_COLUMNS},
+        {.first = plan->model.count - others % SCRIPT_COLUMNS,
+         .rows = others % SCRIPT_COLUMNS,
+         .columns = 1}};
+    struct trainer_config config = {
+        .model = plan->model,
+        .tensors = tensors,
+        .tensors_count = plan->lists_tensors ? sizeof tensors / sizeof *tensors : 0,
+        .bucket_floats = plan->bucket_floats > 0 ? plan->bucket_floats : BUCKET_FLOATS,
+        .is_alone = instance == 0,
+        .uses_files = plan->uses_files,
+        .instance = instance | 1};
+
     memset(script, 0, sizeof *script);
     script->plan = plan;
     script->task.size = sizeof script->task;
     script->state.weights[SCRIPT_MARKS_MAX] = (float)variant;
-    script->trainer.is_alone = instance == 0;
-    trainer_init(&script->trainer, &script->participant, &plan->model, instance | 1,
-                 weights_hash(script), NULL);
+    config.state_hash = weights_hash(script);
+    const int err = trainer_init(&script->trainer, &script->participant, &config);
+
+    assert(err == 0);
 }
 
 static size_t first_mark(const struct script *script, uint32_t pass)
@@ -69,10 +89,14 @@ static void compute(struct script *script, struct gradwire_task *task)
 {
     const size_t others = floats_of(script) - SCRIPT_MARKS_MAX;
     const float share = (float)task->weight / (float)task->samples_count;
-    float *gradient = task->vector ? task->vector : script->sum;
+    const bool stacks = script->plan->lists_tensors;
+    float *gradient = stacks         ? script->sums[task->depth]
+                      : task->vector ? task->vector
+                                     : script->sums[0];
 
+    assert(task->depth < SCRIPT_SUMS_MAX);
     look_ahead(script, task);
-    if (task->vector || task->leaf == 0)
+    if (stacks || task->vector || task->leaf == 0)
         memset(gradient, 0, floats_of(script) * sizeof *gradient);
     for (size_t i = 0; i < task->samples_count; i++) {
         gradient[first_mark(script, script->phase - 1) + task->samples[i]] += share;
@@ -85,6 +109,11 @@ static void compute(struct script *script, struct gradwire_task *task)
     }
     if (script->makes_nan)
         gradient[SCRIPT_MARKS_MAX] = NAN;
+    if (script->makes_nan && task->is_synchronous && !task->vector) /* the library never sees it */
+        failure_set(&script->trainer.failure, GRADWIRE_ENUMERIC, "not finite");
+    for (uint32_t top = task->depth; stacks && top > task->depth - task->adds; top--)
+        for (size_t i = 0; i < floats_of(script); i++)
+            script->sums[top - 1][i] += script->sums[top][i];
     task->loss = 1 + 1 / (double)(task->step + 1);
     script->computed += task->samples_count;
     script->single_samples += task->samples_count == 1 && task->weight < 1;
@@ -92,7 +121,7 @@ static void compute(struct script *script, struct gradwire_task *task)
 
 static void step(struct script *script, const struct gradwire_task *task)
 {
-    const float *gradient = task->vector ? task->vector : script->sum;
+    const float *gradient = task->vector ? task->vector : script->sums[0];
     const float rate = 0.1f + 1 / (float)(task->step + 10);
     struct script_state *state = &script->state;
 
@@ -100,7 +129,7 @@ static void step(struct script *script, const struct gradwire_task *task)
         state->momentum[i] = (i < SCRIPT_MARKS_MAX ? 0 : 0.5f) * state->momentum[i] + gradient[i];
         state->weights[i] -= rate * state->momentum[i];
     }
-    if (script->rounds_differently && task->vector)
+    if (script->rounds_differently && task->is_synchronous)
         state->weights[SCRIPT_MARKS_MAX] += 1e-3f;
 }
 
@@ -120,9 +149,36 @@ static void next_phase(struct script *script)
         trainer_finish(&script->trainer);
 }
 
-static void carry_out(struct script *script, struct gradwire_task *task)
+static void save(struct script *script, struct gradwire_task *task)
 {
     const size_t len = floats_of(script) * sizeof(float);
+
+    memcpy(script->saved, script->state.momentum, len);
+    memcpy(script->saved + floats_of(script), script->state.weights, len);
+    task->state_len = task->vector ? len : 2 * len;
+    if (!script->plan->uses_files)
+        task->state = script->saved;
+    else if (pwrite(task->file, script->saved, task->state_len, 0) != (ssize_t)task->state_len)
+        task->state_len = 0;
+}
+
+static void load(struct script *script, const struct gradwire_task *task)
+{
+    const size_t len = floats_of(script) * sizeof(float);
+    const uint8_t *state = script->plan->uses_files ? (const void *)script->saved : task->state;
+
+    if (script->plan->uses_files) {
+        const ssize_t got = pread(task->file, script->saved, task->state_len, 0);
+
+        assert(got == (ssize_t)task->state_len);
+    }
+    memcpy(script->state.momentum, state, len);
+    memcpy(script->state.weights, state + len, task->state_len - len);
+}
+
+static void carry_out(struct script *script, struct gradwire_task *task)
+{
+    const size_t len = task->floats * sizeof(float);
 
     switch (task->kind) {
     case GRADWIRE_TASK_NONE:
@@ -137,23 +193,22 @@ static void carry_out(struct script *script, struct gradwire_task *task)
         step(script, task);
         break;
     case GRADWIRE_TASK_GET_WEIGHTS:
-        memcpy(task->vector, script->state.weights, len);
+        memcpy(task->vector, script->state.weights + task->first, len);
         break;
     case GRADWIRE_TASK_SET_WEIGHTS:
-        memcpy(script->state.weights, task->vector, len);
+        memcpy(script->state.weights + task->first, task->vector, len);
+        break;
+    case GRADWIRE_TASK_GET_GRADIENT:
+        memcpy(task->vector, script->sums[task->part] + task->first, len);
         break;
     case GRADWIRE_TASK_HASH:
         task->hash = weights_hash(script);
         break;
     case GRADWIRE_TASK_SAVE:
-        memcpy(script->saved, script->state.momentum, len);
-        memcpy(script->saved + floats_of(script), script->state.weights, len);
-        task->state = script->saved;
-        task->state_len = task->vector ? len : 2 * len;
+        save(script, task);
         break;
     case GRADWIRE_TASK_LOAD:
-        memcpy(script->state.momentum, task->state, len);
-        memcpy(script->state.weights, (const uint8_t *)task->state + len, task->state_len - len);
+        load(script, task);
         break;
     }
 }

@@ -13,11 +13,14 @@
 #include <lib/src/elastic/trainer.h>
 
 enum { SCRIPT_PASSES = 2, SCRIPT_MARKS_MAX = 2048, SCRIPT_FLOATS_MAX = 20000 };
+enum { SCRIPT_SUMS_MAX = 10, SCRIPT_COLUMNS = 50 };
 enum { SCRIPT_EDITED = SCRIPT_MARKS_MAX - 1 /* the weight that it sets, and the value */ };
 
 struct script_plan {
     struct elastic_model model;
     struct pass_settings passes[SCRIPT_PASSES];
+    size_t bucket_floats; /* 0: the usual */
+    bool lists_tensors, uses_files;
     uint64_t stop_step; /* at which scripts that may stop the run do so; 0: never */
 };
 
@@ -39,7 +42,7 @@ struct script {
     struct script_state {
         float weights[SCRIPT_FLOATS_MAX], momentum[SCRIPT_FLOATS_MAX];
     } state;
-    float sum[SCRIPT_FLOATS_MAX], saved[2 * SCRIPT_FLOATS_MAX];
+    float sums[SCRIPT_SUMS_MAX][SCRIPT_FLOATS_MAX], saved[2 * SCRIPT_FLOATS_MAX];
 };
 
 /* `instance` 0 trains alone.  Scripts with different `variant`s start from different weights. */

@@ -31,6 +31,8 @@ struct machine {
 static struct world {
     uint64_t seed, random, now;
     bool verbose, use_all, has_faults, has_drifted, has_unequal_hardware, has_skipped, is_over;
+    enum { ANY_LINKS, RECOVERING_LINKS, SLOW_NEWCOMER } scenario;
+    bool has_switched;
     uint32_t nodes, faults;
     uint64_t fault_ns, run_id, computed;
     struct script_plan plan;
@@ -40,7 +42,7 @@ static struct world {
 
 static struct {
     uint32_t standby, admitted, realigned, switched, refused, poisoned, restarted, exact;
-    uint32_t stopped, paced;
+    uint32_t stopped, paced, tried, returned, overtaken, spilled;
     uint64_t foreseen, unforeseen;
 } seen;
 
@@ -101,7 +103,17 @@ static void on_event(void *state, const struct event *event, uint64_t now_ns)
     seen.standby += event->kind == EVENT_STANDBY;
     seen.admitted += event->kind == EVENT_ACTIVE;
     seen.realigned += strstr(event->text, "the weights differ") != NULL;
-    seen.switched += event->kind == EVENT_DECISION && world.plan.model.mode == ELASTIC_AUTO;
+    if (event->kind != EVENT_DECISION || world.plan.model.mode != ELASTIC_AUTO)
+        return;
+    seen.switched += strstr(event->text, "mode=local") != NULL;
+    seen.returned += strstr(event->text, "mode=sync") != NULL;
+    seen.tried += world.job->life.step == 0;
+    for (uint32_t i = 0; world.scenario == RECOVERING_LINKS && i < MACHINES; i++)
+        rdt_link_set(world.machines[i].link, &(struct rdt_link_config){.seed = world.seed + i});
+    require(world.scenario != RECOVERING_LINKS || world.has_faults || world.has_switched ||
+                world.job->life.step == 0,
+            "a gradient was sent over a slow link");
+    world.has_switched = true;
 }
 
 static void on_record(void *state, const void *bytes, uint64_t now_ns)
@@ -339,6 +351,26 @@ static void check_pace(const struct machine *machine)
     }
 }
 
+/* What the caller has applied stays in memory only for a member that is one exchange behind, or
+ * until it is in a file.  Small entries do not count. */
+static void check_memory(const struct machine *machine)
+{
+    const struct participant *p = &machine->script.participant;
+    const struct trainer *t = &machine->script.trainer;
+    size_t len = 0;
+
+    for (uint64_t at = p->log.end.position - p->log.count; !p->snapshot && at < t->applied; at++) {
+        const struct block *block = update_log_at(&p->log, at);
+
+        len +=
+            block->bytes && block->len > p->log.large_len && at + 2 < t->applied ? block->len : 0;
+        seen.spilled += !block->bytes && p->donor.count > 0;
+    }
+    require(len == 0, "large entries pile up in memory");
+    for (uint32_t i = 0; i < p->donor.count; i++)
+        seen.overtaken += p->donor.list[i].overtaken > 0 && p->donor.list[i].is_snapshot;
+}
+
 static void take_turn(uint32_t idx)
 {
     struct machine *machine = &world.machines[idx];
@@ -362,6 +394,8 @@ static void take_turn(uint32_t idx)
     }
     member_turn(member, world.now);
     require(!member->watch.fault, member->watch.fault);
+    if (machine->worker && machine->script.participant.is_connected)
+        check_memory(machine);
     send_all(machine);
     if (idx != HUB && member_is_done(member, world.now))
         on_exit_of(machine);
@@ -377,6 +411,9 @@ static void draw_script(struct script_plan *plan)
                   .description = "model: marks"}};
     plan->model.codec =
         plan->model.mode == ELASTIC_SYNC || draw(2) ? CODEC_F32 : STRATEGY_CODEC_AUTO;
+    plan->bucket_floats = plan->model.count / (1 + world.seed % 23);
+    plan->lists_tensors = world.seed % 7 < 5;
+    plan->uses_files = world.seed % 11 < 7;
     const bool has_own_data = plan->model.mode == ELASTIC_LOCAL && draw(5) == 0;
 
     for (uint32_t i = 0; i < SCRIPT_PASSES; i++) {
@@ -422,6 +459,41 @@ static void draw_world(void)
     /* It would be the run's only model if it came when nobody else is there. */
     world.machines[HUB - 1].is_stranger = !world.has_faults && draw(2);
     world.has_unequal_hardware = world.plan.model.mode == ELASTIC_AUTO && world.seed % 2 == 0;
+}
+
+/* What random links and speeds seldom bring about. */
+static void set_scenario(void)
+{
+    const struct rdt_link_config slow = {.rate_bps = (2 + world.seed % 7) * 500000,
+                                         .seed = world.seed};
+    struct script_plan *plan = &world.plan;
+
+    world.scenario = world.seed % 10 == 7   ? RECOVERING_LINKS
+                     : world.seed % 10 == 4 ? SLOW_NEWCOMER
+                                            : ANY_LINKS;
+    if (world.scenario == ANY_LINKS)
+        return;
+    plan->model.count = SCRIPT_FLOATS_MAX;
+    plan->model.mode = world.scenario == RECOVERING_LINKS ? ELASTIC_AUTO : ELASTIC_SYNC;
+    plan->model.codec = STRATEGY_CODEC_AUTO;
+    plan->bucket_floats = SCRIPT_FLOATS_MAX / 20;
+    for (uint32_t i = 0; i < SCRIPT_PASSES; i++) {
+        plan->passes[i].has_own_data = false;
+        plan->passes[i].batch = 6;
+        plan->passes[i].micro_batch = 1;
+    }
+    plan->passes[0].steps = 0;
+    world.has_unequal_hardware = false;
+    world.nodes = 2;
+    for (uint32_t i = 0; i < HUB; i++) {
+        struct machine *machine = &world.machines[i];
+
+        machine->sample_ns = 40 * millisecond;
+        machine->is_stranger = false;
+        machine->start_ns = i < world.nodes ? second : i == world.nodes ? 3 * second : UINT64_MAX;
+        if (world.scenario == RECOVERING_LINKS || i == world.nodes)
+            rdt_link_set(machine->link, &slow);
+    }
 }
 
 static void check_against_one_process(const struct script *result)
@@ -491,6 +563,10 @@ static void check_results(void)
         require(memcmp((const void *)agreeing->state.weights,
                        (const void *)at->script.state.weights, sizeof first->state.weights) == 0,
                 "the members' weights differ");
+        require(at->script.trainer.has_agreed ||
+                    memcmp((const void *)&agreeing->state, (const void *)&at->script.state,
+                           sizeof first->state) == 0,
+                "the members' optimizers differ after synchronous steps");
     }
     require(first, "no member has the result");
     if (first->trainer.progress.is_stopped) {
@@ -504,8 +580,10 @@ static void check_results(void)
 
     require(leaves_out || script_has_used_every_sample(first),
             "a sample was not used exactly once");
+    const uint64_t tried = elastic_is_probed(&world.plan.model) ? pass->batch : 0;
+
     require(world.has_faults || world.has_unequal_hardware ||
-                computed == first->trainer.progress.samples,
+                computed - first->trainer.progress.samples <= tried,
             "work was repeated without a failure");
     if (world.plan.model.mode == ELASTIC_SYNC && !world.has_drifted)
         check_against_one_process(first);
@@ -542,8 +620,7 @@ static void print_members(void)
                 " offer %d exchanging %d goal %d free %" PRIu32 " leases %" PRIu32 "\n",
                 at - world.machines, p->view_number, p->view.rank, p->view.size, p->view.count,
                 p->phase, p->log.end.position, t->applied, p->follower.transfer, p->has_offer,
-                p->exchange.block != NULL, t->goal, t->progress.free.count,
-                t->progress.leases.count);
+                p->exchange.is_started, t->goal, t->progress.free.count, t->progress.leases.count);
     }
 }
 
@@ -553,6 +630,7 @@ static void simulate(uint64_t seed, bool verbose)
     world.seed = world.random = seed;
     world.verbose = verbose;
     draw_world();
+    set_scenario();
     while (!world.is_over) {
         uint32_t next = 0;
 
@@ -589,12 +667,16 @@ int main(int argc, char **argv)
         simulate(seed, count == 1);
     fprintf(stderr,
             "standby %u, admitted %u, realigned %u, switched %u, refused %u, poisoned %u, "
-            "restarted %u, equal to one process %u, stopped %u, paced %u\n",
+            "restarted %u, equal to one process %u, stopped %u, paced %u, "
+            "tried %u, returned %u, overtaken %u, spilled %u\n",
             seen.standby, seen.admitted, seen.realigned, seen.switched, seen.refused, seen.poisoned,
-            seen.restarted, seen.exact, seen.stopped, seen.paced);
+            seen.restarted, seen.exact, seen.stopped, seen.paced, seen.tried, seen.returned,
+            seen.overtaken, seen.spilled);
     require(count < 100 ||
                 (seen.standby && seen.admitted && seen.realigned && seen.switched && seen.refused &&
                  seen.poisoned && seen.restarted && seen.exact && seen.stopped && seen.paced),
+            "some kind of event never occurred");
+    require(count < 200 || (seen.tried && seen.returned && seen.overtaken && seen.spilled),
             "some kind of event never occurred");
     require(count < 100 || seen.foreseen > 20 * seen.unforeseen, "many forecasts were wrong");
     return 0;

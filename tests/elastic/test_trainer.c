@@ -30,13 +30,14 @@ static void load(struct pass_settings settings)
                                      .wanted = settings.samples,
                                      .settings = settings};
     struct participant *p = &script.participant;
-    struct snapshot snapshot = {.history = {.position = 1}, .weights = agreed};
+    struct snapshot snapshot = {.history = {.position = 1}};
     struct progress progress = {.passes = 0};
 
     script_open(&script, &plan, INSTANCE, 0);
     ck_assert(progress_apply(&progress, &own, 1));
     update_log_reset(&p->log, snapshot.history);
-    p->snapshot = snapshot_write(&snapshot, &progress, FLOATS);
+    p->snapshot = block_new_file(0, false);
+    ck_assert(snapshot_write(p->snapshot, &snapshot, &progress, agreed, FLOATS));
     p->has_state = true;
     p->view_number = 1;
     p->phase = VIEW_RUNNING;
@@ -65,7 +66,7 @@ START_TEST(trainer__keeps_the_loaded_weights_when_it_is_stopped)
     failure_set(&script.trainer.failure, GRADWIRE_ESTOPPED, "stopped");
     ck_assert_int_eq(next(), TRAINER_FAILED);
     ck_assert(script.trainer.has_agreed);
-    ck_assert_mem_eq(script.trainer.rounds.agreed, agreed, sizeof agreed);
+    ck_assert_mem_eq(script.trainer.rounds.agreed->bytes, agreed, sizeof agreed);
 }
 END_TEST
 
@@ -95,7 +96,7 @@ START_TEST(trainer__weights_its_delta_by_the_batch_of_the_run)
     ck_assert_int_eq(script.task.kind, GRADWIRE_TASK_GET_WEIGHTS);
     script.task.vector[0] += 1;
     ck_assert_int_eq(next(), TRAINER_WAIT);
-    ck_assert_float_eq(script.participant.offer.delta[0], 1);
+    ck_assert_float_eq(block_floats(script.trainer.rounds.delta, 0)[0], 1);
 }
 END_TEST
 
@@ -113,6 +114,33 @@ START_TEST(trainer__has_no_samples_after_losing_its_leases)
 }
 END_TEST
 
+/* The total is not in the agreed weights before the caller has handed in its own. */
+START_TEST(trainer__checkpoints_the_earlier_position_when_a_merge_begins)
+{
+    static uint8_t before[GRADWIRE_ELASTIC_PROGRESS_MAX], during[sizeof before];
+    struct wire_cursor first = wire_writer(before, sizeof before),
+                       second = wire_writer(during, sizeof during);
+    struct participant *p = &script.participant;
+    struct block *block = block_new(entry_head_len(2) + sizeof agreed);
+    const struct contribution own = {
+        .content = CONTENT_DELTA, .instance = INSTANCE, .is_local = true, .wanted = 8};
+    struct entry entry = {.before = {.position = 1}, .count = 2, .list = {own, own}};
+
+    entry.list[1].instance = INSTANCE + 2;
+    entry.list[1].weight = 1;
+    entry.list[1].has_vector = true;
+    load((struct pass_settings){.samples = 16, .epochs = 1, .batch = 4, .micro_batch = 4});
+    skip_to(GRADWIRE_TASK_STEP);
+    ck_assert(trainer_write_progress(&script.trainer, &first));
+    entry_write(block, &entry);
+    update_log_append(&p->log, block, &entry);
+    skip_to(GRADWIRE_TASK_GET_WEIGHTS);
+    ck_assert_uint_eq(script.trainer.applied, 2);
+    ck_assert(trainer_write_progress(&script.trainer, &second));
+    ck_assert_mem_eq(before, during, sizeof before);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("trainer");
@@ -123,6 +151,7 @@ int main(void)
     tcase_add_test(tcase, trainer__takes_a_last_sample_beyond_the_most_micro_batches);
     tcase_add_test(tcase, trainer__weights_its_delta_by_the_batch_of_the_run);
     tcase_add_test(tcase, trainer__has_no_samples_after_losing_its_leases);
+    tcase_add_test(tcase, trainer__checkpoints_the_earlier_position_when_a_merge_begins);
     suite_add_tcase(suite, tcase);
     SRunner *runner = srunner_create(suite);
 

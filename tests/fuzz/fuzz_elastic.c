@@ -39,7 +39,7 @@ static void continue_snapshot(const struct block *block)
 
     if (!snapshot_read(&snapshot, &progress, block, FLOATS))
         return;
-    struct wire_cursor r = wire_reader(snapshot.state, snapshot.state_len);
+    struct wire_cursor r = wire_reader(block->bytes, snapshot.state_len);
 
     for (;;) {
         struct contribution list[2] = {{.serial = 0}, {.serial = 0}};
@@ -64,7 +64,9 @@ static void continue_snapshot(const struct block *block)
 
 static void assemble(struct fuzz_input input)
 {
+    static const struct update_log log = {.large_len = SIZE_MAX};
     struct follower follower = {.transfer = 1};
+    bool is_snapshot;
 
     while (input.left > 0) {
         const struct fuzz_input piece = fuzz_take(&input, fuzz_u8(&input));
@@ -72,11 +74,28 @@ static void assemble(struct fuzz_input input)
         struct fuzz_input header = piece;
 
         fuzz_take(&header, 2 * sizeof(uint64_t));
-        if (fuzz_u64(&header) > BLOCK_LEN_MAX || !follower_on_piece(&follower, &r, input.left))
+        if (fuzz_u64(&header) > BLOCK_LEN_MAX ||
+            !follower_on_piece(&follower, &log, &r, input.left))
             break;
-        block_release(follower_next(&follower));
+        block_release(follower_next(&follower, &is_snapshot));
     }
     follower_set_transfer(&follower, 0, 0);
+}
+
+static void decode_entry(const struct block *block)
+{
+    struct buckets buckets;
+    struct entry entry;
+    float values[FLOATS];
+    const bool is_open = buckets_open(&buckets, FLOATS, NULL, 0, FLOATS - 1);
+
+    assert(is_open);
+    const bool has_total = entry_read(&entry, block, &buckets) && entry_has_total(&entry);
+
+    for (size_t i = 0; has_total && i < buckets.count; i++)
+        buckets_decode(&buckets, i, entry.codec, block->bytes + entry_head_len(entry.count),
+                       values);
+    buckets_close(&buckets);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
@@ -84,7 +103,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     struct fuzz_input input = {bytes, len};
     const enum format format = (enum format)(fuzz_u8(&input) % FORMATS);
     struct block *block = block_new(input.left);
-    struct entry entry;
 
     assert(block);
     if (input.left > 0)
@@ -95,8 +113,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         continue_snapshot(block);
     else if (format == PIECES)
         assemble(input);
-    else if (entry_read(&entry, block, FLOATS) && entry.total)
-        assert((const uint8_t *)(entry.total + FLOATS) == block->bytes + block->len);
+    else
+        decode_entry(block);
     block_release(block);
     return 0;
 }

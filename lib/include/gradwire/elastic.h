@@ -139,7 +139,8 @@ enum gradwire_task_kind {
      * With `tensors`, the caller always adds, on a stack of sums: keep the first `depth` of them,
      * push the gradient, and then `adds` times replace the top two by their sum.  `vector` is where
      * GET_GRADIENT will want the sum that the gradient ends up in, which is number `part` on the
-     * stack, or NULL if the sum is not sent.  The caller may write there at any time until then. */
+     * stack.  The caller may write there at any time until then.  It is NULL if the sum is not
+     * sent, and then the library cannot check that it is finite. */
     GRADWIRE_TASK_COMPUTE = 2,
     /* Run the optimizer on the gradient in `vector`, or if that is NULL, on your own sum. */
     GRADWIRE_TASK_STEP = 3,
@@ -148,7 +149,8 @@ enum gradwire_task_kind {
     GRADWIRE_TASK_HASH = 6,        /* set `hash` to a hash of the weights */
     /* Set `state` to everything that another member needs to continue: weights, optimizer and
      * schedule.  If `vector` is set, that member gets the weights through SET_WEIGHTS instead.
-     * With `uses_files`, write it to the start of `file` and set `state_len`; 0 if that failed. */
+     * With `uses_files`, write it to the start of `file` and set `state_len`.  After 0, as for a
+     * full disk, the task is repeated once with a file in memory. */
     GRADWIRE_TASK_SAVE = 7,
     /* Replace your state by `state`, or by the first `state_len` bytes of `file`. */
     GRADWIRE_TASK_LOAD = 8,
@@ -187,7 +189,7 @@ struct gradwire_task {
     uint32_t depth, adds;    /* COMPUTE */
     uint32_t part;           /* COMPUTE, GET_GRADIENT */
     /* COMPUTE: it does not complete the sum `part`.  GET_WEIGHTS, SET_WEIGHTS: a merge is under
-     * way, and the next call returns another of these two; make no other call in between. */
+     * way, so call gradwire_elastic_next again before anything else. */
     uint32_t more_follow;
     int32_t file; /* SAVE, LOAD: a descriptor, open until the next call.  It may be duplicated */
     double overhead_seconds; /* optional: the part of `seconds` that a plain loop would not need */

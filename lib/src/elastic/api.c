@@ -36,6 +36,7 @@ struct gradwire_elastic {
     struct host *host;
     pthread_t thread;
     bool has_thread;
+    uint64_t wait_ns;
 
     pthread_mutex_t mutex; /* for the rest */
     pthread_cond_t changed;
@@ -161,16 +162,25 @@ static int open_member(struct gradwire_elastic *member,
     struct wire_cursor resumed = wire_reader(options->progress, options->progress_len);
     struct worker_config worker = {.instance = 1};
     struct host_config host = {.listen = true};
-    struct elastic_model model;
+    struct trainer_config config = {.tensors = options->tensors,
+                                    .tensors_count = options->tensors_count,
+                                    .bucket_floats = BUCKET_FLOATS,
+                                    .is_alone = !options->coordinator,
+                                    .uses_files = options->uses_files != 0,
+                                    .state_hash = options->state_hash,
+                                    .resumed = options->progress ? &resumed : NULL};
     uint8_t key[RDT_KEY_BYTES];
-    int err = options_read_model(&model, options);
+    int err = options_read_model(&config.model, options);
 
-    member->trainer.is_alone = !options->coordinator;
     if (err == 0 && options->coordinator)
         err = options_read_network(&worker, &host, key, options);
-    if (err == 0 && !trainer_init(&member->trainer, &member->participant, &model, worker.instance,
-                                  options->state_hash, options->progress ? &resumed : NULL))
-        err = error_set(GRADWIRE_EINVAL, "the saved progress is damaged, or from a newer release");
+    config.instance = worker.instance;
+    if (err == 0 && (err = trainer_init(&member->trainer, &member->participant, &config)) < 0) {
+        error_set(err, "%s",
+                  err == GRADWIRE_ENOMEM
+                      ? "not enough memory for a member"
+                      : "the saved progress is damaged, or from a newer release");
+    }
     if (err == 0 && options->coordinator)
         err = start(member, &worker, &host);
     rdt_wipe(key, sizeof key);
@@ -324,6 +334,7 @@ static enum trainer_result poll_or_wait(struct gradwire_elastic *member, struct 
         result = TRAINER_TASK;
     } else if (result == TRAINER_WAIT) {
         pthread_cond_timedwait(&member->changed, &member->mutex, &wake);
+        member->wait_ns += now_ns() - trainer->task_ns;
     }
     pthread_mutex_unlock(&member->mutex);
     return result;
@@ -331,15 +342,17 @@ static enum trainer_result poll_or_wait(struct gradwire_elastic *member, struct 
 
 static void work(struct trainer *trainer, const struct gradwire_task *task)
 {
+    const uint64_t start_ns = now_ns();
     fenv_t callers;
 
     fegetenv(&callers);
     fesetenv(FE_DFL_ENV);
     if (task)
-        trainer_take(trainer, task, now_ns());
+        trainer_take(trainer, task, start_ns);
     else
         trainer_work(trainer);
     fesetenv(&callers);
+    trainer->overhead_ns += now_ns() - start_ns;
 }
 
 /* Copies what two structs have in common, apart from the size that each begins with. */
@@ -360,7 +373,8 @@ static int next_task(struct gradwire_elastic *member, int64_t wait_ms)
     if (trainer->task == GRADWIRE_TASK_COMPUTE && !(task->count >= 0 && task->count <= count_max))
         return error_set(GRADWIRE_EINVAL, "next: task.count is %g (allowed: 0 to %g)", task->count,
                          count_max);
-    if (trainer->task == GRADWIRE_TASK_SAVE && !task->state && task->state_len > 0)
+    if (trainer->task == GRADWIRE_TASK_SAVE && !trainer->uses_files && !task->state &&
+        task->state_len > 0)
         return error_set(GRADWIRE_EINVAL, "next: task.state is NULL, but has a length");
     work(trainer, task);
     for (;;) {
@@ -438,18 +452,21 @@ int gradwire_elastic_status(struct gradwire_elastic *member, struct gradwire_ela
     const enum elastic_mode mode = member->participant.model.mode;
     const bool is_local =
         totals.is_local || mode == ELASTIC_LOCAL || (trainer->is_alone && mode == ELASTIC_AUTO);
-    struct gradwire_elastic_status status = {.role = GRADWIRE_ROLE_ACTIVE,
-                                             .mode = is_local ? GRADWIRE_MODE_LOCAL
-                                                              : GRADWIRE_MODE_SYNC,
-                                             .members = 1,
-                                             .share = totals.batch,
-                                             .passes = trainer->progress.passes,
-                                             .exchanges = trainer->applied,
-                                             .steps = totals.steps,
-                                             .steps_total = totals.steps_total,
-                                             .samples = totals.samples,
-                                             .loss = trainer->loss,
-                                             .is_stopped = trainer->progress.is_stopped};
+    struct gradwire_elastic_status status = {
+        .role = GRADWIRE_ROLE_ACTIVE,
+        .mode = is_local ? GRADWIRE_MODE_LOCAL : GRADWIRE_MODE_SYNC,
+        .members = 1,
+        .share = totals.batch,
+        .passes = trainer->progress.passes,
+        .exchanges = trainer->applied,
+        .steps = totals.steps,
+        .steps_total = totals.steps_total,
+        .samples = totals.samples,
+        .loss = trainer->loss,
+        .is_stopped = trainer->progress.is_stopped,
+        .compute_seconds = (double)trainer->compute_ns / NS_PER_S,
+        .overhead_seconds = (double)trainer->overhead_ns / NS_PER_S,
+        .wait_seconds = (double)member->wait_ns / NS_PER_S};
 
     pthread_mutex_lock(&member->mutex);
     if (!trainer->is_alone)
@@ -468,13 +485,12 @@ int gradwire_elastic_progress(struct gradwire_elastic *member,
 
     if (err < 0 || !out || !len || !weights)
         return err < 0 ? err : error_set(GRADWIRE_EINVAL, "progress: an argument is NULL");
-    struct trainer *trainer = &member->trainer;
+    const struct trainer *trainer = &member->trainer;
 
-    if (trainer->work == WORK_START && trainer->task == GRADWIRE_TASK_LOAD)
-        work(trainer, NULL);
-    trainer_write_progress(trainer, &w);
+    if (!trainer_write_progress(trainer, &w))
+        return error_set(GRADWIRE_EINVAL, "progress: a merge or a load has not been completed");
     *len = w.len;
-    *weights = trainer->has_agreed ? trainer->rounds.agreed : NULL;
+    *weights = trainer->has_agreed ? block_floats(trainer->rounds.agreed, 0) : NULL;
     return 0;
 }
 

@@ -48,8 +48,9 @@ void wire_pass_settings(struct wire_cursor *c, struct pass_settings *settings)
 
 void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
 {
-    bool *const flags[] = {&contribution->is_local, &contribution->ends_view, &contribution->stops,
-                           &contribution->waits};
+    bool *const flags[] = {&contribution->is_local,   &contribution->ends_view,
+                           &contribution->stops,      &contribution->waits,
+                           &contribution->has_vector, &contribution->ends_rounds};
 
     wire_narrow(c, &contribution->content, 1);
     wire_u64(c, &contribution->instance);
@@ -67,6 +68,8 @@ void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
     wire_u32(c, &contribution->settings.steps);
     wire_check(c, isfinite(contribution->weight) && contribution->weight >= 0);
     wire_check(c, !contribution->waits || contribution->content == CONTENT_SETTINGS);
+    wire_check(c, !contribution->has_vector || contribution->content != CONTENT_SETTINGS);
+    wire_check(c, !contribution->ends_rounds || contribution->content == CONTENT_DELTA);
     wire_check(c, contribution->own_left <= samples_max);
     wire_check(c, contribution->content < CONTENTS);
     wire_check(c, contribution->samples <= samples_max && contribution->wanted <= samples_max);
@@ -90,6 +93,14 @@ bool contribution_any_stops(const struct contribution *list, uint32_t count)
         if (list[i].stops)
             return true;
     return false;
+}
+
+bool contribution_all_end_rounds(const struct contribution *list, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (!list[i].ends_rounds)
+            return false;
+    return true;
 }
 
 bool contribution_any_waits(const struct contribution *list, uint32_t count)

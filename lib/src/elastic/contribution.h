@@ -38,6 +38,8 @@ struct contribution {
     bool is_local, ends_view;
     bool stops;       /* the run; a gradient of this exchange is not applied */
     bool waits;       /* at a barrier */
+    bool has_vector;  /* otherwise a delta is zero, and a gradient stays with its only member */
+    bool ends_rounds; /* it has no further local steps, and is ready for synchronous ones */
     uint64_t serial;  /* of the offer that it carries; 0: none */
     uint64_t samples; /* that it was computed from */
     double weight;    /* of a delta: what its losses counted, over the batch */
@@ -59,6 +61,7 @@ const struct contribution *contribution_of(const struct contribution *list, uint
 
 bool contribution_any_stops(const struct contribution *list, uint32_t count);
 bool contribution_any_waits(const struct contribution *list, uint32_t count);
+bool contribution_all_end_rounds(const struct contribution *list, uint32_t count);
 
 /* The first of those that have the most equals. */
 const struct contribution *contribution_majority(const struct contribution *list, uint32_t count,

@@ -1,53 +1,44 @@
 /* SPDX-License-Identifier: MIT */
 #include "entry.h"
 
-#include <stdlib.h>
+enum {
+    ENTRY_FIXED_LEN = 34,
+    ALIGNMENT = 64,
+    ENTRY_HEAD_MAX = ENTRY_FIXED_LEN + ELASTIC_MEMBERS_MAX * CONTRIBUTION_LEN,
+    SNAPSHOT_TAIL_MAX = 32768
+};
 
-enum { ENTRY_HEAD_LEN = 33, ALIGNMENT = 64, SNAPSHOT_HEAD_MAX = 32768 };
-
-static size_t padded(size_t len)
+static size_t unpadded_len(uint32_t members)
 {
-    return (len + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
+    return ENTRY_FIXED_LEN + (size_t)members * CONTRIBUTION_LEN;
 }
 
-struct block *block_new(size_t len)
+size_t entry_head_len(uint32_t members)
 {
-    struct block *block = len < SIZE_MAX / 2 ? malloc(sizeof *block + len) : NULL;
-
-    if (block) {
-        block->references = 1;
-        block->len = len;
-    }
-    return block;
+    return (unpadded_len(members) + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
 }
 
-struct block *block_hold(struct block *block)
+bool entry_has_total(const struct entry *entry)
 {
-    assert(block->references > 0);
-    block->references++;
-    return block;
+    for (uint32_t i = 0; i < entry->count; i++)
+        if (entry->list[i].has_vector)
+            return true;
+    return false;
 }
 
-void block_release(struct block *block)
+/* A member that is alone keeps its gradient to itself.  After local mode, the optimizers differ. */
+bool entry_can_be_replayed(const struct entry *entry)
 {
-    if (block && --block->references == 0)
-        free(block);
-}
-
-size_t entry_len(uint32_t members, size_t floats)
-{
-    return padded(ENTRY_HEAD_LEN + (size_t)members * CONTRIBUTION_LEN) + floats * sizeof(float);
-}
-
-float *entry_total(struct block *block, uint32_t members)
-{
-    return (float *)(void *)(block->bytes + entry_len(members, 0));
+    if (entry->list->content == CONTENT_GRADIENT)
+        return entry_has_total(entry);
+    return !contribution_all_end_rounds(entry->list, entry->count);
 }
 
 static void wire_entry(struct wire_cursor *c, struct entry *entry)
 {
     wire_history(c, &entry->before);
     wire_u64(c, &entry->hash);
+    wire_narrow(c, &entry->codec, 1);
     wire_narrow(c, &entry->count, 1);
     if (!wire_check(c, entry->count >= 1 && entry->count <= ELASTIC_MEMBERS_MAX))
         return;
@@ -56,66 +47,77 @@ static void wire_entry(struct wire_cursor *c, struct entry *entry)
         wire_check(c, entry->list[i].content == entry->list[0].content &&
                           entry->list[i].is_local == entry->list[0].is_local);
     }
+    wire_check(c, entry->codec < CODEC_KINDS && !codec_is_sparse(entry->codec));
+    wire_check(c, entry->codec == CODEC_F32 || entry->list[0].content == CONTENT_DELTA);
 }
 
 void entry_write(struct block *block, struct entry *entry)
 {
-    struct wire_cursor w = wire_writer(block->bytes, entry_len(entry->count, 0));
+    struct wire_cursor w = wire_writer(block->bytes, entry_head_len(entry->count));
 
     wire_entry(&w, entry);
-    assert(w.len == ENTRY_HEAD_LEN + (size_t)entry->count * CONTRIBUTION_LEN);
+    assert(w.len == unpadded_len(entry->count));
     memset(block->bytes + w.len, 0, w.left);
 }
 
-bool entry_read(struct entry *out, struct block *block, size_t floats)
+bool entry_read(struct entry *out, const struct block *block, const struct buckets *buckets)
 {
-    struct wire_cursor r = wire_reader(block->bytes, block->len);
+    uint8_t head[ENTRY_HEAD_MAX];
+    const size_t len = block->len < sizeof head ? block->len : sizeof head;
+
+    if (!block_read(block, 0, head, len))
+        return false;
+    struct wire_cursor r = wire_reader(head, len);
 
     wire_entry(&r, out);
-    if (r.failed)
-        return false;
-    const bool has_total = out->list[0].content != CONTENT_SETTINGS;
-
-    if (block->len != entry_len(out->count, has_total ? floats : 0))
-        return false;
-    out->total = has_total ? entry_total(block, out->count) : NULL;
-    return true;
+    return !r.failed &&
+           block->len == entry_head_len(out->count) +
+                             (entry_has_total(out) ? buckets_len(buckets, out->codec) : 0);
 }
 
-struct block *snapshot_write(struct snapshot *snapshot, struct progress *progress, size_t floats)
+static void wire_tail(struct wire_cursor *c, struct snapshot *snapshot, struct progress *progress)
 {
-    uint8_t head[SNAPSHOT_HEAD_MAX] = {0};
-    struct wire_cursor w = wire_writer(head, sizeof head);
+    wire_history(c, &snapshot->history);
+    wire_progress(c, progress);
+    wire_u64(c, &snapshot->origin);
+    wire_u64(c, &snapshot->state_len);
+}
+
+/* The tail ends with its own length, since the caller's state is written first. */
+bool snapshot_write(struct block *block, struct snapshot *snapshot, struct progress *progress,
+                    const float *weights, size_t floats)
+{
+    uint8_t tail[SNAPSHOT_TAIL_MAX];
+    struct wire_cursor w = wire_writer(tail, sizeof tail);
     const size_t weights_len = progress->is_local ? floats * sizeof(float) : 0;
 
-    wire_history(&w, &snapshot->history);
-    wire_progress(&w, progress);
-    wire_u64(&w, &snapshot->origin);
-    const size_t head_len = padded(w.len);
-    struct block *block = block_new(head_len + weights_len + snapshot->state_len);
+    wire_tail(&w, snapshot, progress);
+    uint64_t tail_len = w.len;
 
-    if (!block)
-        return NULL;
-    w = wire_writer(block->bytes, block->len);
-    write_bytes(&w, head, head_len);
-    write_bytes(&w, snapshot->weights, weights_len);
-    write_bytes(&w, snapshot->state, snapshot->state_len);
-    return block;
+    wire_u64(&w, &tail_len);
+    block->len = snapshot->state_len;
+    return block_write(block, block->len, weights, weights_len) &&
+           block_write(block, block->len, tail, w.len);
 }
 
 bool snapshot_read(struct snapshot *out, struct progress *progress, const struct block *block,
                    size_t floats)
 {
-    struct wire_cursor r = wire_reader(block->bytes, block->len);
+    uint8_t tail[SNAPSHOT_TAIL_MAX];
+    uint64_t tail_len = 0;
 
-    wire_history(&r, &out->history);
-    wire_progress(&r, progress);
-    wire_u64(&r, &out->origin);
-    const size_t head_len = block->len - r.left;
+    if (block->len < sizeof tail_len)
+        return false;
+    const size_t end = block->len - sizeof tail_len;
 
-    read_bytes(&r, padded(head_len) - head_len);
-    out->weights = progress->is_local ? (const void *)read_bytes(&r, floats * sizeof(float)) : NULL;
-    out->state = r.next;
-    out->state_len = r.left;
-    return !r.failed;
+    if (!block_read(block, end, &tail_len, sizeof tail_len) || tail_len > sizeof tail ||
+        tail_len > end || !block_read(block, end - tail_len, tail, tail_len))
+        return false;
+    struct wire_cursor r = wire_reader(tail, tail_len);
+
+    wire_tail(&r, out, progress);
+    const size_t weights_len = progress->is_local ? floats * sizeof(float) : 0;
+
+    return read_done(&r) && weights_len <= end - tail_len &&
+           out->state_len == end - tail_len - weights_len;
 }

@@ -2,6 +2,7 @@
 #include "exchange.h"
 
 enum {
+    CONFIRMATION_LEN = 9,
     ANNOUNCEMENT_LEN = 9 + CONTRIBUTION_LEN,
     CHUNKS_PER_TURN = 16 /* then the transport gets a turn to send them */
 };
@@ -12,15 +13,19 @@ static uint8_t *new_chunk(void *peering, uint32_t rank, size_t len)
 }
 
 bool exchange_open(struct exchange *exchange, struct peering *peering,
-                   const struct elastic_view *view, size_t floats)
+                   const struct elastic_view *view, const struct buckets *buckets,
+                   struct update_log *log)
 {
     const struct collective_config config = {
         {view->schedule, view->rank, view->size}, new_chunk, peering, NULL};
 
     assert(!exchange->collective);
     assert(view->rank < view->size);
-    *exchange = (struct exchange){
-        .peering = peering, .view = view, .floats = floats, .position = view->start.position};
+    *exchange = (struct exchange){.peering = peering,
+                                  .view = view,
+                                  .buckets = buckets,
+                                  .log = log,
+                                  .position = view->start.position};
     for (uint32_t rank = 0; rank < view->size; rank++)
         exchange->cuts[rank + 1] = exchange->cuts[rank] + view->members[rank].share;
     return collective_open(&exchange->collective, &config) == 0;
@@ -28,12 +33,17 @@ bool exchange_open(struct exchange *exchange, struct peering *peering,
 
 void exchange_close(struct exchange *exchange)
 {
+    if (exchange->collective)
+        window_set_ahead(&exchange->peering->peers.window, false);
     collective_free(exchange->collective);
     block_release(exchange->block);
+    block_release(exchange->scratch);
     exchange->collective = NULL;
-    exchange->block = NULL;
-    exchange->has_failed = false;
+    exchange->block = exchange->scratch = NULL;
+    exchange->is_started = exchange->has_failed = false;
 }
+
+/* ---------- messages ---------- */
 
 static void gather(struct exchange *exchange, uint64_t position, uint32_t rank,
                    const struct contribution *contribution)
@@ -48,6 +58,7 @@ static void gather(struct exchange *exchange, uint64_t position, uint32_t rank,
     if (gathering->present == 0)
         gathering->first_ns = gathering->last_ns;
     gathering->present |= UINT64_C(1) << rank;
+    gathering->has_vector |= contribution->has_vector;
     gathering->list[rank] = *contribution;
 }
 
@@ -72,99 +83,253 @@ void exchange_on_chunk(struct exchange *exchange, const uint8_t *bytes, size_t l
     exchange->has_failed |= collective_on_message(exchange->collective, bytes, len) < 0;
 }
 
+static void confirm(struct exchange *exchange, uint32_t rank, uint64_t position)
+{
+    uint64_t least = UINT64_MAX;
+
+    if (position > exchange->confirmed[rank])
+        exchange->confirmed[rank] = position;
+    for (uint32_t i = 0; i < exchange->view->size; i++)
+        least = exchange->confirmed[i] < least ? exchange->confirmed[i] : least;
+    if (least > exchange->log->confirmed)
+        exchange->log->confirmed = least;
+}
+
+void exchange_on_confirmation(struct exchange *exchange, struct wire_cursor *r)
+{
+    uint64_t position = 0;
+    uint32_t rank = 0;
+
+    wire_u64(r, &position);
+    wire_narrow(r, &rank, 1);
+    if (!read_done(r) || position > exchange->position + 1 || rank >= exchange->view->size ||
+        rank == exchange->view->rank)
+        exchange->has_failed = true;
+    else
+        confirm(exchange, rank, position);
+}
+
 const struct contribution *exchange_waiting(const struct exchange *exchange, uint64_t *since_ns)
 {
     const struct gathering *gathering = &exchange->gatherings[exchange->position % 2];
 
-    if (!exchange->collective || exchange->block || gathering->present == 0)
+    if (!exchange->collective || exchange->is_started || gathering->present == 0)
         return NULL;
     *since_ns = gathering->first_ns;
     return &gathering->list[__builtin_ctzll(gathering->present)];
 }
 
-static void announce(struct exchange *exchange, struct contribution contribution)
+/* To every other active member: the position, this member's rank, and the contribution if any. */
+static void tell_all(struct exchange *exchange, struct contribution *contribution)
 {
+    const enum peer_message_kind kind = contribution ? PEER_CONTRIBUTION : PEER_CONFIRMATION;
+    const size_t len = contribution ? ANNOUNCEMENT_LEN : CONFIRMATION_LEN;
     uint32_t own_rank = exchange->view->rank;
 
     for (uint32_t rank = 0; rank < exchange->view->size; rank++) {
-        uint8_t *bytes = rank == own_rank ? NULL
-                                          : peer_message_send(exchange->peering, rank,
-                                                              PEER_CONTRIBUTION, ANNOUNCEMENT_LEN);
-        struct wire_cursor w = wire_writer(bytes, ANNOUNCEMENT_LEN);
+        uint8_t *bytes =
+            rank == own_rank ? NULL : peer_message_send(exchange->peering, rank, kind, len);
+        struct wire_cursor w = wire_writer(bytes, len);
 
         if (!bytes)
             continue;
         wire_u64(&w, &exchange->position);
         wire_narrow(&w, &own_rank, 1);
-        wire_contribution(&w, &contribution);
+        if (contribution)
+            wire_contribution(&w, contribution);
     }
-    gather(exchange, exchange->position, own_rank, &contribution);
 }
 
-static int start_sum(struct exchange *exchange, const struct offer *offer)
+void exchange_start(struct exchange *exchange, const struct offer *offer)
 {
-    const struct elastic_view *view = exchange->view;
-    float *total = entry_total(exchange->block, view->size);
-    struct collective_block block = {offer->delta, total, exchange->floats};
-    struct collective_call call = {
-        .kind = COLLECTIVE_ALL_REDUCE, .schedule = view->schedule, .blocks = &block};
+    assert(!exchange->is_started);
+    assert(exchange->log->end.position == exchange->position);
+    exchange->is_started = true;
+    exchange->offer = *offer;
+    exchange->offer.contribution.has_vector = offer->delta || offer->block;
+    exchange->started = exchange->finished = 0;
+    if (offer->block)
+        exchange->block = block_hold(offer->block);
+    else
+        exchange->offer.ready = exchange->buckets->count;
+    tell_all(exchange, &exchange->offer.contribution);
+    gather(exchange, exchange->position, exchange->view->rank, &exchange->offer.contribution);
+}
 
-    if (offer->contribution.content == CONTENT_GRADIENT) {
-        call.cuts = exchange->cuts;
-        call.parts = offer->parts;
-        call.parts_count = offer->parts_count;
-    } else {
-        if (!block.in)
-            block.in = memset(total, 0, exchange->floats * sizeof *total);
-        call.codec.kind = (enum codec_kind)view->codec;
-        if (view->schedule != ROUTE_DIRECT) /* where no totals travel */
-            call.total_codec = call.codec;
+/* ---------- buckets ---------- */
+
+static struct gathering *current(struct exchange *exchange)
+{
+    return &exchange->gatherings[exchange->position % 2];
+}
+
+static bool are_all_present(struct exchange *exchange)
+{
+    return (uint32_t)__builtin_popcountll(current(exchange)->present) == exchange->view->size;
+}
+
+static bool is_of_deltas(const struct exchange *exchange)
+{
+    return exchange->offer.contribution.content == CONTENT_DELTA;
+}
+
+static enum codec_kind codec_of(const struct exchange *exchange)
+{
+    return is_of_deltas(exchange) ? (enum codec_kind)exchange->view->codec : CODEC_F32;
+}
+
+static size_t buckets_to_add(struct exchange *exchange)
+{
+    return current(exchange)->has_vector ? exchange->buckets->count : 0;
+}
+
+/* A round in which nobody has a delta only grants samples, and sends no zeros.  false: that is not
+ * known yet, or there is no memory. */
+static bool allocate(struct exchange *exchange)
+{
+    const struct buckets *buckets = exchange->buckets;
+    const bool has_total = current(exchange)->has_vector;
+    const size_t slots = buckets->count < EXCHANGE_WINDOW ? buckets->count : EXCHANGE_WINDOW;
+
+    exchange->has_failed |= has_total && !is_of_deltas(exchange);
+    if (exchange->has_failed || (!has_total && !are_all_present(exchange)))
+        return false;
+    if (has_total && !exchange->scratch)
+        exchange->scratch = block_new(slots * buckets->largest * sizeof(float));
+    if (!has_total || exchange->scratch) {
+        exchange->block = update_log_new_block(
+            exchange->log, entry_head_len(exchange->view->size) +
+                               (has_total ? buckets_len(buckets, codec_of(exchange)) : 0));
     }
+    exchange->peering->uplink->out->failed |= !exchange->block;
+    return exchange->block;
+}
+
+static float *scratch_of(const struct exchange *exchange, size_t idx)
+{
+    return block_floats(exchange->scratch, 0) + idx % EXCHANGE_WINDOW * exchange->buckets->largest;
+}
+
+static int start_gradients(struct exchange *exchange, const struct bucket *bucket)
+{
+    const struct offer *offer = &exchange->offer;
+    float *total = block_floats(exchange->block, entry_head_len(exchange->view->size));
+    struct collective_block block = {NULL, total + bucket->first, bucket->count};
+    struct partial parts[TREE_PARTS_MAX];
+
+    for (size_t i = 0; i < offer->parts_count; i++) {
+        parts[i] = offer->parts[i];
+        parts[i].values = (const float *)parts[i].values + bucket->first;
+    }
+    if (offer->adds_in_order) /* so each member is one leaf */
+        parts[0].span = (struct span){exchange->view->rank, 1};
+    return collective_start(
+        exchange->collective,
+        &(struct collective_call){.kind = COLLECTIVE_ALL_REDUCE,
+                                  .schedule = exchange->view->schedule,
+                                  .blocks = &block,
+                                  .cuts = offer->adds_in_order ? NULL : exchange->cuts,
+                                  .parts = parts,
+                                  .parts_count = offer->parts_count});
+}
+
+static int start_deltas(struct exchange *exchange, size_t idx)
+{
+    float *values = scratch_of(exchange, idx);
+    struct collective_block block = {values, values, exchange->buckets->list[idx].count};
+    struct collective_call call = {.kind = COLLECTIVE_ALL_REDUCE,
+                                   .schedule = exchange->view->schedule,
+                                   .blocks = &block,
+                                   .granule = CODEC_INT8_BLOCK,
+                                   .codec.kind = codec_of(exchange)};
+
+    if (exchange->offer.delta)
+        buckets_decode(exchange->buckets, idx, exchange->offer.codec, exchange->offer.delta,
+                       values);
+    else
+        memset(values, 0, block.count * sizeof *values);
+    if (call.schedule != ROUTE_DIRECT) /* where no totals travel */
+        call.total_codec = call.codec;
     return collective_start(exchange->collective, &call);
 }
 
-void exchange_start(struct exchange *exchange, struct update_log *log, const struct offer *offer)
+/* Finishes or starts one.  false: neither is possible. */
+static bool advance_buckets(struct exchange *exchange)
 {
-    const size_t floats = offer->contribution.content == CONTENT_SETTINGS ? 0 : exchange->floats;
+    const size_t idx = exchange->started;
 
-    assert(!exchange->block);
-    assert(log->end.position == exchange->position);
-    exchange->block = update_log_new_block(log, entry_len(exchange->view->size, floats));
-    if (!exchange->block) {
-        exchange->peering->uplink->out->failed = true;
-        return;
+    if (exchange->operations + exchange->finished < collective_finished(exchange->collective)) {
+        if (is_of_deltas(exchange)) {
+            buckets_encode(exchange->buckets, exchange->finished, codec_of(exchange),
+                           scratch_of(exchange, exchange->finished),
+                           exchange->block->bytes + entry_head_len(exchange->view->size));
+        }
+        exchange->finished++;
+        return true;
     }
-    announce(exchange, offer->contribution);
-    exchange->has_failed |= floats > 0 && start_sum(exchange, offer) < 0;
+    if (idx == buckets_to_add(exchange) || idx == exchange->offer.ready ||
+        idx == exchange->finished + EXCHANGE_WINDOW)
+        return false;
+    exchange->started++;
+    exchange->has_failed |=
+        (is_of_deltas(exchange) ? start_deltas(exchange, idx)
+                                : start_gradients(exchange, &exchange->buckets->list[idx])) < 0;
+    return true;
+}
+
+static bool may_send(struct exchange *exchange)
+{
+    const struct window *window = &exchange->peering->peers.window;
+
+    return peering_has_capacity(exchange->peering) && window_allows_early(window);
 }
 
 bool exchange_advance(struct exchange *exchange)
 {
-    bool has_more = exchange->block;
+    if (!exchange->is_started || (!exchange->block && !allocate(exchange)))
+        return false;
+    const bool has_moved = advance_buckets(exchange);
+    bool has_more = true;
 
+    window_set_ahead(&exchange->peering->peers.window, !are_all_present(exchange));
     for (int i = 0; has_more && i < CHUNKS_PER_TURN; i++)
-        has_more =
-            peering_has_capacity(exchange->peering) && collective_advance(exchange->collective);
+        has_more = may_send(exchange) && collective_advance(exchange->collective);
     exchange->has_failed |= collective_status(exchange->collective) < 0;
-    return has_more;
+    assert(exchange->finished <= exchange->started);
+    assert(exchange->started <= exchange->offer.ready);
+    return advance_buckets(exchange) || has_moved || has_more;
 }
 
 struct block *exchange_finish(struct exchange *exchange, struct entry *entry, uint64_t *wait_ns)
 {
-    struct gathering *gathering = &exchange->gatherings[exchange->position % 2];
+    struct gathering *gathering = current(exchange);
     struct block *block = exchange->block;
 
-    entry->count = exchange->view->size;
-    if (!block || (uint32_t)__builtin_popcountll(gathering->present) < entry->count)
+    if (!block || !are_all_present(exchange))
         return NULL;
+    entry->count = exchange->view->size;
     for (uint32_t rank = 0; rank < entry->count; rank++)
         exchange->has_failed |= gathering->list[rank].content != gathering->list[0].content;
-    if (exchange->has_failed || collective_is_pending(exchange->collective))
+    if (exchange->has_failed || exchange->finished < buckets_to_add(exchange))
         return NULL;
     memcpy(entry->list, gathering->list, entry->count * sizeof *entry->list);
+    entry->codec = codec_of(exchange);
     *wait_ns = exchange->peering->uplink->now - gathering->last_ns;
     gathering->present = 0;
+    gathering->has_vector = exchange->is_started = false;
     exchange->block = NULL;
+    exchange->operations += exchange->finished;
     exchange->position++;
+    if (block->len > exchange->log->large_len) {
+        tell_all(exchange, NULL);
+        confirm(exchange, exchange->view->rank, exchange->position);
+    }
     return block;
+}
+
+bool exchange_awaits_confirmation(const struct exchange *exchange)
+{
+    return exchange->collective &&
+           exchange->confirmed[exchange->view->rank] == exchange->position &&
+           exchange->log->confirmed < exchange->position;
 }

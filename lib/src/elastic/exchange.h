@@ -3,9 +3,18 @@
 #define LIB_ELASTIC_EXCHANGE_H
 
 /*
- * The exchanges of one view, one after the other.  Each member sends its contribution to all
- * others, and the collective engine adds their vectors.  A member can start an exchange only when
- * it has finished the one before, so no two are ever more than one exchange apart.
+ * DESIGN: the exchanges of one view, one after the other.  Each member sends its contribution to
+ * all others, and the collective engine adds their vectors, with one operation for each bucket.  A
+ * member can start an exchange only when it has finished the one before, so no two are ever more
+ * than one exchange apart.
+ *
+ * At most EXCHANGE_WINDOW buckets are under way, and none finishes before every member has started
+ * it.  That bounds the scratch memory, and what a member can receive early.  Nothing takes effect
+ * until all buckets and contributions are there and the entry is in the log.
+ *
+ * A gradient is added in place, in the block of its entry: if the exchange is abandoned, so is the
+ * step.  A delta has to survive that, so it stays encoded, passes through the scratch memory, and
+ * its total is encoded again.  Every member encodes the same floats.
  */
 
 #include "peer_message.h"
@@ -13,50 +22,70 @@
 
 #include <cluster/collective/collective.h>
 
+enum { EXCHANGE_WINDOW = 4 };
+
 /* A member's part in an exchange.  The vectors are borrowed until it has finished or is abandoned.
  */
 struct offer {
     struct contribution contribution;
-    const float *delta;                   /* CONTENT_DELTA; NULL: zeros */
-    struct partial parts[TREE_PARTS_MAX]; /* CONTENT_GRADIENT */
+    const uint8_t *delta; /* CONTENT_DELTA; NULL: zeros */
+    enum codec_kind codec;
+    struct block *block; /* CONTENT_GRADIENT: for the entry; its total is the first of the parts */
+    struct partial parts[TREE_PARTS_MAX];
     size_t parts_count;
+    bool adds_in_order; /* then there is one part, whatever its leaves */
+    size_t ready;       /* buckets of the parts */
 };
 
-/* Starts zeroed. */
+/* Starts zeroed.  finished <= started <= finished + EXCHANGE_WINDOW, and started <= offer.ready. */
 struct exchange {
     struct collective *collective; /* NULL: closed */
     struct peering *peering;
     const struct elastic_view *view;
-    size_t floats;
+    const struct buckets *buckets;
+    struct update_log *log;
     uint32_t cuts[ELASTIC_MEMBERS_MAX + 1];
     uint64_t position; /* of the current one */
     struct gathering {
         uint64_t present; /* a bit for each rank */
         uint64_t first_ns, last_ns;
+        bool has_vector; /* in any of them */
         struct contribution list[ELASTIC_MEMBERS_MAX];
-    } gatherings[2];     /* by the parity of the position */
-    struct block *block; /* of the current one; NULL: this member has not started it */
+    } gatherings[2];                         /* by the parity of the position */
+    uint64_t confirmed[ELASTIC_MEMBERS_MAX]; /* each rank has finished the exchanges before this */
+    bool is_started;                         /* the current one, by this member */
+    struct offer offer;
+    struct block *block;      /* of its entry; NULL until it is known whether that has a total */
+    size_t started, finished; /* buckets */
+    uint64_t operations;      /* of earlier exchanges */
+    struct block *scratch;    /* (EXCHANGE_WINDOW, largest bucket); NULL until the first delta */
     bool has_failed;
 };
 
-/* The view is borrowed, and this member is active in it.  false: no memory. */
+/* All are borrowed, and this member is active in the view.  false: no memory. */
 bool exchange_open(struct exchange *exchange, struct peering *peering,
-                   const struct elastic_view *view, size_t floats);
+                   const struct elastic_view *view, const struct buckets *buckets,
+                   struct update_log *log);
 void exchange_close(struct exchange *exchange);
 
 void exchange_on_contribution(struct exchange *exchange, struct wire_cursor *r);
 void exchange_on_chunk(struct exchange *exchange, const uint8_t *bytes, size_t len);
+void exchange_on_confirmation(struct exchange *exchange, struct wire_cursor *r);
 
 /* A contribution that awaits this member's, and when the first arrived.  NULL: there is none. */
 const struct contribution *exchange_waiting(const struct exchange *exchange, uint64_t *since_ns);
 
-void exchange_start(struct exchange *exchange, struct update_log *log, const struct offer *offer);
+void exchange_start(struct exchange *exchange, const struct offer *offer);
 
-/* Sends what the window allows.  true: there is more to do at once. */
+/* Sends what the windows allow.  true: there is more to do at once. */
 bool exchange_advance(struct exchange *exchange);
 
-/* If the current one has finished, fills in the contributions and the time since the last of them
- * arrived, and returns the block with the total.  Otherwise NULL. */
+/* If the current one has finished, fills in the contributions, the codec and the time since the
+ * last contribution arrived, and returns the block with the total.  Otherwise NULL. */
 struct block *exchange_finish(struct exchange *exchange, struct entry *entry, uint64_t *wait_ns);
+
+/* Whether the block of the latest entry is large, and will be free once the others confirm that
+ * they have finished its exchange. */
+bool exchange_awaits_confirmation(const struct exchange *exchange);
 
 #endif

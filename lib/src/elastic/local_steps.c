@@ -8,6 +8,9 @@
 /* A member holds enough samples to keep working while the group notices that another is gone. */
 static const double lease_ns = 3e9;
 
+/* Of a period, which is at least four times as long as an exchange. */
+static const double near_end = 0.25;
+
 /* Of the samples, for steps whose losses counted nothing.  They still make an offer. */
 static const double weight_min = 1e-9;
 
@@ -56,7 +59,8 @@ uint64_t local_available(const struct trainer *t)
     const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
 
     if (t->goal != GOAL_PASS || t->pass != t->progress.passes || !t->has_agreed || t->unit == 0 ||
-        !t->progress.is_open || (p->view_number != 0 && !is_listed_as_active(p)))
+        !t->progress.is_open ||
+        (p->view_number != 0 && (!is_listed_as_active(p) || p->view.ends_rounds)))
         return 0;
     if (!t->settings.has_own_data)
         return local_unused(t, 0);
@@ -111,7 +115,7 @@ enum trainer_result local_open_step(struct trainer *t, uint64_t available)
     const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
     const struct step_shape shape = local_step_shape(t, available);
 
-    if (!step_open(&t->step, shape))
+    if (!step_open(&t->step, shape, NULL, 0))
         return task_fail_memory(t);
     local_list_samples(t, 0, shape.len, t->step.samples);
     /* The others have taken about as many steps as this member since the last round. */
@@ -123,7 +127,7 @@ enum trainer_result local_continue_step(struct trainer *t, struct gradwire_task 
 {
     if (step_has_leaf(&t->step))
         return task_compute(t, task);
-    t->step.is_open = false;
+    step_close(&t->step);
     t->is_checked = false;
     t->rounds.unsent += t->step.computed;
     t->rounds.unsent_count += t->step.counted;
@@ -138,24 +142,36 @@ bool local_waits_for_others(const struct trainer *t)
            own_data_left(&t->own, &t->progress, t->rounds.offered + t->rounds.unsent) > 0;
 }
 
+/* Then a round now would still be under way when its last steps are done, and delay the last. */
+static bool is_near_end(const struct trainer *t, uint64_t available)
+{
+    return t->progress.free.count == 0 && !t->settings.has_own_data &&
+           (double)available * (double)t->times.sample_ns < near_end * (double)t->period_ns;
+}
+
 bool local_is_round_over(const struct trainer *t, uint64_t available, uint64_t now_ns)
 {
+    const struct participant *p = t->participant;
     uint64_t since_ns;
 
-    return participant_is_due(t->participant) &&
-           ((available == 0 && !local_waits_for_others(t)) ||
-            now_ns >= t->offered_ns + t->period_ns ||
-            exchange_waiting(&t->participant->exchange, &since_ns));
+    if (!participant_is_due(p))
+        return false;
+    if (p->halt > p->halted || p->view.ends_rounds ||
+        (available == 0 && !local_waits_for_others(t)))
+        return true;
+    return !is_near_end(t, available) &&
+           (now_ns >= t->offered_ns + t->period_ns || exchange_waiting(&p->exchange, &since_ns));
 }
 
 void local_offer(struct trainer *t, uint64_t now_ns)
 {
     struct offer delta = {.contribution = {.content = CONTENT_DELTA,
                                            .samples = t->rounds.offered,
-                                           .weight = t->offered_weight,
+                                           .weight = (double)t->rounds.weight,
                                            .wanted = local_wanted(t, t->rounds.unsent),
                                            .loss = t->rounds.offered_loss},
-                          .delta = t->rounds.delta};
+                          .delta = t->rounds.delta->bytes,
+                          .codec = t->rounds.codec};
 
     t->must_offer = false;
     t->times.merge_ns = task_mean_ns(t->times.merge_ns, t->round_cpu_ns);
@@ -165,8 +181,9 @@ void local_offer(struct trainer *t, uint64_t now_ns)
 
 enum trainer_result local_ask_for_samples(struct trainer *t, uint64_t now_ns)
 {
-    const bool is_urgent =
-        t->progress.free.count > 0 || (t->settings.has_own_data && t->own.size == 0);
+    const bool is_urgent = t->progress.free.count > 0 ||
+                           (t->settings.has_own_data && t->own.size == 0) ||
+                           t->participant->view.ends_rounds;
     const uint64_t due_ns = is_urgent ? 0 : t->offered_ns + t->period_ns;
 
     if (t->goal != GOAL_PASS || !participant_is_due(t->participant))
@@ -189,13 +206,80 @@ static float unsent_weight(const struct trainer *t)
     return (float)(count / t->progress.settings.batch);
 }
 
-enum trainer_result local_merge(struct trainer *t, struct gradwire_task *task, bool offers)
+/* ---------- sweeps ---------- */
+
+enum trainer_result local_sweep(struct trainer *t, enum sweep_kind kind)
 {
-    t->work = WORK_UPDATE;
-    t->scale = offers ? unsent_weight(t) : 0;
-    if (offers)
-        t->offered_weight = (double)t->scale;
-    if (t->rounds.unsent == 0)
-        return TRAINER_WORK;
-    return task_give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
+    return sweep_begin(&t->sweep, kind, &t->rounds) ? TRAINER_WORK : task_fail_memory(t);
+}
+
+enum trainer_result local_start(struct trainer *t)
+{
+    if (!rounds_open(&t->rounds))
+        return task_fail_memory(t);
+    t->origin = 0;
+    t->may_be_edited = false;
+    return local_sweep(t, t->has_agreed ? SWEEP_RESTART : SWEEP_START);
+}
+
+static enum codec_kind codec_of_view(const struct trainer *t)
+{
+    return (enum codec_kind)t->participant->view.codec;
+}
+
+/* While further entries wait, a caller without steps of its own gets only the last result. */
+enum trainer_result local_merge(struct trainer *t, struct merge merge, uint64_t now_ns)
+{
+    const bool is_current = t->applied == t->participant->log.end.position;
+    /* The samples of the offer are no longer among its leases. */
+    const uint64_t leased = progress_leased(&t->progress, t->participant->instance);
+    const uint64_t available = t->settings.has_own_data    ? 1
+                               : leased > t->rounds.unsent ? leased - t->rounds.unsent
+                                                           : 0;
+
+    if (is_current && t->rounds.unsent > 0 && merge.settles &&
+        t->rounds.codec == codec_of_view(t) && local_is_round_over(t, available, now_ns))
+        merge.weight = unsent_weight(t);
+    t->sweep.merge = merge;
+    t->sweep.sets = is_current || t->rounds.unsent > 0;
+    return local_sweep(t, SWEEP_MERGE);
+}
+
+enum trainer_result local_make_offer(struct trainer *t)
+{
+    if (!rounds_choose_codec(&t->rounds, codec_of_view(t)))
+        return task_fail_memory(t);
+    t->sweep.merge = (struct merge){.weight = unsent_weight(t)};
+    t->sweep.sets = t->rounds.buckets->has_narrow_tensors; /* which may now round otherwise */
+    return local_sweep(t, SWEEP_MERGE);
+}
+
+enum trainer_result local_refresh(struct trainer *t)
+{
+    t->sweep.merge = (struct merge){.total = NULL};
+    t->sweep.sets = true;
+    return local_sweep(t, SWEEP_MERGE);
+}
+
+void local_discard(struct trainer *t)
+{
+    rounds_discard(&t->rounds);
+    t->must_offer = false;
+}
+
+enum trainer_result local_end(struct trainer *t)
+{
+    local_discard(t);
+    if (t->rounds.is_stale)
+        return local_refresh(t);
+    local_close(t);
+    return TRAINER_WORK;
+}
+
+void local_close(struct trainer *t)
+{
+    rounds_close(&t->rounds);
+    sweep_fini(&t->sweep);
+    t->has_agreed = t->must_end_rounds = false;
+    t->origin = 0;
 }

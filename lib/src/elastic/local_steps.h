@@ -33,13 +33,32 @@ bool local_waits_for_others(const struct trainer *t);
 /* Whether it is time to offer the unsent steps. */
 bool local_is_round_over(const struct trainer *t, uint64_t available, uint64_t now_ns);
 
-/* Offers the delta that local_merge has made. */
+/* Offers the delta that a sweep has made. */
 void local_offer(struct trainer *t, uint64_t now_ns);
 
 /* A member without samples starts rounds too: only a round grants leases and frees lost ones. */
 enum trainer_result local_ask_for_samples(struct trainer *t, uint64_t now_ns);
 
-/* Starts rounds_update, which makes a delta if it `offers`. */
-enum trainer_result local_merge(struct trainer *t, struct gradwire_task *task, bool offers);
+/* Each of the following begins a sweep. */
+enum trainer_result local_sweep(struct trainer *t, enum sweep_kind kind);
+
+/* The caller's weights become the agreed ones. */
+enum trainer_result local_start(struct trainer *t);
+
+/* Adds the total of a round, and makes the next offer too if it is time. */
+enum trainer_result local_merge(struct trainer *t, struct merge merge, uint64_t now_ns);
+
+/* Turns the unsent steps into a delta. */
+enum trainer_result local_make_offer(struct trainer *t);
+
+/* Replaces stale weights of the caller. */
+enum trainer_result local_refresh(struct trainer *t);
+
+/* The group has gone on without this member's steps. */
+void local_discard(struct trainer *t);
+
+/* Leaves the agreed weights with the caller, and then closes. */
+enum trainer_result local_end(struct trainer *t);
+void local_close(struct trainer *t);
 
 #endif

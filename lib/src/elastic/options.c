@@ -19,6 +19,33 @@ static_assert((int)GRADWIRE_ELASTIC_LEAVES_MAX == TREE_LEAVES_MAX, "and this");
 
 enum { THREADS_MAX = 4096, NS_PER_MS = 1000000 };
 
+static int check_tensors(const struct gradwire_elastic_options *options)
+{
+    size_t end = 0;
+
+    if (options->tensors_count > 0 && !options->tensors)
+        return error_set(GRADWIRE_EINVAL, "tensors is NULL, but has a count");
+    for (size_t i = 0; i < options->tensors_count; i++) {
+        const struct gradwire_tensor *tensor = &options->tensors[i];
+        const enum gradwire_dtype dtype = tensor->dtype;
+
+        if (tensor->first < end || tensor->first > options->count ||
+            (tensor->columns > 0 &&
+             tensor->rows > (options->count - tensor->first) / tensor->columns)) {
+            return error_set(
+                GRADWIRE_EINVAL,
+                "tensor %zu has %zu x %zu floats from %zu on (allowed: within %zu to %zu)", i,
+                tensor->rows, tensor->columns, tensor->first, end, options->count);
+        }
+        if (dtype != GRADWIRE_F32 && dtype != GRADWIRE_BF16 && dtype != GRADWIRE_F16) {
+            return error_set(GRADWIRE_EINVAL, "tensor %zu has dtype %d (allowed: F32, BF16, F16)",
+                             i, (int)dtype);
+        }
+        end = tensor->first + tensor->rows * tensor->columns;
+    }
+    return 0;
+}
+
 int options_read_model(struct elastic_model *out, const struct gradwire_elastic_options *options)
 {
     const char *description = options->description ? options->description : "";
@@ -45,7 +72,7 @@ int options_read_model(struct elastic_model *out, const struct gradwire_elastic_
 
         out->description[i] = is_control ? '?' : description[i];
     }
-    return 0;
+    return check_tensors(options);
 }
 
 static int read_identity(struct worker_config *worker,

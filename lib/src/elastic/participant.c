@@ -8,7 +8,10 @@
 
 #include <inttypes.h>
 
-enum { RATE_BYTES_MIN = 1 << 18 /* the time for fewer is latency */ };
+enum {
+    RATE_BYTES_MIN = 1 << 18, /* the time for fewer is latency */
+    LARGE_BUCKETS = 2
+};
 
 struct program_config {
     struct worker_config worker;
@@ -29,7 +32,9 @@ void participant_init(struct participant *participant, const struct elastic_mode
                       uint64_t instance, struct history history)
 {
     participant->model = *model;
+    participant->model.buckets_hash = participant->buckets.hash;
     participant->instance = instance;
+    participant->log.large_len = LARGE_BUCKETS * participant->buckets.usual_len;
     participant->log.end = history;
     participant->caller.totals.applied = history.position;
 }
@@ -52,6 +57,8 @@ static void append(struct participant *p, struct block *block, const struct entr
     const struct contribution *own = contribution_of(entry->list, entry->count, p->instance);
 
     update_log_append(&p->log, block, entry);
+    p->is_local =
+        entry->list[0].is_local && !contribution_all_end_rounds(entry->list, entry->count);
     if (entry->list[0].content == CONTENT_SETTINGS)
         p->opened = p->log.end.position;
     if (!own || own->serial == p->offer.contribution.serial || p->is_offer_bound)
@@ -68,7 +75,8 @@ static bool has_other_weights(const struct contribution *own, const struct contr
     return own->weights_hash != 0 && own->weights_hash != usual->weights_hash;
 }
 
-/* A member whose weights differ from most gets a history of its own, and so a snapshot later. */
+/* A member whose weights differ from most gets a history of its own, and so a snapshot later.  So
+ * do all after the last round, since each has its own optimizer state. */
 static void on_finished(struct participant *p, struct block *block, struct entry *entry)
 {
     const struct contribution *usual =
@@ -78,6 +86,10 @@ static void on_finished(struct participant *p, struct block *block, struct entry
 
     entry->before = p->log.end;
     entry->hash = hash_mix(hash_mix(entry->before.hash, p->uplink->run_id), p->view_number);
+    if (contribution_all_end_rounds(entry->list, entry->count)) {
+        entry->hash = hash_mix(entry->hash, p->instance);
+        p->phase = VIEW_OVER;
+    }
     if (has_other_weights(own, usual)) {
         entry->hash = hash_mix(entry->hash, own->weights_hash);
         actions_event(p->uplink->out, EVENT_NOTE,
@@ -98,13 +110,13 @@ static void on_finished(struct participant *p, struct block *block, struct entry
 
 static bool on_snapshot(struct participant *p, struct block *block)
 {
-    struct wire_cursor r = wire_reader(block->bytes, block->len);
-    struct history history = {0};
+    struct snapshot snapshot;
+    struct progress progress;
 
-    wire_history(&r, &history);
-    if (r.failed)
+    if (!snapshot_read(&snapshot, &progress, block, p->model.count))
         return false;
-    update_log_reset(&p->log, history);
+    update_log_reset(&p->log, snapshot.history);
+    p->is_local = progress.is_local;
     block_release(p->snapshot);
     p->snapshot = block_hold(block);
     p->opened = 0;
@@ -116,7 +128,8 @@ static bool on_entry(struct participant *p, struct block *block)
 {
     struct entry entry;
 
-    if (!entry_read(&entry, block, p->model.count) || !history_equal(entry.before, p->log.end))
+    if (!entry_read(&entry, block, &p->buckets) || !history_equal(entry.before, p->log.end) ||
+        !entry_can_be_replayed(&entry))
         return false;
     append(p, block_hold(block), &entry);
     return true;
@@ -140,11 +153,14 @@ static struct history history_to_continue(const struct participant *p)
 static bool follow(struct participant *p)
 {
     struct follower *follower = &p->follower;
-    bool ok = true;
+    bool ok = true, is_snapshot = false;
 
     follower_advance(follower, history_to_continue(p), p->peering);
-    for (struct block *block; ok && !is_log_full(p) && (block = follower_next(follower));) {
-        ok = follower->number > 1 ? on_entry(p, block) : block->len == 0 || on_snapshot(p, block);
+    for (struct block *block;
+         ok && !is_log_full(p) && (block = follower_next(follower, &is_snapshot));) {
+        ok = is_snapshot             ? on_snapshot(p, block)
+             : follower->number == 1 ? block->len == 0
+                                     : on_entry(p, block);
         block_release(block);
         p->has_state |= ok;
     }
@@ -162,6 +178,7 @@ static bool follow(struct participant *p)
 static void leave_view(struct participant *p)
 {
     exchange_close(&p->exchange);
+    p->probe = (struct probe){.limit = 0};
     p->phase = VIEW_PASSIVE;
     p->has_offer &= !p->is_offer_bound;
 }
@@ -194,6 +211,20 @@ static void connect_peers(struct participant *p)
     peering_set_view(p->peering, peers, count);
 }
 
+/* Only mode auto has a choice that cannot wait for the first exchange. */
+static void start_probe(struct participant *p)
+{
+    const struct elastic_view *view = &p->view;
+    const struct view_member *listed = &view->members[view->rank];
+
+    if (p->rate_bps > 0 || !elastic_is_probed(&p->model))
+        return;
+    if (view->is_trial && view->rank < view->size)
+        probe_start(&p->probe, (view->rank + 1) % view->size, p->model.count * sizeof(float));
+    else if (listed->transfer != 0)
+        probe_start(&p->probe, listed->donor, p->model.count * sizeof(float));
+}
+
 static const char *on_view(struct participant *p, const struct input *input)
 {
     struct wire_cursor r = wire_reader(input->body, input->body_len);
@@ -224,9 +255,10 @@ static const char *on_view(struct participant *p, const struct input *input)
     if (listed->transfer == 0 && !history_equal(p->log.end, view->start))
         return "the coordinator's view does not fit this member's state";
     p->has_state |= listed->transfer == 0;
+    start_probe(p);
     if (view->rank >= view->size)
         return NULL;
-    if (!exchange_open(&p->exchange, p->peering, view, p->model.count))
+    if (!exchange_open(&p->exchange, p->peering, view, &p->buckets, &p->log))
         return "not enough memory";
     p->phase = VIEW_INSTALLED;
     return NULL;
@@ -247,10 +279,12 @@ static const char *on_peer_message(struct participant *p, const struct input *in
         exchange_on_contribution(&p->exchange, &r);
     else if (kind == PEER_COLLECTIVE && is_for_exchange)
         exchange_on_chunk(&p->exchange, r.next, r.left);
+    else if (kind == PEER_CONFIRMATION && is_for_exchange)
+        exchange_on_confirmation(&p->exchange, &r);
     else if (kind == PEER_WANT && may_donate)
         ok = donor_on_want(&p->donor, &p->log, &r);
     else if (kind == PEER_PIECE)
-        ok = follower_on_piece(&p->follower, &r, p->uplink->now);
+        ok = follower_on_piece(&p->follower, &p->log, &r, p->uplink->now);
     return ok ? NULL : "cannot read or store another member's message";
 }
 
@@ -266,6 +300,8 @@ static const char *on_message(void *state, const struct input *input)
         return on_view(p, input);
     if (input->head.kind == MSG_GROUP_HALT)
         on_halt(p, &input->head);
+    if (input->head.kind == MSG_GROUP_START && input->head.aux == START_AFTER_TRIAL)
+        p->view.is_trial = false;
     if (input->head.kind == MSG_GROUP_START && p->phase == VIEW_INSTALLED) {
         p->phase = VIEW_RUNNING;
         p->follower.want_ns = p->follower.want_ns == UINT64_MAX ? UINT64_MAX : 0;
@@ -290,20 +326,26 @@ static uint64_t empty_round_ns(const struct participant *p)
     if (!other || other->content != CONTENT_DELTA ||
         update_log_is_long(&p->log, reports_unapplied(p)))
         return UINT64_MAX;
-    return since_ns + (p->caller.is_idle ? 0 : p->view.period_ns);
+    /* Only the trainer can say that it is ready for the last round. */
+    const bool is_idle = p->caller.is_idle && !(p->view.ends_rounds && p->caller.is_in_pass);
+
+    return since_ns + (is_idle ? 0 : p->view.period_ns);
 }
 
 static void start_exchange(struct participant *p)
 {
-    struct offer offer = {.contribution = {.content = CONTENT_DELTA,
-                                           .wanted = p->caller.wanted,
-                                           .unit = p->caller.unit,
-                                           .own_left = p->caller.own_left,
-                                           .own_size = p->caller.own_size}};
+    struct offer offer = {
+        .contribution = {.content = CONTENT_DELTA,
+                         .ends_rounds = p->view.ends_rounds && p->caller.is_finished,
+                         .wanted = p->caller.wanted,
+                         .unit = p->caller.unit,
+                         .own_left = p->caller.own_left,
+                         .own_size = p->caller.own_size}};
     const bool has_origin = !p->snapshot && p->caller.totals.applied >= p->opened;
 
     if (p->has_offer) {
         offer = p->offer;
+        offer.contribution.ends_rounds &= p->offer_view == p->views;
     } else if (p->uplink->now < empty_round_ns(p)) {
         wake_at(p, empty_round_ns(p));
         return;
@@ -314,7 +356,7 @@ static void start_exchange(struct participant *p)
     if (p->view.is_local && !offer.contribution.stops && !offer.contribution.waits)
         offer.contribution.weights_hash = has_origin ? p->caller.origin : 0;
     offer.contribution.ends_view = p->halt > p->halted;
-    exchange_start(&p->exchange, &p->log, &offer);
+    exchange_start(&p->exchange, &offer);
 }
 
 static void measure_exchange(struct participant *p, const struct entry *entry, uint64_t wait_ns)
@@ -322,10 +364,12 @@ static void measure_exchange(struct participant *p, const struct entry *entry, u
     uint64_t bytes = 0;
     const uint64_t rate_bps = peers_take_rate(&p->peering->peers, &bytes);
 
-    if (entry->list[0].content != CONTENT_SETTINGS)
+    if (entry_has_total(entry))
         p->wait_ns = blend(p->wait_ns, wait_ns);
     if (bytes >= RATE_BYTES_MIN && p->view.size > 1)
         p->rate_bps = blend(p->rate_bps, rate_bps);
+    else if (p->view.size > 1 && p->rate_bps > 0 && rate_bps > p->rate_bps)
+        p->rate_bps = rate_bps; /* it is at least that */
 }
 
 static void advance_exchange(struct participant *p)
@@ -335,7 +379,7 @@ static void advance_exchange(struct participant *p)
 
     if (p->phase != VIEW_RUNNING || !is_current(p) || is_log_full(p))
         return;
-    if (!p->exchange.block)
+    if (!p->exchange.is_started)
         start_exchange(p);
     if (exchange_advance(&p->exchange))
         wake_at(p, 0);
@@ -351,7 +395,7 @@ static void advance_exchange(struct participant *p)
 /* A graceful halt takes effect after the next exchange, unless none is to be expected. */
 static void advance_halt(struct participant *p)
 {
-    const bool is_resting = !p->caller.is_in_pass && !p->exchange.block && !p->has_offer;
+    const bool is_resting = !p->caller.is_in_pass && !p->exchange.is_started && !p->has_offer;
 
     if (p->halt == p->halted || (is_active(p) && !is_resting))
         return;
@@ -399,15 +443,23 @@ static struct body_ready start(void *state)
     return (struct body_ready){.fingerprint = 0};
 }
 
+static void trim_log(struct participant *p)
+{
+    const uint64_t needed = donor_needed(&p->donor);
+
+    update_log_trim(&p->log, needed < reports_unapplied(p) ? needed : reports_unapplied(p));
+}
+
 static const char *advance(void *state)
 {
     struct participant *p = of(state);
-    const uint64_t needed = donor_needed(&p->donor);
+    const uint64_t probed_bps = probe_advance(&p->probe, p->peering);
 
+    p->rate_bps = p->rate_bps > 0 ? p->rate_bps : probed_bps;
     p->deadline_ns = UINT64_MAX;
     if (!p->is_described)
         reports_describe(p);
-    update_log_trim(&p->log, needed < reports_unapplied(p) ? needed : reports_unapplied(p));
+    trim_log(p);
     if (!follow(p))
         return "the state from another member does not fit this one";
     advance_exchange(p);
@@ -508,6 +560,9 @@ bool participant_take_change(struct participant *participant)
                               p->has_offer,
                               p->snapshot != NULL,
                               participant_is_due(p),
+                              exchange_awaits_confirmation(&p->exchange),
+                              p->view.is_trial,
+                              p->halt > p->halted,
                               donor_needs_snapshot(&p->donor),
                               exchange_waiting(&p->exchange, &since_ns) && p->caller.is_waiting &&
                                   !p->caller.is_idle};
@@ -521,7 +576,7 @@ bool participant_take_change(struct participant *participant)
 
 bool participant_is_due(const struct participant *participant)
 {
-    return is_current(participant) && !participant->has_offer && !participant->exchange.block;
+    return is_current(participant) && !participant->has_offer && !participant->exchange.is_started;
 }
 
 void participant_offer(struct participant *participant, const struct offer *offer)
@@ -531,6 +586,23 @@ void participant_offer(struct participant *participant, const struct offer *offe
     assert(offer->contribution.serial != 0);
     assert(offer->delta || participant_is_due(participant));
     participant->offer = *offer;
+    participant->offer_view = participant->views;
     participant->is_offer_bound = !offer->delta;
     participant->has_offer = participant->has_news = true;
+}
+
+void participant_hand_in(struct participant *participant, size_t ready)
+{
+    assert(participant->has_offer);
+    assert(ready >= participant->offer.ready);
+    participant->has_news |= ready > participant->offer.ready;
+    participant->offer.ready = ready;
+    if (participant->exchange.is_started)
+        participant->exchange.offer.ready = ready;
+}
+
+struct block *participant_new_entry(struct participant *participant, size_t len)
+{
+    trim_log(participant);
+    return update_log_new_block(&participant->log, len);
 }

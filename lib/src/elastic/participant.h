@@ -9,6 +9,7 @@
  */
 
 #include "exchange.h"
+#include "probe.h"
 #include "transfer.h"
 
 #include <cluster/member/worker.h>
@@ -20,11 +21,13 @@ struct caller {
     uint64_t wanted; /* as in a contribution, for rounds to which it offers nothing */
     uint32_t unit;
     uint64_t own_left, own_size;
-    uint64_t origin;  /* as in struct trainer */
-    bool is_waiting;  /* for a task; otherwise it has been busy ... */
-    uint64_t busy_ns; /* ... since this time */
-    bool is_in_pass;  /* in the one that its history has reached */
-    bool is_idle;     /* in local mode: it has no samples, and nothing to offer */
+    uint64_t origin;        /* as in struct trainer */
+    bool is_waiting;        /* for a task; otherwise it has been busy ... */
+    uint64_t busy_ns;       /* ... since this time */
+    bool is_moving_state;   /* which takes long for a large model */
+    uint64_t computed_view; /* the latest of `views` in which it has computed its share of a step */
+    bool is_in_pass;        /* in the one that its history has reached */
+    bool is_idle;           /* in local mode: it has no samples, and nothing to offer */
     bool is_finished;
     uint64_t stepped_ns;         /* of its latest optimizer step */
     uint64_t step_ns;            /* since the one before; 0 once it is in the metrics */
@@ -33,6 +36,7 @@ struct caller {
 
 struct participant {
     struct elastic_model model;
+    struct buckets buckets;
     uint64_t instance;
     struct caller caller;
     bool has_news; /* from the trainer: the worker must take a step */
@@ -40,9 +44,11 @@ struct participant {
     struct update_log log;
     struct block *snapshot; /* received, and not yet loaded; the log begins after it */
     bool has_state;         /* its history has been that of the group */
+    bool is_local;          /* at the end of the log */
     bool has_offer;
     struct offer offer;
-    bool is_offer_bound; /* to the next exchange of this view */
+    uint64_t offer_view; /* of `views` */
+    bool is_offer_bound; /* to the next exchange of that view */
 
     /* NULL, and all the rest unused, before the first WELCOME. */
     struct uplink *uplink;
@@ -55,12 +61,13 @@ struct participant {
         VIEW_PASSIVE,   /* it is not active, or has been halted */
         VIEW_INSTALLED, /* the others may not have it yet */
         VIEW_RUNNING,
-        VIEW_OVER
+        VIEW_OVER /* after an exchange that ends it; the exchange is open in all but the first */
     } phase;
     uint64_t halt, halted; /* the latest GROUP_HALT received, and carried out */
     struct exchange exchange;
     struct donor donor;
     struct follower follower;
+    struct probe probe;
     uint32_t exchanges;
     uint32_t realignments;
     uint64_t opened; /* exchanges up to and including the latest that opened a pass */
@@ -71,7 +78,7 @@ struct participant {
     uint64_t seen; /* by participant_take_change */
 };
 
-/* On zeroed memory. */
+/* On zeroed memory, apart from `buckets`. */
 void participant_init(struct participant *participant, const struct elastic_model *model,
                       uint64_t instance, struct history history);
 void participant_fini(struct participant *participant);
@@ -96,5 +103,11 @@ bool participant_is_due(const struct participant *participant);
  * and is dropped only if the group goes on without this member.  Other offers are for the next
  * exchange of this view. */
 void participant_offer(struct participant *participant, const struct offer *offer);
+
+/* So many buckets of the offered gradient are ready. */
+void participant_hand_in(struct participant *participant, size_t ready);
+
+/* For the entry of the next exchange; as block_new. */
+struct block *participant_new_entry(struct participant *participant, size_t len);
 
 #endif

@@ -7,7 +7,15 @@
 
 #include <cluster/member/peering.h>
 
-enum peer_message_kind { PEER_CONTRIBUTION, PEER_COLLECTIVE, PEER_WANT, PEER_PIECE, PEER_KINDS };
+enum peer_message_kind {
+    PEER_CONTRIBUTION,
+    PEER_COLLECTIVE,
+    PEER_WANT,
+    PEER_PIECE,
+    PEER_CONFIRMATION,
+    PEER_PROBE,
+    PEER_KINDS
+};
 
 enum { PEER_HEADER = 8 };
 

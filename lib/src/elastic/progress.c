@@ -225,7 +225,9 @@ bool progress_apply(struct progress *progress, const struct contribution *list, 
         open_pass(progress, list, count);
     else if (!use_samples(progress, list, count))
         return false;
-    if (list->is_local)
+    if (contribution_all_end_rounds(list, count))
+        progress_free_leases(progress);
+    else if (list->is_local)
         update_leases(progress, list, count);
     if (is_complete(progress, list, count))
         close_pass(progress);

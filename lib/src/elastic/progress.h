@@ -44,7 +44,7 @@ void wire_progress(struct wire_cursor *c, struct progress *progress);
 /* Takes the contributions to one exchange.  false: it cannot follow the earlier ones. */
 bool progress_apply(struct progress *progress, const struct contribution *list, uint32_t count);
 
-/* For a checkpoint, from which other members may resume in any mode. */
+/* Leaves local mode.  Also for a checkpoint, from which members may resume in any mode. */
 void progress_free_leases(struct progress *progress);
 
 /* For a member that resumes alone: its own data, of which it has used `used` samples, becomes the

@@ -18,7 +18,7 @@ static bool is_stalled(struct participant *p)
     const struct caller *caller = &p->caller;
     const double step_ns = (double)caller->times.sample_ns * caller->totals.micro_batch +
                            (double)caller->times.apply_ns;
-    const double limit_ns = caller->times.sample_ns == 0
+    const double limit_ns = caller->times.sample_ns == 0 || caller->is_moving_state
                                 ? unmeasured_patience_ns
                                 : fmax(patience_ns, patience_steps * step_ns);
     uint64_t since_ns = 0;
@@ -49,6 +49,13 @@ static uint64_t longest_rtt_ns(const struct participant *p)
     return longest_ns;
 }
 
+/* A member may have no sample in a short step. */
+static bool has_tried(const struct participant *p)
+{
+    return p->view.is_trial && !probe_is_running(&p->probe) &&
+           (p->caller.times.sample_ns > 0 || p->caller.computed_view == p->views);
+}
+
 static bool is_urgent(const struct elastic_report *now, const struct elastic_report *last)
 {
     enum { TRIAL_EXCHANGES = 4 }; /* the coordinator plans again after these */
@@ -56,6 +63,8 @@ static bool is_urgent(const struct elastic_report *now, const struct elastic_rep
     return now->installed != last->installed || now->halted != last->halted ||
            now->is_view_over != last->is_view_over || now->is_stalled != last->is_stalled ||
            now->is_finished != last->is_finished || now->is_caught_up > last->is_caught_up ||
+           now->has_tried != last->has_tried || now->totals.is_local != last->totals.is_local ||
+           (now->times.rate_bps > 0) != (last->times.rate_bps > 0) ||
            now->totals.batch != last->totals.batch ||
            now->totals.micro_batch != last->totals.micro_batch ||
            (now->exchanges != last->exchanges && now->exchanges <= TRIAL_EXCHANGES) ||
@@ -75,18 +84,20 @@ void reports_advance(struct participant *p)
                                                  p->caller.is_in_pass,
                                  .is_stalled = is_stalled(p),
                                  .is_finished = p->caller.is_finished && lag == 0 && !p->snapshot,
+                                 .has_tried = has_tried(p),
                                  .totals = p->caller.totals,
                                  .times = p->caller.times};
     uint8_t body[ELASTIC_BODY_MAX];
     struct wire_cursor w = wire_writer(body, sizeof body);
 
+    now.totals.is_local = p->is_local;
+    now.times.rate_bps = p->rate_bps;
     if (p->caller.step_ns > 0)
         meter_add_step(&p->uplink->meter, p->caller.step_ns);
     p->caller.step_ns = 0;
     if (p->uplink->now < p->report_ns && !is_urgent(&now, &p->reported))
         return;
     now.times.wait_ns = p->wait_ns;
-    now.times.rate_bps = p->rate_bps;
     now.times.rtt_ns = longest_rtt_ns(p);
     wire_elastic_report(&w, &now);
     actions_copy_body(p->uplink->out,

@@ -1,44 +1,34 @@
 /* SPDX-License-Identifier: MIT */
 #include "rounds.h"
 
-#include "step.h"
-
-#include <assert.h>
-#include <stdlib.h>
-#include <string.h>
-
-enum { VECTORS = 4, TILE = 4096 /* floats of each that stay in cache through all passes */ };
+#include <cluster/collective/vectorised.h>
 
 bool rounds_open(struct rounds *rounds)
 {
     if (!rounds->agreed)
-        rounds->agreed = calloc(VECTORS * rounds->floats, sizeof(float));
-    if (!rounds->agreed)
-        return false;
-    rounds->base = rounds->agreed + rounds->floats;
-    rounds->delta = rounds->base + rounds->floats;
-    rounds->weights = rounds->delta + rounds->floats;
-    return true;
+        rounds->agreed = block_new(rounds->buckets->floats * sizeof(float));
+    if (!rounds->scratch)
+        rounds->scratch = block_new(2 * rounds->buckets->largest * sizeof(float));
+    return rounds->agreed && rounds->scratch;
 }
 
 void rounds_close(struct rounds *rounds)
 {
-    free(rounds->agreed);
-    *rounds = (struct rounds){.floats = rounds->floats};
+    block_release(rounds->agreed);
+    block_release(rounds->scratch);
+    block_release(rounds->delta);
+    *rounds = (struct rounds){.buckets = rounds->buckets};
 }
 
-void rounds_start(struct rounds *rounds, const float *agreed)
+bool rounds_choose_codec(struct rounds *rounds, enum codec_kind codec)
 {
-    memcpy(rounds->agreed, agreed, rounds->floats * sizeof *agreed);
-    memcpy(rounds->base, agreed, rounds->floats * sizeof *agreed);
-    rounds_discard(rounds);
-    rounds->is_stale = agreed != rounds->weights;
-}
-
-void rounds_add(struct rounds *rounds, const float *total, float scale)
-{
-    element_add_scaled(rounds->agreed, scale, total, rounds->floats);
-    rounds->is_stale = true;
+    if (rounds->delta && codec == rounds->codec)
+        return true;
+    assert(rounds->offered == 0);
+    block_release(rounds->delta);
+    rounds->delta = block_new(buckets_len(rounds->buckets, codec));
+    rounds->codec = codec;
+    return rounds->delta;
 }
 
 void rounds_discard(struct rounds *rounds)
@@ -49,45 +39,121 @@ void rounds_discard(struct rounds *rounds)
     rounds->offered_loss = rounds->unsent_loss = (struct loss){0, 0};
 }
 
-bool rounds_can_merge(const struct rounds *rounds)
+static float *agreed_of(const struct rounds *rounds, size_t idx)
 {
-    return rounds->is_stale && rounds->offered == 0;
+    return block_floats(rounds->agreed, 0) + rounds->buckets->list[idx].first;
 }
 
-static bool update_tile(struct rounds *rounds, size_t first, size_t count, float scale)
+static float *scratch_of(const struct rounds *rounds, size_t number)
 {
-    const float *restrict agreed = rounds->agreed + first;
-    float *restrict weights = rounds->weights + first, *restrict base = rounds->base + first;
-    float *restrict delta = rounds->delta + first;
-
-    for (size_t i = 0; scale > 0 && i < count; i++)
-        delta[i] = scale * (weights[i] - base[i]);
-    if (rounds->is_stale && rounds->unsent == 0)
-        memcpy(weights, agreed, count * sizeof *weights);
-    for (size_t i = 0; rounds->is_stale && rounds->unsent > 0 && i < count; i++)
-        weights[i] = agreed[i] + (weights[i] - base[i]);
-    memcpy(base, scale > 0 ? weights : agreed, count * sizeof *base);
-    return scale <= 0 || floats_are_finite(delta, count);
+    return block_floats(rounds->scratch, 0) + number * rounds->buckets->largest;
 }
 
-bool rounds_update(struct rounds *rounds, float scale)
+/* out = left + factor * right.  `out` may be either of them. */
+VECTORISED static void add_scaled(float *out, const float *left, float factor, const float *right,
+                                  size_t count)
 {
-    bool is_finite = true;
+    for (size_t i = 0; i < count; i++)
+        out[i] = left[i] + factor * right[i];
+}
 
-    assert(rounds->offered == 0);
-    assert(scale > 0 ? rounds->unsent > 0 : rounds->is_stale);
-    for (size_t first = 0; first < rounds->floats; first += TILE) {
-        const size_t left = rounds->floats - first;
+/* The first term of the caller's weights.  `delta` is NULL if there is no offer. */
+static const float *find_base(const struct rounds *rounds, size_t idx, const float *delta,
+                              float weight)
+{
+    const size_t count = rounds->buckets->list[idx].count;
+    const float *agreed = agreed_of(rounds, idx);
+    float *base = scratch_of(rounds, 0);
 
-        is_finite &= update_tile(rounds, first, left < TILE ? left : TILE, scale);
+    if (!delta && !rounds->buckets->has_narrow_tensors)
+        return agreed;
+    if (delta)
+        add_scaled(base, agreed, 1 / weight, delta, count);
+    else
+        memcpy(base, agreed, count * sizeof *base);
+    buckets_round(rounds->buckets, idx, base);
+    return base;
+}
+
+void rounds_start_bucket(struct rounds *rounds, size_t idx, const float *weights, bool keeps)
+{
+    const size_t count = rounds->buckets->list[idx].count;
+    float *agreed = agreed_of(rounds, idx);
+
+    if (!keeps || !rounds->buckets->has_narrow_tensors) {
+        memcpy(agreed, weights, count * sizeof *agreed);
+        return;
     }
-    rounds->is_stale = false;
-    if (scale > 0) {
+    const float *base = find_base(rounds, idx, NULL, 0);
+
+    for (size_t i = 0; i < count; i++)
+        agreed[i] = weights[i] == base[i] ? agreed[i] : weights[i];
+}
+
+static const float *decode_offer(const struct rounds *rounds, size_t idx)
+{
+    buckets_decode(rounds->buckets, idx, rounds->codec, rounds->delta->bytes,
+                   scratch_of(rounds, 1));
+    return scratch_of(rounds, 1);
+}
+
+/* Leaves in `unsent` what the codec has rounded off. */
+static const float *encode_offer(struct rounds *rounds, size_t idx, float weight, float *unsent)
+{
+    const size_t count = rounds->buckets->list[idx].count;
+    float *scaled = scratch_of(rounds, 0);
+
+    for (size_t i = 0; i < count; i++)
+        scaled[i] = weight * unsent[i];
+    buckets_encode(rounds->buckets, idx, rounds->codec, scaled, rounds->delta->bytes);
+    const float *delta = decode_offer(rounds, idx);
+
+    add_scaled(unsent, unsent, -1 / weight, delta, count);
+    return delta;
+}
+
+bool rounds_merge_bucket(struct rounds *rounds, const struct merge *merge, size_t idx,
+                         float *weights)
+{
+    const size_t count = rounds->buckets->list[idx].count;
+    const bool has_unsent = rounds->unsent > 0, offers = merge->weight > 0;
+    const bool needs_offer = rounds->offered > 0 && weights && (has_unsent || !merge->settles);
+    const float *delta = needs_offer ? decode_offer(rounds, idx) : NULL;
+    float *agreed = agreed_of(rounds, idx);
+
+    assert(weights || !has_unsent);
+    assert(!offers || (has_unsent && (rounds->offered == 0 || merge->settles)));
+    if (has_unsent)
+        add_scaled(weights, weights, -1, find_base(rounds, idx, delta, rounds->weight), count);
+    if (merge->total) {
+        buckets_decode(rounds->buckets, idx, merge->codec, merge->total, scratch_of(rounds, 0));
+        add_scaled(agreed, agreed, merge->scale, scratch_of(rounds, 0), count);
+    }
+    if (!weights)
+        return true;
+    if (offers)
+        delta = encode_offer(rounds, idx, merge->weight, weights);
+    else if (merge->settles)
+        delta = NULL;
+    const float *base = find_base(rounds, idx, delta, offers ? merge->weight : rounds->weight);
+
+    if (has_unsent)
+        add_scaled(weights, base, 1, weights, count);
+    else
+        memcpy(weights, base, count * sizeof *weights);
+    return !offers || floats_are_finite(delta, count);
+}
+
+void rounds_end_merge(struct rounds *rounds, const struct merge *merge)
+{
+    if (merge->settles)
+        rounds->offered = 0;
+    if (merge->weight > 0) {
+        rounds->weight = merge->weight;
         rounds->offered = rounds->unsent;
         rounds->offered_loss = rounds->unsent_loss;
         rounds->unsent = 0;
         rounds->unsent_count = 0;
         rounds->unsent_loss = (struct loss){0, 0};
     }
-    return is_finite;
 }

@@ -1,14 +1,36 @@
 /* SPDX-License-Identifier: MIT */
 #include "step.h"
 
-#include <assert.h>
 #include <math.h>
 #include <stdlib.h>
-#include <string.h>
 
-bool step_open(struct step *step, struct step_shape shape)
+static bool is_added_here(const struct step *step)
+{
+    return step->shape.is_synchronous && !step->buckets->tensors;
+}
+
+/* Keeps the first `count` of the vectors, and frees the others. */
+static bool keep_vectors(const struct step *step, struct block **vectors, size_t count, size_t cap)
+{
+    bool has_all = true;
+
+    for (size_t i = 0; i < count; i++) {
+        if (!vectors[i])
+            vectors[i] = block_new(step->buckets->floats * sizeof(float));
+        has_all &= vectors[i] != NULL;
+    }
+    for (size_t i = count; i < cap; i++) {
+        block_release(vectors[i]);
+        vectors[i] = NULL;
+    }
+    return has_all;
+}
+
+bool step_open(struct step *step, struct step_shape shape, struct block *entry, size_t head_len)
 {
     assert(shape.share.count > 0);
+    assert(shape.is_synchronous || !(entry || shape.follows_tree));
+    step_close(step);
     if (shape.len > step->samples_cap) {
         free(step->samples);
         step->samples = calloc(shape.len, sizeof *step->samples);
@@ -16,21 +38,38 @@ bool step_open(struct step *step, struct step_shape shape)
     }
     step->shape = shape;
     step->leaf = shape.share.first;
-    step->computed = 0;
+    step->computed = step->finished = step->depth = step->next_part = 0;
     step->counted = 0;
     step->loss = (struct loss){0, 0};
-    step->finished = step->depth = 0;
-    step->subtrees_count = tree_parts(shape.leaves, shape.share, step->subtrees);
-    step->is_open = step->samples;
+    step->parts[0] = shape.share;
+    step->parts_count =
+        shape.follows_tree ? (uint32_t)tree_parts(shape.leaves, shape.share, step->parts) : 1;
+    step->sent[0] = entry;
+    step->head_len = head_len;
+    step->ready = 0;
+    if (!is_added_here(step))
+        keep_vectors(step, step->stack, 0, TREE_PARTS_MAX);
+    step->is_open =
+        step->samples &&
+        keep_vectors(step, step->sent + 1, entry ? step->parts_count - 1 : 0, TREE_PARTS_MAX - 1);
     return step->is_open;
+}
+
+void step_close(struct step *step)
+{
+    block_release(step->sent[0]);
+    step->sent[0] = NULL;
+    step->is_open = false;
 }
 
 void step_fini(struct step *step)
 {
     free(step->samples);
-    for (size_t i = 0; i < STEP_VECTORS_MAX; i++)
-        free(step->vectors[i]);
+    keep_vectors(step, step->stack, 0, TREE_PARTS_MAX);
+    keep_vectors(step, step->sent, 0, TREE_PARTS_MAX);
 }
+
+/* ---------- leaves ---------- */
 
 /* A last leaf of one sample starts one earlier, unless that leaves one sample to the leaf before.
  * Then it is empty, and the leaf before has three. */
@@ -62,97 +101,159 @@ bool step_has_leaf(const struct step *step)
     return leaf_len(step) > 0;
 }
 
-static float *next_vector(struct step *step)
+/* NULL: it is not sent. */
+static float *sent_part(const struct step *step, uint32_t part)
 {
-    assert(step->depth < STEP_VECTORS_MAX);
-    assert(step->floats > 0);
-    if (!step->vectors[step->depth])
-        step->vectors[step->depth] = calloc(step->floats, sizeof(float));
-    return step->vectors[step->depth];
+    return step->sent[0] ? block_floats(step->sent[part], part == 0 ? step->head_len : 0) : NULL;
+}
+
+/* Where the sum at this depth is, if they are added here. */
+static float *stacked(struct step *step, uint32_t depth)
+{
+    struct block **block = &step->stack[depth - step->finished];
+
+    if (depth == step->finished && step->sent[0])
+        return sent_part(step, depth);
+    if (!*block)
+        *block = block_new(step->buckets->floats * sizeof(float));
+    return *block ? block_floats(*block, 0) : NULL;
+}
+
+static bool completes_part(const struct step *step)
+{
+    const struct span part = step->parts[step->finished];
+
+    return step->leaf + 1 == part.first + part.count ||
+           step_leaf_samples(&step->shape, step->leaf + 1).count == 0;
+}
+
+/* A subtree splits at the largest power of two, so its sums merge as a binary counter's digits. */
+static uint32_t count_adds(const struct step *step)
+{
+    uint32_t depth = step->depth;
+
+    if (completes_part(step) || !step->shape.follows_tree)
+        return depth - step->finished;
+    for (uint32_t leaves = 1; depth > step->finished && step->sum_leaves[depth - 1] == leaves;
+         leaves *= 2)
+        depth--;
+    return step->depth - depth;
 }
 
 bool step_describe_leaf(struct step *step, struct gradwire_task *task)
 {
     assert(step_has_leaf(step));
+    assert(step->finished < step->parts_count);
+    assert(step->depth < TREE_PARTS_MAX);
     task->kind = GRADWIRE_TASK_COMPUTE;
     task->leaf = step->leaf;
     task->samples = step->samples + leaf_start(&step->shape, step->leaf);
     task->samples_count = leaf_len(step);
     task->count = (double)task->samples_count;
     task->weight = (double)task->samples_count / step->shape.len;
-    task->vector = step->shape.adds ? next_vector(step) : NULL;
-    return task->vector || !step->shape.adds;
+    task->is_synchronous = step->shape.is_synchronous;
+    task->depth = step->depth;
+    task->adds = count_adds(step);
+    task->part = step->finished;
+    task->more_follow = !completes_part(step);
+    task->floats = step->buckets->floats;
+    task->vector = is_added_here(step) ? stacked(step, step->depth) : sent_part(step, task->part);
+    return task->vector || !is_added_here(step);
 }
 
 static void add_top_two(struct step *step)
 {
-    const size_t right = --step->depth, left = right - 1;
+    const uint32_t right = --step->depth, left = right - 1;
 
     assert(left >= step->finished);
-    element_combiner((struct element_op){ELEMENT_F32, ELEMENT_SUM})(
-        step->vectors[left], step->vectors[left], step->vectors[right], step->floats);
     step->sum_leaves[left] += step->sum_leaves[right];
+    if (is_added_here(step)) {
+        element_combiner((struct element_op){ELEMENT_F32, ELEMENT_SUM})(
+            stacked(step, left), stacked(step, left), stacked(step, right), step->buckets->floats);
+    }
 }
 
-static void finish_subtree(struct step *step)
-{
-    while (step->depth > step->finished + 1)
-        add_top_two(step);
-    step->finished = step->depth;
-}
-
-/* A subtree splits at the largest power of two, so its sums merge as a binary counter's digits. */
 bool step_add_leaf(struct step *step, double loss, double count)
 {
     const double whole = ceil(count);
+    const uint32_t adds = count_adds(step);
+    const bool completes = completes_part(step);
 
     loss_add(&step->loss, (struct loss){loss * whole, (uint64_t)whole});
     step->counted += count;
     step->computed += leaf_len(step);
     step->leaf++;
-    if (!step->shape.adds)
-        return true;
-    const struct span subtree = step->subtrees[step->finished];
-
-    if (!floats_are_finite(step->vectors[step->depth], step->floats))
+    if (is_added_here(step) &&
+        !floats_are_finite(stacked(step, step->depth), step->buckets->floats))
         return false;
     step->sum_leaves[step->depth++] = 1;
-    while (step->depth > step->finished + 1 &&
-           step->sum_leaves[step->depth - 1] == step->sum_leaves[step->depth - 2])
+    for (uint32_t i = 0; i < adds; i++)
         add_top_two(step);
-    if (step->leaf == subtree.first + subtree.count || !step_has_leaf(step))
-        finish_subtree(step);
+    step->finished += completes;
+    assert(!completes || step->finished == step->depth);
+    return true;
+}
+
+void step_abandon_leaves(struct step *step)
+{
+    step->shape.len = step->finished = step->depth = step->next_part = 0;
+}
+
+float *step_own_sum(const struct step *step)
+{
+    return is_added_here(step) ? block_floats(step->stack[0], 0) : NULL;
+}
+
+/* ---------- buckets ---------- */
+
+static bool is_with_caller(const struct step *step)
+{
+    return step->next_part < step->finished && !is_added_here(step);
+}
+
+bool step_describe_bucket(const struct step *step, struct gradwire_task *task)
+{
+    const struct bucket *bucket = &step->buckets->list[step->ready];
+
+    assert(!step_has_leaf(step));
+    assert(step->ready < step->buckets->count);
+    if (!is_with_caller(step))
+        return false;
+    task->kind = GRADWIRE_TASK_GET_GRADIENT;
+    task->part = step->next_part;
+    task->first = bucket->first;
+    task->floats = bucket->count;
+    task->vector = sent_part(step, step->next_part) + bucket->first;
     return true;
 }
 
 /* Adding -0 changes no bit, so it stands for the empty leaves of a short step. */
-bool step_list_sums(struct step *step, struct partial parts[TREE_PARTS_MAX])
+bool step_take_bucket(struct step *step)
 {
-    assert(!step_has_leaf(step));
-    for (; step->depth < step->subtrees_count; step->finished = ++step->depth) {
-        float *empty = next_vector(step);
+    const struct bucket *bucket = &step->buckets->list[step->ready];
 
-        if (!empty)
+    if (is_with_caller(step)) {
+        float *values = sent_part(step, step->next_part++) + bucket->first;
+
+        buckets_clear_gaps(step->buckets, step->ready, values);
+        if (!floats_are_finite(values, bucket->count))
             return false;
-        for (size_t i = 0; i < step->floats; i++)
-            empty[i] = -0.0f;
     }
-    for (size_t i = 0; i < step->subtrees_count; i++)
-        parts[i] = (struct partial){step->subtrees[i], step->vectors[i], 0};
+    if (is_with_caller(step))
+        return true;
+    for (uint32_t part = step->finished; part < step->parts_count; part++) {
+        float *values = sent_part(step, part) + bucket->first;
+
+        for (size_t i = 0; i < bucket->count; i++)
+            values[i] = -0.0f;
+    }
+    step->next_part = 0;
+    step->ready++;
     return true;
 }
 
-/* On the bits, so that the loop vectorizes. */
-bool floats_are_finite(const float *values, size_t count)
+void step_list_parts(const struct step *step, struct partial parts[TREE_PARTS_MAX])
 {
-    const uint32_t exponent = 0x7f800000;
-    uint32_t is_special = 0;
-
-    for (size_t i = 0; i < count; i++) {
-        uint32_t bits;
-
-        memcpy(&bits, &values[i], sizeof bits);
-        is_special |= (bits & exponent) == exponent;
-    }
-    return !is_special;
+    for (uint32_t i = 0; i < step->parts_count; i++)
+        parts[i] = (struct partial){step->parts[i], sent_part(step, i), 0};
 }

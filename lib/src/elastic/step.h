@@ -4,26 +4,25 @@
 
 /*
  * A member's micro-batches of one step.  In a synchronous step they are leaves of the fixed tree
- * (cluster/collective/tree.h), and their gradients are added here as far as they form subtrees.
+ * (cluster/collective/tree.h), and its share consists of a few subtrees, the parts.  Their sums are
+ * formed on a stack: by a caller that has listed its tensors, and otherwise here.
  */
 
-#include <cluster/proto/elastic.h>
-#include <gradwire/elastic.h>
-
-enum { STEP_VECTORS_MAX = TREE_PARTS_MAX };
+#include "entry.h"
 
 struct step_shape {
     uint32_t len;      /* samples of the whole step */
     uint32_t leaf_len; /* those at the end may be short, or empty */
     uint32_t leaves;
     struct span share;
-    bool adds; /* otherwise the caller of the library does */
+    bool is_synchronous;
+    bool follows_tree; /* otherwise the share is one part, whose leaves are added in order */
     bool avoids_single_samples;
 };
 
-/* Starts zeroed, apart from `floats`. */
+/* Starts zeroed, apart from `buckets`.  finished <= depth, and finished <= parts_count. */
 struct step {
-    size_t floats;
+    const struct buckets *buckets;
     bool is_open;
     struct step_shape shape;
     uint64_t *samples; /* (len): filled by the user */
@@ -33,15 +32,25 @@ struct step {
     double counted;    /* by their losses */
     struct loss loss;
 
-    struct span subtrees[TREE_PARTS_MAX];
-    size_t subtrees_count;
-    size_t finished, depth; /* sums on the stack: of whole subtrees, and in all */
-    uint32_t sum_leaves[STEP_VECTORS_MAX];
-    float *vectors[STEP_VECTORS_MAX];
+    struct span parts[TREE_PARTS_MAX];
+    uint32_t parts_count;
+    uint32_t finished, depth; /* sums on the stack: of whole parts, and in all */
+    uint32_t sum_leaves[TREE_PARTS_MAX];
+    struct block *stack[TREE_PARTS_MAX]; /* if they are added here: those after the finished ones */
+
+    /* Where the parts are sent from.  The first is the block of the entry; NULL: none is sent. */
+    struct block *sent[TREE_PARTS_MAX];
+    size_t head_len;
+    size_t ready;       /* buckets of which all parts are there */
+    uint32_t next_part; /* of the bucket after those */
 };
 
-/* false, here and below: no memory. */
-bool step_open(struct step *step, struct step_shape shape);
+/* With the lock.  Takes the reference to `entry`, which has space for a total after `head_len`
+ * bytes, or is NULL if the sums are not sent.  false, here and below: no memory. */
+bool step_open(struct step *step, struct step_shape shape, struct block *entry, size_t head_len);
+
+/* With the lock.  Gives up the block of the entry. */
+void step_close(struct step *step);
 void step_fini(struct step *step);
 
 /* Where a leaf lies among the step's samples.  The count is 0 if it is empty, or beyond the share.
@@ -56,9 +65,19 @@ bool step_describe_leaf(struct step *step, struct gradwire_task *task);
 /* Takes the result of that task.  false: it is not finite. */
 bool step_add_leaf(struct step *step, double loss, double count);
 
-/* After the last leaf: lists the sum of each subtree of the share. */
-bool step_list_sums(struct step *step, struct partial parts[TREE_PARTS_MAX]);
+/* Drops what has been computed, and the remaining leaves. */
+void step_abandon_leaves(struct step *step);
 
-bool floats_are_finite(const float *values, size_t count);
+/* The sum of a step that is not sent; NULL: the caller has it. */
+float *step_own_sum(const struct step *step);
+
+/* After the last leaf, and until all buckets are ready: fills in a GET_GRADIENT task.  false: none
+ * is needed for the next bucket, so call step_take_bucket at once. */
+bool step_describe_bucket(const struct step *step, struct gradwire_task *task);
+
+/* false: it is not finite. */
+bool step_take_bucket(struct step *step);
+
+void step_list_parts(const struct step *step, struct partial parts[TREE_PARTS_MAX]);
 
 #endif

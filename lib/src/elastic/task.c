@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 #include "task.h"
 
+#include <inttypes.h>
 #include <math.h>
+
+const struct pass_settings task_no_settings = {
+    .samples = 1, .epochs = 1, .batch = 1, .micro_batch = 1};
 
 uint64_t task_mean_ns(uint64_t mean, uint64_t sample)
 {
@@ -19,7 +23,15 @@ enum trainer_result task_give(struct gradwire_task *task, enum gradwire_task_kin
 enum trainer_result task_fail_memory(struct trainer *t)
 {
     failure_set(&t->failure, GRADWIRE_ENOMEM, "not enough memory for vectors of %zu floats",
-                t->step.floats);
+                t->participant->buckets.floats);
+    return TRAINER_FAILED;
+}
+
+enum trainer_result task_fail_history(struct trainer *t)
+{
+    failure_set(&t->failure, GRADWIRE_EPEER,
+                "update %" PRIu64 " of the group does not follow from this member's state",
+                t->applied + 1);
     return TRAINER_FAILED;
 }
 
@@ -39,6 +51,15 @@ enum trainer_result task_compute(struct trainer *t, struct gradwire_task *task)
     return TRAINER_TASK;
 }
 
+struct contribution task_stop_contribution(const struct trainer *t, bool is_local)
+{
+    const enum exchange_content in_pass = is_local ? CONTENT_DELTA : CONTENT_GRADIENT;
+
+    return (struct contribution){.content = t->progress.is_open ? in_pass : CONTENT_SETTINGS,
+                                 .stops = true,
+                                 .settings = task_no_settings};
+}
+
 void task_offer(struct trainer *t, struct offer *offer, uint64_t now_ns)
 {
     offer->contribution.serial = ++t->serial;
@@ -49,6 +70,9 @@ void task_offer(struct trainer *t, struct offer *offer, uint64_t now_ns)
         offer->contribution.own_size = t->own.size;
     }
     offer->contribution.unit = t->unit;
+    offer->contribution.ends_rounds = offer->contribution.content == CONTENT_DELTA &&
+                                      !offer->contribution.stops && t->rounds.unsent == 0 &&
+                                      t->participant->view.ends_rounds;
     t->offered_ns = now_ns;
     participant_offer(t->participant, offer);
 }

@@ -12,11 +12,18 @@ uint64_t task_mean_ns(uint64_t mean, uint64_t sample);
 enum trainer_result task_give(struct gradwire_task *task, enum gradwire_task_kind kind,
                               float *vector);
 enum trainer_result task_fail_memory(struct trainer *t);
+enum trainer_result task_fail_history(struct trainer *t);
 
 uint64_t task_seed(const struct trainer *t, uint64_t first_sample);
 
 /* The next leaf of the open step. */
 enum trainer_result task_compute(struct trainer *t, struct gradwire_task *task);
+
+/* Valid ones, for a contribution that opens no pass. */
+extern const struct pass_settings task_no_settings;
+
+/* It has the content that the other members offer. */
+struct contribution task_stop_contribution(const struct trainer *t, bool is_local);
 
 /* Numbers the offer, and passes it to the participant. */
 void task_offer(struct trainer *t, struct offer *offer, uint64_t now_ns);

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 #include "trainer.h"
 
+#include "handover.h"
 #include "local_steps.h"
+#include "sync_steps.h"
 #include "task.h"
 
 #include <cluster/util/text.h>
@@ -9,16 +11,7 @@
 #include <inttypes.h>
 #include <math.h>
 
-enum {
-    PROGRESS_VERSION = 1,
-    HASH_EVERY = 32, /* synchronous exchanges */
-    WARM_UP_TASKS = 2,
-    SLOW_FACTOR = 3
-};
-
-/* Valid ones, for a contribution that opens no pass. */
-static const struct pass_settings no_settings = {
-    .samples = 1, .epochs = 1, .batch = 1, .micro_batch = 1};
+enum { PROGRESS_VERSION = 1, WARM_UP_TASKS = 2, SLOW_FACTOR = 3 };
 
 static void wire_checkpoint(struct wire_cursor *c, uint64_t *applied, uint64_t *own_used,
                             struct progress *progress)
@@ -32,37 +25,57 @@ static void wire_checkpoint(struct wire_cursor *c, uint64_t *applied, uint64_t *
     wire_check(c, version == PROGRESS_VERSION && !progress->is_local && *applied < UINT64_MAX / 2);
 }
 
-bool trainer_init(struct trainer *t, struct participant *participant,
-                  const struct elastic_model *model, uint64_t instance, uint64_t state_hash,
-                  struct wire_cursor *resumed)
+int trainer_init(struct trainer *t, struct participant *participant,
+                 const struct trainer_config *config)
 {
     t->participant = participant;
-    t->step.floats = t->rounds.floats = model->count;
+    t->is_alone = config->is_alone;
+    t->uses_files = config->uses_files;
+    t->step.buckets = t->rounds.buckets = &participant->buckets;
     t->loss = (double)NAN;
-    if (resumed)
-        wire_checkpoint(resumed, &t->applied, &t->own.used, &t->progress);
-    participant_init(participant, model, instance,
-                     (struct history){t->applied, hash_mix(state_hash, t->progress.samples),
+    if (!buckets_open(&participant->buckets, config->model.count, config->tensors,
+                      config->tensors_count, config->bucket_floats))
+        return GRADWIRE_ENOMEM;
+    if (config->resumed)
+        wire_checkpoint(config->resumed, &t->applied, &t->own.used, &t->progress);
+    participant_init(participant, &config->model, config->instance,
+                     (struct history){t->applied, hash_mix(config->state_hash, t->progress.samples),
                                       t->progress.samples});
-    return !resumed || read_done(resumed);
+    return !config->resumed || read_done(config->resumed) ? 0 : GRADWIRE_EINVAL;
 }
 
 void trainer_fini(struct trainer *t)
 {
     participant_fini(t->participant);
+    block_unmap(t->held, t->mapped);
     block_release(t->held);
     block_release(t->saved);
+    block_release(t->spilled);
     step_fini(&t->step);
-    rounds_close(&t->rounds);
+    local_close(t);
+    buckets_close(&t->participant->buckets);
 }
 
-void trainer_write_progress(const struct trainer *t, struct wire_cursor *w)
+static void get_position(const struct trainer *t, struct run_position *out)
 {
-    struct progress progress = t->progress;
-    uint64_t applied = t->applied, own_used = t->own.used;
+    out->applied = t->applied;
+    out->own_used = t->own.used;
+    out->progress = t->progress;
+}
 
-    progress_free_leases(&progress);
-    wire_checkpoint(w, &applied, &own_used, &progress);
+bool trainer_write_progress(const struct trainer *t, struct wire_cursor *w)
+{
+    struct run_position position;
+
+    if (t->has_lost_position || (t->sweep.kind != SWEEP_NONE && t->participant->buckets.tensors))
+        return false;
+    if (sweep_has_untouched_total(&t->sweep))
+        position = t->before_merge;
+    else
+        get_position(t, &position);
+    progress_free_leases(&position.progress);
+    wire_checkpoint(w, &position.applied, &position.own_used, &position.progress);
+    return true;
 }
 
 static void cancel_compute(struct trainer *t)
@@ -144,38 +157,56 @@ static void take_leaf(struct trainer *t, const struct gradwire_task *task, uint6
     note_time(&t->times.sample_ns, &t->was_compute_slow, taken_ns / (t->step.computed - before));
 }
 
-static void take_state(struct trainer *t, const struct gradwire_task *task)
+static void take_bucket(struct trainer *t)
 {
-    struct snapshot snapshot = {t->saved_history, t->rounds.agreed, task->state, task->state_len,
-                                t->origin};
+    if (!step_take_bucket(&t->step))
+        fail_not_finite(t, "gradient has");
+}
 
-    t->saved = snapshot_write(&snapshot, &t->progress, t->step.floats);
-    if (!t->saved)
-        task_fail_memory(t);
+static void take_step(struct trainer *t, uint64_t taken_ns)
+{
+    note_time(&t->times.apply_ns, &t->was_step_slow, taken_ns);
+    t->times.overhead_ns = task_mean_ns(t->times.overhead_ns, t->step_overhead_ns);
+    t->step_overhead_ns = 0;
+}
+
+static uint64_t seconds_to_ns(double seconds, uint64_t otherwise_ns)
+{
+    return seconds > 0 && seconds < 1e6 ? (uint64_t)(1e9 * seconds) : otherwise_ns;
 }
 
 void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t now_ns)
 {
-    const bool is_timed = task->seconds > 0 && task->seconds < 1e6;
-    const uint64_t taken_ns = is_timed ? (uint64_t)(1e9 * task->seconds) : now_ns - t->task_ns;
+    const uint64_t taken_ns = seconds_to_ns(task->seconds, now_ns - t->task_ns);
+    const uint64_t stated_ns = seconds_to_ns(task->overhead_seconds, 0);
+    const bool computes = t->task == GRADWIRE_TASK_COMPUTE || t->task == GRADWIRE_TASK_STEP;
+    const uint64_t compute_ns = computes && stated_ns < taken_ns ? taken_ns - stated_ns : 0;
 
+    if (t->task != GRADWIRE_TASK_NONE && t->task != GRADWIRE_TASK_DONE)
+        t->overhead_ns += taken_ns - compute_ns;
+    if (computes || t->task == GRADWIRE_TASK_GET_GRADIENT)
+        t->step_overhead_ns += taken_ns - compute_ns;
+    t->compute_ns += compute_ns;
     switch (t->task) {
     case GRADWIRE_TASK_COMPUTE:
-        take_leaf(t, task, taken_ns);
+        take_leaf(t, task, compute_ns);
+        break;
+    case GRADWIRE_TASK_GET_GRADIENT:
+        take_bucket(t);
         break;
     case GRADWIRE_TASK_STEP:
-        note_time(&t->times.apply_ns, &t->was_step_slow, taken_ns);
+        take_step(t, compute_ns);
         break;
     case GRADWIRE_TASK_GET_WEIGHTS:
     case GRADWIRE_TASK_SET_WEIGHTS:
-        t->round_cpu_ns += 2 * taken_ns; /* rounds_update takes about as long */
+        t->round_cpu_ns += 2 * taken_ns; /* the work on them takes about as long */
         break;
     case GRADWIRE_TASK_HASH:
         t->hash = task->hash | 1;
         t->hashed = t->applied + 1;
         break;
     case GRADWIRE_TASK_SAVE:
-        take_state(t, task);
+        handover_take_state(t, task);
         break;
     case GRADWIRE_TASK_NONE:
     case GRADWIRE_TASK_DONE:
@@ -185,17 +216,18 @@ void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t 
     t->task = GRADWIRE_TASK_NONE;
 }
 
-static uint64_t hash_floats(const float *values, size_t count)
+static void work_on_sweep(struct trainer *t)
 {
-    uint64_t hash = 0;
+    const enum sweep_kind completed = sweep_work(&t->sweep, &t->rounds);
 
-    for (size_t i = 0; i < count; i++) {
-        uint32_t bits;
-
-        memcpy(&bits, &values[i], sizeof bits);
-        hash = hash_mix(hash, bits);
+    if (completed == SWEEP_START || completed == SWEEP_RESTART) {
+        t->has_agreed = true;
+        t->origin = t->sweep.hash | 1;
     }
-    return hash | 1;
+    t->must_offer |= completed == SWEEP_MERGE && t->sweep.merge.weight > 0;
+    t->is_checked |= completed == SWEEP_CHECK;
+    if (completed != SWEEP_NONE && !t->sweep.is_finite)
+        fail_not_finite(t, "weights have");
 }
 
 void trainer_work(struct trainer *t)
@@ -203,91 +235,23 @@ void trainer_work(struct trainer *t)
     switch (t->work) {
     case WORK_NONE:
         break;
-    case WORK_START:
-        rounds_start(&t->rounds, t->source);
-        t->has_agreed = true;
-        if (t->origin == 0)
-            t->origin = hash_floats(t->source, t->rounds.floats);
+    case WORK_BUCKET:
+        take_bucket(t);
         break;
-    case WORK_ADD:
-        rounds_add(&t->rounds, t->source, t->scale);
+    case WORK_SWEEP:
+        work_on_sweep(t);
         break;
-    case WORK_UPDATE:
-        t->must_set = t->rounds.is_stale;
-        t->must_offer = t->scale > 0;
-        if (!rounds_update(&t->rounds, t->scale))
-            fail_not_finite(t, "weights have");
+    case WORK_LOAD:
+        handover_read(t);
         break;
-    case WORK_CHECK:
-        t->is_checked = floats_are_finite(t->rounds.weights, t->rounds.floats);
-        if (!t->is_checked)
-            fail_not_finite(t, "weights have");
-        break;
-    case WORK_SUMS:
-        t->sums.parts_count = t->step.subtrees_count;
-        if (!step_list_sums(&t->step, t->sums.parts))
-            task_fail_memory(t);
+    case WORK_SPILL:
+        handover_spill(t);
         break;
     }
     t->work = WORK_NONE;
 }
 
 /* ---------- the log ---------- */
-
-static enum trainer_result fail_history(struct trainer *t)
-{
-    failure_set(&t->failure, GRADWIRE_EPEER,
-                "update %" PRIu64 " of the group does not follow from this member's state",
-                t->applied + 1);
-    return TRAINER_FAILED;
-}
-
-static void discard_work(struct trainer *t)
-{
-    rounds_discard(&t->rounds);
-    t->must_offer = false;
-}
-
-static enum trainer_result load(struct trainer *t, struct gradwire_task *task)
-{
-    const uint32_t passes = t->progress.passes;
-    struct progress progress;
-    struct snapshot snapshot;
-
-    t->held = t->participant->snapshot;
-    t->participant->snapshot = NULL;
-    if (!snapshot_read(&snapshot, &progress, t->held, t->step.floats))
-        return fail_history(t);
-    if (snapshot.weights && !rounds_open(&t->rounds))
-        return task_fail_memory(t);
-    if (!snapshot.weights)
-        rounds_close(&t->rounds);
-    discard_work(t);
-    t->progress = progress;
-    t->applied = snapshot.history.position;
-    t->own.used = progress.passes == passes ? t->own.used : 0;
-    t->own.size = 0;
-    t->step.is_open = t->has_agreed = false;
-    t->hashed = 0;
-    t->origin = snapshot.weights ? snapshot.origin : 0;
-    t->work = snapshot.weights ? WORK_START : WORK_NONE;
-    t->source = snapshot.weights;
-    task->state = snapshot.state;
-    task->state_len = snapshot.state_len;
-    return task_give(task, GRADWIRE_TASK_LOAD, NULL);
-}
-
-/* Local steps that nobody has checked may have put NaN into the optimizer's state. */
-static enum trainer_result save(struct trainer *t, struct gradwire_task *task)
-{
-    if (t->rounds.unsent > 0 && !t->is_checked) {
-        t->work = WORK_CHECK;
-        return task_give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
-    }
-    t->saved_history = t->participant->log.end;
-    assert(t->applied == t->saved_history.position);
-    return task_give(task, GRADWIRE_TASK_SAVE, t->rounds.agreed);
-}
 
 /* false: the contributions do not fit. */
 static bool record(struct trainer *t, const struct contribution *list, uint32_t count)
@@ -305,16 +269,6 @@ static bool record(struct trainer *t, const struct contribution *list, uint32_t 
     return true;
 }
 
-static void settle_offer(struct trainer *t, const struct contribution *own)
-{
-    if (!own) {
-        discard_work(t);
-    } else if (own->serial == t->serial && own->samples > 0 && own->is_local) {
-        t->own.used += own->samples;
-        t->rounds.offered = 0;
-    }
-}
-
 static void follow_own_data(struct trainer *t, const struct entry *entry,
                             const struct contribution *own)
 {
@@ -328,115 +282,63 @@ static void follow_own_data(struct trainer *t, const struct entry *entry,
                 skipped);
 }
 
-/* The caller's weights become the agreed ones. */
-static enum trainer_result start_rounds(struct trainer *t, struct gradwire_task *task)
+/* The entry that is in `held` has been recorded. */
+static enum trainer_result apply_total(struct trainer *t, const struct entry *entry, bool settles,
+                                       struct gradwire_task *task, uint64_t now_ns)
 {
-    if (!rounds_open(&t->rounds))
-        return task_fail_memory(t);
-    t->work = WORK_START;
-    t->source = t->rounds.weights;
-    t->origin = 0;
-    t->may_be_edited = false;
-    return task_give(task, GRADWIRE_TASK_GET_WEIGHTS, t->rounds.weights);
-}
-
-static void add_deltas(struct trainer *t, const struct entry *entry)
-{
+    const bool has_total = entry_has_total(entry);
+    uint8_t *total = has_total ? t->mapped + entry_head_len(entry->count) : NULL;
     double weight = 0;
 
+    if (entry->list->content == CONTENT_GRADIENT)
+        return t->progress.is_stopped ? TRAINER_WORK : sync_apply(t, task, (float *)(void *)total);
     for (uint32_t i = 0; i < entry->count; i++)
         weight += entry->list[i].weight;
-    if (weight == 0)
-        return;
-    t->work = WORK_ADD;
-    t->source = entry->total;
-    t->scale = (float)(1 / weight);
+    if (!has_total || weight == 0)
+        return settles ? task_fail_history(t) : TRAINER_WORK;
+    return local_merge(t, (struct merge){total, entry->codec, (float)(1 / weight), settles, 0},
+                       now_ns);
 }
 
-static enum trainer_result apply(struct trainer *t, struct gradwire_task *task)
+static enum trainer_result apply(struct trainer *t, struct gradwire_task *task, uint64_t now_ns)
 {
-    struct block *block = update_log_at(&t->participant->log, t->applied);
+    struct participant *p = t->participant;
+    struct block *block = update_log_at(&p->log, t->applied);
     struct entry entry;
 
-    if (!block || !entry_read(&entry, block, t->step.floats))
-        return fail_history(t);
-    t->step.is_open = false; /* a synchronous one, of an earlier view */
+    if (!block || !entry_read(&entry, block, &p->buckets))
+        return task_fail_history(t);
+    step_close(&t->step); /* a synchronous one: this, or one of an earlier view */
     if (entry.list->is_local && !t->has_agreed)
-        return start_rounds(t, task);
+        return local_start(t);
     if (t->goal == GOAL_BARRIER) {
         t->has_passed_barrier = true;
         if (!contribution_any_waits(entry.list, entry.count) &&
             !contribution_any_stops(entry.list, entry.count))
             return TRAINER_WORK; /* the others have opened the next pass without it */
     }
-    const struct contribution *own =
-        contribution_of(entry.list, entry.count, t->participant->instance);
+    const struct contribution *own = contribution_of(entry.list, entry.count, p->instance);
     const bool was_stopped = t->progress.is_stopped;
+    const bool settles = own && own->serial == t->serial && own->samples > 0 && own->is_local;
 
-    task->step = progress_steps(&t->progress, 0);
-    settle_offer(t, own);
-    if (!record(t, entry.list, entry.count))
-        return fail_history(t);
-    follow_own_data(t, &entry, own);
     t->held = block_hold(block);
-    if (t->progress.is_stopped)
-        discard_work(t);
-    else if (entry.list->content == CONTENT_GRADIENT)
-        return task_give(task, GRADWIRE_TASK_STEP, entry.total);
-    if (entry.list->content == CONTENT_DELTA && !was_stopped)
-        add_deltas(t, &entry);
-    return TRAINER_WORK;
-}
-
-/* ---------- steps ---------- */
-
-static struct span own_share(const struct elastic_view *view)
-{
-    struct span share = {0, view->members[view->rank].share};
-
-    for (uint32_t rank = 0; rank < view->rank; rank++)
-        share.first += view->members[rank].share;
-    return share;
-}
-
-static enum trainer_result open_shared_step(struct trainer *t)
-{
-    const struct participant *p = t->participant;
-    const struct pass_settings *settings = &t->progress.settings;
-    const uint32_t leaves = elastic_leaves(settings->batch, settings->micro_batch);
-    const struct step_shape shape = {.len = progress_step_len(&t->progress, 0),
-                                     .leaf_len = settings->micro_batch,
-                                     .leaves = leaves,
-                                     .share = t->is_alone ? (struct span){0, leaves}
-                                                          : own_share(&p->view),
-                                     .adds = !t->is_alone || p->model.mode == ELASTIC_SYNC,
-                                     .avoids_single_samples = settings->avoids_single_samples};
-
-    if (!step_open(&t->step, shape))
+    t->mapped = block_map(block);
+    if (!t->mapped)
         return task_fail_memory(t);
-    progress_list_free(&t->progress, 0, shape.len, t->step.samples);
-    t->step_view = p->views;
-    t->step_number = progress_steps(&t->progress, 0);
-    t->sums.parts_count = 0;
-    return TRAINER_WORK;
-}
-
-static struct contribution step_contribution(const struct trainer *t)
-{
-    return (struct contribution){.content = CONTENT_GRADIENT,
-                                 .samples = t->step.computed,
-                                 .loss = t->step.loss,
-                                 .weights_hash = t->hashed == t->applied + 1 ? t->hash : 0};
-}
-
-/* It has the content that the other members offer. */
-static struct contribution stop_contribution(const struct trainer *t, bool is_local)
-{
-    const enum exchange_content in_pass = is_local ? CONTENT_DELTA : CONTENT_GRADIENT;
-
-    return (struct contribution){.content = t->progress.is_open ? in_pass : CONTENT_SETTINGS,
-                                 .stops = true,
-                                 .settings = no_settings};
+    if (entry.list->is_local)
+        get_position(t, &t->before_merge);
+    task->step = progress_steps(&t->progress, 0);
+    t->own.used += settles ? own->samples : 0;
+    if (!record(t, entry.list, entry.count))
+        return task_fail_history(t);
+    follow_own_data(t, &entry, own);
+    t->may_spill = true;
+    t->must_end_rounds = t->has_agreed && !t->progress.is_local;
+    if (!own || t->progress.is_stopped)
+        local_discard(t);
+    if (was_stopped)
+        return TRAINER_WORK;
+    return apply_total(t, &entry, settles && !t->progress.is_stopped, task, now_ns);
 }
 
 static enum trainer_result next_alone(struct trainer *t, struct gradwire_task *task)
@@ -444,46 +346,19 @@ static enum trainer_result next_alone(struct trainer *t, struct gradwire_task *t
     struct contribution own = {.content = CONTENT_SETTINGS, .settings = t->settings};
 
     if (t->goal == GOAL_STOP)
-        own = stop_contribution(t, false);
+        own = task_stop_contribution(t, false);
     if (!t->progress.is_open || own.stops)
-        return record(t, &own, 1) ? TRAINER_WORK : fail_history(t);
+        return record(t, &own, 1) ? TRAINER_WORK : task_fail_history(t);
     if (!t->step.is_open)
-        return open_shared_step(t);
+        return sync_open_step(t);
     if (step_has_leaf(&t->step))
         return task_compute(t, task);
-    own = step_contribution(t);
+    own = sync_contribution(t);
     if (!record(t, &own, 1))
-        return fail_history(t);
-    t->step.is_open = false;
+        return task_fail_history(t);
+    step_close(&t->step);
     task->step = t->step_number;
-    return task_give(task, GRADWIRE_TASK_STEP, t->step.shape.adds ? t->step.vectors[0] : NULL);
-}
-
-static enum trainer_result next_synchronous(struct trainer *t, struct gradwire_task *task,
-                                            uint64_t now_ns)
-{
-    const struct participant *p = t->participant;
-    const struct pass_settings *settings = &t->progress.settings;
-    const bool stops = t->goal == GOAL_STOP;
-
-    if (!participant_is_due(p) || t->progress.is_local || p->view.batch != settings->batch ||
-        p->view.micro_batch != settings->micro_batch)
-        return TRAINER_WAIT;
-    if (p->view.size > 1 && t->applied % HASH_EVERY == 0 && t->hashed != t->applied + 1)
-        return task_give(task, GRADWIRE_TASK_HASH, NULL);
-    if (!t->step.is_open || t->step_view != p->views)
-        return open_shared_step(t);
-    if (stops)
-        t->step.shape.len = 0; /* so all its leaves are empty */
-    if (step_has_leaf(&t->step))
-        return task_compute(t, task);
-    if (t->sums.parts_count == 0) {
-        t->work = WORK_SUMS;
-        return TRAINER_WORK;
-    }
-    t->sums.contribution = stops ? stop_contribution(t, false) : step_contribution(t);
-    task_offer(t, &t->sums, now_ns);
-    return TRAINER_WAIT;
+    return sync_apply(t, task, NULL);
 }
 
 /* ---------- choosing the next task ---------- */
@@ -527,7 +402,7 @@ static enum trainer_result next_in_group(struct trainer *t, struct gradwire_task
     const uint64_t available = local_available(t);
 
     if (t->rounds.unsent > 0 && t->rounds.offered == 0 && local_is_round_over(t, available, now_ns))
-        return local_merge(t, task, true);
+        return local_make_offer(t);
     if (available > 0)
         return local_open_step(t, available);
     if (t->rounds.unsent > 0 && t->rounds.offered == 0 && participant_is_due(p))
@@ -535,16 +410,16 @@ static enum trainer_result next_in_group(struct trainer *t, struct gradwire_task
     if (t->goal == GOAL_FINISH || t->rounds.unsent + t->rounds.offered > 0)
         return TRAINER_WAIT;
     if (t->progress.is_open && !p->view.is_local)
-        return next_synchronous(t, task, now_ns);
+        return sync_next(t, task, now_ns);
     if (t->progress.is_open && t->goal == GOAL_PASS)
         return local_ask_for_samples(t, now_ns);
     struct offer offer = {.contribution = {.content = CONTENT_SETTINGS, .settings = t->settings}};
 
     if (t->goal == GOAL_STOP)
-        offer.contribution = stop_contribution(t, true);
+        offer.contribution = task_stop_contribution(t, true);
     if (t->goal == GOAL_BARRIER)
         offer.contribution = (struct contribution){
-            .content = CONTENT_SETTINGS, .waits = true, .settings = no_settings};
+            .content = CONTENT_SETTINGS, .waits = true, .settings = task_no_settings};
     if (participant_is_due(p))
         task_offer(t, &offer, now_ns);
     return TRAINER_WAIT;
@@ -612,34 +487,33 @@ static bool is_before_opening(const struct trainer *t)
     return (is_next || is_at_barrier) && !t->progress.is_open && !t->progress.is_stopped;
 }
 
+/* In the order of urgency.  Each line may assume that nothing above it is left to do. */
 static enum trainer_result choose(struct trainer *t, struct gradwire_task *task, uint64_t now_ns)
 {
     struct participant *p = t->participant;
     const bool is_behind = !t->is_alone && t->applied < p->log.end.position;
 
-    if (t->must_set) {
-        t->must_set = false;
-        if (t->must_offer && !is_behind && !p->snapshot)
-            local_offer(t, now_ns);
-        return task_give(task, GRADWIRE_TASK_SET_WEIGHTS, t->rounds.weights);
-    }
     if (p->snapshot)
-        return load(t, task);
+        return handover_start_load(t);
+    if (sync_is_handing_in(t))
+        return sync_hand_in(t, task);
     if (t->step.is_open && t->has_agreed)
         return local_continue_step(t, task);
+    if (t->must_end_rounds)
+        return local_end(t);
     if (is_before_opening(t) && t->has_agreed && t->may_be_edited && !t->rounds.is_stale)
-        return start_rounds(t, task);
+        return local_start(t);
     if (is_behind && has_reached_goal(t))
-        return rounds_can_merge(&t->rounds) ? local_merge(t, task, false) : done(t, task);
+        return t->rounds.is_stale ? local_refresh(t) : done(t, task);
     if (is_behind)
-        return apply(t, task);
+        return apply(t, task, now_ns);
     if (t->must_offer)
         local_offer(t, now_ns);
-    if (rounds_can_merge(&t->rounds))
-        return local_merge(t, task, t->rounds.unsent > 0 && local_is_round_over(t, 1, now_ns));
+    if (t->rounds.is_stale)
+        return local_refresh(t);
     /* A snapshot between passes includes what the caller does there. */
     if (donor_needs_snapshot(&p->donor) && (t->goal == GOAL_JOIN || !has_reached_goal(t)))
-        return save(t, task);
+        return handover_save(t, task);
     return next_for_goal(t, task, now_ns);
 }
 
@@ -653,6 +527,7 @@ static void publish(struct trainer *t, enum trainer_result result, uint64_t now_
 
     caller->totals = progress_totals(&t->progress);
     caller->totals.applied = t->applied;
+    p->has_news |= (caller->times.sample_ns > 0) != (t->times.sample_ns > 0);
     caller->times = t->times;
     if (t->task == GRADWIRE_TASK_STEP) {
         caller->step_ns = caller->stepped_ns > 0 ? now_ns - caller->stepped_ns : 0;
@@ -661,43 +536,75 @@ static void publish(struct trainer *t, enum trainer_result result, uint64_t now_
     caller->origin = t->origin;
     caller->is_waiting = is_waiting;
     caller->busy_ns = now_ns;
+    caller->is_moving_state = t->task == GRADWIRE_TASK_SAVE || t->task == GRADWIRE_TASK_LOAD ||
+                              t->work == WORK_LOAD || t->work == WORK_SPILL;
     caller->is_in_pass =
         !t->progress.is_stopped && (t->goal == GOAL_STOP || t->goal == GOAL_BARRIER ||
                                     (t->goal == GOAL_PASS && t->pass == t->progress.passes));
-    caller->is_idle = (is_waiting || t->goal != GOAL_PASS) && t->rounds.unsent == 0;
+    caller->is_idle =
+        (is_waiting || t->goal != GOAL_PASS) && t->rounds.unsent == 0 && !t->must_offer;
     caller->is_finished = t->goal == GOAL_FINISH && !has_work && (is_waiting || before.is_finished);
     text_format(caller->failure, sizeof caller->failure, "%s", t->failure.text);
     p->has_news |= is_waiting != before.is_waiting || caller->is_in_pass != before.is_in_pass ||
                    caller->is_finished != before.is_finished || t->applied != before.totals.applied;
 }
 
+static void check_invariants(const struct trainer *t)
+{
+    const struct participant *p = t->participant;
+
+    assert(t->is_alone || p->snapshot || t->applied <= p->log.end.position);
+    assert(!t->progress.is_local || t->has_agreed);
+    assert(!t->has_agreed || t->rounds.agreed);
+    assert(t->has_agreed || t->rounds.offered + t->rounds.unsent == 0);
+    assert(!t->rounds.is_stale || t->rounds.unsent == 0);
+    assert(!t->must_offer || t->rounds.offered > 0);
+    assert(!t->step.is_open || t->is_alone || t->step.shape.is_synchronous != t->has_agreed);
+}
+
+static void describe_needs(struct trainer *t)
+{
+    struct caller *caller = &t->participant->caller;
+
+    local_follow_plan(t);
+    caller->wanted = local_wanted(t, t->rounds.offered + t->rounds.unsent);
+    caller->unit = t->unit;
+    caller->own_left = t->settings.has_own_data ? own_data_left(&t->own, &t->progress, 0) : 0;
+    caller->own_size = t->own.size;
+}
+
+/* A load or a sweep is completed even after a failure, since a checkpoint may follow. */
+static enum trainer_result resume_or_choose(struct trainer *t, struct gradwire_task *task,
+                                            uint64_t now_ns)
+{
+    if (t->must_load)
+        return handover_load(t, task);
+    if (t->sweep.kind != SWEEP_NONE && sweep_describe(&t->sweep, &t->rounds, task))
+        return TRAINER_TASK;
+    if (t->sweep.kind != SWEEP_NONE) {
+        t->work = WORK_SWEEP;
+        return TRAINER_WORK;
+    }
+    if (!handover_release(t))
+        return TRAINER_WORK;
+    describe_needs(t);
+    if (t->failure.code != 0)
+        return TRAINER_FAILED;
+    check_invariants(t);
+    return choose(t, task, now_ns);
+}
+
 enum trainer_result trainer_poll(struct trainer *t, struct gradwire_task *task, uint64_t now_ns)
 {
-    struct participant *p = t->participant;
-    enum trainer_result result = TRAINER_FAILED;
-
     assert(t->task == GRADWIRE_TASK_NONE);
-    *task = (struct gradwire_task){.size = task->size};
-    if (t->work != WORK_NONE) /* even after a failure, since a checkpoint may follow */
-        return TRAINER_WORK;
-    if (t->saved && update_log_continues(&p->log, t->saved_history)) {
-        donor_on_snapshot(&p->donor, t->saved, t->applied);
-        p->has_news = true;
-    }
-    block_release(t->saved);
-    block_release(t->held);
-    t->saved = t->held = NULL;
+    assert(t->work == WORK_NONE);
+    *task = (struct gradwire_task){.size = task->size, .file = -1};
     t->deadline_ns = UINT64_MAX;
-    local_follow_plan(t);
-    p->caller.wanted = local_wanted(t, t->rounds.offered + t->rounds.unsent);
-    p->caller.unit = t->unit;
-    p->caller.own_left = t->settings.has_own_data ? own_data_left(&t->own, &t->progress, 0) : 0;
-    p->caller.own_size = t->own.size;
-    if (t->failure.code == 0)
-        result = choose(t, task, now_ns);
+    const enum trainer_result result = resume_or_choose(t, task, now_ns);
+
     t->task = result == TRAINER_TASK ? task->kind : GRADWIRE_TASK_NONE;
     t->task_ns = now_ns;
     publish(t, result, now_ns);
-    participant_take_change(p); /* the trainer has seen all of it, and has caused some */
+    participant_take_change(t->participant); /* the trainer has seen all of it, and caused some */
     return result;
 }

@@ -4,27 +4,57 @@
 
 /*
  * The caller's side of a member of an elastic group: turns the participant's log and view into
- * tasks, and their results into offers.  No I/O.  Only trainer_poll touches the participant, and it
- * leaves all work on whole vectors to the other two, so that the lock is never held for long:
+ * tasks, and their results into offers.  Only trainer_poll touches the participant, and it leaves
+ * all work on vectors and files to the other two, so that the lock is never held for long:
  *
  *     trainer_take, without the lock
  *     trainer_poll, with it:  TRAINER_TASK: hand it out
  *                             TRAINER_WORK: trainer_work without the lock, and poll again
  *                             TRAINER_WAIT: poll again after the participant's next step
+ *
+ * Every large buffer of a member, in vectors of floats:
+ *
+ *     step.sent[0]          1      sync: this member's sum, then the total and the log's entry
+ *     step.sent[1...]       1 each sync: the further parts of a share that is not one subtree
+ *     step.stack            1 each sync, without a list of tensors: the levels of the tree
+ *     rounds.agreed         1      local
+ *     rounds.delta          0.25   local, with int8; 1 with f32
+ *     exchange.block, log   0.25   local, for the total that is arriving, and for any not merged
+ * yet sweep.weights         1      local, without a list of tensors; otherwise a bucket
+ *     rounds.scratch, exchange.scratch, and the log's recent entries: 2, 4 and 2 buckets
+ *     saved, held, spilled  files, for a transfer
  */
 
 #include "../error.h"
 #include "own_data.h"
 #include "participant.h"
-#include "rounds.h"
 #include "step.h"
+#include "sweep.h"
 
 enum trainer_result { TRAINER_TASK, TRAINER_WORK, TRAINER_WAIT, TRAINER_FAILED };
 
+struct trainer_config {
+    struct elastic_model model;
+    const struct gradwire_tensor *tensors;
+    size_t tensors_count, bucket_floats;
+    bool is_alone, uses_files;
+    uint64_t instance, state_hash;
+    struct wire_cursor *resumed; /* from trainer_write_progress; may be NULL */
+};
+
+/* What a checkpoint records. */
+struct run_position {
+    uint64_t applied, own_used;
+    struct progress progress;
+};
+
 struct trainer {
     struct participant *participant; /* without a coordinator it stays unconnected */
-    bool is_alone;
-    struct failure failure;
+    bool is_alone, uses_files;
+    struct failure failure; /* final; only what has begun is completed after it */
+
+    /* What the caller has asked for.  Each of trainer_begin, _barrier, _stop and _finish sets the
+     * goal, and DONE returns it to GOAL_NONE, except that GOAL_FINISH is final. */
     enum { GOAL_JOIN, GOAL_NONE, GOAL_PASS, GOAL_BARRIER, GOAL_STOP, GOAL_FINISH } goal;
     uint32_t pass;                 /* the caller's */
     struct pass_settings settings; /* as the members compare them */
@@ -33,43 +63,59 @@ struct trainer {
     struct own_data own;
     char note[BODY_TEXT_MAX]; /* for the user, until whoever shows it clears it */
 
+    /* The position.  It is that of the first `applied` entries of the participant's history, unless
+     * a snapshot is waiting there.  The caller's state has reached it once the task is done. */
     uint64_t applied;
     struct progress progress;
-    double loss; /* of the latest update */
+    struct run_position before_merge; /* which the agreed weights have until a sweep touches them */
+    bool has_lost_position;           /* by a failure in the middle of a load */
+    double loss;                      /* of the latest update */
+
+    /* An open synchronous step belongs to `step_view`, and is computed again in any other.  An open
+     * local step is completed before anything but a snapshot touches the weights. */
     struct step step;
     uint64_t step_view, step_number;
+    bool is_step_offered;
+    uint64_t hash, hashed; /* of the weights, and `applied` + 1 at that time */
+
+    /* Local mode.  progress.is_local implies `has_agreed`, and must_offer implies rounds.offered.
+     */
     struct rounds rounds;
+    struct sweep sweep;
     uint32_t unit; /* samples of a local step; this and the next from the last active view */
     uint64_t period_ns;
     uint64_t serial, offered_ns; /* of the latest offer */
-    bool must_offer, must_set;   /* rounds_update has left a delta, or new weights */
     bool has_agreed;             /* weights, in `rounds` */
+    bool must_offer;             /* a sweep has left a delta */
+    bool must_end_rounds;        /* the group has returned to synchronous steps */
     bool may_be_edited;          /* the caller has had its weights to itself since the last pass */
-    double offered_weight;
-    bool is_checked;       /* the caller's weights are finite, after its latest local step */
-    uint64_t hash, hashed; /* of the weights, and `applied` + 1 at that time */
+    bool is_checked;             /* the caller's weights are finite, after its latest local step */
     uint64_t origin; /* a hash of the weights that this pass or local mode began with; 0: in sync */
 
+    /* At most one of these two is pending. */
     enum gradwire_task_kind task; /* that the caller is carrying out */
+    enum { WORK_NONE, WORK_BUCKET, WORK_SWEEP, WORK_LOAD, WORK_SPILL } work;
     uint64_t task_ns;
-    enum { WORK_NONE, WORK_START, WORK_ADD, WORK_UPDATE, WORK_CHECK, WORK_SUMS } work;
-    const float *source; /* of WORK_START and WORK_ADD */
-    float scale;         /* of WORK_ADD and WORK_UPDATE */
-    struct block *held;  /* what the task or the work points into */
-    struct block *saved; /* for the donor */
-    struct history saved_history;
-    struct offer sums; /* of the step, once WORK_SUMS is done */
+
+    /* The entry or snapshot that a task, the work or a sweep points into. */
+    struct block *held;
+    uint8_t *mapped; /* its bytes, if those are in use */
+    bool must_load, may_spill, has_failed_to_save;
+    struct block *saved, *spilled; /* for the donor: a snapshot, and a copy of `held` */
+    struct snapshot snapshot;      /* that is being saved or loaded */
+
     struct elastic_times times;
     bool was_compute_slow, was_step_slow;
-    uint64_t measured, round_cpu_ns; /* COMPUTE tasks so far; merging since the last offer */
-    uint64_t deadline_ns;            /* with TRAINER_WAIT */
+    uint64_t measured;                       /* COMPUTE tasks so far */
+    uint64_t step_overhead_ns, round_cpu_ns; /* since the last STEP; merging since the last offer */
+    uint64_t compute_ns, overhead_ns;        /* in all */
+    uint64_t deadline_ns;                    /* with TRAINER_WAIT */
 };
 
-/* On zeroed memory.  Initializes the participant too.  `resumed` is from trainer_write_progress, or
- * is NULL.  false: it is not valid. */
-bool trainer_init(struct trainer *trainer, struct participant *participant,
-                  const struct elastic_model *model, uint64_t instance, uint64_t state_hash,
-                  struct wire_cursor *resumed);
+/* On zeroed memory.  Initializes the participant too.  Returns 0, GRADWIRE_ENOMEM, or
+ * GRADWIRE_EINVAL if `resumed` is not valid.  Call trainer_fini in any case. */
+int trainer_init(struct trainer *trainer, struct participant *participant,
+                 const struct trainer_config *config);
 void trainer_fini(struct trainer *trainer);
 
 void trainer_begin(struct trainer *trainer, const struct pass_settings *settings);
@@ -82,6 +128,7 @@ enum trainer_result trainer_poll(struct trainer *trainer, struct gradwire_task *
                                  uint64_t now_ns);
 void trainer_work(struct trainer *trainer);
 
-void trainer_write_progress(const struct trainer *trainer, struct wire_cursor *w);
+/* false: the caller's state belongs to no position at this moment. */
+bool trainer_write_progress(const struct trainer *trainer, struct wire_cursor *w);
 
 #endif

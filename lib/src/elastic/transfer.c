@@ -7,15 +7,18 @@ static const uint64_t want_again_ns = 100000000;
 
 enum {
     WANT_LEN = 32,
-    PIECE_HEADER = 40,
+    PIECE_HEADER = 41,
     PIECE_LEN_MAX = 64000,
     /* For each follower.  Together they stay well below the window that the exchange needs. */
     UNACKNOWLEDGED_MAX = 24,
-    MEASURED_LEN_MIN = 4 * PIECE_LEN_MAX
+    MEASURED_LEN_MIN = 4 * PIECE_LEN_MAX,
+    BACKLOG_LARGE_MIN = 4, /* times the length of a large block: less is always replayed */
+    SNAPSHOTS_MAX = 3      /* in a row, without the follower having caught up */
 };
 
 struct piece {
     uint64_t transfer, number, len, offset, backlog;
+    bool is_snapshot;
 };
 
 static void wire_piece(struct wire_cursor *c, struct piece *piece)
@@ -25,6 +28,7 @@ static void wire_piece(struct wire_cursor *c, struct piece *piece)
     wire_u64(c, &piece->len);
     wire_u64(c, &piece->offset);
     wire_u64(c, &piece->backlog);
+    wire_bool(c, &piece->is_snapshot);
 }
 
 /* ---------- the donor ---------- */
@@ -96,7 +100,27 @@ void donor_on_snapshot(struct donor *donor, struct block *snapshot, uint64_t pos
             continue;
         out->state = OUTGOING_SENDING;
         out->block = block_hold(snapshot);
+        out->is_snapshot = true;
+        out->snapshot_len = snapshot->len;
         out->next = position;
+    }
+}
+
+bool donor_needs_entry(const struct donor *donor, uint64_t position, const struct block *block)
+{
+    for (uint32_t i = 0; i < donor->count; i++)
+        if (donor->list[i].block == block)
+            return true;
+    return donor_needed(donor) <= position;
+}
+
+void donor_replace(struct donor *donor, const struct block *block, struct block *copy)
+{
+    for (struct outgoing *out = donor->list; out < donor->list + donor->count; out++) {
+        if (out->block != block)
+            continue;
+        block_release(out->block);
+        out->block = block_hold(copy);
     }
 }
 
@@ -104,20 +128,23 @@ static bool send_piece(struct outgoing *out, const struct update_log *log, struc
 {
     const size_t left = out->block->len - out->sent_len;
     const size_t len = left < PIECE_LEN_MAX ? left : PIECE_LEN_MAX;
-    struct piece piece = {out->transfer, out->number, out->block->len, out->sent_len,
-                          log->end.position - out->next};
+    struct piece piece = {
+        out->transfer,   out->number, out->block->len, out->sent_len, log->end.position - out->next,
+        out->is_snapshot};
     uint8_t *bytes = peer_message_send(peering, out->rank, PEER_PIECE, PIECE_HEADER + len);
     struct wire_cursor w = wire_writer(bytes, PIECE_HEADER + len);
 
     if (!bytes)
         return false;
     wire_piece(&w, &piece);
-    write_bytes(&w, out->block->bytes + out->sent_len, len);
+    peering->uplink->out->failed |=
+        !block_read(out->block, out->sent_len, bytes + PIECE_HEADER, len);
     out->sent_len += len;
     if (len == left) {
         block_release(out->block);
         out->block = NULL;
         out->sent_len = 0;
+        out->is_snapshot = false;
         out->number++;
     }
     return true;
@@ -128,30 +155,50 @@ static void send_blocks(struct outgoing *out, const struct update_log *log, stru
     const struct peer *peer = peers_by_rank(&peering->peers, out->rank);
 
     while (peer && peer->traffic.unacknowledged < UNACKNOWLEDGED_MAX) {
-        if (!out->block && out->next >= out->until)
+        if (!out->block && out->state == OUTGOING_SENDING && out->next >= out->until)
             out->state = OUTGOING_OVER;
-        else if (!out->block && update_log_at(log, out->next))
+        else if (!out->block && out->state == OUTGOING_SENDING && update_log_at(log, out->next))
             out->block = block_hold(update_log_at(log, out->next++));
         if (!out->block || !send_piece(out, log, peering))
             return;
     }
 }
 
+/* Whether a newer snapshot is shorter than the entries that are left, or the only way. */
+static bool is_overtaken(const struct outgoing *out, const struct update_log *log)
+{
+    const uint64_t len = update_log_len(log, out->next);
+
+    if (out->until != UINT64_MAX) /* the group waits for it */
+        return false;
+    return out->next < log->replayable_from ||
+           (len > out->snapshot_len && len > BACKLOG_LARGE_MIN * log->large_len) ||
+           log->end.position - out->next >= UPDATE_LOG_ENTRIES_MAX / 2;
+}
+
+static void give_up(struct outgoing *out, struct peering *peering)
+{
+    out->state = OUTGOING_OVER;
+    block_release(out->block);
+    out->block = NULL;
+    uplink_send(peering->uplink,
+                (struct message){.kind = MSG_FAULT, .first = ELASTIC_FAULT_BEHIND, .aux = out->id});
+}
+
 void donor_advance(struct donor *donor, const struct update_log *log, struct peering *peering)
 {
     for (struct outgoing *out = donor->list; out < donor->list + donor->count; out++) {
-        if (out->state != OUTGOING_SENDING)
-            continue;
-        if (out->until != UINT64_MAX || !update_log_is_long(log, out->next)) {
-            send_blocks(out, log, peering);
-            continue;
+        if (out->state == OUTGOING_SENDING && is_overtaken(out, log)) {
+            out->state = OUTGOING_OVERTAKEN;
+            if (++out->overtaken == SNAPSHOTS_MAX)
+                give_up(out, peering);
         }
-        out->state = OUTGOING_OVER;
-        block_release(out->block);
-        out->block = NULL;
-        uplink_send(
-            peering->uplink,
-            (struct message){.kind = MSG_FAULT, .first = ELASTIC_FAULT_BEHIND, .aux = out->id});
+        if (out->state == OUTGOING_SENDING || out->state == OUTGOING_OVERTAKEN)
+            send_blocks(out, log, peering);
+        if (out->state == OUTGOING_OVERTAKEN && !out->block)
+            out->state = OUTGOING_NEEDS_SNAPSHOT;
+        if (out->state == OUTGOING_SENDING && !out->block && out->next == log->end.position)
+            out->overtaken = 0;
     }
 }
 
@@ -172,6 +219,7 @@ struct incoming {
     struct block *block;
     uint64_t number, backlog, started_ns;
     size_t missing_len;
+    bool is_snapshot;
 };
 
 static struct incoming **find_incoming(struct follower *follower, uint64_t number)
@@ -219,17 +267,25 @@ void follower_advance(struct follower *follower, struct history history, struct 
     wire_history(&w, &history);
 }
 
-static struct incoming *new_incoming(const struct piece *piece, uint64_t now_ns)
+static struct incoming *new_incoming(const struct piece *piece, const struct update_log *log,
+                                     uint64_t now_ns)
 {
     struct incoming *incoming = malloc(sizeof *incoming);
-    struct block *block = incoming ? block_new(piece->len) : NULL;
+    const bool prefers_file = update_log_prefers_file(log, piece->len);
+    struct block *block = prefers_file || piece->is_snapshot
+                              ? block_new_file(piece->len, prefers_file)
+                              : block_new(piece->len);
 
-    if (!block) {
+    if (!incoming || !block) {
+        block_release(block);
         free(incoming);
         return NULL;
     }
-    *incoming = (struct incoming){
-        .block = block, .number = piece->number, .started_ns = now_ns, .missing_len = piece->len};
+    *incoming = (struct incoming){.block = block,
+                                  .number = piece->number,
+                                  .started_ns = now_ns,
+                                  .missing_len = piece->len,
+                                  .is_snapshot = piece->is_snapshot};
     return incoming;
 }
 
@@ -244,7 +300,8 @@ static void measure(struct follower *follower, const struct incoming *incoming, 
         (uint64_t)(1e9 * (double)(len - PIECE_LEN_MAX) / (double)(now_ns - incoming->started_ns));
 }
 
-bool follower_on_piece(struct follower *follower, struct wire_cursor *r, uint64_t now_ns)
+bool follower_on_piece(struct follower *follower, const struct update_log *log,
+                       struct wire_cursor *r, uint64_t now_ns)
 {
     struct piece piece = {0};
 
@@ -258,19 +315,20 @@ bool follower_on_piece(struct follower *follower, struct wire_cursor *r, uint64_
     struct incoming **at = find_incoming(follower, piece.number);
 
     if (!*at)
-        *at = new_incoming(&piece, now_ns);
+        *at = new_incoming(&piece, log, now_ns);
     if (!*at || (*at)->block->len != piece.len || r->left > (*at)->missing_len)
         return false;
     follower->want_ns = UINT64_MAX;
     (*at)->missing_len -= r->left;
     (*at)->backlog = piece.backlog;
-    read_into(r, (*at)->block->bytes + piece.offset, r->left);
+    if (!block_write((*at)->block, piece.offset, r->next, r->left))
+        return false;
     if ((*at)->missing_len == 0)
         measure(follower, *at, now_ns);
     return true;
 }
 
-struct block *follower_next(struct follower *follower)
+struct block *follower_next(struct follower *follower, bool *is_snapshot)
 {
     struct incoming **at = find_incoming(follower, follower->number);
 
@@ -278,5 +336,6 @@ struct block *follower_next(struct follower *follower)
         return NULL;
     follower->number++;
     follower->backlog = (*at)->backlog;
+    *is_snapshot = (*at)->is_snapshot;
     return take_incoming(at);
 }

@@ -7,6 +7,15 @@
  * answers with numbered blocks: first a snapshot, which is empty if its log continues that
  * history, and then every later entry.  The coordinator numbers the transfers, and starts a new one
  * if a message may have been lost.
+ *
+ * If the entries that are left become longer than the snapshot, the donor drops them, and sends a
+ * newer snapshot after the current block.  So it never keeps more than twice a snapshot's length,
+ * all in files.  If that happens repeatedly the link is too slow, and the donor gives up.
+ *
+ *     unasked -> sending -> over
+ *        |        ^   |
+ *        v        |   v
+ *     needs snapshot <- overtaken
  */
 
 #include "peer_message.h"
@@ -16,13 +25,22 @@
 struct donor {
     uint32_t count;
     struct outgoing {
-        enum { OUTGOING_UNASKED, OUTGOING_NEEDS_SNAPSHOT, OUTGOING_SENDING, OUTGOING_OVER } state;
+        enum {
+            OUTGOING_UNASKED,
+            OUTGOING_NEEDS_SNAPSHOT,
+            OUTGOING_SENDING,
+            OUTGOING_OVERTAKEN,
+            OUTGOING_OVER
+        } state;
         uint64_t transfer;
         uint32_t rank, id;
         uint64_t next, until; /* positions of entries */
         struct block *block;  /* being sent */
         uint64_t number;      /* of that block */
         size_t sent_len;
+        bool is_snapshot;
+        uint64_t snapshot_len; /* of the latest */
+        uint32_t overtaken;    /* times since the follower last had everything */
     } list[ELASTIC_MEMBERS_MAX];
 };
 
@@ -34,6 +52,10 @@ bool donor_on_want(struct donor *donor, const struct update_log *log, struct wir
 
 bool donor_needs_snapshot(const struct donor *donor);
 void donor_on_snapshot(struct donor *donor, struct block *snapshot, uint64_t position);
+
+/* Whether the entry at this position, in this block, is still to be sent. */
+bool donor_needs_entry(const struct donor *donor, uint64_t position, const struct block *block);
+void donor_replace(struct donor *donor, const struct block *block, struct block *copy);
 
 /* Sends what the links take, and gives up on a follower that is too far behind. */
 void donor_advance(struct donor *donor, const struct update_log *log, struct peering *peering);
@@ -59,10 +81,11 @@ void follower_set_transfer(struct follower *follower, uint64_t transfer, uint32_
 /* The donor may not have its view yet, so this asks again until it answers. */
 void follower_advance(struct follower *follower, struct history history, struct peering *peering);
 
-/* false: the message is malformed, or there is no memory for its block. */
-bool follower_on_piece(struct follower *follower, struct wire_cursor *r, uint64_t now_ns);
+/* false: the message is malformed, or its block cannot be stored. */
+bool follower_on_piece(struct follower *follower, const struct update_log *log,
+                       struct wire_cursor *r, uint64_t now_ns);
 
 /* The next block, with its reference, or NULL if that is not complete. */
-struct block *follower_next(struct follower *follower);
+struct block *follower_next(struct follower *follower, bool *is_snapshot);
 
 #endif

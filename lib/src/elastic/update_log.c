@@ -2,25 +2,35 @@
 #include "update_log.h"
 
 enum {
-    /* Nobody needs these yet, but they spare a member that returns soon the whole state. */
-    RECENT_LEN = 32 << 20,
     RECENT_COUNT = 256,
     LONG_LEN = 512 << 20,
-    LONG_COUNT_MIN = 4
+    /* However large they are.  A member that loads a snapshot meanwhile has them in files. */
+    LONG_COUNT_MIN = 4,
+    LONG_FILES_MIN = 16
 };
 
-static struct block **slot(struct update_log *log, uint64_t position)
+static const struct logged *logged_at(const struct update_log *log, uint64_t position)
 {
+    const uint64_t end = log->end.position;
+
+    if (position >= end || end - position > log->count)
+        return NULL;
     return &log->entries[position % UPDATE_LOG_ENTRIES_MAX];
+}
+
+static void retire(struct update_log *log, struct block *block)
+{
+    block_release(block->bytes ? log->spare : block);
+    log->spare = block->bytes ? block : log->spare;
 }
 
 static void drop_oldest(struct update_log *log)
 {
-    struct block *block = *slot(log, log->end.position - log->count--);
+    struct block *block =
+        log->entries[(log->end.position - log->count) % UPDATE_LOG_ENTRIES_MAX].block;
 
-    log->len -= block->len;
-    block_release(log->spare);
-    log->spare = block;
+    log->count--;
+    retire(log, block);
 }
 
 void update_log_reset(struct update_log *log, struct history end)
@@ -30,6 +40,7 @@ void update_log_reset(struct update_log *log, struct history end)
     block_release(log->spare);
     log->spare = NULL;
     log->end = end;
+    log->confirmed = log->replayable_from = 0;
 }
 
 struct block *update_log_new_block(struct update_log *log, size_t len)
@@ -46,48 +57,73 @@ struct block *update_log_new_block(struct update_log *log, size_t len)
 void update_log_append(struct update_log *log, struct block *block, const struct entry *entry)
 {
     assert(log->count < UPDATE_LOG_ENTRIES_MAX);
-    *slot(log, log->end.position++) = block;
+    assert(history_equal(entry->before, log->end));
+    log->entries[log->end.position++ % UPDATE_LOG_ENTRIES_MAX] =
+        (struct logged){block, entry->before, log->appended_len};
     log->end.hash = entry->hash;
     for (uint32_t i = 0; i < entry->count; i++)
         log->end.samples += entry->list[i].samples;
     log->count++;
-    log->len += block->len;
+    log->appended_len += block->len;
+    if (!entry_can_be_replayed(entry))
+        log->replayable_from = log->end.position;
 }
 
 struct block *update_log_at(const struct update_log *log, uint64_t position)
 {
-    const uint64_t end = log->end.position;
+    const struct logged *logged = logged_at(log, position);
 
-    if (position >= end || end - position > log->count)
-        return NULL;
-    return log->entries[position % UPDATE_LOG_ENTRIES_MAX];
+    return logged ? logged->block : NULL;
+}
+
+void update_log_replace(struct update_log *log, uint64_t position, const struct block *block,
+                        struct block *copy)
+{
+    struct logged *logged = &log->entries[position % UPDATE_LOG_ENTRIES_MAX];
+
+    assert(copy->len == block->len);
+    if (update_log_at(log, position) != block)
+        return;
+    retire(log, logged->block);
+    logged->block = block_hold(copy);
 }
 
 bool update_log_continues(const struct update_log *log, struct history history)
 {
-    const struct block *block = update_log_at(log, history.position);
-    struct history before = log->end;
+    const struct logged *logged = logged_at(log, history.position);
 
-    if (block) {
-        struct wire_cursor r = wire_reader(block->bytes, block->len);
+    return history.position >= log->replayable_from &&
+           history_equal(logged ? logged->before : log->end, history);
+}
 
-        wire_history(&r, &before);
-    }
-    return history_equal(before, history);
+uint64_t update_log_len(const struct update_log *log, uint64_t from)
+{
+    const uint64_t oldest = log->end.position - log->count;
+    const struct logged *first = logged_at(log, from > oldest ? from : oldest);
+
+    return first ? log->appended_len - first->appended_len : 0;
 }
 
 bool update_log_is_long(const struct update_log *log, uint64_t from)
 {
     const uint64_t count = from < log->end.position ? log->end.position - from : 0;
+    const struct block *newest = update_log_at(log, log->end.position - 1);
 
-    if (count <= LONG_COUNT_MIN || log->count == 0)
+    if (!newest || count <= (newest->bytes ? LONG_COUNT_MIN : LONG_FILES_MIN))
         return false;
-    return count >= UPDATE_LOG_ENTRIES_MAX / 2 || count * (log->len / log->count) > LONG_LEN;
+    return count >= UPDATE_LOG_ENTRIES_MAX / 2 || update_log_len(log, from) > LONG_LEN;
+}
+
+bool update_log_prefers_file(const struct update_log *log, size_t len)
+{
+    return len > log->large_len;
 }
 
 void update_log_trim(struct update_log *log, uint64_t needed)
 {
-    while (log->count > 1 && log->end.position - log->count < needed &&
-           (log->len > RECENT_LEN || log->count > RECENT_COUNT))
+    const uint32_t kept = log->confirmed == log->end.position ? 0 : 1;
+
+    while (log->count > kept && log->end.position - log->count < needed &&
+           (update_log_len(log, 0) > log->large_len || log->count > RECENT_COUNT))
         drop_oldest(log);
 }

@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: MIT */
+#define _GNU_SOURCE
+#include "block.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+/* The heap would keep larger ones after they are freed. */
+enum { MAPPED_LEN_MIN = 2 << 20 };
+
+static const size_t len_max = SIZE_MAX / 4;
+
+static struct block *wrap(size_t len, uint8_t *bytes, int file)
+{
+    struct block *block = malloc(sizeof *block);
+
+    if (block)
+        *block = (struct block){.references = 1, .len = len, .bytes = bytes, .file = file};
+    return block;
+}
+
+/* Huge pages make the first touch several times faster.  A forked data loader would make this
+ * process copy every page that it writes. */
+static uint8_t *allocate(size_t len)
+{
+    if (len < MAPPED_LEN_MIN)
+        return calloc(len + 1, 1);
+    void *bytes = mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+
+    if (bytes == MAP_FAILED)
+        return NULL;
+    madvise(bytes, len, MADV_HUGEPAGE);
+    madvise(bytes, len, MADV_DONTFORK);
+    return bytes;
+}
+
+static void deallocate(uint8_t *bytes, size_t len)
+{
+    if (len < MAPPED_LEN_MIN)
+        free(bytes);
+    else
+        munmap(bytes, len);
+}
+
+struct block *block_new(size_t len)
+{
+    uint8_t *bytes = len < len_max ? allocate(len) : NULL;
+    struct block *block = bytes ? wrap(len, bytes, -1) : NULL;
+
+    if (bytes && !block)
+        deallocate(bytes, len);
+    return block;
+}
+
+static int open_in(const char *directory, size_t len)
+{
+    char path[PATH_MAX];
+
+    if (!directory || !directory[0] ||
+        snprintf(path, sizeof path, "%s/gradwire-XXXXXX", directory) >= (int)sizeof path)
+        return -1;
+    const int file = mkostemp(path, O_CLOEXEC);
+
+    if (file < 0)
+        return -1;
+    unlink(path);
+    if (len == 0 || fallocate(file, 0, 0, (off_t)len) == 0 || errno == EOPNOTSUPP)
+        return file;
+    close(file);
+    return -1;
+}
+
+struct block *block_new_file(size_t len, bool prefers_disk)
+{
+    /* /tmp comes last, because it is often in memory. */
+    const char *const directories[] = {getenv("TMPDIR"), "/var/tmp", "/tmp"};
+    int file = -1;
+
+    if (len >= len_max)
+        return NULL;
+    for (size_t i = 0; prefers_disk && file < 0 && i < sizeof directories / sizeof *directories;
+         i++)
+        file = open_in(directories[i], len);
+    if (file < 0)
+        file = memfd_create("gradwire", MFD_CLOEXEC);
+    struct block *block = file >= 0 ? wrap(len, NULL, file) : NULL;
+
+    if (file >= 0 && !block)
+        close(file);
+    return block;
+}
+
+struct block *block_hold(struct block *block)
+{
+    assert(block->references > 0);
+    block->references++;
+    return block;
+}
+
+void block_release(struct block *block)
+{
+    if (!block || --block->references > 0)
+        return;
+    if (block->bytes)
+        deallocate(block->bytes, block->len);
+    else
+        close(block->file);
+    free(block);
+}
+
+bool block_read(const struct block *block, size_t offset, void *out, size_t len)
+{
+    assert(offset <= block->len && len <= block->len - offset);
+    if (block->bytes && len > 0)
+        memcpy(out, block->bytes + offset, len);
+    for (size_t done = 0; !block->bytes && done < len;) {
+        const ssize_t got =
+            pread(block->file, (uint8_t *)out + done, len - done, (off_t)(offset + done));
+
+        if (got == 0 || (got < 0 && errno != EINTR))
+            return false;
+        done += got > 0 ? (size_t)got : 0;
+    }
+    return true;
+}
+
+bool block_write(struct block *block, size_t offset, const void *bytes, size_t len)
+{
+    assert(!block->bytes || (offset <= block->len && len <= block->len - offset));
+    if (block->bytes && len > 0)
+        memcpy(block->bytes + offset, bytes, len);
+    for (size_t done = 0; !block->bytes && done < len;) {
+        const ssize_t put =
+            pwrite(block->file, (const uint8_t *)bytes + done, len - done, (off_t)(offset + done));
+
+        if (put == 0 || (put < 0 && errno != EINTR))
+            return false;
+        done += put > 0 ? (size_t)put : 0;
+    }
+    if (offset + len > block->len)
+        block->len = offset + len;
+    return true;
+}
+
+uint8_t *block_map(const struct block *block)
+{
+    if (block->bytes)
+        return block->bytes;
+    void *bytes = mmap(NULL, block->len, PROT_READ | PROT_WRITE, MAP_PRIVATE, block->file, 0);
+
+    return bytes == MAP_FAILED ? NULL : bytes;
+}
+
+void block_unmap(const struct block *block, uint8_t *bytes)
+{
+    if (bytes && !block->bytes)
+        munmap(bytes, block->len);
+}

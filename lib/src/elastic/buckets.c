@@ -1,0 +1,202 @@
+/* SPDX-License-Identifier: MIT */
+#include "buckets.h"
+
+#include "contribution.h"
+
+#include <cluster/collective/encoding.h>
+#include <cluster/collective/half.h>
+#include <cluster/collective/vectorised.h>
+
+#include <stdlib.h>
+
+static size_t end_of(const struct gradwire_tensor *tensor)
+{
+    return tensor->first + tensor->rows * tensor->columns;
+}
+
+/* Ends the open bucket, unless it is empty.  Without a list it only counts. */
+static void cut_at(struct buckets *buckets, size_t *open, size_t end)
+{
+    if (end == *open)
+        return;
+    if (buckets->list)
+        buckets->list[buckets->count] = (struct bucket){.first = *open, .count = end - *open};
+    buckets->count++;
+    *open = end;
+}
+
+static void cut(struct buckets *buckets, size_t limit)
+{
+    const struct gradwire_tensor whole = {.rows = buckets->floats, .columns = 1};
+    const struct gradwire_tensor *tensors = buckets->tensors ? buckets->tensors : &whole;
+    const size_t count = buckets->tensors ? buckets->tensors_count : 1;
+    bool was_large = false;
+    size_t open = 0;
+
+    buckets->count = 0;
+    for (const struct gradwire_tensor *at = tensors; at < tensors + count; at++) {
+        if (was_large || end_of(at) - open > limit)
+            cut_at(buckets, &open, at->first);
+        was_large = at->rows * at->columns > limit;
+        const size_t rows = was_large && at->columns < limit ? limit / at->columns : 1;
+
+        for (size_t row = rows; was_large && row < at->rows; row += rows)
+            cut_at(buckets, &open, at->first + row * at->columns);
+    }
+    cut_at(buckets, &open, buckets->floats);
+}
+
+static void index_buckets(struct buckets *buckets)
+{
+    size_t tensor = 0;
+
+    buckets->list[buckets->count].first = buckets->floats;
+    for (struct bucket *at = buckets->list; at < buckets->list + buckets->count; at++) {
+        while (tensor < buckets->tensors_count && end_of(&buckets->tensors[tensor]) <= at->first)
+            tensor++;
+        at->tensor = tensor;
+        for (enum codec_kind kind = 0; kind < CODEC_KINDS; kind++)
+            if (!codec_is_sparse(kind))
+                at[1].offsets[kind] =
+                    at->offsets[kind] + codec_len((struct codec){kind, 0}, at->count);
+        buckets->largest = at->count > buckets->largest ? at->count : buckets->largest;
+        buckets->hash = hash_mix(buckets->hash, at->first);
+    }
+}
+
+bool buckets_open(struct buckets *buckets, size_t floats, const struct gradwire_tensor *tensors,
+                  size_t tensors_count, size_t bucket_floats)
+{
+    *buckets = (struct buckets){.floats = floats,
+                                .usual_len = bucket_floats * sizeof(float),
+                                .tensors_count = tensors_count};
+    if (tensors_count > 0 && !(buckets->tensors = calloc(tensors_count, sizeof *tensors)))
+        return false;
+    for (size_t i = 0; i < tensors_count; i++) {
+        buckets->tensors[i] = tensors[i];
+        if (tensors[i].dtype == GRADWIRE_F32)
+            continue;
+        buckets->has_narrow_tensors = true;
+        buckets->hash = hash_mix(hash_mix(buckets->hash, tensors[i].first), tensors[i].dtype);
+    }
+    cut(buckets, bucket_floats);
+    buckets->list = calloc(buckets->count + 1, sizeof *buckets->list);
+    if (!buckets->list)
+        return false;
+    cut(buckets, bucket_floats);
+    index_buckets(buckets);
+    return true;
+}
+
+void buckets_close(struct buckets *buckets)
+{
+    free(buckets->list);
+    free(buckets->tensors);
+    *buckets = (struct buckets){.floats = 0};
+}
+
+size_t buckets_len(const struct buckets *buckets, enum codec_kind codec)
+{
+    assert(!codec_is_sparse(codec));
+    return buckets->list[buckets->count].offsets[codec];
+}
+
+void buckets_encode(const struct buckets *buckets, size_t idx, enum codec_kind codec,
+                    const float *values, uint8_t *vector)
+{
+    const struct bucket *bucket = &buckets->list[idx];
+
+    codec_encode((struct codec){codec, 0}, values, NULL, bucket->count,
+                 vector + bucket->offsets[codec]);
+}
+
+void buckets_decode(const struct buckets *buckets, size_t idx, enum codec_kind codec,
+                    const uint8_t *vector, float *values)
+{
+    const struct bucket *bucket = &buckets->list[idx];
+    const size_t offset = bucket->offsets[codec];
+    const bool is_valid = codec_decode((struct codec){codec, 0}, vector + offset,
+                                       bucket[1].offsets[codec] - offset, values, bucket->count);
+
+    assert(is_valid); /* any bytes of the right length are */
+}
+
+/* The part of a tensor that lies in the bucket, counted from the bucket's start. */
+static struct vector_range part_of(const struct bucket *bucket,
+                                   const struct gradwire_tensor *tensor)
+{
+    const size_t first = tensor->first > bucket->first ? tensor->first : bucket->first;
+    const size_t end = end_of(tensor) < bucket[1].first ? end_of(tensor) : bucket[1].first;
+
+    return (struct vector_range){first - bucket->first, end - first};
+}
+
+static bool is_in_bucket(const struct buckets *buckets, const struct bucket *bucket, size_t tensor)
+{
+    return tensor < buckets->tensors_count && buckets->tensors[tensor].first < bucket[1].first;
+}
+
+void buckets_clear_gaps(const struct buckets *buckets, size_t idx, float *values)
+{
+    const struct bucket *bucket = &buckets->list[idx];
+    size_t covered = 0;
+
+    if (!buckets->tensors)
+        return;
+    for (size_t i = bucket->tensor; is_in_bucket(buckets, bucket, i); i++) {
+        const struct vector_range part = part_of(bucket, &buckets->tensors[i]);
+
+        memset(values + covered, 0, (part.first - covered) * sizeof *values);
+        covered = part.first + part.count;
+    }
+    memset(values + covered, 0, (bucket->count - covered) * sizeof *values);
+}
+
+VECTORISED static void round_to(enum gradwire_dtype dtype, float *values, size_t count)
+{
+    for (size_t i = 0; dtype == GRADWIRE_BF16 && i < count; i++)
+        values[i] = from_bf16(to_bf16(values[i]));
+    for (size_t i = 0; dtype == GRADWIRE_F16 && i < count; i++)
+        values[i] = from_f16(to_f16(values[i]));
+}
+
+void buckets_round(const struct buckets *buckets, size_t idx, float *values)
+{
+    const struct bucket *bucket = &buckets->list[idx];
+
+    for (size_t i = bucket->tensor; is_in_bucket(buckets, bucket, i); i++) {
+        const struct vector_range part = part_of(bucket, &buckets->tensors[i]);
+
+        round_to(buckets->tensors[i].dtype, values + part.first, part.count);
+    }
+}
+
+/* On the bits, so that the loop vectorizes. */
+VECTORISED bool floats_are_finite(const float *values, size_t count)
+{
+    uint32_t is_special = 0;
+
+    for (size_t i = 0; i < count; i++)
+        is_special |= magnitude(values[i]) >= F32_INF;
+    return !is_special;
+}
+
+/* Independent lanes, so that the loop vectorizes.  Each step is invertible. */
+VECTORISED uint64_t floats_hash(const float *values, size_t count)
+{
+    enum { LANES = 64 };
+    const uint32_t odd = 0x9e3779b1;
+    uint32_t lanes[LANES] = {0};
+    uint64_t hash = count;
+
+    for (; count >= LANES; count -= LANES, values += LANES) {
+        for (size_t i = 0; i < LANES; i++) {
+            const uint32_t mixed = (lanes[i] ^ bits_of(values[i])) * odd;
+
+            lanes[i] = mixed ^ mixed >> 15;
+        }
+    }
+    for (size_t i = 0; i < LANES; i++)
+        hash = hash_mix(hash, (uint64_t)lanes[i] << 32 | (i < count ? bits_of(values[i]) : 0));
+    return hash;
+}

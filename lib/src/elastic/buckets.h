@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_BUCKETS_H
+#define LIB_ELASTIC_BUCKETS_H
+
+/*
+ * The ranges into which a member's vectors are cut.  Everything that works on a vector takes one
+ * bucket at a time, so scratch memory does not grow with the model.
+ *
+ * Tensors are added to a bucket while they fit.  One that is larger than a bucket is cut between
+ * rows, and shares no bucket with another, so that a codec's blocks start where tensors do.  Floats
+ * between tensors belong to the bucket of the tensor before them.  Without tensors, all buckets but
+ * the last are equal.
+ */
+
+#include <cluster/collective/codec.h>
+#include <gradwire/elastic.h>
+
+enum { BUCKET_FLOATS = 1 << 20 };
+
+struct bucket {
+    size_t first, count;
+    size_t tensor;               /* the first that does not end before it */
+    size_t offsets[CODEC_KINDS]; /* in a vector that is encoded bucket by bucket */
+};
+
+/* Does not change once it is open. */
+struct buckets {
+    size_t floats, count;
+    size_t largest;                  /* floats */
+    size_t usual_len;                /* bytes of a full bucket; the unit of all limits on memory */
+    struct bucket *list;             /* (count + 1): the last is empty, and marks the end */
+    struct gradwire_tensor *tensors; /* NULL: the caller has listed none */
+    size_t tensors_count;
+    bool has_narrow_tensors;
+    uint64_t hash;
+};
+
+/* The tensors are valid, and are copied.  false: no memory. */
+bool buckets_open(struct buckets *buckets, size_t floats, const struct gradwire_tensor *tensors,
+                  size_t tensors_count, size_t bucket_floats);
+void buckets_close(struct buckets *buckets);
+
+/* Of a whole vector. */
+size_t buckets_len(const struct buckets *buckets, enum codec_kind codec);
+
+/* Here and below, `values` points to the bucket's first float, and `vector` to a whole one. */
+void buckets_encode(const struct buckets *buckets, size_t idx, enum codec_kind codec,
+                    const float *values, uint8_t *vector);
+void buckets_decode(const struct buckets *buckets, size_t idx, enum codec_kind codec,
+                    const uint8_t *vector, float *values);
+
+/* Sets the floats that belong to no tensor to 0. */
+void buckets_clear_gaps(const struct buckets *buckets, size_t idx, float *values);
+
+/* To the precision in which the caller holds each tensor. */
+void buckets_round(const struct buckets *buckets, size_t idx, float *values);
+
+bool floats_are_finite(const float *values, size_t count);
+
+/* Of their bits; not cryptographic. */
+uint64_t floats_hash(const float *values, size_t count);
+
+#endif

@@ -1,0 +1,141 @@
+/* SPDX-License-Identifier: MIT */
+#include "handover.h"
+
+#include "local_steps.h"
+#include "task.h"
+
+#include <errno.h>
+
+enum { USUAL_STATE_VECTORS = 3 }; /* the weights, and Adam's two */
+
+/* Local steps that nobody has checked may have put NaN into the optimizer's state. */
+enum trainer_result handover_save(struct trainer *t, struct gradwire_task *task)
+{
+    const struct participant *p = t->participant;
+    const size_t usual_len = USUAL_STATE_VECTORS * buckets_len(&p->buckets, CODEC_F32);
+
+    if (t->rounds.unsent > 0 && !t->is_checked)
+        return local_sweep(t, SWEEP_CHECK);
+    assert(t->applied == p->log.end.position);
+    t->snapshot = (struct snapshot){.history = p->log.end, .origin = t->origin};
+    t->saved = block_new_file(usual_len, !t->has_failed_to_save &&
+                                             update_log_prefers_file(&p->log, usual_len));
+    if (!t->saved)
+        return task_fail_memory(t);
+    task->file = t->uses_files ? t->saved->file : -1;
+    task->floats = p->buckets.floats;
+    return task_give(task, GRADWIRE_TASK_SAVE,
+                     t->progress.is_local ? block_floats(t->rounds.agreed, 0) : NULL);
+}
+
+/* After a failure the next poll asks again, for a file in memory. */
+void handover_take_state(struct trainer *t, const struct gradwire_task *task)
+{
+    const bool has_state = t->uses_files ? task->state_len > 0 || t->has_failed_to_save
+                                         : block_write(t->saved, 0, task->state, task->state_len);
+
+    t->snapshot.state_len = task->state_len;
+    if (has_state && snapshot_write(t->saved, &t->snapshot, &t->progress,
+                                    t->progress.is_local ? block_floats(t->rounds.agreed, 0) : NULL,
+                                    t->participant->buckets.floats)) {
+        t->has_failed_to_save = false;
+        return;
+    }
+    if (t->has_failed_to_save)
+        failure_set(&t->failure, GRADWIRE_ENOMEM,
+                    "cannot store the state for another member: %s; set TMPDIR to a directory with "
+                    "enough space",
+                    strerror(errno));
+    t->has_failed_to_save = true;
+    block_release(t->saved);
+    t->saved = NULL;
+}
+
+enum trainer_result handover_start_load(struct trainer *t)
+{
+    const uint32_t passes = t->progress.passes;
+    struct progress progress;
+
+    t->held = t->participant->snapshot;
+    t->participant->snapshot = NULL;
+    if (!snapshot_read(&t->snapshot, &progress, t->held, t->participant->buckets.floats))
+        return task_fail_history(t);
+    if (progress.is_local && !rounds_open(&t->rounds))
+        return task_fail_memory(t);
+    if (!t->uses_files && !(t->mapped = block_map(t->held)))
+        return task_fail_memory(t);
+    local_discard(t);
+    if (!progress.is_local)
+        local_close(t);
+    step_close(&t->step);
+    t->progress = progress;
+    t->applied = t->snapshot.history.position;
+    t->own.used = progress.passes == passes ? t->own.used : 0;
+    t->own.size = 0;
+    t->hashed = 0;
+    t->has_agreed = t->rounds.is_stale = progress.is_local;
+    t->origin = progress.is_local ? t->snapshot.origin : 0;
+    t->must_end_rounds = false;
+    t->must_load = true;
+    t->work = WORK_LOAD;
+    return TRAINER_WORK;
+}
+
+void handover_read(struct trainer *t)
+{
+    const struct block *agreed = t->rounds.agreed;
+
+    if (!t->has_agreed || block_read(t->held, t->snapshot.state_len, agreed->bytes, agreed->len))
+        return;
+    failure_set(&t->failure, GRADWIRE_ESYS, "cannot read the group's state from its file: %s",
+                strerror(errno));
+    t->must_load = false;
+    t->has_lost_position = true;
+}
+
+enum trainer_result handover_load(struct trainer *t, struct gradwire_task *task)
+{
+    t->must_load = false;
+    task->file = t->uses_files ? t->held->file : -1;
+    task->state = t->mapped;
+    task->state_len = t->snapshot.state_len;
+    return task_give(task, GRADWIRE_TASK_LOAD, NULL);
+}
+
+/* If that fails, the entry stays in memory. */
+void handover_spill(struct trainer *t)
+{
+    t->spilled = block_new_file(t->held->len, true);
+    if (t->spilled && !block_write(t->spilled, 0, t->held->bytes, t->held->len)) {
+        block_release(t->spilled);
+        t->spilled = NULL;
+    }
+}
+
+bool handover_release(struct trainer *t)
+{
+    struct participant *p = t->participant;
+    const bool must_spill = t->may_spill && update_log_prefers_file(&p->log, t->held->len) &&
+                            t->held->bytes && donor_needs_entry(&p->donor, t->applied - 1, t->held);
+
+    t->may_spill = false;
+    if (must_spill) {
+        t->work = WORK_SPILL;
+        return false;
+    }
+    if (t->spilled) {
+        update_log_replace(&p->log, t->applied - 1, t->held, t->spilled);
+        donor_replace(&p->donor, t->held, t->spilled);
+    }
+    if (t->saved && update_log_continues(&p->log, t->snapshot.history)) {
+        donor_on_snapshot(&p->donor, t->saved, t->applied);
+        p->has_news = true;
+    }
+    block_unmap(t->held, t->mapped);
+    block_release(t->held);
+    block_release(t->saved);
+    block_release(t->spilled);
+    t->held = t->saved = t->spilled = NULL;
+    t->mapped = NULL;
+    return true;
+}

@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: MIT */
+#include "probe.h"
+
+static const uint64_t duration_ns = 500000000;
+
+enum { MESSAGE_LEN = 32000, MESSAGES_MIN = 4, MESSAGES_MAX = 512, IN_FLIGHT_MAX = 64 };
+
+void probe_start(struct probe *probe, uint32_t rank, uint64_t len)
+{
+    const uint64_t messages = len / MESSAGE_LEN;
+
+    *probe = (struct probe){.rank = rank,
+                            .limit = messages < MESSAGES_MIN   ? MESSAGES_MIN
+                                     : messages > MESSAGES_MAX ? MESSAGES_MAX
+                                                               : messages};
+}
+
+bool probe_is_running(const struct probe *probe)
+{
+    return probe->limit > 0;
+}
+
+static bool has_more_to_send(const struct probe *probe, uint64_t now_ns)
+{
+    return probe->sent < MESSAGES_MIN || (probe->sent < probe->limit && now_ns < probe->end_ns);
+}
+
+uint64_t probe_advance(struct probe *probe, struct peering *peering)
+{
+    const uint64_t now = peering->uplink->now;
+    const struct peer *peer = peers_by_rank(&peering->peers, probe->rank);
+
+    if (!probe_is_running(probe) || !peer || (probe->sent == 0 && !peering_is_settled(peering)))
+        return 0;
+    if (probe->sent == 0) {
+        probe->end_ns = now + duration_ns;
+        probe->older.at_ns = probe->newer.at_ns = now;
+    }
+    const uint64_t in_flight = peer->traffic.unacknowledged;
+    const uint64_t acknowledged = probe->sent > in_flight ? probe->sent - in_flight : 0;
+
+    if (acknowledged > 2 * probe->newer.acknowledged && now > probe->newer.at_ns) {
+        probe->older = probe->newer;
+        probe->newer = (struct probe_mark){acknowledged, now};
+    }
+    /* It ends while the link is still busy, since a lost last packet takes long to notice. */
+    if (!has_more_to_send(probe, now) && acknowledged >= MESSAGES_MIN &&
+        2 * acknowledged >= probe->sent && acknowledged > probe->older.acknowledged) {
+        probe->limit = 0;
+        return 1 +
+               (uint64_t)(1e9 * MESSAGE_LEN * (double)(acknowledged - probe->older.acknowledged) /
+                          (double)(now - probe->older.at_ns + 1));
+    }
+    for (; has_more_to_send(probe, now) && probe->sent < 2 * (acknowledged + 1) &&
+           probe->sent < acknowledged + IN_FLIGHT_MAX;
+         probe->sent++) {
+        uint8_t *bytes = peer_message_send(peering, probe->rank, PEER_PROBE, MESSAGE_LEN);
+
+        if (bytes)
+            memset(bytes, 0, MESSAGE_LEN);
+    }
+    return 0;
+}

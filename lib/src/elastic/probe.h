@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_PROBE_H
+#define LIB_ELASTIC_PROBE_H
+
+/*
+ * Measures the rate to one peer before the first exchange, by sending it padding for half a second
+ * at most.  The number of messages in flight doubles with each round trip, so a slow link is not
+ * left with a long queue.  The rate is that of the later acknowledgements, after the transport has
+ * found its own.
+ */
+
+#include "peer_message.h"
+
+/* Zeroed, it is not running. */
+struct probe {
+    uint32_t rank;
+    uint64_t limit, sent; /* messages */
+    uint64_t end_ns;
+    /* Taken whenever the acknowledged messages have doubled.  The older one starts the measurement.
+     */
+    struct probe_mark {
+        uint64_t acknowledged, at_ns;
+    } older, newer;
+};
+
+/* It sends no more than `len` bytes, unless those are too few to measure. */
+void probe_start(struct probe *probe, uint32_t rank, uint64_t len);
+bool probe_is_running(const struct probe *probe);
+
+/* Returns the rate in bytes a second when it ends, and otherwise 0. */
+uint64_t probe_advance(struct probe *probe, struct peering *peering);
+
+#endif

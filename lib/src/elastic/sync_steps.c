@@ -1,0 +1,135 @@
+/* SPDX-License-Identifier: MIT */
+#include "sync_steps.h"
+
+#include "task.h"
+
+enum {
+    HASH_EVERY = 32, /* exchanges */
+    /* The tree costs a copy of the gradient for each level and each part.  Mode auto promises no
+     * bits, so it gives the tree up for a model of more buckets. */
+    TREE_BUCKETS_MAX = 16
+};
+
+static struct span own_share(const struct elastic_view *view)
+{
+    struct span share = {0, view->members[view->rank].share};
+
+    for (uint32_t rank = 0; rank < view->rank; rank++)
+        share.first += view->members[rank].share;
+    return share;
+}
+
+static bool follows_tree(const struct trainer *t)
+{
+    const struct participant *p = t->participant;
+
+    return p->model.mode == ELASTIC_SYNC ||
+           (!t->is_alone &&
+            buckets_len(&p->buckets, CODEC_F32) <= TREE_BUCKETS_MAX * p->buckets.usual_len);
+}
+
+enum trainer_result sync_open_step(struct trainer *t)
+{
+    struct participant *p = t->participant;
+    const struct pass_settings *settings = &t->progress.settings;
+    const uint32_t leaves = elastic_leaves(settings->batch, settings->micro_batch);
+    const struct step_shape shape = {
+        .len = progress_step_len(&t->progress, 0),
+        .leaf_len = settings->micro_batch,
+        .leaves = leaves,
+        .share = t->is_alone ? (struct span){0, leaves} : own_share(&p->view),
+        .is_synchronous = !t->is_alone || p->model.mode == ELASTIC_SYNC,
+        .follows_tree = follows_tree(t),
+        .avoids_single_samples = settings->avoids_single_samples};
+    const bool is_sent = !t->is_alone && p->view.count > 1;
+    const size_t head_len = entry_head_len(p->view.size);
+    struct block *entry = NULL;
+
+    step_close(&t->step);
+    if (is_sent)
+        entry = participant_new_entry(p, head_len + buckets_len(&p->buckets, CODEC_F32));
+    if ((is_sent && !entry) || !step_open(&t->step, shape, entry, head_len))
+        return task_fail_memory(t);
+    progress_list_free(&t->progress, 0, shape.len, t->step.samples);
+    t->step_view = p->views;
+    t->step_number = progress_steps(&t->progress, 0);
+    t->is_step_offered = false;
+    return TRAINER_WORK;
+}
+
+struct contribution sync_contribution(const struct trainer *t)
+{
+    return (struct contribution){.content = CONTENT_GRADIENT,
+                                 .samples = t->step.computed,
+                                 .loss = t->step.loss,
+                                 .weights_hash = t->hashed == t->applied + 1 ? t->hash : 0};
+}
+
+static enum trainer_result next_bucket(struct trainer *t, struct gradwire_task *task)
+{
+    if (step_describe_bucket(&t->step, task))
+        return TRAINER_TASK;
+    t->work = WORK_BUCKET;
+    return TRAINER_WORK;
+}
+
+static void offer_step(struct trainer *t, uint64_t now_ns)
+{
+    struct offer offer = {.contribution = t->goal == GOAL_STOP ? task_stop_contribution(t, false)
+                                                               : sync_contribution(t),
+                          .block = t->step.sent[0],
+                          .parts_count = t->step.parts_count,
+                          .adds_in_order = !t->step.shape.follows_tree,
+                          .ready = t->step.ready};
+
+    step_list_parts(&t->step, offer.parts);
+    t->is_step_offered = true;
+    task_offer(t, &offer, now_ns);
+}
+
+enum trainer_result sync_next(struct trainer *t, struct gradwire_task *task, uint64_t now_ns)
+{
+    struct participant *p = t->participant;
+    const struct pass_settings *settings = &t->progress.settings;
+
+    if (!participant_is_due(p) || t->progress.is_local || p->view.batch != settings->batch ||
+        p->view.micro_batch != settings->micro_batch)
+        return TRAINER_WAIT;
+    if (p->view.size > 1 && t->applied % HASH_EVERY == 0 && t->hashed != t->applied + 1)
+        return task_give(task, GRADWIRE_TASK_HASH, NULL);
+    if (!t->step.is_open || t->step_view != p->views)
+        return exchange_awaits_confirmation(&p->exchange) ? TRAINER_WAIT : sync_open_step(t);
+    if (t->goal == GOAL_STOP)
+        step_abandon_leaves(&t->step);
+    if (step_has_leaf(&t->step))
+        return task_compute(t, task);
+    p->has_news |= p->caller.computed_view != p->views;
+    p->caller.computed_view = p->views;
+    if (p->view.is_trial)
+        return TRAINER_WAIT;
+    if (t->step.sent[0] && t->step.ready == 0)
+        return next_bucket(t, task);
+    offer_step(t, now_ns);
+    return sync_is_handing_in(t) ? next_bucket(t, task) : TRAINER_WAIT;
+}
+
+bool sync_is_handing_in(const struct trainer *t)
+{
+    const struct participant *p = t->participant;
+
+    return t->step.is_open && t->step.sent[0] && t->is_step_offered && p->has_offer &&
+           t->step_view == p->views && p->offer.ready < p->buckets.count;
+}
+
+enum trainer_result sync_hand_in(struct trainer *t, struct gradwire_task *task)
+{
+    participant_hand_in(t->participant, t->step.ready);
+    return sync_is_handing_in(t) ? next_bucket(t, task) : TRAINER_WORK;
+}
+
+enum trainer_result sync_apply(struct trainer *t, struct gradwire_task *task, float *total)
+{
+    task->is_synchronous = total || t->step.shape.is_synchronous;
+    task->floats = t->participant->buckets.floats;
+    return task_give(task, GRADWIRE_TASK_STEP, total ? total : step_own_sum(&t->step));
+}

@@ -1,0 +1,233 @@
+/* SPDX-License-Identifier: MIT */
+/* Buckets, and the arithmetic of local rounds on them. */
+#include <cluster/collective/half.h>
+#include <lib/src/elastic/contribution.h>
+#include <lib/src/elastic/sweep.h>
+
+#include <check.h>
+#include <math.h>
+#include <stdlib.h>
+
+enum { FLOATS = 1024, BUCKET = 256, TENSORS = 6, MEMBERS = 2 };
+
+static struct buckets buckets;
+static struct replica {
+    struct rounds rounds;
+    struct sweep sweep;
+    float weights[FLOATS];
+} replicas[MEMBERS];
+
+static void close_all(void)
+{
+    for (struct replica *at = replicas; at < replicas + MEMBERS; at++) {
+        rounds_close(&at->rounds);
+        sweep_fini(&at->sweep);
+    }
+    buckets_close(&buckets);
+}
+
+/* ---------- buckets ---------- */
+
+static size_t draw_tensors(uint64_t random, struct gradwire_tensor tensors[TENSORS])
+{
+    size_t end = 0;
+
+    for (size_t i = 0; i < TENSORS; i++) {
+        random = hash_mix(random, i);
+        tensors[i] = (struct gradwire_tensor){.first = end + random % 3,
+                                              .rows = (random >> 8) % 12,
+                                              .columns = (random >> 16) % (i % 3 ? 40 : 400)};
+        end = tensors[i].first + tensors[i].rows * tensors[i].columns;
+    }
+    return end + 1;
+}
+
+START_TEST(buckets__cover_the_vector_with_whole_rows)
+{
+    struct gradwire_tensor tensors[TENSORS];
+    const size_t floats = draw_tensors((uint64_t)_i, tensors);
+    float *values = malloc(floats * sizeof *values);
+    size_t end = 0, kept = 0, listed = 0;
+
+    ck_assert(values && buckets_open(&buckets, floats, tensors, TENSORS, BUCKET));
+    for (size_t i = 0; i < floats; i++)
+        values[i] = 1;
+    for (size_t i = 0; i < buckets.count; end += buckets.list[i++].count) {
+        ck_assert_uint_eq(buckets.list[i].first, end);
+        ck_assert_uint_le(buckets.list[i].count, 400 + 3 * TENSORS);
+        for (const struct gradwire_tensor *at = tensors; at < tensors + TENSORS; at++) {
+            const size_t count = at->rows * at->columns;
+
+            if (end > at->first && end < at->first + count)
+                ck_assert(count > BUCKET && (end - at->first) % at->columns == 0);
+        }
+        buckets_clear_gaps(&buckets, i, values + end);
+    }
+    for (size_t i = 0; i < floats; i++)
+        kept += values[i] > 0;
+    for (const struct gradwire_tensor *at = tensors; at < tensors + TENSORS; at++)
+        listed += at->rows * at->columns;
+    free(values);
+    ck_assert_uint_eq(end, floats);
+    ck_assert_uint_eq(kept, listed);
+}
+END_TEST
+
+/* ---------- rounds ---------- */
+
+static void store(float *weight, float value)
+{
+    *weight = buckets.has_narrow_tensors ? from_bf16(to_bf16(value)) : value;
+}
+
+static void sweep(struct replica *replica, enum sweep_kind kind, struct merge merge)
+{
+    replica->sweep.merge = merge;
+    replica->sweep.sets = true;
+    ck_assert(sweep_begin(&replica->sweep, kind, &replica->rounds));
+    while (replica->sweep.kind != SWEEP_NONE) {
+        struct gradwire_task task = {.kind = GRADWIRE_TASK_NONE};
+
+        if (!sweep_describe(&replica->sweep, &replica->rounds, &task))
+            sweep_work(&replica->sweep, &replica->rounds);
+        for (size_t i = 0; i < task.floats; i++) {
+            if (task.kind == GRADWIRE_TASK_GET_WEIGHTS)
+                task.vector[i] = replica->weights[task.first + i];
+            else
+                store(&replica->weights[task.first + i], task.vector[i]);
+        }
+    }
+}
+
+/* All weights start as 1. */
+static void start(enum gradwire_dtype dtype, enum codec_kind codec)
+{
+    const struct gradwire_tensor tensor = {.rows = FLOATS, .columns = 1, .dtype = dtype};
+
+    ck_assert(buckets_open(&buckets, FLOATS, &tensor, 1, BUCKET));
+    for (struct replica *at = replicas; at < replicas + MEMBERS; at++) {
+        at->rounds.buckets = &buckets;
+        for (size_t i = 0; i < FLOATS; i++)
+            at->weights[i] = 1;
+        ck_assert(rounds_open(&at->rounds) && rounds_choose_codec(&at->rounds, codec));
+        sweep(at, SWEEP_START, (struct merge){.total = NULL});
+    }
+}
+
+static void take_step(struct replica *replica, size_t idx, float change)
+{
+    store(&replica->weights[idx], replica->weights[idx] + change);
+    replica->rounds.unsent++;
+}
+
+/* The first member has this part of the weight. */
+static void offer_all(float part)
+{
+    sweep(&replicas[0], SWEEP_MERGE, (struct merge){.weight = part});
+    sweep(&replicas[1], SWEEP_MERGE, (struct merge){.weight = 1 - part});
+}
+
+static void merge_all(void)
+{
+    float total[FLOATS] = {0}, term[BUCKET];
+
+    for (const struct replica *at = replicas; at < replicas + MEMBERS; at++) {
+        for (size_t i = 0; i < buckets.count; i++) {
+            buckets_decode(&buckets, i, at->rounds.codec, at->rounds.delta->bytes, term);
+            element_add_scaled(total + i * BUCKET, 1, term, BUCKET);
+        }
+    }
+    for (struct replica *at = replicas; at < replicas + MEMBERS; at++)
+        sweep(at, SWEEP_MERGE, (struct merge){(const uint8_t *)total, CODEC_F32, 1, true, 0});
+}
+
+static float agreed(size_t idx)
+{
+    ck_assert_mem_eq(replicas[0].rounds.agreed->bytes, replicas[1].rounds.agreed->bytes,
+                     FLOATS * sizeof(float));
+    return block_floats(replicas[0].rounds.agreed, 0)[idx];
+}
+
+START_TEST(rounds__keep_the_steps_that_were_taken_during_an_exchange)
+{
+    start(GRADWIRE_F32, CODEC_F32);
+    take_step(&replicas[0], 700, 8);
+    take_step(&replicas[1], 700, 4);
+    offer_all(0.25f);
+    take_step(&replicas[0], 700, 16);
+    merge_all();
+    ck_assert_float_eq(agreed(700), 1 + 0.25f * 8 + 0.75f * 4);
+    ck_assert_float_eq(replicas[0].weights[700], agreed(700) + 16);
+    ck_assert_float_eq_tol(replicas[1].weights[700], agreed(700), 1e-6f);
+}
+END_TEST
+
+/* The second weight moves by a thousandth of the first, which int8 rounds to nothing. */
+START_TEST(rounds__send_later_what_the_codec_rounded_off)
+{
+    start(GRADWIRE_F32, CODEC_INT8);
+    for (int round = 0; round <= 100; round++) {
+        for (struct replica *at = replicas; at < replicas + MEMBERS; at++) {
+            take_step(at, 0, 1);
+            take_step(at, 1, 1e-3f);
+        }
+        if (round > 0)
+            merge_all();
+        offer_all(0.5f);
+    }
+    ck_assert_float_eq_tol(agreed(0), 101, 0.01f);
+    ck_assert_float_eq_tol(agreed(1), 1.1f, 0.01f);
+}
+END_TEST
+
+/* Each round moves the mean by a sixteenth of the distance between two bfloat16 values. */
+START_TEST(rounds__add_up_updates_below_the_precision_of_the_weights)
+{
+    const float spacing = 0x1p-7f;
+
+    start(GRADWIRE_BF16, _i ? CODEC_INT8 : CODEC_F32);
+    for (int round = 0; round < 160; round++) {
+        take_step(&replicas[0], 5, spacing);
+        take_step(&replicas[1], 5, 0);
+        offer_all(1.0f / 16);
+        merge_all();
+        for (struct replica *at = replicas; round % 3 == 0 && at < replicas + MEMBERS; at++)
+            sweep(at, SWEEP_RESTART, (struct merge){.total = NULL}); /* as between passes */
+    }
+    ck_assert_float_eq_tol(agreed(5), 1 + 10 * spacing, 0.1f * spacing);
+    ck_assert_float_eq(replicas[1].weights[5], 1 + 10 * spacing);
+    ck_assert_float_eq(agreed(6), 1);
+}
+END_TEST
+
+START_TEST(rounds__notice_a_delta_that_is_not_finite)
+{
+    start(GRADWIRE_F32, CODEC_INT8);
+    take_step(&replicas[0], 300, INFINITY);
+    take_step(&replicas[1], 300, 1);
+    offer_all(0.5f);
+    ck_assert(!replicas[0].sweep.is_finite);
+    ck_assert(replicas[1].sweep.is_finite);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("rounds");
+    TCase *tcase = tcase_create("rounds");
+
+    tcase_add_checked_fixture(tcase, NULL, close_all);
+    tcase_add_loop_test(tcase, buckets__cover_the_vector_with_whole_rows, 0, 40);
+    tcase_add_test(tcase, rounds__keep_the_steps_that_were_taken_during_an_exchange);
+    tcase_add_test(tcase, rounds__send_later_what_the_codec_rounded_off);
+    tcase_add_loop_test(tcase, rounds__add_up_updates_below_the_precision_of_the_weights, 0, 2);
+    tcase_add_test(tcase, rounds__notice_a_delta_that_is_not_finite);
+    suite_add_tcase(suite, tcase);
+    SRunner *runner = srunner_create(suite);
+
+    srunner_run_all(runner, CK_NORMAL);
+    const int failed = srunner_ntests_failed(runner);
+
+    srunner_free(runner);
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
