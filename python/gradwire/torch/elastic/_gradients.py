@@ -120,6 +120,7 @@ class Gradients:
     def start(self, task: Task) -> None:
         if task.depth == 0:
             self._forget()
+            self._anchor.start_step()
         self.start_forward(is_synchronous=bool(task.is_synchronous))
         if task.is_synchronous:
             self._sums.keep(task.depth)

@@ -19,12 +19,16 @@ class HeapAnchor:
     def __init__(self, parameters: Sequence[Tensor]) -> None:
         self._indices = [index for index, parameter in enumerate(parameters)
                          if parameter.is_cpu and is_plain(parameter) and _LEN_MIN <= parameter.nbytes < _LEN_MAX]
-        self._held: Tensor | None = None
+        self._highest: list[Tensor] = []  # of this step; one at most
+        self._previous: list[Tensor] = []  # likewise of the step before, until this one has reached its peak
+
+    def start_step(self) -> None:
+        self._previous, self._highest = self._highest, []
 
     def hold(self, gradients: Sequence[Tensor | None]) -> None:
-        candidates = (gradients[index] for index in self._indices)
-        self._held = max((each for each in candidates if each is not None and is_plain(each)), key=Tensor.data_ptr,
-                         default=None)
+        chosen = (gradients[index] for index in self._indices)
+        if candidates := [each for each in chosen if each is not None and is_plain(each)]:
+            self._highest = [max(self._highest + candidates, key=Tensor.data_ptr)]
 
     def release(self) -> None:
-        self._held = None
+        self._highest, self._previous = [], []
