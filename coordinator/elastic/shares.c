@@ -325,15 +325,23 @@ static bool rounds_pay(const struct shares_problem *problem, const struct shares
     return is_known && rounds->size > 1 && decision.mode.exchange == EXCHANGE_DELTAS;
 }
 
-/* A gradient's floats take at most four times as long as the deltas that have been measured. */
+/* A gradient's floats take at most four times as long as the deltas that have been measured.  The
+ * longest wait counts, since the member that starts last may find all data there already. */
 static bool has_recovered(const struct shares_problem *problem, const struct shares *steps,
                           const struct shares *rounds)
 {
     const struct elastic_totals *totals = &problem->totals;
-    const double wait_ns = running_wait_ns(problem);
+    double wait_ns = 0;
 
-    return problem->running.is_local && problem->running.size == rounds->size && wait_ns > 0 &&
-           totals->steps + RETURN_STEPS_MIN <= totals->steps_total &&
+    for (uint32_t rank = 0; rank < problem->running.size; rank++) {
+        const struct elastic_report *report = &problem->running.ranks[rank].who->report;
+
+        if (report->exchanges < MEASURED_EXCHANGES)
+            return false;
+        wait_ns = fmax(wait_ns, (double)report->times.wait_ns);
+    }
+    return problem->running.is_local && problem->running.size == rounds->size && rounds->size > 1 &&
+           wait_ns > 0 && totals->steps + RETURN_STEPS_MIN <= totals->steps_total &&
            sizeof(float) * wait_ns < affordable * rounds->step_ns &&
            steps->step_ns < (1 + affordable) * rounds->step_ns;
 }

@@ -1,0 +1,69 @@
+# SPDX-License-Identifier: MIT
+"""Mode auto's choices, with real processes. Computing is a sleep, so that they do not depend on the machine's speed."""
+import time
+import unittest
+from pathlib import Path
+
+import torch
+from children import Child
+from elastic_case import GroupCase, wait_for
+from gradwire.torch import Elastic
+from torch import nn
+from torch.testing import assert_close
+
+SLOW_LINK = "rate=8mbit"  # a gradient takes 0.4 s
+SAMPLE_S = 0.02
+torch.set_num_threads(1)
+torch.optim.SGD([torch.zeros(1)]).step()  # loads, once for all members, what optimizers import on first use
+
+
+def train(is_done, sample_s=SAMPLE_S, **options):
+    """Until `is_done(run, modes)`, where those are the modes of its steps without repetitions."""
+    torch.manual_seed(0)
+    model, data, modes = nn.Sequential(nn.Linear(320, 320), nn.BatchNorm1d(320)), torch.randn(6000, 320), []
+    optimizer = torch.optim.AdamW(model.parameters())
+    with Elastic(model, optimizer, checkpoint=False, progress=False, **options) as run:
+        for batch in run.batches(data, batch=12, micro_batch=2):
+            time.sleep(sample_s * len(batch))
+            model(batch).pow(3).mean().backward()
+            if run.step() and modes[-1:] != [run.mode]:
+                modes.append(run.mode)
+            if is_done(run, modes):
+                run.stop()
+    return {"modes": modes, "weights": model.state_dict(), "optimizer": optimizer.state_dict()["state"]}
+
+
+class Auto(GroupCase):
+    def test_a_fast_link_keeps_synchronous_steps(self):
+        address = self.coordinator(2)
+        members = [Child(self, train, lambda run, _: run.steps >= 6, join=address) for _ in range(2)]
+        self.assertEqual([member.result()["modes"] for member in members], [["sync"]] * 2)
+
+    def test_a_slow_link_never_carries_a_gradient(self):
+        address = self.coordinator(2)
+        members = [Child(self, train, lambda _, modes: modes, join=address, impair=SLOW_LINK) for _ in range(2)]
+        first, second = (member.result() for member in members)
+        self.assertEqual({*first["modes"], *second["modes"]}, {"local"})
+        assert_close(first["weights"], second["weights"], rtol=0, atol=0)
+
+    def test_it_goes_local_for_a_newcomer_and_returns_when_that_has_left(self):
+        def has_returned(run, modes):
+            Path("started").touch()
+            return modes == ["sync", "local", "sync"]
+
+        def leaves(_, modes):
+            if modes:
+                raise SystemExit(7)
+
+        address = self.coordinator(2, use_all=False)
+        members = [Child(self, train, has_returned, 2.5 * SAMPLE_S, join=address) for _ in range(2)]
+        wait_for("started")
+        self.assertEqual(Child(self, train, leaves, join=address, impair="rate=12mbit").exit_code(), 7)
+        first, second = (member.result() for member in members)
+        self.assertEqual(first["modes"], ["sync", "local", "sync"])
+        assert_close(first["weights"], second["weights"], rtol=0, atol=0)
+        assert_close(first["optimizer"], second["optimizer"], rtol=0, atol=0)
+
+
+if __name__ == "__main__":
+    unittest.main()
