@@ -132,7 +132,7 @@ DOORS = {
     "microhttpd.h": ("coordinator/listen/http.c",),
     "check.h":     ("tests/",),
     "pthread.h":   ("coordinator/listen/", "coordinator/serve/", "coordinator/inference/", "lib/src/matrix/service_link.h",
-                    "lib/src/elastic/api.c", "lib/src/port.c", "lib/src/stripes.c",
+                    "lib/src/elastic/api.c", "lib/src/elastic/block.c", "lib/src/port.c", "lib/src/stripes.c",
                     "coordinator/status/board.c", "cluster/runtime/lookup.c",
                     "rdt/blocking/thread.c", "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),

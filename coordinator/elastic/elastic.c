@@ -195,7 +195,7 @@ static void on_report(struct elastic *job, struct group_member *who,
     if (report->is_stalled &&
         (job->phase == ELASTIC_HALTING || (!before.is_stalled && job->running.size > 1)))
         want(job, CHANGE_NOW);
-    if (!fits_view(job, &totals) || report->totals.is_local > job->running.is_local)
+    if (!fits_view(job, &totals))
         want(job, CHANGE_NOW);
 }
 

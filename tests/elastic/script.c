@@ -158,8 +158,9 @@ static void save(struct script *script, struct gradwire_task *task)
     task->state_len = task->vector ? len : 2 * len;
     if (!script->plan->uses_files)
         task->state = script->saved;
-    else if (pwrite(task->file, script->saved, task->state_len, 0) != (ssize_t)task->state_len)
-        task->state_len = 0;
+    else if (script->saves++ % 3 == 0 || /* as on a full disk */
+             pwrite(task->file, script->saved, task->state_len, 0) != (ssize_t)task->state_len)
+        task->file = -1;
 }
 
 static void load(struct script *script, const struct gradwire_task *task)
@@ -213,6 +214,12 @@ static void carry_out(struct script *script, struct gradwire_task *task)
     }
 }
 
+/* The checks of the simulator expect a step to take no time. */
+static bool pauses(struct script *script, const struct gradwire_task *task)
+{
+    return script->pause_ns > 0 && task->kind > GRADWIRE_TASK_STEP && ++script->tasks % 5 == 0;
+}
+
 void script_run(struct script *script, uint64_t now_ns)
 {
     struct gradwire_task *task = &script->task;
@@ -234,6 +241,10 @@ void script_run(struct script *script, uint64_t now_ns)
         } else if (task->kind == GRADWIRE_TASK_COMPUTE) {
             script->is_waiting = false;
             script->ready_ns = now_ns + script->sample_ns * task->samples_count;
+            return;
+        } else if (pauses(script, task)) {
+            script->is_waiting = false;
+            script->ready_ns = now_ns + script->pause_ns;
             return;
         }
     }

@@ -31,6 +31,8 @@ struct script {
     struct gradwire_task task;
     uint32_t phase; /* 0: joining; then the passes; then finishing */
     uint64_t sample_ns, ready_ns;
+    uint64_t pause_ns; /* of some tasks that move weights, gradients or states */
+    uint64_t tasks, saves;
     bool is_waiting, has_failed, makes_nan;
     bool may_stop;
     bool uses_barrier, is_at_barrier; /* between its passes */

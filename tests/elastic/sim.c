@@ -32,11 +32,12 @@ static struct world {
     uint64_t seed, random, now;
     bool verbose, use_all, has_faults, has_drifted, has_unequal_hardware, has_skipped, is_over;
     enum { ANY_LINKS, RECOVERING_LINKS, SLOW_NEWCOMER } scenario;
-    bool has_switched;
+    bool has_switched, has_cut_off;
     uint32_t nodes, faults;
     uint64_t fault_ns, run_id, computed;
     struct script_plan plan;
     struct machine machines[MACHINES];
+    const struct machine *hanging;
     struct elastic *job;
 } world;
 
@@ -174,6 +175,7 @@ static void open_member(uint32_t idx, uint64_t instance)
     machine->script.may_stop = world.plan.stop_step > 0 && (idx % 2 == 0 || world.seed % 8 == 1);
     machine->script.uses_barrier = world.seed % 5 < 2 || (world.seed % 5 == 2 && idx % 2 == 0);
     machine->script.sample_ns = machine->sample_ns;
+    machine->script.pause_ns = world.seed % 3 * millisecond / 2;
     machine->script.rounds_differently = world.has_unequal_hardware && idx == 1;
     require(participant_open_worker(&machine->worker, &machine->script.participant, &config) == 0,
             "out of memory");
@@ -371,6 +373,41 @@ static void check_memory(const struct machine *machine)
         seen.overtaken += p->donor.list[i].overtaken > 0 && p->donor.list[i].is_snapshot;
 }
 
+/* In some runs, one script hangs after it has handed in a part of its gradient. */
+static void hang_in_gradient(struct machine *machine)
+{
+    const struct script *script = &machine->script;
+
+    if (world.seed % 4 == 2 && world.has_faults && !world.hanging &&
+        script->participant.view.size > 1 && script->task.kind == GRADWIRE_TASK_GET_GRADIENT &&
+        script->task.first > 0 && script->trainer.applied > 10) {
+        world.hanging = machine;
+        machine->hung_until_ns = world.now + 30 * second;
+    }
+    if (world.hanging != machine || world.now >= machine->hung_until_ns)
+        return;
+    require(!script->participant.exchange.is_started || script->participant.view.size == 1 ||
+                world.now < script->trainer.task_ns + 15 * second,
+            "a hung member holds up the group");
+}
+
+/* In some runs, a member is cut off when another has just finished the last round. */
+static void cut_off_in_last_round(const struct machine *finished)
+{
+    if (world.seed % 20 != 17 || finished->script.participant.is_local || world.has_cut_off)
+        return;
+    for (struct machine *at = world.machines; at < world.machines + HUB && !world.has_cut_off;
+         at++) {
+        const struct participant *p = &at->script.participant;
+
+        world.has_cut_off =
+            at->worker && p->exchange.is_started && p->exchange.offer.contribution.ends_rounds &&
+            p->log.end.position + 1 == finished->script.participant.log.end.position;
+        at->dark_until_ns = world.has_cut_off ? world.now + 4 * second : at->dark_until_ns;
+    }
+    world.has_faults |= world.has_cut_off;
+}
+
 static void take_turn(uint32_t idx)
 {
     struct machine *machine = &world.machines[idx];
@@ -394,8 +431,11 @@ static void take_turn(uint32_t idx)
     }
     member_turn(member, world.now);
     require(!member->watch.fault, member->watch.fault);
-    if (machine->worker && machine->script.participant.is_connected)
+    if (machine->worker && machine->script.participant.is_connected) {
         check_memory(machine);
+        hang_in_gradient(machine);
+        cut_off_in_last_round(machine);
+    }
     send_all(machine);
     if (idx != HUB && member_is_done(member, world.now))
         on_exit_of(machine);

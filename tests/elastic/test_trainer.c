@@ -36,7 +36,7 @@ static void load(struct pass_settings settings)
     script_open(&script, &plan, INSTANCE, 0);
     ck_assert(progress_apply(&progress, &own, 1));
     update_log_reset(&p->log, snapshot.history);
-    p->snapshot = block_new_file(0, false);
+    p->snapshot = block_new_file(0, NULL);
     ck_assert(snapshot_write(p->snapshot, &snapshot, &progress, agreed, FLOATS));
     p->has_state = true;
     p->view_number = 1;

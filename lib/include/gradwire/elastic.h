@@ -82,7 +82,7 @@ struct gradwire_elastic_options {
     /* Optional; all members must agree.  Copied.  Floats that belong to no tensor count as 0. */
     const struct gradwire_tensor *tensors;
     size_t tensors_count;
-    uint32_t uses_files; /* 1: SAVE and LOAD have a `file` in place of `state` */
+    uint32_t uses_files; /* 1: SAVE and LOAD have a `file`, in $TMPDIR or /var/tmp */
     uint32_t reserved;   /* 0 */
 };
 
@@ -139,8 +139,9 @@ enum gradwire_task_kind {
      * With `tensors`, the caller always adds, on a stack of sums: keep the first `depth` of them,
      * push the gradient, and then `adds` times replace the top two by their sum.  `vector` is where
      * GET_GRADIENT will want the sum that the gradient ends up in, which is number `part` on the
-     * stack.  The caller may write there at any time until then.  It is NULL if the sum is not
-     * sent, and then the library cannot check that it is finite. */
+     * stack.  The caller may write there during this step's COMPUTE and GET_GRADIENT tasks, but not
+     * during a call, which may abandon the step.  It is NULL if the sum is not sent, and then the
+     * library cannot check that it is finite. */
     GRADWIRE_TASK_COMPUTE = 2,
     /* Run the optimizer on the gradient in `vector`, or if that is NULL, on your own sum. */
     GRADWIRE_TASK_STEP = 3,
@@ -149,8 +150,8 @@ enum gradwire_task_kind {
     GRADWIRE_TASK_HASH = 6,        /* set `hash` to a hash of the weights */
     /* Set `state` to everything that another member needs to continue: weights, optimizer and
      * schedule.  If `vector` is set, that member gets the weights through SET_WEIGHTS instead.
-     * With `uses_files`, write it to the start of `file` and set `state_len`.  After 0, as for a
-     * full disk, the task is repeated once with a file in memory. */
+     * With `uses_files`, write it to the start of `file` and set `state_len`.  If that fails, set
+     * `file` to -1; the task is then repeated once, with a file in memory. */
     GRADWIRE_TASK_SAVE = 7,
     /* Replace your state by `state`, or by the first `state_len` bytes of `file`. */
     GRADWIRE_TASK_LOAD = 8,
@@ -200,8 +201,9 @@ struct gradwire_task {
  * GRADWIRE_PENDING, with GRADWIRE_TASK_NONE, if there is none after wait_ms.
  *
  * Errors are final: GRADWIRE_EMISMATCH (refused), GRADWIRE_ENUMERIC (this member's update is not
- * finite, and was not sent), GRADWIRE_ESTOPPED (by `stop` or `drain`), GRADWIRE_EPEER and
- * GRADWIRE_ENOMEM.  gradwire_elastic_progress still works after them.
+ * finite, and no member applies it), GRADWIRE_ESTOPPED (by `stop` or `drain`), GRADWIRE_EPEER,
+ * GRADWIRE_ENOMEM and GRADWIRE_ESYS.  gradwire_elastic_progress still works after them, unless one
+ * of the last two has interrupted a load or a merge.
  */
 GRADWIRE_API int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task *task,
                                        int64_t wait_ms);

@@ -167,6 +167,7 @@ static int open_member(struct gradwire_elastic *member,
                                     .bucket_floats = BUCKET_FLOATS,
                                     .is_alone = !options->coordinator,
                                     .uses_files = options->uses_files != 0,
+                                    .directory = getenv("TMPDIR"),
                                     .state_hash = options->state_hash,
                                     .resumed = options->progress ? &resumed : NULL};
     uint8_t key[RDT_KEY_BYTES];

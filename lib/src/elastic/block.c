@@ -6,14 +6,19 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
-/* The heap would keep larger ones after they are freed. */
-enum { MAPPED_LEN_MIN = 2 << 20 };
+enum {
+    MAPPED_LEN_MIN = 2 << 20, /* the heap would keep longer ones after they are freed */
+    SLOW_FILE_LEN = 256 << 20 /* closing a longer one frees so many pages that peers would notice */
+};
 
 static const size_t len_max = SIZE_MAX / 4;
 
@@ -26,8 +31,7 @@ static struct block *wrap(size_t len, uint8_t *bytes, int file)
     return block;
 }
 
-/* Huge pages make the first touch several times faster.  A forked data loader would make this
- * process copy every page that it writes. */
+/* Huge pages make the first touch several times faster. */
 static uint8_t *allocate(size_t len)
 {
     if (len < MAPPED_LEN_MIN)
@@ -37,7 +41,6 @@ static uint8_t *allocate(size_t len)
     if (bytes == MAP_FAILED)
         return NULL;
     madvise(bytes, len, MADV_HUGEPAGE);
-    madvise(bytes, len, MADV_DONTFORK);
     return bytes;
 }
 
@@ -62,8 +65,9 @@ struct block *block_new(size_t len)
 static int open_in(const char *directory, size_t len)
 {
     char path[PATH_MAX];
+    struct statvfs space;
 
-    if (!directory || !directory[0] ||
+    if (!directory[0] ||
         snprintf(path, sizeof path, "%s/gradwire-XXXXXX", directory) >= (int)sizeof path)
         return -1;
     const int file = mkostemp(path, O_CLOEXEC);
@@ -71,22 +75,21 @@ static int open_in(const char *directory, size_t len)
     if (file < 0)
         return -1;
     unlink(path);
-    if (len == 0 || fallocate(file, 0, 0, (off_t)len) == 0 || errno == EOPNOTSUPP)
+    if (fstatvfs(file, &space) == 0 && space.f_frsize > 0 && space.f_bavail > len / space.f_frsize)
         return file;
     close(file);
     return -1;
 }
 
-struct block *block_new_file(size_t len, bool prefers_disk)
+struct block *block_new_file(size_t len, const char *directory)
 {
     /* /tmp comes last, because it is often in memory. */
-    const char *const directories[] = {getenv("TMPDIR"), "/var/tmp", "/tmp"};
+    const char *const directories[] = {directory, "/var/tmp", "/tmp"};
     int file = -1;
 
     if (len >= len_max)
         return NULL;
-    for (size_t i = 0; prefers_disk && file < 0 && i < sizeof directories / sizeof *directories;
-         i++)
+    for (size_t i = 0; directory && file < 0 && i < sizeof directories / sizeof *directories; i++)
         file = open_in(directories[i], len);
     if (file < 0)
         file = memfd_create("gradwire", MFD_CLOEXEC);
@@ -104,15 +107,38 @@ struct block *block_hold(struct block *block)
     return block;
 }
 
+static void *close_and_free(void *block)
+{
+    close(((struct block *)block)->file);
+    free(block);
+    return NULL;
+}
+
+static bool close_in_background(struct block *block)
+{
+    sigset_t all, before;
+    pthread_t thread;
+
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    const int err = pthread_create(&thread, NULL, close_and_free, block);
+
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (err == 0)
+        pthread_detach(thread);
+    return err == 0;
+}
+
 void block_release(struct block *block)
 {
     if (!block || --block->references > 0)
         return;
-    if (block->bytes)
+    if (block->bytes) {
         deallocate(block->bytes, block->len);
-    else
-        close(block->file);
-    free(block);
+        free(block);
+    } else if (block->len < SLOW_FILE_LEN || !close_in_background(block)) {
+        close_and_free(block);
+    }
 }
 
 bool block_read(const struct block *block, size_t offset, void *out, size_t len)

@@ -19,11 +19,11 @@ struct block {
     int file;
 };
 
-/* Each with one reference, or NULL.  Memory starts zeroed.  A file is in $TMPDIR, /var/tmp or /tmp
- * if it `prefers_disk` and there is space for `len` bytes, and otherwise in memory.  Writing may
- * extend it. */
+/* Each with one reference, or NULL.  Memory starts zeroed.  A file is in the directory, /var/tmp or
+ * /tmp, whichever first has space for `len` bytes; without a directory, or space, it is in memory.
+ * Writing may extend it. */
 struct block *block_new(size_t len);
-struct block *block_new_file(size_t len, bool prefers_disk);
+struct block *block_new_file(size_t len, const char *directory);
 
 struct block *block_hold(struct block *block);
 void block_release(struct block *block); /* may be NULL */

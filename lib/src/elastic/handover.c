@@ -6,20 +6,17 @@
 
 #include <errno.h>
 
-enum { USUAL_STATE_VECTORS = 3 }; /* the weights, and Adam's two */
-
 /* Local steps that nobody has checked may have put NaN into the optimizer's state. */
 enum trainer_result handover_save(struct trainer *t, struct gradwire_task *task)
 {
     const struct participant *p = t->participant;
-    const size_t usual_len = USUAL_STATE_VECTORS * buckets_len(&p->buckets, CODEC_F32);
 
     if (t->rounds.unsent > 0 && !t->is_checked)
         return local_sweep(t, SWEEP_CHECK);
     assert(t->applied == p->log.end.position);
     t->snapshot = (struct snapshot){.history = p->log.end, .origin = t->origin};
-    t->saved = block_new_file(usual_len, !t->has_failed_to_save &&
-                                             update_log_prefers_file(&p->log, usual_len));
+    t->saved = t->has_failed_to_save ? block_new_file(0, NULL)
+                                     : update_log_new_file(&p->log, p->log.usual_snapshot_len);
     if (!t->saved)
         return task_fail_memory(t);
     task->file = t->uses_files ? t->saved->file : -1;
@@ -31,8 +28,8 @@ enum trainer_result handover_save(struct trainer *t, struct gradwire_task *task)
 /* After a failure the next poll asks again, for a file in memory. */
 void handover_take_state(struct trainer *t, const struct gradwire_task *task)
 {
-    const bool has_state = t->uses_files ? task->state_len > 0 || t->has_failed_to_save
-                                         : block_write(t->saved, 0, task->state, task->state_len);
+    const bool has_state =
+        t->uses_files ? task->file >= 0 : block_write(t->saved, 0, task->state, task->state_len);
 
     t->snapshot.state_len = task->state_len;
     if (has_state && snapshot_write(t->saved, &t->snapshot, &t->progress,
@@ -42,10 +39,10 @@ void handover_take_state(struct trainer *t, const struct gradwire_task *task)
         return;
     }
     if (t->has_failed_to_save)
-        failure_set(&t->failure, GRADWIRE_ENOMEM,
-                    "cannot store the state for another member: %s; set TMPDIR to a directory with "
-                    "enough space",
-                    strerror(errno));
+        failure_set(
+            &t->failure, GRADWIRE_ENOMEM,
+            "cannot store the state for another member, in a file or in memory; set TMPDIR to a "
+            "directory with enough space");
     t->has_failed_to_save = true;
     block_release(t->saved);
     t->saved = NULL;
@@ -105,7 +102,7 @@ enum trainer_result handover_load(struct trainer *t, struct gradwire_task *task)
 /* If that fails, the entry stays in memory. */
 void handover_spill(struct trainer *t)
 {
-    t->spilled = block_new_file(t->held->len, true);
+    t->spilled = update_log_new_file(&t->participant->log, t->held->len);
     if (t->spilled && !block_write(t->spilled, 0, t->held->bytes, t->held->len)) {
         block_release(t->spilled);
         t->spilled = NULL;

@@ -242,7 +242,10 @@ enum trainer_result local_merge(struct trainer *t, struct merge merge, uint64_t 
         merge.weight = unsent_weight(t);
     t->sweep.merge = merge;
     t->sweep.sets = is_current || t->rounds.unsent > 0;
-    return local_sweep(t, SWEEP_MERGE);
+    const enum trainer_result result = local_sweep(t, SWEEP_MERGE);
+
+    t->has_lost_position |= result == TRAINER_FAILED; /* which already includes the total */
+    return result;
 }
 
 enum trainer_result local_make_offer(struct trainer *t)

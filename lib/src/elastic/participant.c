@@ -10,7 +10,8 @@
 
 enum {
     RATE_BYTES_MIN = 1 << 18, /* the time for fewer is latency */
-    LARGE_BUCKETS = 2
+    LARGE_BUCKETS = 2,
+    USUAL_STATE_VECTORS = 3 /* the weights, and Adam's two */
 };
 
 struct program_config {
@@ -35,6 +36,7 @@ void participant_init(struct participant *participant, const struct elastic_mode
     participant->model.buckets_hash = participant->buckets.hash;
     participant->instance = instance;
     participant->log.large_len = LARGE_BUCKETS * participant->buckets.usual_len;
+    participant->log.usual_snapshot_len = USUAL_STATE_VECTORS * model->count * sizeof(float);
     participant->log.end = history;
     participant->caller.totals.applied = history.position;
 }

@@ -3,7 +3,13 @@
 
 static const uint64_t duration_ns = 500000000;
 
-enum { MESSAGE_LEN = 32000, MESSAGES_MIN = 4, MESSAGES_MAX = 512, IN_FLIGHT_MAX = 64 };
+enum {
+    MESSAGE_LEN = 32000,
+    MESSAGES_MIN = 4,
+    MESSAGES_MAX = 512,
+    IN_FLIGHT_MAX = 64,
+    MARKED_MIN = 8 /* fewer may all be acknowledged at once, after a loss */
+};
 
 void probe_start(struct probe *probe, uint32_t rank, uint64_t len)
 {
@@ -39,7 +45,8 @@ uint64_t probe_advance(struct probe *probe, struct peering *peering)
     const uint64_t in_flight = peer->traffic.unacknowledged;
     const uint64_t acknowledged = probe->sent > in_flight ? probe->sent - in_flight : 0;
 
-    if (acknowledged > 2 * probe->newer.acknowledged && now > probe->newer.at_ns) {
+    if (acknowledged >= MARKED_MIN && acknowledged > 2 * probe->newer.acknowledged &&
+        now > probe->newer.at_ns) {
         probe->older = probe->newer;
         probe->newer = (struct probe_mark){acknowledged, now};
     }

@@ -23,15 +23,16 @@ static bool is_stalled(struct participant *p)
                                 : fmax(patience_ns, patience_steps * step_ns);
     uint64_t since_ns = 0;
     const struct contribution *other = exchange_waiting(&p->exchange, &since_ns);
-    const bool is_needed = other || reports_unapplied(p) < p->log.end.position;
+    const bool owes_buckets = p->exchange.is_started && p->exchange.offer.ready < p->buckets.count;
+    const bool is_needed = other || owes_buckets || reports_unapplied(p) < p->log.end.position;
+    const bool is_far_behind = update_log_is_long(&p->log, reports_unapplied(p));
 
     if (caller->is_finished)
         return other && other->content != CONTENT_DELTA;
-    if (update_log_is_long(&p->log, reports_unapplied(p)) ||
-        (is_needed && !caller->is_waiting && p->uplink->now > caller->busy_ns &&
-         (double)(p->uplink->now - caller->busy_ns) > limit_ns))
+    if (is_far_behind || (is_needed && !caller->is_waiting && p->uplink->now > caller->busy_ns &&
+                          (double)(p->uplink->now - caller->busy_ns) > limit_ns))
         p->gave_way_ns = p->uplink->now;
-    return p->gave_way_ns > caller->busy_ns && !caller->is_waiting;
+    return p->gave_way_ns > caller->busy_ns && (!caller->is_waiting || is_far_behind);
 }
 
 static uint64_t longest_rtt_ns(const struct participant *p)

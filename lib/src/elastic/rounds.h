@@ -11,7 +11,7 @@
  * where round() is to the caller's precision.  A merge finds the last term by subtraction, changes
  * the others, and adds it again.  No step is lost, and none counts twice.  What the codec rounds
  * off a delta stays in the last term, and is sent with the next one.  What the caller's precision
- * rounds off stays in `agreed`.
+ * rounds off stays in `agreed`.  Only the codec's rounding of a total is not made up for.
  */
 
 #include "block.h"

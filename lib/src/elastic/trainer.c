@@ -36,6 +36,8 @@ int trainer_init(struct trainer *t, struct participant *participant,
     if (!buckets_open(&participant->buckets, config->model.count, config->tensors,
                       config->tensors_count, config->bucket_floats))
         return GRADWIRE_ENOMEM;
+    text_format(participant->log.directory, sizeof participant->log.directory, "%s",
+                config->directory ? config->directory : "");
     if (config->resumed)
         wire_checkpoint(config->resumed, &t->applied, &t->own.used, &t->progress);
     participant_init(participant, &config->model, config->instance,

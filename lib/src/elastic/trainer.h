@@ -38,6 +38,7 @@ struct trainer_config {
     const struct gradwire_tensor *tensors;
     size_t tensors_count, bucket_floats;
     bool is_alone, uses_files;
+    const char *directory; /* for temporary files; may be NULL */
     uint64_t instance, state_hash;
     struct wire_cursor *resumed; /* from trainer_write_progress; may be NULL */
 };
@@ -68,7 +69,7 @@ struct trainer {
     uint64_t applied;
     struct progress progress;
     struct run_position before_merge; /* which the agreed weights have until a sweep touches them */
-    bool has_lost_position;           /* by a failure in the middle of a load */
+    bool has_lost_position;           /* by a failure in the middle of a load or a merge */
     double loss;                      /* of the latest update */
 
     /* An open synchronous step belongs to `step_view`, and is computed again in any other.  An open

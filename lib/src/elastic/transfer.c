@@ -168,11 +168,13 @@ static void send_blocks(struct outgoing *out, const struct update_log *log, stru
 static bool is_overtaken(const struct outgoing *out, const struct update_log *log)
 {
     const uint64_t len = update_log_len(log, out->next);
+    const uint64_t snapshot_len =
+        out->snapshot_len > 0 ? out->snapshot_len : log->usual_snapshot_len;
 
     if (out->until != UINT64_MAX) /* the group waits for it */
         return false;
     return out->next < log->replayable_from ||
-           (len > out->snapshot_len && len > BACKLOG_LARGE_MIN * log->large_len) ||
+           (len > snapshot_len && len > BACKLOG_LARGE_MIN * log->large_len) ||
            log->end.position - out->next >= UPDATE_LOG_ENTRIES_MAX / 2;
 }
 
@@ -271,9 +273,8 @@ static struct incoming *new_incoming(const struct piece *piece, const struct upd
                                      uint64_t now_ns)
 {
     struct incoming *incoming = malloc(sizeof *incoming);
-    const bool prefers_file = update_log_prefers_file(log, piece->len);
-    struct block *block = prefers_file || piece->is_snapshot
-                              ? block_new_file(piece->len, prefers_file)
+    struct block *block = piece->is_snapshot || update_log_prefers_file(log, piece->len)
+                              ? update_log_new_file(log, piece->len)
                               : block_new(piece->len);
 
     if (!incoming || !block) {

@@ -39,7 +39,7 @@ struct donor {
         uint64_t number;      /* of that block */
         size_t sent_len;
         bool is_snapshot;
-        uint64_t snapshot_len; /* of the latest */
+        uint64_t snapshot_len; /* of the latest; 0: none has been sent */
         uint32_t overtaken;    /* times since the follower last had everything */
     } list[ELASTIC_MEMBERS_MAX];
 };

@@ -119,6 +119,11 @@ bool update_log_prefers_file(const struct update_log *log, size_t len)
     return len > log->large_len;
 }
 
+struct block *update_log_new_file(const struct update_log *log, size_t len)
+{
+    return block_new_file(len, update_log_prefers_file(log, len) ? log->directory : NULL);
+}
+
 void update_log_trim(struct update_log *log, uint64_t needed)
 {
     const uint32_t kept = log->confirmed == log->end.position ? 0 : 1;

@@ -7,15 +7,17 @@
 
 #include "entry.h"
 
-enum { UPDATE_LOG_ENTRIES_MAX = 4096 };
+enum { UPDATE_LOG_ENTRIES_MAX = 4096, UPDATE_LOG_DIRECTORY_MAX = 4000 };
 
-/* Starts zeroed, apart from `end` and `large_len`.  It keeps the positions end - count to end. */
+/* Starts zeroed, apart from `end` and the limits.  It keeps the positions end - count to end. */
 struct update_log {
     struct history end;
     uint32_t count;
     /* Entries that nobody needs yet are kept up to this length, to spare a member that returns soon
      * the whole state.  Longer blocks go to files when they have to wait. */
     size_t large_len;
+    size_t usual_snapshot_len;
+    char directory[UPDATE_LOG_DIRECTORY_MAX]; /* for files; "": the default */
     uint64_t appended_len;
     uint64_t confirmed;       /* every member of the exchanges before this one has finished them */
     uint64_t replayable_from; /* the entry before this position cannot be replayed */
@@ -54,6 +56,9 @@ bool update_log_is_long(const struct update_log *log, uint64_t from);
 
 /* Whether a block of this length goes to a file when it has to wait. */
 bool update_log_prefers_file(const struct update_log *log, size_t len);
+
+/* As block_new_file, but in memory unless it prefers a file.  It reads only the limits. */
+struct block *update_log_new_file(const struct update_log *log, size_t len);
 
 /* Drops old entries that are before `needed`.  The last one stays until it is confirmed, because
  * after a failure another member may be one exchange behind. */

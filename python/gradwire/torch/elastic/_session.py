@@ -232,7 +232,7 @@ class Session:
             except InputError as error:
                 task.state_len = write_state(task.file, {"error": str(error)})
         except OSError:
-            task.state_len = 0  # the library asks again, with a file in memory
+            task.file = -1  # the library asks again, with a file in memory
 
     def _load(self, is_in_loop: bool) -> None:
         task = self.member.task
