@@ -341,7 +341,7 @@ static bool has_recovered(const struct shares_problem *problem, const struct sha
         wait_ns = fmax(wait_ns, (double)report->times.wait_ns);
     }
     return problem->running.is_local && problem->running.size == rounds->size && rounds->size > 1 &&
-           wait_ns > 0 && totals->steps + RETURN_STEPS_MIN <= totals->steps_total &&
+           totals->steps + RETURN_STEPS_MIN <= totals->steps_total &&
            sizeof(float) * wait_ns < affordable * rounds->step_ns &&
            steps->step_ns < (1 + affordable) * rounds->step_ns;
 }
