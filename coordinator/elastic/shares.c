@@ -15,6 +15,8 @@ static const double affordable = 0.1;
 
 enum {
     MEASURED_EXCHANGES = 3,
+    EXACT_ALONE_MAX =
+        1 << 22, /* floats; the deltas of an only member are f32 while that costs little */
     RETURN_STEPS_MIN = 32, /* left in the pass, since a return costs a snapshot for each member */
     ROUND_STEPS_MAX = 64   /* a member whose link needs longer rounds costs more than it adds */
 };
@@ -300,7 +302,11 @@ static void choose_period(const struct shares_problem *problem, struct shares *r
     rounds->mode = decision.mode;
     rounds->period_ns = fmax(decision.mode.period * rounds->step_ns, period_min_ns);
     if (rounds->size == 1) {
-        rounds->mode = (struct mode){.exchange = EXCHANGE_DELTAS, .codec = CODEC_F32};
+        const bool is_small = problem->model->count <= EXACT_ALONE_MAX;
+
+        rounds->mode =
+            (struct mode){.exchange = EXCHANGE_DELTAS,
+                          .codec = (uint8_t)(is_small ? CODEC_F32 : shares_codec(problem->model))};
         rounds->period_ns = fmax(rounds->period_ns, alone_period_ns);
     }
     text_format(rounds->reason, sizeof rounds->reason, "%s", decision.reason);

@@ -111,9 +111,6 @@ static void on_event(void *state, const struct event *event, uint64_t now_ns)
     seen.tried += world.job->life.step == 0;
     for (uint32_t i = 0; world.scenario == RECOVERING_LINKS && i < MACHINES; i++)
         rdt_link_set(world.machines[i].link, &(struct rdt_link_config){.seed = world.seed + i});
-    require(world.scenario != RECOVERING_LINKS || world.has_faults || world.has_switched ||
-                world.job->life.step == 0,
-            "a gradient was sent over a slow link");
     world.has_switched = true;
 }
 
@@ -434,6 +431,9 @@ static void take_turn(uint32_t idx)
     if (machine->worker && machine->script.participant.is_connected) {
         check_memory(machine);
         hang_in_gradient(machine);
+        require(world.scenario != RECOVERING_LINKS || world.has_faults || world.has_switched ||
+                    !machine->script.participant.exchange.offer.block,
+                "a gradient was sent over a slow link");
         cut_off_in_last_round(machine);
     }
     send_all(machine);

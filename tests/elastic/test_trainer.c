@@ -141,6 +141,30 @@ START_TEST(trainer__checkpoints_the_earlier_position_when_a_merge_begins)
 }
 END_TEST
 
+START_TEST(trainer__returns_samples_for_a_member_that_has_none)
+{
+    struct participant *p = &script.participant;
+    uint64_t computed = 0;
+
+    load((struct pass_settings){.samples = 40, .epochs = 1, .batch = 8, .micro_batch = 4});
+    p->view.size = p->view.count = 2;
+    p->view.period_ns = 0;
+    while (next() == TRAINER_TASK)
+        computed += script.task.samples_count;
+    struct contribution list[] = {
+        p->offer.contribution,
+        {.content = CONTENT_DELTA, .instance = INSTANCE + 2, .wanted = 32, .unit = 4}};
+
+    ck_assert_uint_eq(computed, 24);
+    list[0].instance = INSTANCE;
+    list[0].wanted = list[1].wanted;
+    list[0].is_local = list[1].is_local = true;
+    ck_assert(progress_apply(&script.trainer.progress, list, 2));
+    ck_assert_uint_eq(progress_leased(&script.trainer.progress, INSTANCE), 20);
+    ck_assert_uint_eq(progress_leased(&script.trainer.progress, INSTANCE + 2), 16);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("trainer");
@@ -152,6 +176,7 @@ int main(void)
     tcase_add_test(tcase, trainer__weights_its_delta_by_the_batch_of_the_run);
     tcase_add_test(tcase, trainer__has_no_samples_after_losing_its_leases);
     tcase_add_test(tcase, trainer__checkpoints_the_earlier_position_when_a_merge_begins);
+    tcase_add_test(tcase, trainer__returns_samples_for_a_member_that_has_none);
     suite_add_tcase(suite, tcase);
     SRunner *runner = srunner_create(suite);
 

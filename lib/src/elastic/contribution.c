@@ -66,6 +66,7 @@ void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
     wire_u64(c, &contribution->own_size);
     wire_pass_settings(c, &contribution->settings);
     wire_u32(c, &contribution->settings.steps);
+    wire_u64(c, &contribution->surplus);
     wire_check(c, isfinite(contribution->weight) && contribution->weight >= 0);
     wire_check(c, !contribution->waits || contribution->content == CONTENT_SETTINGS);
     wire_check(c, !contribution->has_vector || contribution->content != CONTENT_SETTINGS);

@@ -46,12 +46,13 @@ struct contribution {
     struct loss loss;
     uint64_t weights_hash;       /* 0: not compared in this exchange */
     uint64_t wanted;             /* samples that it asks to hold; 0: it returns all that it holds */
+    uint64_t surplus;            /* samples at the end of its leases that it returns */
     uint32_t unit;               /* samples of its local step */
     uint64_t own_left, own_size; /* as in own_data.h; an opening has its epoch's samples left */
     struct pass_settings settings;
 };
 
-enum { CONTRIBUTION_LEN = 119 };
+enum { CONTRIBUTION_LEN = 127 };
 
 void wire_contribution(struct wire_cursor *c, struct contribution *contribution);
 

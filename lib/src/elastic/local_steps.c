@@ -79,8 +79,9 @@ uint64_t local_unused(const struct trainer *t, uint64_t skipped)
     if (t->settings.has_own_data)
         return own_data_left(&t->own, &t->progress, taken);
     const uint64_t leased = progress_leased(&t->progress, t->participant->instance);
+    const uint64_t returned = t->rounds.offered > 0 && !t->must_offer ? t->surplus : 0;
 
-    return leased > taken ? leased - taken : 0;
+    return leased > taken + returned ? leased - taken - returned : 0;
 }
 
 void local_list_samples(const struct trainer *t, uint64_t skipped, uint32_t count, uint64_t *out)
@@ -163,12 +164,27 @@ bool local_is_round_over(const struct trainer *t, uint64_t available, uint64_t n
            (now_ns >= t->offered_ns + t->period_ns || exchange_waiting(&p->exchange, &since_ns));
 }
 
+/* Near the end of a pass all samples are leased, so a member that joins or runs out would get none.
+ * The others then return its part of theirs, if that is worth a round. */
+static uint64_t find_surplus(const struct trainer *t)
+{
+    const uint32_t members = t->participant->view.size, owners = progress_owners(&t->progress);
+
+    if (t->settings.has_own_data || t->progress.free.count > 0 || owners >= members || t->unit == 0)
+        return 0;
+    const uint64_t surplus = local_unused(t, 0) * (members - owners) / members / t->unit * t->unit;
+
+    return is_near_end(t, surplus) ? 0 : surplus;
+}
+
 void local_offer(struct trainer *t, uint64_t now_ns)
 {
+    t->surplus = find_surplus(t);
     struct offer delta = {.contribution = {.content = CONTENT_DELTA,
                                            .samples = t->rounds.offered,
                                            .weight = (double)t->rounds.weight,
                                            .wanted = local_wanted(t, t->rounds.unsent),
+                                           .surplus = t->surplus,
                                            .loss = t->rounds.offered_loss},
                           .delta = t->rounds.delta->bytes,
                           .codec = t->rounds.codec};

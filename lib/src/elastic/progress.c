@@ -84,6 +84,30 @@ static void release(struct progress *progress, uint32_t lease)
         join_next(free, at - 1);
 }
 
+/* With no space for another range, it releases only whole leases. */
+static void release_last(struct progress *progress, uint64_t owner, uint64_t count)
+{
+    struct sample_ranges *leases = &progress->leases;
+
+    for (uint32_t i = leases->count; count > 0 && i-- > 0;) {
+        struct sample_range *at = &leases->list[i];
+
+        if (at->owner != owner)
+            continue;
+        if (count >= at->end - at->first) {
+            count -= at->end - at->first;
+            release(progress, i);
+            continue;
+        }
+        if (progress->free.count + leases->count < PROGRESS_RANGES_MAX) {
+            at->end -= count;
+            leases->list[leases->count++] = (struct sample_range){at->end, at->end + count, owner};
+            release(progress, leases->count - 1);
+        }
+        return;
+    }
+}
+
 /* With no space for another range, a whole free one is leased. */
 static void lease(struct progress *progress, uint64_t owner, uint64_t count)
 {
@@ -102,7 +126,8 @@ static void lease(struct progress *progress, uint64_t owner, uint64_t count)
 /* ---------- exchanges ---------- */
 
 /* When too few samples are left for all wishes, each member gets the same fraction of its own, so
- * that all finish together.  Grants are whole local steps, and never leave a single sample over. */
+ * that all finish together.  Grants are whole local steps, and never leave a single sample over.  A
+ * member that has just returned samples gets none. */
 static void grant_leases(struct progress *progress, const struct contribution *list, uint32_t count)
 {
     double wanted = 0, unused = (double)ranges_total(&progress->free, 0);
@@ -115,8 +140,9 @@ static void grant_leases(struct progress *progress, const struct contribution *l
         const uint64_t held = progress_leased(progress, list[i].instance);
         const uint64_t unit = list[i].unit > 0 ? list[i].unit : 1;
         const uint64_t target =
-            list[i].wanted > 0 ? (uint64_t)ceil((double)list[i].wanted * fmin(unused / wanted, 1))
-                               : 0;
+            list[i].wanted > 0 && list[i].surplus == 0
+                ? (uint64_t)ceil((double)list[i].wanted * fmin(unused / wanted, 1))
+                : 0;
         const uint64_t grant = target > held ? (target - held + unit - 1) / unit * unit : 0;
 
         lease(progress, list[i].instance,
@@ -134,6 +160,8 @@ static void update_leases(struct progress *progress, const struct contribution *
         if (!owner || owner->wanted == 0)
             release(progress, i);
     }
+    for (uint32_t i = 0; i < count; i++)
+        release_last(progress, list[i].instance, list[i].surplus);
     grant_leases(progress, list, count);
 }
 
@@ -314,6 +342,21 @@ void progress_list_leased(const struct progress *progress, uint64_t owner, uint6
 uint64_t progress_leased(const struct progress *progress, uint64_t owner)
 {
     return ranges_total(&progress->leases, owner);
+}
+
+uint32_t progress_owners(const struct progress *progress)
+{
+    const struct sample_range *list = progress->leases.list;
+    uint32_t owners = 0;
+
+    for (uint32_t i = 0; i < progress->leases.count; i++) {
+        uint32_t first = 0;
+
+        while (list[first].owner != list[i].owner)
+            first++;
+        owners += first == i;
+    }
+    return owners;
 }
 
 struct elastic_totals progress_totals(const struct progress *progress)

@@ -66,6 +66,9 @@ void progress_list_leased(const struct progress *progress, uint64_t owner, uint6
 
 uint64_t progress_leased(const struct progress *progress, uint64_t owner);
 
+/* The number of members that hold leases. */
+uint32_t progress_owners(const struct progress *progress);
+
 struct elastic_totals progress_totals(const struct progress *progress);
 
 #endif

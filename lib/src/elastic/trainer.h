@@ -86,6 +86,7 @@ struct trainer {
     uint32_t unit; /* samples of a local step; this and the next from the last active view */
     uint64_t period_ns;
     uint64_t serial, offered_ns; /* of the latest offer */
+    uint64_t surplus;            /* that the offered delta returns; it takes no step on them */
     bool has_agreed;             /* weights, in `rounds` */
     bool must_offer;             /* a sweep has left a delta */
     bool must_end_rounds;        /* the group has returned to synchronous steps */
