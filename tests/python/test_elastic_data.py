@@ -239,6 +239,52 @@ class BatchSamplers(Case):
             for loop in ({"epochs": 4}, {"loops": 4}, {"loops": 4, "steps": 3}):
                 self.assert_resumes(lambda: {"batch_sampler": make(), "micro_batch": 3, **loop}, 10)  # noqa: B023
 
+    @forked
+    def test_samplers_that_alternate_or_are_made_anew_resume_as_data_loaders_go_on(self):
+        def shared_generator():
+            generator = torch.Generator().manual_seed(1)  # without a short batch, the sampler draws again at its end
+            return lambda _: [BatchSampler(RandomSampler(range(20), generator=generator), 5, False)]
+
+        def alternating():
+            samplers = [Budget(), with_generator()]
+            return lambda _: samplers
+
+        def own_seed():
+            return lambda epoch: [with_generator(epoch)]
+
+        def train(make, last=None, **options):
+            (model, optimizer), samplers_of, seen = network(), make(), []
+            with contextlib.suppress(Interrupted), Elastic(model, optimizer, **options) as run:
+                for epoch in run.epochs(4):
+                    for sampler in samplers_of(epoch):
+                        for numbers in run.batches(NUMBERS, batch_sampler=sampler):
+                            interrupt_at(last or 1000)(run)
+                            seen.append(numbers.tolist())
+                            backward(model, numbers)
+                            run.step()
+            return seen
+
+        for make in (shared_generator, alternating, own_seed):
+            samplers_of = make()
+            expected = [batch for epoch in range(4) for sampler in samplers_of(epoch) for batch in sampler]
+            self.assertEqual(train(make, checkpoint=False), expected)
+            for last in (6, 11, 13):
+                saved = f"{make.__name__}-{last}"
+                self.assertEqual(train(make, last, checkpoint=saved) + train(make, checkpoint=saved), expected)
+
+    @forked
+    def test_empty_micro_batches_do_not_dilute_buffers(self):
+        values, batches = 1 + torch.tensor([-0.1, 0.1]).repeat(8)[:, None], [list(range(16)), *[[0, 1, 2, 3]] * 5]
+        expected, model = nn.BatchNorm1d(1), nn.BatchNorm1d(1)
+        for batch in batches:
+            expected(values[batch])
+        with Elastic(model, torch.optim.SGD(model.parameters(), 0), mode="sync", checkpoint=False) as run:
+            for batch in run.batches(values, batch_sampler=batches, micro_batch=2):
+                model(batch).sum().backward()
+                run.step()
+        assert_close(model.running_mean, expected.running_mean)
+        self.assertEqual(model.num_batches_tracked, len(batches))
+
     def test_a_newcomer_draws_the_same_order(self):
         def first(run):
             if run.steps >= 12 and run.members == 1:

@@ -20,7 +20,6 @@ DATA, BATCH, MICRO_BATCH = torch.randn(64, WIDTH), 16, 4
 JOINING, STEADY = 4, 6  # micro-batches of each member in either phase, once there are two
 COPIES_MAX = {"sync": 2, "local": 3.5}
 JOIN_COPIES_MAX = 1  # more, on either side
-ALONE_COPIES = 1  # more in local, until the first shared round: a group of one keeps its delta and total as float32
 M_MMAP_THRESHOLD = -3
 
 
@@ -87,10 +86,9 @@ class Memory(GroupCase):
         for name, child in (("serving", first), ("joining", second)):
             at_join, steady = (peak - baseline.result() for peak in child.result())
             print(f"{mode}: {at_join:.2f} copies while {name}, then {steady:.2f}", file=sys.stderr)
-            limit = COPIES_MAX[mode] + ALONE_COPIES * (mode == "local" and child is first)
             with self.subTest(name):
-                self.assertLessEqual(steady, limit)
-                self.assertLess(at_join, limit + JOIN_COPIES_MAX)
+                self.assertLessEqual(steady, COPIES_MAX[mode])
+                self.assertLess(at_join, COPIES_MAX[mode] + JOIN_COPIES_MAX)
         self.assertIn("took the group's state", second.log())
 
     def test_sync(self):

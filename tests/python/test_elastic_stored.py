@@ -223,6 +223,73 @@ def fail_at(step, where="step"):
 
 class Checkpoints(GroupCase):
     @forked
+    def test_an_optimizer_keeps_its_types_and_takes_the_layout_of_its_parameters(self):
+        def train(make, dtype, last, saved, layout=torch.contiguous_format):
+            torch.manual_seed(0)
+            model = nn.Conv2d(3, 4, 2).to(dtype, memory_format=layout)
+            optimizer = make(model.parameters())
+            with contextlib.suppress(KeyError), Elastic(model, optimizer, checkpoint=saved) as run:
+                for batch in run.batches(torch.randn(16, 3, 2, 2).to(dtype), batch=2):
+                    fail_at(last)(run, model, "step")
+                    (model.weight.sin() * batch[0]).sum().backward()
+                    run.step()
+            return model.weight, optimizer.state[model.weight]
+
+        for make, dtype, layout in ((optim.NAdam, torch.bfloat16, torch.contiguous_format),
+                                    (lambda each: optim.AdamW(each, fused=True), torch.float32, torch.channels_last)):
+            train(make, dtype, 4, str(dtype))
+            assert_close(train(make, dtype, None, str(dtype), layout), train(make, dtype, None, False))
+
+    @forked
+    def test_unusual_objects_resume_as_if_never_interrupted(self):
+        class Average(nn.Module):
+            """Starts as a view of the data, and overrides both methods without their keywords."""
+
+            def __init__(self, values):
+                super().__init__()
+                self.values = values
+
+            def state_dict(self):
+                return {"values": self.values}
+
+            def load_state_dict(self, state):
+                self.values = state["values"]
+
+        class Bank:
+            def __init__(self):
+                self.values = torch.zeros(2048)
+
+            def state_dict(self):
+                return {"values": self.values}
+
+            def load_state_dict(self, state):
+                self.values.zero_().add_(state["values"])
+
+        class SharedStep(optim.SGD):
+            def step(self):
+                first, second = (self.state[tensor] for tensor in self.param_groups[0]["params"])
+                first["count"] = second["count"] = first["count"] if "count" in first else torch.zeros(())
+                super().step()
+
+        def train(last, saved):
+            torch.manual_seed(0)
+            model = nn.Sequential(nn.Embedding(9, 4, sparse=True), nn.Linear(4, 1, bias=False))
+            optimizer, values = SharedStep(model.parameters(), 0.1, momentum=0.9), torch.randn(2048)
+            state = {"average": Average(values), "bank": Bank()}
+            with contextlib.suppress(KeyError), Elastic(model, optimizer, state=state, checkpoint=saved) as run:
+                self.assertEqual(len({id(each["count"]) for each in optimizer.state.values()}), run.steps > 0)
+                for batch in run.batches(torch.arange(64) % 9, batch=8):
+                    fail_at(last)(run, model, "step")
+                    model(batch).sin().mean().backward()
+                    run.step()
+                    state["average"].values = state["average"].values * 0.9
+                    state["bank"].values += 1
+            return [values, *model.parameters(), *(each.values for each in state.values())]
+
+        train(4, "saved")
+        assert_close(train(None, "saved"), train(None, False), rtol=0, atol=0)
+
+    @forked
     def test_tensors_have_the_names_of_their_parameters(self):
         self.assertRaises(KeyError, train, fail_at(2))
         tensors = load_file("saved/step-2.safetensors")

@@ -160,6 +160,11 @@ def is_unshared(tensor: Tensor) -> bool:
     return handle is not None and count_users(handle) == 2 and storage.resizable()
 
 
+def coordinates_of(tensor: Tensor) -> tuple[Tensor, Tensor]:
+    """The indices and values of a sparse tensor that need not be coalesced."""
+    return tensor._indices(), tensor._values()
+
+
 def version_of(tensor: Tensor) -> int:
     """Grows with each in-place operation on the tensor or its views. Those through `.data` are not counted."""
     return int(_attribute("noticing changed weights", tensor, "_version"))

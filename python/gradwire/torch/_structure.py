@@ -17,6 +17,7 @@ import torch
 from torch import Tensor, nn
 
 from ..errors import InputError
+from ._internals import coordinates_of
 from ._pieces import Deferred, identity_of, is_dense
 from ._safetensors import DTYPE_NAMES, METADATA
 
@@ -47,10 +48,9 @@ def _registered() -> dict[str, Any]:
     return {f"{each.__module__}.{each.__qualname__}": each for each in given}
 
 
-def _sparse_parts(tensor: Tensor) -> list[Tensor]:
-    if tensor.layout == torch.sparse_coo:
-        tensor = tensor.coalesce()
-        return [tensor.indices(), tensor.values()]
+def _sparse_parts(tensor: Tensor) -> list[Any]:
+    if tensor.layout == torch.sparse_coo:  # coalescing would change the order of later additions
+        return [*coordinates_of(tensor), tensor.is_coalesced()]
     if tensor.layout in (torch.sparse_csr, torch.sparse_bsr):
         return [tensor.crow_indices(), tensor.col_indices(), tensor.values()]
     return [tensor.ccol_indices(), tensor.row_indices(), tensor.values()]
@@ -195,10 +195,10 @@ class Encoder:
         return {"object": [recipe, self._parts([attributes, list(items or ()), list(pairs or ())], keys)]}
 
 
-def _sparse(layout: torch.layout, shape: torch.Size, *parts: Tensor) -> Tensor:
+def _sparse(layout: torch.layout, shape: torch.Size, *parts: Any) -> Tensor:
     if layout == torch.sparse_coo:
-        indices, values = parts
-        return torch.sparse_coo_tensor(indices, values, shape, check_invariants=True, is_coalesced=True)
+        indices, values, is_coalesced = parts
+        return torch.sparse_coo_tensor(indices, values, shape, check_invariants=True, is_coalesced=is_coalesced)
     compressed, plain, values = parts
     return torch.sparse_compressed_tensor(compressed, plain, values, shape, layout=layout, check_invariants=True)
 

@@ -40,6 +40,12 @@ def check_batch_sampler(sampler: Any) -> None:
                              "members itself; use a sampler over all the data, such as RandomSampler")
 
 
+def state_holder(sampler: Any) -> Any:
+    """Its own generator, which may outlive it, or else itself."""
+    generators = (getattr(each, "generator", None) for each in _with_inner(sampler))
+    return next((generator for generator in generators if generator is not None), sampler)
+
+
 def needs_replay(sampler: Any) -> bool:
     """Whether an iteration may depend on the earlier ones. An iterator has only one."""
     if type(sampler) is data.BatchSampler:
@@ -117,6 +123,10 @@ class Drawn:
             raise InputError(f"a batch of {largest} samples has {count} micro-batches of {micro_batch}; the maximum "
                              f"is {_MICRO_BATCHES_MAX}")
         return count
+
+    def step_len(self, positions: Sequence[int], per_step: int) -> int:
+        step = positions[0] // per_step
+        return self._ends[step + 1] - self._ends[step]
 
     def indices(self, positions: Sequence[int], per_step: int, least: int) -> list[Any]:
         """Of the micro-batch at the one position. It has `least` samples or more, if its batch has, or none.

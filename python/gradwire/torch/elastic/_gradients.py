@@ -172,7 +172,8 @@ class Gradients:
         return flat
 
     @torch.no_grad()
-    def add_exactly(self, task: Task, tally: Tally, may_overflow: bool, notes: Sequence[float]) -> None:
+    def add_exactly(self, task: Task, tally: Tally, share: float, may_overflow: bool, notes: Sequence[float]) -> None:
+        """`share` weights the changes of buffers."""
         terms = self._take(task)
         extras = self._extras_of_leaf(terms, tally, notes)
         if not tally.weight:  # the gradient of a mean over nothing may be NaN
@@ -185,7 +186,7 @@ class Gradients:
             self._split_extras(extras).overflow[:] = 1
         terms.append(extras)
         vector = self._layout.flat(task.vector) if task.vector else None
-        self._sums.add(terms, tally.weight, task.weight, task.adds, vector if task.depth == task.part else None)
+        self._sums.add(terms, tally.weight, share, task.adds, vector if task.depth == task.part else None)
         self._speculation.is_weight_known = not tally.counted
         if vector is not None and not task.more_follow:
             pieces = self._sums.pieces_to_send()

@@ -37,6 +37,10 @@ def _in_file(tensors: dict[Hashable, Any]) -> dict[Hashable, Deferred]:
     return {}
 
 
+def _in_file_or_memory(tensors: dict[Hashable, Any]) -> dict[Hashable, Any]:
+    return _in_file(tensors) or {key: loaded(tensor) for key, tensor in tensors.items()}
+
+
 def _copy_small(state: Any) -> tuple[dict[Hashable, Any], dict[Hashable, Any]]:
     """Copies of the smallest tensors, and the other tensors. Both by identity."""
     tensors = {identity_of(tensor): tensor for tensor in tensors_of(state)}
@@ -57,7 +61,7 @@ def set_aside(state: Any) -> Any:
     """A copy that does not depend on the memory of the original. It is in memory if no file can be written."""
     copies, large = _copy_small(state)
     if large:
-        copies |= _in_file(large) or {key: loaded(tensor) for key, tensor in large.items()}
+        copies |= _in_file_or_memory(large)
     return _replaced(state, copies)
 
 
@@ -103,7 +107,9 @@ class Holder:
     def hold(self, state: StateDict, optimizers: Any) -> Held:
         copies, large = _copy_small(state)
         affordable = (time.monotonic() - self._written) * _AFFORDABLE_BYTES_PER_S
-        if large and (self._is_in_group or sum(tensor.nbytes for tensor in large.values()) <= affordable):
+        if large and self._is_in_group:
+            copies |= _in_file_or_memory(large)
+        elif large and sum(tensor.nbytes for tensor in large.values()) <= affordable:
             copies |= _in_file(large)
             self._written = time.monotonic()
         return Held(_replaced(state, copies), [large[key] for key in large if key not in copies], optimizers)

@@ -128,6 +128,7 @@ class Leftovers:
         self._own_positions = positions
 
     def end_loop(self) -> None:
+        self._after_backward = {}
         self.is_in_loop, self._own_positions = False, None
         self._gradient_hooks.close()
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Loads saved values into the tensors that exist, so that a state is never in memory twice.
 
-An object's `load_state_dict` still runs, with its hooks. It is given the object's own tensors, already filled.
+A module's or optimizer's `load_state_dict` still runs, with its hooks. It is given its own tensors, already filled.
 """
 from collections.abc import Iterable
 from typing import Any
@@ -10,7 +10,8 @@ import torch
 from torch import Tensor, nn
 from torch.optim import Optimizer
 
-from .._pieces import Deferred, is_dense
+from .._optimizer_state import load_exactly
+from .._pieces import Deferred, identity_of, is_dense
 from .._settings import IMPLEMENTATION
 from ._serialization import StateDict, mapped
 
@@ -39,34 +40,41 @@ def copy_into(own: Tensor, saved: Tensor | Deferred) -> Tensor:
 
 
 def load_module(module: nn.Module, saved: StateDict) -> None:
-    """`saved` has the module's own keys, perhaps not all of them."""
-    state = module.state_dict(keep_vars=True)  # changed in place, to keep the modules' versions
-    registered, filled = set(map(id, (*module.parameters(), *module.buffers()))), set()
+    """`saved` has the module's own keys, perhaps not all of them. A module's overrides may take no keywords."""
+    state = module.state_dict()  # changed in place, to keep the modules' versions
+    registered = {identity_of(tensor) for tensor in (*module.parameters(), *module.buffers()) if is_dense(tensor)}
+    is_whole, filled = state.keys() <= saved.keys(), set()
     for name, own in list(state.items()):
         if name not in saved:
             del state[name]
-        elif id(own) in registered and (source := deferred(saved[name])) and source.fits(own):
-            if (id(own), id(saved[name])) not in filled:
+        elif identity_of(own) in registered and (source := deferred(saved[name])) and source.fits(own):
+            if (identity_of(own), id(saved[name])) not in filled:
                 source.copy_to(own)
-            filled.add((id(own), id(saved[name])))
+            filled.add((identity_of(own), id(saved[name])))
         else:
             state[name] = loaded(saved[name])
-    module.load_state_dict(state, strict=False)
+    module.load_state_dict(state, **({} if is_whole else {"strict": False}))
 
 
 class Filler:
-    """Loads objects other than modules. It fills no tensor twice, and none of those that are `taken`."""
+    """Loads optimizers. It fills no tensor twice, and none of those that are `taken`."""
 
     def __init__(self, taken: Iterable[Tensor]) -> None:
         self._taken = {tensor.data_ptr() for tensor in taken if is_dense(tensor)}
+        self._loaded: dict[int, tuple[Any, Tensor]] = {}  # by the id of what was saved, so that ties stay
+
+    def _tensor(self, own: Any, source: Deferred, device: torch.device | str) -> Tensor:
+        if source.nbytes >= _REUSED_MIN_BYTES and source.fits(own) and own.data_ptr() not in self._taken:
+            self._taken.add(own.data_ptr())
+            return source.copy_to(own)
+        return source.load(device if source.shape.numel() > 1 else "cpu")
 
     def _value(self, own: Any, saved: Any, device: torch.device | str = "cpu") -> Any:
         """`device` is for the tensors that `own` lacks."""
         if source := deferred(saved):
-            if source.nbytes >= _REUSED_MIN_BYTES and source.fits(own) and own.data_ptr() not in self._taken:
-                self._taken.add(own.data_ptr())
-                return source.copy_to(own)
-            return source.load(device if source.shape.numel() > 1 else "cpu")
+            if id(saved) not in self._loaded:
+                self._loaded[id(saved)] = saved, self._tensor(own, source, device)
+            return self._loaded[id(saved)][1]
         if type(saved) in (list, tuple):
             owns = dict(enumerate(own)) if isinstance(own, list | tuple) else {}
             return type(saved)(self._value(owns.get(index), item, device) for index, item in enumerate(saved))
@@ -78,7 +86,11 @@ class Filler:
         return result
 
     def load_object(self, own: Any, saved: Any) -> None:
-        own.load_state_dict(self._value(own.state_dict(), saved))
+        """Any other object gets a copy: its tensors may be views of anything, and it may reset them first."""
+        if isinstance(own, Optimizer):
+            load_exactly(own, self._value(own.state_dict(), saved))
+        else:
+            own.load_state_dict(loaded(saved))
 
     def load_optimizer(self, optimizer: Optimizer, saved: StateDict) -> None:
         """Keeps this member's choice of kernels, and the settings that cannot be saved."""
@@ -91,4 +103,4 @@ class Filler:
         if "state" in saved:
             state["state"] = {index: self._value(own["state"].get(index), entries, devices.get(index, "cpu"))
                               for index, entries in saved["state"].items()}
-        optimizer.load_state_dict(state)
+        load_exactly(optimizer, state)

@@ -90,6 +90,10 @@ class Loops:
             if saved.get(key, 0) != own:
                 raise mismatch(self._origin, f"{key}: {saved.get(key, 0)}", f"{key}: {own}")
 
+    def saved_pass(self) -> Settings:
+        """The arguments of the loop `next_pass` in a loaded state; empty if that had not begun it."""
+        return self._passes[self.next_pass] if self.next_pass < self._known else {}
+
     def earlier_passes(self) -> list[Settings]:
         """The arguments of the loops before `next_pass`, including those that the script has skipped."""
         return self._own_passes()[:self.next_pass]
@@ -121,6 +125,10 @@ class Loops:
     def is_first_of_phase(self) -> bool:
         """Whether the next loop is the first of the block, or of a call of run.epochs."""
         return self.next_pass == 0 or any(first == self.next_pass for first, _ in self._epochs)
+
+    def epoch(self) -> int:
+        """The highest that a call of run.epochs is in."""
+        return max((epoch or 0 for epoch, _ in self._epochs.values()), default=0)
 
     def is_in_epochs(self) -> bool:
         return any(epoch is not None for epoch, _ in self._epochs.values())

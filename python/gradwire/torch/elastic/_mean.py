@@ -30,6 +30,8 @@ class RunningMean:
         """A tensor with those values that may be changed."""
         if gradient.dtype in _NARROW:
             return gradient.float()
+        if gradient.is_conj() or gradient.is_neg():
+            return gradient.resolve_conj().resolve_neg()
         is_usable = is_unshared(gradient) and gradient.stride() == self._parameters[index].stride()
         return gradient if is_usable else gradient.clone()
 
@@ -57,7 +59,7 @@ class RunningMean:
                 else:
                     means, terms = pairs[scale]
                     means.append(tensor)
-                    terms.append(gradient)
+                    terms.append(gradient.resolve_conj())
                     scales[index] = scale + weight
             for scale, (means, terms) in pairs.items():
                 lerp_all(means, terms, weight / (scale + weight))

@@ -95,7 +95,8 @@ class Replica:
             self.drift.start_micro_batch(task.step, not self.has_computed)
         self.generators.seed(micro_batch_seed(task.seed, self._seed))
 
-    def hand_in(self, task: Task, batch: Any, loss: float | None, count: float | None) -> None:
+    def hand_in(self, task: Task, batch: Any, loss: float | None, count: float | None, share: float | None) -> None:
+        """`share` is the micro-batch's part of the step's samples, where the library cannot know that."""
         if task.is_synchronous and (self.update.scaler or not task.more_follow):
             wait_for(self.devices)  # what follows waits for them anyway, and that time belongs to the backward pass
         start = time.perf_counter()
@@ -107,10 +108,12 @@ class Replica:
         task.loss = math.nan if loss is None else loss
         task.count = 0 if is_masked else task.count if count is None else count
         tally = self._gradients.tally(task.weight, count, is_masked)
-        if task.leaf == 0:
-            self._notes = self.drift.notes(task.step) if self._is_shared(task) or self.script.objects else []
+        if task.leaf == 0:  # without samples, it is handed in before the script has caught up with the last step
+            has_notes = self._is_shared(task) or (self.script.objects and share != 0)
+            self._notes = self.drift.notes(task.step) if has_notes else []
         if task.is_synchronous:
-            self._gradients.add_exactly(task, tally, may_overflow, self._notes if task.leaf == 0 else [])
+            self._gradients.add_exactly(task, tally, task.weight if share is None else share, may_overflow,
+                                        self._notes if task.leaf == 0 else [])
             if not (task.vector or task.more_follow or self._gradients.is_sum_finite()):  # the library checks the rest
                 raise NumericError(f"this member's gradient at step {task.step + 1} has {NOT_FINITE}")
             self.drift.end_micro_batch()

@@ -375,17 +375,17 @@ class Elastic:
         """For a micro-batch without samples. The loop's body has not run, so the step may still need a dry run."""
         replica, has_computed = session.replica, session.replica.has_computed
         with self._signals:
-            replica.hand_in(session.member.task, None, None, 0)
+            replica.hand_in(session.member.task, None, None, 0, 0)
             replica.has_computed, self._started = has_computed, None
 
     def _hand_in(self, session: Session, loss: float | None, count: float | None) -> None:
         assert self._started is not None
-        task, (data, samples) = session.member.task, self._batch
+        task, (data, samples, share) = session.member.task, self._batch
         self._gives_counts |= bool(count)
         if count is None and samples is not None and not self._gives_counts:
             session.replica.leftovers.check_micro_batch(data, has_count=False)
             count = samples
-        session.replica.hand_in(task, data, loss, count)
+        session.replica.hand_in(task, data, loss, count, share)
         task.seconds, self._started, self._batch = time.perf_counter() - self._started, None, MicroBatch(None)
 
     def _end_body(self, session: Session) -> None:

@@ -13,14 +13,15 @@ from .._hashing import checksum
 from .._samples import Collate, Samples
 from .._settings import integer
 from . import _stream
-from ._batch_sampler import Drawn, check_batch_sampler, needs_replay
+from ._batch_sampler import Drawn, check_batch_sampler, needs_replay, state_holder
 from ._loops import Settings
 from ._member import Pass
 from ._prefetch import Prefetcher
 from ._session import Session
 
 _OF_PASS = ("samples", "epochs", "batch", "micro_batch", "steps", "data_hash")
-_ITERATIONS, _BATCHES = "iterations of the data", "batches of batch_sampler"  # further settings
+_ITERATIONS, _BATCHES = "iterations of the data", "batches of batch_sampler"  # further settings, as is the next
+_FIRST_LOOP = "first loop of batch_sampler"  # from 1; equal for the loops that draw from one state
 
 
 class Arguments(NamedTuple):
@@ -64,22 +65,26 @@ class Arguments(NamedTuple):
 class MicroBatch(NamedTuple):
     data: Any
     samples: int | None = None  # where the library cannot know their number; 0: there is nothing to compute
+    share: float | None = None  # likewise, their part of the step's samples
 
 
 class _Indexed:
     """Loads from a data set with indices. `indices` gives those of a micro-batch's positions."""
 
     def __init__(self, samples: Samples, indices: Callable[[list[int]], list[Any]], prefetcher: Prefetcher | None,
-                 is_uneven: bool) -> None:
-        self._samples, self._indices, self._prefetcher, self._is_uneven = samples, indices, prefetcher, is_uneven
+                 step_len: Callable[[list[int]], int] | None) -> None:
+        """`step_len` gives the samples of their whole step, if the positions stand for unequal numbers."""
+        self._samples, self._indices, self._prefetcher, self._step_len = samples, indices, prefetcher, step_len
 
     def is_empty(self, positions: list[int]) -> bool:
-        return self._is_uneven and not self._indices(positions)
+        return self._step_len is not None and not self._indices(positions)
 
     def fetch(self, positions: list[int]) -> MicroBatch:
         indices = self._indices(positions)
         data = self._prefetcher.fetch() if self._prefetcher else self._samples.load(indices)
-        return MicroBatch(data, len(indices) if self._is_uneven else None)
+        if not self._step_len:
+            return MicroBatch(data)
+        return MicroBatch(data, len(indices), len(indices) / self._step_len(positions))
 
     def fetch_any(self, positions: list[int]) -> MicroBatch:
         return MicroBatch(self._samples.load(self._indices(positions)))
@@ -134,7 +139,8 @@ class Sampler:
         self._source: _Indexed | _Streamed | None = None
         self._first_positions: list[int] = []
         self._lengths = _ByIdentity()  # of streams that have been counted
-        self._drawn_loops = _ByIdentity()  # for each batch sampler, the loops whose iterations it has made
+        self._first_loops = _ByIdentity()  # for what holds the state of each batch sampler
+        self._drawn_loops: set[int] = set()  # whose iterations this process has made
         self._drawn: tuple[int, Any, Drawn] | None = None  # the latest loop's number, batch sampler and batches
 
     # ---------- describing a loop ----------
@@ -192,10 +198,10 @@ class Sampler:
         return (arguments.batch or 1) if arguments.drop_last and not self._own_data else 1
 
     def _load_with(self, samples: Samples, indices: Callable[[list[int]], list[Any]], settings: Settings,
-                   workers: int) -> None:
+                   workers: int, step_len: Callable[[list[int]], int] | None = None) -> None:
         size = min(settings["micro_batch"], settings["batch"])
         prefetcher = Prefetcher(self._session.member, samples, indices, size, self._seed, workers) if workers else None
-        self._source = _Indexed(samples, indices, prefetcher, _BATCHES in settings)
+        self._source = _Indexed(samples, indices, prefetcher, step_len)
 
     def _open_indexed(self, arguments: Arguments) -> tuple[Settings, int]:
         shuffle_seed = [self._seed, self._session.loops.next_pass] if arguments.shuffle else None
@@ -205,20 +211,42 @@ class Sampler:
         self._load_with(samples, samples.indices, settings, arguments.num_workers)
         return settings, old_hash
 
+    def _guess_first_loop(self) -> int:
+        """Of a batch sampler that this process sees for the first time, in a loop that no saved state knows.
+
+        After a jump to a later epoch, the samplers come in the order of the skipped loops. One that each of several
+        epochs has used only once is made anew for each."""
+        loops = self._session.loops
+        skipped = [each[_FIRST_LOOP] for number, each in enumerate(loops.earlier_passes())
+                   if _FIRST_LOOP in each and number not in self._drawn_loops]
+        is_reused = skipped and (skipped.count(skipped[0]) > 1 or loops.epoch() <= 1)
+        return skipped[0] if is_reused else loops.next_pass + 1
+
+    def _first_loop(self, sampler: Any) -> int:
+        holder = state_holder(sampler)
+        if not self._first_loops.get(holder):
+            self._first_loops.set(holder, self._session.loops.saved_pass().get(_FIRST_LOOP) or self._guess_first_loop())
+        return self._first_loops.get(holder)
+
     def _draw(self, arguments: Arguments, dataset_len: int) -> Drawn:
         loops, sampler = self._session.loops, arguments.batch_sampler
         if self._drawn and self._drawn[1] is sampler:  # the loop continues after a `break`
             return self._drawn[2]
-        draw, epoch = functools.partial(Drawn, sampler, self._seed, dataset_len=dataset_len), 0
+
+        def draw(first_epoch: int, epochs: int, steps: int | None) -> Drawn:
+            return Drawn(sampler, self._seed, first_epoch, epochs=None if steps else epochs, steps=steps or None,
+                         dataset_len=dataset_len)
+
+        epoch, first_loop = 0, self._first_loop(sampler)
         for number, earlier in enumerate(loops.earlier_passes()):
-            if _BATCHES in earlier and number >= self._drawn_loops.get(sampler) and needs_replay(sampler):
-                draw(epoch, epochs=earlier[_ITERATIONS], steps=earlier[_BATCHES])
+            if earlier.get(_FIRST_LOOP) == first_loop and number not in self._drawn_loops:
+                self._drawn_loops.add(number)
+                if needs_replay(sampler):
+                    draw(epoch, earlier[_ITERATIONS], earlier["steps"])
             epoch += earlier.get(_ITERATIONS, 0)
-        drawn = draw(epoch, epochs=None if arguments.steps else arguments.epochs, steps=arguments.steps)
-        if needs_replay(sampler):
-            self._drawn_loops.set(sampler, loops.next_pass + 1)
-        self._drawn = loops.next_pass, sampler, drawn
-        return drawn
+        self._drawn_loops.add(loops.next_pass)
+        self._drawn = loops.next_pass, sampler, draw(epoch, arguments.epochs, arguments.steps)
+        return self._drawn[2]
 
     def _open_drawn(self, arguments: Arguments, least: int) -> tuple[Settings, int]:
         samples = Samples(arguments.dataset, arguments.collate_fn, None)
@@ -227,9 +255,10 @@ class Sampler:
         per_step = drawn.micro_batches(largest, arguments.micro_batch or largest)
         data_hash = self._data_hashes(samples, False, arguments.data_id)[0] ^ drawn.hash()
         settings = {_BATCHES: len(drawn), _ITERATIONS: drawn.epochs, "batch": per_step, "epochs": 1, "micro_batch": 1,
+                    _FIRST_LOOP: self._first_loop(arguments.batch_sampler),
                     "steps": arguments.steps or 0, "samples": len(drawn) * per_step, "data_hash": data_hash}
         self._load_with(samples, functools.partial(drawn.indices, per_step=per_step, least=least), settings,
-                        arguments.num_workers)
+                        arguments.num_workers, functools.partial(drawn.step_len, per_step=per_step))
         return settings, data_hash
 
     def _stream_length(self, arguments: Arguments, reader: _stream.Reader) -> int | None:
@@ -257,7 +286,8 @@ class Sampler:
         reader = _stream.Reader(arguments.dataset, seed, arguments.num_workers, settings["batch"])
         length = self._stream_length(arguments, reader)
         epoch_len = length and length // multiple * multiple
-        settings |= {"samples": epoch_len or settings["steps"] * settings["batch"], _ITERATIONS: arguments.epochs,
+        most_epochs = -(-settings["steps"] * settings["batch"] // (epoch_len or 1)) or arguments.epochs
+        settings |= {"samples": epoch_len or settings["steps"] * settings["batch"], _ITERATIONS: most_epochs,
                      "num_workers": arguments.num_workers, "data_hash": checksum(["stream", arguments.data_id])}
         first_epoch = sum(each.get(_ITERATIONS, 0) for each in self._session.loops.earlier_passes())
         stream = _stream.Stream(reader, first_epoch, self._session.replica.warnings, length=length,

@@ -13,6 +13,7 @@ from ...errors import InputError
 from .._hyperparameters import Hyperparameters
 from .._internals import multiply_all
 from .._settings import optimizer_lines, scheduler_lines, text
+from .._optimizer_state import load_exactly
 from .._update import Update
 
 MakeOptimizer = Callable[[list[nn.Parameter]], Optimizer]
@@ -91,8 +92,8 @@ class Part:
             return
         states = {index: {key: value for key, value in state.get(name, {}).items() if not key.startswith(_OF_GROUP)}
                   for index, name in enumerate(self._names)}
-        self._update.optimizer.load_state_dict({**self._update.optimizer.state_dict(),
-                                                "state": {index: own for index, own in states.items() if own}})
+        optimizer = self._update.optimizer
+        load_exactly(optimizer, {**optimizer.state_dict(), "state": {key: own for key, own in states.items() if own}})
         self._update.catch_up(step)
         firsts = [state.get(names[0], {}) if names else {} for names in self._groups]
         self._numbers.write([firsts[group].get(_OF_GROUP + key, math.nan)
