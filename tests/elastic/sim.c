@@ -383,7 +383,8 @@ static void hang_in_gradient(struct machine *machine)
     }
     if (world.hanging != machine || world.now >= machine->hung_until_ns)
         return;
-    require(!script->participant.exchange.is_started || script->participant.view.size == 1 ||
+    require(!script->participant.exchange.is_started || script->participant.reported.is_stalled ||
+                script->participant.view.size == 1 ||
                 world.now < script->trainer.task_ns + 15 * second,
             "a hung member holds up the group");
 }

@@ -55,13 +55,15 @@ def run(case: Case, directory: Path) -> None:
         launch.run_together(commands, directory, environment | variables, TIMEOUT_S, waits_for_all=True)
 
     if case.kind == "alone":
-        together([rank(case, "first", directory)])
+        addresses = [loopback_address() for _ in range(case.rounds)]  # a coordinator ends with its run
+        coordinators = [coordinator(address, 1, directory / str(turn)) for turn, address in enumerate(addresses)]
+        together([[*rank(case, "first", directory), *addresses], *coordinators])
     elif case.kind == "join":
         environment["MALLOC_MMAP_THRESHOLD_"] = environment["MALLOC_TRIM_THRESHOLD_"] = str(1 << 17)
         together([rank(case, "plain", directory)])
         address = loopback_address()
-        together([*(rank(case, role, directory) for role in MEMBERS),
-                  [*coordinator(address, 1, directory), "--use-all-nodes"]], GRADWIRE_JOIN=address)
+        together([*(rank(case, role, directory) for role in MEMBERS), coordinator(address, 1, directory)],
+                 GRADWIRE_JOIN=address)
     else:
         with launch.torch_network(case.link, len(MEMBERS), 1, directory) as net:
             address = f"{net.address(0)}:7171"

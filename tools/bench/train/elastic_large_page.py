@@ -41,8 +41,9 @@ The loss is that of 8 held-out samples; so few steps show only that the model le
 {course}"""
 ALONE = """## Alone
 
-`Elastic` with its default settings and no group, against a plain loop with the same micro-batches. They take turns in
-one process. The table has medians and ranges over the turns, without the first step of each.
+The time of an `Elastic` step over that of a plain loop with the same micro-batches: with the default settings, as the
+only member of a group, and in mode `sync`. They take turns in one process.
+The table has medians and ranges over the turns, without the first step of each.
 
 {table}"""
 RACE = """## At the speed of a GPU
@@ -83,9 +84,9 @@ def join(record: Record) -> str:
 
 def alone_row(record: Record) -> list[str]:
     case, result = record["case"], record["results"]["first"]
-    plain, elastic = ([1000 * seconds for seconds in result[side]] for side in ("plain_s", "elastic_s"))
+    plain, *others = ([1000 * each for each in result[f"{side}_s"]] for side in ("plain", "auto", "group", "sync"))
     return [millions(result), f"{case['batch'] // case['micro_batch']} of {case['micro_batch'] * case['length']}",
-            tables.spread(plain, 1), tables.spread(elastic, 1), tables.spread(tables.ratios(elastic, plain), 3)]
+            tables.spread(plain, 1), *(tables.spread(tables.ratios(side, plain), 3) for side in others)]
 
 
 def race_row(record: Record) -> list[str]:
@@ -102,7 +103,7 @@ def sections(records: list[Record]) -> str:
                            for kind in ("join", "alone", "race"))
     parts = [join(record) for record in joins]
     if alone:
-        head = ["Parameters", "Micro-batches, tokens", "Plain step, ms", "`Elastic` step, ms", "Ratio"]
+        head = ["Parameters", "Micro-batches, tokens", "Plain step, ms", "Default", "Only member", "`sync`"]
         parts.append(ALONE.format(table=tables.table(head, map(alone_row, alone))))
     if races:
         head = ["Parameters", "Link", "Steps alone", "Final mode", "Speed-up", "Overhead", "Waiting", "Extra copies"]

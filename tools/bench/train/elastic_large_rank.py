@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: MIT
-"""One process of the benchmark: elastic_large_rank.py CASE_AS_JSON ROLE DIRECTORY
+"""One process of the benchmark: elastic_large_rank.py CASE_AS_JSON ROLE DIRECTORY [ADDRESS ...]
 
-ROLE is plain, first or second. The results go to ROLE.json in DIRECTORY.
+ROLE is plain, first or second. The results go to ROLE.json in DIRECTORY. A case of one process takes a coordinator's
+address for each turn.
 """
 
 import json
@@ -10,7 +11,7 @@ import re
 import sys
 import time
 import zlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
@@ -85,9 +86,9 @@ class Training:
             ends.append(time.perf_counter())
         return ends
 
-    def elastic_steps(self, steps: int) -> list[float]:
+    def elastic_steps(self, steps: int, **options: Any) -> list[float]:
         ends = []
-        with Elastic(self.model, self.optimizer, mode=self.case.mode) as run:
+        with Elastic(self.model, self.optimizer, **options) as run:
             for part in run.batches(self.data, batch=self.case.batch, micro_batch=self.case.micro_batch, steps=steps):
                 (loss := self.model(part)).backward()
                 if run.step(loss):
@@ -98,8 +99,12 @@ class Training:
 def alone(case: Case, _role: str) -> Result:
     training = Training(case)
     training.plain_steps(PLAIN_STEPS)
-    sides = [("plain_s", training.plain_steps), ("elastic_s", training.elastic_steps)]
-    result: Result = {"parameters": training.parameters, "plain_s": [], "elastic_s": []}
+    addresses = sys.argv[4:]
+    sides: list[tuple[str, Callable[[int], list[float]]]] = [
+        ("plain_s", training.plain_steps), ("auto_s", training.elastic_steps),
+        ("group_s", lambda steps: training.elastic_steps(steps, join=addresses.pop())),
+        ("sync_s", lambda steps: training.elastic_steps(steps, mode="sync"))]
+    result: Result = {"parameters": training.parameters, **{name: [] for name, _ in sides}}
     for _ in range(case.rounds):
         for name, train in sides:
             ends = train(case.steps)

@@ -23,7 +23,7 @@ class Case:
 CASES = {
     "join": Case("join", 1536, 18, 16, batch=4, micro_batch=4, steps=5, mode="local"),
     "alone-small": Case("alone", 128, 5, 128, batch=16, micro_batch=8, steps=16, rounds=5),
-    "alone-medium": Case("alone", 640, 12, 32, batch=4, micro_batch=2, steps=7, rounds=3),
+    "alone-medium": Case("alone", 640, 12, 32, batch=4, micro_batch=2, steps=7, rounds=5),
     "adapter": Case("race", 4096, 306, 16, batch=8, micro_batch=4, steps=60, link="wifi", step_s=2),
     "full": Case("race", 3072, 52, 768, batch=8, micro_batch=4, steps=100, link="lan", step_s=1),
 }
