@@ -6,6 +6,7 @@
 #include <math.h>
 
 static const double assumed_sample_ns = 1e6, assumed_rate_bps = 125e6; /* before any measurement */
+static const double assumed_sample_ns_per_float = 0.2;
 static const double period_min_ns = 1e8, alone_period_ns = 2e9;
 static const double codec_ns_per_float = 2;
 static const double long_exchange_ns = 1e8;
@@ -47,7 +48,10 @@ static struct elastic_times times_of(const struct shares_problem *problem,
         apply_ns += other->apply_ns;
     }
     if (!is_measured(who)) {
-        times.sample_ns = measured > 0 ? sample_ns / measured : (uint64_t)assumed_sample_ns;
+        const double assumed_ns =
+            fmax(assumed_sample_ns, assumed_sample_ns_per_float * (double)problem->model->count);
+
+        times.sample_ns = measured > 0 ? sample_ns / measured : (uint64_t)assumed_ns;
         times.apply_ns = measured > 0 ? apply_ns / measured : 0;
     }
     if (times.rate_bps == 0)

@@ -181,6 +181,8 @@ static void carry_out(struct script *script, struct gradwire_task *task)
 {
     const size_t len = task->floats * sizeof(float);
 
+    if (task->kind == GRADWIRE_TASK_GET_GRADIENT)
+        memcpy(task->vector, script->sums[task->part] + task->first, len);
     switch (task->kind) {
     case GRADWIRE_TASK_NONE:
         break;
@@ -198,9 +200,6 @@ static void carry_out(struct script *script, struct gradwire_task *task)
         break;
     case GRADWIRE_TASK_SET_WEIGHTS:
         memcpy(script->state.weights + task->first, task->vector, len);
-        break;
-    case GRADWIRE_TASK_GET_GRADIENT:
-        memcpy(task->vector, script->sums[task->part] + task->first, len);
         break;
     case GRADWIRE_TASK_HASH:
         task->hash = weights_hash(script);

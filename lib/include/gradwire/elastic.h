@@ -154,11 +154,13 @@ enum gradwire_task_kind {
      * `file` to -1; the task is then repeated once, with a file in memory. */
     GRADWIRE_TASK_SAVE = 7,
     /* Replace your state by `state`, or by the first `state_len` bytes of `file`. */
-    GRADWIRE_TASK_LOAD = 8,
-    /* Only with `tensors`: write the bucket of your sum number `part` to `vector`.  Buckets come in
-     * order, each for all parts, and the earlier ones travel meanwhile. */
-    GRADWIRE_TASK_GET_GRADIENT = 9
+    GRADWIRE_TASK_LOAD = 8
 };
+
+/* A further kind, only with `tensors`: write the bucket of your sum number `part` to `vector`.
+ * Buckets come in order, each for all parts, and the earlier ones travel meanwhile.  It is no
+ * enumerator, so that a switch of a program without `tensors` stays complete. */
+#define GRADWIRE_TASK_GET_GRADIENT 9
 
 /* Starts zeroed, apart from `size`.  What the library stores in it is valid until the next call. */
 struct gradwire_task {

@@ -189,12 +189,11 @@ void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t 
     if (computes || t->task == GRADWIRE_TASK_GET_GRADIENT)
         t->step_overhead_ns += taken_ns - compute_ns;
     t->compute_ns += compute_ns;
+    if (t->task == GRADWIRE_TASK_GET_GRADIENT)
+        take_bucket(t);
     switch (t->task) {
     case GRADWIRE_TASK_COMPUTE:
         take_leaf(t, task, compute_ns);
-        break;
-    case GRADWIRE_TASK_GET_GRADIENT:
-        take_bucket(t);
         break;
     case GRADWIRE_TASK_STEP:
         take_step(t, compute_ns);
