@@ -21,6 +21,7 @@ from ._weights import Weights, optimized_by
 
 _IGNORED_LABEL = -100
 _WATCHED_MICRO_BATCHES = 8  # later ones are not worth a hook on every parameter, or waiting for a device
+_SAMPLED_MAX = 4096  # elements of a gradient, roughly
 _SAME_FACTOR = 0.02  # the rounding of bfloat16
 
 
@@ -36,21 +37,29 @@ def _has_ignored_labels(batch: Any, on_devices: bool) -> bool:
 class _Measure(NamedTuple):
     identity: tuple[int, int]
     norm: float
+    sampled_norm: float  # of evenly spaced elements, as are the rest
     largest: float
-    at_largest: int  # elements, as is the next
-    nonzero: int
+    at_largest: float  # elements, as is the next
+    nonzero: float
 
     @classmethod
     def of(cls, gradient: Tensor) -> "_Measure":
-        sizes = gradient.detach().to_dense().abs()
+        """In one pass over the whole gradient, and with one wait for its device."""
+        values = gradient.detach().to_dense().reshape(-1)
+        norm = (values.dot(values).sqrt() if values.dtype == torch.float32  # several times faster
+                else torch.linalg.vector_norm(values, dtype=torch.float32 if values.itemsize < 4 else None))
+        sizes = values[::len(values) // _SAMPLED_MAX | 1].abs().float()
         largest = sizes.max() if sizes.numel() else sizes.sum()
-        return cls((id(gradient), version_of(gradient)), float(torch.linalg.vector_norm(sizes.float())), float(largest),
-                   int(torch.count_nonzero(sizes == largest)), int(torch.count_nonzero(sizes)))
+        found = (norm, torch.linalg.vector_norm(sizes), largest, (sizes == largest).sum(), torch.count_nonzero(sizes))
+        return cls((id(gradient), version_of(gradient)), *torch.stack([each.float() for each in found]).tolist())
+
+    def is_masked_in(self, after: "_Measure") -> bool:
+        return after.nonzero < self.nonzero or (after.sampled_norm == self.sampled_norm and after.norm != self.norm)
 
 
 def _is_clipping(pairs: list[tuple[_Measure, _Measure]]) -> bool:
     """Clipping by norm shrinks gradients by one factor, often 1. Clipping by value leaves several at the limit."""
-    if any(after.nonzero < before.nonzero for before, after in pairs):  # a mask
+    if any(before.is_masked_in(after) for before, after in pairs):
         return False
     factors = [after.norm / before.norm for before, after in pairs if before.norm > 0]
     is_by_norm = bool(factors) and max(factors) <= min(1, min(factors) * (1 + _SAME_FACTOR))
