@@ -8,7 +8,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-enum { FLOATS = 1024, BUCKET = 256, TENSORS = 6, MEMBERS = 2 };
+enum { FLOATS = 10240, BUCKET = 2560, SMALL_BUCKET = 256, TENSORS = 6, MEMBERS = 2 };
 
 static struct buckets buckets;
 static struct replica {
@@ -49,7 +49,7 @@ START_TEST(buckets__cover_the_vector_with_whole_rows)
     float *values = malloc(floats * sizeof *values);
     size_t end = 0, kept = 0, listed = 0;
 
-    ck_assert(values && buckets_open(&buckets, floats, tensors, TENSORS, BUCKET));
+    ck_assert(values && buckets_open(&buckets, floats, tensors, TENSORS, SMALL_BUCKET));
     for (size_t i = 0; i < floats; i++)
         values[i] = 1;
     for (size_t i = 0; i < buckets.count; end += buckets.list[i++].count) {
@@ -59,7 +59,7 @@ START_TEST(buckets__cover_the_vector_with_whole_rows)
             const size_t count = at->rows * at->columns;
 
             if (end > at->first && end < at->first + count)
-                ck_assert(count > BUCKET && (end - at->first) % at->columns == 0);
+                ck_assert(count > SMALL_BUCKET && (end - at->first) % at->columns == 0);
         }
         buckets_clear_gaps(&buckets, i, values + end);
     }
@@ -133,7 +133,8 @@ static void merge_all(void)
 
     for (const struct replica *at = replicas; at < replicas + MEMBERS; at++) {
         for (size_t i = 0; i < buckets.count; i++) {
-            buckets_decode(&buckets, i, at->rounds.codec, at->rounds.delta->bytes, term);
+            tile_decode(buckets_whole(&buckets, i), at->rounds.codec, at->rounds.delta->bytes,
+                        term);
             element_add_scaled(total + i * BUCKET, 1, term, BUCKET);
         }
     }
@@ -151,14 +152,14 @@ static float agreed(size_t idx)
 START_TEST(rounds__keep_the_steps_that_were_taken_during_an_exchange)
 {
     start(GRADWIRE_F32, CODEC_F32);
-    take_step(&replicas[0], 700, 8);
-    take_step(&replicas[1], 700, 4);
+    take_step(&replicas[0], 4700, 8);
+    take_step(&replicas[1], 4700, 4);
     offer_all(0.25f);
-    take_step(&replicas[0], 700, 16);
+    take_step(&replicas[0], 4700, 16);
     merge_all();
-    ck_assert_float_eq(agreed(700), 1 + 0.25f * 8 + 0.75f * 4);
-    ck_assert_float_eq(replicas[0].weights[700], agreed(700) + 16);
-    ck_assert_float_eq_tol(replicas[1].weights[700], agreed(700), 1e-6f);
+    ck_assert_float_eq(agreed(4700), 1 + 0.25f * 8 + 0.75f * 4);
+    ck_assert_float_eq(replicas[0].weights[4700], agreed(4700) + 16);
+    ck_assert_float_eq_tol(replicas[1].weights[4700], agreed(4700), 1e-6f);
 }
 END_TEST
 
@@ -187,15 +188,15 @@ START_TEST(rounds__add_up_updates_below_the_precision_of_the_weights)
 
     start(GRADWIRE_BF16, _i ? CODEC_INT8 : CODEC_F32);
     for (int round = 0; round < 160; round++) {
-        take_step(&replicas[0], 5, spacing);
-        take_step(&replicas[1], 5, 0);
+        take_step(&replicas[0], 5000, spacing);
+        take_step(&replicas[1], 5000, 0);
         offer_all(1.0f / 16);
         merge_all();
         for (struct replica *at = replicas; round % 3 == 0 && at < replicas + MEMBERS; at++)
             sweep(at, SWEEP_RESTART, (struct merge){.total = NULL}); /* as between passes */
     }
-    ck_assert_float_eq_tol(agreed(5), 1 + 10 * spacing, 0.1f * spacing);
-    ck_assert_float_eq(replicas[1].weights[5], 1 + 10 * spacing);
+    ck_assert_float_eq_tol(agreed(5000), 1 + 10 * spacing, 0.1f * spacing);
+    ck_assert_float_eq(replicas[1].weights[5000], 1 + 10 * spacing);
     ck_assert_float_eq(agreed(6), 1);
 }
 END_TEST

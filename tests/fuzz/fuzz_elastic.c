@@ -93,8 +93,8 @@ static void decode_entry(const struct block *block)
     const bool has_total = entry_read(&entry, block, &buckets) && entry_has_total(&entry);
 
     for (size_t i = 0; has_total && i < buckets.count; i++)
-        buckets_decode(&buckets, i, entry.codec, block->bytes + entry_head_len(entry.count),
-                       values);
+        tile_decode(buckets_whole(&buckets, i), entry.codec,
+                    block->bytes + entry_head_len(entry.count), values);
     buckets_close(&buckets);
 }
 

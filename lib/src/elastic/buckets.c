@@ -101,55 +101,65 @@ size_t buckets_len(const struct buckets *buckets, enum codec_kind codec)
     return buckets->list[buckets->count].offsets[codec];
 }
 
-void buckets_encode(const struct buckets *buckets, size_t idx, enum codec_kind codec,
-                    const float *values, uint8_t *vector)
+struct tile buckets_whole(const struct buckets *buckets, size_t idx)
 {
-    const struct bucket *bucket = &buckets->list[idx];
-
-    codec_encode((struct codec){codec, 0}, values, NULL, bucket->count,
-                 vector + bucket->offsets[codec]);
+    return (struct tile){&buckets->list[idx], buckets->list[idx].first, buckets->list[idx].count};
 }
 
-void buckets_decode(const struct buckets *buckets, size_t idx, enum codec_kind codec,
-                    const uint8_t *vector, float *values)
+static size_t offset_of(struct tile tile, enum codec_kind codec)
 {
-    const struct bucket *bucket = &buckets->list[idx];
-    const size_t offset = bucket->offsets[codec];
-    const bool is_valid = codec_decode((struct codec){codec, 0}, vector + offset,
-                                       bucket[1].offsets[codec] - offset, values, bucket->count);
+    const size_t before = tile.first - tile.bucket->first;
+
+    assert(before % CODEC_INT8_BLOCK == 0);
+    assert(before + tile.count <= tile.bucket->count);
+    return tile.bucket->offsets[codec] + codec_len((struct codec){codec, 0}, before);
+}
+
+void tile_encode(struct tile tile, enum codec_kind codec, const float *values, uint8_t *vector)
+{
+    codec_encode((struct codec){codec, 0}, values, NULL, tile.count,
+                 vector + offset_of(tile, codec));
+}
+
+void tile_decode(struct tile tile, enum codec_kind codec, const uint8_t *vector, float *values)
+{
+    const struct codec dense = {codec, 0};
+    const bool is_valid = codec_decode(dense, vector + offset_of(tile, codec),
+                                       codec_len(dense, tile.count), values, tile.count);
 
     assert(is_valid); /* any bytes of the right length are */
 }
 
-/* The part of a tensor that lies in the bucket, counted from the bucket's start. */
-static struct vector_range part_of(const struct bucket *bucket,
-                                   const struct gradwire_tensor *tensor)
+/* The part of a tensor that lies in the tile, counted from the tile's start.  It may be empty. */
+static struct vector_range part_of(struct tile tile, const struct gradwire_tensor *tensor)
 {
-    const size_t first = tensor->first > bucket->first ? tensor->first : bucket->first;
-    const size_t end = end_of(tensor) < bucket[1].first ? end_of(tensor) : bucket[1].first;
+    const size_t tile_end = tile.first + tile.count;
+    const size_t first = tensor->first > tile.first ? tensor->first : tile.first;
+    const size_t end = end_of(tensor) < tile_end ? end_of(tensor) : tile_end;
 
-    return (struct vector_range){first - bucket->first, end - first};
+    return (struct vector_range){first - tile.first, end > first ? end - first : 0};
 }
 
-static bool is_in_bucket(const struct buckets *buckets, const struct bucket *bucket, size_t tensor)
+static bool starts_before_end(const struct buckets *buckets, struct tile tile, size_t tensor)
 {
-    return tensor < buckets->tensors_count && buckets->tensors[tensor].first < bucket[1].first;
+    return tensor < buckets->tensors_count &&
+           buckets->tensors[tensor].first < tile.first + tile.count;
 }
 
 void buckets_clear_gaps(const struct buckets *buckets, size_t idx, float *values)
 {
-    const struct bucket *bucket = &buckets->list[idx];
+    const struct tile whole = buckets_whole(buckets, idx);
     size_t covered = 0;
 
     if (!buckets->tensors)
         return;
-    for (size_t i = bucket->tensor; is_in_bucket(buckets, bucket, i); i++) {
-        const struct vector_range part = part_of(bucket, &buckets->tensors[i]);
+    for (size_t i = whole.bucket->tensor; starts_before_end(buckets, whole, i); i++) {
+        const struct vector_range part = part_of(whole, &buckets->tensors[i]);
 
         memset(values + covered, 0, (part.first - covered) * sizeof *values);
         covered = part.first + part.count;
     }
-    memset(values + covered, 0, (bucket->count - covered) * sizeof *values);
+    memset(values + covered, 0, (whole.count - covered) * sizeof *values);
 }
 
 VECTORISED static void round_to(enum gradwire_dtype dtype, float *values, size_t count)
@@ -160,12 +170,12 @@ VECTORISED static void round_to(enum gradwire_dtype dtype, float *values, size_t
         values[i] = from_f16(to_f16(values[i]));
 }
 
-void buckets_round(const struct buckets *buckets, size_t idx, float *values)
+void buckets_round(const struct buckets *buckets, struct tile tile, float *values)
 {
-    const struct bucket *bucket = &buckets->list[idx];
-
-    for (size_t i = bucket->tensor; is_in_bucket(buckets, bucket, i); i++) {
-        const struct vector_range part = part_of(bucket, &buckets->tensors[i]);
+    if (!buckets->has_narrow_tensors)
+        return;
+    for (size_t i = tile.bucket->tensor; starts_before_end(buckets, tile, i); i++) {
+        const struct vector_range part = part_of(tile, &buckets->tensors[i]);
 
         round_to(buckets->tensors[i].dtype, values + part.first, part.count);
     }

@@ -43,17 +43,24 @@ void buckets_close(struct buckets *buckets);
 /* Of a whole vector. */
 size_t buckets_len(const struct buckets *buckets, enum codec_kind codec);
 
-/* Here and below, `values` points to the bucket's first float, and `vector` to a whole one. */
-void buckets_encode(const struct buckets *buckets, size_t idx, enum codec_kind codec,
-                    const float *values, uint8_t *vector);
-void buckets_decode(const struct buckets *buckets, size_t idx, enum codec_kind codec,
-                    const uint8_t *vector, float *values);
+/* Some floats of a bucket.  They start at a multiple of CODEC_INT8_BLOCK from its first. */
+struct tile {
+    const struct bucket *bucket;
+    size_t first, count; /* in the vector */
+};
+
+struct tile buckets_whole(const struct buckets *buckets, size_t idx);
+
+/* Here and below, `values` points to the first float of the tile or bucket, and `vector` to a whole
+ * one. */
+void tile_encode(struct tile tile, enum codec_kind codec, const float *values, uint8_t *vector);
+void tile_decode(struct tile tile, enum codec_kind codec, const uint8_t *vector, float *values);
 
 /* Sets the floats that belong to no tensor to 0. */
 void buckets_clear_gaps(const struct buckets *buckets, size_t idx, float *values);
 
 /* To the precision in which the caller holds each tensor. */
-void buckets_round(const struct buckets *buckets, size_t idx, float *values);
+void buckets_round(const struct buckets *buckets, struct tile tile, float *values);
 
 bool floats_are_finite(const float *values, size_t count);
 

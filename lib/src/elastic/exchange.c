@@ -244,8 +244,8 @@ static int start_deltas(struct exchange *exchange, size_t idx)
                                    .codec.kind = codec_of(exchange)};
 
     if (exchange->offer.delta)
-        buckets_decode(exchange->buckets, idx, exchange->offer.codec, exchange->offer.delta,
-                       values);
+        tile_decode(buckets_whole(exchange->buckets, idx), exchange->offer.codec,
+                    exchange->offer.delta, values);
     else
         memset(values, 0, block.count * sizeof *values);
     if (call.schedule != ROUTE_DIRECT) /* where no totals travel */
@@ -260,9 +260,9 @@ static bool advance_buckets(struct exchange *exchange)
 
     if (exchange->operations + exchange->finished < collective_finished(exchange->collective)) {
         if (is_of_deltas(exchange)) {
-            buckets_encode(exchange->buckets, exchange->finished, codec_of(exchange),
-                           scratch_of(exchange, exchange->finished),
-                           exchange->block->bytes + entry_head_len(exchange->view->size));
+            tile_encode(buckets_whole(exchange->buckets, exchange->finished), codec_of(exchange),
+                        scratch_of(exchange, exchange->finished),
+                        exchange->block->bytes + entry_head_len(exchange->view->size));
         }
         exchange->finished++;
         return true;

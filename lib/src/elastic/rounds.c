@@ -3,19 +3,22 @@
 
 #include <cluster/collective/vectorised.h>
 
+enum { TILE = 16 * CODEC_INT8_BLOCK }; /* floats that stay in the first cache through all passes */
+
+struct scratch {
+    float base[TILE], delta[TILE];
+};
+
 bool rounds_open(struct rounds *rounds)
 {
     if (!rounds->agreed)
         rounds->agreed = block_new(rounds->buckets->floats * sizeof(float));
-    if (!rounds->scratch)
-        rounds->scratch = block_new(2 * rounds->buckets->largest * sizeof(float));
-    return rounds->agreed && rounds->scratch;
+    return rounds->agreed;
 }
 
 void rounds_close(struct rounds *rounds)
 {
     block_release(rounds->agreed);
-    block_release(rounds->scratch);
     block_release(rounds->delta);
     *rounds = (struct rounds){.buckets = rounds->buckets};
 }
@@ -39,14 +42,16 @@ void rounds_discard(struct rounds *rounds)
     rounds->offered_loss = rounds->unsent_loss = (struct loss){0, 0};
 }
 
-static float *agreed_of(const struct rounds *rounds, size_t idx)
+static float *agreed_of(const struct rounds *rounds, struct tile tile)
 {
-    return block_floats(rounds->agreed, 0) + rounds->buckets->list[idx].first;
+    return block_floats(rounds->agreed, 0) + tile.first;
 }
 
-static float *scratch_of(const struct rounds *rounds, size_t number)
+static struct tile tile_at(struct tile whole, size_t offset)
 {
-    return block_floats(rounds->scratch, 0) + number * rounds->buckets->largest;
+    const size_t left = whole.count - offset;
+
+    return (struct tile){whole.bucket, whole.first + offset, left < TILE ? left : TILE};
 }
 
 /* out = left + factor * right.  `out` may be either of them. */
@@ -57,91 +62,91 @@ VECTORISED static void add_scaled(float *out, const float *left, float factor, c
         out[i] = left[i] + factor * right[i];
 }
 
-/* The first term of the caller's weights.  `delta` is NULL if there is no offer. */
-static const float *find_base(const struct rounds *rounds, size_t idx, const float *delta,
-                              float weight)
+/* The first term of the caller's weights.  `weight` is that of the offer in the scratch; 0: none.
+ */
+static const float *find_base(const struct rounds *rounds, struct tile tile, float weight,
+                              struct scratch *scratch)
 {
-    const size_t count = rounds->buckets->list[idx].count;
-    const float *agreed = agreed_of(rounds, idx);
-    float *base = scratch_of(rounds, 0);
+    const float *agreed = agreed_of(rounds, tile);
 
-    if (!delta && !rounds->buckets->has_narrow_tensors)
+    if (weight == 0 && !rounds->buckets->has_narrow_tensors)
         return agreed;
-    if (delta)
-        add_scaled(base, agreed, 1 / weight, delta, count);
+    if (weight > 0)
+        add_scaled(scratch->base, agreed, 1 / weight, scratch->delta, tile.count);
     else
-        memcpy(base, agreed, count * sizeof *base);
-    buckets_round(rounds->buckets, idx, base);
-    return base;
+        memcpy(scratch->base, agreed, tile.count * sizeof *agreed);
+    buckets_round(rounds->buckets, tile, scratch->base);
+    return scratch->base;
 }
 
 void rounds_start_bucket(struct rounds *rounds, size_t idx, const float *weights, bool keeps)
 {
-    const size_t count = rounds->buckets->list[idx].count;
-    float *agreed = agreed_of(rounds, idx);
+    const struct tile whole = buckets_whole(rounds->buckets, idx);
+    struct scratch scratch;
 
     if (!keeps || !rounds->buckets->has_narrow_tensors) {
-        memcpy(agreed, weights, count * sizeof *agreed);
+        memcpy(agreed_of(rounds, whole), weights, whole.count * sizeof *weights);
         return;
     }
-    const float *base = find_base(rounds, idx, NULL, 0);
+    for (size_t offset = 0; offset < whole.count; offset += TILE) {
+        const struct tile tile = tile_at(whole, offset);
+        const float *base = find_base(rounds, tile, 0, &scratch), *own = weights + offset;
+        float *agreed = agreed_of(rounds, tile);
 
-    for (size_t i = 0; i < count; i++)
-        agreed[i] = weights[i] == base[i] ? agreed[i] : weights[i];
+        for (size_t i = 0; i < tile.count; i++)
+            agreed[i] = own[i] == base[i] ? agreed[i] : own[i];
+    }
 }
 
-static const float *decode_offer(const struct rounds *rounds, size_t idx)
+/* Leaves the decoded offer in the scratch, and in `unsent` what the codec has rounded off. */
+static void encode_offer(struct rounds *rounds, struct tile tile, float weight, float *unsent,
+                         struct scratch *scratch)
 {
-    buckets_decode(rounds->buckets, idx, rounds->codec, rounds->delta->bytes,
-                   scratch_of(rounds, 1));
-    return scratch_of(rounds, 1);
+    for (size_t i = 0; i < tile.count; i++)
+        scratch->delta[i] = weight * unsent[i];
+    tile_encode(tile, rounds->codec, scratch->delta, rounds->delta->bytes);
+    tile_decode(tile, rounds->codec, rounds->delta->bytes, scratch->delta);
+    add_scaled(unsent, unsent, -1 / weight, scratch->delta, tile.count);
 }
 
-/* Leaves in `unsent` what the codec has rounded off. */
-static const float *encode_offer(struct rounds *rounds, size_t idx, float weight, float *unsent)
+static bool merge_tile(struct rounds *rounds, const struct merge *merge, struct tile tile,
+                       float *weights)
 {
-    const size_t count = rounds->buckets->list[idx].count;
-    float *scaled = scratch_of(rounds, 0);
+    const bool has_unsent = rounds->unsent > 0, offers = merge->weight > 0;
+    const float before = rounds->offered > 0 ? rounds->weight : 0;
+    const float after = offers || merge->settles ? merge->weight : before;
+    float *agreed = agreed_of(rounds, tile);
+    struct scratch scratch;
 
-    for (size_t i = 0; i < count; i++)
-        scaled[i] = weight * unsent[i];
-    buckets_encode(rounds->buckets, idx, rounds->codec, scaled, rounds->delta->bytes);
-    const float *delta = decode_offer(rounds, idx);
-
-    add_scaled(unsent, unsent, -1 / weight, delta, count);
-    return delta;
+    if (weights && before > 0)
+        tile_decode(tile, rounds->codec, rounds->delta->bytes, scratch.delta);
+    if (has_unsent)
+        add_scaled(weights, weights, -1, find_base(rounds, tile, before, &scratch), tile.count);
+    if (merge->total) {
+        tile_decode(tile, merge->codec, merge->total, scratch.base);
+        add_scaled(agreed, agreed, merge->scale, scratch.base, tile.count);
+    }
+    if (offers)
+        encode_offer(rounds, tile, merge->weight, weights, &scratch);
+    if (has_unsent)
+        add_scaled(weights, find_base(rounds, tile, after, &scratch), 1, weights, tile.count);
+    else if (weights)
+        memcpy(weights, find_base(rounds, tile, after, &scratch), tile.count * sizeof *weights);
+    return !offers || floats_are_finite(scratch.delta, tile.count);
 }
 
 bool rounds_merge_bucket(struct rounds *rounds, const struct merge *merge, size_t idx,
                          float *weights)
 {
-    const size_t count = rounds->buckets->list[idx].count;
-    const bool has_unsent = rounds->unsent > 0, offers = merge->weight > 0;
-    const bool needs_offer = rounds->offered > 0 && weights && (has_unsent || !merge->settles);
-    const float *delta = needs_offer ? decode_offer(rounds, idx) : NULL;
-    float *agreed = agreed_of(rounds, idx);
+    const struct tile whole = buckets_whole(rounds->buckets, idx);
+    bool is_finite = true;
 
-    assert(weights || !has_unsent);
-    assert(!offers || (has_unsent && (rounds->offered == 0 || merge->settles)));
-    if (has_unsent)
-        add_scaled(weights, weights, -1, find_base(rounds, idx, delta, rounds->weight), count);
-    if (merge->total) {
-        buckets_decode(rounds->buckets, idx, merge->codec, merge->total, scratch_of(rounds, 0));
-        add_scaled(agreed, agreed, merge->scale, scratch_of(rounds, 0), count);
-    }
-    if (!weights)
-        return true;
-    if (offers)
-        delta = encode_offer(rounds, idx, merge->weight, weights);
-    else if (merge->settles)
-        delta = NULL;
-    const float *base = find_base(rounds, idx, delta, offers ? merge->weight : rounds->weight);
-
-    if (has_unsent)
-        add_scaled(weights, base, 1, weights, count);
-    else
-        memcpy(weights, base, count * sizeof *weights);
-    return !offers || floats_are_finite(delta, count);
+    assert(weights || rounds->unsent == 0);
+    assert(merge->weight == 0 || (rounds->unsent > 0 && (rounds->offered == 0 || merge->settles)));
+    for (size_t offset = 0; offset < whole.count; offset += TILE)
+        is_finite &=
+            merge_tile(rounds, merge, tile_at(whole, offset), weights ? weights + offset : NULL);
+    return is_finite;
 }
 
 void rounds_end_merge(struct rounds *rounds, const struct merge *merge)

@@ -23,7 +23,6 @@
 struct rounds {
     const struct buckets *buckets;
     struct block *agreed;  /* (floats); NULL: the run is not in local mode */
-    struct block *scratch; /* (2, largest bucket) */
     struct block *delta;   /* the latest offer, times its weight; NULL before the first */
     enum codec_kind codec; /* of that */
     float weight;

@@ -21,7 +21,7 @@
  *     rounds.delta          0.25   local, with int8; 1 with f32
  *     exchange.block, log   0.25   local, for the total that is arriving, and for any not merged
  * yet sweep.weights         1      local, without a list of tensors; otherwise a bucket
- *     rounds.scratch, exchange.scratch, and the log's recent entries: 2, 4 and 2 buckets
+ *     exchange.scratch, and the log's recent entries: 4 and 2 buckets
  *     saved, held, spilled  files, for a transfer
  */
 
