@@ -46,6 +46,28 @@ class Auto(GroupCase):
         self.assertEqual({*first["modes"], *second["modes"]}, {"local"})
         assert_close(first["weights"], second["weights"], rtol=0, atol=0)
 
+    def test_an_only_member_of_a_large_model_takes_plain_steps_until_another_joins(self):
+        def member(address):
+            model, state, shared = nn.ParameterList([torch.zeros(17 << 10, 1 << 10)]), {"steps": 0}, 0
+            with Elastic(model, torch.optim.SGD(model.parameters(), 1), join=address, state={"own": state},
+                         checkpoint=False, progress=False) as run:
+                for _ in run.batches(torch.ones(4000), batch=4, micro_batch=2):
+                    model[0][-1].sum().backward()
+                    if run.step():
+                        state["steps"] += 1
+                        shared += run.members == 2
+                        Path("started").touch()
+                    if run.mode == "sync":
+                        self.assertEqual([state["steps"], -model[0][-1, 0].item()], [run.steps] * 2)
+                    if shared >= 2:
+                        run.stop()
+            return model[0][-2:].detach().clone()
+
+        address = self.coordinator(1)
+        first = Child(self, member, address)
+        wait_for("started")
+        assert_close(Child(self, member, address).result(), first.result(), rtol=0, atol=0)
+
     def test_it_goes_local_for_a_newcomer_and_returns_when_that_has_left(self):
         def has_returned(run, modes):
             Path("started").touch()

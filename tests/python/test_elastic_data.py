@@ -250,7 +250,8 @@ class BatchSamplers(Case):
             return lambda _: samplers
 
         def own_seed():
-            return lambda epoch: [with_generator(epoch)]
+            kept = Budget()
+            return lambda epoch: [with_generator(epoch), kept]
 
         def train(make, last=None, **options):
             (model, optimizer), samplers_of, seen = network(), make(), []

@@ -307,6 +307,22 @@ class Leftovers(Case):
         assert_close(elastic(backward=clips[0], loop={"micro_batch": 8}), plain(clip=0.1))
 
     @forked
+    def test_large_gradients_may_be_masked_but_not_clipped(self):
+        def train(change):
+            torch.manual_seed(0)
+            model = nn.Sequential(nn.Embedding(20000, 16), nn.Linear(16, 20000))
+            with Elastic(model, torch.optim.SGD(model.parameters(), 0.1), checkpoint=False) as run:
+                for tokens in run.batches(torch.arange(1, 9), batch=4, micro_batch=2):
+                    nn.functional.cross_entropy(model(tokens), tokens).backward()
+                    change(model)
+                    run.step()
+            return run.steps
+
+        self.assertEqual(train(lambda model: model[1].weight.grad[11].zero_()), 2)
+        self.assertEqual(train(lambda model: model[0].weight.grad[:4].zero_()), 2)
+        self.assertRaisesRegex(InputError, "clip=", train, lambda net: nn.utils.clip_grad_norm_(net.parameters(), 0.1))
+
+    @forked
     def test_a_gradient_mask_works(self):
         def mask(model, _):
             model[1].weight.grad[0] = model[3].weight.grad[:6] = 0

@@ -241,6 +241,25 @@ class Checkpoints(GroupCase):
             assert_close(train(make, dtype, None, str(dtype), layout), train(make, dtype, None, False))
 
     @forked
+    def test_a_state_dict_may_leave_out_frozen_tensors(self):
+        class Adapted(nn.Linear):
+            def state_dict(self, **options):
+                return {"bias": super().state_dict(**options)["bias"]}
+
+        def train(last):
+            torch.manual_seed(0)
+            model = Adapted(2, 2)
+            model.weight.requires_grad_(False)
+            with contextlib.suppress(KeyError), Elastic(model, optim.SGD([model.bias], 1), checkpoint="saved") as run:
+                for batch in run.batches(torch.ones(4, 2), batch=1):
+                    fail_at(last)(run, model, "step")
+                    model(batch).sum().backward()
+                    run.step()
+            return model.bias.detach()
+
+        assert_close(train(2) - 2, train(None))
+
+    @forked
     def test_unusual_objects_resume_as_if_never_interrupted(self):
         class Average(nn.Module):
             """Starts as a view of the data, and overrides both methods without their keywords."""

@@ -9,9 +9,12 @@ first repeats their iterations, so that a sampler with a generator or state of i
 """
 import array
 import itertools
+import random
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
+import numpy as np
+import torch
 import torch.utils.data as data
 
 from ...errors import InputError
@@ -44,6 +47,22 @@ def state_holder(sampler: Any) -> Any:
     """Its own generator, which may outlive it, or else itself."""
     generators = (getattr(each, "generator", None) for each in _with_inner(sampler))
     return next((generator for generator in generators if generator is not None), sampler)
+
+
+def _state_of(name: str, value: Any) -> Any:
+    if isinstance(value, torch.Generator):
+        return value.get_state()
+    if isinstance(value, random.Random | np.random.RandomState | np.random.Generator):
+        return repr(value.bit_generator.state if isinstance(value, np.random.Generator)
+                    else value.getstate() if isinstance(value, random.Random) else value.get_state())
+    return value if name == "seed" and isinstance(value, int) else None
+
+
+def signature_of(sampler: Any) -> int:
+    """Of its classes, seeds and generators. Before its first iteration, that is the same in every process."""
+    parts = _with_inner(sampler)
+    states = (_state_of(*item) for each in parts for item in getattr(each, "__dict__", {}).items())
+    return checksum([[type(each).__name__ for each in parts], [state for state in states if state is not None]])
 
 
 def needs_replay(sampler: Any) -> bool:

@@ -53,18 +53,19 @@ class _Measure(NamedTuple):
         found = (norm, torch.linalg.vector_norm(sizes), largest, (sizes == largest).sum(), torch.count_nonzero(sizes))
         return cls((id(gradient), version_of(gradient)), *torch.stack([each.float() for each in found]).tolist())
 
-    def is_masked_in(self, after: "_Measure") -> bool:
-        return after.nonzero < self.nonzero or (after.sampled_norm == self.sampled_norm and after.norm != self.norm)
-
 
 def _is_clipping(pairs: list[tuple[_Measure, _Measure]]) -> bool:
     """Clipping by norm shrinks gradients by one factor, often 1. Clipping by value leaves several at the limit."""
-    if any(before.is_masked_in(after) for before, after in pairs):
+    pairs = [(before, after) for before, after in pairs if before.sampled_norm > 0]
+    if not pairs or any(after.nonzero < before.nonzero for before, after in pairs):  # a mask
         return False
+    if any(0 < after.largest < before.largest and after.at_largest > max(1, before.at_largest)
+           for before, after in pairs):
+        return True
+    if any(after.sampled_norm == before.sampled_norm and after.norm != before.norm for before, after in pairs):
+        return False  # a mask of elements that are not sampled
     factors = [after.norm / before.norm for before, after in pairs if before.norm > 0]
-    is_by_norm = bool(factors) and max(factors) <= min(1, min(factors) * (1 + _SAME_FACTOR))
-    return is_by_norm or any(0 < after.largest < before.largest and after.at_largest > max(1, before.at_largest)
-                             for before, after in pairs)
+    return bool(factors) and max(factors) <= min(1, min(factors) * (1 + _SAME_FACTOR))
 
 
 class Leftovers:
@@ -169,7 +170,8 @@ class Leftovers:
         if not changed:
             return
         name, pairs = next(iter(changed)), list(changed.values())
-        if _is_clipping(pairs) and (len(pairs) > 1 or len(measured) == 1 or pairs[0][0].norm == pairs[0][1].norm):
+        has_shrunk = any(after.norm < before.norm for before, after in pairs)  # a small mask may not show
+        if _is_clipping(pairs) and (len(pairs) == len(measured) or (has_shrunk and len(pairs) > 1)):
             raise InputError(f"the gradient of {name} was clipped or rescaled before run.step(), so for each "
                              "micro-batch by itself. Remove that line: clip= limits the norm of the step's gradient, "
                              "scaler= unscales it, and optimizer.register_step_pre_hook can do anything else to it")

@@ -3,6 +3,7 @@
 
 A module's or optimizer's `load_state_dict` still runs, with its hooks. It is given its own tensors, already filled.
 """
+import inspect
 from collections.abc import Iterable
 from typing import Any
 
@@ -43,7 +44,7 @@ def load_module(module: nn.Module, saved: StateDict) -> None:
     """`saved` has the module's own keys, perhaps not all of them. A module's overrides may take no keywords."""
     state = module.state_dict()  # changed in place, to keep the modules' versions
     registered = {identity_of(tensor) for tensor in (*module.parameters(), *module.buffers()) if is_dense(tensor)}
-    is_whole, filled = state.keys() <= saved.keys(), set()
+    filled = set()
     for name, own in list(state.items()):
         if name not in saved:
             del state[name]
@@ -53,7 +54,23 @@ def load_module(module: nn.Module, saved: StateDict) -> None:
             filled.add((identity_of(own), id(saved[name])))
         else:
             state[name] = loaded(saved[name])
-    module.load_state_dict(state, **({} if is_whole else {"strict": False}))
+    taken = inspect.signature(module.load_state_dict).parameters.values()
+    takes_strict = any(each.name == "strict" or each.kind == each.VAR_KEYWORD for each in taken)
+    module.load_state_dict(state, **({"strict": False} if takes_strict else {}))
+
+
+def _beside(own: Any, saved: Any) -> Any:
+    """A copy, whose tensors are on the devices of those in the same places of `own`."""
+    if isinstance(own, Tensor) and not own.is_meta:
+        return loaded(saved, own.device)
+    if type(saved) in (list, tuple) and isinstance(own, list | tuple) and len(own) == len(saved):
+        return type(saved)(map(_beside, own, saved))
+    if not (isinstance(saved, dict) and isinstance(own, dict)):
+        return loaded(saved)
+    result = mapped(saved, lambda tensor: tensor)
+    for key, item in result.items():
+        result[key] = _beside(own.get(key), item)
+    return result
 
 
 class Filler:
@@ -90,7 +107,7 @@ class Filler:
         if isinstance(own, Optimizer):
             load_exactly(own, self._value(own.state_dict(), saved))
         else:
-            own.load_state_dict(loaded(saved))
+            own.load_state_dict(_beside(own.state_dict(), saved))
 
     def load_optimizer(self, optimizer: Optimizer, saved: StateDict) -> None:
         """Keeps this member's choice of kernels, and the settings that cannot be saved."""

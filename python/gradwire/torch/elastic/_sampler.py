@@ -13,14 +13,15 @@ from .._hashing import checksum
 from .._samples import Collate, Samples
 from .._settings import integer
 from . import _stream
-from ._batch_sampler import Drawn, check_batch_sampler, needs_replay, state_holder
+from ._batch_sampler import Drawn, check_batch_sampler, needs_replay, signature_of, state_holder
 from ._loops import Settings
 from ._member import Pass
 from ._prefetch import Prefetcher
 from ._session import Session
 
 _OF_PASS = ("samples", "epochs", "batch", "micro_batch", "steps", "data_hash")
-_ITERATIONS, _BATCHES = "iterations of the data", "batches of batch_sampler"  # further settings, as is the next
+_ITERATIONS, _BATCHES = "iterations of the data", "batches of batch_sampler"  # further settings, as are the next
+_SIGNATURE = "first state of batch_sampler"
 _FIRST_LOOP = "first loop of batch_sampler"  # from 1; equal for the loops that draw from one state
 
 
@@ -139,7 +140,7 @@ class Sampler:
         self._source: _Indexed | _Streamed | None = None
         self._first_positions: list[int] = []
         self._lengths = _ByIdentity()  # of streams that have been counted
-        self._first_loops = _ByIdentity()  # for what holds the state of each batch sampler
+        self._first_loops, self._signatures = _ByIdentity(), _ByIdentity()  # for what holds a batch sampler's state
         self._drawn_loops: set[int] = set()  # whose iterations this process has made
         self._drawn: tuple[int, Any, Drawn] | None = None  # the latest loop's number, batch sampler and batches
 
@@ -211,22 +212,26 @@ class Sampler:
         self._load_with(samples, samples.indices, settings, arguments.num_workers)
         return settings, old_hash
 
-    def _guess_first_loop(self) -> int:
+    def _guess_first_loop(self, signature: int) -> int:
         """Of a batch sampler that this process sees for the first time, in a loop that no saved state knows.
 
-        After a jump to a later epoch, the samplers come in the order of the skipped loops. One that each of several
-        epochs has used only once is made anew for each."""
+        After a jump to a later epoch, samplers that began alike come in the order of the skipped loops. One that each
+        of several epochs has used only once is made anew for each."""
         loops = self._session.loops
         skipped = [each[_FIRST_LOOP] for number, each in enumerate(loops.earlier_passes())
-                   if _FIRST_LOOP in each and number not in self._drawn_loops]
-        is_reused = skipped and (skipped.count(skipped[0]) > 1 or loops.epoch() <= 1)
+                   if each.get(_SIGNATURE) == signature and number not in self._drawn_loops]
+        is_reused = skipped and (skipped.count(skipped[0]) > 1 or loops.epoch() == 1)
         return skipped[0] if is_reused else loops.next_pass + 1
 
-    def _first_loop(self, sampler: Any) -> int:
+    def _identify(self, sampler: Any) -> Settings:
+        """Must first be called before the sampler is iterated."""
         holder = state_holder(sampler)
         if not self._first_loops.get(holder):
-            self._first_loops.set(holder, self._session.loops.saved_pass().get(_FIRST_LOOP) or self._guess_first_loop())
-        return self._first_loops.get(holder)
+            saved = self._session.loops.saved_pass()
+            signature = saved[_SIGNATURE] if _SIGNATURE in saved else signature_of(sampler)
+            self._signatures.set(holder, signature)
+            self._first_loops.set(holder, saved.get(_FIRST_LOOP) or self._guess_first_loop(signature))
+        return {_FIRST_LOOP: self._first_loops.get(holder), _SIGNATURE: self._signatures.get(holder)}
 
     def _draw(self, arguments: Arguments, dataset_len: int) -> Drawn:
         loops, sampler = self._session.loops, arguments.batch_sampler
@@ -237,7 +242,7 @@ class Sampler:
             return Drawn(sampler, self._seed, first_epoch, epochs=None if steps else epochs, steps=steps or None,
                          dataset_len=dataset_len)
 
-        epoch, first_loop = 0, self._first_loop(sampler)
+        epoch, first_loop = 0, self._identify(sampler)[_FIRST_LOOP]
         for number, earlier in enumerate(loops.earlier_passes()):
             if earlier.get(_FIRST_LOOP) == first_loop and number not in self._drawn_loops:
                 self._drawn_loops.add(number)
@@ -255,7 +260,7 @@ class Sampler:
         per_step = drawn.micro_batches(largest, arguments.micro_batch or largest)
         data_hash = self._data_hashes(samples, False, arguments.data_id)[0] ^ drawn.hash()
         settings = {_BATCHES: len(drawn), _ITERATIONS: drawn.epochs, "batch": per_step, "epochs": 1, "micro_batch": 1,
-                    _FIRST_LOOP: self._first_loop(arguments.batch_sampler),
+                    **self._identify(arguments.batch_sampler),
                     "steps": arguments.steps or 0, "samples": len(drawn) * per_step, "data_hash": data_hash}
         self._load_with(samples, functools.partial(drawn.indices, per_step=per_step, least=least), settings,
                         arguments.num_workers, functools.partial(drawn.step_len, per_step=per_step))

@@ -265,6 +265,11 @@ class Session:
             case Kind.NONE:
                 self._placement.report_failure()
 
+    def _is_local_step(self) -> bool:
+        """Whether the task is a step that the group's count does not include yet."""
+        is_own = bool(self._placement.address) and not self.replica.is_synchronous(self.member.task)
+        return is_own and MODES[self.status().mode] == "local"
+
     def _next(self) -> None:
         self._is_torn = True
         try:
@@ -290,7 +295,7 @@ class Session:
                 self._next()
                 is_over = task.kind in (Kind.COMPUTE, Kind.DONE)
                 is_step = is_in_loop and task.kind == Kind.STEP
-                if is_step and (replica.is_synchronous(task) or not self._placement.address):
+                if is_step and not self._is_local_step():
                     self.has_dry_run = replica.drift.follows_steps and not replica.has_computed
                     is_over = self.has_dry_run or replica.has_computed
                 if task.kind not in (Kind.COMPUTE, Kind.DONE) and not self.has_dry_run:
