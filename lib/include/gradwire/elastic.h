@@ -82,7 +82,7 @@ struct gradwire_elastic_options {
     /* Optional; all members must agree.  Copied.  Floats that belong to no tensor count as 0. */
     const struct gradwire_tensor *tensors;
     size_t tensors_count;
-    uint32_t uses_files; /* 1: SAVE and LOAD have a `file`, in $TMPDIR or /var/tmp */
+    uint32_t uses_files; /* 1: SAVE and LOAD have a temporary `file` in place of `state` */
     uint32_t reserved;   /* 0 */
 };
 

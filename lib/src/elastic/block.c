@@ -6,13 +6,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <linux/magic.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/statvfs.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 enum {
@@ -62,10 +63,21 @@ struct block *block_new(size_t len)
     return block;
 }
 
+/* Others may fill the disk meanwhile.  In memory, reserving would take as long as writing. */
+static bool reserve(int file, size_t len)
+{
+    struct statfs space;
+
+    if (fstatfs(file, &space) < 0 || space.f_bsize <= 0 ||
+        space.f_bavail <= len / (size_t)space.f_bsize)
+        return false;
+    return len == 0 || space.f_type == TMPFS_MAGIC ||
+           fallocate(file, FALLOC_FL_KEEP_SIZE, 0, (off_t)len) == 0 || errno == EOPNOTSUPP;
+}
+
 static int open_in(const char *directory, size_t len)
 {
     char path[PATH_MAX];
-    struct statvfs space;
 
     if (!directory[0] ||
         snprintf(path, sizeof path, "%s/gradwire-XXXXXX", directory) >= (int)sizeof path)
@@ -75,7 +87,7 @@ static int open_in(const char *directory, size_t len)
     if (file < 0)
         return -1;
     unlink(path);
-    if (fstatvfs(file, &space) == 0 && space.f_frsize > 0 && space.f_bavail > len / space.f_frsize)
+    if (reserve(file, len))
         return file;
     close(file);
     return -1;

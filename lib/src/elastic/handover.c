@@ -6,12 +6,12 @@
 
 #include <errno.h>
 
-/* Local steps that nobody has checked may have put NaN into the optimizer's state. */
+/* Steps that nobody has checked may have put NaN into the optimizer's state. */
 enum trainer_result handover_save(struct trainer *t, struct gradwire_task *task)
 {
     const struct participant *p = t->participant;
 
-    if (t->rounds.unsent > 0 && !t->is_checked)
+    if (t->has_unchecked_steps)
         return local_sweep(t, SWEEP_CHECK);
     assert(t->applied == p->log.end.position);
     t->snapshot = (struct snapshot){.history = p->log.end, .origin = t->origin};
@@ -72,7 +72,7 @@ enum trainer_result handover_start_load(struct trainer *t)
     t->hashed = 0;
     t->has_agreed = t->rounds.is_stale = progress.is_local;
     t->origin = progress.is_local ? t->snapshot.origin : 0;
-    t->must_end_rounds = false;
+    t->must_end_rounds = t->has_unchecked_steps = false;
     t->must_load = true;
     t->work = WORK_LOAD;
     return TRAINER_WORK;

@@ -129,7 +129,7 @@ enum trainer_result local_continue_step(struct trainer *t, struct gradwire_task 
     if (step_has_leaf(&t->step))
         return task_compute(t, task);
     step_close(&t->step);
-    t->is_checked = false;
+    t->has_unchecked_steps = true;
     t->rounds.unsent += t->step.computed;
     t->rounds.unsent_count += t->step.counted;
     loss_add(&t->rounds.unsent_loss, t->step.loss);
@@ -172,8 +172,11 @@ static uint64_t find_surplus(const struct trainer *t)
 
     if (t->settings.has_own_data || t->progress.free.count > 0 || owners >= members || t->unit == 0)
         return 0;
-    const uint64_t surplus = local_unused(t, 0) * (members - owners) / members / t->unit * t->unit;
+    const uint64_t unused = local_unused(t, 0);
+    uint64_t surplus = unused * (members - owners) / members / t->unit * t->unit;
 
+    if (surplus > 0 && unused - surplus < UNIT_MIN)
+        surplus -= t->unit;
     return is_near_end(t, surplus) ? 0 : surplus;
 }
 

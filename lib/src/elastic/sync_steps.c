@@ -33,15 +33,15 @@ enum trainer_result sync_open_step(struct trainer *t)
     struct participant *p = t->participant;
     const struct pass_settings *settings = &t->progress.settings;
     const uint32_t leaves = elastic_leaves(settings->batch, settings->micro_batch);
+    const bool is_sent = !t->is_alone && p->view.count > 1;
     const struct step_shape shape = {
         .len = progress_step_len(&t->progress, 0),
         .leaf_len = settings->micro_batch,
         .leaves = leaves,
         .share = t->is_alone ? (struct span){0, leaves} : own_share(&p->view),
-        .is_synchronous = !t->is_alone || p->model.mode == ELASTIC_SYNC,
+        .is_synchronous = is_sent || follows_tree(t), /* otherwise as in a plain loop */
         .follows_tree = follows_tree(t),
         .avoids_single_samples = settings->avoids_single_samples};
-    const bool is_sent = !t->is_alone && p->view.count > 1;
     const size_t head_len = entry_head_len(p->view.size);
     struct block *entry = NULL;
 
@@ -130,6 +130,7 @@ enum trainer_result sync_hand_in(struct trainer *t, struct gradwire_task *task)
 enum trainer_result sync_apply(struct trainer *t, struct gradwire_task *task, float *total)
 {
     task->is_synchronous = total || t->step.shape.is_synchronous;
+    t->has_unchecked_steps |= !task->is_synchronous;
     task->floats = t->participant->buckets.floats;
     return task_give(task, GRADWIRE_TASK_STEP, total ? total : step_own_sum(&t->step));
 }

@@ -225,8 +225,10 @@ static void work_on_sweep(struct trainer *t)
         t->has_agreed = true;
         t->origin = t->sweep.hash | 1;
     }
-    t->must_offer |= completed == SWEEP_MERGE && t->sweep.merge.weight > 0;
-    t->is_checked |= completed == SWEEP_CHECK;
+    const bool has_offer = completed == SWEEP_MERGE && t->sweep.merge.weight > 0;
+
+    t->must_offer |= has_offer;
+    t->has_unchecked_steps &= !has_offer && completed != SWEEP_CHECK;
     if (completed != SWEEP_NONE && !t->sweep.is_finite)
         fail_not_finite(t, "weights have");
 }
@@ -560,7 +562,7 @@ static void check_invariants(const struct trainer *t)
     assert(t->has_agreed || t->rounds.offered + t->rounds.unsent == 0);
     assert(!t->rounds.is_stale || t->rounds.unsent == 0);
     assert(!t->must_offer || t->rounds.offered > 0);
-    assert(!t->step.is_open || t->is_alone || t->step.shape.is_synchronous != t->has_agreed);
+    assert(!t->step.is_open || !t->step.shape.is_synchronous || !t->has_agreed);
 }
 
 static void describe_needs(struct trainer *t)

@@ -91,7 +91,7 @@ struct trainer {
     bool must_offer;             /* a sweep has left a delta */
     bool must_end_rounds;        /* the group has returned to synchronous steps */
     bool may_be_edited;          /* the caller has had its weights to itself since the last pass */
-    bool is_checked;             /* the caller's weights are finite, after its latest local step */
+    bool has_unchecked_steps; /* of the caller's own, which may have left its weights not finite */
     uint64_t origin; /* a hash of the weights that this pass or local mode began with; 0: in sync */
 
     /* At most one of these two is pending. */
