@@ -23,7 +23,7 @@ enum {
 
 static const size_t len_max = SIZE_MAX / 4;
 
-static struct block *wrap(size_t len, uint8_t *bytes, int file)
+static struct block *wrap(size_t len, void *bytes, int file)
 {
     struct block *block = malloc(sizeof *block);
 

@@ -38,11 +38,12 @@ void handover_take_state(struct trainer *t, const struct gradwire_task *task)
         t->has_failed_to_save = false;
         return;
     }
-    if (t->has_failed_to_save)
+    if (t->has_failed_to_save) {
         failure_set(
             &t->failure, GRADWIRE_ENOMEM,
             "cannot store the state for another member, in a file or in memory; set TMPDIR to a "
             "directory with enough space");
+    }
     t->has_failed_to_save = true;
     block_release(t->saved);
     t->saved = NULL;

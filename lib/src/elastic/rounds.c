@@ -118,6 +118,8 @@ static bool merge_tile(struct rounds *rounds, const struct merge *merge, struct 
     float *agreed = agreed_of(rounds, tile);
     struct scratch scratch;
 
+    assert(weights || !has_unsent);
+    assert(!offers || (has_unsent && (rounds->offered == 0 || merge->settles)));
     if (weights && before > 0)
         tile_decode(tile, rounds->codec, rounds->delta->bytes, scratch.delta);
     if (has_unsent)
@@ -141,8 +143,6 @@ bool rounds_merge_bucket(struct rounds *rounds, const struct merge *merge, size_
     const struct tile whole = buckets_whole(rounds->buckets, idx);
     bool is_finite = true;
 
-    assert(weights || rounds->unsent == 0);
-    assert(merge->weight == 0 || (rounds->unsent > 0 && (rounds->offered == 0 || merge->settles)));
     for (size_t offset = 0; offset < whole.count; offset += TILE)
         is_finite &=
             merge_tile(rounds, merge, tile_at(whole, offset), weights ? weights + offset : NULL);
