@@ -20,8 +20,12 @@ static const struct logged *logged_at(const struct update_log *log, uint64_t pos
 
 static void retire(struct update_log *log, struct block *block)
 {
-    block_release(block->bytes ? log->spare : block);
-    log->spare = block->bytes ? block : log->spare;
+    if (!block->bytes) {
+        block_release(block);
+        return;
+    }
+    block_release(log->spare);
+    log->spare = block;
 }
 
 static void drop_oldest(struct update_log *log)
