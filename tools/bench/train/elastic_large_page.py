@@ -43,7 +43,8 @@ ALONE = """## Alone
 
 The time of an `Elastic` step over that of a plain loop with the same micro-batches: with the default settings, as the
 only member of a group, and in mode `sync`. They take turns in one process.
-The table has medians and ranges over the turns, without the first step of each.
+The table has medians and ranges over the turns, without the first step of each. The turns are short, so they include
+the checks for mistakes in a script, most of which end after eight micro-batches.
 
 {table}"""
 RACE = """## At the speed of a GPU
