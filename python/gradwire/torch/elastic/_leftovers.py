@@ -16,6 +16,7 @@ from ...errors import InputError
 from .._console import Warnings
 from .._internals import version_of
 from .._update import Update, with_parts
+from ._fingerprints import on_host
 from ._script_state import ScriptState
 from ._weights import Weights, optimized_by
 
@@ -51,7 +52,8 @@ class _Measure(NamedTuple):
         sizes = values[::len(values) // _SAMPLED_MAX | 1].abs().float()
         largest = sizes.max() if sizes.numel() else sizes.sum()
         found = (norm, torch.linalg.vector_norm(sizes), largest, (sizes == largest).sum(), torch.count_nonzero(sizes))
-        return cls((id(gradient), version_of(gradient)), *torch.stack([each.float() for each in found]).tolist())
+        (numbers,) = on_host([torch.stack([each.float() for each in found])])
+        return cls((id(gradient), version_of(gradient)), *numbers.tolist())
 
 
 def _is_clipping(pairs: list[tuple[_Measure, _Measure]]) -> bool:
