@@ -29,7 +29,7 @@ struct elastic {
     struct group_table table;
 
     /* Of the latest view.  Its ranks are the members with ROLE_ACTIVE, unless one has left since;
-     * then a change is wanted or under way. */
+     * then a change is wanted or in progress. */
     struct shares running;
     enum { ELASTIC_HALTING, ELASTIC_INSTALLING, ELASTIC_RUNNING } phase;
     /* Both only grow until the next view.  `halting` is what the members have been told: at most

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 /* Buckets, and the arithmetic of local rounds on them. */
 #include <cluster/collective/half.h>
+#include <cluster/collective/operation.h>
 #include <lib/src/elastic/contribution.h>
+#include <lib/src/elastic/options.h>
 #include <lib/src/elastic/sweep.h>
 
 #include <check.h>
@@ -70,6 +72,48 @@ START_TEST(buckets__cover_the_vector_with_whole_rows)
     free(values);
     ck_assert_uint_eq(end, floats);
     ck_assert_uint_eq(kept, listed);
+}
+END_TEST
+
+START_TEST(buckets__refuse_tensors_that_do_not_fit_the_vector)
+{
+    const struct gradwire_tensor first = {.rows = 2, .columns = 5};
+    const struct gradwire_tensor seconds[] = {
+        {.first = 10, .rows = 2, .columns = 5}, /* the only valid one */
+        {.first = 9, .rows = 1, .columns = 1},
+        {.first = 21},
+        {.first = 11, .rows = 2, .columns = 5},
+        {.first = 10, .rows = SIZE_MAX / 2 + 1, .columns = 2},
+        {.first = 10, .rows = 1, .columns = 1, .dtype = GRADWIRE_I8}};
+    const struct gradwire_tensor tensors[] = {first, seconds[_i]};
+    struct gradwire_elastic_options options = {.count = 20, .tensors = tensors, .tensors_count = 2};
+    struct elastic_model model;
+
+    ck_assert_int_eq(options_read_model(&model, &options), _i == 0 ? 0 : GRADWIRE_EINVAL);
+    options.tensors = NULL;
+    ck_assert_int_eq(options_read_model(&model, &options), GRADWIRE_EINVAL);
+}
+END_TEST
+
+/* Otherwise a large value of one tensor would set the int8 scale of the next tensor's first. */
+START_TEST(buckets__travel_in_chunks_of_whole_codec_blocks)
+{
+    static float values[100001];
+    struct collective_block block = {values, values, sizeof values / sizeof *values};
+    struct operation *op =
+        operation_new((struct route_group){ROUTE_MESH, 0, 3},
+                      &(struct collective_call){
+                          .schedule = ROUTE_MESH, .blocks = &block, .granule = CODEC_INT8_BLOCK});
+    size_t end = 0;
+
+    ck_assert_ptr_nonnull(op);
+    for (uint32_t i = 0; i < op->chunks_count; end += op->chunks[i++].range.count) {
+        ck_assert_uint_eq(op->chunks[i].range.first, end);
+        ck_assert_uint_eq(end % CODEC_INT8_BLOCK, 0);
+        ck_assert_uint_le(op->chunks[i].range.count, COLLECTIVE_CHUNK);
+    }
+    free(op);
+    ck_assert_uint_eq(end, block.count);
 }
 END_TEST
 
@@ -219,6 +263,8 @@ int main(void)
 
     tcase_add_checked_fixture(tcase, NULL, close_all);
     tcase_add_loop_test(tcase, buckets__cover_the_vector_with_whole_rows, 0, 40);
+    tcase_add_loop_test(tcase, buckets__refuse_tensors_that_do_not_fit_the_vector, 0, 6);
+    tcase_add_test(tcase, buckets__travel_in_chunks_of_whole_codec_blocks);
     tcase_add_test(tcase, rounds__keep_the_steps_that_were_taken_during_an_exchange);
     tcase_add_test(tcase, rounds__send_later_what_the_codec_rounded_off);
     tcase_add_loop_test(tcase, rounds__add_up_updates_below_the_precision_of_the_weights, 0, 2);

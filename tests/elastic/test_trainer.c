@@ -165,6 +165,24 @@ START_TEST(trainer__returns_samples_for_a_member_that_has_none)
 }
 END_TEST
 
+START_TEST(trainer__sends_no_state_that_could_not_be_saved)
+{
+    struct participant *p = &script.participant;
+
+    load((struct pass_settings){.samples = 8, .epochs = 1, .batch = 4, .micro_batch = 4});
+    script.trainer.uses_files = true;
+    p->donor = (struct donor){.count = 1, .list = {{.state = OUTGOING_NEEDS_SNAPSHOT}}};
+    skip_to(GRADWIRE_TASK_SAVE);
+    script.task.file = -1;
+    ck_assert_int_eq(next(), TRAINER_TASK);
+    ck_assert_int_eq(script.task.kind, GRADWIRE_TASK_SAVE);
+    script.task.file = -1;
+    ck_assert_int_eq(next(), TRAINER_FAILED);
+    ck_assert_int_eq(script.trainer.failure.code, GRADWIRE_ENOMEM);
+    ck_assert(donor_needs_snapshot(&p->donor));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("trainer");
@@ -177,6 +195,7 @@ int main(void)
     tcase_add_test(tcase, trainer__has_no_samples_after_losing_its_leases);
     tcase_add_test(tcase, trainer__checkpoints_the_earlier_position_when_a_merge_begins);
     tcase_add_test(tcase, trainer__returns_samples_for_a_member_that_has_none);
+    tcase_add_test(tcase, trainer__sends_no_state_that_could_not_be_saved);
     suite_add_tcase(suite, tcase);
     SRunner *runner = srunner_create(suite);
 

@@ -191,8 +191,8 @@ struct gradwire_task {
     uint32_t is_synchronous; /* COMPUTE, STEP: every member applies the same sum */
     uint32_t depth, adds;    /* COMPUTE */
     uint32_t part;           /* COMPUTE, GET_GRADIENT */
-    /* COMPUTE: it does not complete the sum `part`.  GET_WEIGHTS, SET_WEIGHTS: a merge is under
-     * way, so call gradwire_elastic_next again before anything else. */
+    /* COMPUTE: it does not complete the sum `part`.  GET_WEIGHTS, SET_WEIGHTS: a merge is in
+     * progress, so call gradwire_elastic_next again before anything else. */
     uint32_t more_follow;
     int32_t file; /* SAVE, LOAD: a descriptor, open until the next call.  It may be duplicated */
     double overhead_seconds; /* optional: the part of `seconds` that a plain loop would not need */

@@ -8,7 +8,7 @@
  * member can start an exchange only when it has finished the one before, so no two are ever more
  * than one exchange apart.
  *
- * At most EXCHANGE_WINDOW buckets are under way, and none finishes before every member has started
+ * At most EXCHANGE_WINDOW buckets are in flight, and none finishes before every member has started
  * it.  That bounds the scratch memory, and what a member can receive early.  Nothing takes effect
  * until all buckets and contributions are there and the entry is in the log.
  *

@@ -143,7 +143,7 @@ bool local_waits_for_others(const struct trainer *t)
            own_data_left(&t->own, &t->progress, t->rounds.offered + t->rounds.unsent) > 0;
 }
 
-/* Then a round now would still be under way when its last steps are done, and delay the last. */
+/* Then a round now would still be in flight when its last steps are done, and delay the last. */
 static bool is_near_end(const struct trainer *t, uint64_t available)
 {
     return t->progress.free.count == 0 && !t->settings.has_own_data &&

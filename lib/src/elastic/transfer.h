@@ -10,7 +10,8 @@
  *
  * If the entries that are left become longer than the snapshot, the donor drops them, and sends a
  * newer snapshot after the current block.  So it never keeps more than twice a snapshot's length,
- * all in files.  If that happens repeatedly the link is too slow, and the donor gives up.
+ * the large blocks in files.  If that happens repeatedly the link is too slow, and the donor gives
+ * up.
  *
  *     unasked -> sending -> over
  *        |        ^   |
