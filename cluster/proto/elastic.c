@@ -12,6 +12,13 @@ const char *elastic_mode_name(enum elastic_mode mode)
     return names[mode];
 }
 
+const char *elastic_merge_name(enum elastic_merge merge)
+{
+    static const char *const names[ELASTIC_MERGES] = {"auto", "mean", "equalize"};
+
+    return names[merge];
+}
+
 /* Control characters other than a newline are refused. */
 static void wire_lines(struct wire_cursor *c, char *text, size_t cap)
 {
@@ -37,9 +44,11 @@ void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model)
     wire_u64(c, &model->buckets_hash);
     wire_narrow(c, &model->mode, 1);
     wire_narrow(c, &model->codec, 1);
+    wire_narrow(c, &model->merge, 1);
     wire_lines(c, model->description, sizeof model->description);
     wire_check(c, model->count > 0 && model->count < count_max && model->mode < ELASTIC_MODES);
     wire_check(c, model->codec == STRATEGY_CODEC_AUTO || is_dense_codec(model->codec));
+    wire_check(c, model->merge < ELASTIC_MERGES);
 }
 
 bool elastic_is_probed(const struct elastic_model *model)
@@ -131,6 +140,7 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_flags(c, flags, sizeof flags / sizeof *flags);
     wire_totals(c, &report->totals);
     wire_time(c, &report->times.sample_ns);
+    wire_time(c, &report->times.leaf_ns);
     wire_time(c, &report->times.apply_ns);
     wire_time(c, &report->times.overhead_ns);
     wire_time(c, &report->times.merge_ns);

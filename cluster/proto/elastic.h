@@ -18,12 +18,23 @@ enum elastic_mode { ELASTIC_AUTO, ELASTIC_SYNC, ELASTIC_LOCAL, ELASTIC_MODES };
 
 const char *elastic_mode_name(enum elastic_mode mode);
 
+/* What a member does to the deltas of its matrices before they are averaged. */
+enum elastic_merge {
+    MERGE_AUTO,     /* it equalizes them if the group has further members */
+    MERGE_MEAN,     /* nothing */
+    MERGE_EQUALIZE, /* it equalizes them, also as the only member */
+    ELASTIC_MERGES
+};
+
+const char *elastic_merge_name(enum elastic_merge merge);
+
 /* GROUP_DESCRIBE: what all members must agree on. */
 struct elastic_model {
     uint64_t count;        /* floats of an update */
     uint64_t buckets_hash; /* of how they are cut */
     enum elastic_mode mode;
     uint32_t codec; /* enum codec_kind, or STRATEGY_CODEC_AUTO */
+    enum elastic_merge merge;
     char description[ELASTIC_DESCRIPTION_MAX];
 };
 
@@ -68,7 +79,8 @@ struct elastic_totals {
 
 /* 0: not measured. */
 struct elastic_times {
-    uint64_t sample_ns;   /* to compute one sample */
+    uint64_t sample_ns;   /* that each sample adds to a micro-batch */
+    uint64_t leaf_ns;     /* of a micro-batch, whatever its size; if 0, it is part of sample_ns */
     uint64_t apply_ns;    /* of an optimizer step */
     uint64_t overhead_ns; /* of a step, for adding and moving gradients; not in those two */
     uint64_t merge_ns;    /* CPU time that a round adds to its local steps */
