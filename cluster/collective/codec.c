@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <cluster/collective/half.h>
 #include <cluster/collective/vectorised.h>
+#include <limits.h>
 #include <string.h>
 
 /*
@@ -15,21 +16,24 @@
 
 static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the formats are little-endian");
 
-enum { TILE = CODEC_INT8_BLOCK, HALF_LEN = 2, ENTRY_LEN = 4 };
+enum { TILE = CODEC_INT8_BLOCK, HALF_LEN = 2, ENTRY_LEN = 4, INT4_MAX = 7 };
 
 #define NAME(kind, name) #name,
-static const char *const names[CODEC_KINDS] = {CODECS(NAME)};
+static const char *const names[CODEC_LIMIT] = {CODECS(NAME)[CODEC_INT4] = "int4"};
 
 static const struct format {
-    size_t block;                 /* floats */
-    size_t header_len, value_len; /* bytes of each block, and of each value that is sent */
+    size_t block;      /* floats */
+    size_t value_bits; /* of each value that is sent */
+    int32_t steps;     /* the largest multiple of a block's scale; 0 if blocks have no scale */
+    int32_t largest;   /* the bits of the float at which multiples of a scale saturate */
     bool is_sparse;
-} formats[CODEC_KINDS] = {
-    [CODEC_F32] = {.block = 1, .value_len = sizeof(float)},
-    [CODEC_BF16] = {.block = 1, .value_len = HALF_LEN},
-    [CODEC_F16] = {.block = 1, .value_len = HALF_LEN},
-    [CODEC_INT8] = {.block = CODEC_INT8_BLOCK, .header_len = HALF_LEN, .value_len = 1},
-    [CODEC_TOPK] = {.block = CODEC_TOPK_BLOCK, .value_len = ENTRY_LEN, .is_sparse = true},
+} formats[CODEC_LIMIT] = {
+    [CODEC_F32] = {.block = 1, .value_bits = 32},
+    [CODEC_BF16] = {.block = 1, .value_bits = 16},
+    [CODEC_F16] = {.block = 1, .value_bits = 16},
+    [CODEC_INT8] = {.block = TILE, .value_bits = 8, .steps = INT8_MAX, .largest = F32_INT8_MAX},
+    [CODEC_TOPK] = {.block = CODEC_TOPK_BLOCK, .value_bits = 32, .is_sparse = true},
+    [CODEC_INT4] = {.block = TILE, .value_bits = 4, .steps = INT4_MAX, .largest = F32_INT4_MAX},
 };
 
 static size_t min_size(size_t a, size_t b)
@@ -67,9 +71,14 @@ static float finite_or_zero(float value)
     return float_of(magnitude(value) < F32_INF ? bits_of(value) : 0);
 }
 
+static bool is_codec(uint32_t kind)
+{
+    return kind < CODEC_LIMIT && names[kind];
+}
+
 const char *codec_name(enum codec_kind kind)
 {
-    assert((unsigned)kind < CODEC_KINDS);
+    assert(is_codec(kind));
     return names[kind];
 }
 
@@ -84,15 +93,31 @@ bool codec_parse(const char *name, enum codec_kind *kind)
     return false;
 }
 
+bool codec_parse_dense(const char *name, enum codec_kind *kind)
+{
+    for (unsigned i = 0; i < CODEC_LIMIT; i++) {
+        if (codec_is_dense(i) && strcmp(name, names[i]) == 0) {
+            *kind = (enum codec_kind)i;
+            return true;
+        }
+    }
+    return false;
+}
+
+bool codec_is_dense(uint32_t kind)
+{
+    return is_codec(kind) && !formats[kind].is_sparse;
+}
+
 bool codec_is_sparse(enum codec_kind kind)
 {
-    assert((unsigned)kind < CODEC_KINDS);
+    assert(is_codec(kind));
     return formats[kind].is_sparse;
 }
 
 bool codec_is_valid(struct codec codec)
 {
-    return (unsigned)codec.kind < CODEC_KINDS &&
+    return is_codec(codec.kind) &&
            (!codec_is_sparse(codec.kind) || (codec.keep_ppm >= 1 && codec.keep_ppm <= CODEC_PPM));
 }
 
@@ -113,8 +138,9 @@ static size_t kept(struct codec codec, size_t count)
 static size_t block_len(struct codec codec, size_t count)
 {
     const struct format *format = &formats[codec.kind];
+    const size_t scale_len = format->steps > 0 && count > 0 ? HALF_LEN : 0;
 
-    return count > 0 ? format->header_len + kept(codec, count) * format->value_len : 0;
+    return scale_len + (kept(codec, count) * format->value_bits + CHAR_BIT - 1) / CHAR_BIT;
 }
 
 size_t codec_len(struct codec codec, size_t count)
@@ -139,6 +165,24 @@ static void decode_int8(const uint8_t *restrict bytes, float *restrict values, s
         values[i] = (float)(int8_t)bytes[HALF_LEN + i] * scale;
 }
 
+static int8_t from_nibble(unsigned nibble)
+{
+    return (int8_t)((int)(nibble ^ 8) - 8);
+}
+
+static void decode_int4(const uint8_t *restrict bytes, float *restrict values, size_t count)
+{
+    const float scale = from_bf16(load16(bytes));
+    const uint8_t *pairs = bytes + HALF_LEN;
+
+    for (size_t i = 0; i < count / 2; i++) {
+        values[2 * i] = (float)from_nibble(pairs[i] & 15U) * scale;
+        values[2 * i + 1] = (float)from_nibble(pairs[i] >> 4U) * scale;
+    }
+    if (count % 2)
+        values[count - 1] = (float)from_nibble(pairs[count / 2] & 15U) * scale;
+}
+
 VECTORISED static void decode_block(struct codec codec, const uint8_t *restrict bytes,
                                     float *restrict values, size_t count)
 {
@@ -157,6 +201,9 @@ VECTORISED static void decode_block(struct codec codec, const uint8_t *restrict 
     case CODEC_INT8:
         decode_int8(bytes, values, count);
         break;
+    case CODEC_INT4:
+        decode_int4(bytes, values, count);
+        break;
     case CODEC_TOPK:
         memset(values, 0, count * sizeof *values);
         for (size_t left = kept(codec, count); left > 0; left--, bytes += ENTRY_LEN)
@@ -172,31 +219,45 @@ static float compensated(float value, float residual)
     return canonical(flush_tiny(value) + flush_tiny(residual));
 }
 
-static void encode_int8(const float *restrict values, size_t count, uint8_t *restrict bytes)
+/* Writes each value's multiple of the scale as a signed byte, and returns the scale as bf16. */
+static uint32_t quantise(const struct format *format, const float *restrict values, size_t count,
+                         uint8_t *restrict multiples)
 {
     /* Adding this leaves the nearest integer, in two's complement, in the low bits. */
     const float rounder = 0x1.8p23F;
+    const int32_t limit = format->largest;
     int32_t max = 0;
 
     for (size_t i = 0; i < count; i++)
         max = magnitude(values[i]) > max ? magnitude(values[i]) : max;
     if (max == 0 || max >= F32_INF) {
-        store16(bytes, max == 0 ? 0 : BF16_NAN);
-        memset(bytes + HALF_LEN, 0, count);
-        return;
+        memset(multiples, 0, count);
+        return max == 0 ? 0 : BF16_NAN;
     }
 
-    /* The scale is rounded up, so only values above F32_INT8_MAX are clipped. */
-    float largest = float_of(saturate(float_of((uint32_t)max), F32_INT8_MAX));
-    uint32_t scale = (bits_of(largest / INT8_MAX) + UINT16_MAX) >> 16;
+    /* The scale is rounded up, so only values above the limit are clipped. */
+    float largest = float_of(saturate(float_of((uint32_t)max), limit));
+    uint32_t scale = (bits_of(largest / (float)format->steps) + UINT16_MAX) >> 16;
     float inverse = 1.0F / from_bf16(scale);
 
-    store16(bytes, scale);
     for (size_t i = 0; i < count; i++) {
-        float value = float_of(sign16(values[i]) << 16 | saturate(values[i], F32_INT8_MAX));
+        float value = float_of(sign16(values[i]) << 16 | saturate(values[i], limit));
 
-        bytes[HALF_LEN + i] = (uint8_t)bits_of(value * inverse + rounder);
+        multiples[i] = (uint8_t)bits_of(value * inverse + rounder);
     }
+    return scale;
+}
+
+static void encode_int4(const float *restrict values, size_t count, uint8_t *restrict bytes)
+{
+    uint8_t multiples[TILE];
+    uint8_t *pairs = bytes + HALF_LEN;
+
+    store16(bytes, quantise(&formats[CODEC_INT4], values, count, multiples));
+    for (size_t i = 0; i < count / 2; i++)
+        pairs[i] = (uint8_t)((multiples[2 * i] & 15) | multiples[2 * i + 1] << 4);
+    if (count % 2)
+        pairs[count / 2] = multiples[count - 1] & 15;
 }
 
 VECTORISED static void encode_dense(struct codec codec, const float *restrict values,
@@ -207,7 +268,9 @@ VECTORISED static void encode_dense(struct codec codec, const float *restrict va
     for (size_t i = 0; i < count; i++)
         wanted[i] = residual ? compensated(values[i], residual[i]) : canonical(values[i]);
     if (codec.kind == CODEC_INT8) {
-        encode_int8(wanted, count, bytes);
+        store16(bytes, quantise(&formats[CODEC_INT8], wanted, count, bytes + HALF_LEN));
+    } else if (codec.kind == CODEC_INT4) {
+        encode_int4(wanted, count, bytes);
     } else if (codec.kind == CODEC_BF16) {
         for (size_t i = 0; i < count; i++)
             store16(bytes + i * HALF_LEN, to_bf16(wanted[i]));
@@ -322,9 +385,11 @@ void codec_encode(struct codec codec, const float *values, float *residual, size
     }
 }
 
-static bool is_scale(uint16_t half)
+static bool is_scale(const struct format *format, uint16_t half)
 {
-    return half == 0 || half == BF16_NAN || (half >= BF16_NORMAL && half <= BF16_SCALE_MAX);
+    const float max = float_of((uint32_t)format->largest) / (float)format->steps;
+
+    return half == 0 || half == BF16_NAN || (half >= BF16_NORMAL && half <= bits_of(max) >> 16);
 }
 
 static bool has_rising_indices(const uint8_t *entries, size_t k, size_t count)
@@ -344,6 +409,7 @@ static bool has_rising_indices(const uint8_t *entries, size_t k, size_t count)
 bool codec_check(struct codec codec, const void *bytes, size_t len, size_t count)
 {
     const size_t step = stride(codec), step_len = codec_len(codec, step);
+    const struct format *format = &formats[codec.kind];
 
     if (len != codec_len(codec, count))
         return false;
@@ -351,7 +417,7 @@ bool codec_check(struct codec codec, const void *bytes, size_t len, size_t count
         size_t block = min_size(step, count - at);
         const uint8_t *in = (const uint8_t *)bytes + offset;
 
-        if ((codec.kind == CODEC_INT8 && !is_scale(load16(in))) ||
+        if ((format->steps > 0 && !is_scale(format, load16(in))) ||
             (codec.kind == CODEC_TOPK && !has_rising_indices(in, kept(codec, block), block)))
             return false;
     }

@@ -10,7 +10,7 @@
  *  - treat magnitudes below 2^-100 as +0;
  *  - saturate finite values (CODEC_F16 at 65504) instead of overflowing;
  *  - keep divergence visible: a block with a NaN or an infinity decodes to a block with one.
- *    CODEC_INT8 turns that whole block into NaN.
+ *    CODEC_INT8 and CODEC_INT4 turn that whole block into NaN.
  *
  * Encoded bytes need no alignment and carry no header: the receiver must know the codec and count.
  * The buffers of one call must not overlap.
@@ -20,7 +20,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Constant and name of each codec.  A new one also needs a format and its kernels in codec.c. */
+/* Constant and name of each codec that training and the collectives offer.  A new one also needs a
+ * format and its kernels in codec.c. */
 #define CODECS(X)                                                                                  \
     X(CODEC_F32, f32)                                                                              \
     X(CODEC_BF16, bf16)                                                                            \
@@ -29,10 +30,17 @@
     X(CODEC_TOPK, topk) /* per block: the largest values as (u16 index, bf16), by rising index */
 
 #define CODEC_CONSTANT(kind, name) kind,
-enum codec_kind { CODECS(CODEC_CONSTANT) CODEC_KINDS };
+enum codec_kind {
+    CODECS(CODEC_CONSTANT)
+    /* The number of CODECS.  It is no codec: checkpoints and messages use it for "auto". */
+    CODEC_KINDS,
+    /* Only for weight deltas of elastic groups.  As CODEC_INT8, with two values in each byte. */
+    CODEC_INT4,
+};
 
 enum {
-    CODEC_INT8_BLOCK = 128,
+    CODEC_LIMIT = CODEC_INT4 + 1, /* the length of an array that any codec may index */
+    CODEC_INT8_BLOCK = 128,       /* also of CODEC_INT4 */
     CODEC_TOPK_BLOCK = 65536,
     CODEC_PPM = 1000000,
 };
@@ -43,7 +51,15 @@ struct codec {
 };
 
 const char *codec_name(enum codec_kind kind);
+
+/* Accepts the names of CODECS. */
 bool codec_parse(const char *name, enum codec_kind *kind);
+
+/* Accepts the name of every dense codec, CODEC_INT4 included. */
+bool codec_parse_dense(const char *name, enum codec_kind *kind);
+
+/* Whether `kind` is a codec that sends every value.  Safe on any number. */
+bool codec_is_dense(uint32_t kind);
 
 /* Whether it sends only some of the values.  The sender then has to keep a residual. */
 bool codec_is_sparse(enum codec_kind kind);

@@ -16,6 +16,7 @@ enum {
     F32_TINY = (127 - 100) << 23,
     F32_BF16_MAX = 0x7f7f0000,
     F32_INT8_MAX = 0x7f7e0000, /* 127 * 2^121 */
+    F32_INT4_MAX = 0x7f600000, /* 7 * 2^125 */
     F32_F16_MAX = 0x477fe000,
     F32_F16_NORMAL = (127 - 14) << 23,
     F16_REBIAS = (127 - 15) << 23,
@@ -23,7 +24,6 @@ enum {
     F16_NORMAL = 0x0400,
     BF16_NAN = F32_NAN >> 16,
     BF16_NORMAL = 0x0080,
-    BF16_SCALE_MAX = (127 + 121) << 7,
     HALF_SIGN = 0x8000,
     HALF_MAGNITUDE = 0x7fff,
 };

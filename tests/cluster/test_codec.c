@@ -37,13 +37,19 @@ static void round_trip(struct codec codec, const float *in, float *error, size_t
 START_TEST(codec__names_settings_and_sizes)
 {
     enum { LENET = 61706 };
-    static const size_t lens[CODEC_KINDS] = {246824, 123412, 123412, 62672, 2472};
+    static const size_t lens[CODEC_LIMIT] = {246824, 123412, 123412,
+                                             62672,  2472,   [CODEC_INT4] = 31819};
     struct codec codec = codec_of(_i);
     enum codec_kind kind;
 
-    ck_assert(codec_parse(codec_name(codec.kind), &kind));
+    ck_assert_int_eq(codec_parse(codec_name(codec.kind), &kind), _i != CODEC_INT4);
+    ck_assert_int_eq(codec_parse_dense(codec_name(codec.kind), &kind), _i != CODEC_TOPK);
     ck_assert_int_eq(kind, _i);
-    ck_assert(!codec_parse("int4", &kind));
+    ck_assert_int_eq(codec_is_dense(codec.kind), _i != CODEC_TOPK);
+    ck_assert(!codec_parse("auto", &kind));
+    ck_assert(!codec_parse_dense("auto", &kind));
+    ck_assert(!codec_is_dense(CODEC_KINDS));
+    ck_assert(!codec_is_dense(CODEC_LIMIT));
     ck_assert_uint_eq(codec_len(codec, LENET), lens[_i]);
     ck_assert(codec_decode(codec, NULL, 0, NULL, 0));
     ck_assert(!codec_is_valid(codec_of(CODEC_KINDS)));
@@ -55,9 +61,13 @@ END_TEST
 START_TEST(codec__golden_bytes)
 {
     static const float in[] = {1, -127, 2.5F};
-    static const char *const golden[CODEC_KINDS] = {
-        "\x00\x00\x80\x3f\x00\x00\xfe\xc2\x00\x00\x20\x40", "\x80\x3f\xfe\xc2\x20\x40",
-        "\x00\x3c\xf0\xd7\x00\x41", "\x80\x3f\x01\x81\x02", "\x01\x00\xfe\xc2"};
+    static const char *const golden[CODEC_LIMIT] = {
+        "\x00\x00\x80\x3f\x00\x00\xfe\xc2\x00\x00\x20\x40",
+        "\x80\x3f\xfe\xc2\x20\x40",
+        "\x00\x3c\xf0\xd7\x00\x41",
+        "\x80\x3f\x01\x81\x02",
+        "\x01\x00\xfe\xc2",
+        [CODEC_INT4] = "\x92\x41\x90\x00"};
 
     codec_encode(codec_of(_i), in, NULL, 3, bytes + 1);
     ck_assert_mem_eq(bytes + 1, golden[_i], codec_len(codec_of(_i), 3));
@@ -92,14 +102,29 @@ START_TEST(codec__every_half_rounds_to_nearest_even)
 }
 END_TEST
 
-START_TEST(codec__int8_is_within_half_a_step_of_its_own_block)
+START_TEST(codec__integers_are_within_half_a_step_of_their_own_block)
 {
+    /* Half a step, of a scale that was rounded up to 8 digits. */
+    const float bound = _i == CODEC_INT8 ? 1.0F / 252 : (1 + 0x1p-7F) / 14;
+
     fill_uniform();
     values[0] = 1e9F;
-    round_trip(codec_of(CODEC_INT8), values, NULL, COUNT);
-    ck_assert_float_eq_tol(decoded[0], 1e9F, 1e9F / 252);
+    round_trip(codec_of(_i), values, NULL, COUNT);
+    ck_assert_float_eq_tol(decoded[0], 1e9F, 1e9F * bound);
     for (size_t i = CODEC_INT8_BLOCK; i < COUNT; i++)
-        ck_assert_float_eq_tol(decoded[i], values[i], 1.0F / 252);
+        ck_assert_float_eq_tol(decoded[i], values[i], bound);
+}
+END_TEST
+
+START_TEST(codec__int4_packs_the_first_value_low_and_rounds_to_even)
+{
+    static const float in[] = {1, -7, 2.5F, -3.5F, 7, -0.5F, -1};
+    static const float out[] = {1, -7, 2, -4, 7, 0, -1};
+
+    round_trip(codec_of(CODEC_INT4), in, NULL, 7);
+    ck_assert_mem_eq(bytes, "\x80\x3f\x91\xc2\x07\x0f", 6);
+    for (size_t i = 0; i < 7; i++)
+        ck_assert_float_eq(decoded[i], out[i]);
 }
 END_TEST
 
@@ -153,8 +178,8 @@ END_TEST
 
 START_TEST(codec__extremes_saturate_or_stay_visible)
 {
-    static const float largest[CODEC_KINDS] = {FLT_MAX, 0x1.fep127F, 65504, 0x1.fcp127F,
-                                               0x1.fep127F};
+    static const float largest[CODEC_LIMIT] = {FLT_MAX,     0x1.fep127F, 65504,
+                                               0x1.fcp127F, 0x1.fep127F, [CODEC_INT4] = 0x1.cp127F};
     float error[2] = {0};
 
     round_trip(codec_of(_i), (float[]){1, -FLT_MAX}, NULL, 2);
@@ -163,10 +188,19 @@ START_TEST(codec__extremes_saturate_or_stay_visible)
     ck_assert(isnan(decoded[1]));
     ck_assert_float_eq(error[1], 0);
     round_trip(codec_of(_i), (float[]){1, -INFINITY}, error, 2);
-    ck_assert(_i == CODEC_INT8 ? isnan(decoded[1]) : decoded[1] == -INFINITY);
+    ck_assert(_i == CODEC_INT8 || _i == CODEC_INT4 ? isnan(decoded[1]) : decoded[1] == -INFINITY);
     ck_assert_float_eq(error[1], 0);
     round_trip(codec_of(_i), (float[]){FLT_MIN}, NULL, 1);
     ck_assert_float_eq(decoded[0], _i == CODEC_F32 ? FLT_MIN : 0);
+}
+END_TEST
+
+START_TEST(codec__a_scale_whose_multiples_overflow_is_refused)
+{
+    ck_assert(codec_check(codec_of(CODEC_INT8), "\x00\x7c\x01", 3, 1));
+    ck_assert(!codec_check(codec_of(CODEC_INT8), "\x01\x7c\x01", 3, 1));
+    ck_assert(codec_check(codec_of(CODEC_INT4), "\x00\x7e\x01", 3, 2));
+    ck_assert(!codec_check(codec_of(CODEC_INT4), "\x01\x7e\x01", 3, 2));
 }
 END_TEST
 
@@ -193,14 +227,14 @@ static uint64_t fnv1a(uint64_t hash, const void *data, size_t len)
 }
 
 /* Blocks of every exponent, subnormals and NaNs included, with and without flush-to-zero. */
-START_TEST(codec__bits_are_the_same_on_every_cpu)
+static uint64_t hash_two_passes(int first_kind, int kinds, bool flushes)
 {
-    bool was_flushing = thread_flush_denormals(_i);
+    bool was_flushing = thread_flush_denormals(flushes);
     uint64_t state = 1, hash = 0;
 
     memset(residual, 0, sizeof residual);
-    for (int step = 0; step < 2 * CODEC_KINDS; step++) {
-        struct codec codec = codec_of(step % CODEC_KINDS);
+    for (int step = 0; step < 2 * kinds; step++) {
+        struct codec codec = codec_of(first_kind + step % kinds);
 
         for (uint32_t i = 0; i < COUNT; i++) {
             uint32_t bits = ((uint32_t)random_next(&state) & 0x81ffffff) + (i / 256 << 23);
@@ -212,9 +246,21 @@ START_TEST(codec__bits_are_the_same_on_every_cpu)
         hash = fnv1a(fnv1a(hash, decoded, sizeof decoded), residual, sizeof residual);
     }
     thread_flush_denormals(was_flushing);
-    ck_assert_uint_eq(hash, UINT64_C(17761764042440270013));
+    return hash;
+}
+
+START_TEST(codec__bits_are_the_same_on_every_cpu)
+{
+    ck_assert_uint_eq(hash_two_passes(0, CODEC_KINDS, _i), UINT64_C(17761764042440270013));
+    ck_assert_uint_eq(hash_two_passes(CODEC_INT4, 1, _i), UINT64_C(8684108626000006217));
 }
 END_TEST
+
+static void add_for_every_codec(TCase *tcase, const TTest *test)
+{
+    tcase_add_loop_test(tcase, test, 0, CODEC_KINDS);
+    tcase_add_loop_test(tcase, test, CODEC_INT4, CODEC_LIMIT);
+}
 
 int main(void)
 {
@@ -223,14 +269,19 @@ int main(void)
     SRunner *runner;
     int failed;
 
-    tcase_add_loop_test(tcase, codec__names_settings_and_sizes, 0, CODEC_KINDS);
-    tcase_add_loop_test(tcase, codec__golden_bytes, 0, CODEC_KINDS);
+    add_for_every_codec(tcase, codec__names_settings_and_sizes);
+    add_for_every_codec(tcase, codec__golden_bytes);
     tcase_add_loop_test(tcase, codec__every_half_rounds_to_nearest_even, CODEC_BF16, CODEC_F16 + 1);
-    tcase_add_test(tcase, codec__int8_is_within_half_a_step_of_its_own_block);
+    tcase_add_loop_test(tcase, codec__integers_are_within_half_a_step_of_their_own_block,
+                        CODEC_INT8, CODEC_INT8 + 1);
+    tcase_add_loop_test(tcase, codec__integers_are_within_half_a_step_of_their_own_block,
+                        CODEC_INT4, CODEC_INT4 + 1);
+    tcase_add_test(tcase, codec__int4_packs_the_first_value_low_and_rounds_to_even);
+    tcase_add_test(tcase, codec__a_scale_whose_multiples_overflow_is_refused);
     tcase_add_test(tcase, codec__topk_keeps_the_largest_and_the_first_of_equals);
-    tcase_add_loop_test(tcase, codec__error_feedback_loses_nothing, 0, CODEC_KINDS);
-    tcase_add_loop_test(tcase, codec__chunks_equal_the_whole, 0, CODEC_KINDS);
-    tcase_add_loop_test(tcase, codec__extremes_saturate_or_stay_visible, 0, CODEC_KINDS);
+    add_for_every_codec(tcase, codec__error_feedback_loses_nothing);
+    add_for_every_codec(tcase, codec__chunks_equal_the_whole);
+    add_for_every_codec(tcase, codec__extremes_saturate_or_stay_visible);
     tcase_add_test(tcase, codec__malformed_bytes_are_refused_and_write_nothing);
     tcase_add_loop_test(tcase, codec__bits_are_the_same_on_every_cpu, 0, 2);
     suite_add_tcase(suite, tcase);

@@ -264,13 +264,14 @@ START_TEST(compressed__totals_are_encoded_and_their_error_is_kept)
 {
     static const enum route_schedule schedules[] = {ROUTE_MESH, ROUTE_TREE, ROUTE_DIRECT};
     enum { SIZE = 3, COUNT = 40000 };
-    const bool is_average = _i % 2;
+    const enum route_schedule schedule = schedules[_i / 2 % 3];
+    const bool is_average = _i % 2, is_int4 = _i >= 6;
     float error = 0;
 
     draw_terms(SIZE, COUNT);
     memset(residuals, 0, SIZE * sizeof *residuals);
-    plan_compressed((struct route_group){schedules[_i / 2], 0, SIZE}, COUNT,
-                    (struct codec){CODEC_INT8, 0});
+    plan_compressed((struct route_group){schedule, 0, SIZE}, COUNT,
+                    (struct codec){is_int4 ? CODEC_INT4 : CODEC_INT8, 0});
     for (uint32_t r = 0; r < SIZE; r++)
         calls[r].op.reduction = is_average ? ELEMENT_AVG : ELEMENT_SUM;
     run_calls(SIZE);
@@ -282,8 +283,8 @@ START_TEST(compressed__totals_are_encoded_and_their_error_is_kept)
         error = fmaxf(error, fabsf(unexplained));
     }
     ck_assert_float_lt(error, 2e-5F);
-    if (schedules[_i / 2] != ROUTE_TREE) /* whose partial sums are f32 */
-        ck_assert_double_lt((double)sent_len, 1.03 * 2 * (SIZE - 1) * COUNT);
+    if (schedule != ROUTE_TREE) /* whose partial sums are f32 */
+        ck_assert_double_lt((double)sent_len, (is_int4 ? 0.53 : 1.03) * 2 * (SIZE - 1) * COUNT);
 }
 END_TEST
 
@@ -299,7 +300,7 @@ int main(void)
     tcase_add_test(tcase, weighted__the_residuals_keep_what_was_not_sent);
     tcase_add_test(tcase, weighted__the_spread_is_the_variance_of_the_terms);
     tcase_add_test(tcase, weighted__a_repeated_term_is_an_error);
-    tcase_add_loop_test(tcase, compressed__totals_are_encoded_and_their_error_is_kept, 0, 6);
+    tcase_add_loop_test(tcase, compressed__totals_are_encoded_and_their_error_is_kept, 0, 12);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_ENV);
     const int failed = srunner_ntests_failed(runner);

@@ -51,6 +51,13 @@ static void round_trip(struct codec codec, const uint8_t *floats, size_t count)
     free(values);
 }
 
+static void check(struct codec codec, struct fuzz_input payload, size_t count)
+{
+    if (payload.left >= sizeof(float))
+        round_trip(codec, payload.at, payload.left / sizeof(float));
+    decode(codec, fuzz_take(&payload, codec_len(codec, count)), count);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct fuzz_input input = {bytes, len};
@@ -58,8 +65,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     struct codec codec = {kind, fuzz_u32(&input) % CODEC_PPM + 1};
     size_t count = fuzz_u32(&input) % (2 * CODEC_TOPK_BLOCK) + 1;
 
-    if (input.left >= sizeof(float))
-        round_trip(codec, input.at, input.left / sizeof(float));
-    decode(codec, fuzz_take(&input, codec_len(codec, count)), count);
+    check(codec, input, count);
+    if (kind == CODEC_INT8) /* whose blocks have the same size and start with a scale too */
+        check((struct codec){CODEC_INT4, 0}, input, count);
     return 0;
 }
