@@ -5,6 +5,7 @@ target_link_libraries(sim_elastic PRIVATE gradwire_objects coordinator_core grad
 set_target_properties(sim_elastic PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 gradwire_test(NAME test_elastic_trainer SOURCES test_trainer.c script.c LIBS gradwire_objects coordinator_core LABELS lib unit)
 gradwire_test(NAME test_elastic_rounds SOURCES test_rounds.c LIBS gradwire_objects LABELS lib unit)
+gradwire_test(NAME test_elastic_equalize SOURCES test_equalize.c LIBS gradwire_objects LABELS lib unit)
 set(seeds 200)
 if(GRADWIRE_SANITIZE)
   set(seeds 12)

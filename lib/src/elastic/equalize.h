@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_EQUALIZE_H
+#define LIB_ELASTIC_EQUALIZE_H
+
+/*
+ * Evens out the singular values of a weight delta, one strip of rows at a time.  With Frobenius
+ * norms, each strip D becomes
+ *
+ *     X = D / |D|
+ *     3 times:  A = X X^T,  X = 3.4445 X + (-4.775 A + 2.0315 A A) X
+ *     D = (1 - blend) D + blend X |D| / |X|
+ *
+ * A matrix with more rows than columns, and at most `strip` columns, is one transposed strip.
+ * docs/benchmarks/merge-rules.md measures the effect on training.
+ *
+ * No allocation.  The last bits depend on the CPU, so members must not each compute a result that
+ * they have to agree on.
+ */
+
+#include <stddef.h>
+#include <stdint.h>
+
+enum {
+    EQUALIZE_STRIP_MIN = 16,
+    EQUALIZE_STRIP_MAX = 128,
+    /* Four square matrices with padded rows, and a cache line to align them. */
+    EQUALIZE_SCRATCH_FLOATS = 4 * EQUALIZE_STRIP_MAX * (EQUALIZE_STRIP_MAX + 16) + 16,
+};
+
+struct equalizer {
+    uint32_t strip; /* rows: a power of two, EQUALIZE_STRIP_MIN to EQUALIZE_STRIP_MAX */
+    float blend;    /* 0 to 1 */
+    float *scratch; /* EQUALIZE_SCRATCH_FLOATS with any contents, for one call at a time */
+};
+
+/*
+ * In place; the matrix is row-major and may have any alignment.  Rows and columns of zeros stay
+ * zero.  These stay untouched: a matrix with fewer than 2 rows or columns, a strip with a NaN, and
+ * a strip whose largest magnitude is below 2^-110 or above 2^110.
+ */
+void equalize(const struct equalizer *equalizer, float *matrix, size_t rows, size_t columns);
+
+/* The floating-point operations that equalize() spends on a matrix; 0 if it leaves it untouched. */
+double equalize_flops(uint32_t strip, size_t rows, size_t columns);
+
+#endif
