@@ -39,11 +39,12 @@ static void draw(struct shape shape, float noise, float common)
 {
     uint64_t state = random_seed();
 
-    for (size_t i = 0; i < shape.rows; i++)
+    for (size_t i = 0; i < shape.rows; i++) {
         for (size_t j = 0; j < shape.columns; j++)
             before[i * shape.columns + j] =
                 noise * ((float)random_below(&state, 1 << 24) * 0x1p-23F - 1) +
                 common * cosf((float)i) * cosf((float)j);
+    }
 }
 
 /* The buffers are misaligned and end where they have to, so that a sanitizer sees any overrun. */

@@ -8,10 +8,6 @@
 #include <stdbool.h>
 #include <string.h>
 
-#ifdef __x86_64__
-#include <xmmintrin.h>
-#endif
-
 /*
  * DESIGN: an iteration multiplies X by Q = a I + b G + c G G, where G = X X^T.  The next G is
  * Q G Q, so only the first one needs X, and the whole rule is one square matrix that multiplies the
@@ -396,9 +392,9 @@ static unsigned flush_subnormals(void)
 {
 #ifdef __x86_64__
     enum { FLUSH_TO_ZERO = 0x8000, DENORMALS_ARE_ZERO = 0x40 };
-    const unsigned mode = _mm_getcsr();
+    const unsigned mode = __builtin_ia32_stmxcsr();
 
-    _mm_setcsr(mode | FLUSH_TO_ZERO | DENORMALS_ARE_ZERO);
+    __builtin_ia32_ldmxcsr(mode | FLUSH_TO_ZERO | DENORMALS_ARE_ZERO);
     return mode;
 #else
     return 0;
@@ -408,7 +404,7 @@ static unsigned flush_subnormals(void)
 static void restore_subnormals(unsigned mode)
 {
 #ifdef __x86_64__
-    _mm_setcsr(mode);
+    __builtin_ia32_ldmxcsr(mode);
 #else
     (void)mode;
 #endif
