@@ -355,7 +355,7 @@ static void log_view(struct elastic *job, const struct shares *shares)
 
     if (shares->is_local && shares->size > 1)
         text_append(text, sizeof text, " codec=%s round_ms=%.0f",
-                    codec_name((enum codec_kind)shares->mode.codec), shares->period_ns / 1e6);
+                    codec_name((enum codec_kind)shares->codec), shares->period_ns / 1e6);
     for (uint32_t rank = 0; rank < shares->size && rank < LOGGED_RANKS; rank++)
         text_append(text, sizeof text, "%s%s:%" PRIu32,
                     rank > 0 ? "," : " shares=", shares->ranks[rank].who->member->name,
@@ -416,7 +416,7 @@ static struct elastic_view new_view(const struct roles_config *config, const str
                                  .is_local = shares->is_local,
                                  .is_trial = needs_trial(&config->leader->model, shares),
                                  .ends_rounds = shares->ends_rounds,
-                                 .codec = shares->mode.codec,
+                                 .codec = shares->codec,
                                  .schedule = shares->schedule,
                                  .period_ns = (uint64_t)shares->period_ns};
 }

@@ -2,12 +2,10 @@
 #include <coordinator/elastic/roles.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/elastic/round_plan.h>
 
-#include <math.h>
-
-static const double worthwhile = 1.1, worthwhile_local = 1.2; /* gain for which shares change */
+static const double worthwhile = 1.1; /* gain for which shares change */
 static const double period_change = 1.3;
-static const double follower_periods = 2; /* a round lasts this many times a follower's transfer */
 
 struct elastic_totals roles_totals(struct group_table *table)
 {
@@ -96,26 +94,6 @@ static bool must_follow(const struct roles *roles, const struct shares *wished,
            (who->role == ROLE_FOLLOWER ? 1 : worthwhile) * wished->step_ns < roles->shares.step_ns;
 }
 
-/* A follower receives each total.  So even those of a single member are compressed. */
-static void leave_time_to_follow(const struct roles_config *config, struct roles *roles)
-{
-    const struct elastic_model *model = &config->leader->model;
-    const double bytes =
-        (double)codec_len((struct codec){(enum codec_kind)shares_codec(model), 0}, model->count);
-
-    for (const struct group_member *at = NULL; (at = table_next(config->table, at));) {
-        const double rate_bps = (double)at->report.times.rate_bps;
-
-        if (roles->of[at - config->table->all] != ROLE_FOLLOWER)
-            continue;
-        roles->shares.mode.codec = (uint8_t)shares_codec(model);
-        if (rate_bps > 0)
-            roles->shares.period_ns =
-                fmax(roles->shares.period_ns,
-                     fmin(follower_periods * 1e9 * bytes / rate_bps, 8 * roles->shares.period_ns));
-    }
-}
-
 static bool differ_in_shares(const struct shares *a, const struct shares *b)
 {
     for (uint32_t rank = 0; rank < a->size; rank++) {
@@ -141,12 +119,12 @@ static bool is_faster(const struct shares_problem *problem, const struct shares 
     }
     if (shares->batch == 0)
         return false;
-    if (shares->is_local && (shares->period_ns > period_change * running->period_ns ||
-                             period_change * shares->period_ns < running->period_ns))
-        return true;
+    if (shares->is_local) /* its shares and its codec change only for a clear reason */
+        return differ_in_shares(shares, running) || shares->codec != running->codec ||
+               shares->period_ns > period_change * running->period_ns ||
+               period_change * shares->period_ns < running->period_ns;
     return differ_in_shares(shares, running) &&
-           (shares->is_local ? worthwhile_local : worthwhile) * shares->step_ns <
-               shares_running_ns(problem);
+           worthwhile * shares->step_ns < shares_running_ns(problem);
 }
 
 void roles_choose(const struct roles_config *config, struct roles *out)
@@ -176,8 +154,9 @@ void roles_choose(const struct roles_config *config, struct roles *out)
         out->is_better |= *role != at->role && (at->role != ROLE_ACTIVE || !is_willing(at)) &&
                           (*role != ROLE_ACTIVE || at->role != ROLE_STANDBY);
     }
-    if (out->shares.is_local)
-        leave_time_to_follow(config, out);
+    for (const struct group_member *at = NULL; (at = table_next(config->table, at));)
+        if (out->shares.is_local && out->of[at - config->table->all] == ROLE_FOLLOWER)
+            round_plan_leave_time(&ready, &out->shares, at->report.times.rate_bps);
     out->is_better |= is_faster(&ready, &out->shares);
 }
 

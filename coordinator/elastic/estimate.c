@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/elastic/estimate.h>
+
+#include <math.h>
+
+static const double assumed_sample_ns = 1e6, assumed_rate_bps = 125e6; /* before any measurement */
+static const double assumed_sample_ns_per_float = 0.2;
+
+bool estimate_is_measured(const struct group_member *who)
+{
+    const uint64_t sample_ns = who->report.times.sample_ns;
+
+    return sample_ns > 0 && sample_ns != who->stale_sample_ns;
+}
+
+struct elastic_times estimate_times(const struct shares_problem *problem,
+                                    const struct group_member *who)
+{
+    struct elastic_times times = who->report.times;
+    uint64_t measured = 0, sample_ns = 0, leaf_ns = 0, apply_ns = 0, slowest_bps = 0;
+
+    if (estimate_is_measured(who) && times.rate_bps > 0)
+        return times;
+    for (uint32_t i = 0; i < problem->count; i++) {
+        const struct elastic_times *other = &problem->candidates[i]->report.times;
+
+        if (other->rate_bps > 0 && (slowest_bps == 0 || other->rate_bps < slowest_bps))
+            slowest_bps = other->rate_bps;
+        if (!estimate_is_measured(problem->candidates[i]))
+            continue;
+        measured++;
+        sample_ns += other->sample_ns;
+        leaf_ns += other->leaf_ns;
+        apply_ns += other->apply_ns;
+    }
+    if (!estimate_is_measured(who)) {
+        const double assumed_ns =
+            fmax(assumed_sample_ns, assumed_sample_ns_per_float * (double)problem->model->count);
+
+        times.sample_ns = measured > 0 ? sample_ns / measured : (uint64_t)assumed_ns;
+        times.leaf_ns = measured > 0 ? leaf_ns / measured : 0;
+        times.apply_ns = measured > 0 ? apply_ns / measured : 0;
+    }
+    if (times.rate_bps == 0)
+        times.rate_bps = slowest_bps > 0 ? slowest_bps : (uint64_t)assumed_rate_bps;
+    return times;
+}
+
+double estimate_wait_ns(const struct shares_problem *problem)
+{
+    double wait_ns = (double)INFINITY;
+
+    for (uint32_t rank = 0; rank < problem->running.size; rank++) {
+        const struct elastic_report *report = &problem->running.ranks[rank].who->report;
+
+        if (report->exchanges < MEASURED_EXCHANGES)
+            return 0;
+        if ((double)report->times.wait_ns < wait_ns)
+            wait_ns = (double)report->times.wait_ns;
+    }
+    return problem->running.size > 1 ? wait_ns : 0;
+}
+
+double estimate_compute_ns(const struct elastic_times *times, uint32_t samples,
+                           uint32_t micro_batch)
+{
+    return (double)elastic_leaves(samples, micro_batch) * (double)times->leaf_ns +
+           (double)samples * (double)times->sample_ns;
+}
+
+uint32_t estimate_log_codec(const struct elastic_model *model)
+{
+    return model->codec == STRATEGY_CODEC_AUTO || model->codec == CODEC_INT4 ? CODEC_INT8
+                                                                             : model->codec;
+}
+
+double estimate_bytes(const struct shares_problem *problem, uint32_t codec, uint32_t size)
+{
+    const size_t len = codec_len((struct codec){(enum codec_kind)codec, 0}, problem->model->count);
+
+    return 2.0 * (size - 1) / size * (double)len;
+}
+
+double estimate_transfer_ns(const struct shares_problem *problem, const struct group_member *who,
+                            double bytes)
+{
+    const struct elastic_times times = estimate_times(problem, who);
+
+    return 1e9 * bytes / (double)times.rate_bps + (double)times.rtt_ns;
+}

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_ELASTIC_ESTIMATE_H
+#define COORDINATOR_ELASTIC_ESTIMATE_H
+
+/* How long the members of an elastic group take to compute and to exchange, by their reports. */
+
+#include <coordinator/elastic/plan.h>
+
+enum { MEASURED_EXCHANGES = 3 }; /* of a view, before its waits count */
+
+bool estimate_is_measured(const struct group_member *who);
+
+/* A member that has not been measured is tried as if it were like the others. */
+struct elastic_times estimate_times(const struct shares_problem *problem,
+                                    const struct group_member *who);
+
+/* The mean wait of the running member that waits least, which is for the network alone.  0: not
+ * known. */
+double estimate_wait_ns(const struct shares_problem *problem);
+
+/* For a gradient, without the optimizer's step. */
+double estimate_compute_ns(const struct elastic_times *times, uint32_t samples,
+                           uint32_t micro_batch);
+
+/* Of the totals that a follower receives. */
+uint32_t estimate_log_codec(const struct elastic_model *model);
+
+/* That each of `size` members sends in an exchange. */
+double estimate_bytes(const struct shares_problem *problem, uint32_t codec, uint32_t size);
+
+/* By the rate of the member's own link, which is optimistic on a shared medium. */
+double estimate_transfer_ns(const struct shares_problem *problem, const struct group_member *who,
+                            double bytes);
+
+#endif

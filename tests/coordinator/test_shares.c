@@ -1,0 +1,297 @@
+/* SPDX-License-Identifier: MIT */
+/* The plans of an elastic group, from made-up reports. */
+#include <check.h>
+#include <stdlib.h>
+
+#include "tests/cluster/random.h"
+#include <coordinator/elastic/roles.h>
+
+#define MS UINT64_C(1000000)
+
+enum { FLOATS = 100000 };
+
+static struct member members[ELASTIC_MEMBERS_MAX];
+static struct group_table table;
+static struct shares running;
+static struct roles roles;
+
+/* Equal members in mode local on a gigabit network, which need 10 ms for a sample. */
+static void reset(uint32_t count, uint32_t batch)
+{
+    table = (struct group_table){0};
+    running = (struct shares){.size = 0};
+    for (uint32_t i = 0; i < count; i++) {
+        members[i] = (struct member){.state = MEMBER_READY, .id = i + 2};
+        table.all[i] = (struct group_member){
+            .member = &members[i],
+            .has_model = true,
+            .has_report = true,
+            .role = ROLE_ACTIVE,
+            .model = {.count = FLOATS, .mode = ELASTIC_LOCAL, .codec = STRATEGY_CODEC_AUTO},
+            .report = {
+                .history = {.position = 9},
+                .totals = {.batch = batch, .micro_batch = batch, .steps_total = 1000, .samples = 1},
+                .times = {.sample_ns = 10 * MS, .rate_bps = 125000000}}};
+    }
+}
+
+static struct roles_config config(void)
+{
+    return (struct roles_config){
+        .table = &table, .leader = &table.all[0], .running = &running, .may_end_rounds = true};
+}
+
+/* Whether the view would change. */
+static bool review(void)
+{
+    const struct roles_config now = config();
+
+    roles_choose(&now, &roles);
+    return roles.is_better;
+}
+
+static void install(void)
+{
+    review();
+    running = roles.shares;
+    for (struct group_member *at = table.all; at->member; at++) {
+        at->role = roles.of[at - table.all];
+        at->report.exchanges = 0;
+    }
+}
+
+static void measure_wait(uint64_t wait_ms)
+{
+    for (struct group_member *at = table.all; at->member; at++) {
+        at->report.exchanges = 5;
+        at->report.times.wait_ns = wait_ms * MS;
+    }
+}
+
+static void set_costs(uint64_t leaf_ns, uint64_t sample_ns, uint64_t apply_ns)
+{
+    for (struct group_member *at = table.all; at->member; at++) {
+        at->report.times.leaf_ns = leaf_ns;
+        at->report.times.sample_ns = sample_ns;
+        at->report.times.apply_ns = apply_ns;
+    }
+}
+
+static void assert_shares(uint32_t least, uint32_t most)
+{
+    for (uint32_t rank = 0; rank < running.size; rank++) {
+        ck_assert_uint_ge(running.ranks[rank].count, least);
+        ck_assert_uint_le(running.ranks[rank].count, most);
+    }
+}
+
+static void assert_period_ms(double period_ms)
+{
+    ck_assert_double_eq_tol(running.period_ns / MS, period_ms, 0.01);
+}
+
+/* ---------- the period ---------- */
+
+START_TEST(period__is_four_steps_on_any_link)
+{
+    reset(2, 16);
+    install();
+    assert_period_ms(4 * 80);
+    ck_assert_ptr_nonnull(strstr(running.reason, "80.0 ms and an exchange may take 0.8 ms"));
+    measure_wait(400);
+    ck_assert(!review());
+    install();
+    assert_period_ms(4 * 80);
+    ck_assert_ptr_nonnull(strstr(running.reason, "an exchange takes 400.0 ms"));
+}
+END_TEST
+
+START_TEST(period__keeps_merging_to_a_small_part)
+{
+    reset(2, 16);
+    install();
+    table.all[1].report.times.merge_ns = 40 * MS;
+    ck_assert(review());
+    install();
+    assert_period_ms(25 * 40.2);
+}
+END_TEST
+
+START_TEST(period__leaves_the_link_to_a_follower)
+{
+    reset(3, 16);
+    table.all[2].role = ROLE_NEW;
+    table.all[2].report.history.position = 0;
+    install();
+    ck_assert_int_eq(table.all[2].role, ROLE_FOLLOWER);
+    measure_wait(400);
+    ck_assert(review());
+    install();
+    assert_period_ms(4 * 400);
+    table.all[2].report.times.rate_bps = 100000; /* a total takes about a second */
+    install();
+    ck_assert_double_gt(running.period_ns, 2000.0 * MS);
+    table.all[2].report.history.position = 9;
+    table.all[2].report.times.rate_bps = 125000000;
+    install();
+    ck_assert_uint_eq(running.size, 3);
+    ck_assert_double_lt(running.period_ns, 4 * 80 * MS);
+}
+END_TEST
+
+START_TEST(period__of_an_only_member_is_short_if_it_equalizes)
+{
+    reset(1, 16);
+    table.all[0].model.merge = (enum elastic_merge)_i;
+    install();
+    assert_period_ms(_i == MERGE_EQUALIZE ? 4 * 160 : 2000);
+    ck_assert_uint_eq(running.codec, CODEC_F32);
+}
+END_TEST
+
+/* ---------- the codec and the mode ---------- */
+
+START_TEST(mode__returns_to_sync_by_the_length_of_the_measured_codec)
+{
+    reset(2, 16);
+    for (struct group_member *at = table.all; at->member; at++) {
+        at->model.mode = ELASTIC_AUTO;
+        at->report.totals.micro_batch = 8;
+        at->report.totals.is_local = true;
+    }
+    install();
+    running.codec = _i == 0 ? CODEC_INT8 : CODEC_INT4;
+    measure_wait(2); /* a gradient may take 8 ms */
+    review();
+    ck_assert(roles.shares.ends_rounds == (_i == 0));
+}
+END_TEST
+
+/* ---------- shares ---------- */
+
+START_TEST(shares__follow_speed_and_sum_to_the_batch_if_fixed_costs_are_small)
+{
+    reset(2, 20);
+    set_costs(MS, 10 * MS, MS);
+    install();
+    assert_shares(10, 10);
+    table.all[1].report.times.sample_ns *= 4;
+    ck_assert(review());
+    install();
+    ck_assert_uint_eq(running.ranks[0].count, 16);
+    ck_assert_uint_eq(running.ranks[1].count, 4);
+}
+END_TEST
+
+START_TEST(shares__grow_with_the_root_of_the_fixed_cost_and_then_stay)
+{
+    reset(8, 32);
+    install();
+    assert_shares(4, 4);
+    set_costs(_i == 0 ? 36 * MS : 0, MS, _i == 0 ? 0 : 36 * MS); /* 9 times that of 4 samples */
+    ck_assert(review());
+    install();
+    assert_shares(11, 13);
+    ck_assert(!review());
+    set_costs(0, MS, 0);
+    ck_assert(review());
+    install();
+    assert_shares(4, 4);
+}
+END_TEST
+
+START_TEST(shares__do_not_grow_for_a_small_gain_or_with_own_data)
+{
+    reset(8, 32);
+    set_costs(_i == 0 ? 8 * MS : 36 * MS, MS, 0);
+    for (struct group_member *at = table.all; at->member; at++)
+        at->report.totals.has_own_data = _i == 1;
+    install();
+    assert_shares(4, 4);
+}
+END_TEST
+
+START_TEST(shares__are_between_two_samples_and_the_batch)
+{
+    reset(16, 8);
+    install();
+    assert_shares(2, 2);
+    set_costs(100 * MS, 1, 0);
+    install();
+    assert_shares(8, 8);
+}
+END_TEST
+
+START_TEST(shares__end_at_a_whole_micro_batch)
+{
+    reset(8, 32);
+    for (struct group_member *at = table.all; at->member; at++)
+        at->report.totals.micro_batch = 8;
+    set_costs(36 * MS, MS, 0);
+    install();
+    assert_shares(8, 8);
+}
+END_TEST
+
+START_TEST(shares__of_equal_members_settle_despite_noise)
+{
+    uint64_t seed = (uint64_t)_i + 1;
+    uint32_t changes = 0;
+
+    reset(2 + (uint32_t)_i % 7, 16 + 4 * ((uint32_t)_i / 7 % 3));
+    for (int i = 0; i < 200; i++) {
+        for (struct group_member *at = table.all; at->member; at++) {
+            at->report.times.sample_ns = MS / 100 * (90 + random_below(&seed, 21));
+            at->report.times.leaf_ns =
+                MS / 20 * (uint64_t)(_i / 21) * (90 + random_below(&seed, 21));
+        }
+        if (!review())
+            continue;
+        install();
+        changes++;
+    }
+    ck_assert_uint_ge(changes, 1);
+    ck_assert_uint_le(changes, 3);
+}
+END_TEST
+
+START_TEST(shares__of_synchronous_steps_count_the_fixed_cost_of_a_leaf)
+{
+    reset(2, 16);
+    for (struct group_member *at = table.all; at->member; at++) {
+        at->model.mode = ELASTIC_SYNC;
+        at->report.totals.micro_batch = 4;
+    }
+    table.all[1].report.times.leaf_ns = 80 * MS;
+    install();
+    ck_assert_uint_eq(running.ranks[0].count, 3);
+    ck_assert_uint_eq(running.ranks[1].count, 1);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("shares");
+    TCase *tcase = tcase_create("shares");
+    SRunner *runner = srunner_create(suite);
+    int failed;
+
+    tcase_add_test(tcase, period__is_four_steps_on_any_link);
+    tcase_add_test(tcase, period__keeps_merging_to_a_small_part);
+    tcase_add_test(tcase, period__leaves_the_link_to_a_follower);
+    tcase_add_loop_test(tcase, period__of_an_only_member_is_short_if_it_equalizes, 0,
+                        ELASTIC_MERGES);
+    tcase_add_loop_test(tcase, mode__returns_to_sync_by_the_length_of_the_measured_codec, 0, 2);
+    tcase_add_test(tcase, shares__follow_speed_and_sum_to_the_batch_if_fixed_costs_are_small);
+    tcase_add_loop_test(tcase, shares__grow_with_the_root_of_the_fixed_cost_and_then_stay, 0, 2);
+    tcase_add_loop_test(tcase, shares__do_not_grow_for_a_small_gain_or_with_own_data, 0, 2);
+    tcase_add_test(tcase, shares__are_between_two_samples_and_the_batch);
+    tcase_add_test(tcase, shares__end_at_a_whole_micro_batch);
+    tcase_add_loop_test(tcase, shares__of_equal_members_settle_despite_noise, 0, 84);
+    tcase_add_test(tcase, shares__of_synchronous_steps_count_the_fixed_cost_of_a_leaf);
+    suite_add_tcase(suite, tcase);
+    srunner_run_all(runner, CK_NORMAL);
+    failed = srunner_ntests_failed(runner);
+    srunner_free(runner);
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
