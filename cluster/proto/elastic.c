@@ -33,11 +33,6 @@ static void wire_lines(struct wire_cursor *c, char *text, size_t cap)
         wire_check(c, (unsigned char)text[i] >= ' ' || text[i] == '\n');
 }
 
-static bool is_dense_codec(uint32_t codec)
-{
-    return codec < CODEC_KINDS && !codec_is_sparse((enum codec_kind)codec);
-}
-
 void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model)
 {
     wire_u64(c, &model->count);
@@ -47,7 +42,7 @@ void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model)
     wire_narrow(c, &model->merge, 1);
     wire_lines(c, model->description, sizeof model->description);
     wire_check(c, model->count > 0 && model->count < count_max && model->mode < ELASTIC_MODES);
-    wire_check(c, model->codec == STRATEGY_CODEC_AUTO || is_dense_codec(model->codec));
+    wire_check(c, model->codec == STRATEGY_CODEC_AUTO || codec_is_dense(model->codec));
     wire_check(c, model->merge < ELASTIC_MERGES);
 }
 
@@ -188,7 +183,7 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
     wire_check(c, view->is_local ? !view->is_trial : !view->ends_rounds);
     wire_check(c, !view->is_trial || view->size > 1);
     wire_check(c, view->schedule < ROUTE_SCHEDULES && view->schedule != ROUTE_RING);
-    if (wire_check(c, view->count <= ELASTIC_MEMBERS_MAX && is_dense_codec(view->codec)))
+    if (wire_check(c, view->count <= ELASTIC_MEMBERS_MAX && codec_is_dense(view->codec)))
         wire_members(c, view);
     wire_lines(c, view->reason, sizeof view->reason);
 }

@@ -111,6 +111,9 @@ bool model_differs(const struct elastic_model *own, const struct elastic_model *
     } else if (own->codec != run->codec) {
         text_format(why, BODY_TEXT_MAX, "its codec is %s, but the run's is %s",
                     codec_text(own->codec), codec_text(run->codec));
+    } else if (own->merge != run->merge) {
+        text_format(why, BODY_TEXT_MAX, "its merge rule is %s, but the run's is %s",
+                    elastic_merge_name(own->merge), elastic_merge_name(run->merge));
     }
     return why[0] != '\0';
 }

@@ -3,6 +3,7 @@ add_executable(sim_elastic sim.c script.c ../sim/member.c ../sim/plan.c ../sim/w
 target_compile_definitions(sim_elastic PRIVATE _GNU_SOURCE)
 target_link_libraries(sim_elastic PRIVATE gradwire_objects coordinator_core gradwire_options m)
 set_target_properties(sim_elastic PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+gradwire_test(NAME test_elastic_pace SOURCES test_pace.c LIBS gradwire_objects LABELS lib unit)
 gradwire_test(NAME test_elastic_trainer SOURCES test_trainer.c script.c LIBS gradwire_objects coordinator_core LABELS lib unit)
 gradwire_test(NAME test_elastic_rounds SOURCES test_rounds.c LIBS gradwire_objects LABELS lib unit)
 gradwire_test(NAME test_elastic_equalize SOURCES test_equalize.c LIBS gradwire_objects LABELS lib unit)

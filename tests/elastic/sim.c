@@ -43,7 +43,7 @@ static struct world {
 
 static struct {
     uint32_t standby, admitted, realigned, switched, refused, poisoned, restarted, exact;
-    uint32_t stopped, paced, tried, returned, overtaken, spilled;
+    uint32_t stopped, paced, tried, returned, overtaken, spilled, previewed, equalized;
     uint64_t foreseen, unforeseen;
 } seen;
 
@@ -423,6 +423,8 @@ static void take_turn(uint32_t idx)
         script_run(&machine->script, world.now);
         check_drift(machine);
         check_pace(machine);
+        seen.previewed += machine->script.trainer.rounds.previewed > 0;
+        seen.equalized += machine->script.trainer.rounds.rule.flops > 0;
         world.has_skipped |= machine->script.trainer.note[0] != '\0';
         if (machine->script.has_failed)
             member_stop(member, world.now);
@@ -709,15 +711,16 @@ int main(int argc, char **argv)
     fprintf(stderr,
             "standby %u, admitted %u, realigned %u, switched %u, refused %u, poisoned %u, "
             "restarted %u, equal to one process %u, stopped %u, paced %u, "
-            "tried %u, returned %u, overtaken %u, spilled %u\n",
+            "tried %u, returned %u, overtaken %u, spilled %u, previewed %u, equalized %u\n",
             seen.standby, seen.admitted, seen.realigned, seen.switched, seen.refused, seen.poisoned,
             seen.restarted, seen.exact, seen.stopped, seen.paced, seen.tried, seen.returned,
-            seen.overtaken, seen.spilled);
+            seen.overtaken, seen.spilled, seen.previewed, seen.equalized);
     require(count < 100 ||
                 (seen.standby && seen.admitted && seen.realigned && seen.switched && seen.refused &&
                  seen.poisoned && seen.restarted && seen.exact && seen.stopped && seen.paced),
             "some kind of event never occurred");
-    require(count < 200 || (seen.tried && seen.returned && seen.overtaken && seen.spilled),
+    require(count < 200 || (seen.tried && seen.returned && seen.overtaken && seen.spilled &&
+                            seen.previewed && seen.equalized),
             "some kind of event never occurred");
     require(count < 100 || seen.foreseen > 20 * seen.unforeseen, "many forecasts were wrong");
     return 0;

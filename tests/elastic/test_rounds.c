@@ -17,6 +17,7 @@ static struct replica {
     struct rounds rounds;
     struct sweep sweep;
     float weights[FLOATS];
+    size_t moved; /* floats that it has been asked to get or set */
 } replicas[MEMBERS];
 
 static void close_all(void)
@@ -134,6 +135,7 @@ static void sweep(struct replica *replica, enum sweep_kind kind, struct merge me
 
         if (!sweep_describe(&replica->sweep, &replica->rounds, &task))
             sweep_work(&replica->sweep, &replica->rounds);
+        replica->moved += task.floats;
         for (size_t i = 0; i < task.floats; i++) {
             if (task.kind == GRADWIRE_TASK_GET_WEIGHTS)
                 task.vector[i] = replica->weights[task.first + i];
@@ -144,18 +146,21 @@ static void sweep(struct replica *replica, enum sweep_kind kind, struct merge me
 }
 
 /* All weights start as 1. */
-static void start(enum gradwire_dtype dtype, enum codec_kind codec)
+static void start_with(const struct gradwire_tensor *tensors, size_t count, enum codec_kind codec)
 {
-    const struct gradwire_tensor tensor = {.rows = FLOATS, .columns = 1, .dtype = dtype};
-
-    ck_assert(buckets_open(&buckets, FLOATS, &tensor, 1, BUCKET));
+    ck_assert(buckets_open(&buckets, FLOATS, tensors, count, BUCKET));
     for (struct replica *at = replicas; at < replicas + MEMBERS; at++) {
         at->rounds.buckets = &buckets;
         for (size_t i = 0; i < FLOATS; i++)
             at->weights[i] = 1;
         ck_assert(rounds_open(&at->rounds) && rounds_choose_codec(&at->rounds, codec));
-        sweep(at, SWEEP_START, (struct merge){.total = NULL});
+        sweep(at, SWEEP_START, (struct merge){.weight = 0});
     }
+}
+
+static void start(enum gradwire_dtype dtype, enum codec_kind codec)
+{
+    start_with(&(struct gradwire_tensor){.rows = FLOATS, .columns = 1, .dtype = dtype}, 1, codec);
 }
 
 static void take_step(struct replica *replica, size_t idx, float change)
@@ -167,23 +172,42 @@ static void take_step(struct replica *replica, size_t idx, float change)
 /* The first member has this part of the weight. */
 static void offer_all(float part)
 {
-    sweep(&replicas[0], SWEEP_MERGE, (struct merge){.weight = part});
-    sweep(&replicas[1], SWEEP_MERGE, (struct merge){.weight = 1 - part});
+    sweep(&replicas[0], SWEEP_MERGE, (struct merge){.weight = part, .takes = buckets.count});
+    sweep(&replicas[1], SWEEP_MERGE, (struct merge){.weight = 1 - part, .takes = buckets.count});
 }
 
-static void merge_all(void)
+static struct total add_offers(float total[FLOATS])
 {
-    float total[FLOATS] = {0}, term[BUCKET];
+    float term[BUCKET];
 
+    memset(total, 0, FLOATS * sizeof *total);
     for (const struct replica *at = replicas; at < replicas + MEMBERS; at++) {
-        for (size_t i = 0; i < buckets.count; i++) {
+        for (size_t i = 0; i < at->rounds.taken; i++) {
             tile_decode(buckets_whole(&buckets, i), at->rounds.codec, at->rounds.delta->bytes,
                         term);
             element_add_scaled(total + i * BUCKET, 1, term, BUCKET);
         }
     }
+    return (struct total){(const uint8_t *)total, CODEC_F32, 1};
+}
+
+static void settle_all(struct total total)
+{
     for (struct replica *at = replicas; at < replicas + MEMBERS; at++)
-        sweep(at, SWEEP_MERGE, (struct merge){(const uint8_t *)total, CODEC_F32, 1, true, 0});
+        sweep(at, SWEEP_MERGE, (struct merge){.total = total, .settles = true});
+}
+
+static void merge_all(void)
+{
+    float total[FLOATS];
+
+    settle_all(add_offers(total));
+}
+
+static void sweep_all(struct merge merge)
+{
+    for (struct replica *at = replicas; at < replicas + MEMBERS; at++)
+        sweep(at, SWEEP_MERGE, merge);
 }
 
 static float agreed(size_t idx)
@@ -207,10 +231,130 @@ START_TEST(rounds__keep_the_steps_that_were_taken_during_an_exchange)
 }
 END_TEST
 
-/* The second weight moves by a thousandth of the first, which int8 rounds to nothing. */
+enum { EARLY = 5, LATE = FLOATS - 5 }; /* weights of the first and the last bucket */
+
+static void step_at_both_ends(struct replica *replica, float change)
+{
+    take_step(replica, EARLY, change);
+    take_step(replica, LATE, change);
+}
+
+/* Leaves the first member with a preview of the first bucket, and all buckets taken. */
+static struct total take_turns(float total[FLOATS])
+{
+    step_at_both_ends(&replicas[0], 8);
+    step_at_both_ends(&replicas[1], 4);
+    sweep_all((struct merge){.weight = 0.5f, .takes = 1});
+    step_at_both_ends(&replicas[0], 16);
+    replicas[0].rounds.preview = add_offers(total);
+    sweep(&replicas[0], SWEEP_MERGE, (struct merge){.previews = 1});
+    sweep_all((struct merge){.takes = buckets.count});
+    return add_offers(total);
+}
+
+START_TEST(rounds__take_each_bucket_when_it_is_due_and_preview_its_total)
+{
+    float total[FLOATS];
+
+    start_with(&(struct gradwire_tensor){.rows = FLOATS, .columns = 1}, (size_t)_i, CODEC_F32);
+    const struct total complete = take_turns(total);
+
+    ck_assert_float_eq(agreed(EARLY), 1);
+    ck_assert_float_eq(replicas[0].weights[EARLY], 1 + 6 + 16);
+    ck_assert_float_eq(replicas[0].weights[LATE], 1 + 8 + 16);
+    replicas[0].moved = 0;
+    settle_all(complete);
+    ck_assert_uint_eq(replicas[0].moved, (size_t)2 * (_i ? FLOATS - BUCKET : FLOATS));
+    ck_assert_float_eq(agreed(EARLY), 1 + 6);
+    ck_assert_float_eq(agreed(LATE), 1 + 6 + 8);
+    ck_assert_float_eq(replicas[0].weights[EARLY], agreed(EARLY) + 16);
+    ck_assert_float_eq(replicas[0].weights[LATE], agreed(LATE));
+    step_at_both_ends(&replicas[1], 0);
+    offer_all(0.5f);
+    merge_all();
+    ck_assert_float_eq(agreed(EARLY), agreed(LATE));
+}
+END_TEST
+
+/* The exchange is repeated without the second member. */
+START_TEST(rounds__undo_the_preview_of_an_abandoned_exchange)
+{
+    struct rounds *own = &replicas[0].rounds;
+    float total[FLOATS];
+
+    start(GRADWIRE_F32, CODEC_F32);
+    take_turns(total);
+    sweep(&replicas[0], SWEEP_MERGE,
+          (struct merge){.total = {own->delta->bytes, CODEC_F32, 2}, .settles = true});
+    ck_assert_float_eq(block_floats(own->agreed, 0)[EARLY], 1 + 8);
+    ck_assert_float_eq(replicas[0].weights[EARLY], 1 + 8 + 16);
+    ck_assert_float_eq(replicas[0].weights[LATE], 1 + 8 + 16);
+}
+END_TEST
+
+/* In each tensor, the singular values of the delta are 4 and 1.  The members can afford strips of
+ * different heights. */
+START_TEST(rounds__equalize_only_matrices_and_still_agree)
+{
+    enum { COLUMNS = 40, SECOND = COLUMNS + 1 /* on the diagonal */ };
+    const struct gradwire_tensor tensors[] = {
+        {.rows = BUCKET / COLUMNS, .columns = COLUMNS},
+        {.first = BUCKET, .rows = BUCKET / COLUMNS, .columns = COLUMNS, .uses_mean = 1},
+        {.first = (size_t)2 * BUCKET, .rows = 1, .columns = BUCKET},
+        {.first = (size_t)3 * BUCKET, .rows = BUCKET, .columns = 1}};
+
+    start_with(tensors, 4, CODEC_F32);
+    for (struct replica *at = replicas; at < replicas + MEMBERS; at++) {
+        ck_assert(merge_rule_plan(&at->rounds.rule, &buckets, 4, 1e9));
+        for (size_t i = 0; i < 4; i++) {
+            take_step(at, tensors[i].first, 4);
+            take_step(at, tensors[i].first + SECOND, 1);
+        }
+    }
+    replicas[1].rounds.rule.equalizer.strip = EQUALIZE_STRIP_MIN;
+    offer_all(0.5f);
+    merge_all();
+    const float first = agreed(0) - 1, second = agreed(SECOND) - 1;
+
+    ck_assert(first < 1.8f * second && second < 1.8f * first);
+    ck_assert_float_eq_tol(first * first + second * second, 17, 0.01f);
+    ck_assert_mem_eq(replicas[0].weights, replicas[1].weights, sizeof replicas[0].weights);
+    for (size_t i = 1; i < 4; i++) {
+        ck_assert_float_eq(agreed(tensors[i].first), 5);
+        ck_assert_float_eq(agreed(tensors[i].first + SECOND), 2);
+    }
+}
+END_TEST
+
+/* The model is as wide as a large language model, and its floats are never touched. */
+START_TEST(merge_rule__stays_within_its_share_of_a_round)
+{
+    const struct gradwire_tensor tensor = {.rows = 1 << 18, .columns = 4096};
+    struct merge_rule *rule = &replicas[0].rounds.rule;
+    uint32_t before = EQUALIZE_STRIP_MAX;
+
+    ck_assert(buckets_open(&buckets, tensor.rows * tensor.columns, &tensor, 1, BUCKET_FLOATS));
+    for (int halvings = 0; halvings < 12; halvings++) {
+        const double round_ns = ldexp(4e12, -halvings);
+
+        ck_assert(merge_rule_plan(rule, &buckets, 16, round_ns));
+        const uint32_t strip = rule->equalizer.strip;
+
+        ck_assert(halvings == 0 ? strip == before : strip <= before);
+        before = strip;
+        rule->flops = strip ? equalize_flops(strip, tensor.rows, tensor.columns) : 0;
+        rule->spent_ns = 0.03 * rule->flops;
+        ck_assert(rule->spent_ns <= 0.0401 * round_ns);
+    }
+    ck_assert_uint_eq(before, 0);
+    ck_assert_float_eq(rule->equalizer.blend, 0.5f);
+}
+END_TEST
+
+/* The second weight moves by a thousandth of the first, which the codec rounds to nothing. */
 START_TEST(rounds__send_later_what_the_codec_rounded_off)
 {
-    start(GRADWIRE_F32, CODEC_INT8);
+    start(GRADWIRE_F32, _i ? CODEC_INT4 : CODEC_INT8);
     for (int round = 0; round <= 100; round++) {
         for (struct replica *at = replicas; at < replicas + MEMBERS; at++) {
             take_step(at, 0, 1);
@@ -221,7 +365,7 @@ START_TEST(rounds__send_later_what_the_codec_rounded_off)
         offer_all(0.5f);
     }
     ck_assert_float_eq_tol(agreed(0), 101, 0.01f);
-    ck_assert_float_eq_tol(agreed(1), 1.1f, 0.01f);
+    ck_assert_float_eq_tol(agreed(1), 1.1f, _i ? 0.075f : 0.01f);
 }
 END_TEST
 
@@ -237,7 +381,7 @@ START_TEST(rounds__add_up_updates_below_the_precision_of_the_weights)
         offer_all(1.0f / 16);
         merge_all();
         for (struct replica *at = replicas; round % 3 == 0 && at < replicas + MEMBERS; at++)
-            sweep(at, SWEEP_RESTART, (struct merge){.total = NULL}); /* as between passes */
+            sweep(at, SWEEP_RESTART, (struct merge){.weight = 0}); /* as between passes */
     }
     ck_assert_float_eq_tol(agreed(5000), 1 + 10 * spacing, 0.1f * spacing);
     ck_assert_float_eq(replicas[1].weights[5000], 1 + 10 * spacing);
@@ -266,7 +410,11 @@ int main(void)
     tcase_add_loop_test(tcase, buckets__refuse_tensors_that_do_not_fit_the_vector, 0, 6);
     tcase_add_test(tcase, buckets__travel_in_chunks_of_whole_codec_blocks);
     tcase_add_test(tcase, rounds__keep_the_steps_that_were_taken_during_an_exchange);
-    tcase_add_test(tcase, rounds__send_later_what_the_codec_rounded_off);
+    tcase_add_loop_test(tcase, rounds__take_each_bucket_when_it_is_due_and_preview_its_total, 0, 2);
+    tcase_add_test(tcase, rounds__undo_the_preview_of_an_abandoned_exchange);
+    tcase_add_test(tcase, rounds__equalize_only_matrices_and_still_agree);
+    tcase_add_test(tcase, merge_rule__stays_within_its_share_of_a_round);
+    tcase_add_loop_test(tcase, rounds__send_later_what_the_codec_rounded_off, 0, 2);
     tcase_add_loop_test(tcase, rounds__add_up_updates_below_the_precision_of_the_weights, 0, 2);
     tcase_add_test(tcase, rounds__notice_a_delta_that_is_not_finite);
     suite_add_tcase(suite, tcase);

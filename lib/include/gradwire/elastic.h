@@ -43,6 +43,15 @@ enum gradwire_mode {
     GRADWIRE_MODE_LOCAL = 2 /* members take their own steps and average the weights */
 };
 
+/* How local mode merges the members' weight deltas.  To equalize, each member evens out the
+ * singular values of its own delta of each matrix in `tensors` before they are averaged, which gets
+ * more out of each sample.  It takes at most about 4 % of a round. */
+enum gradwire_merge {
+    GRADWIRE_MERGE_AUTO = 0,    /* EQUALIZE while there are several members; otherwise MEAN */
+    GRADWIRE_MERGE_MEAN = 1,    /* the plain weighted mean */
+    GRADWIRE_MERGE_EQUALIZE = 2 /* also as a group's only member.  Needs `tensors` */
+};
+
 struct gradwire_elastic;
 
 /* A part of the vector.  A bucket has whole tensors, or whole rows of a large one. */
@@ -52,7 +61,7 @@ struct gradwire_tensor {
     /* GRADWIRE_BF16 or GRADWIRE_F16 if the caller rounds these weights to that; otherwise F32.  The
      * group's weights are floats, so updates that are smaller than that rounding add up. */
     enum gradwire_dtype dtype;
-    uint32_t reserved; /* 0 */
+    uint32_t uses_mean; /* 1: never equalized, like any tensor of one row or column */
 };
 
 struct gradwire_elastic_options {
@@ -66,7 +75,7 @@ struct gradwire_elastic_options {
 
     /* All members must agree on these four.  The others are refused. */
     enum gradwire_mode mode;
-    const char *codec;       /* of weight deltas: "f32", "bf16", "f16" or "int8"; default: chosen */
+    const char *codec;       /* of deltas: "f32", "bf16", "f16", "int8", "int4"; default: chosen */
     size_t count;            /* floats of a gradient, and of the weights */
     const char *description; /* lines of the form "what: value" about the model and settings */
 
@@ -82,8 +91,8 @@ struct gradwire_elastic_options {
     /* Optional; all members must agree.  Copied.  Floats that belong to no tensor count as 0. */
     const struct gradwire_tensor *tensors;
     size_t tensors_count;
-    uint32_t uses_files; /* 1: SAVE and LOAD have a temporary `file` in place of `state` */
-    uint32_t reserved;   /* 0 */
+    uint32_t uses_files;       /* 1: SAVE and LOAD have a temporary `file` in place of `state` */
+    enum gradwire_merge merge; /* all members must agree */
 };
 
 /* Returns at once; the member connects in the background, and again whenever it has to. */

@@ -9,6 +9,16 @@
 
 #include <stdlib.h>
 
+size_t buckets_limit_in_rounds(size_t floats, size_t bucket_floats)
+{
+    enum { TURNS = 16, TURN_FLOATS_MIN = 1 << 14 };
+    size_t limit = TURN_FLOATS_MIN;
+
+    while (limit * TURNS < floats)
+        limit *= 2;
+    return limit < bucket_floats ? limit : bucket_floats;
+}
+
 static size_t end_of(const struct gradwire_tensor *tensor)
 {
     return tensor->first + tensor->rows * tensor->columns;
@@ -55,8 +65,8 @@ static void index_buckets(struct buckets *buckets)
         while (tensor < buckets->tensors_count && end_of(&buckets->tensors[tensor]) <= at->first)
             tensor++;
         at->tensor = tensor;
-        for (enum codec_kind kind = 0; kind < CODEC_KINDS; kind++)
-            if (!codec_is_sparse(kind))
+        for (enum codec_kind kind = 0; (int)kind < CODEC_LIMIT; kind++)
+            if (codec_is_dense(kind))
                 at[1].offsets[kind] =
                     at->offsets[kind] + codec_len((struct codec){kind, 0}, at->count);
         buckets->largest = at->count > buckets->largest ? at->count : buckets->largest;
@@ -144,6 +154,23 @@ static bool starts_before_end(const struct buckets *buckets, struct tile tile, s
 {
     return tensor < buckets->tensors_count &&
            buckets->tensors[tensor].first < tile.first + tile.count;
+}
+
+bool buckets_next_matrix(const struct buckets *buckets, size_t idx, struct matrix_part *part)
+{
+    const struct tile whole = buckets_whole(buckets, idx);
+    size_t i = part->tensor ? (size_t)(part->tensor - buckets->tensors) + 1 : whole.bucket->tensor;
+
+    for (; starts_before_end(buckets, whole, i); i++) {
+        const struct gradwire_tensor *tensor = &buckets->tensors[i];
+        const struct vector_range range = part_of(whole, tensor);
+
+        if (tensor->uses_mean || tensor->columns < 2 || range.count <= tensor->columns)
+            continue;
+        *part = (struct matrix_part){tensor, range.first, range.count / tensor->columns};
+        return true;
+    }
+    return false;
 }
 
 void buckets_clear_gaps(const struct buckets *buckets, size_t idx, float *values)

@@ -17,10 +17,14 @@
 
 enum { BUCKET_FLOATS = 1 << 20 };
 
+/* The limit for the buckets of rounds.  Those travel in turn, so even a small model needs several.
+ */
+size_t buckets_limit_in_rounds(size_t floats, size_t bucket_floats);
+
 struct bucket {
     size_t first, count;
     size_t tensor;               /* the first that does not end before it */
-    size_t offsets[CODEC_KINDS]; /* in a vector that is encoded bucket by bucket */
+    size_t offsets[CODEC_LIMIT]; /* in a vector that is encoded bucket by bucket */
 };
 
 /* Does not change once it is open. */
@@ -55,6 +59,16 @@ struct tile buckets_whole(const struct buckets *buckets, size_t idx);
  * one. */
 void tile_encode(struct tile tile, enum codec_kind codec, const float *values, uint8_t *vector);
 void tile_decode(struct tile tile, enum codec_kind codec, const uint8_t *vector, float *values);
+
+/* The rows of a matrix that lie in a bucket. */
+struct matrix_part {
+    const struct gradwire_tensor *tensor;
+    size_t offset, rows; /* the first is in floats, from the start of the bucket */
+};
+
+/* Finds the next that is subject to the merge rule; the first if `tensor` is NULL.  false: there is
+ * none. */
+bool buckets_next_matrix(const struct buckets *buckets, size_t idx, struct matrix_part *part);
 
 /* Sets the floats that belong to no tensor to 0. */
 void buckets_clear_gaps(const struct buckets *buckets, size_t idx, float *values);

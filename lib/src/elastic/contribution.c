@@ -88,6 +88,15 @@ const struct contribution *contribution_of(const struct contribution *list, uint
     return NULL;
 }
 
+double contribution_total_weight(const struct contribution *list, uint32_t count)
+{
+    double weight = 0;
+
+    for (uint32_t i = 0; i < count; i++)
+        weight += list[i].weight;
+    return weight;
+}
+
 bool contribution_any_stops(const struct contribution *list, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)

@@ -60,6 +60,7 @@ void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
 const struct contribution *contribution_of(const struct contribution *list, uint32_t count,
                                            uint64_t instance);
 
+double contribution_total_weight(const struct contribution *list, uint32_t count);
 bool contribution_any_stops(const struct contribution *list, uint32_t count);
 bool contribution_any_waits(const struct contribution *list, uint32_t count);
 bool contribution_all_end_rounds(const struct contribution *list, uint32_t count);

@@ -47,7 +47,7 @@ static void wire_entry(struct wire_cursor *c, struct entry *entry)
         wire_check(c, entry->list[i].content == entry->list[0].content &&
                           entry->list[i].is_local == entry->list[0].is_local);
     }
-    wire_check(c, entry->codec < CODEC_KINDS && !codec_is_sparse(entry->codec));
+    wire_check(c, codec_is_dense(entry->codec));
     wire_check(c, entry->codec == CODEC_F32 || entry->list[0].content == CONTENT_DELTA);
 }
 

@@ -30,6 +30,7 @@ bool entry_can_be_replayed(const struct entry *entry);
 
 /* Writes everything but the total. */
 void entry_write(struct block *block, struct entry *entry);
+/* `buckets` are those of rounds. */
 bool entry_read(struct entry *out, const struct block *block, const struct buckets *buckets);
 
 /* Its block is a file that starts with the caller's state.  In local mode the agreed weights

@@ -13,8 +13,8 @@ static uint8_t *new_chunk(void *peering, uint32_t rank, size_t len)
 }
 
 bool exchange_open(struct exchange *exchange, struct peering *peering,
-                   const struct elastic_view *view, const struct buckets *buckets,
-                   struct update_log *log)
+                   const struct elastic_view *view, const struct buckets *gradient_buckets,
+                   const struct buckets *round_buckets, struct update_log *log)
 {
     const struct collective_config config = {
         {view->schedule, view->rank, view->size}, new_chunk, peering, NULL};
@@ -23,7 +23,8 @@ bool exchange_open(struct exchange *exchange, struct peering *peering,
     assert(view->rank < view->size);
     *exchange = (struct exchange){.peering = peering,
                                   .view = view,
-                                  .buckets = buckets,
+                                  .gradient_buckets = gradient_buckets,
+                                  .round_buckets = round_buckets,
                                   .log = log,
                                   .position = view->start.position};
     for (uint32_t rank = 0; rank < view->size; rank++)
@@ -38,8 +39,9 @@ void exchange_close(struct exchange *exchange)
     collective_free(exchange->collective);
     block_release(exchange->block);
     block_release(exchange->scratch);
+    block_release(exchange->residual);
     exchange->collective = NULL;
-    exchange->block = exchange->scratch = NULL;
+    exchange->block = exchange->scratch = exchange->residual = NULL;
     exchange->is_started = exchange->has_failed = false;
 }
 
@@ -140,6 +142,16 @@ static void tell_all(struct exchange *exchange, struct contribution *contributio
     }
 }
 
+static bool is_of_deltas(const struct exchange *exchange)
+{
+    return exchange->offer.contribution.content == CONTENT_DELTA;
+}
+
+static const struct buckets *buckets_of(const struct exchange *exchange)
+{
+    return is_of_deltas(exchange) ? exchange->round_buckets : exchange->gradient_buckets;
+}
+
 void exchange_start(struct exchange *exchange, const struct offer *offer)
 {
     assert(!exchange->is_started);
@@ -150,27 +162,22 @@ void exchange_start(struct exchange *exchange, const struct offer *offer)
     exchange->started = exchange->finished = 0;
     if (offer->block)
         exchange->block = block_hold(offer->block);
-    else
-        exchange->offer.ready = exchange->buckets->count;
+    else if (!offer->delta)
+        exchange->offer.ready = buckets_of(exchange)->count;
     tell_all(exchange, &exchange->offer.contribution);
     gather(exchange, exchange->position, exchange->view->rank, &exchange->offer.contribution);
 }
 
 /* ---------- buckets ---------- */
 
-static struct gathering *current(struct exchange *exchange)
+static const struct gathering *current(const struct exchange *exchange)
 {
     return &exchange->gatherings[exchange->position % 2];
 }
 
-static bool are_all_present(struct exchange *exchange)
+static bool are_all_present(const struct exchange *exchange)
 {
     return (uint32_t)__builtin_popcountll(current(exchange)->present) == exchange->view->size;
-}
-
-static bool is_of_deltas(const struct exchange *exchange)
-{
-    return exchange->offer.contribution.content == CONTENT_DELTA;
 }
 
 static enum codec_kind codec_of(const struct exchange *exchange)
@@ -178,28 +185,71 @@ static enum codec_kind codec_of(const struct exchange *exchange)
     return is_of_deltas(exchange) ? (enum codec_kind)exchange->view->codec : CODEC_F32;
 }
 
-static size_t buckets_to_add(struct exchange *exchange)
+/* Of the total in the entry.  Four bits would round it a second time. */
+static enum codec_kind entry_codec(const struct exchange *exchange)
 {
-    return current(exchange)->has_vector ? exchange->buckets->count : 0;
+    return codec_of(exchange) == CODEC_INT4 ? CODEC_INT8 : codec_of(exchange);
+}
+
+static size_t buckets_to_add(const struct exchange *exchange)
+{
+    return current(exchange)->has_vector ? buckets_of(exchange)->count : 0;
+}
+
+/* In buckets.  Those of rounds may be smaller than a full one. */
+static size_t window_of(const struct exchange *exchange)
+{
+    const struct buckets *buckets = buckets_of(exchange);
+    const size_t window =
+        EXCHANGE_WINDOW * (exchange->gradient_buckets->usual_len / buckets->usual_len);
+
+    return window < buckets->count ? window : buckets->count;
+}
+
+bool exchange_lacks_buckets(const struct exchange *exchange)
+{
+    return exchange->is_started && exchange->offer.ready < buckets_of(exchange)->count;
+}
+
+struct partial_total exchange_partial_total(const struct exchange *exchange)
+{
+    if (!exchange->block || !are_all_present(exchange) || exchange->has_failed)
+        return (struct partial_total){.block = NULL};
+    return (struct partial_total){
+        .block = exchange->block,
+        .offset = entry_head_len(exchange->view->size),
+        .finished = exchange->finished,
+        .codec = entry_codec(exchange),
+        .weight = contribution_total_weight(current(exchange)->list, exchange->view->size)};
+}
+
+static bool allocate_scratch(struct exchange *exchange)
+{
+    const struct buckets *buckets = buckets_of(exchange);
+    const bool needs_residual =
+        codec_of(exchange) == CODEC_INT4 && exchange->view->schedule != ROUTE_DIRECT;
+
+    if (!exchange->scratch)
+        exchange->scratch = block_new(window_of(exchange) * buckets->largest * sizeof(float));
+    if (needs_residual && !exchange->residual)
+        exchange->residual = block_new(buckets->floats * sizeof(float));
+    return exchange->scratch && (!needs_residual || exchange->residual);
 }
 
 /* A round in which nobody has a delta only grants samples, and sends no zeros.  false: that is not
  * known yet, or there is no memory. */
 static bool allocate(struct exchange *exchange)
 {
-    const struct buckets *buckets = exchange->buckets;
+    const struct buckets *buckets = buckets_of(exchange);
     const bool has_total = current(exchange)->has_vector;
-    const size_t slots = buckets->count < EXCHANGE_WINDOW ? buckets->count : EXCHANGE_WINDOW;
 
     exchange->has_failed |= has_total && !is_of_deltas(exchange);
     if (exchange->has_failed || (!has_total && !are_all_present(exchange)))
         return false;
-    if (has_total && !exchange->scratch)
-        exchange->scratch = block_new(slots * buckets->largest * sizeof(float));
-    if (!has_total || exchange->scratch) {
+    if (!has_total || allocate_scratch(exchange)) {
         exchange->block = update_log_new_block(
             exchange->log, entry_head_len(exchange->view->size) +
-                               (has_total ? buckets_len(buckets, codec_of(exchange)) : 0));
+                               (has_total ? buckets_len(buckets, entry_codec(exchange)) : 0));
     }
     exchange->peering->uplink->out->failed |= !exchange->block;
     return exchange->block;
@@ -207,7 +257,8 @@ static bool allocate(struct exchange *exchange)
 
 static float *scratch_of(const struct exchange *exchange, size_t idx)
 {
-    return block_floats(exchange->scratch, 0) + idx % EXCHANGE_WINDOW * exchange->buckets->largest;
+    return block_floats(exchange->scratch, 0) +
+           idx % window_of(exchange) * buckets_of(exchange)->largest;
 }
 
 static int start_gradients(struct exchange *exchange, const struct bucket *bucket)
@@ -235,8 +286,9 @@ static int start_gradients(struct exchange *exchange, const struct bucket *bucke
 
 static int start_deltas(struct exchange *exchange, size_t idx)
 {
+    const struct tile whole = buckets_whole(buckets_of(exchange), idx);
     float *values = scratch_of(exchange, idx);
-    struct collective_block block = {values, values, exchange->buckets->list[idx].count};
+    struct collective_block block = {values, values, whole.count};
     struct collective_call call = {.kind = COLLECTIVE_ALL_REDUCE,
                                    .schedule = exchange->view->schedule,
                                    .blocks = &block,
@@ -244,12 +296,13 @@ static int start_deltas(struct exchange *exchange, size_t idx)
                                    .codec.kind = codec_of(exchange)};
 
     if (exchange->offer.delta)
-        tile_decode(buckets_whole(exchange->buckets, idx), exchange->offer.codec,
-                    exchange->offer.delta, values);
+        tile_decode(whole, exchange->offer.codec, exchange->offer.delta, values);
     else
         memset(values, 0, block.count * sizeof *values);
     if (call.schedule != ROUTE_DIRECT) /* where no totals travel */
         call.total_codec = call.codec;
+    if (exchange->residual)
+        call.total_residual = block_floats(exchange->residual, 0) + whole.first;
     return collective_start(exchange->collective, &call);
 }
 
@@ -260,20 +313,20 @@ static bool advance_buckets(struct exchange *exchange)
 
     if (exchange->operations + exchange->finished < collective_finished(exchange->collective)) {
         if (is_of_deltas(exchange)) {
-            tile_encode(buckets_whole(exchange->buckets, exchange->finished), codec_of(exchange),
-                        scratch_of(exchange, exchange->finished),
+            tile_encode(buckets_whole(buckets_of(exchange), exchange->finished),
+                        entry_codec(exchange), scratch_of(exchange, exchange->finished),
                         exchange->block->bytes + entry_head_len(exchange->view->size));
         }
         exchange->finished++;
         return true;
     }
     if (idx == buckets_to_add(exchange) || idx == exchange->offer.ready ||
-        idx == exchange->finished + EXCHANGE_WINDOW)
+        idx == exchange->finished + window_of(exchange))
         return false;
     exchange->started++;
     exchange->has_failed |=
         (is_of_deltas(exchange) ? start_deltas(exchange, idx)
-                                : start_gradients(exchange, &exchange->buckets->list[idx])) < 0;
+                                : start_gradients(exchange, &buckets_of(exchange)->list[idx])) < 0;
     return true;
 }
 
@@ -302,7 +355,7 @@ bool exchange_advance(struct exchange *exchange)
 
 struct block *exchange_finish(struct exchange *exchange, struct entry *entry, uint64_t *wait_ns)
 {
-    struct gathering *gathering = current(exchange);
+    struct gathering *gathering = &exchange->gatherings[exchange->position % 2];
     struct block *block = exchange->block;
 
     if (!block || !are_all_present(exchange))
@@ -313,7 +366,7 @@ struct block *exchange_finish(struct exchange *exchange, struct entry *entry, ui
     if (exchange->has_failed || exchange->finished < buckets_to_add(exchange))
         return NULL;
     memcpy(entry->list, gathering->list, entry->count * sizeof *entry->list);
-    entry->codec = codec_of(exchange);
+    entry->codec = entry_codec(exchange);
     *wait_ns = exchange->peering->uplink->now - gathering->last_ns;
     gathering->present = 0;
     gathering->has_vector = exchange->is_started = false;

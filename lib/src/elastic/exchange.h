@@ -8,13 +8,14 @@
  * member can start an exchange only when it has finished the one before, so no two are ever more
  * than one exchange apart.
  *
- * At most EXCHANGE_WINDOW buckets are in flight, and none finishes before every member has started
- * it.  That bounds the scratch memory, and what a member can receive early.  Nothing takes effect
- * until all buckets and contributions are there and the entry is in the log.
+ * At most EXCHANGE_WINDOW full buckets are in flight, and none finishes before every member has
+ * started it.  That bounds the scratch memory, and what a member can receive early.  Nothing takes
+ * effect until all buckets and contributions are there and the entry is in the log.
  *
  * A gradient is added in place, in the block of its entry: if the exchange is abandoned, so is the
  * step.  A delta has to survive that, so it stays encoded, passes through the scratch memory, and
- * its total is encoded again.  Every member encodes the same floats.
+ * its total is encoded again.  Every member encodes the same floats.  Where totals travel in four
+ * bits, the member that encodes one adds its rounding error to the next round's.
  */
 
 #include "peer_message.h"
@@ -34,15 +35,15 @@ struct offer {
     struct partial parts[TREE_PARTS_MAX];
     size_t parts_count;
     bool adds_in_order; /* then there is one part, whatever its leaves */
-    size_t ready;       /* buckets of the parts */
+    size_t ready;       /* buckets of the parts or the delta */
 };
 
-/* Starts zeroed.  finished <= started <= finished + EXCHANGE_WINDOW, and started <= offer.ready. */
+/* Starts zeroed.  finished <= started <= finished + the window, and started <= offer.ready. */
 struct exchange {
     struct collective *collective; /* NULL: closed */
     struct peering *peering;
     const struct elastic_view *view;
-    const struct buckets *buckets;
+    const struct buckets *gradient_buckets, *round_buckets;
     struct update_log *log;
     uint32_t cuts[ELASTIC_MEMBERS_MAX + 1];
     uint64_t position; /* of the current one */
@@ -58,14 +59,15 @@ struct exchange {
     struct block *block;      /* of its entry; NULL until it is known whether that has a total */
     size_t started, finished; /* buckets */
     uint64_t operations;      /* of earlier exchanges */
-    struct block *scratch;    /* (EXCHANGE_WINDOW, largest bucket); NULL until the first delta */
+    struct block *scratch;    /* (window, largest bucket); NULL until the first delta */
+    struct block *residual;   /* (floats): of the totals that it encodes; NULL: none is kept */
     bool has_failed;
 };
 
 /* All are borrowed, and this member is active in the view.  false: no memory. */
 bool exchange_open(struct exchange *exchange, struct peering *peering,
-                   const struct elastic_view *view, const struct buckets *buckets,
-                   struct update_log *log);
+                   const struct elastic_view *view, const struct buckets *gradient_buckets,
+                   const struct buckets *round_buckets, struct update_log *log);
 void exchange_close(struct exchange *exchange);
 
 void exchange_on_contribution(struct exchange *exchange, struct wire_cursor *r);
@@ -76,6 +78,20 @@ void exchange_on_confirmation(struct exchange *exchange, struct wire_cursor *r);
 const struct contribution *exchange_waiting(const struct exchange *exchange, uint64_t *since_ns);
 
 void exchange_start(struct exchange *exchange, const struct offer *offer);
+
+/* Whether the current one waits for buckets that this member has not handed in. */
+bool exchange_lacks_buckets(const struct exchange *exchange);
+
+/* What has arrived of the current one's total. */
+struct partial_total {
+    struct block *block; /* borrowed; NULL: not all members have started */
+    size_t offset;       /* of the total in it */
+    size_t finished;     /* buckets, which no longer change */
+    enum codec_kind codec;
+    double weight; /* of all deltas */
+};
+
+struct partial_total exchange_partial_total(const struct exchange *exchange);
 
 /* Sends what the windows allow.  true: there is more to do at once. */
 bool exchange_advance(struct exchange *exchange);

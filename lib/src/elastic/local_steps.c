@@ -8,11 +8,13 @@
 /* A member holds enough samples to keep working while the group notices that another is gone. */
 static const double lease_ns = 3e9;
 
-/* Of a period, which is at least four times as long as an exchange. */
-static const double near_end = 0.25;
+static const double near_end = 0.25; /* of a period */
 
 /* Of the samples, for steps whose losses counted nothing.  They still make an offer. */
 static const double weight_min = 1e-9;
+
+/* A caller without a list of tensors copies all of them for each turn. */
+enum { WHOLE_VECTOR_TURNS = 4 };
 
 enum { LEASE_STEPS_MIN = 8, LEASE_STEPS_MAX = 1 << 16, UNIT_MIN = 2 /* for batch norm */ };
 
@@ -39,9 +41,14 @@ static uint64_t unused_own_samples(const struct trainer *t)
     return own_data_left(&t->own, &t->progress, t->rounds.offered);
 }
 
+static double own_step_ns(const struct trainer *t)
+{
+    return timing_step_ns(&t->times, t->unit, t->settings.micro_batch);
+}
+
 uint64_t local_wanted(const struct trainer *t, uint64_t pending)
 {
-    const double step_ns = (double)t->times.sample_ns * t->unit + (double)t->times.apply_ns;
+    const double step_ns = own_step_ns(t);
     const double span_ns =
         lease_ns + 2 * (double)t->period_ns + 3 * (double)t->participant->wait_ns;
     const double steps = t->times.sample_ns > 0 ? fmin(span_ns / step_ns, LEASE_STEPS_MAX) : 0;
@@ -94,9 +101,9 @@ void local_list_samples(const struct trainer *t, uint64_t skipped, uint32_t coun
         out[i] = t->own.used + taken + i;
 }
 
-struct step_shape local_step_shape(const struct trainer *t, uint64_t available)
+static struct step_shape shape_of(const struct trainer *t, uint32_t unit, uint64_t available)
 {
-    const uint32_t wanted = available <= (uint64_t)t->unit + 1 ? (uint32_t)available : t->unit;
+    const uint32_t wanted = available <= (uint64_t)unit + 1 ? (uint32_t)available : unit;
     const uint64_t len_max = (uint64_t)TREE_LEAVES_MAX * t->settings.micro_batch;
     const uint32_t len = wanted < len_max ? wanted : (uint32_t)len_max;
 
@@ -111,10 +118,18 @@ struct step_shape local_step_shape(const struct trainer *t, uint64_t available)
                                .avoids_single_samples = t->progress.settings.avoids_single_samples};
 }
 
+struct step_shape local_step_shape(const struct trainer *t, uint64_t available)
+{
+    return shape_of(t, t->unit, available);
+}
+
 enum trainer_result local_open_step(struct trainer *t, uint64_t available)
 {
     const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
-    const struct step_shape shape = local_step_shape(t, available);
+    const bool may_vary = !t->settings.has_own_data && available > 2 * (uint64_t)t->unit + 1;
+    const uint32_t unit =
+        may_vary ? timing_next_len(&t->timing, t->unit, t->settings.micro_batch) : t->unit;
+    const struct step_shape shape = shape_of(t, unit, available);
 
     if (!step_open(&t->step, shape, NULL, 0))
         return task_fail_memory(t);
@@ -129,7 +144,8 @@ enum trainer_result local_continue_step(struct trainer *t, struct gradwire_task 
     if (step_has_leaf(&t->step))
         return task_compute(t, task);
     step_close(&t->step);
-    t->has_unchecked_steps = true;
+    t->has_unchecked_steps = t->has_stepped = true;
+    t->rounds.unsent_steps++;
     t->rounds.unsent += t->step.computed;
     t->rounds.unsent_count += t->step.counted;
     loss_add(&t->rounds.unsent_loss, t->step.loss);
@@ -146,8 +162,11 @@ bool local_waits_for_others(const struct trainer *t)
 /* Then a round now would still be in flight when its last steps are done, and delay the last. */
 static bool is_near_end(const struct trainer *t, uint64_t available)
 {
+    const double exchange_ns =
+        fmax((double)t->participant->wait_ns, near_end * (double)t->period_ns);
+
     return t->progress.free.count == 0 && !t->settings.has_own_data &&
-           (double)available * (double)t->times.sample_ns < near_end * (double)t->period_ns;
+           (double)available * own_step_ns(t) < exchange_ns * t->unit;
 }
 
 bool local_is_round_over(const struct trainer *t, uint64_t available, uint64_t now_ns)
@@ -190,12 +209,80 @@ void local_offer(struct trainer *t, uint64_t now_ns)
                                            .surplus = t->surplus,
                                            .loss = t->rounds.offered_loss},
                           .delta = t->rounds.delta->bytes,
-                          .codec = t->rounds.codec};
+                          .codec = t->rounds.codec,
+                          .ready = t->rounds.taken};
 
     t->must_offer = false;
     t->times.merge_ns = task_mean_ns(t->times.merge_ns, t->round_cpu_ns);
     t->round_cpu_ns = 0;
     task_offer(t, &delta, now_ns);
+}
+
+/* The exchange must not wait for a caller that takes no further step, or is about to be busy. */
+static size_t buckets_due(const struct trainer *t, uint64_t available)
+{
+    const struct participant *p = t->participant;
+    const size_t count = t->rounds.buckets->count;
+
+    if (available == 0 || p->view.size == 1 || donor_needs_snapshot(&p->donor))
+        return count;
+    if (t->rounds.buckets->tensors)
+        return pacing_due(&t->pacing, count);
+    const size_t turn = (count - 1) / WHOLE_VECTOR_TURNS + 1;
+    const size_t due = (pacing_due(&t->pacing, count) + turn - 1) / turn * turn;
+
+    return due < count ? due : count;
+}
+
+/* After an abandoned exchange it previews nothing more, so that there is only one such total. */
+static size_t plan_preview(struct trainer *t, struct partial_total arrived)
+{
+    const size_t last = t->rounds.buckets->count - 1;
+
+    if (arrived.finished == 0 || t->rounds.unsent == 0 ||
+        (t->previewed && t->previewed != arrived.block))
+        return 0;
+    if (!t->previewed)
+        t->previewed = block_hold(arrived.block);
+    t->rounds.preview = (struct total){arrived.block->bytes + arrived.offset, arrived.codec,
+                                       (float)(1 / arrived.weight)};
+    return arrived.finished < last ? arrived.finished : last;
+}
+
+bool local_plan_turn(struct trainer *t)
+{
+    const struct participant *p = t->participant;
+    const struct rounds *rounds = &t->rounds;
+    const bool has_stepped = t->has_stepped;
+    struct partial_total arrived = {.block = NULL};
+
+    t->has_stepped = false;
+    if (rounds->offered == 0 || !p->has_offer)
+        return false;
+    if (has_stepped && participant_is_sending_offer(p))
+        arrived = exchange_partial_total(&p->exchange);
+    if (arrived.block)
+        pacing_on_step(&t->pacing, arrived.finished, rounds->taken, rounds->buckets->count);
+    struct merge merge = {.takes = buckets_due(t, local_available(t))};
+    const bool takes = merge.takes > rounds->taken;
+
+    if (takes || rounds->buckets->tensors)
+        merge.previews = plan_preview(t, arrived);
+    t->sweep.merge = merge;
+    t->sweep.sets = true;
+    return takes || merge.previews > rounds->previewed;
+}
+
+void local_end_turn(struct trainer *t)
+{
+    struct participant *p = t->participant;
+
+    if (t->rounds.offered > 0 && !t->must_offer && p->has_offer)
+        participant_hand_in(p, t->rounds.taken);
+    if (t->rounds.previewed > 0)
+        return;
+    block_release(t->previewed);
+    t->previewed = NULL;
 }
 
 enum trainer_result local_ask_for_samples(struct trainer *t, uint64_t now_ns)
@@ -246,8 +333,24 @@ static enum codec_kind codec_of_view(const struct trainer *t)
     return (enum codec_kind)t->participant->view.codec;
 }
 
+/* false: no memory. */
+static bool plan_offer(struct trainer *t, struct merge *merge, uint64_t available)
+{
+    const struct participant *p = t->participant;
+    const bool equalizes =
+        p->model.merge == MERGE_EQUALIZE || (p->model.merge == MERGE_AUTO && p->view.size > 1);
+    const double round_ns = fmax((double)t->period_ns, (double)p->wait_ns);
+
+    merge->weight = unsent_weight(t);
+    merge->takes = buckets_due(t, available);
+    t->rounds.rule.equalizer.strip = 0;
+    return !equalizes ||
+           merge_rule_plan(&t->rounds.rule, t->rounds.buckets, t->rounds.unsent_steps, round_ns);
+}
+
 /* While further entries wait, a caller without steps of its own gets only the last result. */
-enum trainer_result local_merge(struct trainer *t, struct merge merge, uint64_t now_ns)
+enum trainer_result local_merge(struct trainer *t, struct total total, bool settles,
+                                uint64_t now_ns)
 {
     const bool is_current = t->applied == t->participant->log.end.position;
     /* The samples of the offer are no longer among its leases. */
@@ -255,13 +358,17 @@ enum trainer_result local_merge(struct trainer *t, struct merge merge, uint64_t 
     const uint64_t available = t->settings.has_own_data    ? 1
                                : leased > t->rounds.unsent ? leased - t->rounds.unsent
                                                            : 0;
+    const bool offers = is_current && t->rounds.unsent > 0 && settles &&
+                        t->rounds.codec == codec_of_view(t) &&
+                        local_is_round_over(t, available, now_ns);
 
-    if (is_current && t->rounds.unsent > 0 && merge.settles &&
-        t->rounds.codec == codec_of_view(t) && local_is_round_over(t, available, now_ns))
-        merge.weight = unsent_weight(t);
-    t->sweep.merge = merge;
-    t->sweep.sets = is_current || t->rounds.unsent > 0;
-    const enum trainer_result result = local_sweep(t, SWEEP_MERGE);
+    if (settles)
+        pacing_on_round(&t->pacing, t->rounds.buckets->count);
+    t->sweep.merge = (struct merge){.total = total, .settles = settles};
+    t->sweep.sets = is_current || rounds_has_own_steps(&t->rounds);
+    const enum trainer_result result = offers && !plan_offer(t, &t->sweep.merge, available)
+                                           ? task_fail_memory(t)
+                                           : local_sweep(t, SWEEP_MERGE);
 
     t->has_lost_position |= result == TRAINER_FAILED; /* which already includes the total */
     return result;
@@ -269,16 +376,18 @@ enum trainer_result local_merge(struct trainer *t, struct merge merge, uint64_t 
 
 enum trainer_result local_make_offer(struct trainer *t)
 {
-    if (!rounds_choose_codec(&t->rounds, codec_of_view(t)))
+    t->sweep.merge = (struct merge){.weight = 0};
+    if (!rounds_choose_codec(&t->rounds, codec_of_view(t)) ||
+        !plan_offer(t, &t->sweep.merge, local_available(t)))
         return task_fail_memory(t);
-    t->sweep.merge = (struct merge){.weight = unsent_weight(t)};
-    t->sweep.sets = t->rounds.buckets->has_narrow_tensors; /* which may now round otherwise */
+    /* Narrow tensors may round otherwise once the offer is pending. */
+    t->sweep.sets = t->rounds.rule.equalizer.strip > 0 || t->rounds.buckets->has_narrow_tensors;
     return local_sweep(t, SWEEP_MERGE);
 }
 
 enum trainer_result local_refresh(struct trainer *t)
 {
-    t->sweep.merge = (struct merge){.total = NULL};
+    t->sweep.merge = (struct merge){.weight = 0};
     t->sweep.sets = true;
     return local_sweep(t, SWEEP_MERGE);
 }
@@ -286,6 +395,7 @@ enum trainer_result local_refresh(struct trainer *t)
 void local_discard(struct trainer *t)
 {
     rounds_discard(&t->rounds);
+    t->pacing = (struct pacing){.flow = t->pacing.flow};
     t->must_offer = false;
 }
 
@@ -302,6 +412,8 @@ void local_close(struct trainer *t)
 {
     rounds_close(&t->rounds);
     sweep_fini(&t->sweep);
+    block_release(t->previewed);
+    t->previewed = NULL;
     t->has_agreed = t->must_end_rounds = false;
     t->origin = 0;
 }

@@ -36,6 +36,13 @@ bool local_is_round_over(const struct trainer *t, uint64_t available, uint64_t n
 /* Offers the delta that a sweep has made. */
 void local_offer(struct trainer *t, uint64_t now_ns);
 
+/* Between two steps: whether the exchange of its offer needs further buckets, or has finished some.
+ * Then it has prepared a SWEEP_MERGE. */
+bool local_plan_turn(struct trainer *t);
+
+/* After any sweep that has not failed: hands in the buckets that it has taken. */
+void local_end_turn(struct trainer *t);
+
 /* A member without samples starts rounds too: only a round grants leases and frees lost ones. */
 enum trainer_result local_ask_for_samples(struct trainer *t, uint64_t now_ns);
 
@@ -46,9 +53,10 @@ enum trainer_result local_sweep(struct trainer *t, enum sweep_kind kind);
 enum trainer_result local_start(struct trainer *t);
 
 /* Adds the total of a round, and makes the next offer too if it is time. */
-enum trainer_result local_merge(struct trainer *t, struct merge merge, uint64_t now_ns);
+enum trainer_result local_merge(struct trainer *t, struct total total, bool settles,
+                                uint64_t now_ns);
 
-/* Turns the unsent steps into a delta. */
+/* Begins to turn the unsent steps into a delta. */
 enum trainer_result local_make_offer(struct trainer *t);
 
 /* Replaces stale weights of the caller. */

@@ -13,7 +13,10 @@
 
 static_assert((int)GRADWIRE_MODE_SYNC == ELASTIC_SYNC && (int)GRADWIRE_MODE_LOCAL == ELASTIC_LOCAL,
               "the public values are those on the wire");
-static_assert((int)GRADWIRE_ELASTIC_MEMBERS_MAX == ELASTIC_MEMBERS_MAX, "as is this");
+static_assert((int)GRADWIRE_MERGE_MEAN == MERGE_MEAN &&
+                  (int)GRADWIRE_MERGE_EQUALIZE == MERGE_EQUALIZE,
+              "as are these");
+static_assert((int)GRADWIRE_ELASTIC_MEMBERS_MAX == ELASTIC_MEMBERS_MAX, "and this limit");
 static_assert((int)GRADWIRE_ELASTIC_DESCRIPTION_MAX == ELASTIC_DESCRIPTION_MAX, "and this");
 static_assert((int)GRADWIRE_ELASTIC_LEAVES_MAX == TREE_LEAVES_MAX, "and this");
 
@@ -56,16 +59,26 @@ int options_read_model(struct elastic_model *out, const struct gradwire_elastic_
     if ((unsigned)options->mode >= ELASTIC_MODES)
         return error_set(GRADWIRE_EINVAL, "unknown mode %d (allowed: auto, sync, local)",
                          (int)options->mode);
-    if (options->codec && (!codec_parse(options->codec, &codec) || codec_is_sparse(codec)))
-        return error_set(GRADWIRE_EINVAL, "unknown codec '%s' (allowed: f32, bf16, f16, int8)",
+    if (options->codec && !codec_parse_dense(options->codec, &codec))
+        return error_set(GRADWIRE_EINVAL,
+                         "unknown codec '%s' (allowed: f32, bf16, f16, int8, int4)",
                          options->codec);
     if (codec != CODEC_F32 && options->mode == GRADWIRE_MODE_SYNC)
         return error_set(GRADWIRE_EINVAL, "mode sync is exact and takes no codec; use mode local");
+    if ((unsigned)options->merge >= ELASTIC_MERGES)
+        return error_set(GRADWIRE_EINVAL, "unknown merge rule %d (allowed: auto, mean, equalize)",
+                         (int)options->merge);
+    if (options->merge == GRADWIRE_MERGE_EQUALIZE && options->mode == GRADWIRE_MODE_SYNC)
+        return error_set(GRADWIRE_EINVAL,
+                         "mode sync is exact and takes no merge rule; use mode local");
+    if (options->merge == GRADWIRE_MERGE_EQUALIZE && options->tensors_count == 0)
+        return error_set(GRADWIRE_EINVAL, "the merge rule equalize needs a list of tensors");
     if (strlen(description) >= sizeof out->description)
         return error_set(GRADWIRE_EINVAL, "the description has %zu bytes (allowed: up to %zu)",
                          strlen(description), sizeof out->description - 1);
     *out = (struct elastic_model){.count = options->count,
                                   .mode = (enum elastic_mode)options->mode,
+                                  .merge = (enum elastic_merge)options->merge,
                                   .codec = options->codec ? codec : STRATEGY_CODEC_AUTO};
     for (size_t i = 0; description[i]; i++) {
         const bool is_control = (unsigned char)description[i] < ' ' && description[i] != '\n';

@@ -33,7 +33,8 @@ void participant_init(struct participant *participant, const struct elastic_mode
                       uint64_t instance, struct history history)
 {
     participant->model = *model;
-    participant->model.buckets_hash = participant->buckets.hash;
+    participant->model.buckets_hash =
+        hash_mix(participant->buckets.hash, participant->round_buckets.hash);
     participant->instance = instance;
     participant->log.large_len = LARGE_BUCKETS * participant->buckets.usual_len;
     participant->log.usual_snapshot_len = USUAL_STATE_VECTORS * model->count * sizeof(float);
@@ -130,7 +131,7 @@ static bool on_entry(struct participant *p, struct block *block)
 {
     struct entry entry;
 
-    if (!entry_read(&entry, block, &p->buckets) || !history_equal(entry.before, p->log.end) ||
+    if (!entry_read(&entry, block, &p->round_buckets) || !history_equal(entry.before, p->log.end) ||
         !entry_can_be_replayed(&entry))
         return false;
     append(p, block_hold(block), &entry);
@@ -260,7 +261,7 @@ static const char *on_view(struct participant *p, const struct input *input)
     start_probe(p);
     if (view->rank >= view->size)
         return NULL;
-    if (!exchange_open(&p->exchange, p->peering, view, &p->buckets, &p->log))
+    if (!exchange_open(&p->exchange, p->peering, view, &p->buckets, &p->round_buckets, &p->log))
         return "not enough memory";
     p->phase = VIEW_INSTALLED;
     return NULL;
@@ -599,8 +600,16 @@ void participant_hand_in(struct participant *participant, size_t ready)
     assert(ready >= participant->offer.ready);
     participant->has_news |= ready > participant->offer.ready;
     participant->offer.ready = ready;
-    if (participant->exchange.is_started)
+    if (participant_is_sending_offer(participant))
         participant->exchange.offer.ready = ready;
+}
+
+bool participant_is_sending_offer(const struct participant *participant)
+{
+    const struct exchange *exchange = &participant->exchange;
+
+    return participant->has_offer && exchange->is_started &&
+           exchange->offer.contribution.serial == participant->offer.contribution.serial;
 }
 
 struct block *participant_new_entry(struct participant *participant, size_t len)

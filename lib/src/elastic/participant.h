@@ -36,7 +36,7 @@ struct caller {
 
 struct participant {
     struct elastic_model model;
-    struct buckets buckets;
+    struct buckets buckets, round_buckets; /* of gradients; of weights and deltas */
     uint64_t instance;
     struct caller caller;
     bool has_news; /* from the trainer: the worker must take a step */
@@ -78,7 +78,7 @@ struct participant {
     uint64_t seen; /* by participant_take_change */
 };
 
-/* On zeroed memory, apart from `buckets`. */
+/* On zeroed memory, apart from the buckets. */
 void participant_init(struct participant *participant, const struct elastic_model *model,
                       uint64_t instance, struct history history);
 void participant_fini(struct participant *participant);
@@ -104,8 +104,11 @@ bool participant_is_due(const struct participant *participant);
  * exchange of this view. */
 void participant_offer(struct participant *participant, const struct offer *offer);
 
-/* So many buckets of the offered gradient are ready. */
+/* So many buckets of the offer are ready. */
 void participant_hand_in(struct participant *participant, size_t ready);
+
+/* Whether the exchange in progress is that of the offer. */
+bool participant_is_sending_offer(const struct participant *participant);
 
 /* For the entry of the next exchange; as block_new. */
 struct block *participant_new_entry(struct participant *participant, size_t len);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "reports.h"
 
+#include "timing.h"
+
 #include <math.h>
 
 static const uint64_t report_every_ns = 250000000;
@@ -16,14 +18,14 @@ uint64_t reports_unapplied(const struct participant *p)
 static bool is_stalled(struct participant *p)
 {
     const struct caller *caller = &p->caller;
-    const double step_ns = (double)caller->times.sample_ns * caller->totals.micro_batch +
-                           (double)caller->times.apply_ns;
+    const double step_ns =
+        timing_step_ns(&caller->times, caller->totals.micro_batch, caller->totals.micro_batch);
     const double limit_ns = caller->times.sample_ns == 0 || caller->is_moving_state
                                 ? unmeasured_patience_ns
                                 : fmax(patience_ns, patience_steps * step_ns);
     uint64_t since_ns = 0;
     const struct contribution *other = exchange_waiting(&p->exchange, &since_ns);
-    const bool owes_buckets = p->exchange.is_started && p->exchange.offer.ready < p->buckets.count;
+    const bool owes_buckets = exchange_lacks_buckets(&p->exchange);
     const bool is_needed = other || owes_buckets || reports_unapplied(p) < p->log.end.position;
     const bool is_far_behind = update_log_is_long(&p->log, reports_unapplied(p));
 

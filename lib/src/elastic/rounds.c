@@ -9,6 +9,8 @@ struct scratch {
     float base[TILE], delta[TILE];
 };
 
+static const struct total nothing = {.bytes = NULL};
+
 bool rounds_open(struct rounds *rounds)
 {
     if (!rounds->agreed)
@@ -20,6 +22,7 @@ void rounds_close(struct rounds *rounds)
 {
     block_release(rounds->agreed);
     block_release(rounds->delta);
+    merge_rule_fini(&rounds->rule);
     *rounds = (struct rounds){.buckets = rounds->buckets};
 }
 
@@ -38,8 +41,14 @@ void rounds_discard(struct rounds *rounds)
 {
     rounds->is_stale |= rounds->offered + rounds->unsent > 0;
     rounds->offered = rounds->unsent = 0;
-    rounds->unsent_count = 0;
+    rounds->taken = rounds->previewed = 0;
+    rounds->unsent_count = rounds->unsent_steps = 0;
     rounds->offered_loss = rounds->unsent_loss = (struct loss){0, 0};
+}
+
+bool rounds_has_own_steps(const struct rounds *rounds)
+{
+    return rounds->unsent > 0 || (rounds->offered > 0 && rounds->taken < rounds->buckets->count);
 }
 
 static float *agreed_of(const struct rounds *rounds, struct tile tile)
@@ -62,19 +71,20 @@ VECTORISED static void add_scaled(float *out, const float *left, float factor, c
         out[i] = left[i] + factor * right[i];
 }
 
-/* The first term of the caller's weights.  `weight` is that of the offer in the scratch; 0: none.
- */
-static const float *find_base(const struct rounds *rounds, struct tile tile, float weight,
+/* The first term of the caller's weights.  Leaves what is pending in the scratch, decoded. */
+static const float *find_base(const struct rounds *rounds, struct tile tile, struct total pending,
                               struct scratch *scratch)
 {
     const float *agreed = agreed_of(rounds, tile);
 
-    if (weight == 0 && !rounds->buckets->has_narrow_tensors)
+    if (!pending.bytes && !rounds->buckets->has_narrow_tensors)
         return agreed;
-    if (weight > 0)
-        add_scaled(scratch->base, agreed, 1 / weight, scratch->delta, tile.count);
-    else
+    if (pending.bytes) {
+        tile_decode(tile, pending.codec, pending.bytes, scratch->delta);
+        add_scaled(scratch->base, agreed, pending.scale, scratch->delta, tile.count);
+    } else {
         memcpy(scratch->base, agreed, tile.count * sizeof *agreed);
+    }
     buckets_round(rounds->buckets, tile, scratch->base);
     return scratch->base;
 }
@@ -90,7 +100,7 @@ void rounds_start_bucket(struct rounds *rounds, size_t idx, const float *weights
     }
     for (size_t offset = 0; offset < whole.count; offset += TILE) {
         const struct tile tile = tile_at(whole, offset);
-        const float *base = find_base(rounds, tile, 0, &scratch), *own = weights + offset;
+        const float *base = find_base(rounds, tile, nothing, &scratch), *own = weights + offset;
         float *agreed = agreed_of(rounds, tile);
 
         for (size_t i = 0; i < tile.count; i++)
@@ -98,59 +108,132 @@ void rounds_start_bucket(struct rounds *rounds, size_t idx, const float *weights
     }
 }
 
-/* Leaves the decoded offer in the scratch, and in `unsent` what the codec has rounded off. */
-static void encode_offer(struct rounds *rounds, struct tile tile, float weight, float *unsent,
-                         struct scratch *scratch)
+/* ---------- merges ---------- */
+
+/* Those buckets of the present offer that stay pending through the merge. */
+static size_t kept_buckets(const struct rounds *rounds, const struct merge *merge)
 {
-    for (size_t i = 0; i < tile.count; i++)
-        scratch->delta[i] = weight * unsent[i];
-    tile_encode(tile, rounds->codec, scratch->delta, rounds->delta->bytes);
-    tile_decode(tile, rounds->codec, rounds->delta->bytes, scratch->delta);
-    add_scaled(unsent, unsent, -1 / weight, scratch->delta, tile.count);
+    return merge->settles ? 0 : rounds->taken;
 }
 
-static bool merge_tile(struct rounds *rounds, const struct merge *merge, struct tile tile,
-                       float *weights)
+static size_t taken_after(const struct rounds *rounds, const struct merge *merge)
 {
-    const bool has_unsent = rounds->unsent > 0, offers = merge->weight > 0;
-    const float before = rounds->offered > 0 ? rounds->weight : 0;
-    const float after = offers || merge->settles ? merge->weight : before;
+    return merge->takes > kept_buckets(rounds, merge) ? merge->takes : kept_buckets(rounds, merge);
+}
+
+static size_t previewed_after(const struct rounds *rounds, const struct merge *merge)
+{
+    if (merge->total.bytes)
+        return 0;
+    return merge->previews > rounds->previewed ? merge->previews : rounds->previewed;
+}
+
+static bool takes(const struct rounds *rounds, const struct merge *merge, size_t idx)
+{
+    return idx >= kept_buckets(rounds, merge) && idx < merge->takes;
+}
+
+static struct total pending_before(const struct rounds *rounds, size_t idx)
+{
+    if (idx < rounds->previewed)
+        return rounds->preview;
+    if (idx >= rounds->taken)
+        return nothing;
+    return (struct total){rounds->delta->bytes, rounds->codec, 1 / rounds->weight};
+}
+
+static float weight_after(const struct rounds *rounds, const struct merge *merge)
+{
+    return merge->weight > 0 ? merge->weight : rounds->weight;
+}
+
+static struct total pending_after(const struct rounds *rounds, const struct merge *merge,
+                                  size_t idx)
+{
+    if (idx < previewed_after(rounds, merge))
+        return rounds->preview;
+    if (idx >= taken_after(rounds, merge))
+        return nothing;
+    return (struct total){rounds->delta->bytes, rounds->codec, 1 / weight_after(rounds, merge)};
+}
+
+/* A preview of the same total has left the weights as they should be.  But without further steps
+ * they are to equal the agreed ones, and so lose what the codec has rounded off. */
+bool rounds_needs_weights(const struct rounds *rounds, const struct merge *merge, size_t idx)
+{
+    if (rounds->is_stale || takes(rounds, merge, idx))
+        return true;
+    if (!merge->total.bytes)
+        return idx >= rounds->previewed && idx < merge->previews;
+    return pending_before(rounds, idx).bytes != merge->total.bytes || rounds->unsent == 0;
+}
+
+/* Leaves only the member's own steps in `weights`, and adds the total to the agreed weights. */
+static void split_tile(struct rounds *rounds, struct tile tile, struct total pending,
+                       struct total total, float *weights)
+{
     float *agreed = agreed_of(rounds, tile);
     struct scratch scratch;
 
-    assert(weights || !has_unsent);
-    assert(!offers || (has_unsent && (rounds->offered == 0 || merge->settles)));
-    if (weights && before > 0)
-        tile_decode(tile, rounds->codec, rounds->delta->bytes, scratch.delta);
-    if (has_unsent)
-        add_scaled(weights, weights, -1, find_base(rounds, tile, before, &scratch), tile.count);
-    if (merge->total) {
-        tile_decode(tile, merge->codec, merge->total, scratch.base);
-        add_scaled(agreed, agreed, merge->scale, scratch.base, tile.count);
-    }
-    if (offers)
-        encode_offer(rounds, tile, merge->weight, weights, &scratch);
-    if (has_unsent)
-        add_scaled(weights, find_base(rounds, tile, after, &scratch), 1, weights, tile.count);
-    else if (weights)
-        memcpy(weights, find_base(rounds, tile, after, &scratch), tile.count * sizeof *weights);
-    return !offers || floats_are_finite(scratch.delta, tile.count);
+    if (weights && rounds_has_own_steps(rounds))
+        add_scaled(weights, weights, -1, find_base(rounds, tile, pending, &scratch), tile.count);
+    if (!total.bytes)
+        return;
+    tile_decode(tile, total.codec, total.bytes, scratch.delta);
+    add_scaled(agreed, agreed, total.scale, scratch.delta, tile.count);
+}
+
+/* With a `weight`, the own steps become what is pending, apart from what the codec rounds off.
+ * false: they are not finite. */
+static bool join_tile(struct rounds *rounds, struct tile tile, struct total pending, float weight,
+                      float *weights)
+{
+    struct scratch scratch;
+
+    for (size_t i = 0; weight > 0 && i < tile.count; i++)
+        scratch.delta[i] = weight * weights[i];
+    if (weight > 0)
+        tile_encode(tile, rounds->codec, scratch.delta, rounds->delta->bytes);
+    const float *base = find_base(rounds, tile, pending, &scratch);
+
+    if (weight > 0)
+        add_scaled(weights, weights, -pending.scale, scratch.delta, tile.count);
+    if (rounds_has_own_steps(rounds))
+        add_scaled(weights, base, 1, weights, tile.count);
+    else
+        memcpy(weights, base, tile.count * sizeof *weights);
+    return weight == 0 || floats_are_finite(scratch.delta, tile.count);
 }
 
 bool rounds_merge_bucket(struct rounds *rounds, const struct merge *merge, size_t idx,
                          float *weights)
 {
     const struct tile whole = buckets_whole(rounds->buckets, idx);
+    const struct total before = pending_before(rounds, idx);
+    const struct total after = pending_after(rounds, merge, idx);
+    const float weight = takes(rounds, merge, idx) ? weight_after(rounds, merge) : 0;
     bool is_finite = true;
 
-    for (size_t offset = 0; offset < whole.count; offset += TILE)
-        is_finite &=
-            merge_tile(rounds, merge, tile_at(whole, offset), weights ? weights + offset : NULL);
+    assert(weight == 0 || (weights && rounds_has_own_steps(rounds)));
+    assert(merge->weight == 0 || rounds->offered == 0 || merge->settles);
+    assert(!merge->settles || rounds->taken == rounds->buckets->count);
+    assert(!merge->total.bytes || merge->settles || rounds->previewed == 0);
+    assert(merge->previews <= rounds->taken);
+    for (size_t offset = 0; offset < whole.count; offset += TILE) {
+        split_tile(rounds, tile_at(whole, offset), before, merge->total,
+                   weights ? weights + offset : NULL);
+    }
+    if (weight > 0)
+        merge_rule_apply(&rounds->rule, rounds->buckets, idx, weights);
+    for (size_t offset = 0; weights && offset < whole.count; offset += TILE)
+        is_finite &= join_tile(rounds, tile_at(whole, offset), after, weight, weights + offset);
     return is_finite;
 }
 
 void rounds_end_merge(struct rounds *rounds, const struct merge *merge)
 {
+    rounds->taken = taken_after(rounds, merge);
+    rounds->previewed = previewed_after(rounds, merge);
     if (merge->settles)
         rounds->offered = 0;
     if (merge->weight > 0) {
@@ -158,7 +241,7 @@ void rounds_end_merge(struct rounds *rounds, const struct merge *merge)
         rounds->offered = rounds->unsent;
         rounds->offered_loss = rounds->unsent_loss;
         rounds->unsent = 0;
-        rounds->unsent_count = 0;
+        rounds->unsent_count = rounds->unsent_steps = 0;
         rounds->unsent_loss = (struct loss){0, 0};
     }
 }

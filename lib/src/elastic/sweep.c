@@ -3,21 +3,54 @@
 
 #include "contribution.h"
 
+/* Whether it gets or sets the caller's weights of a bucket, as far as it does so at all. */
+static bool moves(const struct sweep *sweep, const struct rounds *rounds, size_t idx)
+{
+    return sweep->kind != SWEEP_MERGE || rounds_needs_weights(rounds, &sweep->merge, idx);
+}
+
+static bool skips(const struct sweep *sweep, const struct rounds *rounds, size_t idx)
+{
+    return rounds->buckets->tensors && !sweep->merge.total.bytes && !moves(sweep, rounds, idx);
+}
+
+/* Whether the current stage has tasks. */
+static bool involves_caller(const struct sweep *sweep, const struct rounds *rounds)
+{
+    return !rounds->buckets->tensors || moves(sweep, rounds, sweep->bucket);
+}
+
+static void go_to(struct sweep *sweep, const struct rounds *rounds, size_t idx)
+{
+    while (idx < sweep->end && skips(sweep, rounds, idx))
+        idx++;
+    sweep->bucket = idx;
+    if (idx == sweep->end)
+        sweep->kind = SWEEP_NONE;
+    else
+        sweep->stage = sweep->gets && involves_caller(sweep, rounds) ? SWEEP_GET : SWEEP_WORK;
+}
+
 bool sweep_begin(struct sweep *sweep, enum sweep_kind kind, const struct rounds *rounds)
 {
     const struct buckets *buckets = rounds->buckets;
     const size_t floats = buckets->tensors ? buckets->largest : buckets->floats;
 
     assert(sweep->kind == SWEEP_NONE);
-    assert(!rounds->is_stale || rounds->unsent == 0);
+    assert(!rounds->is_stale || !rounds_has_own_steps(rounds));
     if (!sweep->weights && !(sweep->weights = block_new(floats * sizeof(float))))
         return false;
     sweep->kind = kind;
-    sweep->gets = kind != SWEEP_MERGE || rounds->unsent > 0;
-    sweep->sets &= kind == SWEEP_MERGE;
-    sweep->stage = sweep->gets ? SWEEP_GET : SWEEP_WORK;
-    sweep->bucket = sweep->hash = 0;
+    sweep->end = buckets->count;
+    while (sweep->end > 1 && skips(sweep, rounds, sweep->end - 1))
+        sweep->end--;
+    assert(!skips(sweep, rounds, sweep->end - 1));
+    sweep->gets = kind != SWEEP_MERGE || rounds_has_own_steps(rounds);
+    /* A caller may read the next bucket ahead, and only a last SET tells it that none follows. */
+    sweep->sets = kind == SWEEP_MERGE && (sweep->sets || sweep->end < buckets->count);
+    sweep->hash = 0;
     sweep->is_finite = true;
+    go_to(sweep, rounds, 0);
     return true;
 }
 
@@ -31,14 +64,6 @@ void sweep_fini(struct sweep *sweep)
 static size_t end_of_stage(const struct sweep *sweep, const struct buckets *buckets)
 {
     return buckets->tensors ? sweep->bucket + 1 : buckets->count;
-}
-
-static void go_on(struct sweep *sweep, const struct buckets *buckets)
-{
-    sweep->bucket = end_of_stage(sweep, buckets);
-    sweep->stage = sweep->gets ? SWEEP_GET : SWEEP_WORK;
-    if (sweep->bucket == buckets->count)
-        sweep->kind = SWEEP_NONE;
 }
 
 bool sweep_describe(struct sweep *sweep, const struct rounds *rounds, struct gradwire_task *task)
@@ -55,7 +80,7 @@ bool sweep_describe(struct sweep *sweep, const struct rounds *rounds, struct gra
     if (sweep->stage == SWEEP_GET)
         sweep->stage = SWEEP_WORK;
     else
-        go_on(sweep, buckets);
+        go_to(sweep, rounds, end_of_stage(sweep, buckets));
     task->more_follow = buckets->tensors && sweep->kind != SWEEP_NONE;
     return true;
 }
@@ -63,8 +88,9 @@ bool sweep_describe(struct sweep *sweep, const struct rounds *rounds, struct gra
 static void work_on_bucket(struct sweep *sweep, struct rounds *rounds, size_t idx, float *weights)
 {
     const struct bucket *bucket = &rounds->buckets->list[idx];
+    const bool has_weights = (sweep->gets || sweep->sets) && moves(sweep, rounds, idx);
 
-    if (sweep->gets)
+    if (has_weights && sweep->gets)
         buckets_clear_gaps(rounds->buckets, idx, weights);
     switch (sweep->kind) {
     case SWEEP_START:
@@ -75,8 +101,8 @@ static void work_on_bucket(struct sweep *sweep, struct rounds *rounds, size_t id
                      floats_hash(block_floats(rounds->agreed, 0) + bucket->first, bucket->count));
         break;
     case SWEEP_MERGE:
-        sweep->is_finite &= rounds_merge_bucket(rounds, &sweep->merge, idx,
-                                                sweep->gets || sweep->sets ? weights : NULL);
+        sweep->is_finite &=
+            rounds_merge_bucket(rounds, &sweep->merge, idx, has_weights ? weights : NULL);
         break;
     case SWEEP_CHECK:
         sweep->is_finite &= floats_are_finite(weights, bucket->count);
@@ -90,7 +116,8 @@ enum sweep_kind sweep_work(struct sweep *sweep, struct rounds *rounds)
 {
     const struct buckets *buckets = rounds->buckets;
     const size_t end = end_of_stage(sweep, buckets), first = buckets->list[sweep->bucket].first;
-    const enum sweep_kind completed = end == buckets->count ? sweep->kind : SWEEP_NONE;
+    const enum sweep_kind completed = end == sweep->end ? sweep->kind : SWEEP_NONE;
+    const bool sets = sweep->sets && involves_caller(sweep, rounds);
 
     assert(sweep->stage == SWEEP_WORK);
     for (size_t idx = sweep->bucket; idx < end; idx++) {
@@ -99,20 +126,20 @@ enum sweep_kind sweep_work(struct sweep *sweep, struct rounds *rounds)
     }
     if (completed == SWEEP_MERGE) {
         rounds_end_merge(rounds, &sweep->merge);
-        rounds->is_stale = !sweep->sets && (rounds->is_stale || sweep->merge.total);
+        rounds->is_stale = !sweep->sets && (rounds->is_stale || sweep->merge.total.bytes);
     } else if (completed == SWEEP_START || completed == SWEEP_RESTART) {
         rounds_discard(rounds);
         rounds->is_stale = false;
     }
-    if (sweep->sets)
+    if (sets)
         sweep->stage = SWEEP_SET;
     else
-        go_on(sweep, buckets);
+        go_to(sweep, rounds, end);
     return completed;
 }
 
 bool sweep_has_untouched_total(const struct sweep *sweep)
 {
-    return sweep->kind == SWEEP_MERGE && sweep->merge.total && sweep->bucket == 0 &&
+    return sweep->kind == SWEEP_MERGE && sweep->merge.total.bytes && sweep->bucket == 0 &&
            sweep->stage != SWEEP_SET;
 }

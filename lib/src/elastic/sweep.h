@@ -4,9 +4,9 @@
 
 /*
  * One pass over the weights in local mode.  For each bucket it gets them from the caller, works on
- * them, and sets them again, as far as each is needed.  A caller without a list of tensors gets one
- * task for all buckets.  A sweep that has begun is completed, even after a failure, because
- * `agreed` fits no position of the run in between.
+ * them, and sets them again, as far as each is needed; a merge may skip most buckets.  A caller
+ * without a list of tensors gets one task for all buckets.  A sweep that has begun is completed,
+ * even after a failure, because `agreed` fits no position of the run in between.
  */
 
 #include "rounds.h"
@@ -26,6 +26,7 @@ struct sweep {
     bool gets, sets;
     struct merge merge;
     size_t bucket;         /* the first of the current stage */
+    size_t end;            /* after the last that it works on */
     struct block *weights; /* on their way from or to the caller */
     bool is_finite;
     uint64_t hash; /* of the agreed weights, after a start */

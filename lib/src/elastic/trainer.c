@@ -11,7 +11,7 @@
 #include <inttypes.h>
 #include <math.h>
 
-enum { PROGRESS_VERSION = 1, WARM_UP_TASKS = 2, SLOW_FACTOR = 3 };
+enum { PROGRESS_VERSION = 1 };
 
 static void wire_checkpoint(struct wire_cursor *c, uint64_t *applied, uint64_t *own_used,
                             struct progress *progress)
@@ -31,10 +31,14 @@ int trainer_init(struct trainer *t, struct participant *participant,
     t->participant = participant;
     t->is_alone = config->is_alone;
     t->uses_files = config->uses_files;
-    t->step.buckets = t->rounds.buckets = &participant->buckets;
+    t->step.buckets = &participant->buckets;
+    t->rounds.buckets = &participant->round_buckets;
     t->loss = (double)NAN;
     if (!buckets_open(&participant->buckets, config->model.count, config->tensors,
-                      config->tensors_count, config->bucket_floats))
+                      config->tensors_count, config->bucket_floats) ||
+        !buckets_open(&participant->round_buckets, config->model.count, config->tensors,
+                      config->tensors_count,
+                      buckets_limit_in_rounds(config->model.count, config->bucket_floats)))
         return GRADWIRE_ENOMEM;
     text_format(participant->log.directory, sizeof participant->log.directory, "%s",
                 config->directory ? config->directory : "");
@@ -56,6 +60,7 @@ void trainer_fini(struct trainer *t)
     step_fini(&t->step);
     local_close(t);
     buckets_close(&t->participant->buckets);
+    buckets_close(&t->participant->round_buckets);
 }
 
 static void get_position(const struct trainer *t, struct run_position *out)
@@ -138,25 +143,13 @@ static void fail_not_finite(struct trainer *t, const char *what)
                 what, t->step_number + 1);
 }
 
-/* One very slow task is a pause of the process.  Only a second in a row says that it is slower. */
-static void note_time(uint64_t *mean_ns, bool *was_slow, uint64_t taken_ns)
-{
-    const bool is_slow = *mean_ns > 0 && taken_ns > SLOW_FACTOR * *mean_ns;
-
-    if (!is_slow || *was_slow)
-        *mean_ns = task_mean_ns(*mean_ns, taken_ns);
-    *was_slow = is_slow;
-}
-
 static void take_leaf(struct trainer *t, const struct gradwire_task *task, uint64_t taken_ns)
 {
     const uint32_t before = t->step.computed;
 
     if (!step_add_leaf(&t->step, task->loss, task->count))
         fail_not_finite(t, "gradient has");
-    if (t->measured++ <= WARM_UP_TASKS)
-        t->times.sample_ns = t->times.apply_ns = 0;
-    note_time(&t->times.sample_ns, &t->was_compute_slow, taken_ns / (t->step.computed - before));
+    timing_on_leaf(&t->timing, &t->times, t->step.computed - before, taken_ns);
 }
 
 static void take_bucket(struct trainer *t)
@@ -167,7 +160,7 @@ static void take_bucket(struct trainer *t)
 
 static void take_step(struct trainer *t, uint64_t taken_ns)
 {
-    note_time(&t->times.apply_ns, &t->was_step_slow, taken_ns);
+    timing_on_step(&t->timing, &t->times, taken_ns);
     t->times.overhead_ns = task_mean_ns(t->times.overhead_ns, t->step_overhead_ns);
     t->step_overhead_ns = 0;
 }
@@ -219,8 +212,10 @@ void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t 
 
 static void work_on_sweep(struct trainer *t)
 {
+    const double flops = t->rounds.rule.flops;
     const enum sweep_kind completed = sweep_work(&t->sweep, &t->rounds);
 
+    t->is_timing_rule = t->rounds.rule.flops > flops;
     if (completed == SWEEP_START || completed == SWEEP_RESTART) {
         t->has_agreed = true;
         t->origin = t->sweep.hash | 1;
@@ -228,7 +223,8 @@ static void work_on_sweep(struct trainer *t)
     const bool has_offer = completed == SWEEP_MERGE && t->sweep.merge.weight > 0;
 
     t->must_offer |= has_offer;
-    t->has_unchecked_steps &= !has_offer && completed != SWEEP_CHECK;
+    if (completed == SWEEP_CHECK || (has_offer && !rounds_has_own_steps(&t->rounds)))
+        t->has_unchecked_steps = false;
     if (completed != SWEEP_NONE && !t->sweep.is_finite)
         fail_not_finite(t, "weights have");
 }
@@ -291,15 +287,13 @@ static enum trainer_result apply_total(struct trainer *t, const struct entry *en
 {
     const bool has_total = entry_has_total(entry);
     uint8_t *total = has_total ? t->mapped + entry_head_len(entry->count) : NULL;
-    double weight = 0;
+    const double weight = contribution_total_weight(entry->list, entry->count);
 
     if (entry->list->content == CONTENT_GRADIENT)
         return t->progress.is_stopped ? TRAINER_WORK : sync_apply(t, task, (float *)(void *)total);
-    for (uint32_t i = 0; i < entry->count; i++)
-        weight += entry->list[i].weight;
     if (!has_total || weight == 0)
         return settles ? task_fail_history(t) : TRAINER_WORK;
-    return local_merge(t, (struct merge){total, entry->codec, (float)(1 / weight), settles, 0},
+    return local_merge(t, (struct total){total, entry->codec, (float)(1 / weight)}, settles,
                        now_ns);
 }
 
@@ -309,7 +303,7 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task, 
     struct block *block = update_log_at(&p->log, t->applied);
     struct entry entry;
 
-    if (!block || !entry_read(&entry, block, &p->buckets))
+    if (!block || !entry_read(&entry, block, &p->round_buckets))
         return task_fail_history(t);
     step_close(&t->step); /* a synchronous one: this, or one of an earlier view */
     if (entry.list->is_local && !t->has_agreed)
@@ -514,6 +508,8 @@ static enum trainer_result choose(struct trainer *t, struct gradwire_task *task,
         local_offer(t, now_ns);
     if (t->rounds.is_stale)
         return local_refresh(t);
+    if (local_plan_turn(t))
+        return local_sweep(t, SWEEP_MERGE);
     /* A snapshot between passes includes what the caller does there. */
     if (donor_needs_snapshot(&p->donor) && (t->goal == GOAL_JOIN || !has_reached_goal(t)))
         return handover_save(t, task);
@@ -560,7 +556,10 @@ static void check_invariants(const struct trainer *t)
     assert(!t->progress.is_local || t->has_agreed);
     assert(!t->has_agreed || t->rounds.agreed);
     assert(t->has_agreed || t->rounds.offered + t->rounds.unsent == 0);
-    assert(!t->rounds.is_stale || t->rounds.unsent == 0);
+    assert(!t->rounds.is_stale || !rounds_has_own_steps(&t->rounds));
+    assert(t->rounds.previewed <= t->rounds.taken);
+    assert(t->rounds.previewed == 0 || t->previewed);
+    assert((t->rounds.taken > 0) == (t->rounds.offered > 0));
     assert(!t->must_offer || t->rounds.offered > 0);
     assert(!t->step.is_open || !t->step.shape.is_synchronous || !t->has_agreed);
 }
@@ -594,6 +593,7 @@ static enum trainer_result resume_or_choose(struct trainer *t, struct gradwire_t
     if (t->failure.code != 0)
         return TRAINER_FAILED;
     check_invariants(t);
+    local_end_turn(t);
     return choose(t, task, now_ns);
 }
 
@@ -603,6 +603,8 @@ enum trainer_result trainer_poll(struct trainer *t, struct gradwire_task *task, 
     assert(t->work == WORK_NONE);
     *task = (struct gradwire_task){.size = task->size, .file = -1};
     t->deadline_ns = UINT64_MAX;
+    t->rounds.rule.spent_ns += t->is_timing_rule ? (double)(now_ns - t->task_ns) : 0;
+    t->is_timing_rule = false;
     const enum trainer_result result = resume_or_choose(t, task, now_ns);
 
     t->task = result == TRAINER_TASK ? task->kind : GRADWIRE_TASK_NONE;

@@ -19,17 +19,20 @@
  *     step.stack            1 each sync, without a list of tensors: the levels of the tree
  *     rounds.agreed         1      local
  *     rounds.delta          0.25   local, with int8; 1 with f32
- *     exchange.block, log   0.25   local, for the total that is arriving, and for any not merged
- * yet sweep.weights         1      local, without a list of tensors; otherwise a bucket
+ *     exchange.block, log   0.25   local, for each total that is arriving or not yet merged
+ *     exchange.residual     1      local, with int4 and more than two members
+ *     sweep.weights         1      local, without a list of tensors; otherwise a bucket
  *     exchange.scratch, and the log's recent entries: 4 and 2 buckets
  *     saved, held, spilled  files, for a transfer
  */
 
 #include "../error.h"
 #include "own_data.h"
+#include "pacing.h"
 #include "participant.h"
 #include "step.h"
 #include "sweep.h"
+#include "timing.h"
 
 enum trainer_result { TRAINER_TASK, TRAINER_WORK, TRAINER_WAIT, TRAINER_FAILED };
 
@@ -83,12 +86,15 @@ struct trainer {
      */
     struct rounds rounds;
     struct sweep sweep;
+    struct pacing pacing;
+    struct block *previewed; /* holds rounds.preview; NULL: none */
     uint32_t unit; /* samples of a local step; this and the next from the last active view */
     uint64_t period_ns;
     uint64_t serial, offered_ns; /* of the latest offer */
     uint64_t surplus;            /* that the offered delta returns; it takes no step on them */
     bool has_agreed;             /* weights, in `rounds` */
     bool must_offer;             /* a sweep has left a delta */
+    bool has_stepped;            /* since it last looked at the exchange's progress */
     bool must_end_rounds;        /* the group has returned to synchronous steps */
     bool may_be_edited;          /* the caller has had its weights to itself since the last pass */
     bool has_unchecked_steps; /* of the caller's own, which may have left its weights not finite */
@@ -107,8 +113,8 @@ struct trainer {
     struct snapshot snapshot;      /* that is being saved or loaded */
 
     struct elastic_times times;
-    bool was_compute_slow, was_step_slow;
-    uint64_t measured;                       /* COMPUTE tasks so far */
+    struct timing timing;
+    bool is_timing_rule; /* the work since `task_ns` has applied the merge rule */
     uint64_t step_overhead_ns, round_cpu_ns; /* since the last STEP; merging since the last offer */
     uint64_t compute_ns, overhead_ns;        /* in all */
     uint64_t deadline_ns;                    /* with TRAINER_WAIT */

@@ -85,14 +85,18 @@ class Layout:
     """
 
     def __init__(self, parameters: Sequence[Tensor], buffers: Sequence[tuple[int, torch.device]],
-                 extras_count: int) -> None:
+                 extras_count: int, tables: Sequence[Tensor] = ()) -> None:
+        """`tables` are parameters whose rows are looked up. They are exempt from the merge rule."""
         others, real = [*buffers, (extras_count, _CPU)], as_real(parameters)
         self._packing = packing = Packing([*(tensor.shape for tensor in real), *([count] for count, _ in others)])
         self._devices = [*(tensor.device for tensor in real), *(device for _, device in others)]
         self._parameters_count, self.count = len(real), packing.count
         # Only parameters may be cut, so each of the others is one row.
-        matrices = [(math.prod(tensor.shape[:1]), math.prod(tensor.shape[1:]), _DTYPES.get(tensor.dtype, 0))
-                    for tensor in real] + [(1, count, 0) for count, _ in others]
+        exempt = set(map(id, tables))
+        matrices = [(math.prod(tensor.shape[:1]), math.prod(tensor.shape[1:]), _DTYPES.get(tensor.dtype, 0),
+                     id(parameter) in exempt or parameter.dim() < 2)
+                    for tensor, parameter in zip(real, parameters, strict=True)]
+        matrices += [(1, count, 0, True) for count, _ in others]
         self.specs = (TensorSpec * len(matrices))(*(TensorSpec(start, *matrix)
                                                     for start, matrix in zip(packing.starts, matrices, strict=True)))
         self.parameter_blocks = [self._whole(indices) for indices in self._group_parameters()]

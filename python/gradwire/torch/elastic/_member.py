@@ -13,6 +13,7 @@ from ...errors import NumericError
 from .._signals import Stopped
 
 MODES = ("auto", "sync", "local")
+MERGES = ("auto", "mean", "equalize")
 ROLES = ("waiting", "active", "catching up", "standby")
 DESCRIPTION_MAX = 1024
 _PROGRESS_MAX = 65536
@@ -36,7 +37,7 @@ class Kind(enum.IntEnum):
 
 class TensorSpec(ctypes.Structure):
     _fields_ = [("first", c_size_t), ("rows", c_size_t), ("columns", c_size_t), ("dtype", c_int),
-                ("reserved", c_uint32)]
+                ("uses_mean", c_uint32)]
 
 
 class Options(ctypes.Structure):
@@ -45,7 +46,7 @@ class Options(ctypes.Structure):
                 ("codec", c_char_p), ("count", c_size_t), ("description", c_char_p), ("state_hash", c_uint64),
                 ("progress", c_char_p), ("progress_len", c_size_t), ("log", _Log), ("context", c_void_p),
                 ("tensors", POINTER(TensorSpec)), ("tensors_count", c_size_t), ("uses_files", c_uint32),
-                ("reserved", c_uint32)]
+                ("merge", c_int)]
 
 
 class Pass(ctypes.Structure):

@@ -29,7 +29,7 @@ from .._update import Update
 from ._checkpoints import Checkpoints
 from ._description import describe, describe_member
 from ._launch import Placement
-from ._member import MODES, ROLES, Kind, Options, Status
+from ._member import MERGES, MODES, ROLES, Kind, Options, Status
 from ._replica import Replica
 from ._sampler import Arguments, MicroBatch, Sampler
 from ._session import Session
@@ -83,16 +83,18 @@ class Elastic:
                  codec: str | None = None, own_data: bool = False, checkpoint: str | os.PathLike[str] | bool = True,
                  checkpoint_every: float = 60, progress: bool = True, join: str | None = None,
                  name: str | None = None, key_file: KeyFile = None, impair: str | None = None,
-                 state: Mapping[str, Any] | None = None) -> None:
+                 state: Mapping[str, Any] | None = None, merge: str = "auto") -> None:
         require_torch("Elastic")
         if mode not in MODES:
             raise InputError(f"mode is {mode!r}; expected one of {', '.join(MODES)}")
+        if merge not in MERGES:
+            raise InputError(f"merge is {merge!r}; expected one of {', '.join(MERGES)}")
         if own_data and mode == "sync":
             raise InputError("own_data needs mode local or auto, not sync")
         self._model, self._seed, self._own_data, self._state = model, integer("seed", seed, 0), own_data, state
         self._update = Update(optimizer, scheduler, scaler, clip)
         self._options = Options(mode=MODES.index("local" if own_data else mode), codec=_encoded(codec),
-                                key_file=key_path(key_file), impair=_encoded(impair))
+                                merge=MERGES.index(merge), key_file=key_path(key_file), impair=_encoded(impair))
         self._join, self._name = join, name
         self._checkpoint, self._checkpoint_every = checkpoint, check_interval(checkpoint_every)
         self._progress, self._signals = Progress(progress), Signals()
@@ -197,7 +199,7 @@ class Elastic:
         session = Session(replica, placement, checkpoints, self._progress, self._signals)
         self._sampler = Sampler(session, self._seed, owner=owner, is_in_group=placement.address is not None)
         if placement.address and any(map(_keeps_own_weights, self._update.optimizers)):
-            if MODES[options.mode] == "auto" and not options.codec:
+            if MODES[options.mode] == "auto" and not options.codec and MERGES[options.merge] != "equalize":
                 options.mode = MODES.index("sync")
             elif MODES[options.mode] != "sync":
                 log("warning: this optimizer keeps weights of its own, which local steps do not average, so the "

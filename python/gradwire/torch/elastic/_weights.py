@@ -44,6 +44,8 @@ class Weights:
         self.frozen = [parameter for key, parameter in own.items() if key not in trainable]
         self.outside = [parameter for key, parameter in trainable.items() if key not in own]  # of the model
         self.buffers = find_buffers(model)
+        self._tables = [parameter for module in model.modules() if isinstance(module, (nn.Embedding, nn.EmbeddingBag))
+                        for parameter in module.parameters()]
         self._names = {id(parameter): plain_name(name) for name, parameter in model.named_parameters()}
         for index, tensor in enumerate(self.outside):
             self._names[id(tensor)] = f"number {index + 1} outside the model"
@@ -51,7 +53,8 @@ class Weights:
         self.moved: list[Tensor] = []  # as `find_moved` last found them
 
     def lay_out(self, extras_count: int) -> None:
-        self.layout = Layout(self.parameters, [(group.count, group.device) for group in self.buffers], extras_count)
+        buffers = [(group.count, group.device) for group in self.buffers]
+        self.layout = Layout(self.parameters, buffers, extras_count, self._tables)
         self.buckets = WeightBuckets(self.layout, self.parameters, self.buffers)
 
     def name_of(self, parameter: Tensor) -> str | None:

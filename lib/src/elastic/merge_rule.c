@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: MIT */
+#include "merge_rule.h"
+
+#include <assert.h>
+#include <math.h>
+#include <stdlib.h>
+
+static const double round_share = 0.04, assumed_ns_per_flop = 0.03;
+
+/* The delta of a longer round is equalized only in part: in full, that harms LoRA. */
+static const double undamped_steps = 8;
+
+/* The time that is measured includes that of encoding, which is like so many operations. */
+static const double codec_flops_per_float = 96;
+
+static double flops_of(const struct buckets *buckets, size_t idx, uint32_t strip)
+{
+    struct matrix_part part = {.tensor = NULL};
+    double flops = 0;
+
+    while (buckets_next_matrix(buckets, idx, &part))
+        flops += equalize_flops(strip, part.rows, part.tensor->columns);
+    return flops;
+}
+
+static double total_flops(const struct buckets *buckets, uint32_t strip)
+{
+    double flops = 0;
+
+    for (size_t idx = 0; idx < buckets->count; idx++)
+        flops += flops_of(buckets, idx, strip);
+    return flops;
+}
+
+static void update_speed(struct merge_rule *rule)
+{
+    const double before = rule->ns_per_flop > 0 ? rule->ns_per_flop : assumed_ns_per_flop;
+
+    /* A pause of the process must neither end the rule at once, nor for good. */
+    if (rule->flops > 0 && rule->spent_ns > 0)
+        rule->ns_per_flop = (3 * before + fmin(rule->spent_ns / rule->flops, 4 * before)) / 4;
+    else
+        rule->ns_per_flop = fmin(before, (7 * before + assumed_ns_per_flop) / 8);
+    rule->flops = rule->spent_ns = 0;
+}
+
+bool merge_rule_plan(struct merge_rule *rule, const struct buckets *buckets, uint32_t steps,
+                     double round_ns)
+{
+    struct equalizer *equalizer = &rule->equalizer;
+    uint32_t strip = EQUALIZE_STRIP_MAX;
+
+    assert(steps > 0);
+    update_speed(rule);
+    while (strip >= EQUALIZE_STRIP_MIN &&
+           total_flops(buckets, strip) * rule->ns_per_flop > round_share * round_ns)
+        strip /= 2;
+    equalizer->strip = 0;
+    if (strip < EQUALIZE_STRIP_MIN || total_flops(buckets, strip) == 0)
+        return true;
+    if (!equalizer->scratch)
+        equalizer->scratch = calloc(EQUALIZE_SCRATCH_FLOATS, sizeof(float));
+    if (!equalizer->scratch)
+        return false;
+    equalizer->strip = strip;
+    equalizer->blend = (float)fmin(undamped_steps / steps, 1);
+    return true;
+}
+
+void merge_rule_fini(struct merge_rule *rule)
+{
+    free(rule->equalizer.scratch);
+    *rule = (struct merge_rule){.flops = 0};
+}
+
+void merge_rule_apply(struct merge_rule *rule, const struct buckets *buckets, size_t idx,
+                      float *delta)
+{
+    struct matrix_part part = {.tensor = NULL};
+
+    if (rule->equalizer.strip == 0)
+        return;
+    while (buckets_next_matrix(buckets, idx, &part))
+        equalize(&rule->equalizer, delta + part.offset, part.rows, part.tensor->columns);
+    rule->flops += flops_of(buckets, idx, rule->equalizer.strip) +
+                   codec_flops_per_float * (double)buckets->list[idx].count;
+}

@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_MERGE_RULE_H
+#define LIB_ELASTIC_MERGE_RULE_H
+
+/*
+ * DESIGN: a few directions dominate the delta of a weight matrix, and they are much the same on all
+ * members, so a plain mean keeps those and little else.  Each member therefore evens out the
+ * singular values of its own delta before sending it (docs/benchmarks/merge-rules.md).  Only the
+ * encoded result is shared, so members may round differently, and may use strips of different
+ * heights.  Each uses the highest that its own CPU can afford within a small part of a round.
+ */
+
+#include "buckets.h"
+#include "equalize.h"
+
+/* Starts zeroed, which is the plain mean. */
+struct merge_rule {
+    struct equalizer equalizer; /* its `strip` is 0 for the plain mean */
+    double ns_per_flop;         /* 0: not measured */
+    double flops, spent_ns;     /* since the last plan */
+};
+
+/* For the deltas of `steps` steps, in a round of about `round_ns`.  false: no memory. */
+bool merge_rule_plan(struct merge_rule *rule, const struct buckets *buckets, uint32_t steps,
+                     double round_ns);
+void merge_rule_fini(struct merge_rule *rule);
+
+/* Changes the matrices in a bucket's delta.  Add the time that this takes to `spent_ns`. */
+void merge_rule_apply(struct merge_rule *rule, const struct buckets *buckets, size_t idx,
+                      float *delta);
+
+#endif

@@ -1,0 +1,106 @@
+/* SPDX-License-Identifier: MIT */
+/* What a member concludes from the time that its link and its micro-batches take. */
+#include <lib/src/elastic/pacing.h>
+#include <lib/src/elastic/timing.h>
+
+#include <check.h>
+#include <math.h>
+#include <stdlib.h>
+
+enum { BUCKETS = 16, ROUNDS = 10 };
+
+struct round {
+    double steps;
+    size_t most_ahead; /* buckets that were taken, but not finished */
+};
+
+/* The link carries so many buckets during a step, as far as they have been taken. */
+static struct round run_round(struct pacing *pacing, double capacity)
+{
+    struct round result = {.steps = 0};
+    size_t taken = 0;
+    double carried = 0;
+
+    while (carried < BUCKETS) {
+        if (result.steps > 0)
+            pacing_on_step(pacing, (size_t)carried, taken, BUCKETS);
+        taken = pacing_due(pacing, BUCKETS) > taken ? pacing_due(pacing, BUCKETS) : taken;
+        if (taken - (size_t)carried > result.most_ahead)
+            result.most_ahead = taken - (size_t)carried;
+        carried = fmin(carried + capacity, (double)taken);
+        result.steps++;
+    }
+    pacing_on_round(pacing, BUCKETS);
+    return result;
+}
+
+START_TEST(pacing__keeps_the_link_busy_with_few_buckets)
+{
+    static const double capacities[] = {0.125, 0.5, 1, 2, 4, 16, 1000};
+    const double capacity = capacities[_i];
+    struct pacing pacing = {.flow = 0};
+    struct round last = {.steps = 0};
+
+    for (int i = 0; i < ROUNDS; i++) /* the link's speed changes */
+        last = run_round(&pacing, i < ROUNDS / 2 ? 1 / capacity : capacity);
+    ck_assert_double_eq(last.steps, ceil(BUCKETS / capacity));
+    ck_assert_double_le((double)last.most_ahead, 2 * capacity + 3);
+}
+END_TEST
+
+/* Returns the samples of the largest step.  Every seventh micro-batch is disturbed. */
+static uint32_t run_steps(struct elastic_times *times, uint64_t fixed_ns, uint64_t sample_ns,
+                          uint32_t micro_batch)
+{
+    struct timing timing = {.leaves = 0};
+    uint32_t largest = 0;
+
+    for (int step = 1; step <= 100; step++) {
+        const uint32_t len = timing_next_len(&timing, 2, micro_batch);
+        const uint64_t noise_ns = step % 7 == 0 && step < 30 ? 5000000 : 0;
+
+        ck_assert(step < 30 || len == 2);
+        timing_on_leaf(&timing, times, len, fixed_ns + sample_ns * len + noise_ns);
+        largest = len > largest ? len : largest;
+    }
+    return largest;
+}
+
+START_TEST(timing__finds_the_fixed_cost_of_a_micro_batch)
+{
+    const uint64_t fixed_ns = (uint64_t)_i * 4000000;
+    struct elastic_times times = {.sample_ns = 0};
+
+    ck_assert_uint_eq(run_steps(&times, fixed_ns, 1000000, 16), 4);
+    ck_assert_double_eq_tol((double)times.leaf_ns, (double)fixed_ns, 1e3);
+    ck_assert_double_eq_tol(timing_step_ns(&times, 20, 16), 2 * (double)fixed_ns + 20e6, 1e5);
+}
+END_TEST
+
+START_TEST(timing__never_exceeds_the_micro_batch)
+{
+    struct elastic_times times = {.sample_ns = 0};
+
+    ck_assert_uint_eq(run_steps(&times, 4000000, 1000000, 2), 2);
+    ck_assert_uint_eq(times.leaf_ns, 0);
+    ck_assert_double_eq_tol(timing_step_ns(&times, 2, 2), 6e6, 1e4);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("pace");
+    TCase *tcase = tcase_create("pace");
+
+    tcase_add_loop_test(tcase, pacing__keeps_the_link_busy_with_few_buckets, 0, 7);
+    tcase_add_loop_test(tcase, timing__finds_the_fixed_cost_of_a_micro_batch, 0, 4);
+    tcase_add_test(tcase, timing__never_exceeds_the_micro_batch);
+    suite_add_tcase(suite, tcase);
+    SRunner *runner = srunner_create(suite);
+
+    srunner_run_all(runner, CK_NORMAL);
+    const int failed = srunner_ntests_failed(runner);
+
+    srunner_free(runner);
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
