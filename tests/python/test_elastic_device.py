@@ -206,22 +206,25 @@ class Together(GroupCase):
         assert_close(on_device, Child(self, plain, SMALL).result())
 
     def test_local_merges_every_bucket(self):
+        """Only the steps on the device count, so each weight moves by all of them, whenever its bucket travels."""
         def member(device, join):
-            model = parameters(LARGE[:6], device)
-            with Elastic(model, sgd(model), mode="local", codec="f32", checkpoint=False, join=join) as run:
+            model, steps = parameters(LARGE[:6], device), 0
+            counts = model[0].device.type != "cpu"
+            with Elastic(model, sgd(model), mode="local", codec="f32", merge="mean", checkpoint=False,
+                         join=join) as run:
                 for _ in range(3):  # each loop ends with a merge
-                    for _ in run.batches(torch.arange(8), batch=2):
+                    for _ in run.batches(torch.arange(40), batch=2):
                         for each in model:
                             each.grad = torch.ones_like(each)
-                        run.step()
-            return weights(model)
+                        steps += run.step(count=int(counts))
+            return weights(model), steps
 
-        on_device, on_cpu = self.pair(member)
+        (on_device, steps), (on_cpu, _) = self.pair(member)
         assert_equal(on_device, on_cpu)
         moves = torch.cat([(old - new).flatten() for old, new in zip(weights(parameters(LARGE[:6])), on_cpu,
                                                                      strict=True)])
-        self.assertGreater(moves.min(), 0.29)  # at least one step in each loop
-        self.assertLess(moves.max() - moves.min(), 1e-4)
+        self.assertGreaterEqual(steps, 3)
+        self.assertLess((moves - 0.1 * steps).abs().max(), 1e-3)
 
     def test_merged_updates_below_the_resolution_of_bfloat16_add_up(self):
         """One member moves by whole units in the last place, and the other stays, with seven times the weight.

@@ -117,7 +117,8 @@ class Counts(Case):
         """Each member takes one step from the same weights, so their weighted mean is the step on all samples."""
         def member(rows, join):
             model = network()
-            with Elastic(model, sgd(model), own_data=True, codec="f32", join=join, checkpoint=False) as run:
+            with Elastic(model, sgd(model), own_data=True, codec="f32", merge="mean", join=join,
+                         checkpoint=False) as run:
                 for tokens, labels in run.batches(TensorDataset(*MASKED[rows]), batch=4):
                     loss_of(model, tokens, labels).backward()
                     run.step(count=int((labels != -100).sum()))
