@@ -5,8 +5,8 @@
 add_library(coordinator_core STATIC
   membership/inspection.c membership/members.c membership/patience.c membership/unreached.c
   job/lifecycle.c job/planner.c job/tasks.c
-  elastic/elastic.c elastic/estimate.c elastic/local_shares.c elastic/roles.c elastic/round_plan.c
-  elastic/shares.c elastic/table.c
+  elastic/elastic.c elastic/estimate.c elastic/growth.c elastic/local_shares.c elastic/roles.c
+  elastic/round_plan.c elastic/shares.c elastic/table.c
   strategy/async.c strategy/auto.c strategy/compression.c strategy/local.c strategy/ssp.c
   strategy/switch.c strategy/sync.c
   train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c

@@ -17,12 +17,21 @@ enum { EVENTS_SHOWN = 5, DRAIN_POLL_MS = 100 };
 
 extern const struct command top_command, stop_command, drain_command;
 
+static void print_wrapped(const char *text)
+{
+    char line[VIEW_LINE_MAX];
+
+    while (*text) {
+        text = view_wrap(text, VIEW_COLUMNS, line);
+        puts(line);
+    }
+}
+
 static void print_status(const json_t *document)
 {
     const json_t *nodes = json_object_get(document, "nodes");
     const json_t *events = json_object_get(document, "events");
     const struct view_table table = view_table(nodes, VIEW_LINE_MAX);
-    const char *advice = status_text(json_object_get(document, "bottleneck"), "text");
     const size_t end = json_array_size(events);
     char line[VIEW_LINE_MAX];
 
@@ -31,10 +40,8 @@ static void print_status(const json_t *document)
         if (line[0])
             puts(line);
     }
-    while (*advice) {
-        advice = view_wrap(advice, VIEW_COLUMNS, line);
-        puts(line);
-    }
+    print_wrapped(status_text(json_object_get(document, "bottleneck"), "text"));
+    print_wrapped(status_text(document, "advice"));
     view_node(table, NULL, line);
     if (json_array_size(nodes) > 0)
         printf("\n%s\n", line);

@@ -556,6 +556,7 @@ static void review(struct elastic *job)
 
     job->review_ns = job->has_news ? job->review_ns : now + review_every_ns;
     job->has_news = false;
+    roles_advise(&config);
     roles_choose(&config, &roles);
     if (roles.is_better)
         want(job, CHANGE_PLANNED);

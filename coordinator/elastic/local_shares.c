@@ -162,7 +162,7 @@ static void continue_running(const struct shares_problem *problem, struct shares
 }
 
 /* At a scale of `size`, equal members each take the whole batch. */
-static struct shares best_scaled(const struct shares_problem *problem, const struct shares *members)
+struct shares local_shares_best(const struct shares_problem *problem, const struct shares *members)
 {
     const double doublings = problem->totals.has_own_data ? 0 : log2(members->size);
     const uint32_t last = (uint32_t)ceil(SCALES_PER_DOUBLING * doublings);
@@ -185,7 +185,7 @@ void local_shares_choose(const struct shares_problem *problem, struct shares *ou
         continue_running(problem, out);
     else
         set_scale(problem, out, 1);
-    const struct shares best = best_scaled(problem, out);
+    const struct shares best = local_shares_best(problem, out);
 
     if (worthwhile * best.step_ns < out->step_ns)
         *out = best;

@@ -14,6 +14,9 @@ double local_shares_mean_step_ns(const struct shares_problem *problem, const str
 /* Its link would make the rounds so long that it costs more than it adds. */
 bool local_shares_is_too_far(const struct shares_problem *problem, const struct group_member *who);
 
+/* The shares of these members that reach a loss soonest, however small the gain. */
+struct shares local_shares_best(const struct shares_problem *problem, const struct shares *members);
+
 /* Sets the ranks, the schedule, `scale` and `step_ns`.  The running shares are kept unless there is
  * a clear reason for others, so any difference from them is worth a new view. */
 void local_shares_choose(const struct shares_problem *problem, struct shares *out);

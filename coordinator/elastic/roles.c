@@ -2,6 +2,7 @@
 #include <coordinator/elastic/roles.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/elastic/growth.h>
 #include <coordinator/elastic/round_plan.h>
 
 static const double worthwhile = 1.1; /* gain for which shares change */
@@ -179,4 +180,13 @@ void roles_explain(const struct roles_config *config, const struct roles *roles,
     } else {
         shares_explain(&problem, &roles->shares, who, plan, why);
     }
+}
+
+void roles_advise(const struct roles_config *config)
+{
+    const struct shares_problem problem = new_problem(config);
+    const enum growth_limit limit = growth_limit(&problem);
+
+    for (struct group_member *at = NULL; (at = table_next(config->table, at));)
+        at->member->plan.growth = at->role == ROLE_ACTIVE ? limit : GROWTH_OPEN;
 }

@@ -29,6 +29,9 @@ void roles_choose(const struct roles_config *config, struct roles *out);
 void roles_explain(const struct roles_config *config, const struct roles *roles,
                    const struct group_member *who, char why[BODY_TEXT_MAX]);
 
+/* Records in each member's plan, for `status`, what limits the running group's growth. */
+void roles_advise(const struct roles_config *config);
+
 /* Those of the member that has applied the most. */
 struct elastic_totals roles_totals(struct group_table *table);
 

@@ -46,10 +46,14 @@ enum member_end {
     MEMBER_NO_MEMORY  /* reported that it ran out of memory */
 };
 
+/* Why one more member would gain an elastic group little. */
+enum growth_limit { GROWTH_OPEN, GROWTH_BATCH, GROWTH_LEAVES, GROWTH_LINK };
+
 /* What the scheduler has concluded about a member, for the status model. */
 struct member_plan {
     enum { STANDBY_NO, STANDBY_SURPLUS, STANDBY_SLOW, STANDBY_NETWORK } standby;
-    uint64_t rate_bps; /* bytes a second while it sends; 0: unknown */
+    uint64_t rate_bps;        /* bytes a second while it sends; 0: unknown */
+    enum growth_limit growth; /* of the view in which it is active */
 };
 
 struct member {

@@ -394,8 +394,9 @@ static void explain_load(const struct status_model *model, struct outlier busies
 
     if (idle < busiest.cost) {
         text_format(blame(out, "compute", NULL), cap,
-                    "Computing takes %.0f %% of the time%s; add threads or nodes to go faster.",
-                    100 * busiest.cost, isnan(busiest.typical) ? "" : " on the busiest node");
+                    "Computing takes %.0f %% of the time%s; %s to go faster.", 100 * busiest.cost,
+                    isnan(busiest.typical) ? "" : " on the busiest node",
+                    bottleneck_growth_advice(model) ? "add threads" : "add threads or nodes");
     } else if (model->is_service) {
         text_format(blame(out, "idle", NULL), cap,
                     "The service is idle %.0f %% of the time; it can take more requests.",
@@ -430,4 +431,28 @@ void bottleneck_find(const struct status_model *model, struct bottleneck *out)
     } else if (!explain_standby(model, out)) {
         explain_load(model, busiest, out);
     }
+}
+
+#define LITTLE_GAIN                                                                                \
+    "Estimate: one more member would save under 3 % of the time to a given loss, because "
+
+const char *bottleneck_growth_advice(const struct status_model *model)
+{
+    for (uint32_t i = 0; i < model->nodes_count; i++) {
+        if (model->nodes[i].state != NODE_ACTIVE)
+            continue;
+        switch (model->nodes[i].plan.growth) {
+        case GROWTH_OPEN:
+            break;
+        case GROWTH_BATCH:
+            return LITTLE_GAIN "each member's share of the batch is already small; raise batch.";
+        case GROWTH_LEAVES:
+            return LITTLE_GAIN "a step has too few micro-batches to divide further; lower "
+                               "micro_batch or raise batch.";
+        case GROWTH_LINK:
+            return LITTLE_GAIN
+                "exchanges take too long for the steps; use a faster link or raise batch.";
+        }
+    }
+    return NULL;
 }

@@ -25,4 +25,8 @@ struct time_split split_of_node(const struct status_model *model, const struct s
 
 void bottleneck_find(const struct status_model *model, struct bottleneck *out);
 
+/* One sentence on why a further member would gain a group little.  NULL: it would help, or that is
+ * not known. */
+const char *bottleneck_growth_advice(const struct status_model *model);
+
 #endif

@@ -143,6 +143,7 @@ json_t *status_document(const struct status_model *model, unsigned parts)
                                          "paused",    "stopping", "done",
                                          "stopped",   "failed",   "interrupted"};
     const struct time_split split = split_of_run(model);
+    const char *advice = bottleneck_growth_advice(model);
     json_t *out = json_object(), *nodes = json_array();
     const struct {
         const char *key;
@@ -171,6 +172,7 @@ json_t *status_document(const struct status_model *model, unsigned parts)
         {"step_s", rough(model->step_s)},
         {"split", split_json(split)},
         {"bottleneck", bottleneck_json(model)},
+        {"advice", advice ? string(advice) : json_null()},
     };
 
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)

@@ -269,6 +269,44 @@ START_TEST(shares__of_synchronous_steps_count_the_fixed_cost_of_a_leaf)
 }
 END_TEST
 
+/* ---------- growth ---------- */
+
+START_TEST(growth__is_limited_by_the_batch_the_leaves_or_the_link)
+{
+    static const struct {
+        enum elastic_mode mode;
+        uint32_t size, batch, micro_batch;
+        uint64_t apply_ms, wait_ms;
+        enum growth_limit limit;
+    } cases[] = {{ELASTIC_LOCAL, 4, 16, 16, 0, 1, GROWTH_OPEN},
+                 {ELASTIC_LOCAL, 8, 16, 16, 0, 1, GROWTH_OPEN},
+                 {ELASTIC_LOCAL, 16, 16, 16, 100, 1, GROWTH_BATCH},
+                 {ELASTIC_LOCAL, 16, 1024, 16, 100, 1, GROWTH_OPEN},
+                 {ELASTIC_LOCAL, 40, 4000, 16, 0, 1, GROWTH_OPEN},
+                 {ELASTIC_LOCAL, 4, 64, 16, 0, 20000, GROWTH_LINK},
+                 {ELASTIC_LOCAL, 16, 16, 16, 100, 0, GROWTH_OPEN}, /* not measured */
+                 {ELASTIC_SYNC, 2, 24, 4, 0, 3, GROWTH_OPEN},
+                 {ELASTIC_SYNC, 4, 16, 4, 0, 3, GROWTH_LEAVES},
+                 {ELASTIC_SYNC, 4, 4, 1, 0, 3, GROWTH_BATCH},
+                 {ELASTIC_SYNC, 2, 24, 4, 3000, 3, GROWTH_BATCH},
+                 {ELASTIC_SYNC, 2, 32, 4, 0, 100, GROWTH_LINK}};
+
+    reset(cases[_i].size, cases[_i].batch);
+    set_costs(0, 10 * MS, cases[_i].apply_ms * MS);
+    for (struct group_member *at = table.all; at->member; at++) {
+        at->model.mode = cases[_i].mode;
+        at->report.totals.micro_batch = cases[_i].micro_batch;
+    }
+    install();
+    ck_assert_uint_eq(running.size, cases[_i].size);
+    measure_wait(cases[_i].wait_ms);
+    const struct roles_config now = config();
+
+    roles_advise(&now);
+    ck_assert_int_eq(members[0].plan.growth, cases[_i].limit);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("shares");
@@ -289,6 +327,7 @@ int main(void)
     tcase_add_test(tcase, shares__end_at_a_whole_micro_batch);
     tcase_add_loop_test(tcase, shares__of_equal_members_settle_despite_noise, 0, 84);
     tcase_add_test(tcase, shares__of_synchronous_steps_count_the_fixed_cost_of_a_leaf);
+    tcase_add_loop_test(tcase, growth__is_limited_by_the_batch_the_leaves_or_the_link, 0, 12);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);

@@ -121,6 +121,27 @@ START_TEST(bottleneck__other_causes)
 }
 END_TEST
 
+START_TEST(advice__is_that_of_an_active_member)
+{
+    static const char *const remedies[] = {[GROWTH_BATCH] = "small; raise batch",
+                                           [GROWTH_LEAVES] = "lower micro_batch",
+                                           [GROWTH_LINK] = "faster link"};
+
+    make_cluster(2, 0.9, 0.1);
+    model->nodes[1].plan.growth = (enum growth_limit)_i;
+    json_t *document = status_document(model, 0);
+
+    ck_assert_ptr_nonnull(strstr(status_text(document, "advice"), remedies[_i]));
+    json_decref(document);
+    expect("compute", "", "add threads to go");
+    model->nodes[1].state = NODE_LEFT;
+    document = status_document(model, 0);
+    ck_assert(json_is_null(json_object_get(document, "advice")));
+    json_decref(document);
+    expect("compute", "", "add threads or nodes");
+}
+END_TEST
+
 START_TEST(document__of_a_large_run_is_bounded_and_fits_a_terminal)
 {
     char line[VIEW_LINE_MAX];
@@ -196,6 +217,7 @@ int main(void)
     tcase_add_test(tcase, bottleneck__waiting_for_a_slow_node_is_not_network_time);
     tcase_add_test(tcase, bottleneck__bad_links_are_traced_to_their_common_end);
     tcase_add_test(tcase, bottleneck__other_causes);
+    tcase_add_loop_test(tcase, advice__is_that_of_an_active_member, GROWTH_BATCH, GROWTH_LINK + 1);
     tcase_add_test(tcase, document__of_a_large_run_is_bounded_and_fits_a_terminal);
     tcase_add_test(tcase, document__text_keeps_only_printable_utf8);
     tcase_add_test(tcase, events__a_lost_node_outlasts_routine_events);
