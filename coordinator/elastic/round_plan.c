@@ -16,6 +16,10 @@ static const double per_followed_exchange = 4, per_follower_transfer = 2;
 
 static const double follower_stretch_max = 8; /* of the period, for one follower's slow link */
 
+/* Long rounds cost more loss than four bits do (docs/benchmarks/merge-rules.md). */
+static const double int4_from_steps = 6;
+static const double int4_hysteresis = 1.5;
+
 /* Floats.  The deltas of an only member are f32 while that costs little. */
 enum { EXACT_ALONE_MAX = 1 << 22 };
 
@@ -63,7 +67,21 @@ static double exchange_ns(const struct shares_problem *problem, const struct sha
     return slowest_ns;
 }
 
-static uint32_t choose_codec(const struct shares_problem *problem, const struct shares *rounds)
+/* Fewer bits shorten neither a round trip nor a round that its period bounds.  The links' rates are
+ * optimistic on a shared medium, so only a measured exchange leads back to int8. */
+static bool needs_int4(const struct shares_problem *problem, const struct shares *rounds,
+                       double step_ns)
+{
+    const double transfer_ns = exchange_ns(problem, rounds, CODEC_INT8) - round_trip_ns(rounds);
+    const double limit_ns = fmax(int4_from_steps * step_ns, rounds->period_ns);
+
+    if (problem->running.is_local && problem->running.codec == CODEC_INT4)
+        return !is_measured(problem, rounds) || int4_hysteresis * transfer_ns > limit_ns;
+    return transfer_ns > limit_ns;
+}
+
+static uint32_t choose_codec(const struct shares_problem *problem, const struct shares *rounds,
+                             double step_ns)
 {
     const struct elastic_model *model = problem->model;
 
@@ -71,7 +89,7 @@ static uint32_t choose_codec(const struct shares_problem *problem, const struct 
         return model->count <= EXACT_ALONE_MAX ? CODEC_F32 : estimate_log_codec(model);
     if (model->codec != STRATEGY_CODEC_AUTO)
         return model->codec;
-    return CODEC_INT8;
+    return needs_int4(problem, rounds, step_ns) ? CODEC_INT4 : CODEC_INT8;
 }
 
 /* Raises the period, but not beyond the most steps that a round may have. */
@@ -91,7 +109,7 @@ void round_plan_choose(const struct shares_problem *problem, struct shares *roun
     /* Equalizing works on the delta of a round, so its rounds stay short without a peer too. */
     if (rounds->size == 1 && problem->model->merge != MERGE_EQUALIZE)
         rounds->period_ns = fmax(rounds->period_ns, alone_period_ns);
-    rounds->codec = choose_codec(problem, rounds);
+    rounds->codec = choose_codec(problem, rounds, step_ns);
     rounds->exchange_ns = exchange_ns(problem, rounds, rounds->codec);
     text_format(rounds->reason, sizeof rounds->reason,
                 "a step computes for %.1f ms and an exchange %s %.1f ms (%.1f ms of CPU)",

@@ -151,6 +151,51 @@ END_TEST
 
 /* ---------- the codec and the mode ---------- */
 
+START_TEST(codec__follows_the_measured_exchange_with_hysteresis)
+{
+    /* A step takes 80 ms.  Each wait is that of the codec before it. */
+    static const struct {
+        uint64_t wait_ms;
+        uint32_t codec;
+    } sequence[] = {{460, CODEC_INT8}, {500, CODEC_INT4}, {260, CODEC_INT4},
+                    {180, CODEC_INT4}, {150, CODEC_INT8}, {300, CODEC_INT8}};
+
+    reset(2, 16);
+    install();
+    for (size_t i = 0; i < sizeof sequence / sizeof *sequence; i++) {
+        measure_wait(sequence[i].wait_ms);
+        ck_assert(review() == (running.codec != sequence[i].codec));
+        install();
+        ck_assert_uint_eq(running.codec, sequence[i].codec);
+        ck_assert(!review()); /* although the probed rates are high */
+    }
+}
+END_TEST
+
+START_TEST(codec__is_int4_on_a_slow_probed_link_unless_the_user_chose)
+{
+    reset(2, 16);
+    for (struct group_member *at = table.all; at->member; at++) {
+        at->report.times.rate_bps = 100000;
+        at->model.codec = _i == 0 ? STRATEGY_CODEC_AUTO : CODEC_INT8;
+    }
+    install();
+    ck_assert_uint_eq(running.codec, _i == 0 ? CODEC_INT4 : CODEC_INT8);
+}
+END_TEST
+
+START_TEST(codec__stays_int8_if_the_wait_is_latency)
+{
+    reset(2, 16);
+    for (struct group_member *at = table.all; at->member; at++)
+        at->report.times.rtt_ns = 600 * MS;
+    install();
+    measure_wait(610);
+    install();
+    ck_assert_uint_eq(running.codec, CODEC_INT8);
+}
+END_TEST
+
 START_TEST(mode__returns_to_sync_by_the_length_of_the_measured_codec)
 {
     reset(2, 16);
@@ -319,6 +364,9 @@ int main(void)
     tcase_add_test(tcase, period__leaves_the_link_to_a_follower);
     tcase_add_loop_test(tcase, period__of_an_only_member_is_short_if_it_equalizes, 0,
                         ELASTIC_MERGES);
+    tcase_add_test(tcase, codec__follows_the_measured_exchange_with_hysteresis);
+    tcase_add_loop_test(tcase, codec__is_int4_on_a_slow_probed_link_unless_the_user_chose, 0, 2);
+    tcase_add_test(tcase, codec__stays_int8_if_the_wait_is_latency);
     tcase_add_loop_test(tcase, mode__returns_to_sync_by_the_length_of_the_measured_codec, 0, 2);
     tcase_add_test(tcase, shares__follow_speed_and_sum_to_the_batch_if_fixed_costs_are_small);
     tcase_add_loop_test(tcase, shares__grow_with_the_root_of_the_fixed_cost_and_then_stay, 0, 2);
