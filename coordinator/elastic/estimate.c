@@ -6,6 +6,8 @@
 static const double assumed_sample_ns = 1e6, assumed_rate_bps = 125e6; /* before any measurement */
 static const double assumed_sample_ns_per_float = 0.2;
 
+enum { MEASURED_EXCHANGES = 3 }; /* of a view, before its waits count */
+
 bool estimate_is_measured(const struct group_member *who)
 {
     const uint64_t sample_ns = who->report.times.sample_ns;
@@ -46,19 +48,22 @@ struct elastic_times estimate_times(const struct shares_problem *problem,
     return times;
 }
 
-double estimate_wait_ns(const struct shares_problem *problem)
+struct measured_waits estimate_waits(const struct shares_problem *problem)
 {
-    double wait_ns = (double)INFINITY;
+    struct measured_waits waits = {.are_known = true, .least_ns = (double)INFINITY};
 
+    if (problem->running.size < 2)
+        return (struct measured_waits){.are_known = false};
     for (uint32_t rank = 0; rank < problem->running.size; rank++) {
         const struct elastic_report *report = &problem->running.ranks[rank].who->report;
+        const double wait_ns = (double)report->times.wait_ns;
 
         if (report->exchanges < MEASURED_EXCHANGES)
-            return 0;
-        if ((double)report->times.wait_ns < wait_ns)
-            wait_ns = (double)report->times.wait_ns;
+            return (struct measured_waits){.are_known = false};
+        waits.least_ns = wait_ns < waits.least_ns ? wait_ns : waits.least_ns;
+        waits.longest_ns = wait_ns > waits.longest_ns ? wait_ns : waits.longest_ns;
     }
-    return problem->running.size > 1 ? wait_ns : 0;
+    return waits;
 }
 
 double estimate_compute_ns(const struct elastic_times *times, uint32_t samples,

@@ -6,7 +6,13 @@
 
 #include <coordinator/elastic/plan.h>
 
-enum { MEASURED_EXCHANGES = 3 }; /* of a view, before its waits count */
+/* The running members' mean waits for an exchange.  The member that starts last waits least, and
+ * not at all if it finds all data there already. */
+struct measured_waits {
+    bool are_known;    /* otherwise both are 0 */
+    double least_ns;   /* what the network adds to a synchronous step */
+    double longest_ns; /* what an exchange lasts */
+};
 
 bool estimate_is_measured(const struct group_member *who);
 
@@ -14,9 +20,7 @@ bool estimate_is_measured(const struct group_member *who);
 struct elastic_times estimate_times(const struct shares_problem *problem,
                                     const struct group_member *who);
 
-/* The mean wait of the running member that waits least, which is for the network alone.  0: not
- * known. */
-double estimate_wait_ns(const struct shares_problem *problem);
+struct measured_waits estimate_waits(const struct shares_problem *problem);
 
 /* For a gradient, without the optimizer's step. */
 double estimate_compute_ns(const struct elastic_times *times, uint32_t samples,

@@ -60,7 +60,7 @@ static struct shares best_rounds(const struct shares_problem *problem)
  * but the reports do not reveal one. */
 static double with_link_ns(const struct shares_problem *problem, const struct shares *rounds)
 {
-    const double exchange_ns = estimate_wait_ns(problem) *
+    const double exchange_ns = estimate_waits(problem).longest_ns *
                                estimate_bytes(problem, CODEC_F32, rounds->size) /
                                estimate_bytes(problem, CODEC_F32, problem->running.size);
     const double steps = exchange_ns / local_shares_mean_step_ns(problem, rounds);
@@ -131,7 +131,7 @@ enum growth_limit growth_limit(const struct shares_problem *problem)
     struct shares_problem now = *problem;
 
     if (problem->totals.batch == 0 || running->size == ELASTIC_MEMBERS_MAX ||
-        estimate_wait_ns(problem) <= 0)
+        !estimate_waits(problem).are_known)
         return GROWTH_OPEN;
     for (now.count = 0; now.count < running->size; now.count++) {
         now.candidates[now.count] = running->ranks[now.count].who;

@@ -44,7 +44,7 @@ static double round_trip_ns(const struct shares *rounds)
 static bool is_measured(const struct shares_problem *problem, const struct shares *rounds)
 {
     return problem->running.is_local && problem->running.size == rounds->size &&
-           estimate_wait_ns(problem) > 0;
+           estimate_waits(problem).are_known;
 }
 
 /* A measured wait is scaled from the codec that it was measured with, except for its round trip. */
@@ -55,7 +55,7 @@ static double exchange_ns(const struct shares_problem *problem, const struct sha
     double slowest_ns = 0;
 
     if (is_measured(problem, rounds)) {
-        const double wait_ns = estimate_wait_ns(problem);
+        const double wait_ns = estimate_waits(problem).longest_ns;
         const double latency_ns = fmin(round_trip_ns(rounds), wait_ns);
         const double measured_bytes = estimate_bytes(problem, problem->running.codec, rounds->size);
 

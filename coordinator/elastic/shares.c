@@ -44,7 +44,7 @@ static bool runs_steps(const struct shares_problem *problem)
 static struct planner_problem planner_problem(const struct shares_problem *problem,
                                               struct step_plan *running)
 {
-    const double wait_ns = estimate_wait_ns(problem);
+    const double wait_ns = estimate_waits(problem).least_ns;
     struct planner_problem out = {
         .leaves = elastic_leaves(problem->totals.batch, problem->totals.micro_batch),
         .vector_bytes = (double)problem->model->count * sizeof(float),
@@ -127,8 +127,8 @@ static bool rounds_pay(const struct shares_problem *problem, const struct shares
 {
     struct strategy_context context = strategy_context(problem, rounds);
     struct decision decision = {.steps_max = 0};
-    bool is_known =
-        problem->running.size == 1 || estimate_wait_ns(problem) > 0 || steps->is_exchange_long;
+    bool is_known = problem->running.size == 1 || estimate_waits(problem).least_ns > 0 ||
+                    steps->is_exchange_long;
 
     context.last = (struct observation){.steps = 1,
                                         .nodes = rounds->size,
@@ -139,24 +139,16 @@ static bool rounds_pay(const struct shares_problem *problem, const struct shares
     return is_known && rounds->size > 1 && decision.mode.exchange == EXCHANGE_DELTAS;
 }
 
-/* A gradient takes longer than the measured deltas by at most the ratio of their lengths.  The
- * longest wait counts, since the member that starts last may find all data there already. */
+/* A gradient takes longer than the measured deltas by at most the ratio of their lengths. */
 static bool has_recovered(const struct shares_problem *problem, const struct shares *steps,
                           const struct shares *rounds)
 {
     const struct elastic_totals *totals = &problem->totals;
-    double wait_ns = 0;
+    const struct measured_waits waits = estimate_waits(problem);
 
-    for (uint32_t rank = 0; rank < problem->running.size; rank++) {
-        const struct elastic_report *report = &problem->running.ranks[rank].who->report;
-
-        if (report->exchanges < MEASURED_EXCHANGES)
-            return false;
-        wait_ns = fmax(wait_ns, (double)report->times.wait_ns);
-    }
-    return problem->running.is_local && problem->running.size == rounds->size && rounds->size > 1 &&
+    return problem->running.is_local && problem->running.size == rounds->size && waits.are_known &&
            totals->steps + RETURN_STEPS_MIN <= totals->steps_total &&
-           wait_ns * estimate_bytes(problem, CODEC_F32, rounds->size) <
+           waits.longest_ns * estimate_bytes(problem, CODEC_F32, rounds->size) <
                affordable * rounds->step_ns *
                    estimate_bytes(problem, problem->running.codec, rounds->size) &&
            steps->step_ns < (1 + affordable) * rounds->step_ns;

@@ -164,6 +164,7 @@ START_TEST(codec__follows_the_measured_exchange_with_hysteresis)
     install();
     for (size_t i = 0; i < sizeof sequence / sizeof *sequence; i++) {
         measure_wait(sequence[i].wait_ms);
+        table.all[1].report.times.wait_ns = 0; /* it starts last, and finds the data there */
         ck_assert(review() == (running.codec != sequence[i].codec));
         install();
         ck_assert_uint_eq(running.codec, sequence[i].codec);
@@ -329,7 +330,7 @@ START_TEST(growth__is_limited_by_the_batch_the_leaves_or_the_link)
                  {ELASTIC_LOCAL, 16, 1024, 16, 100, 1, GROWTH_OPEN},
                  {ELASTIC_LOCAL, 40, 4000, 16, 0, 1, GROWTH_OPEN},
                  {ELASTIC_LOCAL, 4, 64, 16, 0, 20000, GROWTH_LINK},
-                 {ELASTIC_LOCAL, 16, 16, 16, 100, 0, GROWTH_OPEN}, /* not measured */
+                 {ELASTIC_LOCAL, 16, 16, 16, 100, 0, GROWTH_BATCH},
                  {ELASTIC_SYNC, 2, 24, 4, 0, 3, GROWTH_OPEN},
                  {ELASTIC_SYNC, 4, 16, 4, 0, 3, GROWTH_LEAVES},
                  {ELASTIC_SYNC, 4, 4, 1, 0, 3, GROWTH_BATCH},
@@ -344,9 +345,11 @@ START_TEST(growth__is_limited_by_the_batch_the_leaves_or_the_link)
     }
     install();
     ck_assert_uint_eq(running.size, cases[_i].size);
-    measure_wait(cases[_i].wait_ms);
     const struct roles_config now = config();
 
+    roles_advise(&now);
+    ck_assert_int_eq(members[0].plan.growth, GROWTH_OPEN); /* until exchanges are measured */
+    measure_wait(cases[_i].wait_ms);
     roles_advise(&now);
     ck_assert_int_eq(members[0].plan.growth, cases[_i].limit);
 }
