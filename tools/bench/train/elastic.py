@@ -1,153 +1,122 @@
 # SPDX-License-Identifier: MIT
-"""How much sooner do two machines reach a loss with gradwire.torch.Elastic, and with its peers?
+"""How much sooner do 2, 4 and 8 machines reach a loss with gradwire.torch.Elastic, and with its peers?
 
-  PYTHON_WITH_TORCH tools/bench/train/elastic.py --json docs/benchmarks/elastic.jsonl [SUITE ...]
+  PYTHON_WITH_TORCH tools/bench/train/elastic.py --json docs/benchmarks/elastic.jsonl [--budget MINUTES]
   tools/bench/train/elastic.py --from docs/benchmarks/elastic.jsonl --write docs/benchmarks/elastic.md
 
-Needs a release build (in build, or $GRADWIRE_BUILD), root, iproute2, dict-gcide, torchft, transformers, peft and an
-idle machine. All suites take about 75 minutes. Results accumulate, and the page uses the newest of each run.
+Needs a release build (in build, or $GRADWIRE_BUILD), root, iproute2, dict-gcide, torchft, transformers, peft and two
+idle cores. The most important runs come first. Runs that have a result in the --json file are skipped, except those of
+Elastic from a different commit. Delete the file after changing the benchmark itself.
 """
 
 import argparse
-import contextlib
 import dataclasses
-import json
-import subprocess
+import os
+import re
 import sys
-import tempfile
 import time
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 sys.dont_write_bytecode = True
 ROOT = Path(__file__).resolve().parents[3]
-sys.path[:0] = [str(ROOT / part) for part in ("tools/bench/common", "tools/netem")]
+sys.path[:0] = [str(ROOT / part) for part in ("tools/bench/common", "tools/netem", "python")]
 import elastic_page  # noqa: E402
-import launch  # noqa: E402
 import network  # noqa: E402
 import records  # noqa: E402
-from elastic_runs import SUITES, Run  # noqa: E402
-
-TIMEOUT_S = 900
-POLL_S = 0.1
+from elastic_results import Results  # noqa: E402
+from elastic_runs import ALONE, FURTHER, GROUPS, LORA, PEERS, RESTART, SEEDS, Run, peer_runs  # noqa: E402
 
 
-class Machines:
-    """The processes of one run."""
-
-    def __init__(self, run: Run, net: network.Network | None, directory: Path, cleanup: contextlib.ExitStack) -> None:
-        self.run, self.net, self.directory, self.cleanup = run, net, directory, cleanup
-        build = network.build_directory()
-        self.environment = launch.torch_environment()
-        if net and run.side == "elastic":
-            self.environment["GRADWIRE_JOIN"] = address = f"{net.address(0)}:7171"
-            self.start(
-                "coordinator",
-                0,
-                [
-                    build / "bin/gradwire-coordinator",
-                    "group",
-                    "--listen",
-                    address,
-                    "--nodes",
-                    str(len(run.speeds)),
-                    "--out",
-                    directory / "run",
-                ],
-            )
-        self.ranks = [self.start_rank(rank) for rank in range(len(run.speeds))]
-
-    def start(self, name: str, node: int, command: launch.Command) -> subprocess.Popen[bytes]:
-        with open(self.directory / f"{name}.out", "a") as out, open(self.directory / f"{name}.log", "a") as log:
-            process = subprocess.Popen(
-                [*(self.net.node(node) if self.net else []), *command],
-                stdin=subprocess.DEVNULL,
-                stdout=out,
-                stderr=log,
-                env=self.environment,
-                cwd=self.directory,
-                start_new_session=True,
-            )
-        self.cleanup.callback(launch.stop, process)
-        return process
-
-    def start_rank(self, rank: int) -> subprocess.Popen[bytes]:
-        (self.directory / f"started-{rank}").unlink(missing_ok=True)
-        return self.start(
-            str(rank),
-            rank,
-            [
-                sys.executable,
-                Path(__file__).with_name("elastic_rank.py"),
-                json.dumps(dataclasses.asdict(self.run)),
-                str(rank),
-                self.directory,
-            ],
-        )
-
-    def wait(self) -> dict[str, Any]:
-        """Returns what rank 0 printed. Kills and restarts the last rank if the run asks for it."""
-        last, deadline = len(self.ranks) - 1, time.monotonic() + TIMEOUT_S
-        kill_at, kills, down_s = None, 0, 0.0
-        while self.ranks[0].poll() is None and not any(process.poll() for process in self.ranks):
-            before = time.monotonic()
-            if before > deadline:
-                raise launch.RunFailed(f"not finished after {TIMEOUT_S} s")
-            time.sleep(POLL_S)
-            is_up = (self.directory / f"started-{last}").exists()
-            down_s += time.monotonic() - before if kills and not is_up else 0
-            if self.run.kill_every_s and is_up and kill_at is None:
-                kill_at = before + self.run.kill_every_s
-            if kill_at and before >= kill_at and self.ranks[last].poll() is None:
-                launch.stop(self.ranks[last])
-                self.ranks[last] = self.start_rank(last)
-                kill_at, kills = kill_at + self.run.kill_every_s, kills + 1
-        for rank, process in enumerate(self.ranks):
-            if process.poll():
-                raise launch.RunFailed(f"rank {rank}: {(self.directory / f'{rank}.log').read_text()[-600:]}")
-        result: dict[str, Any] = json.loads((self.directory / "0.out").read_text().splitlines()[-1])
-        return result | ({"kills": kills, "down_s": round(down_s, 1)} if self.run.kill_every_s else {})
+def ordered_runs(results: Results) -> Iterator[Run]:
+    """Lazy, because the peers' later seeds use the settings that were best with the first."""
+    for seed in SEEDS:
+        yield from (run.with_seed(seed) for run in [*ALONE["gpt"], *GROUPS, *FURTHER.values()])
+        if seed == 0:
+            yield from (peer_runs(side, group)[0] for group in GROUPS for side in PEERS)
+    yield from [RESTART, *ALONE["lora"], LORA]
+    yield from (run for group in GROUPS for side in PEERS for run in peer_runs(side, group)[1:])
+    for seed in SEEDS[1:]:
+        yield from (results.best_setting(side, group.with_seed(seed)) for group in GROUPS for side in PEERS)
+    for seed in SEEDS[1:]:
+        yield from (run.with_seed(seed) for run in [RESTART, *ALONE["lora"], LORA])
 
 
-def measure(run: Run, keep: Path | None) -> dict[str, Any]:
-    with contextlib.ExitStack() as cleanup:
-        directory = Path(tempfile.mkdtemp(dir=keep) if keep else cleanup.enter_context(tempfile.TemporaryDirectory()))
-        net = None
-        if run.link:
-            net = cleanup.enter_context(launch.torch_network(run.link, len(run.speeds), run.seed + 1, directory))
-        return Machines(run, net, directory, cleanup).wait()
+def batches(results: Results, is_wanted: Callable[[Run], bool]) -> Iterator[list[Run]]:
+    """Runs of one machine come in pairs, one for each core."""
+    waiting: list[Run] = []
+    for run in filter(is_wanted, ordered_runs(results)):
+        if waiting and run.machines > 1:
+            yield waiting
+            waiting = []
+        waiting.append(run)
+        if run.machines > 1 or len(waiting) == 2:
+            yield waiting
+            waiting = []
+    if waiting:
+        yield waiting
+
+
+def measure(runs: list[Run], setup: dict[str, str], results: Results, options: argparse.Namespace) -> None:
+    os.environ.update(OMP_NUM_THREADS="1", GRADWIRE_BIN=str(network.build_directory() / "bin"))
+    os.environ["TOKENIZERS_PARALLELISM"] = "false"
+    import elastic_machines  # imports PyTorch, which reads the environment
+
+    for run, result in zip(runs, elastic_machines.measure(runs, options.keep), strict=True):
+        used = {key: value for key, value in setup.items() if key != "Commit" or run.side == "elastic"}
+        results.records[run] = {"run": dataclasses.asdict(run), **result, "setup": used | elastic_machines.versions()}
+        print(f"{run}: {elastic_page.summary(results, run)}", flush=True)
+        if options.json:
+            records.append(options.json, results.records[run])
+
+
+def measure_all(results: Results, options: argparse.Namespace) -> None:
+    setup, start, estimated_s = records.setup(network.build_directory()), time.monotonic(), 0.0
+
+    def is_wanted(run: Run) -> bool:
+        is_done = run in results.records and results.records[run]["setup"].get("Commit") in (None, setup["Commit"])
+        return not is_done and bool(options.only.search(str(run)))
+
+    for runs in batches(results, is_wanted):
+        seconds = max(run.estimate_s() for run in runs)
+        if (estimated_s if options.list else time.monotonic() - start) + seconds > 60 * options.budget:
+            print(f"stopping after the budget of {options.budget:g} minutes; run the same command to resume")
+            return
+        estimated_s += seconds
+        if options.list:
+            print(f"{estimated_s / 60:5.1f} min  {' | '.join(map(str, runs))}")
+        else:
+            measure(runs, setup, results, options)
+
+
+def pattern(text: str) -> re.Pattern[str]:
+    try:
+        return re.compile(text)
+    except re.error as error:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a regular expression: {error}") from None
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("suites", nargs="*", metavar="SUITE", help=f"{', '.join(SUITES)} (all)")
-    parser.add_argument("--link", action="append", help="leave out the runs on other links; repeatable")
+    parser.add_argument("--list", action="store_true", help="print the remaining runs, and when each would end")
+    parser.add_argument("--only", type=pattern, default="", metavar="REGEX", help="the runs whose names match")
+    parser.add_argument(
+        "--budget", type=float, default=float("inf"), metavar="MINUTES", help="start no run that would end later"
+    )
     parser.add_argument("--json", type=Path, metavar="FILE", help="append the results to FILE")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the logs in DIR")
     parser.add_argument("--from", dest="source", type=Path, metavar="FILE", help="read results instead of measuring")
     parser.add_argument("--write", type=Path, metavar="PAGE", help="write the page and its plots")
     options = parser.parse_args()
-    if unknown := set(options.suites) - set(SUITES):
-        parser.error(f"unknown suite {', '.join(sorted(unknown))}; choose from {', '.join(SUITES)}")
-    results = records.load(options.source, "run", "curve", "setup") if options.source else []
-    failed = False
-    for run in [] if options.source else [run for suite in options.suites or SUITES for run in SUITES[suite]]:
-        if run.link and options.link and run.link not in options.link:
-            continue
-        try:
-            result = measure(run, options.keep)
-        except launch.RunFailed as error:
-            print(f"{run.key()}: {error}", file=sys.stderr)
-            failed = True
-            continue
-        setup = records.setup(network.build_directory()) | {"PyTorch": result.pop("torch")}
-        results.append({"run": dataclasses.asdict(run), **result, "setup": setup})
-        print(f"{run.key()}: {result['curve'][-1][0]} s, loss {result['curve'][-1][1]}", flush=True)
-        if options.json:
-            records.append(options.json, results[-1])
-    if options.write:
+    source = options.source or (options.json if options.json and options.json.exists() else None)
+    results = Results(records.load(source, "run", "setup") if source else [])
+    if options.keep:
+        options.keep.mkdir(parents=True, exist_ok=True)
+    if not options.source:
+        measure_all(results, options)
+    if options.write and not options.list:
         elastic_page.write(options.write, results)
-    return int(failed)
+    return int(not options.source and not all(map(results.has, results.records)))
 
 
 if __name__ == "__main__":

@@ -1,161 +1,118 @@
 # SPDX-License-Identifier: MIT
-"""One machine of the elastic benchmark: elastic_rank.py RUN_AS_JSON RANK DIRECTORY
+"""One machine of the elastic benchmark, in a plain loop or with Elastic."""
 
-Rank 0 copies its weights at intervals, evaluates them after the run, and prints the losses as JSON.
-"""
-
-import contextlib
-import json
-import sys
+import copy
+import itertools
 import time
-from collections.abc import Callable
-from datetime import timedelta
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 import torch
-from elastic_runs import Run
-from elastic_tasks import TASKS, Task
-from torch import Tensor, nn
-from torch import distributed as dist
-from torch.distributed.algorithms.ddp_comm_hooks import default_hooks
-from torch.distributed.algorithms.model_averaging import averagers
+from elastic_clock import Clock
+from elastic_runs import PEER_LIMIT_S, WORKLOADS, Run
+from elastic_tasks import Muon, Task
+from gradwire.torch import Elastic
+from torch import Tensor
 
-POINTS = 20
+UNEQUAL_MICRO_BATCH = 2
 
 
 class Machine:
-    def __init__(self, run: Run, rank: int, directory: Path) -> None:
-        self.run, self.rank, self.directory = run, rank, directory
-        self.task: Task = TASKS[run.task](run.samples)
-        self.scheduler = self.task.warm_up(run.batch)
-        self.trained = [tensor for tensor in self.task.model.parameters() if tensor.requires_grad]
-        self.copies: list[tuple[float, list[Tensor]]] = []
-        self.start = time.perf_counter()
-        self.step_times: list[tuple[float, int]] = []
+    """Rank 0 copies the group's weights at intervals, and evaluates the copies after the run."""
 
-    def backward(self, model: nn.Module, batch: Tensor) -> Tensor:
-        """A slow machine pauses in proportion to its CPU time."""
-        before = time.thread_time()
-        loss: Tensor = model(batch)
-        loss.backward()
-        if self.run.speeds[self.rank] < 1:
-            time.sleep((time.thread_time() - before) * (1 / self.run.speeds[self.rank] - 1))
+    def __init__(self, run: Run, rank: int, task: Task, directory: Path) -> None:
+        self.run, self.rank, self.task, self.directory = run, rank, task, directory
+        self.trained: list[Tensor] = [tensor for tensor in task.model.parameters() if tensor.requires_grad]
+        self.train = task.train[: run.samples]
+        self.optimizers = [task.optimizer, *([Muon(task)] if run.side == "muon" else [])]
+        self.schedulers = [task.warm_up(optimizer, run.batch) for optimizer in self.optimizers]
+        self.details: dict[str, Any] = {}
+        self.services: list[object] = []  # that other machines may need after this one's loop
+        self._copies = [(0.0, 0, [tensor.detach().clone() for tensor in self.trained])]
+        self._pass_ends: list[float] = []
+
+    def warm_caches(self) -> None:
+        """The first step of a forked process is slow. This one leaves the weights and the optimizer as they are."""
+        self.task.model(self.train[: self.run.batch // self.run.machines]).backward()
+        copy.deepcopy(self.task.optimizer).step()
+        self.task.model.zero_grad()
+
+    def start(self) -> None:
+        (self.directory / f"started-{self.rank}").touch()
+        self.clock = Clock(self.run.speed(self.rank), sleeps=self.run.machines > 1)
+
+    def backward(self, batch: Tensor) -> Tensor:
+        with self.clock.charging(WORKLOADS[self.run.task].pass_s(len(batch))):
+            loss: Tensor = self.task.model(batch)
+            loss.backward()
+        self._pass_ends.append(time.perf_counter())
         return loss
 
-    def note(self, samples: int, is_final: bool = False) -> None:
-        self.step_times.append((time.perf_counter() - self.start, samples))
-        if self.rank == 0 and (
-            is_final or (len(self.copies) + 1) * self.run.samples <= POINTS * samples < POINTS * self.run.samples
-        ):
-            self.copies.append((self.step_times[-1][0], [parameter.detach().clone() for parameter in self.trained]))
+    def is_copy_due(self, samples: int) -> bool:
+        def point(samples: int) -> int:
+            return samples * self.run.points // self.run.samples
 
-    def loop(self, model: nn.Module, after_step: Callable[[], Any] = lambda: None) -> None:
-        self.start = time.perf_counter()
-        for step, batch in enumerate(self.task.train.split(self.run.batch), 1):
-            self.task.optimizer.zero_grad()
-            self.backward(model, batch[self.rank :: len(self.run.speeds)])
-            self.task.optimizer.step()
-            self.scheduler.step()
-            after_step()
-            self.note(step * self.run.batch)
-        self.note(self.run.samples, is_final=True)
+        return self.rank == 0 and samples < self.run.samples and point(samples) > point(self._copies[-1][1])
 
-    def curve(self) -> list[tuple[float, float]]:
-        points = []
-        with torch.no_grad():
-            for seconds, values in self.copies:
-                torch._foreach_copy_(tuple(self.trained), values)
-                points.append((round(seconds, 2), round(self.task.model(self.task.held_out).item(), 4)))
-        return points
+    def copy(self, samples: int, weights: Sequence[Tensor]) -> None:
+        self._copies.append((self.clock.seconds(), samples, [tensor.detach().clone() for tensor in weights]))
 
+    def loop(self, after_step: Callable[[int], Sequence[Tensor] | None]) -> None:
+        """`after_step` returns the group's weights if the step of that number has produced new ones."""
+        self.start()
+        for step, batch in enumerate(self.train.split(self.run.batch), 1):
+            self.task.model.zero_grad()
+            self.backward(batch[self.rank :: self.run.machines])
+            for optimizer, scheduler in zip(self.optimizers, self.schedulers, strict=True):
+                optimizer.step()
+                scheduler.step()
+            if (weights := after_step(step)) is None or self.rank > 0:
+                continue
+            samples = step * self.run.batch
+            is_last = samples == self.run.samples or (self.run.is_peer and self.clock.seconds() >= PEER_LIMIT_S)
+            if is_last or self.is_copy_due(samples):
+                self.copy(samples, weights)
+            if is_last:
+                return
 
-def join_gloo(machine: Machine) -> None:
-    dist.init_process_group(
-        "gloo", init_method=f"file://{machine.directory}/store", rank=machine.rank, world_size=len(machine.run.speeds)
-    )
-    dist.barrier()
+    @torch.no_grad()
+    def result(self) -> dict[str, Any]:
+        curve = []
+        for seconds, samples, weights in self._copies:
+            torch._foreach_copy_(self.trained, weights)
+            curve.append((round(seconds, 2), samples, round(self.task.model(self.task.held_out).item(), 4)))
+        return {
+            "curve": curve,
+            "parameters": sum(tensor.numel() for tensor in self.trained),
+            "longest_pause_s": round(max(end - start for start, end in itertools.pairwise(self._pass_ends)), 2),
+            "late_s": round(max(0, -self.clock.owed_s), 2) if self.run.machines > 1 else 0,
+            "other_cpu_ms": round(1000 * self.clock.other_s / len(self._pass_ends), 2),
+            **self.details,
+        }
 
 
 def alone(machine: Machine) -> None:
-    machine.loop(machine.task.model)
+    machine.loop(lambda _: machine.trained)
 
 
-def ddp(machine: Machine) -> None:
-    join_gloo(machine)
-    model = nn.parallel.DistributedDataParallel(machine.task.model, gradient_as_bucket_view=True, bucket_cap_mb=1)
-    model.register_comm_hook(None, default_hooks.fp16_compress_hook)
-    machine.loop(model)
-
-
-def post_local(machine: Machine) -> None:
-    """What PostLocalSGDOptimizer does after its warm-up, but timed so that the last step averages."""
-    join_gloo(machine)
-    averager = averagers.PeriodicModelAverager(int(machine.run.setting), warmup_steps=int(machine.run.setting) - 1)
-    machine.loop(machine.task.model, lambda: averager.average_parameters(machine.trained))
-
-
-def torchft_local(machine: Machine) -> None:
-    import torchft
-    from torchft import coordination, local_sgd
-
-    size, model = len(machine.run.speeds), machine.task.model
-    with contextlib.ExitStack() as cleanup:
-        if machine.rank == 0:
-            cleanup.callback(coordination.LighthouseServer("10.77.0.1:29510", min_replicas=size).shutdown)
-        store = dist.TCPStore("127.0.0.1", 0, is_master=True, wait_for_workers=False)
-        manager = torchft.Manager(
-            torchft.ProcessGroupGloo(timedelta(seconds=60)),
-            model.load_state_dict,
-            model.state_dict,
-            size,
-            use_async_quorum=False,
-            rank=0,
-            world_size=1,
-            store_addr=f"10.77.0.{machine.rank + 1}",
-            store_port=store.port,
-            lighthouse_addr="http://10.77.0.1:29510",
-            replica_id=f"m{machine.rank}",
-            hostname=f"10.77.0.{machine.rank + 1}",
-            init_sync=False,
-        )
-        cleanup.callback(manager.shutdown, wait=False)
-        manager.start_quorum()  # connects, before the clock starts
-        manager.should_commit()
-        with local_sgd.LocalSGD(manager, model, machine.task.optimizer, int(machine.run.setting)):
-            machine.loop(model)
-        if manager.current_step() != 1 + machine.run.samples // machine.run.batch // int(machine.run.setting):
-            sys.exit(f"torchft committed only {manager.current_step()} rounds")
+def agreed_weights(group: Elastic, machine: Machine) -> Sequence[Tensor]:
+    """In local mode, the model also holds this member's unmerged steps. No public call leaves those out."""
+    session = group._joined()
+    address = session.member.progress()[1]
+    return session.replica.weights.layout.at(address).parameters if address else machine.trained
 
 
 def elastic(machine: Machine) -> None:
-    from gradwire.torch import Elastic
-
     run, task = machine.run, machine.task
-    micro_batch = 2 if min(run.speeds) < 1 else run.batch // len(run.speeds)
-    with Elastic(task.model, task.optimizer, scheduler=machine.scheduler, mode=run.setting, checkpoint=False) as group:
-        machine.start = time.perf_counter()
-        (machine.directory / f"started-{machine.rank}").touch()
-        for batch in group.batches(task.train, batch=run.batch, micro_batch=micro_batch):
-            group.step(machine.backward(task.model, batch))
-            machine.note(group.steps * run.batch)
-        machine.note(run.samples, is_final=True)
-
-
-def main() -> None:
-    run, rank = Run(**json.loads(sys.argv[1])), int(sys.argv[2])
-    torch.set_num_threads(1)
-    torch.set_flush_denormal(True)
-    torch.manual_seed(run.seed)
-    machine = Machine(run, rank, Path(sys.argv[3]))
-    {"alone": alone, "ddp": ddp, "post-local": post_local, "torchft": torchft_local, "elastic": elastic}[run.side](
-        machine
-    )
-    if rank == 0:
-        times = [0.0, *(seconds for seconds, _ in machine.step_times)]
-        pause = max(later - earlier for earlier, later in zip(times[1:], times[2:], strict=False))
-        print(json.dumps({"curve": machine.curve(), "longest_pause": round(pause, 2), "torch": torch.__version__}))
-
-
-if __name__ == "__main__":
-    main()
+    micro_batch = UNEQUAL_MICRO_BATCH if run.variant == "unequal" else run.batch // run.machines
+    options: dict[str, Any] = {} if run.setting == "auto" else {"merge": run.setting}
+    options |= {"mode": "auto" if run.machines > 1 else "local", "name": f"m{machine.rank}"}
+    with Elastic(task.model, task.optimizer, scheduler=machine.schedulers, checkpoint=False, **options) as group:
+        machine.start()
+        for batch in group.batches(machine.train, batch=run.batch, micro_batch=micro_batch, shuffle=False):
+            group.step(machine.backward(batch))
+            if machine.rank == 0 and machine.is_copy_due(samples := group._status().samples):
+                machine.copy(samples, agreed_weights(group, machine))
+        machine.copy(run.samples, machine.trained)
+        machine.details = {"exchanges": group._status().exchanges, "wait_s": round(group.times.wait, 2)}
