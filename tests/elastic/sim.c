@@ -31,7 +31,7 @@ struct machine {
 static struct world {
     uint64_t seed, random, now;
     bool verbose, use_all, has_faults, has_drifted, has_unequal_hardware, has_skipped, is_over;
-    enum { ANY_LINKS, RECOVERING_LINKS, SLOW_NEWCOMER } scenario;
+    enum { ANY_LINKS, RECOVERING_LINKS, SLOW_NEWCOMER, SLOW_ROUNDS } scenario;
     bool has_switched, has_cut_off;
     uint32_t nodes, faults;
     uint64_t fault_ns, run_id, computed;
@@ -173,6 +173,8 @@ static void open_member(uint32_t idx, uint64_t instance)
     machine->script.uses_barrier = world.seed % 5 < 2 || (world.seed % 5 == 2 && idx % 2 == 0);
     machine->script.sample_ns = machine->sample_ns;
     machine->script.pause_ns = world.seed % 3 * millisecond / 2;
+    if (world.scenario == SLOW_ROUNDS)
+        machine->script.pause_ns = idx % 2 * 100 * millisecond;
     machine->script.rounds_differently = world.has_unequal_hardware && idx == 1;
     require(participant_open_worker(&machine->worker, &machine->script.participant, &config) == 0,
             "out of memory");
@@ -539,6 +541,30 @@ static void set_scenario(void)
     }
 }
 
+/* Buckets travel in turn, and a stop may overtake the offer of a member that merges slowly. */
+static void set_slow_rounds(void)
+{
+    const struct rdt_link_config slow = {.rate_bps = (1 + world.seed % 7) * 500000,
+                                         .seed = world.seed};
+    struct script_plan *plan = &world.plan;
+
+    world.scenario = SLOW_ROUNDS;
+    plan->model.mode = ELASTIC_LOCAL;
+    plan->model.count = SCRIPT_FLOATS_MAX;
+    plan->model.codec = world.seed % 2 ? CODEC_INT4 : CODEC_F32;
+    plan->bucket_floats = SCRIPT_FLOATS_MAX / 20;
+    plan->stop_step = 20 + world.seed % 50;
+    world.nodes += world.nodes == 1;
+    world.has_unequal_hardware = world.has_faults = false;
+    world.fault_ns = UINT64_MAX;
+    for (uint32_t i = 0; i < HUB; i++) {
+        if (i < world.nodes)
+            world.machines[i].start_ns = second;
+        world.machines[i].is_stranger = false;
+        rdt_link_set(world.machines[i].link, &slow);
+    }
+}
+
 static void check_against_one_process(const struct script *result)
 {
     static struct script alone;
@@ -673,7 +699,10 @@ static void simulate(uint64_t seed, bool verbose)
     world.seed = world.random = seed;
     world.verbose = verbose;
     draw_world();
-    set_scenario();
+    if (seed % 13 == 3)
+        set_slow_rounds();
+    else
+        set_scenario();
     while (!world.is_over) {
         uint32_t next = 0;
 

@@ -5,8 +5,10 @@
 
 #include <math.h>
 
-/* A member holds enough samples to keep working while the group notices that another is gone. */
-static const double lease_ns = 3e9;
+/* A member holds enough samples to keep working while the group notices that another is gone.  If
+ * buckets travel in turn, a round also waits for another that is busy, until that counts as
+ * stalled. */
+static const double lease_ns = 3e9, lease_in_turns_ns = 11e9;
 
 static const double near_end = 0.25; /* of a period */
 
@@ -34,6 +36,11 @@ void local_follow_plan(struct trainer *t)
     if (t->own.size > 0)
         t->unit = (uint32_t)fmin(fmax(round(t->own.share * batch), UNIT_MIN), batch);
     t->period_ns = view->period_ns;
+    t->group_len = 0;
+    for (uint32_t rank = 0; rank < view->size; rank++)
+        t->group_len += view->members[rank].share;
+    if (view->batch != batch || t->settings.has_own_data)
+        t->group_len = batch;
 }
 
 static uint64_t unused_own_samples(const struct trainer *t)
@@ -49,8 +56,9 @@ static double own_step_ns(const struct trainer *t)
 uint64_t local_wanted(const struct trainer *t, uint64_t pending)
 {
     const double step_ns = own_step_ns(t);
-    const double span_ns =
-        lease_ns + 2 * (double)t->period_ns + 3 * (double)t->participant->wait_ns;
+    const bool has_turns = pacing_has_turns(&t->pacing, t->rounds.buckets->count);
+    const double span_ns = (has_turns ? lease_in_turns_ns : lease_ns) + 2 * (double)t->period_ns +
+                           3 * (double)t->participant->wait_ns;
     const double steps = t->times.sample_ns > 0 ? fmin(span_ns / step_ns, LEASE_STEPS_MAX) : 0;
     const bool is_done =
         t->goal == GOAL_FINISH || (t->settings.has_own_data && unused_own_samples(t) == 0);
@@ -135,7 +143,7 @@ enum trainer_result local_open_step(struct trainer *t, uint64_t available)
         return task_fail_memory(t);
     local_list_samples(t, 0, shape.len, t->step.samples);
     /* The others have taken about as many steps as this member since the last round. */
-    t->step_number = progress_steps(&t->progress, in_progress * t->settings.batch / t->unit);
+    t->step_number = progress_steps(&t->progress, in_progress * t->group_len / t->unit);
     return TRAINER_WORK;
 }
 
@@ -239,7 +247,7 @@ static size_t plan_preview(struct trainer *t, struct partial_total arrived)
 {
     const size_t last = t->rounds.buckets->count - 1;
 
-    if (arrived.finished == 0 || t->rounds.unsent == 0 ||
+    if (!arrived.block || arrived.finished == 0 || t->rounds.unsent == 0 ||
         (t->previewed && t->previewed != arrived.block))
         return 0;
     if (!t->previewed)
@@ -392,8 +400,11 @@ enum trainer_result local_refresh(struct trainer *t)
     return local_sweep(t, SWEEP_MERGE);
 }
 
+/* An offer that a stop has overtaken is still exchanged, though its total changes nothing. */
 void local_discard(struct trainer *t)
 {
+    if (t->participant->has_offer && t->participant->offer.delta)
+        participant_hand_in(t->participant, t->rounds.buckets->count);
     rounds_discard(&t->rounds);
     t->pacing = (struct pacing){.flow = t->pacing.flow};
     t->must_offer = false;

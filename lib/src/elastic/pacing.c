@@ -31,6 +31,11 @@ void pacing_on_round(struct pacing *pacing, size_t count)
     pacing->was_moving = false;
 }
 
+bool pacing_has_turns(const struct pacing *pacing, size_t count)
+{
+    return pacing->flow > 0 && pacing_due(&(struct pacing){.flow = pacing->flow}, count) < count;
+}
+
 /* One more, because the link must not wait while a bucket's last packet is repaired. */
 size_t pacing_due(const struct pacing *pacing, size_t count)
 {

@@ -25,6 +25,9 @@ void pacing_on_step(struct pacing *pacing, size_t finished, size_t taken, size_t
 /* The exchange has finished all `count` buckets. */
 void pacing_on_round(struct pacing *pacing, size_t count);
 
+/* Whether it has been measured that the link needs a round's buckets only in several turns. */
+bool pacing_has_turns(const struct pacing *pacing, size_t count);
+
 /* The buckets that should have been taken by now, of `count`. */
 size_t pacing_due(const struct pacing *pacing, size_t count);
 

@@ -22,7 +22,8 @@
  * before its first bucket was taken.  Later buckets also hold steps that the next offer counts.
  *
  * What the merge rule changes in a delta replaces the member's own steps.  What the codec rounds
- * off stays in the last term, and is sent with the next delta.  What the caller's precision rounds
+ * off stays in the last term, and is sent with the next delta, unless the round finishes before the
+ * member has taken a further step.  What the caller's precision rounds
  * off stays in `agreed`.
  */
 

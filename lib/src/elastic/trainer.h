@@ -88,7 +88,8 @@ struct trainer {
     struct sweep sweep;
     struct pacing pacing;
     struct block *previewed; /* holds rounds.preview; NULL: none */
-    uint32_t unit; /* samples of a local step; this and the next from the last active view */
+    uint32_t unit; /* samples of a local step; this and the next two from the last active view */
+    uint64_t group_len; /* samples of one step of each member */
     uint64_t period_ns;
     uint64_t serial, offered_ns; /* of the latest offer */
     uint64_t surplus;            /* that the offered delta returns; it takes no step on them */

@@ -66,6 +66,8 @@ class WeightBuckets:
     @torch.no_grad()
     def set(self, first: int, values: Tensor, more_follow: bool = False) -> None:
         """Narrow types are rounded to the nearest even value, as the library expects."""
+        if not more_follow:
+            self._previous = None
         if self._ahead and (not more_follow or first + values.numel() > self._ahead[0][0]):
             self._ahead = None
         for block, rows in self._cut(first, values.numel()):
