@@ -265,6 +265,7 @@ VECTORISED static void encode_dense(struct codec codec, const float *restrict va
 {
     float wanted[TILE];
 
+    assert(count > 0);
     for (size_t i = 0; i < count; i++)
         wanted[i] = residual ? compensated(values[i], residual[i]) : canonical(values[i]);
     if (codec.kind == CODEC_INT8) {
