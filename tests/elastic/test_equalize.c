@@ -112,10 +112,20 @@ static void equalize_directly(double *strip, size_t rows, size_t columns, double
     for (int i = 0; i < 3; i++)
         newton_schulz(x, rows, columns);
 
-    const double scale = size / norm(x, count);
+    static double gram[SIDE * SIDE];
+    double old_step = 0, new_step = 0;
 
+    gram_of(gram, strip, rows, columns);
+    for (size_t i = 0; i < count; i++) {
+        double weight = 0;
+
+        for (size_t j = 0; j < rows; j++)
+            weight += gram[i / columns * rows + j] * strip[j * columns + i % columns];
+        old_step += weight * strip[i];
+        new_step += weight * x[i];
+    }
     for (size_t i = 0; i < count; i++)
-        strip[i] = (1 - blend) * strip[i] + blend * scale * x[i];
+        strip[i] = strip[i] == 0 ? 0 : (1 - blend) * strip[i] + blend * old_step / new_step * x[i];
 }
 
 /* The distance of `after` from the header's formula, relative to the norm. */
@@ -177,15 +187,24 @@ static struct spectrum spectrum_of(const float *values, struct shape shape)
     return (struct spectrum){size, pow(size * size / norm(gram, shape.rows * shape.rows), 2)};
 }
 
-START_TEST(equalize__keeps_the_norm_and_evens_out_the_singular_values)
+START_TEST(equalize__keeps_the_step_and_evens_out_the_singular_values)
 {
     draw(strips[_i], 1, 10);
     run(strips[_i], 1);
 
     const struct spectrum old = spectrum_of(before, strips[_i]),
                           now = spectrum_of(after, strips[_i]);
+    double old_step = 0, new_step = 0;
 
-    ck_assert_double_eq_tol(now.norm / old.norm, 1, 1e-4);
+    for (size_t i = 0; i < count_of(strips[_i]); i++) {
+        const size_t row = i / strips[_i].columns, column = i % strips[_i].columns;
+        const double common = cos((double)row) * cos((double)column);
+
+        old_step += common * (double)before[i];
+        new_step += common * (double)after[i];
+    }
+    ck_assert_double_eq_tol(new_step / old_step, 1, 0.01);
+    ck_assert_double_gt(now.norm, old.norm);
     ck_assert_double_lt(old.rank, 1.1);
     ck_assert_double_gt(now.rank, 20);
 }
@@ -218,13 +237,13 @@ START_TEST(equalize__leaves_the_thread_its_subnormals)
 }
 END_TEST
 
-START_TEST(equalize__rows_and_columns_of_zeros_stay_zero)
+START_TEST(equalize__zeros_stay_zero)
 {
     const struct shape shape = strips[_i];
 
     draw(shape, 1, 1);
     for (size_t i = 0; i < count_of(shape); i++)
-        if (i / shape.columns % 7 == 5 || i % shape.columns % 9 == 8)
+        if (i / shape.columns % 7 == 5 || i % shape.columns % 9 == 8 || i % 11 == 0)
             before[i] = 0;
     run(shape, 0.5F);
     ck_assert_double_lt(error_of(shape, 0.5), 1e-4);
@@ -295,10 +314,10 @@ int main(void)
 
     tcase_add_loop_test(tcase, equalize__follows_the_formula, 0, SHAPES);
     tcase_add_loop_test(tcase, equalize__a_matrix_of_rank_one_stays_as_it_is, 0, SHAPES);
-    tcase_add_loop_test(tcase, equalize__keeps_the_norm_and_evens_out_the_singular_values, 0, 2);
+    tcase_add_loop_test(tcase, equalize__keeps_the_step_and_evens_out_the_singular_values, 0, 2);
     tcase_add_loop_test(tcase, equalize__works_on_tiny_huge_and_mixed_magnitudes, 0, 2);
     tcase_add_test(tcase, equalize__leaves_the_thread_its_subnormals);
-    tcase_add_loop_test(tcase, equalize__rows_and_columns_of_zeros_stay_zero, 0, 2);
+    tcase_add_loop_test(tcase, equalize__zeros_stay_zero, 0, 2);
     tcase_add_loop_test(tcase, equalize__skips_only_the_strip_that_is_out_of_range, 0, 5);
     tcase_add_loop_test(tcase, equalize__leaves_vectors_untouched_at_no_cost, 0, 5);
     tcase_add_test(tcase, equalize__a_blend_of_zero_changes_nothing);

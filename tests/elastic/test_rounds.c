@@ -316,8 +316,8 @@ START_TEST(rounds__equalize_only_matrices_and_still_agree)
     merge_all();
     const float first = agreed(0) - 1, second = agreed(SECOND) - 1;
 
-    ck_assert(first < 1.8f * second && second < 1.8f * first);
-    ck_assert_float_eq_tol(first * first + second * second, 17, 0.01f);
+    ck_assert(second > 1.5f && second < first);
+    ck_assert_float_eq_tol(64 * first + second, 257, 0.1f);
     ck_assert_mem_eq(replicas[0].weights, replicas[1].weights, sizeof replicas[0].weights);
     for (size_t i = 1; i < 4; i++) {
         ck_assert_float_eq(agreed(tensors[i].first), 5);
@@ -347,7 +347,7 @@ START_TEST(merge_rule__stays_within_its_share_of_a_round)
         ck_assert(rule->spent_ns <= 0.0401 * round_ns);
     }
     ck_assert_uint_eq(before, 0);
-    ck_assert_float_eq(rule->equalizer.blend, 0.5f);
+    ck_assert_float_eq(rule->equalizer.blend, 0.25f);
 }
 END_TEST
 

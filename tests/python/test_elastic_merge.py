@@ -24,7 +24,8 @@ def equalized(delta):
     for _ in range(3):
         gram = x @ x.T
         x = 3.4445 * x + (-4.775 * gram + 2.0315 * gram @ gram) @ x
-    return (x * delta.norm() / x.norm()).float()
+    main = delta @ delta.T @ delta
+    return (delta + x * (main * delta).sum() / (main * x).sum()).float() / 2
 
 
 def gradients():

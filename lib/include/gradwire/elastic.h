@@ -18,8 +18,8 @@
  * counts for all; any other is repeated in the next view, that is, the next set of members.
  *
  * Gradients and weights are vectors of `count` floats.  They are exchanged and merged in buckets of
- * a few MiB.  A caller that lists its `tensors` also gets its tasks bucket by bucket, and adds its
- * own gradients, wherever they are.  That saves several copies of the model.
+ * up to 4 MiB.  A caller that lists its `tensors` also gets its tasks bucket by bucket, and adds
+ * its own gradients, wherever they are.  That saves several copies of the model.
  *
  * One thread at a time may call the functions of a member.  A member does not survive fork().
  */

@@ -20,7 +20,7 @@
 
 enum {
     ITERATIONS = 3,
-    SQUARE_PRODUCTS = 4 * ITERATIONS - 2, /* the first needs no Q P, and the last no whole Q G Q */
+    SQUARE_PRODUCTS = 4 * ITERATIONS - 2, /* G G for the scale; no first Q P, and no last Q G Q */
     SIDE = EQUALIZE_STRIP_MAX,
     LINE = 16,           /* floats of a cache line */
     PITCH = SIDE + LINE, /* of scratch rows; an odd number of lines spreads over the cache sets */
@@ -33,7 +33,7 @@ enum {
     LARGEST_MAX = (127 + 110) << 23,
 };
 
-static_assert(EQUALIZE_SCRATCH_FLOATS == 4 * SQUARE + LINE, "see struct workspace");
+static_assert(EQUALIZE_SCRATCH_FLOATS == 5 * SQUARE + LINE, "see struct workspace");
 
 static const float linear = 3.4445F, cubic = -4.775F, quintic = 2.0315F;
 
@@ -68,6 +68,7 @@ struct workspace {
     struct kernels kernels;
     size_t side;             /* the strip's shorter one, padded */
     float *gram, *transform; /* (side, side): G, and P, the product of each Q so far */
+    float *weights;          /* the square of the first G */
     float *in, *out;         /* a panel of the strip and its result; in between, Q and a product */
 };
 
@@ -307,11 +308,13 @@ VECTORISED static float inner_product(const float *a, const float *b, size_t sid
     return sum;
 }
 
-/* Turns G into the matrix that equalizes its strip: (1 - blend) I + blend P / |X|. */
+/* Turns G into the matrix that equalizes its strip: (1 - blend) I + blend P trace(G G) / trace(P G
+ * G). */
 static void compute_transform(struct workspace *work, float blend)
 {
     float *factor = work->transform; /* the first Q is also the first P */
 
+    multiply_squares(work, work->weights, work->gram, work->gram);
     compute_factor(work, factor);
     for (int i = 1; i < ITERATIONS; i++) {
         float *spare = work->transform;
@@ -324,11 +327,21 @@ static void compute_transform(struct workspace *work, float blend)
         work->transform = work->out;
         work->out = spare;
     }
-    /* |X|^2 is the trace of the next G, which is Q G Q. */
-    multiply_squares(work, work->out, factor, work->gram);
-    const float norm = sqrtf(inner_product(work->out, factor, work->side));
+    const float along = inner_product(work->transform, work->weights, work->side) /
+                        trace(work->weights, work->side);
 
-    scale_and_shift(work->transform, work->side, blend / norm, 1 - blend);
+    scale_and_shift(work->transform, work->side, blend / along, 1 - blend);
+}
+
+VECTORISED static void replace_all_but_zeros(struct block panel, const float *from)
+{
+    for (size_t i = 0; i < panel.rows; i++) {
+        const float *restrict in = from + i * PITCH;
+        float *restrict out = panel.at + i * panel.pitch;
+
+        for (size_t j = 0; j < panel.columns; j++)
+            out[j] = float_of(bits_of(in[j]) & -(uint32_t)(magnitude(out[j]) != 0));
+    }
 }
 
 static void apply_transform(const struct workspace *work, struct block strip)
@@ -345,7 +358,7 @@ static void apply_transform(const struct workspace *work, struct block strip)
                                         .rows = padded(panel.rows),
                                         .columns = padded(panel.columns),
                                         .depth = min_size(strip.rows, strip.columns)});
-        copy(panel.at, panel.pitch, (struct block){work->out, panel.rows, panel.columns, PITCH}, 1);
+        replace_all_but_zeros(panel, work->out);
     }
 }
 
@@ -369,7 +382,8 @@ static void equalize_strip(const struct equalizer *equalizer, struct block strip
                              .gram = squares[0],
                              .transform = squares[1],
                              .in = squares[2],
-                             .out = squares[3]};
+                             .out = squares[3],
+                             .weights = squares[4]};
 
     if (largest < LARGEST_MIN || largest > LARGEST_MAX)
         return;

@@ -8,7 +8,11 @@
  *
  *     X = D / |D|
  *     3 times:  A = X X^T,  X = 3.4445 X + (-4.775 A + 2.0315 A A) X
- *     D = (1 - blend) D + blend X |D| / |X|
+ *     M = D D^T D
+ *     D = (1 - blend) D + blend X <M, D> / <M, X>
+ *
+ * M has mostly the main directions of D, so the step in those stays as long, and the weak ones
+ * grow.  Keeping the norm instead would shorten it, which slows a run with a low learning rate.
  *
  * A matrix with more rows than columns, and at most `strip` columns, is one transposed strip.
  * docs/benchmarks/merge-rules.md measures the effect on training.
@@ -23,8 +27,8 @@
 enum {
     EQUALIZE_STRIP_MIN = 16,
     EQUALIZE_STRIP_MAX = 128,
-    /* Four square matrices with padded rows, and a cache line to align them. */
-    EQUALIZE_SCRATCH_FLOATS = 4 * EQUALIZE_STRIP_MAX * (EQUALIZE_STRIP_MAX + 16) + 16,
+    /* Five square matrices with padded rows, and a cache line to align them. */
+    EQUALIZE_SCRATCH_FLOATS = 5 * EQUALIZE_STRIP_MAX * (EQUALIZE_STRIP_MAX + 16) + 16,
 };
 
 struct equalizer {
@@ -34,9 +38,9 @@ struct equalizer {
 };
 
 /*
- * In place; the matrix is row-major and may have any alignment.  Rows and columns of zeros stay
- * zero.  These stay untouched: a matrix with fewer than 2 rows or columns, a strip with a NaN, and
- * a strip whose largest magnitude is below 2^-110 or above 2^110.
+ * In place; the matrix is row-major and may have any alignment.  Zeros stay zero, as a mask
+ * on the gradient needs.  These stay untouched: a matrix with fewer than 2 rows or columns, a strip
+ * with a NaN, and a strip whose largest magnitude is below 2^-110 or above 2^110.
  */
 void equalize(const struct equalizer *equalizer, float *matrix, size_t rows, size_t columns);
 

@@ -7,8 +7,8 @@
 
 static const double round_share = 0.04, assumed_ns_per_flop = 0.03;
 
-/* The delta of a longer round is equalized only in part: in full, that harms LoRA. */
-static const double undamped_steps = 8;
+/* A delta is equalized only in part, and less in a long round.  More harms LoRA at a high rate. */
+static const double blend_max = 0.5, undamped_steps = 8;
 
 /* The time that is measured includes that of encoding, which is like so many operations. */
 static const double codec_flops_per_float = 96;
@@ -63,7 +63,7 @@ bool merge_rule_plan(struct merge_rule *rule, const struct buckets *buckets, uin
     if (!equalizer->scratch)
         return false;
     equalizer->strip = strip;
-    equalizer->blend = (float)fmin(undamped_steps / steps, 1);
+    equalizer->blend = (float)(blend_max * fmin(undamped_steps / steps, 1));
     return true;
 }
 

@@ -4,7 +4,7 @@
   PYTHON_WITH_TORCH tools/bench/train/merge_rules.py --json FILE [--write PAGE]
   tools/bench/train/merge_rules.py --from docs/benchmarks/merge-rules.jsonl --write docs/benchmarks/merge-rules.md
 
-Needs dict-gcide and dataset-fashion-mnist, and about 30 minutes of one core. Nothing depends on timing, so the machine
+Needs dict-gcide and dataset-fashion-mnist, and about 35 minutes of one core. Nothing depends on timing, so the machine
 need not be idle. Runs that are already in FILE are not repeated.
 """
 

@@ -31,13 +31,23 @@ def orthogonalise(matrices: Tensor, iterations: int) -> Tensor:
     return x
 
 
+def step_scale(strips: Tensor, even: Tensor) -> Tensor:
+    """The factor with which `even` goes as far as `strips` in their main directions."""
+    unit = strips / norms(strips)
+    main = unit @ (unit.mT @ unit) if unit.shape[1] > unit.shape[2] else unit @ unit.mT @ unit
+    return (main * strips).sum((1, 2), keepdim=True) / (main * even).sum((1, 2), keepdim=True).clamp_min(TINY)
+
+
 def equalise(matrices: Tensor, rule: Rule) -> Tensor:
-    """Evens out the singular values of each strip. Before the blend, a strip has its original norm."""
+    """Evens out the singular values of each strip."""
     count, rows, columns = matrices.shape
     strip_rows = min(rule.strip_rows or rows, rows)
+    if rule.keeps_step and columns <= strip_rows:  # Like the library, it takes a narrow matrix whole.
+        strip_rows = rows
     strips = functional.pad(matrices, (0, 0, 0, -rows % strip_rows)).reshape(-1, strip_rows, columns)
     even = orthogonalise(strips, rule.iterations)
-    blended = strips.lerp(even * (norms(strips) / norms(even)), rule.blend)
+    scale = step_scale(strips, even) if rule.keeps_step else norms(strips) / norms(even)
+    blended = strips.lerp(even * scale, rule.blend)
     return blended.reshape(count, -1, columns)[:, :rows]
 
 

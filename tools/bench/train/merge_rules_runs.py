@@ -35,6 +35,7 @@ class Rule:
     iterations: int = 5  # of Newton-Schulz; 0: an exact SVD
     strip_rows: int = 0  # 0: whole matrices
     blend: float = 1  # the share of the equalised matrix; the rest is the original
+    keeps_step: bool = False  # The equalised matrix goes as far in the main directions, instead of keeping the norm.
     skips_embeddings: bool = False
     restores: float = 0  # A matrix of the total is scaled by (members' mean norm / its norm) to this power.
 
@@ -59,8 +60,13 @@ class Run:
 
 
 def damped(group: Group) -> Rule:
-    """The recommended rule. The longer a round, the less of its delta is equalised."""
+    """The longer a round, the less of its delta is equalised."""
     return Rule("own", blend=min(1, round(UNDAMPED_STEPS / group.period, 3)))
+
+
+def default(group: Group) -> Rule:
+    """What Elastic does, if it can afford strips of 64 rows."""
+    return Rule("own", 3, 64, damped(group).blend / 2, keeps_step=True, skips_embeddings=True)
 
 
 MEAN, OWN, RESTORED = Rule(), Rule("own"), Rule("own", restores=1)
@@ -85,6 +91,8 @@ OTHER_GROUPS = [
     ("LoRA", MEDIUM),
     *((name, SLOW) for name in ("GPT", "LoRA", "CNN")),
 ]
+# Each with the factor by which its learning rate is below the best.
+LOW_RATES = [("GPT, decay", 10), ("LoRA", 40), ("MLP, decay", 20), ("CNN, decay", 10)]
 VARIANT_TRAININGS = "GPT, decay", "MLP, decay", "CNN, decay"
 # Each with the trainings that it is tried on.
 VARIANTS = {
