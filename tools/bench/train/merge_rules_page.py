@@ -43,6 +43,10 @@ some of these rows.
 
 {default}
 
+In rounds of 4 steps the default beats the mean on average in every row, most at low rates. **In rounds of 48 steps it
+is slightly worse for LoRA and the CNN.** Those rows send the whole model at once; the default was not simulated with
+buckets in turn or with a codec.
+
 ## Other rules
 
 **This section and the following ones use the damped rule and its variants, not the default.** The *undamped* rule,
