@@ -221,7 +221,7 @@ void local_offer(struct trainer *t, uint64_t now_ns)
                           .ready = t->rounds.taken};
 
     t->must_offer = false;
-    t->times.merge_ns = task_mean_ns(t->times.merge_ns, t->round_cpu_ns);
+    t->times.merge_ns = timing_mean_ns(t->times.merge_ns, t->round_cpu_ns);
     t->round_cpu_ns = 0;
     task_offer(t, &delta, now_ns);
 }

@@ -7,11 +7,6 @@
 const struct pass_settings task_no_settings = {
     .samples = 1, .epochs = 1, .batch = 1, .micro_batch = 1};
 
-uint64_t task_mean_ns(uint64_t mean, uint64_t sample)
-{
-    return mean == 0 ? sample + 1 : (7 * mean + sample + 1) / 8;
-}
-
 enum trainer_result task_give(struct gradwire_task *task, enum gradwire_task_kind kind,
                               float *vector)
 {

@@ -6,9 +6,6 @@
 
 #include "trainer.h"
 
-/* A moving average, which is 0 only before its first sample. */
-uint64_t task_mean_ns(uint64_t mean, uint64_t sample);
-
 enum trainer_result task_give(struct gradwire_task *task, enum gradwire_task_kind kind,
                               float *vector);
 enum trainer_result task_fail_memory(struct trainer *t);

@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: MIT */
 #include "timing.h"
 
-#include "task.h"
-
 #include <math.h>
 
 enum { WARM_UP_LEAVES = 2, SLOW_FACTOR = 3, SETTLING_STEPS = 8, COMPARED_PAIRS = 5 };
 
 static const double fixed_part_max = 0.9; /* of a micro-batch's time */
+
+uint64_t timing_mean_ns(uint64_t mean, uint64_t sample)
+{
+    return mean == 0 ? sample + 1 : (7 * mean + sample + 1) / 8;
+}
 
 /* One very slow task is a pause of the process.  Only a second in a row says that it is slower. */
 static void note_time(uint64_t *mean_ns, bool *was_slow, uint64_t taken_ns)
@@ -15,7 +18,7 @@ static void note_time(uint64_t *mean_ns, bool *was_slow, uint64_t taken_ns)
     const bool is_slow = *mean_ns > 0 && taken_ns > SLOW_FACTOR * *mean_ns;
 
     if (!is_slow || *was_slow)
-        *mean_ns = task_mean_ns(*mean_ns, taken_ns);
+        *mean_ns = timing_mean_ns(*mean_ns, taken_ns);
     *was_slow = is_slow;
 }
 

@@ -23,6 +23,9 @@ struct timing {
     bool is_compared;
 };
 
+/* A moving average, which is 0 only before its first sample. */
+uint64_t timing_mean_ns(uint64_t mean, uint64_t sample);
+
 void timing_on_leaf(struct timing *timing, struct elastic_times *times, uint32_t samples,
                     uint64_t taken_ns);
 void timing_on_step(struct timing *timing, struct elastic_times *times, uint64_t taken_ns);

@@ -161,7 +161,7 @@ static void take_bucket(struct trainer *t)
 static void take_step(struct trainer *t, uint64_t taken_ns)
 {
     timing_on_step(&t->timing, &t->times, taken_ns);
-    t->times.overhead_ns = task_mean_ns(t->times.overhead_ns, t->step_overhead_ns);
+    t->times.overhead_ns = timing_mean_ns(t->times.overhead_ns, t->step_overhead_ns);
     t->step_overhead_ns = 0;
 }
 
