@@ -192,3 +192,9 @@ uint32_t elastic_leaves(uint32_t batch, uint32_t micro_batch)
 {
     return (batch - 1) / micro_batch + 1;
 }
+
+double elastic_compute_ns(const struct elastic_times *times, uint32_t samples, uint32_t micro_batch)
+{
+    return (double)elastic_leaves(samples, micro_batch) * (double)times->leaf_ns +
+           (double)samples * (double)times->sample_ns;
+}

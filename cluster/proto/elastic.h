@@ -143,4 +143,8 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view);
 
 uint32_t elastic_leaves(uint32_t batch, uint32_t micro_batch);
 
+/* Of the forward and backward passes over so many samples.  Both counts are at least 1. */
+double elastic_compute_ns(const struct elastic_times *times, uint32_t samples,
+                          uint32_t micro_batch);
+
 #endif

@@ -66,13 +66,6 @@ struct measured_waits estimate_waits(const struct shares_problem *problem)
     return waits;
 }
 
-double estimate_compute_ns(const struct elastic_times *times, uint32_t samples,
-                           uint32_t micro_batch)
-{
-    return (double)elastic_leaves(samples, micro_batch) * (double)times->leaf_ns +
-           (double)samples * (double)times->sample_ns;
-}
-
 uint32_t estimate_log_codec(const struct elastic_model *model)
 {
     return model->codec == STRATEGY_CODEC_AUTO || model->codec == CODEC_INT4 ? CODEC_INT8

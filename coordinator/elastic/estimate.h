@@ -22,10 +22,6 @@ struct elastic_times estimate_times(const struct shares_problem *problem,
 
 struct measured_waits estimate_waits(const struct shares_problem *problem);
 
-/* For a gradient, without the optimizer's step. */
-double estimate_compute_ns(const struct elastic_times *times, uint32_t samples,
-                           uint32_t micro_batch);
-
 /* Of the totals that a follower receives. */
 uint32_t estimate_log_codec(const struct elastic_model *model);
 

@@ -96,7 +96,7 @@ static double computing_ns(const struct shares_problem *problem)
     for (uint32_t i = 0; i < problem->count; i++) {
         const struct elastic_times times = estimate_times(problem, problem->candidates[i]);
 
-        leaf_ns[i] = estimate_compute_ns(&times, totals->micro_batch, totals->micro_batch);
+        leaf_ns[i] = elastic_compute_ns(&times, totals->micro_batch, totals->micro_batch);
         next_ns[i] = leaf_ns[i] + (double)(times.apply_ns + times.overhead_ns);
     }
     for (uint32_t left = elastic_leaves(totals->batch, totals->micro_batch); left > 0; left--) {

@@ -29,7 +29,7 @@ double local_shares_step_ns(const struct shares_problem *problem, const struct s
 {
     const struct elastic_times times = estimate_times(problem, share->who);
 
-    return estimate_compute_ns(&times, share->count, problem->totals.micro_batch) +
+    return elastic_compute_ns(&times, share->count, problem->totals.micro_batch) +
            (double)times.apply_ns;
 }
 
@@ -56,7 +56,7 @@ static double speed_of(const struct shares_problem *problem, const struct group_
 {
     const struct elastic_times times = estimate_times(problem, who);
 
-    return 1 / estimate_compute_ns(&times, problem->totals.batch, problem->totals.micro_batch);
+    return 1 / elastic_compute_ns(&times, problem->totals.batch, problem->totals.micro_batch);
 }
 
 /* It is judged by the codec of the log, since it would have to follow before it could work. */

@@ -26,7 +26,7 @@ static struct planner_node planner_node(const struct shares_problem *problem,
 
     return (struct planner_node){.id = id,
                                  .threads = 1,
-                                 .leaf_ns = estimate_compute_ns(&times, micro_batch, micro_batch),
+                                 .leaf_ns = elastic_compute_ns(&times, micro_batch, micro_batch),
                                  .apply_ns = (double)(times.apply_ns + times.overhead_ns),
                                  .rtt_ns = (double)times.rtt_ns,
                                  .rate_bps = (double)times.rate_bps};
@@ -209,7 +209,7 @@ void shares_explain(const struct shares_problem *problem, const struct shares *s
     const struct elastic_times times = estimate_times(problem, who);
     const double leaf_ms =
         shares->batch > 0
-            ? estimate_compute_ns(&times, shares->micro_batch, shares->micro_batch) / 1e6
+            ? elastic_compute_ns(&times, shares->micro_batch, shares->micro_batch) / 1e6
             : 0;
     const double step_ms = shares->step_ns / 1e6;
 

@@ -45,6 +45,7 @@ START_TEST(pacing__keeps_the_link_busy_with_few_buckets)
         last = run_round(&pacing, i < ROUNDS / 2 ? 1 / capacity : capacity);
     ck_assert_double_eq(last.steps, ceil(BUCKETS / capacity));
     ck_assert_double_le((double)last.most_ahead, 2 * capacity + 3);
+    ck_assert(pacing_has_turns(&pacing, BUCKETS) == (capacity < BUCKETS));
 }
 END_TEST
 

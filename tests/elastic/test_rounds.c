@@ -96,6 +96,30 @@ START_TEST(buckets__refuse_tensors_that_do_not_fit_the_vector)
 }
 END_TEST
 
+START_TEST(merge_rule__is_refused_where_it_cannot_apply)
+{
+    const struct gradwire_tensor tensor = {.rows = 4, .columns = 5};
+    const struct gradwire_elastic_options valid = {
+        .count = 20, .tensors = &tensor, .tensors_count = 1, .merge = GRADWIRE_MERGE_EQUALIZE};
+    struct gradwire_elastic_options options[] = {valid, valid, valid, valid};
+    const int unknown = ELASTIC_MERGES;
+    struct elastic_model model;
+
+    options[1].mode = GRADWIRE_MODE_SYNC;
+    options[2].tensors_count = 0;
+    memcpy(&options[3].merge, &unknown, sizeof unknown);
+    ck_assert_int_eq(options_read_model(&model, &options[_i]), _i == 0 ? 0 : GRADWIRE_EINVAL);
+}
+END_TEST
+
+START_TEST(buckets__of_rounds_cut_a_small_model_too)
+{
+    ck_assert_uint_eq(buckets_limit_in_rounds(1000, BUCKET_FLOATS), 1 << 14);
+    ck_assert_uint_eq(buckets_limit_in_rounds(900000, BUCKET_FLOATS), 1 << 16);
+    ck_assert_uint_eq(buckets_limit_in_rounds(1 << 30, BUCKET_FLOATS), BUCKET_FLOATS);
+}
+END_TEST
+
 /* Otherwise a large value of one tensor would set the int8 scale of the next tensor's first. */
 START_TEST(buckets__travel_in_chunks_of_whole_codec_blocks)
 {
@@ -408,6 +432,8 @@ int main(void)
     tcase_add_checked_fixture(tcase, NULL, close_all);
     tcase_add_loop_test(tcase, buckets__cover_the_vector_with_whole_rows, 0, 40);
     tcase_add_loop_test(tcase, buckets__refuse_tensors_that_do_not_fit_the_vector, 0, 6);
+    tcase_add_loop_test(tcase, merge_rule__is_refused_where_it_cannot_apply, 0, 4);
+    tcase_add_test(tcase, buckets__of_rounds_cut_a_small_model_too);
     tcase_add_test(tcase, buckets__travel_in_chunks_of_whole_codec_blocks);
     tcase_add_test(tcase, rounds__keep_the_steps_that_were_taken_during_an_exchange);
     tcase_add_loop_test(tcase, rounds__take_each_bucket_when_it_is_due_and_preview_its_total, 0, 2);

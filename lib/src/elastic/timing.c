@@ -89,10 +89,10 @@ uint32_t timing_next_len(struct timing *timing, uint32_t share, uint32_t micro_b
 
 double timing_step_ns(const struct elastic_times *times, uint32_t samples, uint32_t micro_batch)
 {
-    const double leaves = micro_batch > 0 ? ceil((double)samples / micro_batch) : 1;
-
     if (times->sample_ns == 0)
         return 0;
-    return leaves * (double)times->leaf_ns + (double)times->sample_ns * samples +
+    const bool has_samples = samples > 0 && micro_batch > 0;
+
+    return (has_samples ? elastic_compute_ns(times, samples, micro_batch) : 0) +
            (double)times->apply_ns;
 }

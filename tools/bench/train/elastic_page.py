@@ -63,6 +63,8 @@ Losses after as many samples as a group gets, and at the end of the run.
   A seed fixes the initial weights and the sample order for all sides. The runs show only the start of training.
 - **Loss.** The weights that the group shares are copied during the run, and evaluated afterwards on 128 other windows
   (LoRA: 16). Start-up, a warm-up pass and evaluation are not timed.
+  The processes start with the libraries' objects frozen (`gc.freeze`), which spares `Elastic` most of a one-time search
+  through them.
 - **Machines.** Each is a process in its own network namespace, joined by [emulated links](../../tools/netem/README.md).
   A forward and backward pass is charged {gpt_ms[0]:g} ms and {gpt_ms[1]:g} ms a sample
   (LoRA: {lora_ms[0]:g} and {lora_ms[1]:g} ms), about what a busy core takes.
