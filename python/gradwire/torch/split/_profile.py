@@ -74,6 +74,7 @@ class Profiler:
         self._context = model.context(batch, _CPU)
         self.traces: list[Trace] = []
         self._equals: list[int] = []  # for each layer, the first that costs the same
+        self._times: dict[int, float] = {}
         firsts: dict[object, int] = {}
         x = _made_up(batch.inputs, _META)
         for index, layer in enumerate(model.layers):
@@ -123,8 +124,8 @@ class Profiler:
 
     def seconds(self, device: torch.device, free: int) -> list[float]:
         """Of a forward and a backward pass; 0 for a layer that this rank has no room for, and so will not get."""
-        times = {}
-        for index in set(self._equals):
+        for index in set(self._equals) - set(self._times):
             own = sum(tensor.nbytes * (1 + tensor.requires_grad) for tensor in tensors_of(self._model.layers[index]))
-            times[index] = self._time(index, device) if own + self.traces[index].peak <= free else 0
-        return [times[index] for index in self._equals]
+            if own + self.traces[index].peak <= free:
+                self._times[index] = self._time(index, device)
+        return [self._times.get(index, 0) for index in self._equals]

@@ -17,7 +17,7 @@ from ...errors import InputError, NumericError, PeerError
 from .._checkpointing import Timer, check_interval, default_directory
 from .._console import Position, Progress, log
 from .._internals import require_torch, require_transformers
-from .._randomness import Generators, micro_batch_seed, task_seed
+from .._randomness import micro_batch_seed, task_seed
 from .._samples import Collate, Samples
 from .._settings import integer
 from .._signals import Signals, Stopped
@@ -26,17 +26,18 @@ from ._checkpoints import Checkpoints
 from ._group import Group
 from ._language import Files, LanguageModel, check_compute_dtype, check_config, find_renamed
 from ._lengths import largest_batch, with_shapes
+from ._links import measure_links
 from ._losses import Loss, Tally
 from ._memory import parse_limit
-from ._model import Batch, Model, sequential
+from ._model import Model, sequential
 from ._optimizer import MakeOptimizer, MakeScheduler, Part, Recipe
 from ._pipeline import MicroBatch, Outcome, Pipeline
+from ._placement import Options, Placement, changes, seeded
 from ._plan import Plan
-from ._profile import Profiler
 from ._rows import Rows
 from ._saving import Saver
 from ._source import find_source
-from ._survey import Workload, survey
+from ._survey import Workload
 from ._wire import encoded_len
 
 _PASS_MIN, _PASS_PER_RANK = 32, 8  # micro-batches of one pass through the pipeline, which keeps a message for each
@@ -44,17 +45,6 @@ _COST_RATIO = 20  # of the time between checkpoints to the time that one takes
 _NAMED_MAX = 4  # tensors in a warning
 
 FilePath = str | os.PathLike[str]
-
-
-@contextlib.contextmanager
-def _seeded(device: torch.device) -> Iterator[None]:
-    """Leaves the script's random numbers as they were."""
-    generators = Generators([device])
-    generators.seed(0)
-    try:
-        yield
-    finally:
-        generators.restore()
 
 
 class Split:
@@ -86,8 +76,8 @@ class Split:
             check_compute_dtype(compute_dtype, torch.device(device))
         encoded_len(str(codec), 0)  # refuses an unknown one
         self._given, self._lora, self._loss, self._weights = model, lora, loss, weights
-        self._codec, self._frozen_dtype, self._recompute = codec, frozen_dtype, recompute
-        self._memory, self._device, self._seed = parse_limit(memory), torch.device(device), integer("seed", seed, 0)
+        self._codec, self._device, self._seed = codec, torch.device(device), integer("seed", seed, 0)
+        self._options = Options(self._device, parse_limit(memory), frozen_dtype, recompute)
         self._checkpoint, self._checkpoint_every = checkpoint, check_interval(checkpoint_every)
         self._compute_dtype, self._shows_progress, self._signals = compute_dtype, progress, Signals()
         self._cleanup: contextlib.ExitStack | None = None
@@ -129,7 +119,8 @@ class Split:
     def _open_model(self) -> Model:
         group, given = self._group, self._given
         group.check_same(f"model: {'module' if isinstance(given, nn.Module) else 'files'}\n"
-                         f"weights: {self._weights is not None}\ncodec: {self._codec}\nrecompute: {self._recompute}\n"
+                         f"weights: {self._weights is not None}\ncodec: {self._codec}\n"
+                         f"recompute: {self._options.recompute}\n"
                          f"checkpoint: {self._checkpoint is not False}\ncompute_dtype: {self._compute_dtype}")
         build: Callable[[], Model]
         if isinstance(given, nn.Module):
@@ -143,10 +134,7 @@ class Split:
             model = build()
         model = self._reconcile(model)
         with group.together():
-            if self._frozen_dtype:
-                model.narrow(self._frozen_dtype)
-            if self._recompute:
-                model.recompute()
+            self._placement = Placement(model, self._options)
         return model
 
     def _reconcile(self, model: Model) -> Model:
@@ -202,18 +190,14 @@ class Split:
 
     # ---------- planning and loading ----------
 
-    def _profile(self, samples: Samples, count: int, batch: Batch | None = None) -> Profiler:
-        """On `batch`, or else on the first `count` samples."""
-        with _seeded(self._device), torch.enable_grad():
-            return Profiler(self._model, batch or self._model.unpack(samples.fetch(list(range(count)))))
-
     def _divide(self, samples: Samples, batch: int, micro_batch: int, epochs: int) -> Loop:
         """The steps are those of a plain loop, unless a batch norm would fail on an epoch's last one."""
         has_norm = self._model.has_batch_norm()
         loop = Loop(samples.count, Cut(batch), Cut(min(micro_batch, batch), has_norm), epochs)
         if has_norm and 1 in loop.micro_batch_sizes():
             try:
-                self._profile(samples, 1)
+                with seeded(self._device):
+                    self._placement.profile(self._model.unpack(samples.fetch([0])))
             except InputError as error:
                 loop = loop._replace(batch=Cut(batch, avoids_one=True))
                 if 1 in loop.micro_batch_sizes():
@@ -243,7 +227,7 @@ class Split:
             if self.is_main and group.size > 1 and recipe.adapts_to_all():
                 log("warning: this optimizer adapts its settings to all parameters together, but each rank sees only "
                     "its own, so the result differs from that of one process")
-            with _seeded(self._device):
+            with seeded(self._device):
                 # Random augmentation enters the hash. Checkpoints hold it as it is after one micro-batch.
                 samples.fetch(list(range(min(micro_batch, batch, samples.count))))
                 data = f"{samples.count}, hash {samples.hash():08x}"
@@ -253,11 +237,11 @@ class Split:
         group.check_same(description)
         self._rows = Rows(group, dataset, shuffle_seed, self._device)
         is_table = collate_fn is None and (isinstance(dataset, Tensor) or type(dataset) is TensorDataset)
-        with _seeded(self._device):
+        with seeded(self._device):
             may_vary = model.takes_tokens and not all(group.gather(is_table))
             largest = largest_batch(group, model, samples, self._largest) if may_vary else None
-        with group.together():
-            profiler = self._profile(samples, self._largest, largest)
+        with group.together(), seeded(self._device):
+            self._placement.profile(largest or model.unpack(samples.fetch(list(range(self._largest)))))
         if model.has_batch_norm() and loop.micro_batch.size == 1:
             self._warn(["with micro-batches of 1, batch norm uses the statistics of one sample; raise micro_batch"])
         saved = None
@@ -267,24 +251,21 @@ class Split:
             saved = self._checkpoints.find()
         count = loop.micro_batch.count(len(loop.numbers(0)))
         self._pass_len = min(count, max(_PASS_MIN, _PASS_PER_RANK * group.size))
-        workload = Workload(self._codec, self._pass_len, count / self._pass_len, recipe.state_ratio)
+        workload = Workload(self._codec, self._pass_len, count / self._pass_len, recipe.state_ratio,
+                            loop.epochs * loop.epoch_steps - (saved.step if saved else 0))
         try:
-            with _seeded(self._device):
-                plan = survey(group, model, profiler, workload, self._memory, self._device)
+            plan = self._placement.plan(group, workload, measure_links(group))
         except InputError as error:
             if not saved:
                 raise
             raise InputError(f"{error}. To resume after step {saved.step}, only add machines or recomputation, and "
                              f"give {directory} as the checkpoint directory") from None
 
-        self._layers = [index for stage in plan.stages if stage.rank == group.rank
-                        for index in range(stage.first, stage.end)]
-        model.keep_only(model.tensors(self._layers))
-        tensors, state = saved.read(model.tensors(self._layers), self._device) if saved else ({}, {})
-        model.load(self._layers, self._device, tensors)
+        state = self._placement.load(group, plan, saved.read if saved else None)
+        self._layers = self._placement.layers
         self._part = Part(recipe, {name: own for name, own in model.tensors(self._layers).items() if own.requires_grad})
         self._part.restore(state, saved.step if saved else 0)
-        self._pipeline = Pipeline(model, plan.stages, profiler.traces, group.rank, self._device)
+        self._pipeline = Pipeline(model, plan.stages, self._placement.traces, group.rank, self._device)
         self.plan, self.steps = plan, saved.step if saved else 0
         return self._train(samples, loop)
 
@@ -363,8 +344,7 @@ class Split:
         """Writes one now, unless they are turned off."""
         self._check_loaded()
         if self._checkpoints and self.steps > self._checkpoints.step:
-            changing = {name: tensor for name, tensor in self._model.tensors(self._layers).items()
-                        if tensor.requires_grad or not isinstance(tensor, nn.Parameter)}
+            changing = {name: tensor for name, tensor in self._model.tensors(self._layers).items() if changes(tensor)}
             self._checkpoints.save(self.steps, changing, self._part.state())
 
     # ---------- results ----------
@@ -376,7 +356,7 @@ class Split:
         For an nn.Sequential, no sample may be larger than in training.
         """
         self._check_loaded()
-        with self._group.together(), _seeded(self._device):
+        with self._group.together(), seeded(self._device):
             samples = Samples(dataset, self._collate, None)
             description = f"validation samples: {samples.count}, hash {samples.hash():08x}"
         self._group.check_same(description)

@@ -7,7 +7,7 @@ import torch
 from ...errors import InputError
 from .._console import log, size_text
 from ._group import Group
-from ._links import Link, measure_links
+from ._links import Link
 from ._memory import Limit, free_memory, tune_allocator
 from ._model import Model, tensors_of
 from ._plan import RESERVE_BYTES, Layer, Plan, Problem, Stage, choose_plan
@@ -20,6 +20,13 @@ class Workload(NamedTuple):
     micro_batches: int  # of one pass through the pipeline
     passes: float  # of one step
     state_ratio: float  # of the optimizer's state to the trainable parameters
+    steps: int  # that remain
+
+
+class NoFitError(InputError):
+    """The ranks have too little memory for the model."""
+
+    missing = 0  # bytes, over all ranks
 
 
 def _ties(model: Model) -> tuple[bool, set[int]]:
@@ -62,8 +69,10 @@ def _check_fit(plan: Plan, limits: list[Limit]) -> None:
     if plan.missing:
         ranks = "; ".join(f"rank {rank} needs {size_text(need)} and has {size_text(limit.free)} ({limit.name})"
                           for rank, (need, limit) in enumerate(zip(plan.memory, limits, strict=True)))
-        raise InputError(f"the model does not fit: {size_text(plan.missing)} of memory is missing ({ranks}). Add a "
-                         "machine, or use smaller micro-batches, recomputation, or LoRA with bfloat16 frozen weights")
+        error = NoFitError(f"the model does not fit: {size_text(plan.missing)} of memory is missing ({ranks}). Add a "
+                           "machine, or use smaller micro-batches, recomputation, or LoRA with bfloat16 frozen weights")
+        error.missing = plan.missing
+        raise error
 
 
 def _show(model: Model, plan: Plan, problem: Problem, limits: list[Limit]) -> None:
@@ -81,9 +90,10 @@ def _show(model: Model, plan: Plan, problem: Problem, limits: list[Limit]) -> No
         log(f"  rank {stage.rank}: {_span(model, stage)}; {', '.join(parts)}")
 
 
-def survey(group: Group, model: Model, profiler: Profiler, workload: Workload, memory: int | None,
-           device: torch.device) -> Plan:
-    """All ranks call it. Nothing large is allocated unless the model fits."""
+def survey(group: Group, model: Model, profiler: Profiler, workload: Workload, links: list[list[Link]],
+           own: tuple[torch.device, int | None]) -> Plan:
+    """All ranks call it, each with its device and memory setting. Nothing large is allocated unless the model fits."""
+    device, memory = own
     held = sum(tensor.nbytes for tensor in model.tensors().values() if tensor.device.type == device.type)
     is_tied, joined = _ties(model)
     layers = _layers(model, profiler.traces, workload, joined)
@@ -100,7 +110,7 @@ def survey(group: Group, model: Model, profiler: Profiler, workload: Workload, m
 
     _, _, limits = fit([[1.0] * len(layers)] * group.size, [[Link()] * group.size] * group.size)
     seconds = group.gather(profiler.seconds(device, limits[group.rank].free - RESERVE_BYTES))
-    plan, problem, limits = fit(seconds, measure_links(group))  # the libraries have now made their own buffers
+    plan, problem, limits = fit(seconds, links)  # the libraries have now made their own buffers
     plan = plan._replace(seconds=plan.seconds * workload.passes)
     if group.rank == 0:
         _show(model, plan, problem, limits)
