@@ -1,0 +1,55 @@
+# SPDX-License-Identifier: MIT
+"""The `gradwire` command. It imports only the chosen subcommand, so that `--help` and `join` do not load PyTorch."""
+import argparse
+import importlib
+import sys
+from collections.abc import Sequence
+
+from ..errors import Error, InputError, NumericError, PeerError
+from ._terminal import log
+
+# Each module has add_arguments(parser) and main(args), which returns the exit code.
+_COMMANDS = {
+    "finetune": ("gradwire.finetune", "fine-tune a language model, and print a ticket for other machines"),
+    "run": ("gradwire.cli._run", "run your own training script, and print a ticket for other machines"),
+    "join": ("gradwire.cli._join", "add this machine to the run of a ticket"),
+    "check": ("gradwire.cli._check", "compare Gradwire with plain PyTorch on this machine's devices"),
+}
+_EXIT_CODES = ((InputError, 2), (PeerError, 3), (NumericError, 5), (Error, 1))
+STOPPED = 4
+
+
+def _parse(words: Sequence[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="gradwire", allow_abbrev=False,
+                                     description="Train a model on several machines, with one command on each.")
+    parser.add_argument("--version", action="store_true", help="print the version")
+    commands = parser.add_subparsers(dest="command", metavar="COMMAND")
+    for name, (module, summary) in _COMMANDS.items():
+        command = commands.add_parser(name, help=summary, description=f"{summary.capitalize()}.", allow_abbrev=False)
+        if words and words[0] == name:
+            importlib.import_module(module).add_arguments(command)
+    args = parser.parse_args(words)
+    if not (args.command or args.version):
+        parser.print_help(sys.stderr)
+        parser.exit(2)
+    return args
+
+
+def main(words: Sequence[str] | None = None) -> int:
+    try:
+        args = _parse(sys.argv[1:] if words is None else words)
+        if args.version:
+            from ._machine import own_version
+
+            print(f"gradwire {own_version()}")
+            return 0
+        return int(importlib.import_module(_COMMANDS[args.command][0]).main(args))
+    except Error as error:
+        log(f"error: {error}")
+        return next(code for kind, code in _EXIT_CODES if isinstance(error, kind))
+    except OSError as error:
+        log(f"error: {error}")
+        return 1
+    except KeyboardInterrupt:
+        log("stopped")
+        return STOPPED
