@@ -1,35 +1,16 @@
 # SPDX-License-Identifier: MIT
 """The tensors in the files of all ranks. A rank reads those that it has, and receives the others."""
-import functools
 import hashlib
-import os
-import tempfile
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 
 import torch
 from torch import Tensor
 
+from ..._cache import cache_path, is_cache_off
 from ...errors import InputError
 from .._console import log, size_text
 from .._safetensors import DTYPES, Spec, Stored, assemble, copied_to
 from ._group import Group
-
-
-def _is_cache_off() -> bool:
-    return os.environ.get("GRADWIRE_CACHE") == "off"
-
-
-@functools.cache
-def _scratch() -> tempfile.TemporaryDirectory[str]:
-    """Holds the config and tokenizer until the process ends, when the cache is off."""
-    return tempfile.TemporaryDirectory(prefix="gradwire-")
-
-
-def cache_path(digest: str) -> Path:
-    home = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
-    directory = _scratch().name if _is_cache_off() else os.environ.get("GRADWIRE_CACHE") or Path(home, "gradwire")
-    return Path(directory, bytes.fromhex(digest).hex())
 
 
 def digest_of(pieces: Iterable[Tensor]) -> str:
@@ -102,7 +83,7 @@ class Catalog:
 
         local = {name: self._own[name] for name in wanted if name in self._own}
         lacking = [name for name in wanted if name not in local]
-        cached = [] if _is_cache_off() or not self._caches else lacking
+        cached = [] if is_cache_off() or not self._caches else lacking
         digests = self._digests(cached) if self._caches else {}  # all ranks take part, whatever their setting
         for name in cached:
             if is_cached(stored := Stored(self.specs[name], cache_path(digests[name])), digests[name]):

@@ -8,9 +8,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from ..._cache import cache_path
 from ...errors import InputError
 from .._hashing import checksum
-from ._catalog import Catalog, cache_path, digest_of, is_cached
+from ._catalog import Catalog, digest_of, is_cached
 from .._safetensors import Spec, Stored, file_pieces, read_header, write
 from ._group import Group
 
