@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """Reliable, ordered messages over UDP: the blocking interface of librdt. Timeouts are in seconds."""
+import contextlib
 import ctypes
 import logging
 import os
@@ -26,9 +27,9 @@ class _Config(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("why", c_char_p), ("why_cap", c_size_t), ("buffer_bytes", c_uint64),
                 ("message_max", c_uint64), ("endpoint", c_void_p), ("driver", c_void_p), ("key_file", c_char_p)]
 
-    def __init__(self, key_file: KeyFile) -> None:
+    def __init__(self, key_file: KeyFile, message_max: int) -> None:
         super().__init__(ctypes.sizeof(self), ctypes.cast(ctypes.create_string_buffer(_TEXT_MAX), c_char_p), _TEXT_MAX)
-        self.key_file = key_path(key_file)
+        self.key_file, self.message_max = key_path(key_file), message_max
 
 
 class _Rejection(ctypes.Structure):
@@ -73,7 +74,8 @@ class _Handle:
         self._users: set[object] = set()
         self._changed = threading.Condition()
 
-    def call_once(self, name: str, *arguments: object) -> int:
+    @contextlib.contextmanager
+    def borrowed(self) -> Iterator[c_void_p]:
         if self._pid != os.getpid():
             raise Error("an endpoint cannot be used in a forked child; create a new one there")
         user = object()  # unlike a count, safe to remove if Ctrl-C came before it was added
@@ -82,11 +84,15 @@ class _Handle:
                 if self.closed:
                     raise Error("the endpoint is closed")
                 self._users.add(user)
-            return int(_function(name)(self._pointer, *arguments))
+            yield self._pointer
         finally:
             with self._changed:
                 self._users.discard(user)
                 self._changed.notify_all()
+
+    def call_once(self, name: str, *arguments: object) -> int:
+        with self.borrowed() as pointer:
+            return int(_function(name)(pointer, *arguments))
 
     def call(self, name: str, timeout: float | None, *arguments: object) -> int:
         for wait_s in slices(timeout):
@@ -112,8 +118,10 @@ class Endpoint:
         self._close = weakref.finalize(self, self._handle.close)
 
     @classmethod
-    def connect(cls, address: str, timeout: float | None = 10, *, key_file: KeyFile = None) -> Self:
-        pointer, config = c_void_p(), _Config(key_file)
+    def connect(cls, address: str, timeout: float | None = 10, *, key_file: KeyFile = None,
+                message_max: int = 0) -> Self:
+        """Receiving a message of more than `message_max` bytes ends the connection; 0 stands for 1 GiB."""
+        pointer, config = c_void_p(), _Config(key_file, message_max)
         for wait_s in slices(timeout, _DIAL_S):
             status = _function("dial")(byref(pointer), address.encode(), byref(config), _nanoseconds(wait_s))
             if status != _ETIMEDOUT:
@@ -145,6 +153,19 @@ class Endpoint:
         finally:
             self._close()
 
+    def abort(self, timeout: float = 0) -> None:
+        """Closes without an error, after at most `timeout` for queued messages. Calls in other threads end."""
+        try:
+            if not self._handle.closed:
+                self._handle.call("socket_flush", timeout)
+                self._handle.call_once("socket_abort")
+        finally:
+            self._close()
+
+    def borrowed(self) -> contextlib.AbstractContextManager[c_void_p]:
+        """The `struct rdt_socket *`, for C code. It stays valid within the block."""
+        return self._handle.borrowed()
+
     def __iter__(self) -> Iterator[bytes]:
         return iter(self.receive, None)
 
@@ -161,8 +182,8 @@ class Endpoint:
 class Listener:
     """Accepts connections at "HOST:PORT" or ":PORT". Port 0 picks a free port; `address` says which."""
 
-    def __init__(self, address: str, *, key_file: KeyFile = None) -> None:
-        pointer, config = c_void_p(), _Config(key_file)
+    def __init__(self, address: str, *, key_file: KeyFile = None, message_max: int = 0) -> None:
+        pointer, config = c_void_p(), _Config(key_file, message_max)
         warn_if_exposed(address.encode(), config.key_file)
         _check(_function("listen")(byref(pointer), address.encode(), byref(config)), f"listen at {address}", config.why)
         self.address = _address("listener_address", pointer)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """What a machine offers to a run: its devices, memory and packages."""
+import collections
 import functools
 import importlib.metadata
 import importlib.util
@@ -78,7 +79,8 @@ def _has_gpu_build() -> bool:
 def _gpus() -> list[Device]:
     if not _has_gpu_build():
         return []
-    done = subprocess.run([sys.executable, "-P", "-c", _PROBE], stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    done = subprocess.run([sys.executable, "-P", "-c", _PROBE], stdin=subprocess.DEVNULL, capture_output=True,
+                          text=True)
     if done.returncode != 0:
         reason = done.stderr.strip().rpartition("\n")[2]
         raise Error(f"PyTorch cannot list this machine's GPUs ({reason}); set CUDA_VISIBLE_DEVICES= to use the CPU")
@@ -105,5 +107,5 @@ def device_environments(machine: Machine) -> list[dict[str, str]]:
 
 
 def devices_text(machine: Machine) -> str:
-    names = [device.name for device in machine.devices]
-    return ", ".join(f"{names.count(name)} x {name}" if names.count(name) > 1 else name for name in dict.fromkeys(names))
+    counts = collections.Counter(device.name for device in machine.devices)
+    return ", ".join(f"{count} x {name}" if count > 1 else name for name, count in counts.items())

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: MIT
 """Messages and progress on standard error. Text from a peer must not be able to control the terminal."""
+import argparse
 import contextlib
+import re
 import sys
 import time
 
@@ -27,6 +29,13 @@ def size_text(count: float) -> str:
         if count >= scale:
             return f"{count / scale:.1f} {unit}"
     return f"{count:.0f} B"
+
+
+def parse_size(text: str) -> int:
+    found = re.fullmatch(r"([0-9]{1,15})(?:([KMGT])(?:I?B)?)?", text.upper())
+    if not found:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a size; expected a whole number, and then K, M, G or T")
+    return int(found[1]) << 10 * " KMGT".index(found[2] or " ")
 
 
 def counted(count: int, noun: str) -> str:

@@ -8,6 +8,7 @@ import tempfile
 import time
 
 from ..._coordinator import call
+from ..._finished import note_finish
 from ..._native import program
 from ..._waiting import slices
 from ...errors import Error, InputError
@@ -71,6 +72,7 @@ class Placement:
         log(f"starting the coordinator; watch it with: gradwire-coordinator top {self._directory}")
 
     def note_finish(self) -> None:
+        note_finish()
         if self.address:
             _finished.add(self.address)
 

@@ -1,0 +1,158 @@
+# SPDX-License-Identifier: MIT
+"""Brings a manifest's files into a directory under their hashes. A partial file is continued, from any source."""
+import fcntl
+import hashlib
+import math
+import os
+import shutil
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from ..errors import Error, PeerError
+from ._link import Link, Range, Unusable
+from ._manifest import Manifest, entry_of
+from ._terminal import Meter, log, size_text
+
+_TRIAL_S = 1.5  # for each of several sources, before the fastest gets the rest
+_ASKED_MAX = 256  # requests in flight, so that small files do not cost a round trip each
+_READ_BYTES = 1 << 20
+_LOCK_POLL_S = 0.1
+
+Source = Callable[[], Link]  # a new connection whose other side serves
+
+
+class Fetch:
+    """A context, which keeps other processes from writing the same partial files."""
+
+    def __init__(self, manifest: Manifest, directory: Path, on_progress: Callable[[], None] = lambda: None) -> None:
+        """`on_progress` may raise to end the transfer."""
+        self._manifest, self._directory, self._on_progress = manifest, directory, on_progress
+        self._lacking: dict[str, int] = {}  # sizes by hash
+        self._hashes: dict[str, tuple[int, hashlib._Hash]] = {}  # of the first bytes of partial files
+        self.received: dict[str, int] = {}  # bytes by source
+
+    def __enter__(self) -> "Fetch":
+        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._lock = (self._directory / "fetch.lock").open("w")
+        try:
+            self._wait_for_lock()
+            self._lacking = {entry.digest: entry.size for entry in set(self._manifest.values())
+                             if not (path := self._directory / entry.digest).is_file() or entry_of(path) != entry}
+            self._lacking = {digest: self._lacking[digest] for digest, _ in self._manifest.values()
+                             if digest in self._lacking}
+            if self.left() > (free := shutil.disk_usage(self._directory).free):
+                raise Error(f"the files need {size_text(self.left())}, and {self._directory} has {size_text(free)} "
+                            "free; make space, or set GRADWIRE_CACHE to a directory on a different disk")
+        except BaseException:
+            self._lock.close()
+            raise
+        self._meter = Meter(self.left())
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._meter.clear()
+        self._lock.close()
+
+    def _wait_for_lock(self) -> None:
+        has_logged = False
+        while True:
+            try:
+                return fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                if not has_logged:
+                    log(f"waiting for a different process that receives files into {self._directory}")
+                has_logged = True
+                self._on_progress()
+                time.sleep(_LOCK_POLL_S)
+
+    def _partial(self, digest: str) -> Path:
+        return self._directory / f"{digest}.partial"
+
+    def _rest(self, digest: str) -> Range:
+        path, size = self._partial(digest), self._lacking[digest]
+        have = min(path.stat().st_size, size) if path.exists() else 0
+        return Range(have, size - have)
+
+    def left(self) -> int:
+        return sum(self._rest(digest).len for digest in self._lacking)
+
+    def _hash_up_to(self, digest: str, descriptor: int, end: int) -> str:
+        at, state = self._hashes.get(digest) or (0, hashlib.sha256())
+        while at < end and (data := os.pread(descriptor, min(end - at, _READ_BYTES), at)):
+            state.update(data)
+            at += len(data)
+        self._hashes[digest] = at, state
+        return state.hexdigest()
+
+    def _take_file(self, link: Link, digest: str, until: float) -> bool:
+        """False if the time has run out. Raises Unusable if the hash is wrong."""
+        path, left = self._partial(digest), self._rest(digest)
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+        try:
+            while left.len:
+                if time.monotonic() > until:
+                    return False
+                before = left.offset
+                link.take(descriptor, left)
+                self.received[link.peer] = self.received.get(link.peer, 0) + left.offset - before
+                self._meter.add(left.offset - before)
+                self._hash_up_to(digest, descriptor, left.offset)
+                self._on_progress()
+            os.ftruncate(descriptor, left.offset)
+            is_intact = self._hash_up_to(digest, descriptor, left.offset) == digest
+        except OSError as error:
+            raise Error(f"cannot write {path}: {error.strerror}") from None
+        finally:
+            os.close(descriptor)
+        del self._hashes[digest]
+        if not is_intact:
+            path.unlink()
+            raise Unusable("its hash is wrong, so it has changed since the run began")
+        path.chmod(0o400)
+        path.replace(self._directory / digest)
+        del self._lacking[digest]
+        return True
+
+    def take_from(self, link: Link, until: float = math.inf) -> None:
+        """Closes the link."""
+        digests, asked = list(self._lacking), 0
+        with link:
+            for index, digest in enumerate(digests):
+                for ahead in digests[asked:index + _ASKED_MAX]:
+                    link.ask(ahead, self._rest(ahead))
+                    asked += 1
+                try:
+                    if not self._take_file(link, digest, until):
+                        return
+                except Unusable as error:
+                    name = next(name for name, entry in self._manifest.items() if entry.digest == digest)
+                    raise Unusable(f"cannot receive {name}: {error}") from None
+
+    def _rate(self, source: Source, until: float) -> float:
+        """In bytes per second, or -1 if the source failed."""
+        start, before = time.monotonic(), sum(self.received.values())
+        try:
+            self.take_from(source(), until)
+        except PeerError:
+            return -1
+        return (sum(self.received.values()) - before) / (time.monotonic() - start)
+
+    def run(self, peers: list[Source], host: Source) -> None:
+        """Peers come first, which spares the host's uplink. The host supplies whatever they fail to.
+
+        Its failure is raised, unless a damaged partial file or a peer's bytes may have been the cause.
+        """
+        if peers:
+            sources = [*peers, host]
+            rates = [self._rate(source, time.monotonic() + _TRIAL_S) if self._lacking else -1 for source in sources]
+            if self._lacking and (fastest := sources[rates.index(max(rates))]) is not host:
+                self._rate(fastest, math.inf)
+        while self._lacking:
+            continued = [digest for digest in self._lacking if self._rest(digest).offset]
+            try:
+                self.take_from(host())
+            except Unusable:
+                failed = next(iter(self._lacking))
+                if failed not in continued or self._partial(failed).exists():
+                    raise

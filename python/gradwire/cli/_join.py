@@ -1,0 +1,293 @@
+# SPDX-License-Identifier: MIT
+"""`gradwire join`: fetches a run's job, runs this machine's members, and returns what they produce."""
+import argparse
+import contextlib
+import functools
+import itertools
+import os
+import re
+import secrets
+import shutil
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import IO
+
+from .._cache import cache_directory, cache_path
+from ..errors import Error, InputError, PeerError
+from . import STOPPED, _records
+from ._consent import check_packages, confirm
+from ._dialling import reach
+from ._fetch import Fetch, Source
+from ._folder import regular_files
+from ._kinds import KINDS, RUN, prepare, script_command
+from ._link import Link, Server, dial, dial_all
+from ._machine import devices_text, this_machine
+from ._manifest import Manifest, entry_of, offer, offer_all, parse_manifest, total_size
+from ._messages import PROTOCOL, Disconnected, Message
+from ._processes import POLL_S, TICKET_VARIABLE, Members, Processes, ending_text, try_lock, write_private
+from ._roster import PEERS_MAX
+from ._terminal import counted, log, parse_size, size_text, write
+from ._ticket import Ticket
+
+_DIAL_S, _PEER_DIAL_S = 10, 0.7
+_RETURN_S = 24 * 3600  # for a host that has gone
+_TICKET_MAX = 8192
+_STAYS = re.compile(r"(.*/)?(__pycache__/.*|(finished-)?step-\d+\.(safetensors|pt)|.*\.partial)")  # of a script's files
+_FINISHED = "the run of this ticket has finished"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("ticket", nargs="?", metavar="TICKET",
+                        help=f"the word that the host printed; without it {TICKET_VARIABLE}, or else standard input")
+    parser.add_argument("--yes", action="store_true", help="run the script of `gradwire run` without asking")
+    parser.add_argument("--max-size", type=parse_size, default="64G", metavar="SIZE",
+                        help="the most that the job's files may add up to (default 64G)")
+    parser.add_argument("--wait", type=int, default=10, metavar="SECONDS",
+                        help="time to try to reach the host at the start (default 10)")
+
+
+class _Ended(Exception):
+    """The host has ended the run."""
+
+
+class _Joiner:
+    """Outlives its connections to the host. Members keep running while there is none."""
+
+    def __init__(self, args: argparse.Namespace, ticket: Ticket, directory: Path, processes: Processes) -> None:
+        self._args, self._ticket, self._directory = args, ticket, directory
+        self._key_file, self._offered, self._job = directory / "key", directory / "offered", directory / "job"
+        self._machine, self._instance = this_machine(), secrets.token_hex(8)
+        self.members = Members(processes, directory)
+        self._started: tuple[object, Manifest] | None = None  # the settings and files that the members were given
+        self._accepted: tuple[object, Manifest] | None = None
+        self._outcome: str | None = None
+        self._kind = ""
+        write_private(self._key_file, ticket.key.hex())
+        shutil.rmtree(self._offered, ignore_errors=True)
+        self._offered.mkdir()
+
+    def _serve(self, link: Link) -> None:
+        link.receive("fetch")
+        link.serve(self._offered)
+
+    def run(self) -> int:
+        is_local = all(address.is_loopback() for address in self._ticket.addresses)
+        wait_s = self._args.wait
+        with contextlib.closing(Server("127.0.0.1:0" if is_local else ":0", self._key_file, self._serve)) as server:
+            while True:
+                self._address, self._link = reach(self._ticket, self._key_file, wait_s)
+                try:
+                    with self._link:
+                        self._greet(server.port)
+                        return self._take_part()
+                except Disconnected:
+                    if self._outcome and not (self._outcome == "finished" and self._has_result()):
+                        return self._conclude(self._wait_for_members())
+                    log("lost the host; waiting for it to come back. Press Ctrl-C to leave")
+                    self._outcome, wait_s = None, _RETURN_S
+                    time.sleep(POLL_S)
+
+    def _next(self, timeout: float, *expected: str) -> Message | None:
+        """Handles what the host may send at any time."""
+        message = self._link.poll(timeout, *expected, "refused", "ended", "waiting")
+        if not message or message["type"] in expected:
+            return message
+        if message["type"] == "refused":
+            raise PeerError(f"the host has refused this machine: {message['reason'][:500]}".replace("\n", " "))
+        if message["type"] == "waiting":
+            log(f"waiting: {message['text'][:200]}".replace("\n", " "))
+        else:
+            self._outcome = message["outcome"]
+        return None
+
+    def _await(self, expected: str) -> Message:
+        while not (message := self._next(POLL_S, expected)):
+            pass
+        return message
+
+    def _check_running(self) -> None:
+        self._next(0)
+        if self._outcome:
+            raise _Ended
+
+    def _greet(self, port: int) -> None:
+        self._link.send("hello", protocol=PROTOCOL, run=self._ticket.run)
+        welcome = self._await("welcome")
+        check_packages(welcome)
+        if welcome["kind"] not in KINDS or self._kind not in ("", welcome["kind"]):
+            raise InputError(f"the host's job is of an unknown kind; expected {' or '.join(KINDS)}")
+        self._kind = welcome["kind"]
+        self._link.send("ready", instance=self._instance, machine=self._machine, port=port)
+        log(f"connected to {self._address.host}")
+
+    def _take_part(self) -> int:
+        job = None
+        while not job and not self._outcome:
+            job = self._next(POLL_S, "job")
+        with contextlib.suppress(_Ended):
+            if job:
+                self._start(job)
+        self._link.send("working")
+        code = self._wait_for_members(lambda: self._next(POLL_S))
+        if code == 0 and self._started:
+            (self._directory / "complete").touch()
+        result = offer_all(self._offered, self._result()) if self._has_result() else {}
+        self._link.send("exited", code=code, files=result)
+        self._await("released")  # if the host has gone instead, that may be why the members have ended
+        if result:
+            self._deliver(result)
+        deadline = time.monotonic() + (1 if code in (0, STOPPED) else 0)
+        with contextlib.suppress(Disconnected):
+            while not self._outcome and time.monotonic() < deadline:  # the host learns of the end after the members
+                self._next(POLL_S)
+        return self._conclude(code)
+
+    def _wait_for_members(self, pause: Callable[[], object] = lambda: time.sleep(POLL_S)) -> int:
+        while (code := self.members.exit_code()) is None:
+            if self._outcome == "finished":
+                self.members.note_run_finished()
+            elif self._outcome:
+                self.members.stop()
+                return STOPPED
+            pause()
+        return code
+
+    def _source(self, address: str, link: Link | None = None) -> Source:
+        unused = [link] if link else []
+
+        def connect() -> Link:
+            try:
+                link = unused.pop() if unused else dial(address, self._key_file, _DIAL_S)
+            except Error as error:
+                raise Disconnected(str(error)) from None
+            link.send("fetch")
+            return link
+
+        return connect
+
+    def _fetch(self, manifest: Manifest, peers: list[str]) -> None:
+        total = total_size(manifest)
+        if total > self._args.max_size:
+            raise InputError(f"the job's files have {size_text(total)}; --max-size is {size_text(self._args.max_size)}")
+        with Fetch(manifest, cache_directory(), self._check_running) as fetch:
+            left, start = fetch.left(), time.monotonic()
+            log(f"the job has {counted(len(manifest), 'file')} of {size_text(total)}; "
+                + (f"receiving {size_text(left)}" if left else "all are cached"))
+            reached = dial_all(peers[:PEERS_MAX] if left else [], self._key_file, _PEER_DIAL_S)
+            fetch.run([self._source(address, link) for address, link in reached if isinstance(link, Link)],
+                      self._source(self._address.of_files()))
+        if fetch.received:
+            seconds, size = time.monotonic() - start, sum(fetch.received.values())
+            log(f"received {size_text(size)} in {seconds:.1f} s ({size * 8e-6 / seconds:.1f} Mbit/s) from "
+                + " and ".join(peer.rpartition(":")[0] for peer in fetch.received))
+        for entry in manifest.values():
+            offer(self._offered, entry, cache_path(entry.digest))
+
+    def _start(self, job: Message) -> None:
+        """Members that still run the same job reconnect by themselves."""
+        manifest = parse_manifest(job["files"], allows_code=self._kind == RUN)
+        identity = job["settings"], manifest
+        if identity == self._started and self.members.exit_code() is None:
+            return
+        self.members.stop()
+        command = script_command(job["settings"], manifest) if self._kind == RUN else None
+        self._fetch(manifest, job["peers"])
+        files = {name: cache_path(entry.digest) for name, entry in manifest.items()}
+        if command and identity != self._accepted:
+            uses_stdin = self._args.ticket != "-" or sys.stdin.isatty()
+            confirm(command, files, is_accepted=self._args.yes, uses_stdin=uses_stdin)
+        self._accepted = identity
+        self._check_running()
+        launch = prepare(self._kind, self._job, job["settings"], files)
+        (self._directory / "complete").unlink(missing_ok=True)
+        log(f"starting {counted(len(self._machine.devices), 'member')} on {devices_text(self._machine)}")
+        self.members.start(launch.command, launch.folder, self._machine,
+                           {**launch.environment, "GRADWIRE_JOIN": str(self._address),
+                            "GRADWIRE_KEY_FILE": str(self._key_file), "GRADWIRE_IS_HOST": "0"})
+        self._started = identity
+
+    def _result(self) -> dict[str, Path]:
+        """Of a script: the files that it has written, apart from checkpoints."""
+        if self._kind != RUN:
+            return regular_files(self._job / "result")
+        shipped = self._started[1] if self._started else {}
+        return {name: path for name, path in regular_files(self._job / "files").items()
+                if not _STAYS.fullmatch(name) and (name not in shipped or entry_of(path) != shipped[name])}
+
+    def _has_result(self) -> bool:
+        """Also one that an earlier command has left, or that a member may be writing."""
+        if self.members.exit_code() is None:
+            return any(self._directory.glob("finished-*"))
+        if self.members.exit_code() == 0 and self._started:
+            (self._directory / "complete").touch()
+        return (self._directory / "complete").exists() and bool(self._result())
+
+    def _deliver(self, result: Manifest) -> None:
+        log(f"sending {counted(len(result), 'file')} ({size_text(total_size(result))}) to the host")
+        try:
+            link = dial(self._address.of_files(), self._key_file, _DIAL_S)
+        except Error as error:
+            raise Disconnected(str(error)) from None
+        with link:
+            link.send("deliver", instance=self._instance)
+            link.serve_in_background(self._offered)
+            self._await("released")
+        (self._directory / "complete").unlink()
+
+    def _conclude(self, code: int) -> int:
+        if code not in (0, STOPPED):
+            log(f"a member on this machine {ending_text(code)}; the same command joins again")
+            return code if code > 0 else 1
+        if self._outcome == "finished" or (code == 0 and not self._outcome):
+            if self._outcome or any(self._directory.glob("finished-*")):
+                _records.note_finished(self._ticket.run)
+            shutil.rmtree(self._job, ignore_errors=True)
+            log("the run has finished; its result is on the host" if self._started else _FINISHED)
+            return 0
+        reason = {None: "this machine has left the run", "stopped": "the host has stopped the run"}
+        log(f"{reason.get(self._outcome, 'the run has failed on the host')}; the same command joins it again")
+        return 1 if self._outcome not in reason else STOPPED
+
+
+def _read_ticket(args: argparse.Namespace) -> Ticket:
+    """Sets args.ticket to "-" if it comes from standard input."""
+    text = args.ticket or os.environ.get(TICKET_VARIABLE) or "-"
+    if text == "-":
+        args.ticket = "-"
+        if sys.stdin.isatty():
+            write("Ticket: ")
+        text = sys.stdin.readline(_TICKET_MAX) if sys.stdin.isatty() else sys.stdin.read(_TICKET_MAX)
+    if not text.strip():
+        raise InputError(f"there is no ticket; give it as an argument, in {TICKET_VARIABLE} or on standard input")
+    return Ticket.parse(text)
+
+
+def _free_slot(run: str) -> tuple[Path, IO[str]]:
+    """Several commands on one machine can join the same run."""
+    try:
+        cache_directory().mkdir(mode=0o700, parents=True, exist_ok=True)
+        slots = (_records.run_directory(run) / str(index) for index in itertools.count())
+        return next((slot, lock) for slot in slots if (lock := try_lock(slot)))
+    except OSError as error:
+        raise InputError(f"cannot write to {cache_directory()}: {error.strerror}; GRADWIRE_CACHE chooses a different "
+                         "directory") from None
+
+
+def main(args: argparse.Namespace) -> int:
+    ticket = _read_ticket(args)
+    if _records.has_finished(ticket.run):
+        log(_FINISHED)
+        return 0
+    directory, lock = _free_slot(ticket.run)
+    with lock, contextlib.closing(Processes(lock)) as processes, contextlib.ExitStack() as stack:
+        stack.callback(functools.partial((directory / "key").unlink, missing_ok=True))
+        joiner = _Joiner(args, ticket, directory, processes)
+        stack.callback(joiner.members.stop)
+        try:
+            return joiner.run()
+        except KeyboardInterrupt:
+            if joiner.members.exit_code() is None:
+                log("leaving the run; press Ctrl-C again to exit without a checkpoint")
+            raise

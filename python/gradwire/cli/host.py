@@ -1,0 +1,332 @@
+# SPDX-License-Identifier: MIT
+"""The machine that starts a run: prints the ticket, runs the coordinator and its own members, and keeps the result."""
+import argparse
+import contextlib
+import dataclasses
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import IO, Any, Self
+
+from .._native import library, program
+from ..errors import Error, InputError, PeerError
+from . import STOPPED, _records
+from ._folder import regular_files
+from ._kinds import FINETUNE, RUN, Launch, prepare, script_command
+from ._link import Server, own_hosts
+from ._machine import Machine, installed_version, this_machine
+from ._manifest import check_names, offer_all
+from ._messages import encode
+from ._processes import POLL_S, Members, Process, Processes, ending_text, try_lock, write_private
+from ._roster import MACHINES_MAX, Roster, Welcome
+from ._terminal import counted, log
+from ._ticket import ADDRESSES_MAX, Address, Ticket
+
+_PORT, _PORTS_TRIED = 7171, 64
+_LOCK_S = 15  # the members of a killed command have 10 s to write their checkpoints
+_FAREWELL_S = 2  # for connected machines to learn the outcome
+_RESULT_S = 60  # for the machine that has the result to connect again
+_MEMBERS_MAX = 64
+_COORDINATOR = "coordinator"
+
+
+@dataclasses.dataclass
+class Job:
+    settings: dict[str, Any]
+    files: Mapping[str, Path]
+    coordinator_options: Sequence[str] = ()
+    host_environment: Mapping[str, str] = dataclasses.field(default_factory=dict)  # never leaves this machine
+    has_result: bool = True  # a member writes one into result/
+    folder: Path | None = None  # of a script, in which the host's own members run
+
+
+def _machine_count(text: str) -> int:
+    if not (text.isdecimal() and 1 <= int(text) <= MACHINES_MAX):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1 to {MACHINES_MAX}")
+    return int(text)
+
+
+def add_host_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--nodes", type=_machine_count, default=1, metavar="N",
+                        help="wait for N machines, including this one (default 1: start at once)")
+    parser.add_argument("--out", type=Path, metavar="DIR",
+                        help="directory for the result and for resuming (default: under runs/)")
+    parser.add_argument("--listen", default="", metavar="ADDR:PORT",
+                        help=f"listen at this UDP port and the next (default: all addresses, and the first free pair "
+                             f"from {_PORT})")
+    parser.add_argument("--address", action="append", default=[], metavar="HOST[:PORT]",
+                        help="put this address into the ticket instead of this machine's own, as for forwarded "
+                             "ports; repeatable")
+
+
+def _reserve(host: str, port: int) -> socket.socket:
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    with contextlib.ExitStack() as stack:
+        reserved = stack.enter_context(socket.socket(family, socket.SOCK_DGRAM))
+        reserved.bind((host, port))
+        stack.pop_all()
+    return reserved
+
+
+class Host:
+    """A context. Opened again with the same `out` and `identity`, it resumes an unfinished run under its ticket."""
+
+    def __init__(self, args: argparse.Namespace, kind: str, out: Path, identity: Any = None,
+                 packages: Sequence[str] = ()) -> None:
+        self._args, self._kind, self.out = args, kind, out.absolute()
+        self._identity = json.loads(json.dumps([kind, identity], default=str))
+        self._packages = {name: version for name in packages if (version := installed_version(name))}
+        self._private = self.out / ".gradwire"
+        self.directory, self.scratch = self._private / "job", self._private / "scratch"
+        self._key_file = self._private / "key"
+        self._machines: list[Machine] = []
+        self._stack = contextlib.ExitStack()
+
+    @staticmethod
+    def settings_in(out: Path) -> dict[str, Any]:
+        """Those of an unfinished run there, if any."""
+        with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
+            return dict(json.loads((out / ".gradwire/run.json").read_text())["settings"])
+        return {}
+
+    def __enter__(self) -> Self:
+        with self._stack as stack:
+            lock = stack.enter_context(self._lock())
+            self._record = self._read_record()
+            self.earlier_settings: dict[str, Any] | None = self._record.get("settings")
+            shutil.rmtree(self._private / "offered", ignore_errors=True)
+            for directory in (self.directory, self.scratch, self._private / "offered"):
+                directory.mkdir(exist_ok=True)
+            self._open_ports()
+            self._processes = stack.enter_context(contextlib.closing(Processes(lock)))
+            self._print_ticket()
+            self._stack = stack.pop_all()
+        return self
+
+    def __exit__(self, error_type: object, *_: object) -> None:
+        with self._stack:
+            self._roster.outcome = self._roster.outcome or ("stopped" if error_type is KeyboardInterrupt else "failed")
+            deadline = time.monotonic() + _FAREWELL_S
+            while self._roster.joiners() and time.monotonic() < deadline:
+                time.sleep(POLL_S)
+
+    def _lock(self) -> IO[str]:
+        deadline = time.monotonic() + _LOCK_S
+        try:
+            self.out.mkdir(parents=True, exist_ok=True)
+            while not (lock := try_lock(self._private)):
+                if time.monotonic() > deadline:
+                    raise InputError(f"a different gradwire command is using {self.out}; stop it, or change --out")
+                time.sleep(POLL_S)
+        except OSError as error:
+            raise InputError(f"cannot write to {self.out}: {error.strerror}; change --out") from None
+        return lock
+
+    def _read_record(self) -> dict[str, Any]:
+        path = self._private / "run.json"
+        if path.exists():
+            try:
+                record = dict(json.loads(path.read_text()))
+                Ticket.parse(record["ticket"])
+                is_same = record["identity"] == self._identity and isinstance(record["port"], int)
+            except (ValueError, TypeError, KeyError, AttributeError):
+                raise InputError(f"{path} is damaged; delete it to start a new run") from None
+            if is_same:
+                log(f"resuming the run in {self.out}, with the same ticket")
+                return record
+            if "settings" in record:
+                raise InputError(f"{self.out} holds an unfinished run with different arguments; repeat those to resume "
+                                 f"it, change --out, or delete {self._private} to start anew")
+        self._forget()
+        (self.out / _COORDINATOR / "group.id").unlink(missing_ok=True)
+        return {"identity": self._identity}
+
+    def _forget(self) -> None:
+        for path in self._private.iterdir():
+            if path.is_dir():
+                shutil.rmtree(path)
+            elif path.name != "lock":
+                path.unlink()
+
+    def _remember(self, **fields: Any) -> None:
+        self._record.update(fields)
+        write_private(self._private / "run.json", json.dumps(self._record))
+
+    def _open_ports(self) -> None:
+        """The coordinator's port is held until it starts."""
+        host, chosen = Address.parse(self._args.listen, 0)
+        if len(self._args.address) > ADDRESSES_MAX:
+            raise InputError(f"--address is given {len(self._args.address)} times; the maximum is {ADDRESSES_MAX}")
+        ticket = Ticket.parse(self._record["ticket"]) if "ticket" in self._record else Ticket.fresh([])
+        write_private(self._key_file, ticket.key.hex())
+        self._roster = Roster(Welcome(ticket.run, self._kind, self._packages), self._private, self._store_result)
+        library("rdt")  # so that its failure is not taken for that of a port
+        chosen = chosen or self._record.get("port", 0)
+        for port in [chosen] if chosen else range(_PORT, _PORT + 2 * _PORTS_TRIED, 2):
+            self._listen = Address(host, port)
+            try:
+                with contextlib.ExitStack() as stack:
+                    self._reserved = stack.enter_context(_reserve(host, port))
+                    stack.callback(Server(self._listen.of_files(), self._key_file, self._roster.handle).close)
+                    self._stack.enter_context(stack.pop_all())
+                break
+            except (OSError, Error) as error:
+                reason = error.strerror if isinstance(error, OSError) else str(error)
+        else:
+            raise PeerError(f"cannot listen at UDP ports {port} and {port + 1} ({reason}); choose others with --listen")
+        self.ticket = ticket._replace(addresses=self._addresses(ticket.addresses))
+        self._remember(ticket=self.ticket.word(), port=port)
+
+    def _addresses(self, earlier: list[Address]) -> list[Address]:
+        host, port = self._listen
+        if given := [Address.parse(text, port) for text in self._args.address]:
+            if not all(address.host and address.port for address in given):
+                raise InputError("--address needs a host, and a port other than 0")
+            return given
+        hosts = [host] if host not in ("", "0.0.0.0", "::") else own_hosts() or ["127.0.0.1"]
+        own = [Address(name, port) for name in hosts if host != "0.0.0.0" or ":" not in name]
+        if earlier and own and own[0] not in earlier:
+            log("this machine's address has changed, so the other machines need the new ticket")
+            return own
+        return earlier or own or [Address("127.0.0.1", port)]
+
+    def _print_ticket(self) -> None:
+        first = self.ticket.addresses[0]
+        log(f"to add a machine, run this on it. It must reach UDP ports {first.port} and {first.port + 1} of "
+            f"{' or '.join(address.host for address in self.ticket.addresses)}. Keep the ticket secret.")
+        print(f"gradwire join {self.ticket.word()}", flush=True)
+
+    def wait_for_machines(self, count: int) -> list[Machine]:
+        """This machine comes first. The run starts once the members of all these have joined."""
+        own, shown = self._machines[0] if self._machines else this_machine(), 0
+        while len(machines := [own, *(joiner.machine for joiner in self._roster.joiners())]) < count:
+            if shown != (shown := len(machines)):
+                self._roster.waiting_text = f"the run has {shown} of {count} machines"
+                log(f"waiting for {counted(count - shown, 'more machine')}")
+            time.sleep(POLL_S)
+        self._roster.waiting_text = "the host is preparing the job"
+        self._machines = machines[:count]
+        return self._machines
+
+    def _store_result(self, machine: str, files: Mapping[str, Path]) -> None:
+        """The files of a script go to a directory for each machine, since every member may write the same names."""
+        root = self.out / f"from-{machine}" if self._kind == RUN else self.out
+        if self._kind == FINETUNE and any(name.split("/")[0] == _COORDINATOR for name in files):
+            raise InputError(f"a result cannot be named {_COORDINATOR}")
+        last_uses = {source: name for name, source in files.items()}
+        for name, source in files.items():
+            (root / name).parent.mkdir(parents=True, exist_ok=True)
+            (root / name).unlink(missing_ok=True)
+            (shutil.move if last_uses[source] == name else shutil.copyfile)(source, root / name)
+            (root / name).chmod(self.out.stat().st_mode & 0o666)
+        if self._kind == RUN:
+            log(f"the files that the script wrote on {machine} are in {root}")
+        (self._private / "has-result").touch()
+
+    def _start_coordinator(self, job: Job) -> Process:
+        members = min(sum(len(machine.devices) for machine in self._machines), _MEMBERS_MAX)
+        self._reserved.close()
+        with (self._private / "coordinator.log").open("w") as errors:
+            # If it were stopped rather than killed with this process, it would stop the other machines' members.
+            return self._processes.start(
+                [program("coordinator"), "group", "--listen", str(self._listen), "--token-file", self._key_file,
+                 "--out", self.out / _COORDINATOR, "--nodes", str(members), *job.coordinator_options],
+                signal.SIGKILL, stdout=subprocess.DEVNULL, stderr=errors)
+
+    def _start_members(self, job: Job, members: Members) -> None:
+        if job.folder:
+            launch = Launch([sys.executable, *script_command(job.settings, job.files)], job.folder, {})
+        else:
+            launch = prepare(self._kind, self.directory, job.settings, job.files)
+        host, port = self._listen
+        own = Address("127.0.0.1" if host in ("", "0.0.0.0", "::") else host, port)
+        members.start(launch.command, launch.folder, self._machines[0],
+                      {**launch.environment, **job.host_environment, "GRADWIRE_JOIN": str(own),
+                       "GRADWIRE_KEY_FILE": str(self._key_file), "GRADWIRE_IS_HOST": "1"})
+
+    def _others_work(self) -> bool:
+        return any(joiner.is_working for joiner in self._roster.joiners())
+
+    def _supervise(self, coordinator: Process, members: Members) -> int:
+        """Until the members of all machines have ended, or the run cannot go on."""
+        while True:
+            code = self._processes.poll(coordinator)
+            if failure := members.failure():
+                log(f"a member on this machine {ending_text(failure)}")
+                return failure if failure > 0 else 1
+            if code == 0 and not self._roster.outcome:
+                self._remember(is_finished=True)
+                self._roster.outcome = "finished"
+                members.note_run_finished()
+            elif code == STOPPED:
+                return code
+            elif code:
+                lines = (self._private / "coordinator.log").read_text(errors="replace").strip()
+                log(f"the coordinator {ending_text(code)}: " + lines.rpartition("\n")[2])
+                return code if code > 0 else 1
+            own = members.exit_code()
+            if own is not None and not self._others_work():
+                return 0 if code == 0 else own
+            time.sleep(POLL_S)
+
+    def _train(self, job: Job) -> int:
+        members = Members(self._processes, self._private)
+        coordinator, code = self._start_coordinator(job), 1
+        try:
+            self._start_members(job, members)
+            manifest = offer_all(self._private / "offered", job.files)
+            encode("job", settings=job.settings, files=manifest, peers=[])  # raises here if it is too long
+            self._roster.job = job.settings, manifest
+            code = self._supervise(coordinator, members)
+        except KeyboardInterrupt:
+            log("stopping; press Ctrl-C again to exit without a checkpoint")
+            code = STOPPED
+        finally:
+            if code:
+                self._remember(is_finished=False)
+                self._roster.outcome = "stopped" if code == STOPPED else "failed"
+            self._processes.stop([coordinator, *members.all])
+        return code
+
+    def _collect(self, job: Job) -> None:
+        self._roster.outcome = "finished"
+        result = self.directory / "result"
+        if self._kind == FINETUNE and (files := regular_files(result)):
+            self._store_result("", files)
+        deadline = time.monotonic() + _RESULT_S
+        while self._others_work() or (job.has_result and not (self._private / "has-result").exists()):
+            if self._others_work():
+                deadline = time.monotonic() + _RESULT_S
+            elif self._roster.has_failure or time.monotonic() > deadline:
+                self._remember(is_finished=not self._roster.has_failure)
+                raise PeerError("the run has finished, but no machine has delivered its result; run the same command "
+                                f"here and on the other machines, or delete {self._private} to start anew")
+            time.sleep(POLL_S)
+
+    def run(self, job: Job) -> int:
+        """Returns the command's exit code. After 0, the result is in `out`, and the ticket is void."""
+        check_names(job.files, allows_code=self._kind == RUN)
+        if not self._machines:
+            self.wait_for_machines(1)
+        self._remember(settings=job.settings)
+        has_no_result = not job.has_result or not (self._private / "has-result").exists()
+        is_elsewhere = self._record.get("is_finished") and not any(self._private.glob("finished-*"))
+        if job.has_result and has_no_result and is_elsewhere:
+            log("the run has finished; waiting for the machine that has its result")
+        elif has_no_result and (code := self._train(job)):
+            if not os.path.exists(self.out / _COORDINATOR / "group.id"):  # no member got as far as joining
+                del self._record["settings"]
+                self._remember()
+            log("run the same command to resume, with the same ticket")
+            return code
+        self._collect(job)
+        _records.note_finished(self.ticket.run)
+        self._forget()
+        return 0
