@@ -6,7 +6,7 @@ include(CMakePackageConfigHelpers)
 # Tests link these objects to run a member in virtual time.
 add_library(gradwire_objects OBJECT src/address.c src/api.c src/bootstrap.c src/call.c src/error.c
   src/compression.c src/group.c src/links.c src/mailbox.c src/member.c src/mux.c src/port.c
-  src/request.c src/sequencer.c src/subgroup.c
+  src/request.c src/sequencer.c src/stages.c src/subgroup.c
   src/assembly.c src/receipts.c src/sockets.c src/stripes.c src/timeouts.c
   src/files/files.c src/matrix/service_api.c src/matrix/service_buffers.c src/matrix/service_link.c)
 set(elastic_sources api.c block.c buckets.c contribution.c entry.c exchange.c forecast.c handover.c local_steps.c
