@@ -48,7 +48,7 @@ from gradwire.torch.split import (
     _stack,
 )
 from gradwire.torch.split._links import Link
-from gradwire.torch.split._plan import RESERVE_BYTES, Layer, Problem, choose_plan
+from gradwire.torch.split._plan import Capacity, Layer, Problem, choose_plan
 from gradwire.torch.split._wire import Wire
 from peft import LoraConfig, PeftModel, get_peft_model
 from safetensors.torch import load_file, save_file
@@ -506,10 +506,10 @@ class Planning(Case):
     @staticmethod
     def plan(free, speeds=None, slow=(), **changes):
         """Twelve blocks of 100 MiB, an embedding, and an output layer that takes as long as four blocks."""
-        layers = [Layer(100 * MB, 0, 10 * MB, 10 * MB, MB, 0, True)] * 14
+        layers = [Layer(100 * MB, 0, 0, 10 * MB, 10 * MB, MB, 0, True)] * 14
         seconds = [[time / speed for time in (0, *[1] * 12, 4)] for speed in speeds or [1] * len(free)]
         links = [[Link(0, 3 / MB if {a, b} in slow else 0) for b in range(len(free))] for a in range(len(free))]
-        return choose_plan(Problem(layers, False, 16, [size * MB + RESERVE_BYTES for size in free], seconds,
+        return choose_plan(Problem(layers, False, 16, [Capacity(size * MB, 0, 1.1, 0) for size in free], seconds,
                                    links)._replace(**changes))
 
     def sizes(self, *arguments, **options):

@@ -16,7 +16,7 @@ from children import Child, forked
 from gradwire import InputError, MismatchError
 from gradwire.torch import Split, _pieces
 from gradwire.torch.split import _lengths, _profile, _stack
-from gradwire.torch.split._plan import RESERVE_BYTES
+from gradwire.torch.split._memory import RESERVE_BYTES
 from peft import PeftModel
 from safetensors.torch import load_file, save_file
 from torch.nn.utils.rnn import pad_sequence

@@ -17,6 +17,7 @@ from .._hashing import checksum
 from .._randomness import Generators
 from ._model import Batch, Model, moved, replace_tensors
 from ._narrow import is_transposed
+from ._quantized import NF4, quantized_bytes
 from ._renaming import stored_parts
 from ._saving import Saver
 from ._source import COMPANIONS, CONFIG, INDEX, WEIGHTS, Source
@@ -54,10 +55,10 @@ def check_compute_dtype(dtype: torch.dtype, device: torch.device) -> None:
     raise InputError(f"compute_dtype is {dtype}, but the device {device} cannot compute in it; leave it out")
 
 
-def _read_config(source: Source) -> Any:
+def _read_config(source: Source | None, given: Any = None) -> Any:
     from transformers import AutoConfig
 
-    config = AutoConfig.from_pretrained(source.directory, trust_remote_code=False)
+    config = AutoConfig.from_pretrained(source.directory, trust_remote_code=False) if source else copy.deepcopy(given)
     config.dtype = torch.float32  # which a full fine-tune is saved and reloaded in
     config.return_dict, config.output_attentions = True, False
     return config
@@ -79,6 +80,20 @@ def _build(config: Any) -> Any:
         if type(part).__name__ == "NewGELUActivation":  # the same function, without four intermediate results to keep
             base.set_submodule(name, nn.GELU("tanh"))
     return base
+
+
+def least_bytes(config: dict[str, Any], dtypes: Iterable[torch.dtype | str | None], *, has_lora: bool) -> list[int]:
+    """A lower bound on the memory of the weights, and without LoRA their gradients, for each `frozen_dtype`."""
+    from transformers import CONFIG_MAPPING
+
+    given = CONFIG_MAPPING[config["model_type"]].from_dict(copy.deepcopy(config))
+    base = _build(_read_config(None, given))
+    total = sum(tensor.numel() for tensor in base.parameters())
+    outer = sum(tensor.numel() for tensor in nn.ModuleList([base.get_input_embeddings(),
+                                                           base.get_output_embeddings()]).parameters())
+    frozen = {None: total * (2 if given.dtype in (None, torch.bfloat16) else 4), torch.bfloat16: 2 * total,
+              NF4: 2 * outer + quantized_bytes(total - outer)}
+    return [frozen[dtype] if has_lora else 8 * total for dtype in dtypes]
 
 
 def find_renamed(source: Source) -> dict[str, list[str]]:
@@ -121,16 +136,17 @@ def _published(name: str) -> str:
 
 class Files(NamedTuple):
     name: str  # as the script gave it
-    source: Source
+    source: Source | None
     renamed: dict[str, list[str]]  # from `find_renamed`
+    config: Any = None  # instead of a source, for a model that is only measured
 
 
 class LanguageModel(Model):
     has_equal_layers = takes_tokens = True
 
     def __init__(self, files: Files, lora: Any, seed: int, dtype: torch.dtype | None, *, unties: bool = False) -> None:
-        name, source, self._renamed = files
-        config = _read_config(source)
+        name, source, self._renamed, self._given_config = files
+        config = _read_config(source, self._given_config)
         if unties:
             config.tie_word_embeddings = False
         text = config.get_text_config()
@@ -141,7 +157,7 @@ class LanguageModel(Model):
         self._skeleton, can_pack = try_model(self._base)
         self._limits = Limits(text.vocab_size, getattr(text, "max_position_embeddings", None), can_pack)
         self._base.name_or_path = name  # which the adapter's config records
-        self._lora, self._directory = lora, source.directory
+        self._lora, self._directory = lora, source.directory if source else Path()
         self.untied = functools.partial(LanguageModel, files, lora, seed, dtype, unties=True)
         module = self._base if lora is None else _add_adapter(self._base, lora, seed)
         super().__init__(module.train(), layers_of(self._base, self._skeleton, dtype), source)
@@ -152,6 +168,18 @@ class LanguageModel(Model):
 
     def _stored_parts(self, name: str) -> list[str]:
         return self._renamed.get(_published(name), [])
+
+    def _find_stored(self, name: str, tensor: Tensor) -> list[str]:
+        return super()._find_stored(name, tensor) if self.source else []
+
+    def _stored_dtype(self, name: str) -> torch.dtype | None:
+        return super()._stored_dtype(name) if self.source else self._given_config.dtype
+
+    def _can_quantize(self, part: Any) -> bool:
+        """As in transformers, the output layer is left out."""
+        is_linear = (isinstance(part, nn.Linear) or is_transposed(part)) and part.weight.is_floating_point()
+        head = self._base.get_output_embeddings().weight
+        return is_linear and not part.weight.requires_grad and part.weight is not head
 
     def unused(self) -> list[str]:
         return [name for name in super().unused() if not name.endswith(_OLD_BUFFERS)]

@@ -14,6 +14,7 @@ import torch
 
 from ...errors import InputError
 from ._group import Group
+from ._plan import Capacity
 
 # The files of a limit and of the usage, and memory.stat's prefix and key for mapped files.
 _CGROUP_V1 = (("memory.limit_in_bytes",), "memory.usage_in_bytes", "total_", "total_mapped_file")
@@ -21,6 +22,8 @@ _CGROUP_V2 = (("memory.max", "memory.high"), "memory.current", "", "file_mapped"
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3  # of glibc's mallopt
 _MAPPED_MIN, _MAPPED_MAX = 128 << 10, 32 << 20  # the range over which glibc moves that threshold by itself
 _ROOMY = 2  # times the planned memory
+RESERVE_BYTES = 48 << 20  # for pieces of files, the transport and the matrix library's buffers
+_DEVICE_RESERVE_BYTES = 256 << 20  # for kernels that are loaded later, workspaces and partly used segments
 
 
 class Limit(NamedTuple):
@@ -66,6 +69,25 @@ def machine_id(root: Path = Path("/")) -> str:
     return (root / "proc/sys/kernel/random/boot_id").read_text().strip()
 
 
+def capacity(free: int, device: torch.device) -> Capacity:
+    """On a CPU, activations need a little more for the autograd graph. A device's caching allocator also rounds and
+    splits its blocks, and optimizers there update all parameters at once, through a copy."""
+    if device.type == "cpu":
+        return Capacity(free, RESERVE_BYTES, 1.1, 0)
+    return Capacity(free, _DEVICE_RESERVE_BYTES, 1.25, 1)
+
+
+def is_out_of_memory(error: BaseException | None) -> bool:
+    """The CPU's allocator raises a plain RuntimeError."""
+    return isinstance(error, MemoryError | torch.OutOfMemoryError) or (
+        isinstance(error, RuntimeError) and bool(re.search("DefaultCPUAllocator|std::bad_alloc", str(error))))
+
+
+def used_bytes(device: torch.device) -> int:
+    """What already counts against `memory`."""
+    return _numbers(Path("/proc/self/status"))["VmRSS"] if device.type == "cpu" else 0
+
+
 def find_limits(override: int | None, device: torch.device, root: Path = Path("/")) -> list[Limit]:
     with contextlib.suppress(AttributeError):
         ctypes.CDLL(None).malloc_trim(0)  # glibc keeps freed memory, which would count as used
@@ -76,6 +98,7 @@ def find_limits(override: int | None, device: torch.device, root: Path = Path("/
         return [Limit(override - taken, f"memory setting, less the {taken >> 20} MiB in use")]
     if device.type != "cpu":
         try:
+            torch.accelerator.empty_cache()  # cached blocks would count as used
             free = torch.accelerator.get_memory_info(device)[0]
         except RuntimeError:
             raise InputError(f"{device} does not report its free memory; pass `memory`") from None
@@ -106,8 +129,10 @@ def tune_allocator(needed: int, free: int) -> None:
         mallopt(_M_TRIM_THRESHOLD, 2 * threshold)
 
 
-def free_memory(group: Group, override: int | None, device: torch.device, held: int) -> list[Limit]:
+def free_memory(group: Group, override: int | None, device: torch.device, held: int,
+                ceiling: int | None = None) -> list[Limit]:
     """`held` bytes of the model are already in memory. The plan counts those that stay, so all count as free."""
     with group.together():
         own = [limit._replace(free=limit.free + held) for limit in find_limits(override, device)]
+    own += [] if ceiling is None else [Limit(ceiling, "lowered after running out")]
     return tightest([[Limit(*limit) for limit in limits] for limits in group.gather(own)])

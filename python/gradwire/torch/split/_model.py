@@ -15,9 +15,10 @@ from ...errors import InputError
 from .._hashing import checksum
 from .._internals import map_tensors
 from .._samples import has_batch_norm
-from .._safetensors import spec_of
+from .._safetensors import DTYPES, spec_of
 from ._losses import Loss, Tally, weighted_loss
-from ._narrow import can_narrow, widen_on_use
+from ._narrow import can_narrow, is_transposed, widen_on_use
+from ._quantized import NF4, quantize, quantized_bytes, restore_on_use
 from ._saving import Saver
 from ._source import INDEX, WEIGHTS, Source
 
@@ -28,6 +29,13 @@ class Batch(NamedTuple):
     inputs: Tensor
     targets: Tensor
     options: dict[str, Tensor]  # a language model's attention mask and positions
+
+
+class Storage(NamedTuple):
+    """Of frozen weights."""
+
+    dtype: torch.dtype | str  # bfloat16, or NF4, which leaves embeddings and the output layer in bfloat16
+    is_exact: bool = False  # whether it is only for the weights that the files hold in bfloat16
 
 
 def unpack_pair(batch: Any) -> Batch:
@@ -99,6 +107,7 @@ class Model:
     def __init__(self, module: nn.Module, layers: dict[str, nn.Module], source: Source | None) -> None:
         self.module, self.source = module, source
         self.labels, self.layers = list(layers), list(layers.values())
+        self._quantized: dict[str, tuple[Tensor, bool]] = {}  # as the files hold it, and whether transposed
         first_names: dict[int, str] = {}
         self.aliases = {name: first_names.setdefault(id(tensor), name) for name, tensor in self._state().items()}
         self._names = [[first_names[id(tensor)] for tensor in tensors_of(layer) if id(tensor) in first_names]
@@ -181,25 +190,65 @@ class Model:
     def context(self, _batch: Batch, _device: torch.device) -> tuple[Any, ...]:
         return ()
 
-    def recompute(self) -> None:
+    def can_recompute(self, index: int) -> bool:
         """A layer without parts keeps little more than its input anyway."""
-        self.layers[:-1] = [_Recomputed(layer) if any(True for _ in layer.children()) else layer
-                            for layer in self.layers[:-1]]
+        layer = self.layers[index]
+        return index < len(self.layers) - 1 and not isinstance(layer, _Recomputed) and bool(list(layer.children()))
+
+    def recompute(self) -> None:
+        self.layers[:] = [_Recomputed(layer) if self.can_recompute(index) else layer
+                          for index, layer in enumerate(self.layers)]
 
     def _called_modules(self) -> Iterable[nn.Module]:
         """Those whose weights nothing else reads."""
         return self.module.children()
 
-    def narrow(self, dtype: torch.dtype) -> None:
+    def _can_quantize(self, _part: nn.Module) -> bool:
+        return False
+
+    def _stored_dtype(self, name: str) -> torch.dtype | None:
+        """None if it is in no file, or in parts of different types."""
+        specs = self.source.catalog.specs if self.source else {}
+        dtypes = {DTYPES[specs[part].dtype] for part in self._stored_names.get(name, ())}
+        return dtypes.pop() if len(dtypes) == 1 else None
+
+    def _narrowable(self, storage: Storage) -> dict[Any, str]:
+        """Modules, with the names of their weights."""
         eligible = set(filter(can_narrow, self._called_modules()))
         excluded = {id(tensor) for part in self.module.modules() if part not in eligible
                     for tensor in part.parameters(recurse=False)}
-        parts: list[Any] = [part for part in eligible if id(part.weight) not in excluded]
-        if not parts:
+        names = {id(tensor): name for name, tensor in self.tensors().items() if id(tensor) not in excluded
+                 and (not storage.is_exact or self._stored_dtype(name) == torch.bfloat16)}
+        return {part: names[id(part.weight)] for part in eligible if id(part.weight) in names}
+
+    def sizes_in(self, storage: Storage) -> dict[int, int]:
+        """The bytes of the weights that would become smaller, by their `id`."""
+        if storage.dtype != NF4:
+            return {id(part.weight): part.weight.nbytes // 2 for part in self._narrowable(storage)}
+        parts: list[Any] = list(filter(self._can_quantize, self._called_modules()))
+        return self.sizes_in(Storage(torch.bfloat16)) | {id(part.weight): quantized_bytes(part.weight.numel())
+                                                         for part in parts}
+
+    def narrow(self, storage: Storage) -> None:
+        parts = self._narrowable(storage)
+        if not parts and not storage.is_exact:
             raise InputError("frozen_dtype is set, but the model has no frozen linear layer or embedding; use LoRA")
-        replace_tensors(self.module, {id(part.weight): part.weight.to(dtype) for part in parts})
-        for part in parts:
-            widen_on_use(part)
+        narrowed = {}
+        for part, name in parts.items():
+            weight = part.weight
+            if storage.dtype == NF4 and self._can_quantize(part):
+                self._quantized[name] = weight.to(self._stored_dtype(name) or weight.dtype), is_transposed(part)
+                narrowed[id(weight)] = weight.new_empty(quantized_bytes(weight.numel()), dtype=torch.uint8)
+                restore_on_use(part, tuple((weight.T if is_transposed(part) else weight).shape))
+            else:
+                narrowed[id(weight)] = weight.to(torch.bfloat16)
+                widen_on_use(part)
+        replace_tensors(self.module, narrowed)
+
+    def loading_bytes(self, layer: int) -> int:
+        """Of the largest weight that exists for a moment, before it is quantized."""
+        return max((self._quantized[name][0].nbytes for name in self._names[layer] if name in self._quantized),
+                   default=0)
 
     def keep_only(self, names: Iterable[str]) -> None:
         kept = set(names)
@@ -216,6 +265,16 @@ class Model:
         read = source.catalog.read({part: (like.dtype, device) for name, like in wanted.items()
                                     for part in self._stored_names[name]}, places)
         return {name: read[self._stored_names[name][0]] for name in wanted} | values
+
+    def unquantized(self, layers: list[int]) -> list[str]:
+        """The weights in 4 bits that are not loaded yet."""
+        return [name for name, own in self.tensors(layers).items() if own.is_meta and name in self._quantized]
+
+    def read_quantized(self, names: list[str], device: torch.device) -> dict[str, Tensor]:
+        """All ranks call it equally often, each with few weights or none, because they first exist as stored."""
+        assert self.source
+        read = self._read(self.source, {name: self._quantized[name][0] for name in names}, torch.device("cpu"))
+        return {name: quantize(own.T if self._quantized[name][1] else own, device) for name, own in read.items()}
 
     def load(self, layers: list[int], device: torch.device, resumed: dict[str, Tensor]) -> None:
         """All ranks call it. `resumed` takes the place of the model's own values."""

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Which layers this rank holds. Plans and loads, and does so again when the ranks change."""
 import contextlib
+import importlib.util
 import tempfile
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
@@ -9,15 +10,20 @@ import torch
 from torch import Tensor, nn
 
 from ...errors import InputError
+from .._console import log
 from .._randomness import Generators
 from .._safetensors import DTYPES, OpenFile, assemble, contents, parse_header, write_from_start
 from ._group import Group
 from ._links import Link
-from ._model import Batch, Model
+from ._memory import Limit, capacity, free_memory, tune_allocator
+from ._model import Batch, Model, Storage
 from ._optimizer import State
-from ._plan import Plan
+from ._plan import Capacity, Plan, Problem, Stage, choose_plan
 from ._profile import Profiler, Trace
-from ._survey import Workload, survey
+from ._quantized import NF4
+from ._survey import EXACT, Savings, Survey, Workload, show
+
+_AFTER_RUNNING_OUT = 0.85  # of its planned memory, a rank plans with this much
 
 Resume = Callable[[dict[str, Tensor], torch.device], tuple[dict[str, Tensor], State]]  # as `Saved.read`
 
@@ -27,8 +33,17 @@ class Options(NamedTuple):
 
     device: torch.device
     memory: int | None
-    frozen_dtype: torch.dtype | None
+    frozen_dtype: torch.dtype | str | None
     recompute: bool
+
+
+def check_frozen_dtype(dtype: object, *, has_lora: bool) -> None:
+    if dtype not in (None, torch.bfloat16, NF4):
+        raise InputError(f"frozen_dtype is {dtype!r}; expected torch.bfloat16, 'nf4' or None")
+    if dtype == NF4 and not has_lora:
+        raise InputError("frozen_dtype 'nf4' is for a Hugging Face model with `lora`")
+    if dtype == NF4 and not importlib.util.find_spec("bitsandbytes"):
+        raise InputError("frozen_dtype 'nf4' needs bitsandbytes; run: pip install bitsandbytes")
 
 
 @contextlib.contextmanager
@@ -69,14 +84,18 @@ class _Initial:
 class Placement:
     """`plan` and `load` are collective, and alike on ranks that have and have not called them before."""
 
-    def __init__(self, model: Model, options: Options, *, is_elastic: bool = False) -> None:
-        """If it `is_elastic`, a plan may leave ranks without layers, and `load` can be called again."""
+    def __init__(self, model: Model, options: Options, *, is_elastic: bool = False, stands_by: bool = True) -> None:
+        """If it `is_elastic`, `load` can be called again, and a rank that would slow the run `stands_by`."""
         self._model, self._options, self._is_elastic = model, options, is_elastic
+        self._stands_by = is_elastic and stands_by
+        self._savings = Savings()  # that plans have turned on. They stay on
+        self._planned = self._free = 0  # bytes of this rank
+        self._ceiling: int | None = None
         self._profiler: Profiler | None = None
         self._initial: _Initial | None = None
         self.layers: list[int] = []  # that this rank holds
         if options.frozen_dtype:
-            model.narrow(options.frozen_dtype)
+            model.narrow(Storage(options.frozen_dtype))
         if options.recompute:
             model.recompute()
 
@@ -90,11 +109,68 @@ class Placement:
         with seeded(self._options.device), torch.enable_grad():
             self._profiler = Profiler(self._model, batch)
 
-    def plan(self, group: Group, workload: Workload, links: list[list[Link]]) -> Plan:
-        """Loads nothing. Raises NoFitError on all ranks if they lack memory."""
+    def ran_out(self) -> None:
+        """After this rank has run out of memory. Later plans give it less than the latest did."""
+        self._ceiling = int(_AFTER_RUNNING_OUT * self._planned)
+
+    def _save_memory(self, group: Group, wanted: Savings) -> bool:
+        """Turns on what any rank wants or has. Returns whether that changed any rank."""
+        own = [bool(self._savings.storage), self._savings.recompute]
+        asked = group.gather([own, [bool(wanted.storage), wanted.recompute]])
+        narrows, recomputes = (any(each[index] for pair in asked for each in pair) for index in range(2))
+        if all(has == [narrows, recomputes] for has, _ in asked):
+            return False
         assert self._profiler
-        with seeded(self._options.device):
-            return survey(group, self._model, self._profiler, workload, links, self._options[:2])
+        with group.together():
+            if own != [narrows, recomputes]:
+                self._savings = Savings(EXACT if narrows else None, recomputes)
+                if narrows:
+                    self._model.narrow(EXACT)
+                if recomputes:
+                    self._model.recompute()
+                self.profile(self._profiler.batch)
+        if group.rank == 0:
+            ways = ["keeping frozen weights in bfloat16, as their files do"] * narrows + ["recomputing"] * recomputes
+            log(f"{' and '.join(ways)}, so that the model fits; the results are the same")
+        return True
+
+    def _survey(self, group: Group, workload: Workload) -> tuple[Survey, list[Limit]]:
+        device = self._options.device
+        held = sum(tensor.nbytes for tensor in self._model.tensors().values() if tensor.device.type == device.type)
+        limits = free_memory(group, self._options.memory, device, held, self._ceiling)
+        ranks = [Capacity(*each) for each in group.gather(capacity(limits[group.rank].free, device))]
+        return Survey(self._model, self.traces, workload, ranks, self._stands_by), limits
+
+    def _choose(self, group: Group, survey: Survey, problem: Problem) -> Plan:
+        stages, *rest = group.decide(lambda: choose_plan(problem))
+        plan = Plan([Stage(*stage) for stage in stages], *rest)
+        return plan._replace(seconds=plan.seconds * survey.workload.passes)
+
+    def plan(self, group: Group, workload: Workload, links: list[list[Link]]) -> Plan:
+        """Loads nothing, and allocates nothing large unless the model fits. Otherwise all ranks raise NoFitError."""
+        self._save_memory(group, Savings())
+        while True:  # each further round has turned on one more way to save memory
+            survey, limits = self._survey(group, workload)
+            plan = self._choose(group, survey, survey.problem(Savings()))
+            if not plan.missing:
+                assert self._profiler
+                own = survey.ranks[group.rank]
+                tune_allocator(plan.memory[group.rank], own.free)
+                with seeded(self._options.device), torch.enable_grad():
+                    seconds = group.gather(self._profiler.seconds(self._options.device, own.free - own.reserve))
+                survey, limits = self._survey(group, workload)  # the libraries have now made their own buffers
+                problem = survey.problem(Savings())._replace(seconds=seconds, links=links)
+                plan = self._choose(group, survey, problem)
+            if not plan.missing:
+                break
+            savings = survey.lossless()
+            least = self._choose(group, survey, survey.problem(savings))
+            if least.missing or not self._save_memory(group, savings):
+                raise survey.refusal(least if least.missing else plan, limits)
+        self._planned, self._free = plan.memory[group.rank], limits[group.rank].free
+        if group.rank == 0:
+            show(survey, plan, problem, limits)
+        return plan
 
     def load(self, group: Group, plan: Plan, resume: Resume | None) -> State:
         """Returns the optimizer's state from the checkpoint. Without one, all tensors have their initial values.
@@ -108,10 +184,15 @@ class Placement:
         self.layers = [index for stage in plan.stages if stage.rank == group.rank
                        for index in range(stage.first, stage.end)]
         model.keep_only(name for name, own in model.tensors(self.layers).items() if is_first or not changes(own))
+        tune_allocator(1, 0)  # weights that were on the heap would leave gaps there, and keep it from shrinking
         tensors, state = resume(model.tensors(self.layers), device) if resume else ({}, {})
         if self._initial:
             lacking = {name: own for name, own in model.tensors(self.layers).items()
                        if own.is_meta and name not in tensors}
             tensors.update(self._initial.read(lacking, device))
+        names = model.unquantized(self.layers)
+        for index in range(max(group.gather(len(names)))):
+            tensors.update(model.read_quantized(names[index:index + 1], device))
         model.load(self.layers, device, tensors)
+        tune_allocator(self._planned, self._free)
         return state

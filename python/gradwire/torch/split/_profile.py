@@ -71,6 +71,7 @@ def _backward(outputs: Any) -> None:
 class Profiler:
     def __init__(self, model: Model, batch: Batch) -> None:
         self._model, self._inputs, self._targets = model, batch.inputs, batch.targets
+        self.batch = batch
         self._context = model.context(batch, _CPU)
         self.traces: list[Trace] = []
         self._equals: list[int] = []  # for each layer, the first that costs the same

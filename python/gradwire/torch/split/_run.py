@@ -23,8 +23,9 @@ from .._settings import integer
 from .._signals import Signals, Stopped
 from ._batches import Cut, Loop
 from ._checkpoints import Checkpoints
+from ._estimate import download_check
 from ._group import Group
-from ._language import Files, LanguageModel, check_compute_dtype, check_config, find_renamed
+from ._language import Files, LanguageModel, check_compute_dtype, find_renamed
 from ._lengths import largest_batch, with_shapes
 from ._links import measure_links
 from ._losses import Loss, Tally
@@ -32,7 +33,7 @@ from ._memory import parse_limit
 from ._model import Model, sequential
 from ._optimizer import MakeOptimizer, MakeScheduler, Part, Recipe
 from ._pipeline import MicroBatch, Outcome, Pipeline
-from ._placement import Options, Placement, changes, seeded
+from ._placement import Options, Placement, changes, check_frozen_dtype, seeded
 from ._plan import Plan
 from ._rows import Rows
 from ._saving import Saver
@@ -57,7 +58,7 @@ class Split:
     """
 
     def __init__(self, model: nn.Sequential | FilePath, *, lora: Any = None, loss: Loss | None = None,
-                 weights: FilePath | None = None, codec: str = "f32", frozen_dtype: torch.dtype | None = None,
+                 weights: FilePath | None = None, codec: str = "f32", frozen_dtype: torch.dtype | str | None = None,
                  recompute: bool = False, memory: int | str | None = None, device: str | torch.device = "cpu",
                  seed: int = 0, checkpoint: FilePath | bool = True, checkpoint_every: float = 60,
                  progress: bool = True, compute_dtype: torch.dtype | None = None) -> None:
@@ -68,8 +69,7 @@ class Split:
             if loss is not None or weights is not None:
                 raise InputError("loss and weights are for an nn.Sequential; a language model has its own")
             require_transformers("Split with a Hugging Face model", peft=lora is not None)
-        if frozen_dtype not in (None, torch.bfloat16):
-            raise InputError(f"frozen_dtype is {frozen_dtype!r}; expected torch.bfloat16 or None")
+        check_frozen_dtype(frozen_dtype, has_lora=lora is not None)
         if compute_dtype is not None:
             if isinstance(model, nn.Module):
                 raise InputError("compute_dtype is for a Hugging Face model; in a module, use torch.autocast")
@@ -127,7 +127,8 @@ class Split:
             source = None if self._weights is None else find_source(group, os.fspath(self._weights), None)
             build = functools.partial(sequential, given, self._loss or nn.functional.cross_entropy, source)
         else:
-            source = find_source(group, os.fspath(given), check_config)
+            check = download_check(group, os.fspath(given), self._options, has_lora=self._lora is not None)
+            source = find_source(group, os.fspath(given), check)
             files = Files(os.fspath(given), source, group.decide(functools.partial(find_renamed, source)))
             build = functools.partial(LanguageModel, files, self._lora, self._seed, self._compute_dtype)
         with group.together():

@@ -1,18 +1,25 @@
 # SPDX-License-Identifier: MIT
-"""Measures the model, the machines and the links, has a plan chosen from that, and explains it."""
+"""Turns measurements into the planner's problem, finds the options that make a model fit, and explains the result."""
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import torch
 
 from ...errors import InputError
 from .._console import log, size_text
-from ._group import Group
+from .._internals import tensors_in
 from ._links import Link
-from ._memory import Limit, free_memory, tune_allocator
-from ._model import Model, tensors_of
-from ._plan import RESERVE_BYTES, Layer, Plan, Problem, Stage, choose_plan
-from ._profile import Profiler, Trace
+from ._memory import Limit
+from ._model import Model, Storage, tensors_of
+from ._plan import Capacity, Layer, Plan, Problem, Stage, choose_plan
+from ._profile import Trace
+from ._quantized import NF4
 from ._wire import Wire, can_send
+
+_NOTICEABLE_S = 0.5  # of a step
+_LOSSY: dict[torch.dtype | str, str] = {
+    torch.bfloat16: "frozen_dtype=torch.bfloat16 (--frozen-bf16), which rounds the frozen weights",
+    NF4: 'frozen_dtype="nf4" (--frozen-nf4), which stores the frozen weights in 4 bits'}
 
 
 class Workload(NamedTuple):
@@ -23,10 +30,26 @@ class Workload(NamedTuple):
     steps: int  # that remain
 
 
+class Savings(NamedTuple):
+    """Ways to need less memory."""
+
+    storage: Storage | None = None
+    recompute: bool = False
+
+
+EXACT = Storage(torch.bfloat16, is_exact=True)
+
+
 class NoFitError(InputError):
     """The ranks have too little memory for the model."""
 
     missing = 0  # bytes, over all ranks
+
+
+def no_fit(missing: int, details: str, advice: str) -> NoFitError:
+    error = NoFitError(f"the model does not fit: {size_text(missing)} of memory is missing ({details}). {advice}")
+    error.missing = missing
+    return error
 
 
 def _ties(model: Model) -> tuple[bool, set[int]]:
@@ -45,19 +68,61 @@ def _ties(model: Model) -> tuple[bool, set[int]]:
     return is_tied, joined
 
 
-def _layers(model: Model, traces: list[Trace], workload: Workload, joined: set[int]) -> list[Layer]:
-    layers, seen = [], set[int]()
-    for index, (layer, trace) in enumerate(zip(model.layers, traces, strict=True)):
-        new = [tensor for tensor in tensors_of(layer) if id(tensor) not in seen]
-        seen.update(map(id, new))
-        trainable = [tensor.nbytes for tensor in new if tensor.requires_grad]
-        state = sum(tensor.nbytes for tensor in new) + int((1 + workload.state_ratio) * sum(trainable))
-        may_cut = can_send(trace.outputs) and index not in joined
-        message = Wire(workload.codec, trace.outputs).nbytes if may_cut else 0
-        # The pipeline keeps every message until the pass ends. Evaluation sends none back, but does not compress.
-        buffers = max(2 * message, Wire("f32", trace.outputs).nbytes) if may_cut else 0
-        layers.append(Layer(state, max(trainable, default=0), trace.kept, trace.peak, message, buffers, may_cut))
-    return layers
+class Survey(NamedTuple):
+    """Needs no group, and changes nothing."""
+
+    model: Model
+    traces: list[Trace]
+    workload: Workload
+    ranks: list[Capacity]
+    stands_by: bool
+
+    def _layers(self, savings: Savings, joined: set[int]) -> Iterator[Layer]:
+        model, workload, seen = self.model, self.workload, set[int]()
+        sizes = model.sizes_in(savings.storage) if savings.storage else {}
+        for index, (layer, trace) in enumerate(zip(model.layers, self.traces, strict=True)):
+            new = [tensor for tensor in tensors_of(layer) if id(tensor) not in seen]
+            seen.update(map(id, new))
+            trainable = [tensor.nbytes for tensor in new if tensor.requires_grad]
+            state = (sum(sizes.get(id(tensor), tensor.nbytes) for tensor in new)
+                     + int((1 + workload.state_ratio) * sum(trainable)))
+            kept, peak = trace.kept, max(trace.peak, model.loading_bytes(index))
+            if savings.recompute and model.can_recompute(index):
+                kept = sum(tensor.nbytes for tensor in tensors_in(trace.outputs))
+                peak += 2 * kept  # the first pass's output, and a copy of the input
+            may_cut = can_send(trace.outputs) and index not in joined
+            message = Wire(workload.codec, trace.outputs).nbytes if may_cut else 0
+            # The pipeline keeps every message until the pass ends. Evaluation sends none back, but does not compress.
+            buffers = max(2 * message, Wire("f32", trace.outputs).nbytes) if may_cut else 0
+            yield Layer(state, sum(trainable), max(trainable, default=0), kept, peak, message, buffers, may_cut)
+
+    def problem(self, savings: Savings) -> Problem:
+        """As it would be with `savings` added to the model. All layers take the same time, and links none."""
+        (is_tied, joined), size = _ties(self.model), len(self.ranks)
+        return Problem(list(self._layers(savings, joined)), is_tied, self.workload.micro_batches, self.ranks,
+                       [[1.0] * len(self.traces)] * size, [[Link()] * size] * size, self.stands_by)
+
+    def _fits(self, savings: Savings) -> bool:
+        return not choose_plan(self.problem(savings)).missing
+
+    def lossless(self) -> Savings:
+        """The cheapest of those that change no result with which the model fits, or else all of them."""
+        storage = EXACT if self.model.sizes_in(EXACT) else None
+        return next(filter(self._fits, (Savings(), Savings(storage))), Savings(storage, recompute=True))
+
+    def advice(self) -> str:
+        """For a model that does not fit."""
+        for dtype, text in _LOSSY.items():
+            if self.model.sizes_in(Storage(dtype)) and self._fits(Savings(Storage(dtype), recompute=True)):
+                return f"It fits with {text}; or add a machine"
+        is_full = all(tensor.requires_grad for tensor in self.model.module.parameters())
+        return (f"It does not fit even with recomputation{'' if is_full else ' and smaller frozen weights'}; add a "
+                f"machine, or use {'LoRA, ' * is_full}smaller micro-batches or shorter samples")
+
+    def refusal(self, plan: Plan, limits: list[Limit]) -> NoFitError:
+        ranks = "; ".join(f"rank {rank} needs {size_text(need)} and has {size_text(limit.free)} ({limit.name})"
+                          for rank, (need, limit) in enumerate(zip(plan.memory, limits, strict=True)))
+        return no_fit(plan.missing, ranks, self.advice())
 
 
 def _span(model: Model, stage: Stage) -> str:
@@ -65,18 +130,16 @@ def _span(model: Model, stage: Stage) -> str:
     return first if first == last else f"{first} to {last}"
 
 
-def _check_fit(plan: Plan, limits: list[Limit]) -> None:
-    if plan.missing:
-        ranks = "; ".join(f"rank {rank} needs {size_text(need)} and has {size_text(limit.free)} ({limit.name})"
-                          for rank, (need, limit) in enumerate(zip(plan.memory, limits, strict=True)))
-        error = NoFitError(f"the model does not fit: {size_text(plan.missing)} of memory is missing ({ranks}). Add a "
-                           "machine, or use smaller micro-batches, recomputation, or LoRA with bfloat16 frozen weights")
-        error.missing = plan.missing
-        raise error
+def _unused(plan: Plan) -> list[int]:
+    return sorted(set(range(len(plan.memory))) - {stage.rank for stage in plan.stages})
 
 
-def _show(model: Model, plan: Plan, problem: Problem, limits: list[Limit]) -> None:
-    log(f"the plan for {len(limits)} rank{'s' * (len(limits) > 1)}, about {plan.seconds:.2f} s a step:")
+def show(survey: Survey, plan: Plan, problem: Problem, limits: list[Limit]) -> None:
+    workload = survey.workload
+    total = plan.seconds * workload.steps
+    duration = f"{total / 3600:.1f} hours" if total >= 3600 else f"{total / 60:.1f} minutes"
+    log(f"the plan for {len(limits)} rank{'s' * (len(limits) > 1)}, about {plan.seconds:.2f} s a step and {duration} "
+        "in all:")
     for stage, following in zip(plan.stages, [*plan.stages[1:], None], strict=True):
         parts = [f"{1000 * sum(problem.seconds[stage.rank][stage.first:stage.end]):.0f} ms a micro-batch"]
         if following is None or stage.rank != plan.stages[-1].rank:
@@ -87,31 +150,10 @@ def _show(model: Model, plan: Plan, problem: Problem, limits: list[Limit]) -> No
             link, message = problem.links[stage.rank][following.rank], problem.layers[stage.end - 1].message
             parts.append(f"sends {message / 1024:.0f} KiB in "
                          f"{1000 * (link.latency + message * link.seconds_per_byte):.1f} ms")
-        log(f"  rank {stage.rank}: {_span(model, stage)}; {', '.join(parts)}")
-
-
-def survey(group: Group, model: Model, profiler: Profiler, workload: Workload, links: list[list[Link]],
-           own: tuple[torch.device, int | None]) -> Plan:
-    """All ranks call it, each with its device and memory setting. Nothing large is allocated unless the model fits."""
-    device, memory = own
-    held = sum(tensor.nbytes for tensor in model.tensors().values() if tensor.device.type == device.type)
-    is_tied, joined = _ties(model)
-    layers = _layers(model, profiler.traces, workload, joined)
-
-    def fit(seconds: list[list[float]], links: list[list[Link]]) -> tuple[Plan, Problem, list[Limit]]:
-        limits = free_memory(group, memory, device, held)
-        problem = Problem(layers, is_tied, workload.micro_batches, [limit.free for limit in limits], seconds, links)
-        stages, *rest = group.decide(lambda: choose_plan(problem))
-        plan = Plan([Stage(*stage) for stage in stages], *rest)
-        _check_fit(plan, limits)
-        if device.type == "cpu":
-            tune_allocator(plan.memory[group.rank], limits[group.rank].free)
-        return plan, problem, limits
-
-    _, _, limits = fit([[1.0] * len(layers)] * group.size, [[Link()] * group.size] * group.size)
-    seconds = group.gather(profiler.seconds(device, limits[group.rank].free - RESERVE_BYTES))
-    plan, problem, limits = fit(seconds, links)  # the libraries have now made their own buffers
-    plan = plan._replace(seconds=plan.seconds * workload.passes)
-    if group.rank == 0:
-        _show(model, plan, problem, limits)
-    return plan
+        log(f"  rank {stage.rank}: {_span(survey.model, stage)}; {', '.join(parts)}")
+    for rank in _unused(plan):
+        log(f"  rank {rank}: stands by, because the run is faster or fits better without it")
+    fewer = choose_plan(problem._replace(stands_by=True))
+    if plan.seconds - fewer.seconds * workload.passes > _NOTICEABLE_S and _unused(fewer):
+        log(f"the run would be faster without rank {', '.join(map(str, _unused(fewer)))}: about "
+            f"{fewer.seconds * workload.passes:.2f} s a step")
