@@ -5,8 +5,8 @@
   tools/bench/train/split.py --from docs/benchmarks/split.jsonl --write docs/benchmarks/split.md
 
 Needs a release build (in build, or $GRADWIRE_BUILD), root, iproute2, dict-gcide, transformers, peft, 8 GiB of memory
-and an idle machine. All suites take about a quarter of an hour. Results accumulate, and the page uses the newest of
-each run.
+and an idle machine. Only the suite `speed` is timed; `8b` also needs bitsandbytes and 12 GiB. Results accumulate, and
+the page uses the newest of each run.
 """
 
 import argparse
@@ -27,17 +27,17 @@ import launch  # noqa: E402
 import network  # noqa: E402
 import records  # noqa: E402
 import split_page  # noqa: E402
-from split_runs import LLAMA, SUITES, Run  # noqa: E402
+from split_runs import SHAPES, SUITES, Run  # noqa: E402
 
-TIMEOUT_S = 600
+TIMEOUT_S = 1800
 
 
 def measure(run: Run, keep: Path | None) -> list[dict[str, Any]]:
     with contextlib.ExitStack() as cleanup:
         directory = Path(tempfile.mkdtemp(dir=keep) if keep else cleanup.enter_context(tempfile.TemporaryDirectory()))
-        if run.model == LLAMA:
+        if run.model in SHAPES:
             model = cleanup.enter_context(tempfile.TemporaryDirectory())
-            subprocess.run([sys.executable, Path(__file__).with_name("split_llama.py"), model], check=True)
+            subprocess.run([sys.executable, Path(__file__).with_name("split_llama.py"), run.model, model], check=True)
             run = dataclasses.replace(run, model=model)
         net = cleanup.enter_context(launch.torch_network(run.link, run.ranks, 1, directory)) if run.link else None
         arguments = [sys.executable, Path(__file__).with_name("split_rank.py"), json.dumps(dataclasses.asdict(run))]
@@ -66,9 +66,10 @@ def main() -> int:
         parser.error(f"unknown suite {', '.join(sorted(unknown))}; choose from {', '.join(SUITES)}")
     results = records.load(options.source, "run", "ranks", "setup") if options.source else []
     failed = False
-    if not options.source:
+    runs = [] if options.source else [run for suite in options.suites or SUITES for run in SUITES[suite]]
+    if any(run.model not in SHAPES for run in runs):
         download()
-    for run in [] if options.source else [run for suite in options.suites or SUITES for run in SUITES[suite]]:
+    for run in runs:
         if options.side and run.side not in options.side:
             continue
         try:

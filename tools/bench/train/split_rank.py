@@ -26,7 +26,7 @@ from torch import distributed as dist
 from torch.distributed import fsdp
 from torch.nn import functional
 
-HELD_OUT, RATE = 32, 1e-3
+HELD_OUT, RATE, RANDOM_TOKENS = 32, 1e-3, 256
 
 
 def resident_bytes(field: str) -> int:
@@ -43,27 +43,31 @@ class Rank:
     def __init__(self, run: Run, rank: int) -> None:
         self.run, self.rank = run, rank
         self.result: dict[str, Any] = {}
-        text = read_text(200_000)[100_000:].decode("latin-1")
-        tokens = transformers.AutoTokenizer.from_pretrained(GPT2)(text, verbose=False)["input_ids"]
-        windows = torch.tensor(tokens).unfold(0, run.context + 1, run.context)
+        if run.model == GPT2:
+            text = read_text(200_000)[100_000:].decode("latin-1")
+            tokens = torch.tensor(transformers.AutoTokenizer.from_pretrained(GPT2)(text, verbose=False)["input_ids"])
+        else:
+            tokens = torch.randint(RANDOM_TOKENS, ((HELD_OUT + run.steps * run.batch) * run.context + 1,))
+        windows = tokens.unfold(0, run.context + 1, run.context)
         windows = windows[torch.randperm(len(windows))]
         self.held_out, self.train = windows[:HELD_OUT], windows[HELD_OUT:][: run.steps * run.batch]
         self.lora = peft.LoraConfig(task_type="CAUSAL_LM", r=8, lora_alpha=16, target_modules="all-linear")
         self.model_class = transformers.GPT2LMHeadModel if run.model == GPT2 else transformers.LlamaForCausalLM
 
     def measure(self, steps: Iterator[float]) -> None:
-        next(steps)
+        self.result["first_loss"] = round(next(steps), 4)
         start, sent, count = time.perf_counter(), sent_bytes(), self.run.steps - 1
         for _ in range(count):
             next(steps)
         seconds = time.perf_counter() - start
         self.result["tokens_per_s"] = round(count * self.run.batch * self.run.context / seconds, 1)
-        self.result["sent_per_step"] = (sent_bytes() - sent) // count
+        self.result["sent_per_step"] = (sent_bytes() - sent) // max(count, 1)
         next(steps, None)
 
     def load(self) -> Any:
         """With the fused GELU that Split uses too."""
-        model = self.model_class.from_pretrained(self.run.model, activation_function="gelu_pytorch_tanh")
+        options = {"activation_function": "gelu_pytorch_tanh"} if self.run.model == GPT2 else {}
+        model = self.model_class.from_pretrained(self.run.model, dtype=torch.float32, **options)
         return peft.get_peft_model(model, self.lora).train()
 
     def loop(self, model: Any) -> Iterator[float]:
@@ -94,7 +98,8 @@ class Rank:
 
     def split(self) -> None:
         run = self.run
-        with Split(run.model, lora=self.lora, codec=run.codec, checkpoint=False) as split:
+        with Split(run.model, lora=self.lora, codec=run.codec, checkpoint=False, frozen_dtype=run.frozen_dtype,
+                   memory=run.memory_mib << 20 or None) as split:
             steps = split.train(
                 self.train,
                 batch=run.batch,

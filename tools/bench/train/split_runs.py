@@ -2,8 +2,19 @@
 """The runs of the benchmark of split models."""
 
 import dataclasses
+from typing import Any
 
-GPT2, LLAMA = "openai-community/gpt2", "llama"
+GPT2, LLAMA, SMALL, LARGE = "openai-community/gpt2", "llama", "llama-small", "llama-8b"
+_KEYS = ("vocab_size", "hidden_size", "intermediate_size", "num_hidden_layers", "num_attention_heads",
+         "num_key_value_heads")
+SHAPES: dict[str, dict[str, Any]] = {
+    name: dict(zip(_KEYS, sizes, strict=True))
+    for name, sizes in {
+        LLAMA: (50257, 2048, 5632, 22, 32, 4),
+        SMALL: (2048, 256, 768, 9, 4, 4),
+        LARGE: (128256, 4096, 14336, 32, 32, 8),
+    }.items()
+}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -20,10 +31,16 @@ class Run:
     reshards: bool = True  # FSDP2 frees the gathered weights after the forward pass
     limit_mib: int = 0  # RLIMIT_DATA of each rank
     evaluates: bool = False
+    frozen_dtype: str | None = None
+    memory_mib: int = 0  # Split's `memory`
+    round: int = 0
 
 
 PLAIN = [Run("plain"), Run("plain", micro_batch=8)]
-SPEED = [
+TIMED = [Run(side, ranks, link, model=SMALL, steps=21)
+         for side, ranks, link in (("plain", 1, ""), ("split", 1, ""), ("split", 2, "lan"), ("split", 2, "wifi"))]
+ROUNDS = [[dataclasses.replace(run, round=number) for run in TIMED] for number in range(3)]
+MEMORY = [
     *PLAIN,
     Run("split"),
     Run("split", 2, "lan"),
@@ -38,4 +55,6 @@ LIMITS = [
     Run("split", 3, "lan", context=128, batch=6, micro_batch=2, steps=2, limit_mib=1074),
     Run("split", 3, "lan", model=LLAMA, context=32, batch=6, steps=2, limit_mib=3072),
 ]
-SUITES = {"speed": SPEED, "quality": QUALITY, "limits": LIMITS}
+EIGHT_BILLION = Run("split", 3, "lan", model=LARGE, context=8, batch=1, steps=1, frozen_dtype="nf4", memory_mib=3072)
+SUITES = {"speed": [run for each in ROUNDS for run in each], "memory": MEMORY, "quality": QUALITY, "limits": LIMITS,
+          "8b": [EIGHT_BILLION]}
