@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: MIT
 """What each kind of job runs. A joiner takes the command from here, and only `run` lets the host choose it."""
+import contextlib
 import json
+import posixpath
 import shutil
 import sys
 from collections.abc import Mapping
@@ -27,10 +29,33 @@ def script_command(settings: dict[str, Any], files: Mapping[str, object]) -> lis
     return [f"./{script}" if script.startswith("-") else script, *arguments]
 
 
+def _json_object(path: Path) -> dict[str, Any]:
+    with contextlib.suppress(ValueError, RecursionError):
+        if isinstance(value := json.loads(path.read_bytes()), dict):
+            return value
+    return {}
+
+
+def check_model(files: Mapping[str, Path]) -> None:
+    """transformers unpickles a file of any name if a model's config or index names it as weights."""
+    for name, path in files.items():
+        folder, _, base = name.rpartition("/")
+        named: list[object] = []
+        if base.endswith(".index.json"):
+            shards = _json_object(path).get("weight_map")
+            named = list(shards.values()) if isinstance(shards, dict) else [shards]
+        elif base == "config.json":
+            named = [value for key, value in _json_object(path).items() if key == "transformers_weights"]
+        for shard in set(map(str, named)):
+            if not shard.endswith(".safetensors") or posixpath.join(folder, shard) not in files:
+                raise InputError(f"{name} names the weights {shard[:200]!r}; expected a safetensors file of the job")
+
+
 def prepare(kind: str, directory: Path, settings: dict[str, Any], files: Mapping[str, Path]) -> Launch:
     """Fills a job's directory. What an earlier attempt has written stays, so that it resumes."""
     root = directory / "files"
     if kind == FINETUNE:
+        check_model(files)
         shutil.rmtree(root, ignore_errors=True)
     for folder in (root, directory / "state", directory / "result"):
         folder.mkdir(parents=True, exist_ok=True)

@@ -18,7 +18,7 @@ from ._terminal import log
 
 POLL_S = 0.1
 _HANDOVER_S = 150  # a member that stops may take 120 s to hand over its state
-_LATE_S = 3  # after the run's end, for a member to note that it was there
+_LATE_S = 5  # after the run's end, for a member to note that it was there
 _LAUNCHER = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT")
 TICKET_VARIABLE = "GRADWIRE_TICKET"
 

@@ -4,7 +4,6 @@ import argparse
 import contextlib
 import dataclasses
 import json
-import os
 import shutil
 import signal
 import socket
@@ -232,6 +231,9 @@ class Host:
 
     def _start_coordinator(self, job: Job) -> Process:
         members = min(sum(len(machine.devices) for machine in self._machines), _MEMBERS_MAX)
+        if len(self._machines) < self._args.nodes:  # a run that resumes has not waited for them
+            members = self._record.get("members", members)
+        self._remember(members=members)
         self._reserved.close()
         with (self._private / "coordinator.log").open("w") as errors:
             # If it were stopped rather than killed with this process, it would stop the other machines' members.
@@ -310,6 +312,10 @@ class Host:
                                 f"here and on the other machines, or delete {self._private} to start anew")
             time.sleep(POLL_S)
 
+    def _has_begun(self) -> bool:
+        events = self.out / _COORDINATOR / "events.log"
+        return any((self.directory / "state").glob("*")) or (events.exists() and b"run id=" in events.read_bytes())
+
     def run(self, job: Job) -> int:
         """Returns the command's exit code. After 0, the result is in `out`, and the ticket is void."""
         check_names(job.files, allows_code=self._kind == RUN)
@@ -321,7 +327,7 @@ class Host:
         if job.has_result and has_no_result and is_elsewhere:
             log("the run has finished; waiting for the machine that has its result")
         elif has_no_result and (code := self._train(job)):
-            if not os.path.exists(self.out / _COORDINATOR / "group.id"):  # no member got as far as joining
+            if not self._has_begun():  # so different arguments lose nothing
                 del self._record["settings"]
                 self._remember()
             log("run the same command to resume, with the same ticket")
