@@ -61,7 +61,7 @@ fuzz_target(federated SOURCES ../federated/study.c LIBS coordinator_core node_co
 target_compile_definitions(fuzz_federated PRIVATE _GNU_SOURCE)
 fuzz_target(exchange SOURCES ../train/ranks.c LIBS train LABELS train)
 fuzz_target(follower LIBS node_core LABELS node)
-foreach(target library elastic)
+foreach(target library elastic files)
   fuzz_target(${target} LIBS gradwire_objects LABELS lib)
 endforeach()
 fuzz_target(coordinator SOURCES ../coordinator/fake_node.c LIBS coordinator_core LABELS coordinator)

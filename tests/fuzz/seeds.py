@@ -529,8 +529,14 @@ def feeds():
                      for kind, name in enumerate(("plain", "int8", "topk", "overlap", "auto"))})
 
 
+def files():
+    want, data = b"\x31\x01" + bytes(40), b"\x97\x02" + bytes(150)
+    put("files", {"want": want + b"\x09" + bytes(7), "want-too-much": want + b"\xff" * 8, "whole": data * 2,
+                  "too-long": data * 3, "missing": data + b"\x01\x03"})
+
+
 def main():
-    for write in (frame, handshake, encrypted,
+    for write in (frame, handshake, encrypted, files,
                   endpoint, texts, command_lines, cluster_messages, collective, coordinator, configs,
                   arrays, safetensors, idx, csv, tables, workbooks, schemas, archives, images, codecs, segments, feeds, federated, secagg):
         write()

@@ -6,10 +6,11 @@ if(GRADWIRE_SANITIZE)
 endif()
 
 set(with_package env PYTHONPATH=${PROJECT_SOURCE_DIR}/python PYTHONDONTWRITEBYTECODE=1)
-foreach(part group keys model rdt)
+foreach(part group join keys model rdt)
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
+gradwire_script_test(NAME python_fuzz_join LABELS python fuzz COMMAND ${with_package} python3 tests/fuzz/fuzz_join.py)
 gradwire_script_test(NAME python_private_names LABELS python checks COMMAND python3 tests/python/private_names.py)
 
 if(EXISTS "$ENV{GRADWIRE_PYTHON}" AND NOT CMAKE_CROSSCOMPILING)
@@ -29,6 +30,8 @@ foreach(file IN LISTS files)
   gradwire_script_test(NAME ${name} LABELS python pytorch integration TIMEOUT 400
     COMMAND ${with_torch} tests/python/${file})
 endforeach()
+gradwire_script_test(NAME python_join_network LABELS python integration e2e TIMEOUT 400
+  COMMAND ${with_torch} tests/python/test_join_network.py)
 gradwire_script_test(NAME python_conformance LABELS python pytorch integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/conformance.py --short)
 # Without the label pytorch, so that CI runs it with its fixed versions.

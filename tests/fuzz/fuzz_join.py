@@ -1,0 +1,102 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""Mutates tickets, manifests and messages. A parser raises InputError, or returns what its users rely on."""
+import argparse
+import base64
+import contextlib
+import json
+import os
+import random
+import zlib
+
+from gradwire import InputError
+from gradwire.cli import _kinds, _manifest, _messages, _terminal
+from gradwire.cli._ticket import Address, Ticket
+
+TICKET = Ticket(bytes(32), "0" * 16, [Address("10.0.0.2", 7171), Address("fd00::1", 1), Address("a.example", 9)])
+FILES = {"t.py": ["a" * 64, 1], "d/x.json": ["b" * 64, 0]}
+MESSAGES = [
+    {"type": "hello", "protocol": 1, "run": "0" * 16},
+    {"type": "welcome", "kind": "run", "version": "1.0", "packages": {"torch": "2.13"}},
+    {"type": "ready", "instance": "i", "port": 1, "machine": ["m", 2, 3, [["cpu", "CPU", 3, False]]]},
+    {"type": "job", "settings": {"script": "t.py", "arguments": ["a"]}, "files": FILES, "peers": ["10.0.0.1:1"]},
+    {"type": "exited", "code": 0, "files": FILES},
+]
+PARTS = ["", "/", "..", ".", "a", "d", "t.py", "\0", "\x1b", "\n", "\ud800", "\u202e", "\\", "x" * 300, "-c"]
+VALUES = [None, True, -1, 0, 2**70, 1.5, float("nan"), [], {}, [[]], "a" * 64]
+
+
+def mutate_bytes(rng, data):
+    data = bytearray(data)
+    for _ in range(rng.randint(1, 3)):
+        at = rng.randrange(len(data) + 1)
+        data[at:at + rng.choice((0, 1, 1, 8))] = rng.randbytes(rng.choice((0, 1, 1, 4)))
+    return bytes(data)
+
+
+def text(rng):
+    return "".join(rng.choices(PARTS, k=rng.randint(1, 4)))
+
+
+def mutate_value(rng, value):
+    if rng.random() < 0.06:
+        return rng.choice([text(rng), rng.choice(VALUES)])
+    if isinstance(value, dict):
+        return {text(rng) if rng.random() < 0.1 else key: mutate_value(rng, item) for key, item in value.items()}
+    return [mutate_value(rng, item) for item in value] if isinstance(value, list) else value
+
+
+def ticket(rng):
+    word = TICKET.word()
+    if rng.random() < 0.5:
+        word = mutate_bytes(rng, word.encode()).decode("latin-1")
+    else:  # with a valid length and checksum, so that the addresses are read
+        digits = word[3:].upper()
+        body = mutate_bytes(rng, base64.b32decode(digits + "=" * (-len(digits) % 8))[2:-4])
+        data = (len(body) + 6).to_bytes(2, "little") + body
+        word = "gw1" + base64.b32encode(data + zlib.crc32(data).to_bytes(4, "little")).decode().rstrip("=")
+    parsed = Ticket.parse(word)
+    assert Ticket.parse(parsed.word()) == parsed
+    assert all(str(address).isprintable() for address in parsed.addresses)
+
+
+def check_manifest(files):
+    parsed = _manifest.parse_manifest(files, allows_code=True)
+    for name, entry in parsed.items():
+        assert os.path.normpath(os.path.join("/root", name)) == f"/root/{name}" and name.isprintable()
+        assert len(bytes.fromhex(entry.digest)) == 32 and entry.size >= 0
+    return parsed
+
+
+def manifest(rng):
+    check_manifest(mutate_value(rng, {**FILES, text(rng): FILES["t.py"]}))
+
+
+def message(rng):
+    data = json.dumps(mutate_value(rng, rng.choice(MESSAGES))).encode()
+    parsed = _messages.decode(mutate_bytes(rng, data) if rng.random() < 0.3 else data,
+                              *(seed["type"] for seed in MESSAGES))
+    if parsed["type"] == "ready":
+        assert _manifest.name_problem(_messages.parse_machine(parsed["machine"]).name, allows_code=False) is None
+    if parsed["type"] == "job":
+        command = _kinds.script_command(parsed["settings"], check_manifest(parsed["files"]))
+        assert not command[0].startswith("-") and _terminal.plain(" ".join(command)).isprintable()
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seed", type=int, default=0)
+    parser.add_argument("--runs", type=int, default=5000, help="inputs for each target")
+    args = parser.parse_args()
+    for target in (ticket, manifest, message):
+        rng, accepted = random.Random(args.seed), 0
+        for _ in range(args.runs):
+            with contextlib.suppress(InputError):
+                target(rng)
+                accepted += 1
+        print(f"{target.__name__}: {accepted} of {args.runs} inputs accepted, with seed {args.seed}")
+        assert 0 < accepted < args.runs
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,108 @@
+# SPDX-License-Identifier: MIT
+"""`gradwire run` and `gradwire join` train with Elastic across network namespaces, through kills of either side."""
+import os
+import subprocess
+import sys
+import unittest
+
+from join_case import JoinCase, wait_until
+
+os.environ["PATH"] += ":/usr/sbin:/sbin"
+
+# Each member notes the steps that it takes in company. The file `end` on the host ends the run.
+SCRIPT = """
+import os, time, torch
+from gradwire.torch import Elastic
+
+torch.manual_seed(0)
+model = torch.nn.Linear(4, 1)
+with Elastic(model, torch.optim.SGD(model.parameters(), lr=0.01), mode="sync", checkpoint_every=1) as run:
+    for x in run.batches(torch.randn(256, 4), batch=8, micro_batch=1, steps=100_000):
+        loss = model(x).square().mean()
+        loss.backward()
+        time.sleep(0.03)
+        if run.step(loss) and run.members > 1:
+            print(f"together at step {run.steps}", flush=True)
+        if os.path.exists("end"):
+            run.stop()
+torch.save(model.state_dict(), "model.pt")
+"""
+
+
+class Machine:
+    """A network namespace, optionally attached to a gateway."""
+
+    def __init__(self, case, gateway=None, subnet=None):
+        holder = case.enterContext(subprocess.Popen(["unshare", "-n", "sh", "-c", "echo; exec cat"],
+                                                    stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        holder.stdout.readline()
+        self.enter = ("nsenter", "-t", str(holder.pid), "-n")
+        self.shell("ip link set lo up; echo 1 >/proc/sys/net/ipv4/ip_forward")
+        if gateway:
+            link = f"to{holder.pid}"
+            gateway.shell(f"ip link add name {link} type veth peer name up0 netns {holder.pid};"
+                          f"ip addr add {subnet}.1/24 dev {link}; ip link set dev {link} up")
+            self.shell(f"ip addr add {subnet}.2/24 dev up0; ip link set dev up0 up;"
+                       f"ip route add default via {subnet}.1")
+
+    def shell(self, script):
+        subprocess.run([*self.enter, "sh", "-ec", script], check=True)
+
+
+NAT = """nft 'table ip test {
+    chain out { type nat hook postrouting priority 0; oifname "up0" masquerade random; }
+    chain in { type filter hook input priority 0; iifname "up0" ct state new drop; }
+}'"""
+
+
+class NetworkTest(JoinCase):
+    def test_a_run_survives_kills_of_the_host_and_of_a_machine_behind_nat(self):
+        router = Machine(self)
+        gateway = Machine(self, router, "10.77.2")
+        gateway.shell(NAT)
+        machines = {"host": Machine(self, router, "10.77.0"), "first": Machine(self, router, "10.77.1"),
+                    "hidden": Machine(self, gateway, "192.168.1")}
+
+        def start(name, *words):
+            return self.start(name, *words, prefix=machines[name].enter)
+
+        self.write({"train.py": SCRIPT, "data": os.urandom(2_000_000)})
+        host = start("host", "run", "--out", "out", "train.py")
+        ticket = host.ticket()
+        first = start("first", "join", "--yes", ticket)
+        first.wait_for("together")
+        hidden = start("hidden", "join", "--yes", ticket)
+        hidden.wait_for(r"received 1.9 MiB .* from 10\.77\.1\.2\n")
+        hidden.wait_for("together")
+
+        first.kill()
+        self.check_no_strays("first")
+        host.kill()
+        hidden.wait_for("lost the host")
+        self.check_no_strays("host")
+        reached = int(host.log().rpartition("together at step ")[2].split()[0])
+        host = start("host", "run", "--out", "out", "train.py")
+        self.assertEqual(host.ticket(), ticket)
+        self.assertGreaterEqual(int(host.wait_for(r"together at step (\d+)\n")[1]), reached)
+        self.assertEqual(hidden.log().count("starting 1 member"), 1)
+
+        hidden.kill()
+        self.check_no_strays("hidden")
+        hidden = start("hidden", "join", "--yes", ticket)
+        hidden.wait_for("(?s)all are cached.*together")
+        self.write({"end": ""})
+        host.expect(0)
+        hidden.expect(0, "the run has finished")
+        returned = wait_until(lambda: next(self.root.glob("host/out/from-*/model.pt"), None))
+        self.assertEqual(returned.read_bytes().count(b"weight"), 1)
+        start("hidden", "join", ticket).expect(0, "the run of this ticket has finished")
+
+
+if __name__ == "__main__":
+    if sys.argv[1:] == ["inside"]:
+        unittest.main(argv=sys.argv[:1])
+    probe = subprocess.run(["unshare", "-Urn", "sh", "-ec", f"ip link add type veth; {NAT}"], capture_output=True)
+    if probe.returncode:
+        print("skipped: needs user namespaces, iproute2 and nftables")
+        sys.exit(77)
+    os.execvp("unshare", ["unshare", "-Urn", sys.executable, __file__, "inside"])
