@@ -52,11 +52,12 @@ def check_model(files: Mapping[str, Path]) -> None:
 
 
 def prepare(kind: str, directory: Path, settings: dict[str, Any], files: Mapping[str, Path]) -> Launch:
-    """Fills a job's directory. What an earlier attempt has written stays, so that it resumes."""
+    """Fills a job's directory. The checkpoints of an earlier attempt stay, so that it resumes."""
     root = directory / "files"
     if kind == FINETUNE:
         check_model(files)
-        shutil.rmtree(root, ignore_errors=True)
+        for folder in (root, directory / "result"):  # a different machine may be the main one this time
+            shutil.rmtree(folder, ignore_errors=True)
     for folder in (root, directory / "state", directory / "result"):
         folder.mkdir(parents=True, exist_ok=True)
     for name, source in files.items():

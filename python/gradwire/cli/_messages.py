@@ -65,7 +65,8 @@ def parse_machine(fields: list[Any]) -> Machine:
     is_valid = (list(map(type, fields)) == [str, int, int, list] and re.fullmatch(r"[A-Za-z0-9-]{1,40}", fields[0])
                 and fields[1] > 0 and 0 <= fields[2] < 2**62 and 1 <= len(fields[3]) <= _DEVICES_MAX)
     if not is_valid or not all(isinstance(device, list) and list(map(type, device)) == [str, str, int, bool]
-                               and len(device[1]) <= 200 and 0 <= device[2] < 2**62 for device in fields[3]):
+                               and len(device[1]) <= 200 and device[1].isprintable() and 0 <= device[2] < 2**62
+                               for device in fields[3]):
         raise InputError("a peer sent an invalid description of its machine")
     return Machine(fields[0], fields[1], fields[2], [Device(*device) for device in fields[3]])
 

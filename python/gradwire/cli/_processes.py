@@ -116,6 +116,7 @@ class Members:
         self._processes, self._directory = processes, directory
         self.all: list[Process] = []
         self._late: list[Process] = []
+        self._stopped: list[Process] = []
         self._late_time: float | None = None
 
     def _marker(self, index: int) -> Path:
@@ -143,7 +144,8 @@ class Members:
                     log("the run has finished before this member could take part")
                     self._processes.kill(process)
                     self._late.append(process)
-        return [self._processes.poll(process) for process in self.all if process not in self._late]
+        return [STOPPED if process in self._stopped else self._processes.poll(process)
+                for process in self.all if process not in self._late]
 
     def failure(self) -> int:
         """The exit code of a member that has failed, or 0."""
@@ -155,7 +157,10 @@ class Members:
         return None if None in codes else self.failure() or (STOPPED if STOPPED in codes else 0)
 
     def stop(self) -> None:
-        self._processes.stop(self.all)
+        """Those that were running count as stopped, whatever their exit code."""
+        running = [process for process in self.all if self._processes.poll(process) is None]
+        self._processes.stop(running)
+        self._stopped += running
 
 
 def ending_text(code: int) -> str:
