@@ -63,7 +63,7 @@ static int send_range(const struct files_link *link, int fd, struct files_range 
 static int answer(const struct files_link *link, int directory, uint8_t message[DATA_LEN_MAX])
 {
     char name[2 * FILES_DIGEST_LEN + 1];
-    struct want want;
+    struct want want = {0};
     size_t len;
     int err = receive(link, message, WANT_LEN, &len, RDT_FOREVER);
 
