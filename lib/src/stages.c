@@ -306,24 +306,26 @@ static bool has_valid_amounts(const struct gradwire_stage_problem *p)
 static int check_problem(const struct gradwire_stage_problem *p)
 {
     if (p->layer_count < 1 || p->layer_count > GRADWIRE_LAYERS_MAX || p->rank_count < 1 ||
-        p->rank_count > GRADWIRE_RANKS_MAX || p->micro_batches < 1)
+        p->rank_count > GRADWIRE_RANKS_MAX || p->micro_batches < 1) {
         return error_set(GRADWIRE_EINVAL,
                          "there are %d layers, %d ranks and %d micro-batches; expected 1 to %d, "
                          "1 to %d, and at least 1",
                          p->layer_count, p->rank_count, p->micro_batches, GRADWIRE_LAYERS_MAX,
                          GRADWIRE_RANKS_MAX);
+    }
     if (p->flags & ~(uint32_t)(GRADWIRE_STAGES_TIED | GRADWIRE_STAGES_STAND_BY))
         return error_set(GRADWIRE_EINVAL, "plan_stages: the flags %#x are unknown", p->flags);
     if (!p->layers || !p->ranks || !p->seconds || !p->links)
         return error_set(GRADWIRE_EINVAL, "plan_stages: an array is NULL");
     if (!has_valid_amounts(p))
         return error_set(GRADWIRE_EINVAL, "plan_stages: a size or time is not from 0 to 2^60");
-    if (p->rank_count > parts_of(p) && !(p->flags & GRADWIRE_STAGES_STAND_BY))
+    if (p->rank_count > parts_of(p) && !(p->flags & GRADWIRE_STAGES_STAND_BY)) {
         return error_set(GRADWIRE_EINVAL,
                          "there are %d ranks, but the model can be cut into at most %d parts: "
                          "layers that share a tensor stay together, and one tensor must cross "
                          "each cut",
                          p->rank_count, parts_of(p));
+    }
     return 0;
 }
 

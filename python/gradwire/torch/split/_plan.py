@@ -80,7 +80,7 @@ def _doubles(rows: Sequence[Sequence[float]]) -> Any:
 
 def choose_plan(problem: Problem) -> Plan:
     """If none fits, the one that lacks the least."""
-    arrays = [(_Layer * len(problem.layers))(*map(tuple, problem.layers)), _doubles(problem.ranks),
+    arrays = [(_Layer * len(problem.layers))(*(_Layer(*layer) for layer in problem.layers)), _doubles(problem.ranks),
               _doubles(problem.seconds),
               _doubles([(link.latency, link.seconds_per_byte) for row in problem.links for link in row])]
     given = _Problem(ctypes.sizeof(_Problem), len(problem.layers), len(problem.ranks), problem.micro_batches,
