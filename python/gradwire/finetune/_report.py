@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: MIT
+"""The validation loss and one answer, before and after training. A member measures them, and the host prints them."""
+import json
+from pathlib import Path
+from typing import Any
+
+import torch
+
+from ..errors import InputError
+from ._base import read_object
+from ._prepare import printable
+from ._tokens import IGNORED, TokenSamples
+from ._training import evaluate
+
+REPORT = "report.json"
+_ANSWER_MAX, _OPENING = 40, 16  # tokens that are generated, and those of a text that they continue
+
+Measured = dict[str, Any]  # "loss", and unless the model is split, the tokens of an "answer"
+
+
+def _question(validation: TokenSamples) -> tuple[list[int], list[int]]:
+    """The first held-out sample up to its first answer, and that answer."""
+    inputs, targets = (part.tolist() for part in validation[0])
+    if IGNORED in targets:
+        count = 1 + next(index for index, target in enumerate(targets) if target != IGNORED)
+    else:
+        count = min(_OPENING, (len(inputs) + 1) // 2)
+    expected = [*targets[count - 1:], IGNORED]
+    return inputs[:count], expected[:min(_ANSWER_MAX, expected.index(IGNORED))]
+
+
+@torch.no_grad()
+def _answer(model: Any, question: list[int]) -> list[int]:
+    """Greedy. `generate` would follow the host's generation config, which can name other models and code."""
+    limit = getattr(model.config.get_text_config(), "max_position_embeddings", None) or len(question) + _ANSWER_MAX
+    ends, answer, cache = torch.tensor(model.generation_config.eos_token_id or -1).flatten().tolist(), [], None
+    for _ in range(min(_ANSWER_MAX, limit + 1 - len(question))):
+        inputs = torch.tensor([question + answer if cache is None else answer[-1:]], device=model.device)
+        output = model(input_ids=inputs, use_cache=True, **({} if cache is None else {"past_key_values": cache}))
+        cache = getattr(output, "past_key_values", None)
+        answer += [int(output.logits[0, -1].argmax())]
+        if answer[-1] in ends:
+            break
+    return answer
+
+
+def measure(model: Any, validation: TokenSamples, micro_batch: int) -> Measured:
+    return {"loss": evaluate(model, validation, micro_batch), "answer": _answer(model, _question(validation)[0])}
+
+
+def write_report(directory: Path, before: Measured | None, after: Measured) -> None:
+    (directory / REPORT).write_text(json.dumps({"before": before, "after": after}) + "\n")
+
+
+def _checked(path: Path, measured: Any, vocabulary: int) -> Measured:
+    answer = measured.get("answer", []) if isinstance(measured, dict) else None
+    is_valid = isinstance(answer, list) and all(type(token) is int and 0 <= token < vocabulary for token in answer)
+    if not is_valid or type(measured.get("loss")) is not float:
+        raise InputError(f"{path} lacks a loss, or has an answer that is not the model's tokens")
+    return dict(measured)
+
+
+def report_lines(directory: Path, validation: TokenSamples, tokenizer: Any) -> list[str]:
+    """The file may come from a peer."""
+    fields = read_object(path := directory / REPORT)
+    times = {name: _checked(path, fields.get(name), validation.vocabulary) for name in ("before", "after")
+             if name == "after" or fields.get(name)}
+    lines = []
+    if "answer" in times["after"]:
+        question, expected = _question(validation)
+        texts = {"prompt": question, "expected": expected, **{name: times[name].get("answer", []) for name in times}}
+        lines = ["a held-out sample:"]
+        for name, tokens in texts.items():
+            text = tokenizer.decode(tokens)
+            # A model's config may lack the end token of its chat template.
+            end = text.find(tokenizer.eos_token) if name != "prompt" and tokenizer.eos_token else -1
+            lines.append(f"  {name:8}  {printable(text if end < 0 else text[:end] + tokenizer.eos_token)}")
+    before = f" (before: {times['before']['loss']:.4f})" if "before" in times else ""
+    return [*lines, f"validation loss {times['after']['loss']:.4f}{before}"]

@@ -1,0 +1,101 @@
+# SPDX-License-Identifier: MIT
+"""Fine-tuning within processes that the user or a launcher has started, as examples/finetune.py does."""
+import argparse
+import functools
+import shutil
+import sys
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import torch
+from transformers import AutoConfig
+
+from ..errors import InputError
+from ..torch._console import Progress, log
+from ._base import check_save, context_max, load_tokenizer, vocabulary
+from ._prepare import Reading, prepare
+from ._settings import Settings
+from ._tokens import TRAINING, VALIDATION, TokenSamples
+from ._training import evaluate, load_model, open_split, save, train_split, train_whole
+
+
+def _settings(args: argparse.Namespace, epoch_len: int) -> Settings:
+    return Settings(samples=args.steps * args.batch if args.steps else epoch_len, batch=args.batch,
+                    micro_batch=args.micro_batch, lr=args.lr, rank=0 if args.full else args.rank,
+                    precision="bfloat16" if args.frozen_bf16 else "auto", recompute=args.recompute, split=args.split,
+                    mode=args.mode, codec=args.codec or "f32")
+
+
+def _choose_out(args: argparse.Namespace, check: Callable[[Path], None]) -> Path:
+    """`check` refuses a directory that holds the base model or a stray adapter."""
+    out: Path = args.out or Path("model" if args.full else "adapter")
+    try:
+        check(out)
+    except InputError:
+        if args.out:
+            raise
+        print(f"finetune.py: {out} holds another model, so the result goes to {out}-finetuned\n", end="",
+              file=sys.stderr)
+        out = Path(f"{out}-finetuned")
+        check(out)
+    return out
+
+
+def _load_data(args: argparse.Namespace, tokenizer: Any, config: Any) -> tuple[TokenSamples, TokenSamples]:
+    """The token files stay mapped after they are removed."""
+    with tempfile.TemporaryDirectory(prefix="gradwire-") as scratch:
+        path = args.text
+        if path.is_fifo():
+            with path.open("rb") as source, (path := Path(scratch, "input")).open("wb") as copy:
+                shutil.copyfileobj(source, copy)
+        reading = Reading(args.context, context_max(config), args.validation)
+        for line in prepare(path, tokenizer, reading, Path(scratch)):
+            log(line)
+        return (TokenSamples(Path(scratch), TRAINING, vocabulary(config)),
+                TokenSamples(Path(scratch), VALIDATION, vocabulary(config)))
+
+
+def _fine_tune_whole(args: argparse.Namespace, device: torch.device) -> float:
+    tokenizer = load_tokenizer(args.model)
+    had_template = bool(tokenizer.chat_template)
+    model = load_model(args.model, 0 if args.full else args.rank, device,
+                       dtype=torch.float32 if device.type == "cpu" else "auto")
+    training, validation = _load_data(args, tokenizer, model.config)
+    settings = _settings(args, len(training))
+    out = _choose_out(args, functools.partial(check_save, {args.model, model.config.name_or_path}, args.full))
+    out.mkdir(parents=True, exist_ok=True)  # a bad path fails before the training
+
+    def save_result() -> None:
+        save(model, settings, out)
+        if args.full or tokenizer.chat_template and not had_template:
+            tokenizer.save_pretrained(out)
+
+    if train_whole(model, training, settings, args.checkpoint or True, Progress(True), save_result):
+        print(f"saved the {settings.result} in {out}")
+    return evaluate(model, validation, args.micro_batch)
+
+
+def _fine_tune_split(args: argparse.Namespace, device: torch.device) -> float:
+    with open_split(args.model, _settings(args, 0), device, args.checkpoint or True) as run:
+        tokenizer = load_tokenizer(run.files)
+        had_template = bool(tokenizer.chat_template)
+        config = AutoConfig.from_pretrained(run.files, trust_remote_code=False)
+        training, validation = _load_data(args, tokenizer, config)
+        settings, out = _settings(args, len(training)), _choose_out(args, run.check_save)
+        if run.is_main:
+            out.mkdir(parents=True, exist_ok=True)
+        train_split(run, training, settings, Progress(run.is_main))
+        run.save(out)
+        if run.is_main:
+            if tokenizer.chat_template and not had_template:
+                tokenizer.save_pretrained(out)
+            print(f"saved the {settings.result} in {out}")
+        return run.evaluate(validation)
+
+
+def fine_tune(args: argparse.Namespace) -> float:
+    """`args` are those of examples/finetune.py. Returns the validation loss."""
+    device = torch.device(args.device or torch.accelerator.current_accelerator(check_available=True) or "cpu")
+    return (_fine_tune_split if args.split else _fine_tune_whole)(args, device)

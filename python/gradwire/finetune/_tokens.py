@@ -1,0 +1,75 @@
+# SPDX-License-Identifier: MIT
+"""The token files, which the host writes once and every member maps.
+
+`tokens.npy` holds 32-bit words: a token's number, plus 2^31 if it is not a target. `training.npy` and `validation.npy`
+have a row for each sample: the positions of its first token and of the one after its last.
+"""
+import math
+import tokenize
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from torch import Tensor
+from torch.nn.utils.rnn import pad_sequence
+
+from ..errors import InputError
+
+TOKENS, TRAINING, VALIDATION = FILES = "tokens.npy", "training.npy", "validation.npy"
+WORD, POSITION = np.dtype("<u4"), np.dtype("<i8")
+NO_TARGET = 1 << 31
+IGNORED = -100
+
+Pair = tuple[Tensor, Tensor]  # tokens, and the target of each: the next token or IGNORED
+
+
+def _mapped(path: Path, dtype: np.dtype[Any], row: tuple[int, ...]) -> NDArray[Any]:
+    try:
+        array: NDArray[Any] = np.lib.format.open_memmap(path, "r")
+    except (ValueError, TypeError, SyntaxError, OverflowError, tokenize.TokenError) as error:
+        raise InputError(f"{path} is damaged: {error}") from None
+    if array.dtype != dtype or array.shape[1:] != row or not (array.ndim and array.size):
+        raise InputError(f"{path} holds {list(array.shape)} of {array.dtype}; expected rows {list(row)} of {dtype}")
+    return array
+
+
+class TokenSamples:
+    """A data set of `Pair`s. The files may come from a peer."""
+
+    def __init__(self, directory: Path, part: str, vocabulary: int) -> None:
+        self._path, self.vocabulary = directory / TOKENS, vocabulary
+        self._words = _mapped(self._path, WORD, ())
+        self._spans = _mapped(directory / part, POSITION, (2,))
+        lengths = self._spans[:, 1] - self._spans[:, 0]
+        if self._spans.min() < 0 or self._spans.max() > len(self._words) or lengths.min() < 2:
+            raise InputError(f"{directory / part} has a sample of under 2 tokens, or outside the {len(self._words)} "
+                             f"of {self._path}")
+        self.longest, self.mean_len = int(lengths.max()) - 1, float(lengths.mean()) - 1  # of a model's input
+        self._order: Tensor | None = None
+
+    def shuffle(self, count: int) -> None:
+        """Makes it `count` samples long: shuffled epochs, of which the last is cut off."""
+        generator, epoch_len = torch.Generator().manual_seed(0), len(self._spans)
+        self._order = torch.empty(math.ceil(count / epoch_len), epoch_len, dtype=torch.int64)
+        for epoch in range(len(self._order)):
+            torch.randperm(epoch_len, generator=generator, out=self._order[epoch])
+        self._order = self._order.flatten()[:count]
+
+    def __len__(self) -> int:
+        return len(self._spans if self._order is None else self._order)
+
+    def __getitem__(self, index: int) -> Pair:
+        start, end = self._spans[index if self._order is None else int(self._order[index])]
+        words = torch.from_numpy(np.array(self._words[start:end], np.int64))
+        tokens = words % NO_TARGET
+        if (largest := int(tokens.max())) >= self.vocabulary:
+            raise InputError(f"{self._path} has the token {largest}; the model's end at {self.vocabulary - 1}")
+        return tokens[:-1], tokens.masked_fill(words >= NO_TARGET, IGNORED)[1:]
+
+
+def collate(samples: list[Pair]) -> Pair:
+    """Pads on the right, where a causal model needs no attention mask."""
+    return (pad_sequence([inputs for inputs, _ in samples], batch_first=True),
+            pad_sequence([targets for _, targets in samples], batch_first=True, padding_value=IGNORED))
