@@ -88,7 +88,7 @@ class Loading(Case):
         def runs(rank):
             if rank == 1:
                 changed("custom", {"model_type": "custom", "auto_map": {"AutoConfig": "absent.Config"}})
-                self.enterContext(mock.patch("gradwire.torch.split._run.check_config"))
+                self.enterContext(mock.patch("gradwire.torch.split._estimate.check_config"))
             self.assertRaisesRegex(InputError, "rank 0: the model's type is custom", train, "custom", WINDOWS)
 
         for rank in self.in_one_group(2, runs):
