@@ -7,6 +7,9 @@
  * scripts evaluate and links drop out.  Each further one that follows soon doubles the wait, which
  * starts at ten times the longest pause that a miss can cause.  So one member's misses never cost
  * the others much more than a tenth of their time.
+ *
+ * With data of its own, a member never waits for what its script did: the loop would end without
+ * its samples.
  */
 
 #include <coordinator/elastic/roles.h>

@@ -40,12 +40,15 @@ static struct group_member *ranked(const struct roles_config *config, uint64_t v
                : NULL;
 }
 
+static double samples_ns(const struct elastic_times *times, uint32_t samples, uint32_t micro_batch)
+{
+    return (samples > 0 ? elastic_compute_ns(times, samples, micro_batch) : 0) +
+           (double)(times->apply_ns + times->overhead_ns);
+}
+
 static double step_ns_of(const struct shares *running, uint32_t rank, uint32_t samples)
 {
-    const struct elastic_times *times = &running->ranks[rank].who->report.times;
-
-    return (samples > 0 ? elastic_compute_ns(times, samples, running->micro_batch) : 0) +
-           (double)(times->apply_ns + times->overhead_ns);
+    return samples_ns(&running->ranks[rank].who->report.times, samples, running->micro_batch);
 }
 
 static double own_step_ns(const struct shares *running, uint32_t rank)
@@ -144,12 +147,13 @@ static double deadline_ns(const struct roles_config *config, const struct punctu
 /* ---------- members ---------- */
 
 /* Members step at about the same rate.  But one may still be in a step with an earlier view's
- * share.
- */
+ * share, and a part of the batch that is set by the member's own data does not follow its speed. */
 static double usual_local_step_ns(const struct shares *running, const struct group_member *who)
 {
     double shortest_ns = (double)INFINITY;
 
+    if (who->report.totals.has_own_data)
+        return samples_ns(&who->report.times, running->batch, running->micro_batch);
     for (uint32_t rank = 0; rank < running->size; rank++) {
         const double step_ns = who->report.exchanges < SETTLED_EXCHANGES
                                    ? step_ns_of(running, rank, running->batch)
@@ -440,6 +444,7 @@ static void describe_lag(const struct roles_config *config, struct group_member 
         describe(who, LAG_BACKING_OFF, (double)(who->backoff.until_ns - config->now_ns));
     else
         describe(who, LAG_NONE, 0);
+    who->member->plan.has_own_data = who->report.totals.has_own_data;
     who->member->plan.is_joining = who->role == ROLE_FOLLOWER || who->role == ROLE_NEW;
 }
 

@@ -45,12 +45,6 @@ static struct roles_config roles_config(struct elastic *job)
                                  .now_ns = now};
 }
 
-/* No other member can take over one's own data, and --use-all-nodes asks to wait for the slow. */
-static bool has_deadlines(struct elastic *job)
-{
-    return !job->use_all && !roles_totals(&job->table).has_own_data;
-}
-
 /* ---------- members ---------- */
 
 static void welcome(void *state, struct member *member, struct action *action)
@@ -126,7 +120,7 @@ static void member_absent(void *state, struct member *member, char *details)
         return;
     const struct roles_config config = roles_config(job);
 
-    if (who->role >= ROLE_FOLLOWER && has_deadlines(job) && is_any_heard(job))
+    if (who->role >= ROLE_FOLLOWER && !job->use_all && is_any_heard(job))
         backoff_on_miss(&config, who, MISS_ABSENCE);
     const struct group_member kept = {
         .member = member,
@@ -280,7 +274,7 @@ static void note_stall(struct elastic *job, struct group_member *who, bool was_s
     if (who->role == ROLE_STANDBY && was_stalled && !who->report.is_stalled)
         who->needs_state = true;
     if (who->role == ROLE_FOLLOWER && !was_stalled && who->report.is_stalled && who->retries > 0 &&
-        !who->is_behind && has_deadlines(job))
+        !who->is_behind && !job->use_all)
         on_behind(job, who);
 }
 
@@ -604,7 +598,7 @@ static void install(struct elastic *job)
     struct elastic_view view = new_view(&config, &roles.shares);
 
     view.group = job->identity.group;
-    view.has_deadlines = has_deadlines(job);
+    view.has_deadlines = !job->use_all;
     view.run = job->identity.run;
     announce_going_back(job, &config, &roles.shares, notice);
     memcpy(view.reason, notice, sizeof view.reason);
@@ -618,7 +612,7 @@ static void install(struct elastic *job)
     for (struct group_member *at = NULL; (at = table_next(&job->table, at));) {
         if ((at->role == ROLE_ACTIVE || at->role == ROLE_FOLLOWER) &&
             roles.of[at - job->table.all] == ROLE_STANDBY && group_member_is_willing(at) &&
-            has_deadlines(job))
+            !job->use_all)
             backoff_on_miss(&config, at, MISS_GAIN);
         change_role(job, at, roles.of[at - job->table.all], reasons[at - job->table.all]);
         if (at->role == ROLE_FOLLOWER || at->role == ROLE_DONOR)
@@ -794,7 +788,7 @@ static void keep_deadlines(struct elastic *job)
     if (ending_has_begun(&job->ending))
         return;
     job->has_news |= backoff_advance(&config);
-    if (job->view == 0 || job->wanted >= CHANGE_NOW || !has_deadlines(job) ||
+    if (job->view == 0 || job->wanted >= CHANGE_NOW || job->use_all ||
         table_count(&job->table, ROLE_ACTIVE) < job->running.size)
         return;
     const enum deadline_verdict verdict = deadline_check(&job->deadlines, &config, view);

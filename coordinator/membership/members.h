@@ -73,6 +73,7 @@ struct member_plan {
     uint64_t rate_bps;        /* bytes a second while it sends; 0: unknown */
     enum growth_limit growth; /* of the view in which it is active */
     bool is_joining;          /* it is ready, but has no share before it has caught up */
+    bool has_own_data;        /* so its work cannot go to a different member */
     enum member_lag lag;
     double lag_s;
 };

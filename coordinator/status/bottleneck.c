@@ -456,7 +456,12 @@ static void explain_imbalance(const struct status_model *model, const struct sta
     const double slowdown = ns_per_flop(node) / worst_by(model, ns_per_flop).typical;
     const size_t cap = sizeof out->text;
 
-    if (slowdown >= slow_node_factor) {
+    if (node->plan.has_own_data) {
+        text_format(blame(out, "slow_node", node), cap,
+                    "%s takes longest for its own data, and the others wait so that all end "
+                    "together; move data to them, or drain it to go on without its data.",
+                    node->name);
+    } else if (slowdown >= slow_node_factor) {
         text_format(blame(out, "slow_node", node), cap,
                     "%s computes %.1f times slower than the others and holds them up; look for "
                     "other load there, give it more threads, or drain it.",

@@ -79,6 +79,9 @@ START_TEST(bottleneck__waiting_for_a_slow_node_is_not_network_time)
     expect("compute", "n2", "more work");
     model->nodes[1].metrics.values[METRIC_GFLOPS] = 2;
     expect("slow_node", "n2", "4.0 times slower");
+    model->nodes[1].plan.has_own_data = true;
+    expect("slow_node", "n2", "takes longest for its own data");
+    model->nodes[1].plan.has_own_data = false;
     ck_assert_double_eq_tol(split_of_run(model).network, 0.05, 1e-9);
     ck_assert_double_eq_tol(split_of_run(model).waiting, 0.5, 1e-9);
     model->nodes[1].state = NODE_LOST;

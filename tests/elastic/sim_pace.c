@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * sim_pace FIRST COUNT: an elastic group with one bad member, or with a healthy script that looks
- * like one.  A seed takes one of the stories below, and draws the mode, the members and the times.
- * The healthy members must keep their pace.  A single seed prints its events.
+ * sim_pace FIRST COUNT [own-data]: an elastic group with one bad member, or with a healthy script
+ * that looks like one.  A seed takes one of the stories below, and draws the mode, the members and
+ * the times.  The healthy members must keep their pace.  A single seed prints its events.
+ *
+ * With `own-data`, each member has its own samples.  Only those of the bad member may be left out,
+ * and it must log that.
  */
 #include "world.h"
 
@@ -15,8 +18,11 @@
 
 enum { BATCH = 12, SHORT_STEPS = 32, LONG_STEPS = 160, LAST_STEPS = 2, FAULT_STEP = 10 };
 enum { BAD = 0, FIRST_HEALTHY };
+enum { BAD_MEMBER_STORIES = 6 };
 
 static const double speed_min = 0.9;
+
+static bool has_own_data;
 
 static struct story {
     uint32_t healthy, steps;
@@ -34,6 +40,7 @@ static struct story {
     struct watched {
         uint64_t leaves, steps, stepped_ns, evaluated;
         bool is_near_end; /* of a pass in local mode: all its samples are leased */
+        bool has_skipped;
     } members[HUB];
     uint64_t started_ns, ended_ns, longest_pause_ns, longest_end_pause_ns;
     uint32_t misses;
@@ -69,6 +76,9 @@ static void on_event(const struct event *event)
 {
     story.misses += event->kind == EVENT_STANDBY && strstr(event->text, "held up");
     story.has_lost_member |= event->kind == EVENT_LOST;
+    /* The own data of a member that comes late is further work, unless it drops out again. */
+    if (event->kind == EVENT_ACTIVE && has_own_data && story.period_ns == 0)
+        story.started_ns = world.now;
     require(event->kind != EVENT_REWOUND, event->text);
     if (event->kind == EVENT_END) /* so that the bad member soon learns of it */
         rdt_link_set(machine_at(BAD)->link, &(struct rdt_link_config){.seed = world.seed});
@@ -99,6 +109,7 @@ static void after_script(struct machine *machine)
     struct script *script = &machine->script;
 
     note_step(machine);
+    watched(machine)->has_skipped |= script->trainer.note[0] != '\0';
     if (script->task.kind != GRADWIRE_TASK_COMPUTE)
         return;
     story.started_ns = story.started_ns > 0 ? story.started_ns : world.now;
@@ -135,6 +146,15 @@ static void set_sample_time(uint64_t sample_ns)
     story.step_ns = BATCH * sample_ns / story.healthy;
 }
 
+static void give_own_data(uint32_t parts)
+{
+    world.plan.model.mode = ELASTIC_LOCAL;
+    for (uint32_t i = 0; i < SCRIPT_PASSES; i++) {
+        world.plan.passes[i].has_own_data = true;
+        world.plan.passes[i].samples /= parts;
+    }
+}
+
 /* One to three healthy members, and a further one that is still like them. */
 static void begin(uint32_t steps)
 {
@@ -150,6 +170,8 @@ static void begin(uint32_t steps)
     world.plan.passes[0].samples = (uint64_t)steps * BATCH;
     world.plan.passes[1].samples = (uint64_t)LAST_STEPS * BATCH;
     world.nodes = story.healthy + 1;
+    if (has_own_data)
+        give_own_data(story.healthy);
     world.limit_ns = 1000 * second;
     set_sample_time(story.healthy * between(25 * millisecond, 120 * millisecond));
     const struct rdt_link_config link = {.delay_ns = draw(2000000), .seed = world.seed};
@@ -191,6 +213,21 @@ static void check_weights(void)
         require(world_equals_one_process(first), "the weights differ from those of one process");
 }
 
+static void check_own_data(void)
+{
+    const uint64_t samples = world.plan.passes[0].samples + world.plan.passes[1].samples;
+
+    for (uint32_t i = 0; i <= story.healthy; i++) {
+        const struct script *script = &machine_at(i)->script;
+
+        require(i == BAD || script_has_finished(script), "a healthy member has no result");
+        require(i == BAD || !story.members[i].has_skipped, "a healthy member has skipped samples");
+        require(!script_has_finished(script) || script->computed >= samples ||
+                    story.members[i].has_skipped,
+                "samples were left out silently");
+    }
+}
+
 static void complete(void)
 {
     world_run();
@@ -199,6 +236,8 @@ static void complete(void)
     require(world.results_saved == 1 || (world.results_saved == 2 && story.has_lost_member),
             "the result was not saved once");
     check_weights();
+    if (has_own_data)
+        check_own_data();
 }
 
 static uint64_t allowed_pause_ns(void)
@@ -207,12 +246,12 @@ static uint64_t allowed_pause_ns(void)
 }
 
 /* At the end of a pass in local mode, a member without samples waits for two rounds in any group.
- */
+ * So does one that is ahead in its own data, and for a third if the others then lose a member. */
 static uint64_t last_rounds_ns(void)
 {
     const uint64_t period_ns = 4 * story.step_ns > 2 * second ? 4 * story.step_ns : 2 * second;
 
-    return 2 * (period_ns + story.exchange_ns);
+    return (has_own_data ? 3 : 2) * (period_ns + story.exchange_ns);
 }
 
 static void require_at_most(const char *what, uint64_t taken_ns, uint64_t allowed_ns)
@@ -228,19 +267,25 @@ static void require_speed(uint64_t extra_ns)
 {
     const double alone_ns = (double)(story.steps * story.step_ns);
 
-    require_at_most("the run", story.ended_ns - story.started_ns,
+    require_at_most("the run",
+                    story.ended_ns > story.started_ns ? story.ended_ns - story.started_ns : 0,
                     (uint64_t)(alone_ns / speed_min) + extra_ns);
+}
+
+static void require_short_pauses(void)
+{
+    require_at_most("a healthy member's step", story.longest_pause_ns,
+                    allowed_pause_ns() + story.further_pause_ns +
+                        (story.has_rounds ? story.exchange_ns : 0));
+    require_at_most("the end of a pass", story.longest_end_pause_ns,
+                    allowed_pause_ns() + last_rounds_ns());
 }
 
 /* The group finds out by so many pauses.  Apart from those it keeps its speed. */
 static void complete_at_pace(uint32_t pauses)
 {
     complete();
-    require_at_most("a healthy member's step", story.longest_pause_ns,
-                    allowed_pause_ns() + story.further_pause_ns +
-                        (story.has_rounds ? story.exchange_ns : 0));
-    require_at_most("the end of a pass", story.longest_end_pause_ns,
-                    allowed_pause_ns() + last_rounds_ns());
+    require_short_pauses();
     require_speed(pauses * allowed_pause_ns() +
                   (story.longest_end_pause_ns > 0 ? last_rounds_ns() : 0));
 }
@@ -261,8 +306,10 @@ static void newcomer_compiles(void)
     story.delay_ns = bad_compiles;
     story.every = 1 + draw(2);
     story.fault_len_ns = between(second, 20 * second);
-    complete_at_pace(0);
-    require(story.misses == 0, "the group has waited for a newcomer");
+    const uint32_t misses = has_own_data ? story.every : 0; /* own data cannot be rehearsed */
+
+    complete_at_pace(misses);
+    require(story.misses <= misses, "the group has waited for a newcomer");
     require(__builtin_popcount(story.mains) == 1, "the main member has changed");
 }
 
@@ -289,11 +336,16 @@ static uint64_t bad_stalls(struct machine *machine)
 
 static void member_stalls(void)
 {
-    begin(LONG_STEPS);
+    begin(has_own_data ? SHORT_STEPS : LONG_STEPS);
     story.delay_ns = bad_stalls;
     story.every = 2 + draw(20);
     story.fault_len_ns = between(300 * millisecond, 6 * second);
-    complete_at_pace(4);
+    if (!has_own_data) {
+        complete_at_pace(4);
+        return;
+    }
+    complete(); /* it is taken back after each stall, for the sake of its samples */
+    require_short_pauses();
 }
 
 static void slow_bad_down(void)
@@ -301,9 +353,25 @@ static void slow_bad_down(void)
     machine_at(BAD)->script.sample_ns *= 3 + draw(60);
 }
 
+/* No other member can use its samples, so the run takes as long as it needs for them. */
+static void own_data_of_slower_member_is_used(void)
+{
+    const uint32_t factor = 2 + draw(3);
+
+    machine_at(BAD)->sample_ns *= factor;
+    complete();
+    require(!story.members[BAD].has_skipped, "the samples of a slower member were left out");
+    story.step_ns *= factor;
+    require_speed(2 * last_rounds_ns());
+}
+
 static void member_is_far_slower(void)
 {
     begin(SHORT_STEPS);
+    if (has_own_data) {
+        own_data_of_slower_member_is_used();
+        return;
+    }
     story.strike = slow_bad_down;
     if (draw(2)) {
         let_bad_join_later();
@@ -445,11 +513,7 @@ static void main_member_pauses(void)
     story.every = SHORT_STEPS + 2;
     story.fault_len_ns = between(second, 25 * second);
     if (draw(3) == 0) {
-        world.plan.model.mode = ELASTIC_LOCAL;
-        for (uint32_t i = 0; i < SCRIPT_PASSES; i++) {
-            world.plan.passes[i].has_own_data = true;
-            world.plan.passes[i].samples /= world.nodes;
-        }
+        give_own_data(world.nodes);
         story.fault_len_ns /= 3;
     }
     complete();
@@ -535,11 +599,13 @@ int main(int argc, char **argv)
                    {"one sample delays any member", one_sample_delays_any_member},
                    {"steps are long and noisy", steps_are_long_and_noisy}};
 
-    require(argc == 3, "usage: sim_pace FIRST COUNT");
+    has_own_data = argc == 4 && strcmp(argv[3], "own-data") == 0;
+    require(argc == 3 || has_own_data, "usage: sim_pace FIRST COUNT [own-data]");
     const uint64_t first = strtoull(argv[1], NULL, 10), count = strtoull(argv[2], NULL, 10);
 
     for (uint64_t seed = first; seed < first + count; seed++) {
-        const size_t idx = seed % (sizeof stories / sizeof *stories);
+        const size_t idx =
+            seed % (has_own_data ? BAD_MEMBER_STORIES : sizeof stories / sizeof *stories);
 
         world_open(seed, &hooks, count == 1);
         text_format(world.label, sizeof world.label, " (%s)", stories[idx].name);

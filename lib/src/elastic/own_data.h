@@ -21,6 +21,9 @@
 struct own_data {
     uint64_t epoch_len;
     uint64_t used; /* samples of the pass that exchanges have carried, or that were skipped */
+    uint64_t left; /* of the caller's pass, when this member last saw it open */
+    bool has_seen_pass;
+    uint32_t resumed_passes; /* that were complete in its checkpoint */
     uint64_t size; /* 0: it had no part in the latest exchange of this pass; the rest is unset */
     double share;  /* of the batch, in (0, 1] */
     double group_left; /* in [0, 1] */

@@ -57,6 +57,7 @@ int trainer_init(struct trainer *t, struct participant *participant,
     if (config->resumed)
         wire_checkpoint(config->resumed, &participant->run, &t->applied, &t->own.used,
                         &t->progress);
+    t->own.resumed_passes = t->progress.passes;
     if (participant->run == 0)
         participant->run = config->run;
     t->run = participant->run;
@@ -119,6 +120,7 @@ void trainer_begin(struct trainer *t, const struct pass_settings *settings)
     t->settings = *settings;
     t->settings.has_own_data &= !t->is_alone;
     t->own.epoch_len = settings->samples;
+    t->own.has_seen_pass = false;
     t->may_be_edited = t->timing.is_pass_new = true;
     if (t->settings.has_own_data)
         t->settings.samples = t->settings.data_hash = 0;
@@ -297,12 +299,21 @@ void trainer_work(struct trainer *t)
 
 /* ---------- the log ---------- */
 
+static void count_own_data(struct trainer *t)
+{
+    if (!t->settings.has_own_data || !t->progress.is_open || t->progress.passes != t->pass)
+        return;
+    t->own.left = own_data_left(&t->own, &t->progress, 0);
+    t->own.has_seen_pass = true;
+}
+
 /* false: the contributions do not fit. */
 static bool record(struct trainer *t, const struct contribution *list, uint32_t count)
 {
     const struct elastic_totals before = progress_totals(&t->progress);
     const uint32_t passes = t->progress.passes;
 
+    count_own_data(t);
     repeats_on_exchange(&t->repeats, &t->progress, list, count);
     if (!progress_apply(&t->progress, list, count))
         return false;
@@ -431,8 +442,22 @@ static enum trainer_result fail_settings(struct trainer *t)
     return TRAINER_FAILED;
 }
 
+static void note_unused_data(struct trainer *t)
+{
+    if (t->own.has_seen_pass && t->own.left > 0)
+        text_format(t->note, sizeof t->note,
+                    "the loop has ended without %" PRIu64 " of this member's samples, since it was "
+                    "late; with --use-all-nodes the group waits longer",
+                    t->own.left);
+    else if (!t->own.has_seen_pass && t->pass >= t->own.resumed_passes)
+        text_format(t->note, sizeof t->note,
+                    "the group has ended this loop before this process could add its samples");
+}
+
 static enum trainer_result done(struct trainer *t, struct gradwire_task *task)
 {
+    if (t->goal == GOAL_PASS && t->settings.has_own_data && !t->progress.is_stopped)
+        note_unused_data(t);
     t->pass += t->goal == GOAL_PASS;
     t->goal = GOAL_NONE;
     return task_give(task, GRADWIRE_TASK_DONE, NULL);
@@ -584,6 +609,7 @@ static void publish(struct trainer *t, enum trainer_result result, uint64_t now_
                                  t->task == GRADWIRE_TASK_SAVE_RESULT || t->work == WORK_LOAD ||
                                  t->work == WORK_SPILL;
 
+    count_own_data(t);
     caller->totals = progress_totals(&t->progress);
     caller->totals.applied = t->applied;
     p->has_news |= (caller->times.sample_ns > 0) != (t->times.sample_ns > 0);
