@@ -444,14 +444,15 @@ static enum trainer_result fail_settings(struct trainer *t)
 
 static void note_unused_data(struct trainer *t)
 {
-    if (t->own.has_seen_pass && t->own.left > 0)
+    if (t->own.has_seen_pass && t->own.left > 0) {
         text_format(t->note, sizeof t->note,
                     "the loop has ended without %" PRIu64 " of this member's samples, since it was "
                     "late; with --use-all-nodes the group waits longer",
                     t->own.left);
-    else if (!t->own.has_seen_pass && t->pass >= t->own.resumed_passes)
+    } else if (!t->own.has_seen_pass && t->pass >= t->own.resumed_passes) {
         text_format(t->note, sizeof t->note,
                     "the group has ended this loop before this process could add its samples");
+    }
 }
 
 static enum trainer_result done(struct trainer *t, struct gradwire_task *task)
