@@ -20,7 +20,7 @@ MESSAGES = [
     {"type": "welcome", "kind": "run", "version": "1.0", "packages": {"torch": "2.13"}},
     {"type": "ready", "instance": "i", "port": 1, "machine": ["m", 2, 3, [["cpu", "CPU", 3, False]]]},
     {"type": "job", "settings": {"script": "t.py", "arguments": ["a"]}, "files": FILES, "peers": ["10.0.0.1:1"]},
-    {"type": "exited", "code": 0, "files": FILES},
+    {"type": "exited", "code": 0, "has_finished": True, "files": FILES},
 ]
 PARTS = ["", "/", "..", ".", "a", "d", "t.py", "\0", "\x1b", "\n", "\ud800", "\u202e", "\\", "x" * 300, "-c"]
 VALUES = [None, True, -1, 0, 2**70, 1.5, float("nan"), [], {}, [[]], "a" * 64]

@@ -11,8 +11,10 @@ import subprocess
 import unittest
 from unittest import mock
 
-from gradwire import InputError
-from gradwire.cli import _consent, _fetch, _folder, _kinds, _link, _machine, _manifest
+from gradwire import InputError, PeerError
+from gradwire.cli import _consent, _fetch, _folder, _join, _kinds, _link, _machine, _manifest
+from gradwire.cli._job_directory import JobDirectory
+from gradwire.cli._ledger import Ledger
 from gradwire.cli._ticket import Address, Ticket
 from gradwire.cli.host import Host, Job
 from join_case import LOOPBACK, JoinCase, wait_until
@@ -27,6 +29,26 @@ if os.environ["GRADWIRE_IS_HOST"] == "1" or "stay" in sys.argv:
         time.sleep(0.05)
 else:
     pathlib.Path("saved", "by" + os.environ.get("CUDA_VISIBLE_DEVICES", "")).write_text(" ".join(sys.argv[1:]))
+"""
+# As a sitecustomize module, it stands in for the members of both kinds of job. A joiner's saves its SAVED variable.
+SAVING = """
+import os, pathlib, sys, time
+if "GRADWIRE_IS_HOST" in os.environ:
+    root = pathlib.Path(os.environ["TEST_ROOT"])
+    pathlib.Path(os.environ["GRADWIRE_FINISHED_FILE"]).touch()
+    if os.environ["GRADWIRE_IS_HOST"] == "1":
+        with (root / "starts").open("a") as starts:
+            starts.write("x")
+        while not (root / "saved").exists():
+            time.sleep(0.05)
+        os._exit(0)
+    folder = pathlib.Path("." if "t.py" in sys.orig_argv else "result")
+    for name in ("adapter/adapter_config.json", "notes.txt", ".hidden/x", "../out", "d/step-1.pt")[
+            :5 if "t.py" in sys.orig_argv else 2]:
+        (folder / name).parent.mkdir(exist_ok=True)
+        (folder / name).write_text(os.environ["SAVED"])
+    (root / "saved").touch()
+    os._exit(int(os.environ["SAVED"] == "fails"))
 """
 MOCK_TORCH = """
 from types import SimpleNamespace as Space
@@ -82,6 +104,33 @@ class RuleTest(JoinCase):
               self.assertRaisesRegex(InputError, "pip install gradwire==0.0.1 torch==2.13.0 peft==0.18.0$")):
             _consent.check_packages(welcome)
         self.assertIn("transformers 5.4.0", log.getvalue())
+
+    def test_a_host_cannot_advise_an_unknown_package(self):
+        with self.assertRaisesRegex(InputError, "invalid list") as caught:
+            _consent.check_packages({"version": "0.0.1", "packages": {"unknown-pkg": "1.0"}})
+        self.assertNotIn("unknown-pkg", str(caught.exception))
+
+    def test_machines_of_the_same_name_keep_different_names(self):
+        names = [Ledger(self.root / "ledger").name_of(instance, "pc") for instance in "abba"]
+        self.assertEqual(names, ["pc", "pc-2", "pc-2", "pc"])
+
+    def test_files_that_the_host_has_removed_go(self):
+        self.write(dict.fromkeys(["t.py", "old/m.py", "output"], ""), "job/files")
+        entry = _manifest.Entry("0" * 64, 0)
+        for names in (["t.py", "old/m.py"], ["t.py"]):
+            JobDirectory(self.root / "job").set_shipped(dict.fromkeys(names, entry))
+        self.assertEqual(sorted(os.listdir(self.root / "job/files")), ["output", "t.py"])
+
+    def test_the_size_limit_covers_all_versions_of_a_job(self):
+        joiner = _join._Joiner(argparse.Namespace(max_size=100), TicketTest.TICKET, self.root, None)
+        with mock.patch.object(_join, "Fetch", side_effect=EOFError):
+            for digest, error in (("a", EOFError), ("a", EOFError), ("b", InputError)):
+                self.assertRaises(error, joiner._fetch, {"f": _manifest.Entry(digest * 64, 60)}, [])
+
+    def test_a_worktree_has_the_excludes_of_its_repository(self):
+        self.write({"a": "", "secret": "", ".git": "gitdir: ../git/worktrees/w\n"})
+        self.write({"worktrees/w/commondir": "../..\n", "info/exclude": "secret\n"}, "git")
+        self.assertEqual(list(_folder.select(self.root / "host", []).files), ["a"])
 
     def test_links_stay_inside_the_folder(self):
         self.write({"a.py": "", "d/b": "", ".env": "", "out/c": "", "env/pyvenv.cfg": "", "../secret": ""})
@@ -164,6 +213,7 @@ class CommandTest(JoinCase):
         refusing.expect(1, "python t.py --lr '\\x1b[31m'", "| # \\x1b[2J", "nothing was run")
         self.assertNotRegex(refusing.log(), r"\x1b| \.env")
         self.start("a", "join", ticket).expect(2, "add --yes", "all are cached")
+        self.assertEqual([os.listdir(path) for path in self.root.glob("a/.cache/**/offered")], [[]])
         self.start("a", "join", "--max-size", "1K", answer=ticket).expect(2, "--max-size is 1.0 KiB")
         self.assertEqual(list(self.root.glob("a/**/t.py")), [])
         self.write({"torch/__init__.py": MOCK_TORCH, "torch/version.py": "cuda = '12'"}, "mock")
@@ -196,25 +246,71 @@ class CommandTest(JoinCase):
         self.write({"t.py": "", "data/x": bytes(3000)})
         self.start("host", "run", *LOOPBACK, "--max-size", "2K", "t.py").expect(2, "limit is 2.0 KiB", "data (2.9 KiB)")
 
-    def test_a_finetune_job_gets_its_result_from_a_different_machine(self):
-        """A sitecustomize module stands in for the members."""
-        member = ("import os, pathlib, sys\n"
-                  "if sys.orig_argv[1:4] == ['-P', '-m', 'gradwire.finetune._member']:\n"
-                  "    job = pathlib.Path(sys.orig_argv[4])\n"
-                  "    if os.environ['GRADWIRE_IS_HOST'] == '0':\n"
-                  "        (job / 'result/r.json').write_text((job / 'files/d.txt').read_text())\n"
-                  "    os._exit(0)\n")
-        self.write({"sitecustomize.py": member, "d.txt": "data"}, "mock")
-        args = argparse.Namespace(listen="127.0.0.1:0", address=[], nodes=2)
-        own = {"PYTHONPATH": f"{self.root}/mock:{os.environ['PYTHONPATH']}", "GRADWIRE_CACHE": f"{self.root}/cache"}
-        with (mock.patch.dict(os.environ, own), contextlib.redirect_stderr(io.StringIO()),
-              contextlib.redirect_stdout(io.StringIO()), Host(args, "finetune", self.root / "out") as host):
-            joiner = self.start("a", "join", host.ticket.word())
-            wait_until(host._roster.joiners, joiner.log)
-            self.assertEqual(host.wait_for_machines(2)[1].name, _machine.this_machine().name)
-            self.assertEqual(host.run(Job({}, {"d.txt": self.root / "mock/d.txt"})), 0)
-        joiner.expect(0)
-        self.assertEqual((self.root / "out/r.json").read_text(), "data")
+
+class ResultTest(JoinCase):
+    def setUp(self):
+        super().setUp()
+        self.write({"sitecustomize.py": SAVING, "t.py": ""}, "mock")
+        self.out, self.name = self.root / "out", _machine.this_machine().name
+        own = {"PYTHONPATH": f"{self.root}/mock:{os.environ['PYTHONPATH']}", "GRADWIRE_CACHE": f"{self.root}/cache",
+               "TEST_ROOT": str(self.root)}
+        for context in (mock.patch.dict(os.environ, own), mock.patch("gradwire.cli.host._RESULT_S", 0),
+                        contextlib.redirect_stderr(io.StringIO()), contextlib.redirect_stdout(io.StringIO())):
+            self.enterContext(context)
+
+    def attempt(self, kind, saved):
+        settings = {"script": "t.py", "arguments": [], "rank": 8}
+        job = Job(settings, {"t.py" if kind == "run" else "d.txt": self.root / "mock/t.py"}, has_result=kind != "run")
+        (self.root / "saved").unlink(missing_ok=True)
+        with Host(argparse.Namespace(listen="127.0.0.1:0", address=[], nodes=2), kind, self.out) as host:
+            self.joiner = self.start("a", "join", "--yes", host.ticket.word(), environment={"SAVED": saved})
+            wait_until(host._roster.joiners, self.joiner.log)
+            self.assertEqual(host.wait_for_machines(2)[1].name, self.name)
+            return host.run(job)
+
+    def fail_to_store(self, kind, directory):
+        self.write({"kept": ""}, "outside")
+        self.write({"notes.txt": "own"}, "out")
+        (self.out / directory).symlink_to(self.root / "outside")
+        self.assertRaisesRegex(PeerError, f"no result has arrived from {self.name};", self.attempt, kind, "first")
+        self.joiner.expect(3, "symbolic link", "stays in")
+        self.assertEqual(os.listdir(self.root / "outside"), ["kept"])
+        (self.out / directory).unlink()
+
+    def deliver_again(self, kind, directory):
+        with mock.patch("gradwire.cli.host._RESULT_S", 60):
+            self.assertEqual(self.attempt(kind, "second"), 0)
+        self.joiner.expect(0)
+        self.assertEqual((self.out / directory / "adapter/adapter_config.json").read_text(), "first")
+        self.assertEqual((self.out / "notes.txt").read_text(), "own")
+        self.assertEqual((self.root / "starts").read_text(), "x")
+
+    def test_a_script_s_files_are_awaited_and_only_those_sent_are_deleted(self):
+        self.fail_to_store("run", f"from-{self.name}")
+        self.deliver_again("run", f"from-{self.name}")
+        job = next(self.root.glob("a/.cache/**/job"))
+        self.joiner.expect(0, f"stays in {job}")
+        self.assertEqual({str(path.relative_to(job)) for path in job.rglob("*") if path.is_file()},
+                         {"out", "files/.hidden/x", "files/d/step-1.pt"})
+
+    def test_a_finetune_result_is_awaited_without_training_again(self):
+        self.fail_to_store("finetune", "adapter")
+        self.deliver_again("finetune", "")
+        self.assertEqual(list(self.root.glob("a/.cache/**/job")), [])
+
+    def test_a_joiner_delivers_before_it_trains_again(self):
+        self.fail_to_store("finetune", "adapter")
+        record = self.out / ".gradwire/run.json"
+        record.write_text(record.read_text().replace('"is_done_here": true', '"is_done_here": false'))
+        self.assertEqual(self.attempt("finetune", "second"), 0)
+        self.joiner.expect(0)
+        self.assertEqual((self.out / "adapter/adapter_config.json").read_text(), "first")
+
+    def test_a_member_that_fails_at_the_end_fails_the_host(self):
+        self.assertRaisesRegex(PeerError, f"no result has arrived from {self.name};", self.attempt, "run", "fails")
+        self.joiner.expect(1, "stays in")
+        self.assertEqual(self.attempt("run", "second"), 0)
+        self.assertEqual((self.out / f"from-{self.name}/notes.txt").read_text(), "second")
 
 
 if __name__ == "__main__":

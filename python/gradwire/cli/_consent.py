@@ -11,6 +11,8 @@ from ._machine import installed_version, own_version
 from ._messages import Message
 from ._terminal import counted, log, plain, size_text, write
 
+# Those of them that a job imports are compared between the machines.
+PACKAGES = ("torch", "torchvision", "transformers", "peft", "trl", "accelerate", "datasets", "bitsandbytes")
 _MINIMUMS = {"torch": (2, 10), "transformers": (5, 3), "peft": (0, 18)}
 _VIEWED_MAX = 1 << 20  # bytes of a file
 _LISTED_MAX = 40
@@ -21,11 +23,11 @@ def _numbers(version: str) -> tuple[int, ...]:
 
 
 def check_packages(welcome: Message) -> None:
-    """The advice is a command that the user may paste, so it holds only valid names and versions."""
+    """The advice is a command that the user may paste, so it holds only known names and valid versions."""
     wanted, problems, advice = {"gradwire": welcome["version"], **welcome["packages"]}, [], []
     for name, theirs in wanted.items():
-        if not re.fullmatch(r"[A-Za-z0-9][\w.-]{0,63} [0-9][\w.+!-]{0,63}", f"{name} {theirs}", re.ASCII):
-            raise InputError("the host sent an invalid list of packages")
+        if name not in ("gradwire", *PACKAGES) or not re.fullmatch(r"[0-9][\w.+!-]{0,63}", theirs, re.ASCII):
+            raise InputError(f"the host sent an invalid list of packages; expected versions of {', '.join(PACKAGES)}")
         own = own_version() if name == "gradwire" else installed_version(name)
         if own and _numbers(own) == _numbers(theirs) and (name != "gradwire" or own == theirs):
             continue

@@ -49,13 +49,23 @@ def _rules(file: Path, directory: Path) -> Iterator[_Rule]:
         yield _Rule(directory, pattern, line.startswith("!"), line.endswith("/"))
 
 
+def _git_directory(root: Path) -> Path:
+    """In a worktree or submodule, .git is a file that names it."""
+    directory = root / ".git"
+    if directory.is_file():
+        directory = root / os.fsdecode(directory.read_bytes()).removeprefix("gitdir:").strip()
+    if (common := directory / "commondir").is_file():
+        directory /= os.fsdecode(common.read_bytes()).strip()
+    return directory
+
+
 def _outer_rules(folder: Path) -> list[_Rule]:
     """Those of the Git repository that the folder is in."""
     chain = [folder, *folder.parents]
     root = next((directory for directory in chain if (directory / ".git").exists()), None)
     if not root:
         return []
-    rules = list(_rules(root / ".git/info/exclude", root))
+    rules = list(_rules(_git_directory(root) / "info/exclude", root))
     for directory in reversed(chain[1:chain.index(root) + 1]):
         rules += _rules(directory / ".gitignore", directory)
     return rules

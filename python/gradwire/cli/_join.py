@@ -5,7 +5,6 @@ import contextlib
 import functools
 import itertools
 import os
-import re
 import secrets
 import shutil
 import sys
@@ -20,11 +19,11 @@ from . import STOPPED, _records
 from ._consent import check_packages, confirm
 from ._dialling import reach
 from ._fetch import Fetch, Source
-from ._folder import regular_files
+from ._job_directory import JobDirectory
 from ._kinds import KINDS, RUN, prepare, script_command
 from ._link import Link, Server, dial, dial_all
 from ._machine import devices_text, this_machine
-from ._manifest import Manifest, entry_of, offer, offer_all, parse_manifest, total_size
+from ._manifest import Entry, Manifest, offer, offer_all, parse_manifest, total_size
 from ._messages import PROTOCOL, Disconnected, Message
 from ._processes import POLL_S, TICKET_VARIABLE, Members, Processes, ending_text, try_lock, write_private
 from ._roster import PEERS_MAX
@@ -34,7 +33,6 @@ from ._ticket import Ticket
 _DIAL_S, _PEER_DIAL_S = 10, 0.7
 _RETURN_S = 24 * 3600  # for a host that has gone
 _TICKET_MAX = 8192
-_STAYS = re.compile(r"(.*/)?(__pycache__/.*|(finished-)?step-\d+\.(safetensors|pt)|.*\.partial)")  # of a script's files
 _FINISHED = "the run of this ticket has finished"
 
 
@@ -57,11 +55,16 @@ class _Joiner:
 
     def __init__(self, args: argparse.Namespace, ticket: Ticket, directory: Path, processes: Processes) -> None:
         self._args, self._ticket, self._directory = args, ticket, directory
-        self._key_file, self._offered, self._job = directory / "key", directory / "offered", directory / "job"
-        self._machine, self._instance = this_machine(), secrets.token_hex(8)
+        self._key_file, self._offered = directory / "key", directory / "offered"
+        self._job = JobDirectory(directory / "job")
+        if not (directory / "instance").exists():  # the host knows a repeated command by it
+            write_private(directory / "instance", secrets.token_hex(8))
+        self._machine, self._instance = this_machine(), (directory / "instance").read_text()
         self.members = Members(processes, directory)
         self._started: tuple[object, Manifest] | None = None  # the settings and files that the members were given
         self._accepted: tuple[object, Manifest] | None = None
+        self._fetched: set[Entry] = set()  # for all jobs of this command
+        self._delivered: Manifest = {}  # since the members started
         self._outcome: str | None = None
         self._kind = ""
         write_private(self._key_file, ticket.key.hex())
@@ -126,23 +129,27 @@ class _Joiner:
         job = None
         while not job and not self._outcome:
             job = self._next(POLL_S, "job")
+        if job and self.members.exit_code() is not None and self._has_result():
+            self._report(0)  # starting again would replace it
+            job = job if self._kind == RUN else None  # finetune has only one result
         with contextlib.suppress(_Ended):
             if job:
                 self._start(job)
         self._link.send("working")
         code = self._wait_for_members(lambda: self._next(POLL_S))
-        if code == 0 and self._started:
-            (self._directory / "complete").touch()
-        result = offer_all(self._offered, self._result()) if self._has_result() else {}
-        self._link.send("exited", code=code, files=result)
-        self._await("released")  # if the host has gone instead, that may be why the members have ended
-        if result:
-            self._deliver(result)
+        self._report(code)
         deadline = time.monotonic() + (1 if code in (0, STOPPED) else 0)
         with contextlib.suppress(Disconnected):
             while not self._outcome and time.monotonic() < deadline:  # the host learns of the end after the members
                 self._next(POLL_S)
         return self._conclude(code)
+
+    def _report(self, code: int) -> None:
+        result = offer_all(self._offered, self._job.result(self._kind)) if self._has_result() else {}
+        self._link.send("exited", code=code, has_finished=any(self._directory.glob("finished-*")), files=result)
+        self._await("released")  # if the host has gone instead, that may be why the members have ended
+        if result:
+            self._deliver(result)
 
     def _wait_for_members(self, pause: Callable[[], object] = lambda: time.sleep(POLL_S)) -> int:
         while (code := self.members.exit_code()) is None:
@@ -171,6 +178,10 @@ class _Joiner:
         total = total_size(manifest)
         if total > self._args.max_size:
             raise InputError(f"the job's files have {size_text(total)}; --max-size is {size_text(self._args.max_size)}")
+        self._fetched.update(manifest.values())
+        if (overall := sum(entry.size for entry in self._fetched)) > self._args.max_size:
+            raise InputError(f"the host has changed the job, and the files of all its versions have "
+                             f"{size_text(overall)}; --max-size is {size_text(self._args.max_size)}")
         with Fetch(manifest, cache_directory(), self._check_running) as fetch:
             left, start = fetch.left(), time.monotonic()
             log(f"the job has {counted(len(manifest), 'file')} of {size_text(total)}; "
@@ -182,8 +193,6 @@ class _Joiner:
             seconds, size = time.monotonic() - start, sum(fetch.received.values())
             log(f"received {size_text(size)} in {seconds:.1f} s ({size * 8e-6 / seconds:.1f} Mbit/s) from "
                 + " and ".join(peer.rpartition(":")[0] for peer in fetch.received))
-        for entry in manifest.values():
-            offer(self._offered, entry, cache_path(entry.digest))
 
     def _start(self, job: Message) -> None:
         """Members that still run the same job reconnect by themselves."""
@@ -199,30 +208,25 @@ class _Joiner:
             uses_stdin = self._args.ticket != "-" or sys.stdin.isatty()
             confirm(command, files, is_accepted=self._args.yes, uses_stdin=uses_stdin)
         self._accepted = identity
+        for entry in manifest.values():
+            offer(self._offered, entry, cache_path(entry.digest))
         self._check_running()
-        launch = prepare(self._kind, self._job, job["settings"], files)
         (self._directory / "complete").unlink(missing_ok=True)
+        self._job.set_shipped(manifest)
+        launch = prepare(self._kind, self._job.path, job["settings"], files)
         log(f"starting {counted(len(self._machine.devices), 'member')} on {devices_text(self._machine)}")
         self.members.start(launch.command, launch.folder, self._machine,
                            {**launch.environment, "GRADWIRE_JOIN": str(self._address),
                             "GRADWIRE_KEY_FILE": str(self._key_file), "GRADWIRE_IS_HOST": "0"})
-        self._started = identity
-
-    def _result(self) -> dict[str, Path]:
-        """Of a script: the files that it has written, apart from checkpoints."""
-        if self._kind != RUN:
-            return regular_files(self._job / "result")
-        shipped = self._started[1] if self._started else {}
-        return {name: path for name, path in regular_files(self._job / "files").items()
-                if not _STAYS.fullmatch(name) and (name not in shipped or entry_of(path) != shipped[name])}
+        self._started, self._delivered = identity, {}
 
     def _has_result(self) -> bool:
         """Also one that an earlier command has left, or that a member may be writing."""
         if self.members.exit_code() is None:
             return any(self._directory.glob("finished-*"))
-        if self.members.exit_code() == 0 and self._started:
+        if self.members.exit_code() == 0 and self._started and not self._delivered:
             (self._directory / "complete").touch()
-        return (self._directory / "complete").exists() and bool(self._result())
+        return (self._directory / "complete").exists() and bool(self._job.result(self._kind))
 
     def _deliver(self, result: Manifest) -> None:
         log(f"sending {counted(len(result), 'file')} ({size_text(total_size(result))}) to the host")
@@ -234,6 +238,7 @@ class _Joiner:
             link.send("deliver", instance=self._instance)
             link.serve_in_background(self._offered)
             self._await("released")
+        self._delivered = result
         (self._directory / "complete").unlink()
 
     def _conclude(self, code: int) -> int:
@@ -243,7 +248,7 @@ class _Joiner:
         if self._outcome == "finished" or (code == 0 and not self._outcome):
             if self._outcome or any(self._directory.glob("finished-*")):
                 _records.note_finished(self._ticket.run)
-            shutil.rmtree(self._job, ignore_errors=True)
+            self._job.clean(self._kind, self._delivered)
             log("the run has finished; its result is on the host" if self._started else _FINISHED)
             return 0
         reason = {None: "this machine has left the run", "stopped": "the host has stopped the run"}
@@ -291,3 +296,6 @@ def main(args: argparse.Namespace) -> int:
             if joiner.members.exit_code() is None:
                 log("leaving the run; press Ctrl-C again to exit without a checkpoint")
             raise
+        finally:
+            if (directory / "job").exists():
+                log(f"any output that the host has not received stays in {directory / 'job'}")

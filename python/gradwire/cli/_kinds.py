@@ -3,6 +3,7 @@
 import contextlib
 import json
 import posixpath
+import re
 import shutil
 import sys
 from collections.abc import Mapping
@@ -12,6 +13,9 @@ from typing import Any, NamedTuple
 from ..errors import InputError
 
 FINETUNE, RUN = KINDS = "finetune", "run"
+_ADAPTER_RESULT = r"report\.json|adapter/(adapter_config\.json|adapter_model\.safetensors)"
+_MODEL_RESULT = (r"report\.json|model/((generation_)?config\.json|model\.safetensors(\.index\.json)?"
+                 r"|model-[0-9]+-of-[0-9]+\.safetensors)")
 
 
 class Launch(NamedTuple):
@@ -49,6 +53,16 @@ def check_model(files: Mapping[str, Path]) -> None:
         for shard in set(map(str, named)):
             if not shard.endswith(".safetensors") or posixpath.join(folder, shard) not in files:
                 raise InputError(f"{name} names the weights {shard[:200]!r}; expected a safetensors file of the job")
+
+
+def finetune_result(settings: Mapping[str, Any] | None, files: Mapping[str, Path]) -> dict[str, Path]:
+    """Those of a joiner's files that a run with these settings produces. The host writes the tokenizer itself."""
+    if settings is None:
+        raise InputError("the run has not started")
+    pattern = _ADAPTER_RESULT if settings.get("rank") else _MODEL_RESULT
+    if not (known := {name: path for name, path in files.items() if re.fullmatch(pattern, name)}):
+        raise InputError("it has none of the files that finetune writes")
+    return known
 
 
 def prepare(kind: str, directory: Path, settings: dict[str, Any], files: Mapping[str, Path]) -> Launch:

@@ -22,7 +22,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "waiting": {"text": str},
     "job": {"settings": dict, "files": dict, "peers": [str]},
     "working": {},
-    "exited": {"code": int, "files": dict},
+    "exited": {"code": int, "has_finished": bool, "files": dict},
     "released": {},
     "ended": {"outcome": str},
     "fetch": {},

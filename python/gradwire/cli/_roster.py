@@ -11,6 +11,7 @@ from ..errors import Error, InputError
 from . import STOPPED
 from ._fetch import Fetch
 from ._kinds import RUN
+from ._ledger import Ledger
 from ._link import Link
 from ._machine import Machine, devices_text, own_version
 from ._manifest import Manifest, parse_manifest, total_size
@@ -22,6 +23,7 @@ from ._ticket import Address
 MACHINES_MAX = 64
 PEERS_MAX = 2  # offered to a machine as further sources
 _RESULT_MAX = 256 << 30
+_INSTANCE_MAX = 64
 
 
 class Welcome(NamedTuple):
@@ -50,10 +52,20 @@ class Roster:
         self.job: tuple[dict[str, Any], Manifest] | None = None
         self.outcome: str | None = None  # "finished", "stopped" or "failed"
         self.has_failure = False  # of a joiner's member
+        self.failed_at_end: list[str] = []  # machines with a member that failed after the run's last step
+        self.ledger = Ledger(directory / "joiners.json")
 
     def joiners(self) -> list[Joiner]:
         with self._lock:
             return list(self._joiners.values())
+
+    def finish(self) -> None:
+        """Each machine that works owes a result, until it has delivered one or reported that it has none."""
+        with self._lock:
+            for joiner in self._joiners.values():
+                if joiner.is_working:
+                    self.ledger.set_owing(joiner.machine.name, True)
+        self.outcome = "finished"
 
     def handle(self, link: Link) -> None:
         first = link.receive("hello", "fetch", "deliver")
@@ -71,7 +83,11 @@ class Roster:
 
     def _admit(self, link: Link, ready: Message) -> None:
         instance, host = ready["instance"], link.peer.rpartition(":")[0].strip("[]")
-        joiner = Joiner(parse_machine(ready["machine"]), link, str(Address(host, ready["port"] % 65536)))
+        if len(instance) > _INSTANCE_MAX:
+            raise InputError(f"a peer sent an instance of {len(instance)} characters; the maximum is {_INSTANCE_MAX}")
+        machine = parse_machine(ready["machine"])
+        machine = machine._replace(name=self.ledger.name_of(instance, machine.name))
+        joiner = Joiner(machine, link, str(Address(host, ready["port"] % 65536)))
         with self._lock:
             is_full = instance not in self._joiners and len(self._joiners) + 1 >= MACHINES_MAX
             if not is_full:
@@ -121,8 +137,15 @@ class Roster:
         if message["code"] not in (0, STOPPED):
             log(f"a member on {joiner.machine.name} {ending_text(message['code'])}; that machine shows why")
             self.has_failure = True
-        joiner.result, joiner.is_working = result or None, bool(result)
+            if message["has_finished"]:
+                self.failed_at_end.append(joiner.machine.name)
+        self._expect(joiner, result)
         joiner.link.send("released")
+
+    def _expect(self, joiner: Joiner, result: Manifest) -> None:
+        with self._lock:
+            self.ledger.set_owing(joiner.machine.name, bool(result))
+            joiner.result, joiner.is_working = result or None, bool(result)
 
     def _take_result(self, link: Link, instance: str) -> None:
         """Over a connection that the joiner has made, since it may be behind NAT."""
@@ -140,10 +163,10 @@ class Roster:
                     (incoming / entry.digest).unlink(missing_ok=True)
         except Disconnected:
             joiner.link.close()  # the joiner connects again, and continues
-            return
         except (Error, OSError, shutil.Error) as error:
             log(f"cannot store the result from {name}: {error}")
             joiner.link.send("refused", reason=f"it cannot store the result: {error}")
+            joiner.result, joiner.is_working = None, False
         else:
+            self._expect(joiner, {})
             joiner.link.send("released")
-        joiner.result, joiner.is_working = None, False

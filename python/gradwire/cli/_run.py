@@ -8,6 +8,7 @@ import zlib
 from pathlib import Path
 
 from ..errors import InputError
+from ._consent import PACKAGES
 from ._folder import select
 from ._kinds import RUN
 from ._manifest import check_names
@@ -15,8 +16,6 @@ from ._terminal import counted, log, parse_size, size_text
 from .host import Host, Job, add_host_arguments
 
 _NAMED_MAX = 5
-# Those that the script imports are compared with the joiners'.
-_PACKAGES = ("torch", "torchvision", "transformers", "peft", "trl", "accelerate", "datasets", "bitsandbytes")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -53,7 +52,7 @@ def _imported(files: dict[str, Path]) -> list[str]:
              for line in path.read_text(errors="replace").splitlines()]
     modules = {words[1].split(".")[0].rstrip(",") for words in lines
                if len(words) > 1 and words[0] in ("import", "from")}
-    return [package for package in _PACKAGES if package in modules]
+    return [package for package in PACKAGES if package in modules]
 
 
 def _snapshot(files: dict[str, Path], directory: Path) -> dict[str, Path]:

@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import dataclasses
 import json
+import os
 import shutil
 import signal
 import socket
@@ -18,7 +19,7 @@ from .._native import library, program
 from ..errors import Error, InputError, PeerError
 from . import STOPPED, _records
 from ._folder import regular_files
-from ._kinds import FINETUNE, RUN, Launch, prepare, script_command
+from ._kinds import FINETUNE, RUN, Launch, finetune_result, prepare, script_command
 from ._link import Server, own_hosts
 from ._machine import Machine, installed_version, this_machine
 from ._manifest import check_names, offer_all
@@ -165,7 +166,7 @@ class Host:
             raise InputError(f"--address is given {len(self._args.address)} times; the maximum is {ADDRESSES_MAX}")
         ticket = Ticket.parse(self._record["ticket"]) if "ticket" in self._record else Ticket.fresh([])
         write_private(self._key_file, ticket.key.hex())
-        self._roster = Roster(Welcome(ticket.run, self._kind, self._packages), self._private, self._store_result)
+        self._roster = Roster(Welcome(ticket.run, self._kind, self._packages), self._private, self._accept_result)
         library("rdt")  # so that its failure is not taken for that of a port
         chosen = chosen or self._record.get("port", 0)
         for port in [chosen] if chosen else range(_PORT, _PORT + 2 * _PORTS_TRIED, 2):
@@ -214,20 +215,30 @@ class Host:
         self._machines = machines[:count]
         return self._machines
 
-    def _store_result(self, machine: str, files: Mapping[str, Path]) -> None:
+    def _accept_result(self, machine: str, files: Mapping[str, Path]) -> None:
         """The files of a script go to a directory for each machine, since every member may write the same names."""
         root = self.out / f"from-{machine}" if self._kind == RUN else self.out
-        if self._kind == FINETUNE and any(name.split("/")[0] == _COORDINATOR for name in files):
-            raise InputError(f"a result cannot be named {_COORDINATOR}")
+        if self._kind == FINETUNE:
+            files = finetune_result(self._record.get("settings"), files)
+        for parent in {(root / name).parent for name in files}:
+            if not Path(os.path.realpath(parent)).is_relative_to(os.path.realpath(self.out)):
+                raise InputError(f"a symbolic link leads {parent} out of --out; replace it with a directory")
+        self._store_result(root, files)
+        if self._kind == RUN:
+            log(f"the files that the script wrote on {machine} are in {root}")
+
+    def _store_result(self, root: Path, files: Mapping[str, Path]) -> None:
         last_uses = {source: name for name, source in files.items()}
         for name, source in files.items():
             (root / name).parent.mkdir(parents=True, exist_ok=True)
             (root / name).unlink(missing_ok=True)
             (shutil.move if last_uses[source] == name else shutil.copyfile)(source, root / name)
             (root / name).chmod(self.out.stat().st_mode & 0o666)
-        if self._kind == RUN:
-            log(f"the files that the script wrote on {machine} are in {root}")
         (self._private / "has-result").touch()
+
+    def _has_result(self) -> bool:
+        """Only `finetune` has a single result."""
+        return self._kind == FINETUNE and (self._private / "has-result").exists()
 
     def _start_coordinator(self, job: Job) -> Process:
         members = min(sum(len(machine.devices) for machine in self._machines), _MEMBERS_MAX)
@@ -265,7 +276,7 @@ class Host:
                 return failure if failure > 0 else 1
             if code == 0 and not self._roster.outcome:
                 self._remember(is_finished=True)
-                self._roster.outcome = "finished"
+                self._roster.finish()
                 members.note_run_finished()
             elif code == STOPPED:
                 return code
@@ -273,12 +284,21 @@ class Host:
                 lines = (self._private / "coordinator.log").read_text(errors="replace").strip()
                 log(f"the coordinator {ending_text(code)}: " + lines.rpartition("\n")[2])
                 return code if code > 0 else 1
+            if self._record.get("is_finished") is False and self._has_result():  # of an earlier attempt
+                self._roster.finish()
+                return 0
             own = members.exit_code()
+            if code == 0 and own == 0 and not self._record.get("is_done_here"):
+                self._remember(is_done_here=True)
             if own is not None and not self._others_work():
                 return 0 if code == 0 else own
             time.sleep(POLL_S)
 
     def _train(self, job: Job) -> int:
+        if self._record.get("is_finished"):
+            self._remember(is_finished=False, is_done_here=False)
+        for name in self._roster.ledger.owing():  # the others may not take part this time
+            self._roster.ledger.set_owing(name, False)
         members = Members(self._processes, self._private)
         coordinator, code = self._start_coordinator(job), 1
         try:
@@ -291,26 +311,34 @@ class Host:
             log("stopping; press Ctrl-C again to exit without a checkpoint")
             code = STOPPED
         finally:
-            if code:
-                self._remember(is_finished=False)
+            if code and not (code == STOPPED and self._roster.outcome):  # else the others go on saving
                 self._roster.outcome = "stopped" if code == STOPPED else "failed"
             self._processes.stop([coordinator, *members.all])
         return code
 
     def _collect(self, job: Job) -> None:
-        self._roster.outcome = "finished"
-        result = self.directory / "result"
-        if self._kind == FINETUNE and (files := regular_files(result)):
-            self._store_result("", files)
+        """Raises unless all results are here."""
+        roster = self._roster
+        self._remember(is_finished=True, is_done_here=True)
+        roster.finish()
+        if self._kind == FINETUNE and not self._has_result() and (files := regular_files(self.directory / "result")):
+            self._store_result(self.out, files)
         deadline = time.monotonic() + _RESULT_S
-        while self._others_work() or (job.has_result and not (self._private / "has-result").exists()):
-            if self._others_work():
+        while True:
+            is_busy, owing = self._others_work(), roster.ledger.owing()
+            has_failure = roster.has_failure if job.has_result else bool(roster.failed_at_end)
+            if is_busy:
                 deadline = time.monotonic() + _RESULT_S
-            elif self._roster.has_failure or time.monotonic() > deadline:
-                self._remember(is_finished=not self._roster.has_failure)
-                raise PeerError("the run has finished, but no machine has delivered its result; run the same command "
-                                f"here and on the other machines, or delete {self._private} to start anew")
+            elif self._has_result() if job.has_result else not (owing or has_failure):
+                return
+            elif (has_failure and not owing) or time.monotonic() > deadline:
+                break
             time.sleep(POLL_S)
+        if has_failure and not owing:  # no machine has it, so the members must run again
+            self._remember(is_finished=False, is_done_here=False)
+        source = ", ".join(owing or roster.failed_at_end) or "any machine"
+        raise PeerError(f"the run has finished, but no result has arrived from {source}; run the same command here "
+                        f"and on the other machines, or delete {self._private} to start anew")
 
     def _has_begun(self) -> bool:
         events = self.out / _COORDINATOR / "events.log"
@@ -322,11 +350,10 @@ class Host:
         if not self._machines:
             self.wait_for_machines(1)
         self._remember(settings=job.settings)
-        has_no_result = not job.has_result or not (self._private / "has-result").exists()
-        is_elsewhere = self._record.get("is_finished") and not any(self._private.glob("finished-*"))
-        if job.has_result and has_no_result and is_elsewhere:
-            log("the run has finished; waiting for the machine that has its result")
-        elif has_no_result and (code := self._train(job)):
+        is_done_here = self._record.get("is_done_here") or not any(self._private.glob("finished-*"))
+        if self._has_result() or (self._record.get("is_finished") and is_done_here):
+            log("the run has finished; collecting its result")
+        elif code := self._train(job):
             if not self._has_begun():  # so different arguments lose nothing
                 del self._record["settings"]
                 self._remember()
