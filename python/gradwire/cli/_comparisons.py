@@ -1,0 +1,148 @@
+# SPDX-License-Identifier: MIT
+"""One of the processes of `gradwire check`. Each comparison returns its difference from plain PyTorch on the device."""
+import functools
+import json
+import math
+import sys
+import traceback
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch import distributed as dist
+from torch.nn.functional import mse_loss
+from torch.utils.data import TensorDataset
+
+from .. import torch as gradwire_torch
+from ._check import RANKS
+
+_STEPS, _BATCH, _MICRO_BATCH, _INPUTS, _WIDTH = 16, 32, 8, 32, 256
+_SGD = functools.partial(torch.optim.SGD, lr=0.02, momentum=0.5)  # unlike Adam, it shows an error in a gradient's scale
+
+Weights = dict[str, Tensor]
+
+
+def _network() -> nn.Sequential:
+    torch.manual_seed(0)
+    return nn.Sequential(nn.Linear(_INPUTS, _WIDTH), nn.Tanh(), nn.Linear(_WIDTH, _WIDTH), nn.Tanh(),
+                         nn.Linear(_WIDTH, 4))
+
+
+def _norm(tensors: list[Tensor]) -> float:
+    return math.hypot(*(float(tensor.norm()) for tensor in tensors))
+
+
+class _Comparisons:
+    def __init__(self, rank: int, device: torch.device) -> None:
+        self._rank, self._device = rank, device
+        inputs = torch.randn(_STEPS * _BATCH, _INPUTS, generator=torch.Generator().manual_seed(1))
+        self._data = TensorDataset(inputs, inputs[:, :4].sin() + 1)
+
+    def _loss(self, model: nn.Module, batch: Any, autocasts: bool = False) -> Tensor:
+        inputs, targets = (part.to(self._device) for part in batch)
+        with torch.autocast(self._device.type, torch.bfloat16, enabled=autocasts):
+            outputs = model(inputs)
+        return mse_loss(outputs.float(), targets)
+
+    def _train(self, model: nn.Module, first: int = 0, stride: int = 1, autocasts: bool = False) -> None:
+        optimizer = _SGD(model.parameters())
+        for start in range(0, len(self._data), _BATCH):
+            optimizer.zero_grad()
+            self._loss(model, self._data[start + first:start + _BATCH:stride], autocasts).backward()
+            optimizer.step()
+
+    def _difference(self, weights: Weights, autocasts: bool = False) -> float:
+        """From the weights of a plain loop, as a part of that loop's change of them."""
+        initial, plain = _network().state_dict(), _network().to(self._device)
+        self._train(plain, autocasts=autocasts)
+        expected = {name: tensor.cpu() for name, tensor in plain.state_dict().items()}
+        return (_norm([tensor.detach().cpu() - expected[name] for name, tensor in weights.items()])
+                / _norm([expected[name] - initial[name] for name in weights]))
+
+    def collectives(self) -> float:
+        """Of small integers, which every type holds exactly."""
+        errors = []
+        for dtype in (torch.float32, torch.bfloat16, torch.float16, torch.int64):
+            parts = [(torch.arange(300_000, device=self._device) % 50 + rank).to(dtype) for rank in range(RANKS)]
+            total, copy = parts[self._rank].clone(), parts[self._rank].clone()
+            gathered = [torch.empty_like(part) for part in parts]
+            dist.all_reduce(total)
+            dist.broadcast(copy, RANKS - 1)
+            dist.all_gather(gathered, parts[self._rank])
+            errors += [total - sum(parts), copy - parts[-1], torch.cat(gathered) - torch.cat(parts)]
+        return _norm([error.float() for error in errors])
+
+    def ddp(self) -> float:
+        model = _network().to(self._device)
+        self._train(nn.parallel.DistributedDataParallel(model), self._rank, RANKS)
+        return self._difference(model.state_dict())
+
+    def split(self) -> float:
+        with gradwire_torch.Split(_network(), loss=mse_loss, device=self._device, checkpoint=False,
+                                  progress=False) as run:
+            list(run.train(self._data, batch=_BATCH, micro_batch=_MICRO_BATCH, optimizer=_SGD, shuffle=False))
+            weights = run.state_dict()
+        return self._difference(weights) if weights else 0.0
+
+    def elastic(self, address: str, mode: str, autocasts: bool = False) -> float:
+        model = _network().to(self._device)
+        with gradwire_torch.Elastic(model, _SGD(model.parameters()), mode=mode, merge="mean", join=address,
+                                    checkpoint=False, progress=False) as run:
+            for batch in run.batches(self._data, batch=_BATCH, micro_batch=_MICRO_BATCH, shuffle=False):
+                self._loss(model, batch, autocasts).backward()
+                run.step()
+        return self._difference(model.state_dict(), autocasts)
+
+
+def _choose_device(name: str, rank: int) -> torch.device:
+    accelerator = torch.accelerator.current_accelerator(check_available=True)
+    device = torch.device(name or accelerator or "cpu")
+    if device.type != "cpu":
+        if not accelerator or accelerator.type != device.type:
+            raise RuntimeError(f"PyTorch finds only {accelerator or 'cpu'}")
+        if device.index is None:
+            device = torch.device(device.type, rank % torch.accelerator.device_count())
+        torch.accelerator.set_device_index(device)
+    return device
+
+
+def _describe(device: torch.device) -> str:
+    module = torch.get_device_module(device)
+    if device.type == "cpu" or not hasattr(module, "get_device_properties"):
+        return f"{device}, {torch.backends.cpu.get_cpu_capability()}"
+    properties = module.get_device_properties(device)
+    build = "".join(f", {kind} {version}" for kind in ("cuda", "hip") if (version := getattr(torch.version, kind)))
+    return f"{device}, {properties.name}, {properties.total_memory >> 20} MiB{build}"
+
+
+def main(rank: int, plan: dict[str, Any]) -> None:
+    def record(name: str, value: object) -> None:
+        with Path(plan["directory"], f"{rank}.jsonl").open("a") as file:
+            print(json.dumps([name, value]), file=file)
+
+    try:
+        device = _choose_device(plan["device"], rank)
+    except RuntimeError as error:
+        record("refusal", f"cannot use the device {plan['device'] or 'that PyTorch names'}: {error}")
+        return
+    record("device", _describe(device))
+    dist.init_process_group("gradwire", f"file://{plan['directory']}/store", rank=rank, world_size=RANKS)
+    own, addresses = _Comparisons(rank, device), plan["coordinators"]
+    checks: dict[str, Callable[[], float]] = {
+        "collectives": own.collectives, "DDP": own.ddp, "Split": own.split,
+        "Elastic sync": lambda: own.elastic(addresses["Elastic sync"], "sync"),
+        "Elastic bfloat16": lambda: own.elastic(addresses["Elastic bfloat16"], "sync", True),
+        "Elastic local": lambda: own.elastic(addresses["Elastic local"], "local")}
+    for name, check in checks.items():
+        try:
+            record(name, check())
+        except Exception as error:  # noqa: BLE001  # the report is to show every check
+            traceback.print_exc()
+            record(name, f"{type(error).__name__}: {' '.join(str(error).split())}")
+    dist.destroy_process_group()
+
+
+if __name__ == "__main__":
+    main(int(sys.argv[1]), json.loads(sys.argv[2]))
