@@ -42,10 +42,11 @@ def parse_arguments() -> argparse.Namespace:
     split.add_argument("--split", action="store_true", help="divide the layers among the ranks")
     split.add_argument("--codec", choices=("f32", "bf16", "int8"), help="of activations between ranks (default f32)")
     split.add_argument("--frozen-bf16", action="store_true", help="store the frozen weights in bfloat16")
+    split.add_argument("--frozen-nf4", action="store_true", help="store them in 4 bits; needs bitsandbytes")
     split.add_argument("--recompute", action="store_true", help="recompute activations in the backward pass")
     args = parser.parse_args()
-    if not args.split and (args.codec or args.frozen_bf16 or args.recompute):
-        parser.error("--codec, --frozen-bf16 and --recompute need --split")
+    if not args.split and (args.codec or args.frozen_bf16 or args.frozen_nf4 or args.recompute):
+        parser.error("--codec, --frozen-bf16, --frozen-nf4 and --recompute need --split")
     if args.split and args.mode == "local":
         parser.error("--split takes synchronous steps; leave --mode out")
     # The default checkpoint directory is named after sys.argv. Without --out there, a different --out resumes.

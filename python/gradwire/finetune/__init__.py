@@ -74,7 +74,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
     chosen = parser.add_argument_group("chosen from the machines by default")
     chosen.add_argument("--micro-batch", type=positive, metavar="N", help="samples in one forward pass")
-    chosen.add_argument("--precision", choices=("float32", "bfloat16"), help="of the frozen weights")
+    frozen = chosen.add_mutually_exclusive_group()
+    for name, precision, meaning in (("f32", "float32", "float32, also on a GPU"), ("bf16", "bfloat16", "bfloat16"),
+                                     ("nf4", "nf4", "4 bits; implies --split, and needs bitsandbytes")):
+        frozen.add_argument(f"--frozen-{name}", dest="precision", action="store_const", const=precision,
+                            help=f"store the frozen weights in {meaning}")
     chosen.add_argument("--split", action="store_true", help="divide the layers among the machines")
 
 

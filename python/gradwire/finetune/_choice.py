@@ -17,6 +17,7 @@ _PROCESS_BYTES = 1 << 30  # of Python and PyTorch, or of a GPU's context and wor
 _USABLE = 0.9  # of a device's memory
 # For each trainable parameter: itself, its gradient, AdamW's two moments, and the copies of Elastic.
 _TRAINABLE_BYTES = 4 * (4 + 3)
+_FROZEN_BYTES = {"float32": 4, "bfloat16": 2, "nf4": 0.6}
 _LOGIT_BYTES = 4 * 4  # logits, their log-softmax, and the gradients of both
 # The backward pass keeps about this many values for each input and output of a linear layer.
 _KEPT_PER_VALUE = 1.5
@@ -58,7 +59,7 @@ def _precision(settings: Settings, device: Device) -> str:
 
 
 def needed_bytes(size: Size, settings: Settings, device: Device, longest: int) -> int:
-    frozen = size.parameters * (2 if _precision(settings, device) == "bfloat16" else 4) if settings.rank else 0
+    frozen = size.parameters * _FROZEN_BYTES[_precision(settings, device)] if settings.rank else 0
     trainable = settings.rank * size.widths or size.parameters
     kept = _KEPT_PER_VALUE * size.widths  # in float32, in which an adapter computes
     if settings.recompute:

@@ -70,7 +70,7 @@ def _settle(args: argparse.Namespace, host: Host, config: Any, training: TokenSa
         samples=args.steps * args.batch if args.steps else args.epochs * len(training), batch=args.batch,
         micro_batch=args.micro_batch or 1, lr=args.lr or (_LR_FULL if args.full else _LR_LORA),
         rank=0 if args.full else args.rank, precision="float32" if args.full else args.precision or "auto",
-        split=args.split)._asdict())._replace(micro_batch=args.micro_batch or 0)
+        split=args.split or args.precision == "nf4")._asdict())._replace(micro_batch=args.micro_batch or 0)
     size, lengths = size_of(config), Lengths(training.mean_len, training.longest)
     machines = host.wait_for_machines(args.nodes)
     settings = choose(wanted, size, lengths, machines)
@@ -102,8 +102,8 @@ def _complete(args: argparse.Namespace, out: Path, files: dict[str, Path], token
 
 
 def fine_tune(args: argparse.Namespace) -> int:
-    if args.full and args.precision == "bfloat16":
-        raise InputError("--precision is that of the frozen weights, and --full has none")
+    if args.full and args.precision in ("bfloat16", "nf4"):
+        raise InputError("--frozen-bf16 and --frozen-nf4 are for frozen weights, and --full has none")
     out = args.out or RUNS / f"{Path(os.path.abspath(args.model)).name}-{args.data.name.partition('.')[0]}"
     check_is_file(args.data)
     config, tokenizer = read_config(args.model), load_tokenizer(args.model)
@@ -111,7 +111,8 @@ def fine_tune(args: argparse.Namespace) -> int:
     check_save({args.model}, False, out)
     for name in ["model"] if args.full else ["adapter", "model"] if args.merge else ["adapter"]:
         check_save({args.model}, name == "model", out / name)
-    with Host(args, "finetune", out, identity=_identity(args, files), packages=list(PACKAGES)) as host:
+    packages = [*PACKAGES, *["bitsandbytes"] * (args.precision == "nf4")]
+    with Host(args, "finetune", out, identity=_identity(args, files), packages=packages) as host:
         data = host.scratch / "data"
         _tokenize(args, tokenizer, config, data)
         training, validation = (TokenSamples(data, part, vocabulary(config)) for part in (TRAINING, VALIDATION))

@@ -61,7 +61,8 @@ class Bar(Progress):
             self._estimate(status)
         is_last = status.steps == status.steps_total > 0
         if not self._terminal:
-            if super().is_due() or is_last and self._last and self._last[1].steps != status.steps:
+            is_new = not self._last or self._last[1].steps != status.steps
+            if is_new if is_last else super().is_due():
                 super().show(status)
             return
         if self._bar is None:

@@ -24,8 +24,8 @@ from ._training import evaluate, load_model, open_split, save, train_split, trai
 def _settings(args: argparse.Namespace, epoch_len: int) -> Settings:
     return Settings(samples=args.steps * args.batch if args.steps else epoch_len, batch=args.batch,
                     micro_batch=args.micro_batch, lr=args.lr, rank=0 if args.full else args.rank,
-                    precision="bfloat16" if args.frozen_bf16 else "auto", recompute=args.recompute, split=args.split,
-                    mode=args.mode, codec=args.codec or "f32")
+                    precision="nf4" if args.frozen_nf4 else "bfloat16" if args.frozen_bf16 else "auto",
+                    recompute=args.recompute, split=args.split, mode=args.mode, codec=args.codec or "f32")
 
 
 def _choose_out(args: argparse.Namespace, check: Callable[[Path], None]) -> Path:

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 from ..errors import InputError
 
 _RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 << 16), "rank": (0, 1 << 12)}
-_CHOICES = {"precision": ("auto", "float32", "bfloat16"), "mode": ("auto", "sync", "local"),
+_CHOICES = {"precision": ("auto", "float32", "bfloat16", "nf4"), "mode": ("auto", "sync", "local"),
             "codec": ("f32", "bf16", "int8"), "split": (False, True), "recompute": (False, True)}
 
 

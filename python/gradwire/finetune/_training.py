@@ -22,6 +22,7 @@ from ._settings import Settings
 from ._tokens import IGNORED, Pair, TokenSamples, collate
 
 _CLIP = 1.0
+_FROZEN_DTYPES: dict[str, Any] = {"bfloat16": torch.bfloat16, "nf4": "nf4"}
 
 
 def _lora_config(rank: int, **options: Any) -> LoraConfig:
@@ -111,7 +112,7 @@ def train_whole(model: Any, samples: TokenSamples, settings: Settings, checkpoin
 
 def open_split(name: str, settings: Settings, device: torch.device, checkpoint: Path | bool) -> Split:
     return Split(name, lora=_lora_config(settings.rank) if settings.rank else None, codec=settings.codec,
-                 frozen_dtype=torch.bfloat16 if settings.precision == "bfloat16" else None,
+                 frozen_dtype=_FROZEN_DTYPES.get(settings.precision),
                  recompute=settings.recompute, device=device, checkpoint=checkpoint, progress=False)
 
 
