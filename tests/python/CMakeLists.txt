@@ -24,7 +24,8 @@ set(with_torch ${with_package} tests/python/with-torch)
 gradwire_script_test(NAME python_torch LABELS python pytorch integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/backend.py)
 # test_elastic_NAME.py becomes python_elastic_NAME.
-file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} test_elastic*.py test_split*.py test_trainer*.py)
+file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} test_elastic*.py test_finetune*.py test_split*.py
+  test_trainer*.py)
 foreach(file IN LISTS files)
   string(REGEX REPLACE "^test_(.*)\\.py$" "python_\\1" name ${file})
   gradwire_script_test(NAME ${name} LABELS python pytorch integration TIMEOUT 400

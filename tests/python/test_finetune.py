@@ -1,0 +1,293 @@
+# SPDX-License-Identifier: MIT
+"""`gradwire finetune` and `gradwire check`. The oracle for tokens, masks and losses is plain transformers."""
+import contextlib
+import csv
+import gzip
+import importlib.util
+import io
+import json
+import os
+import random
+import re
+import sys
+import tempfile
+import time
+import tracemalloc
+import unittest
+from pathlib import Path
+from unittest import mock
+
+if not all(map(importlib.util.find_spec, ("transformers", "peft"))):
+    print("skipped: GRADWIRE_PYTHON lacks transformers or peft")
+    sys.exit(77)
+os.environ.update(HF_HUB_OFFLINE="1", HF_HUB_DISABLE_PROGRESS_BARS="1", GRADWIRE_BIND="127.0.0.1:0",
+                  OMP_NUM_THREADS="1", TOKENIZERS_PARALLELISM="false")
+
+import numpy as np
+import tokenizers
+import torch
+import transformers
+from children import LIMIT_S, Child
+from gradwire import InputError, cli
+from gradwire.cli import _check
+from gradwire.cli._machine import Device, Machine
+from gradwire.finetune import _choice, _formats, _host
+from gradwire.finetune._chat import Chat
+from gradwire.finetune._prepare import Reading, prepare, text_tokens
+from gradwire.finetune._records import BadRecord, Layouts
+from gradwire.finetune._settings import Settings, checked
+from gradwire.finetune._tokens import NO_TARGET, TOKENS, TRAINING, VALIDATION, TokenSamples
+from peft import PeftModel
+from torch.testing import assert_close
+
+PAIRS = [(f'Is "crate" {n}, é; full?', f"It has {n} pears.\nYes.") for n in range(12)]
+# {% generation %} lets transformers say which tokens are answers.
+MARKED = ("{% for m in messages %}<s>{{ m.role }}\n{% if m.role == 'assistant' %}{% generation %}{{ m.content }}</s>"
+          "{% endgeneration %}{% else %}{{ m.content }}</s>{% endif %}{{ '\n' }}{% endfor %}"
+          "{% if add_generation_prompt %}<s>assistant\n{% endif %}")
+
+
+def make_tokenizer(template=MARKED):
+    core = tokenizers.Tokenizer(tokenizers.models.BPE())
+    core.pre_tokenizer, core.decoder = tokenizers.pre_tokenizers.ByteLevel(False), tokenizers.decoders.ByteLevel()
+    core.train_from_iterator([" ".join(pair) for pair in PAIRS], tokenizers.trainers.BpeTrainer(
+        vocab_size=280, special_tokens=["<s>", "</s>"], show_progress=False,
+        initial_alphabet=tokenizers.pre_tokenizers.ByteLevel.alphabet()))
+    return transformers.PreTrainedTokenizerFast(tokenizer_object=core, bos_token="<s>", eos_token="</s>",
+                                                chat_template=template)
+
+
+def chat(*contents):
+    return [{"role": ("user", "assistant")[index % 2], "content": text} for index, text in enumerate(contents)]
+
+
+def lines(records):
+    return "".join(json.dumps(record, ensure_ascii=False) + "\n" for record in records)
+
+
+def table(rows, **options):
+    csv.writer(text := io.StringIO(), **options).writerows(rows)
+    return text.getvalue()
+
+
+CHATS = [{"messages": chat(*pair)} for pair in PAIRS]
+ALPACA = [{"instruction": prompt, "input": "", "output": answer} for prompt, answer in PAIRS]
+SAVED = {
+    "chat.jsonl": lines(CHATS).encode(),
+    "misnamed.txt": lines(CHATS).encode(),
+    "marked.jsonl": ("\n" + lines(CHATS)).replace("\n", "\r\n").encode("utf-8-sig"),
+    "lists.jsonl": lines(chat(*pair) for pair in PAIRS).encode(),
+    "parts.jsonl.gz": gzip.compress(lines({"messages": chat(*([{"type": "text", "text": text}] for text in pair))}
+                                          for pair in PAIRS).encode()),
+    "sharegpt.json": json.dumps([{"conversations": [{"from": "human", "value": text}, {"from": "gpt", "value": answer}]}
+                                 for text, answer in PAIRS]).encode(),
+    "alpaca.json": json.dumps(ALPACA, indent=2).encode("utf-16"),
+    "wrapped.json": json.dumps({"version": 1, "data": ALPACA}, indent=1).encode(),
+    "indented.jsonl": "\n".join(json.dumps(record, indent=2) for record in ALPACA).encode("utf-16-le"),
+    "excel.csv": table([["Export"], [], ["Prompt ", "Completion"], *PAIRS, ["", ""]], delimiter=";").encode("cp1252"),
+    "tabs.tsv": table([["question", "answer"], *PAIRS], delimiter="\t").encode(),
+    "cells.csv": table([["messages"], *([json.dumps(chat(*pair))] for pair in PAIRS)]).encode(),
+    "pandas.csv": table([["", "messages"], *([0, np.array(chat(*pair))] for pair in PAIRS)]).encode(),
+}
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
+        self.enterContext(contextlib.redirect_stderr(io.StringIO()))
+        self.tokenizer = make_tokenizer()
+
+    def prepare(self, name, contents=None, context=None, **options):
+        """Returns the report, and the words of the token file."""
+        if contents is not None:
+            Path(name).write_bytes(contents.encode() if isinstance(contents, str) else contents)
+        report = prepare(Path(name), self.tokenizer, Reading(context, None, 32, **options), Path("data"))
+        return "\n".join(report), np.load(f"data/{TOKENS}").tolist()
+
+    def words_of(self, messages):
+        found = self.tokenizer.apply_chat_template(messages, return_dict=True, return_assistant_tokens_mask=True)
+        pairs = zip(found["input_ids"], found["assistant_masks"], strict=True)
+        return [token + NO_TARGET * (not is_answer) for token, is_answer in pairs][:-1]  # without the last line end
+
+
+class Data(Case):
+    def expected(self):
+        return [word for pair in PAIRS for word in self.words_of(chat(*pair))]
+
+    @mock.patch.object(_formats, "_PIECE_LEN", 7)
+    def test_every_way_of_saving_gives_the_tokens_and_masks_of_transformers(self):
+        for name, contents in SAVED.items():
+            with self.subTest(name):
+                self.assertEqual(self.prepare(name, contents)[1], self.expected())
+        own = table([["a", "b"], *PAIRS]).encode("cp850")
+        self.assertEqual(self.prepare("own.csv", own, fields=("a", "b"), encoding="cp850")[1], self.expected())
+
+    @unittest.skipUnless(importlib.util.find_spec("pyarrow"), "needs pyarrow")
+    def test_parquet(self):
+        import pyarrow.parquet
+
+        pyarrow.parquet.write_table(pyarrow.Table.from_pylist(CHATS), "chat.parquet")
+        self.assertEqual(self.prepare("chat.parquet")[1], self.expected())
+        self.assertRaisesRegex(InputError, "not valid Parquet", self.prepare, "cut.parquet", b"PAR1 and no more")
+
+    def test_a_bad_record_is_named_and_skipped(self):
+        for bad, reason in (('{"messages": [', "not JSON"), ('{"q": 1}', "its fields are ['q']"),
+                            ('{"prompt": "a", "completion": " "}', "completion is empty"),
+                            (json.dumps({"messages": chat("a")}), "no answer"),
+                            (json.dumps({"messages": chat([{"type": "image"}], "b")}), "expected only text")):
+            report, words = self.prepare("a.jsonl", f"{lines(CHATS[:2])}{bad}\n{lines(CHATS[2:])}")
+            self.assertRegex(report, f"skipped a.jsonl, line 3: .*{re.escape(reason)}")
+            self.assertEqual(words, self.expected())
+        self.assertIn("line 26: it has 3 cells",
+                      self.prepare("a.csv", table([["prompt", "completion"], *PAIRS, "abc"]))[0])
+
+    def test_a_bad_file_gets_one_error(self):
+        for name, contents, message in (
+                ("a.jsonl", lines(CHATS) + "{}\n" * 5, "5 of the 17 records are bad"), ("a.txt", "\n", "is empty"),
+                ("a.json", json.dumps(ALPACA, indent=1)[:-2], "no end in line 61"), ("a.xlsx", b"PK\3\4", "Office"),
+                ("a.json", '[\n{"text": "a"},\n{"text" "b"}]', "line 3 is not JSON"), ("a.txt", "short", "needs 513"),
+                ("a.csv", "x,y\n1,2\n", "expected a header"), ("a.gz", gzip.compress(b"a" * 99)[:-9], "cannot read"),
+                ("a.txt", "Привет".encode("cp1251"), "--encoding"), ("absent", None, "does not exist")):
+            with self.subTest(message):
+                self.assertRaisesRegex(InputError, message, self.prepare, name, contents)
+
+    def test_truncation_is_counted(self):
+        long = [{"messages": chat("a", "b" * 99)}, {"messages": chat("a" * 99, "b")}]
+        report, _ = self.prepare("a.jsonl", lines(CHATS + long), context=80)
+        self.assertRegex(report, "2 records had over 80 tokens.*1 truncated, and 1 skipped")
+        self.assertEqual(max(TokenSamples(Path("data"), part, 280).longest for part in (TRAINING, VALIDATION)), 80)
+
+    def test_a_text_in_pieces_has_the_tokens_of_the_whole(self):
+        text = "  ".join(" ".join(pair) for pair in PAIRS) * 20
+        found = text_tokens(self.tokenizer, (text[start:start + 1031] for start in range(0, len(text), 1031)))
+        self.assertEqual(sum(found, []), self.tokenizer(text)["input_ids"])
+
+    def test_an_array_is_not_held_in_memory(self):
+        Path("a.json").write_text(json.dumps([{"text": "a" * 4000}] * 4000))
+        tracemalloc.start()
+        self.addCleanup(tracemalloc.stop)
+        self.assertEqual(sum(1 for _ in _formats.DataFile(Path("a.json"), Layouts()).records()), 4000)
+        self.assertLess(tracemalloc.get_traced_memory()[1], 8e6)
+
+    def test_fuzzed_files_are_read_or_refused(self):
+        generator, counts = random.Random(0), {"read": 0, "refused": 0}
+        for name, contents in list(SAVED.items()) * 40:
+            damaged = bytearray(contents)
+            for _ in range(generator.randint(1, 6)):
+                start = generator.randrange(len(damaged))
+                damaged[start:start + generator.randrange(9)] = generator.choices(b'[]{}",:\n\\\0\xff1', k=1)
+            Path(name).write_bytes(damaged)
+            try:
+                for _, record in _formats.DataFile(Path(name), Layouts()).records():
+                    with contextlib.suppress(BadRecord):
+                        counts["read"] += bool(Layouts().read(record))
+            except InputError:
+                counts["refused"] += 1
+        self.assertTrue(all(counts.values()), counts)
+
+    def test_received_settings_and_tokens_are_checked(self):
+        good = Settings(8, 8, 2, 0.01, 8)._asdict()
+        self.assertEqual(checked(good).steps, 1)
+        for name in [*good, "unknown"]:
+            for value in (None, -1, "../x", [], 1 << 70):
+                self.assertRaises(InputError, checked, {**good, name: value})
+        self.prepare("a.jsonl", lines(CHATS))
+        self.assertRaisesRegex(InputError, "has the token", TokenSamples(Path("data"), TRAINING, 9).__getitem__, 0)
+        for spans in ([[0, 1 << 40]], [[5, 5]], [[-1, 5]], [0, 5], [[0.0, 5.0]], [[None, None]]):
+            np.save(f"data/{TRAINING}", np.array(spans))
+            self.assertRaises(InputError, TokenSamples, Path("data"), TRAINING, 280)
+
+
+class Answers(Case):
+    def test_answers_end_with_their_end_token_in_any_template(self):
+        turns = "{% for m in messages %}TURN{% endfor %}{% if add_generation_prompt %}assistant:{% endif %}"
+        thinks = "{{ m.role }}:{{ '<think/>' if loop.last and m.role == 'assistant' }}{{ m.content | trim }}</s> "
+        for template, expected in ((None, "a</s>b </s>"), (turns.replace("TURN", thinks), "a</s><think/>b</s>"),
+                                   (turns.replace("TURN", "{{ m.role }}:{{ m.content }}|"), "a|b |</s>")):
+            tokenizer = make_tokenizer(template)
+            tokens, is_target = Chat(tokenizer).encode(Layouts().read(chat("a", "a", "b", "b ", "unanswered")))
+            self.assertEqual(tokenizer.decode(tokens[is_target].tolist()), expected)
+
+    def test_a_template_that_refuses_is_a_bad_record(self):
+        encoder = Chat(make_tokenizer("{{ raise_exception('no users') }}"))
+        self.assertRaisesRegex(BadRecord, "no users", encoder.encode, Layouts().read(chat("a", "b")))
+
+
+class Choice(unittest.TestCase):
+    def test_less_memory_leads_to_smaller_micro_batches_then_bfloat16_then_split(self):
+        size = _choice.size_of(transformers.LlamaConfig(num_hidden_layers=4))  # 4 GiB in float32
+
+        def choose(gib):
+            machine = Machine("a", 1, 0, [Device("cpu", "CPU", int(gib * 2**30), False)])
+            found = _choice.choose(Settings(80, 8, 0, 0.01, 8), size, _choice.Lengths(50, 500), [machine])
+            return found.split, found.precision, found.micro_batch
+
+        self.assertEqual(list(map(choose, (64, 7, 4.3, 2))),
+                         [(False, "auto", 4), (False, "auto", 1), (False, "bfloat16", 1), (True, "auto", 1)])
+
+
+def command(*words, output=os.devnull):
+    with open(output, "w") as file, contextlib.redirect_stdout(file):
+        return cli.main(words)
+
+
+class Command(Case):
+    def setUp(self):
+        super().setUp()
+        self.enterContext(mock.patch.dict(os.environ, GRADWIRE_CACHE=os.path.abspath("cache"),
+                                          XDG_STATE_HOME=os.path.abspath("state")))
+        torch.manual_seed(0)
+        config = transformers.GPT2Config(vocab_size=280, n_positions=96, n_embd=16, n_layer=2, n_head=2, eos_token_id=1,
+                                         bos_token_id=0, initializer_range=0.2)
+        transformers.GPT2LMHeadModel(config).save_pretrained("base")
+        self.tokenizer.save_pretrained("base")
+        Path("chats.jsonl").write_text(lines(CHATS))
+
+    def test_two_machines_train_what_transformers_measures(self):
+        Path("host.txt").touch()
+        host = Child(self, command, *"finetune base chats.jsonl --steps 12 --lr 0.02 --nodes 2 --merge --out out "
+                     "--listen 127.0.0.1".split(), output="host.txt")
+        deadline = time.monotonic() + LIMIT_S
+        while not (ticket := re.match(r"gradwire join (\w+)\n", Path("host.txt").read_text())):
+            self.assertLess(time.monotonic(), deadline, host.log())
+            time.sleep(0.05)
+        joiner = Child(self, command, "join", ticket[1], environment={"GRADWIRE_CACHE": os.path.abspath("second")})
+        self.assertEqual([host.result(), joiner.result()], [0, 0], host.log() + joiner.log())
+        self.assertIn("Elastic on 2 devices", host.log())
+
+        self.prepare("chats.jsonl")
+        ((start, end),) = np.load(f"data/{VALIDATION}")
+        words = torch.tensor(np.load(f"data/{TOKENS}")[None, start:end].astype(int))
+        inputs, labels = words % NO_TARGET, words.where(words < NO_TARGET, -100)
+        load = transformers.AutoModelForCausalLM.from_pretrained
+        report = json.loads(Path("out/report.json").read_text())
+        adapted = PeftModel.from_pretrained(load("base"), "out/adapter")
+        question = inputs[:, :int((labels == -100).sum())]
+        for name, model in (("before", load("base")), ("after", adapted), ("after", load("out/model"))):
+            assert_close(report[name]["loss"], model(input_ids=inputs, labels=labels).loss.item(), rtol=0, atol=1e-4)
+            answer = model.generate(input_ids=question, max_new_tokens=5, pad_token_id=1)[0, question.shape[1]:]
+            self.assertEqual(report[name]["answer"][:5], answer.tolist())
+        self.assertLess(report["after"]["loss"], report["before"]["loss"])
+        self.assertEqual(adapted.peft_config["default"].base_model_name_or_path, os.path.abspath("base"))
+        self.assertIn(f"validation loss {report['after']['loss']:.4f} (before", Path("host.txt").read_text())
+
+    def test_it_refuses_to_change_the_base_model_or_run_its_code(self):
+        os.rename("base", "model")
+        with mock.patch.object(_host, "Host") as host:
+            for flags in (["--out", "model"], ["--out", ".", "--merge"], ["--out", ".", "--full"]):
+                self.assertEqual(command("finetune", "model", "chats.jsonl", *flags), 2)
+            self.assertEqual(sys.stderr.getvalue().count("would change the base model"), 3)
+            Path("model/config.json").write_text('{"model_type": "own", "auto_map": {"AutoConfig": "code.Config"}}')
+            self.assertEqual(command("finetune", "model", "chats.jsonl"), 2)
+            self.assertIn("the model's type is own", sys.stderr.getvalue())
+        host.assert_not_called()
+
+    @mock.patch.object(_check, "_LIMIT_S", 300)
+    def test_check(self):
+        self.assertEqual(command("check", output="report"), 0, Path("report").read_text())
+        for results in ([0.0, 1.0], [0.0, float("nan")], [0.0, None], ["PeerError: gone", 0.0]):
+            self.assertFalse(_check.verdict("DDP", [{"DDP": result} for result in results])[0])
+
+
+if __name__ == "__main__":
+    unittest.main()
