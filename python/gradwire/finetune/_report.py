@@ -33,7 +33,9 @@ def _question(validation: TokenSamples) -> tuple[list[int], list[int]]:
 def _answer(model: Any, question: list[int]) -> list[int]:
     """Greedy. `generate` would follow the host's generation config, which can name other models and code."""
     limit = getattr(model.config.get_text_config(), "max_position_embeddings", None) or len(question) + _ANSWER_MAX
-    ends, answer, cache = torch.tensor(model.generation_config.eos_token_id or -1).flatten().tolist(), [], None
+    end = model.generation_config.eos_token_id  # one, a list or None
+    ends, cache = end if isinstance(end, list) else [end], None
+    answer: list[int] = []
     for _ in range(min(_ANSWER_MAX, limit + 1 - len(question))):
         inputs = torch.tensor([question + answer if cache is None else answer[-1:]], device=model.device)
         output = model(input_ids=inputs, use_cache=True, **({} if cache is None else {"past_key_values": cache}))
