@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, TextIO
 
+from ..cli._terminal import log
 from ..errors import InputError
-from ..torch._console import log
 from ._encodings import INVALID, find_encoding, open_text
 from ._records import BadRecord, Layouts, quoted
 
