@@ -134,6 +134,7 @@ class Data(Case):
         for bad, reason in (('{"messages": [', "not JSON"), ('{"q": 1}', "its fields are ['q']"),
                             ('{"prompt": "a", "completion": " "}', "completion is empty"),
                             (json.dumps({"messages": chat("a")}), "no answer"),
+                            (json.dumps({"messages": chat(None, "b")}), "of the user is empty"),
                             (json.dumps({"messages": chat([{"type": "image"}], "b")}), "expected only text")):
             report, words = self.prepare("a.jsonl", f"{lines(CHATS[:2])}{bad}\n{lines(CHATS[2:])}")
             self.assertRegex(report, f"skipped a.jsonl, line 3: .*{re.escape(reason)}")

@@ -4,6 +4,7 @@ import argparse
 import hashlib
 import json
 import os
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -122,5 +123,6 @@ def fine_tune(args: argparse.Namespace) -> int:
         if code := host.run(Job(settings=settings._asdict(), files=named)):
             return code
     _complete(args, out, files, tokenizer)
-    print("\n".join(report_lines(out, validation, tokenizer)))
+    report, encoding = "\n".join(report_lines(out, validation, tokenizer)), sys.stdout.encoding or "utf-8"
+    print(report.encode(encoding, "backslashreplace").decode(encoding))
     return 0

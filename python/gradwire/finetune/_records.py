@@ -153,6 +153,8 @@ def _conversation(messages: list[Message], fields: dict[str, Any]) -> Conversati
                and (message["content"] or "tool_calls" in message)]
     if not answers:
         raise BadRecord("it has no answer of the assistant to an earlier message")
+    if any(message["role"] == "user" and not message["content"] for message in messages[:answers[-1]]):
+        raise BadRecord("a message of the user is empty")
     return Conversation(messages[:answers[-1] + 1], answers, _list("tools", fields.get("tools")) or None)
 
 
