@@ -4,6 +4,7 @@
 Everything in that directory may come from a different machine.
 """
 import json
+import math
 import os
 import sys
 from pathlib import Path
@@ -66,7 +67,8 @@ class _Member:
 
             def measure_before() -> None:
                 measured: Measured = {"loss": run.evaluate(self._validation)}
-                if os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0":
+                # A rank that joins later gets NaN.
+                if math.isfinite(measured["loss"]) and os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0":
                     before.parent.mkdir(exist_ok=True)
                     before.write_text(json.dumps(measured))
 
