@@ -32,7 +32,7 @@ target_link_libraries(secagg PRIVATE gradwire_options PkgConfig::SODIUM m)
 add_library(cluster STATIC
   proto/blocks.c
   proto/body.c
-  proto/elastic.c
+  proto/elastic.c proto/split.c
   proto/federated.c
   proto/probe.c
   proto/tiling.c

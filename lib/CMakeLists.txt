@@ -21,6 +21,7 @@ set_source_files_properties(src/elastic/buckets.c src/elastic/outliers.c src/ela
 # Members need not agree on the bits of this one.
 target_sources(gradwire_objects PRIVATE src/elastic/equalize.c)
 set_source_files_properties(src/elastic/equalize.c PROPERTIES COMPILE_OPTIONS "-O3;-ffp-contract=fast")
+target_sources(gradwire_objects PRIVATE src/split/api.c src/split/post.c src/split/rank.c)
 target_include_directories(gradwire_objects PUBLIC include)
 target_compile_definitions(gradwire_objects PRIVATE GRADWIRE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(gradwire_objects PUBLIC cluster rdt m PRIVATE gradwire_options)

@@ -9,7 +9,7 @@ const char *elastic_mode_name(enum elastic_mode mode)
 {
     static const char *const names[ELASTIC_MODES] = {"auto", "sync", "local"};
 
-    return names[mode];
+    return mode == ELASTIC_SPLIT ? "split" : names[mode];
 }
 
 const char *elastic_merge_name(enum elastic_merge merge)
@@ -41,7 +41,8 @@ void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model)
     wire_narrow(c, &model->codec, 1);
     wire_narrow(c, &model->merge, 1);
     wire_lines(c, model->description, sizeof model->description);
-    wire_check(c, model->count > 0 && model->count < count_max && model->mode < ELASTIC_MODES);
+    wire_check(c, model->count > 0 && model->count < count_max);
+    wire_check(c, model->mode < ELASTIC_MODES || model->mode == ELASTIC_SPLIT);
     wire_check(c, model->codec == STRATEGY_CODEC_AUTO || codec_is_dense(model->codec));
     wire_check(c, model->merge < ELASTIC_MERGES);
 }

@@ -16,7 +16,13 @@ enum {
     ELASTIC_BODY_MAX = 32768
 };
 
-enum elastic_mode { ELASTIC_AUTO, ELASTIC_SYNC, ELASTIC_LOCAL, ELASTIC_MODES };
+enum elastic_mode {
+    ELASTIC_AUTO,
+    ELASTIC_SYNC,
+    ELASTIC_LOCAL,
+    ELASTIC_MODES,     /* of members that each have the whole model */
+    ELASTIC_SPLIT = 16 /* split.h */
+};
 
 const char *elastic_mode_name(enum elastic_mode mode);
 

@@ -120,6 +120,8 @@ static const struct {
     [MSG_GROUP_VIEW] = {"GROUP_VIEW", CHANNEL_CONTROL},
     [MSG_GROUP_START] = {"GROUP_START", CHANNEL_CONTROL},
     [MSG_GROUP_END] = {"GROUP_END", CHANNEL_CONTROL},
+    [MSG_SPLIT_REPORT] = {"SPLIT_REPORT", CHANNEL_CONTROL},
+    [MSG_SPLIT_VIEW] = {"SPLIT_VIEW", CHANNEL_CONTROL},
 };
 
 bool message_is_known(unsigned kind)

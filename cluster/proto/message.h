@@ -86,6 +86,8 @@ enum message_kind {
     MSG_GROUP_VIEW = 153,     /* coordinator: the members, their shares and their donors */
     MSG_GROUP_START = 154,    /* coordinator: all active members have the view */
     MSG_GROUP_END = 155,      /* coordinator: the run is over (aux: enum elastic_end) */
+    MSG_SPLIT_REPORT = 156,   /* rank of a split model: its stage */
+    MSG_SPLIT_VIEW = 157,     /* coordinator: the ranks */
 
     MSG_KIND_END
 };

@@ -133,7 +133,9 @@ static void on_turn(void *context, uint64_t now_ns)
     const struct elastic_totals *totals = &run->job.totals;
 
     text_format(model->strategy, sizeof model->strategy, "%s",
-                run->job.running.is_local ? "local" : "sync");
+                run->job.is_split           ? "split"
+                : run->job.running.is_local ? "local"
+                                            : "sync");
     /* No record tells of the steps before a restart or a checkpoint, or of going back. */
     if (model->step != run->job.life.step)
         status_model_rewind(model, run->job.life.step);

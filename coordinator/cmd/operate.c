@@ -27,6 +27,17 @@ static void print_wrapped(const char *text)
     }
 }
 
+static void print_stages(const json_t *nodes)
+{
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *node = json_array_get(nodes, i);
+
+        if (status_number(node, "stage") > 0 && strcmp(status_text(node, "state"), "active") == 0)
+            printf("stage %.0f on %s: %s\n", status_number(node, "stage"),
+                   status_text(node, "name"), status_text(node, "layers"));
+    }
+}
+
 static void print_status(const json_t *document)
 {
     const json_t *nodes = json_object_get(document, "nodes");
@@ -49,6 +60,7 @@ static void print_status(const json_t *document)
         view_node(table, json_array_get(nodes, i), line);
         puts(line);
     }
+    print_stages(nodes);
     if (end > 0)
         putchar('\n');
     for (size_t i = end > EVENTS_SHOWN ? end - EVENTS_SHOWN : 0; i < end; i++) {

@@ -19,6 +19,7 @@ enum {
     TRIAL_EXCHANGES = 4,
     STAY_DOUBLINGS = 10,
     RETRY_DOUBLINGS = 4,
+    STOP_GRACES = 10, /* for the ranks of a split model to write a checkpoint */
     RECORDS_MAX = 1024,
     LOGGED_RANKS = 8
 };
@@ -43,6 +44,14 @@ static struct roles_config roles_config(struct elastic *job)
                                  .use_all = job->use_all,
                                  .may_end_rounds = now >= job->stay_ns && !job->running.ends_rounds,
                                  .now_ns = now};
+}
+
+static struct stages_config stages_config(struct elastic *job)
+{
+    return (struct stages_config){.life = &job->life,
+                                  .table = &job->table,
+                                  .grace_ns = job->use_all ? 0 : job->ending.grace_ns,
+                                  .reconnected_ns = job->reconnected_ns};
 }
 
 /* ---------- members ---------- */
@@ -120,7 +129,7 @@ static void member_absent(void *state, struct member *member, char *details)
         return;
     const struct roles_config config = roles_config(job);
 
-    if (who->role >= ROLE_FOLLOWER && !job->use_all && is_any_heard(job))
+    if (who->role >= ROLE_FOLLOWER && !job->is_split && !job->use_all && is_any_heard(job))
         backoff_on_miss(&config, who, MISS_ABSENCE);
     const struct group_member kept = {
         .member = member,
@@ -278,6 +287,27 @@ static void note_stall(struct elastic *job, struct group_member *who, bool was_s
         on_behind(job, who);
 }
 
+/* Ranks find their checkpoint together, so they learn their run only in their first view. */
+static void on_rank_report(struct elastic *job, struct group_member *who,
+                           const struct elastic_report *report)
+{
+    const struct elastic_report before = who->report;
+
+    who->report = *report;
+    who->has_report = true;
+    who->reported_ns = members_of(job)->now;
+    if (who->role == ROLE_ACTIVE && report->history.samples > 0 && job->wanted_run == 0 &&
+        job->furthest.history.samples == 0 && report->run != job->identity.run) {
+        job->identity.run = report->run;
+        actions_event(members_of(job)->out, EVENT_RUN, "id=%016" PRIx64, job->identity.run);
+    }
+    if (!screen(job, who) || job->identity.run == 0)
+        return;
+    note_history(job, who, &before);
+    if (who->is_first && who->split.is_planned)
+        record_steps(job, &report->totals);
+}
+
 static void on_report(struct elastic *job, struct group_member *who,
                       const struct elastic_report *report)
 {
@@ -368,7 +398,10 @@ static void on_message(void *state, struct member *member, const struct input *i
         wire_elastic_report(&r, &report);
         is_valid = who->has_model && read_done(&r);
         if (is_valid && report.halted >= who->return_halt)
-            on_report(job, who, &report);
+            (who->model.mode == ELASTIC_SPLIT ? on_rank_report : on_report)(job, who, &report);
+    } else if (input->head.kind == MSG_SPLIT_REPORT) {
+        is_valid =
+            who->model.mode == ELASTIC_SPLIT && stages_on_report(who, input, members_of(job)->out);
     }
     if (!is_valid)
         member_drop(members_of(job), member, MEMBER_PROTOCOL);
@@ -752,16 +785,45 @@ static void advance_views(struct elastic *job)
     install(job);
 }
 
+/* Before the run is chosen, one rank of a split model is enough to delay the choice. */
+static void note_kind(struct elastic *job)
+{
+    if (table_next(&job->table, NULL))
+        job->is_split = false;
+    for (const struct group_member *at = NULL; (at = table_next(&job->table, at));)
+        job->is_split |= at->model.mode == ELASTIC_SPLIT;
+}
+
+static void advance_stages(struct elastic *job)
+{
+    const struct stages_config config = stages_config(job);
+
+    job->stages.is_broken |= job->wanted >= CHANGE_NOW;
+    if (!stages_advance(&job->stages, &config))
+        return;
+    if (job->identity.run == 0)
+        choose_run(job);
+    note_kind(job);
+    if (!job->is_split)
+        return;
+    stages_install(&job->stages, &config, job->identity.group, job->identity.run);
+    job->view = job->stages.view;
+    job->wanted = job->halting = CHANGE_NONE;
+}
+
 static void advance(void *state)
 {
     struct elastic *job = state;
     struct members *members = members_of(job);
     const bool was_ending = ending_has_begun(&job->ending);
 
-    check_invariants(job);
+    note_kind(job);
+    if (!job->is_split)
+        check_invariants(job);
     if (job->reconnected_ns == 0)
         job->reconnected_ns = members->now + (job->is_restart ? reconnect_ns : 0);
-    ending_dismiss_leavers(&job->ending, members, &job->table);
+    if (!job->is_split)
+        ending_dismiss_leavers(&job->ending, members, &job->table);
     if (job->identity.run != 0 && (was_ending || members->now >= job->reconnected_ns))
         ending_advance(&job->ending, &job->life, &job->table, &job->furthest);
     if (ending_has_begun(&job->ending)) {
@@ -773,7 +835,7 @@ static void advance(void *state)
     }
     if (was_ending) /* the members that were asked to save have left their view */
         want(job, CHANGE_ALL);
-    advance_views(job);
+    (job->is_split ? advance_stages : advance_views)(job);
     forget_unused_run(job);
 }
 
@@ -801,6 +863,8 @@ static void tick(void *state)
 {
     struct elastic *job = state;
 
+    if (job->is_split)
+        return;
     keep_deadlines(job);
     for (struct group_member *at = NULL; (at = table_next(&job->table, at));) {
         if (at->role != ROLE_STANDBY || members_of(job)->now < at->retry_ns)
@@ -826,7 +890,14 @@ static void ignore_member(void *state, struct member *member)
 
 static void interrupt(void *state, enum exit_code code, const char *text)
 {
-    lifecycle_finish(&((struct elastic *)state)->life, code, text);
+    struct elastic *job = state;
+    const struct stages_config config = stages_config(job);
+    const uint64_t until_ns = members_of(job)->now + STOP_GRACES * job->ending.grace_ns;
+
+    if (job->is_split && code == EXIT_STOPPED && !ending_has_begun(&job->ending))
+        stages_stop(&job->stages, &config, until_ns);
+    else
+        lifecycle_finish(&job->life, code, text);
 }
 
 static uint32_t usable(void *state)

@@ -17,7 +17,8 @@
  * the view goes on.
  *
  * identity.h decides which members belong to the run, deadline.h for how long it waits for one, and
- * ending.h when and how it finishes.
+ * ending.h when and how it finishes.  If the members are the ranks of a split model, stages.h makes
+ * the views instead.
  */
 
 #include <coordinator/elastic/deadline.h>
@@ -25,6 +26,7 @@
 #include <coordinator/elastic/identity.h>
 #include <coordinator/elastic/lost_work.h>
 #include <coordinator/elastic/roles.h>
+#include <coordinator/elastic/stages.h>
 
 /* What a restarted coordinator cannot learn from the members that are still there. */
 struct elastic_memory {
@@ -56,6 +58,8 @@ struct elastic {
     struct ending ending;
     struct lost_work lost_work;
     struct deadlines deadlines;
+    bool is_split; /* by the latest members that were present */
+    struct stages stages;
 
     /* Of the latest view.  Its ranks are the members with ROLE_ACTIVE, unless one has left since;
      * then a change is wanted or in progress. */

@@ -5,7 +5,7 @@
 /* What the coordinator knows about the members of an elastic group.  A restarted coordinator learns
  * it from them again. */
 
-#include <cluster/proto/elastic.h>
+#include <cluster/proto/split.h>
 #include <coordinator/membership/members.h>
 
 enum role {
@@ -49,6 +49,8 @@ struct group_member {
     struct elastic_model model;
     uint64_t model_hash;
     struct elastic_report report;
+    struct split_report split; /* of a split model, as is the next */
+    uint32_t rank;             /* while it is active */
     uint64_t reported_ns;
     enum role role;
     uint64_t transfer; /* that it receives; 0: none, or it must start again */

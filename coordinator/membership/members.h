@@ -68,7 +68,8 @@ struct member_plan {
         STANDBY_SLOW,
         STANDBY_NETWORK,
         STANDBY_LATE,
-        STANDBY_DONE
+        STANDBY_DONE,
+        STANDBY_NO_STAGE
     } standby;
     uint64_t rate_bps;        /* bytes a second while it sends; 0: unknown */
     enum growth_limit growth; /* of the view in which it is active */
@@ -76,6 +77,9 @@ struct member_plan {
     bool has_own_data;        /* so its work cannot go to a different member */
     enum member_lag lag;
     double lag_s;
+    uint32_t stage; /* this and the rest: as in struct split_report */
+    uint64_t missing_bytes;
+    char stage_text[BODY_TEXT_MAX];
 };
 
 struct member {

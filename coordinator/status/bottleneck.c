@@ -320,6 +320,11 @@ static bool explain_health(const struct status_model *model, struct bottleneck *
                         ? "start the script with GRADWIRE_JOIN, or check a machine with "
                           "gradwire-node --doctor"
                         : "start gradwire-node, or check one that does not join with --doctor");
+    } else if (status_model_missing_bytes(model) > 0) {
+        text_format(blame(out, "memory", NULL), cap,
+                    "The model does not fit: %.0f MiB of memory is missing; start the script on a "
+                    "further machine.",
+                    ceil((double)status_model_missing_bytes(model) / (1 << 20)));
     } else if (silent.node && silent.node->address[0] && silent.cost > silent_s) {
         text_format(blame(out, "slow_node", silent.node), cap,
                     "%s has not reported for %.0f s; check that machine and its link.",
@@ -429,7 +434,10 @@ static bool explain_standby(const struct status_model *model, struct bottleneck 
     text_format(who, sizeof who, "%s is", node->name);
     if (count > 1)
         text_format(who, sizeof who, "%s and %u more are", node->name, count - 1);
-    if (node->plan.standby == STANDBY_SLOW) {
+    if (node->plan.standby == STANDBY_NO_STAGE) {
+        text_format(blame(out, "slow_node", node), cap, "%s on standby: %s.", who,
+                    node->plan.stage_text);
+    } else if (node->plan.standby == STANDBY_SLOW) {
         text_format(blame(out, "slow_node", node), cap,
                     "%s on standby, too slow for even the smallest share of a step; look for other "
                     "load there, or raise %s.",

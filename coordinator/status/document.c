@@ -68,6 +68,12 @@ static json_t *node_json(const struct status_node *node, struct time_split split
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)
         json_object_set_new(out, keys[i], rough(node->metrics.values[i]));
     json_object_set_new(out, "split", split_json(split));
+    if (node->plan.stage > 0) {
+        json_object_set_new(out, "stage", number(node->plan.stage));
+        json_object_set_new(out, "layers", string(node->plan.stage_text));
+    } else if (node->plan.standby == STANDBY_NO_STAGE) {
+        json_object_set_new(out, "standby_reason", string(node->plan.stage_text));
+    }
     return out;
 }
 
@@ -181,6 +187,9 @@ json_t *status_document(const struct status_model *model, unsigned parts)
          node++)
         json_array_append_new(nodes, node_json(node, split_of_node(model, node, split)));
     json_object_set_new(out, "nodes", nodes);
+    if (status_model_missing_bytes(model) > 0)
+        json_object_set_new(out, "missing_bytes",
+                            number((double)status_model_missing_bytes(model)));
     if (parts & STATUS_LINKS)
         json_object_set_new(out, "links", links_json(model));
     if (parts & STATUS_CURVES)

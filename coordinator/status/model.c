@@ -102,6 +102,14 @@ void status_model_end(struct status_model *model, enum run_state state)
         model->step_s = model->seconds / (double)model->step;
 }
 
+uint64_t status_model_missing_bytes(const struct status_model *model)
+{
+    for (uint32_t i = 0; i < model->nodes_count; i++)
+        if (model->nodes[i].state < NODE_LEFT && model->nodes[i].plan.missing_bytes > 0)
+            return model->nodes[i].plan.missing_bytes;
+    return 0;
+}
+
 struct status_node *status_model_find(struct status_model *model, uint32_t id)
 {
     for (uint32_t i = 0; i < model->nodes_count; i++)

@@ -83,6 +83,9 @@ void status_model_rewind(struct status_model *model, uint64_t step);
 /* Sets the final state, and replaces the recent rates by those of the whole run. */
 void status_model_end(struct status_model *model, enum run_state state);
 
+/* The memory that the ranks of a split model wait for; otherwise 0. */
+uint64_t status_model_missing_bytes(const struct status_model *model);
+
 /* NULL: there is none, or no space for one. */
 struct status_node *status_model_find(struct status_model *model, uint32_t id);
 struct status_node *status_model_add(struct status_model *model, uint32_t id, const char *name);

@@ -205,7 +205,9 @@ static const char *const names[MSG_KIND_END] = {"unknown",
                                                 "GROUP_HALT",
                                                 "GROUP_VIEW",
                                                 "GROUP_START",
-                                                "GROUP_END"};
+                                                "GROUP_END",
+                                                "SPLIT_REPORT",
+                                                "SPLIT_VIEW"};
 
 START_TEST(message__names_and_types_are_those_of_the_protocol)
 {

@@ -3,12 +3,26 @@
  * first byte selects the format.  What is accepted is written back as the same bytes, or used. */
 #include "fuzz.h"
 
+#include <cluster/proto/split.h>
 #include <lib/src/elastic/transfer.h>
+#include <lib/src/split/post.h>
 
 #include <stdlib.h>
 
 enum { FLOATS = 4, BLOCK_LEN_MAX = 1 << 16 };
-enum format { MODEL, REPORT, VIEW, ENTRY, SNAPSHOT, PIECES, RESULT, FORMATS };
+enum format {
+    MODEL,
+    REPORT,
+    VIEW,
+    ENTRY,
+    SNAPSHOT,
+    PIECES,
+    RESULT,
+    STAGE,
+    RANKS,
+    PARCELS,
+    FORMATS
+};
 
 static void round_trip(enum format format, const uint8_t *bytes, size_t len)
 {
@@ -18,6 +32,8 @@ static void round_trip(enum format format, const uint8_t *bytes, size_t len)
     struct elastic_report report = {.installed = 0};
     struct elastic_view view = {.count = 0};
     struct elastic_result result = {.is_saved = false};
+    struct split_report stage = {.stage = 0};
+    struct split_view ranks = {.size = 0};
 
     for (size_t i = 0; i < 2; i++) {
         if (format == MODEL)
@@ -26,6 +42,10 @@ static void round_trip(enum format format, const uint8_t *bytes, size_t len)
             wire_elastic_report(&cursors[i], &report);
         else if (format == RESULT)
             wire_elastic_result(&cursors[i], &result);
+        else if (format == STAGE)
+            wire_split_report(&cursors[i], &stage);
+        else if (format == RANKS)
+            wire_split_view(&cursors[i], &ranks);
         else
             wire_elastic_view(&cursors[i], &view);
         if (!read_done(&cursors[0]))
@@ -85,6 +105,24 @@ static void assemble(struct fuzz_input input)
     follower_set_transfer(&follower, 0, 0);
 }
 
+static void assemble_parcels(struct fuzz_input input)
+{
+    enum { RANKS_COUNT = 2 };
+    static struct post post;
+
+    while (input.left > 0) {
+        const struct fuzz_input fragment = fuzz_take(&input, fuzz_u8(&input));
+        struct wire_cursor r = wire_reader(fragment.at, fragment.left);
+        struct fuzz_input header = fragment;
+
+        fuzz_take(&header, 3 * sizeof(uint64_t));
+        if (fuzz_u64(&header) > BLOCK_LEN_MAX || !post_on_chunk(&post, RANKS_COUNT, &r))
+            break;
+        free(post_take(&post, 0, POST_CONTROL));
+    }
+    post_clear(&post);
+}
+
 static void decode_entry(const struct block *block)
 {
     struct buckets buckets;
@@ -110,8 +148,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     assert(block);
     if (input.left > 0)
         memcpy(block->bytes, input.at, input.left);
-    if (format <= VIEW || format == RESULT)
+    if (format <= VIEW || format == RESULT || format == STAGE || format == RANKS)
         round_trip(format, block->bytes, block->len);
+    else if (format == PARCELS)
+        assemble_parcels(input);
     else if (format == SNAPSHOT)
         continue_snapshot(block);
     else if (format == PIECES)

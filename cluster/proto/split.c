@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: MIT */
+#include <cluster/proto/split.h>
+
+static void wire_quotable(struct wire_cursor *c, char text[BODY_TEXT_MAX])
+{
+    uint32_t len = c->is_reading ? 0 : (uint32_t)strlen(text);
+
+    wire_narrow(c, &len, 1);
+    if (!wire_check(c, len < BODY_TEXT_MAX))
+        return;
+    wire_bytes(c, text, len);
+    text[len] = '\0';
+    for (uint32_t i = 0; i < len; i++)
+        wire_check(c, elastic_is_quotable(text[i]));
+}
+
+void wire_split_report(struct wire_cursor *c, struct split_report *report)
+{
+    bool *const flags[] = {&report->is_planned, &report->is_in_script, &report->is_replaying};
+
+    wire_narrow(c, &report->launch_rank, 1);
+    wire_narrow(c, &report->launch_size, 1);
+    wire_narrow(c, &report->last_size, 1);
+    wire_narrow(c, &report->stage, 1);
+    wire_flags(c, flags, sizeof flags / sizeof *flags);
+    wire_u64(c, &report->checkpoint_step);
+    wire_u64(c, &report->missing_bytes);
+    wire_quotable(c, report->text);
+    wire_check(c, report->launch_size <= ELASTIC_MEMBERS_MAX);
+    wire_check(c, report->launch_rank < ELASTIC_MEMBERS_MAX);
+    wire_check(c, report->last_size <= ELASTIC_MEMBERS_MAX);
+}
+
+void wire_split_view(struct wire_cursor *c, struct split_view *view)
+{
+    wire_u64(c, &view->group);
+    wire_u64(c, &view->run);
+    wire_narrow(c, &view->rank, 1);
+    wire_narrow(c, &view->size, 1);
+    if (!wire_check(c, view->size <= ELASTIC_MEMBERS_MAX))
+        return;
+    wire_check(c, view->size == 0 || (view->rank < view->size && view->group && view->run));
+    for (uint32_t rank = 0; rank < view->size; rank++) {
+        wire_view_peer(c, &view->peers[rank]);
+        wire_check(c, view->peers[rank].rank == rank);
+    }
+    wire_quotable(c, view->reason);
+}
