@@ -38,7 +38,6 @@ from gradwire import InputError, MismatchError, NumericError, PeerError
 from gradwire.torch import Split, _pieces, _safetensors
 from gradwire.torch.split import (
     _checkpoints,
-    _links,
     _memory,
     _narrow,
     _profile,
@@ -46,6 +45,7 @@ from gradwire.torch.split import (
     _run,
     _saving,
     _stack,
+    _training,
 )
 from gradwire.torch.split._links import Link
 from gradwire.torch.split._plan import Capacity, Layer, Problem, choose_plan
@@ -77,8 +77,8 @@ ADAM = functools.partial(torch.optim.AdamW, lr=0.01)
 DECAY = functools.partial(torch.optim.lr_scheduler.ExponentialLR, gamma=0.7)
 LORA = LoraConfig(task_type="CAUSAL_LM", r=2, target_modules="all-linear")
 # So that tiny models need several of each.
-_pieces.PIECE_BYTES, _saving.SHARD_BYTES, _narrow._BLOCK_VALUES, _links._LARGE_BYTES = 2048, 16384, 200, 2048
-_stack._LOGITS_MAX, _stack._TOKENS_MIN, _run._PASS_MIN, _run._PASS_PER_RANK = 1, 6, 4, 1
+_pieces.PIECE_BYTES, _saving.SHARD_BYTES, _narrow._BLOCK_VALUES = 2048, 16384, 200
+_stack._LOGITS_MAX, _stack._TOKENS_MIN, _training._PASS_MIN, _training._PASS_PER_RANK = 1, 6, 4, 1
 
 
 @functools.cache
@@ -295,12 +295,14 @@ class Training(Case):
 
 
 class Failures(Case):
-    def test_fewer_ranks_resume_after_a_kill_without_the_dead_disk(self):
+    def test_fewer_ranks_continue_after_a_kill_and_resume_without_the_dead_disk(self):
         def die(run):
             if run.steps == 1:
                 run.checkpoint()
             elif os.environ["RANK"] == "1":
                 os.kill(os.getpid(), signal.SIGKILL)
+            elif run.steps == 3:
+                raise ZeroDivisionError
 
         self.enterContext(mock.patch.object(_checkpoints, "EVERYWHERE_BYTES", 0))
         options = {"optimizer": ADAM, "checkpoint": "saved", "checkpoint_every": 1000}
@@ -308,7 +310,8 @@ class Failures(Case):
         first = self.launched(["a", "b", "c"], train, MODELS / "llama", WINDOWS, after=die, **options)
         self.assertEqual(first[1].exit_code(), -signal.SIGKILL)
         for rank in (first[0], first[2]):
-            self.assertRaisesRegex(PeerError, "rank 1 .*same command.*after step 1", rank.result)
+            self.assertRaises(ZeroDivisionError, rank.result)
+        self.assertIn("going back from step 2 to step 1", first[0].log())
         shutil.rmtree("b")
         self.assertRaisesRegex(InputError, "2 of the 3 parts", self.launched(["a"], train, MODELS / "llama", WINDOWS,
                                                                              **options)[0].result)

@@ -3,7 +3,6 @@
 import contextlib
 import os
 import signal
-import socket
 import tempfile
 import time
 import unittest
@@ -12,8 +11,8 @@ from unittest import mock
 from children import LIMIT_S, Child, forked, free_port
 from gradwire import InputError, PeerError
 from gradwire.torch import Split
-from gradwire.torch.split import _meeting
-from torch import distributed as dist
+from gradwire.torch._console import log
+from gradwire.torch.elastic import _launch
 from torch import nn
 
 
@@ -23,19 +22,15 @@ def network():
 
 def enter(times=1):
     for _ in range(times):
-        with Split(network()):
-            size = dist.get_world_size()
+        with Split(network()) as run:
+            size = run._group.size
     return size
 
 
 def until_it_polls():
     """Logs when the rank has begun to wait."""
-    def sleep(seconds):
-        _meeting.log("polling")
-        time.sleep(seconds)
-
-    _meeting.log(f"pid {os.getpid()}")
-    with mock.patch.object(_meeting, "time", mock.Mock(sleep=sleep, monotonic=time.monotonic)):
+    log(f"pid {os.getpid()}")
+    with mock.patch.object(_launch.Placement, "report_failure", lambda _: log("polling")):
         return enter()
 
 
@@ -43,7 +38,7 @@ class Launch(unittest.TestCase):
     def setUp(self):
         self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
         self.enterContext(mock.patch.dict(os.environ, GRADWIRE_BIND="127.0.0.1:0"))
-        self.port = free_port(socket.SOCK_STREAM)
+        self.port = free_port()
 
     def rank(self, rank, size, function=enter, *arguments, host="127.0.0.1"):
         return Child(self, function, *arguments, environment={"RANK": str(rank), "WORLD_SIZE": str(size),
@@ -74,35 +69,14 @@ class Launch(unittest.TestCase):
     def test_ranks_that_disagree_name_the_variable(self):
         for message, launches in (("rank 0 has WORLD_SIZE=2, but rank 1 has 3", [(0, 2), (1, 3)]),
                                   ("two processes have RANK=1", [(0, 3), (1, 3), (1, 3)])):
-            with mock.patch.object(_meeting, "_LINGER_S", LIMIT_S):  # however slow the others are
-                _, *others = [self.rank(*launch) for launch in launches]
-            for rank in others:
+            for rank in [self.waiting(*launch) for launch in launches[:-1]] + [self.rank(*launches[-1])]:
                 self.assertRaisesRegex(InputError, message, rank.result)
-            self.port = free_port(socket.SOCK_STREAM)
+            self.port = free_port()
 
     def test_a_rank_that_stays_alone_names_what_to_check(self):
-        self.enterContext(mock.patch.object(_meeting, "_polls", lambda _: [None]))
-        self.assertRaisesRegex(PeerError, "RANK=1, 2 of WORLD_SIZE=3", self.rank(0, 3).result)
+        self.enterContext(mock.patch.object(_launch, "_WAIT_S", 2))
         self.assertRaisesRegex(PeerError, "rank 0 did not answer .*MASTER_ADDR", self.rank(1, 3).result)
-        with socket.create_server(("127.0.0.1", self.port)):
-            self.assertRaisesRegex(PeerError, "only one process has RANK=0.*MASTER_PORT", self.rank(0, 3).result)
-
-    def test_only_ranks_that_all_name_loopback_bind_to_it(self):
-        def binding():
-            del os.environ["GRADWIRE_BIND"]
-            with Split(network()):
-                return seen
-
-        def init(*arguments, **options):
-            seen.append(os.environ.get("GRADWIRE_BIND"))
-            with mock.patch.dict(os.environ, GRADWIRE_BIND="127.0.0.1:0"):
-                real(*arguments, **options)
-
-        seen, real = [], dist.init_process_group
-        self.enterContext(mock.patch.object(dist, "init_process_group", init))
-        for host, expected in (("127.0.0.1", "127.0.0.1:0"), ("127.0.0.2", None)):  # the second stands for a network
-            ranks = [self.rank(0, 2, binding, host="localhost"), self.rank(1, 2, binding, host=host)]
-            self.assertEqual([rank.result() for rank in ranks], [[expected]] * 2)
+        self.assertRaisesRegex(PeerError, "RANK=1, 2 of WORLD_SIZE=3", self.rank(0, 3).result)
 
     @forked
     def test_half_of_the_variables_is_refused(self):

@@ -179,7 +179,7 @@ class Lengths(Case):
         def runs(_):
             with Split(MODELS / "llama", checkpoint=False) as run:
                 run.train(CHATS, collate_fn=packed, optimizer=SGD, **LOOP)
-                planned = list(run._pipeline._cuts[0].shape)
+                planned = list(run._training._pipeline._cuts[0].shape)
             with mock.patch.object(_lengths, "SEARCH_S", 0):
                 return planned, train(MODELS / "llama", "out")
 

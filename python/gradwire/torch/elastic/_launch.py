@@ -3,9 +3,14 @@
 import contextlib
 import json
 import os
+import socket
 import subprocess
 import tempfile
 import time
+from pathlib import Path
+from typing import Any
+
+from torch import distributed as dist
 
 from ..._coordinator import call
 from ..._finished import note_finish
@@ -36,23 +41,56 @@ def _use_all_options() -> tuple[str, ...]:
     return ("--use-all-nodes",) if text == "1" else ()
 
 
+def _dead_options() -> tuple[str, ...]:
+    return ("--dead-ms", text) if (text := os.environ.get("GRADWIRE_DEAD_MS")) else ()
+
+
+def _process_group() -> dict[str, Any]:
+    """As a launcher. The default process group only carries the address of rank 0."""
+    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+        probe.bind(("127.0.0.1", 0))
+        own = [Path("/proc/sys/kernel/random/boot_id").read_text(), os.readlink("/proc/self/ns/net"),
+               os.environ.get("MASTER_ADDR") or socket.gethostname(), probe.getsockname()[1]]
+    everyone: list[Any] = [None] * dist.get_world_size()
+    dist.all_gather_object(everyone, own)
+    *_, host, port = everyone[0]
+    if all(other[:2] == own[:2] for other in everyone):
+        host = "127.0.0.1"
+    return {"rank": dist.get_rank(), "size": len(everyone), "port": port, "job": "",
+            "host": f"[{host.strip('[]')}]" if ":" in host else host}
+
+
 class Placement:
     """`address` is None if this process trains alone."""
 
-    def __init__(self, join: str | None) -> None:
+    def __init__(self, join: str | None, *, is_split: bool = False) -> None:
         self.address = join or os.environ.get("GRADWIRE_JOIN") or None
         self.name: str | None = None
         self.wait_s = 0  # no limit
         self._process: subprocess.Popen[bytes] | None = None
-        self._launcher = None if self.address else json.loads(call("group", "--show-launcher", scratch=RUNS))
+        self.rank = self.size = 0  # from a launcher that has started several processes
+        self._listens_widely = False
+        self.is_local = False  # the ranks of a split model are all on loopback
+        self._launcher = None
+        if not self.address:
+            has_group = is_split and dist.is_initialized()
+            self._launcher = _process_group() if has_group else json.loads(call("group", "--show-launcher",
+                                                                                scratch=RUNS))
         if self._launcher and self._launcher["size"] > 1:
             self.address = f"{self._launcher['host']}:{self._launcher['port']}"
             self.name, self.wait_s = f"rank{self._launcher['rank']}", _WAIT_S
-            self._options = _grace_options() + _use_all_options()
+            self.rank, self.size = self._launcher["rank"], self._launcher["size"]
+            # Started by hand, rank 0 of a split model may name itself localhost while the others are elsewhere.
+            self._listens_widely = (is_split and not has_group and os.environ.get("MASTER_ADDR") == "localhost"
+                                    and "LOCAL_WORLD_SIZE" not in os.environ)
+            self.is_local = is_split and self._launcher["host"] == "127.0.0.1" and not self._listens_widely
+            # The ranks of a split model tell the coordinator how many they are, so that it can name a mistake.
+            start = _dead_options() if is_split else ("--nodes", str(self.size))
+            self._options = start + _grace_options() + _use_all_options()
 
     def start_coordinator(self, key_file: bytes | None) -> None:
         """In a session of its own and without our pipes, so that it outlives this rank and holds up no launcher."""
-        if self.address and key_file is None:  # every member accepts its peers on all interfaces
+        if self.address and key_file is None and not self.is_local:  # every member accepts its peers on all interfaces
             log("warning: without GRADWIRE_KEY_FILE any host can connect, and traffic is not encrypted")
         if self.address in _finished and not self._launcher:
             log(f"this process has finished a run at {self.address}, and a coordinator exits after its run; start a "
@@ -62,12 +100,12 @@ class Placement:
         host, port = self._launcher["host"], self._launcher["port"]
         self._directory = (RUNS / f"{script_name()}-group-{self._launcher['job'] or port}").absolute()
         # Not the host's name, which often resolves to 127.0.1.1 on the host itself.
-        listen = f"{host if host == '127.0.0.1' else ''}:{port}"
+        listen = f"{host if host == '127.0.0.1' and not self._listens_widely else ''}:{port}"
         key = () if key_file is None else ("--token-file", key_file)
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115
         self._process = subprocess.Popen(
-            [program("coordinator"), "group", "--listen", listen, "--nodes", str(self._launcher["size"]),
-             "--wait", str(_WAIT_S), "--out", self._directory, *self._options, *key],
+            [program("coordinator"), "group", "--listen", listen, "--wait", str(_WAIT_S), "--out", self._directory,
+             *self._options, *key],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=self._errors, start_new_session=True)
         log(f"starting the coordinator; watch it with: gradwire-coordinator top {self._directory}")
 

@@ -20,7 +20,7 @@ SAMPLES_TEXT_MAX = 127
 _PROGRESS_MAX = 65536
 _ESTOPPED, _ENUMERIC = -8, -9
 _WAIT_MS = 200  # Python handles signals only between calls into C
-_Log = ctypes.CFUNCTYPE(None, c_void_p, c_char_p)
+Log = ctypes.CFUNCTYPE(None, c_void_p, c_char_p)
 
 
 class Kind(enum.IntEnum):
@@ -46,7 +46,7 @@ class Options(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("coordinator", c_char_p), ("name", c_char_p), ("key_file", c_char_p),
                 ("impair", c_char_p), ("wait_ms", c_int64), ("threads", c_uint32), ("mode", c_int),
                 ("codec", c_char_p), ("count", c_size_t), ("description", c_char_p), ("state_hash", c_uint64),
-                ("progress", c_char_p), ("progress_len", c_size_t), ("log", _Log), ("context", c_void_p),
+                ("progress", c_char_p), ("progress_len", c_size_t), ("log", Log), ("context", c_void_p),
                 ("tensors", POINTER(TensorSpec)), ("tensors_count", c_size_t), ("uses_files", c_uint32),
                 ("merge", c_int), ("parameters", c_size_t)]
 
@@ -106,7 +106,7 @@ class Member:
         self.task = Task(size=ctypes.sizeof(Task))
         self.is_refused = False  # by a coordinator, which does nothing to its state
         self._handle = c_void_p()
-        self._log = options.log = _Log(lambda _, line: log(line.decode(errors="replace")))
+        self._log = options.log = Log(lambda _, line: log(line.decode(errors="replace")))
         options.size = ctypes.sizeof(Options)
         check(_api().gradwire_elastic_join(byref(self._handle), options))
 

@@ -39,6 +39,7 @@ EVERYWHERE_BYTES = 64 << 20  # a checkpoint up to this size is copied to every d
 class Saved(NamedTuple):
     step: int
     catalog: Catalog
+    run: int  # 0: the manifest names none
     numbers: State  # the optimizer's state that is not tensors
 
     def read(self, own: dict[str, Tensor], device: torch.device) -> tuple[dict[str, Tensor], State]:
@@ -69,6 +70,11 @@ def _read_manifest(directory: Path) -> dict[str, Any] | None:
     if os.path.exists(directory / MANIFEST):
         log(f"ignoring {directory / MANIFEST}: it is damaged, or not of format {_FORMAT}")
     return None
+
+
+def _run_of(manifest: dict[str, Any]) -> int:
+    run = manifest.get("run")
+    return run if type(run) is int and 0 < run < 2**64 else 0
 
 
 def _read_parts(directory: Path) -> dict[str, dict[str, Stored]]:
@@ -124,13 +130,23 @@ class Checkpoints:
             log(f"ignoring {directory}, which this run will replace: {reason}")
         return True
 
-    def find(self) -> Saved | None:
-        """The newest of which the ranks have every part."""
+    def newest_run(self) -> int:
+        """On this rank's disk, of those that could be resumed; otherwise 0."""
+        found = [(manifest["step"], _run_of(manifest)) for path in self._own()
+                 if not os.path.exists(path / FINISHED) and (manifest := _read_manifest(path))
+                 and manifest["description"] == self._description]
+        return max(found, default=(0, 0))[1]
+
+    def find(self, run: int, *, is_quiet: bool) -> Saved | None:
+        """The newest of which the ranks have every part. Unless `run` is 0, those of other runs are ignored."""
         group, manifests = self._group, {}
+        self.step, self._newest = 0, None
         for found in group.gather({path.name: _read_manifest(path) for path in self._own()}):
             manifests.update({name: manifest for name, manifest in found.items() if manifest and _NAME.fullmatch(name)})
         failure = None
         for name, manifest in sorted(manifests.items(), key=lambda item: (item[1]["step"], item[0]), reverse=True):
+            if run and _run_of(manifest) not in (0, run):
+                continue
             difference = first_difference(manifest["description"], self._description)
             if self._is_ignored(self.directory / name, difference):
                 continue
@@ -142,10 +158,10 @@ class Checkpoints:
             count = len({part for names in group.gather(list(parts)) for part in names})
             if count == manifest["parts"]:
                 self.step, self._newest = manifest["step"], self.directory / name
-                if group.rank == 0:
+                if group.rank == 0 and not is_quiet:
                     log(f"resuming after step {self.step}; delete {self.directory} on every machine to start again")
                 own = {key: stored for tensors in parts.values() for key, stored in tensors.items()}
-                return Saved(self.step, Catalog(group, own, caches=False), manifest["numbers"])
+                return Saved(self.step, Catalog(group, own, caches=False), _run_of(manifest), manifest["numbers"])
             failure = failure or (f"these ranks have {count} of the {manifest['parts']} parts of "
                                   f"{self.directory / name}; add a machine that has the rest, or delete it on every "
                                   "machine to start again")
@@ -169,7 +185,7 @@ class Checkpoints:
             log(failures[0])
         return not any(self._group.gather(bool(failures)))
 
-    def save(self, step: int, tensors: dict[str, Tensor], state: State) -> None:
+    def save(self, step: int, run: int, tensors: dict[str, Tensor], state: State) -> None:
         """A failure is logged, and leaves the previous checkpoint in place."""
         group = self._group
         directory = self.directory / f"step-{step}-{bytes.fromhex(group.gather(secrets.token_hex(4))[0]).hex()}"
@@ -187,6 +203,7 @@ class Checkpoints:
             shutil.rmtree(directory, ignore_errors=True)
             return
         manifest = {"format": _FORMAT, "step": step, "parts": group.size, "description": self._description,
+                    "run": run,
                     "numbers": {name: entries for part in group.gather(numbers) for name, entries in part.items()}}
         failures = []
         try:
@@ -211,11 +228,13 @@ class Checkpoints:
             log(f"keeping {self._newest}, because save() was not called after the last step; {advice}")
 
     def remove(self, but: Path | None = None) -> None:
-        """Manifests go first, on all ranks, so that an interruption leaves none whose parts are gone."""
+        """Manifests go first, so that an interruption leaves none whose parts are gone. With `but`, all ranks call
+        it; without, the run has ended."""
         old = [path for path in self._own() if path != but]
         for path in old:
             with contextlib.suppress(OSError):
                 (path / MANIFEST).unlink()
-        self._group.gather(None)
+        if but:
+            self._group.gather(None)
         for path in old:
             shutil.rmtree(path, ignore_errors=True)

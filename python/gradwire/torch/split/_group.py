@@ -1,59 +1,54 @@
 # SPDX-License-Identifier: MIT
 """The ranks of a run, and what they exchange outside the pipeline. Nothing is pickled."""
 import contextlib
+import copy
+import ctypes
 import json
 from collections.abc import Callable, Iterable, Iterator
-from datetime import timedelta
-from typing import Any
+from typing import Any, Self
 
 import torch
 from torch import Tensor
-from torch import distributed as dist
 
 from ... import errors
-from .._settings import first_difference
 from .._pieces import piece_sizes
-from ._meeting import find_launch, join
-
-_WAIT = timedelta(days=1)  # a rank may wait while another downloads the model
-_TAG = 1  # the pipeline uses 0
+from .._settings import first_difference
+from ._member import Member, Tag
 
 
 class Group:
-    """Uses the script's default process group if there is one. All ranks make the same collective calls."""
+    """The ranks of the latest view. All make the same collective calls, which raise Changed once it has ended."""
 
-    def __init__(self) -> None:
-        self._is_own = not dist.is_initialized()
-        if self._is_own:
-            join(find_launch())
-            world: Any = dist.group.WORLD
-            world.set_timeout(_WAIT)
-        self.rank, self.size = dist.get_rank(), dist.get_world_size()
-        self._is_pending = False
+    def __init__(self, member: Member | None) -> None:
+        self._member = member
+        self.enter(0, 0, 1)
 
-    def close(self) -> None:
-        """Other ranks that still need this one fail at once."""
-        if self._is_own:
-            world: Any = dist.group.WORLD
-            if self._is_pending:
-                world.abort()
-            with contextlib.suppress(errors.Error):
-                dist.destroy_process_group()
+    def enter(self, view: int, rank: int, size: int) -> None:
+        self.view, self.rank, self.size, self._ranks = view, rank, size, list(range(size))
+
+    def among(self, ranks: list[int]) -> Self:
+        """A group of these ranks, which include this one."""
+        part = copy.copy(self)
+        part.rank, part.size, part._ranks = ranks.index(self.rank), len(ranks), [self._ranks[rank] for rank in ranks]
+        return part
+
+    def _gather_bytes(self, own: bytes) -> list[bytes]:
+        member, gathered = self._member, [own] * self.size
+        if member:
+            others = [(rank, peer) for rank, peer in enumerate(self._ranks) if rank != self.rank]
+            for _, peer in others:
+                member.send(self.view, peer, Tag.CONTROL, own, len(own))
+            for rank, peer in others:
+                gathered[rank] = ctypes.string_at(*member.receive(self.view, peer, Tag.CONTROL))
+        return gathered
 
     def gather_tensor(self, own: Tensor) -> Tensor:
         """(ranks, *own.shape)"""
-        gathered = own.new_empty(self.size, *own.shape)
-        self._is_pending = True
-        dist.all_gather(list(gathered), own)
-        self._is_pending = False
-        return gathered
+        return torch.tensor(self.gather(own.tolist()), dtype=own.dtype)
 
     def gather(self, value: Any) -> list[Any]:
         """Every rank's value, as JSON gives it back."""
-        text = json.dumps(value).encode()
-        longest = int(self.gather_tensor(torch.tensor([len(text)])).max())
-        texts = self.gather_tensor(torch.frombuffer(bytearray(text.ljust(longest)), dtype=torch.uint8))
-        return [json.loads(row.numpy().tobytes()) for row in texts]
+        return list(map(json.loads, self._gather_bytes(json.dumps(value).encode())))
 
     @contextlib.contextmanager
     def together(self) -> Iterator[None]:
@@ -95,12 +90,31 @@ class Group:
                 raise errors.MismatchError(f"rank {rank} has '{difference[0]}', but rank {given[0][0]} has "
                                            f"'{difference[1]}'; all ranks need the same model, data and settings")
 
+    def post(self, message: Tensor, target: int, tag: Tag = Tag.PIPELINE) -> None:
+        """The library copies it."""
+        assert self._member
+        message = message.contiguous()
+        self._member.send(self.view, self._ranks[target], tag, message.data_ptr(), message.nbytes)
+
+    def take(self, message: Tensor, source: int, tag: Tag = Tag.PIPELINE) -> Tensor:
+        """Fills the message."""
+        assert self._member
+        address, nbytes = self._member.receive(self.view, self._ranks[source], tag)
+        if nbytes != message.nbytes:
+            raise errors.MismatchError(f"rank {source} sent {nbytes} bytes instead of {message.nbytes}; all ranks need "
+                                       "the same release and must make the same calls")
+        ctypes.memmove(message.data_ptr(), address, nbytes)
+        return message
+
     def send(self, pieces: Iterable[Tensor], target: int) -> None:
         for piece in pieces:
-            dist.send(piece, target, tag=_TAG)
+            self.post(piece, target, Tag.BULK)
 
     def receive(self, nbytes: int, source: int) -> Iterator[Tensor]:
         for size in piece_sizes(nbytes):
-            piece = torch.empty(size, dtype=torch.uint8)
-            dist.recv(piece, source, tag=_TAG)
-            yield piece
+            yield self.take(torch.empty(size, dtype=torch.uint8), source, Tag.BULK)
+
+    def probe(self, target: int) -> tuple[float, float]:
+        """The seconds of one way, and of a byte."""
+        assert self._member
+        return self._member.probe(self.view, self._ranks[target])

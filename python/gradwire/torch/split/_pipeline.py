@@ -2,21 +2,22 @@
 """Takes micro-batches through this rank's stages.
 
 DESIGN: the order is one forward, one backward (1F1B), for any order of ranks and any number of micro-batches in flight.
-A rank posts all receives first and waits for its sends last, so messages travel while it computes, and no two ranks can
-wait for each other's send. The plan's memory allows for every message of a pass.
+The library stores messages at both ends, so they travel while a rank computes, and no two ranks can wait for each
+other's send. The plan's memory allows for every message of a pass.
 
 A rank whose layers, loss or data fail still exchanges every message of the step, with zeros for its own. Otherwise a
-script that catches the error would leave the others waiting, and its posted receives would take later messages.
+script that catches the error would leave the others waiting, and later steps would take its messages.
 """
 import dataclasses
+from collections import defaultdict, deque
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor
-from torch import distributed as dist
 
 from .._randomness import Generators
+from ._group import Group
 from ._losses import Tally
 from ._model import Model
 from ._plan import Stage
@@ -71,8 +72,10 @@ def _actions(stages: list[Stage], count: int) -> list[_Action]:
 
 
 class Pipeline:
-    def __init__(self, model: Model, stages: list[Stage], traces: list[Trace], rank: int, device: torch.device) -> None:
-        self._model, self._stages, self._rank, self._device = model, stages, rank, device
+    def __init__(self, model: Model, stages: list[Stage], traces: list[Trace], group: Group,
+                 device: torch.device) -> None:
+        self._group = group
+        self._model, self._stages, self._rank, self._device = model, stages, group.rank, device
         self._cuts = [traces[stage.end - 1].outputs for stage in stages[:-1]]
         self._generators = Generators([device])
 
@@ -86,16 +89,25 @@ class Pipeline:
             like = like.new_empty([*micro_batch.shape, like.shape[-1]], requires_grad=like.requires_grad)
         return Wire(codec, like)
 
-    def _post_receives(self, actions: list[_Action], micro_batches: list[MicroBatch],
-                       codec: str) -> dict[_Action, tuple[Tensor, Any]]:
-        """By the action that needs the message. Those from one rank arrive in the order in which it sends them."""
-        receives = {}
+    def _receive(self, action: _Action, micro_batch: MicroBatch, codec: str) -> Tensor | None:
+        """Messages from one rank arrive in the order in which it sends them, which may not be that of their use."""
+        before = action._replace(stage=action.stage - action.direction)
+        wire = self._wire(before, micro_batch, codec) if 0 <= before.stage < len(self._stages) else None
+        if not wire:
+            return None
+        source = self._stages[before.stage].rank
+        while action not in self._arrived:
+            following, empty = self._expected[source].popleft()
+            self._arrived[following] = self._group.take(empty(), source)
+        return self._arrived.pop(action)
+
+    def _expect(self, actions: list[_Action], micro_batches: list[MicroBatch], codec: str) -> None:
+        self._arrived: dict[_Action, Tensor] = {}
+        self._expected: dict[int, deque[tuple[_Action, Callable[[], Tensor]]]] = defaultdict(deque)
         for action in actions:
             wire = self._wire(action, micro_batches[action.number], codec)
             if wire and self._stages[action.following.stage].rank == self._rank:
-                message = wire.empty()
-                receives[action.following] = message, dist.irecv(message, self._stages[action.stage].rank)
-        return receives
+                self._expected[self._stages[action.stage].rank].append((action.following, wire.empty))
 
     def _forward(self, action: _Action, micro_batch: MicroBatch, message: Tensor | None, codec: str) -> Tensor:
         """Returns the message for the next stage, or the loss."""
@@ -130,7 +142,7 @@ class Pipeline:
     def _pass(self, micro_batches: list[MicroBatch], codec: str, outcome: Outcome) -> None:
         actions = [action for action in _actions(self._stages, len(micro_batches))
                    if action.direction == _FORWARD or torch.is_grad_enabled()]
-        receives, sends = self._post_receives(actions, micro_batches, codec), []
+        self._expect(actions, micro_batches, codec)
         in_flight: dict[tuple[int, int], tuple[Tensor | None, Tensor]] = {}
 
         def compute(action: _Action, message: Tensor | None) -> Tensor | None:
@@ -142,19 +154,15 @@ class Pipeline:
             return output
 
         for action in (action for action in actions if self._stages[action.stage].rank == self._rank):
-            message, receive = receives.pop(action, (None, None))
-            if receive:
-                receive.wait()
+            message = self._receive(action, micro_batches[action.number], codec)
             outcome.is_cancelled |= action.direction == _FORWARD and message is not None and is_blank(message)
             try:
                 result = None if outcome.is_cancelled else compute(action, message)
             except Exception as error:  # noqa: BLE001
                 result, outcome.error, outcome.is_cancelled = None, error, True
             if wire := self._wire(action, micro_batches[action.number], codec):
-                sends.append(dist.isend(wire.empty().zero_() if result is None else result.detach(),
-                                        self._stages[action.following.stage].rank))
-        for send in filter(None, sends):
-            send.wait()
+                self._group.post(wire.empty().zero_() if result is None else result.detach(),
+                                 self._stages[action.following.stage].rank)
 
     def run(self, micro_batches: list[MicroBatch], codec: str, pass_len: int) -> Outcome:
         """Adds to the gradients if they are enabled. The caller must raise the outcome's error on all ranks."""

@@ -66,8 +66,9 @@ class Rows:
             rows = rows[:half] if self._differing_rank(samples, rows[:half]) else rows[half:]
         return rows[0]
 
-    def compare(self, numbers: range, where: str) -> None:
-        """Before these are used. Does nothing if the whole data set has been compared."""
+    def compare(self, numbers: range, where: str, group: Group) -> None:
+        """On the ranks that are about to use these. Does nothing if the whole data set has been compared."""
+        self._group = group
         if not self._is_complete and (rank := self._differing_rank(self._samples, numbers)):
             raise _mismatch(rank, where)
 

@@ -7,41 +7,38 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, NoReturn, Self
+from typing import Any, Self
 
 import torch
 from torch import Tensor, nn
 from torch.utils.data import TensorDataset
 
-from ...errors import InputError, NumericError, PeerError
+from ..._keys import KeyFile, key_path
+from ...errors import Error, InputError, PeerError
 from .._checkpointing import Timer, check_interval, default_directory
 from .._console import Position, Progress, log
 from .._internals import require_torch, require_transformers
-from .._randomness import micro_batch_seed, task_seed
 from .._samples import Collate, Samples
 from .._settings import integer
 from .._signals import Signals, Stopped
 from ._batches import Cut, Loop
+from ._calls import STEP, Calls
 from ._checkpoints import Checkpoints
 from ._estimate import download_check
-from ._group import Group
-from ._language import Files, LanguageModel, check_compute_dtype, find_renamed
-from ._lengths import largest_batch, with_shapes
-from ._links import measure_links
-from ._losses import Loss, Tally
+from ._language import Files, LanguageModel, check_compute_dtype, check_config, find_renamed
+from ._losses import Loss
+from ._membership import Membership
 from ._memory import parse_limit
 from ._model import Model, sequential
-from ._optimizer import MakeOptimizer, MakeScheduler, Part, Recipe
-from ._pipeline import MicroBatch, Outcome, Pipeline
-from ._placement import Options, Placement, changes, check_frozen_dtype, seeded
+from ._optimizer import MakeOptimizer, MakeScheduler, Recipe
+from ._placement import Options, Placement, check_frozen_dtype, seeded
 from ._plan import Plan
 from ._rows import Rows
 from ._saving import Saver
-from ._source import find_source
-from ._survey import Workload
+from ._source import Source, find_source
+from ._training import RanOut, Sums, Training, Work, admit, turn_away
 from ._wire import encoded_len
 
-_PASS_MIN, _PASS_PER_RANK = 32, 8  # micro-batches of one pass through the pipeline, which keeps a message for each
 _COST_RATIO = 20  # of the time between checkpoints to the time that one takes
 _NAMED_MAX = 4  # tensors in a warning
 
@@ -61,7 +58,8 @@ class Split:
                  weights: FilePath | None = None, codec: str = "f32", frozen_dtype: torch.dtype | str | None = None,
                  recompute: bool = False, memory: int | str | None = None, device: str | torch.device = "cpu",
                  seed: int = 0, checkpoint: FilePath | bool = True, checkpoint_every: float = 60,
-                 progress: bool = True, compute_dtype: torch.dtype | None = None) -> None:
+                 progress: bool = True, compute_dtype: torch.dtype | None = None, join: str | None = None,
+                 name: str | None = None, key_file: KeyFile = None) -> None:
         require_torch("Split")
         if isinstance(model, nn.Module) and lora is not None:
             raise InputError("lora needs the name or directory of a Hugging Face model, not a module")
@@ -81,17 +79,24 @@ class Split:
         self._checkpoint, self._checkpoint_every = checkpoint, check_interval(checkpoint_every)
         self._compute_dtype, self._shows_progress, self._signals = compute_dtype, progress, Signals()
         self._cleanup: contextlib.ExitStack | None = None
-        self._checkpoints: Checkpoints | None = None
+        self._join, self._name, self._key_file = join, name, key_path(key_file)
+        self._model: Model  # set when the block starts
+        self._source_view = 0  # for which the model has its source
+        self._training: Training | None = None
+        self._is_untied = self._has_result = self._is_secured = self._is_taken = False
         self._is_open = self._has_started = self._has_failed_to_save = False
         self._saved_step = self._taken_step = -1  # of the latest `save` and `state_dict`
         self._warned: set[str] = set()
-        self.plan: Plan | None = None
         self.steps = 0  # that the run has completed
 
     @property
     def is_main(self) -> bool:
-        """True on the rank on which `save` writes."""
-        return self._group.rank == 0
+        """True on the rank on which `save` writes. If that is lost, a different one takes over."""
+        return self._group.rank == 0 and not self._calls.is_late
+
+    @property
+    def plan(self) -> Plan | None:
+        return self._training.plan if self._training else None
 
     @property
     def files(self) -> Path:
@@ -110,33 +115,64 @@ class Split:
         with self._cleanup as cleanup:
             self._signals.install()
             cleanup.callback(self._signals.uninstall)
-            self._group = Group()
-            cleanup.callback(self._group.close)
-            self._model = self._open_model()
+            self._membership = Membership(self._join, self._signals)
+            cleanup.callback(self._membership.close)
+            has_files = isinstance(self._given, nn.Module) or os.path.exists(self._given)
+            self._membership.join(self._name, self._key_file, has_files)
+            self._group, self._calls = self._membership.group, Calls(self._membership, self._serve_newcomers)
+            self._calls.open()
             self._cleanup, self._is_open = cleanup.pop_all(), True
         return self
 
-    def _open_model(self) -> Model:
-        group, given = self._group, self._given
-        group.check_same(f"model: {'module' if isinstance(given, nn.Module) else 'files'}\n"
-                         f"weights: {self._weights is not None}\ncodec: {self._codec}\n"
-                         f"recompute: {self._options.recompute}\n"
-                         f"checkpoint: {self._checkpoint is not False}\ncompute_dtype: {self._compute_dtype}")
+    def _serve_newcomers(self, are_open: list[bool]) -> None:
+        try:
+            self._open_model(are_open)
+        except Error as error:
+            if not are_open[self._group.rank]:
+                raise
+            raise turn_away(self._group, error) from None
+
+    def _find_source(self, *, must_fit: bool = False) -> Source | None:
+        """If it `must_fit` these ranks, a model that cannot is not downloaded."""
+        if not isinstance(self._given, nn.Module):
+            name, has_lora = os.fspath(self._given), self._lora is not None
+            check = download_check(self._group, name, self._options, has_lora=has_lora) if must_fit else check_config
+            return find_source(self._group, name, check)
+        return None if self._weights is None else find_source(self._group, os.fspath(self._weights), None)
+
+    def _find_files(self) -> None:
+        """The ranks that have them may differ in each view."""
+        if self._source_view != self._group.view:
+            self._model.source, self._source_view = self._find_source(), self._group.view
+
+    def _open_model(self, are_open: list[bool]) -> None:
+        """Ranks that are open already only serve the files."""
+        group, given, is_new = self._group, self._given, not are_open[self._group.rank]
+        admit(group, f"model: {'module' if isinstance(given, nn.Module) else 'files'}\n"
+                     f"weights: {self._weights is not None}\ncodec: {self._codec}\n"
+                     f"recompute: {self._options.recompute}\n"
+                     f"checkpoint: {self._checkpoint is not False}\ncompute_dtype: {self._compute_dtype}", are_open)
+        is_fixed = self._membership.is_launched or self._membership.is_alone
+        source = self._find_source(must_fit=is_fixed and not any(are_open))
         build: Callable[[], Model]
         if isinstance(given, nn.Module):
-            source = None if self._weights is None else find_source(group, os.fspath(self._weights), None)
             build = functools.partial(sequential, given, self._loss or nn.functional.cross_entropy, source)
         else:
-            check = download_check(group, os.fspath(given), self._options, has_lora=self._lora is not None)
-            source = find_source(group, os.fspath(given), check)
+            assert source
             files = Files(os.fspath(given), source, group.decide(functools.partial(find_renamed, source)))
             build = functools.partial(LanguageModel, files, self._lora, self._seed, self._compute_dtype)
         with group.together():
-            model = build()
-        model = self._reconcile(model)
+            model = build() if is_new else self._model
+        if not any(are_open):
+            model = self._reconcile(model)
+        self._is_untied = any(group.gather(self._is_untied))
         with group.together():
-            self._placement = Placement(model, self._options)
-        return model
+            if is_new:
+                if self._is_untied and any(are_open) and isinstance(model, LanguageModel):
+                    model = model.untied()
+                self._model = model
+                self._placement = Placement(model, self._options, is_elastic=True, stands_by=not is_fixed)
+        self._model.source, self._source_view = source, group.view
 
     def _reconcile(self, model: Model) -> Model:
         """With what its files hold."""
@@ -146,7 +182,7 @@ class Split:
             self._warn([f"the config ties {' and '.join(conflict)}, but they differ in the model's files; they are "
                         "not tied, as in transformers"])
             with self._group.together():
-                model = model.untied()
+                model, self._is_untied = model.untied(), True
         if isinstance(model, LanguageModel) and model.omits_router_loss:
             self._warn(["the config sets output_router_logits, but Split does not add the experts' balancing loss"])
         if unused := model.unused():
@@ -156,38 +192,75 @@ class Split:
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         assert self._cleanup
-        self._is_open = False
+        checkpoints = self._training.checkpoints if self._training else None
         with self._cleanup:
-            if isinstance(error, PeerError) and self._checkpoints:
-                start = f"resume after step {self._checkpoints.step}" if self._checkpoints.step else "start again"
+            self._is_open = False
+            if isinstance(error, PeerError) and checkpoints:
+                start = f"resume after step {checkpoints.step}" if checkpoints.step else "start again"
                 raise PeerError(f"{error}; run the same command, on any number of machines, to {start}") from None
             if isinstance(error, Stopped):
                 log(str(error))
-            if not error and self._checkpoints and self.plan and not self._has_failed_to_save:
-                self._finish(self._checkpoints)
+            if not error and self._training and not self._has_failed_to_save:
+                self._finish(checkpoints)
 
-    def _finish(self, checkpoints: Checkpoints) -> None:
+    def _secure_result(self) -> bool:
+        """Saves again if the result has gone with its rank. Returns whether a script has taken the state instead."""
+        if not self._is_secured:
+            if self._saved_step == self.steps and not any(self._group.gather(self._has_result)):
+                self._arrange()
+                self._save(self._saved_directory)
+            self._is_taken, self._is_secured = any(self._group.gather(self._taken_step == self.steps)), True
+        self._group.gather(None)  # after which no rank would save again
+        return self._is_taken
+
+    def _finish(self, checkpoints: Checkpoints | None) -> None:
         """Only `save` is known to have put the result on disk.
 
         A script has the result of its own module. Its next run must start anew, because that may have different
         initial values or a different loss, which a checkpoint does not describe.
         """
-        is_taken = any(self._group.gather(self._taken_step == self.steps))  # also waits until every rank has finished
-        if self._saved_step != self.steps:
-            checkpoints.keep(is_finished=is_taken or isinstance(self._given, nn.Module))
+        is_taken = self._calls.make("the end of the block", self._secure_result)
+        if self._calls.is_late:
             return
-        checkpoints.remove()
-        with contextlib.suppress(OSError):
-            checkpoints.directory.rmdir()
+        is_saved = self._membership.finish(self._saved_step == self.steps and self._has_result)
+        if checkpoints and not is_saved:
+            checkpoints.keep(is_finished=is_taken or (isinstance(self._given, nn.Module)
+                                                      and self._saved_step != self.steps))
+        elif checkpoints:
+            checkpoints.remove()
+            with contextlib.suppress(OSError):
+                checkpoints.directory.rmdir()
 
     def _check_open(self) -> None:
         if not self._is_open:
             raise InputError("this call belongs inside `with Split(...) as run:`")
 
-    def _check_loaded(self) -> None:
+    def _loaded(self) -> Training:
         self._check_open()
-        if not self.plan:
+        if not self._training:
             raise InputError("call train() first: it divides and loads the model")
+        return self._training
+
+    def _arrange(self) -> None:
+        assert self._training
+        self._training.arrange(self._calls.step, self._find_files)
+
+    def _call(self, kind: str, function: Callable[[], Any]) -> Any:
+        """A collective call that needs the model. It outlasts changes of the ranks."""
+        def arranged() -> Any:
+            self._membership.update(is_in_script=False, allowed_ms=0)
+            while True:
+                try:
+                    self._arrange()
+                    return function()
+                except RanOut:
+                    training.forget_plan()
+
+        training = self._loaded()
+        try:
+            return self._calls.make(kind, arranged)
+        finally:
+            self._membership.update(is_in_script=True, allowed_ms=training.allowed_ms)
 
     # ---------- planning and loading ----------
 
@@ -205,6 +278,14 @@ class Split:
                     raise InputError(f"{error}; with batch norm, batch and micro_batch should be at least 2") from error
         return loop
 
+    def _describe(self, samples: Samples, recipe: Recipe, loop: dict[str, Any]) -> str:
+        with seeded(self._device):
+            # Random augmentation enters the hash. Checkpoints hold it as it is after one micro-batch.
+            samples.fetch(list(range(min(loop["micro_batch"], loop["batch"], samples.count))))
+            data = f"{samples.count}, hash {samples.hash():08x}"
+        return "\n".join([*self._model.describe(), *recipe.lines, f"seed: {self._seed}",
+                          *(f"{name}: {value}" for name, value in loop.items()), f"samples: {data}"])
+
     def train(self, dataset: Any, *, batch: int, optimizer: MakeOptimizer, micro_batch: int = 1, epochs: int = 1,
               scheduler: MakeScheduler | None = None, clip: float | None = None, shuffle: bool = True,
               collate_fn: Collate | None = None) -> Iterator[float]:
@@ -213,191 +294,183 @@ class Split:
         `optimizer` is called with a list of parameters, and `scheduler` with its result, both more than once.
         """
         self._check_open()
-        if self.plan:
+        if self._training:
             raise InputError("train() can be called once; use `epochs`, and call evaluate() inside its loop")
-        group, model, shuffle_seed = self._group, self._model, [self._seed, 0] if shuffle else None
-        with group.together():
-            if isinstance(dataset, tuple) and len(dataset) == 2 and all(map(torch.is_tensor, dataset)):
-                raise InputError("the data set is a pair of tensors; pass TensorDataset(inputs, targets)")
+        model, shuffle_seed = self._model, [self._seed, 0] if shuffle else None
+        if isinstance(dataset, tuple) and len(dataset) == 2 and all(map(torch.is_tensor, dataset)):
+            raise InputError("the data set is a pair of tensors; pass TensorDataset(inputs, targets)")
+        try:
             samples = Samples(dataset, collate_fn, shuffle_seed)
             loop = self._divide(samples, integer("batch", batch), integer("micro_batch", micro_batch),
                                 integer("epochs", epochs))
-            self._largest, self._collate = max(loop.micro_batch_sizes()), collate_fn
-            self._micro_batch = min(loop.micro_batch.size, self._largest)
             recipe = Recipe(optimizer, scheduler, clip, [own for own in model.tensors().values() if own.requires_grad])
-            if self.is_main and group.size > 1 and recipe.adapts_to_all():
-                log("warning: this optimizer adapts its settings to all parameters together, but each rank sees only "
-                    "its own, so the result differs from that of one process")
-            with seeded(self._device):
-                # Random augmentation enters the hash. Checkpoints hold it as it is after one micro-batch.
-                samples.fetch(list(range(min(micro_batch, batch, samples.count))))
-                data = f"{samples.count}, hash {samples.hash():08x}"
-            description = "\n".join([*model.describe(), *recipe.lines, f"seed: {self._seed}", f"batch: {batch}",
-                                     f"micro_batch: {micro_batch}", f"epochs: {epochs}", f"shuffle: {bool(shuffle)}",
-                                     f"samples: {data}"])
-        group.check_same(description)
-        self._rows = Rows(group, dataset, shuffle_seed, self._device)
-        is_table = collate_fn is None and (isinstance(dataset, Tensor) or type(dataset) is TensorDataset)
-        with seeded(self._device):
-            may_vary = model.takes_tokens and not all(group.gather(is_table))
-            largest = largest_batch(group, model, samples, self._largest) if may_vary else None
-        with group.together(), seeded(self._device):
-            self._placement.profile(largest or model.unpack(samples.fetch(list(range(self._largest)))))
+            description = self._describe(samples, recipe, {"batch": batch, "micro_batch": micro_batch,
+                                                           "epochs": epochs, "shuffle": bool(shuffle)})
+        except (OSError, ValueError) as error:
+            raise error if isinstance(error, Error) else InputError(str(error)) from error.__cause__
+        if self.is_main and self._group.size > 1 and recipe.adapts_to_all():
+            log("warning: this optimizer adapts its settings to all parameters together, but each rank sees only "
+                "its own, so the result differs from that of one process")
         if model.has_batch_norm() and loop.micro_batch.size == 1:
-            self._warn(["with micro-batches of 1, batch norm uses the statistics of one sample; raise micro_batch"])
-        saved = None
+            self._show(["with micro-batches of 1, batch norm uses the statistics of one sample; raise micro_batch"])
+        checkpoints, self._collate = None, collate_fn
         if self._checkpoint is not False:
             directory = default_directory(description) if self._checkpoint is True else Path(self._checkpoint)
-            self._checkpoints = Checkpoints(group, directory, description)
-            saved = self._checkpoints.find()
-        count = loop.micro_batch.count(len(loop.numbers(0)))
-        self._pass_len = min(count, max(_PASS_MIN, _PASS_PER_RANK * group.size))
-        workload = Workload(self._codec, self._pass_len, count / self._pass_len, recipe.state_ratio,
-                            loop.epochs * loop.epoch_steps - (saved.step if saved else 0))
+            checkpoints = Checkpoints(self._group, directory, description)
+        is_table = collate_fn is None and (isinstance(dataset, Tensor) or type(dataset) is TensorDataset)
+        work = Work(dataset, samples, loop, recipe, description, shuffle_seed, is_table, self._codec, self._seed,
+                    self._device)
+        training = self._training = Training(self._membership, model, self._placement, work, checkpoints)
         try:
-            plan = self._placement.plan(group, workload, measure_links(group))
-        except InputError as error:
-            if not saved:
-                raise
-            raise InputError(f"{error}. To resume after step {saved.step}, only add machines or recomputation, and "
-                             f"give {directory} as the checkpoint directory") from None
-
-        state = self._placement.load(group, plan, saved.read if saved else None)
-        self._layers = self._placement.layers
-        self._part = Part(recipe, {name: own for name, own in model.tensors(self._layers).items() if own.requires_grad})
-        self._part.restore(state, saved.step if saved else 0)
-        self._pipeline = Pipeline(model, plan.stages, self._placement.traces, group.rank, self._device)
-        self.plan, self.steps = plan, saved.step if saved else 0
-        return self._train(samples, loop)
+            self.steps = self._call("train", lambda: training.steps) or 0
+        except BaseException:
+            self._training = None
+            raise
+        self._report(loop, math.nan)
+        return self._train(training)
 
     # ---------- training ----------
 
-    def _run(self, samples: Samples, parts: list[range], codec: str) -> tuple[Outcome, Tally]:
-        tally = Tally(sum(map(len, parts)))
-        work = [MicroBatch(functools.partial(samples.fetch, list(part)), len(part),
-                           micro_batch_seed(task_seed(part[0]), self._seed), tally) for part in parts]
-        if self._model.takes_tokens and self._group.size > 1:
-            work = with_shapes(self._group, self._model, work)
-        return self._pipeline.run(work, codec, self._pass_len), tally
-
-    def _warn(self, warnings: list[str]) -> None:
-        """All ranks call it. Rank 0 logs those of any rank, once each."""
-        for warning in (warning for own in self._group.gather(warnings) for warning in own):
+    def _show(self, warnings: list[str]) -> None:
+        """Rank 0 logs each once."""
+        for warning in warnings:
             if warning not in self._warned and self.is_main:
                 log(f"warning: {warning}")
             self._warned.add(warning)
 
-    def _step(self, samples: Samples, loop: Loop, timer: Timer) -> float:
-        numbers = loop.numbers(self.steps)
-        self._rows.compare(numbers, f"a sample of step {self.steps + 1}")
-        with torch.enable_grad():
-            outcome, tally = self._run(samples, loop.micro_batch.parts(numbers), self._codec)
-        own = [outcome.loss, tally.share, self._part.gradient_norm() ** 2, outcome.error is not None,
-               not self._warned.issuperset(tally.warnings()), timer.is_due(), self._signals.is_pending()]
-        sums = self._group.gather_tensor(torch.tensor(own, dtype=torch.float64)).sum(0).tolist()
-        loss, share, squares, failed, warns, due, stopping = sums
-        if failed:
-            self._group.raise_any(outcome.error)
-        if warns or not share:
-            self._warn(tally.warnings() + ["no target counts in a step, so its loss and gradient are 0"] * (not share))
-        if not math.isfinite(loss + squares):
-            raise NumericError(f"the loss or gradient of step {self.steps + 1} is NaN or infinity; lower the learning "
-                               "rate, or check the data and hardware")
-        self._part.step(self.steps, math.sqrt(squares), share or 1)
-        self.steps += 1
-        if stopping:
-            self._stop()
-        if due:
+    def _warn(self, warnings: list[str]) -> None:
+        """All ranks call it, each with its own."""
+        self._show([warning for own in self._group.gather(warnings) for warning in own])
+
+    def _report(self, loop: Loop, loss: float) -> None:
+        self._membership.update(steps=self.steps, steps_total=loop.epochs * loop.epoch_steps, loss=loss,
+                                samples=loop.numbers(self.steps - 1).stop if self.steps else 0,
+                                epoch=max(0, self.steps - 1) // loop.epoch_steps, epochs=loop.epochs)
+
+    def _step(self, training: Training, timer: Timer) -> float:
+        is_leaving = False
+
+        def compute() -> Sums:
+            nonlocal is_leaving
+            is_leaving = self._membership.is_asked_to_stop()
+            sums, warnings = training.step(is_due=timer.is_due(), is_stopping=is_leaving)
+            self._show(warnings + ["no target counts in a step, so its loss and gradient are 0"] * (not sums.share))
+            if sums.is_halting:
+                self._calls.end_view()
+            return sums
+
+        sums = Sums(*self._call(STEP, compute))
+        training.apply(sums)
+        self.steps, loss = sums.step, sums.loss / (sums.share or 1)
+        self._report(training.work.loop, loss)
+        if sums.is_stopping:
+            self._stop(is_leaving)
+        elif sums.is_due:
             start = time.monotonic()
             self.checkpoint()
             timer.postpone(time.monotonic() - start)
-        return float(loss / (share or 1))
+        return loss
 
-    def _stop(self) -> NoReturn:
+    def _stop(self, is_leaving: bool) -> None:
+        """Some rank has been asked to. Without a launcher the others continue."""
         self.checkpoint()
-        if self._checkpoints and self._checkpoints.step == self.steps and self.is_main:
-            log(f"saved step {self.steps} in {self._checkpoints.directory}; run the same command to resume")
-        self._signals.check()
+        checkpoints = self._loaded().checkpoints
+        if not is_leaving and not self._membership.is_launched:
+            return
+        if checkpoints and checkpoints.step == self.steps and self.is_main:
+            log(f"saved step {self.steps} in {checkpoints.directory}; run the same command to resume")
+        self._membership.stop()
         raise Stopped("another rank was stopped")
 
     def _stop_if_asked(self) -> None:
-        if any(self._group.gather(self._signals.is_pending())):
-            self._stop()
+        is_leaving = self._membership.is_asked_to_stop()
+        if self._calls.make("a check for signals", lambda: any(self._group.gather(is_leaving))):
+            self._stop(is_leaving)
 
-    def _train(self, samples: Samples, loop: Loop) -> Iterator[float]:
+    def _train(self, training: Training) -> Iterator[float]:
+        loop = training.work.loop
         total, seen, loss = loop.epochs * loop.epoch_steps, 0, math.nan
-        timer, progress = Timer(self._checkpoint_every, _COST_RATIO), Progress(self._shows_progress and self.is_main)
+        timer, progress = Timer(self._checkpoint_every, _COST_RATIO), Progress(self._shows_progress)
         progress.restart(Position(self.steps, total, seen, loss))
         self._has_started = True
         self._check_open()
         assert self._cleanup
         self._cleanup.enter_context(self._signals)  # until the block ends, so that all ranks stop at the same call
         while self.steps < total:
-            self._check_open()
-            seen += len(loop.numbers(self.steps))
-            loss = self._step(samples, loop, timer)
-            if progress.is_due() or self.steps == total:
+            loss = self._step(training, timer)
+            seen += len(loop.numbers(self.steps - 1))
+            if self.is_main and (progress.is_due() or self.steps == total):
                 progress.show(Position(self.steps, total, seen, loss))
             yield loss
         self._stop_if_asked()
 
     def checkpoint(self) -> None:
         """Writes one now, unless they are turned off."""
-        self._check_loaded()
-        if self._checkpoints and self.steps > self._checkpoints.step:
-            changing = {name: tensor for name, tensor in self._model.tensors(self._layers).items() if changes(tensor)}
-            self._checkpoints.save(self.steps, changing, self._part.state())
+        self._call("checkpoint", self._loaded().checkpoint)
 
     # ---------- results ----------
 
-    @torch.no_grad()
-    def evaluate(self, dataset: Any) -> float:
-        """The loss of the whole data set, in evaluation mode and without compression. NaN if no target counts.
-
-        For an nn.Sequential, no sample may be larger than in training.
-        """
-        self._check_loaded()
-        with self._group.together(), seeded(self._device):
+    def _evaluate(self, training: Training, dataset: Any) -> float:
+        group, loop = self._group, training.work.loop
+        with group.together(), seeded(self._device):
             samples = Samples(dataset, self._collate, None)
             description = f"validation samples: {samples.count}, hash {samples.hash():08x}"
-        self._group.check_same(description)
-        Rows(self._group, dataset, None, self._device).compare(range(samples.count), "a validation sample")
+        group.check_same(description)
+        Rows(group, dataset, None, self._device).compare(range(samples.count), "a validation sample", group)
         modes = {part: part.training for layer in self._model.layers for part in layer.modules()}
+        largest = max(loop.micro_batch_sizes())
         try:
             for layer in self._model.layers:
                 layer.eval()
-            cut = Cut(self._micro_batch, self._model.has_batch_norm() and self._largest > 2)
-            outcome, tally = self._run(samples, cut.parts(range(samples.count)), "f32")
+            cut = Cut(min(loop.micro_batch.size, largest), self._model.has_batch_norm() and largest > 2)
+            outcome, tally = training.run(samples, cut.parts(range(samples.count)), "f32")
         finally:
             for part, mode in modes.items():
                 part.training = mode
-        self._group.raise_any(outcome.error)
-        self._stop_if_asked()
-        loss, share = map(sum, zip(*self._group.gather([outcome.loss, tally.share]), strict=True))
+        group.raise_any(outcome.error)
+        loss, share = map(sum, zip(*group.gather([outcome.loss, tally.share]), strict=True))
         self._warn(tally.warnings() + ["no target counts in the validation set, so its loss is NaN"] * (not share))
         return loss / share if share else math.nan
 
+    @torch.no_grad()
+    def evaluate(self, dataset: Any) -> float:
+        """The loss of the whole data set, in evaluation mode and without compression. NaN if no target counts, or if
+        this rank has joined a running group and not taken a step yet.
+
+        For an nn.Sequential, no sample may be larger than in training.
+        """
+        loss = self._call("evaluate", functools.partial(self._evaluate, self._loaded(), dataset))
+        self._stop_if_asked()
+        return math.nan if loss is None else loss
+
     def state_dict(self) -> dict[str, Tensor]:
         """This rank's parameters and buffers, not copied."""
-        self._check_loaded()
-        self._taken_step = self.steps
-        return self._model.tensors(self._layers)
+        training, self._taken_step = self._loaded(), self.steps
+        return training.tensors()
+
+    def _check_save(self, directory: Path) -> None:
+        self._group.decide(lambda: self._model.check_save(directory))
 
     def check_save(self, directory: FilePath) -> None:
         """Raises InputError if `save` would refuse the directory, because it holds the base model."""
         self._check_open()
-        self._group.decide(lambda: self._model.check_save(Path(directory)))
+        self._calls.make("check_save", functools.partial(self._check_save, Path(directory)))
+
+    def _save(self, directory: Path) -> None:
+        assert self._training
+        self._check_save(directory)
+        self._model.save(Saver(self._group, self._training.tensors()), directory)
+        self._has_result = self.is_main
 
     def save(self, directory: FilePath) -> None:
         """Writes the adapter, or else the whole model, on rank 0. If that fails, writes a checkpoint."""
-        self._check_loaded()
+        self._loaded()
         if not self._has_started:
             raise InputError("no step has been taken: iterate over the result of train()")
-        self._has_failed_to_save = True
+        self._has_failed_to_save, self._has_result = True, False
         try:
-            self.check_save(directory)
-            self._model.save(Saver(self._group, self._model.tensors(self._layers)), Path(directory))
+            self._call("save", functools.partial(self._save, Path(directory)))
         except InputError:
             self.checkpoint()
             raise
-        self._has_failed_to_save, self._saved_step = False, self.steps
+        self._has_failed_to_save, self._saved_step, self._saved_directory = False, self.steps, Path(directory)

@@ -1,0 +1,121 @@
+# SPDX-License-Identifier: MIT
+"""Split as a job of `gradwire-coordinator group`: ranks come and go, and the result is that of a plain loop."""
+import functools
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+import unittest
+from pathlib import Path
+from unittest import mock
+
+from children import LIMIT_S, Child, free_port
+from test_split import ADAM, MODELS, WINDOWS, Case, in_directory, plain_loop, pretrained, train  # isort: skip
+from gradwire import MismatchError
+from gradwire._native import program
+from gradwire.torch.split import _run, _saving
+
+
+def wait_for(condition):
+    deadline = time.monotonic() + LIMIT_S
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+
+
+def die():
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+class Changes(Case):
+    def setUp(self):
+        super().setUp()
+        self.address, self.events = f"127.0.0.1:{free_port()}", Path("group/events.log").absolute()
+        self.oracle = Child(self, lambda: plain_loop(pretrained(MODELS / "llama"), WINDOWS, ADAM))
+
+    def coordinator(self, nodes):
+        process = subprocess.Popen([program("coordinator"), "group", "--listen", self.address, "--out", "group",
+                                    "--nodes", str(nodes)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        return process
+
+    def rank(self, name, function=train, **options):
+        return Child(self, in_directory, name, functools.partial(function, name=name), MODELS / "llama", WINDOWS,
+                     optimizer=ADAM, checkpoint="saved", join=self.address, **options)
+
+    def use_all_ranks(self):
+        """Tiny layers are never worth a link."""
+        placement = functools.partial(_run.Placement, is_elastic=True, stands_by=False)
+        self.enterContext(mock.patch.object(_run, "Placement", lambda *given, **_: placement(*given)))
+
+    def has_logged(self, pattern):
+        return self.events.exists() and re.search(pattern, self.events.read_text())
+
+    def test_the_others_continue_after_kills_in_a_step_and_while_saving(self):
+        def after(run):
+            run.evaluate(WINDOWS)
+            if run.steps == 1:
+                run.checkpoint()
+            if run.steps == 3 and run._group.rank == 1 and run._group.size == 3:
+                die()
+            if run.steps == 4 and run.is_main:
+                _saving.write = lambda *_: die()
+
+        self.use_all_ranks()
+        coordinator, ranks = self.coordinator(3), {name: self.rank(name, after=after) for name in "abc"}
+        (name,) = [name for name, rank in ranks.items() if rank.exit_code() != -signal.SIGKILL]
+        result = ranks[name].result()
+        self.assertEqual(len(result["losses"]), 4)
+        self.assert_like([result], self.oracle.result(), pretrained(f"{name}/out").state_dict())
+        self.assertEqual(coordinator.wait(LIMIT_S), 0)
+        self.assertTrue(self.has_logged("rewound step=1 from="))
+        self.assertFalse(Path(name, "saved").exists())
+
+    def test_a_newcomer_takes_layers_and_no_step_is_lost(self):
+        def paced(run):
+            run.evaluate(WINDOWS)
+            if run.steps == 1 and run.is_main:
+                Path("../stepped").touch()
+                wait_for(lambda: run._membership.status().is_halting)
+            if run.steps == 2 and run.is_main:  # the newcomer has the files, and asks for a step next
+                run.checkpoint()
+                wait_for(lambda: run._membership.status().is_halting)
+            elif run.steps == 2:
+                run.checkpoint()
+
+        self.use_all_ranks()
+        coordinator, first = self.coordinator(1), self.rank("first", after=paced)
+        wait_for(Path("stepped").exists)
+        second = self.rank("second", after=paced)
+        results = [first.result(), second.result()]
+        self.assert_like(results, self.oracle.result(), pretrained("first/out").state_dict())
+        self.assert_divided(results)
+        self.assertEqual([len(result["losses"]) for result in results], [4, 2])
+        self.assertTrue(all(result["held"] for result in results))
+        self.assertEqual(coordinator.wait(LIMIT_S), 0)
+        self.assertFalse(self.has_logged("rewound"))
+
+    def test_ranks_wait_for_memory_through_a_restart_and_turn_a_different_run_away(self):
+        def status():
+            return json.loads(subprocess.run([program("coordinator"), "status", "group", "--json"],
+                                             capture_output=True).stdout or "{}")
+
+        coordinator, small = self.coordinator(1), self.rank("small", memory=1)
+        wait_for(lambda: status().get("missing_bytes"))
+        self.assertIn("of memory is missing", status()["bottleneck"]["text"])
+        self.assertRaisesRegex(MismatchError, "'seed: 1', but the run has 'seed: 0'", self.rank("odd", seed=1).result)
+        coordinator.kill()
+        coordinator.wait()
+        coordinator = self.coordinator(1)
+        results = [self.rank("large").result(), small.result()]
+        self.assert_like(results, self.oracle.result(), pretrained("small/out").state_dict())
+        self.assertEqual(results[1]["held"], {})
+        self.assertIn("waiting for a further machine", small.log())
+        self.assertEqual(coordinator.wait(LIMIT_S), 0)
+
+
+if __name__ == "__main__":
+    unittest.main()
