@@ -36,11 +36,12 @@ bool stages_on_report(struct group_member *who, const struct input *input, struc
     if (who->is_first && report.missing_bytes > 0 && before.missing_bytes == 0)
         actions_event(out, EVENT_WAITING, "missing_mib=%" PRIu64 " reason=too-little-memory",
                       (report.missing_bytes - 1) / MEBIBYTE + 1);
-    if (who->is_first && report.is_replaying && !before.is_replaying)
+    if (who->is_first && report.is_replaying && !before.is_replaying) {
         actions_event(out, EVENT_REWOUND,
                       "step=%" PRIu64 " from=%" PRIu64
                       " reason=\"the ranks repeat the steps since their checkpoint\"",
                       report.checkpoint_step, who->report.totals.steps);
+    }
     return true;
 }
 
@@ -121,18 +122,19 @@ static bool find_mistake(struct group_table *table, char why[BODY_TEXT_MAX])
             if (at == other || !is_launched(at) || !is_launched(other) ||
                 a->launch_rank > b->launch_rank)
                 continue;
-            if (a->launch_size != b->launch_size)
+            if (a->launch_size != b->launch_size) {
                 text_format(why, BODY_TEXT_MAX,
                             "rank %" PRIu32 " has WORLD_SIZE=%" PRIu32 ", but rank %" PRIu32
                             " has %" PRIu32 "; all ranks need the same",
                             a->launch_rank, a->launch_size, b->launch_rank, b->launch_size);
-            else if (a->launch_rank == b->launch_rank)
+            } else if (a->launch_rank == b->launch_rank) {
                 text_format(why, BODY_TEXT_MAX,
                             "two processes have RANK=%" PRIu32
                             "; each needs its own, from 0 to %" PRIu32,
                             a->launch_rank, a->launch_size - 1);
-            else
+            } else {
                 continue;
+            }
             return true;
         }
     }

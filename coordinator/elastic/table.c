@@ -121,14 +121,14 @@ bool model_differs(const struct elastic_model *own, const struct elastic_model *
     for (; a[at] && a[at] == b[at]; at++)
         line = a[at] == '\n' ? at + 1 : line;
     why[0] = '\0';
-    if ((own->mode == ELASTIC_SPLIT) != (run->mode == ELASTIC_SPLIT))
+    if ((own->mode == ELASTIC_SPLIT) != (run->mode == ELASTIC_SPLIT)) {
         text_format(why, BODY_TEXT_MAX, "it uses %s, but the run uses %s",
                     own->mode == ELASTIC_SPLIT ? "Split" : "Elastic",
                     run->mode == ELASTIC_SPLIT ? "Split" : "Elastic");
-    else if (a[at] != b[at])
+    } else if (a[at] != b[at]) {
         text_format(why, BODY_TEXT_MAX, "it has '%.*s', but the run has '%.*s'",
                     quoted_len(a + line), a + line, quoted_len(b + line), b + line);
-    else if (own->count != run->count) {
+    } else if (own->count != run->count) {
         text_format(why, BODY_TEXT_MAX,
                     "its model has %" PRIu64 " values, but the run's has %" PRIu64, own->count,
                     run->count);

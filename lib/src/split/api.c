@@ -282,11 +282,12 @@ static int wait_until(struct gradwire_split *member, uint64_t until_ns)
     const struct timespec wake = {(time_t)(until_ns / NS_PER_S), (long)(until_ns % NS_PER_S)};
     const bool is_refusal = strncmp(member->exit_text, "refused", strlen("refused")) == 0;
 
-    if (member->has_ended)
+    if (member->has_ended) {
         return error_set(member->exit_code == WORKER_DONE ? GRADWIRE_ESTOPPED
                          : is_refusal                     ? GRADWIRE_EMISMATCH
                                                           : GRADWIRE_EPEER,
                          "%s", member->exit_text);
+    }
     if (now_ns() >= until_ns)
         return GRADWIRE_PENDING;
     note_activity(member, true);
