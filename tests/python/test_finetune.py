@@ -36,7 +36,7 @@ from gradwire.finetune._chat import Chat
 from gradwire.finetune._prepare import Reading, prepare, text_tokens
 from gradwire.finetune._records import BadRecord, Layouts
 from gradwire.finetune._settings import Settings, checked
-from gradwire.finetune._tokens import NO_TARGET, TOKENS, TRAINING, VALIDATION, TokenSamples
+from gradwire.finetune._tokens import NO_TARGET, TOKENS, TRAINING, VALIDATION, TokenSamples, Windows, collate
 from peft import PeftModel
 from torch.testing import assert_close
 
@@ -162,6 +162,18 @@ class Data(Case):
         text = "  ".join(" ".join(pair) for pair in PAIRS) * 20
         found = text_tokens(self.tokenizer, (text[start:start + 1031] for start in range(0, len(text), 1031)))
         self.assertEqual(sum(found, []), self.tokenizer(text)["input_ids"])
+
+    def test_the_example_trains_on_the_tensor_that_its_released_checkpoints_describe(self):
+        text, tokenizer = " ".join(prompt for prompt, _ in PAIRS), make_tokenizer()
+        with tempfile.TemporaryDirectory() as scratch:
+            Path(scratch, "book.txt").write_text(text)
+            prepare(Path(scratch, "book.txt"), tokenizer, Reading(8, None, 1), Path(scratch))
+            samples = Windows(Path(scratch), TRAINING, len(tokenizer))
+        windows = torch.tensor(tokenizer(text)["input_ids"]).unfold(0, 9, 8)[:-1]
+        samples.shuffle(5)
+        windows = windows[torch.randperm(len(windows), generator=torch.Generator().manual_seed(0))[:5]]
+        assert_close(samples.dataset(), windows)
+        assert_close(collate(list(samples.dataset())), (windows[:, :-1], windows[:, 1:]))
 
     def test_an_array_is_not_held_in_memory(self):
         Path("a.json").write_text(json.dumps([{"text": "a" * 4000}] * 4000))

@@ -17,7 +17,7 @@ from ..torch._console import Progress, log
 from ._base import check_save, context_max, load_tokenizer, vocabulary
 from ._prepare import Reading, prepare
 from ._settings import Settings
-from ._tokens import TRAINING, VALIDATION, TokenSamples
+from ._tokens import TRAINING, VALIDATION, TokenSamples, Windows
 from ._training import evaluate, load_model, open_split, save, train_split, train_whole
 
 
@@ -53,7 +53,7 @@ def _load_data(args: argparse.Namespace, tokenizer: Any, config: Any) -> tuple[T
         reading = Reading(args.context, context_max(config), args.validation)
         for line in prepare(path, tokenizer, reading, Path(scratch)):
             log(line)
-        return (TokenSamples(Path(scratch), TRAINING, vocabulary(config)),
+        return (Windows(Path(scratch), TRAINING, vocabulary(config)),
                 TokenSamples(Path(scratch), VALIDATION, vocabulary(config)))
 
 

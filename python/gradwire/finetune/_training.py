@@ -91,8 +91,8 @@ def train_whole(model: Any, samples: TokenSamples, settings: Settings, checkpoin
     model.train()
     with _Elastic(model, optimizer, scheduler=_schedule(optimizer, settings.steps), mode=settings.mode, clip=_CLIP,
                   checkpoint=checkpoint).show_with(progress) as run:
-        for batch in run.batches(samples, batch=settings.batch, micro_batch=settings.micro_batch, shuffle=False,
-                                 collate_fn=collate):
+        for batch in run.batches(samples.dataset(), batch=settings.batch, micro_batch=settings.micro_batch,
+                                 shuffle=False, collate_fn=collate):
             loss, count = loss_of(model, batch)
             loss.backward()
             run.step(loss, count=count)
@@ -120,8 +120,8 @@ def train_split(run: Split, samples: TokenSamples, settings: Settings, progress:
                 before: Callable[[], None] = lambda: None) -> None:
     """Calls `before` once the model is loaded, unless the run resumes."""
     samples.shuffle(settings.samples)
-    steps = run.train(samples, batch=settings.batch, micro_batch=settings.micro_batch, shuffle=False, clip=_CLIP,
-                      optimizer=functools.partial(torch.optim.AdamW, lr=settings.lr), collate_fn=collate,
+    steps = run.train(samples.dataset(), batch=settings.batch, micro_batch=settings.micro_batch, shuffle=False,
+                      clip=_CLIP, optimizer=functools.partial(torch.optim.AdamW, lr=settings.lr), collate_fn=collate,
                       scheduler=functools.partial(_schedule, steps=settings.steps))
     if not run.steps:
         before()
