@@ -98,6 +98,24 @@ class Changes(Case):
         self.assertEqual(coordinator.wait(LIMIT_S), 0)
         self.assertFalse(self.has_logged("rewound"))
 
+    def test_a_newcomer_whose_calls_differ_gets_the_error(self):
+        def counting(run):
+            if run.steps == 1:
+                Path("../stepped").touch()
+            if run.steps == 2:
+                run.checkpoint()
+            if run.steps <= 2 and run.is_main:
+                wait_for(lambda: run._membership.status().is_halting)
+            if run.steps > 2 and not run.is_main:
+                run.evaluate(WINDOWS)
+
+        self.use_all_ranks()
+        self.coordinator(1)
+        first = self.rank("first", after=counting)
+        wait_for(Path("stepped").exists)
+        self.assertRaisesRegex(MismatchError, "decide by run.steps", self.rank("second", after=counting).result)
+        self.assert_like([first.result()], self.oracle.result(), pretrained("first/out").state_dict())
+
     def test_ranks_wait_for_memory_through_a_restart_and_turn_a_different_run_away(self):
         def status():
             return json.loads(subprocess.run([program("coordinator"), "status", "group", "--json"],

@@ -13,6 +13,7 @@ from gradwire import InputError, PeerError
 from gradwire.torch import Split
 from gradwire.torch._console import log
 from gradwire.torch.elastic import _launch
+from torch import distributed as dist
 from torch import nn
 
 
@@ -22,8 +23,9 @@ def network():
 
 def enter(times=1):
     for _ in range(times):
-        with Split(network()) as run:
-            size = run._group.size
+        with Split(network()):
+            dist.barrier()  # the script's own collectives work too
+            size = dist.get_world_size()
     return size
 
 

@@ -26,6 +26,8 @@ class Calls:
         self._record: list[list[Any]] = []  # the kind, result, and name of the error or None
         self._done = 0  # calls of the record that this rank has made
         self._has_view = self.is_late = False
+        self._has_missed_steps = False  # so its script may count them differently
+        self._missed: list[bool] = []  # that flag of each rank
 
     def end_view(self) -> None:
         """All ranks call it at the same point. The coordinator can then admit newcomers."""
@@ -34,6 +36,7 @@ class Calls:
 
     def _settle(self, kind: str) -> None:
         self._membership.take_view()
+        self._missed = []
         states = self._membership.group.gather([self.step, self._record, kind != OPEN])
         are_open = [state[2] for state in states]
         if not all(are_open):
@@ -43,6 +46,7 @@ class Calls:
             self.is_late = True
             self._membership.update(wants_view=False)
             return
+        self._has_missed_steps |= step > self.step + 1 or step > self.step == 0
         if step > self.step or self.is_late:
             self._done = 0 if step > self.step else len(record)
         self.step, self._record, self._has_view, self.is_late = step, record, True, False
@@ -64,7 +68,23 @@ class Calls:
             raise getattr(errors, error, errors.PeerError)(result)
         return result
 
+    def _check_kind(self, kind: str) -> None:
+        """A rank that has missed steps must leave if its call differs. Without such a rank, this costs nothing."""
+        group = self._membership.group
+        if not self._missed:
+            self._missed = group.gather(self._has_missed_steps)
+        if not any(self._missed):
+            return
+        kinds = group.gather(kind)
+        usual = kinds[self._missed.index(min(self._missed))]
+        if kind != usual:
+            raise errors.MismatchError(f"this rank's next call is {kind}, but that of the others is {usual}; it has "
+                                       "joined late, so decide by run.steps instead of counting the loop's turns")
+        if len(set(kinds)) > 1:
+            raise Changed
+
     def _carry_out(self, kind: str, function: Callable[[], Any]) -> Any:
+        self._check_kind(kind)
         try:
             result = function()
         except Exception as error:

@@ -137,6 +137,18 @@ class Checkpoints:
                  and manifest["description"] == self._description]
         return max(found, default=(0, 0))[1]
 
+    def _difference_error(self, directory: Path, difference: tuple[str, str]) -> MismatchError:
+        return MismatchError(f"{directory} is from a run with '{difference[0]}', but this one has '{difference[1]}'; "
+                             "undo the change, delete it on every machine, or choose a different checkpoint directory")
+
+    def check_own(self) -> None:
+        """For a newcomer, whose next checkpoint would replace those of a different, unfinished run on its disk."""
+        for path in self._own():
+            manifest = _read_manifest(path)
+            if manifest and not any(os.path.exists(path / mark) for mark in (FINISHED, _UNSAVED)) and (
+                    difference := first_difference(manifest["description"], self._description)):
+                raise self._difference_error(path, difference)
+
     def find(self, run: int, *, is_quiet: bool) -> Saved | None:
         """The newest of which the ranks have every part. Unless `run` is 0, those of other runs are ignored."""
         group, manifests = self._group, {}
@@ -151,9 +163,7 @@ class Checkpoints:
             if self._is_ignored(self.directory / name, difference):
                 continue
             if difference:
-                raise MismatchError(f"{self.directory / name} is from a run with '{difference[0]}', but this one has "
-                                    f"'{difference[1]}'; undo the change, delete it on every machine, or choose a "
-                                    "different checkpoint directory")
+                raise self._difference_error(self.directory / name, difference)
             parts = _read_parts(self.directory / name)
             count = len({part for names in group.gather(list(parts)) for part in names})
             if count == manifest["parts"]:

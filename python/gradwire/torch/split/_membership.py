@@ -8,12 +8,14 @@ import time
 from typing import Any
 
 import torch
+from torch import distributed as dist
 
 from ...errors import Error, InputError, MismatchError, PeerError
 from .._console import log
 from .._signals import Signals, Stopped
 from ..elastic._launch import Placement
 from ..elastic._member import Options
+from ._default_group import close_default_group, open_default_group
 from ._group import Group
 from ._member import Member, State, Status
 
@@ -39,6 +41,7 @@ class Membership:
         self.is_alone = self._placement.address is None
         self.is_launched = self._placement.size > 0  # the ranks were started together, and stop together
         self._member: Member | None = None
+        self._default_view: int | None = None  # in which it has made the default process group
         self.group = Group(None)
         self.run = secrets.randbits(64) | 1  # that a run without a checkpoint takes
 
@@ -58,6 +61,13 @@ class Membership:
         self._member = Member(options, State(launch_rank=rank, launch_size=placement.size, wants_view=True,
                                              is_local=placement.is_local))
         self.group = Group(self._member)
+
+    def open_default_group(self) -> None:
+        """Where the ranks are fixed, all are present, and the script has none. All ranks call it."""
+        placement = self._placement
+        if (self.is_alone or self.group.size == placement.size) and not dist.is_initialized():
+            open_default_group(self.group, placement.address, is_local=self.is_alone or placement.is_local)
+            self._default_view = self.group.view
 
     def update(self, **fields: Any) -> None:
         """Of the `State` that the coordinator is sent."""
@@ -131,3 +141,5 @@ class Membership:
                 self._member.close()
             self._member = None
             self._placement.close()
+            if self._default_view is not None:
+                close_default_group(is_whole=self._default_view == self.group.view)

@@ -153,6 +153,8 @@ class Split:
                      f"recompute: {self._options.recompute}\n"
                      f"checkpoint: {self._checkpoint is not False}\ncompute_dtype: {self._compute_dtype}", are_open)
         is_fixed = self._membership.is_launched or self._membership.is_alone
+        if not any(are_open):
+            self._membership.open_default_group()
         source = self._find_source(must_fit=is_fixed and not any(are_open))
         build: Callable[[], Model]
         if isinstance(given, nn.Module):
@@ -205,7 +207,12 @@ class Split:
 
     def _secure_result(self) -> bool:
         """Saves again if the result has gone with its rank. Returns whether a script has taken the state instead."""
-        if not self._is_secured:
+        if not all(self._group.gather(self._is_secured)):
+            assert self._training
+            is_whole = self._training.has_all_stages()
+            if self._saved_step != self.steps and not is_whole:
+                raise PeerError("a rank with layers was lost after the last step, so the others' tensors are not the "
+                                "whole model")
             if self._saved_step == self.steps and not any(self._group.gather(self._has_result)):
                 self._arrange()
                 self._save(self._saved_directory)
@@ -243,7 +250,7 @@ class Split:
 
     def _arrange(self) -> None:
         assert self._training
-        self._training.arrange(self._calls.step, self._find_files)
+        self._training.arrange(max(self._calls.step, self.steps), self._find_files)
 
     def _call(self, kind: str, function: Callable[[], Any]) -> Any:
         """A collective call that needs the model. It outlasts changes of the ranks."""
@@ -260,7 +267,9 @@ class Split:
         try:
             return self._calls.make(kind, arranged)
         finally:
-            self._membership.update(is_in_script=True, allowed_ms=training.allowed_ms)
+            # Launched scripts may wait for each other in collectives of their own.
+            self._membership.update(is_in_script=True,
+                                    allowed_ms=0 if self._membership.is_launched else training.allowed_ms)
 
     # ---------- planning and loading ----------
 
@@ -384,7 +393,7 @@ class Split:
 
     def _stop_if_asked(self) -> None:
         is_leaving = self._membership.is_asked_to_stop()
-        if self._calls.make("a check for signals", lambda: any(self._group.gather(is_leaving))):
+        if self._call("a check for signals", lambda: any(self._group.gather(is_leaving))):
             self._stop(is_leaving)
 
     def _train(self, training: Training) -> Iterator[float]:

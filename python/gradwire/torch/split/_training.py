@@ -121,6 +121,8 @@ class Training:
         own = self.checkpoints.newest_run() if self.checkpoints and not self.is_admitted else 0
         run = max(group.gather(self._run))
         with group.together():
+            if run and self.checkpoints and not self.is_admitted:
+                self.checkpoints.check_own()
             if run and own and own != run:
                 raise MismatchError(f"its checkpoint is of run {own:016x}, but this is run {run:016x}; check the "
                                     "address, or join with a different checkpoint directory")
@@ -144,6 +146,13 @@ class Training:
         reason = "the plan is no faster with it" if self.checkpoints else "without checkpoints no layers can move"
         self._membership.update(stage=own[0][0] if own else 0, is_planned=True, missing_bytes=0, run=self._run,
                                 text=", ".join(spans) or reason, data=checksum(self.work.description) + 1)
+
+    def has_all_stages(self) -> bool:
+        """Whether the ranks of this view hold all layers of the latest plan."""
+        held = self._group.gather([self._token, self._rank, sorted({stage.rank for stage in self.plan.stages})
+                                   if self.plan else []])
+        token, _, holders = max(held)
+        return set(holders) <= {rank for own, rank, _ in held if own == token}
 
     def _keep_plan(self, holdings: list[_Holding]) -> bool:
         """If every stage is still there, at the same step."""

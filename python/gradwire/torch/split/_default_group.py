@@ -1,0 +1,64 @@
+# SPDX-License-Identifier: MIT
+"""PyTorch's default process group, for a launched script's own collectives. Split itself does not use it."""
+import contextlib
+import os
+import secrets
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import Any
+
+from torch import distributed as dist
+
+from ...errors import Error, PeerError
+from ..elastic._launch import LAUNCHED_DEAD_MS
+from ._group import Group
+
+_MEET, _WAIT = timedelta(seconds=60), timedelta(days=1)  # all ranks are present; one may later download a model
+
+
+@contextlib.contextmanager
+def _default_environment(variables: dict[str, str]) -> Iterator[None]:
+    added = {name: value for name, value in variables.items() if name not in os.environ}
+    os.environ.update(added)
+    try:
+        yield
+    finally:
+        for name in added:
+            del os.environ[name]
+
+
+def _open_store(group: Group, address: str | None) -> dist.Store:
+    """On the TCP port with the number of the coordinator's UDP port. Under torchrun its agent has that."""
+    if address is None:
+        return dist.HashStore()
+    host, _, port = address.rpartition(":")
+    is_server = group.rank == 0 and os.environ.get("TORCHELASTIC_USE_AGENT_STORE") != "True"
+    store = None
+    if is_server:
+        store = dist.TCPStore(host.strip("[]"), int(port), None, True, _MEET, wait_for_workers=False, multi_tenant=True)
+    prefix = group.gather(secrets.token_hex(8))[0]  # also waits for the server
+    return dist.PrefixStore(prefix, store or dist.TCPStore(host.strip("[]"), int(port), None, False, _MEET))
+
+
+def open_default_group(group: Group, address: str | None, *, is_local: bool) -> None:
+    """All ranks call it."""
+    try:
+        store = _open_store(group, address)
+        bind = {"GRADWIRE_BIND": "127.0.0.1:0"} if is_local else {}
+        with _default_environment({"GRADWIRE_DEAD_MS": LAUNCHED_DEAD_MS, **bind}):
+            dist.init_process_group("gradwire", store=store, rank=group.rank, world_size=group.size, timeout=_MEET)
+    except dist.DistError as error:
+        raise PeerError(f"the ranks cannot use the TCP port of {address}; free it, or set a different MASTER_PORT on "
+                        f"all ranks: {error}") from None
+    world: Any = dist.group.WORLD
+    world.set_timeout(_WAIT)
+
+
+def close_default_group(*, is_whole: bool) -> None:
+    if not dist.is_initialized():  # the script has destroyed it
+        return
+    if not is_whole:
+        world: Any = dist.group.WORLD
+        world.abort()
+    with contextlib.suppress(Error):
+        dist.destroy_process_group()
