@@ -9,6 +9,8 @@
 static const double pause_ns = 3e9, pause_steps = 3, reaction_ns = 0.5e9;
 /* Scripts start at different times, and their first steps load and compile. */
 static const double starting_ns = 10e9;
+/* The others may end the loop without a late member's own data, so its script gets longer. */
+static const double own_data_ns = 10e9;
 static const double noticed_ns = 0.5e9; /* no deadline is shorter */
 static const double shown_ns = 5e9, shown_steps = 3;
 static const double uplink_memory = 0.97;    /* of a delay, from one check to the next */
@@ -69,7 +71,7 @@ static double silence_ns(const struct roles_config *config, const struct group_m
 struct punctual {
     double idle_ns, busy_ns; /* the longest of those that wait */
     uint64_t position;       /* of the one that has waited longest */
-    bool is_starting;
+    bool is_starting, has_own_data;
 };
 
 /* For how long it has waited for the active members. */
@@ -93,7 +95,7 @@ static double idle_ns_of(const struct roles_config *config, const struct group_m
 
 static struct punctual find_punctual(const struct roles_config *config, struct deadline_view view)
 {
-    struct punctual out = {.idle_ns = 0};
+    struct punctual out = {.has_own_data = roles_totals(config->table).has_own_data};
 
     for (const struct group_member *at = NULL; (at = table_next(config->table, at));) {
         const struct elastic_pace *pace = &at->report.pace;
@@ -173,14 +175,14 @@ static bool is_cut_off(const struct roles_config *config, const struct group_mem
 }
 
 /* How much of the others' idle time is due to a member that has been away for so long.  In local
- * mode they may also wait through several such times, for the samples that it holds. */
+ * mode they may also wait through several such times, for the samples that it has leased. */
 static double caused_ns(const struct shares *running, const struct punctual *punctual,
                         double away_ns)
 {
     const double usual_ns = last_rounds * fmax(running->period_ns, running->exchange_ns);
+    const bool has_leases = running->is_local && !punctual->has_own_data;
 
-    return fmax(fmin(away_ns, punctual->idle_ns),
-                running->is_local ? punctual->idle_ns - usual_ns : 0);
+    return fmax(fmin(away_ns, punctual->idle_ns), has_leases ? punctual->idle_ns - usual_ns : 0);
 }
 
 /* For how long the others have waited for it, beyond what its task may take. */
@@ -196,6 +198,10 @@ static double delay_ns(const struct roles_config *config, const struct punctual 
                    ? caused_ns(config->running, punctual, silence_ns(config, who) + report_every_ns)
                    : punctual->idle_ns;
     if (pace->is_waiting || who->report.history.position > punctual->position)
+        return 0;
+    /* One that the run began with may just be slow, until it has been measured. */
+    if (punctual->has_own_data &&
+        (busy_ns <= own_data_ns || (who->report.times.sample_ns == 0 && !who->has_followed)))
         return 0;
     if (pace->is_moving_state)
         busy_ns -= starting_ns + slow_disk_factor * roles_snapshot_ns(config);

@@ -562,6 +562,7 @@ static void change_role(struct elastic *job, struct group_member *who, enum role
     if (role == ROLE_STANDBY && who->role != ROLE_STANDBY)
         who->standby_view = job->view;
     who->was_follower = who->role == ROLE_FOLLOWER;
+    who->has_followed |= who->was_follower;
     who->role = role;
     who->needs_state = false;
     who->must_halt = who->is_first = false;

@@ -69,6 +69,7 @@ struct group_member {
     double uplink_delay_ns; /* the longest of its recent reports */
 
     bool was_follower; /* in the view before */
+    bool has_followed; /* in any view */
     bool is_first;     /* it has rank 0 */
     bool is_missed;    /* it became absent while at work, and the group has done none since */
     bool is_asked_to_save, is_named, is_dismissed; /* what it has been sent; see ending.h */

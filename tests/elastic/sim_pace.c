@@ -35,7 +35,7 @@ static struct story {
     uint64_t fault_len_ns, period_ns;
     uint64_t further_pause_ns;
     uint32_t every;
-    bool has_struck;
+    bool has_struck, is_script_late;
 
     struct watched {
         uint64_t leaves, steps, stepped_ns, evaluated;
@@ -242,7 +242,9 @@ static void complete(void)
 
 static uint64_t allowed_pause_ns(void)
 {
-    return 3 * (story.step_ns > second ? story.step_ns : second);
+    const uint64_t pause_ns = 3 * (story.step_ns > second ? story.step_ns : second);
+
+    return has_own_data && story.is_script_late ? pause_ns + 10 * second : pause_ns;
 }
 
 /* At the end of a pass in local mode, a member without samples waits for two rounds in any group.
@@ -304,6 +306,7 @@ static void newcomer_compiles(void)
     begin(SHORT_STEPS);
     let_bad_join_later();
     story.delay_ns = bad_compiles;
+    story.is_script_late = true;
     story.every = 1 + draw(2);
     story.fault_len_ns = between(second, 20 * second);
     const uint32_t misses = has_own_data ? story.every : 0; /* own data cannot be rehearsed */
@@ -322,6 +325,7 @@ static void member_hangs(void)
 {
     begin(SHORT_STEPS);
     story.strike = hang_bad;
+    story.is_script_late = true;
     story.fault_len_ns = between(second, 30 * second);
     complete_at_pace(1);
     require(story.fault_len_ns < 8 * second || story.has_named_bad, "the status hides a hang");
@@ -338,14 +342,15 @@ static void member_stalls(void)
 {
     begin(has_own_data ? SHORT_STEPS : LONG_STEPS);
     story.delay_ns = bad_stalls;
-    story.every = 2 + draw(20);
+    story.every = (has_own_data ? BATCH : 2) + draw(20); /* then at most once in a step */
     story.fault_len_ns = between(300 * millisecond, 6 * second);
     if (!has_own_data) {
         complete_at_pace(4);
         return;
     }
-    complete(); /* it is taken back after each stall, for the sake of its samples */
-    require_short_pauses();
+    complete();
+    require(story.misses == 0 && !story.members[BAD].has_skipped,
+            "a short stall has cost a member its own data");
 }
 
 static void slow_bad_down(void)
@@ -359,10 +364,13 @@ static void own_data_of_slower_member_is_used(void)
     const uint32_t factor = 2 + draw(3);
 
     machine_at(BAD)->sample_ns *= factor;
+    story.delay_ns = bad_compiles;
+    story.every = 1;
+    story.fault_len_ns = between(second, 40 * second);
     complete();
     require(!story.members[BAD].has_skipped, "the samples of a slower member were left out");
     story.step_ns *= factor;
-    require_speed(2 * last_rounds_ns());
+    require_speed(story.fault_len_ns + 2 * last_rounds_ns());
 }
 
 static void member_is_far_slower(void)

@@ -4,6 +4,8 @@
 #include "local_steps.h"
 #include "task.h"
 
+#include <cluster/util/text.h>
+
 #include <errno.h>
 
 /* Steps that nobody has checked may have put NaN into the optimizer's state. */
@@ -62,6 +64,11 @@ enum trainer_result handover_start_load(struct trainer *t)
         return task_fail_memory(t);
     if (!t->uses_files && !(t->mapped = block_map(t->held)))
         return task_fail_memory(t);
+    if (t->settings.has_own_data && t->goal == GOAL_BARRIER && progress.passes > t->pass) {
+        text_format(t->note, sizeof t->note,
+                    "the group has ended %u loops without this member's samples, since it was late",
+                    progress.passes - t->pass);
+    }
     local_discard(t);
     if (!progress.is_local)
         local_close(t);

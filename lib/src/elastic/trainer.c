@@ -446,8 +446,8 @@ static void note_unused_data(struct trainer *t)
 {
     if (t->own.has_seen_pass && t->own.left > 0) {
         text_format(t->note, sizeof t->note,
-                    "the loop has ended without %" PRIu64 " of this member's samples, since it was "
-                    "late; with --use-all-nodes the group waits longer",
+                    "the loop has ended without up to %" PRIu64
+                    " of this member's samples, since it was late",
                     t->own.left);
     } else if (!t->own.has_seen_pass && t->pass >= t->own.resumed_passes) {
         text_format(t->note, sizeof t->note,
