@@ -17,14 +17,15 @@ _MEET, _WAIT = timedelta(seconds=60), timedelta(days=1)  # all ranks are present
 
 
 @contextlib.contextmanager
-def _default_environment(variables: dict[str, str]) -> Iterator[None]:
-    added = {name: value for name, value in variables.items() if name not in os.environ}
-    os.environ.update(added)
+def _environment(variables: dict[str, str]) -> Iterator[None]:
+    before = {name: os.environ[name] for name in variables if name in os.environ}
+    os.environ.update(variables)
     try:
         yield
     finally:
-        for name in added:
+        for name in variables:
             del os.environ[name]
+        os.environ.update(before)
 
 
 def _open_store(group: Group, address: str | None) -> dist.Store:
@@ -40,12 +41,15 @@ def _open_store(group: Group, address: str | None) -> dist.Store:
     return dist.PrefixStore(prefix, store or dist.TCPStore(host.strip("[]"), int(port), None, False, _MEET))
 
 
-def open_default_group(group: Group, address: str | None, *, is_local: bool) -> None:
-    """All ranks call it."""
+def open_default_group(group: Group, address: str | None, key_file: bytes | None, *, is_local: bool) -> None:
+    """All ranks call it. The backend takes its settings from the environment."""
+    defaults = {"GRADWIRE_DEAD_MS": LAUNCHED_DEAD_MS, **({"GRADWIRE_BIND": "127.0.0.1:0"} if is_local else {})}
+    variables = {name: os.environ.get(name, value) for name, value in defaults.items()}
+    if key_file is not None:
+        variables["GRADWIRE_KEY_FILE"] = os.fsdecode(key_file)
     try:
         store = _open_store(group, address)
-        bind = {"GRADWIRE_BIND": "127.0.0.1:0"} if is_local else {}
-        with _default_environment({"GRADWIRE_DEAD_MS": LAUNCHED_DEAD_MS, **bind}):
+        with _environment(variables):
             dist.init_process_group("gradwire", store=store, rank=group.rank, world_size=group.size, timeout=_MEET)
     except dist.DistError as error:
         raise PeerError(f"the ranks cannot use the TCP port of {address}; free it, or set a different MASTER_PORT on "

@@ -62,11 +62,11 @@ class Membership:
                                              is_local=placement.is_local))
         self.group = Group(self._member)
 
-    def open_default_group(self) -> None:
+    def open_default_group(self, key_file: bytes | None) -> None:
         """Where the ranks are fixed, all are present, and the script has none. All ranks call it."""
         placement = self._placement
         if (self.is_alone or self.group.size == placement.size) and not dist.is_initialized():
-            open_default_group(self.group, placement.address, is_local=self.is_alone or placement.is_local)
+            open_default_group(self.group, placement.address, key_file, is_local=self.is_alone or placement.is_local)
             self._default_view = self.group.view
 
     def update(self, **fields: Any) -> None:

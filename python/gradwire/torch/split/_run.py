@@ -154,7 +154,7 @@ class Split:
                      f"checkpoint: {self._checkpoint is not False}\ncompute_dtype: {self._compute_dtype}", are_open)
         is_fixed = self._membership.is_launched or self._membership.is_alone
         if not any(are_open):
-            self._membership.open_default_group()
+            self._membership.open_default_group(self._key_file)
         source = self._find_source(must_fit=is_fixed and not any(are_open))
         build: Callable[[], Model]
         if isinstance(given, nn.Module):
