@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """`gradwire finetune` and `gradwire check`. The oracle for tokens, masks and losses is plain transformers."""
+import bz2
 import contextlib
 import csv
 import gzip
@@ -83,6 +84,8 @@ SAVED = {
                                  for text, answer in PAIRS]).encode(),
     "alpaca.json": json.dumps(ALPACA, indent=2).encode("utf-16"),
     "wrapped.json": json.dumps({"version": 1, "data": ALPACA}, indent=1).encode(),
+    "rows.json": ('{"data": [\n' + ",\n".join(map(json.dumps, ALPACA)) + "\n]}").encode(),
+    "fast.jsonl.bz2": bz2.compress(lines(CHATS).encode(), 1),
     "indented.jsonl": "\n".join(json.dumps(record, indent=2) for record in ALPACA).encode("utf-16-le"),
     "excel.csv": table([["Export"], [], ["Prompt ", "Completion"], *PAIRS, ["", ""]], delimiter=";").encode("cp1252"),
     "tabs.tsv": table([["question", "answer"], *PAIRS], delimiter="\t").encode(),
@@ -151,6 +154,12 @@ class Data(Case):
                 ("a.txt", "Привет".encode("cp1251"), "--encoding"), ("absent", None, "does not exist")):
             with self.subTest(message):
                 self.assertRaisesRegex(InputError, message, self.prepare, name, contents)
+
+    def test_no_part_of_a_prompt_is_dropped(self):
+        for record in ({"instruction": "a", "input": "b", "context": "c", "output": "d"},
+                       {"\ufeffinstruction": "a", "context": "b", "question": "c", "answer": "d"},
+                       {"prompt": "a\n\nb", "context": "b", "question": "c", "answer": "d"}):
+            self.assertEqual(Layouts().read(record).messages, chat("a\n\nb\n\nc", "d"))
 
     def test_truncation_is_counted(self):
         long = [{"messages": chat("a", "b" * 99)}, {"messages": chat("a" * 99, "b")}]

@@ -13,7 +13,8 @@ from typing import Any, TextIO
 from ..cli._terminal import log
 from ..errors import InputError
 
-_COMPRESSED: dict[bytes, Callable[..., Any]] = {b"\x1f\x8b": gzip.open, b"BZh91AY": bz2.open, b"\xfd7zXZ": lzma.open}
+_COMPRESSED: dict[bytes, Callable[..., Any]] = {b"\x1f\x8b": gzip.open, b"\xfd7zXZ": lzma.open,
+                                                **{b"BZh%d1AY" % level: bz2.open for level in range(1, 10)}}
 _REFUSED = {b"PK\x03\x04": "a ZIP archive or an Office file", b"\xd0\xcf\x11\xe0": "an Office file", b"%PDF-": "a PDF",
             b"\x28\xb5\x2f\xfd": "compressed with zstd", b"{\\rtf": "rich text"}
 _MARKS = {codecs.BOM_UTF32_LE: "utf-32", codecs.BOM_UTF32_BE: "utf-32", codecs.BOM_UTF8: "utf-8-sig",

@@ -193,7 +193,8 @@ class DataFile:
         if not (is_named or is_like_json):
             return None
         starts_twice = sum(bool(re.match(r"\{.*\},?$", line)) for line in lines) > 1 and lines[0].lstrip()[0] != "["
-        if starts_twice and lines[0] != "{" or len(lines) > 1 and _value_at(lines[0].lstrip()) is not None:
+        is_wrapped = bool(lines) and (lines[0] == "{" or lines[0].endswith("["))
+        if starts_twice and not is_wrapped or len(lines) > 1 and _value_at(lines[0].lstrip()) is not None:
             return "JSON Lines"
         if head.lstrip(_BLANK).startswith("{") and not self._layouts.is_record(_value_at(head.lstrip(_BLANK))):
             for match in re.finditer(r'("[^"\n]{0,200}")\s*:\s*(\[)\s*(?=\{)', head):

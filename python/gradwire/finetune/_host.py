@@ -35,6 +35,7 @@ from ._settings import Settings, checked
 from ._tokens import FILES, TRAINING, VALIDATION, TokenSamples
 
 _LR_LORA, _LR_FULL = 5e-4, 5e-5
+_IMPORTING = ("auto_mapping", "megatron_config", "megatron_core")  # keys by which PEFT imports a module
 # A run resumes only with the same values of these.
 _IDENTIFYING = ("steps", "epochs", "full", "context", "validation", "fields", "encoding", "batch", "lr", "rank",
                 "micro_batch", "precision", "split")
@@ -83,6 +84,8 @@ def _complete_adapter(directory: Path, model: str) -> None:
     """A member knows the base model only by its place in the job's directory."""
     name = os.path.abspath(model) if os.path.isdir(model) else model
     config = {**read_object(directory / ADAPTER_CONFIG), "base_model_name_or_path": name}
+    for key in _IMPORTING:
+        config.pop(key, None)
     (directory / ADAPTER_CONFIG).write_text(json.dumps(config, indent=2) + "\n")
     (directory / "README.md").unlink(missing_ok=True)
 
@@ -100,12 +103,20 @@ def _complete(args: argparse.Namespace, out: Path, files: dict[str, Path], token
     if args.merge or args.full:
         tokenizer.save_pretrained(out / "model")
         print(f"saved the model in {out / 'model'}")
+    if not args.merge and (stale := out / ("adapter" if args.full else "model")).exists():
+        log(f"warning: {stale} is not from this run")
+
+
+def _default_out(args: argparse.Namespace) -> Path:
+    """Files of one name in different directories must not replace each other's results."""
+    place = hashlib.sha256(os.fsencode(f"{args.model}\0{args.data.absolute()}")).hexdigest()[:6]
+    return RUNS / f"{Path(os.path.abspath(args.model)).name}-{args.data.name.partition('.')[0]}-{place}"
 
 
 def fine_tune(args: argparse.Namespace) -> int:
     if args.full and args.precision in ("bfloat16", "nf4"):
         raise InputError("--frozen-bf16 and --frozen-nf4 are for frozen weights, and --full has none")
-    out = args.out or RUNS / f"{Path(os.path.abspath(args.model)).name}-{args.data.name.partition('.')[0]}"
+    out = args.out or _default_out(args)
     check_is_file(args.data)
     config, tokenizer = read_config(args.model), load_tokenizer(args.model)
     files = find_files(args.model)

@@ -86,8 +86,8 @@ def main(directory: Path) -> int:
         member = _Member(directory.absolute())
         (member.train_split if member.settings.split else member.train_whole)()
     except torch.OutOfMemoryError:
-        log("error: this machine's device is out of memory; free some, or give the host a lower --micro-batch or "
-            "--context")
+        log("error: this machine's device is out of memory; free some, or start again on the host with a different "
+            "--out and a lower --micro-batch or --context")
         return 1
     except (Error, OSError) as error:
         log(f"error: {error}")

@@ -12,7 +12,7 @@ Message = dict[str, Any]
 _CHATS = ("messages", "conversations", "conversation", "dialogue", "dialog", "chat")
 _PROMPTS = ("instruction", "prompt", "question", "query", "problem", "user", "human", "input")
 _ANSWERS = ("output", "completion", "response", "answer", "assistant", "solution", "target")
-_CONTEXTS = ("input", "context")
+_CONTEXTS = ("input", "context", "question", "query", "problem")  # that continue the prompt
 _SYSTEMS = ("system", "system_prompt")
 _SPEAKERS, _CONTENTS = ("role", "from", "speaker"), ("content", "value", "text", "parts")
 _ROLES = {"system": "system", "developer": "system", "user": "user", "human": "user", "assistant": "assistant",
@@ -35,7 +35,7 @@ class Conversation(NamedTuple):
 
 
 def _key(name: object) -> str:
-    return re.sub(r"[\s-]+", "_", str(name).strip().casefold())
+    return re.sub(r"[\s-]+", "_", str(name).lstrip("\ufeff").strip().casefold())
 
 
 def quoted(value: object) -> str:
@@ -125,7 +125,7 @@ def _turns(role: str, name: str, value: Any) -> list[Message]:
     return [{"role": role, "content": _text(name, value)}]
 
 
-def _pair(fields: dict[str, Any], prompt: str, answer: str, context: str | None) -> list[Message]:
+def _pair(fields: dict[str, Any], prompt: str, answer: str, contexts: list[str]) -> list[Message]:
     messages = []
     for earlier in _list("history", fields.get("history")):
         if isinstance(earlier, list) and len(earlier) == 2:
@@ -133,8 +133,11 @@ def _pair(fields: dict[str, Any], prompt: str, answer: str, context: str | None)
         else:
             messages.append(_message(earlier))
     messages += _turns("user", prompt, fields[prompt])
-    if context and (text := _text(context, fields[context])):
-        messages[-1]["content"] += f"\n\n{text}"
+    for context in contexts:
+        text = _text(context, fields[context])
+        # A prepared `prompt` often includes the other fields already.
+        if text and not (prompt == "prompt" and text in messages[-1]["content"]):
+            messages[-1]["content"] += f"\n\n{text}"
     if not messages[-1]["content"]:
         raise BadRecord(f"{prompt} is empty")
     if _is_empty(fields[answer]):
@@ -192,8 +195,8 @@ class Layouts:
         fields = {_key(name): value for name, value in record.items()}
         match self._select(fields):
             case [prompt, answer]:
-                context = None if self._chosen else _first((name for name in _CONTEXTS if name != prompt), fields)
-                return _conversation(_pair(fields, prompt, answer, context), fields)
+                contexts = [] if self._chosen else [name for name in _CONTEXTS if name != prompt and name in fields]
+                return _conversation(_pair(fields, prompt, answer, contexts), fields)
             case [name] if name in _CHATS or self._chosen and isinstance(fields[name], list):
                 return _conversation(list(map(_message, _list(name, fields[name]))), fields)
             case [name]:
