@@ -130,7 +130,7 @@ static void fill_cell(const struct search *s, int32_t position, int32_t end)
     struct cell *best = cell_at(s, position, end);
     struct span span = span_begin(s, position);
 
-    *best = (struct cell){INFINITY, INFINITY, 0};
+    *best = (struct cell){(double)INFINITY, (double)INFINITY, 0};
     if (end < p->layer_count && !p->layers[end - 1].may_cut)
         return;
     for (int32_t first = end - 1; first >= start_of(s) + position; first--) {
