@@ -83,10 +83,10 @@ class Installed(unittest.TestCase):
     def test_the_example_trains_the_same_adapter_with_and_without_split(self):
         self.make_model_and_text()
         common = [EXAMPLE, *f"base text --context {CONTEXT} --steps 12 --lr 0.02 --device cpu".split()]
-        outputs = {"whole": self.torchrun(*common, "--mode", "sync", "--out", "whole"),
-                   "split": self.torchrun(*common, "--split", "--out", "split")}
+        outputs = {"whole": self.torchrun(*common, "--mode", "sync", "--out", "whole")}
         (events,) = self.dir.glob("runs/*-group-*/events.log")
         self.assertRegex(events.read_text(), r"plan .* nodes=2 ")
+        outputs["split"] = self.torchrun(*common, "--split", "--out", "split")
         self.assertIn("the plan for 2 ranks", outputs["split"])
         for out, output in outputs.items():
             loss = loss_of(PeftModel.from_pretrained(self.base(), self.dir / out))
