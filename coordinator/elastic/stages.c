@@ -269,7 +269,7 @@ void stages_install(struct stages *stages, const struct stages_config *config, u
             for (; rank > 0 && seniority(ranked[rank - 1]) > seniority(at); rank--)
                 ranked[rank] = ranked[rank - 1];
             ranked[rank] = at;
-        } else if (at->role == ROLE_ACTIVE) {
+        } else if (at->role == ROLE_ACTIVE || (at->role == ROLE_NEW && is_overdue(config, at))) {
             if (is_overdue(config, at))
                 actions_event(members->out, EVENT_STANDBY,
                               "node=%s reason=\"it has held up the other ranks for too long\"",

@@ -220,6 +220,19 @@ class Data(Case):
             self.assertRaises(InputError, TokenSamples, Path("data"), TRAINING, 280)
 
 
+class Results(Case):
+    def test_a_received_adapter_config_names_no_module_to_import(self):
+        config = Path("adapter_config.json")
+        config.write_text(json.dumps({"r": 8, "auto_mapping": {"parent_library": "os"}, "megatron_core": "os"}))
+        _host._complete_adapter(Path(), "base")
+        self.assertEqual(json.loads(config.read_text()), {"r": 8, "base_model_name_or_path": "base"})
+
+    def test_files_of_one_name_get_different_directories(self):
+        outs = {_host._default_out(mock.Mock(model="base", data=Path(name)))
+                for name in ("a/train.jsonl", "b/train.jsonl", "a/train.v2.jsonl", "a/train.jsonl")}
+        self.assertEqual(len(outs), 3)
+
+
 class Answers(Case):
     def test_answers_end_with_their_end_token_in_any_template(self):
         turns = "{% for m in messages %}TURN{% endfor %}{% if add_generation_prompt %}assistant:{% endif %}"

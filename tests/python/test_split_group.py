@@ -13,9 +13,10 @@ from unittest import mock
 
 from children import LIMIT_S, Child, free_port
 from test_split import ADAM, MODELS, WINDOWS, Case, in_directory, plain_loop, pretrained, train  # isort: skip
-from gradwire import MismatchError
+from gradwire import MismatchError, PeerError
 from gradwire._native import program
-from gradwire.torch.split import _run, _saving
+from gradwire.torch import Split
+from gradwire.torch.split import _run, _saving, _training
 
 
 def wait_for(condition):
@@ -35,9 +36,10 @@ class Changes(Case):
         self.address, self.events = f"127.0.0.1:{free_port()}", Path("group/events.log").absolute()
         self.oracle = Child(self, lambda: plain_loop(pretrained(MODELS / "llama"), WINDOWS, ADAM))
 
-    def coordinator(self, nodes):
+    def coordinator(self, nodes, *options):
         process = subprocess.Popen([program("coordinator"), "group", "--listen", self.address, "--out", "group",
-                                    "--nodes", str(nodes)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+                                    "--nodes", str(nodes), *options], stdout=subprocess.DEVNULL,
+                                   stderr=subprocess.DEVNULL)
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         return process
@@ -73,6 +75,53 @@ class Changes(Case):
         self.assertEqual(coordinator.wait(LIMIT_S), 0)
         self.assertTrue(self.has_logged("rewound step=1 from="))
         self.assertFalse(Path(name, "saved").exists())
+
+    def test_the_others_continue_after_a_drain_a_restart_of_the_coordinator_and_a_hang(self):
+        def after(run):
+            if run.steps <= 2 and run.is_main:
+                Path(f"../step-{run.steps}").write_text(os.path.basename(os.getcwd()))
+            if run.steps <= 2:
+                wait_for(Path(f"../go-{run.steps}").exists)
+            if run.steps == 1 and Path("drained").exists():
+                wait_for(run._membership.is_asked_to_stop)
+            if run.steps == 3 and not run.is_main:
+                time.sleep(LIMIT_S)
+
+        self.use_all_ranks()
+        self.enterContext(mock.patch.object(_training, "_SLOWEST", 1))  # one step lasts through the restart
+        coordinator, ranks = self.coordinator(3), {name: self.rank(name, after=after) for name in "abc"}
+        wait_for(lambda: Path("step-1").exists() and Path("step-1").read_text())
+        main = Path("step-1").read_text()
+        drained = min(set(ranks) - {main})
+        Path(drained, "drained").touch()
+        Path("go-1").touch()
+        subprocess.run([program("coordinator"), "drain", "group", drained], check=True, capture_output=True)
+        self.assertEqual(ranks[drained].exit_code(), 4)
+        wait_for(Path("step-2").exists)
+        coordinator.kill()
+        coordinator.wait()
+        self.coordinator(2, "--grace", "2")
+        Path("go-2").touch()
+        self.assert_like([ranks[main].result()], self.oracle.result(), pretrained(f"{main}/out").state_dict())
+        self.assertTrue(self.has_logged("held up the other ranks"))
+
+    def test_a_rank_lost_after_the_last_step_leaves_no_partial_result(self):
+        def unsaved(model, data, optimizer, **options):
+            with Split(model, **options) as run:
+                for _ in run.train(data, optimizer=optimizer, batch=len(data)):
+                    run.checkpoint()
+                if not run.is_main:
+                    wait_for(Path("../ended").exists)
+                    die()
+                Path("../ended").touch()
+                return list(run.state_dict())
+
+        self.use_all_ranks()
+        self.coordinator(2)
+        ranks = {name: self.rank(name, unsaved) for name in "ab"}
+        (name,) = [name for name, rank in ranks.items() if rank.exit_code() != -signal.SIGKILL]
+        self.assertRaisesRegex(PeerError, "not the whole model.*resume after step 1", ranks[name].result)
+        self.assertEqual([path.name for path in Path(name).glob("saved/step-*/finished")], [])
 
     def test_a_newcomer_takes_layers_and_no_step_is_lost(self):
         def paced(run):

@@ -42,10 +42,6 @@ class Group:
                 gathered[rank] = ctypes.string_at(*member.receive(self.view, peer, Tag.CONTROL))
         return gathered
 
-    def gather_tensor(self, own: Tensor) -> Tensor:
-        """(ranks, *own.shape)"""
-        return torch.tensor(self.gather(own.tolist()), dtype=own.dtype)
-
     def gather(self, value: Any) -> list[Any]:
         """Every rank's value, as JSON gives it back."""
         return list(map(json.loads, self._gather_bytes(json.dumps(value).encode())))

@@ -65,7 +65,7 @@ def with_shapes(group: Group, model: Model, micro_batches: list[MicroBatch]) -> 
         read = [_read(model, each) for each in micro_batches]
     except Exception as error:  # noqa: BLE001
         failure = error
-    sums = group.gather_tensor(torch.tensor([-1 if failure else checksum([crc for _, crc in read])])).flatten().tolist()
+    sums = group.gather(-1 if failure else checksum([crc for _, crc in read]))
     if -1 in sums:
         group.raise_any(failure)
     if rank := next((rank for rank, other in enumerate(sums) if other != sums[0]), 0):

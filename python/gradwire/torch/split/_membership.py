@@ -116,6 +116,8 @@ class Membership:
             while (status := self.status()).view <= self.group.view:
                 self._wait(self._member, self.group.view)
             self._wait(self._member, self.group.view)  # which tells the library that it is taken
+        if not self.is_launched:  # a restarted coordinator orders the ranks by it, and so keeps the main one
+            self.update(launch_rank=status.rank)
         self.group.enter(status.view, status.rank, status.size)
         self.run = status.run
 

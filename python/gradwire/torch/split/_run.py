@@ -197,13 +197,18 @@ class Split:
         checkpoints = self._training.checkpoints if self._training else None
         with self._cleanup:
             self._is_open = False
+            if not error and self._training and not self._has_failed_to_save:
+                try:
+                    self._finish(checkpoints)
+                except PeerError as failure:
+                    if not checkpoints:
+                        raise
+                    error = failure
             if isinstance(error, PeerError) and checkpoints:
                 start = f"resume after step {checkpoints.step}" if checkpoints.step else "start again"
                 raise PeerError(f"{error}; run the same command, on any number of machines, to {start}") from None
             if isinstance(error, Stopped):
                 log(str(error))
-            if not error and self._training and not self._has_failed_to_save:
-                self._finish(checkpoints)
 
     def _secure_result(self) -> bool:
         """Saves again if the result has gone with its rank. Returns whether a script has taken the state instead."""

@@ -149,8 +149,7 @@ class Training:
 
     def has_all_stages(self) -> bool:
         """Whether the ranks of this view hold all layers of the latest plan."""
-        held = self._group.gather([self._token, self._rank, sorted({stage.rank for stage in self.plan.stages})
-                                   if self.plan else []])
+        held = self._group.gather([self._token, self._rank, self._holders if self.plan else []])
         token, _, holders = max(held)
         return set(holders) <= {rank for own, rank, _ in held if own == token}
 
