@@ -21,6 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -225,12 +226,18 @@ struct rdt_config host_transport_config(uint32_t connections_max)
 }
 
 /* An endpoint touches little of its memory, which is gigabytes for a coordinator.  Without
- * MAP_NORESERVE, Linux refuses a block that is larger than the machine's RAM and swap. */
+ * MAP_NORESERVE, Linux refuses a block that is larger than the machine's RAM and swap.  `ulimit -d`
+ * counts all of a private mapping, touched or not, but no shared one, whose pages cost more to
+ * fault in. */
 static void *map_endpoint(void *context, size_t len)
 {
     struct host *host = context;
+    struct rlimit data = {.rlim_cur = RLIM_INFINITY};
+
+    getrlimit(RLIMIT_DATA, &data);
+    const int sharing = data.rlim_cur == RLIM_INFINITY ? MAP_PRIVATE : MAP_SHARED;
     void *memory =
-        mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+        mmap(NULL, len, PROT_READ | PROT_WRITE, sharing | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 
     assert(host->ep_len == 0);
     host->ep_len = len;

@@ -97,16 +97,14 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
     return err > 0 ? 0 : err == RDT_EINVAL ? EXIT_USAGE : EXIT_NOT_STARTED;
 }
 
-/* A connection takes 2.5 MB of address space.  Under `ulimit -v` or `ulimit -d`, most must remain
- * for the job. */
+/* A connection takes 2.5 MB of address space.  Under `ulimit -v`, most must remain for the job. */
 static uint32_t connections_max(void)
 {
-    struct rlimit limit = {.rlim_cur = RLIM_INFINITY}, data = limit;
+    struct rlimit limit = {.rlim_cur = RLIM_INFINITY};
     rlim_t count;
 
     getrlimit(RLIMIT_AS, &limit);
-    getrlimit(RLIMIT_DATA, &data);
-    count = (data.rlim_cur < limit.rlim_cur ? data.rlim_cur : limit.rlim_cur) / ADDRESS_SPACE_EACH;
+    count = limit.rlim_cur / ADDRESS_SPACE_EACH;
     if (count < CONNECTIONS_MIN)
         return CONNECTIONS_MIN;
     return count < MEMBERS_MAX ? (uint32_t)count : MEMBERS_MAX;

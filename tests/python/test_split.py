@@ -323,7 +323,7 @@ class Failures(Case):
     def test_launched_ranks_reserve_little_of_a_data_limit(self):
         def limited():
             used = _memory._numbers(Path("/proc/self/status"))["VmData"]
-            resource.setrlimit(resource.RLIMIT_DATA, (used + 600 * MB,) * 2)
+            resource.setrlimit(resource.RLIMIT_DATA, (used + 400 * MB,) * 2)
             return len(train(network(), ROWS)["losses"])
 
         self.assertEqual([rank.result() for rank in self.launched("ab", limited)], [4, 4])

@@ -6,6 +6,7 @@ import functools
 import json
 import os
 import re
+import resource
 import signal
 import socket
 import subprocess
@@ -21,7 +22,7 @@ from test_split import ADAM, MODELS, WINDOWS, Case, in_directory, plain_loop, pr
 from gradwire import MismatchError, PeerError
 from gradwire._native import program
 from gradwire.torch import Elastic, Split
-from gradwire.torch.split import _run, _saving, _training
+from gradwire.torch.split import _memory, _run, _saving, _training
 from test_join_network import NAT, Machine
 from torch import distributed as dist
 
@@ -101,6 +102,18 @@ class Changes(Case):
         self.assertEqual(coordinator.wait(LIMIT_S), 0)
         self.assertTrue(self.has_logged("rewound step=1 from="))
         self.assertFalse(Path(name, "saved").exists())
+
+    def test_ranks_train_under_a_data_limit_smaller_than_what_their_connections_reserve(self):
+        def limited(*arguments, **options):
+            used = _memory._numbers(Path("/proc/self/status"))["VmData"]
+            resource.setrlimit(resource.RLIMIT_DATA, (used + (400 << 20),) * 2)
+            return train(*arguments, **options)
+
+        self.use_all_ranks()
+        self.coordinator(2)
+        results = [rank.result() for rank in [self.rank(name, limited) for name in "ab"]]
+        (saved,) = Path().glob("[ab]/out")
+        self.assert_like(results, self.oracle.result(), pretrained(saved).state_dict())
 
     def test_the_others_continue_after_a_drain_a_restart_of_the_coordinator_and_a_hang(self):
         def after(run):

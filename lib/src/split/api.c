@@ -47,8 +47,8 @@ static uint64_t deadline(const void *state)
     return member->must_step ? 0 : rank_deadline(&member->rank, member->runner.worker);
 }
 
-/* Each reserves address space, which counts against `ulimit -v` and `ulimit -d`.  Two ranks may
- * dial each other at once, at every address.  Peers that get no connection are relayed. */
+/* Each reserves address space, which counts against `ulimit -v`.  Two ranks may dial each other at
+ * once, at every address.  Peers that get no connection are relayed. */
 static uint32_t connections_of(uint32_t launch_size)
 {
     const uint32_t for_all_addresses = 2 * CANDIDATES_MAX * launch_size;
