@@ -16,7 +16,8 @@ from .._console import muted
 from .._internals import FAKE_TENSOR_LOGGER, fake_tensors, map_tensors, observe_operations, tensors_in
 from ._model import Batch, Model, moved, tensors_of
 
-_TRIALS, _ENOUGH_S = 3, 1.0
+_TRIALS, _TRIALS_MIN = 12, 3  # of a layer; the first is a warm-up
+_SHORT_S, _LONG_S = 0.2, 1.0  # of timed trials, after which the minimum number will do, or fewer
 _CPU, _META = torch.device("cpu"), torch.device("meta")
 
 
@@ -115,7 +116,7 @@ class Profiler:
     def _time(self, index: int, device: torch.device) -> float:
         forwards = self._forwards(index, self.traces[index].inputs, device)
         times: list[float] = []
-        while len(times) < _TRIALS and sum(times[1:]) < _ENOUGH_S:  # the first run is a warm-up
+        while len(times) < _TRIALS and sum(times[1:]) < (_LONG_S if len(times) < _TRIALS_MIN else _SHORT_S):
             forward, start = next(forwards), time.perf_counter()
             _backward(forward())
             if device.type != "cpu":
