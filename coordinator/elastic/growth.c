@@ -13,7 +13,7 @@ static const double worthwhile = 0.03; /* of the time, for a member to save */
 static const double good_efficiency = 0.75;
 
 /* Rounds of so many steps double the samples that a loss takes.  A rough fit to simulations of
- * small models (docs/benchmarks/merge-rules.md), in which long rounds lose the merge rule's gain.
+ * small models (tools/bench/train/merge_rules.py), where long rounds lose the rule's gain.
  */
 static const double doubling_steps = 40;
 

@@ -20,7 +20,7 @@ static const double worthless_steps = 100;
 
 static const double follower_stretch_max = 8; /* of the period, for one follower's slow link */
 
-/* Long rounds cost more loss than four bits do (docs/benchmarks/merge-rules.md). */
+/* Long rounds cost more loss than four bits do (docs/design/merge-rule.md). */
 static const double int4_from_steps = 6;
 static const double int4_hysteresis = 1.5;
 

@@ -15,7 +15,7 @@
  * grow.  Keeping the norm instead would shorten it, which slows a run with a low learning rate.
  *
  * A matrix with more rows than columns, and at most `strip` columns, is one transposed strip.
- * docs/benchmarks/merge-rules.md measures the effect on training.
+ * tools/bench/train/merge_rules.py measures the effect on training.
  *
  * No allocation.  The last bits depend on the CPU, so members must not each compute a result that
  * they have to agree on.

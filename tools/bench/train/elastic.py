@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: MIT
 """How much sooner do 2, 4 and 8 machines reach a loss with gradwire.torch.Elastic, and with its peers?
 
-  PYTHON_WITH_TORCH tools/bench/train/elastic.py --json docs/benchmarks/elastic.jsonl [--budget MINUTES]
-  tools/bench/train/elastic.py --from docs/benchmarks/elastic.jsonl --write docs/benchmarks/elastic.md
+  PYTHON_WITH_TORCH tools/bench/train/elastic.py --json build/bench/elastic.jsonl [--budget MINUTES]
+  tools/bench/train/elastic.py --from build/bench/elastic.jsonl --write build/bench/elastic.md
 
 Needs a release build (in build, or $GRADWIRE_BUILD), root, iproute2, dict-gcide, torchft, transformers, peft and two
 idle cores. The most important runs come first. Runs that have a result in the --json file are skipped, except those of

@@ -12,7 +12,7 @@ PAGE = """# Elastic training of large models
 
 What [`Elastic`](../../docs/guide/elastic.md) costs in memory and time as models grow.
 A *copy* is the trainable weights in
-float32. [Another page](../../docs/benchmarks/elastic.md) measures the time to a given loss.
+float32. The [results](../../docs/benchmarks/README.md#elastic) give the time to a given loss.
 
 {sections}
 

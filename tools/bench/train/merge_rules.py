@@ -2,7 +2,7 @@
 """Which rule for merging the members' weight deltas gets the most from each sample? A simulation in one process.
 
   PYTHON_WITH_TORCH tools/bench/train/merge_rules.py --json FILE [--write PAGE]
-  tools/bench/train/merge_rules.py --from docs/benchmarks/merge-rules.jsonl --write docs/benchmarks/merge-rules.md
+  tools/bench/train/merge_rules.py --from build/bench/merge-rules.jsonl --write build/bench/merge-rules.md
 
 Needs dict-gcide and dataset-fashion-mnist, and about 35 minutes of one core. Nothing depends on timing, so the machine
 need not be idle. Runs that are already in FILE are not repeated.

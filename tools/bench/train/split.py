@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: MIT
 """Speed, memory and traffic of a model that gradwire.torch.Split divides over ranks, beside one process and FSDP2.
 
-  PYTHON_WITH_TORCH tools/bench/train/split.py --json docs/benchmarks/split.jsonl [SUITE ...]
-  tools/bench/train/split.py --from docs/benchmarks/split.jsonl --write docs/benchmarks/split.md
+  PYTHON_WITH_TORCH tools/bench/train/split.py --json build/bench/split.jsonl [SUITE ...]
+  tools/bench/train/split.py --from build/bench/split.jsonl --write build/bench/split.md
 
 Needs a release build (in build, or $GRADWIRE_BUILD), root, iproute2, dict-gcide, transformers, peft, 8 GiB of memory
 and an idle machine. Only `speed` and `recovery` are timed; `8b` also needs bitsandbytes and 12 GiB. Results accumulate,
