@@ -149,7 +149,9 @@ static int inspect_table(struct init *init, const char *path)
     if (!is_given(init, "data.csv.errors_missing"))
         data->csv.errors_missing = profile.has_error_cells;
     printf("%s: %" PRIu64 " rows, %zu columns\n", args->first, profile.rows, profile.count);
-    const int err = columns ? 0 : guess_answer(init, &profile);
+    int err = init_columns_check(data, &profile, !columns, &init->error);
+    if (!err && !columns)
+        err = guess_answer(init, &profile);
     if (!err)
         init_columns_choose(args, data, &profile);
     init->task.is_table = true;

@@ -257,6 +257,43 @@ static void choose_use(struct choice *choice)
     }
 }
 
+/* The label or target is no feature anyway, so dropping it contradicts only a guess. */
+static const char *find_contradiction(const struct choice *choice, bool is_guessed)
+{
+    const struct config_data *data = choice->data;
+    const bool is_dropped = is_listed(choice, data->drop);
+    const bool is_date = is_listed(choice, data->encoding.dates);
+    const bool is_text = is_listed(choice, data->encoding.text);
+
+    if (choice->column->is_answer)
+        return is_guessed && is_dropped ? "data.columns.drop, but seems to be the one to predict; "
+                                          "use --label or --target"
+                                        : NULL;
+    if (is_dropped)
+        return is_listed(choice, data->keep) ? "both data.columns.keep and data.columns.drop"
+                                             : NULL;
+    if (is_listed(choice, data->categorical) && (is_date || is_text))
+        return is_date ? "both data.columns.categorical and data.columns.dates"
+                       : "both data.columns.categorical and data.columns.text";
+    return is_date && is_text ? "both data.columns.dates and data.columns.text" : NULL;
+}
+
+int init_columns_check(struct config_data *data, const struct nn_profile *profile, bool is_guessed,
+                       struct nn_error *error)
+{
+    for (struct choice choice = {.data = data}; choice.idx < profile->count; choice.idx++) {
+        choice.column = &profile->columns[choice.idx];
+        const char *problem = find_contradiction(&choice, is_guessed);
+
+        if (problem) {
+            text_format(error->text, sizeof error->text, "column '%.60s' is in %s",
+                        choice.column->name, problem);
+            return -1;
+        }
+    }
+    return 0;
+}
+
 void init_columns_choose(const struct args *args, struct config_data *data,
                          const struct nn_profile *profile)
 {

@@ -9,6 +9,10 @@
 #include <cluster/config/config.h>
 #include <nn/data.h>
 
+/* Fails if the given keys contradict each other, or a column to predict that was guessed. */
+int init_columns_check(struct config_data *data, const struct nn_profile *profile, bool is_guessed,
+                       struct nn_error *error);
+
 /* Fills the keys of data.columns, and prints a line for each column.  A key of the robust encoding
  * that was given with --set stays as it is. */
 void init_columns_choose(const struct args *args, struct config_data *data,

@@ -175,6 +175,11 @@ def guesses():
     assert "'x' in column 'grade' is not a number" in init("columns.categorical=[]", code=2).stderr
     init("columns.categorical=level")
     assert '"categorical": ["level", "grade"]' in pathlib.Path("run.json").read_text()
+    for one, other in (("keep", "drop"), ("dates", "text"), ("categorical", "dates"), ("categorical", "text")):
+        said = init(f"columns.{one}=grade", f"columns.{other}=#4", code=2).stderr
+        assert f"'grade' is in both data.columns.{one} and data.columns.{other}" in said, said
+    init("columns.keep=level", "columns.drop=row,y", "columns.categorical=y,row")
+    assert "use --label or --target" in run("init", "t.csv", "--set", "data.columns.drop=y", code=2).stderr
     assert "data.validation: is 0" in init("validation=0", code=2).stderr
     assert "data.csv.sheet does not apply" in init("csv.sheet=2023", code=2).stderr
     pathlib.Path("t.csv").write_text('{"a": 1, "y": 2}')

@@ -92,6 +92,13 @@ class EstimatorTest(unittest.TestCase):
         self.assertRegex(said, "-999 in column 'level' counts as missing.*data.columns.sentinels")
         self.assertRegex(model.report_, r"area +integer +0 +feature")
 
+    def test_overlapping_settings_name_the_one_that_applies(self):
+        x = pd.DataFrame({"day": pd.date_range("2023-01-01", periods=60), "heat": SALES.heat[:60]})
+        settings = {"data.columns.dates": ["day"], "data.columns.text": "#1"}
+        with self.assertWarnsRegex(UserWarning, "text does not apply to column '#1', .* data.columns.dates"):
+            model = Regressor(epochs=1, settings=settings).fit(x, SOLD[:60])
+        self.assertRegex(model.report_, "day .* date or time")
+
     def test_every_format_gives_the_same_predictions(self):
         x = pd.DataFrame({"at": pd.date_range("1969-11-01", periods=60, freq="7001h", tz="+09:00"),
                           "shop": SALES.shop[:60].astype("category"), "heat": SALES.heat[:60], "wet": SOLD[:60] > 55})

@@ -151,6 +151,7 @@ static void skip_all(struct frame *frame)
 
 static int set_types(struct frame *frame, const char *list, enum column_type type)
 {
+    const char *keep = frame->load->options->keep;
     char name[CELL_TEXT_MAX];
     size_t idx;
 
@@ -160,6 +161,12 @@ static int set_types(struct frame *frame, const char *list, enum column_type typ
         if (err)
             return err;
         struct frame_column *column = &frame->columns[idx];
+        if (type == COLUMN_SKIPPED && column->type == COLUMN_AUTO && keep && *keep) {
+            nn_note_warning(frame->load->notes, frame->load->path,
+                            "data.columns.keep does not apply to column '%s', which is also in "
+                            "data.columns.drop",
+                            name);
+        }
         if (!column->is_answer && (type != COLUMN_TEXT || column->type != COLUMN_SKIPPED))
             column->type = type;
         if (idx == 0)

@@ -12,6 +12,15 @@ enum setting {
     SETTING_SENTINEL
 };
 
+/* The setting that has already decided what the column is. */
+static const char *earlier_key(const struct frame *frame, size_t idx)
+{
+    if (frame->columns[idx].is_answer)
+        return frame->load->source->answers == NN_LABELS ? "data.train.label" : "data.train.target";
+    return frame->columns[idx].type == COLUMN_TEXT ? "data.columns.categorical"
+                                                   : "data.columns.dates";
+}
+
 static int set_roles(struct frame *frame, const char *list, enum role role)
 {
     char name[CELL_TEXT_MAX];
@@ -29,9 +38,8 @@ static int set_roles(struct frame *frame, const char *list, enum role role)
         } else if (frame->columns[idx].type != COLUMN_SKIPPED ||
                    (earlier != ROLE_NUMBER && earlier != role)) {
             nn_note_warning(frame->load->notes, frame->load->path,
-                            "data.columns.%s does not apply to column '%s', which a different "
-                            "setting makes a label, target, category or date",
-                            role == ROLE_DATE ? "dates" : "text", name);
+                            "data.columns.%s does not apply to column '%s', which is also in %s",
+                            role == ROLE_DATE ? "dates" : "text", name, earlier_key(frame, idx));
         }
     }
     return NN_OK;
