@@ -238,6 +238,57 @@ START_TEST(robust__times_are_read_in_the_zone_of_training)
 }
 END_TEST
 
+START_TEST(robust__converted_times_follow_daylight_saving_time)
+{
+    enum { INPUTS = 47 };
+    struct nn_schema *schema = fit("d,y\n2021-01-05 06:00Z,1\n2021-06-05 07:00+01:00,2\n"
+                                   "2021-07-05 07:00+01:00,2\n2021-08-05 07:00+01:00,2\n",
+                                   (struct nn_robust){.dates = "d"});
+
+    expect_same(schema, "d\n2021-01-09 06:00\n", "d\n2021-01-09 15:00+09:00\n", INPUTS);
+    expect_same(schema, "d\n2021-07-09 06:00\n", "d\n2021-07-09 05:00Z\n", INPUTS);
+    ck_assert(has_note("converted, but some may be an hour off"));
+    expect_same(schema, "d\n2021-01-31 06:00\n", "d\n2021-01-31 06:00+01:00\n", INPUTS);
+    ck_assert_uint_eq(notes.count, 0);
+    nn_schema_free(schema);
+}
+END_TEST
+
+START_TEST(robust__dates_that_may_be_misread_are_named)
+{
+    static const struct {
+        const char *first, *last, *later, *said; /* said NULL: there is no warning */
+    } cases[] = {{"2020-01-01 6:00 EST", "2021-01-01 6:00 EST", "2020-05-05 6:00 PST",
+                  "in PST, but training had EST"},
+                 {"2020-01-01 6:00 EST", "2021-01-01 6:00 EST", "2020-05-05 6:00 EDT", NULL},
+                 {"2020-01-01 6:00 CET", "2021-01-01 6:00 CET", "2020-05-05 6:00 CEST", NULL},
+                 {"2020-01-01 6:00 EST", "2021-01-01 6:00 PST", "2020-05-05 6:00 PST", NULL},
+                 {"01/13/2020", "01/13/2021", "03.04.2020", "row 1 was read as 2020-03-04"},
+                 {"01/13/2020", "01/13/2021", "03-04-2020\n03-14-2020", NULL},
+                 {"01/13/2020", "01/13/2021", "3/4/2020", NULL},
+                 {"01/13/2020", "01/13/2021", "2020-03-04", NULL},
+                 {"01/13/20", "01/13/21", "03/04/20", NULL},
+                 {"2000-01-01", "2021-01-01", "20-03-04", "shorter years than in training"}};
+    float x[INPUTS_MAX];
+    char text[128];
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        snprintf(text, sizeof text, "d,y\n%s,1\n%s,2\n", cases[i].first, cases[i].last);
+        struct nn_schema *schema = fit(text, (struct nn_robust){.dates = "d"});
+
+        snprintf(text, sizeof text, "d\n%s\n", cases[i].later);
+        encode(schema, text, x, strchr(text, ':') ? 47 : 21);
+        ck_assert_msg(cases[i].said ? has_note(cases[i].said) : notes.count == 0, "%s", text);
+        nn_schema_free(schema);
+    }
+    nn_schema_free(fit("d,y\n15-03-21,1\n28-04-22,2\n", (struct nn_robust){.dates = "d"}));
+    nn_schema_free(fit("d,y\n01-03-05,1\n01-04-22,2\n", (struct nn_robust){.dates = "d"}));
+    ck_assert(!has_note("year last"));
+    nn_schema_free(fit("d,y\n21-03-15,1\n22-04-28,2\n", (struct nn_robust){.dates = "d"}));
+    ck_assert(has_note("year last"));
+}
+END_TEST
+
 START_TEST(robust__milliseconds_in_json_are_dates_in_any_year)
 {
     enum { INPUTS = 21 };
@@ -400,6 +451,8 @@ int main(void)
                                   robust__dates_give_trend_calendar_and_clock,
                                   robust__the_order_of_day_and_month_is_not_guessed_after_training,
                                   robust__times_are_read_in_the_zone_of_training,
+                                  robust__converted_times_follow_daylight_saving_time,
+                                  robust__dates_that_may_be_misread_are_named,
                                   robust__milliseconds_in_json_are_dates_in_any_year,
                                   robust__a_file_with_the_other_order_of_day_and_month_is_named,
                                   robust__units_are_removed_and_must_match,

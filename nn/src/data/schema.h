@@ -4,6 +4,7 @@
 
 /* The preprocessing fitted to training data.  Zeroed, it leaves numbers as they are. */
 
+#include "../text/date.h"
 #include "../text/names.h"
 #include "nn/data.h"
 
@@ -35,7 +36,11 @@ struct schema_column {
     bool is_elapsed; /* a date's number counts from the previous date column instead of 1970 */
     bool has_zone;
     int32_t zone_low, zone_high; /* the training dates' offsets from UTC, in seconds */
-    char unit[UNIT_BYTES_MAX];   /* of numbers: what follows them, or their % or currency sign */
+    /* If those are an hour apart: the months that had only the one, from January in bit 0. */
+    unsigned low_months, high_months;
+    char zone_name[DATE_ZONE_NAME_MAX]; /* the abbreviation that they share, such as EST, or "" */
+    unsigned spelling;                  /* the bits of all training dates (see date.h) */
+    char unit[UNIT_BYTES_MAX]; /* of numbers: what follows them, or their % or currency sign */
     double word_scale; /* the input of a word that is no key word; 0: words are not weighted */
     size_t key_words;  /* the first so many words */
 };

@@ -98,6 +98,13 @@ static json_t *pack_column(const char *name, const struct schema_column *column)
         out = set(out, "common", json_integer((json_int_t)column->common));
     if (column->has_zone)
         out = set(out, "zone", json_pack("[ii]", column->zone_low, column->zone_high));
+    if (column->low_months | column->high_months)
+        out = set(out, "zone_months",
+                  json_pack("[ii]", (int)column->low_months, (int)column->high_months));
+    if (column->zone_name[0])
+        out = set(out, "zone_name", json_string(column->zone_name));
+    if (column->spelling)
+        out = set(out, "spelling", json_integer(column->spelling));
     if (column->unit[0])
         out = set(out, "unit", json_string(column->unit));
     if (column->word_scale > 0) {
@@ -232,6 +239,22 @@ static bool unpack_spelling(struct schema_column *column, json_t *object)
            (column->role == ROLE_TEXT || column->word_scale == 0);
 }
 
+static bool unpack_date(struct schema_column *column, json_t *object)
+{
+    int low = 0, high = 0, spelling = 0;
+    const char *name = "";
+
+    if (json_unpack(object, "{s?[ii!] s?s s?i}", "zone_months", &low, &high, "zone_name", &name,
+                    "spelling", &spelling) ||
+        strlen(name) >= sizeof column->zone_name)
+        return false;
+    column->low_months = (unsigned)low;
+    column->high_months = (unsigned)high;
+    column->spelling = (unsigned)spelling;
+    memcpy(column->zone_name, name, strlen(name) + 1);
+    return true;
+}
+
 static bool unpack_column(struct nn_schema *schema, size_t idx, json_t *object)
 {
     struct schema_column *column = &schema->columns[idx];
@@ -252,8 +275,8 @@ static bool unpack_column(struct nn_schema *schema, size_t idx, json_t *object)
                        !unpack_names(&column->categories, categories)))
         return false;
     return (!range || unpack_range(column, range)) &&
-           (!schema->is_robust ||
-            (unpack_robust(column, object) && unpack_spelling(column, object)));
+           (!schema->is_robust || (unpack_robust(column, object) &&
+                                   unpack_spelling(column, object) && unpack_date(column, object)));
 }
 
 static bool has_robust_scaling(const struct nn_schema *schema)

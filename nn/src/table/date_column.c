@@ -3,14 +3,52 @@
 
 #include "../text/date.h"
 
+#include <string.h>
+
+enum { MONTHS = 12, FEBRUARY_2002 = 11719 /* a day since 1970 */ };
+
+struct span {
+    uint64_t count;
+    int32_t low, high;
+};
+
 /* What the column holds if it is read in one order. */
 struct reading {
-    uint64_t dates, ordered; /* cells that are valid; those of them that depend on the order */
-    uint32_t days;           /* a bit for each day of the month among the latter */
-    int32_t first, last;     /* their earliest and latest day */
-    bool has_day, has_time, has_points, has_zone;
-    int32_t zone_low, zone_high;
+    uint64_t dates;         /* cells that are valid */
+    struct span ordered;    /* the days of those that depend on the order */
+    struct span year_first; /* their days as yy-mm-dd */
+    uint32_t days;          /* a bit for each day of the month among them */
+    unsigned spelling;
+    bool has_day, has_time, has_points, has_several_names;
+    struct span zones, month_zones[MONTHS];
+    char zone_name[DATE_ZONE_NAME_MAX];
 };
+
+static void widen(struct span *span, int32_t value)
+{
+    if (span->count == 0 || value < span->low)
+        span->low = value;
+    if (span->count++ == 0 || value > span->high)
+        span->high = value;
+}
+
+static int32_t length_of(struct span span)
+{
+    return span.high - span.low;
+}
+
+static void add_zone(struct reading *reading, const struct date *date)
+{
+    if (date->has_zone)
+        widen(&reading->zones, date->zone);
+    if (date->has_zone && date->has_day)
+        widen(&reading->month_zones[nn_date_calendar(date->day).month - 1], date->zone);
+    if (!date->zone_name[0])
+        return;
+    if (!reading->zone_name[0])
+        memcpy(reading->zone_name, date->zone_name, sizeof reading->zone_name);
+    reading->has_several_names |= !nn_date_is_same_zone(reading->zone_name, date->zone_name);
+}
 
 static void add_cell(struct reading *reading, struct cell cell, bool day_first, bool counts_ms)
 {
@@ -21,18 +59,13 @@ static void add_cell(struct reading *reading, struct cell cell, bool day_first, 
     reading->dates++;
     reading->has_day |= date.has_day;
     reading->has_time |= date.second > 0 || !date.has_day;
-    if (date.has_zone && (!reading->has_zone || date.zone < reading->zone_low))
-        reading->zone_low = date.zone;
-    if (date.has_zone && (!reading->has_zone || date.zone > reading->zone_high))
-        reading->zone_high = date.zone;
-    reading->has_zone |= date.has_zone;
+    add_zone(reading, &date);
     if (!date.needs_order)
         return;
-    if (reading->ordered == 0 || date.day < reading->first)
-        reading->first = date.day;
-    if (reading->ordered == 0 || date.day > reading->last)
-        reading->last = date.day;
-    reading->ordered++;
+    widen(&reading->ordered, date.day);
+    if (date.year_first_day != 0)
+        widen(&reading->year_first, date.year_first_day);
+    reading->spelling |= date.spelling;
     reading->days |= UINT32_C(1) << nn_date_calendar(date.day).day;
     reading->has_points |= cell.len > 2 && (cell.at[1] == '.' || cell.at[2] == '.');
 }
@@ -46,10 +79,10 @@ static bool choose_order(const struct frame *frame, size_t idx, const struct rea
 
     if (load->options->robust.date_order != NN_DATES_AUTO)
         return load->options->robust.date_order == NN_DATES_DAY_FIRST;
-    if (month->dates != day->dates || day->ordered == 0)
+    if (month->dates != day->dates || day->ordered.count == 0)
         return day->dates > month->dates;
     /* No day is above 12.  The dates are then monthly, or lie close together. */
-    bool day_first = day->has_points || day->last - day->first < month->last - month->first;
+    bool day_first = day->has_points || length_of(day->ordered) < length_of(month->ordered);
     if (day->days == only_first || month->days == only_first)
         day_first = day->days == only_first;
     nn_note_warning(load->notes, load->path,
@@ -57,6 +90,38 @@ static bool choose_order(const struct frame *frame, size_t idx, const struct rea
                     "data.columns.date_order)",
                     nn_frame_name(frame, idx), day_first ? "day" : "month");
     return day_first;
+}
+
+static void fit_zones(struct schema_column *fitted, const struct reading *reading)
+{
+    fitted->has_zone = reading->zones.count > 0;
+    fitted->zone_low = reading->zones.low;
+    fitted->zone_high = reading->zones.high;
+    if (!reading->has_several_names)
+        memcpy(fitted->zone_name, reading->zone_name, sizeof fitted->zone_name);
+    for (unsigned i = 0; i < MONTHS && length_of(reading->zones) == DATE_HOUR_SECONDS; i++) {
+        const struct span month = reading->month_zones[i];
+
+        if (month.count > 0 && month.high == fitted->zone_low)
+            fitted->low_months |= 1u << i;
+        if (month.count > 0 && month.low == fitted->zone_high)
+            fitted->high_months |= 1u << i;
+    }
+}
+
+/* Days that are taken for years scatter the dates over decades.  Monthly dates such as 01/03/21
+ * would seem to lie close together too, in 2001. */
+static void warn_of_year_first(const struct frame *frame, size_t idx, const struct reading *reading)
+{
+    const struct span other = reading->year_first;
+
+    if (other.count == reading->ordered.count && other.high >= FEBRUARY_2002 &&
+        2 * length_of(other) < length_of(reading->ordered)) {
+        nn_note_warning(frame->load->notes, frame->load->path,
+                        "the dates in column '%s' were read with the year last; if it comes "
+                        "first, write it with four digits, as in 2021-03-15",
+                        nn_frame_name(frame, idx));
+    }
 }
 
 int nn_date_column_fit(struct schema_column *fitted, const struct frame *frame, size_t idx)
@@ -74,12 +139,12 @@ int nn_date_column_fit(struct schema_column *fitted, const struct frame *frame, 
         return err;
     fitted->day_first = choose_order(frame, idx, readings);
     fitted->lacks_order = frame->load->options->robust.date_order == NN_DATES_AUTO &&
-                          readings[0].ordered + readings[1].ordered == 0;
+                          readings[0].ordered.count + readings[1].ordered.count == 0;
     fitted->has_calendar = readings[fitted->day_first].has_day;
     fitted->has_clock = readings[fitted->day_first].has_time;
-    fitted->has_zone = readings[fitted->day_first].has_zone;
-    fitted->zone_low = readings[fitted->day_first].zone_low;
-    fitted->zone_high = readings[fitted->day_first].zone_high;
+    fitted->spelling = readings[fitted->day_first].spelling;
+    fit_zones(fitted, &readings[fitted->day_first]);
+    warn_of_year_first(frame, idx, &readings[fitted->day_first]);
     return NN_OK;
 }
 

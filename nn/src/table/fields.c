@@ -20,6 +20,10 @@ struct outcome {
         swapped; /* dates that are valid only in the expected order; only in the other */
     size_t first_swapped;
     uint64_t zoned, zoneless, converted; /* dates that state a zone; that do not; that were moved */
+    char other_zone[DATE_ZONE_NAME_MAX]; /* an abbreviation that contradicts training, or "" */
+    unsigned new_spelling;               /* the bits that training did not have */
+    size_t respelled_row;                /* an example of them */
+    int32_t respelled_day;
 };
 
 /* The fields that the longest text needs. */
@@ -95,18 +99,53 @@ static enum date_reading parse_date(const struct schema_column *column, enum nn_
     return DATE_VALID;
 }
 
-/* A zone that training did not have is converted to the nearest one that it had. */
+/* The offset that training had at this time of year, or else the nearest one that it had.  The
+ * clocks may change late in a month, so one of its offsets is replaced only if the neighbouring
+ * months agree. */
+static int32_t trained_zone(const struct schema_column *column, struct date date)
+{
+    const int32_t nearest = date.zone < column->zone_low    ? column->zone_low
+                            : date.zone > column->zone_high ? column->zone_high
+                                                            : date.zone;
+    const int month = nn_date_calendar(date.day).month - 1;
+    unsigned months = 1u << month;
+
+    if (nearest == date.zone)
+        months |= 1u << (month + 1) % 12 | 1u << (month + 11) % 12;
+    if ((column->low_months & months) == months)
+        return column->zone_low;
+    return (column->high_months & months) == months ? column->zone_high : nearest;
+}
+
 static struct date in_trained_zone(const struct schema_column *column, struct date date,
                                    struct outcome *outcome)
 {
     outcome->zoned += date.has_zone;
     outcome->zoneless += !date.has_zone && !date.is_unix;
-    if (!column->has_zone || !(date.has_zone || date.is_unix) ||
-        (date.zone >= column->zone_low && date.zone <= column->zone_high))
+    if (date.zone_name[0] && column->zone_name[0] &&
+        !nn_date_is_same_zone(date.zone_name, column->zone_name))
+        memcpy(outcome->other_zone, date.zone_name, sizeof outcome->other_zone);
+    if (!column->has_zone || !(date.has_zone || date.is_unix))
         return date;
-    outcome->converted++;
-    return nn_date_in_zone(date,
-                           date.zone < column->zone_low ? column->zone_low : column->zone_high);
+    const int32_t zone = trained_zone(column, date);
+    outcome->converted += zone != date.zone;
+    return nn_date_in_zone(date, zone);
+}
+
+/* Models from before the spelling was saved have none, although their dates needed an order. */
+static void check_spelling(const struct schema_column *column, const struct date *date, size_t row,
+                           struct outcome *outcome)
+{
+    const struct calendar calendar = nn_date_calendar(date->day);
+    const bool can_swap = calendar.day <= 12 && calendar.day != calendar.month;
+    const unsigned fresh = date->spelling & ~column->spelling;
+    const unsigned doubtful = can_swap ? fresh : fresh & DATE_SHORT_YEAR;
+
+    if ((column->spelling || column->lacks_order) && (doubtful & ~outcome->new_spelling)) {
+        outcome->new_spelling |= doubtful;
+        outcome->respelled_row = row;
+        outcome->respelled_day = date->day;
+    }
 }
 
 static bool read_date(const struct frame_walk *walk, const struct feature *feature, float *to,
@@ -130,8 +169,11 @@ static bool read_date(const struct frame_walk *walk, const struct feature *featu
         outcome->first_ambiguous = walk->row;
     if (reading != DATE_VALID || date.has_day != feature->trained->has_calendar)
         return false;
-    if (!walk->frame->load->fit)
+    if (!walk->frame->load->fit) {
+        if (date.needs_order)
+            check_spelling(feature->trained, &date, walk->row, outcome);
         date = in_trained_zone(feature->trained, date, outcome);
+    }
     to[0] = (float)(date.day + (double)date.second / DATE_DAY_SECONDS);
     to[FIELD_DAY] = (float)date.day;
     to[FIELD_SECOND] = (float)date.second;
@@ -205,7 +247,14 @@ static void report_zones(const struct frame *frame, const struct feature *featur
                         "column '%s' has %" PRIu64
                         " time%s in a different time zone than in training (%s); converted%s",
                         name, outcome->converted, plural(outcome->converted), range,
-                        trained->zone_low < trained->zone_high ? " to the nearer of these" : "");
+                        trained->zone_low < trained->zone_high ? ", but some may be an hour off"
+                                                               : "");
+    }
+    if (outcome->other_zone[0]) {
+        nn_note_warning(load->notes, load->path,
+                        "column '%s' has times in %s, but training had %s; they were not "
+                        "converted, so such predictions are unreliable",
+                        name, outcome->other_zone, trained->zone_name);
     }
     if (trained->has_zone && outcome->zoneless > 0) {
         nn_note_warning(load->notes, load->path,
@@ -242,6 +291,28 @@ static int report_order(const struct frame *frame, const struct feature *feature
     return NN_OK;
 }
 
+/* A different separator suggests a different order, unless a day above 12 or the user settles it.
+ * Nothing settles the century or the place of a two-digit year. */
+static void report_spelling(const struct frame *frame, const struct feature *feature,
+                            const struct outcome *outcome)
+{
+    const struct load *load = frame->load;
+    const bool has_order =
+        outcome->agreeing > 0 || load->options->robust.date_order != NN_DATES_AUTO;
+    const bool has_short_year = outcome->new_spelling & DATE_SHORT_YEAR;
+    const struct calendar read = nn_date_calendar(outcome->respelled_day);
+
+    if (has_short_year || (outcome->new_spelling && !has_order)) {
+        nn_note_warning(load->notes, load->path,
+                        "column '%s' has %s than in training, and row %zu was read as "
+                        "%d-%02d-%02d; if that is wrong, write dates as 2021-03-15%s",
+                        nn_frame_name(frame, feature->column),
+                        has_short_year ? "shorter years" : "a different date separator",
+                        outcome->respelled_row + 1, read.year, read.month, read.day,
+                        has_short_year ? "" : " or set data.columns.date_order");
+    }
+}
+
 /* A few impossible dates, such as 0000-00-00, stand for missing ones.  Many mean a wrong format. */
 static int report(const struct frame *frame, const struct feature *feature,
                   const struct outcome *outcome)
@@ -261,6 +332,7 @@ static int report(const struct frame *frame, const struct feature *feature,
     if (err)
         return err;
     report_zones(frame, feature, outcome);
+    report_spelling(frame, feature, outcome);
     if (strict && outcome->missing > 0)
         return nn_frame_fail(frame, outcome->first_missing, feature->column, "is a missing value");
     if (outcome->invalid > (strict ? 0 : outcome->valid))

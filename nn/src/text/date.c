@@ -8,10 +8,9 @@ enum {
     TEXT_MAX = 64,
     NUMBERS_MAX = 3,
     DIGITS_MAX = 14,
-    CENTURY_PIVOT = 69,  /* as in POSIX strptime: 69 is 1969, and 68 is 2068 */
-    EPOCH_DAY = 719162,  /* 1970-01-01, counted from 0001-01-01 */
-    CYCLE_DAYS = 146097, /* in 400 years */
-    ZONE_LETTERS_MAX = 5
+    CENTURY_PIVOT = 69, /* as in POSIX strptime: 69 is 1969, and 68 is 2068 */
+    EPOCH_DAY = 719162, /* 1970-01-01, counted from 0001-01-01 */
+    CYCLE_DAYS = 146097 /* in 400 years */
 };
 
 struct number {
@@ -27,6 +26,7 @@ struct parts {
     int32_t second; /* -1: no time */
     bool has_zone;
     int32_t zone;
+    struct cell zone_name;
 };
 
 static bool is_digit(char c)
@@ -74,11 +74,13 @@ static void take_zone(struct parts *parts, const char **at)
 {
     const struct cell word = word_at(*at + strspn(*at, " "));
     const bool is_abbreviation =
-        word.len >= 3 && word.len <= ZONE_LETTERS_MAX && word.at[word.len - 1] == 'T';
+        word.len >= 3 && word.len < DATE_ZONE_NAME_MAX && word.at[word.len - 1] == 'T';
 
     if (is_abbreviation || nn_cell_is_in(word, "z\nutc"))
         *at = word.at + word.len;
     parts->has_zone = nn_cell_is_in(word, "z\nutc\ngmt");
+    if (is_abbreviation)
+        parts->zone_name = word;
     const char *sign = *at + strspn(*at, " ");
     if ((*sign != '+' && *sign != '-') || !is_digit(sign[1]))
         return;
@@ -259,7 +261,13 @@ static bool read_numeric(const struct parts *parts, bool day_first, struct date 
         return n[2].digits <= 2 && set_day(date, n[0].value, n[1].value, n[2].value);
     if (separator == '.' && n[0].digits + n[1].digits + n[2].digits < 6) /* a version: 1.2.10 */
         return false;
+    struct date year_first = {.day = 0};
+
     date->needs_order = true;
+    date->spelling = separator == '/' ? DATE_SLASHES : separator == '.' ? DATE_POINTS : DATE_DASHES;
+    date->spelling |= n[2].digits == 2 ? DATE_SHORT_YEAR : 0;
+    if (set_day(&year_first, year_of(n[0]), n[1].value, n[2].value))
+        date->year_first_day = year_first.day;
     return set_day(date, year_of(n[2]), n[day_first].value, n[!day_first].value);
 }
 
@@ -279,6 +287,8 @@ bool nn_date_parse(struct cell cell, bool day_first, struct date *out)
     const bool valid = parts.month > 0   ? read_named(&parts, &date)
                        : parts.count > 0 ? read_numeric(&parts, day_first, &date)
                                          : parts.second >= 0;
+    if (!parts.has_zone && parts.zone_name.len > 0)
+        memcpy(date.zone_name, parts.zone_name.at, parts.zone_name.len);
     if (valid)
         *out = date;
     return valid;
@@ -322,6 +332,19 @@ struct date nn_date_in_zone(struct date date, int32_t zone)
     date.second = second - days * DATE_DAY_SECONDS;
     date.zone = zone;
     return date;
+}
+
+/* The length of "E" in EST and EDT, and of "CE" in CET and CEST. */
+static size_t region_len(const char *name)
+{
+    const size_t len = strlen(name);
+
+    return len < 2 ? 0 : len - 1 - (name[len - 2] == 'S' || name[len - 2] == 'D');
+}
+
+bool nn_date_is_same_zone(const char *name, const char *other)
+{
+    return region_len(name) == region_len(other) && strncmp(name, other, region_len(name)) == 0;
 }
 
 struct calendar nn_date_calendar(int32_t day)

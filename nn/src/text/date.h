@@ -11,6 +11,11 @@
 
 enum { DATE_DAY_SECONDS = 86400, DATE_YEAR_MIN = 1500, DATE_YEAR_MAX = 2500 };
 
+enum { DATE_ZONE_NAME_MAX = 6, DATE_HOUR_SECONDS = 3600 };
+
+/* How a date like 03/04/2021 is written.  Saved models hold these bits. */
+enum { DATE_SLASHES = 1, DATE_POINTS = 2, DATE_DASHES = 4, DATE_SHORT_YEAR = 8 };
+
 struct date {
     int32_t day;    /* since 1970-01-01; 0 for a time alone */
     int32_t second; /* of the day */
@@ -19,6 +24,9 @@ struct date {
     bool has_zone;    /* it states an offset, or UTC; abbreviations such as CST are ambiguous */
     bool is_unix;     /* it counts from 1970, in UTC or on a local clock */
     int32_t zone;     /* seconds ahead of UTC */
+    char zone_name[DATE_ZONE_NAME_MAX]; /* such an abbreviation, or "" */
+    unsigned spelling;                  /* 0 unless it needs an order */
+    int32_t year_first_day;             /* the day that it would be as yy-mm-dd; 0: there is none */
 };
 
 struct calendar {
@@ -34,6 +42,9 @@ bool nn_date_parse_ms(struct cell cell, struct date *out);
 
 /* The same instant on the clock of a different zone. */
 struct date nn_date_in_zone(struct date date, int32_t zone);
+
+/* Do two abbreviations name the same zone, in winter or summer?  EST and EDT do. */
+bool nn_date_is_same_zone(const char *name, const char *other);
 
 /* day: since 1970-01-01, in the year 1 or later. */
 struct calendar nn_date_calendar(int32_t day);

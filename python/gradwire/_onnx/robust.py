@@ -10,7 +10,8 @@ from .columns import Columns, features
 from .graph import Graph
 
 KEYS = {"name", "role", "categories", "range", "sentinel", "log", "bins", "knots", "mark_missing", "common", "open",
-        "calendar", "clock", "day_first", "lacks_order", "elapsed", "zone", "unit", "word_scale", "key_words"}
+        "calendar", "clock", "day_first", "lacks_order", "elapsed", "zone", "unit", "word_scale", "key_words",
+        "zone_months", "zone_name", "spelling"}
 _SPANS_TO_MISSING = 10  # a value so many ranges outside the training range counts as missing
 _LINEAR_MAX = 3  # deviations beyond which a value grows logarithmically
 _DAY_S = 86400
