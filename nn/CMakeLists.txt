@@ -83,6 +83,7 @@ add_library(nn STATIC
   src/table/hints.c
   src/table/selection.c
   src/table/settings.c
+  src/table/text_column.c
   src/table/vocabulary.c
   src/loader/channels.c
   src/loader/folder.c

@@ -119,6 +119,7 @@ def workbooks():
     assert "read as 0" in learn(workbook(zeros, settings='<calcPr fullCalcOnLoad="1"/>')).log
     sheets(model)
     layouts(model)
+    doubtful_cells()
     dates()
     damaged_workbooks()
 
@@ -172,6 +173,26 @@ def layouts(model):
     assert "chooses among: Notes, 2023" in run("init", "book.xlsx", "--label", "kind", "-o", "b.json", code=2).stderr
     assert "40 rows" in run("init", "book.xlsx", "--label", "kind", "-o", "b.json",
                             "--set", "data.csv.sheet=2023").stdout
+
+
+def doubtful_cells():
+    rows = [["name", "took", "wet", "kind"],
+            *([f"Plot {i % 4}", 900 * (i + 1), *row[2:]] for i, row in enumerate(ROWS))]
+    summary = [[None, "mean", "most"], [None, 3, 5]]
+    data = {"csv": {"layout": "detect"}, "columns": {"keep": ["name", "took", "wet"], "drop": ["name"]}}
+    beside = workbook([row + (summary[i] if i < 2 else []) for i, row in enumerate(rows)])
+    model = train({**table(beside, label="kind"), **data}, shape=[2])
+    assert "the cells in F:G look like a summary" in model.log, model.log
+    assert "keep does not apply to column 'name', which is also in data.columns.drop" in model.log, model.log
+
+    def said(more, scale=1):
+        new = [rows[0], *([row[0], row[1] * scale, *row[2:]] for row in rows[1:9]), *more]
+        return run("predict", model.dir, put("new.xlsx", workbook(new))).stderr
+
+    assert "warning" not in said([]) + said([], 1 / 50) + said([["Plot 9"], rows[9]])
+    assert "'took' seems to hold days" in said([], 1 / 86400)
+    assert "row 9 looks like a row of totals" in said([["Total", 900 * 36]])
+    assert "from line 11 look like footnotes" in said([[], ["Source: our survey"]])
 
 
 def dates():

@@ -337,6 +337,29 @@ START_TEST(robust__units_are_removed_and_must_match)
 }
 END_TEST
 
+START_TEST(robust__text_that_cannot_be_learned_is_named)
+{
+    static const struct {
+        const char *even, *odd, *said; /* each follows a number; said NULL: there is no warning */
+    } cases[] = {{" kg", "g", "'v' has numbers in several units (kg, g)"},
+                 {" Main", " Oak", NULL},
+                 {"A", "B", NULL},
+                 {" อาหารอร่อยมากและบริการดี", " ส่งช้ามากและกล่องเสียหาย", "'v' has text without"},
+                 {" อาหาร อร่อย มาก", " ส่ง ช้า มาก", NULL}};
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        char text[2048] = "v,y\n";
+
+        for (int k = 0; k < 16; k++)
+            snprintf(text + strlen(text), sizeof text - strlen(text), "%d%s,%d\n", k,
+                     k % 2 ? cases[i].odd : cases[i].even, k);
+        notes.count = 0;
+        nn_schema_free(fit(text, (struct nn_robust){.text = "v"}));
+        ck_assert_msg(cases[i].said ? has_note(cases[i].said) : !has_note("'v' has"), "%s", text);
+    }
+}
+END_TEST
+
 START_TEST(robust__weighted_words_put_key_words_first_and_fold_capitals)
 {
     enum { WORDS = 300 };
@@ -456,6 +479,7 @@ int main(void)
                                   robust__milliseconds_in_json_are_dates_in_any_year,
                                   robust__a_file_with_the_other_order_of_day_and_month_is_named,
                                   robust__units_are_removed_and_must_match,
+                                  robust__text_that_cannot_be_learned_is_named,
                                   robust__weighted_words_put_key_words_first_and_fold_capitals,
                                   robust__elapsed_time_is_exact_to_the_second,
                                   robust__wrong_settings_are_named,

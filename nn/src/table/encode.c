@@ -4,6 +4,7 @@
 
 #include "../data/classes.h"
 #include "../data/layout.h"
+#include "../text/date.h"
 #include "fields.h"
 #include "profile.h"
 #include "selection.h"
@@ -251,6 +252,45 @@ static void check_symbol(const struct frame *frame, const struct feature *featur
             nn_frame_name(frame, feature->column), symbol,
             trained->unit[0] ? trained->unit + (trained->unit[0] == ' ') : "none");
     }
+}
+
+/* pandas writes a duration to a workbook as a plain number of days, but a frame gives seconds.
+ * Values that small are not far outside the training range. */
+static void check_days(const struct frame *frame, size_t idx, const struct field *field)
+{
+    enum { SMALLER_MIN = 1000 };
+    const struct schema_column *trained = field->column;
+    double sum = 0, largest = 0;
+
+    if (trained->role != ROLE_NUMBER || !trained->has_range || !field->moments)
+        return;
+    for (size_t row = 0; row < frame->rows; row++) {
+        const double value = (double)*cell_at(frame, row, idx);
+
+        sum += isnan(value) ? 0 : value;
+        largest = fmax(largest, fabs(value));
+    }
+    const double seconds = DATE_DAY_SECONDS * sum / (double)frame->columns[idx].numbers;
+    if (largest > 0 && SMALLER_MIN * largest < nn_schema_undo_log(trained, field->moments->mean) &&
+        seconds <= nn_schema_undo_log(trained, trained->high)) {
+        nn_note_warning(frame->load->notes, frame->load->path,
+                        "column '%s' seems to hold days where training had seconds, as pandas "
+                        "writes durations to a workbook; if so, multiply it by 86400",
+                        nn_frame_name(frame, idx));
+    }
+}
+
+static void check_durations(const struct frame *frame, const struct selection *selection,
+                            size_t inputs)
+{
+    const struct nn_schema *schema = frame->load->schema;
+    struct layout layout;
+    const int err =
+        nn_layout_open(&layout, schema, schema->is_robust ? nn_layout_width(schema, 1) : inputs);
+
+    for (size_t i = 0; !err && i < layout.count; i++)
+        check_days(frame, selection->features[i].column, &layout.fields[i]);
+    nn_layout_close(&layout);
 }
 
 /* NA may be Namibia, unless the file also writes markers among its numbers. */
@@ -510,6 +550,8 @@ static int encode_frame(struct nn_dataset *data, struct frame *frame,
     summarize(frame, selection);
     if (load->fit)
         name_missing_categories(frame);
+    else if (frame->origin.format == ORIGIN_WORKBOOK && load->schema->names.count > 0)
+        check_durations(frame, selection, data->inputs);
     if (load->source->answers == NN_LABELS && frame->columns[selection->answers[0]].missing > 0)
         name_missing_labels(frame, selection->answers[0]);
     return load->schema->is_robust ? encode_fields(data, frame, selection)

@@ -23,6 +23,8 @@ struct pass {
     uint64_t totals;     /* rows that begin like a row of totals */
     bool has_caption;    /* the last row does */
     uint64_t line;       /* of the last row */
+    uint64_t note_line;  /* of the first row that looks like a footnote, or 0 */
+    bool has_inner_note; /* other rows follow that one */
     struct csv csv;
 };
 
@@ -259,6 +261,22 @@ static void warn_of_totals(const struct load *load, uint64_t line)
                     line);
 }
 
+/* A footnote has several words in the first cell, and leaves at least two others empty. */
+static void track_footnotes(const struct frame *frame, struct pass *pass,
+                            const struct record *record)
+{
+    const struct cell first = record->cells[0];
+    struct date date;
+
+    if (record->used > 1) {
+        pass->has_inner_note |= pass->note_line > 0;
+    } else if (pass->note_line == 0 && frame->width > 2 && frame->rows > 0 && first.len > 0 &&
+               memchr(first.at, ' ', first.len) && !nn_date_parse(first, true, &date) &&
+               !nn_date_parse(first, false, &date)) {
+        pass->note_line = record->line;
+    }
+}
+
 static int run_pass(struct frame *frame, struct pass *pass)
 {
     const uint64_t limit = frame->totals_row > 0 ? frame->totals_row : frame->load->source->limit;
@@ -286,6 +304,7 @@ static int run_pass(struct frame *frame, struct pass *pass)
             break;
         }
         pass->line = record.line;
+        track_footnotes(frame, pass, &record);
         err = parse_row(frame, pass, &record);
         if (done - released > RELEASE_BYTES)
             file_release(&frame->text, &released, done);
@@ -354,24 +373,58 @@ static bool settle_types(struct frame *frame)
     return found;
 }
 
-/* Parses again without the last row if that holds sums.  Predictions must line up with the rows. */
+/* Sets *out as nn_totals_find does. */
+static int find_totals(const struct frame *frame, const struct pass *pass, size_t *out)
+{
+    bool *is_numeric = calloc(frame->width, sizeof *is_numeric);
+
+    for (size_t i = 0; is_numeric && i < frame->width; i++)
+        is_numeric[i] = frame->columns[i].type == COLUMN_NUMBER;
+    const struct totals_table table = {frame->cells, is_numeric, frame->rows, frame->width,
+                                       pass->has_caption};
+    const bool ok = is_numeric && nn_totals_find(&table, out);
+    free(is_numeric);
+    return ok ? NN_OK : load_no_memory(frame->load);
+}
+
+/* Predictions must line up with the rows, so those that training would leave out are only named. */
+static int name_closing_rows(const struct frame *frame, const struct pass *pass)
+{
+    const struct load *load = frame->load;
+    const bool has_note = pass->note_line > 0 && !pass->has_inner_note;
+    size_t row = frame->rows;
+
+    if (load->source->layout == NN_LAYOUT_EXACT || frame->origin.format == ORIGIN_JSON ||
+        load->is_matrix)
+        return NN_OK;
+    const int err = find_totals(frame, pass, &row);
+    if (pass->has_caption && pass->totals == 1 && frame->rows > 1)
+        row = frame->rows - 1;
+    if (row < frame->rows) {
+        nn_note_warning(load->notes, load->path,
+                        "row %zu looks like a row of totals, but gets a prediction", row + 1);
+    }
+    if (has_note) {
+        nn_note_warning(load->notes, load->path,
+                        "the rows from line %" PRIu64 " look like footnotes, but get predictions",
+                        pass->note_line);
+    }
+    return err;
+}
+
+/* Parses again without the last row if that holds sums. */
 static int settle_totals(struct frame *frame, struct pass *pass)
 {
     const struct load *load = frame->load;
     size_t row = 0;
 
-    if (load->source->layout != NN_LAYOUT_DETECT || frame->totals_row > 0 ||
-        (load->source->answers == NN_UNLABELLED && !load->is_inspection))
+    if (load->source->answers == NN_UNLABELLED && !load->is_inspection)
+        return name_closing_rows(frame, pass);
+    if (load->source->layout != NN_LAYOUT_DETECT || frame->totals_row > 0)
         return NN_OK;
-    bool *is_numeric = calloc(frame->width, sizeof *is_numeric);
-    for (size_t i = 0; is_numeric && i < frame->width; i++)
-        is_numeric[i] = frame->columns[i].type == COLUMN_NUMBER;
-    const struct totals_table table = {frame->cells, is_numeric, frame->rows, frame->width,
-                                       pass->has_caption};
-    const bool ok = is_numeric && nn_totals_find(&table, &row);
-    free(is_numeric);
-    if (!ok)
-        return load_no_memory(load);
+    const int err = find_totals(frame, pass, &row);
+    if (err)
+        return err;
     if (row + 1 == frame->rows) {
         warn_of_totals(load, pass->line);
         frame->totals_row = row;

@@ -3,6 +3,7 @@
 
 #include "date_column.h"
 #include "settings.h"
+#include "text_column.h"
 #include "vocabulary.h"
 
 #include <stdio.h>
@@ -264,6 +265,8 @@ static int fit_column(struct selection *selection, struct frame *frame, size_t i
     if (load->fit->is_robust && fitted->role == ROLE_NUMBER)
         snprintf(fitted->unit, sizeof fitted->unit, "%s",
                  column->symbol && !column->unit[0] ? column->symbol : column->unit);
+    if (fitted->role == ROLE_CATEGORY || fitted->role == ROLE_TEXT)
+        nn_text_column_check(frame, idx);
     add_feature(selection, frame, idx, fitted);
     return fitted->role == ROLE_CATEGORY ? fit_categories(fitted, frame, idx)
            : fitted->role == ROLE_DATE   ? nn_date_column_fit(fitted, frame, idx)

@@ -20,6 +20,7 @@ struct merge {
 
 struct column {
     size_t count; /* of cells */
+    uint32_t last_row;
     bool has_name;
 };
 
@@ -128,8 +129,10 @@ static void count_columns(const struct sheet_cells *sheet, struct column *column
     const struct sheet_cell *cells = sheet->cells.bytes;
     size_t most = 0, start = 0;
 
-    for (size_t i = 0; i < count_of(sheet); i++)
+    for (size_t i = 0; i < count_of(sheet); i++) {
         columns[cells[i].column].count++;
+        columns[cells[i].column].last_row = cells[i].row;
+    }
     for (size_t i = 0, end; i < count_of(sheet); i = end) {
         end = row_end(sheet, i);
         most = end - i > most ? end - i : most;
@@ -193,6 +196,28 @@ static uint64_t find_last_row(const struct sheet_cells *sheet, const struct boun
     return last;
 }
 
+/* A summary has an empty column between it and the table, and ends in the upper half. */
+static void warn_of_summaries(const struct sheet_cells *sheet, const struct bounds *bounds,
+                              const struct column *columns, const struct load *load)
+{
+    const struct sheet_cell *cells = sheet->cells.bytes;
+    const uint32_t middle_row = cells[count_of(sheet) / 2].row;
+    char from[GRID_NAME_MAX], to[GRID_NAME_MAX];
+
+    for (size_t first = bounds->first, end; first <= bounds->last; first = end + 1) {
+        bool is_short = true;
+
+        for (end = first; end <= bounds->last && columns[end].count > 0; end++)
+            is_short &= columns[end].last_row < middle_row;
+        if (is_short && end > first) {
+            nn_note_warning(load->notes, load->path,
+                            "the cells in %s:%s look like a summary beside the table, but are read "
+                            "as columns of it; move them to a different sheet",
+                            nn_grid_column_name(first, from), nn_grid_column_name(end - 1, to));
+        }
+    }
+}
+
 static int find_table(struct bounds *bounds, const struct sheet_cells *sheet,
                       const struct load *load)
 {
@@ -202,6 +227,8 @@ static int find_table(struct bounds *bounds, const struct sheet_cells *sheet,
         return load_no_memory(load);
     count_columns(sheet, columns);
     find_columns(bounds, columns, GRID_COLUMNS_MAX);
+    if (load->fit)
+        warn_of_summaries(sheet, bounds, columns, load);
     free(columns);
     bounds->last_row = find_last_row(
         sheet, bounds, load->source->answers == NN_UNLABELLED && !load->is_inspection);
