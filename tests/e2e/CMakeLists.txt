@@ -49,7 +49,7 @@ foreach(case runs_once resumes mistakes)
   gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launch.py ${case})
 endforeach()
-foreach(case slurm mpirun mpich torchrun)
+foreach(case slurm mpirun mpich torchrun elastic)
   gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 300 LABELS e2e integration
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launchers.py ${case})
 endforeach()

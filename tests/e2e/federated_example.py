@@ -8,6 +8,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+import manual
 import numpy
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -27,12 +28,13 @@ def write_images(directory):
 
 def main(build, work):
     write_images(work)
-    subprocess.run([ROOT / "examples/federated/five_sites.py", work / "out", "--data", work, "--bin", build / "bin",
-                    "--set", "train.epochs=5"], check=True)
-    shards = [numpy.load(path) for path in work.glob("out/site*/train.npz")]
+    (work / "examples").symlink_to(ROOT / "examples")
+    subprocess.run([*manual.command("federated"), "--data", work, "--bin", build / "bin", "--set", "train.epochs=5"],
+                   cwd=work, check=True)
+    shards = [numpy.load(path) for path in work.glob("runs/federated/site*/train.npz")]
     assert sorted(number for shard in shards for number in shard["x"][:, -1]) == list(range(COUNT))
     assert max(len(set(shard["y"])) for shard in shards) == 8
-    assert json.loads((work / "out/run/summary.json").read_text())["test_accuracy"] == 1
+    assert json.loads((work / "runs/federated/run/summary.json").read_text())["test_accuracy"] == 1
 
     subprocess.run([ROOT / "tools/bench/federated/run", "loopback", "--seeds", "1", "--data", work, "--build", build,
                     "--json", work / "results.jsonl", "--write", work / "page.md"], check=True)
@@ -41,4 +43,4 @@ def main(build, work):
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as scratch:
-        main(Path(sys.argv[1]), Path(scratch))
+        main(Path(sys.argv[1]).resolve(), Path(scratch))

@@ -1,36 +1,24 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: MIT
-"""Runs the commands in the opening of each guide on built-in models, as they are written there.
+"""Runs the quick start, and the commands in the opening of each guide on built-in models, as they are written there.
 
-The opening is the text up to the second section.  The guides use fixed ports, so this runs in a network namespace
-that has only loopback.  The example's data is replaced by a few images, and the coordinator's host by 127.0.0.1.
+The guides use fixed ports, so this runs in a network namespace that has only loopback.  The example's data is replaced
+by a few images, and the coordinator's host by 127.0.0.1.
 """
 import os
 import pty
-import random
 import re
 import select
-import shlex
+import shutil
 import subprocess
 import sys
 
 import gradwire as e2e
+import manual
 from gradwire import BIN, ENDLESS, PATIENCE, ROOT, Place, check, finish, steps_done, wait_until, write_idx
 
 ISOLATED = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
-
-
-def blocks(guide, language):
-    opening = "".join(re.split(r"(?m)^## ", (ROOT / f"docs/guide/{guide}.md").read_text())[:2])
-    found = re.findall(rf"(?ms)^```{language}\n(.*?)^```", opening)
-    check(found, f"the opening of {guide}.md has no {language} block")
-    return found
-
-
-def commands(guide):
-    """Each as a list of words.  A line that is indented continues the command."""
-    text = "".join(blocks(guide, "sh")).replace("\\\n", "").replace("coordinator-host", "127.0.0.1")
-    return [words for line in re.split(r"\n(?! )", text) if (words := shlex.split(line, comments=True))]
+LOCAL = {"coordinator-host": "127.0.0.1"}
 
 
 def checkout(epochs=1):
@@ -40,7 +28,8 @@ def checkout(epochs=1):
     (place.path / "build").mkdir()
     (place.path / "build/bin").symlink_to(BIN)
     for name, count in (("train", 256), ("t10k", 20)):
-        write_idx(place.path / f"{name}-images-idx3-ubyte.gz", (count, 28, 28), random.Random(1).randbytes(count * 784))
+        bands = bytes(255 * (pixel // 78 == i % 10) for i in range(count) for pixel in range(784))  # one per class
+        write_idx(place.path / f"{name}-images-idx3-ubyte.gz", (count, 28, 28), bands)
         write_idx(place.path / f"{name}-labels-idx1-ubyte.gz", (count,), bytes(i % 10 for i in range(count)))
     example = (ROOT / "examples/fashion-mlp.json").read_text().replace("/usr/share/datasets/fashion-mnist", "..")
     (place.path / "examples").mkdir()
@@ -63,9 +52,24 @@ def write_table(path, header, row, count=60):
     path.write_text("\n".join([header, *map(row, range(count)), ""]))
 
 
+def quickstart():
+    """The programs are built and the packages installed, so cmake and dpkg-query are mocks."""
+    with checkout(epochs=4) as place:
+        for folder in ("tools", "mocks"):
+            (place.path / folder).mkdir()
+        for name in ("quickstart", "lib.sh", "packages"):
+            shutil.copy(ROOT / "tools" / name, place.path / "tools")
+        for name, text in (("cmake", "exit 0"), ("dpkg-query", "echo installed"), ("apt-get", "exit 1")):
+            (place.path / "mocks" / name).write_text(f"#!/bin/sh\n{text}\n")
+            (place.path / "mocks" / name).chmod(0o755)
+        path = f"PATH={place.path}/mocks:{os.environ['PATH']}"
+        output = run(place, ["env", path, *manual.command("README", "tools/quickstart")])
+        check(output.splitlines()[-1] in manual.opening("README").splitlines(), f"README.md does not show: {output}")
+
+
 def training():
     with checkout() as place:
-        for words in commands("training"):
+        for words in manual.commands("training"):
             run(place, words)
         check(place.summary("runs/a")["outcome"] == "done", "the run did not finish")
 
@@ -74,13 +78,14 @@ def data():
     with checkout() as place:
         write_table(place.path / "penguins.csv", "mass,species", lambda i: f"{3 + i % 2 + i / 99:.2f},{'ab'[i % 2]}")
         write_table(place.path / "new.csv", "mass", lambda i: f"{3.5 + i}", count=2)
-        for words in commands("data"):
+        for words in manual.commands("data"):
             run(place, words)
         check(len((place.path / "out.csv").read_text().splitlines()) == 3, "out.csv does not have two predictions")
 
 
 def clusters_and_troubleshooting():
-    (train, join), (doctor,) = commands("clusters"), commands("troubleshooting")
+    train, join = manual.commands("clusters", changes=LOCAL)
+    doctor = manual.command("troubleshooting", changes=LOCAL)
     with checkout() as place:
         coordinator = place.start(*train)
         run(place, doctor)
@@ -104,7 +109,7 @@ def run_on_terminal(place, words, expected):
 
 
 def dashboard_and_monitoring():
-    (train,), (status, top, drain, stop) = commands("dashboard"), commands("monitoring")
+    (train,), (status, top, drain, stop) = manual.commands("dashboard"), manual.commands("monitoring")
     with checkout(ENDLESS) as place:
         coordinator = place.start(*train)
         steps_done(place, "runs/a", 1)
@@ -117,7 +122,7 @@ def dashboard_and_monitoring():
 
 
 def inference():
-    init, train, serve, describe, *requests = commands("inference")
+    init, train, serve, describe, *requests = manual.commands("inference")
     with checkout() as place:
         write_table(place.path / "homes.csv", "size,town,price",
                     lambda i: f"{40 + i * 37 % 61}.5,{('Oslo', 'Rio')[i % 2]},{100 + i * 37 % 61 * 3.5}")
@@ -131,13 +136,13 @@ def inference():
 
 def matmul():
     with checkout() as place:
-        for words in commands("matmul"):
+        for words in manual.commands("matmul"):
             run(place, words)
         check((place.path / "C.npy").stat().st_size == (place.path / "A.npy").stat().st_size, "the size of C.npy")
 
 
 def matrix_service():
-    (serve,), (program,) = commands("matrix-service"), blocks("matrix-service", "python")
+    (serve,), (program,) = manual.commands("matrix-service"), manual.blocks("matrix-service", "python")
     with checkout() as place:
         service = start_service(place, serve)
         finish(place.start(sys.executable, "-B", "-c", f"{program}assert np.allclose(c[0], a[:, 0] @ b, rtol=1e-4)",
@@ -153,5 +158,5 @@ if __name__ == "__main__":
             sys.exit(77)
         environment = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
         os.execvpe(ISOLATED[0], [*ISOLATED, sys.executable, "-B", *sys.argv], environment | {"GUIDES_ISOLATED": "1"})
-    e2e.main({case.__name__: case for case in (training, data, clusters_and_troubleshooting, dashboard_and_monitoring,
-                                               inference, matmul, matrix_service)})
+    e2e.main({case.__name__: case for case in (quickstart, training, data, clusters_and_troubleshooting,
+                                               dashboard_and_monitoring, inference, matmul, matrix_service)})

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""`gradwire-coordinator launch` under real Slurm, Open MPI, MPICH and torchrun.
+"""`gradwire-coordinator launch` and Elastic under real Slurm, Open MPI, MPICH and torchrun, as the guides start them.
 
 The script moves into network, mount, host name and process namespaces of its own, so the daemons
 reach nothing outside and end with it.
@@ -15,6 +15,7 @@ import subprocess
 import sys
 import tempfile
 
+import manual
 from gradwire import (
     ALL_NODES,
     BIN,
@@ -123,11 +124,12 @@ def slurm():
     require("slurmctld")
     with Place() as place:
         start_slurm(place)
-        run(place, "srun", "--nodes", 2, "--ntasks", 3, *LAUNCH)
+        run(place, *manual.command("launchers", "srun", {"--nodes 4": "--nodes 2 --ntasks 3"}), *ALL_NODES)
         check_steps(place, "runs/run-1", 3)
 
-        job = run(place, "sbatch", "--parsable", ROOT / "examples/train.sbatch", "run.json", *ALL_NODES,
-                  "--threads", 1, "--set", f"train.epochs={ENDLESS}", "--set", "train.checkpoint_every=200").strip()
+        (place.path / "examples").symlink_to(ROOT / "examples")
+        job = run(place, *manual.command("launchers", "sbatch"), *ALL_NODES, "--threads", 1,
+                  "--set", f"train.epochs={ENDLESS}", "--set", "train.checkpoint_every=200").split()[-1]
         out = f"runs/run-{job}"
         wait_for_checkpoint(place, out)
         run(place, "scontrol", "requeue", job)
@@ -140,12 +142,18 @@ def slurm():
         check_steps(place, out, 2)
 
 
+def set_up_open_mpi(place):
+    require("mpirun")
+    os.environ.update(OMPI_ALLOW_RUN_AS_ROOT="1", OMPI_ALLOW_RUN_AS_ROOT_CONFIRM="1",
+                      OMPI_MCA_rmaps_base_oversubscribe="1", OMPI_MCA_orte_tmpdir_base=str(place.path))
+
+
 def mpirun():
-    command = (require("mpirun"), "--allow-run-as-root", "--oversubscribe", "--bind-to", "none", "-n", 3, *LAUNCH)
+    command = (*manual.command("launchers", "mpirun"), *ALL_NODES)
     with Place() as place:
-        os.environ["OMPI_MCA_orte_tmpdir_base"] = str(place.path)
+        set_up_open_mpi(place)
         run(place, *command)
-        check_steps(place, "runs/run", 3)
+        check_steps(place, "runs/run", 4)
         check("nothing to do" in run(place, *command), "the finished run was repeated")
 
 
@@ -161,11 +169,16 @@ def mpich():
         check_steps(place, "runs/run-1", 3)
 
 
-def torchrun():
+def set_up_pytorch():
     python = require(os.environ.get("GRADWIRE_PYTHON") or "$GRADWIRE_PYTHON")
+    os.environ.update(PATH=f"{os.path.dirname(python)}:{os.environ['PATH']}", PYTHONPATH=str(ROOT / "python"),
+                      PYTHONDONTWRITEBYTECODE="1", OMP_NUM_THREADS="1")
+
+
+def torchrun():
+    set_up_pytorch()
     with Place(epochs=ENDLESS, checkpoint_every=200) as place:
-        agent = place.start(python, "-m", "torch.distributed.run", "--nproc-per-node", 3, "--max-restarts", 2,
-                            "--no-python", *LAUNCH)
+        agent = place.start(*manual.command("launchers", "torchrun"), *ALL_NODES)
         out = "runs/run"  # without the ID that torchrun invents, so that the next launch finds it
         wait_for_checkpoint(place, out)
         for restarts, victim in enumerate(("rank2", "launch"), 1):  # a node, then the coordinator
@@ -175,7 +188,23 @@ def torchrun():
         more_steps(place, out)
         agent.terminate()
         finish(agent, expect=1)
-        check_steps(place, out, 3)
+        check_steps(place, out, 4)
+
+
+def elastic():
+    require("slurmctld")
+    set_up_pytorch()
+    with Place() as place:
+        set_up_open_mpi(place)
+        start_slurm(place)
+        for words in (manual.command("elastic", "torchrun"), manual.command("elastic", "srun", {"4": "2"}),
+                      manual.command("elastic", "mpirun", {"4": "2"})):
+            (folder := place.path / words[0]).mkdir()
+            (folder / "train.py").write_text(manual.elastic_script())
+            finish(place.start(*words, stdin=subprocess.DEVNULL, cwd=folder))
+            (events,) = folder.glob("runs/*-group-*/events.log")
+            check(re.search(r"plan .* nodes=2 ", events.read_text()), f"{words}: {events.read_text()}")
+            check((folder / "model.pt").exists(), f"{words} saved no model")
 
 
 if __name__ == "__main__":
@@ -187,4 +216,4 @@ if __name__ == "__main__":
         os.execvpe("unshare", [*UNSHARE, "sh", "-c", '"$@"; exit $?', "sh", sys.executable, *sys.argv],
                    environment(GRADWIRE_LAUNCHERS_ISOLATED=1, PATH=f"{BIN}:{os.environ['PATH']}:/usr/sbin:/sbin"))
     set_up_host()
-    main({case.__name__: case for case in (slurm, mpirun, mpich, torchrun)})
+    main({case.__name__: case for case in (slurm, mpirun, mpich, torchrun, elastic)})

@@ -5,9 +5,10 @@ import json
 import sys
 from collections import OrderedDict
 
+import manual
 import numpy as np
 import torch
-from gradwire import ROOT, Place, check, finish, main, one_line
+from gradwire import BIN, ROOT, Place, check, finish, main, one_line
 from PIL import Image
 from torch import nn
 from torch.nn import functional
@@ -162,7 +163,21 @@ def init_from():
                  "--from needs image files")
 
 
+def guide():
+    with Place(train=1, test=1) as place:
+        (place.path / "run.json").unlink()
+        (place.path / "build").mkdir()
+        (place.path / "build/bin").symlink_to(BIN)
+        save(place.path / "model.safetensors", state_of(narrow_resnet((2, 2, 2, 2), None)))
+        for folder, count in (("photos/red", 5), ("photos/blue", 5), ("new-photos/red", 1)):
+            (place.path / folder).mkdir(parents=True)
+            for idx in range(count):
+                Image.new("RGB", (32 + idx, 32), folder.split("/")[1]).save(place.path / folder / f"{idx}.png")
+        *_, predictions = [finish(place.start(*words))[0] for words in manual.commands("pretrained-resnets")]
+        check(predictions.startswith("prediction,") and "red/0.png" in predictions, predictions)
+
+
 if __name__ == "__main__":
     torch.set_num_threads(1)
     torch.manual_seed(1)
-    main({function.__name__: function for function in (gradients, init_from)})
+    main({function.__name__: function for function in (gradients, init_from, guide)})

@@ -1,0 +1,59 @@
+# SPDX-License-Identifier: MIT
+"""The commands of README.md and of each guide's opening, which is the text up to its second section.
+
+tests/checks/readme.py fails if no test takes one of them.  It looks for calls of manual.command and manual.commands, so
+their `page` and `start` must be literals.
+"""
+import re
+import shlex
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+# What the script of elastic.md leaves to the reader.
+PROBLEM = """
+import torch
+torch.manual_seed(0)
+model, criterion = torch.nn.Linear(2, 1), torch.nn.MSELoss()
+optimizer = torch.optim.SGD(model.parameters(), lr=0.1)
+scheduler = torch.optim.lr_scheduler.LambdaLR(optimizer, lambda _: 1)
+dataset = torch.utils.data.TensorDataset(torch.randn(64, 2), torch.ones(64, 1))
+"""
+
+
+def opening(page):
+    """`page` is README, or the name of a guide without .md."""
+    if page == "README":
+        return (ROOT / "README.md").read_text()
+    return "".join(re.split(r"(?m)^## ", (ROOT / f"docs/guide/{page}.md").read_text())[:2])
+
+
+def blocks(page, language):
+    return re.findall(rf"(?ms)^```{language}\n(.*?)^```", opening(page))
+
+
+def lines(page, start=""):
+    """The commands that begin with `start`, without comments.  A line that is indented continues the command."""
+    found = re.split(r"\n(?! )", "".join(blocks(page, "sh")).replace("\\\n", ""))
+    found += re.findall(r"(?m)^\$ (.*)", "".join(blocks(page, "console")))
+    found = [re.sub(r"(^|\s+)#.*", "", line) for line in found]
+    return [line for line in found if line and line.startswith(start)]
+
+
+def commands(page, start="", changes=None):
+    """Each as a list of words.  `changes` maps a pattern, such as a host or a size, to its replacement."""
+    found = lines(page, start)
+    assert found, f"{page} has no command that begins with {start!r}"
+    for pattern, replacement in (changes or {}).items():
+        assert any(re.search(pattern, line) for line in found), f"{page}: {pattern!r} is not in {found}"
+        found = [re.sub(pattern, replacement, line) for line in found]
+    return list(map(shlex.split, found))
+
+
+def command(page, start="", changes=None):
+    (words,) = commands(page, start, changes)
+    return words
+
+
+def elastic_script():
+    """The train.py that the commands of elastic.md start."""
+    return PROBLEM + blocks("elastic", "python")[0]
